@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A Brief is what people want to know of a record: who did what, when and why. It has no hashes.
+// A Brief is what people want to know of a record: who did what, when and why. It has no hashes, but those of headers.
 type Brief struct {
 	Time      time.Time `json:"time"`
 	Type      string    `json:"type" doc:"request: before an effect; response: before its answer; access: both in one, for a read"`
@@ -21,12 +21,14 @@ type Brief struct {
 	Remote    string    `json:"remote,omitempty" doc:"the address of the client"`
 	Node      string    `json:"node"`
 	RequestID string    `json:"request_id,omitempty"`
+	// Headers are those that an administrator has named.
+	Headers map[string][]string `json:"headers,omitempty" doc:"the headers that the log shows"`
 }
 
 // Brief returns what people want to know of the record.
 func (r *Record) Brief() Brief {
 	b := Brief{Time: r.Time, Type: string(r.Type), Who: r.Auth.DisplayName, Operation: r.Operation, Path: r.Path, Outcome: string(r.Outcome),
-		Reason: r.Reason, Error: r.Error.Text, Remote: r.Remote, Node: r.Node, RequestID: r.RequestID}
+		Reason: r.Reason, Error: r.Error.Text, Remote: r.Remote, Node: r.Node, RequestID: r.RequestID, Headers: r.Headers}
 	if r.Rule != (Rule{}) {
 		b.Rule = r.Rule
 	}

@@ -14,6 +14,9 @@ const (
 	maxReason   = 512
 	maxError    = 1024
 	maxPolicies = 32
+	maxValues   = 8 // of one header
+	maxValue    = 1024
+	maxShown    = 8 << 10  // of all headers together; the rest is hashed, so that no header pushes out the data
 	maxData     = 32 << 10 // output of a request's or response's data, roughly
 	maxBody     = 256 << 10
 )
@@ -25,8 +28,9 @@ func (e *Entry) body(dst []byte, node string, now time.Time, h Hasher) []byte {
 	start := len(dst)
 	dst = e.envelope(dst, node, now, h)
 	bare := len(dst)
-	if !e.Request.empty() || !e.Response.empty() {
+	if !e.Request.empty() || !e.Response.empty() || len(e.Headers) > 0 {
 		here := placeOf(shownPath(dst[start:]))
+		dst = appendHeaders(dst, e.Headers, h, here)
 		dst = appendData(dst, `,"request":`, e.Path, &e.Request, h, here)
 		dst = appendData(dst, `,"response":`, e.Path, &e.Response, h, here)
 	}
@@ -105,6 +109,31 @@ func appendAuth(dst []byte, a *Auth, h Hasher) []byte {
 				break
 			}
 			dst = appendText(dst, p, maxWord)
+		}
+		dst = append(dst, ']')
+	}
+	return append(dst, '}')
+}
+
+func appendHeaders(dst []byte, all []RequestHeader, h Hasher, here place) []byte {
+	if len(all) == 0 {
+		return dst
+	}
+	dst = append(dst, `,"headers":`...)
+	start, open := len(dst), byte('{')
+	for _, header := range all {
+		dst = appendText(append(dst, open), header.Name, maxWord)
+		dst = append(dst, ":["...)
+		open = ','
+		for i, value := range header.Values[:min(len(header.Values), maxValues)] {
+			if i > 0 {
+				dst = append(dst, ',')
+			}
+			if header.Hashed || len(dst)-start > maxShown {
+				dst = here.append(dst, h, []byte(value))
+			} else {
+				dst = appendText(dst, value, maxValue)
+			}
 		}
 		dst = append(dst, ']')
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,18 +40,23 @@ func TestEntryRoundTrip(t *testing.T) {
 	e.Wrap = Wrap{TTL: 90 * time.Second, Accessor: "wacc", CreationPath: "sys/wrapping/wrap"}
 	e.Request = Data{Fields: []Field{{"token", []byte("s.secret")}}}
 	e.Response = Data{JSON: []byte(`{"n": 17}`)}
+	e.Headers = []RequestHeader{{Name: "x-id", Values: []string{"7", "a\n"}}, {Name: "cookie", Values: []string{"c"}, Hashed: true}}
 	got := decode(t, e.body(nil, "n1", testTime, testHasher))
 	want := Record{
 		Type: TypeAccess, Time: testTime, Node: "n1", RequestID: "r1",
 		Auth:      RecordAuth{shownHash([]byte("acc-r1")), "userpass-ada", []string{"default", "team"}, "service", "e-1"},
 		Operation: "read", Path: "secret/data/r1", Mount: "secret/", MountType: "kv", Remote: "192.0.2.1:4711",
-		Reason: "TICKET-123", Consistency: "linearizable", Index: 42, Rule: Rule{Policy: "team", Pattern: "secret/data/*"},
+		Headers: map[string][]string{"x-id": {"7", "a\n"}, "cookie": {HashAt(HashValue(testHasher, []byte("c")), e.Path)}},
+		Reason:  "TICKET-123", Consistency: "linearizable", Index: 42, Rule: Rule{Policy: "team", Pattern: "secret/data/*"},
 		Outcome: OutcomeOK, Error: e.Error, Wrap: RecordWrap{90, shownHash([]byte("wacc")), "sys/wrapping/wrap"},
 		Request:  json.RawMessage(`{"token":"` + shownHash([]byte("s.secret")) + `"}`),
 		Response: json.RawMessage(`{"n":"` + HashAt(HashValue(testHasher, []byte("17")), e.Path) + `"}`),
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
+	}
+	if b := got.Brief(); !reflect.DeepEqual(b.Headers, want.Headers) || b.Reason != want.Reason {
+		t.Errorf("people are shown %+v", b)
 	}
 	none := decode(t, (&Entry{Type: TypeRequest, Rule: Rule{None: true}}).body(nil, "n", testTime, testHasher))
 	if !none.Rule.None {
@@ -197,6 +203,9 @@ func TestEntryBounds(t *testing.T) {
 	}
 	for i := range e.Auth.Policies {
 		e.Auth.Policies[i] = huge
+	}
+	for range 32 {
+		e.Headers = append(e.Headers, RequestHeader{Name: huge, Values: slices.Repeat([]string{huge}, 20)})
 	}
 	var wide strings.Builder
 	wide.WriteString(`{"k":[`)

@@ -57,7 +57,9 @@ type Entry struct {
 	MountType string
 	Remote    string // the address of the client
 	// Reason is why, in the client's words. At most 512 bytes of it are kept.
-	Reason      string
+	Reason string
+	// Headers are those of the request that an administrator wants to see.
+	Headers     []RequestHeader
 	Consistency string
 	Index       uint64 // the ledger index that the request was decided or answered at
 
@@ -72,6 +74,13 @@ type Entry struct {
 	// Stranger marks a request of an unknown client that had no effect. It is not recorded itself: the log
 	// writes only some of these entries (strangers.go).
 	Stranger bool
+}
+
+// A RequestHeader is recorded in clear, or as keyed hashes of its values.
+type RequestHeader struct {
+	Name   string
+	Values []string
+	Hashed bool
 }
 
 // Auth is who asks. The accessor is given in clear and recorded as a keyed hash.
@@ -149,26 +158,27 @@ func (d *Data) empty() bool { return len(d.JSON) == 0 && len(d.Fields) == 0 && d
 
 // Record is an entry read back. Values are hashes, as they stand in the file.
 type Record struct {
-	Seq         uint64          `json:"seq"`
-	Type        Type            `json:"type"`
-	Time        time.Time       `json:"time"`
-	Node        string          `json:"node"`
-	RequestID   string          `json:"request_id"`
-	Auth        RecordAuth      `json:"auth"`
-	Operation   string          `json:"operation"`
-	Path        string          `json:"path"`
-	Mount       string          `json:"mount"`
-	MountType   string          `json:"mount_type"`
-	Remote      string          `json:"remote"`
-	Reason      string          `json:"reason"`
-	Consistency string          `json:"consistency"`
-	Index       uint64          `json:"index"`
-	Rule        Rule            `json:"rule"`
-	Outcome     Outcome         `json:"outcome"`
-	Error       Failure         `json:"error"`
-	Wrap        RecordWrap      `json:"wrap"`
-	Request     json.RawMessage `json:"request"`
-	Response    json.RawMessage `json:"response"`
+	Seq         uint64              `json:"seq"`
+	Type        Type                `json:"type"`
+	Time        time.Time           `json:"time"`
+	Node        string              `json:"node"`
+	RequestID   string              `json:"request_id"`
+	Auth        RecordAuth          `json:"auth"`
+	Operation   string              `json:"operation"`
+	Path        string              `json:"path"`
+	Mount       string              `json:"mount"`
+	MountType   string              `json:"mount_type"`
+	Remote      string              `json:"remote"`
+	Reason      string              `json:"reason"`
+	Headers     map[string][]string `json:"headers"`
+	Consistency string              `json:"consistency"`
+	Index       uint64              `json:"index"`
+	Rule        Rule                `json:"rule"`
+	Outcome     Outcome             `json:"outcome"`
+	Error       Failure             `json:"error"`
+	Wrap        RecordWrap          `json:"wrap"`
+	Request     json.RawMessage     `json:"request"`
+	Response    json.RawMessage     `json:"response"`
 
 	// Line is the record's exact bytes, without the line's end. The receiver owns it.
 	Line []byte `json:"-"`

@@ -118,9 +118,12 @@ func (f diskFile) Stat() (Info, error) {
 	return describe(f.Name(), found)
 }
 
+// errNoFile is what Stat says of a device, a pipe or a folder.
+var errNoFile = errors.New("it is no ordinary file")
+
 func describe(name string, found fs.FileInfo) (Info, error) {
 	if !found.Mode().IsRegular() {
-		return Info{}, fmt.Errorf("looking at %s: not a regular file", name)
+		return Info{}, fmt.Errorf("looking at %s: %w", name, errNoFile)
 	}
 	unnamed, id := identity(found)
 	return Info{Size: found.Size(), Unnamed: unnamed, ID: id}, nil

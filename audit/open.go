@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 )
@@ -11,6 +12,10 @@ import (
 // It sets a damaged file aside untouched and names the break in the new file's header, so that Verify reports
 // it for as long as the file is kept. It fails only if it cannot write.
 func (c *file) open(anchor Head) error {
+	// A file that is damaged is renamed, and a device such as /dev/null must not be.
+	if _, err := c.fs.Stat(c.path); errors.Is(err, errNoFile) {
+		return fmt.Errorf("opening audit log: %w; the log needs a file of its own, and a sink sends the records elsewhere", err)
+	}
 	name, err := c.newest()
 	if err != nil {
 		return err

@@ -99,11 +99,11 @@ func TestTokenFields(t *testing.T) {
 		return f
 	}
 	var s engine.TokenSettings
-	const older = `"policies":["a","b"],"ttl":60,"max_ttl":3600,"period":5,"bound_cidrs":["10.0.0.1/32"],"num_uses":3}`
+	const older = `"policies":["a","b"],"ttl":60,"max_ttl":3600,"period":5,"bound_cidrs":["10.0.0.1"],"num_uses":3}`
 	for _, c := range []struct{ body, want string }{
 		{`{"policies":"B,a","ttl":"1m","max_ttl":3600,"period":5,"bound_cidrs":"10.0.0.1","num_uses":"3"}`,
-			`{"token_policies":["a","b"],"token_ttl":60,"token_max_ttl":3600,"token_explicit_max_ttl":0,"token_period":5,"token_bound_cidrs":["10.0.0.1/32"],"token_no_default_policy":false,"token_num_uses":3,"token_type":"default",` + older},
-		{`{}`, `{"token_policies":["a","b"],"token_ttl":60,"token_max_ttl":3600,"token_explicit_max_ttl":0,"token_period":5,"token_bound_cidrs":["10.0.0.1/32"],"token_no_default_policy":false,"token_num_uses":3,"token_type":"default",` + older},
+			`{"token_policies":["a","b"],"token_ttl":60,"token_max_ttl":3600,"token_explicit_max_ttl":0,"token_period":5,"token_bound_cidrs":["10.0.0.1"],"token_no_default_policy":false,"token_num_uses":3,"token_type":"default",` + older},
+		{`{}`, `{"token_policies":["a","b"],"token_ttl":60,"token_max_ttl":3600,"token_explicit_max_ttl":0,"token_period":5,"token_bound_cidrs":["10.0.0.1"],"token_no_default_policy":false,"token_num_uses":3,"token_type":"default",` + older},
 		{`{"token_policies":[],"policies":"c","token_ttl":0,"token_num_uses":0,"token_period":"0s","token_bound_cidrs":"","token_no_default_policy":"true","token_type":"batch","token_explicit_max_ttl":"2h"}`,
 			`{"token_policies":[],"token_ttl":0,"token_max_ttl":3600,"token_explicit_max_ttl":7200,"token_period":0,"token_bound_cidrs":[],"token_no_default_policy":true,"token_num_uses":0,"token_type":"batch","max_ttl":3600}`},
 	} {

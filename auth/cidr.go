@@ -49,6 +49,21 @@ func parseRange(text string) (netip.Prefix, error) {
 	return p.Masked(), nil
 }
 
+// ShownRanges returns ranges as Vault shows those of tokens: a single address has no length. Terraform compares them with its file.
+func ShownRanges(ranges []string) engine.Strings {
+	if ranges == nil {
+		return nil
+	}
+	shown := make(engine.Strings, len(ranges))
+	for i, text := range ranges {
+		shown[i] = text
+		if p, err := netip.ParsePrefix(text); err == nil && p.IsSingleIP() {
+			shown[i] = p.Addr().String()
+		}
+	}
+	return shown
+}
+
 // Admits tells whether an address lies in one of the ranges. Without ranges every address does; with ranges, an
 // unknown address does not.
 func Admits(ranges []string, a netip.Addr) bool {

@@ -166,6 +166,7 @@ func Shown(s engine.TokenSettings) engine.TokenSettings {
 	if s.Type == "" {
 		s.Type = "default"
 	}
+	s.BoundCIDRs = ShownRanges(s.BoundCIDRs)
 	showRenamed(&s.OldPolicies, s.Policies)
 	showRenamed(&s.OldTTL, s.TTL)
 	showRenamed(&s.OldMaxTTL, s.MaxTTL)

@@ -92,10 +92,7 @@ func Write(w io.Writer, m Manifest, state io.WriterTo, seal func(sums []byte) ([
 		return fmt.Errorf("describing the snapshot: %w", err)
 	}
 	// Sealed values do not get smaller, so no time is spent on trying.
-	packed, err := gzip.NewWriterLevel(w, gzip.NoCompression)
-	if err != nil {
-		return fmt.Errorf("writing the snapshot: %w", err)
-	}
+	packed, _ := gzip.NewWriterLevel(w, gzip.NoCompression) // which fails for levels that do not exist
 	out := archiveWriter{tar.NewWriter(packed), m.Conclave.TakenAt}
 	hash := sha256.New()
 	err = out.file(manifestFile, int64(len(manifest)), func(w io.Writer) error { _, err := w.Write(manifest); return err })
@@ -158,7 +155,7 @@ type Seal struct {
 func Read(r io.Reader, state func(Manifest, io.Reader) error) (m Manifest, proof Seal, err error) {
 	source := &cutNoted{r: r}
 	m, proof, err = readArchive(source, state)
-	if err != nil && source.err != nil && !errors.Is(source.err, io.ErrUnexpectedEOF) { // the file may be whole
+	if source.err != nil && !errors.Is(source.err, io.ErrUnexpectedEOF) { // the file may be whole
 		err = fmt.Errorf("reading the snapshot: %w", source.err)
 	}
 	return m, proof, err

@@ -4,9 +4,11 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -85,17 +87,35 @@ func TestEveryFlippedBitIsNoticed(t *testing.T) {
 			if err == nil && !same {
 				t.Fatalf("bit %d of byte %d is flipped, and nobody minds", bit, i)
 			}
+			if err != nil && !errors.As(err, new(*BadFileError)) {
+				t.Fatalf("bit %d of byte %d is flipped, and nobody is told to take another copy: %v", bit, i, err)
+			}
 		}
 	}
 }
 
 func TestForeignFiles(t *testing.T) {
+	const manifest = `{"conclave":{"format":1}}`
+	sums := string(sumsOf(sha256.Sum256([]byte(manifest)), sha256.Sum256([]byte("x"))))
+	whole := []string{manifestFile, manifest, stateFile, "x", sumsFile, sums, sealedFile, strings.Repeat("s", maxSmall)}
+	if _, _, got, err := read(bytes.NewReader(archive(t, whole...))); err != nil || got != "x" {
+		t.Errorf("one with the largest seal: %q, %v", got, err)
+	}
 	for name, c := range map[string]struct{ file, want string }{
 		"empty":           {"", "the snapshot is empty"},
 		"a text":          {"hello, world", "the snapshot is none: the file is no archive, or is damaged from its start"},
 		"of another kind": {string(archive(t, "readme.txt", "x")), `the snapshot is none: the archive begins with "readme.txt", not with meta.json`},
 		"of Vault":        {string(archive(t, manifestFile, `{"Version":1,"Index":7}`)), "the snapshot was taken by another product, whose encryption this one cannot open"},
 		"of a later form": {string(archive(t, manifestFile, `{"conclave":{"format":9,"release":"7.1"}}`)), "the snapshot has format 9, and this version knows formats up to 1"},
+		"no manifest":     {string(archive(t, manifestFile, "x")), "the snapshot is damaged: its meta.json does not parse"},
+		"an empty one":    {string(archive(t, manifestFile, "")), "the snapshot is damaged: its meta.json has an impossible size"},
+		"a huge one":      {string(archive(t, manifestFile, strings.Repeat(" ", maxSmall+1-len(manifest))+manifest)), "the snapshot is damaged: its meta.json has an impossible size"},
+		"without a state": {string(archive(t, manifestFile, manifest, sumsFile, sums)), "the snapshot is damaged: it has \"SHA256SUMS\" where state.bin belongs"},
+		"of other sums":   {string(archive(t, manifestFile, manifest, stateFile, "y", sumsFile, sums)), "the snapshot is damaged: its contents do not have the sums that it names"},
+		"with more in it": {string(archive(t, append(whole, "more", "x")...)), "the snapshot is damaged: something follows its end"},
+		"with a tail":     {string(saved(t)) + "and more, which is no gzip", "the snapshot is damaged: within SHA256SUMS.sealed"},
+		"badly packed":    {"\x1f\x8b and so on, which is no gzip", "the snapshot is damaged: it cannot be unpacked"},
+		"a short text":    {"x", "the snapshot is empty"},
 	} {
 		if _, _, _, err := read(bytes.NewReader([]byte(c.file))); err == nil || err.Error() != c.want {
 			t.Errorf("%s: got %v, want %s", name, err, c.want)
@@ -113,13 +133,16 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// archive is a gzipped tar with one file.
-func archive(t *testing.T, name, content string) []byte {
+// archive is a gzipped tar with files: a name, its content, and so on.
+func archive(t *testing.T, files ...string) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	packed := gzip.NewWriter(&out)
 	w := archiveWriter{tar.NewWriter(packed), time.Unix(1e9, 0)}
-	err := w.file(name, int64(len(content)), func(w io.Writer) error { _, err := io.WriteString(w, content); return err })
+	var err error
+	for i := 0; i < len(files) && err == nil; i += 2 {
+		err = w.file(files[i], int64(len(files[i+1])), func(w io.Writer) error { _, err := io.WriteString(w, files[i+1]); return err })
+	}
 	if err = errors.Join(err, w.Close(), packed.Close()); err != nil {
 		t.Fatal(err)
 	}

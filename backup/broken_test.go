@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"strings"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -49,6 +50,9 @@ func TestFailedWritesAreTold(t *testing.T) {
 		if err := Write(io.Discard, manifest(), &failing{state, times}, sealing); !errors.Is(err, errBroken) {
 			t.Errorf("a state that was read %d times: %v", times, err)
 		}
+	}
+	if err := Write(io.Discard, Manifest{Conclave: &Origin{TakenAt: time.Date(10_000, 1, 1, 0, 0, 0, 0, time.UTC)}}, state, sealing); err == nil || !strings.HasPrefix(err.Error(), "describing the snapshot: ") {
+		t.Errorf("one of a year that cannot be written down: %v", err)
 	}
 	if err := Write(io.Discard, manifest(), state, func([]byte) ([]byte, error) { return nil, errBroken }); !errors.Is(err, errBroken) {
 		t.Errorf("sums that cannot be sealed: %v", err)

@@ -151,8 +151,10 @@ func TestSecretsAreRedacted(t *testing.T) {
 			t.Errorf("%q is shown in\n%s", form, shown.String())
 		}
 	}
-	if !strings.Contains(shown.String(), "[redacted]") {
-		t.Error("nothing is shown as redacted")
+	for _, secret := range []any{holder.Token, holder.Share, holder.Value} {
+		if got := fmt.Sprint(secret); got != "[redacted]" {
+			t.Errorf("a %T is shown as %q", secret, got)
+		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -66,6 +67,7 @@ type call struct {
 	key      string
 	outside  bool // a system outside may have to act first, and take its time
 	open     bool // it needs no token, so it does not wait for a login
+	lasting  bool // what it makes ends with the token
 
 	// One token goes with all attempts, because an idempotency key belongs to its token.
 	token Token
@@ -92,7 +94,7 @@ func firstError(mistake *textError, err error) error {
 type attempt func(ctx context.Context, conn grpc.ClientConnInterface) error
 
 // invoke carries out one call: it returns its answer or an *Error.
-func invoke[Req, Resp any](
+func invoke[Req proto.Message, Resp any](
 	ctx context.Context, c *Client, k call, request Req,
 	method func(context.Context, grpc.ClientConnInterface, Req) (Resp, error),
 ) (Resp, error) {
@@ -158,7 +160,11 @@ func (k *call) identify(ctx context.Context) error {
 		k.token = k.client.config.Token
 		return nil
 	}
-	_, now, err := k.client.identified(ctx, k.activity, (*holder).token)
+	token := (*holder).token
+	if k.lasting {
+		token = (*holder).fresh
+	}
+	_, now, err := k.client.identified(ctx, k.activity, token)
 	k.token = now.Token
 	return err
 }
@@ -355,7 +361,7 @@ func (k *call) pause(round int) time.Duration {
 // context ended between two rounds.
 func (k *call) failure(waitErr error) *Error {
 	out := *k.last
-	if waitErr != nil && out.cause == nil {
+	if out.cause == nil {
 		out.cause = waitErr
 	}
 	if k.unknown != nil {

@@ -105,8 +105,8 @@ func TestCallWaitsForALeader(t *testing.T) {
 
 // What a server asks for is honoured, and RetryFor bounds the whole.
 func TestCallHonoursRetryAfterAndGivesUp(t *testing.T) {
-	s := newScene(t, func(c *client.Config) { c.RetryFor = 5 * time.Second }, nil)
-	s.nodes[0].always = overloaded(3 * time.Second)
+	s := newScene(t, func(c *client.Config) { c.RetryFor = 6 * time.Second }, nil)
+	s.nodes[0].answerAlways(overloaded(3 * time.Second))
 	err := put(s, client.PutOptions{})
 	if !errors.Is(err, client.ErrOverloaded) || errors.Is(err, client.ErrUnknownOutcome) {
 		t.Fatalf("got %v, want ErrOverloaded with a known outcome", err)
@@ -167,7 +167,7 @@ func TestBrokenNodesGiveNoVerdict(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(context.Background())
 			s = newScene(t, nil, []reply{unknown})
-			s.nodes[0].always = broken
+			s.nodes[0].answerAlways(broken)
 			rounds := 0
 			s.clock.meanwhile = func() {
 				if rounds++; rounds == 10 {
@@ -203,7 +203,7 @@ func TestDenialAfterUnknownStaysUnknown(t *testing.T) {
 func TestUnknownOutcomeIsNeverReportedAsNotDone(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := newScene(t, nil, []reply{unknown})
-	s.nodes[0].always = sealed
+	s.nodes[0].answerAlways(sealed)
 	rounds := 0
 	s.clock.meanwhile = func() {
 		if rounds++; rounds == 30 {
@@ -217,6 +217,9 @@ func TestUnknownOutcomeIsNeverReportedAsNotDone(t *testing.T) {
 	if client.AsError(err).IdempotencyKey != s.nodes[0].puts[0].GetWrite().GetIdempotencyKey() {
 		t.Error("the error does not carry the key of the write")
 	}
+	if hint := client.AsError(err).Hint; !strings.HasPrefix(hint, "Repeat it under the idempotency key") {
+		t.Errorf("the hint is %q", hint) // and not how to unseal the node that was asked last
+	}
 	if rounds != 30 {
 		t.Errorf("gave up after %d rounds although the context lived", rounds)
 	}
@@ -228,6 +231,9 @@ func TestWriteWithoutKeyIsNotRepeated(t *testing.T) {
 	err := put(s, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
 	if !errors.Is(err, client.ErrUnknownOutcome) {
 		t.Fatalf("got %v, want ErrUnknownOutcome", err)
+	}
+	if hint := client.AsError(err).Hint; !strings.Contains(hint, "it carried no idempotency key") {
+		t.Errorf("the hint is %q", hint)
 	}
 	if n, _ := s.nodes[0].counts(); n != 1 {
 		t.Errorf("sent %d times, want once", n)
@@ -269,7 +275,7 @@ func TestHangingNodeIsLeft(t *testing.T) {
 // has an unknown outcome.
 func TestCallEndsWithItsContext(t *testing.T) {
 	s := newScene(t, nil, nil)
-	s.nodes[0].always = hang
+	s.nodes[0].answerAlways(hang)
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	_, err := s.Secrets.Get(ctx, "a/b", client.GetOptions{})
@@ -375,7 +381,7 @@ func TestReadLeavesABrokenNode(t *testing.T) {
 // A write whose context ends while a node works on it is of unknown outcome.
 func TestWriteCutShortIsUnknown(t *testing.T) {
 	s := newScene(t, nil, nil)
-	s.nodes[0].always = hang
+	s.nodes[0].answerAlways(hang)
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	_, err := s.Secrets.Put(ctx, "a/b", fields, client.PutOptions{})
@@ -414,5 +420,25 @@ func TestTextThatIsNotUTF8(t *testing.T) {
 		if e == nil || !errors.Is(err, client.ErrInvalid) || e.Outcome != client.OutcomeNotDone || e.Message != test.want {
 			t.Errorf("got %v, want %q, invalid and not done", err, test.want)
 		}
+	}
+}
+
+// One text of a list that cannot be sent is enough.
+func TestListWithTextThatIsNotUTF8(t *testing.T) {
+	s := newScene(t, nil, nil)
+	_, err := s.Operator.Init(t.Context(), client.InitRequest{Shares: 2, Threshold: 2, AgeRecipients: []string{"a\xff", "b"}})
+	if e := client.AsError(err); e == nil || e.Reason != client.ReasonInvalid || e.Message != "age_recipients is not valid UTF-8" {
+		t.Errorf("got %v", err)
+	}
+}
+
+// A node knows the deadline of a call, and may notice its end a moment before the client does. That is still the time of the
+// call which has run out, and no connection that broke.
+func TestNodesNoticeTheDeadlineFirst(t *testing.T) {
+	s := newScene(t, func(c *client.Config) { c.Timeout = 80 * time.Millisecond }, nil)
+	s.nodes[0].answerAlways(bare(codes.DeadlineExceeded))
+	err := get(s)
+	if _, gets := s.nodes[0].counts(); !errors.Is(err, context.DeadlineExceeded) || client.AsError(err).Reason != client.ReasonEnded || gets != 1 {
+		t.Errorf("after %d attempts: %v", gets, err)
 	}
 }

@@ -166,16 +166,11 @@ func (c Config) addresses() ([]string, error) {
 
 func withPort(address string) (string, error) {
 	host, port, err := net.SplitHostPort(address)
-	var form *net.AddrError
 	switch {
 	case strings.Contains(address, "://"):
 		return "", fmt.Errorf("configuring client: address %q is not HOST:PORT but a URL; the port is that of the gRPC API, %s unless configured otherwise", address, DefaultPort)
 	case err == nil && host != "" && port != "":
 		return address, nil
-	case err == nil:
-		return "", fmt.Errorf("configuring client: address %q is not HOST:PORT", address)
-	case address == "" || !errors.As(err, &form):
-		return "", fmt.Errorf("configuring client: address %q is not HOST:PORT", address)
 	}
 	// The address has no port, or is malformed: it is the former exactly when
 	// a port makes it well-formed.

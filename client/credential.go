@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -18,12 +19,17 @@ import (
 // WithToken returns a client over the same connections that sends another token,
 // or none for the zero Token. To close one is to close both.
 func (c *Client) WithToken(t Token) (*Client, error) {
-	cfg := c.config
-	cfg.Token = t
-	if err := cfg.Token.check(); err != nil {
+	if err := t.check(); err != nil {
 		return nil, err
 	}
-	return assemble(cfg, c.pool, c.session, nil), nil
+	return c.as(t), nil
+}
+
+// as is WithToken for a token that was checked.
+func (c *Client) as(t Token) *Client {
+	cfg := c.config
+	cfg.Token = t
+	return assemble(cfg, c.pool, c.session, nil)
 }
 
 // WithReason returns a client over the same connections that gives another
@@ -91,5 +97,5 @@ func (b bearing) carry(o []grpc.CallOption) []grpc.CallOption {
 	if b.token.IsZero() {
 		return o
 	}
-	return append(o[:len(o):len(o)], grpc.PerRPCCredentials(bearer{b.token}))
+	return append(slices.Clip(o), grpc.PerRPCCredentials(bearer{b.token}))
 }

@@ -59,6 +59,15 @@ type fakeNode struct {
 	watched       watchScript
 	left          []*conclavev1.RemainingLeasesResponse // what it says of leases, one look after the other
 	looks         []string                              // where those began
+	vault         vault
+}
+
+// answerAlways sets what the node does when its script has ended. It takes the lock, because a call that the client has given up may
+// still arrive.
+func (f *fakeNode) answerAlways(with reply) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.always = with
 }
 
 func (f *fakeNode) next(ctx context.Context) error {
@@ -226,6 +235,7 @@ func startNode(t *testing.T, cert tls.Certificate, listenOn string, script ...re
 	conclavev1.RegisterPathsServer(f.server, fakePaths{f})
 	conclavev1.RegisterOperatorServer(f.server, f)
 	conclavev1.RegisterLeasesServer(f.server, fakeLeases{f: f})
+	conclavev1.RegisterSnapshotsServer(f.server, fakeSnapshots{f: f})
 	done := make(chan error, 1)
 	go func() { done <- f.server.Serve(listener) }()
 	t.Cleanup(func() {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -105,10 +104,7 @@ func (f Findings) Report(ctx context.Context, source string, found []Finding, o 
 			Message: "the name of the source looks like an address", Hint: "Write it without // and without a password, such as git:github.com/acme/shop."}
 	}
 	began := cmp.Or(o.Began, time.Now())
-	parts, err := reportParts(found)
-	if err != nil {
-		return Reported{}, &Error{Activity: activity("reporting findings of", source), Reason: ReasonInvalid, Outcome: OutcomeNotDone, Message: err.Error()}
-	}
+	parts := reportParts(found)
 	var sum Reported
 	after := ""
 	for i, part := range parts {
@@ -157,7 +153,7 @@ type reportPart struct {
 }
 
 // reportParts divides findings into requests, sorted by id. There is at least one part, which may be empty.
-func reportParts(found []Finding) ([]reportPart, error) {
+func reportParts(found []Finding) []reportPart {
 	found = slices.Clone(found)
 	for i := range found {
 		found[i].fit()
@@ -166,10 +162,7 @@ func reportParts(found []Finding) ([]reportPart, error) {
 	found = slices.CompactFunc(found, func(a, b Finding) bool { return a.ID == b.ID }) // a value twice in one line
 	parts, size := []reportPart{{findings: []json.RawMessage{}}}, 0
 	for _, one := range found {
-		encoded, err := encodeBody(one)
-		if err != nil {
-			return nil, fmt.Errorf("the finding %s cannot be encoded", one.ID)
-		}
+		encoded, _ := encodeBody(one) // only dates can have no JSON, and fit has seen to them
 		part := &parts[len(parts)-1]
 		if len(part.findings) == reportFindings || len(part.findings) > 0 && size+len(encoded) > reportBytes {
 			parts, size = append(parts, reportPart{}), 0
@@ -177,7 +170,7 @@ func reportParts(found []Finding) ([]reportPart, error) {
 		}
 		part.findings, part.last, size = append(part.findings, encoded), one.ID, size+len(encoded)+1
 	}
-	return parts, nil
+	return parts
 }
 
 // fit makes the texts of a finding such that the store takes them. Names of files, authors and the like come from
@@ -193,7 +186,7 @@ func (f *Finding) fit() {
 	if year := f.Place.Date.UTC().Year(); year < 1 || year > 9998 {
 		f.Place.Date = time.Time{} // JSON has no such date
 	}
-	f.Place.Date = f.Place.Date.Truncate(time.Second)
+	f.Place.Date = f.Place.Date.UTC().Truncate(time.Second) // nor one of every zone
 }
 
 // fitted spells out control characters and shortens a text to so many bytes.

@@ -113,7 +113,7 @@ func TestReportAgain(t *testing.T) {
 func TestReportMakesTextsFit(t *testing.T) {
 	s := newScene(t, nil, nil)
 	s.nodes[0].answer = &conclavev1.CallPathResponse{Data: []byte(`{}`)}
-	odd := client.Finding{ID: "AAAAAAAA", Rule: "r", Title: strings.Repeat("ü", 300), Place: client.FindingPlace{Path: "a\x1b[2J\n\xffb", Date: time.Unix(1<<50, 0)}}
+	odd := client.Finding{ID: "AAAAAAAA", Rule: "r", Title: strings.Repeat("ü", 300), Masked: strings.Repeat("*", 256), Place: client.FindingPlace{Path: "a\x1b[2J\n\xffb", Author: strings.Repeat("\xff", 256), Date: time.Unix(1<<50, 0)}}
 	if _, err := s.Findings.Report(context.Background(), "git:shop", []client.Finding{odd}, client.ReportOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -124,15 +124,96 @@ func TestReportMakesTextsFit(t *testing.T) {
 	if len(f.Title) > 256 || len(f.Title) < 250 || !strings.HasSuffix(f.Title, "ü…") || strings.ContainsFunc(f.Title, unicode.IsControl) {
 		t.Errorf("the title is %q", f.Title)
 	}
+	if f.Place.Author != "\ufffd" {
+		t.Errorf("the author is %q, which is too long in JSON", f.Place.Author)
+	}
+	if f.Masked != odd.Masked {
+		t.Errorf("a text that just fits is sent as %q", f.Masked)
+	}
 	if odd.ID != "AAAAAAAA" {
 		t.Error("the caller's finding was changed")
+	}
+}
+
+// A request has up to 1000 findings and 512 KiB, to the byte. A finding that is larger goes alone.
+func TestSizesOfReports(t *testing.T) {
+	small := func(n int) (all []client.Finding) {
+		for i := range n {
+			all = append(all, client.Finding{ID: fmt.Sprintf("%08x", i)})
+		}
+		return all
+	}
+	filling := func(most int) (all []client.Finding) {
+		for i := 0; most > 0; i++ {
+			one := client.Finding{ID: fmt.Sprintf("%08x", i), Rule: strings.Repeat("r", 100<<10)}
+			encoded, err := json.Marshal(one)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if len(encoded) > most-1000 { // the last one
+				one.Rule = one.Rule[:len(one.Rule)+most-len(encoded)]
+				return append(all, one)
+			}
+			all, most = append(all, one), most-len(encoded)-1
+		}
+		return all
+	}
+	for name, c := range map[string]struct {
+		found []client.Finding
+		want  int
+	}{
+		"1000": {small(1000), 1}, "1001": {small(1001), 2}, "512 KiB": {filling(512 << 10), 1}, "a byte more": {filling(512<<10 + 1), 2},
+		"a large one": {[]client.Finding{{ID: "1", Rule: strings.Repeat("r", 600<<10)}}, 1},
+	} {
+		s := newScene(t, nil, nil)
+		s.nodes[0].answer = &conclavev1.CallPathResponse{Data: []byte(`{}`)}
+		if _, err := s.Findings.Report(t.Context(), "git:shop", c.found, client.ReportOptions{}); err != nil || len(s.nodes[0].calls) != c.want {
+			t.Errorf("%s: %d reports, %v, want %d", name, len(s.nodes[0].calls), err, c.want)
+		}
+	}
+}
+
+// Commits have the dates that somebody has given them. One that JSON does not have is left out, and the others stay the moments that
+// they are.
+func TestDatesOfFindings(t *testing.T) {
+	for _, c := range []struct {
+		date time.Time
+		kept bool
+	}{
+		{time.Date(2026, 5, 1, 10, 0, 0, 5, time.FixedZone("odd", 24*3600)), true}, {time.Date(1, 1, 2, 0, 0, 0, 0, time.UTC), true}, {time.Date(0, 12, 31, 0, 0, 0, 0, time.UTC), false},
+		{time.Date(9998, 12, 31, 0, 0, 0, 0, time.UTC), true}, {time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC), false},
+	} {
+		s := newScene(t, nil, nil)
+		s.nodes[0].answer = &conclavev1.CallPathResponse{Data: []byte(`{}`)}
+		if _, err := s.Findings.Report(t.Context(), "git:shop", []client.Finding{{ID: "1", Place: client.FindingPlace{Date: c.date}}}, client.ReportOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		want := time.Time{}
+		if c.kept {
+			want = c.date.Truncate(time.Second)
+		}
+		if got := reports(t, s)[0].Findings; len(got) != 1 || !got[0].Place.Date.Equal(want) {
+			t.Errorf("%v is sent as %+v", c.date, got)
+		}
+	}
+}
+
+// An answer that makes no sense is no success.
+func TestStrangeAnswerToAReport(t *testing.T) {
+	s := newScene(t, nil, nil)
+	s.nodes[0].answer = &conclavev1.CallPathResponse{Data: []byte(`[]`)}
+	if _, err := s.Findings.Report(t.Context(), "git:shop", nil, client.ReportOptions{}); err == nil {
+		t.Error("a list is taken for what a report has changed")
+	}
+	if _, err := s.Databases.Make(t.Context(), "", "app"); err == nil {
+		t.Error("a list is taken for a user")
 	}
 }
 
 // A refusal names the source, and what was reported before it counts.
 func TestReportRefused(t *testing.T) {
 	s := newScene(t, nil, nil)
-	s.nodes[0].always = refusal(codes.PermissionDenied, "no", &conclavev1.ErrorDetail{Reason: conclavev1.Reason_REASON_DENIED, Outcome: conclavev1.Outcome_OUTCOME_NOT_DONE})
+	s.nodes[0].answerAlways(refusal(codes.PermissionDenied, "no", &conclavev1.ErrorDetail{Reason: conclavev1.Reason_REASON_DENIED, Outcome: conclavev1.Outcome_OUTCOME_NOT_DONE}))
 	_, err := s.Findings.Report(context.Background(), "git:shop", nil, client.ReportOptions{})
 	if !errors.Is(err, client.ErrDenied) || !strings.Contains(err.Error(), `reporting findings of "git:shop"`) {
 		t.Errorf("got %v", err)

@@ -24,7 +24,7 @@ const (
 // due is when to see to something that lives from one time to another.
 func due(from, until time.Time) time.Time { return from.Add(until.Sub(from) * 2 / 3) }
 
-// A held token is one that a login brought. It is immutable.
+// A held token is one that a login brought, and was checked then. It is immutable.
 type held struct {
 	Token
 	since, until time.Time // until is zero if it does not end
@@ -94,9 +94,7 @@ func (c *Client) identified(ctx context.Context, activity string, token func(*ho
 	now, err := token(c.holder, ctx)
 	if err == nil {
 		c.session.saw(c.holder.client.LastIndex()) // a node that is behind that does not know the token
-		var as *Client
-		as, err = c.WithToken(now.Token)
-		return as, now, err
+		return c.as(now.Token), now, nil
 	}
 	failed := Error{Reason: ReasonUnauthenticated, Outcome: OutcomeNotDone, Message: err.Error(), cause: err}
 	if e := AsError(err); e != nil {
@@ -118,10 +116,7 @@ func (c *Client) Logout(ctx context.Context) error {
 		return nil
 	}
 	c.holder.reject(now.Token)
-	as, err := c.WithToken(now.Token)
-	if err == nil {
-		_, err = as.Paths.Write(ctx, "auth/token/revoke-self", nil, PathOptions{})
-	}
+	_, err := c.as(now.Token).Paths.Write(ctx, "auth/token/revoke-self", nil, PathOptions{})
 	return err
 }
 
@@ -168,9 +163,9 @@ func (h *holder) hold(auth *Auth, asked time.Time, life time.Duration) held {
 	h.held = held{Token: auth.Token, since: asked, life: life, renewable: auth.Renewable}
 	if auth.LeaseDuration > 0 {
 		h.held.until = asked.Add(auth.LeaseDuration)
-	}
-	if !h.tending && auth.LeaseDuration > 0 {
-		h.tending = h.client.pool.tasks.start(h.tend)
+		if !h.tending {
+			h.tending = h.client.pool.tasks.start(h.tend)
+		}
 	}
 	return h.held
 }
@@ -233,12 +228,8 @@ func (h *holder) renew(ctx context.Context, now held) (bool, error) {
 	if !now.renewable || !now.alive(h.now()) || h.login.replaced(now.Token) {
 		return false, nil
 	}
-	as, err := h.client.WithToken(now.Token)
-	if err != nil {
-		return false, err
-	}
 	asked := h.now()
-	answer, err := as.Paths.Write(ctx, "auth/token/renew-self", nil, PathOptions{})
+	answer, err := h.client.as(now.Token).Paths.Write(ctx, "auth/token/renew-self", nil, PathOptions{})
 	switch {
 	case errors.Is(err, ErrDenied), errors.Is(err, ErrInvalid):
 		return false, nil

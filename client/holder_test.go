@@ -110,7 +110,7 @@ func TestRefusalOfAnOldTokenSparesTheNewOne(t *testing.T) {
 func TestOneNewLoginForEachCall(t *testing.T) {
 	o := &office{ttl: time.Hour, most: time.Hour}
 	s := newOfficeScene(t, o, client.AppRole("r", "swordfish"), 1)
-	s.nodes[0].always = unauthenticated
+	s.nodes[0].answerAlways(unauthenticated)
 	if err := get(s); !errors.Is(err, client.ErrUnauthenticated) || o.logins != 2 {
 		t.Errorf("a read: %v after %d logins, want 2", err, o.logins)
 	}

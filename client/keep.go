@@ -118,7 +118,7 @@ func (k *keeper) make(ctx context.Context) (*keptUser, error) {
 			return &keptUser{made, owner.Token, asked, end(asked, made.LeaseDuration, owner)}, nil
 		}
 		h := k.databases.c.holder
-		if again || h == nil || !errors.Is(err, ErrUnauthenticated) || errors.Is(err, ErrUnknownOutcome) {
+		if again || h == nil || !errors.Is(err, ErrUnauthenticated) {
 			return nil, err
 		}
 		h.reject(owner.Token)

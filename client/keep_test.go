@@ -134,8 +134,43 @@ func TestKeepWithoutALogin(t *testing.T) {
 			t.Fatalf("%v: %s has ended", o.clock.Now(), user)
 		}
 	}
+	if n := len(s.nodes[0].asked()); n > 200 {
+		t.Errorf("for a user of a minute, %d requests were sent in an hour", n)
+	}
 	o.revoke(token)
 	if err := s.Databases.Keep(t.Context(), "", "app", use); !errors.Is(err, client.ErrUnauthenticated) {
 		t.Errorf("when the token was revoked: %v", err)
+	}
+}
+
+// While its user cannot be renewed, a program gets another one before that ends.
+func TestAnotherUserInTime(t *testing.T) {
+	o := &office{user: time.Minute, longest: time.Hour}
+	_, offered := keeps(t, o, func() error { return nil })
+	o.meet("sys/leases/renew", internalNotDone)
+	o.clock.pass(40*time.Second, 2)
+	for o.left("user1") > time.Second {
+		o.clock.pass(100*time.Millisecond, 2)
+	}
+	if len(*offered) != 2 {
+		t.Errorf("a second before the first ends, it was handed %q", *offered)
+	}
+}
+
+// A renewal that works at the last moment is as good as an early one: the program keeps its user.
+func TestLateRenewals(t *testing.T) {
+	o := &office{user: time.Minute, longest: time.Hour}
+	_, offered := keeps(t, o, func() error { return nil })
+	o.meet("sys/leases/renew", internalNotDone)
+	o.clock.pass(40*time.Second, 2)
+	for o.left("user1") > 6*time.Second { // from a tenth of its life on, another user would be made
+		o.clock.pass(100*time.Millisecond, 2)
+	}
+	o.meet("sys/leases/renew", nil)
+	for range 50 {
+		o.clock.pass(100*time.Millisecond, 2)
+	}
+	if len(*offered) != 1 || o.left("user1") < 50*time.Second {
+		t.Errorf("it was handed %q, and the first lives for %v", *offered, o.left("user1"))
 	}
 }

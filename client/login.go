@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/plain"
 )
 
-// A Login is a way to get tokens: AppRole, Userpass, JWTFile or TokenFile. It shows no credential when it is printed.
+// A Login is a way to get tokens: AppRole, Userpass, JWTFile, TokenFile, or what LoginBy and TokenFrom make of a function. It shows no credential when it is printed.
 type Login struct {
 	mount string // below auth/
 	// request returns where in the mount to log in, and with what.
@@ -49,6 +49,15 @@ func TokenFile(file string) Login {
 		text, err := readCredential(file)
 		return NewToken(text), err
 	}}
+}
+
+// TokenFrom takes the token from a function, which is called again when the token has ended.
+func TokenFrom(read func() (Token, error)) Login { return Login{read: read} }
+
+// LoginBy logs in with what request returns: the path below the mount, such as "login", and the fields. It is called for
+// each login, so that it can read credentials that somebody replaces.
+func LoginBy(mount string, request func() (path string, fields map[string]string, err error)) Login {
+	return Login{request: request}.At(mount)
 }
 
 // At returns the same login at another mount, such as "approle-ci" for auth/approle-ci.
@@ -118,13 +127,9 @@ func loginError(err error) error {
 	return &Error{Activity: "logging in", Reason: ReasonUnauthenticated, Outcome: OutcomeNotDone, Message: err.Error(), cause: err}
 }
 
-// lookUp describes a token that exists.
+// lookUp describes a token that exists. It was checked.
 func (c *Client) lookUp(ctx context.Context, token Token) (*Auth, error) {
-	as, err := c.WithToken(token)
-	if err != nil {
-		return nil, err
-	}
-	answer, err := as.Paths.Read(ctx, "auth/token/lookup-self", PathOptions{})
+	answer, err := c.as(token).Paths.Read(ctx, "auth/token/lookup-self", PathOptions{})
 	if err != nil {
 		if errors.Is(err, ErrDenied) && !errors.Is(err, ErrUnauthenticated) {
 			return &Auth{Token: token}, nil // it is good, but may not look at itself
@@ -141,7 +146,7 @@ func (c *Client) lookUp(ctx context.Context, token Token) (*Auth, error) {
 	}
 	auth := &Auth{Token: token, Renewable: own.Renewable}
 	if own.ExpireTime != nil {
-		auth.LeaseDuration = max(time.Duration(own.TTL)*time.Second, time.Millisecond) // in its last second, the TTL is 0
+		auth.LeaseDuration = max(time.Duration(own.TTL)*time.Second, time.Second) // in its last second, the TTL is 0
 	}
 	return auth, nil
 }

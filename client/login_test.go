@@ -110,6 +110,7 @@ type office struct {
 	clock           *handClock
 	ttl, most, user time.Duration // how long tokens live, with and without renewals, and users without their token
 	longest         time.Duration // that users live with renewals; 0: six times as long as without
+	mute            bool          // it renews tokens, and does not say for how long
 	strange         bool          // its logins bring tokens that no header can carry
 	endless         bool          // it says of all tokens that they do not end
 	older           bool          // it does not say that a user ends with its token
@@ -222,6 +223,9 @@ func (o *office) serve(ctx context.Context, bearer string, r *conclavev1.CallPat
 		return nil, nil
 	case "auth/token/renew-self":
 		o.renewals++
+		if o.mute {
+			return &conclavev1.CallPathResponse{}, nil
+		}
 		return auth("", o.extend(token, o.ttl)), nil
 	case "auth/token/revoke-self":
 		token.until = time.Time{}
@@ -515,5 +519,46 @@ func TestFromEnvironment(t *testing.T) {
 	}
 	if err := get(newOfficeScene(t, &office{}, login, 1)); !errors.Is(err, client.ErrUnauthenticated) || !strings.Contains(err.Error(), "others may read") {
 		t.Errorf("with a stored token that others may read: %v", err)
+	}
+	if err := os.Remove(stored); err != nil {
+		t.Fatal(err)
+	}
+	if err := get(newOfficeScene(t, &office{}, login, 1)); !errors.Is(err, client.ErrUnauthenticated) {
+		t.Errorf("with a stored token that is gone: %v", err)
+	}
+}
+
+// If a token was refused and no other one can be had, the call says why the login failed, and sends nothing without a token.
+func TestLoginThatFailsLater(t *testing.T) {
+	o := &office{ttl: time.Minute, most: time.Minute}
+	s := newOfficeScene(t, o, client.AppRole("r", "swordfish"), 1)
+	if err := get(s); err != nil {
+		t.Fatal(err)
+	}
+	o.revoke("token1")
+	o.meet("auth/approle/login", wrongSecret)
+	err := get(s)
+	if _, gets := s.nodes[0].counts(); !errors.Is(err, client.ErrUnauthenticated) || !strings.Contains(err.Error(), "invalid role or secret ID") || gets != 2 {
+		t.Errorf("after %d reads: %v", gets, err)
+	}
+	o.meet("auth/approle/login", nil)
+	if err := get(s); err != nil {
+		t.Errorf("when logins work again: %v", err)
+	}
+}
+
+// What a node says about a token must make sense. Otherwise nobody would know when the token ends.
+func TestStrangeAnswersAboutATokenInAFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(file, []byte("hvs.swordfish"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := newScene(t, func(c *client.Config) { c.Login = client.TokenFile(file) }, nil)
+	for _, strange := range []string{`{"ttl": "soon"}`, `[]`, `<html>`} {
+		s.nodes[0].answer = &conclavev1.CallPathResponse{Data: []byte(strange)}
+		err := get(s)
+		if _, gets := s.nodes[0].counts(); err == nil || gets > 0 || strings.Contains(err.Error(), "swordfish") {
+			t.Errorf("%s: %v, and %d reads", strange, err, gets)
+		}
 	}
 }

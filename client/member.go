@@ -40,7 +40,7 @@ func (m memberCheck) GetRequestMetadata(ctx context.Context, _ ...string) (map[s
 	if !told || m.now().Before(until) {
 		return nil, nil
 	}
-	if note := noteOf(ctx); note != nil && note.open {
+	if note := noteOf(ctx); note.open {
 		note.former.Store(true) // a token that the client has stays here; see bearer
 		return nil, nil
 	}
@@ -51,8 +51,8 @@ func (m memberCheck) GetRequestMetadata(ctx context.Context, _ ...string) (map[s
 
 // countsUntil tells until when the other end of a connection counts as a member; told is false if it does not say.
 func countsUntil(info credentials.AuthInfo) (until time.Time, told bool) {
-	secure, ok := info.(credentials.TLSInfo)
-	if !ok || len(secure.State.PeerCertificates) == 0 {
+	secure, _ := info.(credentials.TLSInfo)
+	if len(secure.State.PeerCertificates) == 0 {
 		return until, false
 	}
 	return vouched.Until(secure.State.PeerCertificates[0])
@@ -95,8 +95,8 @@ func (k *call) explainFormer(ctx context.Context, conn grpc.ClientConnInterface,
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
-	state, err := conclavev1.NewStatusClient(conn).Get(ctx, &conclavev1.GetStatusRequest{})
-	if err == nil && state.Sealed {
+	state, _ := conclavev1.NewStatusClient(conn).Get(ctx, &conclavev1.GetStatusRequest{}) // nil if it does not say
+	if state.GetSealed() {
 		e.Reason, e.cause, e.Message = ReasonSealed, nil, "this node is sealed"
 		e.Hint = "unseal it with conclave operator unseal, or ask another node"
 	}

@@ -11,11 +11,13 @@ import (
 	"math/big"
 	"net"
 	"net/url"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 
@@ -33,8 +35,9 @@ type certifiedNode struct {
 	mu     sync.Mutex
 	shown  *tls.Certificate
 	sealed bool
-	greets int // connections
-	tokens int // requests for the status that carried one
+	kept   conclavev1.Hindrance // from answering
+	greets int                  // connections
+	tokens int                  // requests for the status that carried one
 }
 
 func newCertified(t *testing.T, by tls.Certificate, until time.Time) *certifiedNode {
@@ -104,7 +107,7 @@ func (s certifiedStatus) Get(ctx context.Context, _ *conclavev1.GetStatusRequest
 	if md, _ := metadata.FromIncomingContext(ctx); len(md.Get("authorization")) > 0 {
 		s.n.tokens++
 	}
-	return &conclavev1.GetStatusResponse{Initialized: true, Sealed: s.n.sealed}, nil
+	return &conclavev1.GetStatusResponse{Initialized: true, Sealed: s.n.sealed, Hindrance: s.n.kept}, nil
 }
 
 // newMembers is a client of nodes that are members for a day.
@@ -128,6 +131,18 @@ func newMembers(t *testing.T, count int) (*client.Client, *stoppedClock, []*cert
 		}
 	})
 	return c, clock, nodes
+}
+
+// A status says what keeps a node from answering, if anything does.
+func TestHindrances(t *testing.T) {
+	c, _, nodes := newMembers(t, 1)
+	for kept, want := range map[conclavev1.Hindrance]string{conclavev1.Hindrance_HINDRANCE_UNSPECIFIED: "", conclavev1.Hindrance_HINDRANCE_NO_LEADER: client.HindranceNoLeader,
+		conclavev1.Hindrance_HINDRANCE_REMOVED: client.HindranceRemoved, conclavev1.Hindrance_HINDRANCE_AUDIT: client.HindranceAudit} {
+		nodes[0].kept = kept
+		if got, err := c.Status(t.Context()); err != nil || got.Hindrance != want || !got.Initialized || got.Sealed || got.Backups != nil {
+			t.Errorf("%v: %+v, %v", kept, got, err)
+		}
+	}
 }
 
 func (c *stoppedClock) pass(d time.Duration) {
@@ -172,8 +187,11 @@ func TestFormerMembersGetNoToken(t *testing.T) {
 	}
 
 	n.seal(true)
-	if err := read(c); !errors.Is(err, client.ErrSealed) {
+	if err := read(c); !errors.Is(err, client.ErrSealed) || !strings.HasPrefix(client.AsError(err).Hint, "unseal it") {
 		t.Errorf("a node that says that it is sealed: %v", err)
+	}
+	if _, err := c.Secrets.Put(t.Context(), "x", fields, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}}); !errors.Is(err, client.ErrSealed) {
+		t.Errorf("a write without a key to a node that says that it is sealed: %v", err)
 	}
 	n.seal(false)
 	n.certify(vouched.URL(clock.Now().Add(24 * time.Hour)))
@@ -190,6 +208,16 @@ func TestFormerMembersGetNoToken(t *testing.T) {
 	clock.pass(time.Second)
 	if err := read(c); err != nil {
 		t.Errorf("a good certificate after that: %v", err)
+	}
+}
+
+// A member that breaks off is not said to be sealed, whatever its status is a moment later.
+func TestMembersThatBreakOff(t *testing.T) {
+	c, _, nodes := newMembers(t, 1)
+	nodes[0].answerAlways(bare(codes.Unavailable))
+	nodes[0].seal(true)
+	if _, err := c.Secrets.Get(t.Context(), "x", client.GetOptions{}); !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrSealed) {
+		t.Errorf("got %v", err)
 	}
 }
 

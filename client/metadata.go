@@ -89,18 +89,16 @@ func (s Secrets) DeleteMetadata(ctx context.Context, path string, o WriteOptions
 
 func metadataFromProto(m *conclavev1.SecretMetadata, index uint64) Metadata {
 	out := Metadata{
-		Path:           m.GetPath(),
-		CurrentVersion: m.GetCurrentVersion(),
-		OldestVersion:  m.GetOldestVersion(),
-		MaxVersions:    m.GetMaxVersions(),
-		CASRequired:    m.GetCasRequired(),
-		CustomMetadata: m.GetCustomMetadata(),
-		CreatedAt:      timeFromProto(m.GetCreatedAt()),
-		UpdatedAt:      timeFromProto(m.GetUpdatedAt()),
-		Index:          index,
-	}
-	if m.GetDeleteVersionAfter() != nil {
-		out.DeleteVersionAfter = m.GetDeleteVersionAfter().AsDuration()
+		Path:               m.GetPath(),
+		CurrentVersion:     m.GetCurrentVersion(),
+		OldestVersion:      m.GetOldestVersion(),
+		MaxVersions:        m.GetMaxVersions(),
+		CASRequired:        m.GetCasRequired(),
+		DeleteVersionAfter: m.GetDeleteVersionAfter().AsDuration(),
+		CustomMetadata:     m.GetCustomMetadata(),
+		CreatedAt:          timeFromProto(m.GetCreatedAt()),
+		UpdatedAt:          timeFromProto(m.GetUpdatedAt()),
+		Index:              index,
 	}
 	for _, v := range m.GetVersions() {
 		out.Versions = append(out.Versions, versionFromProto(v))

@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -79,7 +81,7 @@ func (n *node) connection() (*grpc.ClientConn, error) {
 		n.shown.Store(nil)
 	}
 	if n.conn == nil {
-		conn, err := grpc.NewClient("passthrough:///"+n.address, n.options...)
+		conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(n.address), n.options...)
 		if err != nil {
 			return nil, fmt.Errorf("opening connection to %s: %w", n.address, err)
 		}
@@ -168,10 +170,10 @@ func withNote(ctx context.Context, open bool) (context.Context, *attemptNote) {
 	return context.WithValue(ctx, attemptKey{}, note), note
 }
 
-// noteOf returns the note of an attempt, or nil.
+// noteOf returns the note of an attempt. A call that gRPC makes by itself has none, and gets one that nobody reads.
 func noteOf(ctx context.Context) *attemptNote {
 	note, _ := ctx.Value(attemptKey{}).(*attemptNote)
-	return note
+	return cmp.Or(note, new(attemptNote))
 }
 
 // attemptNotes is a stats handler that fills in the note of an attempt.
@@ -179,9 +181,6 @@ type attemptNotes struct{}
 
 func (attemptNotes) HandleRPC(ctx context.Context, s stats.RPCStats) {
 	note := noteOf(ctx)
-	if note == nil {
-		return
-	}
 	switch s.(type) {
 	case *stats.OutHeader:
 		note.sent.Store(true)

@@ -32,6 +32,9 @@ type PathOptions struct {
 	Parameters map[string][]string
 	// Consistency of Read, List and Scan.
 	Consistency Consistency
+	// Lasting is for what ends with the token that it was made by, such as a user of a
+	// database: with Config.Login, that token has much of its life before it.
+	Lasting bool
 	WriteOptions
 }
 
@@ -145,7 +148,7 @@ func (p Paths) call(ctx context.Context, activity string, verb conclavev1.Verb, 
 	if verb == conclavev1.Verb_VERB_READ || verb == conclavev1.Verb_VERB_LIST || verb == conclavev1.Verb_VERB_SCAN {
 		k = call{activity: activity, effect: reads}
 	}
-	k.outside = true
+	k.outside, k.lasting = true, o.Lasting
 	raw, err := encodeBody(body)
 	if err != nil {
 		return nil, &Error{Activity: activity, Reason: ReasonInvalid, Outcome: OutcomeNotDone, Message: err.Error()}

@@ -2,14 +2,23 @@ package client_test
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"maps"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+
 	"github.com/conclave-secrets/conclave/client"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // The version at a time is the newest that was made by then, to the instant.
@@ -20,6 +29,11 @@ func TestVersionAtATime(t *testing.T) {
 		if v, ok := m.At(when); v.Number != want || ok != (want != 0) {
 			t.Errorf("at %v: version %d, %v, want %d", when, v.Number, ok, want)
 		}
+	}
+	turned := client.Metadata{Versions: slices.Clone(m.Versions)}
+	slices.Reverse(turned.Versions)
+	if v, ok := turned.At(at(9)); v.Number != 4 || !ok {
+		t.Errorf("with the newest first: version %d, %v", v.Number, ok)
 	}
 	for index, want := range map[uint64]uint64{4: 0, 5: 2, 6: 2, 7: 3, 8: 3, 9: 4, 10: 4} {
 		if v, ok := m.AtIndex(index); v.Number != want || ok != (want != 0) {
@@ -47,9 +61,32 @@ func TestTimeIsOver(t *testing.T) {
 		_, err := s.Secrets.Get(ctx, "a", client.GetOptions{})
 		cancel()
 		message, hint, _ := strings.Cut(c.want, "|")
-		if e := client.AsError(err); e == nil || !strings.Contains(e.Message, message) || !strings.HasPrefix(e.Hint, hint) || e.Outcome != client.OutcomeNotDone {
+		if e := client.AsError(err); e == nil || !strings.Contains(e.Message, message) || !strings.HasPrefix(e.Hint, hint) || e.Outcome != client.OutcomeNotDone || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s: %+v", name, e)
 		}
+	}
+}
+
+// A call that its caller ends says why, and that nothing was done.
+func TestCallerEndsTheCall(t *testing.T) {
+	for want, cause := range map[string]error{"the call was cancelled": context.Canceled, "the call was ended: the user has left": errors.New("the user has left")} {
+		s := newScene(t, nil, nil)
+		ctx, cancel := context.WithCancelCause(t.Context())
+		s.nodes[0].answerAlways(func(ctx context.Context) error { cancel(cause); return hang(ctx) })
+		_, err := s.Secrets.Get(ctx, "a", client.GetOptions{})
+		if e := client.AsError(err); e == nil || e.Message != want || e.Reason != client.ReasonEnded || e.Outcome != client.OutcomeNotDone || !errors.Is(err, cause) {
+			t.Errorf("got %+v, want %s", e, want)
+		}
+	}
+}
+
+// However long there is no leader, a call goes on asking, every two seconds at least.
+func TestLongWaitForALeader(t *testing.T) {
+	s := newScene(t, func(cfg *client.Config) { cfg.RetryFor = 2 * time.Minute }, nil)
+	s.nodes[0].answerAlways(noLeader)
+	err := get(s)
+	if n := len(s.clock.waits); !errors.Is(err, client.ErrNoLeader) || n < 70 || n > 90 || s.clock.waits[n-1] != 1500*time.Millisecond {
+		t.Errorf("%v, after %v", err, s.clock.waits)
 	}
 }
 
@@ -61,26 +98,100 @@ func TestNoTimeLimit(t *testing.T) {
 	}
 }
 
+// writes are all that change something, by what they do. Those at the end take no options.
+func writes(s *scene, o client.WriteOptions) (withOptions, without map[string]func(context.Context) error) {
+	return map[string]func(context.Context) error{
+			"put": func(context.Context) error { return put(s, client.PutOptions{WriteOptions: o}) },
+			"write": func(ctx context.Context) error {
+				_, err := s.Paths.Write(ctx, "a", nil, client.PathOptions{WriteOptions: o})
+				return err
+			},
+			"delete":   func(ctx context.Context) error { _, err := s.Secrets.Delete(ctx, "a", nil, o); return err },
+			"undelete": func(ctx context.Context) error { _, err := s.Secrets.Undelete(ctx, "a", []uint64{1}, o); return err },
+			"destroy":  func(ctx context.Context) error { _, err := s.Secrets.Destroy(ctx, "a", []uint64{1}, o); return err },
+			"roll back": func(ctx context.Context) error {
+				_, err := s.Secrets.Rollback(ctx, "a", 1, client.PutOptions{WriteOptions: o})
+				return err
+			},
+			"put metadata": func(ctx context.Context) error {
+				_, err := s.Secrets.PutMetadata(ctx, "a", client.MetadataChange{WriteOptions: o})
+				return err
+			},
+			"delete metadata": func(ctx context.Context) error { _, err := s.Secrets.DeleteMetadata(ctx, "a", o); return err },
+			"grant": func(ctx context.Context) error {
+				_, err := s.Leases.Grant(ctx, client.LeaseRequest{WriteOptions: o})
+				return err
+			},
+			"renew":         func(ctx context.Context) error { _, err := s.Leases.Renew(ctx, "a", 0, o); return err },
+			"revoke":        func(ctx context.Context) error { _, err := s.Leases.Revoke(ctx, "a", o); return err },
+			"revoke prefix": func(ctx context.Context) error { _, err := s.Leases.RevokePrefix(ctx, "a", o); return err },
+		}, map[string]func(context.Context) error{
+			"join token":    func(ctx context.Context) error { _, err := s.Operator.CreateJoinToken(ctx, 0); return err },
+			"authority":     func(ctx context.Context) error { _, err := s.Operator.BeginAuthority(ctx); return err },
+			"adopt":         func(ctx context.Context) error { _, err := s.Snapshots.Adopt(ctx); return err },
+			"make a user":   func(ctx context.Context) error { _, err := s.Databases.Make(ctx, "", "app"); return err },
+			"rotate a user": func(ctx context.Context) error { _, err := s.Databases.Rotate(ctx, "", "app", false); return err },
+			"report nothing": func(ctx context.Context) error {
+				_, err := s.Findings.Report(ctx, "x", nil, client.ReportOptions{})
+				return err
+			},
+		}
+}
+
 // Who gives an idempotency key and switches it off means one of the two. Nothing is sent before that is clear.
 func TestBothKeys(t *testing.T) {
-	both := client.WriteOptions{IdempotencyKey: "mine", NoIdempotencyKey: true}
 	s := newScene(t, nil, nil)
-	s.nodes[0].always = func(context.Context) error { t.Error("it was sent"); return nil }
-	ctx := t.Context()
-	for name, do := range map[string]func() error{
-		"put": func() error { return put(s, client.PutOptions{WriteOptions: both}) },
-		"write": func() error {
-			_, err := s.Paths.Write(ctx, "a", nil, client.PathOptions{WriteOptions: both})
-			return err
-		},
-		"grant":         func() error { _, err := s.Leases.Grant(ctx, client.LeaseRequest{WriteOptions: both}); return err },
-		"renew":         func() error { _, err := s.Leases.Renew(ctx, "a", 0, both); return err },
-		"revoke":        func() error { _, err := s.Leases.Revoke(ctx, "a", both); return err },
-		"revoke prefix": func() error { _, err := s.Leases.RevokePrefix(ctx, "a", both); return err },
-	} {
-		if err := do(); err == nil || !strings.Contains(err.Error(), "given and switched off") {
+	s.nodes[0].answerAlways(func(context.Context) error { t.Error("it was sent"); return nil })
+	all, _ := writes(s, client.WriteOptions{IdempotencyKey: "mine", NoIdempotencyKey: true})
+	for name, do := range all {
+		if err := do(t.Context()); err == nil || !strings.Contains(err.Error(), "given and switched off") {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+// A write whose idempotency key cannot be drawn is not sent: with a key that others have, it would get their answer.
+func TestWritesWithoutRandomness(t *testing.T) {
+	s := newScene(t, func(cfg *client.Config) { cfg.Entropy = strings.NewReader("") }, nil)
+	s.nodes[0].answerAlways(func(context.Context) error { t.Error("it was sent"); return nil })
+	all, more := writes(s, client.WriteOptions{})
+	maps.Copy(all, more)
+	for name, do := range all {
+		if err := do(t.Context()); err == nil || !strings.Contains(err.Error(), "drawing an idempotency key") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// A client may bring its own settings of TLS, or its own connections, or ask for one node by its name.
+func TestOwnConnections(t *testing.T) {
+	dialed := 0
+	var pem []byte
+	for name, c := range map[string]struct {
+		change func(*client.Config)
+		want   string
+	}{
+		"its own TLS": {func(cfg *client.Config) {
+			pem, cfg.CAPEM = cfg.CAPEM, nil
+			cfg.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
+			cfg.TLS.RootCAs.AppendCertsFromPEM(pem)
+		}, ""},
+		"no authority": {func(cfg *client.Config) { cfg.CAPEM, cfg.TLS = nil, &tls.Config{RootCAs: x509.NewCertPool()} }, "certificate"},
+		"its own connections": {func(cfg *client.Config) {
+			cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				dialed++
+				return (&net.Dialer{}).DialContext(ctx, "tcp", address)
+			}
+		}, ""},
+		"a node of another name": {func(cfg *client.Config) { cfg.NodeID = "n2" }, "n2.node.conclave"},
+	} {
+		s := newScene(t, func(cfg *client.Config) { cfg.RetryFor = -1; c.change(cfg) }, nil)
+		if err := get(s); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", name, err, c.want)
+		}
+	}
+	if dialed != 1 {
+		t.Errorf("its own connections are made %d times", dialed)
 	}
 }
 
@@ -89,13 +200,18 @@ func TestBadCredentialFiles(t *testing.T) {
 	dir := t.TempDir()
 	for name, c := range map[string]struct{ text, want string }{
 		"empty":   {" \n", "is empty"},
+		"missing": {"hvs.swordfish", "no such file"},
 		"long":    {strings.Repeat("swordfish", 8000), "is longer than"},
 		"strange": {"hvs.swordfish\x00\x01", ""},
+		"binary":  {"hvs.swordfish\xff", "reading a credential in "},
 		"lines":   {"hvs.swordfish\nhvs.another", ""},
 	} {
 		file := filepath.Join(dir, name)
 		if err := os.WriteFile(file, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
+		}
+		if name == "missing" {
+			file += ".none"
 		}
 		o := &office{}
 		s := newOfficeScene(t, o, client.TokenFile(file), 1)
@@ -106,6 +222,189 @@ func TestBadCredentialFiles(t *testing.T) {
 		if len(s.nodes[0].calls) > 0 {
 			t.Errorf("%s: it was sent", name)
 		}
+	}
+}
+
+// Blanks around a credential do not count, up to the largest size of a file.
+func TestLargestCredentialFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(file, []byte("token1"+strings.Repeat("\n", 64<<10-6)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	o := &office{}
+	s := newOfficeScene(t, o, client.TokenFile(file), 1)
+	o.issue(o.tokens, "token", nil, time.Minute, time.Hour)
+	if err := get(s); err != nil {
+		t.Error(err)
+	}
+}
+
+// What a node says to a login is told as what it is: wrong credentials, with a hint, or something that has nothing to do with them.
+func TestLoginsThatFail(t *testing.T) {
+	for name, c := range map[string]struct {
+		says   reply
+		reason client.Reason
+		hint   string
+	}{
+		"wrong credentials": {wrongSecret, client.ReasonUnauthenticated, "Check the credentials"},
+		"a refusal":         {denied, client.ReasonUnauthenticated, "Check the credentials"},
+		"a sealed node":     {sealed, client.ReasonSealed, "Unseal it."},
+		"a full disk":       {diskFull, client.ReasonDiskFull, ""},
+	} {
+		o := &office{}
+		s := newOfficeScene(t, o, client.AppRole("r", "swordfish"), 1)
+		o.meet(loginPath, c.says)
+		if e := client.AsError(get(s)); e == nil || e.Reason != c.reason || !strings.HasPrefix(e.Hint, c.hint) || (c.hint == "") != (e.Hint == "") {
+			t.Errorf("%s: %+v", name, e)
+		}
+	}
+	for name, answer := range map[string]*conclavev1.CallPathResponse{"nothing": {}, "an empty token": {Auth: &conclavev1.PathAuth{}}} {
+		s := newScene(t, func(cfg *client.Config) { cfg.Token, cfg.Login = client.Token{}, client.AppRole("r", "s") }, nil)
+		s.nodes[0].answer = answer
+		if err := get(s); !errors.Is(err, client.ErrUnauthenticated) || !strings.Contains(err.Error(), "the answer of auth/approle holds no token") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	file := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(file, []byte("token1"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	o := &office{}
+	s := newOfficeScene(t, o, client.TokenFile(file), 1)
+	o.issue(o.tokens, "token", nil, time.Minute, time.Hour)
+	o.meet("auth/token/lookup-self", diskFull)
+	if e := client.AsError(get(s)); e == nil || e.Reason != client.ReasonDiskFull {
+		t.Errorf("a token that nobody can look at now: %+v", e)
+	}
+}
+
+// A node that is named twice is asked once.
+func TestNodeNamedTwice(t *testing.T) {
+	s := newScene(t, func(cfg *client.Config) { cfg.Addresses = append(cfg.Addresses, cfg.Addresses...) }, nil)
+	s.nodes[0].answerAlways(sealed)
+	if _, gets := s.nodes[0].counts(); !errors.Is(get(s), client.ErrSealed) || gets != 0 {
+		t.Errorf("it was asked %d times before", gets)
+	}
+	if _, gets := s.nodes[0].counts(); gets != 1 {
+		t.Errorf("it was asked %d times", gets)
+	}
+}
+
+// A refusal is an error of each call, and comes with no answer.
+func TestRefusalsOfAllCalls(t *testing.T) {
+	s := newScene(t, nil, nil)
+	s.nodes[0].answerAlways(denied)
+	all, more := writes(s, client.WriteOptions{})
+	maps.Copy(all, more)
+	all["read a password"] = func(ctx context.Context) error {
+		_, err := s.Databases.Static(ctx, "", "app", client.Consistency{})
+		return err
+	}
+	for name, do := range all {
+		if err := do(t.Context()); client.AsError(err) == nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// Requests by path may wait for a system outside. Without a limit for all of the call there is none for one attempt.
+func TestSlowSystemsOutside(t *testing.T) {
+	s := newScene(t, func(cfg *client.Config) { cfg.Timeout, cfg.AttemptTimeout = -1, 50*time.Millisecond }, nil)
+	s.nodes[0].answerAlways(func(ctx context.Context) error {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(150 * time.Millisecond):
+			return nil
+		}
+	})
+	if _, err := s.Paths.Read(t.Context(), "database/creds/app", client.PathOptions{}); err != nil || len(s.nodes[0].calls) != 1 {
+		t.Errorf("%v, after %d attempts", err, len(s.nodes[0].calls))
+	}
+}
+
+// Looks do nothing, so one that breaks off was not done, and nobody has to find out what became of it.
+func TestLooksThatBreakOff(t *testing.T) {
+	s := newScene(t, func(cfg *client.Config) { cfg.Timeout, cfg.RetryFor = time.Second, -1 }, nil)
+	s.nodes[0].answerAlways(bare(codes.Unavailable))
+	for name, look := range map[string]func(context.Context, string, client.PathOptions) (*client.Answer, error){"read": s.Paths.Read, "list": s.Paths.List, "scan": s.Paths.Scan} {
+		if _, err := look(t.Context(), "a", client.PathOptions{}); client.AsError(err) == nil || client.AsError(err).Outcome != client.OutcomeNotDone {
+			t.Errorf("%s: %+v", name, client.AsError(err))
+		}
+	}
+}
+
+// Only the zero value holds nothing: an empty text is one.
+func TestZeroValues(t *testing.T) {
+	if !(client.Value{}).IsZero() || client.Text("").IsZero() || client.Text("a").IsZero() || client.JSON([]byte("1")).IsZero() || client.Binary(nil).IsZero() {
+		t.Error("a value is taken for another one")
+	}
+}
+
+// Who may not do something is not helped by another login.
+func TestRefusalsNeedNoLogin(t *testing.T) {
+	o := &office{ttl: time.Minute, most: time.Minute}
+	s := newOfficeScene(t, o, client.AppRole("r", "swordfish"), 1)
+	s.nodes[0].answerAlways(denied)
+	if err := get(s); !errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrUnauthenticated) || o.logins != 1 {
+		t.Errorf("%v, after %d logins", err, o.logins)
+	}
+}
+
+// Where one node is too old for a call and the others are sealed, waiting does not help.
+func TestNobodyWaitsForOldNodes(t *testing.T) {
+	s := newScene(t, nil, nil, nil)
+	s.nodes[0].answerAlways(bare(codes.Unimplemented))
+	s.nodes[1].answerAlways(sealed)
+	if err := get(s); !errors.Is(err, client.ErrSealed) || len(s.clock.waits) > 0 {
+		t.Errorf("%v, after %d waits", err, len(s.clock.waits))
+	}
+}
+
+// What ends with its token is made under one that has much of its life before it, if that is said.
+func TestLastingRequests(t *testing.T) {
+	for lasting, want := range map[bool]time.Duration{true: time.Minute, false: 15 * time.Second} {
+		o := &office{ttl: time.Minute, most: time.Minute, user: time.Hour}
+		s := newOfficeScene(t, o, client.AppRole("r", "swordfish"), 1)
+		if err := get(s); err != nil {
+			t.Fatal(err)
+		}
+		o.meet(loginPath, wrongSecret)
+		o.clock.pass(45*time.Second, 1)
+		o.meet(loginPath, nil)
+		if made, err := s.Paths.Read(t.Context(), "database/creds/app", client.PathOptions{Lasting: lasting}); err != nil || made.LeaseDuration != want {
+			t.Errorf("lasting %v: %+v, %v, want %v", lasting, made, err, want)
+		}
+	}
+}
+
+// A login takes no token with it, also if there is one.
+func TestLoginsCarryNoToken(t *testing.T) {
+	o := &office{ttl: time.Minute, most: time.Minute}
+	s := newOfficeScene(t, o, client.AppRole("r", "swordfish"), 1)
+	o.meet(loginPath, func(ctx context.Context) error {
+		if md, _ := metadata.FromIncomingContext(ctx); len(md.Get("authorization")) > 0 {
+			t.Error("it has one")
+		}
+		return nil
+	})
+	if err := get(s); err != nil {
+		t.Error(err)
+	}
+}
+
+// A request has all its parameters, and its answer no more than what came.
+func TestParameters(t *testing.T) {
+	s := newScene(t, nil, nil)
+	answer, err := s.Paths.Read(t.Context(), "a", client.PathOptions{Parameters: map[string][]string{"a": {"1"}, "b": {"2", "3"}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if answer.Wrap != nil || answer.Auth != nil || !answer.Data.IsZero() {
+		t.Errorf("an empty answer is %+v", answer)
+	}
+	if got := s.nodes[0].calls[0].Parameters; len(got) != 2 || strings.Join(got["a"].GetValues(), " ") != "1" || strings.Join(got["b"].GetValues(), " ") != "2 3" {
+		t.Errorf("sent %v", got)
 	}
 }
 
@@ -130,6 +429,8 @@ func TestBadConfigurations(t *testing.T) {
 		"no PEM certificate in the given text":                {Addresses: []string{"a:1"}, CAPEM: []byte("x")},
 		`address "a:b:c" is not HOST:PORT`:                    {Addresses: []string{"a:b:c"}},
 		`address ":8210" is not HOST:PORT`:                    {Addresses: []string{":8210"}},
+		`address "" is not HOST:PORT`:                         {Addresses: []string{""}},
+		`address "[]" is not HOST:PORT`:                       {Addresses: []string{"[]"}},
 		`address "https://a:8210" is not HOST:PORT but a URL`: {Addresses: []string{"https://a:8210"}},
 	} {
 		c, err := client.New(cfg)

@@ -16,13 +16,7 @@ func (e *textError) Error() string { return e.field + " is not valid UTF-8" }
 
 // unsendable returns what keeps a request from being encoded, or nil. It is
 // asked after a call has failed, so that a good request pays nothing.
-func unsendable(request any) *textError {
-	m, ok := request.(proto.Message)
-	if !ok {
-		return nil
-	}
-	return badText(m.ProtoReflect())
-}
+func unsendable(request proto.Message) *textError { return badText(request.ProtoReflect()) }
 
 // badText looks for a text that is not UTF-8 in a message and all it holds.
 func badText(m protoreflect.Message) (found *textError) {
@@ -30,7 +24,7 @@ func badText(m protoreflect.Message) (found *textError) {
 		switch {
 		case f.IsMap():
 			v.Map().Range(func(key protoreflect.MapKey, value protoreflect.Value) bool {
-				if f.MapKey().Kind() == protoreflect.StringKind && !utf8.ValidString(key.String()) {
+				if !utf8.ValidString(key.String()) {
 					found = &textError{"a name in " + f.TextName()}
 				} else {
 					found = badValue(f.MapValue(), value, "a value in "+f.TextName())

@@ -55,7 +55,7 @@ type bearer struct{ token Token }
 
 // GetRequestMetadata implements credentials.PerRPCCredentials. gRPC calls it after memberCheck has looked at the node.
 func (b bearer) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
-	if note := noteOf(ctx); note != nil && note.former.Load() {
+	if noteOf(ctx).former.Load() {
 		return nil, nil
 	}
 	return map[string]string{"authorization": "Bearer " + b.token.Reveal()}, nil

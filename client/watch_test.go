@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -81,7 +82,7 @@ func TestWatchGoesOn(t *testing.T) {
 		{changes: []*conclavev1.SecretChange{changed(1, 10), changed(2, 20), changed(2, 25)}, end: gone},
 		{end: gone},
 	}
-	s.nodes[1].watched.streams = []stream{{changes: []*conclavev1.SecretChange{{Index: 30, Gone: true}, changed(3, 40)}, end: nil}}
+	s.nodes[1].watched.streams = []stream{{changes: []*conclavev1.SecretChange{{Index: 30, Gone: true, Version: &conclavev1.VersionInfo{Version: 2}}, changed(3, 40)}, end: nil}}
 	var told []string
 	var end error
 	for c, err := range s.Secrets.Watch(t.Context(), "app/db", client.WatchOptions{}) {
@@ -89,7 +90,7 @@ func TestWatchGoesOn(t *testing.T) {
 			told = append(told, fmt.Sprintf("%d at %d gone %v", c.Version.Number, c.Index, c.Gone))
 		}
 	}
-	if want := []string{"1 at 10 gone false", "2 at 20 gone false", "0 at 30 gone true", "3 at 40 gone false"}; !slices.Equal(told, want) {
+	if want := []string{"1 at 10 gone false", "2 at 20 gone false", "2 at 30 gone true", "3 at 40 gone false"}; !slices.Equal(told, want) {
 		t.Errorf("told %q, want %q", told, want)
 	}
 	if !errors.Is(end, client.ErrUnauthenticated) {
@@ -153,6 +154,19 @@ func TestWatchOutlivesItsToken(t *testing.T) {
 	}
 	if o.logins != 2 || !slices.Equal(s.nodes[0].watched.after, []uint64{0, 10}) {
 		t.Errorf("%d logins, streams after %d", o.logins, s.nodes[0].watched.after)
+	}
+}
+
+// Without a login, a watch ends with its token, and says so.
+func TestWatchEndsWithItsToken(t *testing.T) {
+	s := newScene(t, nil, nil)
+	s.nodes[0].watched.streams = []stream{{changes: []*conclavev1.SecretChange{changed(1, 10)}, end: status.Error(codes.Unauthenticated, "the token has ended")}}
+	var end error
+	for _, err := range s.Secrets.Watch(t.Context(), "app/db", client.WatchOptions{}) {
+		end = err
+	}
+	if !errors.Is(end, client.ErrUnauthenticated) || !strings.Contains(end.Error(), "the token has ended") || len(s.nodes[0].watched.after) != 1 {
+		t.Errorf("it ends with %v after %d streams", end, len(s.nodes[0].watched.after))
 	}
 }
 

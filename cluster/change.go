@@ -108,13 +108,14 @@ const (
 // is no leader, another change was faster, or nobody knows what became of it,
 // until ctx ends. That is safe, because every change can be repeated.
 func (n *Node) Change(ctx context.Context, c Change) error {
-	var unclear bool // an earlier attempt may have been carried out
+	why := ErrNoLeader // there is no answer yet
 	began := n.cfg.Clock.Monotonic()
 	for {
 		l, err := n.leadership.wait(ctx, n.stop)
 		if err != nil {
-			return fmt.Errorf("changing the cluster: %w: %w", ErrNoLeader, err)
+			return fmt.Errorf("changing the cluster: %w: %w", why, err)
 		}
+		unclear := errors.Is(why, fsm.ErrUnknown) // an earlier attempt may have been carried out
 		if l.office != nil {
 			err = n.carryOut(ctx, c)
 		} else {
@@ -123,15 +124,13 @@ func (n *Node) Change(ctx context.Context, c Change) error {
 		if unclear && c.Kind == ChangeRemove && errors.Is(err, ErrUnknownMember) {
 			return nil // the earlier attempt removed it
 		}
-		if settles(err) && n.cfg.Clock.Monotonic()-began < changeSettle {
-			n.leadership.pause(ctx, l, changePause)
-			continue
-		}
 		again := errors.Is(err, ErrNotLeader) || errors.Is(err, ErrMembershipMoved) || errors.Is(err, fsm.ErrUnknown)
-		if !again || ctx.Err() != nil {
+		if !again && !(settles(err) && n.cfg.Clock.Monotonic()-began < changeSettle) {
 			return err
 		}
-		unclear = unclear || errors.Is(err, fsm.ErrUnknown)
+		if !unclear {
+			why = err
+		}
 		n.leadership.pause(ctx, l, changePause)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // Any node can be asked to change the cluster; the leader does it, and a leader
@@ -100,6 +101,30 @@ func TestLostAnswersToChanges(t *testing.T) {
 	}
 }
 
+// Who runs out of time is told that the change may have been made if the answer to any attempt was lost, and otherwise that it was not.
+func TestChangesThatRunOutOfTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		asked := 0
+		c := clustertest.New(t, 1, 3, func(cfg *cluster.Config) {
+			cfg.NoPromotion, cfg.Transport = true, deaf{cfg.Transport, &asked}
+		})
+		defer c.Close()
+		leader, follower := c.Leader(), c.Follower()
+		adds := cluster.Change{Kind: cluster.ChangeAdd, ID: "n9", Address: "n9"}
+		err := follower.Node.Change(timeout(30*time.Millisecond), adds)
+		if !errors.Is(err, fsm.ErrUnknown) || errors.Is(err, fsm.ErrNotDone) || asked != 1 || !has(leader, "n9") {
+			t.Errorf("after %d attempts, of which the first was carried out: %v", asked, err)
+		}
+		for _, r := range others(c, follower) {
+			c.Kill(r)
+		}
+		<-time.After(time.Second)
+		if err := follower.Node.Change(timeout(time.Second), adds); !errors.Is(err, cluster.ErrNoLeader) || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, fsm.ErrUnknown) {
+			t.Errorf("without a leader: %v", err)
+		}
+	})
+}
+
 // The leadership goes to whoever is named, or to anybody else. What no release knows is refused, and a stranger's removal is, at
 // once.
 func TestChangesOfLeadership(t *testing.T) {
@@ -126,6 +151,50 @@ func TestChangesOfLeadership(t *testing.T) {
 		}
 		if err := c.Follower().Node.Change(timeout(10*time.Second), cluster.Change{Kind: 99, ID: "n1"}); err == nil {
 			t.Error("a change of a kind that nobody knows was made")
+		}
+	})
+}
+
+// forgetful is a line on which the answer to the first change is lost, and that to the second comes from a node that leads no more.
+type forgetful struct{ deaf }
+
+func (f forgetful) Change(ctx context.Context, to cluster.Peer, c cluster.Change) (cluster.ChangeAnswer, error) {
+	if *f.asked == 1 {
+		*f.asked++
+		return cluster.ChangeAnswer{Code: 2, Text: "not the leader"}, nil
+	}
+	return f.deaf.Change(ctx, to, c)
+}
+
+// That a removal may have been made is not forgotten when a later attempt was certainly none.
+func TestRemovalsThatWereMadeLongAgo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		asked := 0
+		c := clustertest.New(t, 2, 4, func(cfg *cluster.Config) { cfg.Transport = forgetful{deaf{cfg.Transport, &asked}} })
+		defer c.Close()
+		leader, gone := c.Leader(), ""
+		for _, r := range others(c, leader, c.Follower()) {
+			gone = r.ID
+		}
+		if err := c.Follower().Node.Change(timeout(10*time.Second), cluster.Change{Kind: cluster.ChangeRemove, ID: gone}); err != nil || asked != 3 || has(leader, gone) {
+			t.Errorf("asked for %d times, it ends with %v, and %s is a member: %v", asked, err, gone, has(leader, gone))
+		}
+	})
+}
+
+// Who does not lead makes no change, and takes none for made: not even that it leads.
+func TestFollowersChangeNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 3, 3, nil)
+		defer c.Close()
+		f := c.Follower()
+		for _, change := range []cluster.Change{
+			{Kind: cluster.ChangeLeader, ID: f.ID}, {Kind: cluster.ChangeLeader}, {Kind: cluster.ChangeRemove, ID: f.ID}, {Kind: cluster.ChangeAdd, ID: "n9", Address: "n9"}, {Kind: cluster.ChangeLearn, ID: "n1"},
+		} {
+			answer, err := c.Network.Transport("asks").Change(timeout(time.Second), cluster.Peer{ID: f.ID, Address: f.ID}, change)
+			if err != nil || !errors.Is(answer.Err(), cluster.ErrNotLeader) {
+				t.Errorf("%+v: %v, %v", change, answer.Err(), err)
+			}
 		}
 	})
 }

@@ -137,7 +137,7 @@ func (t *tally) after(bytes int64) (index uint64, left int64, exact bool) {
 	defer t.mu.Unlock()
 	for i, s := range t.steps {
 		if left = bytes - (t.total - s.total); left >= 0 {
-			return s.index, left, i > 0
+			return s.index, left, i > 0 || s.index == 0 // no entry is before the first
 		}
 	}
 	if n := len(t.steps); n > 0 {

@@ -26,6 +26,7 @@ func TestMayGo(t *testing.T) {
 		"one of three":            {voter("x", after, 0), []Member{voter("a", 0, 0), voter("b", 0, 0)}, 3, errFewLeft},
 		"one of three, two do":    {voter("x", after, 0), []Member{voter("a", 0, 0), voter("b", 0, 0)}, 2, nil},
 		"the rest lags":           {voter("x", after, 0), []Member{voter("a", 0, 0), voter("b", 0, 0), voter("c", 0, 999), voter("d", 0, 999)}, 3, errRestWeak},
+		"the rest nearly lags":    {voter("x", after, 0), []Member{voter("a", 0, 0), voter("b", 0, 0), voter("c", 0, 256), voter("d", 0, 257)}, 3, nil},
 		"the rest is quiet":       {voter("x", after, 0), []Member{voter("a", 0, 0), voter("b", 0, 0), voter("c", time.Second, 0), voter("d", time.Second, 0)}, 3, errRestWeak},
 		"non-voter at minimum":    {Member{Peer: Peer{ID: "x"}}, []Member{voter("a", 0, 0), voter("b", 0, 0), voter("c", 0, 0)}, 3, nil},
 		"non-voter and a dead":    {Member{Peer: Peer{ID: "x"}}, []Member{voter("y", after, 0), voter("b", 0, 0)}, 1, errManyDead},

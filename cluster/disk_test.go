@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // diskClock is the bubble's time, run at a rate, with time added in one go.
@@ -165,5 +167,39 @@ func TestL8FirstErrorIsFinal(t *testing.T) {
 	}
 	if told, _ := h.seen(); tried != 1 || len(told) != 1 || !errors.Is(told[0], broken) {
 		t.Errorf("tried %d times, told %v", tried, told)
+	}
+}
+
+// A look that comes when the write has just ended blames nobody, however much time passes.
+func TestLateLooksAtTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, _, h := newTestDisk(1)
+		w := k.begin("storing entry 7")
+		k.end(w)
+		k.look(w)
+		<-time.After(time.Minute)
+		if told, _ := h.seen(); told != nil {
+			t.Errorf("halted for %v", told)
+		}
+	})
+}
+
+// ordered is a log that says whether it takes entries in order alone.
+type ordered struct {
+	raft.LogStore
+	is bool
+}
+
+func (o ordered) IsMonotonic() bool { return o.is }
+
+// The library hears of the log what the log says of itself: it would have one that takes entries in order alone take a gap otherwise.
+func TestLogsSayWhetherTheyAreOrdered(t *testing.T) {
+	for want, log := range map[bool]raft.LogStore{true: ordered{is: true}, false: ordered{}} {
+		if e := newEntries(&watchedLog{LogStore: log}); e.IsMonotonic() != want {
+			t.Errorf("it says %v, and the library hears %v", want, !want)
+		}
+	}
+	if newEntries(&watchedLog{LogStore: struct{ raft.LogStore }{}}).IsMonotonic() || newEntries(struct{ raft.LogStore }{}).IsMonotonic() {
+		t.Error("a log that says nothing is in order")
 	}
 }

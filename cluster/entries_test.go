@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"errors"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -84,4 +85,146 @@ func TestNothingIsStoredWithoutItsData(t *testing.T) {
 	}()
 	e := newEntries(raft.NewInmemStore())
 	stored(t, e, &raft.Log{Index: 1, Term: 1, Data: onDisk})
+}
+
+// Whatever was stored, replaced by another leader, and cut at its beginning: who reads an entry, now or from what it was handed long
+// ago, gets that very entry with its data, or learns that it is gone.
+func TestEntriesAreNeverMixedUp(t *testing.T) {
+	data := bytes.Repeat([]byte("0123456789"), 150<<10)
+	for seed := range uint64(150) {
+		dice := rand.New(rand.NewPCG(seed, 5))
+		store := raft.NewInmemStore()
+		e := newEntries(store)
+		e.cut = func(to, _ uint64) (uint64, error) { return to, nil }
+		first, last, term := uint64(1), uint64(0), uint64(1)
+		is := map[uint64]*raft.Log{}
+		var held []*raft.Log
+		for range 150 {
+			switch n := dice.IntN(20); {
+			case n < 8 || last < first: // entries come, large and small
+				var logs []*raft.Log
+				for range 1 + dice.IntN(4) {
+					last++
+					from, size := dice.IntN(10), dice.IntN(2*bulkyEntry)
+					if dice.IntN(4) == 0 {
+						size = dice.IntN(len(data) - 10)
+					}
+					l := &raft.Log{Index: last, Term: term, Data: data[from : from+size]}
+					is[last] = l
+					logs = append(logs, l)
+				}
+				stored(t, e, logs...)
+			case n == 8: // the end is in conflict with the next leader's
+				term++
+				from := first + dice.Uint64N(last-first+1)
+				if err := e.DeleteRange(from, last); err != nil {
+					t.Fatal(err)
+				}
+				last = from - 1
+			case n == 9 && last > first: // a snapshot covers the beginning
+				to := first + dice.Uint64N(last-first)
+				if err := e.DeleteRange(first, to); err != nil {
+					t.Fatal(err)
+				}
+				first = to + 1
+			case n == 10 && dice.IntN(4) == 0: // the node starts again
+				e = newEntries(store)
+				e.cut = func(to, _ uint64) (uint64, error) { return to, nil }
+			case n == 11 && dice.IntN(4) == 0: // a snapshot covers more than there was
+				if err := e.DeleteRange(first, last); err != nil {
+					t.Fatal(err)
+				}
+				last += 1 + dice.Uint64N(3)
+				first = last + 1
+			default:
+				l := new(raft.Log)
+				index := 1 + dice.Uint64N(last+2)
+				err := e.GetLog(index, l)
+				if there := index >= first && index <= last; (err == nil) != there || there && (l.Index != index || l.Term != is[index].Term) {
+					t.Fatalf("seed %d: of %d to %d, entry %d is %d of term %d: %v", seed, first, last, index, l.Index, l.Term, err)
+				}
+				if err == nil {
+					held = append(held, l)
+				}
+			}
+			if len(held) == 0 {
+				continue
+			}
+			from := dice.IntN(len(held))
+			taken, err := e.take(held[from:])
+			if len(taken) == 0 && err == nil {
+				t.Fatalf("seed %d: nothing was taken, and nothing is wrong", seed)
+			}
+			size := 0
+			for i, l := range taken {
+				want := is[l.Index]
+				if size += room(l); i > 0 && size > bulkBytes {
+					t.Fatalf("seed %d: %d entries have %d bytes", seed, i+1, size)
+				}
+				if old := held[from+i]; l.Index != old.Index || l.Term != old.Term || l.Term == want.Term && !bytes.Equal(l.Data, want.Data) || !isWhole(l) {
+					t.Fatalf("seed %d: entry %d of term %d was taken for %d of term %d, with %d bytes, want %d", seed, l.Index, l.Term, old.Index, old.Term, len(l.Data), len(want.Data))
+				}
+			}
+			next := from + len(taken)
+			if next == len(held) {
+				continue
+			}
+			l := held[next]
+			gone := !isWhole(l) && (l.Index < first || l.Index > last || is[l.Index].Term != l.Term)
+			if !gone && (err != nil || size+room(is[l.Index]) <= bulkBytes && is[l.Index].Term == l.Term) {
+				t.Fatalf("seed %d: entry %d is there and fits, and was not taken: %v", seed, l.Index, err)
+			}
+		}
+	}
+}
+
+// meanwhile is a log in which something happens while it is read.
+type meanwhile struct {
+	raft.LogStore
+	happens func()
+}
+
+func (m *meanwhile) GetLog(index uint64, l *raft.Log) error {
+	err := m.LogStore.GetLog(index, l)
+	if do := m.happens; do != nil {
+		m.happens = nil
+		do()
+	}
+	return err
+}
+
+// An entry that is replaced while somebody reads it is not remembered as it was.
+func TestEntriesReplacedWhileTheyAreRead(t *testing.T) {
+	store := &meanwhile{LogStore: raft.NewInmemStore()}
+	e := newEntries(store)
+	stored(t, e, large(1, 1), large(2, 1))
+	e = newEntries(store) // which remembers nothing
+	store.happens = func() {
+		if err := e.DeleteRange(2, 2); err != nil {
+			t.Fatal(err)
+		}
+		stored(t, e, large(2, 2))
+	}
+	if err := e.GetLog(2, new(raft.Log)); err != nil {
+		t.Fatal(err)
+	}
+	for i := range uint64(30) { // so many that it reads the second from the disk again
+		stored(t, e, large(i+3, 2))
+	}
+	if l, whole, err := read(t, e, 2); err != nil || l.Term != 2 || len(whole) != 1 || whole[0].Data[0] != 2 {
+		t.Errorf("it is of term %d: %v", l.Term, err)
+	}
+}
+
+// What could not be stored is not remembered, and nothing is stored when there is nothing.
+func TestEntriesThatCannotBeStored(t *testing.T) {
+	e := newEntries(&worn{LogStore: raft.NewInmemStore(), lasts: 1})
+	stored(t, e, &raft.Log{Index: 1, Term: 1})
+	if err := e.StoreLogs([]*raft.Log{{Index: 2, Term: 1}}); !errors.Is(err, errWorn) {
+		t.Errorf("it ends with %v", err)
+	}
+	if err := e.GetLog(2, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
+		t.Errorf("it is there: %v", err)
+	}
+	stored(t, e)
 }

@@ -37,9 +37,6 @@ var (
 	// ErrTwin: most other members know another process that runs with this node's
 	// identity, from a copy of its data directory, and refuse this one.
 	ErrTwin = errors.New("this process is the second with one identity")
-	// ErrNoPreVote: the transport has no pre-vote, which the library would
-	// accept silently.
-	ErrNoPreVote = errors.New("transport lacks pre-vote")
 	// ErrEntryUnknown: the log does not hold the asked entry as committed.
 	ErrEntryUnknown = errors.New("entry not held")
 )

@@ -20,14 +20,12 @@ func (n *Node) forward() {
 		select {
 		case <-n.forwards.wake:
 		case <-n.stop:
-			answerAll(n.forwards.take(), ReplyNotLeader)
-			return
+			return // who waits sees the end, too
 		}
 		select {
 		case slots <- struct{}{}:
 		case <-n.stop:
-			answerAll(n.forwards.take(), ReplyNotLeader)
-			return
+			return // who waits sees the end, too
 		}
 		gather()
 		items := n.forwards.take()
@@ -37,13 +35,10 @@ func (n *Node) forward() {
 			<-slots
 			continue
 		}
-		begun := n.spawn(func() {
+		n.spawn(func() {
 			defer func() { <-slots }()
 			n.forwardGroup(l, items)
 		})
-		if !begun {
-			answerAll(items, ReplyNotLeader)
-		}
 	}
 }
 

@@ -105,7 +105,6 @@ func gossipConfig(cfg GossipConfig) (*memberlist.Config, error) {
 		mc = memberlist.DefaultLocalConfig()
 	}
 	mc.Name = cfg.Meta.ID
-	mc.GossipVerifyIncoming, mc.GossipVerifyOutgoing = true, true
 	mc.Logger = log.New(lineWriter{func(line string) { cfg.Logger.Debug(line, "part", "gossip") }}, "", 0)
 	// A restarted node comes back under its id and may have another address.
 	mc.DeadNodeReclaimTime = time.Second
@@ -288,10 +287,7 @@ type gossipMeta struct{ g *Gossip }
 func (d gossipMeta) NodeMeta(int) []byte {
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
-	p, err := encodeMeta(d.g.meta)
-	if err != nil {
-		panic(fmt.Sprintf("cluster: node meta was checked when it was set: %v", err))
-	}
+	p, _ := encodeMeta(d.g.meta) // it was checked when it was set
 	return p
 }
 func (gossipMeta) NotifyMsg([]byte)                {}

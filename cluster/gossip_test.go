@@ -6,9 +6,11 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/internal/testport"
 )
 
 // keysOf are keys that consist of these bytes. The first is sent with.
@@ -50,6 +52,23 @@ func until(t *testing.T, changed <-chan struct{}, what string, want func() bool)
 		case <-deadline.C:
 			t.Fatalf("never: %s", what)
 		}
+	}
+}
+
+// Who finds nobody, or stops looking, is told so; who has nobody to ask is alone, and well.
+func TestGossipThatFindsNobody(t *testing.T) {
+	a, _ := gossiper(t, "a", 1)
+	defer a.Close()
+	if err := a.Join(t.Context(), nil); err != nil {
+		t.Errorf("with nobody to ask: %v", err)
+	}
+	if err := a.Join(t.Context(), []string{testport.One(t)}); err == nil {
+		t.Error("nobody answers, and it has joined")
+	}
+	ended, end := context.WithCancel(t.Context())
+	end()
+	if err := a.Join(ended, []string{testport.One(t)}); err == nil {
+		t.Error("who has stopped looking has joined")
 	}
 }
 
@@ -141,4 +160,33 @@ func TestGossipTellsWhoIsDisowned(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// Gossip that cannot listen where it should does not start.
+func TestGossipAtATakenAddress(t *testing.T) {
+	a, _ := gossiper(t, "a", 1)
+	defer a.Close()
+	if g, err := cluster.StartGossip(cluster.GossipConfig{Meta: cluster.NodeMeta{ID: "b"}, Keys: keysOf(1), Bind: a.Address(), Local: true}); g != nil || err == nil {
+		t.Error("two nodes listen at one address")
+	}
+}
+
+// Who has something new to tell, and cannot, hears so.
+func TestNewsThatReachNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rooms := &room{ends: map[string]*end{}}
+		a := rooms.start(t, cluster.NodeMeta{ID: "a"})
+		b := rooms.start(t, cluster.NodeMeta{ID: "b"}, a)
+		<-time.After(10 * time.Second) // they know one another
+		if err := a.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if err := a.UpdateMeta(within(t, time.Minute), func(m *cluster.NodeMeta) { m.Unsealed = true }); err == nil || errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a node that has stopped tells its news: %v", err)
+		}
+		if err := b.Close(); err != nil {
+			t.Error(err)
+		}
+		<-time.After(time.Minute) // the library's last probes end
+	})
 }

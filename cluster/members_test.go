@@ -411,6 +411,9 @@ func TestMovedNodeIsFound(t *testing.T) {
 		}
 		for _, r := range c.Replicas {
 			propose(t, r.Node, put("k", "3"))
+			if err := r.Node.Change(timeout(5*time.Second), cluster.Change{Kind: cluster.ChangeLeader, ID: "n2"}); err != nil {
+				t.Errorf("%s has it changed: %v", r.ID, err)
+			}
 		}
 	})
 }

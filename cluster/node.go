@@ -244,11 +244,7 @@ func (n *Node) buildRaft(rc *raft.Config, s raftStores) error {
 		n.applier.seen.Store(list[0].Index)
 		s.snapshots.settle()
 	}
-	var t raft.Transport = n.wire
-	if _, ok := t.(raft.WithPreVote); !ok || rc.PreVoteDisabled {
-		return ErrNoPreVote
-	}
-	r, err := raft.NewRaft(rc, n.applier, s.log, s.stable, s.snapshots, t)
+	r, err := raft.NewRaft(rc, n.applier, s.log, s.stable, s.snapshots, n.wire)
 	if err != nil {
 		return fmt.Errorf("starting raft: %w", err)
 	}
@@ -400,15 +396,6 @@ func (n *Node) Stats() Stats {
 // IsLeader tells whether this node leads and may order batches. It may be over
 // by the time the caller looks.
 func (n *Node) IsLeader() bool { return n.leadership.now().office != nil }
-
-// LogTime is the present time on the log clock: as the leader stamps it, or, on
-// other nodes, the highest the machine has seen.
-func (n *Node) LogTime() time.Time {
-	if o := n.leadership.now().office; o != nil {
-		return o.clock.now().Time()
-	}
-	return n.cfg.Machine.Time().Time()
-}
 
 // Snapshot has a snapshot taken now and returns when it is durable. With
 // nothing new since the last one it does nothing. While leadership is handed over

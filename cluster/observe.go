@@ -76,6 +76,8 @@ type quorumWait struct {
 	done       chan struct{}
 }
 
+var _ raft.WithPreVote = (*wire)(nil) // the library would do without, and say so in its log alone
+
 func newWire(n *Node) *wire {
 	return &wire{
 		Transport: n.cfg.Transport, log: n.entries, clock: n.cfg.Clock, address: n.cfg.Addresses,
@@ -240,15 +242,11 @@ func (w *wire) holds(q *quorumWait) bool {
 	return n >= q.need
 }
 
-// expect starts the wait q for what is sent from now on. The caller ends it with forget.
+// expect starts the wait q, for more than this node's own vote and for what is sent from now on. The caller ends it with forget.
 func (w *wire) expect(q *quorumWait) *quorumWait {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	q.from, q.done = w.numbers.Load()+1, make(chan struct{})
-	if w.holds(q) {
-		close(q.done)
-		return q
-	}
 	w.waiting = append(w.waiting, q)
 	return q
 }

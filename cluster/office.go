@@ -23,10 +23,10 @@ type office struct {
 	opened uint64
 	clock  *logClock
 
-	mu           sync.Mutex
-	refusedSince time.Duration // monotonic; 0: the last entry was not refused
-	fenced       bool
-	tickAfter    time.Duration // monotonic; no entry for the sake of time before
+	mu        sync.Mutex
+	refusals  refusals
+	fenced    bool
+	tickAfter time.Duration // monotonic; no entry for the sake of time before
 }
 
 func (o *office) mayTick(now time.Duration) bool {
@@ -58,15 +58,11 @@ func (n *Node) govern(notify <-chan bool) {
 			end = cancel
 			before, done := previous, make(chan struct{})
 			previous = done
-			begun := n.spawn(func() {
+			n.spawn(func() {
 				defer close(done)
 				<-before // returns soon: its context has ended
 				n.hold(ctx)
 			})
-			if !begun {
-				cancel()
-				return
-			}
 		case <-n.stop:
 			end()
 			return
@@ -92,7 +88,7 @@ func (n *Node) hold(ctx context.Context) {
 // open commits an entry of this term that only moves the applied index, and
 // waits until the machine has applied it.
 func (n *Node) open(ctx context.Context) (*office, error) {
-	refused := n.cfg.Clock.Monotonic()
+	var refused refusals
 	for {
 		o, err := n.tryOpen(ctx)
 		if err == nil {
@@ -103,9 +99,7 @@ func (n *Node) open(ctx context.Context) (*office, error) {
 		}
 		// A transfer that never ended leaves its flag behind, and no later
 		// term clears it (hashicorp/raft issue 696): only a restart does.
-		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-			refused = n.cfg.Clock.Monotonic()
-		} else if n.cfg.Clock.Monotonic()-refused > transferStuck {
+		if refused.stuck(n.cfg.Clock.Monotonic(), err) {
 			n.halt(fmt.Errorf("taking office: %w for %v", err, transferStuck))
 			return nil, err
 		}
@@ -144,21 +138,30 @@ func (n *Node) tryOpen(ctx context.Context) (*office, error) {
 	}
 }
 
+// refusals are entries in a row that the library refused because it hands over leadership.
+type refusals struct {
+	since time.Duration // monotonic; 0: the last entry was not refused
+}
+
+// stuck takes how an entry ended, and tells whether the transfer will not end any more.
+func (r *refusals) stuck(now time.Duration, err error) bool {
+	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		r.since = 0
+		return false
+	}
+	if r.since == 0 {
+		r.since = max(now, 1)
+	}
+	return now-r.since > transferStuck
+}
+
 // refused watches for entries that are refused because a leadership transfer
 // does not end. After transferStuck the node fences itself: it stops speaking as
 // the leader of this term, so that the others elect another (L6).
 func (o *office) refused(n *Node, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		o.refusedSince = 0
-		return
-	}
-	now := n.cfg.Clock.Monotonic()
-	if o.refusedSince == 0 {
-		o.refusedSince = max(now, 1)
-	}
-	if now-o.refusedSince > transferStuck && !o.fenced {
+	if o.refusals.stuck(n.cfg.Clock.Monotonic(), err) && !o.fenced {
 		o.fenced = true
 		n.fence(o.term)
 		n.cfg.Logger.Warn("a leadership transfer does not end; giving up leadership", "term", o.term)

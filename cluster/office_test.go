@@ -24,7 +24,7 @@ func TestL6StuckTransferFencesTheTerm(t *testing.T) {
 			<-time.After(d)
 			o.refused(n, raft.ErrLeadershipTransferInProgress)
 		}
-		refuse(transferStuck - time.Millisecond)
+		refuse(transferStuck)
 		o.refused(n, nil)
 		refuse(transferStuck - time.Millisecond)
 		if n.muted(7) {

@@ -23,8 +23,7 @@ func (n *Node) order() {
 		select {
 		case <-n.orders.wake:
 		case <-n.stop:
-			answerAll(n.orders.take(), ReplyNotLeader)
-			return
+			return // who waits sees the end, too
 		}
 		gather()
 		items := n.orders.take()

@@ -142,10 +142,9 @@ func (n *Node) readRounds() {
 			return
 		}
 		gather()
-		if r := n.reads.begin(); r != nil {
-			r.index, r.err = n.readRound()
-			close(r.done)
-		}
+		r := n.reads.begin() // whoever wakes has made one
+		r.index, r.err = n.readRound()
+		close(r.done)
 	}
 }
 

@@ -135,7 +135,7 @@ func (n *Node) expose(id raft.ServerID, had, has uint64) {
 	if _, busy := n.exposing.LoadOrStore(id, true); busy {
 		return
 	}
-	started := n.spawn(func() {
+	n.spawn(func() {
 		defer n.exposing.Delete(id)
 		n.cfg.Logger.Error("a member has lost entries that it had acknowledged: was an old image of its disk put back, or does the disk lie about its syncs? It has no vote until it has caught up", "member", id, "acknowledged", had, "has", has)
 		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RPCTimeout)
@@ -145,9 +145,6 @@ func (n *Node) expose(id raft.ServerID, had, has uint64) {
 			wait(n.ctx, time.Second)
 		}
 	})
-	if !started {
-		n.exposing.Delete(id)
-	}
 }
 
 // owesAll is what a node owes that does not know yet what it had.

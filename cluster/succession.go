@@ -254,10 +254,7 @@ func (n *Node) votersBeside(leader string) map[string]bool {
 func (n *Node) logEnd() (term, index uint64) {
 	s := n.raft.Stats()
 	number := func(name string) uint64 {
-		v, err := strconv.ParseUint(s[name], 10, 64)
-		if err != nil {
-			return 0 // it then stands behind the others
-		}
+		v, _ := strconv.ParseUint(s[name], 10, 64) // the library writes numbers there
 		return v
 	}
 	term, index = number("last_log_term"), number("last_log_index")

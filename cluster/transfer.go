@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func (n *Node) StepDown(ctx context.Context) error {
 			}
 			return 1
 		}
-		return int(min(a.Lag, 1<<30)) - int(min(b.Lag, 1<<30))
+		return cmp.Compare(a.Lag, b.Lag)
 	})
 	failed := fmt.Errorf("stepping down: %w", ErrNoTarget)
 	for _, c := range all {

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,8 +45,22 @@ type office struct {
 	root     core.Caller
 	shares   []string // one opens it
 	clock    *core.HandClock
-	node     func() *core.Pipeline // another unsealed node of the cluster
-	gate     *core.Gate            // of the last node
+	node     func() *core.Pipeline  // another unsealed node of the cluster
+	gate     *core.Gate             // of the last node
+	dice     dice                   // what all nodes draw from
+	asked    func(*fsm.Batch) error // what becomes of the batch of a question
+}
+
+// dice are random, and ask first whether they may fall.
+type dice struct{ ask atomic.Pointer[func() error] }
+
+func (d *dice) Read(p []byte) (int, error) {
+	if ask := d.ask.Load(); ask != nil && *ask != nil {
+		if err := (*ask)(); err != nil {
+			return 0, err
+		}
+	}
+	return rand.Read(p)
 }
 
 // interposed lets something happen between the evaluation of a write and its order.
@@ -84,14 +99,14 @@ func (l *interposed) ReadIndex(ctx context.Context) (uint64, error) {
 
 func (l *interposed) Propose(ctx context.Context, b *fsm.Batch) (fsm.Result, error) {
 	l.mu.Lock()
-	before := l.before
+	before, refuse := l.before, l.refuse
 	l.before = nil
 	l.mu.Unlock()
 	if before != nil {
 		before()
 	}
-	if l.refuse != nil {
-		if err := l.refuse(b); err != nil {
+	if refuse != nil {
+		if err := refuse(b); err != nil {
 			return fsm.Result{}, err
 		}
 	}
@@ -151,12 +166,12 @@ func newOfficeWith(t *testing.T, more map[string]engine.Backend) *office {
 		t.Fatalf("founding: %+v %v", r, err)
 	}
 	o.node = func() *core.Pipeline {
-		gate := core.NewGate(rand.Reader, catalog, func(*seal.Barrier) (core.Recorder, error) { return o.log, nil })
+		gate := core.NewGate(&o.dice, catalog, func(*seal.Barrier) (core.Recorder, error) { return o.log, nil })
 		if _, err := gate.Submit(f.Config, f.Shares[0], netip.Addr{}); err != nil {
 			t.Fatal(err)
 		}
 		o.gate = gate
-		return core.NewPipeline(core.Options{Gate: gate, Ledger: o.ledger, Clock: o.clock, Rand: rand.Reader, Writable: func() error { return o.full },
+		return core.NewPipeline(core.Options{Gate: gate, Ledger: o.ledger, Clock: o.clock, Rand: &o.dice, Writable: func() error { return o.full },
 			MaxFailures: o.failures})
 	}
 	o.pipeline = o.node()

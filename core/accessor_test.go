@@ -26,7 +26,7 @@ func TestAccessorsSpellMasks(t *testing.T) {
 	}
 	last := tokens.EncodeAccessor(masks[3])
 	for _, text := range []string{
-		"", "0", last[:21], last + "0", strings.Repeat("z", 22), "-" + last[1:], last[:21] + "\x00",
+		"", "0", last[:21], last + "0", strings.Repeat("z", 22), "-" + last[1:], strings.Repeat("0", 20) + "-0", last[:21] + "\x00",
 		last[:21] + string(tokens.Base62[strings.IndexByte(tokens.Base62, last[21])+1]), // 2¹²⁸
 	} {
 		if mask, ok := tokens.DecodeAccessor(text); ok {

@@ -164,6 +164,15 @@ func (a *Admission) Certify(old *x509.Certificate, addresses ...string) (certifi
 	return certificate, err
 }
 
+// Names returns the names and addresses that the certificates of all nodes are for, beside each node's own.
+func (a *Admission) Names() (names []string, err error) {
+	err = a.pipeline.look(context.Background(), func(t *tx) error {
+		names, err = t.Custody.Names()
+		return err
+	})
+	return names, err
+}
+
 // sign calls use with the authority that this node has in its ledger.
 func (a *Admission) sign(use func(*custody.Authority) ([]byte, error)) (certificate, authority []byte, err error) {
 	err = a.pipeline.look(context.Background(), func(t *tx) error {

@@ -297,3 +297,18 @@ func TestCertificatesVouchForMembers(t *testing.T) {
 		}
 	}
 }
+
+// A node gets a new certificate for an old one that names a node, whoever has signed that, and for no other.
+func TestOnlyNodesAreCertifiedAnew(t *testing.T) {
+	d := newDoor(t)
+	joined, err := d.join(d.token(time.Minute), "n2")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if text, err := d.Certify(parseCertificate(t, joined.CertificatePem), "10.0.0.9:8201"); err != nil || parseCertificate(t, text).VerifyHostname("10.0.0.9") != nil {
+		t.Errorf("the certificate of a node: %v", err)
+	}
+	if _, err := d.Certify(parseCertificate(t, joined.CaPem), "10.0.0.9:8201"); !errors.Is(err, custody.ErrNotIssued) {
+		t.Errorf("that of the authority: %v, want %v", err, custody.ErrNotIssued)
+	}
+}

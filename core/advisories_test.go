@@ -61,7 +61,7 @@ path "secret/+/top/*" { capabilities = ["deny"] }`)
 		"secret/data/./top/pin", "secret/data/x/../top/pin", "secret/data/top%2Fpin", "secret/data/top%252Fpin", "secret/data/%74op/pin", "secret%2Fdata%2Ftop%2Fpin",
 		"secret/data/x%2F..%2Ftop/pin", "secret/data/TOP/pin", "secret/DATA/top/pin", "Secret/data/top/pin", "secret/data/top/pin%00", "secret/data/top/pin%20",
 		"secret/data/top/pin;v=1", "secret/data/top/pin?version=1", "secret/data/top/pin?version=0&list=false", "secret/data/t%C3%B6p/pin", `secret/data/top%5Cpin`, "secret/data/top/%E2%80%8Bpin"} {
-		if code, answer := o.overHTTP(c, http.MethodGet, "/v1/"+path, "", ""); code < 400 || strings.Contains(answer, "cAnArY") {
+		if code, answer := o.overHTTP(c, http.MethodGet, "/v1/"+path, "", ""); code < 300 || strings.Contains(answer, "cAnArY") { // 307 leads to one of the others
 			t.Errorf("%s: %d %s", path, code, answer)
 		}
 	}

@@ -399,8 +399,12 @@ func TestAttackWrapping(t *testing.T) {
 		_, err := o.do(as, read, path, "")
 		wants(t, err, conclavev1.Reason_REASON_UNAUTHENTICATED)
 	}
-	o.refused(o.root, write, "auth/token/lookup", fmt.Sprintf(`{"token": %q}`, w.Token.Expose()))
-	o.refused(o.root, write, "auth/token/lookup-accessor", `{"accessor": "`+w.Accessor+`"}`)
+	for path, body := range map[string]string{"lookup": fmt.Sprintf(`{"token": %q}`, w.Token.Expose()), "lookup-accessor": `{"accessor": "` + w.Accessor + `"}`} {
+		shown := data(t, o.must(o.root, write, "auth/token/"+path, body)) // of the wrapping token, and nothing of what is in it
+		if got := fmt.Sprint(shown["policies"], shown["accessor"], shown["num_uses"]); got != fmt.Sprint([]any{"response-wrapping"}, w.Accessor, 1) {
+			t.Errorf("%s tells %v", path, shown)
+		}
+	}
 	o.refused(o.root, write, "sys/capabilities", fmt.Sprintf(`{"token": %q, "paths": "sys/mounts"}`, w.Token.Expose()))
 	for _, no := range []string{string(none.Text), w.Accessor, string(o.root.Token.Expose()), "", "hvs.", strings.Repeat("x", 5000)} {
 		for _, path := range []string{"unwrap", "rewrap", "lookup"} {

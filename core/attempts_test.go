@@ -107,6 +107,41 @@ func TestAttemptsOfDeadNodes(t *testing.T) {
 	}
 }
 
+// The leader makes what is due by itself.
+func TestLeaderMakesWhatIsDue(t *testing.T) {
+	a := newDepot(t)
+	dir := a.hourly()
+	ctx, end := context.WithCancel(t.Context())
+	defer end()
+	a.handle(func(string) error { end(); return nil }, nil) // it has done enough
+	a.nodes[0].Run(ctx)
+	a.nodes[0].Wait(t.Context())
+	if got := files(t, dir); len(got) != 1 {
+		t.Errorf("there is %q, want one snapshot", got)
+	}
+}
+
+// A stuck target removes nothing.
+type stuck struct{ target.Target }
+
+func (stuck) Remove(context.Context, string) error { return errors.New("it is write-protected") }
+
+// A snapshot is good though older ones cannot be removed. That is told, and they stay in the ledger.
+func TestOldSnapshotsThatStay(t *testing.T) {
+	a := newDepot(t)
+	a.hourly()
+	for range 2 {
+		a.round(t.Context(), 0, time.Hour)
+	}
+	a.nodes[0].Open = func(s *storev1.SnapshotTarget) (target.Target, error) {
+		to, err := target.New(s)
+		return stuck{to}, err
+	}
+	if s := a.round(t.Context(), 0, time.Hour); s.Runs.Warning != "it is write-protected" || s.Runs.Error != "" || len(s.Runs.Kept) != 3 || !strings.Contains(a.said.String(), "old snapshots could not be removed") {
+		t.Errorf("got %v", s.Runs)
+	}
+}
+
 // What the ledger says of a good snapshot is what lies in the file.
 func TestWhatIsSaidOfASnapshot(t *testing.T) {
 	a := newDepot(t)
@@ -238,5 +273,13 @@ func TestBeginOfAnAttempt(t *testing.T) {
 	a.must(a.root, write, autoConfig+"hourly", `{"interval": "5h"}`)
 	if ok, err := a.nodes[0].Schedules.Begin(t.Context(), due[0], "n0", "x"); ok || err != nil {
 		t.Errorf("an attempt that is not due any more begins: %v, %v", ok, err)
+	}
+	a.now = a.now.Add(5 * time.Hour)
+	if due, err = a.nodes[0].Schedules.Due(t.Context()); err != nil || len(due) != 1 {
+		t.Fatalf("five hours later there is due: %v, %v", due, err)
+	}
+	a.copied()
+	if ok, err := a.nodes[0].Schedules.Begin(t.Context(), due[0], "n0", "x"); err == nil || !strings.Contains(err.Error(), "this cluster is a copy") {
+		t.Errorf("an attempt begins on a cluster that has become a copy: %v, %v", ok, err)
 	}
 }

@@ -150,3 +150,18 @@ func accessorOf(o *office, path string) string {
 	}
 	return mounts[strings.TrimPrefix(path, "auth/")].Accessor
 }
+
+// A rotator reads its secret and writes it. Its author answers for both, so he has lost the right to it as soon as he lacks one of them.
+func TestAuthorsNeedEachRight(t *testing.T) {
+	o, _, rotator := newVendor(t)
+	with := func(capabilities string) string {
+		return rotatorRules + `path "secret/data/app/*" { capabilities = [` + capabilities + `] }`
+	}
+	o.must(o.with("owner", with(`"read", "update"`)), write, "secret/rotators/app/api", rotator)
+	for _, c := range []struct{ capabilities, want string }{{`"read"`, "lost"}, {`"update"`, "lost"}, {`"read", "update"`, "stands"}, {`"list", "delete"`, "lost"}} {
+		o.policy("owner", with(c.capabilities))
+		if got := o.author(); got.State != c.want {
+			t.Errorf("with [%s] the author is %+v, want that he %s", c.capabilities, got, c.want)
+		}
+	}
+}

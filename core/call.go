@@ -2,7 +2,6 @@ package core
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -22,14 +21,8 @@ type Call struct {
 	asker
 }
 
-// callOf adds to an engine's call what only core's own backends may use.
-func callOf(c *engine.Call) (*Call, error) {
-	m, ok := c.Tx.(*mounted)
-	if !ok {
-		return nil, errors.New("the administration of the cluster was asked outside of its transaction")
-	}
-	return &Call{c, m.asker}, nil
-}
+// callOf adds to an engine's call what only core's own backends may use. Only this package calls them.
+func callOf(c *engine.Call) *Call { return &Call{c, c.Tx.(*mounted).asker} }
 
 // SudoAt tells whether the caller has the capability sudo on a path, which need not be that of the request.
 func (c *Call) SudoAt(path string) bool { return c.asker.MaySudo(path) }
@@ -40,33 +33,21 @@ func (c *Call) MayAt(path string, verb engine.Verb) bool { return c.asker.May(pa
 // NewRoute is engine.NewRoute for core's own backends.
 func NewRoute[Req, Resp any](r engine.Route, handle func(*Call, *Req) (*Resp, error)) engine.Route {
 	return engine.NewRoute(r, func(c *engine.Call, req *Req) (*Resp, error) {
-		own, err := callOf(c)
-		if err != nil {
-			return nil, err
-		}
-		return handle(own, req)
+		return handle(callOf(c), req)
 	})
 }
 
 // WithExists is engine.WithExists for core's own backends.
 func WithExists[Req any](r engine.Route, exists func(*Call, *Req) (bool, error)) engine.Route {
 	return engine.WithExists(r, func(c *engine.Call, req *Req) (bool, error) {
-		own, err := callOf(c)
-		if err != nil {
-			return false, err
-		}
-		return exists(own, req)
+		return exists(callOf(c), req)
 	})
 }
 
 // WithMethod is engine.WithMethod for core's own backends.
 func WithMethod[Req, Resp proto.Message](r engine.Route, method string, handle func(*Call, Req) (Resp, error), finish func(Resp, engine.Commit)) engine.Route {
-	return engine.WithMethod(r, method, func(c *engine.Call, req Req) (resp Resp, err error) {
-		own, err := callOf(c)
-		if err != nil {
-			return resp, err
-		}
-		return handle(own, req)
+	return engine.WithMethod(r, method, func(c *engine.Call, req Req) (Resp, error) {
+		return handle(callOf(c), req)
 	}, finish)
 }
 

@@ -94,9 +94,7 @@ func (v *views) reach(ctx context.Context, index uint64) (*fsm.View, error) {
 	defer cancel()
 	// The leader's answer includes the commit index, so the node hears of it earlier than by itself. Without a
 	// leader, missing entries may still be on their way.
-	if _, err := v.confirm(wait); err != nil && wait.Err() != nil && ctx.Err() != nil {
-		return nil, err
-	}
+	_, _ = v.confirm(wait)
 	view, err = v.at(wait, index)
 	if err != nil && wait.Err() != nil && ctx.Err() == nil {
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INDEX_NOT_REACHED, "this node has not yet what the request demands to be reflected",

@@ -41,6 +41,7 @@ type single struct {
 	stale   *fsm.View // View returns this one once
 	waited  uint64    // the last index that somebody wanted to be applied
 	closed  bool
+	ask     func() error // before each read of a view; nil: nothing
 }
 
 func newSingle(t testing.TB) *single {
@@ -113,13 +114,17 @@ func (s *single) Silence() time.Duration { return 0 }
 
 func (s *single) View() (*fsm.View, error) {
 	s.mu.Lock()
-	stale := s.stale
+	stale, ask := s.stale, s.ask
 	s.stale = nil
 	s.mu.Unlock()
 	if stale != nil {
 		return stale, nil
 	}
-	return s.machine.View()
+	v, err := s.machine.View()
+	if err == nil && ask != nil {
+		v.Interrupt(ask)
+	}
+	return v, err
 }
 
 // advance moves log time and ends what has expired.

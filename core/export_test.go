@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/policy"
@@ -83,6 +84,13 @@ func (s *Single) WithRotten(key []byte, rot func([]byte) []byte, look func()) (e
 	return opened.Close()
 }
 
+// Interrupt has each read of the views from now on ask first; see fsm.View.
+func (s *Single) Interrupt(ask func() error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ask = ask
+}
+
 // Stale is the view that whoever asks next is shown.
 func (s *Single) Stale(v *fsm.View) {
 	s.mu.Lock()
@@ -144,4 +152,13 @@ func (p *Pipeline) LookAtWatches() (waiting, woken int, err error) {
 		}
 	}
 	return len(before), woken, err
+}
+
+// AnswerWithRecords answers a request that has records for these paths beside its own.
+func AnswerWithRecords(ctx context.Context, log Recorder, id string, paths ...string) error {
+	a := newAccount(log, &request{id: id})
+	for _, path := range paths {
+		a.also = append(a.also, audit.Entry{Path: path})
+	}
+	return a.answer(ctx, &Reply{}, nil)
 }

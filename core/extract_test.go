@@ -70,6 +70,17 @@ func TestExtract(t *testing.T) {
 			t.Errorf("%s of %s: got %q, %v, want %q", c.below, c.mount, got, err, c.want)
 		}
 	}
+	var file bytes.Buffer
+	if err := a.write(t.Context(), a.nodes[0].Schedules, &file); err != nil {
+		t.Fatal(err)
+	}
+	f, err := contents.Read(bytes.NewReader(file.Bytes()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := contents.Extract(rand.Reader, f, bytes.NewReader(file.Bytes()[:file.Len()/2]), a.shares, "secret", ""); err == nil || !strings.Contains(err.Error(), "is not whole") {
+		t.Errorf("of half a file: %v", err)
+	}
 	a.single().Advance(2 * time.Hour)
 	if got, err := a.extract("secret", "app"); err != nil || got != always {
 		t.Errorf("two hours later: %q, %v, want %q", got, err, always)

@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/leases"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
@@ -112,7 +112,7 @@ func (p *Pipeline) TakeOver(ctx context.Context, f *Founding, founder string, no
 func firstMounts() []*storev1.Mount {
 	return []*storev1.Mount{
 		{Id: "token", Path: "auth/token/", Type: "token", Description: "token based credentials"},
-		{Id: "sys", Path: "sys/", Type: "system", Description: "system endpoints used for control, policy and debugging"},
+		{Id: "sys", Path: mounts.SystemPath, Type: "system", Description: "system endpoints used for control, policy and debugging"},
 		{Id: "cubbyhole", Path: "cubbyhole/", Type: "cubbyhole", Description: "per-token private secret storage"},
 		{Id: "secret", Path: "secret/", Type: "kv", Description: "key/value secret storage", Options: map[string]string{"version": "2"}},
 	}
@@ -152,11 +152,7 @@ func defaultPolicy(c Catalog) (string, error) {
 				if capabilities[path] == nil {
 					paths = append(paths, path)
 				}
-				for _, capability := range capabilitiesOf(&r) {
-					if !slices.Contains(capabilities[path], capability) {
-						capabilities[path] = append(capabilities[path], capability)
-					}
-				}
+				capabilities[path] = append(capabilities[path], capabilitiesOf(&r)...)
 			}
 		}
 	}

@@ -143,20 +143,38 @@ func (g *Gate) Submit(cfg seal.Config, text string, from netip.Addr) (seal.Progr
 	if keyring == nil {
 		return progress, nil
 	}
+	return progress, g.openWith(cfg, keyring)
+}
+
+// Open opens the gate with the keyring of a configuration, which it owns from then on. It is for a node that opens itself.
+func (g *Gate) Open(cfg seal.Config, keyring *seal.Keyring) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.Sealed() {
+		return keyring.Wipe()
+	}
+	if g.unsealer != nil {
+		g.unsealer.Reset()
+	}
+	return g.openWith(cfg, keyring)
+}
+
+// openWith opens the gate; g.mu is held.
+func (g *Gate) openWith(cfg seal.Config, keyring *seal.Keyring) error {
 	barrier, err := seal.NewBarrier(g.rand, cfg.Cluster, keyring)
 	if err != nil {
-		return progress, errors.Join(fmt.Errorf("unsealing: %w", err), keyring.Wipe())
+		return errors.Join(fmt.Errorf("unsealing: %w", err), keyring.Wipe())
 	}
 	opened := &keys{barrier: barrier, followed: new(atomic.Uint64), directory: &mounts.Directory{Catalog: g.catalog},
 		lists: new(rights.Cache), bounds: new(quotas.Cache), tokens: new(tokens.Known), kept: kept.NewMemory()}
 	if g.openLog != nil {
 		if opened.recorder, err = g.openLog(barrier); err != nil {
-			return progress, errors.Join(fault.Refuse(conclavev1.Reason_REASON_INTERNAL, "the audit log cannot be opened, so the node stays sealed",
+			return errors.Join(fault.Refuse(conclavev1.Reason_REASON_INTERNAL, "the audit log cannot be opened, so the node stays sealed",
 				"see the node's log"), err, barrier.Wipe())
 		}
 	}
 	g.keys.Store(opened)
-	return progress, nil
+	return nil
 }
 
 // Reset forgets the shares given so far, and tells how many there were. Only somebody who has a share may
@@ -173,9 +191,6 @@ func (g *Gate) Reset(cfg seal.Config, text string, from netip.Addr) (forgotten i
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.Sealed() {
-		return 0, nil
-	}
 	ceremony := g.ceremony(cfg)
 	if forgotten = ceremony.Progress().Have; forgotten == 0 {
 		return 0, nil

@@ -4,10 +4,15 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/netip"
+	"runtime"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -73,5 +78,61 @@ func TestWhoResetsTheUnsealing(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// broken is an engine without routes.
+type broken struct{ diary }
+
+func (broken) Routes(map[string]string) ([]engine.Route, error) { return nil, errors.New("no routes") }
+
+// A cluster is founded whole or not at all: not without shares that its custodians can read, nor with half of its first policy.
+func TestFoundingsThatFail(t *testing.T) {
+	for name, c := range map[string]struct {
+		catalog    core.Catalog
+		shares     int
+		recipients []string
+	}{
+		"a custodian without a key":    {core.Builtin, 1, []string{"nobody"}},
+		"two shares for one":           {core.Builtin, 2, []string{"nobody"}},
+		"no shares":                    {core.Builtin, 0, nil},
+		"an engine that does not work": {core.Catalog{Engines: map[string]engine.Backend{"kv": broken{}}}, 1, nil},
+	} {
+		if f, err := core.Found(rand.Reader, time.Now(), "n1", c.catalog, c.shares, 1, c.recipients); err == nil {
+			t.Errorf("%s: the cluster is founded with %d shares", name, len(f.Shares))
+		}
+	}
+}
+
+// Custodians may show their shares at the same moment. The node opens once: whoever comes too late changes nothing.
+func TestNodesOpenOnce(t *testing.T) {
+	made, err := seal.Init(rand.Reader, seal.ClusterID{1}, 1, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const custodians = 8
+	var here, opened atomic.Int32
+	gate := core.NewGate(rand.Reader, core.Catalog{}, func(*seal.Barrier) (core.Recorder, error) {
+		opened.Add(1)
+		for i := 0; here.Load() < custodians || i < 100; i++ { // all have begun while it was sealed
+			runtime.Gosched()
+		}
+		return nil, nil
+	})
+	var all sync.WaitGroup
+	for range custodians {
+		all.Go(func() {
+			here.Add(1)
+			if p, err := gate.Submit(made.Config, made.Shares[0].ExposeText(), netip.Addr{}); err != nil || p.Have != 1 || p.Need != 1 {
+				t.Errorf("got %+v, %v", p, err)
+			}
+		})
+	}
+	all.Wait()
+	if n := opened.Load(); n != 1 || gate.Sealed() {
+		t.Errorf("it was opened %d times, want once", n)
+	}
+	if forgotten, err := gate.Reset(made.Config, "", netip.MustParseAddr("192.0.2.66")); forgotten != 0 || err != nil || gate.Sealed() {
+		t.Errorf("once it is open, there is nothing to forget: %d, %v", forgotten, err)
 	}
 }

@@ -1,16 +1,21 @@
 package core_test
 
 import (
+	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/redact"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // mounts lists what is mounted beside what each cluster has, as PATH=TYPE.
@@ -137,5 +142,85 @@ func TestDatabasesAfterGoingBack(t *testing.T) {
 				t.Errorf("left are %q and %q", a, b)
 			}
 		})
+	}
+}
+
+// chest is an engine with records that must match the world outside. It is woken when they come back with a snapshot.
+type chest struct{ woken chan string }
+
+func (chest) Type() string              { return "chest" }
+func (chest) Summary() string           { return "what lies outside, too" }
+func (chest) Outward() []engine.Staying { return []engine.Staying{{Deleted: true}} }
+
+func (chest) Routes(map[string]string) ([]engine.Route, error) {
+	return []engine.Route{
+		engine.NewRoute(engine.Route{Verb: write, Path: "it", Writes: true, Summary: "Put it in."}, func(c *engine.Call, _ *struct{}) (*struct{}, error) {
+			return nil, engine.PutJSON(c, engine.Path{"it"}, true)
+		}),
+		engine.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: "it", Writes: true, Summary: "Take it out."}, func(c *engine.Call, _ *struct{}) (*struct{}, error) {
+			return nil, c.DeleteRecord(engine.Path{"it"})
+		}),
+	}, nil
+}
+
+func (b chest) Wake(c *engine.Call, reason string) error {
+	b.woken <- c.Mount.Path + ": " + reason
+	return nil
+}
+
+func (chest) WakeFailed(*engine.Call, string, string) error { return nil }
+
+// Each mount in which something comes back that was deleted since is woken, and no other: what came back may not be true any more.
+func TestMountsLookAfterWhatComesBack(t *testing.T) {
+	b := chest{make(chan string, 10)}
+	o := newOfficeWith(t, map[string]engine.Backend{"chest": b})
+	o.raise()
+	mounts := []string{"one", "stays", "three", "two"}
+	for _, m := range mounts {
+		o.must(o.root, write, "sys/mounts/"+m, `{"type": "chest"}`)
+		o.must(o.root, write, m+"/it", "")
+	}
+	image := o.image()
+	for _, m := range mounts {
+		if m != "stays" {
+			o.must(o.root, engine.VerbDelete, m+"/it", "")
+		}
+	}
+	o.goBack(image)
+	o.undo()
+	var woken []string
+	for range 3 {
+		select {
+		case who := <-b.woken:
+			woken = append(woken, who)
+		case <-time.After(time.Minute):
+			t.Fatalf("only %q were woken", woken)
+		}
+	}
+	slices.Sort(woken)
+	if got, want := strings.Join(woken, ", "), "one/: went back, three/: went back, two/: went back"; got != want {
+		t.Errorf("woken were %s; want %s", got, want)
+	}
+}
+
+// A node may not know the type of a mount, because it runs another release. There it answers as if nothing was mounted.
+func TestMountsOfUnknownTypes(t *testing.T) {
+	o, _ := newAgency(t)
+	view, err := o.ledger.View()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg, _, err := custody.ReadSealConfig(view)
+	if err := errors.Join(err, view.Close()); err != nil {
+		t.Fatal(err)
+	}
+	gate := core.NewGate(rand.Reader, core.Builtin, nil)
+	if _, err := gate.Submit(cfg, o.shares[0], netip.Addr{}); err != nil {
+		t.Fatal(err)
+	}
+	o.pipeline = core.NewPipeline(core.Options{Gate: gate, Ledger: o.ledger, Clock: o.clock, Rand: rand.Reader, Writable: func() error { return nil }})
+	for range 2 {
+		_, err = o.do(o.root, write, "acct/creds/pg", `{"name": "a"}`)
+		wants(t, err, conclavev1.Reason_REASON_NOT_FOUND)
 	}
 }

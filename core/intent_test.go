@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -131,6 +132,7 @@ type account struct {
 
 func (a agency) Routes(map[string]string) ([]engine.Route, error) {
 	return []engine.Route{engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "creds/{system}", Writes: true, Parallel: true, Summary: "make an account"}, a.make),
+		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "open/{system}", Open: true, Writes: true, Summary: "make an account for anybody"}, a.make),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "moves/{system}", Writes: true, Summary: "change something in two commits"}, a.move)}, nil
 }
 
@@ -402,6 +404,76 @@ func TestMaximumOfRenewals(t *testing.T) {
 	if lasts := o.ends(made.LeaseID).Sub(began); lasts > 2*time.Hour || lasts < 2*time.Hour-time.Second {
 		t.Errorf("it lasts %v, want its maximum of 2h", lasts)
 	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if lasts := w.accounts["pg/a"].Sub(began); lasts > 2*time.Hour {
+		t.Errorf("the account is good for %v, want no longer than its lease", lasts)
+	}
+}
+
+// If nobody knows whether the lease of a credential was committed, nothing was made: the caller hears that, and asks again.
+func TestUnknownIntentsMakeNothing(t *testing.T) {
+	o, w := newAgency(t)
+	o.ledger.refuse = refuseKind(fsm.OpGrantLease, fsm.ErrUnknown)
+	_, err := o.do(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
+	var told *core.Error
+	if !errors.As(err, &told) || told.Reason != conclavev1.Reason_REASON_NO_LEADER || told.Outcome != conclavev1.Outcome_OUTCOME_NOT_DONE || len(w.names()) > 0 {
+		t.Errorf("got %v, want that nothing was done; outside there is %q", err, w.names())
+	}
+}
+
+// An engine may give credentials to whoever asks. They last as long as the engine says.
+func TestCredentialsWithoutAToken(t *testing.T) {
+	o, w := newAgency(t)
+	made := o.must(core.Caller{}, engine.VerbWrite, "acct/open/pg", `{"name": "a"}`)
+	if w.await(t, "pg/a"); made.LeaseDuration != time.Hour {
+		t.Errorf("it lasts %v, want an hour", made.LeaseDuration)
+	}
+	o.undo()
+	o.must(o.root, engine.VerbWrite, "sys/leases/revoke", `{"lease_id": "`+made.LeaseID+`"}`)
+	w.await(t)
+}
+
+// What a token is given ends with it, and the answer says so.
+func TestCredentialsOfShortTokens(t *testing.T) {
+	o, _ := newAgency(t)
+	for ttl, want := range map[string]time.Duration{"1m": time.Minute, "3h": time.Hour} {
+		c, _ := o.token(`{"policies": ["root"], "ttl": "` + ttl + `"}`)
+		if made := o.must(c, engine.VerbWrite, "acct/creds/pg", ""); made.LeaseDuration != want {
+			t.Errorf("a token of %s is given a credential for %v, want %v", ttl, made.LeaseDuration, want)
+		}
+	}
+}
+
+// Renewals wait for a place at their system like new credentials: a crowd of them is no easier for it.
+func TestCrowdsOfRenewalsWait(t *testing.T) {
+	const room = 32 // of engine.Intent
+	o, w := newAgency(t)
+	acting, goOn, answers := make(chan struct{}), make(chan struct{}), make(chan error)
+	w.renewing = func() error { acting <- struct{}{}; <-goOn; return nil }
+	var ids []string
+	for range room + 1 {
+		ids = append(ids, o.must(o.root, engine.VerbWrite, "acct/creds/pg", "").LeaseID)
+	}
+	for i, id := range ids {
+		go func() {
+			_, err := o.do(o.root, engine.VerbWrite, "sys/leases/renew", `{"lease_id": "`+id+`"}`)
+			answers <- err
+		}()
+		if i < room {
+			<-acting
+		}
+	}
+	for o.pipeline.Queued() == 0 {
+		runtime.Gosched()
+	}
+	close(goOn)
+	<-acting // the last one, when another has left
+	for range room + 1 {
+		if err := <-answers; err != nil {
+			t.Error(err)
+		}
+	}
 }
 
 // A token on its last use would take with it what it is given.
@@ -633,6 +705,28 @@ func TestSleepersWithoutLeaderLeaveNothing(t *testing.T) {
 		t.Errorf("answered %+v", made)
 	}
 	w.await(t)
+}
+
+// The same, and the data key is replaced while it notes the account anew.
+func TestSleepersDuringARotationLeaveNothing(t *testing.T) {
+	o, w := newSleeper(t)
+	var rotated atomic.Bool
+	w.acted = func() error {
+		o.ledger.refuse = func(b *fsm.Batch) error {
+			if hasKind(b, fsm.OpGrantLease) && hasKind(b, fsm.OpRevokeLease) && rotated.CompareAndSwap(false, true) {
+				o.must(o.root, write, "sys/rotate", "")
+			}
+			return nil
+		}
+		return nil
+	}
+	if made, err := o.do(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`); err == nil {
+		t.Errorf("answered %+v", made)
+	}
+	w.await(t)
+	if !rotated.Load() {
+		t.Error("the key was not replaced: the scene is wrong")
+	}
 }
 
 // Of two renewals at once, one that fails after it has acted shortens nothing, whichever

@@ -8,11 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -58,7 +60,7 @@ func TestTermsOfLeases(t *testing.T) {
 			wants(t, err, conclavev1.Reason_REASON_INVALID)
 			continue
 		}
-		if l.GetTtl().AsDuration() != c.ttl || l.GetMaxTtl().AsDuration() != c.most || l.GetGeneration() != 1 || l.GetState() != "active" {
+		if l.GetTtl().AsDuration() != c.ttl || l.GetMaxTtl().AsDuration() != c.most || (l.GetMaxTtl() == nil) != (c.most == 0) || l.GetGeneration() != 1 || l.GetState() != "active" {
 			t.Errorf("%v of at most %v: told %v", c.ttl, c.most, l)
 		}
 	}
@@ -91,6 +93,48 @@ func TestRenewalsTellTheTruth(t *testing.T) {
 	o.single().Advance(4 * time.Hour)
 	_, err = o.renews(l.Id, 0)
 	wants(t, err, conclavev1.Reason_REASON_NOT_FOUND)
+}
+
+// Two renew a lease at once, at two nodes. Each hears what has come of his renewal.
+func TestRenewalsAtOnceTellTheTruth(t *testing.T) {
+	o := newOffice(t)
+	l, err := o.grant(&conclavev1.GrantLeaseRequest{Ttl: durationpb.New(time.Hour)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := o.node()
+	o.ledger.before = func() {
+		first, err := core.Send[*conclavev1.RenewLeaseResponse](t.Context(), node, o.root, &conclavev1.RenewLeaseRequest{Id: l.Id, Ttl: durationpb.New(2 * time.Hour)})
+		if err != nil || first.GetLease().GetGeneration() != 2 {
+			t.Errorf("the first renewal: %v, %v", first, err)
+		}
+	}
+	told, err := o.renews(l.Id, 0)
+	if now := o.look(l.Id); err != nil || told.GetGeneration() != 3 || now.GetGeneration() != 3 || told.GetTtl().AsDuration() != now.GetTtl().AsDuration() {
+		t.Errorf("the second one is told %v, and the lease is %v: %v", told, now, err)
+	}
+}
+
+// A lease carries 64 KiB at most, with its id.
+func TestLargestLease(t *testing.T) {
+	o := newOffice(t)
+	data := func(size int) map[string]*conclavev1.Field {
+		return map[string]*conclavev1.Field{"v": {Kind: &conclavev1.Field_Text{Text: strings.Repeat("x", size)}}}
+	}
+	grant := func(size int) (*conclavev1.Lease, error) {
+		return o.grant(&conclavev1.GrantLeaseRequest{Ttl: durationpb.New(time.Hour), Data: data(size)})
+	}
+	l, err := grant(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const most = 64 << 10
+	fits := 2*most - proto.Size(&storev1.LeaseData{Id: l.Id, Data: data(most)})
+	if l, err = grant(fits); err != nil || len(o.look(l.Id).GetData()["v"].GetText()) != fits {
+		t.Errorf("%d bytes: %v", fits, err)
+	}
+	_, err = grant(fits + 1)
+	wants(t, err, conclavev1.Reason_REASON_TOO_LARGE)
 }
 
 // Leases own leases, as deep as the machine follows them, and end with their owner.

@@ -57,6 +57,9 @@ func TestLeaseTree(t *testing.T) {
 	show(weak, &conclavev1.TreeLeasesRequest{})
 	_, err = core.Send[*conclavev1.TreeLeasesResponse](t.Context(), o.pipeline, weak, &conclavev1.TreeLeasesRequest{Accessor: auth.Token.Accessor})
 	wants(t, err, conclavev1.Reason_REASON_DENIED)
+	batch, _ := o.token(`{"policies": ["self"], "type": "batch"}`)
+	_, err = core.Send[*conclavev1.TreeLeasesResponse](t.Context(), o.pipeline, batch, &conclavev1.TreeLeasesRequest{})
+	wants(t, err, conclavev1.Reason_REASON_INVALID) // it owns nothing
 	_, err = core.Send[*conclavev1.TreeLeasesResponse](t.Context(), o.pipeline, o.root, &conclavev1.TreeLeasesRequest{Accessor: "nobody"})
 	wants(t, err, conclavev1.Reason_REASON_NOT_FOUND)
 }

@@ -252,23 +252,23 @@ func TestExpiredVersionsAreNotMatched(t *testing.T) {
 func TestMatchesKeepToRights(t *testing.T) {
 	o := newOffice(t)
 	o.must(o.root, write, "secret/data/app/db", `{"data": {"password": "correct-horse"}}`)
-	o.must(o.root, write, "secret/data/top", `{"data": {"password": "correct-horse"}}`)
+	o.must(o.root, write, "secret/data/high-up", `{"data": {"password": "correct-horse"}}`)
 	for rules, want := range map[string]string{
 		"": "kept",
 		`path "secret/data/app/*" { capabilities = ["read"] }`:    "kept secret/app/db#password@1:current",
 		`path "secret/data/app/*" { capabilities = ["update"] }`:  "kept",
 		`path "secret/metadata/app/" { capabilities = ["list"] }`: "kept secret/app/db#password@1:current",
-		`path "secret/metadata/" { capabilities = ["list"] }`:     "kept secret/top#password@1:current",
-		`path "secret/*" { capabilities = ["read", "list"] } path "secret/data/app/*" { capabilities = ["deny"] } path "secret/metadata/app/*" { capabilities = ["deny"] }`: "kept secret/top#password@1:current",
-		`path "secret/data/*" { capabilities = ["read"] } path "secret/data/app/db" { capabilities = ["deny"] }`:                                                            "kept secret/top#password@1:current",
-		`path "secret/data/app/db" { capabilities = ["read"] } path "secret/data/top" { capabilities = ["read"] }`:                                                          "kept secret/app/db#password@1:current secret/top#password@1:current",
+		`path "secret/metadata/" { capabilities = ["list"] }`:     "kept secret/high-up#password@1:current",
+		`path "secret/*" { capabilities = ["read", "list"] } path "secret/data/app/*" { capabilities = ["deny"] } path "secret/metadata/app/*" { capabilities = ["deny"] }`: "kept secret/high-up#password@1:current",
+		`path "secret/data/*" { capabilities = ["read"] } path "secret/data/app/db" { capabilities = ["deny"] }`:                                                            "kept secret/high-up#password@1:current",
+		`path "secret/data/app/db" { capabilities = ["read"] } path "secret/data/high-up" { capabilities = ["read"] }`:                                                      "kept secret/app/db#password@1:current secret/high-up#password@1:current",
 	} {
 		s := o.scanner(rules)
 		s.line.Reset()
 		if got := s.find("correct-horse"); got != want {
 			t.Errorf("%s: %q, want %q", rules, got, want)
 		}
-		for _, path := range []string{"app/db", "top"} {
+		for _, path := range []string{"app/db", "high-up"} {
 			if !strings.Contains(want, path) && strings.Contains(s.line.String(), path) {
 				t.Errorf("%s: the answer has %s:\n%s", rules, path, s.line.String())
 			}
@@ -279,7 +279,7 @@ func TestMatchesKeepToRights(t *testing.T) {
 				recorded = append(recorded, e.Path+" "+string(e.Response.JSON)+" "+e.Auth.DisplayName)
 			}
 		}
-		if slices.Sort(recorded); len(recorded) != 2 || !strings.HasPrefix(recorded[0], `secret/data/app/db {"field":"password","told":`) || !strings.HasPrefix(recorded[1], "secret/data/top ") {
+		if slices.Sort(recorded); len(recorded) != 2 || !strings.HasPrefix(recorded[0], `secret/data/app/db {"field":"password","told":`) || !strings.HasPrefix(recorded[1], "secret/data/high-up ") {
 			t.Errorf("%s: recorded %q", rules, recorded)
 		}
 	}

@@ -268,7 +268,7 @@ func (t *tx) refused(err error) (reply, error) {
 	if t.Tokens.Who == nil || t.Tokens.Who.Token.UsesLeft == 0 || !restsOnView(err) {
 		return reply{}, err
 	}
-	t.Batch.Operations = nil
+	t.Batch.Operations, t.First = nil, nil
 	if err := t.Tokens.Use(t.Tokens.Who); err != nil {
 		return reply{}, err
 	}

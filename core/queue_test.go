@@ -153,3 +153,32 @@ func TestQueuesWithoutTheImpatient(t *testing.T) {
 		}
 	})
 }
+
+// Who is let in at the very moment in which he gives up has his place all the same, and the next one follows when he leaves.
+func TestQueuesLetInTheLastMoment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		qs := newQueues()
+		for range 50 { // it is a race, which one side wins nearly always
+			first, late := &place{queues: qs}, &place{queues: qs}
+			if _, err := first.at(t.Context(), "pg", 1); err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan error)
+			go func() {
+				_, err := late.at(ctx, "pg", 1)
+				done <- err
+			}()
+			synctest.Wait()
+			cancel()
+			first.leave()
+			if err := <-done; err != nil && !errors.Is(err, context.Canceled) {
+				t.Errorf("who gave up got %v", err)
+			}
+			late.leave()
+			if len(qs.bySystem) != 0 {
+				t.Fatalf("somebody has left, and his place is taken: %+v", qs.bySystem["pg"])
+			}
+		}
+	})
+}

@@ -51,33 +51,36 @@ func TestNothingWithoutRandomness(t *testing.T) {
 			return err
 		}
 	}
-	for name, ask := range map[string]func(p *core.Pipeline) error{
-		"a token":          path("auth/token/create", ""),
-		"a kept answer":    path("secret/data/x", `{"k": "v"}`),
-		"a wrapped answer": path("sys/wrapping/wrap", `{"k": "v"}`),
-		"a credential":     path("acct/creds/pg", ""),
-		"a root token": func(p *core.Pipeline) error {
+	for _, c := range []struct {
+		name string
+		ask  func(p *core.Pipeline) error
+	}{
+		{"a token", path("auth/token/create", "")},
+		{"a kept answer", path("secret/data/x", `{"k": "v"}`)},
+		{"a wrapped answer", path("sys/wrapping/wrap", `{"k": "v"}`)},
+		{"a credential", path("acct/creds/pg", "")},
+		{"a root token", func(p *core.Pipeline) error {
 			return begin(p, conclavev1.CeremonyKind_CEREMONY_KIND_ROOT_TOKEN, o.shares[0])
-		},
-		"a ceremony": func(p *core.Pipeline) error { return begin(p, conclavev1.CeremonyKind_CEREMONY_KIND_REKEY, "") },
-		"new shares": func(p *core.Pipeline) error {
+		}},
+		{"a ceremony", func(p *core.Pipeline) error { return begin(p, conclavev1.CeremonyKind_CEREMONY_KIND_REKEY, "") }},
+		{"new shares", func(p *core.Pipeline) error {
 			return begin(p, conclavev1.CeremonyKind_CEREMONY_KIND_REKEY, o.shares[0])
-		},
-		"another authority": func(p *core.Pipeline) error {
+		}},
+		{"another authority", func(p *core.Pipeline) error {
 			_, err := core.Send[*conclavev1.RotateAuthorityResponse](t.Context(), p, o.root, &conclavev1.RotateAuthorityRequest{})
 			return err
-		},
-	} {
+		}},
+	} { // new shares come after the ceremony that they would forbid
 		for n := 0; ; n++ {
 			dice := &scarce{left: n}
 			p := core.NewPipeline(core.Options{Gate: o.gate, Ledger: o.ledger, Clock: o.clock, Rand: dice, Writable: func() error { return nil }})
-			err := ask(p)
+			err := c.ask(p)
 			if dice.ended && err == nil {
-				t.Errorf("%s is made with %d random bytes, and needs more", name, n)
+				t.Errorf("%s is made with %d random bytes, and needs more", c.name, n)
 			}
 			if !dice.ended {
 				if err != nil || n < 16 {
-					t.Errorf("%s takes %d random bytes, and ends with %v", name, n, err)
+					t.Errorf("%s takes %d random bytes, and ends with %v", c.name, n, err)
 				}
 				break
 			}

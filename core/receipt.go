@@ -164,7 +164,7 @@ func (r *receipt) find(t *tx) (*storev1.Receipt, engine.Commit, error) {
 	if err != nil || record == nil {
 		return nil, engine.Commit{}, err
 	}
-	if kept.Method != r.once.method || !bytes.Equal(kept.RequestDigest, r.once.digest[:]) {
+	if !bytes.Equal(kept.RequestDigest, r.once.digest[:]) { // it has the method, too
 		return nil, engine.Commit{}, fault.Refuse(conclavev1.Reason_REASON_IDEMPOTENCY_MISMATCH,
 			"the idempotency key was used for another request", "use a new key for each request")
 	}
@@ -229,7 +229,7 @@ func (r *receipt) keep(t *tx, a *reply, writes bool) error {
 	if a.intent != nil {
 		row.Lease, a.intent.Kept = a.intent.Grant.Key, true
 	}
-	if t.Tokens.Who != nil && t.Tokens.Who.Lease != nil && t.ends(t.Tokens.Who.Lease) {
+	if t.Tokens.Who != nil && t.ends(t.Tokens.Who.Lease) {
 		row.Last, row.BoundCidrs = true, t.Tokens.Who.Token.BoundCidrs
 	}
 	if r.stale != nil {

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -114,4 +118,88 @@ func TestLengthOfIdempotencyKeys(t *testing.T) {
 	}
 	_, err := h.keyed(strings.Repeat("k", maxIdempotencyKey+1))
 	want(t, err, conclavev1.Reason_REASON_INVALID)
+}
+
+// Two epochs never share a lease, even if the dice fall twice the same way: the second one would end with the receipts of the first.
+// Who hears late that an older lease has ended takes the present one from nobody.
+func TestLeasesOfReceiptsAreNew(t *testing.T) {
+	h := newHouse(t)
+	r := h.pipeline.receipts
+	r.rand = bytes.NewReader(make([]byte, 1024))
+	lease, err := r.current(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.drop(fsm.Key("an older one"))
+	if got := r.valid(); !bytes.Equal(got, lease) {
+		t.Errorf("after an older lease has ended, the present one is %x, want %x", got, lease)
+	}
+	h.clock.advance(receiptEpoch)
+	_, err = h.keyed("a")
+	want(t, err, conclavev1.Reason_REASON_LEASE_EXISTS)
+}
+
+// A write whose answer is too large to be kept is refused, or it might be done twice. A read is answered all the same.
+func TestAnswersThatAreTooLargeToKeep(t *testing.T) {
+	h := newHouse(t)
+	lease, err := h.pipeline.receipts.current(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	most := fsm.ValueLimit(0) - receiptRoom
+	for i, c := range []struct {
+		size          int
+		writes        bool
+		kept, refused bool
+	}{{most, true, true, false}, {most, false, true, false}, {most + 1, true, false, true}, {most + 1, false, false, false}} {
+		h.stage(func(tx *tx) error {
+			r := &receipt{key: fsm.Key{byte(txn.SpaceReceipt), byte(i)}, lease: lease, guard: -1,
+				once: &once{encode: func(any) ([]byte, error) { return make([]byte, c.size), nil }}}
+			err := r.keep(tx, &reply{}, c.writes)
+			var large *engine.TooLargeError
+			if refused := errors.As(err, &large); refused != c.refused || !refused && err != nil {
+				t.Errorf("%d bytes, of a write: %v: %v, want it refused: %v", c.size, c.writes, err, c.refused)
+			}
+			if kept := len(tx.Batch.Operations) > 0; kept != c.kept {
+				t.Errorf("%d bytes, of a write: %v: kept: %v, want %v", c.size, c.writes, kept, c.kept)
+			}
+			return nil
+		})
+	}
+}
+
+// The last use of a token was for a write that was carried out. If its answer cannot be read when it is sent again, the caller hears of
+// an error, and not that his token is unknown: he would believe that nothing was done.
+func TestDamagedReceiptOfALastUse(t *testing.T) {
+	h := newHouse(t)
+	var once Caller
+	h.stage(func(t *tx) error {
+		made, err := t.Tokens.CreateToken(tokens.TokenSpec{Path: "auth/token/create", Mount: "token", Policies: []string{"root"}, DefaultTTL: time.Hour, MaxTTL: time.Hour,
+			Settings: engine.TokenSettings{NumUses: 1}})
+		if err == nil {
+			once.Token = made.Text
+		}
+		return err
+	})
+	put := func() error {
+		_, err := Send[*conclavev1.PutSecretResponse](t.Context(), h.pipeline, once, &conclavev1.PutSecretRequest{Path: "x", Data: text("v"), Write: &conclavev1.WriteOptions{IdempotencyKey: "k"}})
+		return err
+	}
+	for range 2 {
+		if err := put(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	h.stage(func(tx *tx) error {
+		return txn.Each(tx.View, fsm.Records, fsm.Key{byte(txn.SpaceReceipt)}, func(key fsm.Key) error {
+			var kept storev1.Receipt
+			r, err := tx.Message(key, &kept)
+			if err != nil {
+				return err
+			}
+			kept.Response = []byte("damaged")
+			return tx.PutMessage(key, &kept, r.Lease)
+		})
+	})
+	want(t, put(), conclavev1.Reason_REASON_INTERNAL)
 }

@@ -53,8 +53,9 @@ type account struct {
 	under     bool      // Enter was called, and Leave was not
 	entry     audit.Entry
 	requested bool
-	glance    bool          // the answer is public
-	also      []audit.Entry // records beside that of the answer; the last run of the handler has set them
+	glance    bool                       // the answer is public
+	header    func(name string) []string // of the request; see Caller
+	also      []audit.Entry              // records beside that of the answer; the last run of the handler has set them
 }
 
 // gathering is a Recorder that writes the records of simultaneous requests together. audit.Log is one.
@@ -85,6 +86,7 @@ func newAccount(recorder Recorder, r *request) *account {
 	if recorder == nil {
 		return a
 	}
+	a.header = r.caller.Header
 	a.gathering, _ = recorder.(gathering)
 	a.enter()
 	a.entry.Operation, a.entry.Reason, a.entry.RequestID = r.name, r.caller.Reason, r.id
@@ -131,6 +133,15 @@ func (a *account) mounted(m *mounts.Mount) {
 	e := &a.entry
 	e.Mount, e.MountType = m.Path, m.Type
 	e.Request.Clear, e.Response.Clear = m.ClearOfRequests, m.ClearOfAnswers
+	e.Headers = nil
+	if a.header == nil {
+		return
+	}
+	for _, wanted := range m.Headers {
+		if values := a.header(wanted.Name); len(values) > 0 {
+			e.Headers = append(e.Headers, audit.RequestHeader{Name: wanted.Name, Values: values, Hashed: wanted.Hashed})
+		}
+	}
 }
 
 // named notes the real path of a login once it has proved that the name in the path is a user's.
@@ -176,8 +187,15 @@ func (a *account) nobody() bool {
 func (a *account) refused() {
 	if a.nobody() {
 		a.entry.Request = audit.Data{}
+		for i := range a.entry.Headers {
+			h := &a.entry.Headers[i]
+			h.Values = slices.DeleteFunc(slices.Clone(h.Values[:1]), func(value string) bool { return len(value) > maxUnknown })
+		}
 	}
 }
+
+// maxUnknown bounds a header in the record of a caller who is unknown, in bytes.
+const maxUnknown = 128
 
 // request writes the record that comes before an effect, once.
 func (a *account) request(ctx context.Context) error {

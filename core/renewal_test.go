@@ -128,10 +128,12 @@ func TestRenewalsKeepToTheTimesOfNow(t *testing.T) {
 	}{
 		{`{"token_ttl": "1h"}`, "auth/userpass/users/ann", `{"token_ttl": "10m"}`, 10 * time.Minute},
 		{`{"token_ttl": "1h"}`, "auth/userpass/users/ann", `{"token_max_ttl": "90m"}`, 30 * time.Minute},
+		{`{"token_ttl": "1h", "token_max_ttl": "90m"}`, "auth/userpass/users/ann", `{"token_max_ttl": "9h"}`, 30 * time.Minute}, // its own maximum stays
 		{`{"token_ttl": "2h"}`, "auth/userpass/users/ann", `{"token_ttl": "10m", "token_max_ttl": "30m"}`, 0},
 		{`{"token_period": "2h"}`, "auth/userpass/users/ann", `{"token_period": "10m"}`, 10 * time.Minute},
 		{`{"token_period": "2h"}`, "auth/userpass/users/ann", `{"token_period": 0, "token_max_ttl": "30m"}`, 0},
 		{`{"token_ttl": "2h"}`, "sys/auth/userpass/tune", `{"default_lease_ttl": "1h", "max_lease_ttl": "90m"}`, 30 * time.Minute},
+		{`{"token_period": "2h"}`, "sys/auth/userpass/tune", `{"default_lease_ttl": "1h", "max_lease_ttl": "90m"}`, 90 * time.Minute},
 	} {
 		o := newOffice(t)
 		o.must(o.root, write, "sys/auth/userpass", `{"type": "userpass"}`)

@@ -20,6 +20,16 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
+// wantsAnew has somebody ask for so many secrets to be sealed anew, with a new data key.
+func (o *office) wantsAnew(secrets int) {
+	o.t.Helper()
+	for i := range secrets {
+		o.must(o.root, write, fmt.Sprintf("secret/data/%d", i), `{"data": {"k": "v"}}`)
+	}
+	o.must(o.root, write, "sys/rotate", "")
+	o.must(o.root, write, "sys/rewrap", "")
+}
+
 // rewrapAll does what the leader does when somebody has asked for it.
 func (o *office) rewrapAll() {
 	o.t.Helper()
@@ -311,11 +321,7 @@ func TestSealingAnewLeavesRoomForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
 		o.raise()
-		for i := range 200 {
-			o.must(o.root, write, fmt.Sprintf("secret/data/%d", i), `{"data": {"k": "v"}}`)
-		}
-		o.must(o.root, write, "sys/rotate", "")
-		o.must(o.root, write, "sys/rewrap", "")
+		o.wantsAnew(200)
 		leader := duties.New(o.pipeline, time.Now, slog.New(slog.DiscardHandler))
 		ctx, stop := context.WithCancel(t.Context())
 		entries := 0

@@ -21,6 +21,7 @@ func TestNearlyFullDisk(t *testing.T) {
 	_, revoked := o.token(`{}`)
 	counted, _ := o.token(`{"num_uses": 2, "policies": ["root"]}`)
 	leaver, _ := o.token(`{}`)
+	last, _ := o.token(`{"num_uses": 1, "policies": ["root"]}`)
 	o.full = &core.Error{Reason: conclavev1.Reason_REASON_DISK_FULL, Outcome: conclavev1.Outcome_OUTCOME_NOT_DONE, Message: "full"}
 	for _, x := range []struct {
 		who        core.Caller
@@ -52,6 +53,8 @@ func TestNearlyFullDisk(t *testing.T) {
 		_, err := o.do(o.root, engine.VerbWrite, path, body)
 		wants(t, err, conclavev1.Reason_REASON_DISK_FULL)
 	}
+	_, err := o.do(last, engine.VerbWrite, "secret/data/d", `{"data": {"k": "2"}}`) // although that would end the token
+	wants(t, err, conclavev1.Reason_REASON_DISK_FULL)
 	if after := o.index(); after != before {
 		t.Errorf("refused writes have ordered %d entries", after-before)
 	}

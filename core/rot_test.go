@@ -3,7 +3,12 @@ package core_test
 import (
 	"bytes"
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -22,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/seal"
 )
 
 // errAsked is what the ledger of the test says to a write, whose row must stay as it is.
@@ -43,6 +50,7 @@ func furnished(t *testing.T) (o *office, member core.Caller, wrapped core.Caller
 		{"auth/machines/role/batch/role-id", `{"role_id": "batch"}`},
 		{"auth/machines/role/batch/custom-secret-id", `{"secret_id": "swordfish-swordfish"}`},
 		{"auth/token/roles/jobs", `{"allowed_policies": ["reader"]}`},
+		{"sys/quotas/rate-limit/slow", `{"path": "auth/machines", "rate": 1000000, "group_by": "entity_then_ip"}`},
 		{"sys/identity/off/bob", `{}`},
 		{autoConfig + "daily", `{"interval": "24h", "storage_type": "local", "path_prefix": "/nowhere"}`},
 		{"sys/rotate/config", `{"interval": "240h"}`},
@@ -60,8 +68,10 @@ type question struct {
 	verb       engine.Verb
 	path, body string
 	send       func() error // in place of verb and path
+	wraps      time.Duration
 	answer     string
 	every      fsm.Space // it needs all records of this kind; 0: the one or the other
+	proposes   bool      // its batches are ordered: they only count, or their guards refuse what was done before
 }
 
 // typed is a question of the gRPC API.
@@ -72,16 +82,24 @@ func typed[T proto.Message](o *office, r proto.Message) question {
 	}}
 }
 
+// put sends a question.
+func (o *office) put(q question) (*core.Reply, error) {
+	o.t.Helper()
+	o.ledger.mu.Lock() // credentials that nobody got are revoked meanwhile
+	if o.ledger.refuse = o.asked; q.proposes {
+		o.ledger.refuse = nil
+	}
+	o.ledger.mu.Unlock()
+	if q.send != nil {
+		return &core.Reply{}, q.send()
+	}
+	return o.onceAt(o.pipeline, "", q.wraps, q.as, q.verb, q.path, q.body)
+}
+
 // ask returns what the cluster comes to. Of what is drawn or counts on, only that it is there.
 func (o *office) ask(q question) string {
 	o.t.Helper()
-	var r *core.Reply
-	var err error
-	if q.send != nil {
-		r, err = &core.Reply{}, q.send()
-	} else {
-		r, err = o.do(q.as, q.verb, q.path, q.body)
-	}
+	r, err := o.put(q)
 	var told *core.Error
 	switch {
 	case errors.Is(err, errAsked):
@@ -98,9 +116,31 @@ func (o *office) ask(q question) string {
 	return string(raw)
 }
 
-// When a row on the disk has rotted, a request that needs it fails and says so. It is never answered as if the row was missing,
-// empty or another one: a policy that cannot be read permits nothing, and forbids nothing for ever.
-func TestRotIsNoAnswer(t *testing.T) {
+// joins makes a join token, and a node that shows it.
+func (o *office) joins() func() error {
+	o.t.Helper()
+	made, err := core.Send[*conclavev1.CreateJoinTokenResponse](o.t.Context(), o.pipeline, o.root, &conclavev1.CreateJoinTokenRequest{Ttl: durationpb.New(time.Hour)})
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	csr := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})
+	return func() error {
+		_, err := core.NewAdmission(o.pipeline, o.now).Admit(o.t.Context(), &conclavev1.JoinRequest{Token: made.Token, NodeId: "n2", CsrPem: csr,
+			PeerAddress: "10.0.0.1:8201", ApiAddress: "10.0.0.1:8200"})
+		return err
+	}
+}
+
+// inquiry is a furnished cluster that writes nothing from now on, and questions that look at all that it has.
+func inquiry(t *testing.T) (*office, []question) {
 	o, member, wrapped := furnished(t)
 	granted, err := core.Send[*conclavev1.GrantLeaseResponse](t.Context(), o.pipeline, member, &conclavev1.GrantLeaseRequest{Prefix: "jobs/a", Ttl: durationpb.New(time.Hour)})
 	if err != nil {
@@ -113,6 +153,16 @@ func TestRotIsNoAnswer(t *testing.T) {
 	if _, err := o.once("kept", o.root, write, "secret/data/app/kept", `{"data": {"v": "x"}}`); err != nil {
 		t.Fatal(err)
 	}
+	limited, _ := o.token(`{"policies": ["reader"], "num_uses": 5}`)
+	ann := callerOf(o.must(core.Caller{}, write, "auth/people/login/ann", `{"password": "correct horse"}`).Auth)
+	custodian, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	join, joinAgain := o.joins(), o.joins()
+	if err := joinAgain(); err != nil {
+		t.Fatal(err)
+	}
 	again := func(c core.Caller) func() error {
 		return func() error {
 			_, err := o.once("kept", c, write, "secret/data/app/kept", `{"data": {"v": "x"}}`)
@@ -120,7 +170,7 @@ func TestRotIsNoAnswer(t *testing.T) {
 		}
 	}
 	// What the leader does by itself meets the same rows.
-	leader := duties.New(o.pipeline, o.now, slog.New(slog.DiscardHandler))
+	leader := func() *duties.Duties { return duties.New(o.pipeline, o.now, slog.New(slog.DiscardHandler)) }
 	byItself := func(name string, do func(context.Context) error) question {
 		return question{path: name, send: func() error {
 			err := do(t.Context())
@@ -133,17 +183,38 @@ func TestRotIsNoAnswer(t *testing.T) {
 	const people = "auth/people/users/ann"
 	questions := []question{
 		{as: batch, verb: read, path: "secret/data/app/db"},
-		byItself("sealing anew", leader.RewrapAll),
+		byItself("sealing anew", func(ctx context.Context) error { return leader().RewrapAll(ctx) }),
 		byItself("changing the gossip key", func(ctx context.Context) error {
-			return leader.CommitGossipKey(ctx, custody.DrawNext, 0, []string{"n1"}, nil)
+			return leader().CommitGossipKey(ctx, custody.DrawNext, 0, []string{"n1"}, nil)
 		}),
 		byItself("reading the gossip keys", func(ctx context.Context) error {
 			_, _, err := duties.GossipKeys(ctx, o.pipeline)
 			return err
 		}),
-		byItself("changing the authority", func(ctx context.Context) error { return leader.CommitAuthority(ctx, custody.DropLast, 0) }),
-		{path: "sent again", send: again(o.root)},
-		{path: "sent by another", send: again(member)},
+		byItself("changing the authority", func(ctx context.Context) error { return leader().CommitAuthority(ctx, custody.DropLast, 0) }),
+		{path: "sent again", send: again(o.root), proposes: true},
+		{path: "sent by another", send: again(member), proposes: true},
+		{path: "joining", send: join},
+		{path: "joining once more", send: joinAgain},
+		{as: o.root, verb: read, path: "secret/data/app/db", wraps: time.Hour},
+		{as: o.root, verb: write, path: "auth/token/create", body: `{"type": "batch", "policies": ["reader"]}`},
+		{as: limited, verb: read, path: "secret/data/app/db"},
+		{as: member, verb: read, path: "auth/machines/role/batch", proposes: true},
+		{as: o.root, verb: engine.VerbDelete, path: people},
+		{as: ann, verb: write, path: "secret/rotators/app/db", body: `{"url": "https://rotator.example.org", "username": "conclave", "password": "x", "fields": "v", "rotation_period": "24h"}`},
+		byItself("taking over a snapshot", func(ctx context.Context) error {
+			f, err := core.Refound(rand.Reader, o.now(), seal.Config{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return o.pipeline.TakeOver(ctx, f, "n1", o.now())
+		}),
+		typed[*conclavev1.LookupLeaseResponse](o, &conclavev1.LookupLeaseRequest{Id: lease}),
+		typed[*conclavev1.CeremonyStatus](o, &conclavev1.BeginCeremonyRequest{Kind: conclavev1.CeremonyKind_CEREMONY_KIND_ROOT_TOKEN, Share: o.shares[0], Recipients: []string{custodian.Recipient().String()}}),
+		typed[*conclavev1.CeremonyStatus](o, &conclavev1.BeginCeremonyRequest{Kind: conclavev1.CeremonyKind_CEREMONY_KIND_REKEY, Share: o.shares[0]}),
+		{as: o.root, verb: write, path: "auth/machines/role/batch/secret-id", body: `{}`, proposes: true},
+		{as: o.root, verb: engine.VerbDelete, path: "secret/metadata/app/db"},
+		{as: o.root, verb: write, path: "secret/undelete/app/db", body: `{"versions": [1]}`},
 		{as: o.root, verb: engine.VerbDelete, path: people, body: `{"revoke_tokens": true}`},
 		{as: o.root, verb: write, path: "auth/token/revoke-orphan", body: fmt.Sprintf(`{"token": %q}`, child.Token.Expose())},
 		{as: o.root, verb: write, path: "sys/leases/revoke-prefix/auth/token"},
@@ -201,8 +272,16 @@ func TestRotIsNoAnswer(t *testing.T) {
 		{as: wrapped, verb: write, path: "sys/wrapping/rewrap"},
 		{verb: write, path: "auth/machines/login", body: `{"role_id": "batch", "secret_id": "swordfish-swordfish"}`},
 	}
-	o.ledger.refuse = func(*fsm.Batch) error { return errAsked }
+	o.asked = func(*fsm.Batch) error { return errAsked }
+	return o, questions
+}
+
+// When a row on the disk has rotted, a request that needs it fails and says so. It is never answered as if the row was missing,
+// empty or another one: a policy that cannot be read permits nothing, and forbids nothing for ever.
+func TestRotIsNoAnswer(t *testing.T) {
+	o, questions := inquiry(t)
 	for i := range questions {
+		questions[i].proposes = false // a node that orders a batch on a damaged row stops
 		questions[i].answer = o.ask(questions[i])
 	}
 	noticed := map[string]int{}

@@ -177,9 +177,7 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 	}
 	var in any = q.typed.message
 	if !sent {
-		if in, out.missed = match.Bind(q.Input); out.missed != nil {
-			return out, nil
-		}
+		in, out.missed = match.Bind(q.Input)
 	}
 	out.match = match
 	call := &engine.Call{Tx: t.in(m), Context: ctx, Mount: m.Mount, Rand: t.Rand, Path: q.Path, Wraps: q.WrapTTL > 0, Continued: t.continued, Watched: t.Watched, Answers: t.answers,

@@ -144,3 +144,32 @@ func TestTokenLeasePages(t *testing.T) {
 		}
 	}
 }
+
+// A token that was left behind by its parent ends tokens by their prefix like any other.
+func TestLeftTokensRevokeByPrefix(t *testing.T) {
+	o := newOffice(t)
+	o.policy("all", `path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }`)
+	parent, auth := o.token(`{"policies": "all", "ttl": "1h"}`)
+	child := callerOf(o.must(parent, write, "auth/token/create", `{"policies": "all", "ttl": "1h"}`).Auth)
+	other, _ := o.token(`{"ttl": "1h"}`)
+	o.must(o.root, write, "auth/token/revoke-orphan", fmt.Sprintf(`{"token": %q}`, auth.Text))
+	if o.lives(parent) || !o.lives(child) {
+		t.Fatalf("the parent lives: %v, the child: %v", o.lives(parent), o.lives(child))
+	}
+	o.must(child, write, "sys/leases/revoke-prefix/auth/token/create", "")
+	if o.lives(child) || o.lives(other) {
+		t.Errorf("afterwards the child lives: %v, another one: %v", o.lives(child), o.lives(other))
+	}
+}
+
+// Of tokens that end soon, one that ends at the last moment is listed.
+func TestTokensThatEndSoon(t *testing.T) {
+	o := newOffice(t)
+	o.token(`{"ttl": "1h"}`)
+	for within, want := range map[time.Duration]int{time.Hour - 1: 0, time.Hour: 1} {
+		page, err := core.Send[*conclavev1.ListLeasesResponse](t.Context(), o.pipeline, o.root, &conclavev1.ListLeasesRequest{Prefix: "auth/token", ExpiringWithin: durationpb.New(within)})
+		if err != nil || len(page.Leases) != want {
+			t.Errorf("within %v, %d end, want %d: %v", within, len(page.GetLeases()), want, err)
+		}
+	}
+}

@@ -3,7 +3,9 @@ package core_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
@@ -79,5 +81,55 @@ func TestForcedEndOfLogins(t *testing.T) {
 		if slices.Sort(alive); fmt.Sprint(alive) != step.alive {
 			t.Errorf("after %s: %v live, want %s", step.prefix, alive, step.alive)
 		}
+	}
+}
+
+// A batch token has 4096 characters at most, and one that just fits is worth as much as any other.
+func TestLongestBatchToken(t *testing.T) {
+	o := newOffice(t)
+	o.policy("any", `path "auth/token/lookup-self" { capabilities = ["read"] }`)
+	long, longest := strings.Repeat("x", 512), 0
+	var last core.Caller
+	for n := range 513 {
+		c, err := o.do(o.root, write, "auth/token/create", fmt.Sprintf(`{"type": "batch", "policies": ["any"], "meta": {"a": %[1]q, "b": %[1]q, "c": %[1]q, "d": %[1]q, "e": %[1]q, "f": %[2]q}}`, long, long[:n]))
+		if err != nil {
+			wants(t, err, conclavev1.Reason_REASON_INVALID)
+			break
+		}
+		last, longest = callerOf(c.Auth), len(c.Auth.Text)
+	}
+	if longest != 4096 || !o.lives(last) {
+		t.Errorf("the longest has %d characters, want 4096, and it works: %v", longest, o.lives(last))
+	}
+}
+
+// A token that only the address may use that logs in needs one. Without it there is no token, and not one for everybody.
+func TestTokensBoundToAnUnknownAddress(t *testing.T) {
+	o := newOffice(t)
+	o.must(o.root, write, "sys/auth/people", `{"type": "userpass"}`)
+	o.must(o.root, write, "auth/people/users/ann", `{"password": "x", "token_strictly_bind_ip": true}`)
+	_, err := o.do(core.Caller{}, write, "auth/people/login/ann", `{"password": "x"}`)
+	wants(t, err, conclavev1.Reason_REASON_INVALID)
+	c := callerOf(o.must(from("192.0.2.7"), write, "auth/people/login/ann", `{"password": "x"}`).Auth)
+	for address, good := range map[string]bool{"192.0.2.7": true, "192.0.2.8": false} {
+		c.Address = from(address).Address
+		if o.lives(c) != good {
+			t.Errorf("at %s the token works: %v, want %v", address, !good, good)
+		}
+	}
+}
+
+// An auth method that has no opinion on renewals leaves them to the limits of its mount.
+func TestRenewalsWithoutAnOpinion(t *testing.T) {
+	o := newOffice(t)
+	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
+	c := callerOf(o.must(core.Caller{}, write, "auth/door/login/ann", `{"policies": "default", "ttl": "1h"}`).Auth)
+	o.single().Advance(50 * time.Minute)
+	if got := o.must(c, write, "auth/token/renew-self", "").Auth.TTL; got != time.Hour {
+		t.Errorf("renewed for %v, want an hour", got)
+	}
+	o.single().Advance(50 * time.Minute)
+	if !o.lives(c) {
+		t.Error("a renewed token has ended early")
 	}
 }

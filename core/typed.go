@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -54,7 +55,7 @@ func typedRequest(message proto.Message) (*Request, error) {
 
 // mountPath returns the path of a mount as the mount table has it.
 func mountPath(named string) (string, error) {
-	if named == "secret/" || named == "sys/" { // nearly all are
+	if named == "secret/" || named == mounts.SystemPath { // nearly all are
 		return named, nil
 	}
 	p, err := engine.ParsePath(strings.TrimSuffix(named, "/"), 0)

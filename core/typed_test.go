@@ -2,6 +2,7 @@ package core
 
 import (
 	"crypto/sha256"
+	"maps"
 	"testing"
 	"time"
 
@@ -99,5 +100,68 @@ func TestJoinTokenIsMadeOnce(t *testing.T) {
 	h.ledger.advance(defaultJoinTTL)
 	if next, err := Send[*conclavev1.CreateJoinTokenResponse](t.Context(), h.pipeline, h.root, r); err != nil || next.Token == made.Token {
 		t.Errorf("after its end the token is given again: %v", err)
+	}
+}
+
+// A message that no mount answers is refused, and so is a name that is none of a method.
+func TestMessagesThatNobodyAnswers(t *testing.T) {
+	if q, err := typedRequest(&conclavev1.JoinRequest{}); err == nil {
+		t.Errorf("to join is a request to %s", q.Path)
+	}
+	for method, good := range map[string]bool{"/conclave.v1.Secrets/Get": true, "/conclave.v1.Secrets/Guess": false, "/conclave.v1/Secrets": false, "": false} {
+		if answer, err := responseOf(method); (err == nil) != good {
+			t.Errorf("%q answers %T, %v", method, answer, err)
+		}
+	}
+}
+
+// Who sends a message gets one, and nothing that it has no place for, such as a token or a credential with a lease.
+func TestMessagesAreAnsweredWithMessages(t *testing.T) {
+	whole, match := &conclavev1.GetSecretResponse{}, engine.Match{Route: &engine.Route{Path: "x"}}
+	for name, c := range map[string]struct {
+		answer engine.Answer
+		good   bool
+	}{
+		"a message": {engine.Answer{Data: whole}, true}, "nothing": {engine.Answer{}, false}, "a token, too": {engine.Answer{Data: whole, Login: &engine.Login{}}, false},
+		"a credential, too": {engine.Answer{Data: whole, Intent: &engine.Intent{}}, false},
+	} {
+		if _, err := typedReply(c.answer, match); (err == nil) != c.good {
+			t.Errorf("%s: %v, want it answered: %v", name, err, c.good)
+		}
+	}
+}
+
+// Rules judge each field of a request once: that of the body before one of the query, and the first of several in the query.
+func TestWhatRulesJudge(t *testing.T) {
+	q := &Request{Input: engine.Input{Body: engine.Object{"both": []byte(`"body"`), "number": []byte(`7`), "broken": []byte(`{`)},
+		Query: map[string][]string{"both": {"query"}, "many": {"first", "second"}, "none": {}}}}
+	got := map[string]any{}
+	for name, value := range q.parameters() {
+		if _, twice := got[name]; twice {
+			t.Errorf("%s is judged twice", name)
+		}
+		got[name] = value
+	}
+	if want := map[string]any{"both": "body", "number": 7.0, "broken": "{", "many": "first"}; !maps.Equal(got, want) {
+		t.Errorf("judged are %v, want %v", got, want)
+	}
+	for _, q := range []*Request{q, {Input: engine.Input{Query: map[string][]string{"a": {"1"}, "b": {"2"}}}}} {
+		for range q.parameters() { // the first may decide
+			break
+		}
+	}
+}
+
+// A message whose text is none cannot be shown to the rules. So a rule that allows only some fields refuses it.
+func TestRulesRefuseWhatTheyCannotSee(t *testing.T) {
+	h := newHouse(t)
+	c := h.with(`path "secret/data/a" { capabilities = ["create", "update"] allowed_parameters = { "data" = [] } }`)
+	for sent, good := range map[string]bool{"whole": true, "\xff": false} {
+		_, err := Send[*conclavev1.PutSecretResponse](t.Context(), h.pipeline, c, &conclavev1.PutSecretRequest{Path: "a", Data: text(sent)})
+		if good && err != nil {
+			t.Errorf("%q: %v", sent, err)
+		} else if !good {
+			want(t, err, conclavev1.Reason_REASON_DENIED)
+		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // Each version that leads the cluster is noted once, with when that was first.
@@ -64,5 +65,23 @@ func TestVersionOfAFormerLeader(t *testing.T) {
 	versions.NoteVersion(ctx, "1.0.0")
 	if runs := data(t, o.must(o.root, engine.VerbRead, "sys/version-history", ""))["keys"].([]any); len(runs) != 0 {
 		t.Errorf("who does not lead has noted %v", runs)
+	}
+}
+
+// A version that is brought back ends as its secret says, as soon as all members know that it can.
+func TestRestoredVersionsEnd(t *testing.T) {
+	for level, ends := range map[uint64]bool{fsm.LevelRestoreFor - 1: false, fsm.LevelRestoreFor: true} {
+		o := newOffice(t)
+		if r, err := o.ledger.Propose(t.Context(), &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpSetFeatureLevel, Number: level}}}); err != nil || r.Code != fsm.Applied {
+			t.Fatal(r, err)
+		}
+		o.must(o.root, write, "secret/metadata/x", `{"delete_version_after": "90s"}`)
+		o.must(o.root, write, "secret/data/x", `{"data": {"k": "v"}}`)
+		o.must(o.root, engine.VerbDelete, "secret/data/x", "")
+		o.must(o.root, write, "secret/undelete/x", `{"versions": [1]}`)
+		o.pass(2 * time.Minute)
+		if gone := o.must(o.root, read, "secret/data/x", "").Missing; gone != ends {
+			t.Errorf("at level %d, after its time, it is gone: %v, want %v", level, gone, ends)
+		}
 	}
 }

@@ -67,7 +67,7 @@ func (p *Pipeline) Watch(ctx context.Context, c Caller, q Request, after uint64,
 	if err := l.Begun(); err != nil {
 		return err
 	}
-	news := after == 0 || seen.change.Gone || uint64(seen.newest) > after
+	news := after == 0 || seen.change.Gone || seen.walked || uint64(seen.newest) > after
 	for {
 		if news {
 			if err := l.Change(seen.change); err != nil {
@@ -146,6 +146,7 @@ type sight struct {
 	digest [sha256.Size]byte // of the answer
 	basis
 	newest fsm.Revision // newest revision of anything that was read
+	walked bool         // it rests on a list of names, too, and no guard covers a name that is new
 }
 
 // read reads what this node has applied, at index atLeast or later.
@@ -181,9 +182,10 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *sight, err error) 
 	if len(t.Batch.Operations) > 0 || len(t.First) > 0 || answer.again || answer.intent != nil || errors.As(err, new(*engine.Question)) {
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "to read this path does something, so it cannot be watched", "read it when you need it")
 	}
-	s = &sight{change: Change{Index: view.Index()}, basis: basis{passing: t.Passing}}
+	s = &sight{change: Change{Index: view.Index()}, basis: basis{passing: t.Passing}, walked: view.Walked()}
+	s.passing.Clocked = s.passing.Clocked || s.walked // so it is read again every recheck
 	for i, g := range t.Batch.Guards {
-		if g.Kind == fsm.GuardBefore || g.Kind == fsm.GuardRecord && g.Key[0] == byte(txn.SpaceToken) {
+		if g.Kind == fsm.GuardBefore || g.Key[0] == byte(txn.SpaceToken) {
 			s.own = append(s.own, g)
 			continue
 		}

@@ -23,10 +23,16 @@ type listener struct {
 }
 
 func (o *office) watch(c core.Caller, path string, after uint64) *listener {
+	return o.listen(func(ctx context.Context, l core.Listener) error {
+		return o.pipeline.Watch(ctx, c, core.Request{Verb: engine.VerbRead, Path: path}, after, l)
+	})
+}
+
+func (o *office) listen(watch func(context.Context, core.Listener) error) *listener {
 	ctx, stop := context.WithCancel(o.t.Context())
 	l := &listener{o.t, make(chan core.Change, 100), make(chan error, 1), stop}
 	go func() {
-		l.end <- o.pipeline.Watch(ctx, c, core.Request{Verb: engine.VerbRead, Path: path}, after, core.Listener{Begun: func() error { return nil }, Change: func(c core.Change) error {
+		l.end <- watch(ctx, core.Listener{Begun: func() error { return nil }, Change: func(c core.Change) error {
 			l.changes <- c
 			return nil
 		}})
@@ -107,6 +113,34 @@ func TestWatch(t *testing.T) {
 	err := o.pipeline.Watch(t.Context(), o.root, core.Request{Verb: engine.VerbRead, Path: "secret/data/app/db"}, 0,
 		core.Listener{Ending: stopping, Begun: func() error { return nil }, Change: func(core.Change) error { return nil }})
 	wants(t, err, conclavev1.Reason_REASON_NO_LEADER)
+}
+
+// Only what can be read again and again without doing anything is watched: no write, no answer that is wrapped, no path that makes
+// a user with each read, and not with a token that each read wears out.
+func TestWhatCannotBeWatched(t *testing.T) {
+	bank := newBank(t)
+	o := bank.office
+	o.must(o.root, write, "secret/data/a", `{"data": {"k": "1"}}`)
+	few, _ := o.token(`{"policies": ["root"], "ttl": "1h", "num_uses": 100}`)
+	for name, c := range map[string]struct {
+		as core.Caller
+		q  core.Request
+	}{
+		"a write":          {o.root, core.Request{Verb: write, Path: "secret/data/a"}},
+		"a wrapped answer": {o.root, core.Request{Verb: read, Path: "secret/data/a", WrapTTL: time.Minute}},
+		"a help text":      {o.root, core.Request{Verb: read, Path: "secret/data/a", Help: true}},
+		"a new user":       {o.root, core.Request{Verb: read, Path: "db/creds/" + bank.mark}},
+		"a token for some": {few, core.Request{Verb: read, Path: "secret/data/a"}},
+		"no path":          {o.root, core.Request{Verb: read, Path: "sys/nothing"}},
+	} {
+		err := o.pipeline.Watch(t.Context(), c.as, c.q, 0, core.Listener{Begun: func() error { return nil }, Change: func(got core.Change) error {
+			return fmt.Errorf("it tells of %+v", got)
+		}})
+		var told *core.Error
+		if !errors.As(err, &told) || told.Reason != conclavev1.Reason_REASON_INVALID {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }
 
 // Who loses the right, or the token, hears of nothing that comes afterwards.
@@ -235,5 +269,72 @@ func TestWatchesNoticeTime(t *testing.T) {
 func seals(o *office) {
 	if err := o.gate.Close(); err != nil {
 		o.t.Error(err)
+	}
+}
+
+// What a message reads is watched like any other answer.
+func TestWatchesOfMessages(t *testing.T) {
+	o := newOffice(t)
+	l := o.listen(func(ctx context.Context, l core.Listener) error {
+		return o.pipeline.WatchMessage(ctx, o.root, &conclavev1.GetSecretRequest{Path: "a"}, 0, l)
+	})
+	if c := l.hears(); !c.Gone {
+		t.Errorf("a secret that is not there: %+v", c)
+	}
+	for n := range uint64(2) {
+		o.must(o.root, write, "secret/data/a", `{"data": {"k": "v"}}`)
+		if got := l.hears().Answer.(*conclavev1.GetSecretResponse).GetSecret().GetVersion().GetVersion(); got != n+1 {
+			t.Errorf("it tells of version %d, want %d", got, n+1)
+		}
+	}
+}
+
+// A list is watched, too: who watches it hears of a new name, and of one that has gone, with the next look at everything.
+func TestWatchesOfLists(t *testing.T) {
+	o := newOffice(t)
+	watch := func(after uint64) *listener {
+		return o.listen(func(ctx context.Context, l core.Listener) error {
+			return o.pipeline.Watch(ctx, o.root, core.Request{Verb: engine.VerbList, Path: "secret/metadata/app"}, after, l)
+		})
+	}
+	names := func(c core.Change) string {
+		t.Helper()
+		if c.Gone {
+			return "gone"
+		}
+		raw, err := engine.MarshalJSON(c.Answer.(*core.Reply).Data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(raw)
+	}
+	l := watch(0)
+	if got := names(l.hears()); got != "gone" {
+		t.Errorf("an empty list: %s", got)
+	}
+	for _, step := range []struct {
+		verb       engine.Verb
+		path, want string
+	}{
+		{write, "secret/data/app/a", `{"keys":["a"]}`}, {write, "secret/data/app/b", `{"keys":["a","b"]}`},
+		{engine.VerbDelete, "secret/metadata/app/a", `{"keys":["b"]}`}, {engine.VerbDelete, "secret/metadata/app/b", "gone"},
+	} {
+		body := ""
+		if step.verb == write {
+			body = `{"data": {"k": "v"}}`
+		}
+		o.must(o.root, step.verb, step.path, body)
+		for len(l.changes) == 0 {
+			if _, _, err := o.pipeline.LookAtWatches(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := names(l.hears()); got != step.want {
+			t.Errorf("after %v %s it tells of %s, want %s", step.verb, step.path, got, step.want)
+		}
+	}
+	o.must(o.root, write, "secret/data/app/c", `{"data": {"k": "v"}}`)
+	if got := names(watch(o.index()).hears()); got != `{"keys":["c"]}` {
+		t.Errorf("who was cut off hears of %s first, want what there is", got)
 	}
 }

@@ -40,7 +40,7 @@ type basis struct {
 }
 
 // recheck is how long a watch may miss what no entry tells all watches at once: that its token has ended, that a
-// version has expired, or that the node is sealed or cut off.
+// version has expired, that a list has a new name, or that the node is sealed or cut off.
 const recheck = 5 * time.Second
 
 // between is the least pause between two looks, so that one look serves many entries. Looking takes at most a

@@ -61,6 +61,8 @@ func (t *tx) wrap(answer reply) (reply, error) {
 	row := &storev1.Wrapped{Body: body, CreationPath: w.path}
 	if w.reply.Auth != nil {
 		row.WrappedAccessor = w.reply.Auth.Token.Accessor
+	} else if credential, ok := w.reply.Data.(engine.Accessible); ok {
+		row.WrappedAccessor = credential.CredentialAccessor()
 	}
 	info, err := t.Wrapped.StageWrapped(row, w.ttl)
 	if err != nil {

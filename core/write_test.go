@@ -1,9 +1,11 @@
 package core
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"runtime"
+	"strconv"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core/fault"
@@ -116,6 +118,7 @@ func TestRoundsOfAWrite(t *testing.T) {
 		"it works":                               {handle: ask(false), do: goFurther},
 		"it asks outside on an unconfirmed view": {handle: ask(true), do: lookAgain},
 		"it asks outside on a current view":      {handle: ask(true), given: current, do: goFurther},
+		"it asks once more, and may":             {handle: ask(false), given: func(_ *house, w *writing) { w.asked = maxQuestions - 1 }, do: goFurther},
 		"it asks too often":                      {handle: ask(false), given: func(_ *house, w *writing) { w.asked = maxQuestions }, fails: conclavev1.Reason_REASON_CONFLICT},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -193,5 +196,105 @@ func TestLostRoundsAreCounted(t *testing.T) {
 	}
 	if commits != 1 || rounds != 2*maxAttempts {
 		t.Errorf("%d commits after %d rounds, want 1 after %d", commits, rounds, 2*maxAttempts)
+	}
+}
+
+// What a node commits by itself is tried again if others were quicker, and not if the machine refuses it.
+func TestRefusedBatchesAreNotTriedAgain(t *testing.T) {
+	h := newHouse(t)
+	keys, err := h.gate.open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	tries := 0
+	err = h.pipeline.commitUnlogged(t.Context(), keys, func(t *tx) error {
+		if tries++; tries > 1 {
+			return errors.New("it is tried again")
+		}
+		t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: fsm.Key{byte(txn.SpaceLease), 1}})
+		return nil
+	})
+	want(t, err, conclavev1.Reason_REASON_NOT_FOUND)
+}
+
+// A node remembers what it has drawn for a bounded number of callers, however many there are.
+func TestMetersAreBounded(t *testing.T) {
+	m := &meters{clock: &handClock{}, byKey: map[string]*meter{}}
+	for i := range maxMeters + 1 {
+		m.of(fsm.Key(strconv.Itoa(i)))
+		if i == maxMeters-1 && len(m.byKey) != maxMeters {
+			t.Errorf("of %d callers, %d are remembered", maxMeters, len(m.byKey))
+		}
+	}
+	if len(m.byKey) != 1 {
+		t.Errorf("after one more, %d are remembered, want him alone", len(m.byKey))
+	}
+}
+
+// The same holds for addresses whose calls fail. One that is remembered already pushes out nobody, and one whose calls succeed is not
+// remembered at all.
+func TestStrangersAreBounded(t *testing.T) {
+	s := newStrangers(&handClock{}, 1)
+	for i := range maxHosts {
+		if err := s.enter(strconv.Itoa(i)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for host, want := range []int{maxHosts, maxHosts} { // these are known
+		if err := s.enter(strconv.Itoa(host)); err != nil || len(s.byHost) != want {
+			t.Errorf("%d addresses are remembered, want %d: %v", len(s.byHost), want, err)
+		}
+	}
+	if err := s.enter("new"); err != nil || len(s.byHost) != 1 {
+		t.Errorf("after one more, %d are remembered, want it alone: %v", len(s.byHost), err)
+	}
+	if s.forgive("new"); len(s.byHost) != 0 {
+		t.Errorf("an address whose call did not fail is remembered: %v", s.byHost)
+	}
+}
+
+// Writers of one secret follow one another, and when all have written or given up, nothing remembers their lane.
+func TestLanesAreForgotten(t *testing.T) {
+	l := newLanes()
+	first, err := l.enter(t.Context(), "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := l.enter(gone, "a"); !errors.Is(err, context.Canceled) {
+		t.Errorf("who has given up while another one writes gets %v", err)
+	}
+	if len(l.byID) != 1 {
+		t.Errorf("while somebody writes there are %d lanes, want 1", len(l.byID))
+	}
+	first.leave()
+	first.leave()
+	if len(l.byID) != 0 {
+		t.Errorf("%d lanes are left", len(l.byID))
+	}
+}
+
+// A snapshot goes through the log in pieces, none of which is empty, and some in each entry.
+func TestPiecesOfASnapshot(t *testing.T) {
+	h := newHouse(t)
+	entries := 0
+	for size, want := range map[int]struct {
+		pieces  uint64
+		entries int
+	}{0: {0, 0}, 1: {1, 1}, pieceSize: {1, 1}, pieceSize + 1: {2, 1}, piecesAtOnce * pieceSize: {piecesAtOnce, 1}, piecesAtOnce*pieceSize + 1: {piecesAtOnce + 1, 2}} {
+		r := &restoring{p: h.pipeline}
+		h.stage(func(t *tx) (err error) {
+			r.under, err = t.RandomKey(txn.SpaceRestore)
+			t.Stage(fsm.Operation{Kind: fsm.OpGrantLease, Key: r.under, TTL: restoreTime, State: fsm.LeaseActive})
+			return err
+		})
+		entries = 0
+		h.ledger.hold = func(*fsm.Batch) error { entries++; return nil }
+		pieces, err := r.pieces(t.Context(), bytes.NewReader(make([]byte, size)))
+		if err != nil || pieces != want.pieces || entries != want.entries {
+			t.Errorf("%d bytes are %d pieces in %d entries, want %+v: %v", size, pieces, entries, want, err)
+		}
+		h.ledger.hold = nil
 	}
 }

@@ -19,20 +19,23 @@ import (
 func TestPaceOfDuties(t *testing.T) {
 	for name, c := range map[string]struct {
 		result error
+		pace   time.Duration
 		steps  int // in two minutes
 		logged bool
 	}{
-		"it works":               {nil, 120, false},
-		"the node is sealed":     {fmt.Errorf("looking: %w", seal.ErrSealed), 120, false},
-		"it fails":               {errors.New("no connection"), 4, true},
-		"the node leads no more": {context.Canceled, 1, false},
+		"it works":                {nil, time.Second, 120, false},
+		"the node is sealed":      {fmt.Errorf("looking: %w", seal.ErrSealed), time.Second, 120, false},
+		"it fails":                {errors.New("no connection"), time.Second, 4, true},
+		"it fails at a quick one": {errors.New("no connection"), 100 * time.Millisecond, 39, true},
+		"it fails at a slow one":  {errors.New("no connection"), 10 * time.Second, 3, true},
+		"the node leads no more":  {context.Canceled, time.Second, 1, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var log bytes.Buffer
 			ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute+500*time.Millisecond)
 			defer stop()
 			steps := 0
-			New(nil, time.Now, slog.New(slog.NewTextHandler(&log, nil))).perform(ctx, time.Second, "it did not work", func() error {
+			New(nil, time.Now, slog.New(slog.NewTextHandler(&log, nil))).perform(ctx, c.pace, "it did not work", func() error {
 				if ctx.Err() == nil { // one that has begun to wait looks once more
 					steps++
 				}

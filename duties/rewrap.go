@@ -79,11 +79,12 @@ func (d *Duties) RewrapAll(ctx context.Context) error {
 	}
 }
 
-// noteRewrap stores the progress. It does nothing if somebody has asked for another key in the meantime.
+// noteRewrap stores the progress. It does nothing if somebody has asked for another key in the meantime, or if a restore has begun the work anew:
+// what came back with the snapshot was not looked at.
 func (d *Duties) noteRewrap(ctx context.Context, s upkeep.RewrapStatus, ended bool) error {
 	return d.cluster.Step(ctx, "rewrap", "sys/rewrap", func(t *upkeep.Tx) error {
 		var row storev1.Rewrap
-		if _, err := t.Message(txn.RewrapKey, &row); err != nil || row.Key != s.Key {
+		if _, err := t.Message(txn.RewrapKey, &row); err != nil || row.Key != s.Key || !row.BeganAt.AsTime().Equal(s.Began) {
 			return err
 		}
 		row.Total, row.Done = s.Total, min(s.Done, s.Total)

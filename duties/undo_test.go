@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 func newTestUndoer(p Pace) *Undoer {
@@ -92,6 +93,27 @@ func TestPausesOfLeases(t *testing.T) {
 		}
 		if pause(&job{}); len(apart) > 0 {
 			t.Errorf("what is done is remembered: %v", apart)
+		}
+	})
+}
+
+// outside is a cluster whose leases have effects.
+type outside struct{ *errands }
+
+func (o outside) EndLease(context.Context, fsm.Key) error { return o.next("end") }
+func (o outside) Wake(context.Context, fsm.Key, *storev1.LeaseData) error {
+	return o.next("wake")
+}
+
+// Once nothing waits at a system any more, nobody looks at it again.
+func TestSystemsAreLeftAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		ledger := &errands{}
+		NewUndoer(outside{ledger}, time.Now, slog.New(slog.DiscardHandler), Pace{}).clear(ctx, fsm.Key("pg"))
+		if ledger.done != "look " || ctx.Err() != nil {
+			t.Errorf("at a system without work it was asked to %q", ledger.done)
 		}
 	})
 }

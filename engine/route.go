@@ -103,6 +103,10 @@ type Answer struct {
 	Refusal error
 }
 
+// Accessible is implemented by a response with a credential that has an accessor. When the response is wrapped, whoever gets the
+// wrapping token also gets the accessor, so that he can look up and end a credential that he cannot read.
+type Accessible interface{ CredentialAccessor() string }
+
 // Warn adds a warning for people to the answer. It must not contain a secret.
 func (c *Call) Warn(format string, args ...any) {
 	c.answer.Warnings = append(c.answer.Warnings, fmt.Sprintf(format, args...))

@@ -125,7 +125,7 @@ func (s *shape) bind(variables map[string]string, in Input, unknown []string) (a
 		}
 		if sent, ok := in.Body[f.name]; ok {
 			raw = sent
-		} else if sent, ok := in.Query[f.name]; ok && len(sent) > 0 {
+		} else if sent := in.Query[f.name]; len(sent) > 0 && (len(sent) > 1 || sent[0] != "") { // an empty parameter says nothing
 			var value any = sent // a parameter that is sent several times is a list
 			if len(sent) == 1 {
 				value = sent[0]
@@ -139,6 +139,7 @@ func (s *shape) bind(variables map[string]string, in Input, unknown []string) (a
 			continue
 		}
 		if string(raw) == "null" {
+			empty(to)
 			continue
 		}
 		if err := json.Unmarshal(raw, to.Addr().Interface()); err != nil {
@@ -149,6 +150,19 @@ func (s *shape) bind(variables map[string]string, in Input, unknown []string) (a
 		v.Elem().Field(s.body).Set(reflect.ValueOf(in.Body))
 	}
 	return v.Interface(), nil
+}
+
+// empty binds null. Who sends it for a list, a map or a text of something that exists wants it emptied: policies that stayed would be
+// rights that he believes to be gone. A number, a duration and a truth value stay as they are, because 0 and false often mean that
+// there is no limit.
+func empty(field reflect.Value) {
+	if field.Kind() != reflect.Pointer {
+		return // it is empty already
+	}
+	switch of := field.Type().Elem(); of.Kind() {
+	case reflect.Slice, reflect.Map, reflect.String:
+		field.Set(reflect.New(of))
+	}
 }
 
 // mistyped refuses a field whose name looks like a typing error for a known one. If it were ignored, the caller

@@ -81,6 +81,33 @@ func (d Duration) MarshalJSON() ([]byte, error) {
 	return strconv.AppendInt(nil, int64(time.Duration(d)/time.Second), 10), nil
 }
 
+// Typed is an answer with a SentDuration. Typed returns it with numbers of seconds, which gRPC needs.
+type Typed interface{ Typed() any }
+
+// A SentDuration is a Duration that comes back as it was sent, as some do with Vault. Terraform's provider sends 3600s, and a number in
+// place of it ends the provider in a panic.
+type SentDuration struct {
+	Duration
+	Sent string // "": a number of seconds
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (d *SentDuration) UnmarshalJSON(p []byte) error {
+	var text string
+	if json.Unmarshal(p, &text) == nil && strings.TrimRight(text, "0123456789") != "" { // numbers come as text from gRPC
+		d.Sent = text
+	}
+	return d.Duration.UnmarshalJSON(p)
+}
+
+// MarshalJSON implements json.Marshaler.
+func (d SentDuration) MarshalJSON() ([]byte, error) {
+	if d.Sent != "" {
+		return json.Marshal(d.Sent)
+	}
+	return d.Duration.MarshalJSON()
+}
+
 // Set sets to to the last value that was sent, if any was.
 func Set[T any](to *T, sent ...*T) {
 	for _, v := range sent {

@@ -3,6 +3,7 @@ package engine
 import (
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"reflect"
 	"strings"
 	"testing"
@@ -113,6 +114,40 @@ func TestErrorsQuoteNothing(t *testing.T) {
 			if err := json.Unmarshal(fmt.Appendf(nil, form, "hunter2"), into); err != nil && strings.Contains(err.Error(), "hunter2") {
 				t.Errorf("%T: %v", into, err)
 			}
+		}
+	}
+}
+
+// Null empties a list, a map or a text. A number, a duration or a truth value stays, because 0 and false may mean that there is no limit. An
+// empty parameter of an address says nothing.
+func TestNull(t *testing.T) {
+	type fields struct {
+		List  *Strings  `json:"list"`
+		Map   *Map      `json:"map"`
+		Text  *Text     `json:"text"`
+		Int   *Int      `json:"int"`
+		Span  *Duration `json:"span"`
+		Truth *Bool     `json:"truth"`
+	}
+	var got *fields
+	routes := CompileRoutes([]Route{NewRoute(Route{Verb: VerbWrite, Path: "x"}, func(_ *Call, f *fields) (*struct{}, error) {
+		got = f
+		return nil, nil
+	})})
+	m, _ := routes.Find(VerbWrite, "x")
+	for name, in := range map[string]Input{
+		"null":            {Body: Object{"list": []byte("null"), "map": []byte("null"), "text": []byte("null"), "int": []byte("null"), "span": []byte("null"), "truth": []byte("null")}},
+		"empty parameter": {Query: url.Values{"list": {""}, "map": {""}, "text": {""}, "int": {""}, "span": {""}, "truth": {""}}},
+	} {
+		request, err := m.Bind(in)
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+			continue
+		}
+		got = request.(*fields)
+		emptied := got.List != nil && len(*got.List) == 0 && got.Map != nil && len(*got.Map) == 0 && got.Text != nil && *got.Text == ""
+		if emptied != (name == "null") || got.Int != nil || got.Span != nil || got.Truth != nil {
+			t.Errorf("%s: %+v", name, got)
 		}
 	}
 }

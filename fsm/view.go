@@ -16,6 +16,7 @@ type View struct {
 	shared *sharedView
 	rows   reader
 	walked atomic.Bool
+	ask    func() error // see Interrupt; nil: nobody interrupts
 }
 
 // sharedView lets all readers at one index share one view of the store.
@@ -212,6 +213,11 @@ func (v *View) Keys(table Table, prefix Key) (*Keys, error) {
 // follows prefix in a row's.
 func (v *View) walk(lower, upper, prefix []byte) (*Keys, error) {
 	v.walked.Store(true)
+	if v.ask != nil {
+		if err := v.ask(); err != nil {
+			return nil, err
+		}
+	}
 	c, err := v.shared.view.Cursor(lower, upper)
 	if err != nil {
 		return nil, stopped(err)

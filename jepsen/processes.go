@@ -39,6 +39,7 @@ func (f *realFlags) flags(c *cobra.Command, length time.Duration) {
 	s.DurationVar(&f.options.For, "for", length, "how long the faults of a run go on")
 	s.IntVar(&f.options.Nodes, "nodes", 5, "3 or 5 nodes")
 	s.IntVar(&f.options.Clients, "clients", 6, "clients")
+	s.DurationVar(&f.options.Pause, "pause", 25*time.Millisecond, "the longest pause between two requests of a client; with longer ones a run leaves the machine time for other work")
 	s.Uint64Var(&f.options.Seed, "seed", 1, "what goes wrong when")
 	s.StringSliceVar(&f.options.Faults, "faults", nil, "what goes wrong (default: all): "+strings.Join(real.FaultNames(), ", "))
 	s.BoolVar(&f.options.PlainDisks, "plain-disks", false, "put the nodes on the machine's own disks, and leave out what goes wrong with disks")

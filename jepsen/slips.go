@@ -28,6 +28,7 @@ type slipFlags struct {
 	seed             uint64
 	limit            time.Duration
 	format, skip     string
+	gaps             bool
 }
 
 func slipsCommand() *cobra.Command {
@@ -43,12 +44,16 @@ past it run until one fails: those of the package, and those that jepsen/slips/r
 Nothing is written into the source. What no test notices is listed with its place and its lines.
 Mistakes that change nothing stand in jepsen/slips/known.txt, with the reason, and do not count.
 
+With --gaps none is made: the tests run once, which is enough to list the mistakes that no test
+even comes past.
+
 The sample is random, and the same for the same seed and source. The command fails when the
 tests miss more than one in ten.`,
 		Example: `  jepsen slips ./rotation
   jepsen slips --number 100 --seed 7 ./backup/... ./core/leases
   jepsen slips ./cmd/conclave/run*.go
-  jepsen slips --number 0 --format json ./core/tokens`,
+  jepsen slips --number 0 --format json ./core/tokens
+  jepsen slips --gaps --number 0 ./core/custody`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, folders []string) error {
 			if err := known(f.format, "text", "json"); err != nil {
@@ -65,6 +70,7 @@ tests miss more than one in ten.`,
 	c.Flags().IntVar(&f.parallel, "parallel", 1, "run `N` compilers, or parallel tests, at once")
 	c.Flags().DurationVar(&f.limit, "limit", 3*time.Minute, "give the tests so much time for each mistake")
 	c.Flags().StringVar(&f.skip, "skip", "", "leave out tests whose names match this `PATTERN`, such as slow ones")
+	c.Flags().BoolVar(&f.gaps, "gaps", false, "make no mistake, and list those that no test comes past")
 	c.Flags().StringVar(&f.format, "format", "text", "text or json")
 	completeFormat(c)
 	return c
@@ -174,7 +180,7 @@ func (f *slipFlags) run(c *cobra.Command, patterns []string) error {
 		all = slices.Concat(slips.Batch(all)...)
 		all = all[:min(len(all), f.number)]
 	}
-	t := &slipTally{c: c, format: f.format}
+	t := &slipTally{c: c, format: f.format, gaps: f.gaps}
 	began := time.Now()
 	for _, part := range slips.Batch(all) {
 		if err := f.plant(c, root, part, packages, t.add); err != nil {
@@ -202,26 +208,39 @@ func (f *slipFlags) plant(c *cobra.Command, root string, part []slips.Slip, pack
 		fmt.Fprintf(c.ErrOrStderr(), format+"\n", a...)
 	}}
 	// Servers that tests start run as other users, and look for their files.
-	return errors.Join(os.Chmod(dir, 0o755), w.Run(c.Context(), part, packages, f.limit, report))
+	if err := os.Chmod(dir, 0o755); err != nil {
+		return err
+	}
+	if f.gaps {
+		return w.Gaps(c.Context(), part, packages, report)
+	}
+	return w.Run(c.Context(), part, packages, f.limit, report)
 }
 
 // slipTally prints results as they come, and adds them up.
 type slipTally struct {
 	c                *cobra.Command
 	format           string
+	gaps             bool // a mistake counts as noticed if a test comes past it
 	planted, noticed int
 }
 
 func (t *slipTally) add(r slips.Result) error {
 	t.planted++
-	if r.By != "" {
+	if r.By != "" || t.gaps && r.Tests > 0 {
 		t.noticed++
+		if t.gaps {
+			return nil
+		}
 	}
 	if t.format == "json" {
 		return json.NewEncoder(t.c.OutOrStdout()).Encode(r)
 	}
 	what := fmt.Sprintf("MISSED by the %d tests that come past it", r.Tests)
 	switch {
+	case t.gaps:
+		_, err := fmt.Fprint(t.c.OutOrStdout(), r)
+		return err
 	case r.By != "":
 		what = "noticed by " + r.By
 	case r.Late:
@@ -237,11 +256,15 @@ func (t *slipTally) end(method string) error {
 		return fmt.Errorf("%w: no mistake was planted", errInvalid)
 	}
 	rate := 100 * float64(t.noticed) / float64(t.planted)
+	what := "were noticed"
+	if t.gaps {
+		what = "are such that a test comes past them"
+	}
 	var err error
 	if t.format == "json" {
 		err = json.NewEncoder(t.c.OutOrStdout()).Encode(map[string]any{"planted": t.planted, "noticed": t.noticed, "percent": rate, "method": method})
 	} else {
-		_, err = fmt.Fprintf(t.c.OutOrStdout(), "%d of %d were noticed: %.0f %%. %s.\n", t.noticed, t.planted, rate, method)
+		_, err = fmt.Fprintf(t.c.OutOrStdout(), "%d of %d %s: %.0f %%. %s.\n", t.noticed, t.planted, what, rate, method)
 	}
 	if err == nil && rate < leastNoticed {
 		err = fmt.Errorf("%w: the tests miss more than one mistake in ten", errFound)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsimple"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
 
 	"github.com/conclave-secrets/conclave/internal/redact"
 )
@@ -101,9 +102,38 @@ func Parse(policy string) (*Policy, error) {
 	}
 	var t text
 	if err := hclsimple.Decode(name, []byte(policy), nil, &t); err != nil {
-		return nil, fmt.Errorf("%w: %s", ErrPolicy, plain(err))
+		t = text{}
+		if name != "policy.hcl" || hclsimple.Decode(name, onLines(policy), nil, &t) != nil {
+			return nil, fmt.Errorf("%w: %s", ErrPolicy, plain(err))
+		}
 	}
 	return t.policy()
+}
+
+// onLines puts each argument of a policy on a line of its own. The first version of HCL, which Vault reads, does not ask for
+// that, so people keep policies on one line. Only what does not parse as it is comes here, because errors name lines.
+func onLines(policy string) []byte {
+	tokens, _ := hclsyntax.LexConfig([]byte(policy), "", hcl.InitialPos) // mistakes come back when the result is decoded
+	var out []byte
+	written, value := 0, false // value: an equals sign came last
+	for _, t := range tokens {
+		before, after := t.Type == hclsyntax.TokenCBrace, t.Type == hclsyntax.TokenCBrace || t.Type == hclsyntax.TokenOBrace
+		switch t.Type {
+		case hclsyntax.TokenEqual:
+			value = true
+		case hclsyntax.TokenNumberLit, hclsyntax.TokenCQuote:
+			after, value = value, false
+		}
+		if before {
+			out = append(out, '\n')
+		}
+		out = append(out, policy[written:t.Range.End.Byte]...)
+		written = t.Range.End.Byte
+		if after {
+			out = append(out, '\n')
+		}
+	}
+	return out
 }
 
 // plain is what the parser says, without the name of a file that there is not.

@@ -142,6 +142,23 @@ func TestJSON(t *testing.T) {
 	}
 }
 
+// A policy may stand on one line, as in Vault.
+func TestOneLine(t *testing.T) {
+	want := parse(t, policy(8, "abc", 1, "12{}", 2))
+	for _, text := range []string{
+		`length=8 rule "charset" { charset="abc" min-chars=1 } rule "charset" { charset = "12{}" min-chars = 2 }`,
+		`rule "charset" {charset="12{}" min-chars=2} rule "charset" {min-chars=1 charset="abc"} length = 8 # eight`,
+		"length = 8\nrule \"charset\" { charset = \"abc\" min-chars = 1 }\nrule \"charset\" {\n  charset = \"12{}\" min-chars = 2 }",
+	} {
+		if got := parse(t, text); got.Passwords().Cmp(want.Passwords()) != 0 {
+			t.Errorf("%s: %v passwords, want %v", text, got.Passwords(), want.Passwords())
+		}
+	}
+	if _, err := password.Parse(`length=8 rule "charset" { charset="abc" min-char=1 }`); !errors.Is(err, password.ErrPolicy) {
+		t.Errorf("a mistake on one line: %v", err)
+	}
+}
+
 // Each mistake is told, with its place.
 func TestMistakes(t *testing.T) {
 	for _, c := range []struct{ text, says string }{

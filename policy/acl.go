@@ -209,6 +209,20 @@ func (a *ACL) Capabilities(path string) []string {
 	return names
 }
 
+// Each calls visit for each rule, with the names of what it grants; exact tells that the path is the only one, and otherwise a + in it
+// stands for one segment, and the path for all that begins with it. It returns true for root, which has no rules.
+func (a *ACL) Each(visit func(path string, exact bool, capabilities []string)) (root bool) {
+	if a.root {
+		return true
+	}
+	for _, m := range a.rules {
+		names := m.capabilities.names()
+		slices.Sort(names)
+		visit(strings.TrimSuffix(m.pattern.text, "*"), m.pattern.exact(), names)
+	}
+	return false
+}
+
 // MayAny tells whether a rule grants anything at a mount's path or below it; a
 // slash at its end may be left out. This is what Vault shows the existence of a
 // mount by: a rule counts that names something in the mount and grants, even if

@@ -81,6 +81,7 @@ func TestFailuresAreNoted(t *testing.T) {
 		"it has logged in":                    {Rotation[string]{Due: after, Next: next, Installed: true, Verified: true}, true, now, true},
 		"the same reason":                     {Rotation[string]{Due: before, Failure: "why", Failing: earlier}, false, earlier, false},
 		"the same reason at a login":          {Rotation[string]{Due: before, Next: next, Installed: true, Failure: "why", Failing: earlier}, true, earlier, false},
+		"the same while it is installed":      {Rotation[string]{Due: before, Next: next, Failure: "why", Failing: earlier}, false, earlier, false},
 		"another reason":                      {Rotation[string]{Due: before, Failure: "other", Failing: earlier}, true, earlier, false},
 	} {
 		r := c.r

@@ -5,12 +5,10 @@ import (
 	"strings"
 	"time"
 
-	// Use the time zones of the release, not of the node, so that all nodes agree.
-	_ "time/tzdata"
-
 	"github.com/robfig/cron/v3"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/rotation/zones"
 )
 
 // A schedule has the times of a cron expression. If the hours are restricted, each time happens once even when
@@ -22,12 +20,9 @@ type schedule struct {
 	all   bool // hours
 }
 
-func newSchedule(times *cron.SpecSchedule) *schedule {
+func newSchedule(times *cron.SpecSchedule, zone *time.Location) *schedule {
 	const hours = 1<<24 - 1
-	s := &schedule{times, times.Location, times.Hour&hours == hours}
-	if s.zone == time.Local { // the library's default if none is named
-		s.zone = time.UTC
-	}
+	s := &schedule{times, zone, times.Hour&hours == hours}
 	times.Location = time.UTC
 	if s.all {
 		times.Location = s.zone
@@ -98,19 +93,20 @@ func parseSchedule(text string) (*schedule, error) {
 	refuse := func(why string) (*schedule, error) {
 		return nil, &engine.InvalidError{Why: "rotation_schedule " + why + ", such as CRON_TZ=Europe/Berlin 0 3 * * 6"}
 	}
-	fields := strings.Fields(text)
+	fields, zone := strings.Fields(text), time.UTC
 	if strings.HasPrefix(text, "TZ=") || strings.HasPrefix(text, "CRON_TZ=") {
-		zone, rest, found := strings.Cut(text, " ")
-		if !found { // the library would panic
+		setting, rest, found := strings.Cut(text, " ")
+		if !found {
 			return refuse("has a time zone and nothing after it: write the five fields behind a space")
 		}
-		_, zone, _ = strings.Cut(zone, "=")
-		if _, err := time.LoadLocation(zone); err != nil {
+		_, name, _ := strings.Cut(setting, "=")
+		var err error
+		if zone, err = zones.Load(name); err != nil {
 			return refuse("has an unknown time zone: write it as the IANA database does")
 		}
 		fields = strings.Fields(rest)
 	}
-	parsed, err := cron.ParseStandard(text)
+	parsed, err := cron.ParseStandard(strings.Join(fields, " "))
 	switch {
 	case err != nil && len(fields) == 5:
 		return refuse("has a field that is out of range or no number: minute 0-59, hour 0-23, day 1-31, month 1-12, weekday 0-6")
@@ -121,5 +117,5 @@ func parseSchedule(text string) (*schedule, error) {
 	if !ok {
 		return refuse(noCron) // @every
 	}
-	return newSchedule(times), nil
+	return newSchedule(times, zone), nil
 }

@@ -20,3 +20,6 @@ func Cause(err error) string {
 
 // Unreadable is the reason for Out.Skip if a file could not be read, or not to its end.
 func Unreadable(err error) string { return "it cannot be read: " + Cause(err) }
+
+// IsPipe is the reason for Out.Skip if a file is a named pipe. Password managers make such files.
+const IsPipe = "it is a named pipe, which another program fills when somebody reads it"

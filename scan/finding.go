@@ -110,6 +110,10 @@ type Stored struct {
 // Known tells whether the store keeps the value, or did.
 func (s *Stored) Known() bool { return s.State != Unasked && s.State != Unknown }
 
+// Lives tells whether the value opens something, as far as the store says. Kept can be an old one, which the store does
+// not tell everybody.
+func (s *Stored) Lives() bool { return s.State == Current || s.State == Grace || s.State == Kept }
+
 // mask shows enough of a secret to recognise it by, and too little to use it or to guess the rest.
 func mask(secret string) string {
 	const shown = 4
@@ -136,7 +140,11 @@ type Reader struct {
 // ten million guesses, 150 fit.
 func (f *Finding) PublicID() string {
 	value := sha256.Sum256(f.Secret.Expose())
-	return fingerprint(value[:2], f.Rule, f.Place.Path)
+	path := f.Place.Path
+	if f.Place.Lost { // whether git still knows its name can change
+		path = ""
+	}
+	return fingerprint(value[:2], f.Rule, path)
 }
 
 // fingerprint names a value, or a value and its file, by a key.

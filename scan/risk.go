@@ -36,7 +36,7 @@ var (
 	bySure     = map[Confidence]float64{High: 1, Medium: 0.85, Low: 0.6}
 )
 
-const forTests = 0.5 // what lies among tests and examples is seldom a living secret
+const forTests = 0.5 // what lies among tests, in manuals or in code of others is seldom a living secret
 
 // Standing is what the secrets store knows of a value.
 type Standing string
@@ -61,11 +61,14 @@ var words = []struct {
 func judge(f *Finding, seen Exposure) Risk {
 	score := 100 * byExposure[seen] * byKind[f.Kind] * bySure[f.Sure]
 	why := fmt.Sprintf("%s %s", article(string(f.Kind)), where(seen))
-	if f.AmongTests() {
+	if among := f.among(); among != "" {
 		score *= forTests
-		why += ", among tests or examples"
+		why += ", " + among
 	}
-	if f.Place.Gone {
+	switch {
+	case f.Place.Lost:
+		why += ", which no branch has any more"
+	case f.Place.Gone:
 		why += ", only in its history"
 	}
 	switch f.Store.State {
@@ -122,8 +125,26 @@ func article(noun string) string {
 	return "A " + noun
 }
 
-// AmongTests tells whether a finding lies where values are mostly made up.
-func (f *Finding) AmongTests() bool { return amongTests.MatchString(f.Place.Path) }
+// AmongTests tells whether a finding lies where values are mostly made up, or somebody else's: among tests and examples, in a
+// manual, or in code that was copied from elsewhere.
+func (f *Finding) AmongTests() bool { return f.among() != "" }
 
-// amongTests recognises paths whose secrets are mostly made up.
-var amongTests = pattern.New(`(?i)(^|[/_.-])(tests?|testdata|test-?fixtures?|fixtures?|examples?|samples?|mocks?|spec|e2e)([/_.-]|$)`)
+// among says it for people; "": it lies elsewhere.
+func (f *Finding) among() string {
+	for _, kind := range unlikely {
+		if kind.path.MatchString(f.Place.Path) {
+			return kind.what
+		}
+	}
+	return ""
+}
+
+// unlikely are paths whose secrets are mostly none of those who keep the source.
+var unlikely = []struct {
+	what string
+	path *pattern.Regexp
+}{
+	{"among tests or examples", pattern.New(`(?i)(^|[/_.-])(tests?|testing|testdata|test-?(ca|certs?|env|files?|fixtures?|helpers?|keys?|resources?|suites?|utils?)|integ(ration)?-?tests?|fixtures?|examples?|samples?|mocks?|fakes?|dummy|insecure|stubs?|spec|e2e|cassettes?|stor(ies|ybook)|demos?|mirage)([/_.-]|$)|\.(dist|tmpl|template)$`)},
+	{"in code of others", pattern.New(`(?i)(^|/)(vendor|node_modules|bower_components|third[_-]?party|godeps|site-packages|dist-packages|\.yarn/(releases|plugins|cache))/`)},
+	{"in a manual", pattern.New(`(?i)(^|/)(docs?|documentation|manuals?|website|guides?|tutorials?|wiki|rfcs?|blog)/|(^|/)(readme|changelog|changes|contributing|news)(\.[^/]*)?$|\.(mdx?|markdown|rst|adoc|asciidoc|textile|pod|tex)(\.erb)?$`)},
+}

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/internal/pattern"
 	"github.com/conclave-secrets/conclave/internal/redact"
@@ -63,6 +64,20 @@ type Skipped struct {
 	What  string `json:"what"`
 	Why   string `json:"why"`
 	Times int    `json:"times"` // more than 1: What is the first of several
+	// Names are some of them, if they have no more in common than the reason.
+	Names []string `json:"names,omitempty"`
+}
+
+// Whole says what was not looked through: one thing, or how many and some names.
+func (s *Skipped) Whole() string {
+	if s.Times < 2 {
+		return s.What
+	}
+	names := s.Names
+	if len(names) == 0 {
+		names = []string{s.What}
+	}
+	return fmt.Sprintf("%d files, such as %s", s.Times, strings.Join(names, ", "))
 }
 
 const (
@@ -107,21 +122,20 @@ func (s *Scanner) Run(ctx context.Context, src Source) (*Result, error) {
 		all, err = tracer.Trace(ctx, all)
 	}
 	result := &Result{All: all, Source: src.Name(), Omitted: r.omitted, Skipped: r.notes(), Bytes: r.bytes.Load(), Took: time.Since(began).Seconds()}
-	result.Findings = slices.DeleteFunc(slices.Clone(all), func(f *Finding) bool { return s.Known != nil && s.Known(f) })
-	result.Known = len(all) - len(result.Findings)
 	s.Judge(result)
 	return result, err
 }
 
-// Judge says of each finding how much harm it can do, and puts the worst first. Run has done that; it is done again
-// once the store has told what it knows.
+// Judge leaves out the findings that were dealt with before, says of each how much harm it can do, and puts the worst
+// first. Run has done that; it is done again once the store has told what it knows. A value that is valid there is never
+// left out.
 func (s *Scanner) Judge(r *Result) {
+	r.Findings = slices.DeleteFunc(slices.Clone(r.All), func(f *Finding) bool { return s.Known != nil && s.Known(f) && !f.Store.Lives() })
+	r.Known = len(r.All) - len(r.Findings)
 	for _, f := range r.All {
 		f.Risk = judge(f, s.Seen)
 	}
-	slices.SortFunc(r.Findings, func(a, b *Finding) int {
-		return cmp.Or(b.Risk.Score-a.Risk.Score, strings.Compare(a.Place.Path, b.Place.Path), a.Place.Line-b.Place.Line, strings.Compare(a.ID, b.ID))
-	})
+	sortFindings(r.Findings)
 }
 
 // run is one run of a Scanner.
@@ -205,12 +219,15 @@ func (f *Finding) overlaps(other *Finding) bool {
 
 // lineOf is the line of a place.
 func lineOf(p Place) Place {
-	p.Column, p.Origin = 0, ""
+	p.Column, p.From, p.To, p.Origin = 0, 0, 0, ""
 	return p
 }
 
 // allowing is the comment that lets a secret be in a line, and those that other tools know.
 var allowing = pattern.New(`(conclave|gitleaks|betterleaks):allow`)
+
+// Allowed tells whether a line has such a comment.
+func Allowed(line string) bool { return strings.Contains(line, ":allow") && allowing.MatchString(line) }
 
 // allow notes the lines of a text that have such a comment. Rules heed it themselves; a source does not see comments.
 func (r *run) allow(t Text) {
@@ -296,8 +313,9 @@ func before(a, b Place) bool {
 	if a.Gone != b.Gone {
 		return b.Gone
 	}
-	// Of the same line, the place that the source has named says more.
-	return cmp.Or(a.Line-b.Line, strings.Compare(b.Origin, a.Origin), a.Column-b.Column) < 0
+	// Of the same line, the place that the source has named says more. The rest has no meaning for people, but without it
+	// the order in which processors finish would decide.
+	return cmp.Or(a.Line-b.Line, strings.Compare(b.Origin, a.Origin), a.Column-b.Column, strings.Compare(a.Layer, b.Layer), strings.Compare(a.Object, b.Object)) < 0
 }
 
 func at(t Text, m Match) Place {
@@ -306,10 +324,33 @@ func at(t Text, m Match) Place {
 		return p
 	}
 	p.Line, p.Column = max(1, t.Place.Line)+m.Line-1, m.Column
-	if m.Line == 1 {
-		p.Column += max(1, t.Place.Column) - 1
+	p.From, p.To = Letters(t.Raw, m.Line, m.Column, m.Secret)
+	if before := max(1, t.Place.Column) - 1; m.Line == 1 && before > 0 {
+		p.Column += before
+		p.From, p.To = 0, 0 // nobody knows how many letters these bytes are
 	}
 	return p
+}
+
+// Letters returns the column of a value in letters, and the one behind it. line and column say where it begins in a text,
+// in bytes. It returns 0 for what cannot be told.
+func Letters(text string, line, column int, value string) (from, to int) {
+	for range line - 1 {
+		_, rest, more := strings.Cut(text, "\n")
+		if !more {
+			return 0, 0
+		}
+		text = rest
+	}
+	text, _, _ = strings.Cut(text, "\n")
+	if column < 1 || column > len(text) {
+		return 0, 0
+	}
+	from = 1 + utf8.RuneCountInString(strings.TrimPrefix(text[:column-1], "\ufeff"))
+	if strings.HasPrefix(text[column-1:], value) {
+		to = from + utf8.RuneCountInString(value)
+	}
+	return from, to
 }
 
 // settled returns the findings that remain when everything is known that speaks against them.

@@ -23,6 +23,9 @@ type Place struct {
 	Path   string `json:"path"`
 	Line   int    `json:"line,omitempty"`   // from 1
 	Column int    `json:"column,omitempty"` // in bytes, from 1
+	// From and To are the same column in letters, as editors count, and the one behind the value. 0: not known.
+	From int `json:"-"`
+	To   int `json:"-"`
 	// Origin says what kind of place it is, for people: "working tree", "history", "environment of process 12".
 	Origin string `json:"origin,omitempty"`
 	// Layer is the layer of a container image.
@@ -35,6 +38,16 @@ type Place struct {
 	FirstLine int `json:"first_line,omitempty"`
 	// Gone tells that the newest state of the source does not have it any more, only its past.
 	Gone bool `json:"gone,omitempty"`
+	// Lost tells that no branch, tag, stash or reflog of the repository leads to it any more.
+	Lost bool `json:"lost,omitempty"`
+}
+
+// Name is the path, or what a place without one is called: a message, or a version that no commit has.
+func (p *Place) Name() string {
+	if p.Path != "" {
+		return p.Path
+	}
+	return "object " + p.Object
 }
 
 // Commit is a commit of a repository.

@@ -47,6 +47,7 @@ type Barrier struct {
 
 	mu   sync.RWMutex // held for reading throughout every use of a key
 	keys *openKeys    // nil: sealed
+	ask  func() error // see Interrupt; nil: nobody interrupts
 }
 
 // openKeys are the ciphers of one keyring, built once: an AES key schedule costs
@@ -115,8 +116,8 @@ func NewBarrier(rand io.Reader, cluster ClusterID, keyring *Keyring) (*Barrier, 
 func (b *Barrier) Seal(table Table, key fsm.Key, number uint64, plaintext []byte) ([]byte, error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return nil, ErrSealed
+	if err := b.usable(); err != nil {
+		return nil, err
 	}
 	out := make([]byte, valueHeaderSize, Overhead+len(plaintext))
 	out[0] = formatValue1
@@ -138,8 +139,8 @@ func (b *Barrier) Seal(table Table, key fsm.Key, number uint64, plaintext []byte
 func (b *Barrier) Open(table Table, key fsm.Key, number uint64, sealed []byte) ([]byte, error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return nil, ErrSealed
+	if err := b.usable(); err != nil {
+		return nil, err
 	}
 	version, err := KeyVersion(sealed)
 	if err != nil {
@@ -205,8 +206,8 @@ const maskLabel = "conclave: the key under which ids are masked, version 1"
 func (b *Barrier) Mask(id [MaskSize]byte) (mask [MaskSize]byte, err error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return mask, ErrSealed
+	if err := b.usable(); err != nil {
+		return mask, err
 	}
 	b.keys.masks.Encrypt(mask[:], id[:])
 	return mask, nil
@@ -217,8 +218,8 @@ func (b *Barrier) Mask(id [MaskSize]byte) (mask [MaskSize]byte, err error) {
 func (b *Barrier) Unmask(mask [MaskSize]byte) (id [MaskSize]byte, err error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return id, ErrSealed
+	if err := b.usable(); err != nil {
+		return id, err
 	}
 	b.keys.masks.Decrypt(id[:], mask[:])
 	return id, nil
@@ -244,8 +245,8 @@ func (b *Barrier) AuditHash(kind string, value []byte) ([]byte, error) {
 func (b *Barrier) keyedHash(key func(*Keyring) []byte, kind string, value []byte) ([]byte, error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return nil, ErrSealed
+	if err := b.usable(); err != nil {
+		return nil, err
 	}
 	mac := hmac.New(sha256.New, key(b.keys.keyring))
 	// The length sets kind and value apart: ("ab", "c") is not ("a", "bc").
@@ -261,8 +262,8 @@ func (b *Barrier) keyedHash(key func(*Keyring) []byte, kind string, value []byte
 func (b *Barrier) RotateData(cfg Config) (Config, error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return Config{}, ErrSealed
+	if err := b.usable(); err != nil {
+		return Config{}, err
 	}
 	next, cfg, err := b.keys.keyring.RotateData(b.rand, cfg)
 	if err != nil {
@@ -277,8 +278,8 @@ func (b *Barrier) RotateData(cfg Config) (Config, error) {
 func (b *Barrier) Rekey(cfg Config, shares, threshold int) (*Initialised, error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return nil, ErrSealed
+	if err := b.usable(); err != nil {
+		return nil, err
 	}
 	return Rekey(b.rand, cfg, b.keys.keyring, shares, threshold)
 }
@@ -298,8 +299,8 @@ func (b *Barrier) AdoptRekeyed(cfg Config, root redact.Bytes) error {
 func (b *Barrier) adopt(cfg Config, open func(*Keyring) (*Keyring, error)) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.keys == nil {
-		return ErrSealed
+	if err := b.usable(); err != nil {
+		return err
 	}
 	if cfg.Cluster != b.cluster {
 		return ErrConfigAltered
@@ -328,8 +329,8 @@ func (b *Barrier) Lacks(cfg Config) bool {
 func (b *Barrier) ActiveKey() (uint32, error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return 0, ErrSealed
+	if err := b.usable(); err != nil {
+		return 0, err
 	}
 	return b.keys.active, nil
 }

@@ -51,8 +51,8 @@ func (b *Barrier) BlindPrefix(space fsm.Space, segments []string) (fsm.Key, erro
 	}
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return nil, ErrSealed
+	if err := b.usable(); err != nil {
+		return nil, err
 	}
 	key := append(make(fsm.Key, 0, min(size, fsm.MaxKeySize)), byte(space))
 	for _, s := range segments {
@@ -94,8 +94,8 @@ func (b *Barrier) Unblind(space fsm.Space, key fsm.Key) ([]string, error) {
 func (b *Barrier) UnblindSegment(parent, key fsm.Key) (segment string, rest []byte, err error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return "", nil, ErrSealed
+	if err := b.usable(); err != nil {
+		return "", nil, err
 	}
 	ciphertext, rest, ok := nextSegment(parent, key)
 	if !ok {

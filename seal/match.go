@@ -40,8 +40,8 @@ var ErrBlinded = errors.New("no element of ristretto255, or the identity")
 func (b *Barrier) match(use func(*oprf.Server) ([]byte, error)) ([]byte, error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return nil, ErrSealed
+	if err := b.usable(); err != nil {
+		return nil, err
 	}
 	if m := b.keys.matcher.Load(); m != nil {
 		return use(m)

@@ -25,8 +25,8 @@ type signer struct {
 
 // signingKey returns the signing key of a data key. The caller holds b.mu.
 func (b *Barrier) signingKey(number uint32) (ed25519.PrivateKey, error) {
-	if b.keys == nil {
-		return nil, ErrSealed
+	if err := b.usable(); err != nil {
+		return nil, err
 	}
 	if s := b.keys.signer.Load(); s != nil && s.number == number {
 		return s.key, nil
@@ -61,8 +61,8 @@ func (b *Barrier) Sign(number uint32, message []byte) ([]byte, error) {
 func (b *Barrier) SigningKey() (number uint32, public []byte, err error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.keys == nil {
-		return 0, nil, ErrSealed
+	if err := b.usable(); err != nil {
+		return 0, nil, err
 	}
 	key, err := b.signingKey(b.keys.active)
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/conclave-secrets/conclave/seal/auto"
 )
 
 // Check tries what Start will need of this machine: ports, files and directories. It changes
@@ -28,11 +30,11 @@ func Check(cfg Config) (notes []string, err error) {
 	if runs && errors.Is(ports, syscall.EADDRINUSE) {
 		notes, ports = append(notes, "A node runs with this data directory, so its ports are in use and were not tried."), nil
 	}
-	return notes, errors.Join(ports, err, checkDirectories(cfg), checkAPICertificate(cfg), checkSinks(cfg), checkMembership(cfg))
+	return notes, errors.Join(ports, err, checkDirectories(cfg), checkAPICertificate(cfg), checkSinks(cfg), checkUnseal(cfg), checkMembership(cfg))
 }
 
 func (n *Node) closeListeners() error {
-	err := errors.Join(n.http.close(context.Background()), n.listeners.gossip.giveUp())
+	err := errors.Join(n.http.close(context.Background()), n.metrics.close(context.Background()), n.listeners.gossip.giveUp())
 	for _, l := range []interface{ Close() error }{n.listeners.api, n.listeners.peer} {
 		if l != nil {
 			err = errors.Join(err, l.Close())
@@ -70,6 +72,16 @@ func checkDirectories(cfg Config) error {
 func checkAPICertificate(cfg Config) error {
 	_, err := openTLSFiles(cfg.API.tlsNames(), os.ReadFile, time.Now, slog.New(slog.DiscardHandler))
 	return err
+}
+
+func checkUnseal(cfg Config) error {
+	if cfg.Unseal.KeyFile == "" {
+		return nil
+	}
+	if err := auto.KeyFile(cfg.Unseal.KeyFile).Check(); err != nil {
+		return &SettingError{Key: "unseal.key_file", Problem: fmt.Sprintf("must name a file with a key: %v", err)}
+	}
+	return nil
 }
 
 func checkSinks(cfg Config) error {

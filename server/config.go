@@ -28,6 +28,8 @@ type Config struct {
 	Peer     ListenConfig // Raft and node-to-node calls. Default 127.0.0.1:8201
 	Gossip   ListenConfig // discovery. Default 127.0.0.1:8202
 	Join     JoinConfig
+	Unseal   UnsealConfig
+	Metrics  MetricsConfig
 	Limits   LimitsConfig
 	Raft     RaftConfig
 	Log      LogConfig
@@ -89,6 +91,13 @@ func (JoinToken) MarshalText() ([]byte, error) { return []byte("[redacted]"), ni
 
 // Reveal returns the text of the token. Whoever calls it must not log it.
 func (t JoinToken) Reveal() string { return string(t) }
+
+// An UnsealConfig says how a node opens itself after a restart. Without a setting, custodians open it with their shares.
+type UnsealConfig struct {
+	// KeyFile has the key that seals the node's copy of the root key: 32 random bytes, or these in base64 or hex. It must
+	// not lie on the disk of the data directory.
+	KeyFile string
+}
 
 // A LimitsConfig bounds what callers may ask for.
 type LimitsConfig struct {
@@ -246,6 +255,7 @@ func (c *Config) validateAddresses(wrong complaint) {
 		}
 	}
 	c.HTTP.validate(wrong)
+	c.Metrics.validate(wrong)
 	c.validatePorts(wrong)
 	if (c.API.TLSCertFile == "") != (c.API.TLSKeyFile == "") {
 		wrong("api.tls_cert_file", "and api.tls_key_file must be set together")
@@ -255,7 +265,7 @@ func (c *Config) validateAddresses(wrong complaint) {
 // validatePorts finds two listeners on one port. A port of 0 is any that is free.
 func (c *Config) validatePorts(wrong complaint) {
 	listeners := []struct{ key, address string }{{"api.address", c.API.Address}, {"http.address", c.HTTP.Address},
-		{"peer.address", c.Peer.Address}, {"gossip.address", c.Gossip.Address}}
+		{"peer.address", c.Peer.Address}, {"gossip.address", c.Gossip.Address}, {"metrics.address", c.Metrics.Address}}
 	for i, l := range listeners {
 		for _, earlier := range listeners[:i] {
 			if samePort(l.address, earlier.address) {

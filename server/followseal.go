@@ -35,6 +35,9 @@ func (n *Node) lookAtSeal(ctx context.Context, m *member) {
 	defer look.Stop()
 	told := "" // what the log has said already
 	for {
+		if m.opener.look(ctx, m) {
+			n.showOpened(ctx, m)
+		}
 		select {
 		case <-ctx.Done():
 			return

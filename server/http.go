@@ -28,6 +28,8 @@ type HTTPConfig struct {
 	// none. Like ClientCAFile they are read again when they change.
 	TLSCertFile string
 	TLSKeyFile  string
+	// TLSMinVersion is the lowest version of TLS: "1.2", the default, or "1.3".
+	TLSMinVersion string
 	// ClientCAFile has the authorities, in PEM, that vouch for clients. Empty: no
 	// client is asked for a certificate. A token is needed beside it in any case.
 	ClientCAFile string
@@ -86,9 +88,9 @@ func (n *Node) openHTTP() error {
 	if err != nil {
 		return err
 	}
-	l, err := net.Listen("tcp", n.cfg.HTTP.Address)
+	l, err := listenTCP("http.address", n.cfg.HTTP.Address)
 	if err != nil {
-		return &PortError{"http.address", n.cfg.HTTP.Address, errors.Unwrap(err)}
+		return err
 	}
 	n.http = &httpServer{listener: l, files: files}
 	return nil
@@ -97,6 +99,7 @@ func (n *Node) openHTTP() error {
 // serveHTTP starts to answer.
 func (n *Node) serveHTTP() {
 	if n.http == nil {
+		n.serveMetrics(nil)
 		return
 	}
 	logger := n.logger.With("part", "http")
@@ -105,6 +108,7 @@ func (n *Node) serveHTTP() {
 		Version: n.cfg.HTTP.ReportedVersion, MaxInFlight: n.cfg.Limits.MaxInFlight,
 		Hosts: n.hosts(), Proxies: n.cfg.HTTP.Proxies.ForwardedFor, Busy: n.clients.busy})}
 	vaulthttp.Harden(s)
+	n.serveMetrics(s.Handler)
 	s.RegisterOnShutdown(cancel)
 	// What it has to say is about connections that never became a request. Whoever reaches the port can make as many as he likes.
 	s.ErrorLog = slog.NewLogLogger(logger.Handler(), slog.LevelDebug)
@@ -117,11 +121,14 @@ func (n *Node) serveHTTP() {
 		l = tls.NewListener(l, secure)
 		s.TLSConfig = secure
 	}
-	go func() {
-		if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			n.fail(err)
-		}
-	}()
+	go n.answer(s, l)
+}
+
+// answer serves on l until s is closed. The node fails if that ends for another reason.
+func (n *Node) answer(s *http.Server, l net.Listener) {
+	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		n.fail(err)
+	}
 }
 
 // hosts are the names by which this node's configuration calls it.

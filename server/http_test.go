@@ -92,7 +92,7 @@ func TestHTTPWithoutCertificates(t *testing.T) {
 	if code, _, err := fetch(t, n, &tls.Config{RootCAs: pool}, "/v1/sys/health", ""); err != nil || code != 501 {
 		t.Errorf("%d %v", code, err)
 	}
-	if _, _, err := fetch(t, n, &tls.Config{RootCAs: pool, MaxVersion: tls.VersionTLS12}, "/v1/sys/health", ""); err == nil {
-		t.Error("it speaks TLS 1.2")
+	if _, _, err := fetch(t, n, &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11}, "/v1/sys/health", ""); err == nil {
+		t.Error("it speaks TLS 1.1")
 	}
 }

@@ -44,6 +44,7 @@ type member struct {
 	node      *cluster.Node
 	gossip    *cluster.Gossip
 	gate      *core.Gate
+	opener    *selfOpener
 	disk      *diskGuard
 	auditDisk atomic.Pointer[diskGuard] // nil: the audit log was not opened yet
 	rooms     *grpc.Rooms
@@ -109,7 +110,7 @@ func openMember(ctx context.Context, cfg Config, disk *diskGuard, id *identity, 
 	m.lastHeard.Store(&id.Others)
 	m.gossipKeys.Store(id.gossipKeys())
 	m.trusts.Store(id.trust())
-	m.gate = core.NewGate(rand.Reader, cfg.Catalog, m.openAudit)
+	m.gate, m.opener = core.NewGate(rand.Reader, cfg.Catalog, m.openAudit), newSelfOpener(cfg)
 	for _, step := range []func() error{
 		m.claim,
 		func() error { return m.openState(fatal) },

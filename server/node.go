@@ -30,6 +30,7 @@ type Node struct {
 	listeners listeners
 	clients   *connections
 	http      *httpServer // nil: none
+	metrics   *httpServer // nil: none
 	api       *grpc.Server
 
 	changing sync.Mutex // one founding or joining at a time
@@ -164,7 +165,7 @@ func (n *Node) listen() (err error) {
 	if n.listeners.api, err = listenTCP("api.address", n.cfg.API.Address); err != nil {
 		return err
 	}
-	if err := n.openHTTP(); err != nil {
+	if err := errors.Join(n.openHTTP(), n.openMetrics()); err != nil {
 		return err
 	}
 	if n.listeners.peer, err = listenTCP("peer.address", n.cfg.Peer.Address); err != nil {
@@ -283,7 +284,7 @@ func (n *Node) shutDown() error {
 		stop := context.AfterFunc(ctx, n.disk.close) // else a write that waits for room holds the end up
 		defer stop()
 	}
-	errs = append(errs, n.http.close(ctx))
+	errs = append(errs, n.http.close(ctx), n.metrics.close(ctx))
 	if n.api != nil {
 		n.api.Close(ctx)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/policy"
@@ -36,7 +37,15 @@ func (n *Node) Gauges(ctx context.Context, c core.Caller) ([]vaulthttp.Gauge, er
 	if _, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/metrics", Unmetered: true, Capability: policy.CapabilityRead}); err != nil {
 		return nil, err
 	}
-	all := slices.Concat(m.raftGauges(), processGauges(), n.clients.gauges(n.api.Held()), m.effectGauges(), m.rotatorGauges(ctx), m.findingGauges(ctx), m.scrubGauges(), m.backupGauges(ctx))
+	return n.numbers(ctx, m), nil
+}
+
+// numbers are what a member knows of itself. What needs keys is missing while it is sealed.
+func (n *Node) numbers(ctx context.Context, m *member) []vaulthttp.Gauge {
+	all := slices.Concat(m.raftGauges(), processGauges(), n.clients.gauges(n.api.Held()), m.ledgerGauges(), m.effectGauges(), m.scrubGauges())
+	if !m.gate.Sealed() {
+		all = slices.Concat(all, m.rotatorGauges(ctx), m.findingGauges(ctx), m.backupGauges(ctx))
+	}
 	if log, ok := m.gate.Recorder().(*audit.Log); ok {
 		all = append(all, auditGauges(log.Status())...)
 	}
@@ -45,7 +54,19 @@ func (n *Node) Gauges(ctx context.Context, c core.Caller) ([]vaulthttp.Gauge, er
 			vaulthttp.Gauge{Name: "disk_free_bytes", Help: "room in the file system of the data directory", Value: float64(free)},
 			vaulthttp.Gauge{Name: "disk_bytes", Help: "size of that file system", Value: float64(total)})
 	}
-	return all, nil
+	return all
+}
+
+func label(name, value string) []vaulthttp.Label {
+	return []vaulthttp.Label{{Name: name, Value: value}}
+}
+
+func buildInfo() vaulthttp.Gauge {
+	return vaulthttp.Gauge{Name: "build_info", Help: "1, with the version of the binary", Labels: label("version", Version), Value: 1}
+}
+
+func sealGauge(sealed bool) vaulthttp.Gauge {
+	return vaulthttp.Gauge{Name: "unsealed", Vault: "core.unsealed", Help: "whether this node has its keys: an alarm if it has not", Value: truthValue(!sealed)}
 }
 
 func (m *member) raftGauges() []vaulthttp.Gauge {
@@ -59,13 +80,14 @@ func (m *member) raftGauges() []vaulthttp.Gauge {
 			others++
 		}
 	}
-	label := func(name, value string) []vaulthttp.Label { return []vaulthttp.Label{{Name: name, Value: value}} }
 	const members = "members of the cluster, as this node knows it"
 	return []vaulthttp.Gauge{
-		{Name: "build_info", Help: "1, with the version of the binary", Labels: label("version", Version), Value: 1},
+		buildInfo(),
+		sealGauge(m.gate.Sealed()),
+		{Name: "leads", Vault: "core.active", Help: "whether this node leads", Value: truthValue(role == "leader")},
 		{Name: "raft_term", Help: "the term that this node is in", Value: float64(stats.Term)},
 		{Name: "raft_commit_index", Help: "highest index that this node knows to be committed", Value: float64(stats.Commit)},
-		{Name: "raft_applied_index", Help: "highest index that this node has applied", Value: float64(stats.Applied)},
+		{Name: "raft_applied_index", Vault: "raft.fsm.last_applied", Help: "highest index that this node has applied", Value: float64(stats.Applied)},
 		{Name: "raft_last_index", Help: "highest index in this node's log", Value: float64(stats.Last)},
 		{Name: "raft_leader_known", Help: "whether this node knows a leader", Value: truthValue(stats.Leader.ID != "")},
 		{Name: "feature_level", Help: "what all members of the cluster know", Value: float64(m.machine.FeatureLevel())},
@@ -74,6 +96,26 @@ func (m *member) raftGauges() []vaulthttp.Gauge {
 		{Name: "raft_members", Help: members, Labels: label("kind", "voter"), Value: float64(voters)},
 		{Name: "raft_members", Help: members, Labels: label("kind", "non-voter"), Value: float64(others)},
 	}
+}
+
+// ledgerGauges count what lives in the ledger, as this node knows it.
+func (m *member) ledgerGauges() (all []vaulthttp.Gauge) {
+	if err := m.look(func(v *fsm.View) error {
+		live, err := tokens.CountTokens(v)
+		if err != nil {
+			return err
+		}
+		leases, err := mounts.CountAll(v)
+		all = []vaulthttp.Gauge{
+			{Name: "tokens", Vault: "token.count", Help: "tokens that are kept; those of type batch are not", Value: float64(live)},
+			{Name: "leases", Vault: "expire.num_leases", Help: "leases, without those of tokens", Value: float64(leases)},
+		}
+		return err
+	}); err != nil { // it is not known
+		m.logger.Warn("tokens and leases could not be counted", "error", err)
+		return nil
+	}
+	return all
 }
 
 // effectGauges tell how it stands with effects on outside systems: those that wait,
@@ -175,6 +217,7 @@ func auditGauges(sinks []audit.Status) []vaulthttp.Gauge {
 		add("records_total", "records that the sink has got", true, float64(s.Records))
 		add("bytes_total", "their bytes", true, float64(s.Bytes))
 		add("failures_total", "groups of records that failed or were late", true, float64(s.Failures))
+		all[len(all)-1].Vault = "audit.log_request_failure"
 		add("dropped_total", "records that the sink does not have", true, float64(s.Dropped))
 		add("waiting_bytes", "bytes on their way to the sink", false, float64(s.Waiting))
 	}
@@ -185,7 +228,7 @@ func auditGauges(sinks []audit.Status) []vaulthttp.Gauge {
 var started = time.Now()
 
 func processGauges() []vaulthttp.Gauge {
-	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
+	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/objects:objects"}}
 	metrics.Read(samples)
 	value := func(i int) float64 {
 		if samples[i].Value.Kind() != metrics.KindUint64 {
@@ -194,10 +237,11 @@ func processGauges() []vaulthttp.Gauge {
 		return float64(samples[i].Value.Uint64())
 	}
 	return []vaulthttp.Gauge{
-		{Name: "goroutines", Help: "goroutines of the process", Value: float64(runtime.NumGoroutine())},
-		{Name: "heap_bytes", Help: "objects on the heap", Value: value(0)},
-		{Name: "memory_bytes", Help: "memory that the Go runtime has mapped", Value: value(1)},
-		{Name: "gc_cycles_total", Help: "collections of garbage since the start", Counter: true, Value: value(2)},
+		{Name: "goroutines", Vault: "runtime.num_goroutines", Help: "goroutines of the process", Value: float64(runtime.NumGoroutine())},
+		{Name: "heap_bytes", Vault: "runtime.alloc_bytes", Help: "memory of the objects on the heap", Value: value(0)},
+		{Name: "memory_bytes", Vault: "runtime.sys_bytes", Help: "memory that the Go runtime has mapped", Value: value(1)},
+		{Name: "gc_cycles_total", Vault: "runtime.total_gc_runs", Help: "collections of garbage since the start", Counter: true, Value: value(2)},
+		{Name: "heap_objects", Vault: "runtime.heap_objects", Help: "objects on the heap", Value: value(3)},
 		{Name: "start_time_seconds", Help: "when the process started, in seconds since 1970", Value: float64(started.Unix())},
 	}
 }

@@ -183,10 +183,15 @@ func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRe
 		resp.ShareIndexes = append(resp.ShareIndexes, uint32(i))
 	}
 	if wasSealed && !resp.Sealed {
-		n.showSealed(ctx, m, false)
-		n.lookAtCertificate()
+		n.showOpened(ctx, m)
 	}
 	return resp, nil
+}
+
+// showOpened has others know that this node is unsealed, and the node make use of its keys.
+func (n *Node) showOpened(ctx context.Context, m *member) {
+	n.showSealed(ctx, m, false)
+	n.lookAtCertificate()
 }
 
 // stepCeremony resets the ceremony, takes a share, or both. Wrong shares do not count as failed logins do: nobody can
@@ -227,11 +232,11 @@ func (n *Node) Seal(ctx context.Context, c core.Caller) error {
 		return err
 	}
 	m.anchor(ctx, anchorLastTime) // the keys that would do it later are about to go
-	if err := m.forgetKeys(); err != nil {
-		return err
+	err = m.opener.forget(m.forgetKeys)
+	if m.gate.Sealed() {
+		n.showSealed(ctx, m, true)
 	}
-	n.showSealed(ctx, m, true)
-	return nil
+	return err
 }
 
 // forgetKeys closes the gate.

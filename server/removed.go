@@ -4,7 +4,7 @@ import "context"
 
 // resign gives up the keys of a node that was removed. It answers on, to say what it is.
 func (m *member) resign() {
-	if err := m.forgetKeys(); err != nil {
+	if err := m.opener.forget(m.forgetKeys); err != nil {
 		m.logger.Error("sealing a removed node", "error", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,6 +39,8 @@ const (
 	// renewalQuiet is the pause up to which a failure is no news: a node that
 	// comes up has not heard of the others yet.
 	renewalQuiet = time.Minute
+	// hostsLook is how long a change of sys/config/names may go unnoticed.
+	hostsLook = 2 * time.Second
 	// renewalTime bounds one attempt.
 	renewalTime = 20 * time.Second
 )
@@ -53,9 +56,12 @@ const (
 type renewal struct {
 	dir       string // the data directory
 	addresses []string
-	creds     *credentials
-	now       func() time.Time
-	logger    *slog.Logger
+	// shared returns the hosts that all nodes' certificates are for. A sealed node cannot tell. Nil: there are none.
+	shared func() ([]string, error)
+	hosts  []string // of run's goroutine: what shared returned last
+	creds  *credentials
+	now    func() time.Time
+	logger *slog.Logger
 	// sealed tells whether sign would refuse.
 	sealed func() bool
 	// sign is this node's own authority, ask that of the others. Both return PEM.
@@ -78,17 +84,58 @@ func (r *renewal) lookNow() {
 
 // run looks after the certificate until ctx ends.
 func (r *renewal) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		r.takeHosts()
+		r.wait(ctx, r.look(ctx))
+	}
+}
+
+// wait returns after a pause, or sooner if there is something to look at.
+func (r *renewal) wait(ctx context.Context, pause time.Duration) {
+	over := time.NewTimer(pause)
+	defer over.Stop()
+	var hosts <-chan time.Time
+	if r.shared != nil {
+		look := time.NewTicker(hostsLook)
+		defer look.Stop()
+		hosts = look.C
+	}
 	for {
-		timer := time.NewTimer(r.look(ctx))
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return
-		case <-timer.C:
+		case <-over.C:
+			return
 		case <-r.soon:
-			timer.Stop()
+			return
+		case <-hosts:
+			if r.takeHosts() {
+				return
+			}
 		}
 	}
+}
+
+// takeHosts tells whether the hosts that all nodes share have changed.
+func (r *renewal) takeHosts() (changed bool) {
+	if r.shared == nil {
+		return false
+	}
+	now, err := r.shared()
+	if err != nil || slices.Equal(now, r.hosts) {
+		return false // it is asked again soon
+	}
+	r.hosts = now
+	return true
+}
+
+// wanted are the addresses whose hosts the certificate must be for.
+func (r *renewal) wanted() []string {
+	all := slices.Clone(r.addresses)
+	for _, host := range r.hosts {
+		all = append(all, net.JoinHostPort(host, "0"))
+	}
+	return all
 }
 
 // look renews the certificate if it is time and returns the pause until the
@@ -102,7 +149,7 @@ func (r *renewal) look(ctx context.Context) time.Duration {
 	old := r.creds.current().Leaf
 	due := dueAt(old)
 	early := r.now().Before(due)
-	if early && (r.sealed() || names(old, r.addresses) && r.creds.upToDate()) {
+	if early && (r.sealed() || names(old, r.wanted()) && r.creds.upToDate()) {
 		r.retry = 0
 		return min(due.Sub(r.now()), renewalLook)
 	}
@@ -154,7 +201,7 @@ func (r *renewal) failed(ctx context.Context, old *x509.Certificate, err error) 
 func (r *renewal) renew(ctx context.Context, old *x509.Certificate) (*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(ctx, renewalTime)
 	defer cancel()
-	text, err := r.sign(old, r.addresses)
+	text, err := r.sign(old, r.wanted())
 	if isSealed(err) {
 		text, err = r.ask(ctx, old)
 	}
@@ -237,7 +284,7 @@ func (n *Node) startRenewal(m *member) *renewal {
 		sign: func(old *x509.Certificate, addresses []string) ([]byte, error) {
 			return m.rooms.Admission.Certify(old, addresses...)
 		},
-		published: n.publishAuthority, soon: make(chan struct{}, 1),
+		shared: func() ([]string, error) { return m.rooms.Admission.Names() }, published: n.publishAuthority, soon: make(chan struct{}, 1),
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup

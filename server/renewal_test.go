@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/internal/vouched"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
@@ -572,5 +573,44 @@ func TestRenewalForNewAddress(t *testing.T) {
 		if r.look(t.Context()); !r.creds.current().Leaf.Equal(leaf) {
 			t.Error("it renewed again although nothing changed")
 		}
+	})
+}
+
+// The certificate is soon for a name that all nodes share, such as a load balancer's, and not for one that was taken away when it is next renewed.
+func TestRenewalForSharedNames(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f, err := core.Found(rand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var log bytes.Buffer
+		r := renewing(t, f, &log)
+		var shared atomic.Pointer[[]string]
+		r.shared = func() ([]string, error) {
+			if names := shared.Load(); names != nil {
+				return *names, nil
+			}
+			return nil, seal.ErrSealed
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		done := make(chan struct{})
+		go func() { r.run(ctx); close(done) }()
+		time.Sleep(time.Minute) // virtual
+		for _, names := range [][]string{{"vault.example.org", "10.1.2.3", "fd00::1"}, {"other.example.org"}} {
+			shared.Store(&names)
+			time.Sleep(2 * hostsLook)
+			synctest.Wait()
+			for _, name := range names {
+				if err := r.creds.current().Leaf.VerifyHostname(name); err != nil {
+					t.Error(err)
+				}
+			}
+		}
+		if r.creds.current().Leaf.VerifyHostname("vault.example.org") == nil {
+			t.Error("it is still for a name that was taken away")
+		}
+		stop()
+		<-done
 	})
 }

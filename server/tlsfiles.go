@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -18,10 +19,18 @@ const (
 	clientCertsOptional = "optional"
 )
 
+// tlsVersions are the values of http.tls_min_version. Load balancers and older programs speak no more than 1.2.
+var tlsVersions = map[string]uint16{"1.2": tls.VersionTLS12, "1.3": tls.VersionTLS13}
+
+const leastTLS = "1.2"
+
 // validateTLS checks the settings of an operator's own certificates.
 func (c HTTPConfig) validateTLS(wrong complaint) {
 	if (c.TLSCertFile == "") != (c.TLSKeyFile == "") {
 		wrong("http.tls_cert_file", "and http.tls_key_file must be set together")
+	}
+	if c.TLSMinVersion != "" && tlsVersions[c.TLSMinVersion] == 0 {
+		wrong("http.tls_min_version", "must be 1.2 or 1.3, not %q", c.TLSMinVersion)
 	}
 	if c.ClientCerts != "" && !oneOf(c.ClientCerts, clientCertsRequired, clientCertsOptional) {
 		wrong("http.client_certs", "must be %s or %s, not %q", clientCertsRequired, clientCertsOptional, c.ClientCerts)
@@ -59,10 +68,11 @@ type tlsNames struct {
 	listener            string // of the settings: "api" or "http"
 	cert, key, clientCA string // files; "": none
 	optional            bool   // clients may come without a certificate
+	least               uint16 // the lowest version of TLS
 }
 
 func (c HTTPConfig) tlsNames() tlsNames {
-	return tlsNames{"http", c.TLSCertFile, c.TLSKeyFile, c.ClientCAFile, c.ClientCerts == clientCertsOptional}
+	return tlsNames{"http", c.TLSCertFile, c.TLSKeyFile, c.ClientCAFile, c.ClientCerts == clientCertsOptional, tlsVersions[cmp.Or(c.TLSMinVersion, leastTLS)]}
 }
 
 func (c APIConfig) tlsNames() tlsNames {
@@ -150,24 +160,31 @@ func (f *tlsFiles) current() tlsMaterial {
 // certificate where the operator has given none.
 func (f *tlsFiles) config(own func(*tls.ClientHelloInfo) (*tls.Certificate, error)) *tls.Config {
 	protocols := []string{"h2", "http/1.1"}
-	return &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: protocols, GetCertificate: own,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-			now := f.current()
-			cfg := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: protocols, GetCertificate: own}
-			if now.cert != nil {
-				cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return now.cert, nil }
-			}
-			if now.authorities == nil {
-				return cfg, nil
-			}
-			// A ticket would let a client in again whose authority has gone since.
-			cfg.ClientCAs, cfg.SessionTicketsDisabled = now.authorities, true
-			cfg.ClientAuth = tls.RequireAndVerifyClientCert
-			if f.optional {
-				cfg.ClientAuth = tls.VerifyClientCertIfGiven
-			}
-			return cfg, nil
-		},
+	base := func() *tls.Config {
+		return &tls.Config{MinVersion: f.least, CipherSuites: goodSuites, NextProtos: protocols, GetCertificate: own}
 	}
+	cfg := base()
+	cfg.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		now, cfg := f.current(), base()
+		if now.cert != nil {
+			cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return now.cert, nil }
+		}
+		if now.authorities == nil {
+			return cfg, nil
+		}
+		// A ticket would let a client in again whose authority has gone since.
+		cfg.ClientCAs, cfg.SessionTicketsDisabled = now.authorities, true
+		cfg.ClientAuth = tls.RequireAndVerifyClientCert
+		if f.optional {
+			cfg.ClientAuth = tls.VerifyClientCertIfGiven
+		}
+		return cfg, nil
+	}
+	return cfg
+}
+
+// goodSuites are those of TLS 1.2 with fresh keys for each connection and authenticated encryption. TLS 1.3 has no others.
+var goodSuites = []uint16{
+	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
+	tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 }

@@ -188,6 +188,37 @@ func TestClientCertificates(t *testing.T) {
 	}
 }
 
+// Load balancers that speak no more than TLS 1.2 are served, with good ciphers alone, unless an operator wants 1.3.
+func TestVersionsOfTLS(t *testing.T) {
+	t.Parallel()
+	ours := newIssuer(t, "ours")
+	node := ours.pair("node.test")
+	own := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &node[0], nil }
+	for _, c := range []struct {
+		least  string
+		most   uint16
+		suites []uint16
+		ok     bool
+	}{
+		{"", tls.VersionTLS13, nil, true},
+		{"", tls.VersionTLS12, nil, true},
+		{"", tls.VersionTLS12, []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA}, false},
+		{"", tls.VersionTLS11, nil, false},
+		{"1.3", tls.VersionTLS13, nil, true},
+		{"1.3", tls.VersionTLS12, nil, false},
+	} {
+		s := &shelf{}
+		f, err := s.open(HTTPConfig{TLSMinVersion: c.least})
+		if err != nil {
+			t.Fatal(err)
+		}
+		client := &tls.Config{RootCAs: ours.pool(), ServerName: "node.test", MinVersion: tls.VersionTLS10, MaxVersion: c.most, CipherSuites: c.suites}
+		if _, _, err := greet(f.config(own), client); (err == nil) != c.ok {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
 // A certificate, its key and the authorities are replaced while the node runs. In
 // the middle of a change, what was there before stays at work.
 func TestCertificatesAreReadAgain(t *testing.T) {

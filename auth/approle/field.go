@@ -1,6 +1,7 @@
 package approle
 
 import (
+	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -45,7 +46,7 @@ var fields = []field{
 		func(r *role) { r.SecretTTL = 0 }},
 	{"token-bound-cidrs", "the addresses that may use the tokens",
 		func(from, to *roleFields) { to.BoundCIDRs = from.BoundCIDRs },
-		func(r *role, a fieldResponse) { a["token_bound_cidrs"] = r.BoundCIDRs },
+		func(r *role, a fieldResponse) { a["token_bound_cidrs"] = auth.ShownRanges(r.BoundCIDRs) },
 		func(r *role) { r.BoundCIDRs = nil }},
 	{"token-num-uses", "how often a token may be used",
 		func(from, to *roleFields) { to.NumUses = from.NumUses },

@@ -54,6 +54,9 @@ type generateResponse struct {
 	TTL      engine.Duration `json:"secret_id_ttl"`
 }
 
+// CredentialAccessor implements engine.Accessible.
+func (r *generateResponse) CredentialAccessor() string { return r.Accessor }
+
 func generate(c *engine.Call, q *generateRequest) (*generateResponse, error) {
 	id, err := auth.NewUUID(c.Rand)
 	if err != nil {

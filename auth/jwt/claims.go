@@ -2,6 +2,7 @@ package jwt
 
 import (
 	"encoding/json"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -160,7 +161,7 @@ func (c claims) admitted(r *role, issuer string) string {
 	}
 	for name, want := range r.Claims {
 		if !matches(c.at(name), want, r.ClaimsType == "glob") {
-			return "a bound claim is missing or has another value"
+			return fmt.Sprintf("the claim %q is missing or has another value", name)
 		}
 	}
 	return ""

@@ -18,6 +18,8 @@ type config struct {
 	Issuer      string         `json:"bound_issuer" doc:"the issuer that tokens must name"`
 	DefaultRole string         `json:"default_role" doc:"role of a login that names none"`
 	Algorithms  engine.Strings `json:"jwt_supported_algs" doc:"algorithms that tokens may be signed with; the default is all that are supported"`
+	// InState is for logins with a browser in namespaces, and there are none of either. Clients compare it with what they have sent.
+	InState *engine.Bool `json:"namespace_in_state,omitempty" doc:"shown as it was sent, without effect; true unless said otherwise"`
 }
 
 var configPath = engine.Path{"config"}
@@ -37,6 +39,9 @@ func readConfig(c *engine.Call, _ *struct{}) (*config, error) {
 	}
 	if !found {
 		return nil, &engine.NotFoundError{What: "configuration"}
+	}
+	if out.InState == nil {
+		out.InState = new(engine.Bool(true))
 	}
 	return out, nil
 }

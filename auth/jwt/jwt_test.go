@@ -2,11 +2,13 @@ package jwt
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/authtest"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -141,6 +143,48 @@ func TestExplain(t *testing.T) {
 		answer := m.Must(t, dice, authtest.Write("explain", fmt.Sprintf(`{"role":%q,"jwt":%q,"address":%q}`, c.role, c.token, c.address)))
 		if got := string(must(json.Marshal(answer.Data))); got != c.want || answer.Login != nil {
 			t.Errorf("%s: %s\nwant %s, and no login", name, got, c.want)
+		}
+	}
+}
+
+// Who sets up a pipeline hears what is wrong with the token. What the role wants, and whether there is one, is told to nobody.
+func TestRefusalsTell(t *testing.T) {
+	m := authtest.NewMount(t, frozen(), nil)
+	dice := authtest.Dice(1)
+	m.Must(t, dice, authtest.Write("config", configuration()),
+		authtest.Write("role/dev", `{"bound_audiences":"conclave","bound_claims":{"project":"shop"},"user_claim":"sub"}`))
+	refusal := func(role string, claims map[string]any) string {
+		_, err := m.Do(login(role, issuedByUs.token(t, claims)), dice)
+		var refused *auth.CredentialError
+		if !errors.As(err, &refused) || !strings.HasPrefix(refused.Text, "permission denied") {
+			t.Fatalf("%s: %v", role, err)
+		}
+		return refused.Text
+	}
+	late := valid("exp", clockAt.Unix()-1000)
+	if got := refusal("dev", late); !strings.Contains(got, "has expired") || got != refusal("ops", late) {
+		t.Errorf("late: %s", got)
+	}
+	other := valid("project", "other")
+	if got := refusal("dev", other); strings.Contains(got, "project") || !strings.Contains(got, "/explain") || got != refusal("ops", other) {
+		t.Errorf("another project: %s", got)
+	}
+}
+
+// A role that binds only an audience lets in all projects of a GitLab. That is said to who writes it, and to who has it already.
+func TestRolesForEverybody(t *testing.T) {
+	m := authtest.NewMount(t, frozen(), nil)
+	dice := authtest.Dice(1)
+	for body, warns := range map[string]bool{
+		`{"bound_audiences":"conclave","user_claim":"sub"}`:                                    true,
+		`{"bound_audiences":"conclave","user_claim":"sub","bound_subject":"a"}`:                false,
+		`{"bound_audiences":"conclave","user_claim":"sub","bound_claims":{"project_id":"42"}}`: false,
+	} {
+		m.Must(t, dice, authtest.Delete("role/dev"))
+		for _, r := range []authtest.Request{authtest.Write("role/dev", body), authtest.Read("role/dev")} {
+			if got := m.Must(t, dice, r).Warnings; (len(got) == 1 && strings.Contains(got[0], "every project")) != warns {
+				t.Errorf("%s: %v", body, got)
+			}
 		}
 	}
 }

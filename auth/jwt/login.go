@@ -52,14 +52,28 @@ func (b *Backend) judge(c *engine.Call, q *loginRequest, near func(*role) bool) 
 	if err != nil {
 		return nil, err
 	}
-	if why := b.against(&f, r, said, near); why != "" {
+	terms := r
+	if r == nil {
+		terms = &role{} // an expired token does not tell either whether there is the role
+	}
+	if why := said.timely(terms, b.now()); why != "" {
 		return nil, denied(why)
+	}
+	if why := b.against(&f, r, said, near); why != "" {
+		return nil, unfit(c.Mount, why)
 	}
 	return r.login(c.Mount, name, said)
 }
 
+// denied refuses a token for what it is. Whoever has it may know why.
 func denied(why string) error {
-	return &auth.CredentialError{Kind: auth.Denied, Text: "permission denied", Why: why}
+	return &auth.CredentialError{Kind: auth.Denied, Text: "permission denied: " + why, Why: why}
+}
+
+// unfit refuses a genuine token for what the role wants. That is for administrators alone to know, and so is whether there is the role.
+func unfit(m engine.Mount, why string) error {
+	return &auth.CredentialError{Kind: auth.Denied, Why: why,
+		Text: "permission denied: the token is genuine, but the role does not admit it, or does not exist; an administrator who writes the same fields to " + strings.TrimSuffix(m.Path, "/") + "/explain sees why"}
 }
 
 // prove verifies the signature of the token and returns its claims.
@@ -89,9 +103,6 @@ func (b *Backend) prove(c *engine.Call, f *config, text string) (claims, error) 
 func (b *Backend) against(f *config, r *role, said claims, near func(*role) bool) string {
 	if r == nil {
 		return "no such role"
-	}
-	if why := said.timely(r, b.now()); why != "" {
-		return why
 	}
 	if why := said.admitted(r, f.Issuer); why != "" {
 		return why

@@ -152,6 +152,7 @@ func readRole(c *engine.Call, q *roleName) (*roleResponse, error) {
 	if r == nil {
 		return nil, &engine.NotFoundError{What: "role"}
 	}
+	r.warn(c, q.Name)
 	r.TokenSettings = auth.Shown(r.TokenSettings)
 	return &roleResponse{*r, "jwt"}, nil
 }
@@ -187,7 +188,16 @@ func writeRole(c *engine.Call, q *writeRoleRequest) (*struct{}, error) {
 	if err := q.apply(r); err != nil {
 		return nil, err
 	}
+	r.warn(c, name)
 	return nil, engine.PutJSON(c, rolePath(name), r)
+}
+
+// warn tells of a role that lets in whoever the issuer knows. GitLab, GitHub and others sign tokens for all of their projects, and each
+// project chooses the audience by itself.
+func (r *role) warn(c *engine.Call, name string) {
+	if r.Subject == "" && len(r.Claims) == 0 {
+		c.Warn("the role %s binds neither a subject nor a claim, so it admits everybody to whom the issuer gives a token for the audience: every project of a GitLab, for example. Set bound_subject or bound_claims", name)
+	}
 }
 
 // apply puts what was sent into r and checks the result.

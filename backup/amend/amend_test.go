@@ -1,11 +1,31 @@
 package amend
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/fsm"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+	"github.com/conclave-secrets/conclave/storage/state"
+	"github.com/conclave-secrets/conclave/storage/vfs"
 )
+
+// Without the snapshot's state there is no plan, for an empty one would have nothing stay.
+func TestNoPlanWithoutASnapshot(t *testing.T) {
+	store, err := state.Open("state", vfs.NewMem(), state.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	then, err := fsm.Open(store)
+	if err := errors.Join(err, store.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if p, err := Present(&mounts.Tx{}, then); p != nil || err == nil || !strings.HasPrefix(err.Error(), "telling the snapshot of the present: ") {
+		t.Errorf("got %v, %v", p, err)
+	}
+}
 
 // A mount that is newer than the snapshot stays where it is, unless one of the snapshot is there, above it or below it. One that is being
 // removed is in nobody's way.

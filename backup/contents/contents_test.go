@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,6 +48,21 @@ func TestAlteredSnapshotsAreRefused(t *testing.T) {
 		var bad *backup.BadFileError
 		if (err == nil) != c.good || err != nil && !errors.As(err, &bad) || contents.OwnSums(barrier, c.proof) != c.good {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+	good := backup.Seal{Sums: sums, Sealed: sealed}
+	for name, c := range map[string]struct {
+		shares []string
+		want   string
+	}{
+		"one of two":      {f.Shares[:1], "the snapshot opens with 2 of its shares, and 1 came"},
+		"the same, twice": {[]string{f.Shares[0], f.Shares[0]}, "the snapshot opens with 2 of its shares, and 1 came"},
+		"none":            {nil, "the snapshot opens with 2 of its shares, and 0 came"},
+		"one, repeated":   {[]string{f.Shares[0], f.Shares[0], f.Shares[1]}, ""},
+		"no share":        {[]string{"x", f.Shares[0], f.Shares[1]}, "share"},
+	} {
+		if err := contents.Check(rand.Reader, f.Config, good, c.shares); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}
 	if err := gate.Close(); err != nil {

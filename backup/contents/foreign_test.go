@@ -3,6 +3,7 @@ package contents_test
 import (
 	"bytes"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,18 +28,16 @@ func TestSnapshotsWithoutACluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, m := range map[string]backup.Manifest{
-		"empty":   {Conclave: &backup.Origin{TakenAt: time.Unix(1e9, 0)}},
-		"too new": {Conclave: &backup.Origin{TakenAt: time.Unix(1e9, 0), FeatureLevel: fsm.FeatureLevel + 1}},
-	} {
+	for level, want := range map[uint64]string{0: "holds no cluster", fsm.FeatureLevel: "holds no cluster", fsm.FeatureLevel + 1: "is of a newer release"} {
+		m := backup.Manifest{Conclave: &backup.Origin{TakenAt: time.Unix(1e9, 0), FeatureLevel: level}}
 		var file bytes.Buffer
 		if err := backup.Write(&file, m, empty, func(sums []byte) ([]byte, error) { return sums, nil }); err != nil {
 			t.Fatal(err)
 		}
 		_, err := contents.Read(&file)
 		var bad *backup.BadFileError
-		if !errors.As(err, &bad) || bad.Hint == "" {
-			t.Errorf("%s: %v", name, err)
+		if !errors.As(err, &bad) || bad.Hint == "" || !strings.HasPrefix(bad.Problem, want) {
+			t.Errorf("of level %d: %v, want that it %s", level, err, want)
 		}
 	}
 	if err := errors.Join(empty.Close(), machine.Close(), store.Close()); err != nil {

@@ -215,11 +215,7 @@ func (k *Keeper) prove(ctx context.Context, from target.Target, file string, has
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if cerr := r.Close(); err == nil && cerr != nil {
-			good, err = nil, cerr
-		}
-	}()
+	defer r.Close() // whether it was read to its end is known by then
 	read := sha256.New()
 	count := &counter{ctx: ctx}
 	all := io.TeeReader(r, io.MultiWriter(read, count))

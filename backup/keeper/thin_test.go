@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,11 +23,18 @@ type shelf struct {
 	closed  bool
 	sticks  string
 	removed []string
+	reads   string // what each file has; "": it fails
+	fails   error  // nil: errAway
 }
 
 func (s *shelf) Write(context.Context, string, func(io.Writer) error) error { return errAway }
-func (s *shelf) Read(context.Context, string) (io.ReadCloser, error)        { return nil, errAway }
-func (s *shelf) URL(name string) string                                     { return name }
+func (s *shelf) Read(context.Context, string) (io.ReadCloser, error) {
+	if s.reads == "" {
+		return nil, cmp.Or(s.fails, errAway)
+	}
+	return io.NopCloser(strings.NewReader(s.reads)), nil
+}
+func (s *shelf) URL(name string) string { return name }
 
 func (s *shelf) Remove(_ context.Context, name string) error {
 	if name == s.sticks {
@@ -150,6 +158,7 @@ func TestOneAttemptAtATime(t *testing.T) {
 	if !k.enter("a") || k.enter("a") || !k.enter("b") {
 		t.Error("the first attempt at each may begin, and no second one at the same")
 	}
+	k.Make(t.Context(), &storev1.SnapshotSchedule{Name: "b"}) // which does not even look at the schedule
 	k.leave("a")
 	if !k.enter("a") || k.enter("b") {
 		t.Error("when an attempt is over, another one may begin at that schedule, and at no other")

@@ -61,7 +61,8 @@ func newBucket(s *storev1.SnapshotTarget) (Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &bucket{name: s.AwsS3Bucket, prefix: s.FilePrefix, options: minio.PutObjectOptions{PartSize: partSize, NumThreads: 1, ContentType: "application/gzip"}}
+	// A bucket with Object Lock takes nothing without a checksum.
+	b := &bucket{name: s.AwsS3Bucket, prefix: s.FilePrefix, options: minio.PutObjectOptions{PartSize: partSize, NumThreads: 1, ContentType: "application/gzip", SendContentMd5: true}}
 	if folder := strings.Trim(s.PathPrefix, "/"); folder != "" {
 		b.folder = folder + "/"
 	}
@@ -69,9 +70,7 @@ func newBucket(s *storev1.SnapshotTarget) (Target, error) {
 	case s.AwsS3ServerSideEncryption:
 		b.options.ServerSideEncryption = encrypt.NewSSE()
 	case s.AwsS3EnableKms:
-		if b.options.ServerSideEncryption, err = encrypt.NewSSEKMS(s.AwsS3KmsKey, nil); err != nil {
-			return nil, invalid("aws_s3_kms_key is no name of a key")
-		}
+		b.options.ServerSideEncryption, _ = encrypt.NewSSEKMS(s.AwsS3KmsKey, nil) // which fails for contexts that are no JSON
 	}
 	lookup := minio.BucketLookupAuto
 	if s.AwsS3ForcePathStyle {
@@ -189,8 +188,8 @@ type explained struct {
 // Read implements io.Reader.
 func (e *explained) Read(p []byte) (int, error) {
 	n, err := e.ReadCloser.Read(p)
-	if err != nil && err != io.EOF {
-		err = e.explain(err)
+	if err != io.EOF {
+		err = e.explain(err) // nil stays nil
 	}
 	return n, err
 }
@@ -198,6 +197,9 @@ func (e *explained) Read(p []byte) (int, error) {
 // Remove implements Target.
 func (b *bucket) Remove(ctx context.Context, name string) error {
 	err := b.core.RemoveIncompleteUpload(ctx, b.name, b.folder+name)
+	if minio.ToErrorResponse(err).Code == minio.AccessDenied {
+		err = nil // a key may put, get, list and delete objects, and still not list what was never finished
+	}
 	if rerr := b.core.Client.RemoveObject(ctx, b.name, b.folder+name, minio.RemoveObjectOptions{}); rerr != nil {
 		err = rerr
 	}

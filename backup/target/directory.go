@@ -161,12 +161,9 @@ func (d *directory) URL(name string) string {
 
 // explain puts an error of the file system into words; nil stays nil.
 func (d *directory) explain(err error) error {
-	var known *Error
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &known):
-		return err
 	case errors.Is(err, fs.ErrNotExist):
 		return &Error{"the directory " + d.path + " is not there", "mount it, or make it for the user of the server", err}
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -91,6 +92,39 @@ func TestTargets(t *testing.T) {
 	}
 }
 
+// A bucket with Object Lock takes nothing without a checksum, and a key that has only the rights of the manual may not list unfinished uploads.
+func TestStrictBuckets(t *testing.T) {
+	service := tests3.New(t)
+	parts := 0
+	service.Break(func(w http.ResponseWriter, r *http.Request, whole http.Handler) bool {
+		switch {
+		case r.Method == http.MethodPut:
+			parts++
+			if r.Header.Get("Content-MD5") == "" { // the service itself compares it with what it gets
+				return tests3.Refuse(http.StatusBadRequest, "InvalidRequest")(w, r, whole)
+			}
+		case r.URL.Query().Has("uploads") && r.Method == http.MethodGet:
+			return tests3.Refuse(http.StatusForbidden, "AccessDenied")(w, r, whole)
+		}
+		return false
+	})
+	to := made(t, settings(service.URL))
+	for _, size := range []int{1, partSize + 1} {
+		if err := to.Write(t.Context(), "snap-1", text(strings.Repeat("x", size))); err != nil {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+	}
+	if parts != 3 {
+		t.Errorf("it was sent in %d parts, want 3", parts)
+	}
+	if err := to.Remove(t.Context(), "snap-1"); err != nil {
+		t.Error(err)
+	}
+	if has, err := to.Sizes(t.Context()); err != nil || len(has) > 0 {
+		t.Errorf("%v is left, %v", has, err)
+	}
+}
+
 // What is wrong with a directory is said with what to do, and leaves nothing.
 func TestBadDirectories(t *testing.T) {
 	dir := t.TempDir()
@@ -110,9 +144,25 @@ func TestBadDirectories(t *testing.T) {
 			t.Errorf("%s: %v, want %q", s.PathPrefix, err, words)
 		}
 	}
-	// Root may write anywhere, so no directory of a test's refuses it.
-	if err := (&directory{path: dir}).explain(&fs.PathError{Op: "open", Path: dir, Err: syscall.EACCES}); !strings.Contains(err.Error(), "may not use the directory") {
-		t.Errorf("without permission: %v", err)
+	// No test has such a disk, and root may write anywhere.
+	for cause, want := range map[error]string{syscall.EACCES: "may not use the directory", syscall.EROFS: "may not use the directory", syscall.ENOSPC: "is full", syscall.EDQUOT: "is full",
+		syscall.EIO: "cannot be used: see the system's log on the node: input/output error", io.ErrShortWrite: "cannot be used: see the system's log on the node: it fails"} {
+		if err := (&directory{path: dir}).explain(&fs.PathError{Op: "open", Path: dir, Err: cause}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%v: %v, want %s", cause, err, want)
+		}
+	}
+	if err := os.MkdirAll(filepath.Join(dir, "taken", "snap-1", "x"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	taken := filepath.Join(dir, "taken")
+	if err := made(t, &storev1.SnapshotTarget{StorageType: Local, PathPrefix: taken, FilePrefix: "snap"}).Write(t.Context(), "snap-1", text("x")); err == nil {
+		t.Error("a file has the name of a directory")
+	}
+	if left, err := os.ReadDir(taken); err != nil || len(left) != 1 {
+		t.Errorf("half a file is left: %v, %v", left, err)
+	}
+	if err := os.RemoveAll(taken); err != nil {
+		t.Fatal(err)
 	}
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) != 1 {
@@ -133,6 +183,7 @@ func TestBadServices(t *testing.T) {
 		"make it, or correct aws_s3_bucket":   tests3.Refuse(http.StatusNotFound, "NoSuchBucket"),
 		"answers with status 418, Teapot":     tests3.Refuse(http.StatusTeapot, "Teapot"),
 		"answers with status 418: see":        tests3.Refuse(http.StatusTeapot, "cAnArY code"),
+		"is elsewhere: correct aws_s3_region": tests3.Refuse(http.StatusMultipleChoices, "X"),
 		"the bucket backups is elsewhere: co": tests3.Refuse(http.StatusTemporaryRedirect, "X"),
 	} {
 		t.Run(words, func(t *testing.T) {
@@ -143,6 +194,7 @@ func TestBadServices(t *testing.T) {
 				"write": to.Write(t.Context(), "snap-1", text("x")),
 				"read":  second(to.Read(t.Context(), "snap-1")),
 				"list":  second(to.Sizes(t.Context())),
+				"rm":    to.Remove(t.Context(), "snap-1"),
 			} {
 				var told *Error
 				if !errors.As(err, &told) || !strings.Contains(err.Error(), words) || strings.Contains(err.Error(), "cAnArY") {
@@ -150,6 +202,12 @@ func TestBadServices(t *testing.T) {
 				}
 			}
 		})
+	}
+	strange := httptest.NewTLSServer(nil)
+	defer strange.Close()
+	strange.Config.ErrorLog = log.New(io.Discard, "", 0)
+	if err := made(t, settings(strange.URL)).Write(t.Context(), "snap-1", text("x")); err == nil || !strings.Contains(err.Error(), "has a certificate that this node does not trust") {
+		t.Errorf("a service that nobody vouches for: %v", err)
 	}
 	free := httptest.NewServer(nil)
 	free.Close()
@@ -217,16 +275,70 @@ func TestSettings(t *testing.T) {
 		"without TLS only a service on": func(s *storev1.SnapshotTarget) { s.AwsS3Endpoint = "http://s3.example" },
 		"without TLS only a service":    func(s *storev1.SnapshotTarget) { s.AwsS3Endpoint, s.AwsS3DisableTls = "s3.example:9000", true },
 		"says https, and":               func(s *storev1.SnapshotTarget) { s.AwsS3Endpoint, s.AwsS3DisableTls = "https://s3.example", true },
+		"say where the service is":      func(s *storev1.SnapshotTarget) { s.AwsS3Endpoint = "https://%zz" },
+		"where the service is, as":      func(s *storev1.SnapshotTarget) { s.AwsS3Endpoint = "https://-x-.example" },
+		"or more than 512 bytes":        func(s *storev1.SnapshotTarget) { s.PathPrefix = strings.Repeat("a", 513) },
 		"does not say where":            func(s *storev1.SnapshotTarget) { s.AwsS3Endpoint = "https://cAnArY:x@s3.example" },
 		"take no credentials from":      func(s *storev1.SnapshotTarget) { s.AwsSecretAccessKey = "" },
 		"no name of a region":           func(s *storev1.SnapshotTarget) { s.AwsS3Region = "x.example/" },
 		"no name of a bucket":           func(s *storev1.SnapshotTarget) { s.AwsS3Bucket = "" },
 		"exclude each other":            func(s *storev1.SnapshotTarget) { s.AwsS3EnableKms, s.AwsS3ServerSideEncryption = true, true },
+		"without aws_s3_enable_kms":     func(s *storev1.SnapshotTarget) { s.AwsS3KmsKey = "key" },
+		"is for storage_type local":     func(s *storev1.SnapshotTarget) { s.LocalMaxSpace = 1 },
+		"without aws_s3_endpoint":       func(s *storev1.SnapshotTarget) { s.AwsS3Endpoint, s.AwsS3DisableTls = "", true },
+		"neither local nor aws-s3":      func(s *storev1.SnapshotTarget) { s.StorageType = "tape" },
+		"is below 0": func(s *storev1.SnapshotTarget) {
+			*s = storev1.SnapshotTarget{StorageType: Local, PathPrefix: "/backups", FilePrefix: "x", LocalMaxSpace: -1}
+		},
+		"write aws-s3": func(s *storev1.SnapshotTarget) { s.StorageType, s.PathPrefix = Local, "/backups" },
 	} {
 		s := settings("http://127.0.0.1:1")
 		change(s)
 		if _, err := New(s); err == nil || !strings.Contains(err.Error(), words) || strings.Contains(err.Error(), "cAnArY") {
 			t.Errorf("got %v, want %q", err, words)
+		}
+	}
+}
+
+// What lies close to a refusal works: a key of Amazon's with its service, TLS where it is needed, and none on the node itself.
+func TestGoodSettings(t *testing.T) {
+	for url, change := range map[string]func(*storev1.SnapshotTarget){
+		"s3://conclave-backups/conclave/a b":                         func(*storev1.SnapshotTarget) {},
+		"s3://conclave-backups/" + strings.Repeat("a", 512) + "/a b": func(s *storev1.SnapshotTarget) { s.PathPrefix = strings.Repeat("a", 512) },
+		"s3://conclave-backups/a b":                                  func(s *storev1.SnapshotTarget) { s.PathPrefix = "/" },
+		"s3://conclave-backups/kms/a b":                              func(s *storev1.SnapshotTarget) { s.PathPrefix, s.AwsS3EnableKms, s.AwsS3KmsKey = "kms", true, "key" },
+		"s3://conclave-backups/sse/a b":                              func(s *storev1.SnapshotTarget) { s.PathPrefix, s.AwsS3ServerSideEncryption = "sse/", true },
+		"s3://conclave-backups/amazon/a b":                           func(s *storev1.SnapshotTarget) { s.PathPrefix, s.AwsS3Endpoint = "amazon", "" },
+		"s3://conclave-backups/loopback/a b": func(s *storev1.SnapshotTarget) {
+			s.PathPrefix, s.AwsS3Endpoint, s.AwsS3DisableTls = "loopback", "127.0.0.1:1", true
+		},
+		"s3://conclave-backups/elsewhere/a b": func(s *storev1.SnapshotTarget) { s.PathPrefix, s.AwsS3Endpoint = "elsewhere", "s3.example:9000" },
+		"file:///backups/a b": func(s *storev1.SnapshotTarget) {
+			*s = storev1.SnapshotTarget{StorageType: Local, PathPrefix: "/backups/", FilePrefix: "x", LocalMaxSpace: 1}
+		},
+	} {
+		s := settings("http://127.0.0.1:1")
+		s.AwsS3Bucket = "conclave-backups"
+		change(s)
+		to, err := New(s)
+		if err != nil {
+			t.Errorf("%s: %v", url, err)
+			continue
+		}
+		if got := to.URL("a b"); got != strings.ReplaceAll(url, " ", "%20") {
+			t.Errorf("a file is at %s, want %s", got, url)
+		}
+	}
+}
+
+// A bucket of Amazon's is named in the host, or in the path where somebody wants that.
+func TestPathStyle(t *testing.T) {
+	for forced, want := range map[bool]string{false: "backups.s3.dualstack.us-east-1.amazonaws.com/a", true: "s3.dualstack.us-east-1.amazonaws.com/backups/a"} {
+		s := settings("")
+		s.AwsS3ForcePathStyle = forced
+		at, err := made(t, s).(*bucket).core.PresignedGetObject(t.Context(), tests3.Bucket, "a", time.Minute, nil) // which asks nobody
+		if err != nil || at.Host+at.Path != want {
+			t.Errorf("forced %v: %v, %v, want %s", forced, at, err, want)
 		}
 	}
 }

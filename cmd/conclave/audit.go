@@ -4,10 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/scan/content"
 )
 
 // auditCommand reads the audit log of a node from its files.
@@ -23,6 +27,7 @@ so that changes show.
 
 // auditFiles are the files at the paths and those that they were rotated to.
 func auditFiles(paths ...string) (all []string, err error) {
+	var known []fs.FileInfo // audit.log* names the rotated files, and audit.log has them, too
 	for _, path := range paths {
 		files, err := audit.Files(audit.Disk, path)
 		if err == nil && len(files) == 0 {
@@ -31,9 +36,33 @@ func auditFiles(paths ...string) (all []string, err error) {
 		if err != nil {
 			return nil, &failure{exitUsage, err, "Name the file that the node writes: audit/audit.log in its data directory, unless audit.file says otherwise."}
 		}
-		all = append(all, files...)
+		for _, file := range files {
+			info, err := os.Stat(file)
+			if err != nil {
+				return nil, &failure{exitUsage, err, "See whether the file can be read."}
+			}
+			if slices.ContainsFunc(known, func(k fs.FileInfo) bool { return os.SameFile(k, info) }) {
+				continue
+			}
+			known = append(known, info)
+			if all = append(all, file); isPacked(file) {
+				return nil, &failure{exitUsage, fmt.Errorf("%s is compressed", file), "Unpack it first, for example with: gunzip --keep " + file}
+			}
+		}
 	}
 	return all, nil
+}
+
+// isPacked tells whether a file is compressed, as log rotators do it.
+func isPacked(name string) bool {
+	f, err := os.Open(name)
+	if err != nil {
+		return false // whoever reads it next says why
+	}
+	defer f.Close()
+	head := make([]byte, 8)
+	n, _ := io.ReadFull(f, head)
+	return content.Packed(head[:n])
 }
 
 // atLeastOne takes one argument of a kind or more.

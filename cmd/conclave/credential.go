@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/home"
+	"github.com/conclave-secrets/conclave/internal/outfile"
 	"github.com/conclave-secrets/conclave/internal/plain"
 )
 
@@ -86,10 +87,10 @@ func (inv *invocation) storeToken(t client.Token) (string, error) {
 	}
 	err := os.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
-		err = writeWhole(path, []byte(t.Reveal()+"\n"))
+		err = outfile.Write(path, []byte(t.Reveal()+"\n"))
 	}
 	if text, _ := inv.env("CONCLAVE_TOKEN"); err == nil && strings.TrimSpace(text) != "" {
-		err = writeWhole(home.BeforeFile(inv.env), []byte(home.Before(text)))
+		err = outfile.Write(home.BeforeFile(inv.env), []byte(home.Before(text)))
 	}
 	if err != nil {
 		return "", &failure{exitUsage, fmt.Errorf("storing the token: %w", err), "Set CONCLAVE_HOME to a directory of yours, or print the token with --no-store."}

@@ -47,7 +47,8 @@ With '-- COMMAND' the command runs with CONCLAVE_ADDR, CONCLAVE_CACERT and
 CONCLAVE_TOKEN set. When it ends, the cluster stops, and 'conclave dev' exits
 with the same code. Nodes that the command kills are not started again.
 
-Node i (from 0) listens on port+100*i+10 (gRPC), +1 (peers) and +2 (gossip).`,
+Node i (from 0) listens on port+100*i+10 (gRPC), +1 (peers) and +2 (gossip). On +99 nobody
+answers: it keeps other clusters away from these ports.`,
 		Example: `  conclave dev
   conclave dev --nodes 1 --dir ./dev-data
   conclave dev --port 0 -- ./integration-test.sh`,

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/conclave-secrets/conclave/internal/testport"
 )
 
 // Ports follow the layout of the help, and free ones are free.
@@ -20,12 +22,47 @@ func TestPorts(t *testing.T) {
 	if p.api() != "127.0.0.1:8410" || p.peer() != "127.0.0.1:8401" || p.gossip() != "127.0.0.1:8402" {
 		t.Errorf("got %s, %s, %s", p.api(), p.peer(), p.gossip())
 	}
-	layout, err := choosePorts(0, 5)
+	layout, claimed, err := choosePorts(0, 5)
 	if err != nil {
 		t.Fatal(err)
 	}
+	defer claimed.Close()
 	if len(layout) != 5 || portsFree(layout) != nil {
 		t.Errorf("got %v, not free", layout)
+	}
+}
+
+// Free ports that were chosen are nobody else's, though no node listens on them yet: neither another cluster's, nor those
+// of a server that a test starts.
+func TestPortsAreClaimed(t *testing.T) {
+	layout, claimed, err := choosePorts(0, 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if others, all := claim(layout[1:]); all {
+		t.Errorf("another cluster gets the ports %v, too", layout[1:])
+		others.Close()
+	}
+	if err := claimed.Close(); err != nil {
+		t.Fatal(err)
+	}
+	again, all := claim(layout)
+	if !all {
+		t.Errorf("the ports %v stay claimed after their cluster ended", layout)
+	}
+	again.Close()
+
+	_, port, err := net.SplitHostPort(testport.One(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	n, err := strconv.Atoi(port)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if others, all := claim(layoutPorts(n-n%nodeSpacing, 1)); all {
+		t.Errorf("a cluster gets port %s of a test", port)
+		others.Close()
 	}
 }
 

@@ -30,21 +30,20 @@ type devCluster struct {
 	home     *devHome
 	nodes    []*devNode
 	launcher *launcher
+	claims   claims    // on the ports of the nodes
 	logs     io.Writer // nil unless --verbose
 }
 
 func newDevCluster(inv *invocation, r devRequest, home *devHome) (*devCluster, error) {
-	ports := home.state.Nodes
-	var err error
+	base, nodes := r.port, r.nodes
 	if home.known {
-		err = portsFree(ports)
-	} else {
-		ports, err = choosePorts(r.port, r.nodes)
+		base, nodes = home.state.Nodes[0].Base, len(home.state.Nodes)
 	}
+	ports, claimed, err := choosePorts(base, nodes)
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, claimed.Close())
 	}
-	d := &devCluster{inv: inv, home: home, launcher: newLauncher()}
+	d := &devCluster{inv: inv, home: home, launcher: newLauncher(), claims: claimed}
 	if r.verbose {
 		d.logs = &oneAtATime{to: inv.err}
 	}
@@ -285,7 +284,7 @@ func (d *devCluster) environment() []string {
 func (d *devCluster) stop() error {
 	err := forEach(context.Background(), d.nodes, func(_ context.Context, n *devNode) error { return n.stop() })
 	close(d.launcher.requests)
-	return err
+	return errors.Join(err, d.claims.Close())
 }
 
 // childOfUser is our environment with that of the cluster. The command finds this program

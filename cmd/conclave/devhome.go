@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/conclave-secrets/conclave/internal/outfile"
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )
 
@@ -112,7 +113,7 @@ func (h *devHome) save(s devState) error {
 	if err != nil {
 		return devFailure("writing the development cluster", err, "")
 	}
-	if err := writeWhole(filepath.Join(h.dir, devStateFile), append(text, '\n')); err != nil {
+	if err := outfile.Write(filepath.Join(h.dir, devStateFile), append(text, '\n')); err != nil {
 		return devFailure("writing the development cluster", err, "")
 	}
 	h.state = s

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,8 +26,7 @@ type devNode struct {
 	ports   devPorts
 	dataDir string
 	logPath string
-	logKept bool      // the log outlives us
-	held    io.Closer // see devPorts.hold
+	logKept bool // the log outlives us
 
 	log     *os.File
 	process *exec.Cmd     // nil until started
@@ -41,7 +39,7 @@ func newDevNode(home *devHome, index int, ports devPorts) *devNode {
 	return &devNode{
 		name: name, ports: ports,
 		dataDir: filepath.Join(home.dir, name, "data"), logPath: filepath.Join(home.dir, name, "log"), logKept: !home.temporary,
-		exited: make(chan struct{}), held: ports.hold(),
+		exited: make(chan struct{}),
 	}
 }
 
@@ -101,9 +99,6 @@ func (n *devNode) start(l *launcher, joinAddress, joinToken string, alsoTo io.Wr
 	}
 	if n.log, err = os.OpenFile(n.logPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
 		return devFailure("opening the log of "+n.name, err, "")
-	}
-	if err := n.held.Close(); err != nil && !errors.Is(err, net.ErrClosed) { // a node that starts again has given it back
-		return devFailure("giving "+n.name+" its port", err, "")
 	}
 	cmd := exec.Command(self, n.arguments(joinAddress)...)
 	cmd.Env = childEnvironment(os.Environ(), joinToken)

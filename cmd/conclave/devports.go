@@ -19,6 +19,7 @@ const (
 	peerOffset   = 1
 	gossipOffset = 2
 	apiOffset    = 10
+	claimOffset  = 99 // see claim
 	nodeSpacing  = 100
 	maxPort      = 65535
 )
@@ -46,33 +47,52 @@ const (
 	freeTries   = 200
 )
 
-// choosePorts returns the ports of a new cluster, free a moment ago.
-func choosePorts(base, nodes int) ([]devPorts, error) {
+// choosePorts returns the ports of a new cluster, free a moment ago. The claims on them end when they are closed.
+func choosePorts(base, nodes int) ([]devPorts, claims, error) {
 	if base != 0 {
 		if base < 1 || base+nodeSpacing*(nodes-1)+apiOffset > maxPort {
-			return nil, usageError("Use --port 0 for free ones.", "--port %d leaves no room for %s", base, count(nodes, "node"))
+			return nil, nil, usageError("Use --port 0 for free ones.", "--port %d leaves no room for %s", base, count(nodes, "node"))
 		}
 		layout := layoutPorts(base, nodes)
-		return layout, portsFree(layout)
+		claimed, _ := claim(layout)
+		return layout, claimed, portsFree(layout)
 	}
 	for range freeTries {
 		layout := layoutPorts(freeLowest+nodeSpacing*rand.IntN((freeHighest-freeLowest)/nodeSpacing-nodes), nodes)
-		if portsFree(layout) == nil {
-			return layout, nil
+		claimed, all := claim(layout)
+		if all && portsFree(layout) == nil {
+			return layout, claimed, nil
+		}
+		if err := claimed.Close(); err != nil {
+			return nil, nil, devFailure("leaving ports to others", err, "")
 		}
 	}
-	return nil, &failure{exitServer, errors.New("finding free ports: none in many tries"), "Name a --port."}
+	return nil, nil, &failure{exitServer, errors.New("finding free ports: none in many tries"), "Name a --port."}
 }
 
-// hold keeps the first port of a node until the node starts, which may be seconds later. Another cluster that looks for
-// free ports then finds that one taken, and leaves all ports of the node alone. If somebody has taken the port by now,
-// the node will say so.
-func (p devPorts) hold() io.Closer {
-	held, err := listenTCP(p.http())
-	if err != nil {
-		return io.NopCloser(nil)
+// claims keep other clusters away from the ports of this one.
+type claims []io.Closer
+
+func (c claims) Close() error {
+	var all error
+	for _, each := range c {
+		all = errors.Join(all, each.Close())
 	}
-	return held
+	return all
+}
+
+// claim listens on one port of each node that the node itself does not use, until the cluster ends. A node takes its
+// ports seconds after they were chosen, and leaves them while it is down. Who looks for free ports claims them first, so
+// it neither takes these nor tries them: to try a port is to have it for a moment, in which a node that starts would fail.
+func claim(layout []devPorts) (claimed claims, all bool) {
+	for _, p := range layout {
+		held, err := listenTCP(loopback(p.Base + claimOffset))
+		if err != nil {
+			return claimed, false // somebody's, or beyond the last port
+		}
+		claimed = append(claimed, held)
+	}
+	return claimed, true
 }
 
 // portsFree listens on each port for a moment.

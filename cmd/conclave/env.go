@@ -69,6 +69,7 @@ const (
 	stateMissing = "missing"     // the command would not start
 	stateDenied  = "not allowed" // the same, because this token may not read it
 	stateFailed  = "failed"
+	stateUnseen  = "not checked" // the token may read it, and cannot tell whether it is there
 )
 
 type variableCheck struct {
@@ -113,6 +114,7 @@ func (inv *invocation) checkProject(p *projectFlags) error {
 	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
 	check := projectCheck{File: file.Path, Variables: []variableCheck{}, Unused: []string{}, TooOpen: []openSecret{}}
 	if err := inv.withCluster(func(ctx context.Context, c *client.Client) error {
+		defer inv.logOut(c)
 		found := inv.look(ctx, c, p.front(inv), paths)
 		for _, env := range environments {
 			for _, n := range needs[env] {
@@ -133,27 +135,66 @@ func (inv *invocation) checkProject(p *projectFlags) error {
 	return nil
 }
 
-// look reads secrets of kv. What is made by being read counts as there: whether the token may have it
-// made shows among its capabilities.
+// look reads what the command would read, but for users of a database, which would be made.
 func (inv *invocation) look(ctx context.Context, c *client.Client, front string, paths []string) map[string]fetched {
-	var secrets []string
+	var secrets, made []string
 	for _, path := range paths {
-		if _, byPath := reference.APIPath(path); !byPath {
+		if full, byPath := reference.APIPath(path); byPath && madeByReading(full) {
+			made = append(made, path)
+		} else {
 			secrets = append(secrets, path)
 		}
 	}
-	return fetch(ctx, c, front, secrets)
+	found := fetch(ctx, c, front, secrets)
+	for _, path := range made {
+		full, _ := reference.APIPath(path)
+		found[path] = lookAtRole(ctx, c, full)
+	}
+	return found
+}
+
+// madeByReading tells that who reads a path gets something new, with a lease.
+func madeByReading(full string) bool { return strings.Contains(full, "/creds/") }
+
+// errNotLooked: the token may have a user made, and cannot find out whether there is a role for it.
+var errNotLooked = errors.New("your token may read it; whether the role exists shows only when the command starts")
+
+// lookAtRole finds out what reading database/creds/ROLE would come to. The values are empty.
+func lookAtRole(ctx context.Context, c *client.Client, full string) fetched {
+	answer, err := c.Paths.Write(ctx, "sys/capabilities-self", map[string]any{"paths": []string{full}}, client.PathOptions{})
+	var may map[string][]string
+	if err == nil {
+		err = answer.Decode(&may)
+	}
+	if err != nil {
+		return fetched{err: err}
+	}
+	if !slices.Contains(may[full], "read") && !slices.Contains(may[full], "root") {
+		return fetched{err: &failure{exitDenied, errors.New("your token may not read it"), ""}}
+	}
+	role := strings.Replace(full, "/creds/", "/roles/", 1)
+	answer, err = c.Paths.Read(ctx, role, client.PathOptions{})
+	switch {
+	case errors.Is(err, client.ErrDenied) && !errors.Is(err, client.ErrUnauthenticated):
+		return fetched{err: errNotLooked}
+	case err != nil:
+		return fetched{err: err}
+	case answer.Missing:
+		return fetched{err: &failure{exitNotFound, fmt.Errorf("there is no role %s", role), ""}}
+	}
+	return fetched{data: client.Data{"username": client.Text(""), "password": client.Text("")}}
 }
 
 func (k *projectCheck) add(env string, n need, found map[string]fetched) {
 	v := variableCheck{Environment: env, Name: n.name, Needs: []string{}, State: stateThere, Why: n.forgottenBraces()}
 	for _, r := range n.text.References() {
 		v.Needs = append(v.Needs, r.String())
-		if _, looked := found[r.Path]; !looked {
-			continue
-		}
 		_, err := fieldOf(found, r)
 		if err == nil {
+			continue
+		}
+		if errors.Is(err, errNotLooked) {
+			v.State, v.Why = stateUnseen, err.Error()
 			continue
 		}
 		var p problems
@@ -189,6 +230,9 @@ func (k *projectCheck) findUnused(needs map[string][]need, found map[string]fetc
 		}
 	}
 	for path, f := range found {
+		if full, byPath := reference.APIPath(path); byPath && (madeByReading(full) || f.rotated) {
+			continue // nobody chooses these fields
+		}
 		for field := range f.data {
 			if r := (reference.Reference{Path: path, Field: field}).String(); !used[r] {
 				k.Unused = append(k.Unused, r)

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -18,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/outfile"
 	"github.com/conclave-secrets/conclave/internal/pattern"
 )
 
@@ -97,7 +97,7 @@ func (inv *invocation) export(path, file, as string) error {
 		if file == "-" {
 			return inv.write(text)
 		}
-		if err := writePrivate(file, text); err != nil {
+		if err := outfile.Write(file, text); err != nil {
 			return usageError("Name a file in a folder where you may write.", "writing the export: %w", err)
 		}
 		view := struct {
@@ -111,20 +111,6 @@ func (inv *invocation) export(path, file, as string) error {
 			row(out, "secrets", len(secrets))
 		})
 	})
-}
-
-// writePrivate writes a file that its owner alone can read, as a whole or not at all. What is no
-// regular file, such as a pipe, is written to.
-func writePrivate(file string, text []byte) error {
-	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
-		f, err := os.OpenFile(file, os.O_WRONLY, 0)
-		if err != nil {
-			return err
-		}
-		_, err = f.Write(text)
-		return errors.Join(err, f.Close())
-	}
-	return writeWhole(file, text)
 }
 
 // secretsAt reads one secret, whose name is "" then, or all below a directory, by their paths from there.

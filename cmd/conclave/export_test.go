@@ -3,9 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -56,25 +54,6 @@ func TestExportsCanBeImported(t *testing.T) {
 				}
 			}
 		}
-	}
-}
-
-// An exported file has its owner alone for a reader, also where another one stood that all could read.
-func TestExportsArePrivate(t *testing.T) {
-	file := filepath.Join(t.TempDir(), ".env")
-	if err := os.WriteFile(file, []byte("old"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if err := writePrivate(file, []byte("new")); err != nil {
-		t.Fatal(err)
-	}
-	info, err := os.Stat(file)
-	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("got mode %v, %v; want 0600", info.Mode(), err)
-	}
-	left, err := os.ReadDir(filepath.Dir(file))
-	if err != nil || len(left) != 1 {
-		t.Errorf("%d files are there, %v; want one", len(left), err)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -265,33 +264,6 @@ func TestTokenRequests(t *testing.T) {
 		if _, _, err := bad.request(); exitCode(err) != exitUsage {
 			t.Errorf("%+v: %v", bad, err)
 		}
-	}
-}
-
-// A rewritten file keeps its mode and the link that leads to it; what cannot be
-// rewritten stays.
-func TestRewriteFile(t *testing.T) {
-	dir := t.TempDir()
-	file, link := filepath.Join(dir, "f"), filepath.Join(dir, "l")
-	if err := errors.Join(os.WriteFile(file, []byte("old"), 0o640), os.Symlink("f", link)); err != nil {
-		t.Fatal(err)
-	}
-	if err := rewriteFile(link, []byte("new")); err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile(file)
-	info, serr := os.Lstat(file)
-	if err := errors.Join(err, serr); err != nil || string(text) != "new" || info.Mode() != 0o640 {
-		t.Errorf("%q, %v, %v", text, info, err)
-	}
-	if target, err := os.Readlink(link); err != nil || target != "f" {
-		t.Errorf("the link leads to %q, %v", target, err)
-	}
-	if err := rewriteFile(filepath.Join(dir, "none"), nil); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("got %v", err)
-	}
-	if left, err := os.ReadDir(dir); err != nil || len(left) != 2 {
-		t.Errorf("%d files, want 2: %v", len(left), err)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/outfile"
 	"github.com/conclave-secrets/conclave/internal/plain"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
@@ -43,7 +44,9 @@ stays as it is, including the braces of other templates.
 FILE is replaced as a whole; if anything fails, it does not change. A new file belongs to you,
 and only you can read it, unless --mode and --owner say something else. An existing one keeps
 its owner and its mode, but only the owner and the group keep their rights. Database users are
-refused, because nobody would renew them: see 'conclave run --help'.`,
+refused, because nobody would renew them: see 'conclave run --help'.
+
+` + loginManual,
 		Example: `  conclave inject -i app.yaml.tmpl -o app.yaml
   conclave inject -i app.json.tmpl -o /etc/app/app.json --escape json --mode 0640 --owner root:app
   conclave inject <app.env.tmpl | ssh host 'umask 077; cat >app.env'`,
@@ -66,6 +69,7 @@ refused, because nobody would renew them: see 'conclave run --help'.`,
 	f.StringVar(&r.mode, "mode", "", "permissions of the file, `OCTAL` as in chmod (default: 0600, or the present ones without those of others)")
 	f.StringVar(&r.owner, "owner", "", "`USER[:GROUP]` of the file (default: the present owner, or you)")
 	f.StringVar(&r.escape, "escape", "", "`FORMAT` is json: escape values for use inside double quotes in JSON, YAML and TOML")
+	inv.ownLogin.add(cmd)
 	f.StringVar(&inv.mount, "mount", "secret", "`PATH` of the kv mount, of version 2")
 	complete(cmd, "escape", "json")
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
@@ -99,6 +103,7 @@ func (inv *invocation) inject(r injectRequest) error {
 	}
 	var filled []byte
 	if err := inv.withCluster(func(ctx context.Context, c *client.Client) (err error) {
+		defer inv.logOut(c)
 		filled, err = r.fill(template, fetch(ctx, c, r.front, paths))
 		return err
 	}); err != nil {
@@ -107,7 +112,10 @@ func (inv *invocation) inject(r injectRequest) error {
 	if r.out == "-" {
 		return inv.write(filled)
 	}
-	if err := target.replace(filled); err != nil {
+	if target.Holds(filled) {
+		return nil // programs that watch the file would read it again
+	}
+	if err := target.Write(filled); err != nil {
 		return &failure{exitUsage, fmt.Errorf("writing %s: %w; the file has not changed", r.out, err), "Check the folder, its free space, --mode and --owner."}
 	}
 	return nil
@@ -172,7 +180,7 @@ func insideString(value []byte) ([]byte, error) {
 }
 
 // target says what the file will be, from the flags and the one that is there.
-func (r injectRequest) target() (t target, err error) {
+func (r injectRequest) target() (t outfile.Target, err error) {
 	if r.out == "-" {
 		if r.mode != "" || r.owner != "" {
 			return t, usageError("Name one with -o.", "--mode and --owner are for a file")
@@ -182,31 +190,33 @@ func (r injectRequest) target() (t target, err error) {
 	if _, err := os.Stat(filepath.Dir(r.out)); errors.Is(err, fs.ErrNotExist) {
 		return t, usageError("Make it first.", "writing %s: there is no folder %s", r.out, filepath.Dir(r.out))
 	}
-	t, info := inPlace(r.out, 0o600)
-	if info != nil {
-		if !info.Mode().IsRegular() {
-			return t, usageError("Use -o - and a redirection for a device or a pipe.", "%s is no file", r.out)
-		}
-		t.mode &^= 0o007 // it may have been made without secrets
+	if t, err = outfile.At(r.out); err != nil {
+		return t, usageError("Name another file.", "writing %s: %w", r.out, err)
 	}
+	if !t.Ordinary() && (r.mode != "" || r.owner != "") {
+		return t, usageError("Leave them out.", "--mode and --owner are for a file, and %s is none", r.out)
+	}
+	t.Keep()
+	t.Mode &^= 0o007 // it may have been made without secrets
 	if r.mode != "" {
 		mode, err := strconv.ParseUint(r.mode, 8, 32)
 		if err != nil || mode > 0o777 {
 			return t, usageError("Write it as for chmod: --mode 0640.", "--mode %q is no permission", r.mode)
 		}
-		t.mode = fs.FileMode(mode)
+		t.Mode = fs.FileMode(mode)
 	}
 	if r.owner != "" {
-		if t.uid, t.gid, err = lookUpOwner(r.owner, t.gid); err != nil {
+		if t.UID, t.GID, err = lookUpOwner(r.owner, t.UID, t.GID); err != nil {
 			return t, usageError("Write USER, USER:GROUP or :GROUP, with names or numbers.", "--owner: %w", err)
 		}
 	}
 	return t, nil
 }
 
-func lookUpOwner(owner string, gid int) (uid, group int, err error) {
-	name, groupName, hasGroup := strings.Cut(owner, ":")
-	uid, group = -1, gid
+// lookUpOwner returns the numbers of USER[:GROUP]. What it does not name stays as it is.
+func lookUpOwner(owner string, uid, gid int) (int, int, error) {
+	name, group, hasGroup := strings.Cut(owner, ":")
+	var err error
 	if name != "" {
 		id := name
 		if u, err := user.Lookup(name); err == nil {
@@ -215,13 +225,13 @@ func lookUpOwner(owner string, gid int) (uid, group int, err error) {
 		uid, err = numberOf("user", name, id)
 	}
 	if err == nil && hasGroup {
-		id := groupName
-		if g, err := user.LookupGroup(groupName); err == nil {
+		id := group
+		if g, err := user.LookupGroup(group); err == nil {
 			id = g.Gid
 		}
-		group, err = numberOf("group", groupName, id)
+		gid, err = numberOf("group", group, id)
 	}
-	return uid, group, err
+	return uid, gid, err
 }
 
 func numberOf(what, name, id string) (int, error) {

@@ -35,6 +35,7 @@ type invocation struct {
 	timeout     time.Duration
 	consistency string
 	mount       string // of the kv commands
+	ownLogin    ownLogin
 	lost        string // what to do if the answer cannot be written; "": nothing special
 }
 
@@ -70,6 +71,7 @@ func completeWith(cmd *cobra.Command, flag string, offer cobra.CompletionFunc) {
 
 // check refuses global flags with values that mean nothing.
 func (inv *invocation) check(cmd *cobra.Command) error {
+	inv.ownLogin.allowed = cmd.Flags().Lookup("login") != nil
 	switch inv.format {
 	case formatTable, formatJSON, formatYAML:
 	default:
@@ -133,7 +135,16 @@ func (inv *invocation) why() string {
 }
 
 // connect makes a client for the whole cluster.
-func (inv *invocation) connect() (*client.Client, error) { return inv.connectTo(inv.nodes()) }
+func (inv *invocation) connect() (*client.Client, error) {
+	login, err := inv.logsIn()
+	if err != nil {
+		return nil, err
+	}
+	if login == nil {
+		return inv.connectTo(inv.nodes())
+	}
+	return inv.connectBy(inv.nodes(), func(cfg *client.Config) { cfg.Login = *login })
+}
 
 // connectAs makes a client for the whole cluster that sends the given token, and
 // not the user's.
@@ -156,6 +167,11 @@ func (inv *invocation) connectTo(addresses []string) (*client.Client, error) {
 }
 
 func (inv *invocation) connectWith(addresses []string, token client.Token) (*client.Client, error) {
+	return inv.connectBy(addresses, func(cfg *client.Config) { cfg.Token = token })
+}
+
+// connectBy makes a client. identify says by which token or login.
+func (inv *invocation) connectBy(addresses []string, identify func(*client.Config)) (*client.Client, error) {
 	level, err := parseConsistency(inv.consistency)
 	if err != nil {
 		return nil, err
@@ -164,10 +180,12 @@ func (inv *invocation) connectWith(addresses []string, token client.Token) (*cli
 	if fromEnv, ok := inv.env("CONCLAVE_CACERT"); ca == "" && ok {
 		ca = fromEnv
 	}
-	c, err := client.New(client.Config{
-		Addresses: addresses, CAFile: ca, NodeID: inv.nodeID, Token: token, Reason: inv.why(), Consistency: level,
-		Timeout: inv.timeout, RetryFor: retryFor,
-	})
+	cfg := client.Config{
+		Addresses: addresses, CAFile: ca, NodeID: inv.nodeID, Reason: inv.why(), Consistency: level,
+		Timeout: inv.timeout, RetryFor: retryFor, Logger: inv.complaints(),
+	}
+	identify(&cfg)
+	c, err := client.New(cfg)
 	if err != nil {
 		return nil, &failure{exitUsage, err, "Check --address, --cacert, --token-file and --reason (CONCLAVE_ADDR, CONCLAVE_CACERT, CONCLAVE_TOKEN and CONCLAVE_REASON)."}
 	}

@@ -39,7 +39,7 @@ func kvPut(inv *invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put PATH FIELD...",
 		Short: "Write a new version of a secret",
-		Long:  "Write a new version of a secret. It replaces all the fields.\n\n" + fieldsHelp,
+		Long:  "Write a new version of a secret. It replaces all the fields: 'conclave kv patch' changes some\nof them. On a terminal a warning names those that are gone.\n\n" + fieldsHelp,
 		Example: `  conclave kv put app/db user=app password=@password.txt
   printf %s "$(pwgen 30 1)" | conclave kv put app/db password=-
   conclave kv put app/db @.env
@@ -58,9 +58,14 @@ func kvPut(inv *invocation) *cobra.Command {
 				return inv.dryRun(args[0], data)
 			}
 			return inv.withCluster(func(ctx context.Context, c *client.Client) error {
+				dropped, of := inv.droppedBy(ctx, c, args[0], data)
 				written, err := c.Secrets.Put(ctx, args[0], data, client.PutOptions{CAS: o.check(cmd), TTL: ttl, WriteOptions: o.options()})
 				if err != nil {
 					return err
+				}
+				if len(dropped) > 0 {
+					tell(inv.err, "warning", fmt.Sprintf("%s had other fields, too, which are gone now: %s. 'conclave kv patch' changes some and keeps the others; 'conclave kv rollback %s --version %d' brings them back",
+						args[0], strings.Join(dropped, ", "), shellWord(args[0]), of))
 				}
 				if written.Version.Number == 1 && !cmd.Flag("mount").Changed {
 					inv.tellOtherMount(ctx, c, args[0])
@@ -74,6 +79,24 @@ func kvPut(inv *invocation) *cobra.Command {
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "write nothing, and show which fields would be new, changed and gone")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "the version expires after this `DURATION`")
 	return cmd
+}
+
+// droppedBy names the fields that a person at a terminal replaces without naming them, and the version that has them. Scripts mean
+// what they say, and it is no question, because a script can run on a terminal, too.
+func (inv *invocation) droppedBy(ctx context.Context, c *client.Client, path string, data client.Data) (dropped []string, version uint64) {
+	if !inv.inIsTerminal || !inv.errIsTerminal {
+		return nil, 0
+	}
+	present, err := c.Secrets.Get(ctx, path, client.GetOptions{})
+	if err != nil {
+		return nil, 0 // there is none, or who writes may not read it
+	}
+	for _, name := range slices.Sorted(maps.Keys(present.Data)) {
+		if _, stays := data[name]; !stays {
+			dropped = append(dropped, name)
+		}
+	}
+	return dropped, present.Version.Number
 }
 
 // writeFlags belong to commands that write.

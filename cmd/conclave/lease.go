@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -36,6 +37,16 @@ type leaseView struct {
 
 func viewLease(l client.Lease) leaseView {
 	return leaseView{l.ID, l.State, stamp(l.IssuedAt), stamp(l.ExpiresAt), stamp(l.MaxExpiresAt), l.Owner, l.Generation, dataView(l.Data), l.Index}
+}
+
+// clocksDiffer is how far the clock of this machine may be from the cluster's, as far as warnings go.
+const clocksDiffer = time.Minute
+
+// tellShorter warns of a life that is shorter than was asked for.
+func (inv *invocation) tellShorter(flag string, wanted, given time.Duration) {
+	if given > 0 && given < wanted-clocksDiffer {
+		tell(inv.err, "warning", fmt.Sprintf("%s %v is more than the cluster allows: it ends in %v", flag, wanted, given.Round(time.Second)))
+	}
 }
 
 func (inv *invocation) renderLease(l client.Lease) error {
@@ -77,6 +88,8 @@ func leaseGrant(inv *invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				inv.tellShorter("--ttl", request.TTL, lease.ExpiresAt.Sub(lease.IssuedAt))
+				inv.tellShorter("--max-ttl", request.MaxTTL, lease.MaxExpiresAt.Sub(lease.IssuedAt))
 				return inv.renderLease(lease)
 			})
 		},
@@ -102,10 +115,12 @@ func leaseRenew(inv *invocation) *cobra.Command {
 				return usageError("", "--ttl %v is negative", ttl)
 			}
 			return inv.withCluster(func(ctx context.Context, c *client.Client) error {
+				asked := time.Now()
 				lease, err := c.Leases.Renew(ctx, args[0], ttl, o.options())
 				if err != nil {
 					return err
 				}
+				inv.tellShorter("--ttl", ttl, lease.ExpiresAt.Sub(asked))
 				return inv.renderLease(lease)
 			})
 		},

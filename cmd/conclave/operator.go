@@ -33,7 +33,7 @@ shares, the certificate authority and the root token.
 
 Shares and token are shown only ONCE and are stored nowhere. Give each share to a
 different custodian. With one --age-recipient per share, each share is encrypted
-to its custodian, who decrypts it with 'age -d'.`,
+to its custodian, who decrypts it with 'age -d -i my-key.txt'.`,
 		Example: `  conclave operator init
   conclave operator init --shares 7 --threshold 4 --format json
   conclave operator init --shares 1 --threshold 1 --age-recipient age1qwerty`,

@@ -46,7 +46,7 @@ machine, the command asks for a share, which is then the first of the new attemp
 		Example: `  conclave operator unseal
   conclave operator unseal --address node2.example.org:8210
   conclave operator unseal --all --address node1:8210,node2:8210,node3:8210
-  age -d my-share.age | conclave operator unseal`,
+  age -d -i my-key.txt my-share.age | conclave operator unseal`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return usageError("Type it at the prompt or pipe it in. If that was a real share, clear it from your shell's history.",

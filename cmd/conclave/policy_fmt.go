@@ -3,11 +3,10 @@ package main
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/internal/outfile"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -59,35 +58,9 @@ func (inv *invocation) formatPolicy(file string, rewrite bool) error {
 	if formatted == source.text {
 		return nil
 	}
-	if err := rewriteFile(file, []byte(formatted)); err != nil {
+	if err := outfile.Rewrite(file, []byte(formatted), 0o600); err != nil {
 		return fmt.Errorf("rewriting %s: %w", file, err)
 	}
 	fmt.Fprintln(inv.out, file)
-	return nil
-}
-
-// rewriteFile replaces what is in a file, which keeps its mode; after a crash it
-// is the old file or the new one. A link stays, and what it leads to is rewritten.
-func rewriteFile(name string, text []byte) error {
-	name, err := filepath.EvalSymlinks(name)
-	if err != nil {
-		return err
-	}
-	info, err := os.Stat(name)
-	if err != nil {
-		return err
-	}
-	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	err = errors.Join(err, f.Chmod(info.Mode().Perm()), f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
 	return nil
 }

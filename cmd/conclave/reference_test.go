@@ -40,6 +40,7 @@ var variables = []struct{ name, meaning string }{
 	{"CONCLAVE_ADDR", "addresses of nodes, as `--address`"},
 	{"CONCLAVE_CACERT", "file with the certificate authority of the cluster, as `--cacert`"},
 	{"CONCLAVE_TOKEN", "the token itself; after `conclave login` the new token counts, not the one that was set here before"},
+	{"CONCLAVE_LOGIN", "how `run`, `inject` and `env check` log in by themselves, as `--login`"},
 	{"CONCLAVE_REASON", "reason for the access, as `--reason`"},
 	{"CONCLAVE_HOME", "directory of the stored token and of copies for `conclave run --offline` (default `~/.config/conclave`)"},
 	{"CONCLAVE_CONFIG", "configuration file of `conclave server`, as `--config`"},

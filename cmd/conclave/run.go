@@ -55,7 +55,12 @@ A database user is renewed while the command runs, and removed when it ends. Bef
 reaches its maximum life, the command is ended with SIGTERM and started again with a new user.
 
 The command does not get your token: CONCLAVE_TOKEN, and any other variable with the same
-value, is removed from its environment, unless you use --keep-token.`
+value, is removed from its environment, unless you use --keep-token.
+
+` + loginManual + `
+
+While the command runs as a child, its token is renewed. When it has ended, the command logs in
+anew, or reads the file with the token again, for as long as the child runs.`
 
 func runCommand(inv *invocation) *cobra.Command {
 	var r runRequest
@@ -100,7 +105,7 @@ func runCommand(inv *invocation) *cobra.Command {
 	cmd.Flags().BoolVar(&r.watch, "watch", false, "restart the command when one of its secrets changes")
 	cmd.Flags().StringVar(&r.signal, "signal", "", "with --watch: send the signal `NAME`, such as HUP, instead of restarting the command; its environment does not change")
 	complete(cmd, "signal", "HUP", "USR1", "USR2", "INT", "TERM")
-	cmd.Flags().DurationVar(&r.offline, "offline", 0, "store an encrypted copy of the secrets, and use it for up to `DURATION`, such as 8h, while no node can be reached; only your token opens it")
+	cmd.Flags().DurationVar(&r.offline, "offline", 0, "store an encrypted copy of the secrets, and use it for up to `DURATION`, such as 8h, while no node can answer; only your token opens it")
 	return cmd
 }
 
@@ -155,7 +160,7 @@ func (inv *invocation) run(r runRequest) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
-	s := &secretsOfRun{inv: inv, c: c, needs: needs, front: r.project.front(inv), watch: r.watch, keepToken: r.keepToken, held: map[string]string{}}
+	s := &secretsOfRun{inv: inv, c: c, needs: needs, front: r.project.front(inv), watch: r.watch, keepToken: r.keepToken, patience: leasePatience, held: map[string]string{}}
 	if r.mask {
 		s.masker = &masker{}
 	}
@@ -169,7 +174,11 @@ func (inv *invocation) run(r runRequest) (err error) {
 			return err
 		}
 	}
-	defer s.revokeAll()
+	defer func() {
+		if s.leave(); s.c != c {
+			err = errors.Join(err, s.c.Close())
+		}
+	}()
 	if err := s.fetch(ctx); err != nil {
 		return err
 	}
@@ -177,7 +186,13 @@ func (inv *invocation) run(r runRequest) (err error) {
 		return fmt.Errorf("the command was not started: %w", context.Cause(ctx))
 	}
 	if len(s.held) == 0 && !r.mask && !r.watch {
+		inv.logOut(c)
 		return become(program, r.command, s.environment())
 	}
+	lasting, err := inv.lasting(c)
+	if err != nil {
+		return err
+	}
+	s.c = lasting
 	return s.watchOver(program, r.command)
 }

@@ -38,9 +38,7 @@ func (s *secretsOfRun) changes(ctx context.Context, path string) iter.Seq2[uint6
 			}
 			return
 		}
-		if s.front != "" {
-			path, _ = withoutMount(path, s.front, false)
-		}
+		path, _ = withoutMount(path, s.front, false)
 		for change, err := range s.c.Secrets.Watch(ctx, path, client.WatchOptions{}) {
 			if !yield(change.Version.Number, err) {
 				return
@@ -61,6 +59,9 @@ func (s *secretsOfRun) follow(ctx context.Context, path string, restarts chan<- 
 				continue
 			}
 			final := errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrInvalid)
+			if errors.Is(err, client.ErrUnauthenticated) && s.inv.replaceable() {
+				final = false // there may be another token soon
+			}
 			if ctx.Err() == nil && !told {
 				then := "this is tried again"
 				if final {
@@ -73,7 +74,7 @@ func (s *secretsOfRun) follow(ctx context.Context, path string, restarts chan<- 
 			}
 			told = true
 		}
-		wait(ctx, leasePatience)
+		wait(ctx, s.patience)
 	}
 }
 

@@ -3,6 +3,8 @@ package main
 import (
 	"bytes"
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -23,18 +25,23 @@ type shelf struct {
 	mu      sync.Mutex
 	value   string // "": nobody may read it
 	version uint64
-	watched reply    // of a watch
+	watched reply    // of a watch; after nil it tells of a change
 	asked   []string // paths
+	closed  string   // nobody may read this path
 }
 
 // A reply is a refusal, or nil.
 type reply func() error
 
-func (s *shelf) Watch(r *conclavev1.WatchSecretRequest, _ grpc.ServerStreamingServer[conclavev1.SecretChange]) error {
+func (s *shelf) Watch(r *conclavev1.WatchSecretRequest, to grpc.ServerStreamingServer[conclavev1.SecretChange]) error {
 	s.mu.Lock()
 	s.asked = append(s.asked, r.GetPath())
+	version := s.version
 	s.mu.Unlock()
-	return s.watched()
+	if err := s.watched(); err != nil {
+		return err
+	}
+	return to.Send(&conclavev1.SecretChange{Version: &conclavev1.VersionInfo{Version: version}})
 }
 
 func (s *shelf) put(value string) uint64 {
@@ -45,11 +52,15 @@ func (s *shelf) put(value string) uint64 {
 	return s.version
 }
 
+func (s *shelf) Put(_ context.Context, r *conclavev1.PutSecretRequest) (*conclavev1.PutSecretResponse, error) {
+	return &conclavev1.PutSecretResponse{Version: &conclavev1.VersionInfo{Version: s.put("written")}}, nil
+}
+
 func (s *shelf) Get(_ context.Context, r *conclavev1.GetSecretRequest) (*conclavev1.GetSecretResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.asked = append(s.asked, r.GetPath())
-	if s.value == "" {
+	if s.value == "" || r.GetPath() == s.closed {
 		return nil, refuse(codes.PermissionDenied, conclavev1.Reason_REASON_DENIED)
 	}
 	return &conclavev1.GetSecretResponse{Secret: &conclavev1.Secret{Path: r.GetPath(), Version: &conclavev1.VersionInfo{Version: s.version},
@@ -57,7 +68,7 @@ func (s *shelf) Get(_ context.Context, r *conclavev1.GetSecretRequest) (*conclav
 }
 
 // running are the secrets of a command with the variable V.
-func (s *shelf) running(t *testing.T) (r *secretsOfRun, out, said *bytes.Buffer) {
+func (s *shelf) running(t *testing.T, secrets ...string) (r *secretsOfRun, out, said *bytes.Buffer) {
 	t.Helper()
 	s.put("one")
 	address, ca := serve(t, func(g *grpc.Server) { conclavev1.RegisterSecretsServer(g, s) })
@@ -70,7 +81,7 @@ func (s *shelf) running(t *testing.T) (r *secretsOfRun, out, said *bytes.Buffer)
 			t.Error(err)
 		}
 	})
-	needs, err := parseNeeds([]string{"app/db"}, "")
+	needs, err := parseNeeds(append(secrets, "app/db"), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,6 +111,7 @@ func TestOnlyChangesRestart(t *testing.T) {
 		{"another value, with --signal", "three", false, syscall.SIGHUP, "three"},
 		{"nobody may read it any more", "", false, 0, ""},
 		{"it can be read again", "four", false, 0, "four"},
+		{"no environment can hold it", "a\x00b", false, 0, ""},
 	} {
 		version := r.found["app/db"].version
 		if !c.known {
@@ -107,7 +119,15 @@ func TestOnlyChangesRestart(t *testing.T) {
 		}
 		r.onChange = c.signal
 		said.Reset()
+		s.asked = nil
 		r.changed(t.Context(), "app/db", version, restarts)
+		if c.known != (len(s.asked) == 0) {
+			t.Errorf("%s: it was read %d times", c.name, len(s.asked))
+		}
+		then := map[bool]string{true: "the command starts again", false: "the command is told by SIGHUP"}[c.signal == 0]
+		if strings.Contains(said.String(), then) != (c.want != "") {
+			t.Errorf("%s: it said %q", c.name, said)
+		}
 		select {
 		case next := <-restarts:
 			if env := "\n" + strings.Join(r.environment(), "\n") + "\n"; c.want == "" || !strings.Contains(env, "\nV="+c.want+"\n") || next.instead != c.signal {
@@ -118,9 +138,56 @@ func TestOnlyChangesRestart(t *testing.T) {
 				t.Errorf("%s: it goes on", c.name)
 			}
 		}
-		if refused := c.value == "" && !c.known; refused != strings.Contains(said.String(), "the command goes on with what it has") {
+		if len(r.environment()) == 0 {
+			t.Errorf("%s: nothing is left of the environment", c.name)
+		}
+		if refused := (c.value == "" || strings.Contains(c.value, "\x00")) && !c.known; refused != strings.Contains(said.String(), "the command goes on with what it has") {
 			t.Errorf("%s: it said %q", c.name, said)
 		}
+	}
+}
+
+// A secret that cannot be read any more keeps the value that the command has, also when another one changes after that.
+func TestSecretsThatAreClosedStay(t *testing.T) {
+	s := &shelf{}
+	r, _, _ := s.running(t, "MAIL_=app/mail")
+	s.closed = "app/db"
+	version := s.put("two")
+	restarts := make(chan restart, 1)
+	r.changed(t.Context(), "app/db", version, restarts)
+	if len(restarts) > 0 {
+		t.Error("it starts again for what it cannot read")
+	}
+	r.changed(t.Context(), "app/mail", version, restarts)
+	if env := "\n" + strings.Join(r.environment(), "\n") + "\n"; len(restarts) != 1 || !strings.Contains(env, "\nV=one\n") || !strings.Contains(env, "\nMAIL_V=two\n") {
+		t.Errorf("%d restarts; the old value is there: %v, and the new one: %v", len(restarts), strings.Contains(env, "\nV=one\n"), strings.Contains(env, "\nMAIL_V=two\n"))
+	}
+}
+
+// While no change can be heard, the user reads that once, and again if it ends and returns.
+func TestLostWatchesAreToldOnce(t *testing.T) {
+	ctx, over := context.WithCancel(t.Context())
+	broken := refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
+	answers := []error{broken, broken, broken, nil, broken, broken}
+	s := &shelf{}
+	s.watched = func() error {
+		if len(answers) == 0 {
+			over()
+			return broken
+		}
+		next := answers[0]
+		answers = answers[1:]
+		return next
+	}
+	r, _, said := s.running(t)
+	r.patience = 10 * time.Millisecond
+	begin := time.Now()
+	r.follow(ctx, "app/db", nil)
+	if took := time.Since(begin); took < 6*r.patience {
+		t.Errorf("it asks seven times in %v, without a pause", took)
+	}
+	if got := said.String(); len(answers) > 0 || strings.Count(got, "watching app/db") != 2 || strings.Count(got, "\n") != 2 {
+		t.Errorf("%d answers are left, and it said %q", len(answers), got)
 	}
 }
 
@@ -140,6 +207,22 @@ func TestWatchOver(t *testing.T) {
 	if err := r.watchOver("/nonexistent/program", []string{"program"}); exitCode(err) != exitCannotRun {
 		t.Errorf("a program that is not there: %v", err)
 	}
+	var files syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
+		t.Fatal(err)
+	}
+	none := files
+	none.Cur = 0
+	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &none); err != nil {
+		t.Fatal(err)
+	}
+	err = r.watchOver("/bin/sh", []string{"sh", "-c", "exit 0"})
+	if again := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files); again != nil {
+		t.Fatal(again)
+	}
+	if err == nil || !strings.Contains(err.Error(), "making a pipe for the output") {
+		t.Errorf("when no file can be opened: %v", err)
+	}
 }
 
 // Who may not watch a secret hears that once, and the command goes on.
@@ -152,11 +235,31 @@ func TestChangesThatNobodyTells(t *testing.T) {
 			t.Errorf("who %s watch it hears %q", name, got)
 		}
 	}
-	r, _, said := (&shelf{watched: func() error { return refuse(codes.PermissionDenied, conclavev1.Reason_REASON_DENIED) }}).running(t)
 	ctx, over := context.WithCancel(t.Context())
-	over()
+	r, _, said := (&shelf{watched: func() error { over(); return refuse(codes.PermissionDenied, conclavev1.Reason_REASON_DENIED) }}).running(t)
 	if r.follow(ctx, "app/db", nil); said.Len() > 0 {
 		t.Errorf("when the command is over, it said %q", said)
+	}
+}
+
+// A token that has ended is no reason to give up if another one may come, and one if it cannot.
+func TestWatchesWithAnEndedToken(t *testing.T) {
+	for token, want := range map[string]string{"": "this is tried again", "hvs.mine": "its changes are not noticed any more"} {
+		ctx, over := context.WithCancel(t.Context())
+		asked := 0
+		s := &shelf{watched: func() error {
+			if asked++; asked == 2 {
+				over()
+			}
+			return refuse(codes.Unauthenticated, conclavev1.Reason_REASON_UNAUTHENTICATED)
+		}}
+		r, _, said := s.running(t)
+		r.inv.env = func(name string) (string, bool) { return token, name == "CONCLAVE_TOKEN" }
+		r.follow(ctx, "app/db", nil)
+		if got := said.String(); !strings.Contains(got, want) || (asked == 2) != (token == "") {
+			t.Errorf("with the token %q, it asks %d times and says %q, want %q", token, asked, got, want)
+		}
+		over()
 	}
 }
 
@@ -197,5 +300,86 @@ func TestMountBeforeAPath(t *testing.T) {
 		if got := strings.Join(s.asked, " "); got != c.want+" "+c.want {
 			t.Errorf("%s, where %q may stand before: asked for %s, want %s twice", c.path, c.front, got, c.want)
 		}
+	}
+}
+
+// A cable tells of the password of a role that others rotate.
+type cable struct {
+	conclavev1.UnimplementedPathsServer
+	asked []string
+	index uint64 // of the present password
+}
+
+func (c *cable) Call(ctx context.Context, r *conclavev1.CallPathRequest) (*conclavev1.CallPathResponse, error) {
+	return &conclavev1.CallPathResponse{Index: c.index, MountType: "database", Data: fmt.Appendf(nil, `{"username": "u", "password": "of-%d", "ttl": %d}`, c.index/10, c.index)}, nil
+}
+
+func (c *cable) CallOnce(ctx context.Context, r *conclavev1.CallPathRequest) (*conclavev1.CallPathResponse, error) {
+	return c.Call(ctx, r)
+}
+
+func (c *cable) Watch(r *conclavev1.WatchPathRequest, to grpc.ServerStreamingServer[conclavev1.PathChange]) error {
+	c.asked = append(c.asked, fmt.Sprintf("%s after %d", r.GetPath(), r.GetAfterIndex()))
+	if len(c.asked) == 3 {
+		return refuse(codes.PermissionDenied, conclavev1.Reason_REASON_DENIED)
+	}
+	c.index += 6
+	return to.Send(&conclavev1.PathChange{Index: c.index})
+}
+
+// A password that others rotate is watched from the state in which the command has read it, so that no change is missed, and none is
+// told twice. Only another password starts the command again, and not what else the answer says.
+func TestRotatedPasswordsAreWatched(t *testing.T) {
+	c := &cable{index: 10}
+	address, ca := serve(t, func(g *grpc.Server) { conclavev1.RegisterPathsServer(g, c) })
+	to, err := client.New(client.Config{Addresses: []string{address}, CAFile: ca, Token: client.NewToken("hvs.mine")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer to.Close()
+	needs, err := parseNeeds([]string{"database/static-creds/app"}, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	said := &bytes.Buffer{}
+	r := &secretsOfRun{inv: &invocation{streams: streams{err: said, env: func(string) (string, bool) { return "", false }}, timeout: time.Minute}, c: to, needs: needs, held: map[string]string{}}
+	if err := r.fetch(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	restarts := make(chan restart, 3)
+	r.inv.tokenFile = ""
+	r.follow(t.Context(), "database/static-creds/app", restarts)
+	const path = "database/static-creds/app after "
+	if got := strings.Join(c.asked, ", "); got != path+"10, "+path+"16, "+path+"22" || len(restarts) != 1 || !slices.Contains(r.environment(), "PASSWORD=of-2") {
+		t.Errorf("it asked for %s; %d restarts; it said %q", got, len(restarts), said)
+	}
+}
+
+// A tripwire ends something when a text is said.
+type tripwire struct {
+	text string
+	end  func()
+}
+
+func (w tripwire) Write(p []byte) (int, error) {
+	if strings.Contains(string(p), w.text) {
+		w.end()
+	}
+	return len(p), nil
+}
+
+// A secret that changes while the command ends does not hold it up, and neither does a user of a database that nears its end.
+func TestChangesAtTheEnd(t *testing.T) {
+	s := &shelf{}
+	r, _, _ := s.running(t)
+	ctx, over := context.WithCancel(t.Context())
+	r.inv.err = tripwire{"the command starts again", over}
+	if err := ends(t, func() error { r.changed(ctx, "app/db", s.put("two"), make(chan restart)); return nil }); err != nil || ctx.Err() == nil {
+		t.Error(err, ctx.Err())
+	}
+	said := &bytes.Buffer{}
+	r.inv.err = said
+	if r.changed(ctx, "app/db", s.put("three"), nil); said.Len() > 0 {
+		t.Errorf("when the command is over, it said %q", said)
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -140,10 +139,24 @@ func (c *child) start() error {
 
 // status tells whether the child has ended or stopped.
 func (c *child) status() (status syscall.WaitStatus, moved bool) {
+	if os.Getpid() == 1 {
+		return c.reap()
+	}
+	pid, _ := syscall.Wait4(c.pid, &status, syscall.WNOHANG|syscall.WUNTRACED, nil) // no signal interrupts what does not wait
+	return status, pid == c.pid
+}
+
+// reap is status for the first process of a container. That one inherits all processes whose parent has ended, and they stay as
+// zombies until it has waited for them.
+func (c *child) reap() (status syscall.WaitStatus, moved bool) {
 	for {
-		pid, err := syscall.Wait4(c.pid, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
-		if !errors.Is(err, syscall.EINTR) {
-			return status, pid == c.pid
+		var of syscall.WaitStatus
+		pid, err := syscall.Wait4(-1, &of, syscall.WNOHANG|syscall.WUNTRACED, nil)
+		switch {
+		case err != nil || pid == 0:
+			return status, moved
+		case pid == c.pid:
+			status, moved = of, true
 		}
 	}
 }
@@ -205,9 +218,8 @@ func (c *child) endLike(status syscall.WaitStatus) error {
 			to = 0
 		}
 		signal.Reset(s)
-		if err := syscall.Kill(to, s); err == nil {
-			<-time.After(time.Second) // it arrives at any moment
-		}
+		_ = syscall.Kill(to, s)   // one may always end oneself
+		<-time.After(time.Second) // it arrives at any moment
 	}
 	return exitWith(128 + int(s))
 }

@@ -43,7 +43,7 @@ func startShell(t *testing.T, dir string) *shellOnTerminal {
 	defer terminal.Close()
 	shell := exec.Command("bash", "--norc", "--noprofile", "--noediting", "-i")
 	shell.Dir = dir
-	shell.Env = append(os.Environ(), "PS1=READY> ", "HOME="+dir, "CONCLAVE_ADDR=127.0.0.1:1")
+	shell.Env = append(os.Environ(), "PS1=READY> ", "HOME="+dir, "CONCLAVE_ADDR="+nobody(t))
 	shell.Stdin, shell.Stdout, shell.Stderr = terminal, terminal, terminal
 	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := shell.Start(); err != nil {
@@ -111,6 +111,15 @@ func TestJobControl(t *testing.T) {
 	s.types("echo code=$?\n")
 	s.sees("code=130")
 	s.sees("READY> ")
+	s.types("conclave run --mask -- sh -c 'echo $GREETING-behind; exec sleep 60' &\n") // in the background, it leaves the terminal alone
+	s.sees("hello-behind")
+	s.types("echo still=$?\n")
+	s.sees("still=0")
+	s.types("kill %1; while kill -0 %1; do :; done 2>/dev/null; echo over=$?\n")
+	s.sees("over=0")
+	s.types("echo again=$?\n")
+	s.sees("again=0")
+	s.sees("READY> ")
 	s.types("bash s.sh\n")
 	s.sees("up")
 	s.types("\x03")
@@ -119,4 +128,18 @@ func TestJobControl(t *testing.T) {
 	if s.sees("after=130"); strings.Contains(s.seen.String(), "went on") {
 		t.Error("the script went on after Ctrl-C")
 	}
+}
+
+// What a command has started ends before it starts again, also what had stopped.
+func TestStoppedPartsEnd(t *testing.T) {
+	s := supervise(t, time.Hour, `test $V = I || exit 5
+exec 2>/dev/null
+sleep 60 & kill -STOP $!
+until grep -q 'State:.T' /proc/$!/status; do :; done
+trap 'wait $!; echo ended; exit' TERM
+echo up; wait`)
+	s.expect("up")
+	s.restarts <- restart{started: func() {}}
+	s.expect("ended")
+	s.ends(5)
 }

@@ -62,13 +62,11 @@ func fetch(ctx context.Context, c *client.Client, front string, paths []string) 
 func fetchOne(ctx context.Context, c *client.Client, front, path string) fetched {
 	full, byPath := reference.APIPath(path)
 	if !byPath {
-		if front != "" {
-			path, _ = withoutMount(path, front, false)
-		}
+		path, _ = withoutMount(path, front, false)
 		secret, err := c.Secrets.Get(ctx, path, client.GetOptions{})
 		return fetched{data: secret.Data, err: err, version: secret.Version.Number}
 	}
-	answer, err := c.Paths.Read(ctx, full, client.PathOptions{})
+	answer, err := c.Paths.Read(ctx, full, client.PathOptions{Lasting: true})
 	if err != nil {
 		return fetched{err: err}
 	}
@@ -158,7 +156,7 @@ func parseNeeds(args []string, prefix string) ([]need, error) {
 // variableName names the variable of a field, unless that would decide what code runs.
 func variableName(prefix string, r reference.Reference) (string, error) {
 	name, err := reference.Variable(prefix, r.Field)
-	if err == nil && reference.Steers(name) {
+	if reference.Steers(name) {
 		err = fmt.Errorf("it would become %s, which decides what code runs", name)
 	}
 	if err != nil {
@@ -217,6 +215,11 @@ func (n need) variable(found map[string]fetched, p *problems) (variable, bool) {
 		v.from = n.where
 	}
 	whole, err := n.text.Fill(func(r reference.Reference) ([]byte, error) { return fieldOf(found, r) })
+	for _, r := range refs { // what is forbidden or broken counts, also behind something that is missing
+		if _, why := fieldOf(found, r); why != nil && exitCode(why) != exitNotFound {
+			err = why
+		}
+	}
 	switch {
 	case err == nil:
 		v.value = textOrBinary(whole)

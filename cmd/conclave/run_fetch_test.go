@@ -2,10 +2,15 @@ package main
 
 import (
 	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // stored are the secrets of these tests.
@@ -13,6 +18,7 @@ var stored = map[string]fetched{
 	"app/db":                       {data: client.Data{"user": client.Text("app"), "api-key": client.Text("k")}},
 	"app/mail":                     {data: client.Data{"user": client.Text("mail")}},
 	"app/evil":                     {data: client.Data{"ld_preload": client.Text("/evil.so")}},
+	"app/odd":                      {data: client.Data{"1st": client.Text("x")}},
 	"app/none":                     {err: errNone},
 	"app/secret":                   {err: errRefused},
 	"database/static-creds/report": {rotated: true, data: client.Data{"username": client.Text("u"), "password": client.Text("p"), "ttl": client.JSON([]byte("5"))}},
@@ -40,6 +46,9 @@ func TestVariables(t *testing.T) {
 		"=app/db":                            "error 4: =app/db: no such secret",
 		"app/db#":                            "error 1: ",
 		"#user":                              "error 1: ",
+		"NAME=":                              "error 1: a secret has no path",
+		"app/odd":                            `error 1: app/odd#1st: "1ST" is no name for a variable: a digit cannot begin it`,
+		"FIRST=app/odd#1st":                  "FIRST=x",
 	} {
 		got := ""
 		needs, err := parseNeeds(strings.Fields(args), "")
@@ -97,6 +106,26 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
+// A default stands in for a text only if nothing in it is forbidden or broken, in whatever order it is named.
+func TestDefaultsBesideRefusals(t *testing.T) {
+	standby := "local"
+	for text, serves := range map[string]bool{
+		"{{conclave:app/none#a}}{{conclave:app/secret#b}}": false, "{{conclave:app/secret#b}}{{conclave:app/none#a}}": false,
+		"{{conclave:app/none#a}}{{conclave:app/away#b}}": false, "{{conclave:app/none#a}}{{conclave:app/db#user}}": true,
+	} {
+		of, err := reference.ParseText(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		found := maps.Clone(stored)
+		found["app/away"] = fetched{err: errAway}
+		vars, err := resolve([]need{{name: "V", text: of, fallback: &standby, required: true}}, found)
+		if (err == nil) != serves || serves && string(vars[0].value.Reveal()) != "local" {
+			t.Errorf("%s: %v, %v", text, vars, err)
+		}
+	}
+}
+
 // The environment takes a variable of the largest size that Linux lets it have. The token stays out of it, whatever its name.
 func TestEnvironment(t *testing.T) {
 	t.Setenv("CONCLAVE_TOKEN", "hvs.mine")
@@ -115,13 +144,147 @@ func TestEnvironment(t *testing.T) {
 	if env, err = made("app", true); err != nil || strings.Count(env, "hvs.mine") != 2 {
 		t.Errorf("with --keep-token: %v: %s", err, env)
 	}
+	// Another token than ours is one, too, and a variable that is empty is none.
+	t.Setenv("CONCLAVE_TOKEN", "hvs.other")
+	t.Setenv("EMPTY", "")
+	for _, own := range []string{"hvs.mine", ""} {
+		inv.env = func(name string) (string, bool) { return own, name == "CONCLAVE_TOKEN" }
+		if env, err = made("app", false); err != nil || strings.Contains(env, "hvs.other") || !strings.Contains(env, "\nEMPTY=\n") {
+			t.Errorf("with the token %q: %v: %s", own, err, env)
+		}
+	}
 	most := maxVariable - len("USER=") - 1
 	if _, err = made(strings.Repeat("x", most), false); err != nil {
 		t.Errorf("the largest: %v", err)
 	}
-	for _, bad := range []string{strings.Repeat("x", most+1), "a\x00b"} {
+	for _, bad := range []string{strings.Repeat("x", most+1), "a\x00b", "\x00"} {
 		if _, err = made(bad, false); exitCode(err) != exitUsage || strings.Contains(err.Error(), "xxx") {
 			t.Errorf("%d bytes: %.200v", len(bad), err)
+		}
+	}
+	inv.tokenFile = filepath.Join(t.TempDir(), "none") // then nobody knows which variables have the token
+	if env, err = made("app", false); exitCode(err) != exitUsage {
+		t.Errorf("with a token that cannot be read: %v: %s", err, env)
+	}
+}
+
+// --prefix begins the names that are made from fields, and not those that somebody has written.
+func TestPrefix(t *testing.T) {
+	needs, err := parseNeeds([]string{"app/db", "app/db#user", "OWN=app/db#user", "M_=app/mail"}, "P_")
+	if err != nil {
+		t.Fatal(err)
+	}
+	vars, err := resolve(needs, stored)
+	var got []string
+	for _, v := range vars {
+		got = append(got, v.name)
+	}
+	if strings.Join(got, " ") != "P_API_KEY P_USER P_USER OWN M_USER" {
+		t.Errorf("%v, %v", got, err)
+	}
+}
+
+// What is wrong with a variable is said of the secrets in it, or of its line if it has none.
+func TestWhereVariablesComeFrom(t *testing.T) {
+	for text, want := range map[string]string{"{{conclave:app/db#user}}@{{conclave:app/mail#user}}": "app/db#user and app/mail#user", "{{conclave:app/db#user}}": "app/db#user", "plain": "conclave.hcl:3"} {
+		of, err := reference.ParseText(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if vars, err := resolve([]need{{name: "V", text: of, where: "conclave.hcl:3"}}, stored); err != nil || vars[0].from != want || vars[0].secret != (text != "plain") {
+			t.Errorf("%s: %+v, %v, want %s", text, vars, err, want)
+		}
+	}
+}
+
+// Whoever misses a secret of a project file reads which line needs it, and for what.
+func TestMissingSecretsOfAProject(t *testing.T) {
+	url, err := reference.ParseText("{{conclave:app/none#user}}@{{conclave:app/db#host}}")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = resolve([]need{{name: "URL", text: url, required: true, where: "conclave.hcl:3"}}, stored)
+	if want := "2 secrets cannot be read:\nconclave.hcl:3: URL needs app/none#user: no such secret\n" + `conclave.hcl:3: URL needs app/db#host: secret "app/db" has no field "host"`; fmt.Sprint(err) != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+// Whoever names a secret that is not there reads what to do about this very mistake.
+func TestHintsForMissingSecrets(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("app.env", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for arg, want := range map[string]string{
+		"app/none":            "See what is there with 'conclave kv list app'.",
+		"none":                "See what is there with 'conclave kv list'.",
+		"app/db.password":     "See what is there with 'conclave kv list app'. A field is named behind a #, as in app/db#password.",
+		"app/db:password":     "See what is there with 'conclave kv list app'. A field is named behind a #, as in app/db#password.",
+		"app/db,app/mail":     "Write blanks between several secrets.",
+		"database/creds/none": "See what is mounted with 'conclave secrets list'.",
+		"/team/data/none":     "See what is mounted with 'conclave secrets list'.",
+		"app.env":             "For the fields of a file, store them first: 'conclave import app/db app.env'.",
+		"app/db#pasword":      "It has: api-key, user",
+		"app/none#x":          "See what is there with 'conclave kv list app'.",
+		"app/secret":          "Use a token that permits this; 'conclave policy explain' tells those who may ask which rule decides.",
+		"app/evil":            "Name the variable yourself: 'NAME=app/evil#ld_preload'.",
+	} {
+		needs, err := parseNeeds([]string{arg}, "")
+		if err == nil {
+			found := map[string]fetched{}
+			for _, path := range pathsOf(needs) {
+				if found[path] = stored[path]; stored[path].data == nil && stored[path].err == nil {
+					found[path] = fetched{err: errNone}
+				}
+			}
+			_, err = resolve(needs, found)
+		}
+		if got := hint(err); got != want {
+			t.Errorf("%s: the hint is %q, want %q", arg, got, want)
+		}
+	}
+}
+
+// A command that cannot be started is explained before a secret is read.
+func TestHintsForCommands(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "plain"), []byte("x"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+	t.Chdir(dir)
+	if err := os.WriteFile("tool", []byte("#!/bin/sh\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Mkdir("folder", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{dir, "."} { // who has a dot in PATH wants it
+		t.Setenv("PATH", path)
+		if program, err := findProgram("tool"); err != nil || filepath.Base(program) != "tool" {
+			t.Errorf("in PATH %s: %q, %v", path, program, err)
+		}
+	}
+	t.Setenv("PATH", dir)
+	for name, c := range map[string]struct {
+		code int
+		hint string
+	}{
+		"folder":                    {exitNoCommand, "Check what follows '--', and PATH."},
+		"plain":                     {exitCannotRun, "Make it so with chmod +x, or name the program that runs it."},
+		filepath.Join(dir, "plain"): {exitCannotRun, "Make it so with chmod +x, or name the program that runs it."},
+		"nothing":                   {exitNoCommand, "Check what follows '--', and PATH."},
+		filepath.Join(dir, "none"):  {exitNoCommand, "Check what follows '--', and PATH."},
+		"echo $PASSWORD":            {exitNoCommand, "No shell reads the command. Start one for it: -- sh -c 'echo $PASSWORD'"},
+	} {
+		if _, err := findProgram(name); exitCode(err) != c.code || hint(err) != c.hint {
+			t.Errorf("%s: exit code %d, hint %q; want %d, %q", name, exitCode(err), hint(err), c.code, c.hint)
+		}
+	}
+	for cause, want := range map[error]string{syscall.ENOEXEC: "A script needs a first line such as #!/bin/sh.",
+		syscall.E2BIG: "All variables and arguments together are too large: pass on fewer, or give the program a file.", syscall.ENOENT: "Check the command after '--'."} {
+		if err := cannotRun("x", cause); exitCode(err) != exitCannotRun || hint(err) != want {
+			t.Errorf("%v: hint %q, want %q", cause, hint(err), want)
 		}
 	}
 }

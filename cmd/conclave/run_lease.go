@@ -16,22 +16,24 @@ const leasePatience = 5 * time.Second
 // then ends by itself.
 const revokeTimeout = 5 * time.Second
 
-// keep renews a lease and returns when it must be replaced: a third of its last stretch is left
-// then, or it has ended early. It returns the end.
+// keep renews a lease and returns when it must be replaced: at most a third of its life is left then, or it has ended early. It
+// returns the end. A renewal is late enough that a token which can be renewed has been, because the lease ends with it.
 func (s *secretsOfRun) keep(ctx context.Context, path string, f fetched) (ends time.Time) {
 	ends = time.Now().Add(f.duration)
 	told := false
 	for {
-		wait(ctx, time.Until(ends)/2)
+		if !told { // otherwise the last attempt has failed, and has waited
+			wait(ctx, time.Until(ends)*2/3)
+		}
 		before := time.Until(ends)
-		answer, err := s.c.Paths.Write(ctx, "sys/leases/renew", map[string]any{"lease_id": f.lease}, client.PathOptions{})
+		answer, err := s.c.Paths.Write(ctx, "sys/leases/renew", map[string]any{"lease_id": f.lease}, client.PathOptions{Lasting: true})
 		switch {
 		case ctx.Err() != nil:
 			return ends
 		case err == nil:
 			ends, told = time.Now().Add(answer.LeaseDuration), false
 			if time.Until(ends) < f.duration*3/4 { // it nears its maximum
-				wait(ctx, time.Until(ends)*2/3)
+				wait(ctx, time.Until(ends)-f.duration/3)
 				return ends
 			}
 		case gone(err) || before < f.duration/10:

@@ -2,7 +2,11 @@ package main
 
 import (
 	"bytes"
+	"errors"
+	"io"
+	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -47,6 +51,38 @@ func TestMask(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// A taker takes so many writes.
+type taker int
+
+func (n *taker) Write(p []byte) (int, error) {
+	if *n--; *n < 0 {
+		return 0, io.ErrClosedPipe
+	}
+	return len(p), nil
+}
+
+// When nobody reads the output any more, the command learns that, as it would without the masker.
+func TestNobodyReadsTheOutput(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	takes := taker(1)
+	copied := make(chan error, 1)
+	go func() { copyMasked(&maskedWriter{masker: &masker{}, to: &takes}, r); copied <- nil }()
+	err = ends(t, func() error {
+		for {
+			if _, err := w.WriteString("line\n"); err != nil {
+				return err
+			}
+		}
+	})
+	if !errors.Is(err, syscall.EPIPE) || <-copied != nil {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -13,11 +13,12 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/offline"
+	"github.com/conclave-secrets/conclave/internal/outfile"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
 
 // A stash keeps the encrypted copy of the secrets of one request; see package offline. It serves
-// only while no node can be reached. Invariant: whoever is refused by the cluster gets nothing from
+// only while no node can answer. Invariant: whoever is refused by the cluster gets nothing from
 // the copy, and loses it.
 type stash struct {
 	token   []byte
@@ -42,12 +43,12 @@ func (inv *invocation) stashFor(paths []string, lasts time.Duration) (*stash, er
 			return nil, usageError("Leave out --offline, or this secret.", "%s cannot be kept for --offline: only secrets of kv can", full)
 		}
 	}
-	token, err := inv.token()
+	key, err := inv.offlineKey()
 	if err != nil {
 		return nil, err
 	}
 	home := inv.tokenPath()
-	if token.Reveal() == "" || home == "" {
+	if key == "" || home == "" {
 		return nil, usageError("Log in, and set HOME or CONCLAVE_HOME.", "--offline needs a token, which encrypts the copy, and a folder for it")
 	}
 	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
@@ -55,7 +56,7 @@ func (inv *invocation) stashFor(paths []string, lasts time.Duration) (*stash, er
 	if err != nil {
 		return nil, err
 	}
-	return &stash{[]byte(token.Reveal()), string(request), filepath.Join(filepath.Dir(home), "offline"), lasts, time.Now}, nil
+	return &stash{[]byte(key), string(request), filepath.Join(filepath.Dir(home), "offline"), lasts, time.Now}, nil
 }
 
 func (s *stash) path() (string, error) {
@@ -100,7 +101,7 @@ func (s *stash) keep(found map[string]fetched) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return err
 	}
-	return writeWhole(path, file)
+	return outfile.Write(path, file)
 }
 
 func removeIfThere(path string) error {
@@ -162,23 +163,49 @@ func (s *stash) open() (found map[string]fetched, madeAt time.Time, err error) {
 	return found, text.MadeAt, nil
 }
 
-// orCopy keeps a copy of what was found, or puts the copy in its place if no node could be reached.
+// orCopy keeps a copy of what was found, or puts the copy in its place if no node could tell.
 func (s *stash) orCopy(inv *invocation, found map[string]fetched) (map[string]fetched, error) {
-	away, refused := false, false
+	var silence error
+	refused, broken := false, false
 	for _, f := range found {
-		away = away || errors.Is(f.err, client.ErrUnavailable)
-		refused = refused || errors.Is(f.err, client.ErrDenied) || errors.Is(f.err, client.ErrUnauthenticated)
+		switch {
+		case f.err == nil, errors.Is(f.err, client.ErrNotFound):
+		case errors.Is(f.err, client.ErrDenied), errors.Is(f.err, client.ErrUnauthenticated):
+			refused = true
+		case silent(f.err) != "":
+			silence = f.err
+		default: // such as a quota: neither a refusal nor a silence
+			broken = true
+		}
 	}
-	if !away || refused {
+	if refused || silence == nil && !broken {
 		if err := s.keep(found); err != nil {
 			tell(inv.err, "warning", fmt.Sprintf("keeping a copy for --offline: %v", err))
 		}
 		return found, nil
 	}
+	if broken {
+		return found, nil
+	}
 	kept, madeAt, err := s.open()
 	if err != nil {
-		return nil, &failure{exitServer, fmt.Errorf("no node can be reached, and the copy of --offline does not serve: %w", err), "Check --address and 'conclave status'."}
+		return nil, &failure{exitCode(silence), fmt.Errorf("%s, and the copy of --offline does not serve: %w", silent(silence), err), "Check --address and 'conclave status'."}
 	}
-	tell(inv.err, "warning", fmt.Sprintf("no node can be reached; these secrets are a copy of %s, which serves until %s", shortStamp(madeAt), shortStamp(madeAt.Add(s.lasts))))
+	tell(inv.err, "warning", fmt.Sprintf("%s; these secrets are a copy of %s, which serves until %s", silent(silence), shortStamp(madeAt), shortStamp(madeAt.Add(s.lasts))))
 	return kept, nil
+}
+
+// silent says why the cluster can tell neither a secret nor that it is refused; "" if it can.
+func silent(err error) string {
+	switch e := client.AsError(err); {
+	case errors.Is(err, client.ErrUnavailable):
+		return "no node can be reached"
+	case errors.Is(err, client.ErrSealed):
+		return "all nodes that can be reached are sealed"
+	case errors.Is(err, client.ErrNoLeader):
+		return "the cluster has no majority of its nodes"
+	case e != nil && slices.Contains([]client.Reason{client.ReasonEnded, client.ReasonInternal, client.ReasonOverloaded, client.ReasonIndexNotReached}, e.Reason):
+		return "no node can answer now"
+	}
+	return ""
 }

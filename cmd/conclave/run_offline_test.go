@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/offline"
 )
 
 var (
@@ -35,10 +36,13 @@ func (s *stash) serves(t *testing.T, answer fetched) string {
 		}
 		return ""
 	}
-	if copied := strings.Contains(said.String(), "these secrets are a copy of"); copied != errors.Is(answer.err, client.ErrUnavailable) {
+	if copied := strings.Contains(said.String(), "these secrets are a copy of"); copied != (answer.err != nil && silent(answer.err) != "") {
 		t.Errorf("it said %q", said.String())
 	}
-	f := found["app/db"]
+	f, there := found["app/db"]
+	if !there {
+		t.Error("the command starts without the secret")
+	}
 	if f.err != nil {
 		return "error"
 	}
@@ -103,6 +107,26 @@ func TestRefusalsEndCopies(t *testing.T) {
 	}
 }
 
+// Nodes that are sealed, have no majority or do not answer in time know as little as nodes that are away: the copy serves. A quota
+// is an answer, but no reason to lose the copy.
+func TestCopiesServeInEachOutage(t *testing.T) {
+	for reason, want := range map[client.Reason]string{
+		client.ReasonUnavailable: "x", client.ReasonSealed: "x", client.ReasonNotInitialized: "x", client.ReasonNoLeader: "x", client.ReasonEnded: "x",
+		client.ReasonInternal: "x", client.ReasonOverloaded: "x", client.ReasonQuota: "error", client.ReasonDenied: "error", client.ReasonUnauthenticated: "error",
+	} {
+		now, dir := time.Date(2026, 5, 1, 10, 0, 0, 0, time.UTC), filepath.Join(t.TempDir(), "offline")
+		s := newStash(dir, "hvs.mine", &now)
+		s.serves(t, value("x"))
+		if got := s.serves(t, fetched{err: &client.Error{Reason: reason, Message: "no"}}); got != want {
+			t.Errorf("%s: got %q, want %q", reason, got, want)
+		}
+		refused := reason == client.ReasonDenied || reason == client.ReasonUnauthenticated
+		if got := s.serves(t, fetched{err: errAway}); (got == "x") == refused {
+			t.Errorf("after %s the copy has %q", reason, got)
+		}
+	}
+}
+
 // Copies are swept away when their time is over, whoever has made them. Other files stay.
 func TestOldCopiesAreSwept(t *testing.T) {
 	now, dir := time.Date(2026, 5, 1, 10, 0, 0, 0, time.UTC), filepath.Join(t.TempDir(), "offline")
@@ -125,6 +149,64 @@ func TestOldCopiesAreSwept(t *testing.T) {
 	}
 	if _, err := os.Stat(foreign); err != nil {
 		t.Error(err)
+	}
+}
+
+// A copy that this version cannot read, or that is none, does not serve, and says why. A copy that cannot be kept is told, and the
+// command starts.
+func TestBrokenCopies(t *testing.T) {
+	now, inv := time.Date(2026, 5, 1, 10, 0, 0, 0, time.UTC), &invocation{}
+	for text, want := range map[string]string{
+		`[]`: "it cannot be read", `{"made_at": "2026-05-01T10:00:00Z", "secrets": {"app/db": {"v": {"$binary": "***"}}}}`: `field "v": `,
+		"": "is a directory",
+	} {
+		s := newStash(t.TempDir(), "hvs.mine", &now)
+		path, err := s.path()
+		if err != nil {
+			t.Fatal(err)
+		}
+		file, err := offline.Seal(s.token, s.request, []byte(text), now.Add(time.Hour))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text == "" {
+			err = os.Mkdir(path, 0o700)
+		} else {
+			err = os.WriteFile(path, file, 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if found, err := s.orCopy(inv, map[string]fetched{"app/db": {err: errAway}}); found != nil || err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, %v, want %s", text, found, err, want)
+		}
+	}
+	for want, change := range map[error]func(*stash){offline.ErrExpired: func(s *stash) { s.lasts = time.Minute }, offline.ErrForeign: func(s *stash) {
+		there, err := s.path()
+		s.token = []byte("hvs.other")
+		here, again := s.path()
+		if err = errors.Join(err, again, os.Rename(there, here)); err != nil {
+			t.Fatal(err)
+		}
+	}} {
+		clock := now
+		s := newStash(t.TempDir(), "hvs.mine", &clock)
+		s.serves(t, value("x"))
+		clock = clock.Add(time.Minute)
+		change(s)
+		if _, err := s.orCopy(inv, map[string]fetched{"app/db": {err: errAway}}); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	}
+	var said bytes.Buffer
+	inv.err = &said
+	file := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	found, err := newStash(file, "hvs.mine", &now).orCopy(inv, map[string]fetched{"app/db": value("x")})
+	if err != nil || found["app/db"].err != nil || !strings.Contains(said.String(), "warning: keeping a copy for --offline: ") {
+		t.Errorf("where no copy can be kept: %v, %v, it said %q", found, err, &said)
 	}
 }
 
@@ -193,6 +275,10 @@ func TestCopiesOfARequest(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, s, err)
 		}
 	}
+	inv := &invocation{tokenFile: filepath.Join(home, "none"), streams: streams{env: func(string) (string, bool) { return home, true }}}
+	if s, err := inv.stashFor([]string{"a"}, time.Hour); s != nil || hint(err) != "Check --token-file." {
+		t.Errorf("with a token that cannot be read: %v, %v", s, err)
+	}
 }
 
 // A copy is for its owner alone, and has no value in clear.
@@ -218,5 +304,54 @@ func TestCopiesAreSealed(t *testing.T) {
 	}
 	if got := newStash(dir, "hvs.mine", &now).serves(t, fetched{err: errAway}); got != "" {
 		t.Errorf("an altered copy serves %q", got)
+	}
+}
+
+// What the cluster says of all secrets of a request counts, and not what it says of one. Refused is who may not read one of them: then
+// the copy goes. It serves whole, and only if nothing but silence keeps the secrets from being read.
+func TestCopiesForSeveralSecrets(t *testing.T) {
+	quota := &client.Error{Reason: client.ReasonQuota, Message: "too many"}
+	answers := map[string]fetched{"there": value("new"), "none": {err: errNone}, "away": {err: errAway}, "refused": {err: errRefused}, "quota": {err: quota}}
+	inv := &invocation{streams: streams{err: io.Discard}}
+	away := map[string]fetched{"a": {err: errAway}, "b": {err: errAway}}
+	for one, first := range answers {
+		for other, second := range answers {
+			clock := time.Date(2026, 5, 1, 10, 0, 0, 0, time.UTC)
+			s := newStash(t.TempDir(), "hvs.mine", &clock)
+			if _, err := s.orCopy(inv, map[string]fetched{"a": value("old"), "b": value("old")}); err != nil {
+				t.Fatal(err)
+			}
+			is := func(answer string) bool { return one == answer || other == answer }
+			show := func(found map[string]fetched, err error) string {
+				if err != nil {
+					return "no copy"
+				}
+				var all []string
+				for _, f := range []fetched{found["a"], found["b"]} {
+					if f.err != nil {
+						all = append(all, "error")
+					} else {
+						all = append(all, string(f.data["v"].Reveal()))
+					}
+				}
+				return strings.Join(all, " ")
+			}
+			asItIs := strings.NewReplacer("there", "new", "none", "error", "away", "error", "refused", "error", "quota", "error").Replace(one + " " + other)
+			now, later := asItIs, asItIs
+			switch {
+			case is("refused"):
+				later = "no copy"
+			case is("quota"):
+				later = "old old"
+			case is("away"):
+				now, later = "old old", "old old"
+			}
+			if got := show(s.orCopy(inv, map[string]fetched{"a": first, "b": second})); got != now {
+				t.Errorf("%s and %s: got %s, want %s", one, other, got, now)
+			}
+			if got := show(s.orCopy(inv, away)); got != later {
+				t.Errorf("%s and %s, and later nobody answers: got %s, want %s", one, other, got, later)
+			}
+		}
 	}
 }

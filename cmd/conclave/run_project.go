@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -26,6 +25,7 @@ func (p *projectFlags) add(cmd *cobra.Command, inv *invocation) {
 		return file.Environments(), cobra.ShellCompDirectiveNoFileComp
 	})
 	cmd.Flags().StringVar(&p.file, "project", "", "the project `FILE` (default: "+project.Name+" here or in a folder above)")
+	inv.ownLogin.add(cmd)
 	cmd.Flags().StringVar(&inv.mount, "mount", "secret", "`PATH` of the kv mount, of version 2")
 }
 
@@ -43,11 +43,8 @@ func (p *projectFlags) given() bool { return p.env != "" || p.file != "" }
 func (p *projectFlags) read(inv *invocation) (*project.File, error) {
 	path := p.file
 	if path == "" {
-		here, err := os.Getwd()
-		if err == nil {
-			path, err = project.Find(here)
-		}
-		switch {
+		var err error
+		switch path, err = project.Find("."); {
 		case errors.Is(err, project.ErrForeign):
 			return nil, usageError("If you trust it, name it with --project "+shellWord(path)+".", "%s is not used: %w", path, err)
 		case errors.Is(err, project.ErrNone):
@@ -63,6 +60,7 @@ func (p *projectFlags) read(inv *invocation) (*project.File, error) {
 	if file.Mount != "" && !p.mountGiven {
 		inv.mount = file.Mount
 	}
+	inv.ownLogin.project = file.Login
 	return file, nil
 }
 

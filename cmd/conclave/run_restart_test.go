@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,6 +23,7 @@ type supervised struct {
 	says     *bufio.Reader // out
 	hears    *os.File
 	ended    chan syscall.WaitStatus
+	vanishes bool // the program does, before it starts again
 }
 
 // supervise starts a script whose variable V counts its starts.
@@ -61,7 +63,7 @@ func supervise(t *testing.T, grace time.Duration, script string) *supervised {
 	go func() {
 		defer close(over)
 		status, err := s.child.watch(changed)
-		if err != nil {
+		if (exitCode(err) == exitCannotRun) != s.vanishes {
 			t.Error(err)
 		}
 		s.ended <- status
@@ -149,6 +151,17 @@ func TestEndInsteadOfRestart(t *testing.T) {
 		if s.child.interrupted != (c.signal == syscall.SIGINT) {
 			t.Errorf("%v: interrupted: %v", c.signal, s.child.interrupted)
 		}
+	}
+}
+
+// A command whose program is gone when it is to start again is over.
+func TestProgramThatVanishes(t *testing.T) {
+	s := supervise(t, time.Hour, "echo up $V; exec cat")
+	s.expect("up I")
+	s.child.program, s.vanishes = filepath.Join(t.TempDir(), "none"), true
+	s.restarts <- restart{started: func() { t.Error("it has started again") }}
+	if err := ends(t, func() error { <-s.ended; return nil }); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -9,10 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 
 	"github.com/conclave-secrets/conclave/client"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -31,6 +34,25 @@ func cluster(t *testing.T, d *dispenser, s *shelf) (inv *invocation, out, said *
 	env := map[string]string{"CONCLAVE_TOKEN": "hvs.mine", "CONCLAVE_HOME": t.TempDir()}
 	return &invocation{streams: streams{out: out, err: said, env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }},
 		addresses: []string{address}, caCert: ca, timeout: time.Minute, consistency: "linearizable", mount: "secret"}, out, said
+}
+
+// nobody is an address where no connection is taken, for as long as the test runs.
+func nobody(t *testing.T) string {
+	t.Helper()
+	s, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = syscall.Close(s) })
+	syscall.CloseOnExec(s)
+	if err := syscall.Bind(s, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil { // and nobody listens
+		t.Fatal(err)
+	}
+	bound, err := syscall.Getsockname(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprint("127.0.0.1:", bound.(*syscall.SockaddrInet4).Port)
 }
 
 // ends returns what a command comes to, and fails the test if it goes on and on.
@@ -64,6 +86,8 @@ func TestNoUserIsLeftOfACommand(t *testing.T) {
 		"it ends":                     {runRequest{secrets: []string{user}, command: exits}, 5, 1},
 		"a signal ends it":            {runRequest{secrets: []string{user}, command: []string{"sh", "-c", "kill -KILL $$"}}, 137, 1},
 		"another secret is missing":   {runRequest{secrets: []string{user, "database/creds/none"}, command: exits}, exitNotFound, 1},
+		"another one was deleted":     {runRequest{secrets: []string{user, "/team/data/deleted"}, command: exits}, exitNotFound, 1},
+		"another one has no fields":   {runRequest{secrets: []string{user, "/team/text"}, command: exits}, exitServer, 1},
 		"two have the same variable":  {runRequest{secrets: []string{user, "PASSWORD=app/db#v"}, command: exits}, exitUsage, 1},
 		"it cannot be run":            {runRequest{secrets: []string{user}, command: []string{script}}, exitCannotRun, 1},
 		"there is no such command":    {runRequest{secrets: []string{user}, command: []string{"no-such-command"}}, exitNoCommand, 0},
@@ -85,6 +109,52 @@ func TestNoUserIsLeftOfACommand(t *testing.T) {
 		if got, want := d.gone(t), strings.Repeat("lease-1", c.made); got != want {
 			t.Errorf("%s: %q are revoked, want %q", name, got, want)
 		}
+	}
+}
+
+// All users that were made for a command go with it, and all its secrets are watched.
+func TestAllOfACommand(t *testing.T) {
+	d := &dispenser{}
+	inv, _, _ := cluster(t, d, &shelf{})
+	r := runRequest{secrets: []string{"A_=database/creds/app", "B_=/database/creds/app"}, command: []string{"sh", "-c", `test "$A_USERNAME" != "$B_USERNAME"`}}
+	if err := ends(t, func() error { return inv.run(r) }); err != nil || d.gone(t) != "lease-1 lease-2" {
+		t.Errorf("%v, and %q are revoked", err, d.gone(t))
+	}
+
+	file := filepath.Join(t.TempDir(), "both")
+	var watched atomic.Int32
+	s := &shelf{watched: func() error {
+		if watched.Add(1) == 2 {
+			if err := os.WriteFile(file, nil, 0o600); err != nil {
+				t.Error(err)
+			}
+		}
+		return refuse(codes.PermissionDenied, conclavev1.Reason_REASON_DENIED)
+	}}
+	s.put("swordfish")
+	inv, _, said := cluster(t, &dispenser{}, s)
+	r = runRequest{secrets: []string{"A_=app/db", "B_=app/mail"}, command: []string{"sh", "-c", "until test -e " + file + "; do :; done"}, watch: true, signal: "HUP"}
+	if err := ends(t, func() error { return inv.run(r) }); err != nil || watched.Load() != 2 {
+		t.Errorf("%v, %d are watched, and it said %q", err, watched.Load(), said)
+	}
+}
+
+// A command whose user of a database ends starts again with another one, by itself.
+func TestUsersAreKeptWhileACommandRuns(t *testing.T) {
+	d := &dispenser{lives: []time.Duration{100 * time.Millisecond}}
+	inv, _, said := cluster(t, d, &shelf{})
+	r := runRequest{secrets: []string{"database/creds/app"}, command: []string{"sh", "-c", `test "$USERNAME" = user-1 && exec sleep 60; exit 7`}}
+	if err := ends(t, func() error { return inv.run(r) }); exitCode(err) != 7 || d.gone(t) != "lease-1 lease-2" {
+		t.Errorf("%v, revoked are %q, and it said %q", err, d.gone(t), said)
+	}
+}
+
+// Of a password that others rotate, the times become no variables. Secrets that only lie at such a path have all their fields.
+func TestSecretsNamedLikeRotatedOnes(t *testing.T) {
+	inv, _, _ := cluster(t, &dispenser{}, &shelf{})
+	r := runRequest{secrets: []string{"/team/static-creds/ann"}, command: []string{"sh", "-c", `test "$PASSWORD $PIN" = "p 1"`}, mask: true}
+	if err := ends(t, func() error { return inv.run(r) }); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -112,6 +182,15 @@ func TestRunOfAProject(t *testing.T) {
 	if err := ends(t, func() error { return inv.run(r) }); exitCode(err) != exitUsage {
 		t.Errorf("with --prefix: %v", err)
 	}
+	gone := t.TempDir()
+	t.Chdir(gone)
+	if err := os.Remove(gone); err != nil {
+		t.Fatal(err)
+	}
+	r.prefix = ""
+	if err := ends(t, func() error { return inv.run(r) }); exitCode(err) != exitServer {
+		t.Errorf("in a folder that is gone: %v", err)
+	}
 }
 
 // With --offline, a command that was started once starts without a network, as long as the copy serves.
@@ -123,13 +202,17 @@ func TestRunOffline(t *testing.T) {
 	if err := ends(t, func() error { return inv.run(r) }); err != nil || out.String() != "good\n" || said.Len() > 0 {
 		t.Fatalf("%v, it printed %q and said %q", err, out, said)
 	}
-	inv.addresses = []string{"127.0.0.1:1"}
+	inv.addresses = []string{nobody(t)}
 	inv.timeout = 200 * time.Millisecond
 	out.Reset()
 	if err := ends(t, func() error { return inv.run(r) }); err != nil || out.String() != "good\n" || !strings.Contains(said.String(), "these secrets are a copy of") {
 		t.Errorf("without a network: %v, it printed %q and said %q", err, out, said)
 	}
-	r.offline, r.watch = 0, false
+	r.secrets = []string{"app/mail"}
+	if err := ends(t, func() error { return inv.run(r) }); exitCode(err) != exitServer || !strings.Contains(fmt.Sprint(err), "the copy of --offline does not serve") {
+		t.Errorf("without a network, and other secrets: %v", err)
+	}
+	r.offline = 0
 	if err := ends(t, func() error { return inv.run(r) }); exitCode(err) != exitServer {
 		t.Errorf("without --offline: %v", err)
 	}

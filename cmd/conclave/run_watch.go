@@ -26,6 +26,7 @@ type secretsOfRun struct {
 	onChange  syscall.Signal // 0: start again
 	masker    *masker        // nil: the output stays as it is
 	stash     *stash         // nil: there is no copy
+	patience  time.Duration  // between attempts that fail
 
 	mu    sync.Mutex // guards what follows
 	found map[string]fetched
@@ -93,14 +94,13 @@ func (s *secretsOfRun) update() error {
 
 // watchOver runs the command beside us until it ends.
 func (s *secretsOfRun) watchOver(program string, argv []string) error {
-	ctx, over := context.WithCancel(context.Background())
 	restarts := make(chan restart)
 	running := &child{program: program, argv: argv, restarts: restarts, environment: s.environment, grace: restartGrace}
 	finish, err := running.outputs(s.inv, s.masker)
 	if err != nil {
-		over()
 		return err
 	}
+	ctx, over := context.WithCancel(context.Background())
 	var keepers sync.WaitGroup
 	for path, f := range maps.Clone(s.found) { // keepers change it
 		if f.lease != "" {
@@ -119,30 +119,42 @@ func (s *secretsOfRun) watchOver(program string, argv []string) error {
 	if err != nil {
 		return err
 	}
-	s.revokeAll()
+	s.leave()
 	return running.endLike(status)
 }
 
 // keepUp renews a lease, and replaces it before it ends.
 func (s *secretsOfRun) keepUp(ctx context.Context, path string, f fetched, restarts chan<- restart) {
+	var ends time.Time
+	short := false // the last one that was made ends with it
 	for {
-		ends := s.keep(ctx, path, f)
+		if !short {
+			ends = s.keep(ctx, path, f)
+		}
 		next, err := s.replace(ctx, path)
 		for told := false; err != nil && ctx.Err() == nil; next, err = s.replace(ctx, path) {
 			if !told {
 				tell(s.inv.err, "warning", fmt.Sprintf("replacing %s before it ends: %v; the command goes on, and this is tried again", path, err))
 			}
 			told = true
-			wait(ctx, leasePatience)
+			wait(ctx, s.patience)
 		}
 		if ctx.Err() != nil {
 			return
 		}
 		if time.Now().Add(next.duration).Before(ends.Add(time.Second)) {
 			// Without this the command would start again and again, for ever shorter times.
-			tell(s.inv.err, "warning", fmt.Sprintf("%s ends in %v, with the token that it was made with; use a token that lives longer than the command", path, next.duration))
-			return
+			if !short {
+				tell(s.inv.err, "warning", fmt.Sprintf("%s ends in %v, with the token that it was made with; have the command log in by itself with --login, or use a token that lives longer than the command", path, next.duration))
+			}
+			if !s.inv.replaceable() {
+				return
+			}
+			short = true
+			wait(ctx, s.patience)
+			continue
 		}
+		short = false
 		started := make(chan struct{})
 		select {
 		case restarts <- restart{started: func() { close(started) }}:
@@ -162,9 +174,6 @@ func (s *secretsOfRun) keepUp(ctx context.Context, path string, f fetched, resta
 
 // replace reads one secret anew. If the command cannot use it, everything stays as it was.
 func (s *secretsOfRun) replace(ctx context.Context, path string) (fetched, error) {
-	if ctx.Err() != nil {
-		return fetched{}, ctx.Err()
-	}
 	next := fetchOne(ctx, s.c, s.front, path)
 	s.mu.Lock()
 	s.hold(path, next)
@@ -179,6 +188,12 @@ func (s *secretsOfRun) replace(ctx context.Context, path string) (fetched, error
 		s.revoke(next.lease)
 	}
 	return next, err
+}
+
+// leave ends all that was made for the command.
+func (s *secretsOfRun) leave() {
+	s.revokeAll()
+	s.inv.logOut(s.c)
 }
 
 // revokeAll ends all leases that are left.
@@ -204,6 +219,9 @@ func (s *secretsOfRun) revoke(id string) {
 	path := s.held[id]
 	delete(s.held, id)
 	s.mu.Unlock()
+	if errors.Is(err, client.ErrDenied) && s.inv.logsInItself() {
+		return // few programs may do that. It ends with its token, which the command revokes itself or leaves to its short life
+	}
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		tell(s.inv.err, "warning", fmt.Sprintf("revoking %s: %v; it ends by itself when its time is over", path, err))
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -31,7 +32,9 @@ type dispenser struct {
 	lives   []time.Duration // of the leases, one after the other; then an hour
 	renewed []any           // what comes of renewals, one after the other: the time that is left, or an error; then nobody finds the lease
 	asked   int             // for renewals
-	broken  int             // the number of the user that comes without a password
+	at      []time.Time     // of each
+	refusal error           // of revocations
+	broken  []int           // the numbers of the users that come without a password
 	made    int
 	revoked map[string]int // how often, by lease
 	changed chan struct{}  // has room for one; something was revoked
@@ -40,6 +43,9 @@ type dispenser struct {
 func (d *dispenser) CallOnce(_ context.Context, r *conclavev1.CallPathRequest) (*conclavev1.CallPathResponse, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if r.GetPath() == "sys/leases/renew" {
+		d.at = append(d.at, time.Now())
+	}
 	if r.GetPath() == "sys/leases/renew" && len(d.renewed) > d.asked {
 		d.asked++
 		switch next := d.renewed[d.asked-1].(type) {
@@ -48,6 +54,17 @@ func (d *dispenser) CallOnce(_ context.Context, r *conclavev1.CallPathRequest) (
 		case error:
 			return nil, next
 		}
+	}
+	if r.GetPath() == "auth/token/lookup-self" {
+		return &conclavev1.CallPathResponse{Data: []byte(`{"ttl": 0, "expire_time": null}`)}, nil
+	}
+	switch r.GetPath() {
+	case "team/data/deleted":
+		return &conclavev1.CallPathResponse{MountType: "kv", Missing: true, Data: []byte(`{"data": null, "metadata": {"version": 2}}`)}, nil
+	case "team/static-creds/ann":
+		return &conclavev1.CallPathResponse{MountType: "kv", Data: []byte(`{"password": "p", "pin": "1"}`)}, nil
+	case "team/text":
+		return &conclavev1.CallPathResponse{Data: []byte(`"text"`)}, nil
 	}
 	if r.GetPath() != "database/creds/app" {
 		return nil, refuse(codes.NotFound, conclavev1.Reason_REASON_NOT_FOUND)
@@ -58,7 +75,7 @@ func (d *dispenser) CallOnce(_ context.Context, r *conclavev1.CallPathRequest) (
 	}
 	d.made++
 	data := fmt.Sprintf(`{"username": "user-%d", "password": "password-%d"}`, d.made, d.made)
-	if d.made == d.broken {
+	if slices.Contains(d.broken, d.made) {
 		data = fmt.Sprintf(`{"username": "user-%d"}`, d.made)
 	}
 	return &conclavev1.CallPathResponse{LeaseId: fmt.Sprint("lease-", d.made), LeaseDuration: durationpb.New(life), Data: []byte(data), MountType: "database"}, nil
@@ -72,7 +89,7 @@ func (d *dispenser) Revoke(_ context.Context, r *conclavev1.RevokeLeaseRequest) 
 	case d.changed <- struct{}{}:
 	default:
 	}
-	return &conclavev1.RevokeLeaseResponse{}, nil
+	return &conclavev1.RevokeLeaseResponse{}, d.refusal
 }
 
 func refuse(code codes.Code, reason conclavev1.Reason) error {
@@ -209,7 +226,7 @@ func TestUsersMadeOnTheWayAreRevoked(t *testing.T) {
 
 // If the command cannot use what came, everything stays as it was, and what came is revoked at once.
 func TestUselessUsersAreRevoked(t *testing.T) {
-	d := &dispenser{broken: 2}
+	d := &dispenser{broken: []int{2}}
 	s, _ := d.running(t)
 	if _, err := s.replace(t.Context(), "database/creds/app"); err == nil {
 		t.Error("a user without a password is no error")
@@ -246,7 +263,7 @@ func TestLeasesAreRenewed(t *testing.T) {
 		if d.asked != c.asked || strings.Count(said.String(), "this is tried again") != c.said {
 			t.Errorf("%s: renewed %d times, want %d; it said %q", name, d.asked, c.asked, said)
 		}
-		if left := time.Until(ends); left > life*3/4 || !c.ended && left > life/4 {
+		if left := time.Until(ends); left > life*3/4 || !c.ended && left > life*2/5 {
 			t.Errorf("%s: it is replaced %v before its end", name, left)
 		}
 	}
@@ -262,5 +279,115 @@ func TestUsersThatEndWithTheirToken(t *testing.T) {
 	}
 	if s.revokeAll(); d.gone(t) != "lease-1 lease-2" {
 		t.Errorf("%q are revoked in the end", d.gone(t))
+	}
+}
+
+// A renewal waits until two thirds of the life are over, so that the token which the lease ends with has been renewed before. After a
+// failure there is a pause.
+func TestRenewalsWait(t *testing.T) {
+	const life = 120 * time.Millisecond
+	broken := refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
+	d := &dispenser{renewed: []any{life, broken, life / 10}}
+	s, _ := d.running(t)
+	begin := time.Now()
+	s.keep(t.Context(), "database/creds/app", fetched{lease: "lease-1", duration: life})
+	for i, least := range []time.Duration{life * 2 / 3, life * 2 / 3, life / 20} {
+		if i >= len(d.at) {
+			t.Fatalf("it is renewed %d times", len(d.at))
+		}
+		if got := d.at[i].Sub(begin); got < least-time.Millisecond {
+			t.Errorf("renewal %d comes after %v, want at least %v", i+1, got, least)
+		}
+		begin = d.at[i]
+	}
+}
+
+// While the next user cannot be made, or would end with the present one, the command goes on with the user that it has. It starts
+// again when there is a better one, and the old one is removed after that and not before.
+func TestUsersWaitForBetterOnes(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token") // somebody may put another one there
+	if err := os.WriteFile(file, []byte("t"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		lives  []time.Duration
+		broken []int
+		gone   string // when it starts again
+		says   string
+	}{
+		"it comes without a password": {[]time.Duration{30 * time.Millisecond}, []int{2, 3}, "lease-2 lease-3", "replacing database/creds/app before it ends"},
+		"it ends with its token":      {[]time.Duration{30 * time.Millisecond, 10 * time.Millisecond, 10 * time.Millisecond}, nil, "", "with the token that it was made with"},
+	} {
+		d := &dispenser{lives: c.lives, broken: c.broken}
+		s, said := d.running(t)
+		s.inv.tokenFile = file
+		ctx, over := context.WithCancel(t.Context())
+		restarts, ended := make(chan restart), make(chan struct{})
+		go func() {
+			defer close(ended)
+			s.keepUp(ctx, "database/creds/app", s.found["database/creds/app"], restarts)
+		}()
+		var next restart
+		select {
+		case next = <-restarts:
+		case <-time.After(20 * time.Second):
+			t.Fatalf("%s: it never starts again", name)
+		}
+		last := len(c.lives) + len(c.broken) + 1
+		if got := d.gone(t); got != c.gone || url(s) != fmt.Sprintf("postgres://user-%d:password-%d@db/shop", last, last) {
+			t.Errorf("%s: it starts again with %s, and %q are revoked, want %q", name, url(s), got, c.gone)
+		}
+		select {
+		case <-d.changed: // of before
+		default:
+		}
+		next.started()
+		<-d.changed
+		over()
+		<-ended
+		if got := d.gone(t); !strings.Contains(got, "lease-1") || strings.Contains(got, fmt.Sprint("lease-", last)) {
+			t.Errorf("%s: after that %q are revoked", name, got)
+		}
+		if got := said.String(); strings.Count(got, c.says) != 1 {
+			t.Errorf("%s: it said %q", name, got)
+		}
+	}
+}
+
+// A user that cannot be removed at the end of a command is told, unless it is gone already, or ends with a token that the command has
+// got for itself.
+func TestRevocationsThatFail(t *testing.T) {
+	for name, c := range map[string]struct {
+		code   codes.Code
+		reason conclavev1.Reason
+		own    bool
+		told   bool
+	}{
+		"it is gone":                    {codes.NotFound, conclavev1.Reason_REASON_NOT_FOUND, false, false},
+		"a person may not":              {codes.PermissionDenied, conclavev1.Reason_REASON_DENIED, false, true},
+		"a program may not":             {codes.PermissionDenied, conclavev1.Reason_REASON_DENIED, true, false},
+		"it cannot be done":             {codes.InvalidArgument, conclavev1.Reason_REASON_INVALID, false, true},
+		"it cannot be done for a login": {codes.InvalidArgument, conclavev1.Reason_REASON_INVALID, true, true},
+	} {
+		d := &dispenser{refusal: refuse(c.code, c.reason)}
+		s, said := d.running(t)
+		if c.own {
+			s.inv.ownLogin = ownLogin{allowed: true, words: "approle"}
+		}
+		s.revokeAll()
+		if got := said.String(); strings.Contains(got, "revoking database/creds/app: ") != c.told || !c.told && got != "" || len(s.held) > 0 {
+			t.Errorf("%s: it said %q, and %v are held", name, got, s.held)
+		}
+	}
+}
+
+// When no node can renew a user for long, it is replaced while there is time, and not asked about without an end.
+func TestLeasesThatNobodyCanRenew(t *testing.T) {
+	broken := refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
+	d := &dispenser{renewed: slices.Repeat([]any{broken}, 100)}
+	s, said := d.running(t)
+	s.keep(t.Context(), "database/creds/app", fetched{lease: "lease-1", duration: 100 * time.Millisecond})
+	if d.asked > 20 || strings.Count(said.String(), "this is tried again") != 1 {
+		t.Errorf("it is asked for %d times, and it said %q", d.asked, said)
 	}
 }

@@ -38,8 +38,8 @@ const scanManual = `Find secrets that lie where they should not, and say how muc
 
 PATH is a repository, a folder or a file; without it, the folder that you are in. URL is a
 repository to clone first. Of a repository it reads the working tree, what is staged, and all
-history, also that of stashes and of commits that no branch has any more. A folder with the name of a
-command below is ./NAME.
+history with its messages, also that of stashes and of commits that no branch has any more. A folder
+with the name of a command below is ./NAME.
 
 It works without a cluster, and sends nothing to anybody. A secret is never shown: a finding
 has its first letters and a fingerprint, which is the same wherever the value lies.
@@ -112,7 +112,7 @@ func (inv *invocation) scanPath(r *scanRequest, c *scanChanges, path string) (er
 	if err := errors.Join(c.check(), r.adopt.check()); err != nil {
 		return err
 	}
-	if !c.asked() {
+	if !c.Staged { // people wait for a commit, and a push can bring the history of years
 		rules.ForMuch()
 	}
 	if isURL(path) {
@@ -131,7 +131,7 @@ func (inv *invocation) scanPath(r *scanRequest, c *scanChanges, path string) (er
 	}
 	r.adopt.root, r.part = path, c.asked()
 	err = inv.scan(r, func(ctx context.Context, set *rules.Set) (scan.Source, error) {
-		return c.open(ctx, inv.in, path, r.known.passes(set))
+		return inv.openSource(ctx, c, path, r.known.passes(set), set)
 	}, scan.Private)
 	if c.Staged && exitCode(err) == r.exitCode && r.exitCode != exitOK {
 		tell(inv.err, "", "Take the value out of the file before you commit. If it is no secret, write conclave:allow into a comment in its line.")
@@ -152,8 +152,7 @@ func (inv *invocation) scan(r *scanRequest, open func(context.Context, *rules.Se
 	if err != nil {
 		return err
 	}
-	dealtWith, err := r.known.load()
-	if err != nil {
+	if err := inv.loadKnown(&r.known); err != nil {
 		return err
 	}
 	key, err := inv.scanKey()
@@ -171,18 +170,21 @@ func (inv *invocation) scan(r *scanRequest, open func(context.Context, *rules.Se
 	}
 	began := time.Now()
 	progress := inv.showScan()
-	s := &scan.Scanner{Rules: set, Key: key, Seen: seen, Known: dealtWith, Progress: progress.show}
-	result, err := s.Run(ctx, source)
+	s := &scan.Scanner{Rules: set, Key: key, Seen: seen, Known: r.known.has, Progress: progress.show}
+	result, err := runScan(ctx, s, source)
 	progress.end()
 	if err != nil {
 		return explainScan(ctx, err)
 	}
-	if r.known.update {
-		return inv.updateBaseline(r, result)
+	if left := set.LeftOut(); left != nil {
+		result.Skipped = append(result.Skipped, *left)
 	}
 	if r.store {
 		inv.askStore(ctx, result)
 		s.Judge(result)
+	}
+	if r.known.update {
+		return inv.updateBaseline(r, result)
 	}
 	var unreported error // the findings are shown all the same
 	if r.report {
@@ -192,13 +194,44 @@ func (inv *invocation) scan(r *scanRequest, open func(context.Context, *rules.Se
 		stop() // Ctrl-C ends the question whether to go on
 		return inv.adopt(r, result)
 	}
-	if err := cmp.Or(inv.renderScan(r, result), unreported); err != nil {
+	if err := inv.renderScan(r, result); err != nil {
 		return err
+	}
+	inv.tellKnown(&r.known, result, r.part)
+	if unreported != nil {
+		return unreported
 	}
 	if len(result.Findings) > 0 && r.exitCode != exitOK {
 		return exitWith(r.exitCode)
 	}
 	return nil
+}
+
+// patience is how long an interrupted scan may take to end. It can wait for a pipe into which nobody writes.
+const patience = 2 * time.Second
+
+// runScan runs a scan, and leaves it behind if it does not end after an interruption.
+func runScan(ctx context.Context, s *scan.Scanner, source scan.Source) (*scan.Result, error) {
+	type ended struct {
+		result *scan.Result
+		err    error
+	}
+	end := make(chan ended, 1)
+	go func() {
+		result, err := s.Run(ctx, source)
+		end <- ended{result, err}
+	}()
+	var late <-chan time.Time // nil: nobody has interrupted it
+	for interrupted := ctx.Done(); ; {
+		select {
+		case e := <-end:
+			return e.result, e.err
+		case <-interrupted:
+			interrupted, late = nil, time.After(patience)
+		case <-late:
+			return nil, context.Cause(ctx)
+		}
+	}
 }
 
 func explainScan(ctx context.Context, err error) error {

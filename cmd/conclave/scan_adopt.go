@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,10 +18,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/outfile"
+	"github.com/conclave-secrets/conclave/internal/pattern"
 	"github.com/conclave-secrets/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/reference"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/adopt"
+	"github.com/conclave-secrets/conclave/scan/known"
 )
 
 // scanAdopt says that what a scan finds moves into the store.
@@ -58,7 +62,7 @@ func (a *scanAdopt) check() error {
 // wants tells whether a finding should be moved: one that was named, or all that are neither guesses nor made up for tests.
 func (a *scanAdopt) wants(f *scan.Finding) bool {
 	if len(a.ids) == 0 {
-		return f.Sure != scan.Low && !f.AmongTests() || f.Store.Known()
+		return (f.Sure != scan.Low || adopt.IsSettings(f.Place.Path)) && !f.AmongTests() || f.Store.Known()
 	}
 	return slices.ContainsFunc(a.ids, func(id string) bool { return strings.HasPrefix(f.ID, id) })
 }
@@ -74,9 +78,7 @@ func (inv *invocation) adopt(r *scanRequest, result *scan.Result) error {
 		root = filepath.Dir(root)
 	}
 	findings := slices.DeleteFunc(slices.Clone(result.Findings), func(f *scan.Finding) bool { return !a.wants(f) })
-	plan, err := adopt.New(findings, adopt.Place{Mount: inv.mount, Into: cmp.Or(a.into, filepath.Base(root))}, func(path string) ([]byte, error) {
-		return os.ReadFile(filepath.Join(root, filepath.FromSlash(path)))
-	})
+	plan, err := inv.planAdoption(a, root, findings)
 	if err != nil {
 		return err
 	}
@@ -91,6 +93,9 @@ func (inv *invocation) adopt(r *scanRequest, result *scan.Result) error {
 		return err
 	}
 	if len(plan.Moves) == 0 {
+		if slices.ContainsFunc(plan.Left, func(l adopt.Left) bool { return l.Conflict }) {
+			return &failure{exitConflict, errors.New("nothing was moved"), "See above what the project file says already."}
+		}
 		tell(inv.err, "", "There is nothing to move.")
 		return nil
 	}
@@ -104,8 +109,7 @@ func (inv *invocation) adopt(r *scanRequest, result *scan.Result) error {
 		return err
 	}
 	for _, path := range slices.Sorted(maps.Keys(files)) {
-		file, _ := inPlace(path, 0o644)
-		if err := file.replace(files[path]); err != nil {
+		if err := outfile.Rewrite(path, files[path], 0o644); err != nil {
 			return fmt.Errorf("the values are in the store, and %s still has some: %w", path, err)
 		}
 	}
@@ -115,6 +119,59 @@ func (inv *invocation) adopt(r *scanRequest, result *scan.Result) error {
 	inv.tellAdopted(plan)
 	return nil
 }
+
+// planAdoption plans the moves. It asks the store which fields are taken, unless nothing is going to change.
+func (inv *invocation) planAdoption(a *scanAdopt, root string, findings []*scan.Finding) (plan *adopt.Plan, err error) {
+	to := adopt.Place{Mount: inv.mount, Into: cmp.Or(a.into, filepath.Base(root)), Compose: composeFiles(root, findings)}
+	if to.Project, err = os.ReadFile(filepath.Join(root, project.Name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	read := func(path string) ([]byte, error) { return os.ReadFile(filepath.Join(root, filepath.FromSlash(path))) }
+	if a.dry || len(findings) == 0 {
+		return adopt.New(findings, to, read)
+	}
+	return plan, inv.withCluster(func(ctx context.Context, c *client.Client) error {
+		known := map[string]client.Data{}
+		var failed error
+		to.Other = func(path, field string, value []byte) bool {
+			data, asked := known[path]
+			if !asked && failed == nil {
+				secret, err := c.Secrets.Get(ctx, path, client.GetOptions{Consistency: client.Linearizable()})
+				if err != nil && !errors.Is(err, client.ErrNotFound) {
+					failed = err
+				}
+				data, known[path] = secret.Data, secret.Data
+			}
+			old, there := data[field]
+			return there && !bytes.Equal(old.Reveal(), value)
+		}
+		plan, err = adopt.New(findings, to, read)
+		return cmp.Or(failed, err)
+	})
+}
+
+// composeFiles returns the files of docker compose that may name the files of findings: those beside them and above.
+func composeFiles(root string, findings []*scan.Finding) []string {
+	var all []string
+	seen := map[string]bool{}
+	for _, f := range findings {
+		if !adopt.IsSettings(f.Place.Path) {
+			continue
+		}
+		for folder := path.Dir(f.Place.Path); !seen[folder]; folder = path.Dir(folder) {
+			seen[folder] = true
+			entries, _ := os.ReadDir(filepath.Join(root, filepath.FromSlash(folder))) // the scan has just read it
+			for _, e := range entries {
+				if e.Type().IsRegular() && composeFile.MatchString(e.Name()) {
+					all = append(all, path.Join(folder, e.Name()))
+				}
+			}
+		}
+	}
+	return all
+}
+
+var composeFile = pattern.New(`(?i)compose[^/]*\.ya?ml$`)
 
 // tellDoubtful names the findings that may be no secrets, with what it takes to move them all the same.
 func (inv *invocation) tellDoubtful(findings []*scan.Finding, a *scanAdopt) {
@@ -129,20 +186,21 @@ func (inv *invocation) tellDoubtful(findings []*scan.Finding, a *scanAdopt) {
 	}
 }
 
-// noteMoved adds what has left its files to the baseline, because the history of a repository still has it.
+// noteMoved adds what has left its files to the baseline, because the history of a repository still has it. These
+// entries stay open until the values were replaced.
 func (k *scanKnown) noteMoved(plan *adopt.Plan) error {
 	var moved []*scan.Finding
 	to := map[*scan.Finding]string{}
 	for _, m := range plan.Moves {
 		if !m.Stays {
 			moved = append(moved, m.Finding)
-			to[m.Finding] = "moved to " + m.To.String()
+			to[m.Finding] = known.Moved + m.To.String()
 		}
 	}
 	if len(moved) == 0 {
 		return nil
 	}
-	_, err := k.add(moved, func(f *scan.Finding) string { return to[f] })
+	_, _, err := k.add(moved, func(f *scan.Finding) string { return to[f] })
 	return err
 }
 
@@ -262,6 +320,9 @@ func (inv *invocation) tellAdopted(plan *adopt.Plan) {
 			command += " --env " + shellWord(e)
 		}
 		tell(inv.err, "", "Start the program with '"+command+" -- COMMAND', which sets "+strings.Join(variables[e], ", ")+".")
+	}
+	if plan.Containers {
+		tell(inv.err, "", "Containers get them as before if docker compose is started like this: conclave run -- docker compose up")
 	}
 	for _, t := range templates {
 		tell(inv.err, "", fmt.Sprintf("%s is a template now: 'conclave inject -i %s -o FILE' fills it in.", printable(t), shellWord(t)))

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/folder"
 	"github.com/conclave-secrets/conclave/scan/git"
+	"github.com/conclave-secrets/conclave/scan/rules"
 )
 
 // scanChanges says that only what is new in a repository is scanned.
@@ -42,50 +43,91 @@ func (c *scanChanges) check() error {
 	return nil
 }
 
-// open returns the source for a path: a repository or what is new in it, a folder, or a file.
-func (c *scanChanges) open(ctx context.Context, in io.Reader, path string, passes func(string) bool) (scan.Source, error) {
+// openSource returns the source for a path: a repository, a folder of one or what is new in one, another folder, or a file.
+func (inv *invocation) openSource(ctx context.Context, c *scanChanges, path string, passes func(string) bool, set *rules.Set) (scan.Source, error) {
 	repository, err := git.Find(ctx, path)
 	if err != nil {
 		return nil, err
 	}
-	if !c.asked() {
-		if repository == nil || !repository.RootedAt(path) {
-			return &folder.Source{Root: path, Passes: passes}, nil
+	if c.asked() {
+		if repository == nil {
+			return nil, usageError("Go into a repository, or name one.", "%s is in no git repository", path)
 		}
-		return &git.Source{Repository: repository, Address: repository.Address(ctx), Passes: passes}, nil
+		return inv.openChanges(ctx, c, &git.Changes{Repository: repository, Address: repository.Address(ctx), Staged: c.Staged, Passes: passes, Rules: set})
 	}
-	if repository == nil {
-		return nil, usageError("Go into a repository, or name one.", "%s is in no git repository", path)
-	}
-	changes := &git.Changes{Repository: repository, Address: repository.Address(ctx), Staged: c.Staged, Passes: passes}
 	switch {
+	case repository == nil:
+		source := &folder.Source{Root: path, Passes: passes}
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+			if top, _ := workingTree(filepath.Dir(path)); top != "" {
+				return &versioned{source}, nil
+			}
+		}
+		return source, nil
+	case repository.Root == "" && !repository.RootedAt(path):
+		return &folder.Source{Root: path, Passes: passes}, nil
+	case !repository.RootedAt(path):
+		return &git.Source{Repository: repository, Part: path, Passes: passes, Rules: set}, nil
+	}
+	return &git.Source{Repository: repository, Address: repository.Address(ctx), Passes: passes, Rules: set}, nil
+}
+
+// versioned is a single file of a repository. It says that only the file as it is now is read.
+type versioned struct{ *folder.Source }
+
+func (s *versioned) Read(ctx context.Context, out scan.Out) error {
+	out.Skip("the history of "+scan.Path(filepath.Base(s.Root)), "to have it read, name the folder of the file")
+	return s.Source.Read(ctx, out)
+}
+
+// openChanges completes the source for what is new in a repository.
+func (inv *invocation) openChanges(ctx context.Context, c *scanChanges, changes *git.Changes) (scan.Source, error) {
+	switch {
+	case c.Staged:
+		return changes, changes.Merged(ctx)
 	case c.received:
-		changes.Within, err = received(in)
-	case strings.Contains(c.since, ".."):
-		changes.Within = []string{c.since, "--"}
-	case c.since != "":
-		changes.Within = []string{c.since + "..HEAD", "--"}
+		pushed, err := received(inv.in)
+		if err != nil {
+			return nil, err
+		}
+		return changes, changes.Received(ctx, pushed)
+	}
+	note, err := changes.Since(ctx, c.since, inv.pipelineBranch())
+	if note != "" {
+		tell(inv.err, "", note)
+	}
+	if err == nil && changes.First {
+		return &git.Source{Repository: changes.Repository, Address: changes.Address, Passes: changes.Passes, Rules: changes.Rules}, nil
 	}
 	return changes, err
 }
 
-// received reads what git tells a pre-receive hook: "OLD NEW REF" for each branch that is pushed.
-func received(in io.Reader) ([]string, error) {
-	var within []string
+// pipelineBranch is the branch or the tag for which a pipeline of GitHub, Gitea or GitLab runs, as git names it; "": it
+// runs in none.
+func (inv *invocation) pipelineBranch() string {
+	if ref, _ := inv.env("GITHUB_REF"); ref != "" {
+		return ref
+	}
+	for _, v := range []struct{ variable, before string }{{"CI_COMMIT_TAG", "refs/tags/"}, {"CI_COMMIT_BRANCH", "refs/heads/"}} {
+		if name, _ := inv.env(v.variable); name != "" {
+			return v.before + name
+		}
+	}
+	return ""
+}
+
+// received reads what git tells a pre-receive hook: "OLD NEW REF" for each branch and tag that is pushed.
+func received(in io.Reader) ([]git.Push, error) {
+	var all []git.Push
 	lines := bufio.NewScanner(in)
 	for lines.Scan() {
 		fields := strings.Fields(lines.Text())
-		if len(fields) != 3 || !commitName.MatchString(fields[1]) {
+		if len(fields) != 3 || !commitName.MatchString(fields[0]) || !commitName.MatchString(fields[1]) {
 			return nil, usageError("It is for the pre-receive hook, which 'conclave scan install-hook --pre-receive' installs.", "--received reads lines of OLD NEW REF")
 		}
-		if strings.Trim(fields[1], "0") != "" { // a branch is not removed
-			within = append(within, fields[1])
-		}
+		all = append(all, git.Push{Old: fields[0], New: fields[1], Ref: fields[2]})
 	}
-	if len(within) == 0 {
-		return []string{"--no-walk", "--max-count=0", "HEAD"}, lines.Err()
-	}
-	return append(within, "--not", "--all"), lines.Err()
+	return all, lines.Err()
 }
 
 var commitName = pattern.New(`^[0-9a-f]{40,64}$`)

@@ -8,10 +8,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/internal/outfile"
 	"github.com/conclave-secrets/conclave/scan/git"
 )
 
@@ -50,27 +52,53 @@ func (inv *invocation) installHook(receive bool) error {
 		return err
 	}
 	line = shellWord(ownPath()) + " " + line
+	// husky has git look in a folder that it writes anew, and starts from there what lies above it.
+	if filepath.Base(hooks) == "_" {
+		hooks = filepath.Dir(hooks)
+	}
 	path := filepath.Join(hooks, name)
 	text, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return err
-	case strings.Contains(string(text), " "+strings.SplitN(line, " ", 2)[1]):
-		tell(inv.err, "", path+" scans already.")
-		return nil
+	case scansAlready(string(text), line[strings.LastIndex(line, " scan "):]):
+		return inv.mendHook(path)
 	default:
 		return &failure{exitConflict, fmt.Errorf("%s exists already", path), "Add this line to it: " + line + " || exit 1"}
 	}
 	if err := os.MkdirAll(hooks, 0o755); err != nil {
 		return err
 	}
-	hook := target{path: path, mode: 0o755, uid: -1, gid: -1}
-	if err := hook.replace([]byte("#!/bin/sh\nexec " + line + "\n")); err != nil {
+	if err := outfile.Rewrite(path, []byte("#!/bin/sh\nexec "+line+"\n"), 0o755); err != nil {
 		return err
 	}
 	tell(inv.err, "", "Installed "+path+".")
 	return nil
+}
+
+// scansAlready tells whether a hook has a command, and not only in a comment.
+func scansAlready(hook, command string) bool {
+	for line := range strings.Lines(hook) {
+		if line, _, _ = strings.Cut(line, "#"); strings.Contains(line, command) {
+			return true
+		}
+	}
+	return false
+}
+
+// mendHook makes a hook that scans executable. Git passes over one that is not.
+func (inv *invocation) mendHook(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	if info.Mode()&0o111 != 0 || runtime.GOOS == "windows" {
+		tell(inv.err, "", path+" scans already.")
+		return nil
+	}
+	tell(inv.err, "", path+" scans already. It was not executable, so git did not start it; it is now.")
+	return os.Chmod(path, info.Mode().Perm()|0o111)
 }
 
 // ownPath is how a shell starts this program: by its name if that finds it.

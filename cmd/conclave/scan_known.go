@@ -6,10 +6,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/internal/outfile"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/known"
 	"github.com/conclave-secrets/conclave/scan/rules"
@@ -20,6 +23,9 @@ type scanKnown struct {
 	files  []string
 	update bool
 	root   string // of what is scanned, where baselines and ignore files may be; "": nowhere
+
+	own, whole *known.Set // of what is scanned, and of the repository around it. whole is nil if that is the same.
+	below      string     // the path from there
 }
 
 func (k *scanKnown) addFlags(cmd *cobra.Command) {
@@ -76,46 +82,67 @@ func (k *scanKnown) ownRules() string {
 	return ""
 }
 
-// load returns what tells whether a finding is to be left out. Of a part of a repository, the files at its top count, too.
-func (k *scanKnown) load() (func(*scan.Finding) bool, error) {
-	if k.root == "" {
-		own, err := k.read(k.files)
-		return own.Has, err
+// load reads what tells whether a finding is to be left out. Of a part of a repository, the files at its top count, too.
+func (inv *invocation) loadKnown(k *scanKnown) error {
+	folder := ""
+	if k.root != "" {
+		folder = k.folder()
 	}
-	folder := k.folder()
-	own, err := k.read(append(k.files[:len(k.files):len(k.files)], filesIn(folder)...))
-	if err != nil {
-		return nil, err
+	var err error
+	if k.own, err = inv.readKnown(k, folder); err != nil || folder == "" {
+		return err
 	}
 	top, below := workingTree(folder)
 	if below == "" || below == "." {
-		return own.Has, nil
+		return nil
 	}
-	whole, err := k.read(append(k.files[:len(k.files):len(k.files)], filesIn(top)...))
-	if err != nil {
-		return nil, err
+	k.below = below
+	k.whole, err = inv.readKnown(k, top)
+	return err
+}
+
+// has tells whether somebody has dealt with a finding.
+func (k *scanKnown) has(f *scan.Finding) bool {
+	return k.own.Has(f) || k.whole != nil && k.whole.Has(k.fromTop(f))
+}
+
+// moved tells whether the value of a finding has moved into the store and may still be valid.
+func (k *scanKnown) moved(f *scan.Finding) bool {
+	return k.own.Moved(f) || k.whole != nil && k.whole.Moved(k.fromTop(f))
+}
+
+// fromTop returns a finding as a scan of the whole repository names it.
+func (k *scanKnown) fromTop(f *scan.Finding) *scan.Finding {
+	named := *f
+	if f.Place.Path != "" {
+		named.Place.Path = k.below + "/" + f.Place.Path
 	}
-	return func(f *scan.Finding) bool {
-		fromTop := *f
-		fromTop.Place.Path = below + "/" + f.Place.Path
-		return own.Has(f) || whole.Has(&fromTop)
-	}, nil
+	return &named
 }
 
 // filesIn returns the files with findings to leave out that a folder has.
 func filesIn(folder string) []string {
 	var all []string
 	for _, name := range append([]string{known.FileName}, known.IgnoreFiles...) {
-		if _, err := os.Stat(filepath.Join(folder, name)); err == nil {
+		if info, err := os.Stat(filepath.Join(folder, name)); err == nil && info.Mode().IsRegular() {
 			all = append(all, filepath.Join(folder, name))
 		}
 	}
 	return all
 }
 
-func (k *scanKnown) read(files []string) (*known.Set, error) {
+// readKnown reads the files that flags name, and those of a folder; "": of none.
+func (inv *invocation) readKnown(k *scanKnown, folder string) (*known.Set, error) {
 	all := known.NewSet(time.Now())
-	for _, file := range files {
+	files := slices.Clone(k.files)
+	if folder != "" {
+		files = append(files, filesIn(folder)...)
+		all.There = func(path string) bool {
+			_, err := os.Lstat(filepath.Join(folder, filepath.FromSlash(path)))
+			return err == nil
+		}
+	}
+	for i, file := range files {
 		text, err := os.ReadFile(file)
 		if errors.Is(err, fs.ErrNotExist) && k.update {
 			continue // it is about to be made
@@ -123,8 +150,19 @@ func (k *scanKnown) read(files []string) (*known.Set, error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, &failure{exitUsage, fmt.Errorf("reading the baseline %s: %w", file, err), "Check the name, or make one with --update-baseline."}
 		}
+		all.Odd = nil
 		if err == nil {
 			err = all.Add(text)
+		}
+		// Nobody has named an ignore file that lies in the folder, so whatever stands there must not end the scan.
+		if err != nil && i >= len(k.files) && slices.Contains(known.IgnoreFiles, filepath.Base(file)) {
+			if len(all.Odd) == 0 {
+				all.Odd = []string{err.Error()}
+			}
+			err = nil
+		}
+		if len(all.Odd) > 0 && err == nil {
+			tell(inv.err, "", fmt.Sprintf("%s: %s, so it leaves nothing out.%s", printable(file), all.Odd[0], more(len(all.Odd)-1, "line")))
 		}
 		if err != nil {
 			return nil, &failure{exitUsage, fmt.Errorf("reading the baseline %s: %w", file, err), "Mend the file, or remove it and make a new one with --update-baseline."}
@@ -133,17 +171,56 @@ func (k *scanKnown) read(files []string) (*known.Set, error) {
 	return all, nil
 }
 
-// updateBaseline adds the findings to the first baseline.
-func (inv *invocation) updateBaseline(r *scanRequest, result *scan.Result) error {
-	path, err := r.known.add(result.Findings, func(*scan.Finding) string { return "" })
-	if err == nil {
-		tell(inv.err, "", fmt.Sprintf("Added %s to %s. Later scans report what is new.", count(len(result.Findings), "finding"), path))
+// more says that there are more of what was named; "": there are none.
+func more(n int, what string) string {
+	if n == 0 {
+		return ""
 	}
-	return err
+	return " So it is with " + count(n, "more "+what) + "."
 }
 
-// add adds findings to the first baseline, each with a note for people, and returns its path.
-func (k *scanKnown) add(findings []*scan.Finding, note func(*scan.Finding) string) (path string, err error) {
+// tellKnown says what people would not expect of the files with known findings.
+func (inv *invocation) tellKnown(k *scanKnown, result *scan.Result, part bool) {
+	if len(k.files) > 0 && !part && len(result.All) > 0 && k.own.Idle() && (k.whole == nil || k.whole.Idle()) {
+		tell(inv.err, "warning", strings.Join(k.files, ", ")+" leaves out nothing: none of its findings is among those of this scan. Was it made in another folder?")
+	}
+	moved := 0
+	for _, f := range result.Findings {
+		if f.Store.State != scan.Dead && k.moved(f) {
+			moved++
+		}
+	}
+	if moved > 0 {
+		tell(inv.err, "", fmt.Sprintf("In %s the value moved into the store, and whoever has a copy of the history still has it. Replace it where it was issued. 'conclave scan --store' sees that, and with --update-baseline it tells later scans.", count(moved, "finding")))
+	}
+}
+
+// updateBaseline adds the findings to the first baseline, but for values that are in use as far as the store says.
+func (inv *invocation) updateBaseline(r *scanRequest, result *scan.Result) error {
+	dead := slices.DeleteFunc(slices.Clone(result.All), func(f *scan.Finding) bool { return f.Store.Lives() || r.known.has(f) && !r.known.moved(f) })
+	path, open, err := r.known.add(dead, func(*scan.Finding) string { return "" })
+	if err != nil {
+		return err
+	}
+	tell(inv.err, "", fmt.Sprintf("Added %s to %s. Later scans report what is new.", count(len(dead)-open, "finding"), path))
+	living := 0
+	for _, f := range result.All {
+		if f.Store.Lives() {
+			living++
+		}
+	}
+	if living > 0 {
+		tell(inv.err, "", fmt.Sprintf("Left out: %s whose value the store keeps, and which is valid. Replace it first.", count(living, "finding")))
+	}
+	if open > 0 {
+		tell(inv.err, "", fmt.Sprintf("Left out: %s whose value moved into the store and may still be valid. Replace it where it was issued; with --store, this command sees that.", count(open, "finding")))
+	}
+	return nil
+}
+
+// add adds findings to the first baseline, each with a note for people. It returns its path, and how many of them stay
+// open there.
+func (k *scanKnown) add(findings []*scan.Finding, note func(*scan.Finding) string) (path string, open int, err error) {
 	path = filepath.Join(k.folder(), known.FileName)
 	if len(k.files) > 0 {
 		path = k.files[0]
@@ -157,14 +234,15 @@ func (k *scanKnown) add(findings []*scan.Finding, note func(*scan.Finding) strin
 		baseline, err = known.Parse(text)
 	}
 	if err != nil {
-		return "", &failure{exitUsage, fmt.Errorf("reading the baseline %s: %w", path, err), "Only files of this program can be added to. Name another one with --baseline."}
+		return "", 0, &failure{exitUsage, fmt.Errorf("reading the baseline %s: %w", path, err), "Only files of this program can be added to. Name another one with --baseline."}
 	}
 	for _, f := range findings {
-		baseline.Add(f, note(f))
+		if !baseline.Add(f, note(f)) {
+			open++
+		}
 	}
 	if text, err = baseline.Text(); err != nil {
-		return "", err
+		return "", 0, err
 	}
-	file, _ := inPlace(path, 0o644)
-	return path, file.replace(text)
+	return path, open, outfile.Rewrite(path, text, 0o644)
 }

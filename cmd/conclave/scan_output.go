@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/internal/outfile"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/report"
 	"github.com/conclave-secrets/conclave/server"
@@ -28,12 +29,14 @@ var scanFormats = []string{formatTable, formatJSON, formatYAML, formatSARIF, for
 type scanOutput struct {
 	format string
 	file   string
+	all    bool
 }
 
 func (o *scanOutput) addFlags(cmd *cobra.Command) {
 	f := cmd.PersistentFlags()
 	f.StringVar(&o.format, "format", formatTable, "output as `FORMAT` "+strings.Join(scanFormats, ", "))
 	f.StringVar(&o.file, "output", "", "write the report into `FILE`, which only you can read")
+	f.BoolVar(&o.all, "all", false, "show in the table, too, what lies among tests, in manuals and in code of others, however much it is")
 	complete(cmd, "format", scanFormats...)
 }
 
@@ -66,19 +69,25 @@ func (inv *invocation) renderScan(r *scanRequest, result *scan.Result) error {
 	if slices.Contains([]string{formatSARIF, formatCSV, formatHTML}, to.format) {
 		err = r.output.write(to.out, result)
 	} else {
-		err = to.renderFindings(result)
+		err = to.renderFindings(result, r.output.all)
 	}
 	if err == nil && r.output.file != "" {
-		err = writeWhole(r.output.file, text.Bytes())
+		err = outfile.Write(r.output.file, text.Bytes())
 	}
 	if err != nil {
 		return err
 	}
 	inv.tellScan(result)
+	if r.part && r.output.format == formatSARIF {
+		tell(inv.err, "", "This report has only what is new. GitHub closes the alerts that the newest report lacks, so give it one of a whole scan.")
+	}
+	if _, left := scan.Shown(result.Findings, r.output.all); left > 0 && to.format == formatTable {
+		tell(inv.err, "", fmt.Sprintf("%s more among tests, in manuals and in code of others: --all shows them.", count(left, "secret")))
+	}
 	return nil
 }
 
-func (inv *invocation) renderFindings(result *scan.Result) error {
+func (inv *invocation) renderFindings(result *scan.Result, all bool) error {
 	return inv.render(result, func(w io.Writer) {
 		if len(result.Findings) == 0 {
 			return
@@ -91,8 +100,13 @@ func (inv *invocation) renderFindings(result *scan.Result) error {
 			row(w, cells...)
 		}
 		line("IN THE STORE", "RISK", "SCORE", "WHAT", "VALUE", "WHERE", "SINCE")
-		for _, f := range result.Findings {
-			line(storeCell(f.Store), f.Risk.Word, f.Risk.Score, f.Rule, f.Masked, placeCell(f.Place), since(f.Place))
+		shown, _ := scan.Shown(result.Findings, all)
+		for _, same := range shown {
+			f, where := same[0], placeCell(same[0].Place)
+			if more := len(same) - 1; more > 0 {
+				where += " and " + count(more, "other file")
+			}
+			line(storeCell(f.Store), f.Risk.Word, f.Risk.Score, f.Rule, f.Masked, where, since(f.Place))
 		}
 	})
 }
@@ -100,14 +114,10 @@ func (inv *invocation) renderFindings(result *scan.Result) error {
 // tellScan says what was found in all, and what was not scanned.
 func (inv *invocation) tellScan(result *scan.Result) {
 	for _, s := range result.Skipped {
-		what := s.What
-		if s.Times > 1 {
-			what = fmt.Sprintf("%d files, such as %s", s.Times, s.What)
-		}
-		tell(inv.err, "", fmt.Sprintf("not scanned: %s: %s", printable(what), s.Why))
+		tell(inv.err, "", fmt.Sprintf("not scanned: %s: %s", printable(s.Whole()), s.Why))
 	}
 	found := "No secrets"
-	if n := len(result.Findings) + result.Omitted; n > 0 {
+	if n := len(scan.ByValue(result.Findings)) + result.Omitted; n > 0 {
 		found = count(n, "secret")
 	}
 	text := fmt.Sprintf("%s in %s, after %s.", found, size(result.Bytes), (time.Duration(result.Took * float64(time.Second))).Round(10*time.Millisecond))

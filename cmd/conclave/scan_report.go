@@ -42,11 +42,8 @@ func reported(f *scan.Finding) client.Finding {
 	out := client.Finding{
 		ID: f.PublicID(), Rule: f.Rule, Title: f.Title, Kind: string(f.Kind), Masked: f.Masked,
 		Fingerprint: f.Store.Name, Confidence: string(f.Sure), Times: f.Times,
-		Place: client.FindingPlace{Path: f.Place.Path, Line: f.Place.Line, Layer: f.Place.Layer, Origin: f.Place.Origin, Past: f.Place.Gone},
+		Place: client.FindingPlace{Path: f.Place.Name(), Line: f.Place.Line, Layer: f.Place.Layer, Origin: f.Place.Origin, Past: f.Place.Gone},
 		Risk:  client.FindingRisk{Score: f.Risk.Score, Word: f.Risk.Word, Why: f.Risk.Why},
-	}
-	if out.Place.Path == "" {
-		out.Place.Path = "object " + f.Place.Object
 	}
 	if c := f.Place.Commit; c != nil {
 		out.Place.Commit, out.Place.Author, out.Place.Date = c.ID, c.Author, c.Date

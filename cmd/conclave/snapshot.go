@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/backup/contents"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/outfile"
 )
 
 func operatorSnapshot(inv *invocation) *cobra.Command {
@@ -73,28 +73,21 @@ the right to read 'sys/storage/raft/snapshot'.`,
 }
 
 // saveSnapshotTo writes beside the file first, so that neither a broken one nor half of one ever has its name.
-func (inv *invocation) saveSnapshotTo(ctx context.Context, c *client.Client, path string) (err error) {
-	part, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.part")
+func (inv *invocation) saveSnapshotTo(ctx context.Context, c *client.Client, path string) error {
+	to, err := outfile.At(path)
+	var part *outfile.File
+	if err == nil {
+		part, err = to.Create()
+	}
 	if err != nil {
 		return usageError("Name a file in a folder where you may write.", "cannot write the snapshot: %v", err)
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, part.Close(), os.Remove(part.Name()))
-		}
-	}()
 	file, err := inv.saveSnapshot(ctx, c, part)
-	if err == nil {
-		err = part.Sync()
-	}
 	if err != nil {
-		return err
+		return errors.Join(err, part.Discard())
 	}
-	if err := os.Rename(part.Name(), path); err != nil {
-		return fmt.Errorf("naming the snapshot: %w", err)
-	}
-	if err := part.Close(); err != nil {
-		return err
+	if err := part.Finish(); err != nil {
+		return fmt.Errorf("writing the snapshot: %w", err)
 	}
 	return inv.renderSnapshot(path, file, 0)
 }

@@ -68,6 +68,18 @@ func TestTimesOfCertificates(t *testing.T) {
 	}
 }
 
+// A node gets the next certificate in time for the word in it that it is a member. One that says nothing of that is replaced at once.
+func TestWhenNodesAreVouchedForAgain(t *testing.T) {
+	a := newAuthority(t, today)
+	c := signed(t, a, today)
+	if at := VouchTime(c); !at.After(today) || !at.Before(today.Add(VouchedFor)) {
+		t.Errorf("a new certificate is replaced at %v, want between %v and %v later", at, today, VouchedFor)
+	}
+	if at := VouchTime(a.Certificate); at.After(today) {
+		t.Errorf("one without that word is replaced at %v, want at once", at)
+	}
+}
+
 // Clients find a node under each host at which it is reached, on its own computer also as localhost. An address without a host
 // adds no name.
 func TestHostsInCertificates(t *testing.T) {
@@ -82,6 +94,17 @@ func TestHostsInCertificates(t *testing.T) {
 	}
 	if len(c.DNSNames) != 3 || len(c.IPAddresses) != 4 {
 		t.Errorf("it names %q and %v, want three names and four addresses", c.DNSNames, c.IPAddresses)
+	}
+}
+
+// An authority makes no further authorities, and neither does a node.
+func TestOnlyTheAuthorityCertifies(t *testing.T) {
+	a := newAuthority(t, today)
+	if c := a.Certificate; !c.IsCA || c.MaxPathLen != 0 || !c.MaxPathLenZero {
+		t.Errorf("the authority is one: %v, with a path of %d below it", c.IsCA, c.MaxPathLen)
+	}
+	if c := signed(t, a, today); c.IsCA || c.KeyUsage&x509.KeyUsageCertSign != 0 {
+		t.Error("a node may certify others")
 	}
 }
 

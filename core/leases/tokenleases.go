@@ -33,7 +33,7 @@ func (t *Tx) tokenOfLease(id string) (*tokens.Token, error) {
 		return nil, nil
 	}
 	token, err := t.Tokens.TokenByAccessor(accessor)
-	if err != nil || token == nil || token.Lease == nil || token.Path != path {
+	if err != nil || token == nil || token.Path != path {
 		return nil, err
 	}
 	return token, nil

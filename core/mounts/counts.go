@@ -62,6 +62,20 @@ func (t *Tx) CountOf(mountID string, revoking bool) (n uint64, err error) {
 	return n + waiting, err
 }
 
+// CountAll counts the leases of all mounts, also those that only wait for the outside world, without those of tokens.
+func CountAll(view *fsm.View) (sum uint64, err error) {
+	err = txn.Each(view, fsm.Tallies, fsm.Key{byte(txn.SpaceLease), 1}, func(tally fsm.Key) error {
+		n, err := view.Tally(tally)
+		sum += n
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	waiting, err := CountWaiting(view, nil)
+	return sum + waiting, err
+}
+
 // CountWaiting counts the effects that wait to be undone in the outside systems below prefix.
 func CountWaiting(view *fsm.View, prefix fsm.Key) (sum uint64, err error) {
 	err = txn.Each(view, fsm.Effects, prefix, func(system fsm.Key) error {

@@ -52,6 +52,8 @@ type Mount struct {
 	Routes  *engine.Routes
 	// ClearOfRequests and ClearOfAnswers are fields that the audit log shows without hashing.
 	ClearOfRequests, ClearOfAnswers []string
+	// Headers are those that the audit log shows of each request. They are the same for all mounts.
+	Headers []*storev1.AuditedHeader
 }
 
 // Table returns the mount table, and guards it.
@@ -102,6 +104,11 @@ func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTabl
 		}
 	}
 	slices.SortFunc(table.ByPath, func(a, b *Mount) int { return cmp.Compare(len(b.Path), len(a.Path)) })
+	if system, _ := table.Find(SystemPath); system != nil {
+		for _, m := range table.ByID {
+			m.Headers = system.Row.AuditedHeaders
+		}
+	}
 	return table, nil
 }
 
@@ -129,6 +136,9 @@ func kindOf(row *storev1.Mount) string {
 	}
 	return kind
 }
+
+// SystemPath is where the administration of the cluster is mounted.
+const SystemPath = "sys/"
 
 // AuthPrefix begins the paths of auth methods.
 const AuthPrefix = "auth/"

@@ -92,7 +92,7 @@ func configured(act string) func(*core.Call, *auditPath) (*none, error) {
 }
 
 func hashForAudit(c *core.Call, r *auditHashRequest) (*auditHash, error) {
-	if r.Input == nil {
+	if r.Input == nil || *r.Input == "" {
 		return nil, &engine.InvalidError{Why: `the "input" parameter is empty`}
 	}
 	hash, err := c.AuditHash(r.Path, string(*r.Input))

@@ -180,7 +180,9 @@ func renewLease(c *core.Call, r *namedLease) (*none, error) {
 		return nil, known(err)
 	}
 	extend(renewed.Lease, c.Now())
-	c.Leased(id, renewed.Lease.ExpiresAt.AsTime().Sub(c.Now()), true)
+	left := renewed.Lease.ExpiresAt.AsTime().Sub(c.Now())
+	warnShorter(c, time.Duration(r.Increment), left)
+	c.Leased(id, left, true)
 	return nil, nil
 }
 

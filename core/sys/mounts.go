@@ -33,7 +33,7 @@ var halves = []half{
 }
 
 // fixed has the mounts that every cluster has. They cannot be moved or disabled.
-var fixed = map[string]bool{"sys/": true, "cubbyhole/": true, "auth/token/": true}
+var fixed = map[string]bool{mounts.SystemPath: true, "cubbyhole/": true, "auth/token/": true}
 
 // singletons are the types of fixed mounts. They cannot be mounted anywhere else, because policies protect the
 // administration by its path.
@@ -56,7 +56,7 @@ func (h half) path(sent string) (string, error) {
 		return "", &engine.InvalidError{Why: "the path of a mount has no *, no segment + and nothing that cannot be seen"}
 	}
 	path := h.prefix + p.String() + "/"
-	if h.prefix == "" && (strings.HasPrefix(path, "auth/") || path == "sys/") {
+	if h.prefix == "" && (strings.HasPrefix(path, "auth/") || path == mounts.SystemPath) {
 		return "", &engine.InvalidError{Why: fmt.Sprintf("cannot mount in %q", path)}
 	}
 	return path, nil
@@ -89,7 +89,9 @@ type mountConfig struct {
 	AuditRequestKeys  *engine.Strings `json:"audit_non_hmac_request_keys" doc:"fields of requests that the audit log shows in clear"`
 	AuditResponseKeys *engine.Strings `json:"audit_non_hmac_response_keys" doc:"fields of answers that the audit log shows in clear"`
 	Lockout           *lockoutConfig  `json:"user_lockout_config" doc:"of a login by passwords: when a name is locked"`
-	ForceNoCache      engine.Bool     `json:"force_no_cache" doc:"accepted, without effect"`
+	RequestHeaders    *engine.Strings `json:"passthrough_request_headers" doc:"shown as it was sent: no engine reads headers"`
+	ResponseHeaders   *engine.Strings `json:"allowed_response_headers" doc:"shown as it was sent: no engine sets headers"`
+	ForceNoCache      *engine.Bool    `json:"force_no_cache" doc:"shown as it was sent: no answer comes from a cache"`
 }
 
 // A leaseTTL is a number of seconds or a duration such as 1h. Clients that tune one of the two TTLs send the
@@ -118,8 +120,8 @@ type enableMount struct {
 	Description string      `json:"description" doc:"for people"`
 	Config      mountConfig `json:"config" doc:"TTLs and visibility, as for tune"`
 	Options     engine.Map  `json:"options" doc:"of the type"`
-	Local       engine.Bool `json:"local" doc:"accepted, without effect"`
-	SealWrap    engine.Bool `json:"seal_wrap" doc:"accepted: everything is sealed"`
+	Local       engine.Bool `json:"local" doc:"shown as it was sent: each cluster has its own mounts"`
+	SealWrap    engine.Bool `json:"seal_wrap" doc:"shown as it was sent: everything is sealed"`
 	Entropy     engine.Bool `json:"external_entropy_access" doc:"accepted, without effect"`
 }
 
@@ -156,6 +158,15 @@ func (m *mountConfig) apply(row *storev1.Mount) error {
 	}
 	if m.AuditResponseKeys != nil {
 		row.AuditClearResponseKeys = *m.AuditResponseKeys
+	}
+	if m.RequestHeaders != nil {
+		row.PassthroughRequestHeaders = *m.RequestHeaders
+	}
+	if m.ResponseHeaders != nil {
+		row.AllowedResponseHeaders = *m.ResponseHeaders
+	}
+	if m.ForceNoCache != nil {
+		row.ForceNoCache = bool(*m.ForceNoCache)
 	}
 	return m.applyOptions(row)
 }
@@ -215,6 +226,8 @@ type mountConfigData struct {
 	TokenType         string   `json:"token_type,omitempty"`
 	AuditRequestKeys  []string `json:"audit_non_hmac_request_keys,omitempty"`
 	AuditResponseKeys []string `json:"audit_non_hmac_response_keys,omitempty"`
+	RequestHeaders    []string `json:"passthrough_request_headers,omitempty"`
+	ResponseHeaders   []string `json:"allowed_response_headers,omitempty"`
 }
 
 type tuneData struct {
@@ -224,7 +237,7 @@ type tuneData struct {
 }
 
 func (h half) show(row *storev1.Mount) *mountData {
-	return &mountData{Type: row.Type, Description: row.Description, Accessor: row.Accessor, UUID: row.Id,
+	return &mountData{Type: row.Type, Description: row.Description, Accessor: row.Accessor, UUID: row.Id, Local: row.Local, SealWrap: row.SealWrap,
 		Options: options(row), Config: h.config(row), DeprecationStatus: "supported"}
 }
 
@@ -239,6 +252,7 @@ func (h half) config(row *storev1.Mount) mountConfigData {
 	c := mountConfigData{
 		DefaultLeaseTTL: seconds(row.DefaultTtl), MaxLeaseTTL: seconds(row.MaxTtl), ListingVisibility: row.ListingVisibility,
 		TokenType: row.TokenType, AuditRequestKeys: row.AuditClearRequestKeys, AuditResponseKeys: row.AuditClearResponseKeys,
+		RequestHeaders: row.PassthroughRequestHeaders, ResponseHeaders: row.AllowedResponseHeaders, ForceNoCache: row.ForceNoCache,
 	}
 	c.lockoutData = showLockout(row)
 	if h.prefix != "" && c.TokenType == "" {
@@ -371,7 +385,8 @@ func (h half) enable(c *core.Call, r *enableMount) (*none, error) {
 	if err != nil {
 		return nil, err
 	}
-	row := &storev1.Mount{Path: path, Type: r.Type, Description: r.Description, Options: maps.Clone(map[string]string(r.Options))}
+	row := &storev1.Mount{Path: path, Type: r.Type, Description: r.Description, Options: maps.Clone(map[string]string(r.Options)),
+		Local: bool(r.Local), SealWrap: bool(r.SealWrap)}
 	switch row.Type { // older names of kv
 	case "kv-v2":
 		row.Type, row.Options = "kv", with(row.Options, "version", "2")

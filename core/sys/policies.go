@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/policy"
@@ -199,7 +200,7 @@ func idle(c *core.Call, path string) (why string, err error) {
 		return "", nil
 	}
 	rest := strings.TrimPrefix(path, m.Path)
-	if m.Path == "sys/" && isAct(path) {
+	if m.Path == mounts.SystemPath && isAct(path) {
 		return "", nil
 	}
 	switch {
@@ -212,7 +213,8 @@ func idle(c *core.Call, path string) (why string, err error) {
 }
 
 // acts are paths that policies allow, and that have no route: the node itself answers them.
-var acts = []string{"sys/members", "sys/members/remove", "sys/members/transfer", "sys/host-info", "sys/metrics", "sys/seal", core.SnapshotPath}
+var acts = []string{"sys/members", "sys/members/remove", "sys/members/transfer", "sys/host-info", "sys/metrics", "sys/seal", core.SnapshotPath,
+	"sys/config/state/sanitized", "sys/loggers", "sys/in-flight-req", "sys/storage/raft/autopilot/configuration"}
 
 // isAct tells whether a path or a pattern is about one of them.
 func isAct(path string) bool {

@@ -21,7 +21,7 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 	var all []engine.Route
 	for _, table := range [][]engine.Route{policyRoutes(), passwordRoutes(), mountRoutes(), capabilityRoutes(), wrappingRoutes(), leaseRoutes(),
 		policyExplainRoutes(), rotateRoutes(), ceremonyRoutes(), counterRoutes(), openapiRoutes(),
-		auditRoutes(), quotaRoutes(), pluginRoutes(), toolRoutes(), versionRoutes(), scheduleRoutes(), memberRoutes(), identityRoutes(), matchRoutes()} {
+		auditRoutes(), quotaRoutes(), pluginRoutes(), toolRoutes(), versionRoutes(), scheduleRoutes(), memberRoutes(), nameRoutes(), pageRoutes(), headerRoutes(), lackingRoutes(), identityRoutes(), matchRoutes()} {
 		all = append(all, table...)
 	}
 	return all, nil

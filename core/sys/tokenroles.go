@@ -98,6 +98,7 @@ func readTokenRole(c *core.Call, q *tokenRoleName) (*shownTokenRole, error) {
 	if err != nil {
 		return nil, err
 	}
+	role.BoundCIDRs = auth.ShownRanges(role.BoundCIDRs)
 	return &shownTokenRole{name, *role, role.ExplicitMaxTTL, role.Period}, nil
 }
 

@@ -176,7 +176,18 @@ func (r *createToken) make(c *core.Call, s tokens.TokenSpec, orphan bool) (*core
 	if err != nil {
 		return nil, err
 	}
+	if made.Token.Period.AsDuration() == 0 {
+		warnShorter(c, time.Duration(max(r.TTL, r.Lease)), made.TTL)
+	}
+	warnShorter(c, time.Duration(r.Period), made.TTL)
 	return &core.Auth{Token: &made.Token, Text: made.Text.Expose(), TTL: made.TTL, Renewable: made.Renewable}, nil
+}
+
+// warnShorter tells of a life that is shorter than the caller wanted, in Vault's words. Otherwise nobody expects the end.
+func warnShorter(c *core.Call, wanted, given time.Duration) {
+	if given > 0 && given < wanted-time.Second { // less is the time that the request took
+		c.Warn("TTL of %q exceeded the effective max_ttl of %q; TTL value is capped accordingly", wanted, given.Round(time.Second))
+	}
 }
 
 // mayHaveChildren returns an error if a token cannot create others, not even orphans.
@@ -330,13 +341,27 @@ func describe(c *core.Call, token *tokens.Token, id string) *tokenData {
 		Accessor: token.Accessor, CreationTime: token.CreatedAt.AsTime().Unix(), CreationTTL: seconds(token.CreationTtl),
 		DisplayName: token.Name, ExplicitMaxTTL: seconds(token.ExplicitMaxTtl), ID: id, Meta: token.Metadata, NumUses: token.UsesLeft,
 		Orphan: token.Alone(), Path: token.Path, Period: seconds(token.Period), Policies: token.Policies, Renewable: token.Renewable,
-		Role: token.Role, BoundCIDRs: token.BoundCidrs, Type: token.Type(), EntityID: token.EntityID,
+		Role: token.Role, BoundCIDRs: auth.ShownRanges(token.BoundCidrs), Type: token.Type(), EntityID: token.EntityID,
 	}
 	if issued, expires, ok := token.Times(); ok {
 		d.TTL = int64(max(expires.Sub(c.Now()), 0) / time.Second)
 		d.ExpireTime, d.IssueTime = instant(expires), instant(issued)
 	}
 	return d
+}
+
+// describeWrapping returns a wrapping token for an answer. Clients look one up to learn whether its answer still waits.
+func describeWrapping(c *core.Call, w *wrapped.Answer, id string, err error) (*tokenData, error) {
+	if err != nil {
+		return nil, err
+	}
+	made, lasts := w.CreatedAt.AsTime(), w.Ttl.AsDuration()
+	expires := made.Add(lasts)
+	return &tokenData{
+		Accessor: w.Accessor, ID: id, Type: "service", Path: w.CreationPath, Policies: []string{"response-wrapping"}, NumUses: 1, Orphan: true,
+		CreationTime: made.Unix(), CreationTTL: seconds(w.Ttl), ExplicitMaxTTL: seconds(w.Ttl),
+		IssueTime: instant(made), ExpireTime: instant(expires), TTL: int64(max(expires.Sub(c.Now()), 0) / time.Second),
+	}, nil
 }
 
 func instant(t time.Time) *string {
@@ -356,7 +381,11 @@ func lookup(c *core.Call, r *namedToken) (*tokenData, error) {
 	if r.Token == "" {
 		return lookupSelf(c, nil)
 	}
-	token, err := c.Tokens.TokenByText(redact.New([]byte(r.Token)))
+	text := redact.New([]byte(r.Token))
+	if w, err := c.Wrapped.FindWrapped(text); err != nil || w != nil {
+		return describeWrapping(c, w, r.Token, err)
+	}
+	token, err := c.Tokens.TokenByText(text)
 	if err != nil || token == nil {
 		return nil, cmp.Or[error](err, errBadToken)
 	}
@@ -364,6 +393,9 @@ func lookup(c *core.Call, r *namedToken) (*tokenData, error) {
 }
 
 func lookupAccessor(c *core.Call, r *namedToken) (*tokenData, error) {
+	if w, err := c.Wrapped.WrappedByAccessor(r.Accessor); err != nil || w != nil {
+		return describeWrapping(c, w, "", err)
+	}
 	token, err := c.Tokens.TokenByAccessor(r.Accessor)
 	if err != nil || token == nil {
 		return nil, cmp.Or[error](err, errBadAccessor)
@@ -392,8 +424,8 @@ func (r *renewToken) renew(c *core.Call, token *tokens.Token, err error) (*core.
 	if err != nil {
 		return nil, err
 	}
-	if ttl < wanted && token.Period.AsDuration() == 0 {
-		c.Warn("TTL of %q exceeded the effective max_ttl of %q; TTL value is capped accordingly", wanted, ttl)
+	if token.Period.AsDuration() == 0 {
+		warnShorter(c, wanted, ttl)
 	}
 	return &core.Auth{Token: token, Text: []byte(r.Token), TTL: ttl, Renewable: true}, nil
 }

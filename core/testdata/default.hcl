@@ -16,4 +16,5 @@ path "sys/leases/revoke-own/*" { capabilities = ["update"] }
 path "sys/leases/lookup" { capabilities = ["update"] }
 path "sys/leases/lookup/*" { capabilities = ["update"] }
 path "sys/internal/specs/openapi" { capabilities = ["read"] }
+path "sys/internal/ui/resultant-acl" { capabilities = ["read"] }
 path "cubbyhole/*" { capabilities = ["read", "create", "update", "delete", "list"] }

@@ -45,8 +45,6 @@ func (t *Tx) createBatchToken(s TokenSpec, token *storev1.Token, entity string, 
 		return nil, &engine.InvalidError{Why: "batch tokens cannot be periodic"}
 	case s.Text != "" || s.Endless || token.Root:
 		return nil, &engine.InvalidError{Why: "batch tokens cannot be root tokens, live for ever or have a chosen id"}
-	case s.Parent != nil && s.Parent.Batch():
-		return nil, &engine.InvalidError{Why: "batch tokens cannot create more tokens"}
 	}
 	if !t.Writes {
 		// The ledger does not notice a new batch token, but the caller gets one. So this must not be decided on

@@ -156,9 +156,12 @@ func (t *Tx) Use(who *Identity) error {
 	return nil
 }
 
+// AccessOf returns the rules that count for a token.
+func (t *Tx) AccessOf(token *Token) (*policy.ACL, error) { return t.Rights.AccessOf(token.Token) }
+
 // CapabilitiesOf tells what a token may do on a path, in the words that policies use.
 func (t *Tx) CapabilitiesOf(token *Token, path string) ([]string, error) {
-	acl, err := t.Rights.AccessOf(token.Token)
+	acl, err := t.AccessOf(token)
 	if err != nil {
 		return nil, err
 	}

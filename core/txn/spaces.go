@@ -63,6 +63,7 @@ const (
 	RecordBackedUp
 	recordAuthorities // not sealed
 	RecordKeyRotation
+	RecordNames
 )
 
 // Legible tells whether the value at key is stored as it is and not sealed by the barrier. These are the seal's

@@ -299,6 +299,9 @@ type Caller struct {
 	Token   redact.Bytes // empty: none was sent
 	Address netip.Addr   // zero: unknown
 	Reason  string       // why, in the caller's own words
+	// Header returns the values of a header of HTTP, for the audit log; nil: the request has none. It is a function, so that
+	// whatever prints a Caller shows no credential.
+	Header func(name string) []string
 }
 
 // maxReason bounds a reason, in bytes: as much as the audit log keeps.

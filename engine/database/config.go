@@ -30,12 +30,16 @@ type config struct {
 	MaxOpen          int             `json:"max_open_connections"`
 	MaxIdle          int             `json:"max_idle_connections"`
 	MaxLifetime      engine.Duration `json:"max_connection_lifetime"`
-	Plain            bool            `json:"plain"`
-	TLSAuthority     string          `json:"tls_ca"`
-	TLSCertificate   string          `json:"tls_certificate"`
-	TLSKey           string          `json:"private_key"`
-	TLSServerName    string          `json:"tls_server_name"`
-	Resets           int             `json:"resets"` // increased by each reset, so that pools are opened anew
+	// LifetimeSent is how MaxLifetime was sent: a text such as 3600s, or neverSent. Empty: as a number, or to an earlier release.
+	LifetimeSent   string `json:"lifetime_sent,omitempty"`
+	Plain          bool   `json:"plain"`
+	TLSAuthority   string `json:"tls_ca"`
+	TLSCertificate string `json:"tls_certificate"`
+	TLSKey         string `json:"private_key"`
+	TLSServerName  string `json:"tls_server_name"`
+	CACert         string `json:"ca_cert,omitempty"` // as it was sent in that field, which only Redis has
+	NoEscaping     bool   `json:"disable_escaping,omitempty"`
+	Resets         int    `json:"resets"` // increased by each reset, so that pools are opened anew
 
 	// Server is the number of the present server, and Newest the highest so far. Before has those that the config has
 	// left, each as it was then. See servers.go.
@@ -110,32 +114,45 @@ type configName struct {
 // writeConfigRequest has the fields to change; nil: not sent.
 type writeConfigRequest struct {
 	configName
-	Plugin           *engine.Text     `json:"plugin_name" doc:"kind of the database, such as postgresql-database-plugin"`
-	URL              *engine.Text     `json:"connection_url" doc:"address of the database, with {{username}} and {{password}} as placeholders"`
-	Host             *engine.Text     `json:"host" doc:"host of a Redis server, instead of a connection_url"`
-	Port             *engine.Int      `json:"port" doc:"port of a Redis server"`
-	TLS              *engine.Bool     `json:"tls" doc:"whether the Redis server uses TLS"`
-	Username         *engine.Text     `json:"username" doc:"user to log in as"`
-	Password         *engine.Text     `json:"password" doc:"password of that user; never shown"`
-	AllowedRoles     *engine.Strings  `json:"allowed_roles" doc:"roles that may use it; * stands for anything"`
-	Verify           *engine.Bool     `json:"verify_connection" doc:"whether to test the login before this is written; the default is true"`
-	PasswordPolicy   *engine.Text     `json:"password_policy" doc:"password policy of users and of rotations; empty: 20 letters, digits and underscores"`
-	UsernameTemplate *engine.Text     `json:"username_template" doc:"template of user names; empty: the usual one"`
-	Rotation         *Statements      `json:"root_rotation_statements" doc:"statements of rotate-root; empty: the usual ones"`
-	MaxOpen          *engine.Int      `json:"max_open_connections" doc:"connections that a node may have at the same time; 0: 4, negative: no limit"`
-	MaxIdle          *engine.Int      `json:"max_idle_connections" doc:"unused connections that a node keeps; 0: all, negative: none"`
-	MaxLifetime      *engine.Duration `json:"max_connection_lifetime" doc:"time after which a connection is not used again; 0: without limit"`
-	Authentication   *engine.Text     `json:"password_authentication" doc:"scram-sha-256 (the database does not see the passwords of users) or password"`
-	TLSAuthority     *engine.Text     `json:"tls_ca" doc:"certificate authority of the database's certificate, in PEM"`
-	TLSCertificate   *engine.Text     `json:"tls_certificate" doc:"certificate, in PEM, to log in with"`
-	TLSKey           *engine.Text     `json:"private_key" doc:"key of that certificate, in PEM; never shown"`
-	TLSServerName    *engine.Text     `json:"tls_server_name" doc:"name in the certificate of the database, if it is not the name of its host"`
-	CACert           *engine.Text     `json:"ca_cert" doc:"another name of tls_ca"`
-	ForgetFormer     engine.Bool      `json:"forget_former_servers" doc:"remove no users on the servers that this config had before, because these are gone or have only got another address"`
+	Plugin           *engine.Text         `json:"plugin_name" doc:"kind of the database, such as postgresql-database-plugin"`
+	URL              *engine.Text         `json:"connection_url" doc:"address of the database, with {{username}} and {{password}} as placeholders"`
+	Host             *engine.Text         `json:"host" doc:"host of a Redis server, instead of a connection_url"`
+	Port             *engine.Int          `json:"port" doc:"port of a Redis server"`
+	TLS              *engine.Bool         `json:"tls" doc:"whether the Redis server uses TLS"`
+	Username         *engine.Text         `json:"username" doc:"user to log in as"`
+	Password         *engine.Text         `json:"password" doc:"password of that user; never shown"`
+	AllowedRoles     *engine.Strings      `json:"allowed_roles" doc:"roles that may use it; * stands for anything"`
+	Verify           *engine.Bool         `json:"verify_connection" doc:"whether to test the login before this is written; the default is true"`
+	PasswordPolicy   *engine.Text         `json:"password_policy" doc:"password policy of users and of rotations; empty: 20 letters, digits and underscores"`
+	UsernameTemplate *engine.Text         `json:"username_template" doc:"template of user names; empty: the usual one"`
+	Rotation         *Statements          `json:"root_rotation_statements" doc:"statements of rotate-root; empty: the usual ones"`
+	MaxOpen          *engine.Int          `json:"max_open_connections" doc:"connections that a node may have at the same time; 0: 4, negative: no limit"`
+	MaxIdle          *engine.Int          `json:"max_idle_connections" doc:"unused connections that a node keeps; 0: all, negative: none"`
+	MaxLifetime      *engine.SentDuration `json:"max_connection_lifetime" doc:"time after which a connection is not used again; 0: without limit"`
+	Authentication   *engine.Text         `json:"password_authentication" doc:"scram-sha-256 (the database does not see the passwords of users) or password"`
+	TLSAuthority     *engine.Text         `json:"tls_ca" doc:"certificate authority of the database's certificate, in PEM"`
+	TLSCertificate   *engine.Text         `json:"tls_certificate" doc:"certificate, in PEM, to log in with"`
+	TLSKey           *engine.Text         `json:"private_key" doc:"key of that certificate, in PEM; never shown"`
+	TLSServerName    *engine.Text         `json:"tls_server_name" doc:"name in the certificate of the database, if it is not the name of its host"`
+	CACert           *engine.Text         `json:"ca_cert" doc:"another name of tls_ca"`
+	NoEscaping       *engine.Bool         `json:"disable_escaping" doc:"shown as it was sent, without effect: user name and password may have any characters, because they are not put into the text of connection_url"`
+	ForgetFormer     engine.Bool          `json:"forget_former_servers" doc:"remove no users on the servers that this config had before, because these are gone or have only got another address"`
 }
+
+// noCACert is what Terraform's provider sends as ca_cert of a Redis server where nobody has set it.
+const noCACert = "0"
 
 func (q *writeConfigRequest) apply(c *config) error {
 	q.takePassword()
+	switch {
+	case q.CACert != nil:
+		c.CACert = string(*q.CACert)
+		if c.CACert == noCACert {
+			q.CACert = new(engine.Text(""))
+		}
+	case q.TLSAuthority != nil:
+		c.CACert = ""
+	}
 	if q.TLSAuthority == nil {
 		q.TLSAuthority = q.CACert
 	}
@@ -149,8 +166,11 @@ func (q *writeConfigRequest) apply(c *config) error {
 	engine.Set((*engine.Text)(&c.Password), q.Password) // keep Next, because a rotation may be under way
 	engine.Set(&c.AllowedRoles, q.AllowedRoles)
 	engine.Set((*engine.Bool)(&c.Verify), q.Verify)
+	engine.Set((*engine.Bool)(&c.NoEscaping), q.NoEscaping)
 	engine.Set(&c.Rotation, q.Rotation)
-	engine.Set(&c.MaxLifetime, q.MaxLifetime)
+	if q.MaxLifetime != nil {
+		c.MaxLifetime, c.LifetimeSent = q.MaxLifetime.Duration, q.MaxLifetime.Sent
+	}
 	for to, from := range map[*int]*engine.Int{&c.MaxOpen: q.MaxOpen, &c.MaxIdle: q.MaxIdle} {
 		if from == nil {
 			continue
@@ -259,18 +279,39 @@ type configResponse struct {
 	Former         []formerServer    `json:"former_servers,omitempty"`
 }
 
+// neverSent marks a lifetime that nobody has sent. Such a one is not answered either, as with Vault.
+const neverSent = "never"
+
+func (c *config) lifetime() *engine.SentDuration {
+	if c.LifetimeSent == neverSent {
+		return nil
+	}
+	return &engine.SentDuration{Duration: c.MaxLifetime, Sent: c.LifetimeSent}
+}
+
+// Typed implements engine.Typed.
+func (r *configResponse) Typed() any {
+	typed := *r
+	if typed.Details.MaxLifetime != nil {
+		typed.Details.MaxLifetime = &engine.SentDuration{Duration: typed.Details.MaxLifetime.Duration}
+	}
+	return &typed
+}
+
 type connectionDetails struct {
 	Address
-	URL              string          `json:"connection_url"`
-	Username         string          `json:"username"`
-	UsernameTemplate string          `json:"username_template"`
-	MaxOpen          int             `json:"max_open_connections"`
-	MaxIdle          int             `json:"max_idle_connections"`
-	MaxLifetime      engine.Duration `json:"max_connection_lifetime"`
-	Authentication   string          `json:"password_authentication"`
-	TLSAuthority     string          `json:"tls_ca"`
-	TLSCertificate   string          `json:"tls_certificate"`
-	TLSServerName    string          `json:"tls_server_name"`
+	URL              string               `json:"connection_url"`
+	Username         string               `json:"username"`
+	UsernameTemplate string               `json:"username_template"`
+	MaxOpen          int                  `json:"max_open_connections"`
+	MaxIdle          int                  `json:"max_idle_connections"`
+	MaxLifetime      *engine.SentDuration `json:"max_connection_lifetime,omitempty"`
+	Authentication   string               `json:"password_authentication"`
+	TLSAuthority     string               `json:"tls_ca"`
+	TLSCertificate   string               `json:"tls_certificate"`
+	TLSServerName    string               `json:"tls_server_name"`
+	CACert           string               `json:"ca_cert,omitempty"`
+	NoEscaping       bool                 `json:"disable_escaping,omitempty"`
 }
 
 func (b *Backend) readConfig(c *engine.Call, q *configName) (*configResponse, error) {
@@ -294,8 +335,8 @@ func (b *Backend) readConfig(c *engine.Call, q *configName) (*configResponse, er
 		return nil, err
 	}
 	return &configResponse{Former: former, Plugin: found.Plugin, AllowedRoles: found.AllowedRoles, PasswordPolicy: found.PasswordPolicy, Rotation: found.Rotation, Verify: found.Verify,
-		Details: connectionDetails{address, found.URL, found.Username, found.UsernameTemplate, found.MaxOpen, found.MaxIdle, found.MaxLifetime,
-			authentication, found.TLSAuthority, found.TLSCertificate, found.TLSServerName}}, nil
+		Details: connectionDetails{address, found.URL, found.Username, found.UsernameTemplate, found.MaxOpen, found.MaxIdle, found.lifetime(),
+			authentication, found.TLSAuthority, found.TLSCertificate, found.TLSServerName, found.CACert, found.NoEscaping}}, nil
 }
 
 func (b *Backend) writeConfig(c *engine.Call, q *writeConfigRequest) (*struct{}, error) {
@@ -304,7 +345,7 @@ func (b *Backend) writeConfig(c *engine.Call, q *writeConfigRequest) (*struct{},
 		return nil, err
 	}
 	if written == nil {
-		written = &config{Verify: true}
+		written = &config{Verify: true, LifetimeSent: neverSent}
 	}
 	before := *written
 	if err := q.apply(written); err != nil {

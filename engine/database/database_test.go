@@ -3,6 +3,7 @@ package database
 import (
 	"context"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -376,5 +377,23 @@ func TestPoolsAreBounded(t *testing.T) {
 	b.Close()
 	for range maxPools {
 		<-s.closed
+	}
+}
+
+// By path, the lifetime of connections comes back as it was sent, and not at all if it never was. An answer by type has seconds.
+func TestLifetimeOfConnections(t *testing.T) {
+	for _, c := range []struct{ sent, path, typed string }{
+		{"1h", `"max_connection_lifetime":"1h"`, `"max_connection_lifetime":3600`}, {"", `"max_connection_lifetime":3600`, `"max_connection_lifetime":3600`}, {neverSent, "", ""},
+	} {
+		r := &configResponse{Details: connectionDetails{MaxLifetime: (&config{MaxLifetime: engine.Duration(time.Hour), LifetimeSent: c.sent}).lifetime()}}
+		for _, answer := range []struct {
+			of   any
+			want string
+		}{{r, c.path}, {r.Typed(), c.typed}, {r, c.path}} {
+			text, err := json.Marshal(answer.of)
+			if err != nil || !strings.Contains(string(text), answer.want) || strings.Contains(string(text), "lifetime") != (answer.want != "") {
+				t.Errorf("sent as %q: %s, %v, want %s", c.sent, text, err, answer.want)
+			}
+		}
 	}
 }

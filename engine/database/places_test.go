@@ -105,6 +105,12 @@ type hall struct {
 	store  *enginetest.Store
 	b      *Backend
 	policy string // of the name "p"
+	caller engine.Caller
+	// Of the host: what undoes the effects of all mounts, and whether this one has none.
+	undoing   []string
+	leaseless bool
+	// rights has core's answer to who may do what; nil: nobody may do more than this request.
+	rights func(path string, verbs ...engine.Verb) bool
 }
 
 func newHall(t *testing.T, p places) *hall {
@@ -122,15 +128,30 @@ type hosted struct {
 func (h hosted) PasswordPolicyText(string) (string, bool, error) {
 	return h.policy, h.policy != "", nil
 }
-func (hosted) Leaseless() (bool, error)   { return false, nil }
-func (hosted) Undoing(func([]byte)) error { return nil }
+func (h hosted) Leaseless() (bool, error) { return h.leaseless, nil }
+func (h hosted) Undoing(visit func([]byte)) error {
+	for _, undo := range h.undoing {
+		visit([]byte(undo))
+	}
+	return nil
+}
+func (h hosted) May(path string, verbs ...engine.Verb) bool {
+	return h.rights != nil && h.rights(path, verbs...)
+}
+func (h hosted) MaySudo(path string) bool { return h.May("sudo " + path) }
+func (hosted) MayBelow(string) bool       { return false }
 
 // once runs a handler, does outside what it has asked for, and commits if that succeeds.
 func (h *hall) once(continued bool, handle func(*engine.Call) error) (engine.Answer, error) {
 	h.t.Helper()
 	tx := h.store.Begin("m")
-	c := &engine.Call{Tx: hosted{tx, h}, Answers: &engine.Answers{}, Rand: rand.Reader, Mount: engine.Mount{ID: "m"}, Continued: continued}
-	answer, err := c.Run(func() (any, error) { return nil, handle(c) })
+	tx.Token = h.caller.TokenID
+	c := &engine.Call{Tx: hosted{tx, h}, Answers: &engine.Answers{}, Rand: rand.Reader, Mount: engine.Mount{ID: "m"}, Continued: continued, Caller: h.caller, Path: "here"}
+	run := func() (any, error) { return nil, handle(c) }
+	answer, err := c.Run(run)
+	for question := new(engine.Question); errors.As(err, &question); answer, err = c.Run(run) {
+		_ = question.Put(h.t.Context()) // the handler gets the error
+	}
 	for i := 0; i < len(answer.Before) && err == nil; i++ {
 		err = answer.Before[i](h.t.Context())
 	}

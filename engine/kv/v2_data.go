@@ -96,15 +96,12 @@ func (k v2) deletes(r engine.Route) engine.Route {
 // look returns the version of a request in any state. If its data cannot be read, look marks the answer as
 // missing.
 func (k v2) look(c *engine.Call, path string, number engine.Int) (*engine.Version, versionAnswer, error) {
-	n, err := count("version", number)
-	if err != nil {
-		return nil, versionAnswer{}, err
-	}
 	p, err := k.path(path)
 	if err != nil {
 		return nil, versionAnswer{}, err
 	}
-	n, v, err := version(c, p, n)
+	// Some clients, such as bank-vaults, send -1 for the current version.
+	n, v, err := version(c, p, uint64(max(0, number)))
 	if err != nil {
 		return nil, versionAnswer{}, err
 	}

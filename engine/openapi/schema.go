@@ -84,6 +84,11 @@ func lenient(t reflect.Type, d direction) *schema {
 			return &schema{Type: "string", Format: "duration", Description: "seconds, or a duration such as 90s, 1h30m or 2d"}
 		}
 		return &schema{Type: "integer", Format: "int64", Description: "seconds"}
+	case reflect.TypeFor[engine.SentDuration]():
+		if d == asked {
+			return lenient(reflect.TypeFor[engine.Duration](), d)
+		}
+		return &schema{Description: "as it was sent: a text such as 3600s, or a number of seconds"}
 	case reflect.TypeFor[engine.Bool]():
 		return &schema{Type: "boolean"}
 	case reflect.TypeFor[engine.Float]():

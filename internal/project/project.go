@@ -32,6 +32,7 @@ const Name = "conclave.hcl"
 type File struct {
 	Path  string
 	Mount string // of kv, for paths; empty: the default
+	Login string // how the program logs in where nobody is logged in, as the words behind 'conclave login'; empty: it does not
 	// environments by name; "" is what holds in all of them.
 	environments map[string][]Variable
 }
@@ -104,10 +105,15 @@ func (f *File) read(body *hclsyntax.Body) (err error) {
 		if _, isObject := a.Expr.(*hclsyntax.ObjectConsExpr); isObject && a.Name == "env" {
 			return wrong(a.NameRange, "write env { } without the =")
 		}
-		if a.Name != "mount" {
-			return wrong(a.NameRange, "unknown setting %q; a file has mount, and variables in env { }", a.Name)
+		switch a.Name {
+		case "mount":
+			f.Mount, err = text(a.Expr)
+		case "login":
+			f.Login, err = text(a.Expr)
+		default:
+			return wrong(a.NameRange, "unknown setting %q; a file has mount, login, and variables in env { }", a.Name)
 		}
-		if f.Mount, err = text(a.Expr); err != nil {
+		if err != nil {
 			return err
 		}
 	}

@@ -101,7 +101,8 @@ func (c *Cluster) setUp(ctx context.Context, root *client.Client, dir, ttl strin
 		{"auth/approle/role/app", object{"token_policies": "app", "token_ttl": ttl, "token_max_ttl": ttl}},
 		{"sys/auth/jwt", object{"type": "jwt"}},
 		{"auth/jwt/config", object{"jwt_validation_pubkeys": string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}))}},
-		{"auth/jwt/role/deploy", object{"role_type": "jwt", "user_claim": "sub", "bound_audiences": "conclave", "token_policies": "app", "token_ttl": ttl}},
+		{"auth/jwt/role/deploy", object{"role_type": "jwt", "user_claim": "sub", "bound_audiences": "conclave",
+			"bound_claims": object{"project_id": "42", "ref_protected": "true"}, "token_policies": "app", "token_ttl": ttl}},
 		{"sys/mounts/database", object{"type": "database"}},
 		{"database/config/main", object{"plugin_name": "postgresql", "allowed_roles": "app", "connection_url": c.database.URL("postgres"),
 			"username": testpostgres.Superuser, "password": c.database.Password, "tls_ca": c.database.Authority}},
@@ -143,7 +144,7 @@ func (c *Cluster) setUp(ctx context.Context, root *client.Client, dir, ttl strin
 // idToken is a JWT as a CI system gives one to a job (RFC 7515, ES256).
 func idToken(key *ecdsa.PrivateKey) (string, error) {
 	now := time.Now()
-	claims, err := json.Marshal(object{"sub": "project-7", "aud": "conclave", "iat": now.Unix(), "exp": now.Add(time.Hour).Unix()})
+	claims, err := json.Marshal(object{"sub": "project-7", "aud": "conclave", "project_id": "42", "ref_protected": "true", "iat": now.Unix(), "exp": now.Add(time.Hour).Unix()})
 	if err != nil {
 		return "", err
 	}

@@ -23,9 +23,9 @@ import (
 )
 
 // tokenLife is short, so that a test sees tokens end. A third of it is longer than a cluster is without a leader.
-const tokenLife = 12 * time.Second
+const tokenLife = 15 * time.Second
 
-var lasting = flag.Duration("lasting", 0, "ask the service in Go for at least so long")
+var lasting = flag.Duration("lasting", 0, "keep the service in Go, and the program under conclave run, busy for at least so long")
 
 // shared is the cluster of all tests here.
 var shared *Cluster

@@ -148,8 +148,8 @@ func restoreUnderFaults(t *testing.T, seed uint64) (went bool) {
 	<-writing
 
 	must(s.Converge(within(t, time.Minute)))
-	a, aerr := get(t, s, s.Leader(), "a")
-	b, berr := get(t, s, s.Leader(), "b")
+	a, aerr := get(t, s, s.Replicas[0], "a")
+	b, berr := get(t, s, s.Replicas[0], "b")
 	must(aerr)
 	var missing *core.Error
 	if berr != nil && (!errors.As(berr, &missing) || missing.Reason != conclavev1.Reason_REASON_NOT_FOUND) {
@@ -165,7 +165,7 @@ func restoreUnderFaults(t *testing.T, seed uint64) (went bool) {
 		t.Errorf("the restore said %v, and the cluster went back: %v", err, went)
 	}
 	if err == nil && last.index > index {
-		if got, err := get(t, s, s.Leader(), "w"); err != nil || got != last.value {
+		if got, err := get(t, s, s.Replicas[0], "w"); err != nil || got != last.value {
 			t.Errorf("%q was acknowledged after the restore, and %q is there: %v", last.value, got, err)
 		}
 	}

@@ -22,7 +22,7 @@ const (
 // mine are the ports that this process may give away. A node is started long after its
 // ports were chosen, or is down for a while; neither the next node nor a test of another
 // process must find them free then. So a process takes ports by the block, and listens on
-// the first port of each until it ends.
+// the last port of each until it ends. "conclave dev --port 0" claims its ports in the same way.
 var mine struct {
 	mu     sync.Mutex
 	ports  []int          // guarded by mu; each is given away once
@@ -40,12 +40,12 @@ func next() (int, error) {
 			return port, nil
 		}
 		first := lowestPort + blockSize*rand.IntN((highestPort-lowestPort)/blockSize)
-		held, err := net.Listen("tcp", address(first))
+		held, err := net.Listen("tcp", address(first+blockSize-1))
 		if err != nil {
 			continue // another process has the block
 		}
 		mine.blocks = append(mine.blocks, held)
-		for port := first + 1; port < first+blockSize; port++ {
+		for port := first; port < first+blockSize-1; port++ {
 			mine.ports = append(mine.ports, port)
 		}
 	}

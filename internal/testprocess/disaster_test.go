@@ -25,6 +25,7 @@ type page struct {
 	names map[string]string // FILE, DIR, NODE, as the page writes them
 	env   []string
 	dir   string // where its files are
+	stdin string // what each command reads
 }
 
 func openPage(t *testing.T, name string) *page {
@@ -62,7 +63,7 @@ func (p *page) commands(heading string) (all []string) {
 		p.t.Fatalf("the page has no section %q", heading)
 	}
 	section, _, _ = strings.Cut(section, "\n## ")
-	for line := range strings.Lines(section) {
+	for line := range strings.Lines(strings.ReplaceAll(section, "\\\n", " ")) {
 		if command, ok := strings.CutPrefix(line, "$ "); ok {
 			all = append(all, strings.TrimSpace(command))
 		}
@@ -76,7 +77,12 @@ func (p *page) commands(heading string) (all []string) {
 // follow runs the commands of a section, and returns what each has printed. yes answers their questions.
 func (p *page) follow(heading string) (printed []string) {
 	p.t.Helper()
-	for _, command := range p.commands(heading) {
+	return p.run(p.commands(heading)...)
+}
+
+func (p *page) run(commands ...string) (printed []string) {
+	p.t.Helper()
+	for _, command := range commands {
 		command, _, _ = strings.Cut(command, "  #")
 		for name, value := range p.names {
 			command = strings.ReplaceAll(command, name, value)
@@ -87,7 +93,7 @@ func (p *page) follow(heading string) (printed []string) {
 		cmd := exec.CommandContext(within(p.t, patience), "sh", "-c", command)
 		cmd.Dir, cmd.Env = p.dir, append(p.env, "PATH="+p.dir+":"+os.Getenv("PATH"))
 		var out, stderr bytes.Buffer
-		cmd.Stdout, cmd.Stderr = &out, &stderr
+		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(p.stdin), &out, &stderr
 		if err := cmd.Run(); err != nil {
 			p.t.Fatalf("%s: %v\n%s%s", command, err, out.String(), stderr.String())
 		}

@@ -26,8 +26,10 @@ func goOnAlone(w *world) error {
 		}
 	}
 	survivor := w.sim.Replicas[best]
-	if err := survivor.GoOnAlone(); err != nil {
-		return err
+	if w.options.omit != stepAlone {
+		if err := survivor.GoOnAlone(); err != nil {
+			return err
+		}
 	}
 	if err := survivor.Start(); err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 type databases struct {
 	mu      sync.Mutex
 	servers map[string]map[string]string // guarded by mu; passwords by user, by address
+	deaf    string                       // the address of a server that drops nobody
 }
 
 // The servers, and the user that the cluster logs in as on each of them.
@@ -25,8 +26,12 @@ const (
 	firstSecret = "known to an operator"
 )
 
-func newDatabases() *databases {
-	return &databases{servers: map[string]map[string]string{here: {superuser: firstSecret, "worker": ""}, there: {superuser: firstSecret}}}
+func newDatabases(omit string) *databases {
+	d := &databases{servers: map[string]map[string]string{here: {superuser: firstSecret, "worker": ""}, there: {superuser: firstSecret}}}
+	if omit == stepFormer {
+		d.deaf = here
+	}
+	return d
 }
 
 // logsIn tells whether a user of any server has this password.
@@ -138,7 +143,12 @@ func (c *connection) Renew(_ context.Context, name string, _ time.Time, _ []stri
 
 // Drop implements database.Connection.
 func (c *connection) Drop(_ context.Context, name string, _ []string) error {
-	return c.do(func(users map[string]string) error { delete(users, name); return nil })
+	return c.do(func(users map[string]string) error {
+		if c.url != c.all.deaf {
+			delete(users, name)
+		}
+		return nil
+	})
 }
 
 // SetPassword implements database.Connection.

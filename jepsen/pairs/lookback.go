@@ -43,7 +43,7 @@ func (w *world) lookBack(r *Result) {
 			return
 		}
 	}
-	for _, check := range []func(context.Context) error{w.opens, w.isThere, w.stayEnded, w.agreeOutside, w.hasStaticRole, w.hasRoot, w.hasNoOldKey, w.sim.Converge} {
+	for _, check := range []func(context.Context) error{w.opens, w.isThere, w.hasLeft, w.stayEnded, w.agreeOutside, w.hasStaticRole, w.hasRoot, w.hasNoOldKey, w.sim.Converge} {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		if err := check(ctx); err != nil {
 			w.report("%v", err)
@@ -103,6 +103,25 @@ func (w *world) isThere(ctx context.Context) error {
 		got, err := core.Send[*conclavev1.GetSecretResponse](ctx, p.Pipeline, w.sim.Root(), &conclavev1.GetSecretRequest{Path: path})
 		if value := got.GetSecret().GetData()["v"].GetText(); err != nil || value != known.value {
 			return fmt.Errorf("%s is %q, want %q, which was acknowledged at %d: %w", path, value, known.value, known.index, err)
+		}
+	}
+	return nil
+}
+
+// hasLeft tells whether each node knows that a removed one is no member any more.
+func (w *world) hasLeft(ctx context.Context) error {
+	for _, r := range w.sim.Replicas {
+		node := r.Process().Node
+		err := eventually(ctx, func() error {
+			for _, m := range node.Members() {
+				if slices.Contains(w.removed, m.ID) {
+					return fmt.Errorf("%s was removed, and for %s it is a member", m.ID, r.ID)
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil

@@ -19,23 +19,36 @@ type Mutant struct {
 	Name   string
 	Breaks string // the promise that it breaks
 
-	only   []string // the operations that meet
-	change func(*fsm.Batch)
+	only   []string         // the operations that meet
+	change func(*fsm.Batch) // or nil
+	omit   string           // a step that is left out, or ""
 }
+
+// The steps that mutants leave out.
+const (
+	stepAlone   = "the survivor becomes the only member"
+	stepRemove  = "the leader removes the member"
+	stepUpgrade = "the node starts with the present release"
+	stepFormer  = "users are dropped on the server that a config has left"
+)
 
 // Mutants returns all mutants.
 func Mutants() []Mutant {
 	return []Mutant{
-		{"a restore that keeps nothing of the present", "what was ended stays ended", []string{"restore", "names off and on"}, restores(func(op *fsm.Operation) { op.Value = fsm.EncodeStaying(nil) })},
-		{"a restore that forgets passwords", "passwords are those that the databases have", []string{"restore", "static role deleted"}, restores(func(op *fsm.Operation) { op.Value = fsm.EncodeStaying(nil) })},
-		{"login methods that come back with their tokens", "what was ended stays ended", []string{"restore", "login method disabled"}, oldMounts},
-		{"new shares in word alone", "the newest shares count", []string{"new shares", "new authority"}, without(fsm.OpPutRecord, seal.SpaceSystem)},
-		{"a data key in word alone", "a new key seals what follows", []string{"new data key", "new root token"}, without(fsm.OpPutRecord, seal.SpaceSystem)},
-		{"an authority in word alone", "a change of the authority comes to its end", []string{"new authority", "new data key"}, without(fsm.OpPutRecord, txn.SpaceAuthority)},
-		{"a root token in word alone", "a new root token is valid", []string{"new root token", "new data key"}, without(fsm.OpGrantLease, txn.SpaceToken)},
-		{"names that are on again with their tokens", "what was ended stays ended", []string{"names off and on", "new data key"}, without(fsm.OpPutRecord, txn.SpaceEnded)},
-		{"a mount that forgets its users", "databases have no users without a lease", []string{"database mount disabled", "new data key"}, without(fsm.OpRevokeGroup, txn.SpaceMount)},
-		{"users that are forgotten instead of removed", "databases have no users without a lease", []string{"database moved", "member removed"}, forgotten},
+		{Name: "a restore that keeps nothing of the present", Breaks: "what was ended stays ended", only: []string{"restore", "names off and on"}, change: restores(func(op *fsm.Operation) { op.Value = fsm.EncodeStaying(nil) })},
+		{Name: "a restore that forgets passwords", Breaks: "passwords are those that the databases have", only: []string{"restore", "static role deleted"}, change: restores(func(op *fsm.Operation) { op.Value = fsm.EncodeStaying(nil) })},
+		{Name: "login methods that come back with their tokens", Breaks: "what was ended stays ended", only: []string{"restore", "login method disabled"}, change: oldMounts},
+		{Name: "new shares in word alone", Breaks: "the newest shares count", only: []string{"new shares", "new authority"}, change: without(fsm.OpPutRecord, seal.SpaceSystem)},
+		{Name: "a data key in word alone", Breaks: "a new key seals what follows", only: []string{"new data key", "new root token"}, change: without(fsm.OpPutRecord, seal.SpaceSystem)},
+		{Name: "an authority in word alone", Breaks: "a change of the authority comes to its end", only: []string{"new authority", "new data key"}, change: without(fsm.OpPutRecord, txn.SpaceAuthority)},
+		{Name: "a root token in word alone", Breaks: "a new root token is valid", only: []string{"new root token", "new data key"}, change: without(fsm.OpGrantLease, txn.SpaceToken)},
+		{Name: "names that are on again with their tokens", Breaks: "what was ended stays ended", only: []string{"names off and on", "new data key"}, change: without(fsm.OpPutRecord, txn.SpaceEnded)},
+		{Name: "a mount that forgets its users", Breaks: "databases have no users without a lease", only: []string{"database mount disabled", "new data key"}, change: without(fsm.OpRevokeGroup, txn.SpaceMount)},
+		{Name: "users that are forgotten instead of removed", Breaks: "databases have no users without a lease", only: []string{"database moved", "member removed"}, change: forgotten},
+		{Name: "a moved database that forgets where it was", Breaks: "databases have no users without a lease", only: []string{"database moved", "new data key"}, omit: stepFormer},
+		{Name: "a removal in word alone", Breaks: "a removed node is no member", only: []string{"member removed", "new data key"}, omit: stepRemove},
+		{Name: "a last node that stays as it is", Breaks: "the feature level rises with the last node", only: []string{"last node upgraded", "new data key"}, omit: stepUpgrade},
+		{Name: "a survivor that waits for the others", Breaks: "one node can go on alone", only: []string{"one node goes on alone", "new data key"}, omit: stepAlone},
 	}
 }
 
@@ -81,9 +94,11 @@ func RunMutant(in bubble.Runner, name string, seed uint64) (found []string, know
 		return nil, false, nil
 	}
 	m := Mutants()[i]
-	o := Options{Seed: seed, Only: m.only}
-	o.seams.Ledger = func(_ *testcluster.Process, l core.Ledger) core.Ledger {
-		return testcluster.ChangedBatches{Ledger: l, Change: m.change}
+	o := Options{Seed: seed, Only: m.only, omit: m.omit}
+	if m.change != nil {
+		o.seams.Ledger = func(_ *testcluster.Process, l core.Ledger) core.Ledger {
+			return testcluster.ChangedBatches{Ledger: l, Change: m.change}
+		}
 	}
 	r, err := Run(in, o)
 	if err != nil {

@@ -306,18 +306,24 @@ func removeMember(w *world) error {
 	}
 	<-time.After(time.Duration(w.draw(1000)) * time.Millisecond)
 	err = w.byLeader(func(ctx context.Context, leader *cluster.Node) error {
+		if w.options.omit == stepRemove {
+			return nil
+		}
 		if err := leader.Remove(ctx, r.ID); !errors.Is(err, cluster.ErrUnknownMember) {
 			return err
 		}
 		return nil
 	})
 	r.Kill(testcluster.Killed)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.removed = append(w.removed, r.ID)
 	return err
 }
 
 // upgrade starts the last node with the present release, whereupon the cluster's feature level rises.
 func upgrade(w *world) error {
-	w.upgraded.Store(true)
+	w.upgraded.Store(w.options.omit != stepUpgrade)
 	w.restart(len(w.sim.Replicas)-1, testcluster.Killed)
 	return w.awaitLevel(fsm.FeatureLevel)
 }

@@ -22,6 +22,7 @@ type Options struct {
 	Logger *slog.Logger `json:"-"` // hears what all nodes log; default: discard
 
 	seams testcluster.Seams
+	omit  string // a step that operations leave out, for mutants
 }
 
 // A Result is what a run came to.

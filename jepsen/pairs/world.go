@@ -50,6 +50,7 @@ type world struct {
 	values   map[string]acked // guarded by mu; by path
 	wentBack uint64           // guarded by mu; the index from which on a snapshot's contents applied; 0: never
 	ended    []credential     // guarded by mu
+	removed  []string         // guarded by mu; nodes that are no members any more
 }
 
 // acked is a value with the index at which it was acknowledged.
@@ -81,7 +82,7 @@ func (w *world) draw(n int) int {
 
 // newWorld starts a cluster with something in it. With upgrade one of its nodes runs the release before this one.
 func newWorld(o Options, dice *rand.Rand, upgrade bool) (*world, error) {
-	w := &world{options: o, dice: dice, databases: newDatabases(), values: map[string]acked{}, restarting: make(chan struct{}, 1)}
+	w := &world{options: o, dice: dice, databases: newDatabases(o.omit), values: map[string]acked{}, restarting: make(chan struct{}, 1)}
 	w.upgraded.Store(!upgrade)
 	w.open, w.shut = context.WithCancel(context.Background())
 	var err error

@@ -36,5 +36,6 @@ func (b *blow) renameAudit() error {
 		return nil
 	}
 	b.prove("audit logs begun anew", 1)
+	pause(context.WithoutCancel(b.ctx), 2*b.run.options.Pause) // the clients' requests are recorded there, too
 	return nil
 }

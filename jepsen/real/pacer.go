@@ -81,7 +81,7 @@ func (p *pacer) work(ctx context.Context) {
 	for ctx.Err() == nil {
 		age := (p.run.paced[p.number].Add(1) - 1) / writesEach
 		p.Put(pacePath(p.number, age), 0)
-		pause(ctx, time.Duration(p.rng.Int64N(int64(20*time.Millisecond))))
+		pause(ctx, time.Duration(p.rng.Int64N(int64(p.run.options.Pause))))
 	}
 	if err := p.client.Close(); err != nil {
 		p.run.report("closing a client: %v", err)

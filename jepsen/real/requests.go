@@ -19,7 +19,7 @@ func (r *run) asked() workload.Options {
 	if r.noDatabase == nil {
 		mix = append(mix, workload.Credentials, workload.Passwords)
 	}
-	return workload.Options{Mix: mix, Canary: r.canary + " ", Pause: 25 * time.Millisecond, MaxAge: 200 * time.Millisecond,
+	return workload.Options{Mix: mix, Canary: r.canary + " ", Pause: r.options.Pause, MaxAge: 200 * time.Millisecond,
 		TTLs: []time.Duration{time.Second, 3 * time.Second, 10 * time.Second}}
 }
 

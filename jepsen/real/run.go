@@ -27,8 +27,9 @@ type Options struct {
 	Nodes   int           // 3 or 5; default 5
 	For     time.Duration // of the faults; default a minute
 	Seed    uint64
-	Clients int      // default 6
-	Faults  []string // names, see FaultNames; nil: all that are possible
+	Clients int           // default 6
+	Pause   time.Duration // the longest between two requests of a client; default 25 ms
+	Faults  []string      // names, see FaultNames; nil: all that are possible
 	// PlainDisks puts the nodes on the machine's own disks, without the faults of disks.
 	PlainDisks bool
 	// Earlier is the binary of an earlier release: the nodes begin with it and are upgraded
@@ -46,6 +47,9 @@ func (o *Options) fill() {
 	}
 	if o.Clients == 0 {
 		o.Clients = 6
+	}
+	if o.Pause == 0 {
+		o.Pause = 25 * time.Millisecond
 	}
 	if o.Progress == nil {
 		o.Progress = func(string) {}

@@ -1,6 +1,7 @@
 package slips
 
 import (
+	"bytes"
 	"go/ast"
 	"go/token"
 	"regexp"
@@ -23,13 +24,28 @@ func (f *finder) condition(n *ast.IfStmt) {
 	if leaves(n.Body) && n.Else == nil {
 		kind := "guard"
 		if comparison, ok := n.Cond.(*ast.BinaryExpr); ok && comparison.Op == token.NEQ && f.text(comparison.X) == "err" {
-			kind = "error check"
+			if kind = "error check"; unfailing.MatchString(f.before(n.Cond, 1)) {
+				return
+			}
 		}
 		f.add(kind, n.Cond, "false", forgotten...)
 		return
 	}
 	f.add("condition", n.Cond, "false", forgotten...)
 	f.add("condition", n.Cond, "true", f.around(n.Cond, "(", ") || slip(%d)")...)
+}
+
+// unfailing are calls that cannot fail with what the program has made itself.
+var unfailing = regexp.MustCompile(`\b((proto|json)\.Marshal|engine\.MarshalJSON|MarshalOptions\{.*\}\.Marshal|x509\.(MarshalPKCS8PrivateKey|CreateCertificate)|ecdsa\.GenerateKey|([cC]onfig|cfg)\.Marshal)\(`)
+
+// before is what stands before a node in its line, and some lines before that.
+func (f *finder) before(n ast.Node, lines int) string {
+	text := f.source[:f.offset(n.Pos())]
+	from := len(text)
+	for range lines + 1 {
+		from = max(bytes.LastIndexByte(text[:from], '\n'), 0)
+	}
+	return string(text[from:])
 }
 
 // leaves tells whether a block ends by leaving what is around it.
@@ -52,7 +68,7 @@ func (f *finder) refusal(n *ast.ReturnStmt) {
 	if len(n.Results) == 0 {
 		return
 	}
-	if last := n.Results[len(n.Results)-1]; refusals.MatchString(f.text(last)) {
+	if last := n.Results[len(n.Results)-1]; refusals.MatchString(f.text(last)) && !unfailing.MatchString(f.before(n, 2)) {
 		f.add("refusal", last, "nil", f.around(last, "slipNil(%d, ", ")")...)
 	}
 }

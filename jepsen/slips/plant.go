@@ -88,7 +88,8 @@ func (w *Workshop) plant(slips []Slip) (map[string][]byte, error) {
 		for _, e := range list {
 			source = slices.Concat(source[:e.from], []byte(e.text), source[e.to:])
 		}
-		texts[path] = source
+		// The compiler would name the altered copy if the package is one that the tested one imports.
+		texts[path] = fmt.Appendf(nil, "//line %s:1:1\n%s", path, source)
 		name := packageClause.FindSubmatch(source)
 		if name == nil {
 			return nil, fmt.Errorf("%s names no package", path)

@@ -48,18 +48,10 @@ func (t *test) pattern() string {
 // that come past them, the fastest first. limit bounds the time for each slip. What does not
 // compile gets no result.
 func (w *Workshop) Run(ctx context.Context, slips []Slip, packages []string, limit time.Duration, report func(Result) error) error {
-	began := time.Now()
-	slips, programs, err := w.compile(ctx, slips, packages)
-	if err != nil || len(slips) == 0 {
-		return err
-	}
-	w.Say("%d mistakes compile, in %.0f s", len(slips), time.Since(began).Seconds())
-	began = time.Now()
-	tests, err := w.survey(ctx, programs)
+	slips, tests, err := w.prepare(ctx, slips, packages)
 	if err != nil {
 		return err
 	}
-	w.Say("%d tests come past them, in %.0f s", len(tests), time.Since(began).Seconds())
 	for i, s := range slips {
 		r, err := w.try(ctx, i+1, s, tests, limit)
 		if err == nil {
@@ -70,6 +62,44 @@ func (w *Workshop) Run(ctx context.Context, slips []Slip, packages []string, lim
 		}
 	}
 	return nil
+}
+
+// Gaps runs the tests of packages once, and reports for each slip that compiles how many of them
+// come past it. None is made: what no test comes past, none can notice.
+func (w *Workshop) Gaps(ctx context.Context, slips []Slip, packages []string, report func(Result) error) error {
+	slips, tests, err := w.prepare(ctx, slips, packages)
+	if err != nil {
+		return err
+	}
+	for i, s := range slips {
+		if err := report(Result{Slip: s, Tests: len(past(tests, i+1))}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// prepare returns the slips that compile, whose numbers are their places, and the tests that come
+// past any of them.
+func (w *Workshop) prepare(ctx context.Context, slips []Slip, packages []string) ([]Slip, []*test, error) {
+	began := time.Now()
+	slips, programs, err := w.compile(ctx, slips, packages)
+	if err != nil || len(slips) == 0 {
+		return nil, nil, err
+	}
+	w.Say("%d mistakes compile, in %.0f s", len(slips), time.Since(began).Seconds())
+	began = time.Now()
+	tests, err := w.survey(ctx, programs)
+	if err != nil {
+		return nil, nil, err
+	}
+	w.Say("%d tests come past them, in %.0f s", len(tests), time.Since(began).Seconds())
+	return slips, tests, nil
+}
+
+// past are the tests that come past a slip.
+func past(tests []*test, number int) []*test {
+	return slices.DeleteFunc(slices.Clone(tests), func(t *test) bool { return !t.passes[number] })
 }
 
 // survey runs each test alone, without a mistake, to see which slips it comes past, and how
@@ -171,7 +201,7 @@ func (w *Workshop) try(ctx context.Context, number int, s Slip, tests []*test, l
 	if err := os.WriteFile(w.made(), []byte(strconv.Itoa(number)), 0o644); err != nil {
 		return r, err
 	}
-	tests = slices.DeleteFunc(slices.Clone(tests), func(t *test) bool { return !t.passes[number] })
+	tests = past(tests, number)
 	r.Tests = len(tests)
 	within, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -42,7 +42,7 @@ func TestKnown(t *testing.T) {
 
 // The tests of a room are its own, and those that the table names for the nearest folder.
 func TestTestsOf(t *testing.T) {
-	for folder, want := range map[string]string{"./fsm": "./fsm", "./core": "./core", "./core/leases": "./core/leases ./core", "./corex": "./corex"} {
+	for folder, want := range map[string]string{"./fsm": "./fsm", "./backup": "./backup ./core", "./backup/target": "./backup/target ./core", "./backups": "./backups"} {
 		if got := strings.Join(slips.TestsOf(folder), " "); got != want {
 			t.Errorf("%s is held by %s, want %s", folder, got, want)
 		}
@@ -85,13 +85,10 @@ import (
 )
 
 func TestEnter(t *testing.T) {
-	for name, refused := range map[string]bool{"": true, "ann": false} {
-		if err := enter(name, 1); (err != nil) != refused {
+	for i, name := range []string{"", "ann", "bob"} { // always in this order: a full room refuses all
+		if err := enter(name, 1); (err == nil) != (i == 1) {
 			t.Errorf("%s: %v", name, err)
 		}
-	}
-	if err := enter("bob", 1); err == nil {
-		t.Error("bob got in")
 	}
 	if got := strings.Join(log, " "); got != "knock ann" {
 		t.Error(got)
@@ -138,6 +135,16 @@ func TestRun(t *testing.T) {
 		err := w.Run(t.Context(), part, []string{"."}, time.Minute, func(r slips.Result) error {
 			if want := noticed[r.Kind+" "+r.Wrong]; r.By != want {
 				t.Errorf("%swas noticed by %q, want %q", r, r.By, want)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.Dir = t.TempDir()
+		err = w.Gaps(t.Context(), part, []string{"."}, func(r slips.Result) error {
+			if nobody := noticed[r.Kind+" "+r.Wrong] == ""; (r.Tests == 0) != nobody {
+				t.Errorf("%s%d tests come past it", r, r.Tests)
 			}
 			return nil
 		})

@@ -39,6 +39,8 @@ type Move struct {
 type Left struct {
 	Finding *scan.Finding
 	Why     string
+	// Conflict: conclave.hcl says something else, and only people know what is right.
+	Conflict bool
 }
 
 // A Variable is one that conclave.hcl gets.
@@ -53,27 +55,40 @@ type Plan struct {
 	Moves     []Move
 	Left      []Left
 	Variables []Variable
+	// Containers: docker compose passes some of the variables to containers.
+	Containers bool
 
 	mount string
 	taken map[string]bool // fields of secrets, and variables
-	// gone are the lines of a file that move to conclave.hcl as a whole.
-	gone map[string]map[int]bool
+	// gone are the lines of a file that move to conclave.hcl as a whole. What is left of a line is the name of its
+	// variable, if containers get the file.
+	gone map[string]map[int]string
+	// there are the variables that conclave.hcl has already.
+	there []Variable
+	other func(path, field string, value []byte) bool // see Place.Other
 }
 
 // A Place is where secrets go.
 type Place struct {
 	Mount string // of kv, such as "secret"
 	Into  string // the path below which they go, such as "shop"
+	// Project is the present text of the project file; nil: there is none.
+	Project []byte
+	// Other tells whether the store has another value in a field of a secret. nil: nobody has asked it.
+	Other func(path, field string, value []byte) bool
+	// Compose are the files of docker compose in the scanned folder, which may name .env files for containers.
+	Compose []string
 }
 
 // New plans the moves. read returns a file of the scanned folder.
 func New(findings []*scan.Finding, to Place, read func(path string) ([]byte, error)) (*Plan, error) {
-	p := &Plan{mount: strings.Trim(to.Mount, "/"), taken: map[string]bool{}, gone: map[string]map[int]bool{}}
+	p := &Plan{mount: strings.Trim(to.Mount, "/"), taken: map[string]bool{}, gone: map[string]map[int]string{}, other: to.Other}
+	p.there = variablesOf(to.Project, p.mount)
 	files := map[string][]byte{}
 	kept := map[string]reference.Reference{} // by value: what lies in two files is one secret
 	for _, f := range findings {
 		if why := unfit(f); why != "" {
-			p.Left = append(p.Left, Left{f, why})
+			p.Left = append(p.Left, Left{Finding: f, Why: why})
 			continue
 		}
 		text, known := files[f.Place.Path]
@@ -86,7 +101,7 @@ func New(findings []*scan.Finding, to Place, read func(path string) ([]byte, err
 		}
 		name, at := find(text, f)
 		if at < 0 {
-			p.Left = append(p.Left, Left{f, "the file has it in another form, such as base64 or UTF-16"})
+			p.Left = append(p.Left, Left{Finding: f, Why: "the file has it in another form, such as base64 or UTF-16"})
 			continue
 		}
 		value := string(f.Secret.Expose())
@@ -98,11 +113,25 @@ func New(findings []*scan.Finding, to Place, read func(path string) ([]byte, err
 		p.Moves = append(p.Moves, Move{Finding: f, To: ref, name: name, at: at, instead: p.Reference(ref)})
 	}
 	// Programs ask for the variables of a .env file by the names that they have there, so those are taken first.
+	passed, err := passedToContainers(to.Compose, read)
+	if err != nil {
+		return nil, err
+	}
 	for _, file := range p.Files() {
 		if kindOf(file, files[file]) == settings {
-			p.settings(file, files[file])
+			p.settings(file, files[file], passed[file])
 		}
 	}
+	p.Moves = slices.DeleteFunc(p.Moves, func(m Move) bool {
+		if m.Finding == nil || kindOf(m.Finding.Place.Path, files[m.Finding.Place.Path]) != code {
+			return m.Finding == nil
+		}
+		at := slices.IndexFunc(p.there, func(v Variable) bool { return v.Environment == "" && v.text == m.instead })
+		if at >= 0 {
+			p.Left = append(p.Left, Left{Finding: m.Finding, Why: "it is in the store already: read " + p.there[at].Name + " there, which conclave.hcl has"})
+		}
+		return at >= 0
+	})
 	for i := range p.Moves {
 		m := &p.Moves[i]
 		switch file := m.Finding.Place.Path; kindOf(file, files[file]) {
@@ -133,23 +162,39 @@ func (p *Plan) keep(f *scan.Finding, into, name string) reference.Reference {
 		}
 	}
 	ref := reference.Reference{Path: secretPath(into, f.Place.Path)}
-	ref.Field = p.free(strings.ToLower(name), func(field string) string { return ref.Path + "#" + field })
+	ref.Field = p.free(strings.ToLower(name), func(field string) bool {
+		return p.take(ref.Path+"#"+field) && (p.other == nil || !p.other(ref.Path, field, f.Secret.Expose()))
+	})
 	return ref
 }
 
-// variable adds a variable, and returns the name that it gets.
+// take returns false if somebody has taken a name before.
+func (p *Plan) take(name string) bool {
+	free := !p.taken[name]
+	p.taken[name] = true
+	return free
+}
+
+// variable adds a variable, and returns the name that it gets. One with this text may be there already, also from
+// an earlier move.
 func (p *Plan) variable(environment, name, text string) string {
-	if slices.Contains(p.Variables, Variable{environment, name, text}) {
+	wanted := Variable{environment, name, text}
+	if slices.Contains(p.Variables, wanted) || slices.Contains(p.there, wanted) {
 		return name
 	}
-	name = p.free(name, func(name string) string { return environment + "$" + name })
+	name = p.free(name, func(name string) bool { return p.take(environment+"$"+name) && !p.has(environment, name) })
 	p.Variables = append(p.Variables, Variable{environment, name, text})
 	return name
 }
 
+// has tells whether conclave.hcl has a variable of this name.
+func (p *Plan) has(environment, name string) bool {
+	return slices.ContainsFunc(p.there, func(v Variable) bool { return v.Environment == environment && v.Name == name })
+}
+
 // shared returns the name of a variable with the value of a move, which other files may have as well.
 func (p *Plan) shared(m *Move) string {
-	for _, v := range p.Variables {
+	for _, v := range slices.Concat(p.there, p.Variables) {
 		if v.Environment == "" && v.text == m.instead {
 			return v.Name
 		}
@@ -166,11 +211,10 @@ func variableOf(name string) string {
 	return variable
 }
 
-// free returns name, or name with a number behind it, so that key(name) was not taken before.
-func (p *Plan) free(name string, key func(string) string) string {
+// free returns name, or name with a number behind it if that is taken.
+func (p *Plan) free(name string, isFree func(string) bool) string {
 	for n := 2; ; n++ {
-		if !p.taken[key(name)] {
-			p.taken[key(name)] = true
+		if isFree(name) {
 			return name
 		}
 		name = strings.TrimRight(name, "0123456789_") + fmt.Sprintf("_%d", n)
@@ -233,6 +277,9 @@ func kindOf(path string, text []byte) kind {
 	}
 	return config
 }
+
+// IsSettings tells whether a file has nothing but variables, as .env has. What looks like a secret there is one.
+func IsSettings(path string) bool { return isSettings.MatchString(path) }
 
 // secretPath is where the secrets of a file go: those of config/prod.yaml to shop/config/prod.
 func secretPath(into, file string) string {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
 
@@ -47,6 +48,36 @@ func (p *Plan) Project(old []byte) ([]byte, error) {
 		env.Body().SetAttributeValue(v.Name, cty.StringVal(v.text))
 	}
 	return bytes.ReplaceAll(hclwrite.Format(file.Bytes()), []byte("\n"), []byte(ends)), nil
+}
+
+// variablesOf returns the variables of a project file, with references as a plan for a mount spells them. What it cannot
+// read is for Project to report.
+func variablesOf(text []byte, mount string) []Variable {
+	file, problems := hclwrite.ParseConfig(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), "", hcl.InitialPos)
+	if problems.HasErrors() {
+		return nil
+	}
+	ownMount := file.Body().GetAttribute("mount") != nil && mount == usual
+	var all []Variable
+	for _, block := range file.Body().Blocks() {
+		if block.Type() != "env" {
+			continue
+		}
+		for name, attribute := range block.Body().Attributes() {
+			v := Variable{Environment: strings.Join(block.Labels(), " "), Name: name}
+			expression, problems := hclsyntax.ParseExpression(attribute.Expr().BuildTokens(nil).Bytes(), "", hcl.InitialPos)
+			if !problems.HasErrors() {
+				if value, problems := expression.Value(nil); !problems.HasErrors() && value.Type() == cty.String && value.IsKnown() && !value.IsNull() {
+					v.text = value.AsString()
+				}
+			}
+			if ownMount {
+				v.text = strings.ReplaceAll(v.text, opening+"/"+usual+"/data/", opening)
+			}
+			all = append(all, v)
+		}
+	}
+	return all
 }
 
 // inUsual names the usual mount in the references of a text that name none.

@@ -3,6 +3,7 @@ package adopt
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -72,7 +73,7 @@ type spot struct {
 func (p *Plan) spots(file string, number int, line []byte) []spot {
 	var all []spot
 	for _, m := range p.Moves {
-		if m.Finding.Place.Path != file || m.Stays {
+		if m.Finding == nil || m.Finding.Place.Path != file || m.Stays {
 			continue
 		}
 		value := m.Finding.Secret.Expose()
@@ -130,8 +131,8 @@ func (p *Plan) Rewrite(file string, text []byte) []byte {
 	lines := bytes.SplitAfter(text, []byte{'\n'})
 	changed := false
 	for i, line := range lines {
-		if p.gone[file][i] {
-			lines[i], changed = nil, true
+		if rest, gone := p.gone[file][i]; gone {
+			lines[i], changed = []byte(rest), true
 		} else if spots := p.spots(file, i+1, line); len(spots) > 0 {
 			lines[i], changed = replace(line, spots), true
 		}
@@ -156,8 +157,11 @@ func (p *Plan) Files() []string {
 
 // settings moves the lines of a .env file that have values to conclave.hcl, each as a whole: DB=postgres://shop:…@db
 // is one variable. What is no assignment gets references in its place.
-func (p *Plan) settings(file string, text []byte) {
-	p.gone[file] = map[int]bool{}
+//
+// If docker compose passes the file to containers, the name of the variable stays there without a value. Compose takes it
+// from its own environment then, which 'conclave run' has set.
+func (p *Plan) settings(file string, text []byte, passed bool) {
+	p.gone[file] = map[int]string{}
 	environment := environmentOf(file)
 	for i, line := range bytes.SplitAfter(text, []byte{'\n'}) {
 		spots := p.spots(file, i+1, line)
@@ -172,12 +176,32 @@ func (p *Plan) settings(file string, text []byte) {
 		if strings.Contains(entries[0].Value, "$") { // 'conclave run' puts nothing in the place of other variables
 			continue
 		}
-		p.gone[file][i] = true
-		name := p.variable(environment, entries[0].Name, entries[0].Value)
+		of := func(m *Move) bool {
+			return m.Finding != nil && m.Finding.Place.Path == file && m.Variable == "" && slices.ContainsFunc(spots, func(s spot) bool { return s.instead == m.instead })
+		}
+		name := entries[0].Name
+		if p.has(environment, name) && !slices.Contains(p.there, Variable{environment, name, entries[0].Value}) {
+			// The program asks for this name, so there is no other one for it.
+			for j := range p.Moves {
+				if m := &p.Moves[j]; of(m) {
+					why := fmt.Sprintf("the project file has a variable %s already, with another value. If this one is right, store it with 'conclave kv patch'; then delete the line", name)
+					p.Left = append(p.Left, Left{m.Finding, why, true})
+					m.Finding = nil
+				}
+			}
+			continue
+		}
+		variable := p.variable(environment, name, entries[0].Value)
+		p.gone[file][i] = ""
+		p.Containers = p.Containers || passed
+		if passed && variable == name {
+			p.gone[file][i] = name + "\n"
+		} else if passed { // another file has a variable of this name
+			p.gone[file][i] = name + "=${" + variable + "}\n"
+		}
 		for j := range p.Moves {
-			m := &p.Moves[j]
-			if m.Finding.Place.Path == file && m.Variable == "" && slices.ContainsFunc(spots, func(s spot) bool { return s.instead == m.instead }) {
-				m.Variable = name
+			if m := &p.Moves[j]; of(m) {
+				m.Variable = variable
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/content"
@@ -67,9 +68,22 @@ func (s *Source) Read(ctx context.Context, out scan.Out) error {
 			return nil
 		case name == ".":
 			return nil
-		case entry.IsDir() && (entry.Name() == ".git" || s.passes(name)):
+		case entry.Name() == ".git":
+			if name != ".git" && s.Only == nil {
+				out.Skip(strings.TrimSuffix(name, "/.git"), "it is a repository of its own: name it to have its history read")
+			}
+			if entry.IsDir() {
+				return fs.SkipDir
+			}
+			return nil
+		case entry.IsDir() && s.passes(name):
 			return fs.SkipDir
-		case !entry.Type().IsRegular() || s.passes(name) || s.Only != nil && !s.Only(name):
+		case s.passes(name) || s.Only != nil && !s.Only(name):
+			return nil
+		case entry.Type()&fs.ModeNamedPipe != 0:
+			out.Skip(name, scan.IsPipe)
+			return nil
+		case !entry.Type().IsRegular():
 			return nil
 		}
 		return s.file(r, path, name)

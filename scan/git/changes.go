@@ -1,13 +1,10 @@
 package git
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"os/exec"
 	"path"
 	"slices"
 	"strings"
@@ -17,19 +14,26 @@ import (
 	"github.com/conclave-secrets/conclave/scan/git/objects"
 )
 
-// Changes is a Source with what some commits, or the next one, bring into a repository. A value that a file had
-// before does not count, also if it had another name.
+// Changes is a Source with what some commits, or the next one, bring into a repository: files and messages. A value that
+// a file had before does not count, also if it had another name.
 type Changes struct {
 	Repository *Repository
 	Address    string
 	// Staged is what the next commit will have. Otherwise Within says which commits, as arguments of git log:
-	// "main..HEAD".
+	// "main..HEAD". With neither, there is nothing new.
 	Staged bool
 	Within []string
+	// Known are commits whose files count as old, too, such as the head of a branch that is merged.
+	Known []string
+	// Tags are tag objects that are new. Those of new commits are found without being named.
+	Tags []string
+	// First tells that there is no other branch, so that all of the history is new. A Source reads that much faster.
+	First  bool
 	Passes func(path string) bool // nil: every file is read
+	// Rules recognise a value that an older version has in another form, such as base64. nil: such a value counts as new.
+	Rules scan.Finder
 
-	before map[string][]objects.ID // the versions that were replaced, by the name of the new one and the path
-	commit map[string]objects.ID   // the same for the commits
+	changes map[string][]raw // by path, the newest first
 }
 
 // Name implements scan.Source.
@@ -37,6 +41,67 @@ func (s *Changes) Name() string { return "git:" + s.Address }
 
 // Read implements scan.Source.
 func (s *Changes) Read(ctx context.Context, out scan.Out) error {
+	s.changes = map[string][]raw{}
+	if !s.Staged && len(s.Within) == 0 && len(s.Tags) == 0 {
+		return nil
+	}
+	files, err := openFiles(ctx, s.Repository)
+	if err != nil {
+		return err
+	}
+	defer files.close()
+	if s.Staged || len(s.Within) > 0 {
+		if err := s.readFiles(ctx, out, files); err != nil {
+			return err
+		}
+	}
+	if s.Staged {
+		return nil
+	}
+	return s.readMessages(ctx, out, files)
+}
+
+func (s *Changes) readFiles(ctx context.Context, out scan.Out, files *files) error {
+	changes, err := s.list(ctx)
+	if err != nil {
+		return err
+	}
+	r := &content.Reader{Out: out, Depth: content.Depth}
+	read, sieve := map[string]bool{}, objects.NewSieve()
+	for _, c := range changes {
+		s.changes[c.path] = append(s.changes[c.path], c)
+		if name := c.to.String() + c.path; read[name] {
+			continue // two commits have the same version
+		} else {
+			read[name] = true
+		}
+		place := scan.Place{Path: c.path, Origin: InHistory, Object: c.to.String()}
+		if s.Staged {
+			place.Origin = InIndex
+		}
+		text, err := files.read(place.Object)
+		if errors.Is(err, errMissing) {
+			out.Skip(c.path, "this copy of the repository lacks it")
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if content.IsPlain(text) {
+			out.Read(len(text))
+			err = handParts(out, sieve.Fresh(c.path, text), place)
+		} else {
+			err = r.Read(bytes.NewReader(text), place)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// list returns the files that the commits change, the newest commit first. A new file may have been another one before.
+func (s *Changes) list(ctx context.Context) ([]raw, error) {
 	args := []string{"diff", "--cached", "--raw", "-z", "--no-abbrev", "--no-renames", "--no-ext-diff"}
 	folder := s.Repository.Root
 	if !s.Staged {
@@ -45,48 +110,21 @@ func (s *Changes) Read(ctx context.Context, out scan.Out) error {
 	}
 	var changes []raw
 	removed := map[objects.ID][]raw{} // by commit
-	if err := stream(ctx, folder, func(printed io.Reader) error {
+	err := stream(ctx, folder, func(printed io.Reader) error {
 		return parse(printed, func(c raw) {
 			if c.to == "" {
 				removed[c.commit] = append(removed[c.commit], c)
-			}
-			if c.to != "" && (s.Passes == nil || !s.Passes(c.path)) {
+			} else if s.Passes == nil || !s.Passes(c.path) {
 				changes = append(changes, c)
 			}
 		})
-	}, args...); err != nil {
-		return err
-	}
-	s.before, s.commit = map[string][]objects.ID{}, map[string]objects.ID{}
-	files, err := openFiles(ctx, s.Repository)
-	if err != nil {
-		return err
-	}
-	defer files.close()
-	r := &content.Reader{Out: out, Depth: content.Depth}
-	for _, c := range changes {
-		place := scan.Place{Path: c.path, Origin: InHistory, Object: c.to.String()}
-		if s.Staged {
-			place.Origin = InIndex
-		}
-		name := place.Object + c.path
-		s.before[name], s.commit[name] = append(s.before[name], c.from...), c.commit
+	}, args...)
+	for i, c := range changes {
 		if isNew(c) {
-			s.before[name] = append(s.before[name], moved(c, removed[c.commit])...)
-		}
-		text, err := files.read(c.to)
-		if errors.Is(err, errMissing) {
-			out.Skip(c.path, "this copy of the repository lacks it")
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if err := r.Read(bytes.NewReader(text), place); err != nil {
-			return err
+			changes[i].from = append(c.from, moved(c, removed[c.commit])...)
 		}
 	}
-	return nil
+	return changes, err
 }
 
 func isNew(c raw) bool {
@@ -106,86 +144,78 @@ func moved(c raw, removed []raw) []objects.ID {
 	return all
 }
 
-// Trace implements scan.Tracer.
+// Trace implements scan.Tracer. It leaves out the values that no commit has brought.
 func (s *Changes) Trace(ctx context.Context, findings []*scan.Finding) ([]*scan.Finding, error) {
+	if len(findings) == 0 {
+		return nil, nil
+	}
 	files, err := openFiles(ctx, s.Repository)
 	if err != nil {
 		return nil, err
 	}
 	defer files.close()
 	commits := map[*scan.Finding]objects.ID{}
-	findings = slices.DeleteFunc(findings, func(f *scan.Finding) bool {
-		path, _, _ := strings.Cut(f.Place.Path, "!/") // of the archive
-		name := f.Place.Object + path
-		if id := s.commit[name]; id != "" {
-			commits[f] = id
+	var news []*scan.Finding
+	for _, f := range findings {
+		if f.Place.Path == "" { // a message, which no commit had before
+			news = append(news, f)
+			continue
 		}
-		return slices.ContainsFunc(s.before[name], func(id objects.ID) bool {
-			if id == "" {
-				return false
+		change, err := s.bringer(files, f)
+		if err != nil {
+			return nil, err
+		}
+		if change == nil {
+			continue
+		}
+		if change.commit != "" {
+			commits[f] = change.commit
+		}
+		news = append(news, f)
+	}
+	return news, tell(ctx, s.Repository, commits)
+}
+
+// bringer returns the first change that has put a value into its file; nil: the file had it before. It notes in the
+// finding where the value lies in that version.
+//
+// Invariant: it looks at all changes of the file, and not only at the version in which the scanner has met the value. Of
+// several versions that is any one, and a merge has all that its branches have brought.
+func (s *Changes) bringer(files *files, f *scan.Finding) (*raw, error) {
+	file, _, packed := strings.Cut(f.Place.Path, "!/") // of the archive
+	changes := s.changes[file]
+	look := &looker{files: files, path: file, value: f.Secret.Expose()}
+	if !look.any(namesOf(changes)) {
+		look.rules = s.Rules // it has another form in the file
+	}
+	for _, commit := range s.Known {
+		if look.has(commit + ":" + file) {
+			return nil, look.err
+		}
+	}
+	brought := false
+	for _, c := range slices.Backward(changes) {
+		if !look.has(c.to.String()) {
+			continue
+		}
+		brought = true
+		if !slices.ContainsFunc(c.from, func(id objects.ID) bool { return id != "" && look.has(id.String()) }) {
+			if text, err := files.read(c.to.String()); err == nil && !packed {
+				place(&f.Place, c.to.String(), text, look.value)
 			}
-			old, rerr := files.read(id)
-			if rerr != nil && !errors.Is(rerr, errMissing) {
-				err = errors.Join(err, rerr)
-			}
-			return bytes.Contains(old, f.Secret.Expose())
-		})
-	})
-	if err != nil {
-		return nil, err
+			return &c, look.err
+		}
 	}
-	return findings, tell(ctx, s.Repository, commits)
+	if !brought && len(changes) > 0 { // nobody can say which version has it, so it must not be lost
+		return &changes[len(changes)-1], look.err
+	}
+	return nil, look.err
 }
 
-// files reads objects through one git process. That is faster than opening packs, if only a few are read.
-type files struct {
-	cmd *exec.Cmd
-	in  io.WriteCloser
-	out *bufio.Reader
-}
-
-var errMissing = errors.New("this copy of the repository lacks the object")
-
-func openFiles(ctx context.Context, r *Repository) (*files, error) {
-	f := &files{cmd: command(ctx, r.dir, "cat-file", "--batch")}
-	var err error
-	if f.in, err = f.cmd.StdinPipe(); err != nil {
-		return nil, err
+func namesOf(changes []raw) []string {
+	var all []string
+	for _, c := range changes {
+		all = append(all, c.to.String())
 	}
-	out, err := f.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	f.out = bufio.NewReader(out)
-	if err := f.cmd.Start(); err != nil {
-		return nil, explain(ctx, err, "cat-file", "")
-	}
-	return f, nil
-}
-
-// read returns an object. git answers with "NAME blob SIZE", and the object.
-func (f *files) read(id objects.ID) ([]byte, error) {
-	if _, err := fmt.Fprintln(f.in, id); err != nil {
-		return nil, fmt.Errorf("git cat-file: %w", err)
-	}
-	head, err := f.out.ReadString('\n')
-	if err != nil {
-		return nil, fmt.Errorf("git cat-file: %w", err)
-	}
-	var name, kind string
-	var size int
-	if n, _ := fmt.Sscan(head, &name, &kind, &size); n != 3 {
-		return nil, errMissing
-	}
-	text := make([]byte, size)
-	if _, err := io.ReadFull(f.out, text); err != nil {
-		return nil, fmt.Errorf("git cat-file: %w", err)
-	}
-	_, err = f.out.Discard(1)
-	return text, err
-}
-
-func (f *files) close() {
-	_ = f.in.Close() // that ends it
-	_ = f.cmd.Wait()
+	return all
 }

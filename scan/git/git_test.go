@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/scan"
@@ -167,6 +168,15 @@ func (r *repository) commit(subject, name, text string) {
 	r.git("commit", "-q", "-m", subject)
 }
 
+// defaultRules loads the rules once, which takes longer than most scans here.
+var defaultRules = sync.OnceValue(func() *rules.Set {
+	set, err := rules.Default()
+	if err != nil {
+		panic(err)
+	}
+	return set
+})
+
 func (r *repository) scan() []*scan.Finding {
 	r.t.Helper()
 	found, _ := r.scanAll()
@@ -175,15 +185,16 @@ func (r *repository) scan() []*scan.Finding {
 
 func (r *repository) scanAll() ([]*scan.Finding, []scan.Skipped) {
 	r.t.Helper()
-	set, err := rules.Default()
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	set := defaultRules()
 	found, err := git.Find(context.Background(), r.dir)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	result, err := (&scan.Scanner{Rules: set, Seen: scan.Private}).Run(context.Background(), &git.Source{Repository: found, Passes: set.Passes})
+	source := &git.Source{Repository: found, Passes: set.Passes, Rules: set}
+	if !found.RootedAt(r.dir) {
+		source.Part = r.dir
+	}
+	result, err := (&scan.Scanner{Rules: set, Seen: scan.Private}).Run(context.Background(), source)
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/git/objects"
@@ -29,18 +30,33 @@ type history struct {
 	first   map[objects.ID]*change // the first change to an object
 }
 
-// readHistory reads the log of all branches, tags, stashes and of what the reflog remembers. within limits it, as
-// the arguments of git log do. One object can be several files; passes tells which of them are not looked through. With an error, the history has what git could tell until then.
-func readHistory(ctx context.Context, r *Repository, passes func(path string) bool, within []string) (*history, error) {
+// below returns the path of a folder in the repository, with a slash at its end; "": it is the whole.
+func (r *Repository) below(ctx context.Context, folder string) (string, error) {
+	if folder == "" {
+		return "", nil
+	}
+	prefix, err := run(ctx, folder, "rev-parse", "--show-prefix")
+	return strings.TrimRight(prefix, "\n"), err
+}
+
+// readHistory reads the log of commits; nil: that of all branches, tags, stashes and of what the reflog remembers. It has the files below a
+// folder, whose paths begin there. One object can be several files; passes tells which of them are not looked through.
+// With an error, the history has what git could tell until then.
+func readHistory(ctx context.Context, r *Repository, passes func(path string) bool, below string, commits []string) (*history, error) {
 	h := &history{first: map[objects.ID]*change{}}
 	args := []string{"log", "--topo-order", "--raw", "-z", "-c", "--root", "--no-abbrev", "--no-renames", "--no-color", "--format=%H"}
-	if len(within) == 0 {
-		within = []string{"--all", "--reflog"}
+	if commits == nil {
+		commits = []string{"--all", "--reflog"}
+	}
+	args = append(args, commits...)
+	if below != "" { // git leaves out the side branches that have changed nothing in the end, unless it is told not to
+		args = append(args, "--full-history", "--", ":(top,literal)"+below)
 	}
 	paths := map[string]int32{}
 	err := stream(ctx, r.dir, func(out io.Reader) error {
 		return parse(out, func(c raw) {
-			if c.to == "" {
+			var within bool
+			if c.path, within = strings.CutPrefix(c.path, scan.Path(below)); c.to == "" || !within {
 				return
 			}
 			if n := len(h.commits); n == 0 || h.commits[n-1] != c.commit {
@@ -54,7 +70,7 @@ func readHistory(ctx context.Context, r *Repository, passes func(path string) bo
 			}
 			h.changes = append(h.changes, change{c.to, int32(len(h.commits) - 1), number})
 		})
-	}, append(args, within...)...)
+	}, args...)
 	slices.Reverse(h.changes)
 	for i := range h.changes {
 		c := &h.changes[i]

@@ -8,28 +8,40 @@ import (
 
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/git"
-	"github.com/conclave-secrets/conclave/scan/rules"
 )
 
 // brought returns the numbers of the tokens that commits bring, and the subject of the commit that brought each.
 func (r *repository) brought(within ...string) []string {
 	r.t.Helper()
-	set, err := rules.Default()
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	return r.changes(func(c *git.Changes) error {
+		c.Within = within
+		return nil
+	})
+}
+
+// changes is brought for what set says.
+func (r *repository) changes(set func(*git.Changes) error) []string {
+	r.t.Helper()
+	known := defaultRules()
 	opened, err := git.Find(r.t.Context(), r.dir)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	result, err := (&scan.Scanner{Rules: set, Seen: scan.Private}).Run(r.t.Context(), &git.Changes{Repository: opened, Within: within, Passes: set.Passes})
+	c := &git.Changes{Repository: opened, Passes: known.Passes, Rules: known}
+	if err := set(c); err != nil {
+		r.t.Fatal(err)
+	}
+	result, err := (&scan.Scanner{Rules: known, Seen: scan.Private}).Run(r.t.Context(), c)
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	var all []string
 	for _, f := range result.Findings {
-		text := string(f.Secret.Expose())
-		all = append(all, text[len(text)-2:]+" "+strings.TrimSpace(r.git("log", "-1", "--format=%s", f.Place.Commit.ID)))
+		text, subject := string(f.Secret.Expose()), "-"
+		if f.Place.Commit != nil {
+			subject = strings.TrimSpace(r.git("log", "-1", "--format=%s", f.Place.Commit.ID))
+		}
+		all = append(all, text[len(text)-2:]+" "+subject)
 	}
 	slices.Sort(all)
 	return all

@@ -95,7 +95,7 @@ type Repository struct {
 	dir     string // of git's data that belongs to this working tree
 	folders []string
 	hash    int
-	shallow bool
+	shallow string // the file with the commits before which the history is cut off; "": it is whole
 }
 
 // Find returns the repository that a folder belongs to, or nil if it belongs to none.
@@ -114,13 +114,16 @@ func Find(ctx context.Context, folder string) (*Repository, error) {
 	if len(lines) != 5 {
 		return nil, fmt.Errorf("git rev-parse answered %d lines, and not 5", len(lines))
 	}
-	r := &Repository{dir: lines[0], shallow: lines[3] == "true", hash: 20}
+	r := &Repository{dir: lines[0], hash: 20}
 	if lines[4] == "sha256" {
 		r.hash = 32
 	}
 	common := lines[1]
 	if !filepath.IsAbs(common) {
 		common = filepath.Join(folder, common)
+	}
+	if lines[3] == "true" {
+		r.shallow = filepath.Join(common, "shallow")
 	}
 	if lines[2] == "false" {
 		if r.Root, err = run(ctx, folder, "rev-parse", "--show-toplevel"); err != nil {
@@ -143,15 +146,17 @@ func (r *Repository) RootedAt(folder string) bool {
 	return err == nil && berr == nil && os.SameFile(a, b)
 }
 
-// Hooks returns the folder in which git looks for hooks. This asks git with the user's settings, which may name one.
+// Hooks returns the folder in which git looks for hooks. This asks git with the user's settings, which may name one. A
+// relative one counts from where git starts hooks: the top of the working tree, or a repository without one.
 func (r *Repository) Hooks(ctx context.Context) (string, error) {
-	out, err := exec.CommandContext(ctx, "git", "-C", r.dir, "rev-parse", "--git-path", "hooks").Output()
+	top := cmp.Or(r.Root, r.dir)
+	out, err := exec.CommandContext(ctx, "git", "-C", top, "rev-parse", "--git-path", "hooks").Output()
 	if err != nil {
 		return "", explain(ctx, err, "rev-parse", "")
 	}
 	path := strings.TrimRight(string(out), "\n")
 	if !filepath.IsAbs(path) {
-		path = filepath.Join(r.dir, path)
+		path = filepath.Join(top, path)
 	}
 	return path, nil
 }

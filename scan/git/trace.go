@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +18,9 @@ import (
 
 // Trace implements scan.Tracer: it finds the commits that brought the findings.
 func (s *Source) Trace(ctx context.Context, findings []*scan.Finding) (_ []*scan.Finding, err error) {
+	if s.store == nil {
+		return findings, nil
+	}
 	defer func() { err = errors.Join(err, s.store.Close()) }()
 	byPath := map[string][]*scan.Finding{}
 	for _, f := range findings {
@@ -53,6 +57,7 @@ func (s *Source) Trace(ctx context.Context, findings []*scan.Finding) (_ []*scan
 	for part := range found {
 		maps.Copy(all, part)
 	}
+	findings = s.lost(ctx, findings, all)
 	return findings, tell(ctx, s.Repository, all)
 }
 
@@ -99,7 +104,10 @@ type tracer struct {
 	found  map[*scan.Finding]objects.ID
 }
 
-const maxKept = 32 << 20
+const (
+	maxKept      = 32 << 20
+	manyVersions = 200
+)
 
 // trace finds for each value of a file the first commit since which it is there. It does not read every version: from
 // one that has the value, it looks for the change between a version that does not and one that does, and halves the
@@ -109,12 +117,16 @@ const maxKept = 32 << 20
 //	looks at        4             not there: it came later
 //	                    6         there: it came earlier, or now
 //	                  5           not there: 6 brought it
+//
+// A value that only the past has can have been there several times, and the scanner has met any of them. So it looks
+// from the first version on, if there are not too many.
 func (t *tracer) trace(findings []*scan.Finding, versions []stand, now objects.ID) {
 	t.kept, t.size = map[objects.ID][]byte{}, 0
 	for _, f := range findings {
 		value := f.Secret.Expose()
 		if now != "" && t.has(now, value) {
 			f.Place.Gone, f.Place.Origin = false, InHistory
+			place(&f.Place, now.String(), t.text(now), value)
 		}
 		high := len(versions) - 1
 		for f.Place.Object != "" && high >= 0 && versions[high].object.String() != f.Place.Object {
@@ -123,7 +135,14 @@ func (t *tracer) trace(findings []*scan.Finding, versions []stand, now objects.I
 		if high < 0 || f.Place.Object == "" && !t.has(versions[high].object, value) {
 			continue // it is not committed
 		}
-		for low := -1; high-low > 1; {
+		low := -1
+		if f.Place.Gone && len(versions) <= manyVersions {
+			if first := slices.IndexFunc(versions, func(v stand) bool { return t.has(v.object, value) }); first >= 0 {
+				low, high = first-1, first
+				place(&f.Place, versions[high].object.String(), t.text(versions[high].object), value)
+			}
+		}
+		for high-low > 1 {
 			if middle := (low + high) / 2; t.has(versions[middle].object, value) {
 				high = middle
 			} else {

@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/pattern"
 	"github.com/conclave-secrets/conclave/internal/plain"
 	"github.com/conclave-secrets/conclave/scan"
 )
@@ -48,9 +49,16 @@ type Entry struct {
 	Path  string `json:"path"`
 	Rule  string `json:"rule"`
 	Check string `json:"check"`           // 16 bits of a hash of the value, in hex
-	Note  string `json:"note,omitempty"`  // why it may stay; for people
+	Note  string `json:"note,omitempty"`  // why it may stay; for people. See Moved.
 	Until string `json:"until,omitempty"` // a day, such as 2027-01-31, after which it is reported again; "": never
 }
+
+// Moved begins the notes of findings whose values have moved into the store. The history of a repository still has such a
+// value, and whoever has a copy can use it. So the entry counts only for a scan that has learnt from the store that the
+// value was replaced.
+const Moved = "moved to "
+
+func (e Entry) isOpen() bool { return strings.HasPrefix(e.Note, Moved) }
 
 // New returns an empty baseline with a key of its own.
 func New() (*Baseline, error) {
@@ -61,16 +69,22 @@ func New() (*Baseline, error) {
 	return b, nil
 }
 
-// Add adds a finding, unless the baseline has it.
-func (b *Baseline) Add(f *scan.Finding, note string) {
-	if b.has(f) {
-		return
+// Add adds a finding, unless the baseline has it. An entry whose value has moved is closed if the store does not have
+// the value any more; otherwise it stays open, and Add returns false.
+func (b *Baseline) Add(f *scan.Finding, note string) bool {
+	if at := b.find(f); at >= 0 {
+		e := &b.Findings[at]
+		if e.isOpen() && (f.Store.State == scan.Dead || f.Store.State == scan.Unknown) {
+			e.Note = "replaced; was " + e.Note
+		}
+		return !e.isOpen()
 	}
 	e := Entry{Path: f.Place.Path, Rule: f.Rule, Check: b.check(f), Note: note}
 	at, _ := slices.BinarySearchFunc(b.Findings, e, func(x, y Entry) int {
 		return cmp.Or(strings.Compare(x.Path, y.Path), strings.Compare(x.Rule, y.Rule), strings.Compare(x.Check, y.Check))
 	})
 	b.Findings = slices.Insert(b.Findings, at, e)
+	return true
 }
 
 func (b *Baseline) check(f *scan.Finding) string {
@@ -79,10 +93,19 @@ func (b *Baseline) check(f *scan.Finding) string {
 	return hex.EncodeToString(mac.Sum(nil)[:checkLen])
 }
 
-// has compares the rule as well, but not only the one that names the finding: a later version can have a better one.
+// find returns the number of the entry for a finding; -1: there is none. It compares the rule as well, but not only the
+// one that names the finding: a later version can have a better one.
+func (b *Baseline) find(f *scan.Finding) int {
+	check, path := b.check(f), same(f.Place.Path)
+	return slices.IndexFunc(b.Findings, func(e Entry) bool {
+		return e.Check == check && f.FoundBy(e.Rule) && (same(e.Path) == path || e.Path == "" && f.Place.Lost)
+	})
+}
+
+// has tells whether a finding needs nobody any more.
 func (b *Baseline) has(f *scan.Finding) bool {
-	check := b.check(f)
-	return slices.ContainsFunc(b.Findings, func(e Entry) bool { return e.Path == f.Place.Path && e.Check == check && f.FoundBy(e.Rule) })
+	at := b.find(f)
+	return at >= 0 && (!b.Findings[at].isOpen() || f.Store.State == scan.Dead)
 }
 
 // Text returns the baseline as a file, with one finding a line, so that changes are easy to read.
@@ -105,10 +128,16 @@ func (b *Baseline) Text() ([]byte, error) {
 
 // A Set knows findings again.
 type Set struct {
+	// There tells whether the scanned folder has a file. nil: absolute paths are not understood.
+	There func(path string) bool
+	// Odd says which lines of ignore files mean nothing. The others count.
+	Odd []string
+
 	baselines []*Baseline
 	places    map[string]bool // "path:rule:line" and "commit:path:rule:line", as gitleaks writes them
 	values    map[string]bool // "path NUL value", of reports that have the values
 	today     string
+	used      bool
 }
 
 // NewSet returns an empty set. now tells which entries have run out.
@@ -118,17 +147,36 @@ func NewSet(now time.Time) *Set {
 
 // Has tells whether a finding is known.
 func (s *Set) Has(f *scan.Finding) bool {
-	p := f.Place
+	known := s.has(f)
+	s.used = s.used || known
+	return known
+}
+
+func (s *Set) has(f *scan.Finding) bool {
+	path := same(f.Place.Path)
 	for _, name := range f.Names() {
-		place := p.Path + ":" + name
-		if s.places[place] || p.Commit != nil && s.places[p.Commit.ID+":"+place] {
+		place := path + ":" + name
+		if s.places[place] || f.Place.Commit != nil && s.places[f.Place.Commit.ID+":"+place] {
 			return true
 		}
 	}
-	if s.values[p.Path+"\x00"+string(f.Secret.Expose())] {
+	if s.values[path+"\x00"+string(f.Secret.Expose())] {
 		return true
 	}
 	return slices.ContainsFunc(s.baselines, func(b *Baseline) bool { return b.has(f) })
+}
+
+// Moved tells whether a value has moved into the store, and nobody has seen yet that it was replaced.
+func (s *Set) Moved(f *scan.Finding) bool {
+	return slices.ContainsFunc(s.baselines, func(b *Baseline) bool {
+		at := b.find(f)
+		return at >= 0 && b.Findings[at].isOpen()
+	})
+}
+
+// Idle tells that there are entries, and that none was about any finding.
+func (s *Set) Idle() bool {
+	return !s.used && (len(s.places) > 0 || len(s.values) > 0 || slices.ContainsFunc(s.baselines, func(b *Baseline) bool { return len(b.Findings) > 0 }))
 }
 
 // Add adds the findings of a file: a baseline, a report in JSON, or an ignore file.
@@ -149,9 +197,12 @@ func (s *Set) Add(file []byte) error {
 			return err
 		}
 		b.Findings = slices.DeleteFunc(b.Findings, func(e Entry) bool { return e.Until != "" && e.Until < s.today })
+		for i := range b.Findings {
+			b.Findings[i].Path = s.here(b.Findings[i].Path)
+		}
 		s.baselines = append(s.baselines, b)
 		return nil
-	case strings.HasPrefix(text, "["):
+	case strings.HasPrefix(text, "[") && !isIgnored(text):
 		return s.addReport(text)
 	}
 	return s.addIgnored(text)
@@ -203,7 +254,7 @@ func (s *Set) addOwnReport(text string) (bool, error) {
 		return true, errors.New("it is a report as SARIF, which no baseline can be: use one as JSON")
 	}
 	for _, f := range report.Findings {
-		s.places[fmt.Sprintf("%s:%s:%d", f.Place.Path, f.Rule, f.Place.Line)] = true
+		s.places[fmt.Sprintf("%s:%s:%d", s.here(f.Place.Path), f.Rule, f.Place.Line)] = true
 	}
 	return true, nil
 }
@@ -226,6 +277,7 @@ func (s *Set) addReport(text string) error {
 		if path == "" || f.RuleID == "" {
 			return errors.New("it is no report of gitleaks or Betterleaks: a finding has no file or no rule")
 		}
+		path = s.here(path)
 		if f.Secret != "" && !strings.Contains(f.Secret, "REDACTED") && !strings.HasSuffix(f.Secret, "...") {
 			s.values[path+"\x00"+f.Secret] = true
 			continue
@@ -239,18 +291,39 @@ func (s *Set) addReport(text string) error {
 	return nil
 }
 
-// addIgnored adds the lines of an ignore file: path:rule:line, or commit:path:rule:line. Those of Windows have
-// backslashes.
+// addIgnored adds the lines of an ignore file: path:rule:line, or commit:path:rule:line. A line of another form is noted
+// and passed over, as gitleaks does. It is an error only if there are no others.
 func (s *Set) addIgnored(text string) error {
+	understood := 0
+	var odd []string
 	for i, line := range strings.Split(text, "\n") {
+		line, _, _ = strings.Cut(line, " #")
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		if n := strings.Count(line, ":"); n < 2 {
-			return fmt.Errorf("line %d is neither path:rule:line nor commit:path:rule:line", i+1)
+		parts := ignored.FindStringSubmatch(line)
+		if parts == nil {
+			odd = append(odd, fmt.Sprintf("line %d is neither path:rule:line nor commit:path:rule:line", i+1))
+			continue
 		}
-		s.places[strings.ReplaceAll(line, `\`, "/")] = true
+		understood++
+		s.places[s.here(parts[1])+parts[2]] = true
+		if commit, path, found := strings.Cut(parts[1], ":"); found {
+			s.places[commit+":"+s.here(path)+parts[2]] = true
+		}
+	}
+	if s.Odd = append(s.Odd, odd...); understood == 0 && len(odd) > 0 {
+		return errors.New(odd[0])
 	}
 	return nil
 }
+
+// isIgnored tells whether a text that begins like JSON has lines of an ignore file: [id]/page.tsx:github-pat:3
+func isIgnored(text string) bool {
+	line, _, _ := strings.Cut(text, "\n")
+	return !json.Valid([]byte(text)) && ignored.MatchString(strings.TrimSpace(line))
+}
+
+// ignored takes a line of an ignore file apart: what is before the rule, and ":rule:line".
+var ignored = pattern.New(`^(.+)(:[^:]+:\d+)$`)

@@ -102,6 +102,7 @@ func TestFilesOfOthers(t *testing.T) {
 	for name, test := range map[string]struct{ file, trouble string }{
 		"ignored place":   {"# comment\n\na.env:password:3\n", ""},
 		"ignored commit":  {"c1:a.env:password:3", ""},
+		"route first":     {"[id]/page.tsx:password:3\na.env:password:3", ""},
 		"report":          {`[{"RuleID": "password", "File": "a.env", "StartLine": 9, "Secret": "hunter2"}]`, ""},
 		"redacted report": {`[{"RuleID": "password", "Attributes": {"path": "a.env"}, "StartLine": 3, "Secret": "REDACTED"}]`, ""},
 		"own report":      {`{"source": "x", "findings": [{"rule": "password", "place": {"path": "a.env", "line": 3}}]}`, ""},

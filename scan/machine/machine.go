@@ -103,13 +103,16 @@ func (s *Source) label(path string) string {
 
 func (s *Source) file(out scan.Out, k kind, path string) error {
 	at := scan.Place{Path: s.label(path), Origin: k.origin}
-	file, err := os.Open(path)
-	if err == nil {
-		defer file.Close()
-		var info fs.FileInfo
-		if info, err = file.Stat(); err == nil && !info.Mode().IsRegular() {
-			return nil // a pattern has met a folder, or a variable names a socket
+	info, err := os.Stat(path)
+	if err == nil && !info.Mode().IsRegular() { // to open a pipe would wait until somebody writes into it
+		if info.Mode()&fs.ModeNamedPipe != 0 {
+			out.Skip(at.Path, scan.IsPipe)
 		}
+		return nil // a pattern has met a folder, or a variable names a socket
+	}
+	var file *os.File
+	if err == nil {
+		file, err = os.Open(path)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -118,6 +121,7 @@ func (s *Source) file(out scan.Out, k kind, path string) error {
 		out.Skip(at.Path, scan.Unreadable(err))
 		return nil
 	}
+	defer file.Close()
 	r := &content.Reader{Out: out, Depth: content.Depth, Also: func(text io.Reader, at scan.Place) error {
 		search := fields.Search{Out: out, Place: at, Rule: k.rule, Title: k.title, Literal: k.literal}
 		if k.read != nil {

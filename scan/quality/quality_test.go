@@ -93,6 +93,29 @@ func TestCredData(t *testing.T) {
 	}
 }
 
+// In the samples of CredSweeper, what its maintainers expect is a secret, and what looks like one to their program at first
+// is none. What does not stand in a file as text does not count, nor do identifiers.
+func TestCredSweeper(t *testing.T) {
+	found := func(severity, file, value string, lines ...int) string {
+		var all []string
+		for _, n := range lines {
+			all = append(all, fmt.Sprintf(`{"path": "./tests/samples/%s", "line_num": %d, "value": "%s"}`, file, n, value))
+		}
+		return fmt.Sprintf(`{"severity": "%s", "line_data_list": [%s]}`, severity, strings.Join(all, ","))
+	}
+	a, key, b := found("high", "a.txt", "xyz", 2), found("high", "a.txt", "k", 3, 4), found("medium", "a.txt", "no", 5)
+	dir := files(t, map[string]string{
+		"tests/samples/a.txt":              "\nxyz\nk1\nk2\nno\nid\n",
+		"tests/data/output.json":           "[" + strings.Join([]string{a, key, a, found("info", "a.txt", "id", 6), found("high", "b.docx", "xyz", 1), found("high", "a.txt", "xyz", 1)}, ",") + "]",
+		"tests/data/no_filters_no_ml.json": "[" + strings.Join([]string{a, key, b}, ",") + "]",
+	})
+	labels, root, err := sets["credsweeper"](dir)
+	want := []label{{"tests/samples/a.txt", 2, 2, true}, {"tests/samples/a.txt", 3, 4, true}, {"tests/samples/a.txt", 5, 5, false}}
+	if err != nil || root != dir || !reflect.DeepEqual(labels, want) {
+		t.Errorf("got %v, %s, %v; want %v", labels, root, err, want)
+	}
+}
+
 // The same value counts in each line in which it is, and the table has a line for each program.
 func TestMeasure(t *testing.T) {
 	token := "ghp_" + "1a2B3c4D5e6F7g8H9i0J1k2L3m4N5o6P7q8R"

@@ -2,11 +2,13 @@ package main
 
 import (
 	"encoding/csv"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -18,6 +20,7 @@ var sets = map[string]func(dir string) (labels []label, root string, err error){
 	"fake-leaks":     fakeLeaks,
 	"creddata":       credData(func(secrets, labels int) bool { return true }),
 	"creddata-small": credData(func(secrets, labels int) bool { return secrets >= 10 && labels <= 100 }),
+	"credsweeper":    credSweeper,
 }
 
 // fakeLeaks reads github.com/leaktk/fake-leaks: a file below a folder "valid" has a secret, and one below "invalid"
@@ -49,6 +52,86 @@ func fakeLeaks(dir string) ([]label, string, error) {
 		err = fmt.Errorf("%s has no files below folders named valid or invalid", dir)
 	}
 	return labels, dir, err
+}
+
+// credSweeper reads the samples in the tests of github.com/Samsung/CredSweeper. Its maintainers have noted what their program
+// must find in them (output.json), and what it takes for a secret before it thinks twice (no_filters_no_ml.json): the
+// difference are lines that look like secrets and are none.
+func credSweeper(dir string) ([]label, string, error) {
+	secrets, err := sampled(dir, "output.json")
+	if err != nil {
+		return nil, "", err
+	}
+	candidates, err := sampled(dir, "no_filters_no_ml.json")
+	if err != nil {
+		return nil, "", err
+	}
+	var labels []label
+	seen := map[string]bool{} // a value counts where it stands first
+	for _, s := range secrets {
+		if s.secret = !s.information; s.secret && !seen[s.value] {
+			seen[s.value] = true
+			labels = append(labels, s.label)
+		}
+	}
+	for _, c := range candidates {
+		if !seen[c.value] && !slices.ContainsFunc(secrets, func(s sample) bool { return s.overlaps(c.label) }) {
+			seen[c.value] = true
+			labels = append(labels, c.label)
+		}
+	}
+	return labels, dir, nil
+}
+
+// A sample is a label with its value.
+type sample struct {
+	label
+	value       string
+	information bool // the list calls it so: an identifier or an address
+}
+
+// sampled reads one such list. Left out are values that do not stand in a file as text, such as those in documents of Word.
+func sampled(dir, list string) ([]sample, error) {
+	text, err := os.ReadFile(filepath.Join(dir, "tests", "data", list))
+	if err != nil {
+		return nil, err
+	}
+	var all []struct {
+		Severity string `json:"severity"`
+		Lines    []struct {
+			Path   string `json:"path"`
+			Number int    `json:"line_num"`
+			Value  string `json:"value"`
+		} `json:"line_data_list"`
+	}
+	if err := json.Unmarshal(text, &all); err != nil {
+		return nil, fmt.Errorf("%s: %w", list, err)
+	}
+	files := map[string][]string{}
+	var samples []sample
+	for _, found := range all {
+		if len(found.Lines) == 0 {
+			continue
+		}
+		l := label{path: path.Clean(filepath.ToSlash(found.Lines[0].Path))}
+		if _, known := files[l.path]; !known {
+			file, _ := os.ReadFile(filepath.Join(dir, filepath.FromSlash(l.path))) // a place in an archive is no file
+			files[l.path] = strings.Split(string(file), "\n")
+		}
+		for _, at := range found.Lines {
+			if lines := files[l.path]; at.Number < 1 || at.Number > len(lines) || !strings.Contains(lines[at.Number-1], at.Value) {
+				continue
+			}
+			if l.first == 0 || at.Number < l.first {
+				l.first = at.Number
+			}
+			l.last = max(l.last, at.Number)
+		}
+		if l.first > 0 {
+			samples = append(samples, sample{l, found.Lines[0].Value, found.Severity == "info"})
+		}
+	}
+	return samples, nil
 }
 
 // credData reads github.com/Samsung/CredData: tables in meta/ label lines of files, which the set's download_data.py
@@ -95,6 +178,19 @@ func readCredData(dir string, wanted func(secrets, labels int) bool) ([]label, s
 	return labels, root, nil
 }
 
+// names are the categories of CredData for what names something, or is sent in the open. Nobody gets in with it, so a scanner
+// should pass it over, while the labels call it a secret. Such labels do not count.
+var names = map[string]bool{"UUID": true, "Nonce": true, "Salt": true, "AWS S3 Bucket": true, "Firebase Domain": true, "Tencent WeChat API App ID": true}
+
+func namesOnly(categories string) bool {
+	for category := range strings.SplitSeq(categories, ":") {
+		if !names[category] {
+			return false
+		}
+	}
+	return true
+}
+
 // credDataTable reads one table. A line can have several labels, one for each value in it. It has a secret if one of
 // them is.
 func credDataTable(table io.Reader, wanted func(secrets, labels int) bool) ([]label, error) {
@@ -109,12 +205,13 @@ func credDataTable(table io.Reader, wanted func(secrets, labels int) bool) ([]la
 	for i, name := range rows[0] {
 		column[name] = i
 	}
-	for _, name := range []string{"FilePath", "LineStart", "LineEnd", "GroundTruth"} {
+	for _, name := range []string{"FilePath", "LineStart", "LineEnd", "GroundTruth", "Category"} {
 		if _, has := column[name]; !has {
 			return nil, fmt.Errorf("the table has no column %s", name)
 		}
 	}
 	var secrets, others []label
+	found := 0
 	for i, row := range rows[1:] {
 		first, err := strconv.Atoi(row[column["LineStart"]])
 		if err != nil {
@@ -127,6 +224,9 @@ func credDataTable(table io.Reader, wanted func(secrets, labels int) bool) ([]la
 		l := label{path: strings.TrimPrefix(row[column["FilePath"]], "data/"), first: first, last: last}
 		switch truth := row[column["GroundTruth"]]; truth {
 		case "T":
+			if found++; namesOnly(row[column["Category"]]) {
+				continue
+			}
 			l.secret = true
 			secrets = append(secrets, l)
 		case "F", "X": // X is an example or a placeholder
@@ -135,7 +235,7 @@ func credDataTable(table io.Reader, wanted func(secrets, labels int) bool) ([]la
 			return nil, fmt.Errorf("row %d: GroundTruth is %q, not T, F or X", i+2, truth)
 		}
 	}
-	if !wanted(len(secrets), len(rows)-1) {
+	if !wanted(found, len(rows)-1) {
 		return nil, nil
 	}
 	var labels []label

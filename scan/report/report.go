@@ -4,8 +4,6 @@ package report
 
 import (
 	"encoding/csv"
-	"encoding/json"
-	"fmt"
 	"html/template"
 	"io"
 	"strconv"
@@ -24,7 +22,7 @@ func CSV(w io.Writer, r *scan.Result) error {
 		if f.Place.Commit != nil {
 			c = *f.Place.Commit
 		}
-		row := []string{f.Risk.Word, strconv.Itoa(f.Risk.Score), f.Rule, string(f.Kind), f.Masked, f.Place.Path, strconv.Itoa(f.Place.Line),
+		row := []string{f.Risk.Word, strconv.Itoa(f.Risk.Score), f.Rule, string(f.Kind), f.Masked, f.Place.Name(), strconv.Itoa(f.Place.Line),
 			f.Place.Origin, c.ID, c.Author, day(c.Date), f.Risk.Why, f.ID, f.Fingerprint}
 		for i, cell := range row {
 			if cell != "" && strings.ContainsRune("=+-@\t\r", rune(cell[0])) {
@@ -69,102 +67,8 @@ code{font:13px ui-monospace,monospace;overflow-wrap:anywhere}.critical{color:#a0
 <p>{{len .Findings}} found: {{count . "critical"}} critical, {{count . "high"}} high, {{count . "medium"}} medium, {{count . "low"}} low.{{if .Known}} {{.Known}} more are known already.{{end}}
 {{if .Findings}}<table><tr><th>Risk<th>What<th>Where<th>Since
 {{range .Findings}}<tr><td class="{{.Risk.Word}}">{{.Risk.Word}}&nbsp;{{.Risk.Score}}<td>{{.Rule}} <code>{{.Masked}}</code><br><small>{{.Risk.Why}}</small>
-<td><code>{{.Place.Path}}{{if .Place.Line}}:{{.Place.Line}}{{end}}</code>{{with .Place.Origin}} <small>{{.}}</small>{{end}}<td>{{with .Place.Commit}}{{day .Date}} {{.Author}}<br><code>{{printf "%.10s" .ID}}</code>{{end}}
+<td><code>{{.Place.Name}}{{if .Place.Line}}:{{.Place.Line}}{{end}}</code>{{with .Place.Origin}} <small>{{.}}</small>{{end}}<td>{{with .Place.Commit}}{{day .Date}} {{.Author}}<br><code>{{printf "%.10s" .ID}}</code>{{end}}
 {{end}}</table>{{end}}
-{{if .Skipped}}<h2>Not scanned</h2><ul>{{range .Skipped}}<li><code>{{.What}}</code>{{if gt .Times 1}} and {{.Times}} files in all{{end}}: {{.Why}}{{end}}</ul>{{end}}
+{{if .Skipped}}<h2>Not scanned</h2><ul>{{range .Skipped}}<li><code>{{.Whole}}</code>: {{.Why}}{{end}}</ul>{{end}}
 </html>
 `))
-
-// SARIF writes the form that GitHub, GitLab and editors read (OASIS SARIF 2.1.0).
-func SARIF(w io.Writer, r *scan.Result, version string) error {
-	rules := []sarifRule{}
-	index := map[string]int{}
-	results := []sarifResult{}
-	for _, f := range r.Findings {
-		if _, known := index[f.Rule]; !known {
-			index[f.Rule] = len(rules)
-			rules = append(rules, sarifRule{ID: f.Rule, Short: sarifText{f.Title}, Properties: sarifRuleProperties{Tags: []string{"security", "secret"}}})
-		}
-		rule := &rules[index[f.Rule]]
-		if score := float64(f.Risk.Score) / 10; score > rule.Properties.severity {
-			rule.Properties.severity, rule.Properties.Severity = score, fmt.Sprintf("%.1f", score)
-		}
-		result := sarifResult{
-			Rule: f.Rule, Index: index[f.Rule], Level: levels[f.Risk.Word],
-			Message:      sarifText{fmt.Sprintf("%s: %s %s", f.Rule, f.Masked, f.Risk.Why)},
-			Fingerprints: map[string]string{"conclave/v1": f.ID},
-			Properties:   map[string]any{"risk": f.Risk.Score, "kind": f.Kind, "origin": f.Place.Origin},
-		}
-		location := sarifLocation{}
-		location.Physical.Artifact.URI = uri(f.Place.Path)
-		location.Physical.Region = &sarifRegion{max(1, f.Place.Line), max(1, f.Place.Column)}
-		result.Locations = []sarifLocation{location}
-		if c := f.Place.Commit; c != nil {
-			result.Properties["commit"], result.Properties["author"], result.Properties["date"] = c.ID, c.Author, c.Date
-		}
-		results = append(results, result)
-	}
-	log := map[string]any{
-		"$schema": "https://json.schemastore.org/sarif-2.1.0.json", "version": "2.1.0",
-		"runs": []any{map[string]any{
-			"tool":    map[string]any{"driver": map[string]any{"name": "conclave scan", "version": version, "rules": rules}},
-			"results": results, "columnKind": "unicodeCodePoints",
-		}},
-	}
-	encoder := json.NewEncoder(w)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(log)
-}
-
-var levels = map[string]string{"critical": "error", "high": "error", "medium": "warning", "low": "note"}
-
-type (
-	sarifText struct {
-		Text string `json:"text"`
-	}
-	sarifRule struct {
-		ID         string              `json:"id"`
-		Short      sarifText           `json:"shortDescription"`
-		Properties sarifRuleProperties `json:"properties"`
-	}
-	sarifRuleProperties struct {
-		Tags     []string `json:"tags"`
-		Severity string   `json:"security-severity"`
-		severity float64
-	}
-	sarifResult struct {
-		Rule         string            `json:"ruleId"`
-		Index        int               `json:"ruleIndex"`
-		Level        string            `json:"level"`
-		Message      sarifText         `json:"message"`
-		Locations    []sarifLocation   `json:"locations"`
-		Fingerprints map[string]string `json:"partialFingerprints"`
-		Properties   map[string]any    `json:"properties"`
-	}
-	sarifLocation struct {
-		Physical struct {
-			Artifact struct {
-				URI string `json:"uri"`
-			} `json:"artifactLocation"`
-			Region *sarifRegion `json:"region"`
-		} `json:"physicalLocation"`
-	}
-	sarifRegion struct {
-		Line   int `json:"startLine"`
-		Column int `json:"startColumn"`
-	}
-)
-
-// uri spells a path as a relative reference.
-func uri(path string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~/!$&'()*+,;=@"
-	var out strings.Builder
-	for i := range len(path) {
-		if strings.IndexByte(plain, path[i]) >= 0 {
-			out.WriteByte(path[i])
-		} else {
-			fmt.Fprintf(&out, "%%%02X", path[i])
-		}
-	}
-	return out.String()
-}

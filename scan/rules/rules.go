@@ -48,11 +48,13 @@ func ForMuch() { engines.SetEngine(re2.RE2{}) }
 //go:embed more.toml
 var more string
 
-// Files of rules that extend the default ones mean ours, too. Those are in the text that Betterleaks reads then.
-func init() { config.DefaultConfig += "\n" + more }
+// addOurs puts our rules into the text of the default ones, so that files of rules that extend those mean ours, too. It must come before
+// any rules are loaded, and not when the program starts: most commands scan nothing.
+var addOurs = sync.OnceFunc(func() { config.DefaultConfig += "\n" + more + rulesOfForms() })
 
 // Default returns the rules that the program brings along: those of Betterleaks, and some of our own.
 func Default() (*Set, error) {
+	addOurs()
 	c, err := config.Default()
 	if err != nil {
 		return nil, fmt.Errorf("loading the rules: %w", err)
@@ -79,6 +81,7 @@ func Parse(file []byte) (*Set, error) {
 	if err != nil {
 		return nil, &Error{Why: err.Error()}
 	}
+	addOurs()
 	c, err := config.ParseTOMLString(text, "")
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -148,7 +151,7 @@ func (s *Set) Find(path, text string) []scan.Match {
 	var decoded []bool
 	//lint:ignore SA1019 its successor takes a whole source, and starts a goroutine for each
 	for _, f := range s.detector.DetectContext(context.Background(), sources.Fragment{Raw: text, Attributes: map[string]string{sources.AttrPath: path}}) {
-		if strings.Contains(f.Line, allowed) || harmless(f.Secret) || computed(path, f) || spoken(path, f) {
+		if strings.Contains(f.Line, allowed) || harmless(f.Secret) || counts(f.RuleID, f.Secret) || computed(path, f) || spoken(path, f) {
 			continue
 		}
 		m := scan.Match{Rule: f.RuleID, Title: title(f.Description), Secret: f.Secret, Line: f.StartLine, Column: f.StartColumn, Sure: scan.Confidence(f.Attributes["confidence"])}
@@ -168,7 +171,7 @@ func (s *Set) Find(path, text string) []scan.Match {
 		all = append(all, m)
 		decoded = append(decoded, slices.ContainsFunc(f.Tags, func(tag string) bool { return strings.HasPrefix(tag, "decoded:") }))
 	}
-	return withoutEncodings(all, decoded)
+	return inSettings(path, text, withoutDoubles(withoutEncodings(all, decoded)))
 }
 
 // point has a match name the place of the secret, and not that of the name before it, which can be in another line.

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -36,7 +37,8 @@ func OpenReserve(dir string, piece int64) (*Reserve, error) {
 			return r, nil
 		case err != nil:
 			return r, fmt.Errorf("opening the reserve of disk space: %w", err)
-		case info.Size() != piece: // a crash interrupted Grow, or an older release had another size
+		case info.Size() != piece || !takes(info, piece):
+			// A crash interrupted Grow, an older release had another size, or it was made of zeros, for which ZFS sets nothing aside.
 			return r, r.remove(r.held)
 		}
 		r.held++
@@ -91,11 +93,14 @@ func (r *Reserve) Shrink() (bool, error) {
 	return true, nil
 }
 
-// fill takes room the slow way, for systems and file systems that cannot be asked for it.
+// fill takes room the slow way, for systems and file systems that cannot be asked for it. What it writes cannot be compressed.
 func fill(f *os.File, size int64) error {
-	zeros := make([]byte, 1<<20)
+	noise := make([]byte, 1<<20)
 	for size > 0 {
-		n, err := f.Write(zeros[:min(size, int64(len(zeros)))])
+		if _, err := rand.Read(noise); err != nil {
+			return err
+		}
+		n, err := f.Write(noise[:min(size, int64(len(noise)))])
 		if err != nil {
 			return err
 		}

@@ -32,6 +32,14 @@ func TestReserve(t *testing.T) {
 	if err := os.Truncate(filepath.Join(dir, "2"), 7); err != nil {
 		t.Fatal(err)
 	}
+	open()
+	// On ZFS an earlier release had pieces that took nothing.
+	if err := os.WriteFile(filepath.Join(dir, "2"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Truncate(filepath.Join(dir, "2"), 1<<20); err != nil {
+		t.Fatal(err)
+	}
 	r = open()
 	for want := range []int{0, 1} {
 		if got := r.Held(); got != int64(2-want)<<20 {

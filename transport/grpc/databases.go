@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/engine"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -89,7 +90,11 @@ func bodyOf(r target) ([]byte, error) {
 
 // settle reads an answer into a message, with what else the message has a field for.
 func settle(resp proto.Message, reply *core.Reply) error {
-	data, err := encodeData(reply.Data)
+	answer := reply.Data
+	if worded, ok := answer.(engine.Typed); ok {
+		answer = worded.Typed()
+	}
+	data, err := encodeData(answer)
 	if err != nil {
 		return err
 	}

@@ -28,9 +28,10 @@ var spelled = map[string]proto.Message{
 	"read rotation/{name}":      &conclavev1.RotationStatus{},
 }
 
-// left are fields of routes that no message has, because another one says the same.
+// left are fields of routes that no message has, because another one says the same, or because they have no effect.
 var left = map[string][]string{
-	"write config/{name}":       {"ca_cert"},
+	"read config/{name}":        {"ca_cert", "disable_escaping"},
+	"write config/{name}":       {"ca_cert", "disable_escaping"},
 	"write roles/{name}":        {"credential_type"},
 	"write static-roles/{name}": {"credential_type"},
 	"read static-creds/{name}":  {"rotation_period", "rotation_schedule", "rotation_window"},

@@ -124,6 +124,11 @@ func write(w http.ResponseWriter, code int, v any) {
 		fail(w, http.StatusInternalServerError, "internal error")
 		return
 	}
+	if code < 200 || code == http.StatusNoContent || code == http.StatusNotModified {
+		// An answer with such a code has no body. Who asks for health may choose one.
+		w.WriteHeader(code)
+		return
+	}
 	w.Header().Set("Content-Length", strconv.Itoa(buf.Len()))
 	w.WriteHeader(code)
 	// Nobody is left to tell of a failed write: the client is gone.

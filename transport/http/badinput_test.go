@@ -102,7 +102,8 @@ func (panicker) Init(context.Context, *conclavev1.InitRequest) (*conclavev1.Init
 func (panicker) Unseal(context.Context, core.Caller, *conclavev1.UnsealRequest) (*conclavev1.UnsealResponse, error) {
 	panic(canary)
 }
-func (panicker) Gauges(context.Context, core.Caller) ([]Gauge, error) { panic(canary) }
+func (panicker) Settings(context.Context, core.Caller, string) (*Settings, error) { panic(canary) }
+func (panicker) Gauges(context.Context, core.Caller) ([]Gauge, error)             { panic(canary) }
 
 // A body of MaxBody is taken, one byte more is not, said beforehand or not.
 func TestBodyLimit(t *testing.T) {

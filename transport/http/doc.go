@@ -50,6 +50,8 @@ type Node interface {
 	// Host describes the machine, to who may read sys/host-info; id names the
 	// request in the audit log.
 	Host(ctx context.Context, c core.Caller) (host *Host, id string, err error)
+	// Settings are how the node was started, for who may read a path.
+	Settings(ctx context.Context, c core.Caller, path string) (*Settings, error)
 	// Gauges are the node's numbers, for who may read sys/metrics.
 	Gauges(ctx context.Context, c core.Caller) ([]Gauge, error)
 }
@@ -110,6 +112,7 @@ type handler struct {
 	watching       *places.Places // watches last for days, and keep out no requests
 	bodies         shared
 	served         tally
+	flights        flights
 }
 
 // ServeHTTP implements http.Handler.
@@ -163,6 +166,12 @@ func (h *handler) counted(serve http.HandlerFunc) http.HandlerFunc {
 }
 
 func (h *handler) serve(w http.ResponseWriter, r *http.Request) {
+	if clean := withoutEmptySegments(r); clean != "" {
+		w.Header().Set("Location", clean)
+		w.WriteHeader(http.StatusTemporaryRedirect)
+		return
+	}
+	defer h.flights.begin(r)()
 	path, err := cleanPath(r.URL)
 	if err != nil {
 		h.refuse(w, err)

@@ -2,7 +2,9 @@ package http
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -13,7 +15,9 @@ import (
 
 // A Gauge is a number of the node.
 type Gauge struct {
-	Name   string // in the words of Prometheus, without a prefix
+	Name string // in the words of Prometheus, without a prefix; "": it has only the next one
+	// Vault is what Vault calls the same number, such as core.unsealed, so that dashboards and alerts for Vault show it. "": it has none.
+	Vault  string
 	Help   string
 	Labels []Label
 	Value  float64
@@ -92,6 +96,8 @@ func (t *tally) count(method string, code int, took time.Duration) {
 
 func (t *tally) gauges() []Gauge {
 	var all, times []Gauge
+	var answers uint64
+	var took time.Duration
 	for i, method := range tallied {
 		var sum uint64
 		for at := range t.codes[i] {
@@ -101,12 +107,15 @@ func (t *tally) gauges() []Gauge {
 					Labels: []Label{{"method", method}, {"code", strconv.Itoa(at + 100)}}, Value: float64(n)})
 			}
 		}
+		answers, took = answers+sum, took+time.Duration(t.nanos[i].Load())
 		if sum > 0 {
 			times = append(times, Gauge{Name: "http_request_seconds_total", Help: "time that those answers took together", Counter: true,
 				Labels: []Label{{"method", method}}, Value: time.Duration(t.nanos[i].Load()).Seconds()})
 		}
 	}
-	return append(all, times...)
+	return append(append(all, times...),
+		Gauge{Vault: "core.handle_request_count", Help: "answers of this node's HTTP API since it started", Counter: true, Value: float64(answers)},
+		Gauge{Vault: "core.handle_request_sum", Help: "milliseconds that they took together", Counter: true, Value: float64(took.Milliseconds())})
 }
 
 // metrics answers with the numbers of this node, in the form that the parameter
@@ -122,12 +131,36 @@ func (h *handler) metrics(w http.ResponseWriter, r *http.Request) {
 		h.refuse(w, err)
 		return
 	}
-	all = append(all, Gauge{Name: "http_requests_in_flight", Help: "requests of the HTTP API that are being answered", Value: float64(h.writes.Taken() + h.others.Taken())})
-	all = append(all, h.served.gauges()...)
+	all = append(all, h.gauges()...)
 	if format == "" {
 		write(w, http.StatusOK, spellMetrics(all, time.Now()))
 		return
 	}
+	expose(w, all)
+}
+
+// gauges are the numbers of this handler.
+func (h *handler) gauges() []Gauge {
+	return append(h.served.gauges(), Gauge{Name: "http_requests_in_flight", Vault: "core.in_flight_requests", Help: "requests of the HTTP API that are being answered",
+		Value: float64(h.writes.Taken() + h.others.Taken())})
+}
+
+// Metrics serves numbers to everybody, in the text format of Prometheus. It is for a listener of its own, and needs no keys, so a
+// sealed node has it, too. api is what Handler has returned for the node; nil: the node has no such API.
+func Metrics(gauges func(context.Context) []Gauge, api http.Handler) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
+		all := gauges(r.Context())
+		if h, ok := api.(*handler); ok {
+			all = append(all, h.gauges()...)
+		}
+		expose(w, all)
+	})
+	return mux
+}
+
+// expose answers with numbers in the text format of Prometheus.
+func expose(w http.ResponseWriter, all []Gauge) {
 	text := exposition(all)
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
@@ -135,26 +168,50 @@ func (h *handler) metrics(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(text) // as in write
 }
 
-// metricsPrefix is what the names of all numbers start with.
-const metricsPrefix = "conclave_"
+// Names begin with one of these.
+const (
+	ownPrefix   = "conclave_"
+	vaultPrefix = "vault"
+)
+
+// named is a number under one of its names.
+type named struct {
+	name string
+	Gauge
+}
+
+// names gives each number its own name, and then those that have one the name of Vault, whose parts separator joins.
+func names(all []Gauge, separator string) (out []named) {
+	for _, g := range all {
+		if g.Name != "" {
+			out = append(out, named{ownPrefix + g.Name, g})
+		}
+	}
+	for _, g := range all {
+		if g.Vault != "" {
+			out = append(out, named{vaultPrefix + separator + strings.ReplaceAll(g.Vault, ".", separator), g})
+		}
+	}
+	return out
+}
 
 // exposition writes numbers in the text format of Prometheus, version 0.0.4. Those
 // of one name stand together, as it demands.
 func exposition(all []Gauge) []byte {
-	slices.SortStableFunc(all, func(a, b Gauge) int { return strings.Compare(a.Name, b.Name) })
+	spelled := names(all, "_")
+	slices.SortStableFunc(spelled, func(a, b named) int { return strings.Compare(a.name, b.name) })
 	var out bytes.Buffer
 	last := ""
-	for _, g := range all {
-		name := metricsPrefix + g.Name
-		if name != last {
+	for _, g := range spelled {
+		if g.name != last {
 			kind := "gauge"
 			if g.Counter {
 				kind = "counter"
 			}
-			fmt.Fprintf(&out, "# HELP %s %s\n# TYPE %s %s\n", name, g.Help, name, kind)
-			last = name
+			fmt.Fprintf(&out, "# HELP %s %s\n# TYPE %s %s\n", g.name, g.Help, g.name, kind)
+			last = g.name
 		}
-		out.WriteString(name)
+		out.WriteString(g.name)
 		for i, l := range g.Labels {
 			out.WriteString(map[bool]string{true: "{", false: ","}[i == 0])
 			fmt.Fprintf(&out, "%s=\"%s\"", l.Name, labelEscapes.Replace(l.Value))
@@ -169,8 +226,8 @@ func exposition(all []Gauge) []byte {
 
 var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-// metricsAnswer is the same as JSON, in the shape that clients of Vault know. Its
-// counters count since the start.
+// metricsAnswer is the same as JSON, in the shape that clients of Vault know. Its counters count since the start. Some clients,
+// such as Telegraf, read only whole numbers, so a value with a fraction is rounded, and stands as it is in Exact.
 type metricsAnswer struct {
 	Timestamp string
 	Gauges    []metric
@@ -181,27 +238,33 @@ type metricsAnswer struct {
 
 type metric struct {
 	Name   string
-	Value  float64
+	Value  int64
+	Exact  float64 `json:",omitempty"`
 	Labels map[string]string
 }
 
 type counter struct {
 	Name   string
-	Count  float64
+	Count  int64
+	Exact  float64 `json:",omitempty"`
 	Labels map[string]string
 }
 
 func spellMetrics(all []Gauge, now time.Time) metricsAnswer {
 	out := metricsAnswer{Timestamp: now.UTC().Format("2006-01-02 15:04:05 -0700 MST"), Gauges: []metric{}, Points: []metric{}, Counters: []counter{}, Samples: []metric{}}
-	for _, g := range all {
+	for _, g := range names(all, ".") {
 		labels := map[string]string{}
 		for _, l := range g.Labels {
 			labels[l.Name] = l.Value
 		}
-		if name := metricsPrefix + g.Name; g.Counter {
-			out.Counters = append(out.Counters, counter{name, g.Value, labels})
+		whole, exact := int64(math.Round(g.Value)), g.Value
+		if float64(whole) == exact {
+			exact = 0 // Value says it
+		}
+		if g.Counter {
+			out.Counters = append(out.Counters, counter{g.name, whole, exact, labels})
 		} else {
-			out.Gauges = append(out.Gauges, metric{name, g.Value, labels})
+			out.Gauges = append(out.Gauges, metric{g.name, whole, exact, labels})
 		}
 	}
 	return out

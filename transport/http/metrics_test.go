@@ -19,7 +19,7 @@ import (
 func TestMetrics(t *testing.T) {
 	n := &recorder{gauges: []Gauge{
 		{Name: "raft_members", Help: "members", Labels: []Label{{"kind", "voter"}}, Value: 3},
-		{Name: "a_first", Help: "the first", Value: 1.5},
+		{Name: "a_first", Vault: "core.first", Help: "the first", Value: 1.5},
 		{Name: "raft_members", Help: "members", Labels: []Label{{"kind", "non\"voter\\\n"}}, Value: 0},
 	}}
 	h := Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler)})
@@ -30,7 +30,7 @@ func TestMetrics(t *testing.T) {
 	}
 	ask("PUT", "/v1/a")
 	ask("PUT", "/v1/a")
-	ask("GET", "/v1/a//b")
+	ask("GET", "/v1/a/../b")
 	ask("BREW", "/v1/a")
 	w := ask("GET", "/v1/sys/metrics?format=prometheus")
 	if w.Code != 200 || w.Header().Get("Content-Type") != "text/plain; version=0.0.4; charset=utf-8" {
@@ -44,6 +44,8 @@ func TestMetrics(t *testing.T) {
 		"# HELP conclave_a_first the first\n# TYPE conclave_a_first gauge\nconclave_a_first 1.5\n",
 		"# TYPE conclave_raft_members gauge\nconclave_raft_members{kind=\"voter\"} 3\nconclave_raft_members{kind=\"non\\\"voter\\\\\\n\"} 0\n",
 		"# TYPE conclave_http_requests_total counter\n",
+		"# HELP vault_core_first the first\n# TYPE vault_core_first gauge\nvault_core_first 1.5\n",
+		"vault_core_handle_request_count 4\n",
 		"conclave_http_requests_total{method=\"PUT\",code=\"204\"} 2\n",
 		"conclave_http_requests_total{method=\"GET\",code=\"400\"} 1\n",
 		"conclave_http_requests_total{method=\"other\",code=\"405\"} 1\n",
@@ -57,22 +59,27 @@ func TestMetrics(t *testing.T) {
 	if strings.Count(text, "# TYPE conclave_raft_members ") != 1 {
 		t.Error("a name is declared twice")
 	}
+	// Telegraf and others read nothing but whole numbers here.
 	var body struct {
 		Timestamp string
 		Gauges    []struct {
 			Name   string
-			Value  float64
+			Value  int
+			Exact  float64
 			Labels map[string]string
 		}
 		Counters []struct {
 			Name   string
-			Count  float64
+			Count  int
 			Labels map[string]string
 		}
 	}
 	w = ask("GET", "/v1/sys/metrics")
-	if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil || w.Code != 200 || len(body.Gauges) != 4 || body.Timestamp == "" {
+	if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil || w.Code != 200 || len(body.Gauges) != 6 || body.Timestamp == "" {
 		t.Fatalf("%d %s %v", w.Code, w.Body, err)
+	}
+	if g := body.Gauges[4]; g.Name != "vault.core.first" || g.Value != 2 || g.Exact != 1.5 {
+		t.Errorf("gauge %+v", g)
 	}
 	if c := body.Counters[0]; c.Name != "conclave_http_requests_total" || c.Labels["code"] == "" || c.Count != 1 {
 		t.Errorf("counter %+v", c)

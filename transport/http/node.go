@@ -31,11 +31,16 @@ func (h *handler) ofNode() map[string]map[string]http.HandlerFunc {
 		"sys/seal":        {put: h.counted(h.seal)},
 		"sys/step-down":   {put: h.counted(h.stepDown)},
 
-		"sys/storage/raft/snapshot":        {get: h.saveSnapshot, put: h.restoreSnapshot},
-		"sys/storage/raft/snapshot-force":  {put: h.restoreSnapshot},
-		"sys/storage/raft/configuration":   {get: h.raftConfiguration},
-		"sys/storage/raft/remove-peer":     {put: h.removePeer},
-		"sys/storage/raft/autopilot/state": {get: h.autopilot},
+		"sys/storage/raft/snapshot":                {get: h.saveSnapshot, put: h.restoreSnapshot},
+		"sys/storage/raft/snapshot-force":          {put: h.restoreSnapshot},
+		"sys/storage/raft/configuration":           {get: h.raftConfiguration},
+		"sys/storage/raft/remove-peer":             {put: h.removePeer},
+		"sys/storage/raft/autopilot/state":         {get: h.autopilot},
+		"sys/storage/raft/autopilot/configuration": {get: h.ofSettings(func(s *Settings) any { return s.Autopilot }), put: h.autopilotConfigured},
+
+		"sys/config/state/sanitized": {get: h.ofSettings(func(s *Settings) any { return s })},
+		"sys/loggers":                {get: h.ofSettings(func(s *Settings) any { return map[string]string{"conclave": s.LogLevel} })},
+		"sys/in-flight-req":          {get: h.inFlight},
 	}
 }
 

@@ -73,6 +73,25 @@ func cleanPath(u *url.URL) (string, error) {
 	return path, nil
 }
 
+// withoutEmptySegments is where a client that reads from a path such as /v1//secret/a should ask, as some put a slash of their own before
+// a path; "": the path has no empty segment, or is for a write, which not every client would send again in full.
+func withoutEmptySegments(r *http.Request) string {
+	if !strings.Contains(r.URL.Path, "//") || readsBody(r.Method) || r.Method == http.MethodDelete {
+		return ""
+	}
+	path := r.URL.EscapedPath()
+	if !strings.HasPrefix(path, "/v1/") || !strings.Contains(path, "//") { // the slashes are escaped
+		return ""
+	}
+	for strings.Contains(path, "//") {
+		path = strings.ReplaceAll(path, "//", "/")
+	}
+	if r.URL.RawQuery != "" {
+		path += "?" + r.URL.RawQuery
+	}
+	return path
+}
+
 // readRequest turns an HTTP request into one that core answers.
 func (h *handler) readRequest(r *http.Request, path string) (*core.Request, core.Caller, error) {
 	q := &core.Request{Path: strings.TrimSuffix(path, "/")}
@@ -123,7 +142,7 @@ func caller(r *http.Request) core.Caller {
 			token = bearer
 		}
 	}
-	return core.Caller{Token: redact.New([]byte(token)), Reason: r.Header.Get("X-Conclave-Reason"), Address: address(r)}
+	return core.Caller{Token: redact.New([]byte(token)), Reason: r.Header.Get("X-Conclave-Reason"), Address: address(r), Header: r.Header.Values}
 }
 
 // address is where r comes from; zero: unknown.

@@ -116,6 +116,14 @@ func (n *recorder) Vouch(text string) ([]byte, error) {
 func (n *recorder) Host(context.Context, core.Caller) (*Host, string, error) {
 	return &Host{Machine: Machine{Hostname: "here"}}, "an id", n.err
 }
+func (n *recorder) Settings(_ context.Context, c core.Caller, path string) (*Settings, error) {
+	n.caller = c
+	if n.err != nil {
+		return nil, n.err
+	}
+	return &Settings{APIAddr: path, LogLevel: "debug"}, nil
+}
+
 func (n *recorder) Gauges(_ context.Context, c core.Caller) ([]Gauge, error) {
 	n.caller = c
 	return n.gauges, n.err
@@ -205,7 +213,7 @@ func TestBadRequests(t *testing.T) {
 	}{
 		"no API":                {"GET", "/ui/", "", nil, 404},
 		"no path":               {"GET", "/v1/", "", nil, 404},
-		"an empty segment":      {"GET", "/v1/a//b", "", nil, 400},
+		"an empty segment":      {"PUT", "/v1/a//b", "{}", nil, 400},
 		"dots":                  {"GET", "/v1/a/../b", "", nil, 400},
 		"escaped dots":          {"GET", "/v1/a/%2e%2e/b", "", nil, 400},
 		"one dot":               {"GET", "/v1/a/./b", "", nil, 400},
@@ -423,7 +431,8 @@ func TestHealth(t *testing.T) {
 				t.Errorf("%s sys/live of %+v: %d", method, c, w.Code)
 			}
 			w := send(n, method, "/v1/sys/health"+c.query, "")
-			if w.Code != c.code || (method == "HEAD") != (w.Body.Len() == 0) {
+			// A code that promises no body comes without one: HTTP/2 clients take anything else for a broken connection.
+			if w.Code != c.code || (method == "HEAD" || c.code == 204) != (w.Body.Len() == 0) || c.code == 204 && w.Header().Get("Content-Length") != "" {
 				t.Errorf("%s %+v: %d %s", method, c, w.Code, w.Body)
 			}
 		}
@@ -560,4 +569,21 @@ func FuzzRequest(f *testing.F) {
 			t.Error(err)
 		}
 	})
+}
+
+// Who reads with a slash too many is told where to read. The address stays below /v1/, and nothing else of it changes.
+func TestSlashesTooMany(t *testing.T) {
+	for target, want := range map[string]string{
+		"/v1//cubbyhole/a":        "/v1/cubbyhole/a",
+		"/v1/a///b//?list=true":   "/v1/a/b/?list=true",
+		"/v1//a%2fb//c%20d?x=%2f": "/v1/a%2fb/c%20d?x=%2f",
+		"/v1///example.com/a":     "/v1/example.com/a",
+	} {
+		for _, method := range []string{"GET", "LIST"} {
+			n := &recorder{}
+			if w := send(n, method, target, ""); w.Code != 307 || w.Header().Get("Location") != want || n.asked != nil {
+				t.Errorf("%s %s: %d %q, want %q", method, target, w.Code, w.Header().Get("Location"), want)
+			}
+		}
+	}
 }

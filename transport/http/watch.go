@@ -71,6 +71,7 @@ func (e *events) write(lines string) error {
 	if !e.begun {
 		e.begun = true
 		e.to.Header().Set("Content-Type", "text/event-stream")
+		e.to.Header().Set("X-Accel-Buffering", "no") // nginx would keep events until a buffer is full
 	}
 	if err := e.control.SetWriteDeadline(time.Now().Add(heartbeat)); err != nil {
 		return err

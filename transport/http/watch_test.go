@@ -54,6 +54,9 @@ func TestWatchIsAnEventStream(t *testing.T) {
 			if stream := strings.HasPrefix(answer.Header.Get("Content-Type"), "text/event-stream"); stream != (c.code == 200) {
 				t.Errorf("type %s", answer.Header.Get("Content-Type"))
 			}
+			if unbuffered := answer.Header.Get("X-Accel-Buffering") == "no"; unbuffered != (c.code == 200) {
+				t.Errorf("nginx passes events on at once: %t", unbuffered)
+			}
 			if c.last == "7" && (n.after != 7 || n.asked.Path != "secret/data/app/db") {
 				t.Errorf("asked for %s after %d", n.asked.Path, n.after)
 			}

@@ -87,8 +87,8 @@ type audience struct {
 	shown bytes.Buffer
 }
 
-func (a *audience) Wants(objects.ID) bool { return true }
-func (a *audience) Skip(what, why string) { a.t.Errorf("%s was left out: %s", what, why) }
+func (a *audience) Wants(objects.ID) (uint64, bool) { return 0, true }
+func (a *audience) Skip(what, why string)           { a.t.Errorf("%s was left out: %s", what, why) }
 
 func (a *audience) Visit(v *objects.Version) error {
 	a.mu.Lock()
@@ -173,6 +173,6 @@ func FuzzDamagedPack(f *testing.F) {
 
 type quiet struct{}
 
-func (quiet) Wants(objects.ID) bool        { return true }
-func (quiet) Visit(*objects.Version) error { return nil }
-func (quiet) Skip(_, _ string)             {}
+func (quiet) Wants(objects.ID) (uint64, bool) { return 0, true }
+func (quiet) Visit(*objects.Version) error    { return nil }
+func (quiet) Skip(_, _ string)                {}

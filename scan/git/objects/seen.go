@@ -38,6 +38,38 @@ func (s *seen) first(hash uint64) bool {
 	return true
 }
 
+// around returns the fresh parts of a text with some text around them, but for those that look as others did.
+func (s *seen) around(file uint64, text []byte, fresh []span, parts []Part) []Part {
+	parts = parts[:0]
+	line, counted := 1, 0
+	for _, p := range around(text, fresh) {
+		if !s.first(file ^ maphash.Bytes(s.seed, text[p.from:p.to])) {
+			continue
+		}
+		line += bytes.Count(text[counted:p.from], []byte{'\n'})
+		counted = p.from
+		parts = append(parts, Part{text[p.from:p.to], line, p.from - bytes.LastIndexByte(text[:p.from], '\n')})
+	}
+	return parts
+}
+
+// A Sieve lets through what is new in versions of files, for those who read objects in another way. It is for one
+// goroutine.
+type Sieve struct {
+	seen  *seen
+	fresh []span
+}
+
+// NewSieve returns a sieve that has seen nothing.
+func NewSieve() *Sieve { return &Sieve{seen: newSeen()} }
+
+// Fresh returns the parts of a version that no earlier one of the same file had, with some text around them.
+func (s *Sieve) Fresh(path string, text []byte) []Part {
+	file := maphash.String(s.seen.seed, path)
+	s.fresh = s.seen.fresh(file, text, s.fresh)
+	return s.seen.around(file, text, s.fresh, nil)
+}
+
 // ofPiece begins the hash of a piece, so that a piece of one line has another hash than the line.
 const ofPiece uint64 = 1
 
@@ -46,11 +78,11 @@ const (
 	pieceBytes = 8 << 10 // and no more than these
 )
 
-// fresh returns the parts of a text that were not seen before. It cuts the text where a line says so by its own hash,
+// fresh returns the parts of a text that were not seen before in this file. It cuts the text where a line says so by its own hash,
 // so that a line that is put in changes one piece, and not all that follow.
-func (s *seen) fresh(text []byte, parts []span) []span {
+func (s *seen) fresh(file uint64, text []byte, parts []span) []span {
 	parts = parts[:0]
-	sum, from := ofPiece, 0
+	sum, from := ofPiece^file, 0
 	for at := 0; at < len(text); {
 		line := text[at:]
 		if end := bytes.IndexByte(line[:min(len(line), pieceBytes)], '\n'); end >= 0 {
@@ -71,7 +103,7 @@ func (s *seen) fresh(text []byte, parts []span) []span {
 				parts = append(parts, span{from, at})
 			}
 		}
-		sum, from = ofPiece, at
+		sum, from = ofPiece^file, at
 	}
 	return parts
 }

@@ -107,8 +107,9 @@ func (s *Store) Has(id ID) bool {
 
 // A Visitor takes versions. Its methods are called from several goroutines.
 type Visitor interface {
-	// Wants tells whether the text of an object should be looked through. What only others have shown counts as new.
-	Wants(ID) bool
+	// Wants tells whether the text of an object should be looked through, and of which file it is a version. What only
+	// other files have shown counts as new, or chance would decide in which of them something is found.
+	Wants(ID) (file uint64, wanted bool)
 	// Visit takes a version. An error ends it all.
 	Visit(*Version) error
 	// Skip takes the name of an object that cannot be read, and why.

@@ -2,10 +2,8 @@ package objects
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"io"
 	"os"
 	"strconv"
@@ -88,8 +86,8 @@ func (w *worker) tree(p *pack, root int32) error {
 		w.lose(p, root, err)
 		return nil
 	}
-	if w.to.Wants(ID(p.nameOf(root))) {
-		w.fresh = w.seen.fresh(text, w.fresh)
+	if file, wanted := w.to.Wants(ID(p.nameOf(root))); wanted {
+		w.fresh = w.seen.fresh(file, text, w.fresh)
 	}
 	if err := w.hand(p, root, text); err != nil {
 		return err
@@ -156,8 +154,10 @@ func (w *worker) version(p *pack, number int32, base []byte) (text []byte, err e
 		w.lose(p, number, err)
 		return nil, nil
 	}
-	if w.to.Wants(ID(p.nameOf(number))) && !w.to.Wants(ID(p.nameOf(o.base))) {
-		w.fresh = w.seen.fresh(text, w.fresh) // nobody has seen what is copied from the base
+	if file, wanted := w.to.Wants(ID(p.nameOf(number))); wanted {
+		if other, seen := w.to.Wants(ID(p.nameOf(o.base))); !seen || other != file {
+			w.fresh = w.seen.fresh(file, text, w.fresh) // nobody has seen what is copied from the base
+		}
 	}
 	return text, w.hand(p, number, text)
 }
@@ -165,19 +165,11 @@ func (w *worker) version(p *pack, number int32, base []byte) (text []byte, err e
 // hand hands out what is fresh in a version, with some text around it.
 func (w *worker) hand(p *pack, number int32, text []byte) error {
 	id := ID(p.nameOf(number))
-	if !w.to.Wants(id) {
+	file, wanted := w.to.Wants(id)
+	if !wanted {
 		return nil
 	}
-	w.parts = w.parts[:0]
-	line, counted := 1, 0
-	for _, s := range around(text, w.fresh) {
-		if !w.seen.first(maphash.Bytes(w.seen.seed, text[s.from:s.to])) {
-			continue
-		}
-		line += bytes.Count(text[counted:s.from], []byte{'\n'})
-		counted = s.from
-		w.parts = append(w.parts, Part{text[s.from:s.to], line, s.from - bytes.LastIndexByte(text[:s.from], '\n')})
-	}
+	w.parts = w.seen.around(file, text, w.fresh, w.parts)
 	return w.to.Visit(&Version{Object: id, Text: text, Fresh: w.parts})
 }
 
@@ -225,7 +217,7 @@ func (w *worker) loose(id ID, path string) error {
 		w.to.Skip(id.String(), scan.Cause(err))
 		return nil
 	}
-	if kind != "blob" || !w.to.Wants(id) {
+	if _, wanted := w.to.Wants(id); kind != "blob" || !wanted {
 		return nil
 	}
 	return w.to.Visit(&Version{Object: id, Text: text})

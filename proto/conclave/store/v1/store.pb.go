@@ -594,8 +594,15 @@ type Mount struct {
 	CreatedAt              *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	Ending                 bool                   `protobuf:"varint,14,opt,name=ending,proto3" json:"ending,omitempty"`                                     // nothing leads to it; it stays until its effects are undone
 	TokensEndedAt          *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=tokens_ended_at,json=tokensEndedAt,proto3" json:"tokens_ended_at,omitempty"` // log time until which all its tokens have ended: it was gone, and came back with a snapshot
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// Settings without effect here. Clients compare what they have sent with what they read back.
+	PassthroughRequestHeaders []string         `protobuf:"bytes,16,rep,name=passthrough_request_headers,json=passthroughRequestHeaders,proto3" json:"passthrough_request_headers,omitempty"`
+	AllowedResponseHeaders    []string         `protobuf:"bytes,17,rep,name=allowed_response_headers,json=allowedResponseHeaders,proto3" json:"allowed_response_headers,omitempty"`
+	Local                     bool             `protobuf:"varint,18,opt,name=local,proto3" json:"local,omitempty"`
+	SealWrap                  bool             `protobuf:"varint,19,opt,name=seal_wrap,json=sealWrap,proto3" json:"seal_wrap,omitempty"`
+	ForceNoCache              bool             `protobuf:"varint,20,opt,name=force_no_cache,json=forceNoCache,proto3" json:"force_no_cache,omitempty"`
+	AuditedHeaders            []*AuditedHeader `protobuf:"bytes,21,rep,name=audited_headers,json=auditedHeaders,proto3" json:"audited_headers,omitempty"` // of all requests; only the mount of the system has them
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *Mount) Reset() {
@@ -733,6 +740,101 @@ func (x *Mount) GetTokensEndedAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Mount) GetPassthroughRequestHeaders() []string {
+	if x != nil {
+		return x.PassthroughRequestHeaders
+	}
+	return nil
+}
+
+func (x *Mount) GetAllowedResponseHeaders() []string {
+	if x != nil {
+		return x.AllowedResponseHeaders
+	}
+	return nil
+}
+
+func (x *Mount) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
+}
+
+func (x *Mount) GetSealWrap() bool {
+	if x != nil {
+		return x.SealWrap
+	}
+	return false
+}
+
+func (x *Mount) GetForceNoCache() bool {
+	if x != nil {
+		return x.ForceNoCache
+	}
+	return false
+}
+
+func (x *Mount) GetAuditedHeaders() []*AuditedHeader {
+	if x != nil {
+		return x.AuditedHeaders
+	}
+	return nil
+}
+
+// AuditedHeader is a header of HTTP that the audit log shows.
+type AuditedHeader struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // in small letters
+	Hashed        bool                   `protobuf:"varint,2,opt,name=hashed,proto3" json:"hashed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditedHeader) Reset() {
+	*x = AuditedHeader{}
+	mi := &file_conclave_store_v1_store_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditedHeader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditedHeader) ProtoMessage() {}
+
+func (x *AuditedHeader) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_store_v1_store_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditedHeader.ProtoReflect.Descriptor instead.
+func (*AuditedHeader) Descriptor() ([]byte, []int) {
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *AuditedHeader) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AuditedHeader) GetHashed() bool {
+	if x != nil {
+		return x.Hashed
+	}
+	return false
+}
+
 // Policy is a policy as it was written.
 type Policy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -744,7 +846,7 @@ type Policy struct {
 
 func (x *Policy) Reset() {
 	*x = Policy{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[8]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +858,7 @@ func (x *Policy) String() string {
 func (*Policy) ProtoMessage() {}
 
 func (x *Policy) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[8]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +871,7 @@ func (x *Policy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policy.ProtoReflect.Descriptor instead.
 func (*Policy) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{8}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Policy) GetName() string {
@@ -807,7 +909,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[9]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +921,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[9]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +934,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{9}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Quota) GetName() string {
@@ -920,7 +1022,7 @@ type Wrapped struct {
 
 func (x *Wrapped) Reset() {
 	*x = Wrapped{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[10]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +1034,7 @@ func (x *Wrapped) String() string {
 func (*Wrapped) ProtoMessage() {}
 
 func (x *Wrapped) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[10]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +1047,7 @@ func (x *Wrapped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wrapped.ProtoReflect.Descriptor instead.
 func (*Wrapped) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{10}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Wrapped) GetBody() []byte {
@@ -1012,7 +1114,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[11]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1126,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[11]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1139,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{11}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Receipt) GetMethod() string {
@@ -1100,7 +1202,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[12]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1112,7 +1214,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[12]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1125,7 +1227,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{12}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JoinToken) GetExpiresAt() *timestamppb.Timestamp {
@@ -1155,7 +1257,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[13]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1269,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[13]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1180,7 +1282,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{13}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Authority) GetCertificateDer() []byte {
@@ -1225,7 +1327,7 @@ type Authorities struct {
 
 func (x *Authorities) Reset() {
 	*x = Authorities{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[14]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1339,7 @@ func (x *Authorities) String() string {
 func (*Authorities) ProtoMessage() {}
 
 func (x *Authorities) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[14]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1352,7 @@ func (x *Authorities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authorities.ProtoReflect.Descriptor instead.
 func (*Authorities) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{14}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Authorities) GetCurrent() []byte {
@@ -1295,7 +1397,7 @@ type GossipKeys struct {
 
 func (x *GossipKeys) Reset() {
 	*x = GossipKeys{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[15]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1409,7 @@ func (x *GossipKeys) String() string {
 func (*GossipKeys) ProtoMessage() {}
 
 func (x *GossipKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[15]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1422,7 @@ func (x *GossipKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeys.ProtoReflect.Descriptor instead.
 func (*GossipKeys) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{15}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GossipKeys) GetCurrent() *GossipKey {
@@ -1361,7 +1463,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[16]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1475,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[16]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1488,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{16}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GossipKey) GetKey() []byte {
@@ -1413,7 +1515,7 @@ type GossipHolder struct {
 
 func (x *GossipHolder) Reset() {
 	*x = GossipHolder{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[17]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1527,7 @@ func (x *GossipHolder) String() string {
 func (*GossipHolder) ProtoMessage() {}
 
 func (x *GossipHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[17]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1540,7 @@ func (x *GossipHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipHolder.ProtoReflect.Descriptor instead.
 func (*GossipHolder) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{17}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GossipHolder) GetNodeId() string {
@@ -1472,7 +1574,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[18]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1586,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[18]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1599,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{18}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Ceremony) GetStatus() *v1.CeremonyStatus {
@@ -1561,7 +1663,7 @@ type RootHandover struct {
 
 func (x *RootHandover) Reset() {
 	*x = RootHandover{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[19]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1573,7 +1675,7 @@ func (x *RootHandover) String() string {
 func (*RootHandover) ProtoMessage() {}
 
 func (x *RootHandover) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[19]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1586,7 +1688,7 @@ func (x *RootHandover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootHandover.ProtoReflect.Descriptor instead.
 func (*RootHandover) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{19}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RootHandover) GetGeneration() uint32 {
@@ -1615,7 +1717,7 @@ type DataKeyAge struct {
 
 func (x *DataKeyAge) Reset() {
 	*x = DataKeyAge{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[20]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1627,7 +1729,7 @@ func (x *DataKeyAge) String() string {
 func (*DataKeyAge) ProtoMessage() {}
 
 func (x *DataKeyAge) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[20]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1640,7 +1742,7 @@ func (x *DataKeyAge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKeyAge.ProtoReflect.Descriptor instead.
 func (*DataKeyAge) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{20}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DataKeyAge) GetVersion() uint32 {
@@ -1653,6 +1755,51 @@ func (x *DataKeyAge) GetVersion() uint32 {
 func (x *DataKeyAge) GetSince() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Since
+	}
+	return nil
+}
+
+// Names are hosts that the certificates of all nodes are for, beside their own.
+type Names struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Names) Reset() {
+	*x = Names{}
+	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Names) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Names) ProtoMessage() {}
+
+func (x *Names) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Names.ProtoReflect.Descriptor instead.
+func (*Names) Descriptor() ([]byte, []int) {
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Names) GetNames() []string {
+	if x != nil {
+		return x.Names
 	}
 	return nil
 }
@@ -1671,7 +1818,7 @@ type Rewrap struct {
 
 func (x *Rewrap) Reset() {
 	*x = Rewrap{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[21]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +1830,7 @@ func (x *Rewrap) String() string {
 func (*Rewrap) ProtoMessage() {}
 
 func (x *Rewrap) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[21]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +1843,7 @@ func (x *Rewrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rewrap.ProtoReflect.Descriptor instead.
 func (*Rewrap) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{21}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Rewrap) GetKey() uint32 {
@@ -1748,7 +1895,7 @@ type SnapshotSchedule struct {
 
 func (x *SnapshotSchedule) Reset() {
 	*x = SnapshotSchedule{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1760,7 +1907,7 @@ func (x *SnapshotSchedule) String() string {
 func (*SnapshotSchedule) ProtoMessage() {}
 
 func (x *SnapshotSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1773,7 +1920,7 @@ func (x *SnapshotSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSchedule.ProtoReflect.Descriptor instead.
 func (*SnapshotSchedule) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{22}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SnapshotSchedule) GetName() string {
@@ -1835,7 +1982,7 @@ type SnapshotTarget struct {
 
 func (x *SnapshotTarget) Reset() {
 	*x = SnapshotTarget{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +1994,7 @@ func (x *SnapshotTarget) String() string {
 func (*SnapshotTarget) ProtoMessage() {}
 
 func (x *SnapshotTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +2007,7 @@ func (x *SnapshotTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTarget.ProtoReflect.Descriptor instead.
 func (*SnapshotTarget) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{23}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SnapshotTarget) GetStorageType() string {
@@ -1987,7 +2134,7 @@ type SnapshotRuns struct {
 
 func (x *SnapshotRuns) Reset() {
 	*x = SnapshotRuns{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1999,7 +2146,7 @@ func (x *SnapshotRuns) String() string {
 func (*SnapshotRuns) ProtoMessage() {}
 
 func (x *SnapshotRuns) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2012,7 +2159,7 @@ func (x *SnapshotRuns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRuns.ProtoReflect.Descriptor instead.
 func (*SnapshotRuns) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{24}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SnapshotRuns) GetStartedAt() *timestamppb.Timestamp {
@@ -2101,7 +2248,7 @@ type KeptSnapshot struct {
 
 func (x *KeptSnapshot) Reset() {
 	*x = KeptSnapshot{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2260,7 @@ func (x *KeptSnapshot) String() string {
 func (*KeptSnapshot) ProtoMessage() {}
 
 func (x *KeptSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2273,7 @@ func (x *KeptSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptSnapshot.ProtoReflect.Descriptor instead.
 func (*KeptSnapshot) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{25}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *KeptSnapshot) GetFile() string {
@@ -2240,7 +2387,7 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x06parent\x18\x03 \x01(\fR\x06parent\">\n" +
 	"\n" +
 	"MountTable\x120\n" +
-	"\x06mounts\x18\x01 \x03(\v2\x18.conclave.store.v1.MountR\x06mounts\"\xc3\x05\n" +
+	"\x06mounts\x18\x01 \x03(\v2\x18.conclave.store.v1.MountR\x06mounts\"\xe1\a\n" +
 	"\x05Mount\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -2260,10 +2407,19 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\n" +
 	"created_at\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12\x16\n" +
 	"\x06ending\x18\x0e \x01(\bR\x06ending\x12B\n" +
-	"\x0ftokens_ended_at\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\rtokensEndedAt\x1a:\n" +
+	"\x0ftokens_ended_at\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\rtokensEndedAt\x12>\n" +
+	"\x1bpassthrough_request_headers\x18\x10 \x03(\tR\x19passthroughRequestHeaders\x128\n" +
+	"\x18allowed_response_headers\x18\x11 \x03(\tR\x16allowedResponseHeaders\x12\x14\n" +
+	"\x05local\x18\x12 \x01(\bR\x05local\x12\x1b\n" +
+	"\tseal_wrap\x18\x13 \x01(\bR\bsealWrap\x12$\n" +
+	"\x0eforce_no_cache\x18\x14 \x01(\bR\fforceNoCache\x12I\n" +
+	"\x0faudited_headers\x18\x15 \x03(\v2 .conclave.store.v1.AuditedHeaderR\x0eauditedHeaders\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"0\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +
+	"\rAuditedHeader\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06hashed\x18\x02 \x01(\bR\x06hashed\"0\n" +
 	"\x06Policy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\"\x82\x03\n" +
@@ -2347,7 +2503,9 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\n" +
 	"DataKeyAge\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x120\n" +
-	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xb2\x01\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x1d\n" +
+	"\x05Names\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"\xb2\x01\n" +
 	"\x06Rewrap\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x125\n" +
 	"\bbegan_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\abeganAt\x125\n" +
@@ -2413,7 +2571,7 @@ func file_conclave_store_v1_store_proto_rawDescGZIP() []byte {
 	return file_conclave_store_v1_store_proto_rawDescData
 }
 
-var file_conclave_store_v1_store_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_conclave_store_v1_store_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_conclave_store_v1_store_proto_goTypes = []any{
 	(*SecretData)(nil),            // 0: conclave.store.v1.SecretData
 	(*SecretSettings)(nil),        // 1: conclave.store.v1.SecretSettings
@@ -2423,86 +2581,89 @@ var file_conclave_store_v1_store_proto_goTypes = []any{
 	(*BatchToken)(nil),            // 5: conclave.store.v1.BatchToken
 	(*MountTable)(nil),            // 6: conclave.store.v1.MountTable
 	(*Mount)(nil),                 // 7: conclave.store.v1.Mount
-	(*Policy)(nil),                // 8: conclave.store.v1.Policy
-	(*Quota)(nil),                 // 9: conclave.store.v1.Quota
-	(*Wrapped)(nil),               // 10: conclave.store.v1.Wrapped
-	(*Receipt)(nil),               // 11: conclave.store.v1.Receipt
-	(*JoinToken)(nil),             // 12: conclave.store.v1.JoinToken
-	(*Authority)(nil),             // 13: conclave.store.v1.Authority
-	(*Authorities)(nil),           // 14: conclave.store.v1.Authorities
-	(*GossipKeys)(nil),            // 15: conclave.store.v1.GossipKeys
-	(*GossipKey)(nil),             // 16: conclave.store.v1.GossipKey
-	(*GossipHolder)(nil),          // 17: conclave.store.v1.GossipHolder
-	(*Ceremony)(nil),              // 18: conclave.store.v1.Ceremony
-	(*RootHandover)(nil),          // 19: conclave.store.v1.RootHandover
-	(*DataKeyAge)(nil),            // 20: conclave.store.v1.DataKeyAge
-	(*Rewrap)(nil),                // 21: conclave.store.v1.Rewrap
-	(*SnapshotSchedule)(nil),      // 22: conclave.store.v1.SnapshotSchedule
-	(*SnapshotTarget)(nil),        // 23: conclave.store.v1.SnapshotTarget
-	(*SnapshotRuns)(nil),          // 24: conclave.store.v1.SnapshotRuns
-	(*KeptSnapshot)(nil),          // 25: conclave.store.v1.KeptSnapshot
-	nil,                           // 26: conclave.store.v1.SecretData.DataEntry
-	nil,                           // 27: conclave.store.v1.SecretSettings.CustomMetadataEntry
-	nil,                           // 28: conclave.store.v1.LeaseData.DataEntry
-	nil,                           // 29: conclave.store.v1.Token.MetadataEntry
-	nil,                           // 30: conclave.store.v1.Alias.MetadataEntry
-	nil,                           // 31: conclave.store.v1.Mount.OptionsEntry
-	(*durationpb.Duration)(nil),   // 32: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
-	(*v1.CeremonyStatus)(nil),     // 34: conclave.v1.CeremonyStatus
-	(*v1.Field)(nil),              // 35: conclave.v1.Field
+	(*AuditedHeader)(nil),         // 8: conclave.store.v1.AuditedHeader
+	(*Policy)(nil),                // 9: conclave.store.v1.Policy
+	(*Quota)(nil),                 // 10: conclave.store.v1.Quota
+	(*Wrapped)(nil),               // 11: conclave.store.v1.Wrapped
+	(*Receipt)(nil),               // 12: conclave.store.v1.Receipt
+	(*JoinToken)(nil),             // 13: conclave.store.v1.JoinToken
+	(*Authority)(nil),             // 14: conclave.store.v1.Authority
+	(*Authorities)(nil),           // 15: conclave.store.v1.Authorities
+	(*GossipKeys)(nil),            // 16: conclave.store.v1.GossipKeys
+	(*GossipKey)(nil),             // 17: conclave.store.v1.GossipKey
+	(*GossipHolder)(nil),          // 18: conclave.store.v1.GossipHolder
+	(*Ceremony)(nil),              // 19: conclave.store.v1.Ceremony
+	(*RootHandover)(nil),          // 20: conclave.store.v1.RootHandover
+	(*DataKeyAge)(nil),            // 21: conclave.store.v1.DataKeyAge
+	(*Names)(nil),                 // 22: conclave.store.v1.Names
+	(*Rewrap)(nil),                // 23: conclave.store.v1.Rewrap
+	(*SnapshotSchedule)(nil),      // 24: conclave.store.v1.SnapshotSchedule
+	(*SnapshotTarget)(nil),        // 25: conclave.store.v1.SnapshotTarget
+	(*SnapshotRuns)(nil),          // 26: conclave.store.v1.SnapshotRuns
+	(*KeptSnapshot)(nil),          // 27: conclave.store.v1.KeptSnapshot
+	nil,                           // 28: conclave.store.v1.SecretData.DataEntry
+	nil,                           // 29: conclave.store.v1.SecretSettings.CustomMetadataEntry
+	nil,                           // 30: conclave.store.v1.LeaseData.DataEntry
+	nil,                           // 31: conclave.store.v1.Token.MetadataEntry
+	nil,                           // 32: conclave.store.v1.Alias.MetadataEntry
+	nil,                           // 33: conclave.store.v1.Mount.OptionsEntry
+	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
+	(*v1.CeremonyStatus)(nil),     // 36: conclave.v1.CeremonyStatus
+	(*v1.Field)(nil),              // 37: conclave.v1.Field
 }
 var file_conclave_store_v1_store_proto_depIdxs = []int32{
-	26, // 0: conclave.store.v1.SecretData.data:type_name -> conclave.store.v1.SecretData.DataEntry
-	32, // 1: conclave.store.v1.SecretSettings.delete_version_after:type_name -> google.protobuf.Duration
-	27, // 2: conclave.store.v1.SecretSettings.custom_metadata:type_name -> conclave.store.v1.SecretSettings.CustomMetadataEntry
-	28, // 3: conclave.store.v1.LeaseData.data:type_name -> conclave.store.v1.LeaseData.DataEntry
-	33, // 4: conclave.store.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	29, // 5: conclave.store.v1.Token.metadata:type_name -> conclave.store.v1.Token.MetadataEntry
-	32, // 6: conclave.store.v1.Token.period:type_name -> google.protobuf.Duration
-	32, // 7: conclave.store.v1.Token.explicit_max_ttl:type_name -> google.protobuf.Duration
-	32, // 8: conclave.store.v1.Token.creation_ttl:type_name -> google.protobuf.Duration
+	28, // 0: conclave.store.v1.SecretData.data:type_name -> conclave.store.v1.SecretData.DataEntry
+	34, // 1: conclave.store.v1.SecretSettings.delete_version_after:type_name -> google.protobuf.Duration
+	29, // 2: conclave.store.v1.SecretSettings.custom_metadata:type_name -> conclave.store.v1.SecretSettings.CustomMetadataEntry
+	30, // 3: conclave.store.v1.LeaseData.data:type_name -> conclave.store.v1.LeaseData.DataEntry
+	35, // 4: conclave.store.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	31, // 5: conclave.store.v1.Token.metadata:type_name -> conclave.store.v1.Token.MetadataEntry
+	34, // 6: conclave.store.v1.Token.period:type_name -> google.protobuf.Duration
+	34, // 7: conclave.store.v1.Token.explicit_max_ttl:type_name -> google.protobuf.Duration
+	34, // 8: conclave.store.v1.Token.creation_ttl:type_name -> google.protobuf.Duration
 	4,  // 9: conclave.store.v1.Token.alias:type_name -> conclave.store.v1.Alias
-	30, // 10: conclave.store.v1.Alias.metadata:type_name -> conclave.store.v1.Alias.MetadataEntry
+	32, // 10: conclave.store.v1.Alias.metadata:type_name -> conclave.store.v1.Alias.MetadataEntry
 	3,  // 11: conclave.store.v1.BatchToken.token:type_name -> conclave.store.v1.Token
 	7,  // 12: conclave.store.v1.MountTable.mounts:type_name -> conclave.store.v1.Mount
-	31, // 13: conclave.store.v1.Mount.options:type_name -> conclave.store.v1.Mount.OptionsEntry
-	32, // 14: conclave.store.v1.Mount.default_ttl:type_name -> google.protobuf.Duration
-	32, // 15: conclave.store.v1.Mount.max_ttl:type_name -> google.protobuf.Duration
-	33, // 16: conclave.store.v1.Mount.created_at:type_name -> google.protobuf.Timestamp
-	33, // 17: conclave.store.v1.Mount.tokens_ended_at:type_name -> google.protobuf.Timestamp
-	32, // 18: conclave.store.v1.Quota.interval:type_name -> google.protobuf.Duration
-	32, // 19: conclave.store.v1.Quota.written_interval:type_name -> google.protobuf.Duration
-	32, // 20: conclave.store.v1.Quota.block_interval:type_name -> google.protobuf.Duration
-	33, // 21: conclave.store.v1.Wrapped.created_at:type_name -> google.protobuf.Timestamp
-	32, // 22: conclave.store.v1.Wrapped.ttl:type_name -> google.protobuf.Duration
-	33, // 23: conclave.store.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
-	13, // 24: conclave.store.v1.Authority.next:type_name -> conclave.store.v1.Authority
-	16, // 25: conclave.store.v1.GossipKeys.current:type_name -> conclave.store.v1.GossipKey
-	16, // 26: conclave.store.v1.GossipKeys.next:type_name -> conclave.store.v1.GossipKey
-	16, // 27: conclave.store.v1.GossipKeys.last:type_name -> conclave.store.v1.GossipKey
-	17, // 28: conclave.store.v1.GossipKeys.holders:type_name -> conclave.store.v1.GossipHolder
-	33, // 29: conclave.store.v1.GossipKey.made_at:type_name -> google.protobuf.Timestamp
-	33, // 30: conclave.store.v1.GossipHolder.since:type_name -> google.protobuf.Timestamp
-	34, // 31: conclave.store.v1.Ceremony.status:type_name -> conclave.v1.CeremonyStatus
-	33, // 32: conclave.store.v1.DataKeyAge.since:type_name -> google.protobuf.Timestamp
-	33, // 33: conclave.store.v1.Rewrap.began_at:type_name -> google.protobuf.Timestamp
-	33, // 34: conclave.store.v1.Rewrap.ended_at:type_name -> google.protobuf.Timestamp
-	32, // 35: conclave.store.v1.SnapshotSchedule.interval:type_name -> google.protobuf.Duration
-	23, // 36: conclave.store.v1.SnapshotSchedule.target:type_name -> conclave.store.v1.SnapshotTarget
-	24, // 37: conclave.store.v1.SnapshotSchedule.runs:type_name -> conclave.store.v1.SnapshotRuns
-	33, // 38: conclave.store.v1.SnapshotRuns.started_at:type_name -> google.protobuf.Timestamp
-	33, // 39: conclave.store.v1.SnapshotRuns.ended_at:type_name -> google.protobuf.Timestamp
-	25, // 40: conclave.store.v1.SnapshotRuns.last:type_name -> conclave.store.v1.KeptSnapshot
-	33, // 41: conclave.store.v1.SnapshotRuns.verified_at:type_name -> google.protobuf.Timestamp
-	25, // 42: conclave.store.v1.SnapshotRuns.kept:type_name -> conclave.store.v1.KeptSnapshot
-	35, // 43: conclave.store.v1.SecretData.DataEntry.value:type_name -> conclave.v1.Field
-	35, // 44: conclave.store.v1.LeaseData.DataEntry.value:type_name -> conclave.v1.Field
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	33, // 13: conclave.store.v1.Mount.options:type_name -> conclave.store.v1.Mount.OptionsEntry
+	34, // 14: conclave.store.v1.Mount.default_ttl:type_name -> google.protobuf.Duration
+	34, // 15: conclave.store.v1.Mount.max_ttl:type_name -> google.protobuf.Duration
+	35, // 16: conclave.store.v1.Mount.created_at:type_name -> google.protobuf.Timestamp
+	35, // 17: conclave.store.v1.Mount.tokens_ended_at:type_name -> google.protobuf.Timestamp
+	8,  // 18: conclave.store.v1.Mount.audited_headers:type_name -> conclave.store.v1.AuditedHeader
+	34, // 19: conclave.store.v1.Quota.interval:type_name -> google.protobuf.Duration
+	34, // 20: conclave.store.v1.Quota.written_interval:type_name -> google.protobuf.Duration
+	34, // 21: conclave.store.v1.Quota.block_interval:type_name -> google.protobuf.Duration
+	35, // 22: conclave.store.v1.Wrapped.created_at:type_name -> google.protobuf.Timestamp
+	34, // 23: conclave.store.v1.Wrapped.ttl:type_name -> google.protobuf.Duration
+	35, // 24: conclave.store.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
+	14, // 25: conclave.store.v1.Authority.next:type_name -> conclave.store.v1.Authority
+	17, // 26: conclave.store.v1.GossipKeys.current:type_name -> conclave.store.v1.GossipKey
+	17, // 27: conclave.store.v1.GossipKeys.next:type_name -> conclave.store.v1.GossipKey
+	17, // 28: conclave.store.v1.GossipKeys.last:type_name -> conclave.store.v1.GossipKey
+	18, // 29: conclave.store.v1.GossipKeys.holders:type_name -> conclave.store.v1.GossipHolder
+	35, // 30: conclave.store.v1.GossipKey.made_at:type_name -> google.protobuf.Timestamp
+	35, // 31: conclave.store.v1.GossipHolder.since:type_name -> google.protobuf.Timestamp
+	36, // 32: conclave.store.v1.Ceremony.status:type_name -> conclave.v1.CeremonyStatus
+	35, // 33: conclave.store.v1.DataKeyAge.since:type_name -> google.protobuf.Timestamp
+	35, // 34: conclave.store.v1.Rewrap.began_at:type_name -> google.protobuf.Timestamp
+	35, // 35: conclave.store.v1.Rewrap.ended_at:type_name -> google.protobuf.Timestamp
+	34, // 36: conclave.store.v1.SnapshotSchedule.interval:type_name -> google.protobuf.Duration
+	25, // 37: conclave.store.v1.SnapshotSchedule.target:type_name -> conclave.store.v1.SnapshotTarget
+	26, // 38: conclave.store.v1.SnapshotSchedule.runs:type_name -> conclave.store.v1.SnapshotRuns
+	35, // 39: conclave.store.v1.SnapshotRuns.started_at:type_name -> google.protobuf.Timestamp
+	35, // 40: conclave.store.v1.SnapshotRuns.ended_at:type_name -> google.protobuf.Timestamp
+	27, // 41: conclave.store.v1.SnapshotRuns.last:type_name -> conclave.store.v1.KeptSnapshot
+	35, // 42: conclave.store.v1.SnapshotRuns.verified_at:type_name -> google.protobuf.Timestamp
+	27, // 43: conclave.store.v1.SnapshotRuns.kept:type_name -> conclave.store.v1.KeptSnapshot
+	37, // 44: conclave.store.v1.SecretData.DataEntry.value:type_name -> conclave.v1.Field
+	37, // 45: conclave.store.v1.LeaseData.DataEntry.value:type_name -> conclave.v1.Field
+	46, // [46:46] is the sub-list for method output_type
+	46, // [46:46] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_conclave_store_v1_store_proto_init() }
@@ -2516,7 +2677,7 @@ func file_conclave_store_v1_store_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_store_v1_store_proto_rawDesc), len(file_conclave_store_v1_store_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,92 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Zero means the stated default, and what is set stays.
+func TestDefaults(t *testing.T) {
+	c := Config{}.withDefaults()
+	if c.Timeout != 30*time.Second || c.AttemptTimeout != 5*time.Second || c.DialTimeout != 2*time.Second || c.RetryFor != 10*time.Second {
+		t.Errorf("the times are %v, %v, %v and %v", c.Timeout, c.AttemptTimeout, c.DialTimeout, c.RetryFor)
+	}
+	if c.Logger != slog.Default() || c.Jitter() < 0 || c.Jitter() >= 1 {
+		t.Error("it has another log than the program, or no dice")
+	}
+	if c := (Config{Timeout: -1, RetryFor: time.Hour}).withDefaults(); c.Timeout != -1 || c.RetryFor != time.Hour {
+		t.Errorf("what was set became %v and %v", c.Timeout, c.RetryFor)
+	}
+}
+
+// A node that fails again and again is asked after the others for longer each time, up to 15 s. It begins anew when it has served.
+func TestNodesThatFail(t *testing.T) {
+	a, b := &node{address: "a"}, &node{address: "b"}
+	p, now := &pool{nodes: []*node{a, b}}, time.Unix(1e9, 0)
+	fails := func(pause time.Duration) {
+		t.Helper()
+		a.missed(now)
+		before, after := p.order(now.Add(pause-1)), p.order(now.Add(pause))
+		if len(before) != 2 || before[0] != b || len(after) != 2 || after[0] != a {
+			t.Errorf("it is not left alone for %v", pause)
+		}
+	}
+	for range 2 {
+		for i := range 70 {
+			fails(min(15*time.Second, 250*time.Millisecond<<min(i, 6)))
+		}
+		p.served(a)
+		if p.order(now)[0] != a {
+			t.Error("it has served, and is asked last")
+		}
+	}
+}
+
+// What went wrong on the way to a node is said as it is: an old failure explains no call that was sent.
+func TestUnreachableIsSaidAsItIs(t *testing.T) {
+	refused, late := errors.New("refused"), context.DeadlineExceeded
+	for _, c := range []struct {
+		sent          bool
+		failure, over error
+		want          string
+	}{
+		{false, refused, nil, "no connection to a: refused"}, {false, refused, late, "no connection to a: refused"},
+		{true, refused, nil, "the connection to a broke"}, {true, refused, late, "a did not answer in time"},
+		{false, nil, late, "a did not answer in time"}, {false, nil, nil, "the connection to a broke"},
+	} {
+		n, e := &node{address: "a"}, &Error{}
+		n.noteFailure(refused)
+		n.noteFailure(c.failure)
+		if explainUnreachable(e, n, c.sent, c.over); e.Message != c.want || e.Hint == "" {
+			t.Errorf("%+v: got %s", c, e.Message)
+		}
+	}
+}
+
+// A stream that opens just when the time of its attempt is over is not open.
+func TestStreamThatOpensTooLate(t *testing.T) {
+	attempt, cancel := context.WithCancel(t.Context())
+	stream, end := lasting(t.Context(), attempt)
+	cancel()
+	if err := end(nil); !errors.Is(err, context.Canceled) || stream.Err() == nil {
+		t.Errorf("got %v, and the stream: %v", err, stream.Err())
+	}
+}
+
+// The longest reason and the last character of a token are good.
+func TestBoundsOfCredentials(t *testing.T) {
+	for n, good := range map[int]bool{maxReason: true, maxReason + 1: false} {
+		if err := checkReason(strings.Repeat("x", n)); (err == nil) != good {
+			t.Errorf("a reason of %d bytes: %v", n, err)
+		}
+	}
+	for text, good := range map[string]bool{"!~": true, " ": false, "\x7f": false} {
+		if err := NewToken(text).check(); (err == nil) != good {
+			t.Errorf("the token %q: %v", text, err)
+		}
+	}
+}

@@ -1,0 +1,523 @@
+package cluster_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/fsm"
+)
+
+// Whichever call of its disk fails while a node starts, be it for the first time or again: it does not start, and says why.
+func TestNoNodeStartsOnAWornDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, again := range []bool{false, true} {
+			for lasts := 0; ; lasts++ {
+				var disk *cluster.Worn
+				worn := false
+				c := clustertest.New(t, 71, 0, func(cfg *cluster.Config) {
+					if worn {
+						disk = cluster.NewWorn(cfg.Log, cfg.Stable, cfg.Snapshots, lasts)
+						cfg.Log, cfg.Stable, cfg.Snapshots = disk, disk, disk
+					}
+				})
+				r := c.Add("n0", []cluster.Peer{{ID: "n0", Address: "n0"}})
+				if again {
+					c.Start(r)
+					propose(t, c.Leader().Node, put("k", "v"))
+					c.Kill(r)
+				}
+				worn = true
+				err := c.TryStart(r)
+				failed := disk.HasFailed()
+				c.Close()
+				if !failed {
+					if err != nil || lasts < 5 {
+						t.Errorf("again %v: on a whole disk it makes %d calls, and starts with %v", again, lasts, err)
+					}
+					break
+				}
+				if err == nil || !strings.Contains(err.Error(), cluster.ErrWorn.Error()) { // the library passes on the words alone
+					t.Errorf("again %v: call %d of the disk fails, and it starts with %v", again, lasts+1, err)
+				}
+			}
+		}
+	})
+}
+
+// Who does not lead says so, whatever it is asked for, and a leader says of whom it has never heard. An address belongs to one member.
+func TestWhoIsToldWhat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 72, 3, nil)
+		defer c.Close()
+		l, f := c.Leader(), c.Follower()
+		propose(t, l.Node, put("k", "v"))
+		ctx := timeout(time.Second)
+		lost, err := c.Network.Transport("asks").Change(ctx, cluster.Peer{ID: l.ID, Address: l.ID}, cluster.Change{Kind: cluster.ChangeLearn, ID: "nobody"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, s := range []struct{ got, want error }{
+			{f.Node.Promote(ctx, l.ID), cluster.ErrNotLeader}, {f.Node.StepDown(ctx), cluster.ErrNotLeader}, {f.Node.AddNonvoter(ctx, cluster.Peer{ID: "n9", Address: "n9"}), cluster.ErrNotLeader},
+			{l.Node.Promote(ctx, "nobody"), cluster.ErrUnknownMember}, {lost.Err(), cluster.ErrUnknownMember},
+		} {
+			if !errors.Is(s.got, s.want) {
+				t.Errorf("question %d: %v, want %v", i+1, s.got, s.want)
+			}
+		}
+		last := l.Node.Stats().Last
+		if err := l.Node.Promote(ctx, f.ID); err != nil || l.Node.Stats().Last != last {
+			t.Errorf("a voter is to get a vote: %v, and %d entries are written", err, l.Node.Stats().Last-last)
+		}
+		if err := l.Node.AddNonvoter(ctx, cluster.Peer{ID: "n9", Address: f.ID}); err == nil || errors.Is(err, cluster.ErrMembershipMoved) || has(l, "n9") {
+			t.Errorf("a second member at one address: %v", err)
+		}
+	})
+}
+
+// A leader that is losing its vote confirms no read: with it and one other there is no quorum any more, of the two that are left.
+func TestLeadersWithoutAVoteAnswerNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 73, 3, nil)
+		defer c.Close()
+		l, f := c.Leader(), c.Follower()
+		propose(t, l.Node, put("k", "v"))
+		<-time.After(time.Second)
+		propose(t, l.Node, put("k", "w"))
+		c.Network.SetDrop(func(_, _ string, message any) bool {
+			m, ok := message.(*raft.AppendEntriesRequest)
+			return ok && len(m.Entries) > 0
+		})
+		cluster.GiveUpOwnVote(l.Node)
+		<-time.After(10 * time.Millisecond)
+		if votes(l, l.ID) || !l.Node.IsLeader() {
+			t.Fatal("it has its vote, or does not lead: the scene is wrong")
+		}
+		if index, err := l.Node.ReadIndex(timeout(200 * time.Millisecond)); err == nil {
+			t.Errorf("it reads at %d", index)
+		}
+		if index, ok := cluster.VouchedBy(l.Node, f.ID, cluster.Term(l.Node)); ok {
+			t.Errorf("it has a follower read at %d", index)
+		}
+		c.Network.SetDrop(nil)
+	})
+}
+
+// A leadership transfer that never ended has the library refuse all entries, in each later office too. Such a node halts after two seconds, and
+// another one leads.
+func TestL6TransfersThatNeverEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 74, 3, nil)
+		defer c.Close()
+		l, f := c.Leader(), c.Follower()
+		propose(t, l.Node, put("k", "v"))
+		<-time.After(time.Second)
+		cluster.LeaveTransfer(f.Node)
+		if err := cluster.Stand(f.Node); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(1900 * time.Millisecond)
+		if f.Fatal() != nil || f.Node.IsLeader() {
+			t.Errorf("in office it is %v, and halts too early for %v", f.Node.IsLeader(), f.Fatal())
+		}
+		<-time.After(200 * time.Millisecond)
+		if err := f.Fatal(); !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+			t.Errorf("after two seconds it has halted for %v", err)
+		}
+		propose(t, c.Leader(f).Node, put("k", "w"))
+	})
+}
+
+// Who cannot hand over its leadership tells why for each of those whom it has asked. Who ends meanwhile says that.
+func TestHandoversThatFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 75, 3, nil)
+		defer c.Close()
+		l := c.Leader()
+		propose(t, l.Node, put("k", "v"))
+		<-time.After(time.Second)
+		c.Network.SetDrop(func(_, _ string, message any) bool {
+			_, handover := message.(*raft.TimeoutNowRequest)
+			return handover
+		})
+		err := l.Node.StepDown(timeout(10 * time.Second))
+		if !errors.Is(err, cluster.ErrNoTarget) {
+			t.Errorf("nobody takes over: %v", err)
+		}
+		for _, r := range others(c, l) {
+			if err != nil && !strings.Contains(err.Error(), "to "+r.ID) {
+				t.Errorf("it does not tell why %s does not take over: %v", r.ID, err)
+			}
+		}
+		if err := l.Node.Change(timeout(10*time.Second), cluster.Change{Kind: cluster.ChangeRemove, ID: l.ID}); !errors.Is(err, cluster.ErrNoTarget) {
+			t.Errorf("it is to be removed, and nobody takes over: %v", err)
+		}
+		<-time.After(time.Second)
+		l = c.Leader()
+		ended, leads := make(chan error, 1), l.Node
+		go func() { ended <- leads.TransferLeadership(timeout(10*time.Second), others(c, l)[0].ID) }()
+		<-time.After(10 * time.Millisecond)
+		c.Kill(l)
+		// Its call to the other node can fail before it knows that it ends.
+		if err := <-ended; !errors.Is(err, cluster.ErrClosed) && (err == nil || !strings.Contains(err.Error(), "no answer in time")) {
+			t.Errorf("it ends while it hands over: %v", err)
+		}
+	})
+}
+
+// Nobody takes over who hears nothing of the leader, even if it answers questions.
+func TestTheDeafDoNotTakeOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 88, 3, nil)
+		defer c.Close()
+		l, f := c.Leader(), c.Follower()
+		<-time.After(time.Second)
+		c.Network.SetDrop(func(_, to string, message any) bool {
+			_, ok := message.(*raft.AppendEntriesRequest)
+			return ok && to == f.ID
+		})
+		<-time.After(time.Second)
+		if err := l.Node.TransferLeadership(timeout(10*time.Second), f.ID); !errors.Is(err, cluster.ErrNoTarget) {
+			t.Errorf("it goes to one that is deaf: %v", err)
+		}
+	})
+}
+
+// After an outage of all, the clocks of a quorum of voters decide, and those of the other members do not count for it: one voter goes on without
+// the members that never had a vote.
+func TestVotersAloneKnowTheTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 76, 1, func(cfg *cluster.Config) { cfg.NoPromotion = true })
+		defer c.Close()
+		l := c.Leader()
+		for _, id := range []string{"n1", "n2"} {
+			if err := l.Node.AddNonvoter(timeout(time.Second), cluster.Peer{ID: id, Address: id}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Kill(l)
+		<-time.After(time.Minute)
+		c.Start(l)
+		propose(t, c.Leader().Node, put("k", "v"))
+	})
+}
+
+// A node that was elected after an outage of all, and lost its office before it had heard what time it is, does not know it afterwards either.
+func TestOfficesThatEndBeforeTheyBegin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 77, 3, nil)
+		defer c.Close()
+		propose(t, c.Leader().Node, put("k", "v"))
+		for _, r := range c.Replicas {
+			c.Kill(r)
+		}
+		<-time.After(10 * time.Minute)
+		c.Network.SetDrop(func(_, _ string, message any) bool { return message == nil }) // questions for the time, among others
+		for _, r := range c.Replicas {
+			c.Start(r)
+		}
+		<-time.After(5 * time.Second)
+		var first *clustertest.Replica
+		for _, r := range c.Replicas {
+			if r.Node.Stats().State == "Leader" {
+				first = r
+			}
+		}
+		if first == nil {
+			t.Fatal("nobody was elected: the scene is wrong")
+		}
+		c.Network.Isolate(first.ID)
+		<-time.After(3 * time.Second)
+		if now := first.Node.Now(); now != 0 || first.Node.Stats().State == "Leader" {
+			t.Errorf("it takes the time to be %v, and is a %s", now.Time(), first.Node.Stats().State)
+		}
+		c.Network.SetDrop(nil)
+		c.Network.Heal()
+		propose(t, c.Leader().Node, put("k", "w"))
+	})
+}
+
+// A node that ends while states are compared waits for no answer.
+func TestComparisonsEndWithTheNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 78, 3, nil)
+		defer c.Close()
+		l := c.Leader()
+		at, n := propose(t, l.Node, put("k", "v")).Index, l.Node
+		c.Kill(l)
+		cluster.CompareAt(n, at)
+	})
+}
+
+// That a member has lost what it had acknowledged is told once, and not with each of its answers. If its vote cannot be taken, the leader tries
+// again after a second.
+func TestLostAcknowledgementsAreToldOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		c := clustertest.New(t, 79, 1, func(cfg *cluster.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+		defer c.Close()
+		l := c.Leader()
+		for range 250 {
+			cluster.Expose(l.Node, "nobody")
+			<-time.After(10 * time.Millisecond)
+		}
+		c.Close()
+		if told := strings.Count(log.String(), "has lost entries"); told != 3 {
+			t.Errorf("told %d times in 2.5 seconds, want 3", told)
+		}
+	})
+}
+
+// A node goes by the newest membership that it has heard of, be it from its log or from a snapshot that it is taking in.
+func TestWhoBelongs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 80, 3, nil)
+		defer c.Close()
+		f := c.Follower()
+		<-time.After(time.Second)
+		if !cluster.Belongs(f.Node, "n2", 1, "n0") || cluster.Belongs(f.Node, "n9", 1, "n9") {
+			t.Error("an older membership counts")
+		}
+		if cluster.Belongs(f.Node, "n2", 1000, "n0", "n9") || !cluster.Belongs(f.Node, "n9", 1000) {
+			t.Error("a newer membership does not count")
+		}
+	})
+}
+
+// A member stays one until its removal is committed, and nobody says before that it is none.
+func TestRemovalsUnderWayDisownNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gossip := &grapevine{}
+		c := clustertest.New(t, 81, 3, func(cfg *cluster.Config) { cfg.Rumours = gossip.of(cfg.ID) })
+		defer c.Close()
+		l := c.Leader()
+		gone := others(c, l)[0]
+		gossip.hear("n0", "n1", "n2")
+		propose(t, l.Node, put("k", "v"))
+		<-time.After(2 * time.Second)
+		c.Network.SetDrop(func(_, _ string, message any) bool {
+			m, ok := message.(*raft.AppendEntriesRequest)
+			return ok && len(m.Entries) > 0
+		})
+		removed, leads := make(chan error, 1), l.Node
+		go func() { removed <- leads.Remove(timeout(time.Minute), gone.ID) }()
+		<-time.After(3 * time.Second)
+		if said := gossip.says(l.ID); len(said) > 0 || has(l, gone.ID) || !l.Node.IsLeader() {
+			t.Errorf("while the removal of %s is under way, it is said that %q are no members", gone.ID, said)
+		}
+		c.Network.SetDrop(nil)
+		if err := <-removed; err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(3 * time.Second)
+		if said := gossip.says(l.ID); len(said) != 1 || said[0] != gone.ID {
+			t.Errorf("afterwards it is said that %q are no members", said)
+		}
+	})
+}
+
+// Since changes are signed, all members tell a removed node so themselves, and gossip alone ends nobody. Before, a node that came back had nothing else.
+func TestRumoursAndTheLevel(t *testing.T) {
+	for level, halts := range map[uint64]bool{fsm.LevelSigned - 1: true, fsm.LevelSigned: false} {
+		synctest.Test(t, func(t *testing.T) {
+			gossip := &grapevine{}
+			c := clustertest.New(t, 82, 3, func(cfg *cluster.Config) {
+				cfg.Rumours, cfg.FeatureLevel = gossip.of(cfg.ID), level
+				cfg.Machine.(*clustertest.Ledger).FoundAt(level)
+			})
+			defer c.Close()
+			r := c.Follower()
+			for _, r := range c.Replicas {
+				c.Kill(r)
+			}
+			if err := (ear{gossip, "somebody"}).Disown(t.Context(), []string{r.ID}); err != nil {
+				t.Fatal(err)
+			}
+			c.Start(r)
+			<-time.After(time.Minute)
+			if err := r.Node.Halted(); errors.Is(err, cluster.ErrRemoved) != halts {
+				t.Errorf("at level %d it halts for %v", level, err)
+			}
+		})
+	}
+}
+
+// slowly is a machine whose state takes a second to be made durable.
+type slowly struct{ *clustertest.Ledger }
+
+func (s slowly) Flush() error {
+	<-time.After(time.Second)
+	return s.Ledger.Flush()
+}
+
+// Where there is nothing to take a snapshot of, none is missing. Who does not wait for one hears so, and so does who does not wait for a node to
+// end.
+func TestWhoDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 83, 1, func(cfg *cluster.Config) { cfg.Machine = slowly{cfg.Machine.(*clustertest.Ledger)} })
+		defer c.Close()
+		empty := c.Add("n9", nil)
+		c.Start(empty)
+		if err := empty.Node.Snapshot(timeout(time.Minute)); err != nil {
+			t.Errorf("of an empty node: %v", err)
+		}
+		l := c.Leader()
+		propose(t, l.Node, put("k", "v"))
+		if err := l.Node.Snapshot(timeout(100 * time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("of a slow machine: %v", err)
+		}
+		<-time.After(time.Second)
+		l.Log.Stall(3 * time.Second)
+		written, n := make(chan error, 1), l.Node
+		go func() {
+			_, err := n.Propose(timeout(time.Minute), put("k", "w"))
+			written <- err
+		}()
+		<-time.After(10 * time.Millisecond)
+		if err := l.Node.Close(timeout(100 * time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a node with a slow disk is closed: %v", err)
+		}
+		if err := <-written; !errors.Is(err, fsm.ErrUnknown) {
+			t.Errorf("the write that was under way: %v", err)
+		}
+	})
+}
+
+// An entry that the log has no more is none, and not one without contents.
+func TestForgottenEntriesAreGivenToNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 84, 1, nil)
+		defer c.Close()
+		l := c.Leader()
+		propose(t, l.Node, put("k", "v"))
+		if err := l.Log.DeleteRange(1, 1); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := c.Network.Transport("asks").FetchEntry(timeout(time.Second), cluster.Peer{ID: l.ID, Address: l.ID}, 1); !errors.Is(err, cluster.ErrEntryUnknown) {
+			t.Errorf("it is %+v, %v", got, err)
+		}
+	})
+}
+
+// A member that stays as far behind as it may, and no further, gets its vote.
+func TestHowFarAMemberMayLag(t *testing.T) {
+	for lag, want := range map[int]bool{8: true, 9: false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := clustertest.New(t, 85, 1, func(cfg *cluster.Config) { cfg.PromoteLag = 8 })
+			defer c.Close()
+			l := c.Leader()
+			if err := l.Node.AddNonvoter(timeout(time.Second), cluster.Peer{ID: "n1", Address: "n1"}); err != nil {
+				t.Fatal(err)
+			}
+			c.Start(c.Add("n1", nil))
+			propose(t, l.Node, put("k", "v"))
+			<-time.After(2 * time.Second)
+			c.Network.SetDrop(func(_, _ string, message any) bool {
+				m, ok := message.(*raft.AppendEntriesRequest)
+				return ok && len(m.Entries) > 0
+			})
+			for i := range lag {
+				propose(t, l.Node, put("k", fmt.Sprint(i)))
+			}
+			if m := l.Node.Members()[1]; m.Lag != uint64(lag) {
+				t.Fatalf("it lags by %d: the scene is wrong", m.Lag)
+			}
+			<-time.After(20 * time.Second)
+			if votes(l, "n1") != want {
+				t.Errorf("%d entries behind, it has a vote: %v", lag, !want)
+			}
+			c.Network.SetDrop(nil)
+		})
+	}
+}
+
+// When a leader is gone, nobody is asked in its place.
+func TestNobodyIsAskedWithoutALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 86, 3, nil)
+		defer c.Close()
+		l := c.Leader()
+		<-time.After(time.Second)
+		c.Network.SetDrop(func(from, to string, message any) bool {
+			if to == "" {
+				t.Errorf("%s sends %T to nobody", from, message)
+			}
+			return false
+		})
+		c.Kill(l)
+		c.Leader(l)
+		<-time.After(time.Second)
+	})
+}
+
+// As soon as all members know the question, a read asks voters for their newest term, and burdens none of them with a message of the library.
+func TestReadsAskForTermsAtTheLevel(t *testing.T) {
+	for level, asks := range map[uint64]bool{fsm.LevelVouch - 1: false, fsm.LevelVouch: true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := clustertest.New(t, 87, 3, func(cfg *cluster.Config) {
+				cfg.FeatureLevel = level
+				cfg.Machine.(*clustertest.Ledger).FoundAt(level)
+			})
+			defer c.Close()
+			l := c.Leader()
+			propose(t, l.Node, put("k", "v"))
+			<-time.After(time.Second)
+			propose(t, l.Node, put("k", "w"))
+			questions := 0
+			c.Network.SetDrop(func(from, _ string, message any) bool {
+				if from == l.ID && message == nil {
+					questions++
+				}
+				return false
+			})
+			for range 5 {
+				if _, err := l.Node.ReadIndex(timeout(time.Second)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.Network.SetDrop(nil)
+			if (questions >= 5) != asks {
+				t.Errorf("at level %d, five reads ask %d questions", level, questions)
+			}
+		})
+	}
+}
+
+// A leader that is sealed, or whose disk is full, hands over to the next best when the best cannot take over.
+func TestTheNextBestTakesOver(t *testing.T) {
+	for _, trouble := range []string{"sealed", "full"} {
+		synctest.Test(t, func(t *testing.T) {
+			var troubled atomic.Value // the one who is
+			troubled.Store("")
+			c := clustertest.New(t, 89, 3, func(cfg *cluster.Config) {
+				id := cfg.ID
+				cfg.Unsealed = func() bool { return trouble != "sealed" || troubled.Load() != id }
+				cfg.Room = func(_ int64, vital bool) bool { return vital || trouble != "full" || troubled.Load() != id }
+			})
+			defer c.Close()
+			l := c.Leader()
+			rest := others(c, l)
+			<-time.After(time.Second)
+			c.Network.SetDrop(func(_, to string, message any) bool {
+				_, handover := message.(*raft.TimeoutNowRequest)
+				return handover && to == rest[0].ID
+			})
+			troubled.Store(l.ID)
+			<-time.After(5 * time.Second)
+			if !rest[1].Node.IsLeader() {
+				t.Errorf("%s is %s, %s cannot take over, and %s does not lead", l.ID, trouble, rest[0].ID, rest[1].ID)
+			}
+		})
+	}
+}

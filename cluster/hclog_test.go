@@ -1,0 +1,42 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// What the library logs arrives whole, at its level, and in words where it has put off formatting them.
+func TestWordsOfTheLibrary(t *testing.T) {
+	var out bytes.Buffer
+	l := &raftLogger{to: slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelInfo}))}
+	l.Debug("nothing", "a", "b")
+	l.Trace("nothing")
+	if out.Len() > 0 || l.IsDebug() || l.IsTrace() || !l.IsInfo() || !l.IsWarn() || !l.IsError() {
+		t.Errorf("a level that is off logs %s", &out)
+	}
+	l.Warn("failed", "peer", "n2", "error", errors.New("no route"), "rate", hclog.Fmt("%d of %d", 2, 3), "odd", hclog.Format{7}, "none", hclog.Format{})
+	for _, want := range []string{"level=WARN", "msg=failed", "peer=n2", `error="no route"`, `rate="2 of 3"`, "odd="} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%s lacks %s", &out, want)
+		}
+	}
+	out.Reset()
+	if l.StandardLogger(nil).Print("a line of gossip\r\n"); !strings.Contains(out.String(), `msg="a line of gossip"`) {
+		t.Errorf("of a plain line there is %q", &out)
+	}
+}
+
+// The library asks for the level, and leaves out what nobody reads.
+func TestLevelsOfTheLibrary(t *testing.T) {
+	for at, want := range map[slog.Level]hclog.Level{slog.LevelDebug: hclog.Debug, slog.LevelInfo: hclog.Info, slog.LevelWarn: hclog.Warn, slog.LevelError: hclog.Warn} {
+		l := &raftLogger{to: slog.New(slog.NewTextHandler(&bytes.Buffer{}, &slog.HandlerOptions{Level: at}))}
+		if got := l.GetLevel(); got != want {
+			t.Errorf("at %v the library's level is %v, want %v", at, got, want)
+		}
+	}
+}

@@ -1,0 +1,466 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	rand2 "math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conclave-secrets/conclave/fsm"
+)
+
+// What became of a batch is said only when it is certain. Once an attempt was lost from sight, no later answer proves that nothing
+// was done; before that, each refusal does.
+func TestDeliveriesSayWhatIsCertain(t *testing.T) {
+	for name, c := range map[string]struct {
+		of      outcome
+		first   error // of the first attempt; nil: the batch is sent again
+		later   error // after an attempt whose fate nobody saw
+		unclear bool  // afterwards
+	}{
+		"not the leader":     {outcome{code: ReplyNotLeader}, nil, nil, false},
+		"lost from sight":    {outcome{code: ReplyUnknown}, nil, nil, true},
+		"overloaded":         {outcome{code: ReplyOverloaded}, ErrOverloaded, nil, false},
+		"no room":            {outcome{code: ReplyNoRoom}, ErrNoRoom, nil, false},
+		"malformed":          {outcome{code: ReplyMalformed}, fsm.ErrNotDone, fsm.ErrUnknown, false},
+		"nothing could sign": {outcome{code: ReplyNotLeader, err: errAbstains}, errAbstains, fsm.ErrUnknown, false},
+	} {
+		d := delivery{}
+		if err := d.note(c.of); !errors.Is(err, c.first) || (err == nil) != (c.first == nil) || errors.Is(err, fsm.ErrUnknown) || d.unresolved != c.unclear {
+			t.Errorf("%s at first: %v, unresolved %t", name, err, d.unresolved)
+		}
+		d = delivery{unresolved: true}
+		if err := d.note(c.of); !errors.Is(err, c.later) || (err == nil) != (c.later == nil) || errors.Is(err, fsm.ErrNotDone) || !d.unresolved {
+			t.Errorf("%s later: %v, unresolved %t", name, err, d.unresolved)
+		}
+	}
+	for _, c := range []struct {
+		led, unresolved bool
+		is              error
+	}{{false, false, ErrNoLeader}, {true, false, fsm.ErrNotDone}, {false, true, fsm.ErrUnknown}, {true, true, fsm.ErrUnknown}} {
+		err := undelivered(context.Canceled, c.led, c.unresolved)
+		if !errors.Is(err, c.is) || !errors.Is(err, context.Canceled) || errors.Is(err, fsm.ErrUnknown) != c.unresolved || errors.Is(err, fsm.ErrNotDone) == c.unresolved {
+			t.Errorf("ended with a leader %t, an attempt unresolved %t: %v", c.led, c.unresolved, err)
+		}
+	}
+	for _, r := range []fsm.Result{{Code: fsm.Applied}, {Code: fsm.Refused}, {Code: fsm.Applied, Reason: fsm.RefusedUnsigned}} {
+		if outdated(r) {
+			t.Errorf("%+v is signed anew", r)
+		}
+	}
+	if !outdated(fsm.Result{Code: fsm.Refused, Reason: fsm.RefusedUnsigned}) {
+		t.Error("a batch that lacks a signature is not signed")
+	}
+}
+
+// What waits on a node is bounded by number and by size, and comes out in order, each item once. A single item may have any size.
+func TestQueues(t *testing.T) {
+	data := make([]byte, entryBytes)
+	for seed := range uint64(300) {
+		dice := rand2.New(rand2.NewPCG(seed, 2))
+		most, room := 1+dice.IntN(2*entryBatches), 1+dice.IntN(3*entryBytes)
+		q := newQueue(most, room)
+		var waits []*item
+		bytes := 0
+		for range 200 {
+			if dice.IntN(40) > 0 {
+				i := newItem(data[:dice.IntN(1+dice.IntN(entryBytes))], 1)
+				fits := len(waits) < most && (len(waits) == 0 || bytes+len(i.raw) <= room)
+				if q.put(i) != fits {
+					t.Fatalf("seed %d: with %d of %d items and %d of %d bytes, %d more fit: %t", seed, len(waits), most, bytes, room, len(i.raw), !fits)
+				}
+				if fits {
+					waits, bytes = append(waits, i), bytes+len(i.raw)
+				}
+				continue
+			}
+			size := 0
+			got := q.take()
+			for n, i := range got {
+				if size += len(i.raw); i != waits[n] || n > 0 && size > entryBytes || i.withdraw() {
+					t.Fatalf("seed %d: item %d of %d is wrong, or too much with %d bytes", seed, n, len(got), size)
+				}
+			}
+			if len(got) > entryBatches || len(got) < min(len(waits), entryBatches) && size+len(waits[len(got)].raw) <= entryBytes {
+				t.Fatalf("seed %d: %d items of %d come at once, with %d bytes", seed, len(got), len(waits), size)
+			}
+			waits, bytes = waits[len(got):], bytes-size
+			select {
+			case <-q.wake:
+			default:
+				if len(waits) > 0 {
+					t.Fatalf("seed %d: nobody is woken for the %d items that are left", seed, len(waits))
+				}
+			}
+		}
+	}
+}
+
+// What was withdrawn is never taken, and takes no room any more once somebody has looked.
+func TestWithdrawnItems(t *testing.T) {
+	q := newQueue(2, 100)
+	a, b, c := newItem(make([]byte, 60), 1), newItem(make([]byte, 40), 1), newItem(make([]byte, 100), 1)
+	if !q.put(a) || !q.put(b) || !a.withdraw() || a.withdraw() {
+		t.Fatal("two items fit, and one is withdrawn once")
+	}
+	if got := q.take(); len(got) != 1 || got[0] != b || b.withdraw() {
+		t.Errorf("took %d items", len(got))
+	}
+	if !q.put(c) {
+		t.Error("what was withdrawn takes room for ever")
+	}
+}
+
+// A session gives each sequence once, and promises to ask no more for what was answered: all below the first that is under way.
+func TestSequences(t *testing.T) {
+	s, err := newSession(rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	open := map[uint64]bool{}
+	dice := rand2.New(rand2.NewPCG(1, 3))
+	for last := uint64(0); last < 3*sessionWindow; {
+		sequence, answered, ok := s.begin()
+		oldest := last + 1
+		for o := range open {
+			oldest = min(oldest, o)
+		}
+		if ok != (last+1-oldest < sessionWindow) {
+			t.Fatalf("with %d to %d under way, another one begins: %t", oldest, last, ok)
+		}
+		if ok {
+			if sequence != last+1 || answered != oldest {
+				t.Fatalf("after %d comes %d, which promises %d of %d", last, sequence, answered, oldest)
+			}
+			last = sequence
+			open[sequence] = true
+		}
+		for o := range open {
+			if !ok || dice.IntN(3) > 0 {
+				s.end(o)
+				delete(open, o)
+			}
+			break
+		}
+	}
+}
+
+// A pen signs what its node has decided on, or cannot, as that of a sealed node.
+type pen struct{ dry bool }
+
+func (pen) NewestKey() (uint64, []byte, error) { return 1, nil, nil }
+func (p pen) Sign(uint64, []byte) ([]byte, error) {
+	if p.dry {
+		return nil, errAbstains
+	}
+	return make([]byte, 64), nil
+}
+
+// trusting is a machine that asks for signatures by a key.
+type trusting struct {
+	Machine
+	key uint64
+}
+
+func (t trusting) TrustedKey() uint64 { return t.key }
+
+// A node signs its own batches, as one bundle, if the machine asks for that. If it cannot, only theirs who asked it are answered so;
+// what others have signed goes on. The batches that it answers are those that travel, in their order.
+func TestOnlyOwnBatchesAreSigned(t *testing.T) {
+	for name, c := range map[string]struct {
+		key            uint64
+		signer         Signer
+		travel, answer string // o: of another node, m: of this one
+		refused        int
+	}{
+		"an older machine": {0, pen{}, "3", "omo", 0},
+		"nobody who signs": {7, nil, "3", "omo", 0},
+		"a signature":      {7, pen{}, "3", "oom", 0},
+		"no ink":           {7, pen{dry: true}, "2", "oo", 1},
+	} {
+		n := &Node{cfg: Config{Machine: trusting{key: c.key}, Signer: c.signer}}
+		items := []*item{newItem([]byte("a"), 1), newItem([]byte("b"), 1), newItem([]byte("c"), 1)}
+		items[1].ours = true
+		raws, waiting := n.pack(items)
+		answer := ""
+		for _, i := range waiting {
+			answer += map[bool]string{false: "o", true: "m"}[i.ours]
+		}
+		if fmt.Sprint(len(raws)) != c.travel || answer != c.answer || len(items[1].answer) != c.refused || len(items[0].answer)+len(items[2].answer) > 0 {
+			t.Errorf("%s: %d travel, %q are answered, %d refused", name, len(raws), answer, len(items[1].answer))
+		}
+	}
+}
+
+// At most so many batches come at once as one entry takes, however small they are.
+func TestSmallItemsComeInGroups(t *testing.T) {
+	q := newQueue(1000, 1000)
+	for range 2*entryBatches + 3 {
+		q.put(newItem([]byte("x"), 1))
+	}
+	for _, want := range []int{entryBatches, entryBatches, 3, 0} {
+		if got := q.take(); len(got) != want {
+			t.Errorf("%d come at once, want %d", len(got), want)
+		}
+	}
+	q = newQueue(10, 10*entryBytes)
+	for range 2 {
+		q.put(newItem(make([]byte, entryBytes+1), 1))
+	}
+	for range 2 {
+		if got := q.take(); len(got) != 1 {
+			t.Errorf("of two that are larger than an entry should be, %d come at once, want one", len(got))
+		}
+	}
+}
+
+// A batch is sent again, always the same bytes, until it is answered or something is certain. Once nobody knows what became of an attempt,
+// no refusal ends that. One that the machine wants signed with a key which this node did not know is signed anew, a few times.
+func TestBatchesAreSentUntilTheyAreAnswered(t *testing.T) {
+	unsigned := fsm.Result{Code: fsm.Refused, Reason: fsm.RefusedUnsigned}
+	for _, c := range []struct {
+		answers string // d: done, u: lost from sight, n: not the leader, o: overloaded, f: the queue is full for a while, s: it lacks a signature
+		sent    int
+		end     error
+		clear   bool // nobody can have applied another copy
+		code    fsm.ResultCode
+	}{
+		{"d", 1, nil, true, fsm.Applied}, {"nnd", 3, nil, true, fsm.Applied}, {"und", 3, nil, false, fsm.Applied}, {"o", 1, ErrOverloaded, true, 0}, {"uod", 3, nil, false, fsm.Applied},
+		{"no", 2, ErrOverloaded, true, 0}, {"nfd", 2, ErrOverloaded, true, 0}, {"ufd", 3, nil, false, fsm.Applied}, {"sd", 2, nil, true, fsm.Applied}, {"ssd", 3, nil, true, fsm.Applied},
+		{"sssd", 3, nil, true, fsm.Refused}, {"n", 1, fsm.ErrNotDone, true, 0}, {"u", 1, fsm.ErrUnknown, false, 0}, {"un", 2, fsm.ErrUnknown, false, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n, _ := idle(t, nil)
+			n.leadership.setOffice(&office{}, true)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			sent := 0
+			go func() {
+				for ; sent < len(c.answers); sent++ {
+					select {
+					case <-n.orders.wake:
+					case <-ctx.Done():
+						return
+					}
+					items := n.orders.take()
+					if len(items) != 1 || string(items[0].raw) != "batch" || !items[0].ours {
+						t.Errorf("%s: it is sent as %+v", c.answers, items)
+						return
+					}
+					o := outcome{code: ReplyDone, results: []fsm.Result{{Code: fsm.Applied}}}
+					switch c.answers[sent] {
+					case 'u':
+						o.code = ReplyUnknown
+					case 'n':
+						o.code = ReplyNotLeader
+					case 'o':
+						o.code = ReplyOverloaded
+					case 's':
+						o.results[0] = unsigned
+					}
+					if sent+1 < len(c.answers) && c.answers[sent+1] == 'f' {
+						sent++
+						n.orders.limit(0)
+						time.AfterFunc(time.Second, func() { n.orders.limit(10) })
+					}
+					items[0].answer <- o
+				}
+			}()
+			d, err := n.deliver(ctx, []byte("batch"), true)
+			cancel()
+			synctest.Wait()
+			if !errors.Is(err, c.end) || (err == nil) != (c.end == nil) || sent != c.sent || d.unresolved == c.clear || err == nil && d.result.Code != c.code {
+				t.Errorf("%s: after %d attempts it ends with %+v, %v; want %d, %v", c.answers, sent, d, err, c.sent, c.end)
+			}
+			<-time.After(time.Minute)
+		})
+	}
+}
+
+func (q *queue) limit(items int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.maxItems = items
+}
+
+// obeyed makes n a leader whose orders are answered without a log.
+func obeyed(n *Node, answer func(*item) outcome) {
+	n.leadership.setOffice(&office{}, true)
+	go func() {
+		for {
+			select {
+			case <-n.orders.wake:
+			case <-n.stop:
+				return
+			}
+			for _, i := range n.orders.take() {
+				i.answer <- answer(i)
+			}
+		}
+	}()
+}
+
+// A batch that was applied once, and whose answer the machine has forgotten, may have done anything. One that cannot be sent at all has done
+// nothing.
+func TestBatchesWithoutAnAnswer(t *testing.T) {
+	sent := 0
+	n, _ := idle(t, nil)
+	obeyed(n, func(*item) outcome {
+		sent++
+		return outcome{code: ReplyDone, results: []fsm.Result{{Code: map[bool]fsm.ResultCode{true: fsm.Applied, false: fsm.Forgotten}[sent == 1]}}} // first, a session is opened
+	})
+	b := &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpPutRecord, Key: []byte("k")}}}
+	if _, err := n.Propose(t.Context(), b); !errors.Is(err, fsm.ErrUnknown) || sent != 2 {
+		t.Errorf("after %d messages its answer is forgotten: %v", sent, err)
+	}
+	s := n.sessions.inUse()
+	large := &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpPutRecord, Key: []byte("k"), Value: make([]byte, fsm.BatchLimit(0))}}}
+	var tooLarge *fsm.TooLargeError
+	if _, err := n.proposeIn(t.Context(), s, large); !errors.As(err, &tooLarge) {
+		t.Errorf("one that no member could take: %v", err)
+	}
+	if limit := fsm.BatchLimit(0); n.allowed(limit) != nil || n.allowed(limit+1) == nil {
+		t.Errorf("%d bytes: %v, and one more: %v", limit, n.allowed(limit), n.allowed(limit+1))
+	}
+	for ok := true; ok; {
+		_, _, ok = s.begin()
+	}
+	if _, err := n.Propose(t.Context(), b); !errors.Is(err, ErrOverloaded) || sent != 2 {
+		t.Errorf("with as many under way as the machine remembers: %v, and %d messages", err, sent)
+	}
+}
+
+// Each batch that another node passes on has its answer, be it alone or in a bundle. What is refused was never ordered.
+func TestBatchesOfOtherNodes(t *testing.T) {
+	one := fsm.EncodeBatch(&fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpPutRecord, Key: []byte("k")}}})
+	bundle := fsm.EncodeBundle(&fsm.Bundle{Key: 1, Signature: make([]byte, 64), Batches: []RawBatch{one, one, one}})
+	for name, c := range map[string]struct {
+		leads bool
+		room  int
+		raws  []RawBatch
+		want  string
+	}{
+		"by a leader":         {true, 10, []RawBatch{one, bundle, []byte("noise"), one}, "[1 1 1 1 4 1]"},
+		"by another node":     {false, 10, []RawBatch{one, bundle}, "[2 2 2 2]"},
+		"with a full queue":   {true, 0, []RawBatch{one, bundle}, "[3 3 3 3]"},
+		"nothing but a noise": {true, 10, []RawBatch{[]byte("noise")}, "[4]"},
+	} {
+		n, _ := idle(t, func(cfg *Config) { cfg.Machine = &tape{level: fsm.LevelSigned} })
+		n.orders.limit(c.room)
+		if c.leads {
+			obeyed(n, func(i *item) outcome { return outcome{code: ReplyDone, results: make([]fsm.Result, i.batches)} })
+		}
+		replies, err := handler{n}.HandlePropose(t.Context(), c.raws)
+		var codes []ReplyCode
+		for _, r := range replies {
+			codes = append(codes, r.Code)
+		}
+		if got := fmt.Sprint(codes); err != nil || got != c.want {
+			t.Errorf("%s they are answered by %s, want %s: %v", name, got, c.want, err)
+		}
+	}
+}
+
+// Who is sealed sends nothing and writes nothing, not even an empty message or entry: neither the transport nor the log of this node would
+// survive a call.
+func TestSealedNodesSendNothing(t *testing.T) {
+	n, _ := idle(t, func(cfg *Config) { cfg.Machine, cfg.Signer = trusting{&tape{}, 7}, pen{dry: true} })
+	n.leadership.setPeer(Peer{ID: "n1"})
+	if err := n.Change(t.Context(), Change{Kind: ChangeRemove, ID: "n2"}); !errors.Is(err, errAbstains) {
+		t.Errorf("a change ends with %v", err)
+	}
+	for _, send := range []func([]*item){func(i []*item) { n.orderEntry(&office{}, i) }, func(i []*item) { n.forwardGroup(n.leadership.now(), i) }} {
+		i := newItem([]byte("x"), 1)
+		i.ours = true
+		send([]*item{i})
+		if got := <-i.answer; !errors.Is(got.err, errAbstains) {
+			t.Errorf("a batch is answered by %+v", got)
+		}
+	}
+}
+
+// Without random numbers there is neither a session nor a name for the pieces of an entry, and nothing is done.
+func TestNothingIsDoneWithoutRandomness(t *testing.T) {
+	n, _ := idle(t, func(cfg *Config) { cfg.Rand, cfg.Machine = strings.NewReader(""), &tape{level: fsm.LevelPieces} })
+	if s, err := n.sessions.get(t.Context()); s != nil || !errors.Is(err, fsm.ErrNotDone) || !errors.Is(err, io.EOF) {
+		t.Errorf("a session: %v", err)
+	}
+	if _, code := n.propose(&office{}, make([]byte, wholeBytes+1)); code != ReplyNotLeader {
+		t.Errorf("a large entry: code %d", code)
+	}
+	names := strings.NewReader("12345678")
+	n.cfg.Rand = names
+	n.end(ErrClosed)
+	if n.propose(&office{}, make([]byte, wholeBytes)); names.Len() != 8 {
+		t.Error("an entry that stays whole has a name for its pieces")
+	}
+}
+
+// due is a machine whose next lease ends at some time, if there is one.
+type due struct {
+	*tape
+	next              fsm.LogTime
+	there, unfinished bool
+}
+
+func (d due) NextExpiry() (fsm.LogTime, bool) { return d.next, d.there }
+func (d due) Unfinished() bool                { return d.unfinished }
+
+// A lease ends when its time has come and not before, and what follows from one goes on at once.
+func TestWhenLeasesEnd(t *testing.T) {
+	for i, c := range []struct {
+		machine due
+		want    bool
+	}{{due{next: 999, there: true}, true}, {due{next: 1000, there: true}, true}, {due{next: 1001, there: true}, false}, {due{}, false}, {due{unfinished: true}, true}} {
+		c.machine.tape = &tape{}
+		n, clock := idle(t, func(cfg *Config) { cfg.Machine = c.machine })
+		if got := n.expiryDue(&office{clock: newLogClock(clock, 1000, 0)}); got != c.want {
+			t.Errorf("case %d: at 1000 %+v is due: %v", i+1, c.machine, got)
+		}
+	}
+}
+
+// A leader that cannot end leases tries again soon, but leaves a full disk alone for a while.
+func TestLeasesThatCannotEnd(t *testing.T) {
+	for code, want := range map[ReplyCode]int{ReplyOverloaded: 500, ReplyNoRoom: 10} {
+		synctest.Test(t, func(t *testing.T) {
+			n, _ := idle(t, func(cfg *Config) { cfg.Machine = due{tape: &tape{level: fsm.LevelSigned}, unfinished: true} })
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			tried := 0
+			obeyed(n, func(*item) outcome {
+				if tried++; tried > 1000 {
+					cancel()
+				}
+				return outcome{code: code}
+			})
+			if n.expireLeases(ctx, &office{}); tried > want+1 || tried < want*9/10 {
+				t.Errorf("answered by code %d, it tries %d times in ten seconds, want %d", code, tried, want)
+			}
+		})
+	}
+}
+
+// Log time is moved on for a reader when it is a second behind. If that fails, the next one to try comes a second later.
+func TestWhenLogTimeIsMovedOn(t *testing.T) {
+	n, clock := idle(t, nil)
+	o := &office{clock: newLogClock(clock, 1, 0)}
+	for _, c := range []struct {
+		passed time.Duration
+		lags   bool
+	}{{maxTimeLag - 2, false}, {1, true}, {1, true}} {
+		if clock.monotonic += c.passed; n.timeLags(o) != c.lags {
+			t.Errorf("%v behind, it lags: %v", time.Duration(o.clock.now()), !c.lags)
+		}
+	}
+	o.tickFailed(time.Minute)
+	if o.mayTick(time.Minute+maxTimeLag-1) || !o.mayTick(time.Minute+maxTimeLag) {
+		t.Error("the next attempt does not come after a second")
+	}
+}

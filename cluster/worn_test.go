@@ -1,0 +1,258 @@
+package cluster
+
+import (
+	"errors"
+	"io"
+	"log/slog"
+	"sync"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/fsm"
+)
+
+var errWorn = errors.New("input/output error")
+
+// worn is all that a node keeps: log, stable store and snapshots, on a disk of which one call fails, after so many that work.
+type worn struct {
+	raft.LogStore
+	raft.StableStore
+	raft.SnapshotStore
+	lasts int
+
+	mu    sync.Mutex
+	calls int // guarded by mu
+}
+
+func (w *worn) call() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.calls++; w.calls == w.lasts+1 {
+		return errWorn
+	}
+	return nil
+}
+
+// HasFailed tells whether that one call was made.
+func (w *worn) HasFailed() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.calls > w.lasts
+}
+
+// does makes a call that returns nothing but an error.
+func (w *worn) does(do func() error) error {
+	if err := w.call(); err != nil {
+		return err
+	}
+	return do()
+}
+
+// gets makes a call that returns something.
+func gets[T any](w *worn, get func() (T, error)) (T, error) {
+	if err := w.call(); err != nil {
+		var none T
+		return none, err
+	}
+	return get()
+}
+
+func (w *worn) FirstIndex() (uint64, error) { return gets(w, w.LogStore.FirstIndex) }
+func (w *worn) LastIndex() (uint64, error)  { return gets(w, w.LogStore.LastIndex) }
+func (w *worn) GetLog(index uint64, l *raft.Log) error {
+	return w.does(func() error { return w.LogStore.GetLog(index, l) })
+}
+func (w *worn) StoreLog(l *raft.Log) error {
+	return w.does(func() error { return w.LogStore.StoreLog(l) })
+}
+func (w *worn) StoreLogs(ls []*raft.Log) error {
+	return w.does(func() error { return w.LogStore.StoreLogs(ls) })
+}
+func (w *worn) DeleteRange(from, to uint64) error {
+	return w.does(func() error { return w.LogStore.DeleteRange(from, to) })
+}
+func (w *worn) Set(key, value []byte) error {
+	return w.does(func() error { return w.StableStore.Set(key, value) })
+}
+func (w *worn) SetUint64(key []byte, v uint64) error {
+	return w.does(func() error { return w.StableStore.SetUint64(key, v) })
+}
+func (w *worn) Get(key []byte) ([]byte, error) {
+	return gets(w, func() ([]byte, error) { return w.StableStore.Get(key) })
+}
+func (w *worn) GetUint64(key []byte) (uint64, error) {
+	return gets(w, func() (uint64, error) { return w.StableStore.GetUint64(key) })
+}
+func (w *worn) List() ([]*raft.SnapshotMeta, error) { return gets(w, w.SnapshotStore.List) }
+func (w *worn) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := gets(w, func() (raft.SnapshotSink, error) { return w.SnapshotStore.Create(v, index, term, c, ci, t) })
+	return wornSink{sink, w}, err
+}
+
+func (w *worn) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	if err := w.call(); err != nil {
+		return nil, nil, err
+	}
+	meta, body, err := w.SnapshotStore.Open(id)
+	return meta, wornBody{body, w}, err
+}
+
+type wornSink struct {
+	raft.SnapshotSink
+	on *worn
+}
+
+func (s wornSink) Close() error { return s.on.does(s.SnapshotSink.Close) }
+
+type wornBody struct {
+	io.ReadCloser
+	on *worn
+}
+
+func (b wornBody) Close() error { return b.on.does(b.ReadCloser.Close) }
+
+// wornMachine keeps its state on such a disk.
+type wornMachine struct {
+	*tape
+	on *worn
+}
+
+func (m wornMachine) Flush() error { return m.on.does(m.tape.Flush) }
+func (m wornMachine) Restore(r io.Reader) error {
+	return m.on.does(func() error { return m.tape.Restore(r) })
+}
+func (m wornMachine) Apply(entries []fsm.LogEntry) ([][]fsm.Result, error) {
+	return gets(m.on, func() ([][]fsm.Result, error) { return m.tape.Apply(entries) })
+}
+
+func (m wornMachine) Snapshot() (fsm.Snapshot, error) {
+	view, err := gets(m.on, m.tape.Snapshot)
+	return wornView{view, m.on}, err
+}
+
+type wornView struct {
+	fsm.Snapshot
+	on *worn
+}
+
+func (v wornView) WriteTo(w io.Writer) (int64, error) {
+	return gets(v.on, func() (int64, error) { return v.Snapshot.WriteTo(w) })
+}
+
+// Whichever call of a disk fails: what needed it ends with that very error, and not as if all were well. A node that took an unread log for an
+// empty one, or a snapshot that was never finished for a whole one, would lose what it had acknowledged.
+func TestNoFailureOfADiskIsLost(t *testing.T) {
+	type scene struct {
+		*worn
+		machine   wornMachine
+		snapshots *snapshots
+		applier   *applier
+	}
+	self := Peer{ID: "a", Address: "a"}
+	whole, note := &raft.SnapshotMeta{ID: "s", Index: 5, Term: 1, Size: 8, Configuration: members("a", "b")}, &raft.SnapshotMeta{ID: "s", Index: 2, Term: 1}
+	persist := func(level uint64) func(*scene) error {
+		return func(s *scene) error {
+			s.machine.level = level
+			taken, err := s.applier.Snapshot()
+			if err != nil {
+				return err
+			}
+			defer taken.Release()
+			sink, err := s.snapshots.Create(raft.SnapshotVersionMax, 9, 2, members("a"), 8, nil)
+			if err != nil {
+				return err
+			}
+			return taken.Persist(sink)
+		}
+	}
+	for name, c := range map[string]struct {
+		newest *raft.SnapshotMeta
+		do     func(*scene) error
+	}{
+		"surveying":                    {nil, func(s *scene) error { _, err := Survey(s.machine, s, s); return err }},
+		"going on alone":               {nil, func(s *scene) error { return GoOnAlone(s.machine, s, s, s, self) }},
+		"going on from a snapshot":     {whole, func(s *scene) error { return GoOnAlone(s.machine, s, s, s, self) }},
+		"giving up the end of the log": {nil, func(s *scene) error { return GiveUpTail("a", 8, s, s, s) }},
+		"comparing log and state":      {nil, func(s *scene) error { return checkMemory(&Config{Log: s, Snapshots: s, Machine: s.machine}) }},
+		"looking whether all is lost": {nil, func(s *scene) error {
+			_, err := hasNothing(&Config{Log: s, Snapshots: s, Machine: s.machine})
+			return err
+		}},
+		"taking a snapshot":          {whole, persist(fsm.LevelNotes)},
+		"taking one with contents":   {whole, persist(fsm.LevelNotes - 1)},
+		"noting that one is applied": {whole, func(s *scene) error { return s.snapshots.noteNewest() }},
+		"putting a large entry together": {nil, func(s *scene) error {
+			_, err := s.applier.dataOf(&raft.Log{Index: 8, Term: 1, Data: []byte("z"), Extensions: piece{7, 2, 3}.encode()})
+			return err
+		}},
+		"cutting the log": {note, func(s *scene) error {
+			n := &Node{cfg: Config{Snapshots: s, SnapshotThreshold: 1, SnapshotRetain: 1}, entries: newEntries(s), wire: newTestWire(t, nil)}
+			n.wire.feeding["slow"] = feed{next: 3, sending: true}
+			n.entries.cut = n.cut
+			return n.entries.DeleteRange(2, 5)
+		}},
+		"sending the present state": {note, func(s *scene) error {
+			_, body, err := s.snapshots.Open("s")
+			if err == nil {
+				_, err = io.Copy(io.Discard, body)
+				return errors.Join(err, body.Close())
+			}
+			if _, _, kept := s.snapshots.wire.wanted(); kept {
+				t.Error("the log is kept for a snapshot that nobody gets")
+			}
+			return err
+		}},
+	} {
+		for lasts := 0; ; lasts++ {
+			m, log := &tape{index: 5, level: fsm.LevelNotes}, raft.NewInmemStore()
+			if name == "going on from a snapshot" {
+				m.index = 4
+			}
+			for i := uint64(2); i <= 9; i++ { // the first one is gone
+				l := &raft.Log{Index: i, Term: 1, Data: []byte("x")}
+				if name == "putting a large entry together" { // its pieces are read when they are found, and for their data
+					l.Data = make([]byte, bulkyEntry)
+				}
+				switch i {
+				case 2:
+					l.Type, l.Data = raft.LogConfiguration, raft.EncodeConfiguration(members("a", "b", "c"))
+				case 6, 7:
+					l.Extensions = piece{7, uint32(i - 6), 3}.encode()
+				case 8:
+					l.Extensions = piece{7, 2, 3}.encode()
+				}
+				if err := log.StoreLog(l); err != nil {
+					t.Fatal(err)
+				}
+			}
+			store := &shelf{tape: m}
+			if c.newest != nil {
+				store.list = []*raft.SnapshotMeta{c.newest}
+			}
+			w := &worn{LogStore: log, StableStore: raft.NewInmemStore(), SnapshotStore: store, lasts: lasts}
+			if err := w.StableStore.SetUint64(keyPromised, 0); err != nil {
+				t.Fatal(err)
+			}
+			if err := w.StableStore.SetUint64(currentTermKey, 1); err != nil {
+				t.Fatal(err)
+			}
+			machine := wornMachine{m, w}
+			a := newTestApplier(m)
+			a.machine, a.log = machine, newEntries(w)
+			logger := slog.New(slog.DiscardHandler)
+			s := &scene{w, machine, &snapshots{SnapshotStore: w, machine: machine, roster: &roster{logger: logger, removed: func() {}}, applier: a, tally: newTally(),
+				wire: newTestWire(t, nil), leads: func() bool { return true }, logger: logger}, a}
+			err := c.do(s)
+			if !w.HasFailed() {
+				if err != nil || lasts == 0 {
+					t.Errorf("%s: on a whole disk it makes %d calls and ends with %v", name, lasts, err)
+				}
+				break
+			}
+			if !errors.Is(err, errWorn) {
+				t.Errorf("%s: call %d of the disk fails, and it ends with %v", name, lasts+1, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package custody
+
+import (
+	"cmp"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+// Clients often reach nodes by a name that no node has: that of a load balancer, or of a service in Kubernetes. The certificates of all
+// nodes are for these names, too.
+
+var namesKey = fsm.Key{byte(txn.SpaceAuthority), txn.RecordNames}
+
+// maxNames limits how many names there are, because each handshake carries them.
+const maxNames = 64
+
+// isHost tells whether a name in small letters is one of DNS. It may begin with a wildcard.
+func isHost(name string) bool {
+	for label := range strings.SplitSeq(strings.TrimPrefix(name, "*."), ".") {
+		if len(label) == 0 || len(label) > 63 || strings.Trim(label, "-") != label || strings.Trim(label, "abcdefghijklmnopqrstuvwxyz0123456789_-") != "" {
+			return false
+		}
+	}
+	return len(name) <= 253
+}
+
+// Names returns the names and addresses that the certificates of all nodes are for, beside each node's own.
+func (t *Tx) Names() ([]string, error) {
+	var r storev1.Names
+	_, err := t.Peek(namesKey, &r)
+	return r.Names, err
+}
+
+// SetNames stages names and addresses for the certificates of all nodes.
+func (t *Tx) SetNames(names []string) error {
+	all := []string{}
+	for _, name := range names {
+		name = strings.ToLower(strings.TrimSuffix(strings.TrimSpace(name), "."))
+		if ip := net.ParseIP(name); ip != nil {
+			name = ip.String()
+		} else if !isHost(name) {
+			return &engine.InvalidError{Why: "one of the names is neither a host name nor an address: leave out https:// and the port"}
+		}
+		if strings.HasSuffix("."+name, nodeSuffix) {
+			return &engine.InvalidError{Why: "names below " + nodeSuffix[1:] + " are for nodes to tell one another apart"}
+		}
+		all = append(all, name)
+	}
+	slices.SortFunc(all, cmp.Compare)
+	if all = slices.Compact(all); len(all) > maxNames {
+		return &engine.InvalidError{Why: "certificates have 64 additional names at most"}
+	}
+	return t.PutMessage(namesKey, &storev1.Names{Names: all}, nil)
+}

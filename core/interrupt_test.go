@@ -1,0 +1,104 @@
+package core_test
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/fsm"
+)
+
+// errStep is why a step fails.
+var errStep = errors.New("this step fails")
+
+// steps counts steps and has one of them fail.
+type steps struct {
+	mu           sync.Mutex
+	taken, fails int
+	proposed     int // how many were taken before something would be written; 0: nothing was
+}
+
+func (s *steps) take() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.taken++
+	if s.taken == s.fails {
+		return errStep
+	}
+	return nil
+}
+
+// A node can be sealed, its disk fail, or its random numbers run out, between any two steps of a request. Then the request fails
+// with just that: no answer, refusal or write rests on what could not be opened, read or drawn.
+func TestInterruptedRequests(t *testing.T) {
+	o, questions := inquiry(t)
+	for name, interrupt := range map[string]func(ask func() error){
+		"use of a key": func(ask func() error) {
+			b, err := o.gate.Barrier()
+			if err != nil {
+				t.Fatal(err)
+			}
+			b.Interrupt(ask)
+		},
+		"read of a row":        func(ask func() error) { o.single().Interrupt(ask) },
+		"draw of random bytes": func(ask func() error) { o.dice.ask.Store(&ask) },
+	} {
+		for _, q := range questions {
+			ask := func(fails int) (taken, proposed int, err error) {
+				interrupt(nil)
+				o.pipeline = o.node() // which remembers nothing but, after the first request, what is mounted
+				if _, err := o.do(core.Caller{}, read, "sys/nowhere", ""); err == nil {
+					t.Fatal("somebody is there")
+				}
+				s := &steps{fails: fails}
+				interrupt(s.take)
+				defer interrupt(nil)
+				o.asked = func(*fsm.Batch) error {
+					s.mu.Lock()
+					defer s.mu.Unlock()
+					s.proposed = cmp.Or(s.proposed, s.taken)
+					return errAsked
+				}
+				_, err = o.put(q)
+				if q.proposes {
+					o.single().Advance(100 * time.Millisecond) // which earns again what it drew from its quota
+				}
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				return s.taken, s.proposed, err
+			}
+			all, _, _ := ask(0)
+			for at := 1; at <= all; at++ {
+				taken, proposed, err := ask(at)
+				if before := proposed != 0 && proposed < at; !errors.Is(err, errStep) && !before && at <= taken {
+					t.Errorf("%s: without its %s %d of %d it ends with %v", fmt.Sprint(q.verb, " ", q.path), name, at, all, err)
+				}
+			}
+		}
+	}
+}
+
+// Without random numbers there is no new cluster, and none whose keys somebody could know.
+func TestInterruptedFounding(t *testing.T) {
+	found := func(fails int) (*steps, error) {
+		s := &steps{fails: fails}
+		draws := &dice{}
+		take := s.take
+		draws.ask.Store(&take)
+		_, err := core.Found(draws, time.Unix(1_767_225_600, 0), "n1", core.Catalog{}, 3, 2, nil)
+		return s, err
+	}
+	whole, err := found(0)
+	if err != nil || whole.taken == 0 {
+		t.Fatal(err, whole.taken)
+	}
+	for at := 1; at <= whole.taken; at++ {
+		if _, err := found(at); !errors.Is(err, errStep) {
+			t.Errorf("without draw %d of %d: %v", at, whole.taken, err)
+		}
+	}
+}

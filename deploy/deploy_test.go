@@ -1,0 +1,32 @@
+// Package deploy has what operators install beside the program. The alarms of prometheus/ are tested in package server, with a node.
+package deploy
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+)
+
+// systemd finds nothing wrong in the unit.
+func TestUnit(t *testing.T) {
+	tool, err := exec.LookPath("systemd-analyze")
+	if err != nil {
+		t.Skip("SKIPPED, and nothing is proved: systemd is not installed")
+	}
+	unit, err := os.ReadFile("systemd/conclave.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	copied := filepath.Join(t.TempDir(), "conclave.service")
+	// It looks whether the program is there.
+	if err := os.WriteFile(copied, bytes.Replace(unit, []byte("/usr/bin/conclave"), []byte("/bin/true"), 1), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"verify", copied}, {"security", "--offline=yes", "--threshold=20", copied}} {
+		if out, err := exec.CommandContext(t.Context(), tool, args...).CombinedOutput(); err != nil {
+			t.Errorf("systemd-analyze %v: %v\n%s", args, err, out)
+		}
+	}
+}

@@ -1,0 +1,85 @@
+package duties
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/seal"
+)
+
+// errands is a cluster that notes what is asked of it, and answers in turn.
+type errands struct {
+	done    string
+	answers []error
+}
+
+func (e *errands) next(what string) error {
+	e.done += what + " "
+	if len(e.answers) == 0 {
+		return nil
+	}
+	err := e.answers[0]
+	e.answers = e.answers[1:]
+	return err
+}
+
+func (e *errands) Look(context.Context, func(*upkeep.Tx) error) error   { return e.next("look") }
+func (e *errands) Commit(context.Context, func(*upkeep.Tx) error) error { return e.next("commit") }
+func (e *errands) Step(context.Context, string, string, func(*upkeep.Tx) error) error {
+	return e.next("step")
+}
+
+// The head of an audit log is noted when it is new, and again if that did not succeed.
+func TestNewHeadsAreNoted(t *testing.T) {
+	ledger, head, there := &errands{}, audit.Head{}, true
+	a := &Anchors{Cluster: ledger, Node: "n1", Head: func() (audit.Head, bool) { return head, there }, Now: time.Now}
+	for i, c := range []struct {
+		seq     uint64
+		there   bool
+		answer  error
+		commits int // so far
+	}{{1, false, nil, 0}, {1, true, nil, 1}, {1, true, nil, 1}, {2, true, errors.New("no leader"), 2}, {2, true, nil, 3}, {2, true, nil, 3}, {3, false, nil, 3}, {3, true, nil, 4}} {
+		head.Seq, there, ledger.answers = c.seq, c.there, []error{c.answer}
+		if err := a.Note(t.Context()); !errors.Is(err, c.answer) || strings.Count(ledger.done, "commit") != c.commits {
+			t.Errorf("look %d: %v, and so far it was asked to %q; want %d commits", i+1, err, ledger.done, c.commits)
+		}
+	}
+}
+
+// strangers are members that nobody knows yet.
+type strangers struct{}
+
+func (strangers) Members() []string                                 { return nil }
+func (strangers) Revisions(context.Context) map[string]fsm.Revision { return nil }
+
+// As long as the leader does not know who the members are, it changes nothing that they share: it could leave somebody behind.
+func TestNothingChangesForUnknownMembers(t *testing.T) {
+	ledger, waited := &errands{}, 0
+	d := New(ledger, time.Now, slog.New(slog.DiscardHandler))
+	if err := errors.Join(d.AdvanceGossipKey(t.Context(), strangers{}, &GossipWatch{}), d.AdvanceAuthority(t.Context(), strangers{}, &waited)); err != nil || ledger.done != "" {
+		t.Errorf("it was asked to %q, %v", ledger.done, err)
+	}
+}
+
+// The version of a leader is noted sooner or later, and then never again. The log tells what went wrong, but for a node that is sealed.
+func TestVersionsAreNotedInTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		ledger := &errands{answers: []error{fmt.Errorf("looking: %w", seal.ErrSealed), errors.New("no view"), nil, errors.New("no leader"), nil, nil}}
+		began := time.Now()
+		New(ledger, time.Now, slog.New(slog.NewTextHandler(&log, nil))).NoteVersion(t.Context(), "1.0.0")
+		if got := strings.Count(log.String(), "could not be noted"); ledger.done != "look look look step look step " || got != 2 || time.Since(began) != 3*time.Second {
+			t.Errorf("it was asked to %q in %v, and the log tells of %d failures, want 2", ledger.done, time.Since(began), got)
+		}
+	})
+}

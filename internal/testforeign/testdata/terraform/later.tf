@@ -1,0 +1,5 @@
+variable "later" {
+  type        = bool
+  default     = false
+  description = "whether what there is changes"
+}

@@ -1,0 +1,54 @@
+package adopt
+
+import (
+	"path"
+
+	"gopkg.in/yaml.v3"
+)
+
+// passedToContainers returns the files that docker compose passes to containers as a whole: those that env_file names.
+func passedToContainers(compose []string, read func(path string) ([]byte, error)) (map[string]bool, error) {
+	passed := map[string]bool{}
+	for _, file := range compose {
+		text, err := read(file)
+		if err != nil {
+			return nil, err
+		}
+		var content struct {
+			Services map[string]struct {
+				Files yaml.Node `yaml:"env_file"`
+			}
+		}
+		if yaml.Unmarshal(text, &content) != nil {
+			continue // compose does not start with it either
+		}
+		for _, service := range content.Services {
+			for _, name := range namesIn(&service.Files) {
+				passed[path.Join(path.Dir(file), name)] = true
+			}
+		}
+	}
+	return passed, nil
+}
+
+// namesIn returns the files of env_file: a name, or a list of names and of {path: name}.
+func namesIn(n *yaml.Node) []string {
+	switch n.Kind {
+	case yaml.ScalarNode:
+		return []string{n.Value}
+	case yaml.AliasNode:
+		return namesIn(n.Alias)
+	case yaml.MappingNode:
+		var file struct{ Path string }
+		if n.Decode(&file) == nil {
+			return []string{file.Path}
+		}
+	case yaml.SequenceNode:
+		var all []string
+		for _, item := range n.Content {
+			all = append(all, namesIn(item)...)
+		}
+		return all
+	}
+	return nil
+}

@@ -1,0 +1,77 @@
+package git
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/scan"
+	"github.com/conclave-secrets/conclave/scan/content"
+)
+
+// A looker looks for one value in versions of one file.
+type looker struct {
+	files *files
+	path  string
+	value []byte
+	rules scan.Finder // nil: the value stands in the text as it is
+	err   error       // the first that is no missing object
+}
+
+func (l *looker) any(names []string) bool { return slices.ContainsFunc(names, l.has) }
+
+// has tells whether a version has the value, also in an archive or in UTF-16.
+func (l *looker) has(name string) bool {
+	text, err := l.files.read(name)
+	if err != nil {
+		if !errors.Is(err, errMissing) && l.err == nil {
+			l.err = err
+		}
+		return false
+	}
+	if bytes.Contains(text, l.value) {
+		return true
+	}
+	if l.rules == nil && content.IsPlain(text) {
+		return false
+	}
+	in := &search{l: l}
+	err = (&content.Reader{Out: in, Depth: content.Depth}).Read(bytes.NewReader(text), scan.Place{Path: l.path})
+	return errors.Is(err, errFound)
+}
+
+// place has a place name the version of a file that has the value, with the line and the column there.
+func place(at *scan.Place, version string, text, value []byte) {
+	if at.Object = version; !bytes.Contains(text, value) { // it is encoded, and its line was decoded with it
+		return
+	}
+	from := 0
+	for range at.Line - 1 {
+		from += bytes.IndexByte(text[from:], '\n') + 1
+	}
+	if from += max(0, at.Column-1); from > len(text) || !bytes.HasPrefix(text[from:], value) {
+		before := text[:bytes.Index(text, value)]
+		at.Line, at.Column = 1+bytes.Count(before, []byte{'\n'}), len(before)-bytes.LastIndexByte(before, '\n')
+	}
+	at.From, at.To = scan.Letters(string(text), at.Line, at.Column, string(value))
+}
+
+// errFound ends the search in a version.
+var errFound = errors.New("the value is there")
+
+// search is a scan.Out that looks for the value in texts.
+type search struct{ l *looker }
+
+func (s *search) Skip(string, string) {}
+func (s *search) Read(int)            {}
+
+func (s *search) Text(t scan.Text) error {
+	if strings.Contains(t.Raw, string(s.l.value)) {
+		return errFound
+	}
+	if s.l.rules != nil && slices.ContainsFunc(s.l.rules.Find(t.Place.Path, t.Raw), func(m scan.Match) bool { return m.Secret == string(s.l.value) }) {
+		return errFound
+	}
+	return nil
+}

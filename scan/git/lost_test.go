@@ -1,0 +1,32 @@
+package git_test
+
+import (
+	"testing"
+	"time"
+)
+
+// What no branch and no reflog leads to still has its path, its author and its day, as long as git has the commit. It comes
+// after what others can see.
+func TestLost(t *testing.T) {
+	r := &repository{t, t.TempDir()}
+	r.git("init", "-q", "-b", "main")
+	r.commit("one", "notes.txt", "nothing\n")
+	r.commit("two", "dropped.env", "token="+token(1)+"\n")
+	r.commit("three", "go.sum", "token="+token(2)+"\n")                    // no rule looks at such files
+	r.commit("a program", "login.go", "\tpassword = answer.NewPassword\n") // which would be one in settings
+	r.git("reset", "-q", "--hard", "HEAD~3")
+	r.git("reflog", "expire", "--expire=now", "--all")
+	r.commit("four", "zkept.env", "token="+token(3)+"\n")
+
+	found := r.scan()
+	if len(found) != 2 {
+		t.Fatalf("found %+v, want two secrets", found)
+	}
+	if got := found[0].Place; got.Path != "zkept.env" || got.Lost {
+		t.Errorf("the first is %+v, want zkept.env", got)
+	}
+	got := found[1].Place
+	if got.Path != "dropped.env" || !got.Lost || !got.Gone || got.Commit == nil || got.Commit.Author == "" || time.Since(got.Commit.Date) > time.Hour {
+		t.Errorf("the second is %+v, want dropped.env with its commit", got)
+	}
+}

@@ -1,0 +1,132 @@
+package report
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/scan"
+)
+
+// SARIF writes the form that GitHub, GitLab and editors read (OASIS SARIF 2.1.0).
+//
+// GitHub refuses the whole file if one place has no address. It knows an alert again by primaryLocationLineHash, which
+// must be the same in the next run, on another machine.
+func SARIF(w io.Writer, r *scan.Result, version string) error {
+	rules := []sarifRule{}
+	index := map[string]int{}
+	results := []sarifResult{}
+	for _, f := range r.Findings {
+		if _, known := index[f.Rule]; !known {
+			index[f.Rule] = len(rules)
+			rules = append(rules, newRule(f))
+		}
+		rule := &rules[index[f.Rule]]
+		if score := float64(f.Risk.Score) / 10; score > rule.Properties.severity {
+			rule.Properties.severity, rule.Properties.Severity = score, fmt.Sprintf("%.1f", score)
+		}
+		id := f.PublicID()
+		result := sarifResult{
+			Rule: f.Rule, Index: index[f.Rule], Level: levels[f.Risk.Word],
+			Message:      sarifText{fmt.Sprintf("%s: %s %s", f.Rule, f.Masked, f.Risk.Why)},
+			Fingerprints: map[string]string{"primaryLocationLineHash": id + ":1", "conclave/v1": id},
+			Properties:   map[string]any{"risk": f.Risk.Score, "kind": f.Kind, "origin": f.Place.Origin, "id": f.ID},
+		}
+		location := sarifLocation{}
+		location.Physical.Artifact.URI = uri(f.Place.Name())
+		location.Physical.Region = regionOf(f.Place)
+		result.Locations = []sarifLocation{location}
+		if c := f.Place.Commit; c != nil {
+			result.Properties["commit"], result.Properties["author"], result.Properties["date"] = c.ID, c.Author, c.Date
+		}
+		results = append(results, result)
+	}
+	log := map[string]any{
+		"$schema": "https://json.schemastore.org/sarif-2.1.0.json", "version": "2.1.0",
+		"runs": []any{map[string]any{
+			"tool":    map[string]any{"driver": map[string]any{"name": "conclave scan", "version": version, "rules": rules}},
+			"results": results, "columnKind": "unicodeCodePoints",
+		}},
+	}
+	encoder := json.NewEncoder(w)
+	encoder.SetIndent("", "  ")
+	return encoder.Encode(log)
+}
+
+var levels = map[string]string{"critical": "error", "high": "error", "medium": "warning", "low": "note"}
+
+type (
+	sarifText struct {
+		Text string `json:"text"`
+	}
+	sarifRule struct {
+		ID         string              `json:"id"`
+		Short      sarifText           `json:"shortDescription"`
+		Full       sarifText           `json:"fullDescription"`
+		Help       sarifText           `json:"help"`
+		Properties sarifRuleProperties `json:"properties"`
+	}
+	sarifRuleProperties struct {
+		Tags     []string `json:"tags"`
+		Severity string   `json:"security-severity"`
+		severity float64
+	}
+	sarifResult struct {
+		Rule         string            `json:"ruleId"`
+		Index        int               `json:"ruleIndex"`
+		Level        string            `json:"level"`
+		Message      sarifText         `json:"message"`
+		Locations    []sarifLocation   `json:"locations"`
+		Fingerprints map[string]string `json:"partialFingerprints"`
+		Properties   map[string]any    `json:"properties"`
+	}
+	sarifLocation struct {
+		Physical struct {
+			Artifact struct {
+				URI string `json:"uri"`
+			} `json:"artifactLocation"`
+			Region *sarifRegion `json:"region"`
+		} `json:"physicalLocation"`
+	}
+	sarifRegion struct {
+		Line   int `json:"startLine"`
+		Column int `json:"startColumn"`
+		End    int `json:"endColumn,omitempty"` // behind the last letter
+	}
+)
+
+// newRule describes the rule of a finding, with what somebody does about it.
+func newRule(f *scan.Finding) sarifRule {
+	help := "Replace the secret where it was issued: everybody who has a copy of the file or of its history can use it, also after it was taken out."
+	if cure := f.Cure(); cure != "" {
+		help = strings.ToUpper(cure[:1]) + cure[1:] + "."
+	}
+	help += " If it is none, write conclave:allow into a comment in its line."
+	return sarifRule{
+		ID: f.Rule, Short: sarifText{f.Title}, Full: sarifText{f.Title + ", found by the rule " + f.Rule + "."}, Help: sarifText{help},
+		Properties: sarifRuleProperties{Tags: []string{"security", "secret"}},
+	}
+}
+
+// regionOf returns where in its file a value lies. Columns count letters.
+func regionOf(p scan.Place) *sarifRegion {
+	if p.From > 0 {
+		return &sarifRegion{max(1, p.Line), p.From, p.To}
+	}
+	return &sarifRegion{max(1, p.Line), max(1, p.Column), 0}
+}
+
+// uri spells a path as a relative reference.
+func uri(path string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~/!$&'()*+,;=@"
+	var out strings.Builder
+	for i := range len(path) {
+		if strings.IndexByte(plain, path[i]) >= 0 {
+			out.WriteByte(path[i])
+		} else {
+			fmt.Fprintf(&out, "%%%02X", path[i])
+		}
+	}
+	return out.String()
+}

@@ -1,0 +1,105 @@
+package seal
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/seal/shamir"
+)
+
+// A copy of the root key, sealed by another key than the shares, format 1 (big-endian):
+//
+//	0      1                5            29                  61         77
+//	+------+----------------+------------+-------------------+----------+
+//	| 0x01 | generation (4) | nonce (24) | root key (sealed) | tag (16) |
+//	+------+----------------+------------+-------------------+----------+
+//
+// sealed with XAES-256-GCM. Associated data: copyDomain, the cluster (16), the generation, and the name of the
+// holder. So a copy opens only the cluster, the shares and the holder for which it was made.
+const (
+	formatCopy1    = 0x01
+	copyHeaderSize = 1 + 4
+	copySize       = copyHeaderSize + xaesNonceSize + shamir.RootSize + xaesTagSize
+	copyDomain     = "conclave/seal/copy/1"
+)
+
+// CopyKeySize is the size of a key that seals copies of the root key, in bytes.
+const CopyKeySize = xaesKeySize
+
+// ErrCopyAltered: a copy of the root key does not open. The key is another one, or the copy is that of another holder.
+var ErrCopyAltered = errors.New("the copy of the root key does not open with this key")
+
+// Generation is that of the shares whose root key the barrier has.
+func (b *Barrier) Generation() (uint32, error) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	if err := b.usable(); err != nil {
+		return 0, err
+	}
+	return b.keys.keyring.generation, nil
+}
+
+// CopyRoot returns a copy of the root key, sealed by key for a holder. It may lie on the holder's disk, and key must not
+// lie beside it.
+func (b *Barrier) CopyRoot(key redact.Bytes, holder string) ([]byte, error) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	if err := b.usable(); err != nil {
+		return nil, err
+	}
+	x, err := newXAES(key.Expose())
+	if err != nil {
+		return nil, err
+	}
+	root, err := b.keys.keyring.copyRoot()
+	if err != nil {
+		return nil, err
+	}
+	defer root.Wipe()
+	out := make([]byte, copyHeaderSize+xaesNonceSize, copySize)
+	out[0] = formatCopy1
+	binary.BigEndian.PutUint32(out[1:], b.keys.keyring.generation)
+	nonce := out[copyHeaderSize:]
+	if _, err := io.ReadFull(b.rand, nonce); err != nil {
+		return nil, fmt.Errorf("copying the root key: %w", err)
+	}
+	d := derivations.Get().(*derivation)
+	defer d.release()
+	return x.seal(d, out, nonce, root.Expose(), copyPlace(b.cluster, b.keys.keyring.generation, holder))
+}
+
+func copyPlace(cluster ClusterID, generation uint32, holder string) []byte {
+	place := append([]byte(copyDomain), cluster[:]...)
+	return append(binary.BigEndian.AppendUint32(place, generation), holder...)
+}
+
+// OpenCopy returns the keyring of a Config, opened by a copy of its root key. Errors: ErrRekeyed if there are newer shares
+// since, ErrCopyAltered, ErrFormat, ErrNewerFormat, and those of a Config that was altered.
+func (c Config) OpenCopy(copied []byte, key redact.Bytes, holder string) (*Keyring, error) {
+	if len(copied) > 0 && copied[0] > formatCopy1 {
+		return nil, fmt.Errorf("opening a copy of the root key: format %d: %w", copied[0], ErrNewerFormat)
+	}
+	if len(copied) != copySize || copied[0] != formatCopy1 {
+		return nil, fmt.Errorf("opening a copy of the root key: %w: %d bytes", ErrFormat, len(copied))
+	}
+	generation := binary.BigEndian.Uint32(copied[1:])
+	if generation != c.Generation {
+		return nil, fmt.Errorf("opening a copy of the root key: it is of generation %d, and the shares are of %d: %w", generation, c.Generation, ErrRekeyed)
+	}
+	x, err := newXAES(key.Expose())
+	if err != nil {
+		return nil, err
+	}
+	d := derivations.Get().(*derivation)
+	defer d.release()
+	sealed := copied[copyHeaderSize:]
+	root, err := x.open(d, make([]byte, 0, shamir.RootSize), sealed[:xaesNonceSize], sealed[xaesNonceSize:], copyPlace(c.Cluster, generation, holder))
+	if err != nil {
+		return nil, ErrCopyAltered
+	}
+	defer redact.Wipe(root)
+	return openKeyring(c, redact.New(root))
+}

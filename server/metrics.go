@@ -1,0 +1,55 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+
+	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
+)
+
+// A MetricsConfig is a listener that tells the node's numbers to everybody who reaches it, in the format of Prometheus. A sealed
+// node answers, too, while sys/metrics of the API needs a token, which only an unsealed node can judge.
+type MetricsConfig struct {
+	// Address is HOST:PORT. Empty: there is no such listener.
+	Address string
+}
+
+func (c MetricsConfig) validate(wrong complaint) {
+	if _, ok := hostPort(c.Address, true); c.Address != "" && !ok {
+		wrong("metrics.address", "must be HOST:PORT, not %q", c.Address)
+	}
+}
+
+// openMetrics takes the port, if there shall be one.
+func (n *Node) openMetrics() error {
+	if n.cfg.Metrics.Address == "" {
+		return nil
+	}
+	l, err := listenTCP("metrics.address", n.cfg.Metrics.Address)
+	if err != nil {
+		return err
+	}
+	n.metrics = &httpServer{listener: l}
+	return nil
+}
+
+// serveMetrics starts to answer. api is the handler of the HTTP API; nil: there is none.
+func (n *Node) serveMetrics(api http.Handler) {
+	if n.metrics == nil {
+		return
+	}
+	s := &http.Server{Handler: vaulthttp.Metrics(n.allNumbers, api), ErrorLog: slog.NewLogLogger(n.logger.Handler(), slog.LevelDebug)}
+	vaulthttp.Harden(s)
+	n.metrics.server = s
+	go n.answer(s, n.metrics.listener)
+}
+
+// allNumbers are what the node knows of itself, whoever asks and whatever state it is in.
+func (n *Node) allNumbers(ctx context.Context) []vaulthttp.Gauge {
+	m, err := n.membership()
+	if err != nil { // it belongs to no cluster yet
+		return append(processGauges(), buildInfo(), sealGauge(true))
+	}
+	return n.numbers(ctx, m)
+}

@@ -1,0 +1,94 @@
+package server
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/testport"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// promtool runs Prometheus' own tool, if it is installed.
+func promtool(t *testing.T, in string, args ...string) {
+	t.Helper()
+	tool, err := exec.LookPath("promtool")
+	if err != nil {
+		t.Log("NOT PROVED: promtool is not installed (on Debian: sudo apt-get install --no-install-recommends prometheus)")
+		return
+	}
+	cmd := exec.CommandContext(t.Context(), tool, args...)
+	cmd.Stdin = strings.NewReader(in)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+}
+
+// Who watches a node hears of its seal without a token, before there is a cluster, while it is sealed and afterwards.
+func TestMetricsOfSealedNodes(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	address := testport.One(t)
+	n := startNode(t, Config{Metrics: MetricsConfig{Address: address}})
+	ask := func(path string) (int, string) {
+		t.Helper()
+		q, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, err := http.DefaultClient.Do(q)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Body.Close()
+		text, err := io.ReadAll(r.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r.StatusCode, string(text)
+	}
+	tells := func(lines ...string) {
+		t.Helper()
+		code, text := ask("/metrics")
+		for _, line := range lines {
+			if code != http.StatusOK || !strings.Contains(text, "\n"+line+"\n") {
+				t.Errorf("%d, without %q:\n%s", code, line, text)
+			}
+		}
+	}
+	tells("conclave_unsealed 0", "vault_core_unsealed 0", "conclave_http_requests_in_flight 0")
+	made, err := n.Init(ctx, &conclavev1.InitRequest{Shares: 1, Threshold: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	tells("conclave_unsealed 0", `conclave_raft_members{kind="voter"} 1`)
+	if _, err := n.Unseal(ctx, core.Caller{}, &conclavev1.UnsealRequest{Share: made.Shares[0]}); err != nil {
+		t.Fatal(err)
+	}
+	tells("conclave_unsealed 1")
+	rules, err := os.ReadFile("../deploy/prometheus/conclave.rules.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, text := ask("/metrics")
+	for _, name := range regexp.MustCompile(`conclave_\w+`).FindAllString(string(rules), -1) {
+		if !strings.Contains(text, "\n"+name) && name != "conclave_backup_age_seconds" { // there is no snapshot yet
+			t.Errorf("an alarm waits for %s, which there is not", name)
+		}
+	}
+	promtool(t, regexp.MustCompile(`(?m)^.*\bvault_.*\n`).ReplaceAllString(text, ""), "check", "metrics") // Vault's names have rules of their own
+	promtool(t, "", "test", "rules", "../deploy/prometheus/conclave.test.yml")                            // raises each alarm once
+	for _, path := range []string{"/", "/v1/sys/health", "/metrics/x"} {
+		if code, _ := ask(path); code != http.StatusNotFound {
+			t.Errorf("%s is answered with %d", path, code)
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package http
+
+import (
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Settings are how this node was started, without a secret, under the names that clients of Vault know.
+type Settings struct {
+	APIAddr     string     `json:"api_addr"`
+	ClusterAddr string     `json:"cluster_addr"`
+	LogLevel    string     `json:"log_level"`
+	LogFormat   string     `json:"log_format"`
+	Listeners   []Listener `json:"listeners"`
+	Storage     Storage    `json:"storage"`
+	Autopilot   Autopilot  `json:"-"`
+}
+
+// A Listener is where clients of Vault reach a node.
+type Listener struct {
+	Type   string `json:"type"`
+	Config struct {
+		Address    string `json:"address"`
+		TLSDisable bool   `json:"tls_disable"`
+	} `json:"config"`
+}
+
+// Storage is how a node keeps what it has.
+type Storage struct {
+	Type        string `json:"type"`
+	ClusterAddr string `json:"cluster_addr"`
+}
+
+// Autopilot is when a leader removes members, and when it lets them vote.
+type Autopilot struct {
+	Cleanup       bool   `json:"cleanup_dead_servers"`
+	LastContact   string `json:"last_contact_threshold"`
+	DeadAfter     string `json:"dead_server_last_contact_threshold"`
+	MinQuorum     int    `json:"min_quorum"`
+	Stabilization string `json:"server_stabilization_time"`
+	NoMigration   bool   `json:"disable_upgrade_migration"`
+}
+
+// settings returns the node's settings, if the caller may read the path of the request.
+func (h *handler) settings(r *http.Request) (*Settings, error) {
+	return h.node.Settings(r.Context(), caller(r), strings.Trim(strings.TrimPrefix(r.URL.Path, "/v1/"), "/"))
+}
+
+// ofSettings answers with a part of the node's settings.
+func (h *handler) ofSettings(part func(*Settings) any) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		s, err := h.settings(r)
+		if err != nil {
+			h.refuse(w, err)
+			return
+		}
+		h.tell(w, part(s), plain)
+	}
+}
+
+// autopilotConfigured refuses to change these settings, because each node has them from its own configuration.
+func (h *handler) autopilotConfigured(w http.ResponseWriter, _ *http.Request) {
+	h.refuse(w, bad("each node's configuration has these settings: change cleanup_dead_servers, dead_server_threshold and heartbeat under raft there, and restart the nodes one by one"))
+}
+
+// A flight is a request that is being answered.
+type flight struct {
+	Began  time.Time `json:"start_time"`
+	From   string    `json:"client_remote_address"`
+	Path   string    `json:"request_path"`
+	Method string    `json:"request_method"`
+}
+
+// flights are the requests that are being answered, by the number that each gets when it comes. It takes no lock, because every request
+// passes here.
+type flights struct {
+	count atomic.Uint64
+	all   sync.Map // of *flight, which nobody changes
+}
+
+func (f *flights) begin(r *http.Request) (end func()) {
+	number := f.count.Add(1)
+	f.all.Store(number, &flight{time.Now().UTC(), r.RemoteAddr, r.URL.Path, r.Method})
+	return func() { f.all.Delete(number) }
+}
+
+func (f *flights) list() map[string]any {
+	all := map[string]any{}
+	f.all.Range(func(number, one any) bool {
+		all[strconv.FormatUint(number.(uint64), 10)] = one
+		return true
+	})
+	return all
+}
+
+// inFlight lists the requests that are being answered, this one among them.
+func (h *handler) inFlight(w http.ResponseWriter, r *http.Request) {
+	if _, err := h.settings(r); err != nil {
+		h.refuse(w, err)
+		return
+	}
+	write(w, http.StatusOK, h.flights.list())
+}
