@@ -10,8 +10,6 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
-
-	"github.com/conclave-secrets/conclave/seal/auto"
 )
 
 // Check tries what Start will need of this machine: ports, files and directories. It changes
@@ -72,16 +70,6 @@ func checkDirectories(cfg Config) error {
 func checkAPICertificate(cfg Config) error {
 	_, err := openTLSFiles(cfg.API.tlsNames(), os.ReadFile, time.Now, slog.New(slog.DiscardHandler))
 	return err
-}
-
-func checkUnseal(cfg Config) error {
-	if cfg.Unseal.KeyFile == "" {
-		return nil
-	}
-	if err := auto.KeyFile(cfg.Unseal.KeyFile).Check(); err != nil {
-		return &SettingError{Key: "unseal.key_file", Problem: fmt.Sprintf("must name a file with a key: %v", err)}
-	}
-	return nil
 }
 
 func checkSinks(cfg Config) error {

@@ -92,13 +92,6 @@ func (JoinToken) MarshalText() ([]byte, error) { return []byte("[redacted]"), ni
 // Reveal returns the text of the token. Whoever calls it must not log it.
 func (t JoinToken) Reveal() string { return string(t) }
 
-// An UnsealConfig says how a node opens itself after a restart. Without a setting, custodians open it with their shares.
-type UnsealConfig struct {
-	// KeyFile has the key that seals the node's copy of the root key: 32 random bytes, or these in base64 or hex. It must
-	// not lie on the disk of the data directory.
-	KeyFile string
-}
-
 // A LimitsConfig bounds what callers may ask for.
 type LimitsConfig struct {
 	MaxValueBytes int // of all fields of a secret together. Zero: 1 MiB
@@ -225,6 +218,7 @@ func (c *Config) Validate() error {
 	c.validateJoin(wrong)
 	c.validateNumbers(wrong)
 	c.Audit.validate(wrong)
+	c.Unseal.validate(wrong)
 	if !oneOf(c.Log.Level, "debug", "info", "warn", "error") {
 		wrong("log.level", "must be debug, info, warn or error, not %q", c.Log.Level)
 	}

@@ -37,8 +37,8 @@ type selfOpener struct {
 
 func newSelfOpener(cfg Config) *selfOpener {
 	s := &selfOpener{path: filepath.Join(cfg.DataDir, copyFile)}
-	if cfg.Unseal.KeyFile != "" {
-		s.keeper = auto.KeyFile(cfg.Unseal.KeyFile)
+	if !cfg.Unseal.PeersOnly {
+		s.keeper = cfg.Unseal.keeper()
 	}
 	return s
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -39,7 +40,7 @@ func (s setting) env() string {
 }
 
 // settings is the whole list, in the order of the help.
-var settings = []setting{
+var settings = slices.Concat([]setting{
 	{key: "data_dir", value: "DIR", usage: "keep everything here (required)", set: text(func(c *server.Config) *string { return &c.DataDir })},
 	{key: "node_name", value: "NAME", usage: "what operators call this node (default: its id)", set: text(func(c *server.Config) *string { return &c.NodeName })},
 	{key: "api.address", value: "HOST:PORT", usage: "listen here for clients, gRPC (default 127.0.0.1:8210)", set: text(func(c *server.Config) *string { return &c.API.Address })},
@@ -75,7 +76,7 @@ var settings = []setting{
 	{key: "join.token", rename: "join-token", noFile: true, value: "TOKEN", usage: "the token of 'conclave operator join-token'; it shows in process lists, so prefer the environment or a file", set: func(c *server.Config, v string) error { c.Join.Token = server.JoinToken(v); return nil }},
 	{key: "join.token_file", value: "FILE", usage: "read the join token from here", set: text(func(c *server.Config) *string { return &c.Join.TokenFile })},
 	{key: "metrics.address", value: "HOST:PORT", usage: "tell the node's numbers here to everybody, without a token and also while it is sealed, for Prometheus at /metrics (default: nowhere)", set: text(func(c *server.Config) *string { return &c.Metrics.Address })},
-	{key: "unseal.key_file", value: "FILE", usage: "have the node open itself after a restart, with the key in this file (32 random bytes, also as base64 or hex); keep it off the data directory's disk", set: text(func(c *server.Config) *string { return &c.Unseal.KeyFile })},
+}, unsealSettings, []setting{
 	{key: "limits.max_value_bytes", value: "N", usage: "refuse larger secrets (default 1048576)", set: number(func(c *server.Config) *int { return &c.Limits.MaxValueBytes })},
 	{key: "limits.max_path_bytes", value: "N", usage: "refuse longer paths (default 1024)", set: number(func(c *server.Config) *int { return &c.Limits.MaxPathBytes })},
 	{key: "limits.max_in_flight", value: "N", usage: "refuse more calls at a time (default 4096)", set: number(func(c *server.Config) *int { return &c.Limits.MaxInFlight })},
@@ -95,7 +96,7 @@ var settings = []setting{
 	{key: "log.level", value: "LEVEL", usage: "debug, info, warn or error (default info)", set: text(func(c *server.Config) *string { return &c.Log.Level })},
 	{key: "log.format", value: "FORMAT", usage: "text or json (default text)", set: text(func(c *server.Config) *string { return &c.Log.Format })},
 	{key: "shutdown_timeout", value: "DURATION", usage: "longest duration of a clean stop (default 10s)", set: duration(func(c *server.Config) *time.Duration { return &c.ShutdownTimeout })},
-}
+})
 
 const (
 	proxyProtocolUsage = "load balancers whose PROXY protocol names their client, by address or range such as 10.1.0.0/24; repeated or separated by commas"
