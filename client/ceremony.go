@@ -21,7 +21,16 @@ const (
 	MakeRootToken QuorumAct = QuorumAct(conclavev1.CeremonyKind_CEREMONY_KIND_ROOT_TOKEN)
 	// MakeShares makes new shares. The old ones open nothing from then on.
 	MakeShares QuorumAct = QuorumAct(conclavev1.CeremonyKind_CEREMONY_KIND_REKEY)
+	// AllowPeerUnseal allows unsealed members to unseal the others, until somebody deletes sys/peer-unseal.
+	AllowPeerUnseal QuorumAct = QuorumAct(conclavev1.CeremonyKind_CEREMONY_KIND_PEER_UNSEAL)
 )
+
+// PeerUnsealTerms say which members their peers may unseal.
+type PeerUnsealTerms struct {
+	NewNodes  bool          // also those that have just joined, with a token that was made with sudo
+	Addresses []string      // only those that ask from these addresses or ranges; none: from any
+	Within    time.Duration // only those that were unsealed, or have joined, so recently; 0: seven days
+}
 
 // A ShownShare is the number of a share that was shown, and when. From where is told only to who has shown one, too, or may
 // cancel by his token.
@@ -46,6 +55,7 @@ type Agreement struct {
 	NewShares, NewThreshold int
 	Verifying               bool // the new shares were given out. The old ones count until enough of the new ones were shown
 	Complete                bool
+	PeerUnseal              *PeerUnsealTerms // of AllowPeerUnseal
 	// What is told once:
 	OneTimePassword Token   // to who began to make a root token; see DecodeRootToken
 	EncodedToken    string  // to who has shown the last share; armored if there is a recipient
@@ -58,12 +68,16 @@ type Terms struct {
 	Recipients []string // one for the root token, or one for each new share: age recipients or public keys of PGP; none: not encrypted
 	// Of new shares; 0: as many as now.
 	NewShares, NewThreshold int
+	PeerUnseal              *PeerUnsealTerms // of AllowPeerUnseal; nil: the defaults
 }
 
 // Begin begins an act. It fails with ErrConflict if others have shown shares for one.
 func (o Operator) Begin(ctx context.Context, act QuorumAct, t Terms) (Agreement, error) {
 	request := &conclavev1.BeginCeremonyRequest{Kind: conclavev1.CeremonyKind(act), Share: t.Share.Reveal(), Recipients: t.Recipients,
 		NewShares: uint32(max(0, t.NewShares)), NewThreshold: uint32(max(0, t.NewThreshold))}
+	if p := t.PeerUnseal; p != nil {
+		request.PeerUnseal = &conclavev1.PeerUnsealTerms{NewNodes: p.NewNodes, Addresses: p.Addresses, Within: optionalDuration(p.Within)}
+	}
 	return agreement(invoke(ctx, o.c, call{activity: "beginning", effect: bareWrite}, request,
 		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.BeginCeremonyRequest) (*conclavev1.CeremonyStatus, error) {
 			return conclavev1.NewOperatorClient(conn).BeginCeremony(ctx, r)
@@ -108,6 +122,9 @@ func agreement(s *conclavev1.CeremonyStatus, err error) (Agreement, error) {
 		BeganAt: timeFromProto(s.GetBeganAt()), BeganFrom: s.GetBeganFrom(), ExpiresAt: timeFromProto(s.GetExpiresAt()),
 		Recipients: s.GetRecipients(), NewShares: int(s.GetNewShares()), NewThreshold: int(s.GetNewThreshold()),
 		Verifying: s.GetVerifying(), Complete: s.GetComplete(), OneTimePassword: NewToken(s.GetOtp()), EncodedToken: s.GetEncodedToken(),
+	}
+	if p := s.GetPeerUnseal(); p != nil {
+		out.PeerUnseal = &PeerUnsealTerms{p.GetNewNodes(), p.GetAddresses(), p.GetWithin().AsDuration()}
 	}
 	for _, shown := range s.GetShown() {
 		out.Shown = append(out.Shown, ShownShare{shown.GetIndex(), timeFromProto(shown.GetAt()), shown.GetAddress()})

@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"math"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,8 +15,8 @@ import (
 // authority have idempotency keys, as other writes do. The other calls have none, so
 // an outcome that is unknown is reported and not resolved.
 //
-// Init, Unseal and Seal act on the one node that answers: give their client a
-// single address.
+// Init, Unseal, Seal and Leave act on the one node that answers: give their client
+// a single address.
 type Operator struct{ c *Client }
 
 // An InitRequest says how many shares to make and how many of them unseal.
@@ -109,7 +111,7 @@ func (o Operator) Seal(ctx context.Context) error {
 	return err
 }
 
-// A JoinToken lets one node join once.
+// A JoinToken lets nodes join.
 type JoinToken struct {
 	Token     Token
 	ExpiresAt time.Time
@@ -117,17 +119,25 @@ type JoinToken struct {
 
 // CreateJoinToken makes a token for one new node. Zero ttl: the server's hour.
 func (o Operator) CreateJoinToken(ctx context.Context, ttl time.Duration) (JoinToken, error) {
+	return o.CreateJoinTokenFor(ctx, 1, ttl)
+}
+
+// CreateJoinTokenFor makes a token with which so many new nodes can join. Zero ttl: the server's hour.
+func (o Operator) CreateJoinTokenFor(ctx context.Context, nodes int, ttl time.Duration) (JoinToken, error) {
 	k, write, err := o.c.write("creating a join token", WriteOptions{})
 	if err != nil {
 		return JoinToken{}, err
 	}
-	request := &conclavev1.CreateJoinTokenRequest{Ttl: optionalDuration(ttl), Write: write}
+	request := &conclavev1.CreateJoinTokenRequest{Ttl: optionalDuration(ttl), Write: write, Uses: uint32(min(max(nodes, 1), math.MaxInt32))}
 	got, err := invoke(ctx, o.c, k, request,
 		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.CreateJoinTokenRequest) (*conclavev1.CreateJoinTokenResponse, error) {
 			return conclavev1.NewOperatorClient(conn).CreateJoinToken(ctx, r)
 		})
 	if err != nil {
 		return JoinToken{}, err
+	}
+	if nodes > 1 && got.GetUses() == 0 {
+		return JoinToken{}, errors.New("creating a join token: the node runs an earlier release, whose tokens admit one node: upgrade it, or make one token for each")
 	}
 	return JoinToken{NewToken(got.GetToken()), timeFromProto(got.GetExpiresAt())}, nil
 }
@@ -152,6 +162,9 @@ type Member struct {
 	// so many there are; both are 0 otherwise.
 	SnapshotArrived, SnapshotSize uint64
 	AuthorityBehind               bool // the change of the authority waits for it; see Operator.BeginAuthority
+
+	Zone   string // where it runs; empty: it names none, or did not answer
+	Reader bool   // it never gets a vote
 }
 
 // Members lists the nodes of the cluster, and the index of the answer.
@@ -171,7 +184,7 @@ func (o Operator) Members(ctx context.Context) ([]Member, uint64, error) {
 			AppliedIndex: m.GetAppliedIndex(), Lag: m.GetLag(), Version: m.GetVersion(),
 			Name: m.GetName(), FeatureLevel: m.GetFeatureLevel(), ClockOffset: time.Duration(m.GetClockOffsetMs()) * time.Millisecond,
 			SnapshotArrived: m.GetSnapshotArrived(), SnapshotSize: m.GetSnapshotSize(),
-			AuthorityBehind: m.GetAuthorityBehind(),
+			AuthorityBehind: m.GetAuthorityBehind(), Zone: m.GetZone(), Reader: m.GetReader(),
 		})
 	}
 	return out, got.GetIndex(), nil
@@ -185,6 +198,16 @@ func (o Operator) RemoveMember(ctx context.Context, id string) error {
 			return conclavev1.NewOperatorClient(conn).RemoveMember(ctx, r)
 		})
 	return err
+}
+
+// Leave has the node leave the cluster in good order and end, and returns its id. It is refused (ErrConflict, ReasonUnsafe) while too
+// few unsealed voters would be left, and no spare can take its vote.
+func (o Operator) Leave(ctx context.Context) (string, error) {
+	got, err := invoke(ctx, o.c, call{activity: "leaving the cluster", effect: bareWrite}, &conclavev1.LeaveRequest{},
+		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.LeaveRequest) (*conclavev1.LeaveResponse, error) {
+			return conclavev1.NewOperatorClient(conn).Leave(ctx, r)
+		})
+	return got.GetId(), err
 }
 
 // TransferLeadership makes another voter the leader: the named one, or the

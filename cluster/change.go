@@ -30,6 +30,7 @@ const (
 	ChangeRemove ChangeKind = 2 // Remove; the leader steps down first to remove itself
 	ChangeLeader ChangeKind = 3 // TransferLeadership, or StepDown
 	ChangeLearn  ChangeKind = 4 // the member has lost its data: it loses its vote until it has caught up
+	ChangeLeave  ChangeKind = 5 // the member goes in good order; see Node.Leave
 )
 
 // ChangeCode tells how a Change ended. A number is never used again.
@@ -46,6 +47,7 @@ const (
 	changeFailed    ChangeCode = 8
 	changeUnknown   ChangeCode = 9 // it may have been made
 	changeMandate   ChangeCode = 10
+	changeNeeded    ChangeCode = 11
 )
 
 // ChangeAnswer is how a leader answers a Change that another node passed on.
@@ -70,6 +72,7 @@ var changeErrors = []struct {
 	{changeRunning, ErrTransferRunning},
 	{changeUnknown, fsm.ErrUnknown},
 	{changeMandate, ErrMandate},
+	{changeNeeded, ErrNeeded},
 }
 
 func answerChange(err error) ChangeAnswer {
@@ -124,6 +127,9 @@ func (n *Node) Change(ctx context.Context, c Change) error {
 		if unclear && c.Kind == ChangeRemove && errors.Is(err, ErrUnknownMember) {
 			return nil // the earlier attempt removed it
 		}
+		if c.Kind == ChangeLeave && errors.Is(err, ErrRemoved) {
+			return err
+		}
 		again := errors.Is(err, ErrNotLeader) || errors.Is(err, ErrMembershipMoved) || errors.Is(err, fsm.ErrUnknown)
 		if !again && !(settles(err) && n.cfg.Clock.Monotonic()-began < changeSettle) {
 			return err
@@ -160,10 +166,9 @@ func (n *Node) carryOut(ctx context.Context, c Change) error {
 		}
 		return n.AddNonvoter(ctx, Peer{c.ID, c.Address})
 	case c.Kind == ChangeRemove && c.ID == n.cfg.ID:
-		if err := n.StepDown(ctx); err != nil {
-			return err
-		}
-		return fmt.Errorf("removing %s, which led until now: %w", c.ID, ErrNotLeader)
+		return n.stepAside(ctx)
+	case c.Kind == ChangeLeave:
+		return n.letGo(ctx, c.ID)
 	case c.Kind == ChangeRemove:
 		return n.Remove(ctx, c.ID)
 	case c.Kind == ChangeLearn:
@@ -176,6 +181,14 @@ func (n *Node) carryOut(ctx context.Context, c Change) error {
 		return n.TransferLeadership(ctx, c.ID)
 	}
 	return fmt.Errorf("change kind %d is not one this version knows", c.Kind)
+}
+
+// stepAside hands leadership over, so that the next leader removes this node. Then it fails with ErrNotLeader.
+func (n *Node) stepAside(ctx context.Context) error {
+	if err := n.StepDown(ctx); err != nil {
+		return err
+	}
+	return fmt.Errorf("removing %s, which led until now: %w", n.cfg.ID, ErrNotLeader)
 }
 
 // HandleChange implements Handler.

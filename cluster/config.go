@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/netip"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,6 +23,8 @@ type Config struct {
 	Version string
 	// Name is what operators call this node. It is told to other nodes. Zero: none.
 	Name string
+	// Zone is what can fail together with this node, such as a data centre; see seats.go. Zero: it names none.
+	Zone string
 	// FeatureLevel is the highest that this node knows. Zero: fsm.FeatureLevel; tests
 	// set less, to be an earlier release.
 	FeatureLevel uint64
@@ -77,6 +80,8 @@ type Config struct {
 	Signer Signer
 	// GossipKeys are those that this node has, to be handed to other members. Zero: it has none.
 	GossipKeys func() GossipKeys
+	// GrantKeys answers a sealed member that asks for the keys from an address. Zero: it is refused.
+	GrantKeys func(ctx context.Context, from string, at netip.Addr, request []byte) ([]byte, error)
 	// Trust is the revision of the authorities that this node follows. Zero: always 0.
 	Trust func() uint64
 	// Lead runs while this node leads and has applied everything of earlier
@@ -129,7 +134,9 @@ type Config struct {
 	// is alive and caught up, and MinQuorum voters are left. A removed node does
 	// not come back by itself. Zero: never.
 	DeadAfter time.Duration
-	// MinQuorum is how many voters DeadAfter leaves at least. Zero: 3.
+	// ReaderDeadAfter is DeadAfter for readers. Zero: 5 minutes.
+	ReaderDeadAfter time.Duration
+	// MinQuorum is how many voters DeadAfter, zones and Leave keep at least. Zero: 3.
 	MinQuorum int
 	// DutyInterval is the pace of the leader's slow duties: promotion, removal
 	// and preference for unsealed voters. Zero: 1 s.
@@ -167,6 +174,7 @@ func (c *Config) fill() {
 	def(&c.DiskSlow, 2*time.Second)
 	def(&c.DiskDead, 5*time.Second)
 	def(&c.PromoteStable, 10*time.Second)
+	def(&c.ReaderDeadAfter, 5*time.Minute)
 	def(&c.DutyInterval, time.Second)
 	def(&c.HashInterval, 5*time.Second)
 	if c.SnapshotThreshold == 0 {
@@ -227,7 +235,7 @@ func (c *Config) validate() error {
 		return fmt.Errorf("configuring node: leader lease %v exceeds the heartbeat timeout %v", c.LeaderLease, c.HeartbeatTimeout)
 	case c.DiskDead <= c.DiskSlow:
 		return fmt.Errorf("configuring node: disk dead %v is not after disk slow %v", c.DiskDead, c.DiskSlow)
-	case c.DeadAfter < 0 || c.MinQuorum < 1:
+	case c.DeadAfter < 0 || c.ReaderDeadAfter < 0 || c.MinQuorum < 1:
 		return fmt.Errorf("configuring node: members dead after %v, at least %d voters", c.DeadAfter, c.MinQuorum)
 	case c.QueueBatches > sessionWindow:
 		return fmt.Errorf("configuring node: %d batches in the queue, the session window is %d", c.QueueBatches, sessionWindow)

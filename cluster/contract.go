@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"io"
+	"net/netip"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -125,6 +126,8 @@ type Status struct {
 
 	GossipKeys uint64 // the revision of those that it accepts
 	Trust      uint64 // the revision of the authorities that it follows; see core
+
+	Zone string // see Config
 }
 
 // Knows is the highest feature level that the node knows.
@@ -175,6 +178,8 @@ type Handler interface {
 	HandleDeparture(ctx context.Context, from string, d Departure) error
 	// HandleGossipKeys hands the keys of gossip to the member from.
 	HandleGossipKeys(ctx context.Context, from string) (GossipKeys, error)
+	// HandleKeyRequest answers the sealed member from, which asks for the keys. at is where its connection comes from.
+	HandleKeyRequest(ctx context.Context, from string, at netip.Addr, request []byte) ([]byte, error)
 	// HandleDeparted is called by the transport of this node, and by nobody over
 	// the wire, when a connection to p has ended and p's host refuses another one:
 	// its process has ended. It returns at once.
@@ -194,6 +199,7 @@ type Caller interface {
 	Change(ctx context.Context, to Peer, c Change) (ChangeAnswer, error)
 	Departure(ctx context.Context, to Peer, d Departure) error
 	GossipKeys(ctx context.Context, to Peer) (GossipKeys, error)
+	RequestKeys(ctx context.Context, to Peer, request []byte) ([]byte, error)
 }
 
 // Transport joins a node to the others: Raft's own messages with pre-vote, and

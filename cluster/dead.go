@@ -65,7 +65,12 @@ func (w *deathWatch) count(now time.Duration, members []Member) {
 	w.looked, w.silent = now, silent // who is no member any more is forgotten
 }
 
-func (w *deathWatch) isDead(id string) bool { return w.silent[id] >= w.n.cfg.DeadAfter }
+func (w *deathWatch) isDead(id string) bool {
+	if IsReader(id) {
+		return w.silent[id] >= w.n.cfg.ReaderDeadAfter
+	}
+	return w.n.cfg.DeadAfter > 0 && w.silent[id] >= w.n.cfg.DeadAfter
+}
 
 // dead lists the dead members, the longest silent first.
 func (w *deathWatch) dead(members []Member) []Member {

@@ -23,15 +23,10 @@ func (n *Node) serveDuties(ctx context.Context, o *office) {
 	duties.Go(func() { n.everyInterval(ctx, n.renewKey) })
 	duties.Go(func() { n.everyInterval(ctx, n.preferRoom) })
 	if !n.cfg.NoPromotion {
-		stable := map[string]time.Duration{}
-		duties.Go(func() {
-			n.everyInterval(ctx, func(ctx context.Context) { n.promoteStable(ctx, stable) })
-		})
+		duties.Go(func() { n.everyInterval(ctx, (&usher{n: n}).round) })
 	}
-	if n.cfg.DeadAfter > 0 {
-		watch := newDeathWatch(n)
-		duties.Go(func() { n.everyInterval(ctx, watch.round) })
-	}
+	watch := newDeathWatch(n)
+	duties.Go(func() { n.everyInterval(ctx, watch.round) })
 	if n.cfg.Rumours != nil {
 		duties.Go(func() { n.disown(ctx) })
 	}
@@ -123,30 +118,5 @@ func (n *Node) preferUnsealed(ctx context.Context) {
 			return
 		}
 		n.cfg.Logger.Warn("handing leadership to an unsealed voter failed", "target", m.ID, "error", err)
-	}
-}
-
-// promoteStable gives a vote to non-voters that have been live and near the end
-// of the log for PromoteStable. stable is when each began to be so.
-func (n *Node) promoteStable(ctx context.Context, stable map[string]time.Duration) {
-	now := n.cfg.Clock.Monotonic()
-	for _, m := range n.Members() {
-		if m.Voter || !n.live(m) || m.Lag > n.cfg.PromoteLag {
-			delete(stable, m.ID)
-			continue
-		}
-		since, ok := stable[m.ID]
-		if !ok {
-			stable[m.ID] = now
-			continue
-		}
-		if now-since < n.cfg.PromoteStable {
-			continue
-		}
-		if err := n.Promote(ctx, m.ID); err != nil {
-			n.cfg.Logger.Warn("promoting a stable non-voter failed", "member", m.ID, "error", err)
-			continue
-		}
-		n.cfg.Logger.Info("promoted to voter", "member", m.ID)
 	}
 }

@@ -90,5 +90,5 @@ func Belongs(n *Node, id string, index uint64, ids ...string) bool {
 		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
 	}
 	n.roster.note(c, index)
-	return n.belongs(id)
+	return n.Belongs(id)
 }

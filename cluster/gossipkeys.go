@@ -101,14 +101,14 @@ func (n *Node) gossipKeys() GossipKeys {
 func (h handler) HandleGossipKeys(_ context.Context, from string) (GossipKeys, error) {
 	n := h.n
 	keys := n.gossipKeys()
-	if !n.belongs(from) || len(keys.Keys) == 0 || keys.Revision > n.marks.at() {
+	if !n.Belongs(from) || len(keys.Keys) == 0 || keys.Revision > n.marks.at() {
 		return GossipKeys{}, fmt.Errorf("this node has no gossip keys for %s: %w", from, fsm.ErrNotDone)
 	}
 	return keys, nil
 }
 
-// belongs tells whether a node is a member by the newest membership that this one has heard of.
-func (n *Node) belongs(id string) bool {
+// Belongs tells whether a node is a member by the newest membership that this one has heard of.
+func (n *Node) Belongs(id string) bool {
 	latest := n.raft.GetConfiguration()
 	servers := latest.Configuration().Servers
 	if committed, at := n.roster.committed(); at > latest.Index() { // a snapshot is being taken in

@@ -13,7 +13,7 @@ import (
 var ErrMandate = errors.New("a sealed node may ask for nothing but what concerns itself")
 
 // A Mandate shows that an unsealed node has decided on a Change: operators ask such nodes,
-// which look at their tokens. Without one a member may only give up its own vote. The fields
+// which look at their tokens. Without one a member may only give up its own vote, and a reader may leave. The fields
 // are zero in a cluster that signs nothing.
 type Mandate struct {
 	//lint:ignore U1000 read by the codec
@@ -38,8 +38,16 @@ func (c Change) message() []byte {
 	return append(append(p, c.ID...), c.Address...)
 }
 
+// ownAffair tells whether the member from needs no mandate for c.
+func (c Change) ownAffair(from string) bool {
+	return c.ID == from && (c.Kind == ChangeLearn || c.Kind == ChangeLeave && IsReader(from))
+}
+
 // sign gives c this node's mandate.
 func (n *Node) sign(c Change) (Change, error) {
+	if c.ownAffair(n.cfg.ID) {
+		return c, nil
+	}
 	c.Mandate.Key = n.cfg.Machine.TrustedKey()
 	if c.Mandate.Key == 0 || n.cfg.Signer == nil {
 		return c, nil
@@ -56,7 +64,7 @@ func (n *Node) sign(c Change) (Change, error) {
 // entitled tells whether the member from may have this leader carry out c.
 func (n *Node) entitled(from string, c Change) error {
 	switch {
-	case n.cfg.Machine.TrustedKey() == 0, c.Kind == ChangeLearn && c.ID == from:
+	case n.cfg.Machine.TrustedKey() == 0, c.ownAffair(from):
 		return nil
 	case c.Kind == ChangeLearn:
 		return fmt.Errorf("%s speaks for %s: %w", from, c.ID, ErrMandate)

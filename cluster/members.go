@@ -179,6 +179,8 @@ func (n *Node) Promote(ctx context.Context, id string) error {
 		return fmt.Errorf("promoting %s: %w", id, ErrUnknownMember)
 	case m.Voter:
 		return nil
+	case IsReader(id):
+		return fmt.Errorf("promoting %s, which is a reader: %w", id, ErrUnsafe)
 	case !n.live(m) || m.Lag > n.cfg.PromoteLag:
 		return fmt.Errorf("promoting %s, which lags or does not answer: %w", id, ErrUnsafe)
 	}

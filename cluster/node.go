@@ -39,6 +39,7 @@ type Node struct {
 	fencedTerm atomic.Uint64
 	fencedAt   atomic.Int64  // monotonic, of the last fence; 0: none
 	transfer   chan struct{} // capacity 1: who holds it transfers leadership
+	seating    chan struct{} // capacity 1: who holds it gives and takes votes
 
 	times     timekeeper
 	offset    atomic.Int64 // of the wall clock, see ClockOffset
@@ -122,7 +123,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 }
 
 func assemble(cfg Config) *Node {
-	n := &Node{cfg: cfg, marks: &marks{}, transfer: make(chan struct{}, 1), started: make(chan struct{}), born: time.Now()}
+	n := &Node{cfg: cfg, marks: &marks{}, transfer: make(chan struct{}, 1), seating: make(chan struct{}, 1), started: make(chan struct{}), born: time.Now()}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stop, n.halted = n.ctx.Done(), n.ctx.Done()
 	n.succession.fresh = cfg.HeartbeatTimeout

@@ -30,7 +30,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// Admission lets new nodes join: an operator creates a token, and a node exchanges it, once, for a certificate.
+// Admission lets new nodes join: an operator creates a token, and a node exchanges it for a certificate.
 // Safe for concurrent use.
 type Admission struct {
 	pipeline *Pipeline
@@ -43,8 +43,10 @@ func NewAdmission(p *Pipeline, now func() time.Time) *Admission { return &Admiss
 const (
 	defaultJoinTTL = time.Hour
 	maxJoinTTL     = 30 * 24 * time.Hour
+	maxJoinUses    = 100_000
 	joinPrefix     = "cvj_"
 	joinPath       = "sys/members/join" // in the audit log
+	joinTokenPath  = "sys/members/join-token"
 	joinSecretSize = 16
 	// joinMemory is how long the cluster remembers a token after its end, so that it can tell the holder why
 	// the token does not work. It remembers a use longer than any token lives. Otherwise a token that was used
@@ -82,12 +84,12 @@ func (j *JoinToken) exposeText() string {
 }
 
 // A join token has up to three leases, each under a keyed hash of its secret. The first owns the record that
-// admits the node, and ends when the token is used or expires. The other two own nothing and live longer. They
+// admits nodes, and ends when the token is used up, is revoked or expires. The other two own nothing and live longer. They
 // tell the holder of an ended token whether it was used or has expired.
 const (
 	joinToken  = "join"
 	joinMade   = "join made" // granted with the token
-	joinUse    = "join use"  // granted when the token is used, with joinMember in its data
+	joinUse    = "join use"  // granted when the token is used up, with joinMember in its data
 	joinMember = "node_id"   // the field of a use that names the node
 )
 
@@ -96,11 +98,15 @@ func (t *tx) joinKey(what string, secret redact.Bytes) (fsm.Key, error) {
 	return txn.HashedKey(t.Barrier, txn.SpaceAdmission, what, secret.Expose())
 }
 
-// CreateJoinToken creates a token that admits one node until it expires.
+// CreateJoinToken creates a token that admits a number of nodes until it expires.
 func (t *tx) CreateJoinToken(r *conclavev1.CreateJoinTokenRequest) (*conclavev1.CreateJoinTokenResponse, error) {
 	ttl := cmp.Or(r.Ttl.AsDuration(), defaultJoinTTL)
 	if ttl < 0 || ttl > maxJoinTTL {
 		return nil, &engine.InvalidError{Why: "a join token lives between a moment and 30 days"}
+	}
+	uses := max(r.Uses, 1)
+	if uses > maxJoinUses {
+		return nil, &engine.InvalidError{Why: fmt.Sprintf("a join token admits %d nodes at most", maxJoinUses)}
 	}
 	authority, err := t.Custody.Authority(t.Rand)
 	if err != nil {
@@ -125,11 +131,27 @@ func (t *tx) CreateJoinToken(r *conclavev1.CreateJoinTokenRequest) (*conclavev1.
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpGrantLease, Key: key, TTL: ttl, State: fsm.LeaseActive})
 	t.Stage(fsm.Operation{Kind: fsm.OpGrantLease, Key: made, TTL: ttl + joinMemory, State: fsm.LeaseActive})
-	if err := t.PutMessage(key, &storev1.JoinToken{ExpiresAt: timestamppb.New(t.Now().Add(ttl)), Authority: token.Authority[:]}, key); err != nil {
+	// Whoever has a node that peers unseal has everything. The right to add a sealed replica must not give that.
+	sudo := t.Tokens.Who.ACL.Decide(policy.Request{Path: joinTokenPath, Capability: policy.CapabilityUpdate, Sudo: true, Reason: t.Caller.Reason}).Allowed
+	kept := &storev1.JoinToken{ExpiresAt: timestamppb.New(t.Now().Add(ttl)), Authority: token.Authority[:], FurtherUses: uses - 1, Sudo: sudo}
+	if err := t.PutMessage(key, kept, key); err != nil {
 		return nil, err
 	}
 	t.Credential = key
-	return &conclavev1.CreateJoinTokenResponse{Token: token.exposeText(), Ttl: durationpb.New(ttl)}, nil
+	return &conclavev1.CreateJoinTokenResponse{Token: token.exposeText(), Ttl: durationpb.New(ttl), Uses: uses}, nil
+}
+
+// RevokeJoinTokens ends all join tokens, and tells how many there were.
+func (t *tx) RevokeJoinTokens() (revoked int, err error) {
+	err = txn.Each(t.View, fsm.Records, fsm.Key{byte(txn.SpaceAdmission)}, func(key fsm.Key) error {
+		r, err := t.Row(key)
+		if r != nil {
+			t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: r.Lease})
+			revoked++
+		}
+		return err
+	})
+	return revoked, err
 }
 
 // nodeIDs matches the ids that a node may choose. The id becomes a name in certificates.
@@ -190,8 +212,8 @@ func (a *Admission) sign(use func(*custody.Authority) ([]byte, error)) (certific
 	return certificate, authority, nil
 }
 
-// Admit exchanges a join token for a certificate. The token is spent when Admit returns without an error, even
-// if the node never gets the answer; then the operator has to create another. The functions in allow can refuse
+// Admit exchanges a join token for a certificate. One use of the token is spent when Admit returns without an error,
+// even if the node never gets the answer. The functions in allow can refuse
 // the node with an *Error. They are called after the token has proved valid and before it is spent, maybe
 // several times.
 func (a *Admission) Admit(ctx context.Context, r *conclavev1.JoinRequest, allow ...func() error) (*conclavev1.JoinResponse, error) {
@@ -272,10 +294,7 @@ func (a *Admission) admit(t *tx, r *conclavev1.JoinRequest, token *JoinToken, cs
 	if err != nil {
 		return nil, err
 	}
-	// One batch has the guard on the token's record and the end of the token. So the token admits one node even
-	// if two nodes show it at the same time.
-	t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: key})
-	if err := t.noteUse(token, r.NodeId); err != nil {
+	if err := t.spend(token, key, &kept, r.NodeId); err != nil {
 		return nil, err
 	}
 	return &conclavev1.JoinResponse{
@@ -283,7 +302,23 @@ func (a *Admission) admit(t *tx, r *conclavev1.JoinRequest, token *JoinToken, cs
 	}, nil
 }
 
-// noteUse stages a lease that remembers which node used the token. The time of its grant tells when.
+// spend stages one use of a token. The same batch has the guard on the token's record, so the token admits no more nodes than it
+// was made for, even if they show it at the same time.
+func (t *tx) spend(token *JoinToken, key fsm.Key, kept *storev1.JoinToken, nodeID string) error {
+	if kept.Sudo {
+		if err := t.Custody.Welcome(nodeID); err != nil {
+			return err
+		}
+	}
+	if kept.FurtherUses > 0 {
+		kept.FurtherUses--
+		return t.PutMessage(key, kept, key)
+	}
+	t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: key})
+	return t.noteUse(token, nodeID)
+}
+
+// noteUse stages a lease that remembers which node used the token up. The time of its grant tells when.
 func (t *tx) noteUse(token *JoinToken, nodeID string) error {
 	key, err := t.joinKey(joinUse, token.secret)
 	if err != nil {
@@ -324,8 +359,11 @@ func (t *tx) explainEndedToken(token *JoinToken, nodeID string) error {
 		return err
 	}
 	if made != nil {
-		return fault.Refuse(conclavev1.Reason_REASON_JOIN_TOKEN_EXPIRED,
-			fmt.Sprintf("the join token has expired at %s", moment(made.Issued.Add(made.TTL-joinMemory))), again)
+		end := made.Issued.Add(made.TTL - joinMemory)
+		if end.Time().After(t.Now()) {
+			return fault.Refuse(conclavev1.Reason_REASON_JOIN_TOKEN_EXPIRED, "the join token was revoked", again)
+		}
+		return fault.Refuse(conclavev1.Reason_REASON_JOIN_TOKEN_EXPIRED, fmt.Sprintf("the join token has expired at %s", moment(end)), again)
 	}
 	return fault.Refuse(conclavev1.Reason_REASON_JOIN_TOKEN_EXPIRED,
 		"the join token is not known: it was used or has expired long ago, or was never made", again)

@@ -2,7 +2,9 @@ package core
 
 import (
 	"context"
+	"net/netip"
 
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/policy"
 )
@@ -31,10 +33,23 @@ func (p *Pipeline) Step(ctx context.Context, name, path string, change func(*upk
 // takeStep commits a change that the cluster makes by itself. It is recorded in the audit log like any other
 // request.
 func (p *Pipeline) takeStep(ctx context.Context, name, path string, change func(*tx) error) error {
-	_, err := p.do(ctx, &request{name: name, writes: true, lane: path, route: func(t *tx) (*plan, error) {
-		t.account.byItself()
+	return p.takeStepAs(ctx, &request{name: name}, (*account).byItself, path, change)
+}
+
+// StepFor is Step for another member, which has proved who it is and asks from an address. The audit log names both.
+func (p *Pipeline) StepFor(ctx context.Context, member string, from netip.Addr, path string, change func(*upkeep.Tx) error) error {
+	sign := func(a *account) { a.entry.Auth = audit.Auth{DisplayName: "node-" + member} }
+	return p.takeStepAs(ctx, &request{name: path, caller: Caller{Address: from}}, sign, path, func(t *tx) error { return change(&t.Upkeep) })
+}
+
+// takeStepAs commits a change that needs no token. sign says in the audit log who has asked for it.
+func (p *Pipeline) takeStepAs(ctx context.Context, r *request, sign func(*account), path string, change func(*tx) error) error {
+	r.writes, r.lane = true, path
+	r.route = func(t *tx) (*plan, error) {
+		sign(t.account)
 		return &plan{open: true, free: true, access: policy.Request{Path: path, Capability: policy.CapabilityUpdate},
 			handle: func() (reply, error) { return emptyReply(), change(t) }}, nil
-	}})
+	}
+	_, err := p.do(ctx, r)
 	return err
 }

@@ -25,7 +25,8 @@ import "fmt"
 //	   have voted (package cluster)
 //	7  what must not go back with a snapshot is kept in the entry that goes back (present.go);
 //	   the seal's configuration never gets older (sealed.go); signing keys that were replaced
-//	   are no longer trusted when all values have the new data key (bundle.go)
+//	   are no longer trusted when all values have the new data key (bundle.go);
+//	   readers get no vote (package cluster)
 const (
 	LevelFirst uint64 = 1
 	// FeatureLevel is the highest that this version understands.
@@ -58,6 +59,8 @@ const (
 	LevelPresent uint64 = 7
 	// LevelTrustOnly is from when on OpTrustOnly is known.
 	LevelTrustOnly uint64 = 7
+	// LevelReaders is from when on no leader gives a reader a vote.
+	LevelReaders uint64 = 7
 )
 
 // maxVersionName bounds the name of a version in the meta row, in bytes.

@@ -22,17 +22,21 @@ type Config struct {
 	DataDir string
 	// NodeName is what operators call this node. Empty: its id.
 	NodeName string
-	API      APIConfig
-	HTTP     HTTPConfig
-	Audit    AuditConfig
-	Peer     ListenConfig // Raft and node-to-node calls. Default 127.0.0.1:8201
-	Gossip   ListenConfig // discovery. Default 127.0.0.1:8202
-	Join     JoinConfig
-	Unseal   UnsealConfig
-	Metrics  MetricsConfig
-	Limits   LimitsConfig
-	Raft     RaftConfig
-	Log      LogConfig
+	// Zone is what can fail together with this node, such as a data centre. Each zone has one voter. Empty: none.
+	Zone string
+	// Reader has the node join as one that never votes, and leave the cluster when it stops.
+	Reader  bool
+	API     APIConfig
+	HTTP    HTTPConfig
+	Audit   AuditConfig
+	Peer    ListenConfig // Raft and node-to-node calls. Default 127.0.0.1:8201
+	Gossip  ListenConfig // discovery. Default 127.0.0.1:8202
+	Join    JoinConfig
+	Unseal  UnsealConfig
+	Metrics MetricsConfig
+	Limits  LimitsConfig
+	Raft    RaftConfig
+	Log     LogConfig
 	// ShutdownTimeout bounds a clean stop; after it, calls in progress are cut.
 	// Zero: 10 s.
 	ShutdownTimeout time.Duration
@@ -135,7 +139,9 @@ type RaftConfig struct {
 	// DeadServerThreshold is counted from the start of the leader's term at the
 	// earliest. Zero: 24 h. Negative: nobody is ever removed.
 	DeadServerThreshold time.Duration
-	// MinQuorum is how many voters the cleanup leaves at least. Zero: 3.
+	// DeadReaderThreshold is the silence after which a reader is removed, also without CleanupDeadServers. Zero: 5 minutes.
+	DeadReaderThreshold time.Duration
+	// MinQuorum is how many voters the cleanup, zones and nodes that leave keep at least. Zero: 3.
 	MinQuorum int
 }
 
@@ -175,6 +181,7 @@ func (c *Config) Defaults() {
 	def(&c.Raft.SnapshotInterval, 30*time.Second)
 	def(&c.Raft.PromoteAfter, 10*time.Second)
 	def(&c.Raft.DeadServerThreshold, 24*time.Hour)
+	def(&c.Raft.DeadReaderThreshold, 5*time.Minute)
 	def(&c.Raft.MinQuorum, minQuorumLeast)
 	def(&c.Log.Level, "info")
 	def(&c.Log.Format, "text")
@@ -292,6 +299,12 @@ func (c *Config) validateJoin(wrong complaint) {
 			wrong("join.addresses", "must be HOST:PORT of the API of unsealed nodes, not %q", a)
 		}
 	}
+	if c.Reader && len(c.Join.Addresses) == 0 {
+		wrong("join.addresses", "must be set for a reader, which joins anew at each start")
+	}
+	if len(c.Zone) > maxZone || strings.ContainsFunc(c.Zone, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		wrong("zone", "must be a name of %d letters, digits and signs at most, without spaces, not %q", maxZone, c.Zone)
+	}
 	if c.Join.Token != "" && c.Join.TokenFile != "" {
 		wrong("join.token_file", "must not be set together with a join token")
 	}
@@ -313,6 +326,9 @@ const (
 	deadServerLeast = time.Minute
 	// With fewer voters the next failure stops the cluster.
 	minQuorumLeast = 3
+	// Shorter, an election would look like the death of readers.
+	deadReaderLeast = 2 * time.Second
+	maxZone         = 64
 )
 
 func (c *Config) validateNumbers(wrong complaint) {
@@ -348,6 +364,9 @@ func (c *Config) validateNumbers(wrong complaint) {
 	}
 	if d := c.Raft.DeadServerThreshold; d >= 0 && d < deadServerLeast {
 		wrong("raft.dead_server_threshold", "must be %v or more, or 0 for never, not %v", deadServerLeast, d)
+	}
+	if d := c.Raft.DeadReaderThreshold; d < deadReaderLeast {
+		wrong("raft.dead_reader_threshold", "must be %v or more, not %v", deadReaderLeast, d)
 	}
 	if n := c.Raft.MinQuorum; n < minQuorumLeast {
 		wrong("raft.min_quorum", "must be %d or more, not %d", minQuorumLeast, n)

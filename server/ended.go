@@ -10,6 +10,10 @@ import (
 // ended says what to do about the reason for which the node halted, where that
 // is more than to start it again.
 func (m *member) ended(reason error) error {
+	if errors.Is(reason, cluster.ErrRemoved) && cluster.IsReader(m.id.NodeID) {
+		m.gone.Store(true) // closing empties the directory
+		return &DataDirError{m.cfg.DataDir, "belonged to a reader that was removed from the cluster", "start it again with a join token: it joins as a new reader"}
+	}
 	if errors.Is(reason, cluster.ErrRemoved) {
 		return &DataDirError{m.cfg.DataDir, "belongs to a node that was removed from the cluster",
 			"see on another node, with 'conclave operator members', that this is so; to take the machine in again, move the data directory aside and join with a new token: conclave operator join-token"}

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/backup/keeper"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
@@ -45,6 +46,7 @@ type member struct {
 	gossip    *cluster.Gossip
 	gate      *core.Gate
 	opener    *selfOpener
+	byPeers   *peers.Opener
 	disk      *diskGuard
 	auditDisk atomic.Pointer[diskGuard] // nil: the audit log was not opened yet
 	rooms     *grpc.Rooms
@@ -59,7 +61,7 @@ type member struct {
 	gossipNow atomic.Pointer[cluster.Gossip]
 	undoer    *duties.Undoer
 	backups   *keeper.Keeper
-	serving   chan struct{} // closed once undoer and rooms are there
+	serving   chan struct{} // closed once undoer, rooms and byPeers are there
 	// begun is closed once the cluster is what it will be. One that begins with a snapshot must first be marked as a copy:
 	// before that it would drop database users of the original.
 	begun chan struct{}
@@ -70,6 +72,9 @@ type member struct {
 	trusts     atomic.Pointer[trust]
 
 	follows atomic.Uint64 // the revision of trusts, once this node has done all that it asks
+
+	leaving atomic.Bool // this node has asked to leave the cluster
+	gone    atomic.Bool // it knows that it is no member any more
 }
 
 // ledger is what core sees of the cluster.
@@ -232,13 +237,14 @@ func (m *member) openNode(ctx context.Context, as entrance, fatal func(error)) e
 		return err
 	}
 	m.node, err = cluster.Start(ctx, cluster.Config{
-		ID: m.id.NodeID, Version: Version, Name: m.cfg.NodeName, Machine: m.machine, Log: m.log, Stable: m.log, Snapshots: snapshots,
+		ID: m.id.NodeID, Version: Version, Name: m.cfg.NodeName, Zone: m.cfg.Zone, Machine: m.machine, Log: m.log, Stable: m.log, Snapshots: snapshots,
 		Transport: m.transport, Addresses: m.peerAddress, Room: m.disk.hasRoom, Clock: systemClock(), Rand: rand.Reader,
 		Logger: m.logger.With("part", "cluster"), Bootstrap: as == founds, Member: as == returns,
 		Fatal:     func(reason error) { fatal(m.ended(reason)) },
 		Rumours:   rumours{m},
 		Removed:   m.transport.CloseRemoved,
-		Dismissed: m.resign,
+		Dismissed: func() { m.resign(fatal) },
+		GrantKeys: m.grantKeys,
 		Voters:    []cluster.Peer{m.self()},
 		Unsealed:  func() bool { return !m.gate.Sealed() },
 		Signer:    core.Signer{Gate: m.gate, View: m.machine.View},
@@ -254,6 +260,7 @@ func (m *member) openNode(ctx context.Context, as entrance, fatal func(error)) e
 		PromoteStable:     m.cfg.Raft.PromoteAfter,
 		DutyInterval:      min(max(m.cfg.Raft.PromoteAfter, leastDuty), time.Second),
 		DeadAfter:         m.cfg.Raft.deadAfter(),
+		ReaderDeadAfter:   m.cfg.Raft.DeadReaderThreshold,
 		MinQuorum:         m.cfg.Raft.MinQuorum,
 	})
 	if errors.Is(err, cluster.ErrStateLost) {
@@ -498,14 +505,15 @@ func (m *member) openRooms() {
 	}
 	m.undoer = duties.NewUndoer(p, m.now, m.logger.With("part", "undo"), duties.Pace{})
 	m.backups = &keeper.Keeper{Schedules: keeper.NewSchedules(p, m.now), NodeID: m.id.NodeID, Save: m.writeSnapshot, Open: m.openTarget, Logger: m.logger.With("part", "backup")}
+	m.byPeers = m.newPeers()
 	close(m.serving)
 	m.startAnchors(p)
 }
 
-// wipe removes what an unfinished founding left. Nothing in it was ever shown.
+// wipe removes what a node without a cluster has left of one: of an unfinished founding, or of its time as a reader.
 func wipe(dir string) error {
 	var errs []error
-	for _, name := range []string{stateDir, raftDir, snapshotDir} {
+	for _, name := range []string{stateDir, raftDir, snapshotDir, certificateFile, copyFile, ticketFile} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, name)))
 	}
 	return errors.Join(errs...)

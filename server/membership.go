@@ -19,6 +19,7 @@ import (
 	grpccreds "google.golang.org/grpc/credentials"
 	gstatus "google.golang.org/grpc/status"
 
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -139,6 +140,12 @@ func (n *Node) join(ctx context.Context) error {
 	member, err := drawIdentity()
 	if err != nil {
 		return err
+	}
+	if n.cfg.Reader {
+		member.NodeID = cluster.ReaderPrefix + member.NodeID
+	}
+	if err := wipe(n.cfg.DataDir); err != nil {
+		return fmt.Errorf("clearing the data directory: %w", err)
 	}
 	key, err := member.key()
 	if err != nil {

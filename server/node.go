@@ -230,13 +230,14 @@ func (n *Node) openMember(ctx context.Context, id *identity, as entrance) error 
 	r := n.startRenewal(m)
 	n.followTrust(m, r)
 	n.followSeal(m)
+	n.openByPeers(m)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.id, n.member, n.renew = id, m, r
 	return nil
 }
 
-// fail notes what the node cannot survive. The first counts; Wait returns it.
+// fail notes what the node cannot survive; nil: it has left the cluster. The first counts; Wait returns it.
 func (n *Node) fail(err error) {
 	select {
 	case n.fatal <- err:
@@ -253,7 +254,7 @@ func (n *Node) current() (*identity, *member) {
 // APIAddress is the address that the API listens on.
 func (n *Node) APIAddress() string { return n.listeners.api.Addr().String() }
 
-// Wait returns what the node could not survive, or nil once it was closed.
+// Wait returns what the node could not survive, or nil once it has left the cluster or was closed.
 func (n *Node) Wait() error {
 	select {
 	case err := <-n.fatal:
@@ -289,7 +290,7 @@ func (n *Node) shutDown() error {
 		n.api.Close(ctx)
 	}
 	if _, m := n.current(); m != nil {
-		errs = append(errs, m.close())
+		errs = append(errs, n.closeMember(m))
 	} else if n.listeners.peer != nil {
 		errs = append(errs, ignoreClosed(n.listeners.peer.Close()))
 	}

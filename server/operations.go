@@ -190,6 +190,7 @@ func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRe
 
 // showOpened has others know that this node is unsealed, and the node make use of its keys.
 func (n *Node) showOpened(ctx context.Context, m *member) {
+	m.byPeers.Wake()
 	n.showSealed(ctx, m, false)
 	n.lookAtCertificate()
 }
@@ -232,7 +233,7 @@ func (n *Node) Seal(ctx context.Context, c core.Caller) error {
 		return err
 	}
 	m.anchor(ctx, anchorLastTime) // the keys that would do it later are about to go
-	err = m.opener.forget(m.forgetKeys)
+	err = m.sealOnPurpose(ctx)
 	if m.gate.Sealed() {
 		n.showSealed(ctx, m, true)
 	}
@@ -287,8 +288,11 @@ func (n *Node) Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1
 	return answer, nil
 }
 
-// checkRelease refuses a node that cannot read what the members write.
+// checkRelease refuses a node that cannot read what the members write, and one that members would take for something else.
 func (m *member) checkRelease(r *conclavev1.JoinRequest) error {
+	if cluster.IsReader(r.NodeId) && m.machine.FeatureLevel() < fsm.LevelReaders {
+		return refuse(conclavev1.Reason_REASON_CONFLICT, "a member runs an earlier release, which would give a reader a vote", "upgrade all nodes first")
+	}
 	var later *fsm.LevelError
 	if errors.As(m.machine.CheckLevel(max(r.FeatureLevel, fsm.LevelFirst)), &later) {
 		return refuse(conclavev1.Reason_REASON_CONFLICT, later.Error(), "install that version on the new node, and start it again with the same token")
@@ -342,6 +346,9 @@ func explainChange(err error) error {
 		return refuse(conclavev1.Reason_REASON_NOT_FOUND, "no member has this id or node_name", "see the members with 'conclave operator members'")
 	case errors.Is(err, cluster.ErrUnsafe):
 		return refuse(conclavev1.Reason_REASON_UNSAFE, "this would leave too few live voters for a quorum", "bring the other nodes back first, or add one")
+	case errors.Is(err, cluster.ErrNeeded):
+		return refuse(conclavev1.Reason_REASON_UNSAFE, "too few unsealed voters would be left without this node (raft.min_quorum), and no spare can take its vote",
+			"let its successor join and unseal it first; to shrink the cluster: conclave operator remove")
 	case errors.Is(err, cluster.ErrNoTarget):
 		return refuse(conclavev1.Reason_REASON_UNSAFE, "no voter is fit to take over leadership", "see conclave operator members for who is behind or unreachable")
 	case errors.Is(err, cluster.ErrMandate):
@@ -398,11 +405,12 @@ func (m *member) askMembers(ctx context.Context) (all []*conclavev1.Member, err 
 	for i, other := range members {
 		meta := rumours[other.ID]
 		out := &conclavev1.Member{Id: other.ID, PeerAddress: other.Address, ApiAddress: meta.APIAddress, HttpUrl: meta.HTTPURL,
-			GossipAddress: meta.GossipAddress, Voter: other.Voter, Leader: other.Leader, Sealed: true, Version: meta.Version, Name: m.node.NameOf(other.ID), AuthorityBehind: trust.Awaits(0)}
+			GossipAddress: meta.GossipAddress, Voter: other.Voter, Leader: other.Leader, Sealed: true, Version: meta.Version, Name: m.node.NameOf(other.ID), AuthorityBehind: trust.Awaits(0),
+			Reader: cluster.IsReader(other.ID)}
 		all = append(all, out)
 		if status := answers[i]; status != nil {
 			out.Alive, out.Sealed, out.AppliedIndex, out.Version = true, !status.Unsealed, status.Applied, status.Version
-			out.Name, out.FeatureLevel = status.Name, status.Knows()
+			out.Name, out.Zone, out.FeatureLevel = status.Name, status.Zone, status.Knows()
 			out.SnapshotArrived, out.SnapshotSize = status.Arrived, status.Snapshot
 			out.AuthorityBehind = trust.Awaits(status.Trust)
 		}

@@ -1,11 +1,19 @@
 package server
 
-import "context"
+import (
+	"context"
 
-// resign gives up the keys of a node that was removed. It answers on, to say what it is.
-func (m *member) resign() {
-	if err := m.opener.forget(m.forgetKeys); err != nil {
+	"github.com/conclave-secrets/conclave/cluster"
+)
+
+// resign gives up the keys of a node that was removed. It answers on, to say what it is. A reader ends instead, so that
+// its supervisor starts it again and it joins anew.
+func (m *member) resign(fatal func(error)) {
+	if err := m.sealForGood(); err != nil {
 		m.logger.Error("sealing a removed node", "error", err)
+	}
+	if cluster.IsReader(m.id.NodeID) && !m.leaving.Load() {
+		fatal(m.ended(cluster.ErrRemoved))
 	}
 }
 

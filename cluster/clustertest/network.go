@@ -13,6 +13,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -551,6 +552,13 @@ func (e *endpoint) Change(ctx context.Context, to cluster.Peer, c cluster.Change
 func (e *endpoint) GossipKeys(ctx context.Context, to cluster.Peer) (cluster.GossipKeys, error) {
 	return call(ctx, e, to, nil, func(ctx context.Context, h cluster.Handler) (cluster.GossipKeys, error) {
 		return h.HandleGossipKeys(ctx, e.address)
+	})
+}
+
+// RequestKeys implements cluster.Caller. Simulated nodes have no IP address.
+func (e *endpoint) RequestKeys(ctx context.Context, to cluster.Peer, request []byte) ([]byte, error) {
+	return call(ctx, e, to, nil, func(ctx context.Context, h cluster.Handler) ([]byte, error) {
+		return h.HandleKeyRequest(ctx, e.address, netip.Addr{}, request)
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,8 +13,8 @@ import (
 
 func operatorCommand(inv *invocation) *cobra.Command {
 	cmd := group("operator", "Initialise, unseal and run a cluster",
-		"Initialise, unseal and run a cluster. The commands init, unseal and seal act on\nONE node: the first of --address.",
-		operatorInit(inv), operatorUnseal(inv), operatorSeal(inv), operatorJoinToken(inv),
+		"Initialise, unseal and run a cluster. The commands init, unseal, seal and leave act\non ONE node: the first of --address.",
+		operatorInit(inv), operatorUnseal(inv), operatorSeal(inv), operatorPeerUnseal(inv), operatorJoinToken(inv), operatorLeave(inv),
 		operatorMembers(inv), operatorRemove(inv), operatorTransfer(inv),
 		operatorSnapshot(inv), operatorAdopt(inv), operatorRecover(inv), operatorRewrap(inv), operatorGenerateRoot(inv), operatorRekey(inv), operatorRotate(inv),
 		operatorRotateAuthority(inv))
@@ -114,42 +113,6 @@ replicates, and serves requests again after 'conclave operator unseal'.`,
 			})
 		},
 	}
-}
-
-func operatorJoinToken(inv *invocation) *cobra.Command {
-	var ttl time.Duration
-	cmd := &cobra.Command{
-		Use:   "join-token",
-		Short: "Make a token with which one new node can join once",
-		Example: `  conclave operator join-token
-  conclave operator join-token --ttl 10m --format json`,
-		Args: exactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			if ttl <= 0 {
-				return usageError("Use a duration such as 1h.", "--ttl %v is not positive", ttl)
-			}
-			return inv.withCluster(func(ctx context.Context, c *client.Client) error {
-				token, err := c.Operator.CreateJoinToken(ctx, ttl)
-				if err != nil {
-					return err
-				}
-				view := struct {
-					Token     string `json:"token"`
-					ExpiresAt string `json:"expires_at"`
-				}{token.Token.Reveal(), stamp(token.ExpiresAt)}
-				return inv.render(view, func(out io.Writer) {
-					row(out, "Join token:", view.Token)
-					row(out, "Expires:", shortStamp(token.ExpiresAt))
-					row(out)
-					row(out, "On the new node, with the token in CONCLAVE_JOIN_TOKEN, and as HOST what the others reach it by:")
-					row(out, block("  conclave server --data-dir DIR --join "+inv.nodes()[0]+` \`))
-					row(out, block("      --api-address HOST:8210 --peer-address HOST:8201 --gossip-address HOST:8202"))
-				})
-			})
-		},
-	}
-	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "the token expires after this `DURATION`")
-	return showsOnce(inv, cmd, "Make another token; the lost one expires by itself.")
 }
 
 func operatorRemove(inv *invocation) *cobra.Command {

@@ -34,12 +34,13 @@ type memberView struct {
 	SnapshotArrived uint64 `json:"snapshot_arrived_bytes,omitempty"`
 	SnapshotSize    uint64 `json:"snapshot_bytes,omitempty"`
 	// AuthorityBehind: the change of the authority waits for the node.
-	AuthorityBehind bool `json:"authority_behind,omitempty"`
+	AuthorityBehind bool   `json:"authority_behind,omitempty"`
+	Zone            string `json:"zone,omitempty"`
 }
 
 func viewMember(m client.Member) memberView {
 	return memberView{m.ID, memberRole(m), m.Voter, m.Sealed, m.Alive, m.APIAddress, m.PeerAddress, m.GossipAddress, m.AppliedIndex, m.Lag, m.Version,
-		m.Name, m.FeatureLevel, clockOffset(m.ClockOffset), m.SnapshotArrived, m.SnapshotSize, m.AuthorityBehind}
+		m.Name, m.FeatureLevel, clockOffset(m.ClockOffset), m.SnapshotArrived, m.SnapshotSize, m.AuthorityBehind, m.Zone}
 }
 
 // snapshotCell shows how far the snapshot is that a node is sent.
@@ -77,6 +78,8 @@ func memberRole(m client.Member) string {
 		return "leader"
 	case m.Voter:
 		return "follower"
+	case m.Reader:
+		return "reader"
 	}
 	return "non-voter"
 }
@@ -110,6 +113,10 @@ func (inv *invocation) renderMembers(members []client.Member, index uint64) erro
 	}
 	return inv.render(view, func(out io.Writer) {
 		heads := []any{"NODE", "ROLE", "VOTER", "ALIVE", "SEALED", "API", "PEER", "LAG", "VERSION", "NAME", "LEVEL", "CLOCK"}
+		zoned := slices.ContainsFunc(view.Members, func(m memberView) bool { return m.Zone != "" })
+		if zoned {
+			heads = append(heads, "ZONE")
+		}
 		sending := slices.ContainsFunc(view.Members, func(m memberView) bool { return m.SnapshotSize > 0 })
 		if sending {
 			heads = append(heads, "SNAPSHOT")
@@ -129,6 +136,9 @@ func (inv *invocation) renderMembers(members []client.Member, index uint64) erro
 				sealed, lag, level, clock = cell(""), cell(""), cell(""), cell("")
 			}
 			cells := []any{m.ID, m.Role, yesNo(m.Voter), yesNo(m.Alive), sealed, cell(m.APIAddress), m.PeerAddress, lag, cell(m.Version), cell(m.Name), level, clock}
+			if zoned {
+				cells = append(cells, cell(m.Zone))
+			}
 			if sending {
 				cells = append(cells, snapshotCell(m))
 			}

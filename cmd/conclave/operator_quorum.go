@@ -27,10 +27,13 @@ type quorumFlags struct {
 	recipients []string
 }
 
+// add gives cmd the flags. recipient is the help of --recipient; empty: the act makes nothing that could be encrypted.
 func (f *quorumFlags) add(cmd *cobra.Command, recipient string) {
 	cmd.Flags().BoolVar(&f.status, "status", false, "only show how far it is")
 	cmd.Flags().BoolVar(&f.cancel, "cancel", false, "cancel it; if somebody has shown a share already, this needs a share or a token with sudo")
-	cmd.Flags().StringArrayVar(&f.recipients, "recipient", nil, recipient)
+	if recipient != "" {
+		cmd.Flags().StringArrayVar(&f.recipients, "recipient", nil, recipient)
+	}
 	cmd.MarkFlagsMutuallyExclusive("status", "cancel")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
@@ -101,6 +104,9 @@ func (r *quorumRun) has(terms client.Terms) bool {
 			return false
 		}
 	}
+	if terms.PeerUnseal != nil && !samePeerTerms(terms.PeerUnseal, r.PeerUnseal) {
+		return false
+	}
 	return (terms.NewShares == 0 || terms.NewShares == r.NewShares) && (terms.NewThreshold == 0 || terms.NewThreshold == r.NewThreshold)
 }
 
@@ -156,6 +162,9 @@ func (r *quorumRun) terms() string {
 	}
 	if r.NewShares > 0 {
 		text += fmt.Sprintf(": new shares, of which %d of %d will unseal a node", r.NewThreshold, r.NewShares)
+	}
+	if r.PeerUnseal != nil {
+		text += ": peers unseal " + peerTermsText(*r.PeerUnseal)
 	}
 	if len(r.Recipients) > 0 {
 		text += "; encrypted to " + strings.Join(r.Recipients, ", ")

@@ -43,6 +43,8 @@ func (s setting) env() string {
 var settings = slices.Concat([]setting{
 	{key: "data_dir", value: "DIR", usage: "keep everything here (required)", set: text(func(c *server.Config) *string { return &c.DataDir })},
 	{key: "node_name", value: "NAME", usage: "what operators call this node (default: its id)", set: text(func(c *server.Config) *string { return &c.NodeName })},
+	{key: "zone", value: "NAME", usage: "what can fail together with this node, such as a data centre; each zone has one voter; set it on all nodes or on none", set: text(func(c *server.Config) *string { return &c.Zone })},
+	{key: "reader", truth: true, value: "BOOL", usage: "join as a node that never votes, and leave the cluster at each clean stop (default false)", set: truth(func(c *server.Config) *bool { return &c.Reader })},
 	{key: "api.address", value: "HOST:PORT", usage: "listen here for clients, gRPC (default 127.0.0.1:8210)", set: text(func(c *server.Config) *string { return &c.API.Address })},
 	{key: "api.advertise", value: "HOST:PORT", usage: "where clients reach this node (default: api.address)", set: text(func(c *server.Config) *string { return &c.API.Advertise })},
 	{key: "api.tls_cert_file", value: "FILE", usage: "certificate chain for clients (PEM), read again when it changes (default: a certificate of the cluster)", set: text(func(c *server.Config) *string { return &c.API.TLSCertFile })},
@@ -92,7 +94,8 @@ var settings = slices.Concat([]setting{
 	{key: "raft.promote_after", value: "DURATION", usage: "how long a new node must be up to date before it gets a vote (default 10s)", set: duration(func(c *server.Config) *time.Duration { return &c.Raft.PromoteAfter })},
 	{key: "raft.cleanup_dead_servers", truth: true, value: "BOOL", usage: "remove members that stay silent; set alike on all nodes (default false)", set: truth(func(c *server.Config) *bool { return &c.Raft.CleanupDeadServers })},
 	{key: "raft.dead_server_threshold", value: "DURATION", usage: "remove a member that is silent for this long, 0 for never (default 24h)", set: setDeadServerThreshold},
-	{key: "raft.min_quorum", value: "N", usage: "number of voters that the cleanup never goes below, at least 3 (default 3)", set: number(func(c *server.Config) *int { return &c.Raft.MinQuorum })},
+	{key: "raft.dead_reader_threshold", value: "DURATION", usage: "remove a reader that is silent for this long (default 5m)", set: duration(func(c *server.Config) *time.Duration { return &c.Raft.DeadReaderThreshold })},
+	{key: "raft.min_quorum", value: "N", usage: "number of voters that the cleanup, zones and 'operator leave' never go below, at least 3 (default 3)", set: number(func(c *server.Config) *int { return &c.Raft.MinQuorum })},
 	{key: "log.level", value: "LEVEL", usage: "debug, info, warn or error (default info)", set: text(func(c *server.Config) *string { return &c.Log.Level })},
 	{key: "log.format", value: "FORMAT", usage: "text or json (default text)", set: text(func(c *server.Config) *string { return &c.Log.Format })},
 	{key: "shutdown_timeout", value: "DURATION", usage: "longest duration of a clean stop (default 10s)", set: duration(func(c *server.Config) *time.Duration { return &c.ShutdownTimeout })},

@@ -23,12 +23,12 @@ import (
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )
 
-// A ceremony creates a new root token or new shares when a quorum of custodians has shown their shares. Its
-// record has the numbers of the shares that were shown, but not the shares. An unsealed node has the keyring
-// already, so it only needs proof that enough custodians agree. It checks each share against the commitments in
-// the seal's configuration and wipes it.
+// A ceremony creates a new root token or new shares, or allows nodes to unseal one another, when a quorum of
+// custodians has shown their shares. Its record has the numbers of the shares that were shown, but not the shares.
+// An unsealed node has the keyring already, so it only needs proof that enough custodians agree. It checks each
+// share against the commitments in the seal's configuration and wipes it.
 //
-//	begin ─► share … share ─► a root token: done
+//	begin ─► share … share ─► a root token, or the permission: done
 //	                      └─► new shares ─► new share … new share ─► they count: done
 //
 // Invariant: the result of a ceremony takes effect in the batch that removes its record. Every step guards the
@@ -56,7 +56,7 @@ type ceremony struct {
 
 // ceremony reads the ceremony of a kind, with a guard.
 func (t *Tx) ceremony(kind conclavev1.CeremonyKind) (*ceremony, error) {
-	if kind != conclavev1.CeremonyKind_CEREMONY_KIND_ROOT_TOKEN && kind != conclavev1.CeremonyKind_CEREMONY_KIND_REKEY {
+	if _, known := conclavev1.CeremonyKind_name[int32(kind)]; !known || kind == conclavev1.CeremonyKind_CEREMONY_KIND_UNSPECIFIED {
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "unknown kind of ceremony", "")
 	}
 	config, cfg, err := sealConfig(t.Row)
@@ -199,6 +199,11 @@ func (t *Tx) BeginCeremony(r *conclavev1.BeginCeremonyRequest) (*conclavev1.Cere
 // chooseTerms copies what the ceremony is to create from the request. If it draws a one-time password, it
 // returns that.
 func (t *Tx) chooseTerms(c *storev1.Ceremony, cfg seal.Config, r *conclavev1.BeginCeremonyRequest, most int) (drawn string, err error) {
+	if r.Kind == conclavev1.CeremonyKind_CEREMONY_KIND_PEER_UNSEAL {
+		c.Recipients = nil // it makes nothing that could be encrypted
+		c.Status.PeerUnseal, err = checkPeerTerms(r.PeerUnseal)
+		return "", err
+	}
 	size := 0
 	for _, recipient := range r.Recipients {
 		size += len(recipient)
@@ -283,6 +288,8 @@ func (t *Tx) advance(c *ceremony, who witness) (*conclavev1.CeremonyStatus, erro
 	switch {
 	case c.Status.Kind == conclavev1.CeremonyKind_CEREMONY_KIND_ROOT_TOKEN:
 		return t.makeRootToken(c)
+	case c.Status.Kind == conclavev1.CeremonyKind_CEREMONY_KIND_PEER_UNSEAL:
+		return t.allowPeerUnseal(c)
 	case c.Status.Verifying:
 		return t.changeShares(c)
 	}

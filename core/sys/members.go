@@ -10,7 +10,11 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// memberRoutes answer only gRPC, through which nodes join.
+type revokedJoinTokens struct {
+	Revoked int `json:"revoked" doc:"how many there were"`
+}
+
+// memberRoutes mostly answer only gRPC, through which nodes join.
 func memberRoutes() []engine.Route {
 	write := func(path string) engine.Route {
 		return engine.Route{Verb: engine.VerbWrite, Path: path, Writes: true}
@@ -22,6 +26,11 @@ func memberRoutes() []engine.Route {
 		core.WithMethod(join, conclavev1.Operator_CreateJoinToken_FullMethodName, (*core.Call).CreateJoinToken,
 			func(r *conclavev1.CreateJoinTokenResponse, c engine.Commit) {
 				r.ExpiresAt = timestamppb.New(c.Time.Add(r.Ttl.AsDuration()))
+			}),
+		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: "members/join-tokens", Writes: true, Unmetered: true, Summary: "Revoke all join tokens."},
+			func(c *core.Call, _ *struct{}) (*revokedJoinTokens, error) {
+				revoked, err := c.RevokeJoinTokens()
+				return &revokedJoinTokens{revoked}, err
 			}),
 		core.WithMethod(authority, conclavev1.Operator_RotateAuthority_FullMethodName, inCustody((*custody.Tx).RotateAuthority), nil),
 		core.WithMethod(adopt, conclavev1.Snapshots_Adopt_FullMethodName, inLeases((*leases.Tx).Adopt), nil),

@@ -20,7 +20,7 @@ func (Backend) Summary() string { return "administration of the cluster" }
 func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 	var all []engine.Route
 	for _, table := range [][]engine.Route{policyRoutes(), passwordRoutes(), mountRoutes(), capabilityRoutes(), wrappingRoutes(), leaseRoutes(),
-		policyExplainRoutes(), rotateRoutes(), ceremonyRoutes(), counterRoutes(), openapiRoutes(),
+		policyExplainRoutes(), rotateRoutes(), ceremonyRoutes(), peerUnsealRoutes(), counterRoutes(), openapiRoutes(),
 		auditRoutes(), quotaRoutes(), pluginRoutes(), toolRoutes(), versionRoutes(), scheduleRoutes(), memberRoutes(), nameRoutes(), pageRoutes(), headerRoutes(), lackingRoutes(), identityRoutes(), matchRoutes()} {
 		all = append(all, table...)
 	}

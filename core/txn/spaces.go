@@ -64,6 +64,7 @@ const (
 	recordAuthorities // not sealed
 	RecordKeyRotation
 	RecordNames
+	RecordPeerUnseal
 )
 
 // Legible tells whether the value at key is stored as it is and not sealed by the barrier. These are the seal's

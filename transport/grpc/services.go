@@ -28,6 +28,8 @@ type Node interface {
 	Locate(ctx context.Context, certificate *x509.Certificate) (*conclavev1.JoinResponse, error)
 	Members(ctx context.Context, c core.Caller) (*conclavev1.MembersResponse, error)
 	RemoveMember(ctx context.Context, c core.Caller, id string) error
+	// Leave has this node leave the cluster, and returns its id.
+	Leave(ctx context.Context, c core.Caller) (id string, err error)
 	TransferLeadership(ctx context.Context, c core.Caller, id string) (leaderID string, err error)
 	// SaveSnapshot writes the cluster's state, as package backup has it.
 	SaveSnapshot(ctx context.Context, c core.Caller, w io.Writer) error
@@ -189,6 +191,11 @@ func (s operator) Members(ctx context.Context, _ *conclavev1.MembersRequest) (*c
 
 func (s operator) RemoveMember(ctx context.Context, r *conclavev1.RemoveMemberRequest) (*conclavev1.RemoveMemberResponse, error) {
 	return &conclavev1.RemoveMemberResponse{}, s.node.RemoveMember(ctx, caller(ctx), r.Id)
+}
+
+func (s operator) Leave(ctx context.Context, _ *conclavev1.LeaveRequest) (*conclavev1.LeaveResponse, error) {
+	id, err := s.node.Leave(ctx, caller(ctx))
+	return &conclavev1.LeaveResponse{Id: id}, err
 }
 
 func (s operator) TransferLeadership(ctx context.Context, r *conclavev1.TransferLeadershipRequest) (*conclavev1.TransferLeadershipResponse, error) {

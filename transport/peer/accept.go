@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
@@ -199,7 +200,7 @@ func (t *Transport) serveCall(ctx context.Context, w *frameWriter, id string, f 
 	case !t.cfg.Allowed(id):
 		err = ErrNotAllowed
 	default:
-		body, err = dispatch(ctx, h, id, f)
+		body, err = dispatch(ctx, h, id, w.conn, f)
 	}
 	answer := frame{request: f.request, kind: statusOf(err), body: body}
 	if err != nil {
@@ -210,8 +211,8 @@ func (t *Transport) serveCall(ctx context.Context, w *frameWriter, id string, f 
 	}
 }
 
-// dispatch has h handle the request f of the member from and returns the encoded answer.
-func dispatch(ctx context.Context, h cluster.Handler, from string, f frame) ([]byte, error) {
+// dispatch has h handle the request f that the member from has sent over c, and returns the encoded answer.
+func dispatch(ctx context.Context, h cluster.Handler, from string, c net.Conn, f frame) ([]byte, error) {
 	switch f.kind {
 	case methodPropose:
 		return handleWith(f.body, func(b []cluster.RawBatch) ([]cluster.Reply, error) { return h.HandlePropose(ctx, b) })
@@ -237,6 +238,9 @@ func dispatch(ctx context.Context, h cluster.Handler, from string, f frame) ([]b
 		return handleWith(f.body, func(d cluster.Departure) (uint64, error) { return 0, h.HandleDeparture(ctx, from, d) })
 	case methodGossipKeys:
 		return handleWith(f.body, func(uint64) (cluster.GossipKeys, error) { return h.HandleGossipKeys(ctx, from) })
+	case methodKeyRequest:
+		at, _ := netip.ParseAddr(hostOf(c)) // a connection without one is in no list of addresses
+		return handleWith(f.body, func(request []byte) ([]byte, error) { return h.HandleKeyRequest(ctx, from, at, request) })
 	}
 	return nil, errMethod
 }

@@ -25,6 +25,7 @@ const (
 	methodDeparture  = 7
 	methodGossipKeys = 8
 	methodNewestTerm = 9
+	methodKeyRequest = 10
 )
 
 // Statuses of an answer.
@@ -400,4 +401,9 @@ func (t *Transport) Departure(ctx context.Context, to cluster.Peer, d cluster.De
 // GossipKeys implements cluster.Caller.
 func (t *Transport) GossipKeys(ctx context.Context, to cluster.Peer) (cluster.GossipKeys, error) {
 	return ask[uint64, cluster.GossipKeys](ctx, t, to, methodGossipKeys, 0)
+}
+
+// RequestKeys implements cluster.Caller.
+func (t *Transport) RequestKeys(ctx context.Context, to cluster.Peer, request []byte) ([]byte, error) {
+	return ask[[]byte, []byte](ctx, t, to, methodKeyRequest, request)
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -58,6 +59,10 @@ func (e *echo) HandleFetchEntry(_ context.Context, i uint64) (cluster.RawEntry, 
 	return cluster.RawEntry{Index: i, Term: 2, Type: 0, Data: bytes.Repeat([]byte{1}, int(i))}, nil
 }
 
+func (e *echo) HandleKeyRequest(_ context.Context, from string, at netip.Addr, request []byte) ([]byte, error) {
+	return fmt.Appendf(nil, "%s at %s: %s", from, at, request), nil
+}
+
 func (e *echo) HandleGossipKeys(_ context.Context, from string) (cluster.GossipKeys, error) {
 	return cluster.GossipKeys{Revision: 1 << 40, Keys: [][]byte{[]byte(from), []byte("second")}}, nil
 }
@@ -104,6 +109,9 @@ func TestCallsRoundTrip(t *testing.T) {
 	}
 	if k, err := a.GossipKeys(ctx, to); err != nil || k.Revision != 1<<40 || len(k.Keys) != 2 || string(k.Keys[0]) != "a" || string(k.Keys[1]) != "second" {
 		t.Errorf("gossip keys: %+v, %v", k, err)
+	}
+	if got, err := a.RequestKeys(ctx, to, []byte("please")); err != nil || string(got) != "a at 127.0.0.1: please" {
+		t.Errorf("a request for the keys: %q, %v", got, err)
 	}
 	if _, err := a.Status(ctx, to); !errors.Is(err, cluster.ErrNotLeader) || !errors.Is(err, fsm.ErrNotDone) {
 		t.Errorf("status: %v, want the sentinel that the handler returned", err)

@@ -411,6 +411,7 @@ const (
 	CeremonyKind_CEREMONY_KIND_UNSPECIFIED CeremonyKind = 0
 	CeremonyKind_CEREMONY_KIND_ROOT_TOKEN  CeremonyKind = 1 // makes a new root token
 	CeremonyKind_CEREMONY_KIND_REKEY       CeremonyKind = 2 // makes new shares, and the old ones worthless
+	CeremonyKind_CEREMONY_KIND_PEER_UNSEAL CeremonyKind = 3 // allows unsealed members to unseal the others
 )
 
 // Enum value maps for CeremonyKind.
@@ -419,11 +420,13 @@ var (
 		0: "CEREMONY_KIND_UNSPECIFIED",
 		1: "CEREMONY_KIND_ROOT_TOKEN",
 		2: "CEREMONY_KIND_REKEY",
+		3: "CEREMONY_KIND_PEER_UNSEAL",
 	}
 	CeremonyKind_value = map[string]int32{
 		"CEREMONY_KIND_UNSPECIFIED": 0,
 		"CEREMONY_KIND_ROOT_TOKEN":  1,
 		"CEREMONY_KIND_REKEY":       2,
+		"CEREMONY_KIND_PEER_UNSEAL": 3,
 	}
 )
 
@@ -5983,6 +5986,7 @@ type CreateJoinTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ttl           *durationpb.Duration   `protobuf:"bytes,1,opt,name=ttl,proto3" json:"ttl,omitempty"` // 0: one hour
 	Write         *WriteOptions          `protobuf:"bytes,2,opt,name=write,proto3" json:"write,omitempty"`
+	Uses          uint32                 `protobuf:"varint,3,opt,name=uses,proto3" json:"uses,omitempty"` // how many nodes may join with it; 0: one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6031,11 +6035,19 @@ func (x *CreateJoinTokenRequest) GetWrite() *WriteOptions {
 	return nil
 }
 
+func (x *CreateJoinTokenRequest) GetUses() uint32 {
+	if x != nil {
+		return x.Uses
+	}
+	return 0
+}
+
 type CreateJoinTokenResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	Ttl           *durationpb.Duration   `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	Uses          uint32                 `protobuf:"varint,4,opt,name=uses,proto3" json:"uses,omitempty"` // 0: one, because the node runs an earlier release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6089,6 +6101,13 @@ func (x *CreateJoinTokenResponse) GetTtl() *durationpb.Duration {
 		return x.Ttl
 	}
 	return nil
+}
+
+func (x *CreateJoinTokenResponse) GetUses() uint32 {
+	if x != nil {
+		return x.Uses
+	}
+	return 0
 }
 
 // Join is how a new node becomes known. It needs no credential but the token.
@@ -6308,6 +6327,8 @@ type Member struct {
 	SnapshotSize    uint64 `protobuf:"varint,16,opt,name=snapshot_size,json=snapshotSize,proto3" json:"snapshot_size,omitempty"`
 	HttpUrl         string `protobuf:"bytes,17,opt,name=http_url,json=httpUrl,proto3" json:"http_url,omitempty"`                          // where clients of Vault reach it; empty: nowhere, or it runs an older version
 	AuthorityBehind bool   `protobuf:"varint,18,opt,name=authority_behind,json=authorityBehind,proto3" json:"authority_behind,omitempty"` // the change of the authority waits for it
+	Zone            string `protobuf:"bytes,19,opt,name=zone,proto3" json:"zone,omitempty"`                                               // where it runs; empty: it has not said
+	Reader          bool   `protobuf:"varint,20,opt,name=reader,proto3" json:"reader,omitempty"`                                          // it never gets a vote
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -6468,6 +6489,20 @@ func (x *Member) GetAuthorityBehind() bool {
 	return false
 }
 
+func (x *Member) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *Member) GetReader() bool {
+	if x != nil {
+		return x.Reader
+	}
+	return false
+}
+
 type MembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -6564,6 +6599,87 @@ func (x *MembersResponse) GetFeatureLevel() uint64 {
 	return 0
 }
 
+// LeaveRequest has the node that is asked leave the cluster. It is refused with REASON_UNSAFE while nobody can take the node's vote.
+type LeaveRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaveRequest) Reset() {
+	*x = LeaveRequest{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaveRequest) ProtoMessage() {}
+
+func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
+func (*LeaveRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{80}
+}
+
+type LeaveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // of the node that has left
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaveResponse) Reset() {
+	*x = LeaveResponse{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaveResponse) ProtoMessage() {}
+
+func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
+func (*LeaveResponse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *LeaveResponse) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 type RemoveMemberRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -6573,7 +6689,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6585,7 +6701,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6598,7 +6714,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{80}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -6616,7 +6732,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6628,7 +6744,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6641,7 +6757,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{81}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{83}
 }
 
 type TransferLeadershipRequest struct {
@@ -6653,7 +6769,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6665,7 +6781,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6678,7 +6794,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{82}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -6701,7 +6817,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6713,7 +6829,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6726,7 +6842,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{83}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RotateAuthorityRequest) GetFinish() bool {
@@ -6753,7 +6869,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6765,7 +6881,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6778,7 +6894,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{84}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RotateAuthorityResponse) GetChange() AuthorityChange {
@@ -6804,7 +6920,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6816,7 +6932,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6829,7 +6945,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{85}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -6837,6 +6953,67 @@ func (x *TransferLeadershipResponse) GetLeaderId() string {
 		return x.LeaderId
 	}
 	return ""
+}
+
+// PeerUnsealTerms say which members their peers may unseal.
+type PeerUnsealTerms struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NewNodes      bool                   `protobuf:"varint,1,opt,name=new_nodes,json=newNodes,proto3" json:"new_nodes,omitempty"` // also those that have just joined, and were never unsealed
+	Addresses     []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`                // only those that ask from these addresses or ranges; empty: from any
+	Within        *durationpb.Duration   `protobuf:"bytes,3,opt,name=within,proto3" json:"within,omitempty"`                      // only those that were unsealed, or have joined, so recently; unset: seven days
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerUnsealTerms) Reset() {
+	*x = PeerUnsealTerms{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerUnsealTerms) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerUnsealTerms) ProtoMessage() {}
+
+func (x *PeerUnsealTerms) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerUnsealTerms.ProtoReflect.Descriptor instead.
+func (*PeerUnsealTerms) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *PeerUnsealTerms) GetNewNodes() bool {
+	if x != nil {
+		return x.NewNodes
+	}
+	return false
+}
+
+func (x *PeerUnsealTerms) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *PeerUnsealTerms) GetWithin() *durationpb.Duration {
+	if x != nil {
+		return x.Within
+	}
+	return nil
 }
 
 // ShownShare is a share that was shown. The share itself is kept nowhere.
@@ -6851,7 +7028,7 @@ type ShownShare struct {
 
 func (x *ShownShare) Reset() {
 	*x = ShownShare{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6863,7 +7040,7 @@ func (x *ShownShare) String() string {
 func (*ShownShare) ProtoMessage() {}
 
 func (x *ShownShare) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6876,7 +7053,7 @@ func (x *ShownShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShownShare.ProtoReflect.Descriptor instead.
 func (*ShownShare) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{86}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ShownShare) GetIndex() uint32 {
@@ -6918,17 +7095,18 @@ type CeremonyStatus struct {
 	Verifying    bool   `protobuf:"varint,13,opt,name=verifying,proto3" json:"verifying,omitempty"` // the new shares were given out, and are the ones to show now
 	Complete     bool   `protobuf:"varint,14,opt,name=complete,proto3" json:"complete,omitempty"`
 	// What is told once:
-	Otp           string   `protobuf:"bytes,15,opt,name=otp,proto3" json:"otp,omitempty"`                                       // in the answer to BeginCeremony
-	EncodedToken  string   `protobuf:"bytes,16,opt,name=encoded_token,json=encodedToken,proto3" json:"encoded_token,omitempty"` // in the answer to the last share
-	Shares        []string `protobuf:"bytes,17,rep,name=shares,proto3" json:"shares,omitempty"`                                 // the new ones, in the answer to the last of the old ones
-	OtpLength     uint32   `protobuf:"varint,18,opt,name=otp_length,json=otpLength,proto3" json:"otp_length,omitempty"`         // of a new root token: how long its one-time password is
+	Otp           string           `protobuf:"bytes,15,opt,name=otp,proto3" json:"otp,omitempty"`                                       // in the answer to BeginCeremony
+	EncodedToken  string           `protobuf:"bytes,16,opt,name=encoded_token,json=encodedToken,proto3" json:"encoded_token,omitempty"` // in the answer to the last share
+	Shares        []string         `protobuf:"bytes,17,rep,name=shares,proto3" json:"shares,omitempty"`                                 // the new ones, in the answer to the last of the old ones
+	OtpLength     uint32           `protobuf:"varint,18,opt,name=otp_length,json=otpLength,proto3" json:"otp_length,omitempty"`         // of a new root token: how long its one-time password is
+	PeerUnseal    *PeerUnsealTerms `protobuf:"bytes,19,opt,name=peer_unseal,json=peerUnseal,proto3" json:"peer_unseal,omitempty"`       // what a ceremony of that kind would allow
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CeremonyStatus) Reset() {
 	*x = CeremonyStatus{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6940,7 +7118,7 @@ func (x *CeremonyStatus) String() string {
 func (*CeremonyStatus) ProtoMessage() {}
 
 func (x *CeremonyStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6953,7 +7131,7 @@ func (x *CeremonyStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStatus.ProtoReflect.Descriptor instead.
 func (*CeremonyStatus) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{87}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *CeremonyStatus) GetKind() CeremonyKind {
@@ -7082,6 +7260,13 @@ func (x *CeremonyStatus) GetOtpLength() uint32 {
 	return 0
 }
 
+func (x *CeremonyStatus) GetPeerUnseal() *PeerUnsealTerms {
+	if x != nil {
+		return x.PeerUnseal
+	}
+	return nil
+}
+
 type BeginCeremonyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"`
@@ -7092,17 +7277,18 @@ type BeginCeremonyRequest struct {
 	// One for each new share, or one for the root token: age recipients, or public keys of PGP, armored or as base64.
 	Recipients []string `protobuf:"bytes,4,rep,name=recipients,proto3" json:"recipients,omitempty"`
 	// Of a rekey; 0: as many as now.
-	NewShares        uint32        `protobuf:"varint,5,opt,name=new_shares,json=newShares,proto3" json:"new_shares,omitempty"`
-	NewThreshold     uint32        `protobuf:"varint,6,opt,name=new_threshold,json=newThreshold,proto3" json:"new_threshold,omitempty"`
-	SkipVerification bool          `protobuf:"varint,7,opt,name=skip_verification,json=skipVerification,proto3" json:"skip_verification,omitempty"` // the new shares count at once. If the answer with them is lost, no share opens anything
-	Write            *WriteOptions `protobuf:"bytes,8,opt,name=write,proto3" json:"write,omitempty"`
+	NewShares        uint32           `protobuf:"varint,5,opt,name=new_shares,json=newShares,proto3" json:"new_shares,omitempty"`
+	NewThreshold     uint32           `protobuf:"varint,6,opt,name=new_threshold,json=newThreshold,proto3" json:"new_threshold,omitempty"`
+	SkipVerification bool             `protobuf:"varint,7,opt,name=skip_verification,json=skipVerification,proto3" json:"skip_verification,omitempty"` // the new shares count at once. If the answer with them is lost, no share opens anything
+	Write            *WriteOptions    `protobuf:"bytes,8,opt,name=write,proto3" json:"write,omitempty"`
+	PeerUnseal       *PeerUnsealTerms `protobuf:"bytes,9,opt,name=peer_unseal,json=peerUnseal,proto3" json:"peer_unseal,omitempty"` // of a ceremony of that kind
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *BeginCeremonyRequest) Reset() {
 	*x = BeginCeremonyRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7114,7 +7300,7 @@ func (x *BeginCeremonyRequest) String() string {
 func (*BeginCeremonyRequest) ProtoMessage() {}
 
 func (x *BeginCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7127,7 +7313,7 @@ func (x *BeginCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*BeginCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{88}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *BeginCeremonyRequest) GetKind() CeremonyKind {
@@ -7186,6 +7372,13 @@ func (x *BeginCeremonyRequest) GetWrite() *WriteOptions {
 	return nil
 }
 
+func (x *BeginCeremonyRequest) GetPeerUnseal() *PeerUnsealTerms {
+	if x != nil {
+		return x.PeerUnseal
+	}
+	return nil
+}
+
 type GiveCeremonyShareRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"`
@@ -7198,7 +7391,7 @@ type GiveCeremonyShareRequest struct {
 
 func (x *GiveCeremonyShareRequest) Reset() {
 	*x = GiveCeremonyShareRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7210,7 +7403,7 @@ func (x *GiveCeremonyShareRequest) String() string {
 func (*GiveCeremonyShareRequest) ProtoMessage() {}
 
 func (x *GiveCeremonyShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7223,7 +7416,7 @@ func (x *GiveCeremonyShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveCeremonyShareRequest.ProtoReflect.Descriptor instead.
 func (*GiveCeremonyShareRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{89}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GiveCeremonyShareRequest) GetKind() CeremonyKind {
@@ -7265,7 +7458,7 @@ type CancelCeremonyRequest struct {
 
 func (x *CancelCeremonyRequest) Reset() {
 	*x = CancelCeremonyRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7277,7 +7470,7 @@ func (x *CancelCeremonyRequest) String() string {
 func (*CancelCeremonyRequest) ProtoMessage() {}
 
 func (x *CancelCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7290,7 +7483,7 @@ func (x *CancelCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*CancelCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{90}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CancelCeremonyRequest) GetKind() CeremonyKind {
@@ -7323,7 +7516,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7335,7 +7528,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7348,7 +7541,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{91}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GetCeremonyRequest) GetKind() CeremonyKind {
@@ -7366,7 +7559,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7378,7 +7571,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7391,7 +7584,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{92}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{95}
 }
 
 // SnapshotPiece is some of the file, in order.
@@ -7404,7 +7597,7 @@ type SnapshotPiece struct {
 
 func (x *SnapshotPiece) Reset() {
 	*x = SnapshotPiece{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7416,7 +7609,7 @@ func (x *SnapshotPiece) String() string {
 func (*SnapshotPiece) ProtoMessage() {}
 
 func (x *SnapshotPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7429,7 +7622,7 @@ func (x *SnapshotPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPiece.ProtoReflect.Descriptor instead.
 func (*SnapshotPiece) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{93}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SnapshotPiece) GetData() []byte {
@@ -7452,7 +7645,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7464,7 +7657,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7477,7 +7670,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{94}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RestoreSnapshotRequest) GetData() []byte {
@@ -7508,7 +7701,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7520,7 +7713,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7533,7 +7726,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{95}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RestoreSnapshotResponse) GetClusterId() string {
@@ -7580,7 +7773,7 @@ type AdoptRequest struct {
 
 func (x *AdoptRequest) Reset() {
 	*x = AdoptRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7592,7 +7785,7 @@ func (x *AdoptRequest) String() string {
 func (*AdoptRequest) ProtoMessage() {}
 
 func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7605,7 +7798,7 @@ func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptRequest.ProtoReflect.Descriptor instead.
 func (*AdoptRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{96}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *AdoptRequest) GetWrite() *WriteOptions {
@@ -7624,7 +7817,7 @@ type AdoptResponse struct {
 
 func (x *AdoptResponse) Reset() {
 	*x = AdoptResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7636,7 +7829,7 @@ func (x *AdoptResponse) String() string {
 func (*AdoptResponse) ProtoMessage() {}
 
 func (x *AdoptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7649,7 +7842,7 @@ func (x *AdoptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptResponse.ProtoReflect.Descriptor instead.
 func (*AdoptResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{97}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AdoptResponse) GetWasQuarantined() bool {
@@ -7667,7 +7860,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7679,7 +7872,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7692,7 +7885,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{98}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{101}
 }
 
 type GetStatusResponse struct {
@@ -7731,7 +7924,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7743,7 +7936,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7756,7 +7949,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{99}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GetStatusResponse) GetInitialized() bool {
@@ -7958,7 +8151,7 @@ type ScheduledBackups struct {
 
 func (x *ScheduledBackups) Reset() {
 	*x = ScheduledBackups{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7970,7 +8163,7 @@ func (x *ScheduledBackups) String() string {
 func (*ScheduledBackups) ProtoMessage() {}
 
 func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7983,7 +8176,7 @@ func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledBackups.ProtoReflect.Descriptor instead.
 func (*ScheduledBackups) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{100}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ScheduledBackups) GetVerifiedAt() *timestamppb.Timestamp {
@@ -8014,7 +8207,7 @@ type DatabaseConfig_Connection struct {
 
 func (x *DatabaseConfig_Connection) Reset() {
 	*x = DatabaseConfig_Connection{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8026,7 +8219,7 @@ func (x *DatabaseConfig_Connection) String() string {
 func (*DatabaseConfig_Connection) ProtoMessage() {}
 
 func (x *DatabaseConfig_Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8144,7 +8337,7 @@ type DatabaseConfig_FormerServer struct {
 
 func (x *DatabaseConfig_FormerServer) Reset() {
 	*x = DatabaseConfig_FormerServer{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8156,7 +8349,7 @@ func (x *DatabaseConfig_FormerServer) String() string {
 func (*DatabaseConfig_FormerServer) ProtoMessage() {}
 
 func (x *DatabaseConfig_FormerServer) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8197,7 +8390,7 @@ type StaticCredential_Previous struct {
 
 func (x *StaticCredential_Previous) Reset() {
 	*x = StaticCredential_Previous{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8209,7 +8402,7 @@ func (x *StaticCredential_Previous) String() string {
 func (*StaticCredential_Previous) ProtoMessage() {}
 
 func (x *StaticCredential_Previous) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8802,15 +8995,17 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12#\n" +
 	"\rshare_indexes\x18\x03 \x03(\rR\fshareIndexes\"\r\n" +
 	"\vSealRequest\"\x0e\n" +
-	"\fSealResponse\"v\n" +
+	"\fSealResponse\"\x8a\x01\n" +
 	"\x16CreateJoinTokenRequest\x12+\n" +
 	"\x03ttl\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12/\n" +
-	"\x05write\x18\x02 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"\x97\x01\n" +
+	"\x05write\x18\x02 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\x12\x12\n" +
+	"\x04uses\x18\x03 \x01(\rR\x04uses\"\xab\x01\n" +
 	"\x17CreateJoinTokenResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x129\n" +
 	"\n" +
 	"expires_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12+\n" +
-	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"\xfd\x01\n" +
+	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x12\n" +
+	"\x04uses\x18\x04 \x01(\rR\x04uses\"\xfd\x01\n" +
 	"\vJoinRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x17\n" +
@@ -8831,7 +9026,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\amembers\x18\x05 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12'\n" +
 	"\x0fgossip_accepted\x18\x06 \x03(\fR\x0egossipAccepted\x12\x1f\n" +
 	"\vca_revision\x18\a \x01(\x04R\n" +
-	"caRevision\"\xa7\x04\n" +
+	"caRevision\"\xd3\x04\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\x12\x1f\n" +
@@ -8852,12 +9047,17 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x10snapshot_arrived\x18\x0f \x01(\x04R\x0fsnapshotArrived\x12#\n" +
 	"\rsnapshot_size\x18\x10 \x01(\x04R\fsnapshotSize\x12\x19\n" +
 	"\bhttp_url\x18\x11 \x01(\tR\ahttpUrl\x12)\n" +
-	"\x10authority_behind\x18\x12 \x01(\bR\x0fauthorityBehind\"\x10\n" +
+	"\x10authority_behind\x18\x12 \x01(\bR\x0fauthorityBehind\x12\x12\n" +
+	"\x04zone\x18\x13 \x01(\tR\x04zone\x12\x16\n" +
+	"\x06reader\x18\x14 \x01(\bR\x06reader\"\x10\n" +
 	"\x0eMembersRequest\"{\n" +
 	"\x0fMembersResponse\x12-\n" +
 	"\amembers\x18\x01 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12#\n" +
-	"\rfeature_level\x18\x03 \x01(\x04R\ffeatureLevel\"%\n" +
+	"\rfeature_level\x18\x03 \x01(\x04R\ffeatureLevel\"\x0e\n" +
+	"\fLeaveRequest\"\x1f\n" +
+	"\rLeaveResponse\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"%\n" +
 	"\x13RemoveMemberRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x16\n" +
 	"\x14RemoveMemberResponse\"+\n" +
@@ -8870,12 +9070,16 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x06change\x18\x01 \x01(\x0e2\x1c.conclave.v1.AuthorityChangeR\x06change\x12\x15\n" +
 	"\x06ca_pem\x18\x02 \x01(\fR\x05caPem\"9\n" +
 	"\x1aTransferLeadershipResponse\x12\x1b\n" +
-	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"h\n" +
+	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\x7f\n" +
+	"\x0fPeerUnsealTerms\x12\x1b\n" +
+	"\tnew_nodes\x18\x01 \x01(\bR\bnewNodes\x12\x1c\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\x121\n" +
+	"\x06within\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06within\"h\n" +
 	"\n" +
 	"ShownShare\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
-	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xef\x04\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xae\x05\n" +
 	"\x0eCeremonyStatus\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\x12\x18\n" +
 	"\astarted\x18\x02 \x01(\bR\astarted\x12\x14\n" +
@@ -8901,7 +9105,9 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\rencoded_token\x18\x10 \x01(\tR\fencodedToken\x12\x16\n" +
 	"\x06shares\x18\x11 \x03(\tR\x06shares\x12\x1d\n" +
 	"\n" +
-	"otp_length\x18\x12 \x01(\rR\totpLength\"\xaf\x02\n" +
+	"otp_length\x18\x12 \x01(\rR\totpLength\x12=\n" +
+	"\vpeer_unseal\x18\x13 \x01(\v2\x1c.conclave.v1.PeerUnsealTermsR\n" +
+	"peerUnseal\"\xee\x02\n" +
 	"\x14BeginCeremonyRequest\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\x12\x14\n" +
 	"\x05share\x18\x02 \x01(\tR\x05share\x12\x10\n" +
@@ -8913,7 +9119,9 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"new_shares\x18\x05 \x01(\rR\tnewShares\x12#\n" +
 	"\rnew_threshold\x18\x06 \x01(\rR\fnewThreshold\x12+\n" +
 	"\x11skip_verification\x18\a \x01(\bR\x10skipVerification\x12/\n" +
-	"\x05write\x18\b \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"\xa6\x01\n" +
+	"\x05write\x18\b \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\x12=\n" +
+	"\vpeer_unseal\x18\t \x01(\v2\x1c.conclave.v1.PeerUnsealTermsR\n" +
+	"peerUnseal\"\xa6\x01\n" +
 	"\x18GiveCeremonyShareRequest\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\tR\x05nonce\x12\x14\n" +
@@ -9036,11 +9244,12 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x0fAuthorityChange\x12 \n" +
 	"\x1cAUTHORITY_CHANGE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16AUTHORITY_CHANGE_BEGUN\x10\x01\x12\x1e\n" +
-	"\x1aAUTHORITY_CHANGE_FINISHING\x10\x02*d\n" +
+	"\x1aAUTHORITY_CHANGE_FINISHING\x10\x02*\x83\x01\n" +
 	"\fCeremonyKind\x12\x1d\n" +
 	"\x19CEREMONY_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CEREMONY_KIND_ROOT_TOKEN\x10\x01\x12\x17\n" +
-	"\x13CEREMONY_KIND_REKEY\x10\x02*k\n" +
+	"\x13CEREMONY_KIND_REKEY\x10\x02\x12\x1d\n" +
+	"\x19CEREMONY_KIND_PEER_UNSEAL\x10\x03*k\n" +
 	"\tHindrance\x12\x19\n" +
 	"\x15HINDRANCE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13HINDRANCE_NO_LEADER\x10\x01\x12\x15\n" +
@@ -9092,7 +9301,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x10DeleteStaticRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\x12Q\n" +
 	"\x13GetStaticCredential\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1d.conclave.v1.StaticCredential\x12S\n" +
 	"\x10RotateStaticRole\x12$.conclave.v1.RotateStaticRoleRequest\x1a\x19.conclave.v1.DatabaseDone\x12G\n" +
-	"\vGetRotation\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1b.conclave.v1.RotationStatus2\x8c\b\n" +
+	"\vGetRotation\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1b.conclave.v1.RotationStatus2\xcc\b\n" +
 	"\bOperator\x12;\n" +
 	"\x04Init\x12\x18.conclave.v1.InitRequest\x1a\x19.conclave.v1.InitResponse\x12A\n" +
 	"\x06Unseal\x12\x1a.conclave.v1.UnsealRequest\x1a\x1b.conclave.v1.UnsealResponse\x12;\n" +
@@ -9100,7 +9309,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x0fCreateJoinToken\x12#.conclave.v1.CreateJoinTokenRequest\x1a$.conclave.v1.CreateJoinTokenResponse\x12;\n" +
 	"\x04Join\x12\x18.conclave.v1.JoinRequest\x1a\x19.conclave.v1.JoinResponse\x12D\n" +
 	"\aMembers\x12\x1b.conclave.v1.MembersRequest\x1a\x1c.conclave.v1.MembersResponse\x12S\n" +
-	"\fRemoveMember\x12 .conclave.v1.RemoveMemberRequest\x1a!.conclave.v1.RemoveMemberResponse\x12e\n" +
+	"\fRemoveMember\x12 .conclave.v1.RemoveMemberRequest\x1a!.conclave.v1.RemoveMemberResponse\x12>\n" +
+	"\x05Leave\x12\x19.conclave.v1.LeaveRequest\x1a\x1a.conclave.v1.LeaveResponse\x12e\n" +
 	"\x12TransferLeadership\x12&.conclave.v1.TransferLeadershipRequest\x1a'.conclave.v1.TransferLeadershipResponse\x12\\\n" +
 	"\x0fRotateAuthority\x12#.conclave.v1.RotateAuthorityRequest\x1a$.conclave.v1.RotateAuthorityResponse\x12O\n" +
 	"\rBeginCeremony\x12!.conclave.v1.BeginCeremonyRequest\x1a\x1b.conclave.v1.CeremonyStatus\x12W\n" +
@@ -9127,7 +9337,7 @@ func file_conclave_v1_conclave_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_conclave_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
+var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
 var file_conclave_v1_conclave_proto_goTypes = []any{
 	(Consistency)(0),                    // 0: conclave.v1.Consistency
 	(Outcome)(0),                        // 1: conclave.v1.Outcome
@@ -9216,56 +9426,59 @@ var file_conclave_v1_conclave_proto_goTypes = []any{
 	(*Member)(nil),                      // 84: conclave.v1.Member
 	(*MembersRequest)(nil),              // 85: conclave.v1.MembersRequest
 	(*MembersResponse)(nil),             // 86: conclave.v1.MembersResponse
-	(*RemoveMemberRequest)(nil),         // 87: conclave.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),        // 88: conclave.v1.RemoveMemberResponse
-	(*TransferLeadershipRequest)(nil),   // 89: conclave.v1.TransferLeadershipRequest
-	(*RotateAuthorityRequest)(nil),      // 90: conclave.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),     // 91: conclave.v1.RotateAuthorityResponse
-	(*TransferLeadershipResponse)(nil),  // 92: conclave.v1.TransferLeadershipResponse
-	(*ShownShare)(nil),                  // 93: conclave.v1.ShownShare
-	(*CeremonyStatus)(nil),              // 94: conclave.v1.CeremonyStatus
-	(*BeginCeremonyRequest)(nil),        // 95: conclave.v1.BeginCeremonyRequest
-	(*GiveCeremonyShareRequest)(nil),    // 96: conclave.v1.GiveCeremonyShareRequest
-	(*CancelCeremonyRequest)(nil),       // 97: conclave.v1.CancelCeremonyRequest
-	(*GetCeremonyRequest)(nil),          // 98: conclave.v1.GetCeremonyRequest
-	(*SaveSnapshotRequest)(nil),         // 99: conclave.v1.SaveSnapshotRequest
-	(*SnapshotPiece)(nil),               // 100: conclave.v1.SnapshotPiece
-	(*RestoreSnapshotRequest)(nil),      // 101: conclave.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotResponse)(nil),     // 102: conclave.v1.RestoreSnapshotResponse
-	(*AdoptRequest)(nil),                // 103: conclave.v1.AdoptRequest
-	(*AdoptResponse)(nil),               // 104: conclave.v1.AdoptResponse
-	(*GetStatusRequest)(nil),            // 105: conclave.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),           // 106: conclave.v1.GetStatusResponse
-	(*ScheduledBackups)(nil),            // 107: conclave.v1.ScheduledBackups
-	nil,                                 // 108: conclave.v1.Secret.DataEntry
-	nil,                                 // 109: conclave.v1.Secret.CustomMetadataEntry
-	nil,                                 // 110: conclave.v1.PutSecretRequest.DataEntry
-	nil,                                 // 111: conclave.v1.SecretMetadata.CustomMetadataEntry
-	nil,                                 // 112: conclave.v1.PutMetadataRequest.CustomMetadataEntry
-	nil,                                 // 113: conclave.v1.Lease.DataEntry
-	nil,                                 // 114: conclave.v1.GrantLeaseRequest.DataEntry
-	nil,                                 // 115: conclave.v1.CallPathRequest.ParametersEntry
-	nil,                                 // 116: conclave.v1.PathAuth.MetadataEntry
-	nil,                                 // 117: conclave.v1.WatchPathRequest.ParametersEntry
-	(*DatabaseConfig_Connection)(nil),   // 118: conclave.v1.DatabaseConfig.Connection
-	(*DatabaseConfig_FormerServer)(nil), // 119: conclave.v1.DatabaseConfig.FormerServer
-	(*StaticCredential_Previous)(nil),   // 120: conclave.v1.StaticCredential.Previous
-	(*durationpb.Duration)(nil),         // 121: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 122: google.protobuf.Timestamp
+	(*LeaveRequest)(nil),                // 87: conclave.v1.LeaveRequest
+	(*LeaveResponse)(nil),               // 88: conclave.v1.LeaveResponse
+	(*RemoveMemberRequest)(nil),         // 89: conclave.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),        // 90: conclave.v1.RemoveMemberResponse
+	(*TransferLeadershipRequest)(nil),   // 91: conclave.v1.TransferLeadershipRequest
+	(*RotateAuthorityRequest)(nil),      // 92: conclave.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),     // 93: conclave.v1.RotateAuthorityResponse
+	(*TransferLeadershipResponse)(nil),  // 94: conclave.v1.TransferLeadershipResponse
+	(*PeerUnsealTerms)(nil),             // 95: conclave.v1.PeerUnsealTerms
+	(*ShownShare)(nil),                  // 96: conclave.v1.ShownShare
+	(*CeremonyStatus)(nil),              // 97: conclave.v1.CeremonyStatus
+	(*BeginCeremonyRequest)(nil),        // 98: conclave.v1.BeginCeremonyRequest
+	(*GiveCeremonyShareRequest)(nil),    // 99: conclave.v1.GiveCeremonyShareRequest
+	(*CancelCeremonyRequest)(nil),       // 100: conclave.v1.CancelCeremonyRequest
+	(*GetCeremonyRequest)(nil),          // 101: conclave.v1.GetCeremonyRequest
+	(*SaveSnapshotRequest)(nil),         // 102: conclave.v1.SaveSnapshotRequest
+	(*SnapshotPiece)(nil),               // 103: conclave.v1.SnapshotPiece
+	(*RestoreSnapshotRequest)(nil),      // 104: conclave.v1.RestoreSnapshotRequest
+	(*RestoreSnapshotResponse)(nil),     // 105: conclave.v1.RestoreSnapshotResponse
+	(*AdoptRequest)(nil),                // 106: conclave.v1.AdoptRequest
+	(*AdoptResponse)(nil),               // 107: conclave.v1.AdoptResponse
+	(*GetStatusRequest)(nil),            // 108: conclave.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),           // 109: conclave.v1.GetStatusResponse
+	(*ScheduledBackups)(nil),            // 110: conclave.v1.ScheduledBackups
+	nil,                                 // 111: conclave.v1.Secret.DataEntry
+	nil,                                 // 112: conclave.v1.Secret.CustomMetadataEntry
+	nil,                                 // 113: conclave.v1.PutSecretRequest.DataEntry
+	nil,                                 // 114: conclave.v1.SecretMetadata.CustomMetadataEntry
+	nil,                                 // 115: conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	nil,                                 // 116: conclave.v1.Lease.DataEntry
+	nil,                                 // 117: conclave.v1.GrantLeaseRequest.DataEntry
+	nil,                                 // 118: conclave.v1.CallPathRequest.ParametersEntry
+	nil,                                 // 119: conclave.v1.PathAuth.MetadataEntry
+	nil,                                 // 120: conclave.v1.WatchPathRequest.ParametersEntry
+	(*DatabaseConfig_Connection)(nil),   // 121: conclave.v1.DatabaseConfig.Connection
+	(*DatabaseConfig_FormerServer)(nil), // 122: conclave.v1.DatabaseConfig.FormerServer
+	(*StaticCredential_Previous)(nil),   // 123: conclave.v1.StaticCredential.Previous
+	(*durationpb.Duration)(nil),         // 124: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 125: google.protobuf.Timestamp
 }
 var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	0,   // 0: conclave.v1.ReadOptions.consistency:type_name -> conclave.v1.Consistency
-	121, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
+	124, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
 	2,   // 2: conclave.v1.ErrorDetail.reason:type_name -> conclave.v1.Reason
 	1,   // 3: conclave.v1.ErrorDetail.outcome:type_name -> conclave.v1.Outcome
-	121, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
-	122, // 5: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
-	122, // 6: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
-	108, // 7: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
+	124, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
+	125, // 5: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
+	125, // 6: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
+	111, // 7: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
 	11,  // 8: conclave.v1.Secret.version:type_name -> conclave.v1.VersionInfo
-	109, // 9: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
-	110, // 10: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
-	121, // 11: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
+	112, // 9: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
+	113, // 10: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
+	124, // 11: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 12: conclave.v1.PutSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	11,  // 13: conclave.v1.PutSecretResponse.version:type_name -> conclave.v1.VersionInfo
 	7,   // 14: conclave.v1.GetSecretRequest.read:type_name -> conclave.v1.ReadOptions
@@ -9278,225 +9491,230 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	8,   // 21: conclave.v1.DestroySecretRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 22: conclave.v1.RollbackSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	11,  // 23: conclave.v1.RollbackSecretResponse.version:type_name -> conclave.v1.VersionInfo
-	121, // 24: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
-	111, // 25: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
-	122, // 26: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
-	122, // 27: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
+	124, // 24: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
+	114, // 25: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
+	125, // 26: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
+	125, // 27: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
 	11,  // 28: conclave.v1.SecretMetadata.versions:type_name -> conclave.v1.VersionInfo
 	7,   // 29: conclave.v1.GetMetadataRequest.read:type_name -> conclave.v1.ReadOptions
 	31,  // 30: conclave.v1.GetMetadataResponse.metadata:type_name -> conclave.v1.SecretMetadata
-	121, // 31: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
-	112, // 32: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	124, // 31: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
+	115, // 32: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
 	8,   // 33: conclave.v1.PutMetadataRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 34: conclave.v1.DeleteMetadataRequest.write:type_name -> conclave.v1.WriteOptions
-	122, // 35: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
-	122, // 36: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
-	122, // 37: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
-	113, // 38: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
-	121, // 39: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	121, // 40: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
-	121, // 41: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	121, // 42: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
-	114, // 43: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
+	125, // 35: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
+	125, // 36: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
+	125, // 37: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
+	116, // 38: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
+	124, // 39: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	124, // 40: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
+	124, // 41: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	124, // 42: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
+	117, // 43: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
 	8,   // 44: conclave.v1.GrantLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	38,  // 45: conclave.v1.GrantLeaseResponse.lease:type_name -> conclave.v1.Lease
-	121, // 46: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	124, // 46: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 47: conclave.v1.RenewLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	38,  // 48: conclave.v1.RenewLeaseResponse.lease:type_name -> conclave.v1.Lease
 	8,   // 49: conclave.v1.RevokeLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	7,   // 50: conclave.v1.LookupLeaseRequest.read:type_name -> conclave.v1.ReadOptions
 	38,  // 51: conclave.v1.LookupLeaseResponse.lease:type_name -> conclave.v1.Lease
 	7,   // 52: conclave.v1.ListLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	121, // 53: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
+	124, // 53: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
 	38,  // 54: conclave.v1.ListLeasesResponse.leases:type_name -> conclave.v1.Lease
 	7,   // 55: conclave.v1.TreeLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	122, // 56: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
+	125, // 56: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
 	50,  // 57: conclave.v1.TreeLeasesResponse.nodes:type_name -> conclave.v1.LeaseNode
 	7,   // 58: conclave.v1.RemainingLeasesRequest.read:type_name -> conclave.v1.ReadOptions
 	3,   // 59: conclave.v1.CallPathRequest.verb:type_name -> conclave.v1.Verb
-	115, // 60: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
-	121, // 61: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
+	118, // 60: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
+	124, // 61: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
 	7,   // 62: conclave.v1.CallPathRequest.read:type_name -> conclave.v1.ReadOptions
 	8,   // 63: conclave.v1.CallPathRequest.write:type_name -> conclave.v1.WriteOptions
-	116, // 64: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
-	121, // 65: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
-	121, // 66: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
-	122, // 67: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
-	121, // 68: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
+	119, // 64: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
+	124, // 65: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
+	124, // 66: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
+	125, // 67: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
+	124, // 68: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
 	56,  // 69: conclave.v1.CallPathResponse.auth:type_name -> conclave.v1.PathAuth
 	57,  // 70: conclave.v1.CallPathResponse.wrap_info:type_name -> conclave.v1.PathWrapInfo
 	3,   // 71: conclave.v1.WatchPathRequest.verb:type_name -> conclave.v1.Verb
-	117, // 72: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
+	120, // 72: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
 	7,   // 73: conclave.v1.DatabaseTarget.read:type_name -> conclave.v1.ReadOptions
 	8,   // 74: conclave.v1.DatabaseTarget.write:type_name -> conclave.v1.WriteOptions
 	8,   // 75: conclave.v1.PutDatabaseConfigRequest.write:type_name -> conclave.v1.WriteOptions
-	118, // 76: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
-	119, // 77: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
+	121, // 76: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
+	122, // 77: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
 	8,   // 78: conclave.v1.PutDatabaseRoleRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 79: conclave.v1.PutStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	122, // 80: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	121, // 81: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
-	122, // 82: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	122, // 83: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
-	120, // 84: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
+	125, // 80: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	124, // 81: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
+	125, // 82: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	125, // 83: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
+	123, // 84: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
 	8,   // 85: conclave.v1.RotateStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	122, // 86: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
-	122, // 87: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
-	122, // 88: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
-	122, // 89: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
-	121, // 90: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	125, // 86: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
+	125, // 87: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
+	125, // 88: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
+	125, // 89: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
+	124, // 90: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 91: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
-	122, // 92: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
-	121, // 93: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
+	125, // 92: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
+	124, // 93: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
 	84,  // 94: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
 	84,  // 95: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
 	8,   // 96: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
 	4,   // 97: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
-	122, // 98: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
-	5,   // 99: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
-	93,  // 100: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
-	122, // 101: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
-	122, // 102: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
-	5,   // 103: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 104: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
-	5,   // 105: conclave.v1.GiveCeremonyShareRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 106: conclave.v1.GiveCeremonyShareRequest.write:type_name -> conclave.v1.WriteOptions
-	5,   // 107: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 108: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
-	5,   // 109: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	122, // 110: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
-	8,   // 111: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
-	6,   // 112: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
-	122, // 113: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
-	122, // 114: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
-	4,   // 115: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
-	107, // 116: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
-	122, // 117: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
-	10,  // 118: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 119: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 120: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 121: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
-	54,  // 122: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	54,  // 123: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	13,  // 124: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
-	15,  // 125: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
-	19,  // 126: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
-	21,  // 127: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
-	23,  // 128: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
-	25,  // 129: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
-	27,  // 130: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
-	29,  // 131: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
-	32,  // 132: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
-	34,  // 133: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
-	36,  // 134: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
-	17,  // 135: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
-	52,  // 136: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
-	49,  // 137: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
-	39,  // 138: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
-	41,  // 139: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
-	43,  // 140: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
-	45,  // 141: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
-	47,  // 142: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
-	55,  // 143: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
-	55,  // 144: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
-	59,  // 145: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
-	64,  // 146: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
-	61,  // 147: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
-	61,  // 148: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
-	61,  // 149: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
-	61,  // 150: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
-	61,  // 151: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
-	66,  // 152: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
-	61,  // 153: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
-	61,  // 154: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
-	61,  // 155: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
-	61,  // 156: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
-	68,  // 157: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
-	61,  // 158: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
-	61,  // 159: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
-	61,  // 160: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
-	61,  // 161: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
-	72,  // 162: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	61,  // 163: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	74,  // 164: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	76,  // 165: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	78,  // 166: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	80,  // 167: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	82,  // 168: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	85,  // 169: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	87,  // 170: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	89,  // 171: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	90,  // 172: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	95,  // 173: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	96,  // 174: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	97,  // 175: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	98,  // 176: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	99,  // 177: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	101, // 178: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	103, // 179: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	105, // 180: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	14,  // 181: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	16,  // 182: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	20,  // 183: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	22,  // 184: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	24,  // 185: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	26,  // 186: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	28,  // 187: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	30,  // 188: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	33,  // 189: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	35,  // 190: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	37,  // 191: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	18,  // 192: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	53,  // 193: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	51,  // 194: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	40,  // 195: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	42,  // 196: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	44,  // 197: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	46,  // 198: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	48,  // 199: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	58,  // 200: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	58,  // 201: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	60,  // 202: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	63,  // 203: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	65,  // 204: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	62,  // 205: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	63,  // 206: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	63,  // 207: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	63,  // 208: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	63,  // 209: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	67,  // 210: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	62,  // 211: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	63,  // 212: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	70,  // 213: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	63,  // 214: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	69,  // 215: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	62,  // 216: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	63,  // 217: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	71,  // 218: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	63,  // 219: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	73,  // 220: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	75,  // 221: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	77,  // 222: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	79,  // 223: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	81,  // 224: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	83,  // 225: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	86,  // 226: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	88,  // 227: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	92,  // 228: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	91,  // 229: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	94,  // 230: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	94,  // 231: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	94,  // 232: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	94,  // 233: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	100, // 234: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	102, // 235: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	104, // 236: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	106, // 237: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	181, // [181:238] is the sub-list for method output_type
-	124, // [124:181] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	124, // 98: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
+	125, // 99: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
+	5,   // 100: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
+	96,  // 101: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
+	125, // 102: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
+	125, // 103: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
+	95,  // 104: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
+	5,   // 105: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 106: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
+	95,  // 107: conclave.v1.BeginCeremonyRequest.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
+	5,   // 108: conclave.v1.GiveCeremonyShareRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 109: conclave.v1.GiveCeremonyShareRequest.write:type_name -> conclave.v1.WriteOptions
+	5,   // 110: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 111: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
+	5,   // 112: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	125, // 113: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
+	8,   // 114: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
+	6,   // 115: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
+	125, // 116: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
+	125, // 117: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
+	4,   // 118: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
+	110, // 119: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
+	125, // 120: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
+	10,  // 121: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 122: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 123: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 124: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
+	54,  // 125: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	54,  // 126: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	13,  // 127: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
+	15,  // 128: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
+	19,  // 129: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
+	21,  // 130: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
+	23,  // 131: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
+	25,  // 132: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
+	27,  // 133: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
+	29,  // 134: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
+	32,  // 135: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
+	34,  // 136: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
+	36,  // 137: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
+	17,  // 138: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
+	52,  // 139: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
+	49,  // 140: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
+	39,  // 141: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
+	41,  // 142: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
+	43,  // 143: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
+	45,  // 144: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
+	47,  // 145: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
+	55,  // 146: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
+	55,  // 147: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
+	59,  // 148: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
+	64,  // 149: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
+	61,  // 150: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
+	61,  // 151: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
+	61,  // 152: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
+	61,  // 153: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
+	61,  // 154: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
+	66,  // 155: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
+	61,  // 156: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
+	61,  // 157: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
+	61,  // 158: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
+	61,  // 159: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
+	68,  // 160: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
+	61,  // 161: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
+	61,  // 162: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
+	61,  // 163: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
+	61,  // 164: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
+	72,  // 165: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
+	61,  // 166: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	74,  // 167: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	76,  // 168: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	78,  // 169: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	80,  // 170: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	82,  // 171: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	85,  // 172: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	89,  // 173: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	87,  // 174: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	91,  // 175: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	92,  // 176: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	98,  // 177: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	99,  // 178: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	100, // 179: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	101, // 180: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	102, // 181: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	104, // 182: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	106, // 183: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	108, // 184: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	14,  // 185: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	16,  // 186: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	20,  // 187: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	22,  // 188: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	24,  // 189: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	26,  // 190: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	28,  // 191: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	30,  // 192: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	33,  // 193: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	35,  // 194: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	37,  // 195: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	18,  // 196: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	53,  // 197: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	51,  // 198: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	40,  // 199: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	42,  // 200: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	44,  // 201: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	46,  // 202: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	48,  // 203: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	58,  // 204: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	58,  // 205: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	60,  // 206: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	63,  // 207: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	65,  // 208: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	62,  // 209: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	63,  // 210: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	63,  // 211: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	63,  // 212: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	63,  // 213: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	67,  // 214: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	62,  // 215: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	63,  // 216: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	70,  // 217: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	63,  // 218: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	69,  // 219: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	62,  // 220: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	63,  // 221: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	71,  // 222: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	63,  // 223: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	73,  // 224: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	75,  // 225: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	77,  // 226: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	79,  // 227: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	81,  // 228: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	83,  // 229: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	86,  // 230: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	90,  // 231: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	88,  // 232: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	94,  // 233: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	93,  // 234: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	97,  // 235: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	97,  // 236: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	97,  // 237: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	97,  // 238: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	103, // 239: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	105, // 240: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	107, // 241: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	109, // 242: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	185, // [185:243] is the sub-list for method output_type
+	127, // [127:185] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_conclave_proto_init() }
@@ -9521,7 +9739,7 @@ func file_conclave_v1_conclave_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_conclave_proto_rawDesc), len(file_conclave_v1_conclave_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   114,
+			NumMessages:   117,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

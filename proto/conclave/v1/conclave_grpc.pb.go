@@ -1867,6 +1867,7 @@ const (
 	Operator_Join_FullMethodName               = "/conclave.v1.Operator/Join"
 	Operator_Members_FullMethodName            = "/conclave.v1.Operator/Members"
 	Operator_RemoveMember_FullMethodName       = "/conclave.v1.Operator/RemoveMember"
+	Operator_Leave_FullMethodName              = "/conclave.v1.Operator/Leave"
 	Operator_TransferLeadership_FullMethodName = "/conclave.v1.Operator/TransferLeadership"
 	Operator_RotateAuthority_FullMethodName    = "/conclave.v1.Operator/RotateAuthority"
 	Operator_BeginCeremony_FullMethodName      = "/conclave.v1.Operator/BeginCeremony"
@@ -1886,6 +1887,7 @@ type OperatorClient interface {
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (*MembersResponse, error)
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error)
+	Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveResponse, error)
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	RotateAuthority(ctx context.Context, in *RotateAuthorityRequest, opts ...grpc.CallOption) (*RotateAuthorityResponse, error)
 	BeginCeremony(ctx context.Context, in *BeginCeremonyRequest, opts ...grpc.CallOption) (*CeremonyStatus, error)
@@ -1972,6 +1974,16 @@ func (c *operatorClient) RemoveMember(ctx context.Context, in *RemoveMemberReque
 	return out, nil
 }
 
+func (c *operatorClient) Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LeaveResponse)
+	err := c.cc.Invoke(ctx, Operator_Leave_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *operatorClient) TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TransferLeadershipResponse)
@@ -2043,6 +2055,7 @@ type OperatorServer interface {
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	Members(context.Context, *MembersRequest) (*MembersResponse, error)
 	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error)
+	Leave(context.Context, *LeaveRequest) (*LeaveResponse, error)
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	RotateAuthority(context.Context, *RotateAuthorityRequest) (*RotateAuthorityResponse, error)
 	BeginCeremony(context.Context, *BeginCeremonyRequest) (*CeremonyStatus, error)
@@ -2079,6 +2092,9 @@ func (UnimplementedOperatorServer) Members(context.Context, *MembersRequest) (*M
 }
 func (UnimplementedOperatorServer) RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveMember not implemented")
+}
+func (UnimplementedOperatorServer) Leave(context.Context, *LeaveRequest) (*LeaveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Leave not implemented")
 }
 func (UnimplementedOperatorServer) TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferLeadership not implemented")
@@ -2245,6 +2261,24 @@ func _Operator_RemoveMember_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Operator_Leave_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LeaveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OperatorServer).Leave(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Operator_Leave_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OperatorServer).Leave(ctx, req.(*LeaveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Operator_TransferLeadership_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TransferLeadershipRequest)
 	if err := dec(in); err != nil {
@@ -2387,6 +2421,10 @@ var Operator_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveMember",
 			Handler:    _Operator_RemoveMember_Handler,
+		},
+		{
+			MethodName: "Leave",
+			Handler:    _Operator_Leave_Handler,
 		},
 		{
 			MethodName: "TransferLeadership",

@@ -105,8 +105,11 @@ func systemPlace(request any) Place {
 
 // attempt is the path that stands for a ceremony, whichever step of it is asked for.
 func (k CeremonyKind) attempt() string {
-	if k == CeremonyKind_CEREMONY_KIND_REKEY {
+	switch k {
+	case CeremonyKind_CEREMONY_KIND_REKEY:
 		return "rekey/init"
+	case CeremonyKind_CEREMONY_KIND_PEER_UNSEAL:
+		return "peer-unseal/attempt"
 	}
 	return "generate-root/attempt"
 }

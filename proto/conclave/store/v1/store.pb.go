@@ -1191,11 +1191,13 @@ func (x *Receipt) GetCredential() []byte {
 	return nil
 }
 
-// JoinToken admits one node.
+// JoinToken admits nodes.
 type JoinToken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
-	Authority     []byte                 `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"` // the hash of the certificate that it names; empty: of the first, by an earlier release
+	Authority     []byte                 `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"`                         // the hash of the certificate that it names; empty: of the first, by an earlier release
+	FurtherUses   uint32                 `protobuf:"varint,3,opt,name=further_uses,json=furtherUses,proto3" json:"further_uses,omitempty"` // how many nodes it admits after the next one
+	Sudo          bool                   `protobuf:"varint,4,opt,name=sudo,proto3" json:"sudo,omitempty"`                                  // its maker had sudo, so peers may unseal the nodes that it admits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1242,6 +1244,20 @@ func (x *JoinToken) GetAuthority() []byte {
 		return x.Authority
 	}
 	return nil
+}
+
+func (x *JoinToken) GetFurtherUses() uint32 {
+	if x != nil {
+		return x.FurtherUses
+	}
+	return 0
+}
+
+func (x *JoinToken) GetSudo() bool {
+	if x != nil {
+		return x.Sudo
+	}
+	return false
 }
 
 // Authority signs the certificates of the nodes.
@@ -1759,6 +1775,250 @@ func (x *DataKeyAge) GetSince() *timestamppb.Timestamp {
 	return nil
 }
 
+// PeerUnseal is there while custodians allow unsealed members to unseal the others.
+type PeerUnseal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Terms         *v1.PeerUnsealTerms    `protobuf:"bytes,1,opt,name=terms,proto3" json:"terms,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
+	Tickets       map[string]*Ticket     `protobuf:"bytes,3,rep,name=tickets,proto3" json:"tickets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by node
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerUnseal) Reset() {
+	*x = PeerUnseal{}
+	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerUnseal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerUnseal) ProtoMessage() {}
+
+func (x *PeerUnseal) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerUnseal.ProtoReflect.Descriptor instead.
+func (*PeerUnseal) Descriptor() ([]byte, []int) {
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *PeerUnseal) GetTerms() *v1.PeerUnsealTerms {
+	if x != nil {
+		return x.Terms
+	}
+	return nil
+}
+
+func (x *PeerUnseal) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *PeerUnseal) GetTickets() map[string]*Ticket {
+	if x != nil {
+		return x.Tickets
+	}
+	return nil
+}
+
+// A Ticket entitles a member to be unsealed by its peers.
+type Ticket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PublicKey     []byte                 `protobuf:"bytes,1,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"` // Ed25519. The member has the private one on its disk. Empty: it is new, and was never unsealed
+	IssuedAt      *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=issued_at,json=issuedAt,proto3" json:"issued_at,omitempty"`
+	GrantedAt     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=granted_at,json=grantedAt,proto3" json:"granted_at,omitempty"` // when a peer has unsealed the member last
+	EarnedAt      *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=earned_at,json=earnedAt,proto3" json:"earned_at,omitempty"`    // when all its grants so far are earned by the rate that is allowed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ticket) Reset() {
+	*x = Ticket{}
+	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ticket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ticket) ProtoMessage() {}
+
+func (x *Ticket) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ticket.ProtoReflect.Descriptor instead.
+func (*Ticket) Descriptor() ([]byte, []int) {
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Ticket) GetPublicKey() []byte {
+	if x != nil {
+		return x.PublicKey
+	}
+	return nil
+}
+
+func (x *Ticket) GetIssuedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.IssuedAt
+	}
+	return nil
+}
+
+func (x *Ticket) GetGrantedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.GrantedAt
+	}
+	return nil
+}
+
+func (x *Ticket) GetEarnedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EarnedAt
+	}
+	return nil
+}
+
+// KeyRequest is what a sealed member sends to an unsealed one.
+type KeyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SessionKey    []byte                 `protobuf:"bytes,1,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"` // public, of HPKE with ML-KEM-768 and X25519
+	Signatures    [][]byte               `protobuf:"bytes,2,rep,name=signatures,proto3" json:"signatures,omitempty"`                   // one by each ticket that the member has
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyRequest) Reset() {
+	*x = KeyRequest{}
+	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyRequest) ProtoMessage() {}
+
+func (x *KeyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyRequest.ProtoReflect.Descriptor instead.
+func (*KeyRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *KeyRequest) GetSessionKey() []byte {
+	if x != nil {
+		return x.SessionKey
+	}
+	return nil
+}
+
+func (x *KeyRequest) GetSignatures() [][]byte {
+	if x != nil {
+		return x.Signatures
+	}
+	return nil
+}
+
+// KeyGrant answers a KeyRequest.
+type KeyGrant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Refusal       string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`                // why the member gets nothing; then the other fields are empty
+	Encapsulated  []byte                 `protobuf:"bytes,2,opt,name=encapsulated,proto3" json:"encapsulated,omitempty"`      // gives the session a key
+	RootKey       []byte                 `protobuf:"bytes,3,opt,name=root_key,json=rootKey,proto3" json:"root_key,omitempty"` // a copy as package seal makes it, sealed by that key
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyGrant) Reset() {
+	*x = KeyGrant{}
+	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyGrant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyGrant) ProtoMessage() {}
+
+func (x *KeyGrant) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyGrant.ProtoReflect.Descriptor instead.
+func (*KeyGrant) Descriptor() ([]byte, []int) {
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *KeyGrant) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *KeyGrant) GetEncapsulated() []byte {
+	if x != nil {
+		return x.Encapsulated
+	}
+	return nil
+}
+
+func (x *KeyGrant) GetRootKey() []byte {
+	if x != nil {
+		return x.RootKey
+	}
+	return nil
+}
+
 // Names are hosts that the certificates of all nodes are for, beside their own.
 type Names struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1769,7 +2029,7 @@ type Names struct {
 
 func (x *Names) Reset() {
 	*x = Names{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1781,7 +2041,7 @@ func (x *Names) String() string {
 func (*Names) ProtoMessage() {}
 
 func (x *Names) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1794,7 +2054,7 @@ func (x *Names) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Names.ProtoReflect.Descriptor instead.
 func (*Names) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{22}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Names) GetNames() []string {
@@ -1818,7 +2078,7 @@ type Rewrap struct {
 
 func (x *Rewrap) Reset() {
 	*x = Rewrap{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1830,7 +2090,7 @@ func (x *Rewrap) String() string {
 func (*Rewrap) ProtoMessage() {}
 
 func (x *Rewrap) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1843,7 +2103,7 @@ func (x *Rewrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rewrap.ProtoReflect.Descriptor instead.
 func (*Rewrap) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{23}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Rewrap) GetKey() uint32 {
@@ -1895,7 +2155,7 @@ type SnapshotSchedule struct {
 
 func (x *SnapshotSchedule) Reset() {
 	*x = SnapshotSchedule{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +2167,7 @@ func (x *SnapshotSchedule) String() string {
 func (*SnapshotSchedule) ProtoMessage() {}
 
 func (x *SnapshotSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +2180,7 @@ func (x *SnapshotSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSchedule.ProtoReflect.Descriptor instead.
 func (*SnapshotSchedule) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{24}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SnapshotSchedule) GetName() string {
@@ -1982,7 +2242,7 @@ type SnapshotTarget struct {
 
 func (x *SnapshotTarget) Reset() {
 	*x = SnapshotTarget{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1994,7 +2254,7 @@ func (x *SnapshotTarget) String() string {
 func (*SnapshotTarget) ProtoMessage() {}
 
 func (x *SnapshotTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2007,7 +2267,7 @@ func (x *SnapshotTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTarget.ProtoReflect.Descriptor instead.
 func (*SnapshotTarget) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{25}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SnapshotTarget) GetStorageType() string {
@@ -2134,7 +2394,7 @@ type SnapshotRuns struct {
 
 func (x *SnapshotRuns) Reset() {
 	*x = SnapshotRuns{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[26]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2146,7 +2406,7 @@ func (x *SnapshotRuns) String() string {
 func (*SnapshotRuns) ProtoMessage() {}
 
 func (x *SnapshotRuns) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[26]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2159,7 +2419,7 @@ func (x *SnapshotRuns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRuns.ProtoReflect.Descriptor instead.
 func (*SnapshotRuns) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{26}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SnapshotRuns) GetStartedAt() *timestamppb.Timestamp {
@@ -2248,7 +2508,7 @@ type KeptSnapshot struct {
 
 func (x *KeptSnapshot) Reset() {
 	*x = KeptSnapshot{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[27]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2260,7 +2520,7 @@ func (x *KeptSnapshot) String() string {
 func (*KeptSnapshot) ProtoMessage() {}
 
 func (x *KeptSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[27]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2273,7 +2533,7 @@ func (x *KeptSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptSnapshot.ProtoReflect.Descriptor instead.
 func (*KeptSnapshot) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{27}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *KeptSnapshot) GetFile() string {
@@ -2454,11 +2714,13 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"boundCidrs\x12\x1e\n" +
 	"\n" +
 	"credential\x18\a \x01(\fR\n" +
-	"credential\"d\n" +
+	"credential\"\x9b\x01\n" +
 	"\tJoinToken\x129\n" +
 	"\n" +
 	"expires_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x1c\n" +
-	"\tauthority\x18\x02 \x01(\fR\tauthority\"\xb1\x01\n" +
+	"\tauthority\x18\x02 \x01(\fR\tauthority\x12!\n" +
+	"\ffurther_uses\x18\x03 \x01(\rR\vfurtherUses\x12\x12\n" +
+	"\x04sudo\x18\x04 \x01(\bR\x04sudo\"\xb1\x01\n" +
 	"\tAuthority\x12'\n" +
 	"\x0fcertificate_der\x18\x01 \x01(\fR\x0ecertificateDer\x12*\n" +
 	"\x11private_key_pkcs8\x18\x02 \x01(\fR\x0fprivateKeyPkcs8\x12\x1d\n" +
@@ -2503,7 +2765,33 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\n" +
 	"DataKeyAge\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x120\n" +
-	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x1d\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x8f\x02\n" +
+	"\n" +
+	"PeerUnseal\x122\n" +
+	"\x05terms\x18\x01 \x01(\v2\x1c.conclave.v1.PeerUnsealTermsR\x05terms\x120\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12D\n" +
+	"\atickets\x18\x03 \x03(\v2*.conclave.store.v1.PeerUnseal.TicketsEntryR\atickets\x1aU\n" +
+	"\fTicketsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
+	"\x05value\x18\x02 \x01(\v2\x19.conclave.store.v1.TicketR\x05value:\x028\x01\"\xd4\x01\n" +
+	"\x06Ticket\x12\x1d\n" +
+	"\n" +
+	"public_key\x18\x01 \x01(\fR\tpublicKey\x127\n" +
+	"\tissued_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bissuedAt\x129\n" +
+	"\n" +
+	"granted_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tgrantedAt\x127\n" +
+	"\tearned_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bearnedAt\"M\n" +
+	"\n" +
+	"KeyRequest\x12\x1f\n" +
+	"\vsession_key\x18\x01 \x01(\fR\n" +
+	"sessionKey\x12\x1e\n" +
+	"\n" +
+	"signatures\x18\x02 \x03(\fR\n" +
+	"signatures\"c\n" +
+	"\bKeyGrant\x12\x18\n" +
+	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\"\n" +
+	"\fencapsulated\x18\x02 \x01(\fR\fencapsulated\x12\x19\n" +
+	"\broot_key\x18\x03 \x01(\fR\arootKey\"\x1d\n" +
 	"\x05Names\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"\xb2\x01\n" +
 	"\x06Rewrap\x12\x10\n" +
@@ -2571,7 +2859,7 @@ func file_conclave_store_v1_store_proto_rawDescGZIP() []byte {
 	return file_conclave_store_v1_store_proto_rawDescData
 }
 
-var file_conclave_store_v1_store_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_conclave_store_v1_store_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_conclave_store_v1_store_proto_goTypes = []any{
 	(*SecretData)(nil),            // 0: conclave.store.v1.SecretData
 	(*SecretSettings)(nil),        // 1: conclave.store.v1.SecretSettings
@@ -2595,75 +2883,88 @@ var file_conclave_store_v1_store_proto_goTypes = []any{
 	(*Ceremony)(nil),              // 19: conclave.store.v1.Ceremony
 	(*RootHandover)(nil),          // 20: conclave.store.v1.RootHandover
 	(*DataKeyAge)(nil),            // 21: conclave.store.v1.DataKeyAge
-	(*Names)(nil),                 // 22: conclave.store.v1.Names
-	(*Rewrap)(nil),                // 23: conclave.store.v1.Rewrap
-	(*SnapshotSchedule)(nil),      // 24: conclave.store.v1.SnapshotSchedule
-	(*SnapshotTarget)(nil),        // 25: conclave.store.v1.SnapshotTarget
-	(*SnapshotRuns)(nil),          // 26: conclave.store.v1.SnapshotRuns
-	(*KeptSnapshot)(nil),          // 27: conclave.store.v1.KeptSnapshot
-	nil,                           // 28: conclave.store.v1.SecretData.DataEntry
-	nil,                           // 29: conclave.store.v1.SecretSettings.CustomMetadataEntry
-	nil,                           // 30: conclave.store.v1.LeaseData.DataEntry
-	nil,                           // 31: conclave.store.v1.Token.MetadataEntry
-	nil,                           // 32: conclave.store.v1.Alias.MetadataEntry
-	nil,                           // 33: conclave.store.v1.Mount.OptionsEntry
-	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
-	(*v1.CeremonyStatus)(nil),     // 36: conclave.v1.CeremonyStatus
-	(*v1.Field)(nil),              // 37: conclave.v1.Field
+	(*PeerUnseal)(nil),            // 22: conclave.store.v1.PeerUnseal
+	(*Ticket)(nil),                // 23: conclave.store.v1.Ticket
+	(*KeyRequest)(nil),            // 24: conclave.store.v1.KeyRequest
+	(*KeyGrant)(nil),              // 25: conclave.store.v1.KeyGrant
+	(*Names)(nil),                 // 26: conclave.store.v1.Names
+	(*Rewrap)(nil),                // 27: conclave.store.v1.Rewrap
+	(*SnapshotSchedule)(nil),      // 28: conclave.store.v1.SnapshotSchedule
+	(*SnapshotTarget)(nil),        // 29: conclave.store.v1.SnapshotTarget
+	(*SnapshotRuns)(nil),          // 30: conclave.store.v1.SnapshotRuns
+	(*KeptSnapshot)(nil),          // 31: conclave.store.v1.KeptSnapshot
+	nil,                           // 32: conclave.store.v1.SecretData.DataEntry
+	nil,                           // 33: conclave.store.v1.SecretSettings.CustomMetadataEntry
+	nil,                           // 34: conclave.store.v1.LeaseData.DataEntry
+	nil,                           // 35: conclave.store.v1.Token.MetadataEntry
+	nil,                           // 36: conclave.store.v1.Alias.MetadataEntry
+	nil,                           // 37: conclave.store.v1.Mount.OptionsEntry
+	nil,                           // 38: conclave.store.v1.PeerUnseal.TicketsEntry
+	(*durationpb.Duration)(nil),   // 39: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 40: google.protobuf.Timestamp
+	(*v1.CeremonyStatus)(nil),     // 41: conclave.v1.CeremonyStatus
+	(*v1.PeerUnsealTerms)(nil),    // 42: conclave.v1.PeerUnsealTerms
+	(*v1.Field)(nil),              // 43: conclave.v1.Field
 }
 var file_conclave_store_v1_store_proto_depIdxs = []int32{
-	28, // 0: conclave.store.v1.SecretData.data:type_name -> conclave.store.v1.SecretData.DataEntry
-	34, // 1: conclave.store.v1.SecretSettings.delete_version_after:type_name -> google.protobuf.Duration
-	29, // 2: conclave.store.v1.SecretSettings.custom_metadata:type_name -> conclave.store.v1.SecretSettings.CustomMetadataEntry
-	30, // 3: conclave.store.v1.LeaseData.data:type_name -> conclave.store.v1.LeaseData.DataEntry
-	35, // 4: conclave.store.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	31, // 5: conclave.store.v1.Token.metadata:type_name -> conclave.store.v1.Token.MetadataEntry
-	34, // 6: conclave.store.v1.Token.period:type_name -> google.protobuf.Duration
-	34, // 7: conclave.store.v1.Token.explicit_max_ttl:type_name -> google.protobuf.Duration
-	34, // 8: conclave.store.v1.Token.creation_ttl:type_name -> google.protobuf.Duration
+	32, // 0: conclave.store.v1.SecretData.data:type_name -> conclave.store.v1.SecretData.DataEntry
+	39, // 1: conclave.store.v1.SecretSettings.delete_version_after:type_name -> google.protobuf.Duration
+	33, // 2: conclave.store.v1.SecretSettings.custom_metadata:type_name -> conclave.store.v1.SecretSettings.CustomMetadataEntry
+	34, // 3: conclave.store.v1.LeaseData.data:type_name -> conclave.store.v1.LeaseData.DataEntry
+	40, // 4: conclave.store.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	35, // 5: conclave.store.v1.Token.metadata:type_name -> conclave.store.v1.Token.MetadataEntry
+	39, // 6: conclave.store.v1.Token.period:type_name -> google.protobuf.Duration
+	39, // 7: conclave.store.v1.Token.explicit_max_ttl:type_name -> google.protobuf.Duration
+	39, // 8: conclave.store.v1.Token.creation_ttl:type_name -> google.protobuf.Duration
 	4,  // 9: conclave.store.v1.Token.alias:type_name -> conclave.store.v1.Alias
-	32, // 10: conclave.store.v1.Alias.metadata:type_name -> conclave.store.v1.Alias.MetadataEntry
+	36, // 10: conclave.store.v1.Alias.metadata:type_name -> conclave.store.v1.Alias.MetadataEntry
 	3,  // 11: conclave.store.v1.BatchToken.token:type_name -> conclave.store.v1.Token
 	7,  // 12: conclave.store.v1.MountTable.mounts:type_name -> conclave.store.v1.Mount
-	33, // 13: conclave.store.v1.Mount.options:type_name -> conclave.store.v1.Mount.OptionsEntry
-	34, // 14: conclave.store.v1.Mount.default_ttl:type_name -> google.protobuf.Duration
-	34, // 15: conclave.store.v1.Mount.max_ttl:type_name -> google.protobuf.Duration
-	35, // 16: conclave.store.v1.Mount.created_at:type_name -> google.protobuf.Timestamp
-	35, // 17: conclave.store.v1.Mount.tokens_ended_at:type_name -> google.protobuf.Timestamp
+	37, // 13: conclave.store.v1.Mount.options:type_name -> conclave.store.v1.Mount.OptionsEntry
+	39, // 14: conclave.store.v1.Mount.default_ttl:type_name -> google.protobuf.Duration
+	39, // 15: conclave.store.v1.Mount.max_ttl:type_name -> google.protobuf.Duration
+	40, // 16: conclave.store.v1.Mount.created_at:type_name -> google.protobuf.Timestamp
+	40, // 17: conclave.store.v1.Mount.tokens_ended_at:type_name -> google.protobuf.Timestamp
 	8,  // 18: conclave.store.v1.Mount.audited_headers:type_name -> conclave.store.v1.AuditedHeader
-	34, // 19: conclave.store.v1.Quota.interval:type_name -> google.protobuf.Duration
-	34, // 20: conclave.store.v1.Quota.written_interval:type_name -> google.protobuf.Duration
-	34, // 21: conclave.store.v1.Quota.block_interval:type_name -> google.protobuf.Duration
-	35, // 22: conclave.store.v1.Wrapped.created_at:type_name -> google.protobuf.Timestamp
-	34, // 23: conclave.store.v1.Wrapped.ttl:type_name -> google.protobuf.Duration
-	35, // 24: conclave.store.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
+	39, // 19: conclave.store.v1.Quota.interval:type_name -> google.protobuf.Duration
+	39, // 20: conclave.store.v1.Quota.written_interval:type_name -> google.protobuf.Duration
+	39, // 21: conclave.store.v1.Quota.block_interval:type_name -> google.protobuf.Duration
+	40, // 22: conclave.store.v1.Wrapped.created_at:type_name -> google.protobuf.Timestamp
+	39, // 23: conclave.store.v1.Wrapped.ttl:type_name -> google.protobuf.Duration
+	40, // 24: conclave.store.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
 	14, // 25: conclave.store.v1.Authority.next:type_name -> conclave.store.v1.Authority
 	17, // 26: conclave.store.v1.GossipKeys.current:type_name -> conclave.store.v1.GossipKey
 	17, // 27: conclave.store.v1.GossipKeys.next:type_name -> conclave.store.v1.GossipKey
 	17, // 28: conclave.store.v1.GossipKeys.last:type_name -> conclave.store.v1.GossipKey
 	18, // 29: conclave.store.v1.GossipKeys.holders:type_name -> conclave.store.v1.GossipHolder
-	35, // 30: conclave.store.v1.GossipKey.made_at:type_name -> google.protobuf.Timestamp
-	35, // 31: conclave.store.v1.GossipHolder.since:type_name -> google.protobuf.Timestamp
-	36, // 32: conclave.store.v1.Ceremony.status:type_name -> conclave.v1.CeremonyStatus
-	35, // 33: conclave.store.v1.DataKeyAge.since:type_name -> google.protobuf.Timestamp
-	35, // 34: conclave.store.v1.Rewrap.began_at:type_name -> google.protobuf.Timestamp
-	35, // 35: conclave.store.v1.Rewrap.ended_at:type_name -> google.protobuf.Timestamp
-	34, // 36: conclave.store.v1.SnapshotSchedule.interval:type_name -> google.protobuf.Duration
-	25, // 37: conclave.store.v1.SnapshotSchedule.target:type_name -> conclave.store.v1.SnapshotTarget
-	26, // 38: conclave.store.v1.SnapshotSchedule.runs:type_name -> conclave.store.v1.SnapshotRuns
-	35, // 39: conclave.store.v1.SnapshotRuns.started_at:type_name -> google.protobuf.Timestamp
-	35, // 40: conclave.store.v1.SnapshotRuns.ended_at:type_name -> google.protobuf.Timestamp
-	27, // 41: conclave.store.v1.SnapshotRuns.last:type_name -> conclave.store.v1.KeptSnapshot
-	35, // 42: conclave.store.v1.SnapshotRuns.verified_at:type_name -> google.protobuf.Timestamp
-	27, // 43: conclave.store.v1.SnapshotRuns.kept:type_name -> conclave.store.v1.KeptSnapshot
-	37, // 44: conclave.store.v1.SecretData.DataEntry.value:type_name -> conclave.v1.Field
-	37, // 45: conclave.store.v1.LeaseData.DataEntry.value:type_name -> conclave.v1.Field
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	40, // 30: conclave.store.v1.GossipKey.made_at:type_name -> google.protobuf.Timestamp
+	40, // 31: conclave.store.v1.GossipHolder.since:type_name -> google.protobuf.Timestamp
+	41, // 32: conclave.store.v1.Ceremony.status:type_name -> conclave.v1.CeremonyStatus
+	40, // 33: conclave.store.v1.DataKeyAge.since:type_name -> google.protobuf.Timestamp
+	42, // 34: conclave.store.v1.PeerUnseal.terms:type_name -> conclave.v1.PeerUnsealTerms
+	40, // 35: conclave.store.v1.PeerUnseal.since:type_name -> google.protobuf.Timestamp
+	38, // 36: conclave.store.v1.PeerUnseal.tickets:type_name -> conclave.store.v1.PeerUnseal.TicketsEntry
+	40, // 37: conclave.store.v1.Ticket.issued_at:type_name -> google.protobuf.Timestamp
+	40, // 38: conclave.store.v1.Ticket.granted_at:type_name -> google.protobuf.Timestamp
+	40, // 39: conclave.store.v1.Ticket.earned_at:type_name -> google.protobuf.Timestamp
+	40, // 40: conclave.store.v1.Rewrap.began_at:type_name -> google.protobuf.Timestamp
+	40, // 41: conclave.store.v1.Rewrap.ended_at:type_name -> google.protobuf.Timestamp
+	39, // 42: conclave.store.v1.SnapshotSchedule.interval:type_name -> google.protobuf.Duration
+	29, // 43: conclave.store.v1.SnapshotSchedule.target:type_name -> conclave.store.v1.SnapshotTarget
+	30, // 44: conclave.store.v1.SnapshotSchedule.runs:type_name -> conclave.store.v1.SnapshotRuns
+	40, // 45: conclave.store.v1.SnapshotRuns.started_at:type_name -> google.protobuf.Timestamp
+	40, // 46: conclave.store.v1.SnapshotRuns.ended_at:type_name -> google.protobuf.Timestamp
+	31, // 47: conclave.store.v1.SnapshotRuns.last:type_name -> conclave.store.v1.KeptSnapshot
+	40, // 48: conclave.store.v1.SnapshotRuns.verified_at:type_name -> google.protobuf.Timestamp
+	31, // 49: conclave.store.v1.SnapshotRuns.kept:type_name -> conclave.store.v1.KeptSnapshot
+	43, // 50: conclave.store.v1.SecretData.DataEntry.value:type_name -> conclave.v1.Field
+	43, // 51: conclave.store.v1.LeaseData.DataEntry.value:type_name -> conclave.v1.Field
+	23, // 52: conclave.store.v1.PeerUnseal.TicketsEntry.value:type_name -> conclave.store.v1.Ticket
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_conclave_store_v1_store_proto_init() }
@@ -2677,7 +2978,7 @@ func file_conclave_store_v1_store_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_store_v1_store_proto_rawDesc), len(file_conclave_store_v1_store_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   34,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

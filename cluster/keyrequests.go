@@ -1,0 +1,61 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"github.com/conclave-secrets/conclave/fsm"
+)
+
+// A sealed member can ask an unsealed one for the keys. This room carries the request and its answer without reading either, and
+// tells what it knows of the member. Package core/peers decides.
+
+// HandleKeyRequest implements Handler.
+func (h handler) HandleKeyRequest(ctx context.Context, from string, at netip.Addr, request []byte) ([]byte, error) {
+	if h.n.cfg.GrantKeys == nil {
+		return nil, fmt.Errorf("this node unseals nobody: %w", fsm.ErrNotDone)
+	}
+	return h.n.cfg.GrantKeys(ctx, from, at, request)
+}
+
+// RequestKeys sends a request for the keys to a member.
+func (n *Node) RequestKeys(ctx context.Context, to string, request []byte) ([]byte, error) {
+	m, ok := n.member(to)
+	if !ok {
+		return nil, fmt.Errorf("asking %s for the keys: %w", to, ErrUnknownMember)
+	}
+	return n.cfg.Transport.RequestKeys(ctx, m.Peer, request)
+}
+
+// UnsealedMembers are the other members that answer at once and say that they are unsealed.
+func (n *Node) UnsealedMembers(ctx context.Context) (ids []string) {
+	for _, s := range n.askMembers(ctx, n.cfg.HeartbeatTimeout) {
+		if s.Unsealed {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}
+
+var errUnsealedAtHome = errors.New("it is unsealed at its address, so a copy of it has asked")
+
+// SealedAtHome returns nil if a member answers where the others reach it, and is sealed. A copy of its disk has its certificate,
+// and not its address.
+func (n *Node) SealedAtHome(ctx context.Context, id string) error {
+	m, ok := n.member(id)
+	if !ok {
+		return ErrUnknownMember
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.RPCTimeout)
+	defer cancel()
+	s, err := n.cfg.Transport.Status(ctx, m.Peer)
+	if err != nil {
+		return fmt.Errorf("it does not answer at its address %s: %w", m.Address, err)
+	}
+	if s.Unsealed {
+		return errUnsealedAtHome
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// ErrNeeded: too few voters would be left without a member, and no spare can take its vote.
+var ErrNeeded = errors.New("the cluster needs this voter")
+
+// Leave takes this node out of the cluster in good order. A voter goes only if MinQuorum others are left that answer and are
+// unsealed; otherwise the error is ErrNeeded. A spare gets its vote first. A reader may leave while it is sealed.
+func (n *Node) Leave(ctx context.Context) error {
+	err := n.Change(ctx, Change{Kind: ChangeLeave, ID: n.cfg.ID})
+	if errors.Is(err, ErrUnknownMember) || errors.Is(err, ErrRemoved) || n.Dismissed() {
+		return nil // the answer to an earlier attempt was lost
+	}
+	return err
+}
+
+// letGo is what the leader does for a member that leaves.
+func (n *Node) letGo(ctx context.Context, id string) error {
+	leave, err := n.seatsTurn(ctx)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	m, ok := n.member(id)
+	if !ok {
+		return fmt.Errorf("letting %s go: %w", id, ErrUnknownMember)
+	}
+	var heir string
+	if m.Voter {
+		if heir, err = n.heirOf(ctx, id); err != nil {
+			return err
+		}
+	}
+	if id == n.cfg.ID {
+		return n.stepAside(ctx)
+	}
+	if heir != "" {
+		if err := n.Promote(ctx, heir); err != nil {
+			return err
+		}
+	}
+	return n.Remove(ctx, id)
+}
+
+// heirOf names the spare that takes the vote of a member: one of its zone, or any if too few voters would be left. It is empty if none
+// is needed. Sealed members do not count, or the replacement of all machines would end with a cluster that nobody can use.
+func (n *Node) heirOf(ctx context.Context, id string) (heir string, err error) {
+	told := map[string]Status{n.cfg.ID: n.Status()}
+	for _, s := range n.askMembers(ctx, n.cfg.RPCTimeout) {
+		told[s.ID] = s
+	}
+	var anySpare string
+	staying := 0
+	for _, m := range n.Members() {
+		switch s := told[m.ID]; {
+		case m.ID == id || IsReader(m.ID) || !s.Unsealed || !n.live(m) || m.Lag > n.cfg.PromoteLag:
+		case m.Voter:
+			staying++
+		case s.Zone != "" && s.Zone == told[id].Zone:
+			heir = m.ID
+		default:
+			anySpare = m.ID
+		}
+	}
+	if heir == "" && staying < n.cfg.MinQuorum {
+		heir = anySpare
+	}
+	if heir != "" {
+		staying++
+	}
+	if staying < n.cfg.MinQuorum {
+		return "", fmt.Errorf("%d unsealed voters would be left, and %d are wanted: %w", staying, n.cfg.MinQuorum, ErrNeeded)
+	}
+	return heir, nil
+}

@@ -1,0 +1,85 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+func operatorJoinToken(inv *invocation) *cobra.Command {
+	var (
+		ttl    time.Duration
+		uses   int
+		revoke bool
+	)
+	cmd := &cobra.Command{
+		Use:   "join-token",
+		Short: "Make a token with which new nodes can join",
+		Example: `  conclave operator join-token
+  conclave operator join-token --uses 2 --ttl 10m --format json
+  conclave operator join-token --revoke-all`,
+		Args: exactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			if ttl <= 0 {
+				return usageError("Use a duration such as 1h.", "--ttl %v is not positive", ttl)
+			}
+			if uses < 1 {
+				return usageError("Say how many nodes may join.", "--uses %d is not positive", uses)
+			}
+			return inv.withCluster(func(ctx context.Context, c *client.Client) error {
+				if revoke {
+					return inv.revokeJoinTokens(ctx, c)
+				}
+				token, err := c.Operator.CreateJoinTokenFor(ctx, uses, ttl)
+				if err != nil {
+					return err
+				}
+				return inv.renderJoinToken(token, uses)
+			})
+		},
+	}
+	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "the token expires after this `DURATION`")
+	cmd.Flags().IntVar(&uses, "uses", 1, "the token admits `N` nodes")
+	cmd.Flags().BoolVar(&revoke, "revoke-all", false, "make no token, and revoke all that there are")
+	cmd.MarkFlagsMutuallyExclusive("revoke-all", "uses")
+	cmd.MarkFlagsMutuallyExclusive("revoke-all", "ttl")
+	return showsOnce(inv, cmd, "Make another token; the lost one expires by itself.")
+}
+
+func (inv *invocation) renderJoinToken(token client.JoinToken, uses int) error {
+	view := struct {
+		Token     string `json:"token"`
+		ExpiresAt string `json:"expires_at"`
+		Uses      int    `json:"uses"`
+	}{token.Token.Reveal(), stamp(token.ExpiresAt), uses}
+	return inv.render(view, func(out io.Writer) {
+		row(out, "Join token:", view.Token)
+		row(out, "Expires:", shortStamp(token.ExpiresAt))
+		if uses > 1 {
+			row(out, "Admits:", fmt.Sprint(uses, " nodes"))
+		}
+		row(out)
+		row(out, "On the new node, with the token in CONCLAVE_JOIN_TOKEN, and as HOST what the others reach it by:")
+		row(out, block("  conclave server --data-dir DIR --join "+inv.nodes()[0]+` \`))
+		row(out, block("      --api-address HOST:8210 --peer-address HOST:8201 --gossip-address HOST:8202"))
+	})
+}
+
+func (inv *invocation) revokeJoinTokens(ctx context.Context, c *client.Client) error {
+	answer, err := c.Paths.Delete(ctx, "sys/members/join-tokens", client.PathOptions{})
+	if err != nil {
+		return err
+	}
+	var view struct {
+		Revoked int `json:"revoked"`
+	}
+	if err := answer.Decode(&view); err != nil {
+		return err
+	}
+	return inv.render(view, func(out io.Writer) { row(out, "Revoked join tokens:", fmt.Sprint(view.Revoked)) })
+}

@@ -1,0 +1,102 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/internal/redact"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+// catchUpPatience bounds one wait for a leader and its entries.
+const catchUpPatience = 2 * time.Second
+
+var errHeld = errors.New("somebody has sealed it on purpose")
+
+// ask has a peer unseal this node. It is no error if nobody can be asked yet.
+func (o *Opener) ask(ctx context.Context) (opened bool, err error) {
+	if allowed, err := o.allowed(); !allowed {
+		return false, err
+	}
+	w, err := o.readWallet()
+	if err != nil {
+		return false, err
+	}
+	if w.Held {
+		return false, errHeld
+	}
+	// A node that has caught up knows the newest shares, and the others can reach it.
+	soon, cancel := context.WithTimeout(ctx, catchUpPatience)
+	defer cancel()
+	if _, err := o.Cluster.ReadIndex(soon); err != nil {
+		return false, nil
+	}
+	unsealed := o.Cluster.UnsealedMembers(ctx)
+	if len(unsealed) == 0 {
+		return false, nil
+	}
+	slices.Sort(unsealed)
+	o.asked++
+	peer := unsealed[o.asked%len(unsealed)]
+	if err := o.askPeer(ctx, peer, w); err != nil {
+		return false, err
+	}
+	o.Logger.Info("a peer has unsealed this node", "peer", peer)
+	return true, nil
+}
+
+func (o *Opener) askPeer(ctx context.Context, peer string, w wallet) error {
+	cfg, err := o.sealConfig()
+	if err != nil {
+		return err
+	}
+	s, err := newSession(o.Rand, placeOf(cfg.Cluster, o.ID))
+	if err != nil {
+		return err
+	}
+	request, err := o.sign(ctx, s, w)
+	if err != nil {
+		return err
+	}
+	answer, err := o.Cluster.RequestKeys(ctx, peer, request)
+	if err != nil {
+		return err
+	}
+	var grant storev1.KeyGrant
+	if err := proto.Unmarshal(answer, &grant); err != nil {
+		return fmt.Errorf("reading the answer of %s: %w", peer, err)
+	}
+	if grant.Refusal != "" {
+		return fmt.Errorf("it is refused: %s", grant.Refusal)
+	}
+	keyring, err := s.open(&grant, cfg, o.ID)
+	if err != nil {
+		return fmt.Errorf("opening the grant of %s: %w", peer, err)
+	}
+	return o.Gate.Open(cfg, keyring)
+}
+
+// sign returns the request of a session, signed by all tickets that can be read. The node may have died while it replaced its ticket,
+// and then it does not know which one the cluster has.
+func (o *Opener) sign(ctx context.Context, s *session, w wallet) ([]byte, error) {
+	var seeds []redact.Bytes
+	var unread error
+	for _, t := range w.Tickets {
+		seed, err := o.seedOf(ctx, t)
+		defer seed.Wipe()
+		if err != nil {
+			unread = err
+			continue
+		}
+		seeds = append(seeds, seed)
+	}
+	if len(seeds) == 0 && unread != nil {
+		return nil, unread
+	}
+	return proto.Marshal(s.request(seeds))
+}

@@ -1,0 +1,163 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/custody"
+	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/seal"
+)
+
+const (
+	// sealedPace and unsealedPace are the times between two looks.
+	sealedPace   = 200 * time.Millisecond
+	unsealedPace = time.Second
+	// longestPause ends the doubling of the pause after failures. Each refusal costs the peer a record in its audit log.
+	longestPause = 30 * time.Second
+	// lookPatience bounds a look, and withdrawPatience how long sealing waits for a quorum.
+	lookPatience     = 15 * time.Second
+	withdrawPatience = 2 * time.Second
+)
+
+// An Opener keeps a ticket while its node is unsealed, and has peers unseal the node for it after a restart. Safe for concurrent use.
+type Opener struct {
+	*Node
+	wake chan struct{} // capacity 1
+	turn chan struct{} // capacity 1: who holds it uses the file and the fields below
+
+	held     bool          // somebody has sealed the node on purpose in this process
+	cleared  bool          // there is no file, as far as this process knows
+	enrolled *seal.Barrier // the keys that the node had when it got its newest ticket
+	public   []byte        // of that ticket
+	asked    int           // requests so far; the next goes to another peer
+
+	mu     sync.Mutex
+	cancel context.CancelFunc // ends the look that is under way; guarded by mu
+}
+
+// NewOpener returns the opener of a node. It does nothing until Run.
+func NewOpener(n *Node) *Opener {
+	return &Opener{Node: n, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), cancel: func() {}}
+}
+
+// Run works until ctx ends. It calls opened each time that peers have unsealed the node.
+func (o *Opener) Run(ctx context.Context, opened func()) {
+	var pause time.Duration // after failures
+	told := ""              // what the log has said already
+	for {
+		did, err := o.look(ctx)
+		if did {
+			opened()
+		}
+		pace := unsealedPace
+		if o.Gate.Sealed() {
+			pace = sealedPace
+		}
+		if err == nil || errors.Is(err, context.Canceled) {
+			pause, told = 0, ""
+		} else if pause = min(max(2*pause, pace), longestPause); err.Error() != told {
+			told = err.Error()
+			o.warn(err)
+		}
+		if did {
+			continue // the ticket that was shown is replaced at once
+		}
+		select {
+		case <-time.After(max(pace, pause)):
+		case <-o.wake:
+			pause = 0
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (o *Opener) warn(err error) {
+	if o.Gate.Sealed() {
+		o.Logger.Warn("peers do not unseal this node; it tries on, and shares open it: conclave operator unseal", "error", err)
+	} else {
+		o.Logger.Warn("this node cannot renew the ticket for which peers unseal it; it tries on, and may need shares after a restart", "error", err)
+	}
+}
+
+// Wake has the opener look now, because the node was unsealed in another way.
+func (o *Opener) Wake() {
+	select {
+	case o.wake <- struct{}{}:
+	default:
+	}
+}
+
+// look does what is due. It tells whether it has unsealed the node.
+func (o *Opener) look(ctx context.Context) (opened bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, lookPatience)
+	defer cancel()
+	o.turn <- struct{}{}
+	defer func() { <-o.turn }()
+	o.mu.Lock()
+	o.cancel = cancel
+	o.mu.Unlock()
+	if barrier, err := o.Gate.Barrier(); err == nil {
+		o.held = false
+		return false, o.keepTicket(ctx, barrier)
+	}
+	if o.held {
+		return false, nil
+	}
+	return o.ask(ctx)
+}
+
+// allowed tells whether custodians have allowed it, as far as this node has heard.
+func (o *Opener) allowed() (bool, error) {
+	view, err := o.View()
+	if err != nil {
+		return false, err
+	}
+	r, err := view.Record(custody.PeerUnsealKey)
+	return r != nil, errors.Join(err, view.Close())
+}
+
+// Hold seals the node by forgetKeys, and keeps it sealed until custodians open it, also after a restart. It works without a quorum.
+// With one, copies of the node's disk are refused, too.
+func (o *Opener) Hold(ctx context.Context, forgetKeys func() error) error {
+	defer o.stopAsking()()
+	// Remove comes first because it works on a full disk. The note is for a new node, which needs no ticket.
+	err := o.Disk.Remove()
+	if allowed, _ := o.allowed(); allowed { // a node that cannot read its state gets no keys anyway
+		err = errors.Join(err, o.writeWallet(wallet{Held: true}))
+		o.withdraw(ctx)
+	}
+	if err != nil {
+		err = fmt.Errorf("this node is sealed, and peers might unseal it after a restart: %w", err)
+	}
+	return errors.Join(forgetKeys(), err)
+}
+
+// Resign seals a node that is no member any more by forgetKeys, and removes its ticket.
+func (o *Opener) Resign(forgetKeys func() error) error {
+	defer o.stopAsking()()
+	return errors.Join(forgetKeys(), o.Disk.Remove())
+}
+
+// stopAsking ends the look that is under way, and takes the turn until done is called.
+func (o *Opener) stopAsking() (done func()) {
+	o.mu.Lock()
+	o.cancel()
+	o.mu.Unlock()
+	o.turn <- struct{}{}
+	o.held, o.cleared = true, false
+	return func() { <-o.turn }
+}
+
+func (o *Opener) withdraw(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawPatience)
+	defer cancel()
+	err := o.Pipeline.Step(ctx, "withdraw a ticket", withdrawPath+o.ID, func(t *upkeep.Tx) error { return t.Custody.WithdrawTicket(o.ID) })
+	if err != nil {
+		o.Logger.Warn("the cluster was not told that this node is sealed on purpose; if somebody has a copy of its disk from the last hour, remove the node", "error", err)
+	}
+}

@@ -1,0 +1,83 @@
+package peers
+
+import (
+	"crypto/ed25519"
+	"crypto/hpke"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/redact"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+	"github.com/conclave-secrets/conclave/seal"
+)
+
+// A session is one request for the keys. Its private key is never written down, so whoever records a grant can open nothing with it,
+// then or later. HPKE (RFC 9180) gives both members the key that seals the copy of the root key.
+type session struct {
+	private hpke.PrivateKey
+	place   []byte
+}
+
+const sessionLabel = "conclave: peers unseal a node, version 1\n"
+
+// placeOf names the cluster and the member that a request is for. Signatures and the session's key are bound to it.
+func placeOf(cluster seal.ClusterID, node string) []byte {
+	return fmt.Appendf(nil, "%s%s %s\n", sessionLabel, cluster, node)
+}
+
+func newSession(rand io.Reader, place []byte) (*session, error) {
+	seed := make([]byte, 64)
+	defer redact.Wipe(seed)
+	if _, err := io.ReadFull(rand, seed); err != nil {
+		return nil, fmt.Errorf("drawing the key of a session: %w", err)
+	}
+	private, err := hpke.MLKEM768X25519().DeriveKeyPair(seed)
+	return &session{private, place}, err
+}
+
+// request signs the session's public key with the seed of each ticket.
+func (s *session) request(seeds []redact.Bytes) *storev1.KeyRequest {
+	r := &storev1.KeyRequest{SessionKey: s.private.PublicKey().Bytes()}
+	for _, seed := range seeds {
+		key := ed25519.NewKeyFromSeed(seed.Expose())
+		r.Signatures = append(r.Signatures, ed25519.Sign(key, slices.Concat(s.place, r.SessionKey)))
+		redact.Wipe(key)
+	}
+	return r
+}
+
+// signedBy tells whether the ticket with this public key has signed a request.
+func signedBy(public []byte, r *storev1.KeyRequest, place []byte) bool {
+	return len(public) == ed25519.PublicKeySize && slices.ContainsFunc(r.Signatures, func(signature []byte) bool {
+		return ed25519.Verify(public, slices.Concat(place, r.SessionKey), signature)
+	})
+}
+
+// encapsulate makes a key that only the session of a request can get from encapsulated. The caller wipes it.
+func encapsulate(r *storev1.KeyRequest, place []byte) (key redact.Bytes, encapsulated []byte, err error) {
+	public, err := hpke.MLKEM768X25519().NewPublicKey(r.SessionKey)
+	if err != nil {
+		return key, nil, err
+	}
+	encapsulated, sender, err := hpke.NewSender(public, hpke.HKDFSHA256(), hpke.ExportOnly(), place)
+	if err != nil {
+		return key, nil, err
+	}
+	raw, err := sender.Export("", seal.CopyKeySize)
+	return redact.New(raw), encapsulated, err
+}
+
+// open returns the keyring that a grant opens. The caller owns it.
+func (s *session) open(g *storev1.KeyGrant, cfg seal.Config, node string) (*seal.Keyring, error) {
+	recipient, err := hpke.NewRecipient(g.Encapsulated, s.private, hpke.HKDFSHA256(), hpke.ExportOnly(), s.place)
+	if err != nil {
+		return nil, err
+	}
+	key, err := recipient.Export("", seal.CopyKeySize)
+	if err != nil {
+		return nil, err
+	}
+	defer redact.Wipe(key)
+	return cfg.OpenCopy(g.RootKey, redact.New(key), node)
+}

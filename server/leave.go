@@ -1,0 +1,79 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+// Leave implements grpc.Node: this node leaves the cluster in good order, gives up its keys, and ends.
+func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) {
+	m, err := n.membership()
+	if err != nil {
+		return "", err
+	}
+	if _, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/members/leave", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
+		return "", err
+	}
+	// A caller who hangs up must not leave the node half gone.
+	leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), admissionTime)
+	defer cancel()
+	if err := m.leave(leaving); err != nil {
+		return "", explainChange(err)
+	}
+	n.api.SetServing(false)
+	n.fail(nil) // Wait returns, and Close finishes this call
+	return m.id.NodeID, nil
+}
+
+// leave takes this node out of the cluster, and has it forget whatever could unseal it.
+func (m *member) leave(ctx context.Context) error {
+	m.anchor(ctx, anchorLastTime) // only a member can
+	m.leaving.Store(true)
+	if err := m.node.Leave(ctx); err != nil {
+		m.leaving.Store(false)
+		return err
+	}
+	m.gone.Store(true)
+	m.logger.Info("this node has left the cluster", "node", m.id.NodeID)
+	return m.sealForGood()
+}
+
+// closeMember closes the member. A reader leaves the cluster first, and joins as a new one at its next start.
+func (n *Node) closeMember(m *member) error {
+	if !cluster.IsReader(m.id.NodeID) {
+		return m.close()
+	}
+	if !m.gone.Load() && m.node.Halted() == nil {
+		ctx, cancel := context.WithTimeout(context.Background(), n.cfg.ShutdownTimeout/2)
+		defer cancel()
+		if err := m.leave(ctx); err != nil {
+			n.logger.Warn("this reader stops without having left; the leader removes it unless it is back soon", "error", err)
+		}
+	}
+	err := m.close()
+	if m.gone.Load() {
+		err = errors.Join(err, forgetMembership(n.cfg.DataDir))
+	}
+	return err
+}
+
+// forgetMembership makes a data directory that of a node without a cluster. The audit log stays. The new identity comes first: a
+// node that dies in between wipes the rest before it joins.
+func forgetMembership(dir string) error {
+	id, err := drawIdentity()
+	if err == nil {
+		err = id.save(dir)
+	}
+	if err == nil {
+		err = wipe(dir)
+	}
+	if err != nil {
+		return fmt.Errorf("emptying the data directory of a reader that has left: %w", err)
+	}
+	return nil
+}

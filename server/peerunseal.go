@@ -1,0 +1,84 @@
+package server
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/conclave-secrets/conclave/core/peers"
+	"github.com/conclave-secrets/conclave/seal"
+	"github.com/conclave-secrets/conclave/storage/vfs"
+)
+
+// ticketFile has the ticket for which peers unseal this node; see package peers.
+const ticketFile = "ticket.json"
+
+// newPeers is this member as package peers needs it. Its rooms are open.
+func (m *member) newPeers() *peers.Opener {
+	return peers.NewOpener(&peers.Node{ID: m.id.NodeID, Gate: m.gate, Pipeline: m.rooms.Pipeline, View: m.machine.View, Cluster: m.node,
+		Disk: dataFile{m.cfg.DataDir, ticketFile}, Keeper: m.cfg.Unseal.keeper(), Rand: rand.Reader, Logger: m.logger.With("part", "unseal")})
+}
+
+// grantKeys answers a sealed member. Others can call before the rooms are open.
+func (m *member) grantKeys(ctx context.Context, from string, at netip.Addr, request []byte) ([]byte, error) {
+	select {
+	case <-m.serving:
+		return m.byPeers.Grant(ctx, from, at, request)
+	default:
+		return nil, seal.ErrSealed
+	}
+}
+
+// openByPeers has peers unseal this node where custodians allow it, until the member is closed.
+func (n *Node) openByPeers(m *member) {
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { m.byPeers.Run(ctx, func() { n.showOpened(ctx, m) }) })
+	m.closeLater(func() error {
+		stop()
+		running.Wait()
+		return nil
+	})
+}
+
+// sealOnPurpose seals the node until custodians open it: neither it nor its peers will.
+func (m *member) sealOnPurpose(ctx context.Context) error {
+	return m.byPeers.Hold(ctx, func() error { return m.opener.forget(m.forgetKeys) })
+}
+
+// sealForGood seals a node that is no member any more, and removes whatever could unseal it.
+func (m *member) sealForGood() error {
+	forget := func() error { return m.opener.forget(m.forgetKeys) }
+	select {
+	case <-m.serving:
+		return m.byPeers.Resign(forget)
+	default:
+		return forget()
+	}
+}
+
+// A dataFile is a file of the data directory that nobody else may read. It implements peers.Disk.
+type dataFile struct{ dir, name string }
+
+func (f dataFile) Read() ([]byte, error) {
+	raw, err := os.ReadFile(filepath.Join(f.dir, f.name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return raw, err
+}
+
+func (f dataFile) Write(data []byte) error { return writePrivate(f.dir, f.name, data) }
+
+func (f dataFile) Remove() error {
+	err := os.Remove(filepath.Join(f.dir, f.name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(err, vfs.SyncDir(vfs.Default, f.dir))
+}
