@@ -50,6 +50,8 @@ func (n *Node) letGo(ctx context.Context, id string) error {
 // heirOf names the spare that takes the vote of a member: one of its zone, or any if too few voters would be left. It is empty if none
 // is needed. Sealed members do not count, or the replacement of all machines would end with a cluster that nobody can use.
 func (n *Node) heirOf(ctx context.Context, id string) (heir string, err error) {
+	// It goes by what members say now, because a new leader has not heard from all of them yet.
+	committed := n.raft.CommitIndex()
 	told := map[string]Status{n.cfg.ID: n.Status()}
 	for _, s := range n.askMembers(ctx, n.cfg.RPCTimeout) {
 		told[s.ID] = s
@@ -58,7 +60,7 @@ func (n *Node) heirOf(ctx context.Context, id string) (heir string, err error) {
 	staying := 0
 	for _, m := range n.Members() {
 		switch s := told[m.ID]; {
-		case m.ID == id || IsReader(m.ID) || !s.Unsealed || !n.live(m) || m.Lag > n.cfg.PromoteLag:
+		case m.ID == id || IsReader(m.ID) || !s.Unsealed || s.Last+n.cfg.PromoteLag < committed:
 		case m.Voter:
 			staying++
 		case s.Zone != "" && s.Zone == told[id].Zone:

@@ -63,7 +63,7 @@ func (o *Opener) Run(ctx context.Context, opened func()) {
 			told = err.Error()
 			o.warn(err)
 		}
-		if did {
+		if did && ctx.Err() == nil {
 			continue // the ticket that was shown is replaced at once
 		}
 		select {

@@ -29,6 +29,8 @@ type Node struct {
 type Cluster interface {
 	// ReadIndex returns when this node has applied all that was committed before the call.
 	ReadIndex(ctx context.Context) (uint64, error)
+	// Now is the cluster's time. That of a view stands still while nobody writes.
+	Now() fsm.LogTime
 	// UnsealedMembers are those that could answer RequestKeys.
 	UnsealedMembers(ctx context.Context) []string
 	// RequestKeys has Grant answer a request on another member. Both have proved who they are.

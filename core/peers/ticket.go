@@ -51,7 +51,7 @@ func (o *Opener) issued(ctx context.Context) (public []byte, old bool, err error
 	err = o.Pipeline.Look(ctx, func(t *upkeep.Tx) error {
 		allowed, err := t.Custody.PeerUnseal()
 		if ticket := allowed.GetTickets()[o.ID]; ticket != nil {
-			public, old = ticket.PublicKey, t.Now().Sub(ticket.IssuedAt.AsTime()) >= min(ticketAge, allowed.Terms.Within.AsDuration()/4)
+			public, old = ticket.PublicKey, o.Cluster.Now().Time().Sub(ticket.IssuedAt.AsTime()) >= min(ticketAge, allowed.Terms.Within.AsDuration()/4)
 		}
 		return err
 	})

@@ -8,13 +8,16 @@ import (
 )
 
 // disk is what a node has between two lives: a file system for state and
-// snapshots, and the log.
+// snapshots, the log, and its ticket.
 type disk struct {
-	fs  *vfs.MemFS
-	log *raftlog.Memory
+	fs     *vfs.MemFS
+	log    *raftlog.Memory
+	wallet *Wallet
 }
 
-func newDisk() *disk { return &disk{fs: vfs.NewCrashableMem(), log: raftlog.NewMemory()} }
+func newDisk() *disk {
+	return &disk{fs: vfs.NewCrashableMem(), log: raftlog.NewMemory(), wallet: &Wallet{}}
+}
 
 // after returns the disk as the next life finds it when the process dies now.
 // keep is how many of a hundred unsynced blocks survive: 100 when only the
@@ -29,7 +32,7 @@ func (d *disk) after(keep int, rng *rand.Rand) *disk {
 	thaw := make(chan struct{})
 	d.log.SetStall(func() { <-thaw })
 	next := &disk{fs: d.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: keep, RNG: rng})}
-	next.log = d.log.Crash()
+	next.log, next.wallet = d.log.Crash(), d.wallet.Copy()
 	// The dead life may go on writing to the copy that nobody reads any more. To
 	// fail its writes would end the library's main loop, and whoever waits for
 	// that loop (a leadership transfer that is queued) would wait for ever.

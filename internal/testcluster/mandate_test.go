@@ -41,6 +41,8 @@ func TestSealedMembersDecideNothing(t *testing.T) {
 			"add":     {Kind: cluster.ChangeAdd, ID: "stranger", Address: "stranger"},
 			"lead":    {Kind: cluster.ChangeLeader, ID: rogue.ID},
 			"demote":  {Kind: cluster.ChangeLearn, ID: victim.ID},
+			"leave":   {Kind: cluster.ChangeLeave, ID: rogue.ID},
+			"evict":   {Kind: cluster.ChangeLeave, ID: cluster.ReaderPrefix + "1"},
 			"forgery": {Kind: cluster.ChangeRemove, ID: victim.ID, Mandate: cluster.Mandate{Key: 1, Time: l.Process().Node.Present(), Signature: make([]byte, 64)}},
 		} {
 			if err := rogue.Process().Ask(within(t, 5*time.Second), l, c); !errors.Is(err, cluster.ErrMandate) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv"
@@ -37,12 +38,16 @@ type Process struct {
 	Gate     *core.Gate
 	Pipeline *core.Pipeline
 	Trail    *Trail // the node's audit log
+	// Opener and Wallet are nil without Options.Peers.
+	Opener *peers.Opener
+	Wallet *Wallet
 
 	disk      *disk
 	snapshots *snapshot.Store
 	store     *state.Store
 	log       *raftlog.Store
 	transport cluster.Transport
+	granting  atomic.Pointer[peers.Opener] // others may ask before the rooms are open
 
 	ctx      context.Context // ends when the process dies
 	die      context.CancelFunc
@@ -117,6 +122,9 @@ func (r *Replica) open(d *disk) (p *Process, err error) {
 	p.Ledger = l
 	p.Pipeline = core.NewPipeline(core.Options{Gate: p.Gate, Ledger: l, Clock: r.Clock, Rand: dice,
 		Writable: r.writable})
+	if r.sim.options.Peers {
+		r.openByPeers(p, dice)
+	}
 	return p, nil
 }
 
@@ -228,7 +236,8 @@ func (r *Replica) join(p *Process, dice *dice) error {
 		Signer:            r.sim.signer(p),
 		RPCTimeout:        o.RPCTimeout,
 		SnapshotThreshold: o.SnapshotThreshold, SnapshotInterval: o.SnapshotInterval, SnapshotRetain: snapshotRetain,
-		Lead: lead, FeatureLevel: knows,
+		GrantKeys: p.GrantKeys,
+		Lead:      lead, FeatureLevel: knows,
 		HashInterval:     o.slow(time.Second),
 		HeartbeatTimeout: o.slow(300 * time.Millisecond), CommitTimeout: o.slow(50 * time.Millisecond),
 		DiskSlow: o.slow(2 * time.Second), DiskDead: o.slow(5 * time.Second), DutyInterval: o.slow(time.Second),

@@ -2,7 +2,9 @@ package testcluster
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -10,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
 	"github.com/conclave-secrets/conclave/storage/vfs"
@@ -37,6 +40,8 @@ type Seams struct {
 	Unsigned bool
 	// Recorder stands between the request path and the audit log.
 	Recorder func(core.Recorder) core.Recorder
+	// Peers changes what a node, or a thief, has for unsealing by peers.
+	Peers func(*peers.Node)
 	// Crash does to the log of a node without power what a disk that lies about its
 	// syncs does.
 	Crash func(*raftlog.Memory)
@@ -68,10 +73,11 @@ func (l ChangedBatches) Propose(ctx context.Context, b *fsm.Batch) (fsm.Result, 
 type Trail struct {
 	mu    sync.Mutex
 	kinds map[string][]audit.Type // by request; guarded by mu
+	asked map[string]int          // requests for the keys, by caller, address and outcome; guarded by mu
 	count int                     // guarded by mu
 }
 
-func newTrail() *Trail { return &Trail{kinds: map[string][]audit.Type{}} }
+func newTrail() *Trail { return &Trail{kinds: map[string][]audit.Type{}, asked: map[string]int{}} }
 
 // Append implements core.Recorder.
 func (t *Trail) Append(_ context.Context, e *audit.Entry) error {
@@ -79,6 +85,9 @@ func (t *Trail) Append(_ context.Context, e *audit.Entry) error {
 	defer t.mu.Unlock()
 	t.kinds[e.RequestID] = append(t.kinds[e.RequestID], e.Type)
 	t.count++
+	if e.Type != audit.TypeRequest && strings.HasPrefix(e.Path, "sys/peer-unseal/grant/") {
+		t.asked[fmt.Sprint(e.Auth.DisplayName, " ", e.Remote, " ", e.Outcome)]++
+	}
 	return nil
 }
 
@@ -97,4 +106,11 @@ func (t *Trail) Records() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.count
+}
+
+// KeyRequests is how many requests for the keys were recorded as "CALLER ADDRESS OUTCOME".
+func (t *Trail) KeyRequests(as string) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.asked[as]
 }

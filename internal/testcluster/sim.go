@@ -36,6 +36,8 @@ type Options struct {
 	Lead func(context.Context, *Process)
 	// Knows is the highest feature level that a node knows when it starts. Default: that of this version.
 	Knows func(node string) uint64
+	// Peers has nodes unseal one another once custodians have allowed it. Default: they do not even look.
+	Peers bool
 	// Seams are where faults are planted. Default: none.
 	Seams Seams
 	// Logger hears what all nodes log. Default: discard.

@@ -1,11 +1,15 @@
 package pairs
 
 import (
+	"context"
+	"crypto/ed25519"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testcluster"
@@ -19,9 +23,10 @@ type Mutant struct {
 	Name   string
 	Breaks string // the promise that it breaks
 
-	only   []string         // the operations that meet
-	change func(*fsm.Batch) // or nil
-	omit   string           // a step that is left out, or ""
+	only   []string          // the operations that meet
+	change func(*fsm.Batch)  // or nil
+	omit   string            // a step that is left out, or ""
+	peers  func(*peers.Node) // or nil
 }
 
 // The steps that mutants leave out.
@@ -49,7 +54,39 @@ func Mutants() []Mutant {
 		{Name: "a removal in word alone", Breaks: "a removed node is no member", only: []string{"member removed", "new data key"}, omit: stepRemove},
 		{Name: "a last node that stays as it is", Breaks: "the feature level rises with the last node", only: []string{"last node upgraded", "new data key"}, omit: stepUpgrade},
 		{Name: "a survivor that waits for the others", Breaks: "one node can go on alone", only: []string{"one node goes on alone", "new data key"}, omit: stepAlone},
+		{Name: "peers that take everybody for a member", Breaks: "a removed node gets no keys", only: thieves, peers: func(n *peers.Node) { n.Cluster = allBelong{allAtHome{n.Cluster}} }},
+		{Name: "peers that do not look for the original", Breaks: "a copy gets no keys", only: thieves, peers: func(n *peers.Node) { n.Cluster = allAtHome{n.Cluster} }},
+		{Name: "tickets that are never replaced", Breaks: "a copy gets no keys", only: thieves, peers: func(n *peers.Node) { n.Rand = sameDraw{ed25519.SeedSize, n.Rand} }},
+		{Name: "one key for all sessions", Breaks: "a recorded grant opens nothing", only: thieves, peers: func(n *peers.Node) { n.Rand = sameDraw{sessionSeed, n.Rand} }},
+		{Name: "tickets that are not written down", Breaks: "peers unseal a node that was restarted", only: []string{"peers unseal a node", "new data key"}, peers: func(n *peers.Node) { n.Disk = &testcluster.Wallet{} }},
 	}
+}
+
+var thieves = []string{"thieves ask for the keys", "new data key"}
+
+type allBelong struct{ peers.Cluster }
+
+func (allBelong) Belongs(string) bool { return true }
+
+type allAtHome struct{ peers.Cluster }
+
+func (allAtHome) SealedAtHome(context.Context, string) error { return nil }
+
+// sessionSeed is how many random bytes the key of a session takes.
+const sessionSeed = 64
+
+// sameDraw gives zeros to whoever draws so many bytes.
+type sameDraw struct {
+	size int
+	io.Reader
+}
+
+func (d sameDraw) Read(p []byte) (int, error) {
+	if len(p) != d.size {
+		return d.Reader.Read(p)
+	}
+	clear(p)
+	return len(p), nil
 }
 
 // without drops the operations of a kind in a space.
@@ -94,7 +131,7 @@ func RunMutant(in bubble.Runner, name string, seed uint64) (found []string, know
 		return nil, false, nil
 	}
 	m := Mutants()[i]
-	o := Options{Seed: seed, Only: m.only, omit: m.omit}
+	o := Options{Seed: seed, Only: m.only, omit: m.omit, peers: m.peers}
 	if m.change != nil {
 		o.seams.Ledger = func(_ *testcluster.Process, l core.Ledger) core.Ledger {
 			return testcluster.ChangedBatches{Ledger: l, Change: m.change}

@@ -26,6 +26,7 @@ type operation struct {
 	name     string
 	do       func(*world) error
 	upgrades bool // one node runs the release before this one until then
+	peers    bool // nodes can unseal one another
 }
 
 // operations are what pairs are drawn from.
@@ -44,6 +45,8 @@ var operations = []operation{
 	{name: "member removed", do: removeMember},
 	{name: "last node upgraded", do: upgrade, upgrades: true},
 	{name: "one node goes on alone", do: goOnAlone},
+	{name: "peers unseal a node", do: withPeers(openedByPeers), peers: true},
+	{name: "thieves ask for the keys", do: withPeers(thievesAsk), peers: true},
 }
 
 // Names lists the operations.
@@ -305,7 +308,13 @@ func removeMember(w *world) error {
 		return err
 	}
 	<-time.After(time.Duration(w.draw(1000)) * time.Millisecond)
-	err = w.byLeader(func(ctx context.Context, leader *cluster.Node) error {
+	defer r.Kill(testcluster.Killed)
+	return w.remove(r)
+}
+
+// remove has the leader take a member out.
+func (w *world) remove(r *testcluster.Replica) error {
+	err := w.byLeader(func(ctx context.Context, leader *cluster.Node) error {
 		if w.options.omit == stepRemove {
 			return nil
 		}
@@ -314,7 +323,6 @@ func removeMember(w *world) error {
 		}
 		return nil
 	})
-	r.Kill(testcluster.Killed)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.removed = append(w.removed, r.ID)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testcluster"
 	"github.com/conclave-secrets/conclave/jepsen/bubble"
@@ -22,7 +23,8 @@ type Options struct {
 	Logger *slog.Logger `json:"-"` // hears what all nodes log; default: discard
 
 	seams testcluster.Seams
-	omit  string // a step that operations leave out, for mutants
+	omit  string            // a step that operations leave out, for mutants
+	peers func(*peers.Node) // changes what nodes have for unsealing by peers, for mutants
 }
 
 // A Result is what a run came to.
@@ -63,7 +65,7 @@ func Run(in bubble.Runner, o Options) (*Result, error) {
 func simulate(o Options, dice *rand.Rand, a, b operation) *Result {
 	began := time.Now()
 	r := &Result{Pair: [2]string{a.name, b.name}}
-	w, err := newWorld(o, dice, a.upgrades || b.upgrades)
+	w, err := newWorld(o, dice, a.upgrades || b.upgrades, a.peers || b.peers)
 	if err != nil {
 		r.Found = append(r.Found, err.Error())
 		return r

@@ -36,21 +36,23 @@ type world struct {
 	snapshot  []byte
 	doomed    []credential // to be ended while the operations run
 
-	restarting chan struct{} // has room for the one who restarts a node. A mutex would stop the virtual time
+	restarting chan struct{}                       // has room for the one who restarts a node. A mutex would stop the virtual time
+	withheld   atomic.Pointer[testcluster.Replica] // the node to which nobody gives shares; nil: none
 
 	mu       sync.Mutex
-	dice     *rand.Rand       // guarded by mu
-	found    []string         // guarded by mu
-	shares   []string         // guarded by mu; the newest that custodians hold
-	offered  []string         // guarded by mu; made by a rekey whose end nobody has heard of yet
-	verified uint32           // guarded by mu; their generation, if they were made by a rekey
-	root     redact.Bytes     // guarded by mu; made by a ceremony
-	anew     uint32           // guarded by mu; all values were said to have this data key or a newer one
-	without  bool             // guarded by mu; the database mount was disabled
-	values   map[string]acked // guarded by mu; by path
-	wentBack uint64           // guarded by mu; the index from which on a snapshot's contents applied; 0: never
-	ended    []credential     // guarded by mu
-	removed  []string         // guarded by mu; nodes that are no members any more
+	dice     *rand.Rand        // guarded by mu
+	found    []string          // guarded by mu
+	shares   []string          // guarded by mu; the newest that custodians hold
+	offered  []string          // guarded by mu; made by a rekey whose end nobody has heard of yet
+	verified uint32            // guarded by mu; their generation, if they were made by a rekey
+	root     redact.Bytes      // guarded by mu; made by a ceremony
+	anew     uint32            // guarded by mu; all values were said to have this data key or a newer one
+	without  bool              // guarded by mu; the database mount was disabled
+	values   map[string]acked  // guarded by mu; by path
+	wentBack uint64            // guarded by mu; the index from which on a snapshot's contents applied; 0: never
+	ended    []credential      // guarded by mu
+	removed  []string          // guarded by mu; nodes that are no members any more
+	grants   map[string][]byte // guarded by mu; the last answer that each node got to a request for the keys
 }
 
 // acked is a value with the index at which it was acknowledged.
@@ -81,12 +83,14 @@ func (w *world) draw(n int) int {
 }
 
 // newWorld starts a cluster with something in it. With upgrade one of its nodes runs the release before this one.
-func newWorld(o Options, dice *rand.Rand, upgrade bool) (*world, error) {
-	w := &world{options: o, dice: dice, databases: newDatabases(o.omit), values: map[string]acked{}, restarting: make(chan struct{}, 1)}
+// With peers its nodes can unseal one another.
+func newWorld(o Options, dice *rand.Rand, upgrade, peers bool) (*world, error) {
+	w := &world{options: o, dice: dice, databases: newDatabases(o.omit), values: map[string]acked{}, grants: map[string][]byte{}, restarting: make(chan struct{}, 1)}
 	w.upgraded.Store(!upgrade)
 	w.open, w.shut = context.WithCancel(context.Background())
+	o.seams.Peers = w.watchPeers
 	var err error
-	w.sim, err = testcluster.New(testcluster.Options{Seed: o.Seed, Mount: w.mount, Lead: w.lead, Logger: o.Logger, Seams: o.seams,
+	w.sim, err = testcluster.New(testcluster.Options{Seed: o.Seed, Mount: w.mount, Lead: w.lead, Logger: o.Logger, Seams: o.seams, Peers: peers,
 		Knows: func(node string) uint64 {
 			if node == last && !w.upgraded.Load() {
 				return beforeUpgrade
@@ -165,7 +169,7 @@ func (w *world) followSeal(place int) {
 			both := [][]string{w.shares, w.offered}
 			w.mu.Unlock()
 			for _, shares := range both {
-				if len(shares) > 0 && p.Gate.Sealed() {
+				if len(shares) > 0 && p.Gate.Sealed() && w.withheld.Load() != r {
 					trying, cancel := context.WithTimeout(w.open, time.Second)
 					_ = r.UnsealWith(trying, shares) // it tries again in a second
 					cancel()
