@@ -1,8 +1,8 @@
 package cluster
 
 // A node that was removed hears so from the others: they refuse its calls with that reason,
-// and certificates prove that it is they who say it. When most of them do, it is true: a new
-// member is known to most before it is told that it is one. A removed node must not go on
+// and certificates prove that it is they who say it. When most voters do, it is true: a new
+// member is known to most voters before it is told that it is one. A removed node must not go on
 // answering under tokens that may be revoked by now, so it gives up its keys.
 //
 // Members of earlier releases say nothing and hang up. Where there are such, or most members are

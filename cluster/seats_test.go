@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -213,6 +214,52 @@ func TestGenerationIsReplaced(t *testing.T) {
 			}
 			settled(t, c, "in the end", "a2 b2 c2")
 			propose(t, c.Leader().Node, put("k", "1"))
+		})
+	}
+}
+
+// A refusing transport has some members answer each question for their status with an error.
+type refusing struct {
+	cluster.Transport
+	answers *sync.Map // id to error
+}
+
+func (r refusing) Status(ctx context.Context, to cluster.Peer) (cluster.Status, error) {
+	if err, ok := r.answers.Load(to.ID); ok {
+		return cluster.Status{}, err.(error)
+	}
+	return r.Transport.Status(ctx, to)
+}
+
+// However many readers there are, only the others can tell a node that it was removed or is a copy.
+func TestReadersDismissNobody(t *testing.T) {
+	for _, refusal := range []error{cluster.ErrRemoved, cluster.ErrTwin} {
+		synctest.Test(t, func(t *testing.T) {
+			var answers sync.Map
+			c := clustertest.New(t, 9, 3, func(cfg *cluster.Config) {
+				if cfg.ID == "reader-0" {
+					cfg.Transport = refusing{cfg.Transport, &answers}
+				}
+			})
+			defer c.Close()
+			readers := takeIn(t, c, "reader-0", "reader-1", "reader-2", "reader-3", "reader-4", "reader-5")
+			ended := func() bool {
+				<-time.After(15 * time.Second)
+				return readers[0].Node.Dismissed() || readers[0].Fatal() != nil
+			}
+			for _, r := range append(readers[1:], c.Replicas[0]) {
+				answers.Store(r.ID, refusal)
+			}
+			if ended() {
+				t.Errorf("five readers and a voter say %q, and the node believes it", refusal)
+			}
+			for _, r := range readers[1:] {
+				c.Kill(r)
+				answers.Delete(r.ID)
+			}
+			if answers.Store("n1", refusal); !ended() {
+				t.Errorf("two of three voters say %q, and the node goes on", refusal)
+			}
 		})
 	}
 }

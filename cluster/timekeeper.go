@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -116,46 +115,6 @@ func wallsOf(answers []Status) (walls []fsm.LogTime) {
 func median(times []fsm.LogTime) fsm.LogTime {
 	slices.Sort(times)
 	return times[(len(times)-1)/2]
-}
-
-// askMembers asks the other members how they are, and returns what came within d. Most of them
-// may say instead that this node is a copy of another, and then it halts, or that it is no
-// member any more (dismissed.go).
-func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
-	ctx, cancel := context.WithTimeout(ctx, d)
-	defer cancel()
-	var (
-		mu      sync.Mutex
-		answers []Status
-		twins   []error
-		gone    int
-		asked   sync.WaitGroup
-	)
-	peers := n.peers()
-	for _, p := range peers {
-		asked.Go(func() {
-			s, err := n.cfg.Transport.Status(ctx, p)
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case errors.Is(err, ErrTwin):
-				twins = append(twins, err)
-			case errors.Is(err, ErrRemoved):
-				gone++
-			case err == nil: // who is away has nothing to say
-				n.names.Store(s.ID, s.Name)
-				answers = append(answers, s)
-			}
-		})
-	}
-	asked.Wait()
-	if len(twins) > len(peers)/2 {
-		n.halt(twins[0])
-	}
-	if gone > len(peers)/2 {
-		n.leave()
-	}
-	return answers
 }
 
 const (

@@ -44,7 +44,7 @@ type AuditConfig struct {
 }
 
 func (c *AuditConfig) defaults(dataDir string) {
-	def(&c.File, filepath.Join(dataDir, "audit", "audit.log"))
+	def(&c.File, filepath.Join(dataDir, auditDir, "audit.log"))
 	def(&c.Strictness, strictRequired)
 	def(&c.Deadline, 5*time.Second)
 }

@@ -25,6 +25,7 @@ const (
 	stateDir     = "state"
 	raftDir      = "raft"
 	snapshotDir  = "snapshots"
+	auditDir     = "audit"
 )
 
 // identityFormat1 numbers the form of the identity file, and with it the

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
@@ -57,14 +60,14 @@ func (n *Node) closeMember(m *member) error {
 	}
 	err := m.close()
 	if m.gone.Load() {
-		err = errors.Join(err, forgetMembership(n.cfg.DataDir))
+		err = errors.Join(err, forgetMembership(n.cfg.DataDir, m.id.NodeID))
 	}
 	return err
 }
 
-// forgetMembership makes a data directory that of a node without a cluster. The audit log stays. The new identity comes first: a
-// node that dies in between wipes the rest before it joins.
-func forgetMembership(dir string) error {
+// forgetMembership makes a data directory that of a node without a cluster. The audit log stays, in a directory
+// with the former id. The new identity comes first: a node that dies in between wipes the rest before it joins.
+func forgetMembership(dir, former string) error {
 	id, err := drawIdentity()
 	if err == nil {
 		err = id.save(dir)
@@ -72,7 +75,10 @@ func forgetMembership(dir string) error {
 	if err == nil {
 		err = wipe(dir)
 	}
-	if err != nil {
+	if err == nil {
+		err = os.Rename(filepath.Join(dir, auditDir), filepath.Join(dir, auditDir+"-"+former))
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the audit log may lie elsewhere
 		return fmt.Errorf("emptying the data directory of a reader that has left: %w", err)
 	}
 	return nil

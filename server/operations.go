@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -271,11 +272,9 @@ func (n *Node) Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1
 	if err != nil {
 		return nil, err
 	}
+	unwanted := m.checkReader(ctx, r)
 	answer, err := m.rooms.Admission.Admit(ctx, r, func() error {
-		if err := m.checkRelease(r); err != nil {
-			return err
-		}
-		return checkNewcomer(r, m.node.Members())
+		return cmp.Or(unwanted, m.checkRelease(r), checkNewcomer(r, m.node.Members()))
 	})
 	if err != nil {
 		return nil, err
@@ -288,14 +287,25 @@ func (n *Node) Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1
 	return answer, nil
 }
 
-// checkRelease refuses a node that cannot read what the members write, and one that members would take for something else.
+// checkRelease refuses a node that cannot read what the members write.
 func (m *member) checkRelease(r *conclavev1.JoinRequest) error {
-	if cluster.IsReader(r.NodeId) && m.machine.FeatureLevel() < fsm.LevelReaders {
-		return refuse(conclavev1.Reason_REASON_CONFLICT, "a member runs an earlier release, which would give a reader a vote", "upgrade all nodes first")
-	}
 	var later *fsm.LevelError
 	if errors.As(m.machine.CheckLevel(max(r.FeatureLevel, fsm.LevelFirst)), &later) {
 		return refuse(conclavev1.Reason_REASON_CONFLICT, later.Error(), "install that version on the new node, and start it again with the same token")
+	}
+	return nil
+}
+
+// checkReader refuses a reader while a member would give it a vote. It asks the members, because the feature level of a new cluster
+// takes a moment to rise.
+func (m *member) checkReader(ctx context.Context, r *conclavev1.JoinRequest) error {
+	if !cluster.IsReader(r.NodeId) || m.machine.FeatureLevel() >= fsm.LevelReaders {
+		return nil
+	}
+	for _, s := range m.statuses(ctx, m.node.Members()) {
+		if s != nil && s.Knows() < fsm.LevelReaders {
+			return refuse(conclavev1.Reason_REASON_CONFLICT, fmt.Sprintf("member %s runs an earlier release, which would give a reader a vote", s.ID), "upgrade all nodes first")
+		}
 	}
 	return nil
 }
