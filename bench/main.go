@@ -7,6 +7,7 @@
 //	go run ./bench -only put,get -for 5s
 //	go run ./bench -only leases,storm,burst
 //	go run ./bench -only backup -secrets 200000
+//	go run ./bench -only restart -secrets 200000
 //	go run ./bench -only match           which of 10,000 values the cluster keeps
 //	go run ./bench -only join            as root: the nodes have a network of their own
 //	go run ./bench -against BINARY       processor time of a put and a get, here and there
@@ -95,7 +96,7 @@ func main() {
 
 func parse() settings {
 	var s settings
-	only := flag.String("only", "echo,memory,put,again,get,kill,start,watch,http,login", "which parts to run; there are leases, storm, burst, backup, match, scan and join, too")
+	only := flag.String("only", "echo,memory,put,again,get,kill,start,watch,http,login", "which parts to run; there are leases, storm, burst, backup, match, scan, restart and join, too")
 	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs")
 	flag.IntVar(&s.secrets, "secrets", 100_000, "secrets for start-up and snapshot time")
 	flag.IntVar(&s.kills, "kills", 20, "leader kills")
@@ -225,6 +226,11 @@ func run(ctx context.Context, s settings) (err error) {
 	if s.wants("scan") {
 		if err := scans(ctx, s, r); err != nil {
 			return fmt.Errorf("scan: %w", err)
+		}
+	}
+	if s.wants("restart") {
+		if err := restarts(ctx, s, r); err != nil {
+			return fmt.Errorf("restart: %w", err)
 		}
 	}
 	if s.wants("join") {

@@ -42,6 +42,7 @@ func (f *realFlags) flags(c *cobra.Command, length time.Duration) {
 	s.DurationVar(&f.options.Pause, "pause", 25*time.Millisecond, "the longest pause between two requests of a client; with longer ones a run leaves the machine time for other work")
 	s.Uint64Var(&f.options.Seed, "seed", 1, "what goes wrong when")
 	s.StringSliceVar(&f.options.Faults, "faults", nil, "what goes wrong (default: all): "+strings.Join(real.FaultNames(), ", "))
+	s.BoolVar(&f.options.Unattended, "unattended", false, "have nodes unseal one another, and every second one open itself by a key file")
 	s.BoolVar(&f.options.PlainDisks, "plain-disks", false, "put the nodes on the machine's own disks, and leave out what goes wrong with disks")
 	s.BoolVar(&f.race, "race", false, "build the binary with the race detector (slow; needs a C compiler)")
 	s.StringVar(&f.options.Binary, "binary", "", "conclave binary to run (default: built from this source, with clocks that can be moved)")
@@ -190,6 +191,9 @@ func (f *realFlags) one(ctx context.Context, i int, dir string) (*report.Summary
 // of them is another matter.
 func (f *realFlags) again(o real.Options) string {
 	line := fmt.Sprintf("go run ./jepsen run --seed %d --for %v --nodes %d --clients %d", o.Seed, o.For, o.Nodes, o.Clients)
+	if o.Unattended {
+		line += " --unattended"
+	}
 	if o.PlainDisks {
 		line += " --plain-disks"
 	}

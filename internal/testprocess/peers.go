@@ -51,3 +51,19 @@ func (n *Node) Leave(ctx context.Context) error {
 		return fmt.Errorf("%s has left, and goes on: %w%s", n.Name, context.Cause(ctx), n.logTail())
 	}
 }
+
+// AwaitRead returns when the node has answered a linearizable read of a secret.
+func (n *Node) AwaitRead(ctx context.Context, path string) error {
+	return n.with(ctx, "reading at", func(c *client.Client) error {
+		_, err := c.Secrets.Get(ctx, path, client.GetOptions{})
+		return err
+	})
+}
+
+// Lead returns when the node was made the leader.
+func (n *Node) Lead(ctx context.Context) error {
+	return n.with(ctx, "handing leadership to", func(c *client.Client) error {
+		_, err := c.Operator.TransferLeadership(ctx, n.Name)
+		return err
+	})
+}

@@ -13,15 +13,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 )
 
-// serves waits until a node reads what was written last, without giving it a share.
-func serves(t *testing.T, c *testprocess.Cluster, n *testprocess.Node) {
-	t.Helper()
-	eventually(t, n.Name+" serves", func(ctx context.Context) error {
-		_, err := clientOf(t, c, n).Secrets.Get(ctx, "kept", client.GetOptions{})
-		return err
-	})
-}
-
 // logs waits until the log of a node has these words.
 func logs(t *testing.T, n *testprocess.Node, words string) {
 	t.Helper()
@@ -69,9 +60,9 @@ func TestPeersUnseal(t *testing.T) {
 	do(t, err)
 	for _, n := range c.Nodes {
 		do(t, n.Terminate(), n.Start())
-		serves(t, c, n)
+		do(t, n.AwaitRead(within(t, patience), "kept"))
 		do(t, n.Kill(), n.Start())
-		serves(t, c, n)
+		do(t, n.AwaitRead(within(t, patience), "kept"))
 	}
 	if _, err := os.Stat(filepath.Join(c.Nodes[1].DataDir, "unseal.json")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a node that only its peers unseal has a copy of the root key: %v", err)
@@ -124,7 +115,7 @@ func launch(t *testing.T, c *testprocess.Cluster, args ...[]string) (nodes []*te
 		nodes = append(nodes, n)
 	}
 	for _, n := range nodes {
-		serves(t, c, n)
+		do(t, n.AwaitRead(within(t, patience), "kept"))
 	}
 	return nodes
 }
@@ -153,8 +144,8 @@ func TestReadersJoinAndLeave(t *testing.T) {
 	}
 	logs(t, readers[2], "it joins as a new reader")
 	do(t, readers[2].Start())
-	serves(t, c, readers[0])
-	serves(t, c, readers[2])
+	do(t, readers[0].AwaitRead(within(t, patience), "kept"))
+	do(t, readers[2].AwaitRead(within(t, patience), "kept"))
 	members(t, c, first, 5, 3)
 }
 
@@ -178,6 +169,6 @@ func TestMachinesAreReplaced(t *testing.T) {
 	do(t, <-left, <-left, <-left)
 	members(t, c, next[0], 3, 3)
 	for _, n := range next {
-		serves(t, c, n)
+		do(t, n.AwaitRead(within(t, patience), "kept"))
 	}
 }

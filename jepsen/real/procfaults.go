@@ -65,6 +65,7 @@ func (b *blow) revive(nodes ...int) error {
 			return err
 		}
 	}
+	b.awaitOpened(nodes...)
 	b.unseal(nodes...)
 	return nil
 }
@@ -97,6 +98,7 @@ func (b *blow) crashLoop() error {
 		}
 		b.holdFor(30*time.Millisecond, 700*time.Millisecond)
 	}
+	b.awaitOpened(node)
 	b.unseal(node)
 	return nil
 }
@@ -170,13 +172,18 @@ func (b *blow) seal(node int) error {
 	b.nodes = []int{node}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.ctx), 10*time.Second)
 	defer cancel()
-	if err := b.run.askers[node].Operator.Seal(ctx); err != nil {
-		b.run.note("sealing a node failed: %v", err)
+	failed := b.run.askers[node].Operator.Seal(ctx)
+	if failed != nil {
+		b.run.note("sealing a node failed: %v", failed)
 	}
+	opened := b.run.openings(node)
 	if s, err := b.run.statusOf(ctx, node); err == nil && s.Sealed {
 		b.prove("nodes sealed", 1)
 	}
 	b.hold()
+	if failed == nil && b.run.openings(node) != opened {
+		b.run.report("node %d was sealed on purpose, and was unsealed without shares", node)
+	}
 	b.unseal(node)
 	return nil
 }

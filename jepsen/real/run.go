@@ -32,6 +32,8 @@ type Options struct {
 	Faults  []string      // names, see FaultNames; nil: all that are possible
 	// PlainDisks puts the nodes on the machine's own disks, without the faults of disks.
 	PlainDisks bool
+	// Unattended has nodes unseal one another, and every second node open itself by a key file. Shares come only where that fails.
+	Unattended bool
 	// Earlier is the binary of an earlier release: the nodes begin with it and are upgraded
 	// on the way. Without Faults, only those are made that it promises to stand.
 	Earlier  string
@@ -133,19 +135,20 @@ func begin(ctx context.Context, o Options) (r *run, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("running real processes: %w", err)
 	}
-	if err := errors.Join(r.mountDisks(), r.startDatabase()); err != nil {
+	if err := errors.Join(r.mountDisks(), r.startDatabase(), r.writeUnsealKey()); err != nil {
 		return nil, errors.Join(fmt.Errorf("running real processes: %w", err), r.close())
 	}
 	starting, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	r.cluster, err = testprocess.Start(starting, testprocess.Options{
 		Binary: cmp.Or(o.Earlier, o.Binary), Dir: o.Dir, Nodes: o.Nodes,
-		Args:    []string{"--raft-snapshot-threshold", strconv.Itoa(snapshotEvery), "--raft-snapshot-interval", "500ms"},
-		DataDir: r.dataDir,
-		Host:    func(node int) string { return r.fabric.Hosts[node].Address.String() },
-		Spawn:   r.spawn,
-		Env:     func(node int) []string { return []string{clockVariable + "=" + r.clockFile(node)} },
-		Dial:    r.dialFrom(r.operatorHost()),
+		Args:     []string{"--raft-snapshot-threshold", strconv.Itoa(snapshotEvery), "--raft-snapshot-interval", "500ms"},
+		NodeArgs: r.unsealArgs,
+		DataDir:  r.dataDir,
+		Host:     func(node int) string { return r.fabric.Hosts[node].Address.String() },
+		Spawn:    r.spawn,
+		Env:      func(node int) []string { return []string{clockVariable + "=" + r.clockFile(node)} },
+		Dial:     r.dialFrom(r.operatorHost()),
 	})
 	if err == nil {
 		err = r.prepare(starting)
@@ -227,6 +230,7 @@ func (r *run) leave(ctx context.Context) {
 	}
 	r.checkFiles(ctx)
 	r.checkCoverage(ctx)
+	r.checkGrants(ctx)
 }
 
 func (r *run) logs() (paths []string) {

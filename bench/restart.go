@@ -1,0 +1,167 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testprocess"
+)
+
+// restarts measures restarts for which nobody types a share. It has a cluster of its own.
+func restarts(ctx context.Context, s settings, r *report) (err error) {
+	dir := filepath.Join(s.dir, "restart")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	c, err := testprocess.Start(ctx, s.options(dir))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Stop()) }()
+	if err := errors.Join(c.AllowPeerUnseal(ctx, client.PeerUnsealTerms{}), fill(ctx, c, rolledKeys)); err != nil {
+		return err
+	}
+	if err := rollUnderLoad(ctx, c, r); err != nil {
+		return err
+	}
+	if err := fill(ctx, c, s.secrets); err != nil {
+		return err
+	}
+	if err := c.Nodes[1].Kill(); err != nil {
+		return err
+	}
+	took, err := untilServing(ctx, c.Nodes[1])
+	if err != nil {
+		return err
+	}
+	r.add("a killed node serves again", took.Seconds(), "s", fmt.Sprintf("%d secrets, unsealed by a peer", s.secrets)).atMost(10)
+	return powerCut(ctx, s, c, r)
+}
+
+// untilServing starts nodes, and tells how long it takes until each has answered a linearizable read.
+func untilServing(ctx context.Context, nodes ...*testprocess.Node) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	began := time.Now()
+	for _, n := range nodes {
+		if err := n.Start(); err != nil {
+			return 0, err
+		}
+	}
+	for _, n := range nodes {
+		if err := n.AwaitRead(ctx, path(0)); err != nil {
+			return 0, err
+		}
+	}
+	return time.Since(began), nil
+}
+
+const (
+	rolledKeys = 1000
+	rollRounds = 3
+	rollRate   = 400 // requests a second, a quarter of them writes
+	// handOver is for how long after a leader is told to stop requests count as hit by that.
+	handOver = 500 * time.Millisecond
+)
+
+// rollUnderLoad restarts one node after the other, each while it leads, and clients go on asking.
+func rollUnderLoad(ctx context.Context, c *testprocess.Cluster, r *report) (err error) {
+	const clients = 64
+	p, err := connect(c, len(c.Nodes))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, p.close()) }()
+	var (
+		stopped atomic.Int64 // when a leader was last told to stop, in nanoseconds since 1970
+		mu      sync.Mutex
+		hit     outcome
+		all     outcome
+		loading sync.WaitGroup
+	)
+	working, stop := context.WithCancel(ctx)
+	loading.Go(func() {
+		all = loop(working, clients, rollRate, time.Hour, func(ctx context.Context, w, n int) (err error) {
+			began, key := time.Now(), (w*31+n)%rolledKeys
+			if (w+n)%4 == 0 {
+				err = put(ctx, p[w%len(p)], key)
+			} else {
+				_, err = p[w%len(p)].Secrets.Get(ctx, path(key), client.GetOptions{})
+			}
+			if began.Sub(time.Unix(0, stopped.Load())) < handOver {
+				mu.Lock()
+				defer mu.Unlock()
+				hit.each = append(hit.each, time.Since(began))
+			}
+			return err
+		})
+	})
+	slowest, err := roll(ctx, c, func() { stopped.Store(time.Now().UnixNano()) })
+	stop()
+	loading.Wait()
+	if err != nil {
+		return err
+	}
+	slices.Sort(hit.each)
+	times := fmt.Sprintf("%d restarts of the leader", rollRounds*len(c.Nodes))
+	r.add("rolling restart, failed requests", float64(all.failed), "", fmt.Sprintf("%s, %d requests; %s", times, all.done, all.detail())).atMost(0)
+	r.add("p99 during a hand-over", ms(hit.percentile(.99)), "ms", fmt.Sprintf("%d requests within %v after SIGTERM; %s", len(hit.each), handOver, hit.detail())).atMost(200)
+	r.add("a restarted node serves, max", slowest.Seconds(), "s", times+", unsealed by a peer").atMost(3)
+	return nil
+}
+
+// roll has each node lead and restarts it, some times over. It returns the longest time that one took to serve again.
+func roll(ctx context.Context, c *testprocess.Cluster, stopping func()) (slowest time.Duration, err error) {
+	for range rollRounds {
+		for _, n := range c.Nodes {
+			if err := errors.Join(n.Lead(ctx), pause(ctx, time.Second)); err != nil {
+				return 0, err
+			}
+			stopping()
+			if err := n.Terminate(); err != nil {
+				return 0, err
+			}
+			took, err := untilServing(ctx, n)
+			if err = errors.Join(err, pause(ctx, time.Second)); err != nil {
+				return 0, err
+			}
+			slowest = max(slowest, took)
+		}
+	}
+	return slowest, nil
+}
+
+// powerCut gives all nodes a key file, and then kills all at once.
+func powerCut(ctx context.Context, s settings, c *testprocess.Cluster, r *report) error {
+	file, key := filepath.Join(s.dir, "unseal.key"), make([]byte, 32)
+	rand.Read(key) // never fails
+	if err := os.WriteFile(file, key, 0o600); err != nil {
+		return err
+	}
+	for _, n := range c.Nodes {
+		n.Args = []string{"--unseal-key-file", file}
+		if err := n.Terminate(); err != nil {
+			return err
+		}
+		if _, err := untilServing(ctx, n); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(pause(ctx, 3*time.Second), c.Stop()); err != nil { // the last node makes its copy meanwhile
+		return err
+	}
+	took, err := untilServing(ctx, c.Nodes...)
+	if err == nil {
+		r.add("all serve after all were killed", took.Seconds(), "s", fmt.Sprintf("%d secrets, a key file", s.secrets)).atMost(15)
+	}
+	return err
+}

@@ -1,0 +1,99 @@
+package real
+
+import (
+	"context"
+	"crypto/rand"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testprocess"
+)
+
+// What nodes log when they were unsealed without shares.
+const (
+	saysByPeer   = "a peer has unsealed this node"
+	saysByItself = "this node has opened itself"
+)
+
+func (r *run) unsealKey() string { return filepath.Join(r.options.Dir, "unseal.key") }
+
+func (r *run) writeUnsealKey() error {
+	if !r.options.Unattended {
+		return nil
+	}
+	key := make([]byte, 32)
+	rand.Read(key) // never fails
+	return os.WriteFile(r.unsealKey(), key, 0o600)
+}
+
+// unsealArgs gives node2 and node4 the key file.
+func (r *run) unsealArgs(n *testprocess.Node) []string {
+	if r.options.Unattended && (n.Name == "node2" || n.Name == "node4") {
+		return []string{"--unseal-key-file", r.unsealKey()}
+	}
+	return nil
+}
+
+func (r *run) allowPeers(ctx context.Context) error {
+	if !r.options.Unattended {
+		return nil
+	}
+	return r.cluster.AllowPeerUnseal(ctx, client.PeerUnsealTerms{NewNodes: true})
+}
+
+// awaitOpened gives nodes that were started a while to be unsealed without shares. Another fault may keep them from it.
+func (b *blow) awaitOpened(nodes ...int) {
+	if !b.run.options.Unattended {
+		return
+	}
+	ctx, cancel := context.WithTimeout(b.ctx, 5*time.Second)
+	defer cancel()
+	for _, node := range nodes {
+		for ctx.Err() == nil {
+			if s, err := b.run.statusOf(ctx, node); err == nil && !s.Sealed {
+				break
+			}
+			pause(ctx, 50*time.Millisecond)
+		}
+	}
+}
+
+// said is how often the log of a node has these words.
+func (r *run) said(node int, words string) int {
+	text, err := os.ReadFile(r.node(node).LogFile)
+	if err != nil {
+		r.report("reading the log of node %d: %v", node, err)
+	}
+	return strings.Count(string(text), words)
+}
+
+// openings is how often a node was unsealed without shares.
+func (r *run) openings(node int) int { return r.said(node, saysByPeer) + r.said(node, saysByItself) }
+
+// checkGrants demands a record in the audit logs for each time that a peer has unsealed a node.
+func (r *run) checkGrants(ctx context.Context) {
+	if !r.options.Unattended {
+		return
+	}
+	byPeers, byThemselves, recorded := 0, 0, 0
+	for node := range r.options.Nodes {
+		byPeers += r.said(node, saysByPeer)
+		byThemselves += r.said(node, saysByItself)
+	}
+	for _, dir := range r.allFiles() {
+		files, _ := audit.Files(audit.Disk, filepath.Join(dir, "audit", "audit.log")) // checkCoverage reports what cannot be read
+		for rec, err := range audit.Query(ctx, audit.Disk, files, audit.Filter{}) {
+			if err == nil && rec.Type != audit.TypeRequest && rec.Outcome == audit.OutcomeOK && strings.HasPrefix(rec.Path, "sys/peer-unseal/grant/") {
+				recorded++
+			}
+		}
+	}
+	r.note("peers have unsealed nodes %d times, and nodes have opened themselves %d times", byPeers, byThemselves)
+	if recorded < byPeers {
+		r.report("peers have unsealed nodes %d times, and the audit logs have %d grants", byPeers, recorded)
+	}
+}
