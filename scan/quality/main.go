@@ -9,6 +9,9 @@
 //	git clone https://github.com/Samsung/CredSweeper
 //	go run ./scan/quality --set credsweeper CredSweeper
 //
+//	git clone https://github.com/secretlint/secretlint
+//	go run ./scan/quality --set secretlint secretlint
+//
 // The set creddata-small is the part of CredData with the repositories that have at least 10 secrets and at most 100
 // labels. With --against betterleaks it runs that program on the same files, and prints both. It asks nobody whether a
 // secret is valid, and prints none.
@@ -42,7 +45,7 @@ func main() {
 func run(ctx context.Context, args []string, out, errs io.Writer) error {
 	f := flag.NewFlagSet("quality", flag.ContinueOnError)
 	f.SetOutput(errs)
-	name := f.String("set", "", "`NAME` of the set: fake-leaks, creddata, creddata-small or credsweeper")
+	name := f.String("set", "", "`NAME` of the set: fake-leaks, creddata, creddata-small, credsweeper or secretlint")
 	against := f.String("against", "", "measure this `PROGRAM`, too: a path to betterleaks, or its name")
 	list := f.Bool("list", false, "list the places where a program is wrong")
 	if err := f.Parse(args); err != nil {

@@ -21,6 +21,7 @@ var sets = map[string]func(dir string) (labels []label, root string, err error){
 	"creddata":       credData(func(secrets, labels int) bool { return true }),
 	"creddata-small": credData(func(secrets, labels int) bool { return secrets >= 10 && labels <= 100 }),
 	"credsweeper":    credSweeper,
+	"secretlint":     secretlint,
 }
 
 // fakeLeaks reads github.com/leaktk/fake-leaks: a file below a folder "valid" has a secret, and one below "invalid"
