@@ -69,9 +69,12 @@ func (r *Reader) read(file io.Reader, at scan.Place, depth int) error {
 		r.Out.Skip(at.Path, "its content lies in large file storage, and here is a pointer to it")
 		return nil
 	}
+	if mayHaveKey(head) {
+		return r.keyFile(buffered, at)
+	}
 	switch encodingOf(head) {
 	case binary:
-		r.Out.Skip(at.Path, "it is no text")
+		r.Out.Skip(at.Path, noText)
 		return nil
 	case utf16le:
 		return r.text(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewDecoder().Reader(buffered), at)
@@ -79,6 +82,23 @@ func (r *Reader) read(file io.Reader, at scan.Place, depth int) error {
 		return r.text(unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewDecoder().Reader(buffered), at)
 	}
 	return r.text(buffered, at)
+}
+
+const noText = "it is no text"
+
+// keyFile hands out the private key of a file that is no text, if it has one.
+func (r *Reader) keyFile(file io.Reader, at scan.Place) error {
+	raw, err := io.ReadAll(io.LimitReader(file, maxKeyFile))
+	if err != nil {
+		r.Out.Skip(at.Path, scan.Unreadable(err))
+		return nil
+	}
+	key := keyAsPEM(raw)
+	if key == nil {
+		r.Out.Skip(at.Path, noText)
+		return nil
+	}
+	return r.text(bytes.NewReader(key), at)
 }
 
 // text hands out a text that is in one encoding.

@@ -44,5 +44,5 @@ func encodingOf(head []byte) encoding {
 // that has to be read from its beginning.
 func IsPlain(file []byte) bool {
 	head := file[:min(len(file), sniffed)]
-	return encodingOf(head) == eightBit && packing(head) == nil && !bytes.HasPrefix(head, []byte(pointer))
+	return encodingOf(head) == eightBit && packing(head) == nil && !mayHaveKey(head) && !bytes.HasPrefix(head, []byte(pointer))
 }

@@ -181,3 +181,20 @@ func TestUsage(t *testing.T) {
 		}
 	}
 }
+
+// In the cases of secretlint each message is a secret, and an input without one has none. Cases with settings do not count.
+func TestSecretlint(t *testing.T) {
+	const cases = "packages/@secretlint/secretlint-rule-preset-recommend/test/snapshots/rule/"
+	const at = `{"loc": {"start": {"line": 2}, "end": {"line": 3}}}`
+	labels, _, err := secretlint(files(t, map[string]string{
+		cases + "ng/input.txt": "", cases + "ng/output.json": `{"messages": [` + at + "," + at + "]}",
+		cases + "ok/input": "", cases + "ok/output.json": `{"messages": []}`,
+		cases + "set/input.txt": "", cases + "set/output.json": `{"messages": []}`, cases + "set/.secretlintrc.json": "",
+	}))
+	if want := []label{{"rule/ng/input.txt", 2, 3, true}, {path: "rule/ok/input"}}; err != nil || !reflect.DeepEqual(labels, want) {
+		t.Errorf("got %v, %v; want %v", labels, err, want)
+	}
+	if _, _, err := secretlint(t.TempDir()); err == nil {
+		t.Error("a folder without cases is accepted")
+	}
+}

@@ -122,6 +122,7 @@ var forms = []form{
 	{"proxmox-token", "API token of Proxmox", "pveapitoken=", `PVEAPIToken=[\w.@-]{3,60}![\w.-]{1,60}=[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}`},
 
 	// Code, packages, builds.
+	{"github-installation-token", "Token of a GitHub app's installation", "ghs_", `ghs_[0-9]{1,12}_eyJ[\w-]{10,200}\.eyJ[\w-]{20,900}\.[\w-]{40,700}`},
 	{"gitlab-token", "Token of GitLab", "glpat- gldt- glrt- glrtr- glcbt- glptt- glft- glimt- glagent- glsoat- glffct- gloas- glwt-", `gl(?:pat|dt|rtr|rt|cbt|ptt|ft|imt|agent|soat|ffct|oas|wt)-[\w.-]{20,120}`},
 	{"bitbucket-token", "Token of Bitbucket", "atctt3 atbb bbdc-", `(?:ATCTT3[\w=-]{150,250}|ATBB[A-Za-z0-9]{32}|BBDC-[A-Za-z0-9+/]{44})`},
 	{"atlassian-token", "API token of Atlassian", "atatt3 atstt3", `AT[AS]TT3[\w=-]{150,250}`},

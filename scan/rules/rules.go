@@ -171,7 +171,15 @@ func (s *Set) Find(path, text string) []scan.Match {
 		all = append(all, m)
 		decoded = append(decoded, slices.ContainsFunc(f.Tags, func(tag string) bool { return strings.HasPrefix(tag, "decoded:") }))
 	}
-	return inSettings(path, text, withoutDoubles(withoutEncodings(all, decoded)))
+	return inSettings(path, text, withoutDoubles(withoutContainer(withoutEncodings(all, decoded))))
+}
+
+// withoutContainer leaves out the rule that knows a PKCS #12 file by its name, if the key in the file was found.
+func withoutContainer(all []scan.Match) []scan.Match {
+	if !slices.ContainsFunc(all, func(m scan.Match) bool { return m.Rule == "private-key" }) {
+		return all
+	}
+	return slices.DeleteFunc(all, func(m scan.Match) bool { return m.Rule == "pkcs12-file" })
 }
 
 // point has a match name the place of the secret, and not that of the name before it, which can be in another line.
