@@ -76,16 +76,24 @@ func copyPlace(cluster ClusterID, generation uint32, holder string) []byte {
 	return append(binary.BigEndian.AppendUint32(place, generation), holder...)
 }
 
+// CopyGeneration is that of the shares of which a copy says that it is. Errors: ErrFormat, ErrNewerFormat.
+func CopyGeneration(copied []byte) (uint32, error) {
+	if len(copied) > 0 && copied[0] > formatCopy1 {
+		return 0, fmt.Errorf("opening a copy of the root key: format %d: %w", copied[0], ErrNewerFormat)
+	}
+	if len(copied) != copySize || copied[0] != formatCopy1 {
+		return 0, fmt.Errorf("opening a copy of the root key: %w: %d bytes", ErrFormat, len(copied))
+	}
+	return binary.BigEndian.Uint32(copied[1:]), nil
+}
+
 // OpenCopy returns the keyring of a Config, opened by a copy of its root key. Errors: ErrRekeyed if there are newer shares
 // since, ErrCopyAltered, ErrFormat, ErrNewerFormat, and those of a Config that was altered.
 func (c Config) OpenCopy(copied []byte, key redact.Bytes, holder string) (*Keyring, error) {
-	if len(copied) > 0 && copied[0] > formatCopy1 {
-		return nil, fmt.Errorf("opening a copy of the root key: format %d: %w", copied[0], ErrNewerFormat)
+	generation, err := CopyGeneration(copied)
+	if err != nil {
+		return nil, err
 	}
-	if len(copied) != copySize || copied[0] != formatCopy1 {
-		return nil, fmt.Errorf("opening a copy of the root key: %w: %d bytes", ErrFormat, len(copied))
-	}
-	generation := binary.BigEndian.Uint32(copied[1:])
 	if generation != c.Generation {
 		return nil, fmt.Errorf("opening a copy of the root key: it is of generation %d, and the shares are of %d: %w", generation, c.Generation, ErrRekeyed)
 	}

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Check tries what Start will need of this machine: ports, files and directories. It changes
-// nothing. Notes say, for people, what was not tried.
+// Check tries what Start will need of this machine: ports, files, directories and the providers that open the node. It changes
+// nothing here. Notes say, for people, what was not tried and which providers work.
 func Check(cfg Config) (notes []string, err error) {
 	cfg.Defaults()
 	if err := cfg.Validate(); err != nil {
@@ -28,7 +28,8 @@ func Check(cfg Config) (notes []string, err error) {
 	if runs && errors.Is(ports, syscall.EADDRINUSE) {
 		notes, ports = append(notes, "A node runs with this data directory, so its ports are in use and were not tried."), nil
 	}
-	return notes, errors.Join(ports, err, checkDirectories(cfg), checkAPICertificate(cfg), checkSinks(cfg), checkUnseal(cfg), checkMembership(cfg))
+	tried, unseal := checkUnseal(context.Background(), cfg)
+	return append(notes, tried...), errors.Join(ports, err, checkDirectories(cfg), checkAPICertificate(cfg), checkSinks(cfg), unseal, checkMembership(cfg))
 }
 
 func (n *Node) closeListeners() error {

@@ -1,9 +1,16 @@
 package server
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"sync"
+	"time"
 
 	"github.com/conclave-secrets/conclave/seal/auto"
+	"github.com/conclave-secrets/conclave/seal/auto/providers"
 )
 
 // An UnsealConfig says how a node opens itself after a restart. Without a setting, custodians open it with their shares.
@@ -11,30 +18,87 @@ type UnsealConfig struct {
 	// KeyFile has the key that seals the node's copy of the root key: 32 random bytes, or these in base64 or hex. It must
 	// not lie on the disk of the data directory.
 	KeyFile string
+	// Providers has the settings of all other providers by their names, such as "transit.address"; see package providers.
+	// Any one provider opens the node.
+	Providers map[string]string
+	// CheckInterval is the time between two checks of a provider that works. Zero: 10 minutes. Negative: it is not checked again.
+	CheckInterval time.Duration
 	// PeersOnly has the node keep no copy of the root key. The keeper then guards only the ticket for which peers unseal the node.
 	PeersOnly bool
 }
 
-// keeper is who wraps what the node keeps on its disk to be unsealed with; nil: nobody.
+const (
+	defaultCheckInterval = 10 * time.Minute
+	leastCheckInterval   = 5 * time.Second
+)
+
+// Set sets a setting of a provider by its name.
+func (c *UnsealConfig) Set(name, value string) {
+	if name == auto.KeyFileName {
+		c.KeyFile = value
+		return
+	}
+	if c.Providers == nil {
+		c.Providers = map[string]string{}
+	}
+	c.Providers[name] = value
+}
+
+func (c UnsealConfig) providers() ([]*auto.Provider, []*auto.SettingError) {
+	values := map[string]string{auto.KeyFileName: c.KeyFile}
+	maps.Copy(values, c.Providers)
+	return providers.New(values)
+}
+
+func (c UnsealConfig) checkInterval() time.Duration {
+	return cmp.Or(c.CheckInterval, defaultCheckInterval)
+}
+
+// keeper is who wraps what the node keeps on its disk to be unsealed with: all providers, any one of which unwraps it. nil: nobody.
 func (c UnsealConfig) keeper() auto.Keeper {
-	if c.KeyFile == "" {
+	all, _ := c.providers() // validate has refused what is wrong
+	if len(all) == 0 {
 		return nil
 	}
-	return auto.KeyFile(c.KeyFile)
+	return auto.Any(all)
 }
 
 func (c UnsealConfig) validate(wrong complaint) {
-	if c.PeersOnly && c.keeper() == nil {
-		wrong("unseal.peers_only", "needs a key that guards the node's ticket, such as unseal.key_file")
+	_, mistakes := c.providers()
+	for _, m := range mistakes {
+		wrong("unseal."+m.Name, "%s", m.Problem)
+	}
+	if c.PeersOnly && c.keeper() == nil && mistakes == nil {
+		wrong("unseal.peers_only", "needs a provider that guards the node's ticket, such as unseal.tpm or unseal.key_file")
+	}
+	if c.CheckInterval > 0 && c.CheckInterval < leastCheckInterval {
+		wrong("unseal.check_interval", "must be at least %v, or 0 for never", leastCheckInterval)
 	}
 }
 
-func checkUnseal(cfg Config) error {
-	if cfg.Unseal.KeyFile == "" {
-		return nil
+// checkUnseal has each provider wrap and unwrap a key, all at once. The notes say which have done so, and what they warn of.
+func checkUnseal(ctx context.Context, cfg Config) (notes []string, err error) {
+	all, _ := cfg.Unseal.providers() // validate has refused what is wrong
+	errs, cares := make([]error, len(all)), make([]auto.Care, len(all))
+	var trying sync.WaitGroup
+	for i, p := range all {
+		trying.Go(func() {
+			if err := p.Try(ctx); err != nil {
+				errs[i] = &SettingError{Key: "unseal." + p.Name(), Problem: fmt.Sprintf("does not work: %v", err)}
+				return
+			}
+			cares[i] = p.Tend(ctx)
+		})
 	}
-	if err := auto.KeyFile(cfg.Unseal.KeyFile).Check(); err != nil {
-		return &SettingError{Key: "unseal.key_file", Problem: fmt.Sprintf("must name a file with a key: %v", err)}
+	trying.Wait()
+	for i, p := range all {
+		switch {
+		case errs[i] != nil:
+		case cares[i].Warning != "":
+			notes = append(notes, fmt.Sprintf("unseal.%s has wrapped and unwrapped a key, but %s.", p.Name(), cares[i].Warning))
+		default:
+			notes = append(notes, fmt.Sprintf("unseal.%s has wrapped and unwrapped a key.", p.Name()))
+		}
 	}
-	return nil
+	return notes, errors.Join(errs...)
 }

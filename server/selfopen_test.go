@@ -2,14 +2,19 @@ package server
 
 import (
 	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
 
 // A node that is restarted opens itself with the key in its file, and with no other. One that somebody has sealed on purpose
@@ -37,16 +42,24 @@ func TestNodesOpenThemselves(t *testing.T) {
 			t.Fatalf("unsealing: %v, %v", r, err)
 		}
 	}
-	// The node looks each second, and at once here.
-	look := func(sealed bool, copies int) {
+	// look waits until the node is as it should be. Unless answered is nil, the node's provider must have answered so.
+	look := func(sealed bool, copies int, answered func(error) bool) {
 		t.Helper()
 		_, m := n.current()
-		m.opener.look(ctx, m)
-		there, err := filepath.Glob(filepath.Join(n.cfg.DataDir, copyFile))
-		if err != nil || m.gate.Sealed() != sealed || len(there) != copies {
-			t.Errorf("sealed: %v, want %v; copies: %v, want %d; %v", m.gate.Sealed(), sealed, there, copies, err)
+		for {
+			m.opener.look(ctx, m)
+			there, err := filepath.Glob(filepath.Join(n.cfg.DataDir, copyFile))
+			known := m.opener.providers()
+			if err == nil && m.gate.Sealed() == sealed && len(there) == copies && (answered == nil || !known[0].Checked.IsZero() && answered(known[0].Err)) {
+				return
+			}
+			if ctx.Err() != nil {
+				t.Fatalf("sealed: %v, want %v; copies: %v, want %d; %v; %+v", m.gate.Sealed(), sealed, there, copies, err, known)
+			}
+			runtime.Gosched()
 		}
 	}
+	well := func(err error) bool { return err == nil }
 	restart := func(file string) {
 		t.Helper()
 		if err := n.Close(); err != nil {
@@ -56,11 +69,11 @@ func TestNodesOpenThemselves(t *testing.T) {
 		cfg.Unseal.KeyFile = file
 		n = startNode(t, cfg)
 	}
-	look(true, 0)
+	look(true, 0, well)
 	unseal()
-	look(false, 1)
+	look(false, 1, well)
 	restart(key)
-	look(false, 1)
+	look(false, 1, well)
 
 	root := callerOf(made.RootToken)
 	for { // until it leads
@@ -71,18 +84,54 @@ func TestNodesOpenThemselves(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	look(true, 0)
+	look(true, 0, well)
 	restart(key)
-	look(true, 0)
+	look(true, 0, well)
 	unseal()
-	look(false, 1)
+	look(false, 1, well)
 
 	write(strings.Repeat("0a", 32))
 	restart(key)
-	look(true, 1)
-	if _, m := n.current(); !strings.Contains(m.opener.told, "another key") {
-		t.Errorf("with another key, its log says %q", m.opener.told)
-	}
+	look(true, 1, func(err error) bool { return err != nil && strings.Contains(err.Error(), "another key") })
 	restart("")
-	look(true, 0) // a copy that nobody uses is none that anybody can steal
+	look(true, 0, nil) // a copy that nobody uses is none that anybody can steal
+}
+
+// A node stops while its provider hangs, and hangs up on it.
+func TestAHangingProviderDoesNotHoldUpAStop(t *testing.T) {
+	t.Parallel()
+	called := make(chan struct{}, 1)
+	provider := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body) // or the server does not notice that the node hangs up
+		select {
+		case called <- struct{}{}:
+		default:
+		}
+		<-r.Context().Done()
+	}))
+	defer provider.Close() // waits for the handlers
+	n := startNode(t, Config{Unseal: UnsealConfig{Providers: map[string]string{
+		"transit.address": provider.URL, "transit.key": "k", "transit.token_file": autotest.File(t, "token")}}})
+	made, err := n.Init(t.Context(), &conclavev1.InitRequest{Shares: 1, Threshold: 1})
+	autotest.Must(t, err)
+	<-called
+	if r, err := n.Unseal(t.Context(), core.Caller{}, &conclavev1.UnsealRequest{Share: made.Shares[0]}); err != nil || r.Sealed {
+		t.Errorf("unsealing: %v, %v", r, err)
+	}
+	<-called
+	autotest.Must(t, n.Close())
+}
+
+// A check tries each provider, and names those that work and those that do not.
+func TestCheckTriesProviders(t *testing.T) {
+	t.Parallel()
+	cfg := anywhere(t)
+	cfg.Unseal.Set("key_file", autotest.KeyFile(t))
+	cfg.Unseal.Set("second.key_file", autotest.File(t, "no key"))
+	cfg.Unseal.Set("tpm.device", filepath.Join(t.TempDir(), "tpm"))
+	notes, err := Check(cfg)
+	autotest.Refused(t, err, "unseal.second.key_file does not work", "32 random bytes", "unseal.tpm does not work", "no such device")
+	if len(notes) != 1 || notes[0] != "unseal.key_file has wrapped and unwrapped a key." {
+		t.Errorf("notes: %q", notes)
+	}
 }

@@ -37,25 +37,37 @@ func readConfigFile(name string, readFile func(string) ([]byte, error)) ([]fileV
 	if diagnostics.HasErrors() {
 		return nil, configErrors(diagnostics)
 	}
-	root, diagnostics := file.Body.Content(schemaOf(""))
-	values := valuesOf("", root, &diagnostics)
-	seen := map[string]hcl.Range{}
-	for _, block := range root.Blocks {
-		if first, twice := seen[block.Type]; twice {
-			diagnostics = append(diagnostics, &hcl.Diagnostic{Severity: hcl.DiagError, Subject: block.DefRange.Ptr(),
-				Summary: fmt.Sprintf("block %s is there twice", block.Type), Detail: "the first is at " + place(first)})
-			continue
-		}
-		seen[block.Type] = block.DefRange
-		body, more := block.Body.Content(schemaOf(block.Type + "."))
-		diagnostics = append(diagnostics, more...)
-		values = append(values, valuesOf(block.Type+".", body, &diagnostics)...)
-		values = append(values, sinkValues(body.Blocks.OfType(sinkBlock), &diagnostics)...)
-	}
+	values := blockValues("", file.Body, &diagnostics)
 	if diagnostics.HasErrors() {
 		return nil, configErrors(diagnostics)
 	}
 	return values, nil
+}
+
+// fileSettings are all that a file can have.
+func fileSettings() []setting { return slices.Concat(settings, secondSettings) }
+
+// blockValues reads a block and those in it; the prefix "" is the file itself.
+func blockValues(prefix string, body hcl.Body, diagnostics *hcl.Diagnostics) []fileValue {
+	content, more := body.Content(schemaOf(prefix))
+	*diagnostics = append(*diagnostics, more...)
+	values := append(valuesOf(prefix, content, diagnostics), sinkValues(content.Blocks.OfType(sinkBlock), diagnostics)...)
+	seen := map[string]hcl.Range{}
+	for _, block := range content.Blocks {
+		switch first, twice := seen[block.Type]; {
+		case block.Type == sinkBlock:
+		case twice:
+			*diagnostics = append(*diagnostics, &hcl.Diagnostic{Severity: hcl.DiagError, Subject: block.DefRange.Ptr(),
+				Summary: fmt.Sprintf("block %s is there twice", block.Type), Detail: "the first is at " + place(first)})
+		default:
+			seen[block.Type] = block.DefRange
+			if itself, ok := providerBlock(prefix + block.Type); ok {
+				values = append(values, fileValue{setting: itself, place: place(block.DefRange)})
+			}
+			values = append(values, blockValues(prefix+block.Type+".", block.Body, diagnostics)...)
+		}
+	}
+	return values
 }
 
 // schemaOf lists what may stand in a block; "" is the file itself.
@@ -65,7 +77,7 @@ func schemaOf(prefix string) *hcl.BodySchema {
 		schema.Blocks = append(schema.Blocks, hcl.BlockHeaderSchema{Type: sinkBlock, LabelNames: []string{"name"}})
 	}
 	var blocks []string
-	for _, s := range settings {
+	for _, s := range fileSettings() {
 		rest, inside := strings.CutPrefix(s.key, prefix)
 		block, _, deeper := strings.Cut(rest, ".")
 		switch {
@@ -85,7 +97,7 @@ func valuesOf(prefix string, body *hcl.BodyContent, diagnostics *hcl.Diagnostics
 	if body == nil {
 		return nil
 	}
-	for _, s := range settings {
+	for _, s := range fileSettings() {
 		attribute, ok := body.Attributes[strings.TrimPrefix(s.key, prefix)]
 		if !ok || !strings.HasPrefix(s.key, prefix) {
 			continue
@@ -128,15 +140,19 @@ func textOf(v cty.Value, s setting) (string, error) {
 	}
 	if s.list {
 		errNotList := fmt.Errorf("must be a list of texts, such as [%q]", s.value)
+		if s.value == "N" {
+			errNotList = errors.New("must be a list of numbers, such as [7]")
+		}
 		if v.IsNull() || !v.Type().IsTupleType() {
 			return "", errNotList
 		}
 		var items []string
 		for _, item := range v.AsValueSlice() {
-			if item.IsNull() || item.Type() != cty.String {
+			text, err := textOf(item, setting{})
+			if err != nil || item.Type() != cty.String && s.value != "N" {
 				return "", errNotList
 			}
-			items = append(items, item.AsString())
+			items = append(items, text)
 		}
 		return strings.Join(items, ","), nil
 	}

@@ -1,69 +1,72 @@
-// Package auto lets a node open itself after a restart. It keeps a copy of the root key on the node's disk, sealed by a key
-// that only a Keeper can open. So a stolen disk opens nothing, as long as the Keeper's own key does not lie on it.
+// Package auto lets a node open itself after a restart. For each provider it keeps a copy of the root key on the node's disk,
+// sealed by a key that only this provider can unwrap. So a stolen disk opens nothing, as long as the provider's own key does not
+// lie on it.
 //
-//	root key ── sealed by ──▶ a random key of this copy ── wrapped by ──▶ the Keeper
+//	root key ── sealed by ──▶ a random key of this copy ── wrapped by ──▶ the provider's Keeper
 //	└──────────────────────── both on the node's disk ──────────────────┘
 //
-// The shares of the custodians open the cluster as before, also without the Keeper. Start at Copy.
+// The shares of the custodians open the cluster as before, also without any provider.
+//
+// Start at Keeper, which is the contract, and at Opener, which uses it. Each kind of provider has a folder below this one, package
+// providers lists them, and package autotest proves that one keeps the contract. No provider lives in this package.
 package auto
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// A Keeper wraps keys with a key of its own, which never leaves it. What it unwraps is the caller's to wipe.
+// KeySize is the size of the keys that a provider wraps, in bytes.
+const KeySize = seal.CopyKeySize
+
+// A Keeper wraps keys with a key of its own, which is not on the node's disk.
+//
+// It keeps no state that Unwrap needs: a Keeper with the same settings unwraps the key in another process, and in every later
+// release. It reads its files for each call, because they may be replaced. No error has a key or a credential in it.
 type Keeper interface {
+	// Wrap wraps KeySize bytes with the newest version of the Keeper's key. It neither changes nor keeps them.
 	Wrap(ctx context.Context, key redact.Bytes) ([]byte, error)
+	// Unwrap returns what Wrap was given, for the caller to wipe. It fails if another key has wrapped it, or if it was altered.
 	Unwrap(ctx context.Context, wrapped []byte) (redact.Bytes, error)
 }
 
-const formatFile1 = 1
-
-// file is the copy as it lies on the disk.
-type file struct {
-	Format int    `json:"format"`
-	Key    []byte `json:"wrapped_key"` // by the Keeper
-	Root   []byte `json:"root_key"`    // sealed by that key
+// A Tender is a Keeper that needs care between two restarts, such as one with a token that ends unless it is renewed.
+type Tender interface {
+	// Tend does what is due. The Keeper's other calls tell whether it works, so Tend only advises.
+	Tend(ctx context.Context) Care
 }
 
-// Copy returns a copy of the root key of an open barrier. Only holder can use it, and only with keeper.
-func Copy(ctx context.Context, rand io.Reader, keeper Keeper, b *seal.Barrier, holder string) ([]byte, error) {
-	key := redact.New(make([]byte, seal.CopyKeySize))
-	defer key.Wipe()
-	if _, err := io.ReadFull(rand, key.Expose()); err != nil {
-		return nil, fmt.Errorf("drawing a key: %w", err)
-	}
-	f := file{Format: formatFile1}
-	var err error
-	if f.Key, err = keeper.Wrap(ctx, key); err != nil {
-		return nil, err
-	}
-	if f.Root, err = b.CopyRoot(key, holder); err != nil {
-		return nil, err
-	}
-	return json.Marshal(f)
+// Care is what a Tender needs.
+type Care struct {
+	Within  time.Duration // tend it again within this time; 0: there is no hurry
+	Warning string        // why it works now and will not for ever, and what to do; "": nothing
 }
 
-// Open returns the keyring of the seal's configuration, opened by a copy. The caller owns it.
-func Open(ctx context.Context, keeper Keeper, cfg seal.Config, holder string, copied []byte) (*seal.Keyring, error) {
-	var f file
-	if json.Unmarshal(copied, &f) != nil || f.Format < formatFile1 {
-		return nil, errors.New("the copy of the root key is damaged")
-	}
-	if f.Format > formatFile1 {
-		return nil, fmt.Errorf("the copy of the root key is of a newer release, format %d", f.Format)
-	}
-	key, err := keeper.Unwrap(ctx, f.Key)
-	if err != nil {
-		return nil, err
-	}
-	defer key.Wipe()
-	return cfg.OpenCopy(f.Root, key, holder)
+// A Kind is a kind of provider, as operators configure it.
+type Kind struct {
+	Name     string // of its block in the configuration file
+	Settings []Setting
+	// New makes a Keeper of the values of Settings, by their names. It looks at no file and calls nobody. Its error is a
+	// *SettingError.
+	New func(values map[string]string) (Keeper, error)
 }
+
+// A Setting is one key in the block of a Kind. None holds a secret: those lie in files.
+type Setting struct {
+	Name     string // "": the Kind has no block, and this is its only value
+	Value    string // what the value looks like, for the help
+	Usage    string
+	Required bool
+	List     bool // its value is texts between commas
+}
+
+// A SettingError says which setting of a Kind is wrong.
+type SettingError struct {
+	Name    string
+	Problem string // "must be …"
+}
+
+func (e *SettingError) Error() string { return e.Name + " " + e.Problem }

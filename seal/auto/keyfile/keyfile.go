@@ -1,38 +1,37 @@
-package auto
+// Package keyfile is the provider whose key lies in a file, for those who have nothing better.
+package keyfile
 
 import (
 	"context"
-	"crypto/aes"
 	"crypto/cipher"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/plain"
 	"github.com/conclave-secrets/conclave/internal/redact"
-	"github.com/conclave-secrets/conclave/seal"
+	"github.com/conclave-secrets/conclave/seal/auto"
 )
 
-// A KeyFile is a Keeper whose key lies in a file: 32 random bytes, or these in base64 or hex. The file is read each time, so
+// Kind is the provider as operators configure it.
+var Kind = auto.Kind{
+	Name: auto.KeyFileName,
+	Settings: []auto.Setting{{Value: "FILE", Required: true,
+		Usage: "have the node open itself after a restart, with the key in this file (32 random bytes, also as base64 or hex); keep it off the data directory's disk"}},
+	New: func(values map[string]string) (auto.Keeper, error) { return File(values[""]), nil },
+}
+
+// A File is a Keeper whose key lies in a file: 32 random bytes, or these in base64 or hex. The file is read each time, so
 // it can lie on a device that is only there while the machine starts.
-type KeyFile string
+type File string
 
 // errOtherKey: the file has another key than that which wrapped the copy.
 var errOtherKey = errors.New("it has another key than the one with which this node has sealed its copy of the root key")
 
-// Check tells what is wrong with the file.
-func (f KeyFile) Check() error {
-	key, err := f.read()
-	key.Wipe()
-	return err
-}
-
-// Wrap implements Keeper.
-func (f KeyFile) Wrap(_ context.Context, key redact.Bytes) ([]byte, error) {
+// Wrap implements auto.Keeper.
+func (f File) Wrap(_ context.Context, key redact.Bytes) ([]byte, error) {
 	aead, err := f.cipher()
 	if err != nil {
 		return nil, err
@@ -40,8 +39,8 @@ func (f KeyFile) Wrap(_ context.Context, key redact.Bytes) ([]byte, error) {
 	return aead.Seal(nil, nil, key.Expose(), nil), nil
 }
 
-// Unwrap implements Keeper.
-func (f KeyFile) Unwrap(_ context.Context, wrapped []byte) (redact.Bytes, error) {
+// Unwrap implements auto.Keeper.
+func (f File) Unwrap(_ context.Context, wrapped []byte) (redact.Bytes, error) {
 	aead, err := f.cipher()
 	if err != nil {
 		return redact.Bytes{}, err
@@ -53,39 +52,30 @@ func (f KeyFile) Unwrap(_ context.Context, wrapped []byte) (redact.Bytes, error)
 	return redact.New(key), nil
 }
 
-func (f KeyFile) cipher() (cipher.AEAD, error) {
+func (f File) cipher() (cipher.AEAD, error) {
 	key, err := f.read()
 	if err != nil {
 		return nil, err
 	}
 	defer key.Wipe()
-	block, err := aes.NewCipher(key.Expose())
-	if err != nil {
-		return nil, err
-	}
-	return cipher.NewGCMWithRandomNonce(block)
+	return auto.GCM(key)
 }
 
 // read returns the key. The caller wipes it.
-func (f KeyFile) read() (key redact.Bytes, err error) {
-	from, err := os.Open(string(f))
+func (f File) read() (redact.Bytes, error) {
+	const most = 4 * 2 * auto.KeySize // hex in UTF-16 takes half of it
+	raw, err := auto.ReadFile(string(f), most)
 	if err != nil {
-		return redact.Bytes{}, err // it names the file
-	}
-	defer func() { err = errors.Join(err, from.Close()) }()
-	const most = 4 * seal.CopyKeySize // in UTF-16 with a mark, the digits of hex take most
-	raw, err := io.ReadAll(io.LimitReader(from, most+8))
-	if err != nil {
-		return redact.Bytes{}, fmt.Errorf("%s: %w", string(f), err)
+		return redact.Bytes{}, err
 	}
 	defer redact.Wipe(raw)
-	if len(raw) == seal.CopyKeySize {
+	if len(raw) == auto.KeySize {
 		return redact.New(append([]byte(nil), raw...)), nil
 	}
 	if text, err := plain.Text(raw); err == nil {
 		line := strings.TrimSpace(text)
 		for _, decode := range []func(string) ([]byte, error){hex.DecodeString, base64.StdEncoding.DecodeString, base64.RawURLEncoding.DecodeString} {
-			if key, err := decode(line); err == nil && len(key) == seal.CopyKeySize {
+			if key, err := decode(line); err == nil && len(key) == auto.KeySize {
 				return redact.New(key), nil
 			}
 		}

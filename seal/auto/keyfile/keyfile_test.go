@@ -1,4 +1,4 @@
-package auto
+package keyfile
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
 
 // However people write the key into a file, it is the same key. A file without one is refused, and the message names the file and
@@ -22,7 +23,7 @@ func TestKeyFile(t *testing.T) {
 	for _, c := range utf16.Encode([]rune(text + "\r\n")) {
 		wide = append(wide, byte(c), byte(c>>8))
 	}
-	path := KeyFile(filepath.Join(t.TempDir(), "key"))
+	path := File(filepath.Join(t.TempDir(), "key"))
 	write := func(p []byte) {
 		t.Helper()
 		if err := os.WriteFile(string(path), p, 0o600); err != nil {
@@ -47,7 +48,7 @@ func TestKeyFile(t *testing.T) {
 		"nothing": nil, "a password": []byte("hunter2-hunter2-hunter2"), "a short key": []byte(text[:20]), "two keys": []byte(text + "\n" + text), "too much": bytes.Repeat(key, 100),
 	} {
 		write(p)
-		if err := path.Check(); err == nil || !strings.Contains(err.Error(), string(path)) || strings.Contains(err.Error(), "hunter2") {
+		if _, err := path.Unwrap(t.Context(), wrapped); err == nil || !strings.Contains(err.Error(), string(path)) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -55,4 +56,11 @@ func TestKeyFile(t *testing.T) {
 	if _, err := path.Unwrap(t.Context(), wrapped); err == nil || !strings.Contains(err.Error(), "another key") {
 		t.Errorf("another key: %v", err)
 	}
+}
+
+func TestContract(t *testing.T) {
+	autotest.Test(t, autotest.Subject{Kind: Kind, NewKey: func(t *testing.T) autotest.Key {
+		path := autotest.KeyFile(t)
+		return autotest.Key{Values: map[string]string{"": path}, Lose: func() error { return os.Remove(path) }}
+	}})
 }

@@ -1,0 +1,95 @@
+// conclave-keeper wraps and unwraps keys for a node of Conclave, with the providers that need a C library or a large SDK. The node
+// starts it for each call; docs/unseal.md describes what they say to each other.
+//
+// It is a module of its own and imports nothing of Conclave, so that the SDKs stay out of the node's binary and its module graph.
+// The build tag noclouds leaves the clouds out, and without cgo there is no PKCS#11. Its tests are those of seal/auto/pkcs11 and
+// seal/auto/clouds, which start it as a node does; scripts/test-keeper runs them all.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// An operation wraps or unwraps data with the key that the settings name.
+type operation func(ctx context.Context, settings map[string]string, data []byte) ([]byte, error)
+
+type provider struct{ wrap, unwrap operation }
+
+// providers are those of this build, by their names in the node's configuration.
+var providers = map[string]provider{}
+
+const (
+	version    = 1 // of the protocol
+	maxRequest = 1 << 20
+	// patience is less than the node's, so that the node hears what the program has waited for.
+	patience = 9 * time.Second
+)
+
+type request struct {
+	Version   int               `json:"version"`
+	Operation string            `json:"operation"`
+	Provider  string            `json:"provider"`
+	Settings  map[string]string `json:"settings"`
+	Data      []byte            `json:"data"`
+}
+
+type answer struct {
+	Data  []byte `json:"data,omitempty"`
+	Error string `json:"error,omitempty"`
+	Code  string `json:"code,omitempty"`
+}
+
+func main() {
+	if info, err := os.Stdin.Stat(); len(os.Args) > 1 || err == nil && info.Mode()&os.ModeCharDevice != 0 {
+		fmt.Printf("conclave-keeper wraps and unwraps keys for 'conclave server', which starts it by itself. It takes no arguments.\n"+
+			"Providers in this build: %s\n", built())
+		if len(os.Args) > 1 && !slices.Contains([]string{"-h", "--help", "help"}, os.Args[1]) {
+			os.Exit(1)
+		}
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	data, err := serve(ctx, os.Stdin)
+	cancel()
+	a := answer{Data: data}
+	if err != nil {
+		a = answer{Error: err.Error()}
+		var coded interface{ RefusalCode() string }
+		if errors.As(err, &coded) {
+			a.Code = coded.RefusalCode()
+		}
+	}
+	if unsent := json.NewEncoder(os.Stdout).Encode(a); unsent != nil || err != nil {
+		os.Exit(1)
+	}
+}
+
+func serve(ctx context.Context, in io.Reader) ([]byte, error) {
+	var r request
+	if json.NewDecoder(io.LimitReader(in, maxRequest)).Decode(&r) != nil { // its error may quote a key
+		return nil, errors.New("the request is not the JSON object of the protocol")
+	}
+	p, known := providers[r.Provider]
+	switch {
+	case r.Version != version:
+		return nil, fmt.Errorf("this program speaks version %d of the protocol, not %d: install the one that came with the node", version, r.Version)
+	case !known:
+		return nil, fmt.Errorf("this build has no provider %q, only %s: pkcs11 needs a build with CGO_ENABLED=1, the clouds one without the tag noclouds", r.Provider, built())
+	case r.Operation == "wrap":
+		return p.wrap(ctx, r.Settings, r.Data)
+	case r.Operation == "unwrap":
+		return p.unwrap(ctx, r.Settings, r.Data)
+	}
+	return nil, fmt.Errorf("there is no operation %q", r.Operation)
+}
+
+func built() string { return "[" + strings.Join(slices.Sorted(maps.Keys(providers)), ", ") + "]" }

@@ -1,0 +1,41 @@
+// Package clouds has the providers whose key lies in the key service of a cloud. Here are only their settings: conclave-keeper
+// has the SDKs, which find the credentials as all programs in that cloud do.
+package clouds
+
+import (
+	"regexp"
+
+	"github.com/conclave-secrets/conclave/seal/auto"
+	"github.com/conclave-secrets/conclave/seal/auto/program"
+)
+
+// The providers as operators configure them.
+var (
+	AWS = kind("awskms", `^[\w:/-]+$`, "the ARN or the id of a key, or alias/NAME",
+		auto.Setting{Name: "key", Value: "ARN", Required: true, Usage: "have the node open itself with this symmetric key of AWS KMS; needs conclave-keeper"},
+		auto.Setting{Name: "region", Value: "NAME", Usage: "the region of the key (default: that of the ARN, or of the environment)"},
+		endpoint)
+	Google = kind("gcpkms", `^projects/[^/]+/locations/[^/]+/keyRings/[^/]+/cryptoKeys/[^/]+$`, "projects/…/locations/…/keyRings/…/cryptoKeys/…, without a version",
+		auto.Setting{Name: "key", Value: "NAME", Required: true, Usage: "have the node open itself with this symmetric key of Google Cloud KMS; needs conclave-keeper"},
+		endpoint)
+	Azure = kind("azurekeyvault", `^https://[^/@]+/keys/[0-9A-Za-z-]+$`, "https://VAULT.vault.azure.net/keys/NAME, without a version",
+		auto.Setting{Name: "key", Value: "URL", Required: true, Usage: "have the node open itself with this RSA key of Azure Key Vault; needs conclave-keeper"})
+)
+
+var (
+	endpoint     = auto.Setting{Name: "endpoint", Value: "URL", Usage: "where the service is, such as a private endpoint (default: its public address)"}
+	endpointForm = regexp.MustCompile(`^https://[^/@]+/?$`)
+)
+
+// kind makes a provider whose keys have names of a form, which keyWords describes for people.
+func kind(name, keyForm, keyWords string, settings ...auto.Setting) auto.Kind {
+	return auto.Kind{Name: name, Settings: settings, New: func(v map[string]string) (auto.Keeper, error) {
+		if !regexp.MustCompile(keyForm).MatchString(v["key"]) {
+			return nil, &auto.SettingError{Name: "key", Problem: "must be " + keyWords}
+		}
+		if at := v[endpoint.Name]; at != "" && !endpointForm.MatchString(at) {
+			return nil, &auto.SettingError{Name: endpoint.Name, Problem: "must be https://HOST or https://HOST:PORT"}
+		}
+		return program.Keeper{Provider: name, Settings: v}, nil
+	}}
+}

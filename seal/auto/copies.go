@@ -1,0 +1,120 @@
+package auto
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/conclave-secrets/conclave/seal"
+	"github.com/conclave-secrets/conclave/storage/vfs"
+)
+
+// The file of copies is JSON, with bytes in base64:
+//
+//	{"format": 1, "wrapped_key": …, "root_key": …}                              the copy for a key file
+//	{"format": 2, "copies": {"transit": {"wrapped_key": …, "root_key": …}, …}}  a copy for each provider
+//
+// A node that has only a key file still writes format 1, so that it can go back to a release that knows no other.
+const (
+	formatFile1 = 1
+	formatFile2 = 2
+	// KeyFileName is the name of the provider whose copy format 1 holds.
+	KeyFileName = "key_file"
+)
+
+type file struct {
+	Format int `json:"format"`
+	rootCopy
+	Copies copies `json:"copies,omitempty"`
+}
+
+// copies are by the name of their provider. They share no key, so each is renewed and removed by itself.
+type copies map[string]rootCopy
+
+// A rootCopy is a copy of the root key that only one node can use, and only with one provider.
+type rootCopy struct {
+	Key  []byte `json:"wrapped_key,omitempty"` // by the provider
+	Root []byte `json:"root_key,omitempty"`    // sealed by that key
+}
+
+func newCopy(ctx context.Context, p *Provider, b *seal.Barrier, holder string) (c rootCopy, err error) {
+	key := newKey()
+	defer key.Wipe()
+	if c.Root, err = b.CopyRoot(key, holder); err != nil {
+		return rootCopy{}, err
+	}
+	c.Key, err = p.Wrap(ctx, key)
+	return c, err
+}
+
+// open returns the keyring of the seal's configuration. The caller owns it.
+func (c rootCopy) open(ctx context.Context, p *Provider, cfg seal.Config, holder string) (*seal.Keyring, error) {
+	key, err := p.Unwrap(ctx, c.Key)
+	if err != nil {
+		return nil, err
+	}
+	defer key.Wipe()
+	return cfg.OpenCopy(c.Root, key, holder)
+}
+
+// of returns the copies that are of a generation of the shares. No provider needs to be asked about the others.
+func (all copies) of(generation uint32) copies {
+	current := copies{}
+	for name, c := range all {
+		if g, err := seal.CopyGeneration(c.Root); err == nil && g == generation {
+			current[name] = c
+		}
+	}
+	return current
+}
+
+// readCopies returns no copies, and never nil, if the file is not there or wrong.
+func readCopies(path string) (copies, error) {
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return copies{}, nil
+	}
+	if err != nil {
+		return copies{}, err
+	}
+	var f file
+	switch err := json.Unmarshal(raw, &f); {
+	case f.Format > formatFile2:
+		return copies{}, fmt.Errorf("%s is of a newer release, format %d", path, f.Format)
+	case err == nil && f.Format == formatFile1:
+		return copies{KeyFileName: f.rootCopy}, nil
+	case err == nil && f.Format == formatFile2 && f.Copies != nil:
+		return f.Copies, nil
+	}
+	return copies{}, fmt.Errorf("%s is damaged", path)
+}
+
+func (all copies) write(path string) error {
+	if len(all) == 0 {
+		return removeCopies(path)
+	}
+	f := file{Format: formatFile2, Copies: all}
+	if only, ok := all[KeyFileName]; ok && len(all) == 1 {
+		f = file{Format: formatFile1, rootCopy: only}
+	}
+	raw, err := json.Marshal(f)
+	if err != nil {
+		return err
+	}
+	return vfs.AtomicWrite(vfs.Default, path, raw)
+}
+
+// removeCopies also removes what a crash has left of a write, because that opens the node just as well.
+func removeCopies(path string) error {
+	var errs []error
+	for _, name := range []string{path, path + vfs.TempSuffix} {
+		if err := vfs.Default.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err, vfs.SyncDir(vfs.Default, filepath.Dir(path)))
+		}
+	}
+	return errors.Join(errs...)
+}

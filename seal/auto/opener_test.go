@@ -1,0 +1,473 @@
+package auto
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/seal"
+)
+
+// A service is a provider whose troubles a test chooses.
+type service struct {
+	mu       sync.Mutex
+	versions []redact.Bytes // of its key; an empty one is retired
+	down     bool
+	lies     bool
+	stuck    chan struct{} // unless nil, calls wait for it and not for their context
+	care     Care
+	calls    int
+	tended   int
+}
+
+func newService() *service { return &service{versions: []redact.Bytes{newKey()}} }
+
+func (s *service) set(change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change()
+}
+
+func (s *service) count() (calls int) {
+	s.set(func() { calls, s.calls = s.calls, 0 })
+	return calls
+}
+
+// hang returns what ends the hanging.
+func (s *service) hang() func() {
+	stuck := make(chan struct{})
+	s.set(func() { s.stuck = stuck })
+	return func() { close(stuck) }
+}
+
+// enter returns with the lock held.
+func (s *service) enter() error {
+	var stuck chan struct{}
+	if s.set(func() { s.calls, stuck = s.calls+1, s.stuck }); stuck != nil {
+		<-stuck
+	}
+	s.mu.Lock()
+	if s.down {
+		return errors.New("connection refused")
+	}
+	return nil
+}
+
+func (s *service) Wrap(_ context.Context, key redact.Bytes) ([]byte, error) {
+	defer s.mu.Unlock()
+	if err := s.enter(); err != nil {
+		return nil, err
+	}
+	newest := len(s.versions) - 1
+	aead, err := GCM(s.versions[newest])
+	if err != nil {
+		return nil, err
+	}
+	return aead.Seal([]byte{byte(newest)}, nil, key.Expose(), nil), nil
+}
+
+func (s *service) Unwrap(_ context.Context, wrapped []byte) (redact.Bytes, error) {
+	defer s.mu.Unlock()
+	if err := s.enter(); err != nil || s.lies {
+		return newKey(), err
+	}
+	if int(wrapped[0]) >= len(s.versions) || s.versions[wrapped[0]].Len() == 0 {
+		return redact.Bytes{}, errors.New("no such version")
+	}
+	aead, err := GCM(s.versions[wrapped[0]])
+	if err != nil {
+		return redact.Bytes{}, err
+	}
+	key, err := aead.Open(nil, nil, wrapped[1:], nil)
+	return redact.New(key), err
+}
+
+func (s *service) Tend(context.Context) (care Care) {
+	s.set(func() { care, s.tended = s.care, s.tended+1 })
+	return care
+}
+
+type services map[string]*service
+
+func (s services) providers() (all []*Provider) {
+	for _, name := range slices.Sorted(maps.Keys(s)) {
+		all = append(all, NewProvider(name, s[name]))
+	}
+	return all
+}
+
+const interval = 10 * time.Minute
+
+// A node is one with a real seal and a real file, in a time that the test owns.
+type node struct {
+	*testing.T
+	options Options
+	opener  *Opener
+	ctx     context.Context
+	stop    context.CancelFunc
+	cfg     seal.Config
+	spare   []byte // a copy of the root key for the custodians, under spareKey
+	barrier *seal.Barrier
+	removed bool
+	log     bytes.Buffer
+}
+
+var spareKey = newKey()
+
+// story runs a test on a node that has providers and was unsealed by custodians.
+func story(t *testing.T, s services, tell func(*node)) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "unseal.json")
+	synctest.Test(t, func(t *testing.T) {
+		made, err := seal.Init(rand.Reader, seal.ClusterID{1}, 1, 1)
+		n := &node{T: t, options: Options{Path: path, Interval: interval}, stop: func() {}}
+		n.must(err)
+		n.adopt(made.Config, made.Keyring)
+		n.restart(s)
+		n.unseal()
+		tell(n)
+		n.stop()
+		n.must(n.wipe())
+	})
+}
+
+func (n *node) must(err error) {
+	n.Helper()
+	if err != nil {
+		n.Fatal(err)
+	}
+}
+
+func (n *node) ID() string                             { return "n1" }
+func (n *node) Logger() *slog.Logger                   { return slog.New(slog.NewTextHandler(&n.log, nil)) }
+func (n *node) Removed() bool                          { return n.removed }
+func (n *node) SealConfig() (seal.Config, bool, error) { return n.cfg, true, nil }
+
+func (n *node) Barrier() (*seal.Barrier, error) {
+	if n.barrier == nil {
+		return nil, seal.ErrSealed
+	}
+	return n.barrier, nil
+}
+
+func (n *node) Open(cfg seal.Config, k *seal.Keyring) (err error) {
+	n.barrier, err = seal.NewBarrier(rand.Reader, cfg.Cluster, k)
+	return err
+}
+
+func (n *node) wipe() (err error) {
+	if n.barrier != nil {
+		err, n.barrier = n.barrier.Wipe(), nil
+	}
+	return err
+}
+
+func (n *node) adopt(cfg seal.Config, k *seal.Keyring) {
+	n.must(errors.Join(n.wipe(), n.Open(cfg, k)))
+	spare, err := n.barrier.CopyRoot(spareKey, "custodians")
+	n.must(err)
+	n.cfg, n.spare = cfg, spare
+}
+
+func (n *node) rekey() {
+	next, err := n.barrier.Rekey(n.cfg, 1, 1)
+	n.must(err)
+	n.adopt(next.Config, next.Keyring)
+}
+
+func (n *node) unseal() {
+	k, err := n.cfg.OpenCopy(n.spare, spareKey, "custodians")
+	n.must(err)
+	n.must(n.Open(n.cfg, k))
+	n.pass(time.Second)
+}
+
+func (n *node) restart(s services) {
+	n.stop()
+	synctest.Wait()
+	n.must(n.wipe())
+	n.options.Providers = s.providers()
+	n.ctx, n.stop = context.WithCancel(n.Context())
+	n.opener = NewOpener(n.options)
+	n.log.Reset()
+}
+
+// pass lets time pass, with a look each second. No look may hold up the node's loop.
+func (n *node) pass(d time.Duration) {
+	n.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		began, sealed := time.Now(), n.barrier == nil
+		if opened := n.opener.Look(n.ctx, n); opened != (sealed && n.barrier != nil) || time.Since(began) > grace {
+			n.Fatalf("a look took %v, and says that it has opened the node: %v", time.Since(began), opened)
+		}
+		time.Sleep(time.Second - time.Since(began)) // in the test's own time
+	}
+}
+
+func (n *node) want(open bool, copies ...string) {
+	n.Helper()
+	all, err := readCopies(n.options.Path)
+	if got := slices.Sorted(maps.Keys(all)); err != nil || (n.barrier != nil) != open || !slices.Equal(got, copies) {
+		n.Errorf("open: %v, want %v; copies: %v, want %v; %v\n%s", n.barrier != nil, open, got, copies, err, &n.log)
+	}
+}
+
+// returns checks that the node opens at its first look after a restart with these providers.
+func (n *node) returns(s services) {
+	n.Helper()
+	n.restart(s)
+	if n.pass(time.Second); n.barrier == nil {
+		n.Fatalf("the node does not open itself:\n%s", &n.log)
+	}
+	n.pass(time.Second)
+}
+
+func (n *node) said(times int, words string) {
+	n.Helper()
+	if got := strings.Count(n.log.String(), words); got != times {
+		n.Errorf("the log says %q %d times, want %d:\n%s", words, got, times, &n.log)
+	}
+}
+
+// Any one provider opens the node, whether the other is down, hangs or lies.
+func TestAnyProviderOpens(t *testing.T) {
+	a, b := newService(), newService()
+	both := services{"tpm": a, "transit": b}
+	story(t, both, func(n *node) {
+		n.want(true, "tpm", "transit")
+		for _, bad := range both {
+			bad.set(func() { bad.down = true })
+			n.returns(both)
+			bad.set(func() { bad.down, bad.lies = false, true })
+			n.returns(both)
+			bad.set(func() { bad.lies = false })
+			release := bad.hang()
+			n.returns(both)
+			release()
+			n.want(true, "tpm", "transit")
+		}
+	})
+}
+
+// A change of provider takes two restarts and no share, also between two of one kind. No copy stays for the old one.
+func TestChangeOfProvider(t *testing.T) {
+	a, b, c := newService(), newService(), newService()
+	story(t, services{"key_file": a}, func(n *node) {
+		n.returns(services{"key_file": a, "transit": b})
+		n.want(true, "key_file", "transit")
+		n.returns(services{"transit": b})
+		n.want(true, "transit")
+		n.returns(services{"transit": b, "second.transit": c})
+		n.want(true, "second.transit", "transit")
+		n.returns(services{"transit": c})
+		n.want(true, "transit")
+		n.said(0, "WARN")
+
+		n.restart(services{"tpm": a}) // by mistake: the copy waits for the right configuration
+		n.pass(time.Minute)
+		n.want(false, "transit")
+		n.said(1, "[transit], which is not configured")
+		n.restart(services{"transit": b})
+		n.pass(time.Minute)
+		n.want(false, "transit")
+		n.returns(services{"transit": c})
+		n.restart(nil)
+		n.pass(time.Second)
+		n.want(false)
+	})
+}
+
+// A node follows a rotation before the old version is retired, and heals a lost key while it is unsealed.
+func TestKeysThatChange(t *testing.T) {
+	s := newService()
+	only := services{"transit": s}
+	story(t, only, func(n *node) {
+		s.set(func() { s.versions = append(s.versions, newKey()) })
+		n.pass(interval + time.Second)
+		n.said(0, "WARN")
+		s.set(func() { s.versions[0] = redact.Bytes{} })
+		n.returns(only)
+
+		s.set(func() { s.versions = []redact.Bytes{newKey()} })
+		n.pass(3 * interval)
+		n.said(1, "no longer opened")
+		n.returns(only)
+
+		n.must(os.WriteFile(n.options.Path, []byte("{rot"), 0o600))
+		n.pass(time.Second)
+		n.returns(only)
+	})
+}
+
+// A provider that fails is noticed while the node runs, is told of once, is not hammered, and does not cost the copy that opens.
+func TestAProviderFails(t *testing.T) {
+	for name, trouble := range map[string]func(*service, bool){
+		"down": func(s *service, on bool) { s.down = on }, "lies": func(s *service, on bool) { s.lies = on },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newService()
+			only := services{"transit": s}
+			story(t, only, func(n *node) {
+				s.set(func() { trouble(s, true); s.calls = 0 })
+				n.pass(interval + 10*time.Minute)
+				n.said(1, "repair it while the node runs")
+				if calls, status := s.count(), n.opener.Statuses()[0]; calls < 10 || calls > 32 || status.Err == nil || time.Since(status.Checked) > 62*time.Second {
+					n.Errorf("%d calls in ten minutes; %+v", calls, status)
+				}
+				n.restart(only)
+				n.pass(5 * time.Minute)
+				n.want(false, "transit")
+				n.said(1, "unseal the node with shares")
+				if calls := s.count(); calls > 35 {
+					n.Errorf("%d calls in five minutes", calls)
+				}
+				s.set(func() { trouble(s, false) })
+				n.pass(longestSealed + 2*time.Second)
+				n.want(true, "transit")
+				if status := n.opener.Statuses()[0]; status.Err != nil {
+					n.Errorf("%+v", status)
+				}
+			})
+		})
+	}
+}
+
+// A provider that hangs gets one call, and holds up neither custodians, nor a rekey, nor sealing. Its late answer has no effect.
+func TestAProviderHangs(t *testing.T) {
+	s, other := newService(), newService()
+	only := services{"transit": s}
+	story(t, only, func(n *node) {
+		release := s.hang()
+		s.count()
+		n.restart(services{"transit": s, "tpm": other})
+		n.pass(time.Minute)
+		n.said(1, "does not answer within")
+		n.unseal()
+		n.rekey()
+		n.pass(time.Minute)
+		if calls := s.count(); calls != 1 {
+			n.Errorf("%d calls hang", calls)
+		}
+		n.returns(services{"tpm": other})
+		release()
+
+		// It answers well, but after somebody has sealed the node.
+		for _, restart := range []bool{false, true} {
+			n.restart(only)
+			n.unseal()
+			release = s.hang()
+			if restart {
+				n.restart(only)
+			} else {
+				n.rekey()
+			}
+			n.pass(2 * time.Second)
+			n.must(n.opener.Forget(n.wipe))
+			release()
+			n.pass(time.Minute)
+			n.want(false)
+		}
+		n.unseal()
+		n.returns(only)
+	})
+}
+
+// A node that has missed a rekey says so, and one that is sealed on purpose or removed uses no copy, even if one is left.
+func TestCopiesThatMustNotOpen(t *testing.T) {
+	only := services{"transit": newService()}
+	story(t, only, func(n *node) {
+		n.rekey()
+		n.restart(only)
+		n.pass(time.Minute)
+		n.want(false, "transit")
+		n.said(1, "new shares")
+		n.unseal()
+		left, err := os.ReadFile(n.options.Path)
+		n.must(errors.Join(err, os.WriteFile(n.options.Path+".tmp", left, 0o600), n.opener.Forget(n.wipe)))
+		if files, err := os.ReadDir(filepath.Dir(n.options.Path)); err != nil || len(files) > 0 {
+			n.Errorf("left: %v, %v", files, err)
+		}
+		n.must(os.WriteFile(n.options.Path, left, 0o600))
+		n.pass(time.Minute)
+		n.want(false, "transit")
+		n.removed = true
+		n.restart(only)
+		n.pass(time.Minute)
+		n.want(false, "transit")
+	})
+}
+
+// A token is tended as often as it needs: also without checks, without copies, and while the node is sealed.
+func TestProvidersAreTended(t *testing.T) {
+	s := newService()
+	only := services{"transit": s}
+	story(t, only, func(n *node) {
+		n.options.Interval = 0
+		n.returns(only)
+		s.count()
+		if n.pass(2 * interval); s.count() != 0 {
+			n.Error("a provider was checked although that is off")
+		}
+		s.set(func() { s.care, s.tended = Care{Within: time.Minute, Warning: "the token will end"}, 0 })
+		n.options.NoCopies = true
+		n.restart(only)
+		n.pass(5 * time.Minute)
+		n.want(false)
+		n.unseal()
+		n.pass(5 * time.Minute)
+		n.want(true)
+		n.said(1, "the token will end")
+		s.set(func() {
+			if s.tended < 10 || s.tended > 11 {
+				n.Errorf("tended %d times in ten minutes", s.tended)
+			}
+		})
+	})
+}
+
+// Any one of several providers unwraps a secret, without waiting for the others.
+func TestAny(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, c := newService(), newService(), newService()
+		c.down = true
+		secret := redact.New(bytes.Repeat([]byte("ticket"), 100))
+		wrapped, err := Any(services{"tpm": a, "second.transit": b, "transit": c}.providers()).Wrap(t.Context(), secret)
+		if err != nil || bytes.Contains(wrapped, []byte("ticket")) {
+			t.Fatalf("%s, %v", wrapped, err)
+		}
+		liar, hanging := &service{lies: true}, newService()
+		defer hanging.hang()()
+		for name, c := range map[string]struct {
+			with services
+			want string
+		}{
+			"one":              {services{"tpm": a}, ""},
+			"moved up":         {services{"transit": b}, ""},
+			"beside a liar":    {services{"tpm": liar, "transit": b}, ""},
+			"beside a hanging": {services{"tpm": a, "transit": hanging}, ""},
+			"a liar":           {services{"tpm": liar}, "another key"},
+			"a new one":        {services{"pkcs11": a}, "wrapped nothing"},
+		} {
+			began := time.Now()
+			got, err := Any(c.with.providers()).Unwrap(t.Context(), wrapped)
+			if time.Since(began) > 0 || got.Equal(secret) != (c.want == "") || (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%s: %v after %v, want %q", name, err, time.Since(began), c.want)
+			}
+		}
+		if _, err := Any(services{"transit": c}.providers()).Wrap(t.Context(), secret); err == nil || !strings.Contains(err.Error(), "transit: wrapping a key: connection refused") {
+			t.Errorf("with no provider that works: %v", err)
+		}
+	})
+}

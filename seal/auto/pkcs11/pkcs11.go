@@ -1,0 +1,88 @@
+// Package pkcs11 is the provider whose key lies in a hardware security module. conclave-keeper loads the module's library; this
+// package reads the PIN, and keeps the node from locking the token with a wrong one.
+package pkcs11
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/seal/auto"
+	"github.com/conclave-secrets/conclave/seal/auto/program"
+)
+
+// Kind is the provider as operators configure it.
+var Kind = auto.Kind{
+	Name: "pkcs11",
+	Settings: []auto.Setting{
+		{Name: "module", Value: "FILE", Required: true, Usage: "have the node open itself with the hardware security module of this PKCS#11 library; needs conclave-keeper"},
+		{Name: "token", Value: "LABEL", Required: true, Usage: "the token in that module"},
+		{Name: "key", Value: "LABEL", Required: true, Usage: "an AES key in that token"},
+		{Name: "pin_file", Value: "FILE", Required: true, Usage: "the PIN of the token's user; the node reads it for each call"},
+	},
+	New: func(v map[string]string) (auto.Keeper, error) {
+		if !filepath.IsAbs(v["module"]) {
+			return nil, &auto.SettingError{Name: "module", Problem: "must be the absolute path of a library"}
+		}
+		return keeper{v["module"], v["token"], v["key"], v["pin_file"]}, nil
+	},
+}
+
+type keeper struct{ module, token, key, pinFile string }
+
+// wrongPIN is the code with which conclave-keeper says that the token has refused the PIN.
+const wrongPIN = "wrong_pin"
+
+// refused has the error of each attempt that a token has refused. It is the process's and not a keeper's, because the token counts
+// the failures of all keepers together.
+var refused sync.Map
+
+// An attempt is a login with the PIN file as it was at one time.
+type attempt struct {
+	module, token, pinFile string
+	changed, size          int64
+}
+
+// Wrap implements auto.Keeper.
+func (k keeper) Wrap(ctx context.Context, key redact.Bytes) (wrapped []byte, err error) {
+	err = k.withPIN(func(p program.Keeper) (err error) {
+		wrapped, err = p.Wrap(ctx, key)
+		return err
+	})
+	return wrapped, err
+}
+
+// Unwrap implements auto.Keeper.
+func (k keeper) Unwrap(ctx context.Context, wrapped []byte) (key redact.Bytes, err error) {
+	err = k.withPIN(func(p program.Keeper) (err error) {
+		key, err = p.Unwrap(ctx, wrapped)
+		return err
+	})
+	return key, err
+}
+
+func (k keeper) withPIN(call func(program.Keeper) error) error {
+	info, err := os.Stat(k.pinFile)
+	if err != nil {
+		return fmt.Errorf("reading the PIN: %w", err)
+	}
+	this := attempt{k.module, k.token, k.pinFile, info.ModTime().UnixNano(), info.Size()}
+	if before, ok := refused.Load(this); ok {
+		return before.(error)
+	}
+	pin, err := auto.ReadLine(k.pinFile, "PIN")
+	if err != nil {
+		return err
+	}
+	err = call(program.Keeper{Provider: "pkcs11", Secrets: []string{pin},
+		Settings: map[string]string{"module": k.module, "token": k.token, "key": k.key, "pin": pin}})
+	if refusal := new(program.Refusal); errors.As(err, &refusal) && refusal.Code == wrongPIN {
+		err = fmt.Errorf("%w: so as not to lock the token, the node tries again only when %s has changed", err, k.pinFile)
+		refused.Store(this, err)
+	}
+	return err
+}

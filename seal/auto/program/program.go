@@ -1,0 +1,146 @@
+// Package program is the provider that is another program. The node starts it for each call, writes one request to its standard
+// input, and reads one answer from its standard output. docs/unseal.md describes the protocol for those who write such a program.
+//
+// conclave-keeper is one of them. It has the providers that need a C library or a large SDK, so that conclave stays static and small.
+package program
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/seal/auto"
+)
+
+// Kind is a program of the operator's own.
+var Kind = auto.Kind{
+	Name: "program",
+	Settings: []auto.Setting{
+		{Name: "path", Value: "FILE", Required: true, Usage: "have the node open itself with this program of your own, which wraps and unwraps keys"},
+		{Name: "key", Value: "TEXT", Usage: "tells the program which key to use; no secret"},
+	},
+	New: func(v map[string]string) (auto.Keeper, error) {
+		if !filepath.IsAbs(v["path"]) {
+			return nil, &auto.SettingError{Name: "path", Problem: "must be an absolute path, without arguments"}
+		}
+		return Keeper{Path: v["path"], Provider: "program", Settings: map[string]string{"key": v["key"]}}, nil
+	},
+}
+
+// Own is the name of the program that comes with Conclave.
+const Own = "conclave-keeper"
+
+// version is that of the protocol.
+const version = 1
+
+type request struct {
+	Version   int               `json:"version"`
+	Operation string            `json:"operation"`
+	Provider  string            `json:"provider"`
+	Settings  map[string]string `json:"settings"`
+	Data      []byte            `json:"data"`
+}
+
+type answer struct {
+	Data  []byte `json:"data"`
+	Error string `json:"error"`
+	Code  string `json:"code"`
+}
+
+// A Refusal is an error that the program has answered with.
+type Refusal struct {
+	Code string // for callers that know the program; mostly empty
+	text string
+}
+
+func (r *Refusal) Error() string { return r.text }
+
+// A Keeper has a program wrap and unwrap.
+type Keeper struct {
+	Path     string // "": Own, beside this program or else in the PATH
+	Provider string
+	Settings map[string]string
+	Secrets  []string // those of Settings that no error may show
+}
+
+// Wrap implements auto.Keeper.
+func (k Keeper) Wrap(ctx context.Context, key redact.Bytes) ([]byte, error) {
+	return k.call(ctx, "wrap", key.Expose())
+}
+
+// Unwrap implements auto.Keeper.
+func (k Keeper) Unwrap(ctx context.Context, wrapped []byte) (redact.Bytes, error) {
+	key, err := k.call(ctx, "unwrap", wrapped)
+	return redact.New(key), err
+}
+
+func (k Keeper) call(ctx context.Context, operation string, data []byte) ([]byte, error) {
+	path, err := k.find()
+	if err != nil {
+		return nil, err
+	}
+	asked, err := json.Marshal(request{version, operation, k.Provider, k.Settings, data})
+	if err != nil {
+		return nil, err
+	}
+	defer redact.Wipe(asked)
+	printed := bounded(make([]byte, 0, 4*auto.MaxWrapped))
+	defer func() { redact.Wipe(printed) }()
+	cmd := exec.CommandContext(ctx, path)
+	// Its standard error goes nowhere, because a program that traces itself prints keys there.
+	cmd.Stdin, cmd.Stdout, cmd.WaitDelay = bytes.NewReader(asked), &printed, time.Second
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "CONCLAVE_") }) // such as a join token
+	endWithChildren(cmd)
+	ended := cmd.Run()
+	if errors.Is(ended, exec.ErrWaitDelay) { // it has ended well, and left a daemon that holds its output
+		ended = nil
+	}
+	var a answer
+	unread := json.Unmarshal(printed, &a)
+	switch {
+	case unread == nil && a.Error != "":
+		return nil, &Refusal{a.Code, filepath.Base(path) + ": " + auto.Quote(a.Error, append(slices.Clone(k.Secrets), base64.StdEncoding.EncodeToString(data))...)}
+	case ended != nil:
+		return nil, fmt.Errorf("running %s: %w: start it by hand as the node's user to see why", path, ended)
+	case unread != nil || len(a.Data) == 0:
+		return nil, fmt.Errorf(`%s must print one JSON object with "data" in base64 or with "error", and nothing else`, path)
+	}
+	return a.Data, nil
+}
+
+func (k Keeper) find() (string, error) {
+	if k.Path != "" {
+		return k.Path, nil
+	}
+	if self, err := os.Executable(); err == nil {
+		if beside, err := exec.LookPath(filepath.Join(filepath.Dir(self), Own)); err == nil {
+			return beside, nil
+		}
+	}
+	path, err := exec.LookPath(Own)
+	if err != nil {
+		return "", fmt.Errorf("%s needs the program %s: install it beside conclave, or in the PATH", k.Provider, Own)
+	}
+	return path, nil
+}
+
+// bounded is a buffer that never grows, so that it leaves no copy of a key behind.
+type bounded []byte
+
+func (b *bounded) Write(p []byte) (int, error) {
+	if len(p) > cap(*b)-len(*b) {
+		return 0, errors.New("it prints too much")
+	}
+	*b = append(*b, p...)
+	return len(p), nil
+}

@@ -1,0 +1,154 @@
+package auto
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/redact"
+)
+
+// Patience bounds one call of a provider.
+const Patience = 10 * time.Second
+
+// MaxWrapped bounds what a provider makes of a key, in bytes.
+const MaxWrapped = 16 << 10
+
+var (
+	errSilent = fmt.Errorf("it does not answer within %v", Patience)
+	errWrong  = errors.New("it answers with another key than the one that it was given")
+)
+
+// A Provider is a Keeper that is configured, and trusted with nothing: its calls return when their context ends or after Patience,
+// also if the Keeper hangs in a device or a file system. The Keeper gets one call at a time, so those that hang do not pile up.
+type Provider struct {
+	name   string
+	keeper Keeper
+	turn   chan struct{} // full while the Keeper is called
+}
+
+// NewProvider names a Keeper. The name is that of its Kind, after a prefix such as "second." if there are several of the Kind.
+func NewProvider(name string, k Keeper) *Provider {
+	return &Provider{name: name, keeper: k, turn: make(chan struct{}, 1)}
+}
+
+// Name is what the configuration calls the provider.
+func (p *Provider) Name() string { return p.name }
+
+// akin tells whether a provider of this name is of the same Kind. What such a one has wrapped may be p's to unwrap, because a
+// provider changes its name when it moves up from second to first.
+func (p *Provider) akin(name string) bool {
+	kind := func(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
+	return kind(name) == kind(p.name)
+}
+
+// Wrap implements Keeper. It also unwraps the result, so that nobody stores what will not open.
+func (p *Provider) Wrap(ctx context.Context, key redact.Bytes) ([]byte, error) {
+	own := bytes.Clone(key.Expose()) // the caller may wipe its key while the Keeper still hangs
+	wrapped, err := call(ctx, p, func(ctx context.Context) ([]byte, error) {
+		return p.keeper.Wrap(ctx, redact.New(own))
+	}, func() { redact.Wipe(own) }, nil)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("wrapping a key: %w", err)
+	case len(wrapped) == 0 || len(wrapped) > MaxWrapped:
+		return nil, fmt.Errorf("wrapping a key: it answers with %d bytes, and must with 1 to %d", len(wrapped), MaxWrapped)
+	case bytes.Contains(wrapped, key.Expose()):
+		return nil, errors.New("wrapping a key: it answers with the key in the clear")
+	}
+	back, err := p.Unwrap(ctx, wrapped)
+	if err != nil {
+		return nil, err
+	}
+	defer back.Wipe()
+	if !back.Equal(key) {
+		return nil, errWrong
+	}
+	return wrapped, nil
+}
+
+// Unwrap implements Keeper.
+func (p *Provider) Unwrap(ctx context.Context, wrapped []byte) (redact.Bytes, error) {
+	key, err := call(ctx, p, func(ctx context.Context) (redact.Bytes, error) { return p.keeper.Unwrap(ctx, wrapped) }, nil, redact.Bytes.Wipe)
+	if err != nil {
+		return redact.Bytes{}, fmt.Errorf("unwrapping a key: %w", err)
+	}
+	if key.Len() != KeySize {
+		key.Wipe()
+		return redact.Bytes{}, errWrong
+	}
+	return key, nil
+}
+
+// Tend implements Tender.
+func (p *Provider) Tend(ctx context.Context) Care {
+	tender, ok := p.keeper.(Tender)
+	if !ok {
+		return Care{}
+	}
+	care, err := call(ctx, p, func(ctx context.Context) (Care, error) { return tender.Tend(ctx), nil }, nil, nil)
+	if err != nil {
+		return Care{Within: time.Minute, Warning: "its credentials were not renewed: " + err.Error()}
+	}
+	return care
+}
+
+// Try has the provider wrap and unwrap a key that seals nothing.
+func (p *Provider) Try(ctx context.Context) error {
+	key := newKey()
+	defer key.Wipe()
+	_, err := p.Wrap(ctx, key)
+	return err
+}
+
+func newKey() redact.Bytes {
+	key := make([]byte, KeySize)
+	rand.Read(key) // it never fails
+	return redact.New(key)
+}
+
+// call runs do in p's turn. Unless they are nil, after is called once do has returned or will never run, and late gets a result
+// for which nobody has waited.
+func call[T any](ctx context.Context, p *Provider, do func(context.Context) (T, error), after func(), late func(T)) (none T, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, Patience, errSilent)
+	defer cancel()
+	type answer struct {
+		value T
+		err   error
+	}
+	answered := make(chan answer)
+	go func() {
+		if after != nil {
+			defer after()
+		}
+		select {
+		case p.turn <- struct{}{}:
+			defer func() { <-p.turn }()
+		case <-ctx.Done():
+			return
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		value, err := do(ctx)
+		select {
+		case answered <- answer{value, err}:
+		case <-ctx.Done():
+			if err == nil && late != nil {
+				late(value)
+			}
+		}
+	}()
+	select {
+	case a := <-answered:
+		if a.err == nil || ctx.Err() == nil {
+			return a.value, a.err
+		}
+	case <-ctx.Done():
+	}
+	return none, context.Cause(ctx)
+}

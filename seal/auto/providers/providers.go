@@ -1,0 +1,86 @@
+// Package providers lists the kinds of providers that there are, and makes providers of settings. A new kind needs a folder, a
+// test that calls autotest.Test, and a place in kinds: its flags, variables, block and check follow from that.
+package providers
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/seal/auto"
+	"github.com/conclave-secrets/conclave/seal/auto/clouds"
+	"github.com/conclave-secrets/conclave/seal/auto/keyfile"
+	"github.com/conclave-secrets/conclave/seal/auto/pkcs11"
+	"github.com/conclave-secrets/conclave/seal/auto/program"
+	"github.com/conclave-secrets/conclave/seal/auto/tpm"
+	"github.com/conclave-secrets/conclave/seal/auto/transit"
+)
+
+var kinds = []auto.Kind{keyfile.Kind, tpm.Kind, transit.Kind, pkcs11.Kind, clouds.AWS, clouds.Google, clouds.Azure, program.Kind}
+
+// Second begins the name of a second provider of a kind, and of its settings.
+const Second = "second."
+
+// Settings returns those of all kinds with their full names, such as "transit.address". Each can also be set after Second.
+func Settings() (all []auto.Setting) {
+	for _, kind := range kinds {
+		for _, s := range kind.Settings {
+			s.Name = fullName(kind.Name, s.Name)
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+func fullName(provider, setting string) string { return strings.TrimSuffix(provider+"."+setting, ".") }
+
+// New makes a provider of each kind that has values, which are by the full names of their settings. It returns those that are
+// right, and what is wrong with the others. A name such as "tpm." says that the provider is wanted, even if it has no values.
+func New(values map[string]string) (made []*auto.Provider, wrong []*auto.SettingError) {
+	unknown := maps.Clone(values)
+	for _, prefix := range []string{"", Second} {
+		for _, kind := range kinds {
+			name, own := prefix+kind.Name, map[string]string{}
+			for _, s := range kind.Settings {
+				delete(unknown, fullName(name, s.Name))
+				if v := values[fullName(name, s.Name)]; v != "" {
+					own[s.Name] = v
+				}
+			}
+			_, block := values[name+"."]
+			if delete(unknown, name+"."); len(own) == 0 && !block {
+				continue
+			}
+			keeper, mistakes := newKeeper(kind, own)
+			for _, m := range mistakes {
+				wrong = append(wrong, &auto.SettingError{Name: fullName(name, m.Name), Problem: m.Problem})
+			}
+			if mistakes == nil {
+				made = append(made, auto.NewProvider(name, keeper))
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(unknown)) {
+		wrong = append(wrong, &auto.SettingError{Name: name, Problem: "is no setting of a provider"})
+	}
+	return made, wrong
+}
+
+func newKeeper(kind auto.Kind, values map[string]string) (keeper auto.Keeper, wrong []*auto.SettingError) {
+	for _, s := range kind.Settings {
+		if s.Required && values[s.Name] == "" {
+			wrong = append(wrong, &auto.SettingError{Name: s.Name, Problem: "must be set, too"})
+		}
+	}
+	if wrong != nil {
+		return nil, wrong
+	}
+	keeper, err := kind.New(values)
+	if err != nil {
+		mistake := &auto.SettingError{Problem: err.Error()}
+		errors.As(err, &mistake)
+		return nil, []*auto.SettingError{mistake}
+	}
+	return keeper, nil
+}

@@ -1,0 +1,213 @@
+// Package transit is the provider whose key lies in the transit engine of Vault or OpenBao. It makes four calls of their API, which
+// is too little to carry their SDK in the binary.
+package transit
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/plain"
+	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/seal/auto"
+)
+
+// Kind is the provider as operators configure it.
+var Kind = auto.Kind{
+	Name: "transit",
+	Settings: []auto.Setting{
+		{Name: "address", Value: "URL", Required: true, Usage: "have the node open itself with the transit engine of the Vault or OpenBao at this address"},
+		{Name: "key", Value: "NAME", Required: true, Usage: "the key in that engine"},
+		{Name: "token_file", Value: "FILE", Required: true, Usage: "a token that may encrypt and decrypt with the key; the node reads it for each call, and renews it"},
+		{Name: "mount", Value: "PATH", Usage: "where the engine is mounted (default transit)"},
+		{Name: "namespace", Value: "NAME", Usage: "the namespace of the engine and the token (default: none)"},
+		{Name: "ca_file", Value: "FILE", Usage: "authorities of the server's certificate (PEM) (default: those of the system)"},
+	},
+	New: newKeeper,
+}
+
+type keeper struct {
+	address                                  *url.URL
+	mount, key, namespace, tokenFile, caFile string
+}
+
+var (
+	keyName  = regexp.MustCompile(`^\w([\w.-]*\w)?$`)
+	pathName = regexp.MustCompile(`^\w[\w.-]*(/\w[\w.-]*)*$`)
+)
+
+func newKeeper(v map[string]string) (auto.Keeper, error) {
+	address, err := url.Parse(v["address"])
+	k := &keeper{address: address, mount: cmp.Or(strings.Trim(v["mount"], "/"), "transit"), key: v["key"],
+		namespace: strings.Trim(v["namespace"], "/"), tokenFile: v["token_file"], caFile: v["ca_file"]}
+	switch {
+	case err != nil || address.Host == "" || address.User != nil || address.RawQuery != "" || address.Scheme != "https" && address.Scheme != "http":
+		return nil, &auto.SettingError{Name: "address", Problem: "must be an address such as https://vault.example.com:8200, without a password"}
+	case address.Scheme == "http" && !loopback(address.Hostname()):
+		return nil, &auto.SettingError{Name: "address", Problem: "must begin with https:// unless it is on this machine, because the token and a key cross the network"}
+	case !keyName.MatchString(k.key):
+		return nil, &auto.SettingError{Name: "key", Problem: "must be the name of a key, without the path of its engine"}
+	case !pathName.MatchString(k.mount):
+		return nil, &auto.SettingError{Name: "mount", Problem: "must be a path such as transit"}
+	case k.namespace != "" && !pathName.MatchString(k.namespace):
+		return nil, &auto.SettingError{Name: "namespace", Problem: "must be a path such as team/platform"}
+	}
+	return k, nil
+}
+
+func loopback(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && ip.IsLoopback()
+}
+
+// Wrap implements auto.Keeper.
+func (k *keeper) Wrap(ctx context.Context, key redact.Bytes) ([]byte, error) {
+	a, err := k.call(ctx, http.MethodPost, k.mount+"/encrypt/"+k.key, map[string]string{"plaintext": base64.StdEncoding.EncodeToString(key.Expose())})
+	return []byte(a.Data.Ciphertext), err
+}
+
+// Unwrap implements auto.Keeper.
+func (k *keeper) Unwrap(ctx context.Context, wrapped []byte) (redact.Bytes, error) {
+	a, err := k.call(ctx, http.MethodPost, k.mount+"/decrypt/"+k.key, map[string]string{"ciphertext": string(wrapped)})
+	return redact.New(a.Data.Plaintext), err
+}
+
+// Tend implements auto.Tender. It renews the token, and asks to be called again when a third of the token's time is over.
+func (k *keeper) Tend(ctx context.Context) auto.Care {
+	unrenewed := func(err error) auto.Care {
+		return auto.Care{Within: time.Minute, Warning: "the token was not renewed, and may end: " + err.Error()}
+	}
+	found, err := k.call(ctx, http.MethodGet, "auth/token/lookup-self", nil)
+	if err != nil {
+		return unrenewed(err)
+	}
+	token := found.Data
+	if token.ExpireTime == "" {
+		return auto.Care{}
+	}
+	if token.Renewable {
+		renewed, err := k.call(ctx, http.MethodPost, "auth/token/renew-self", map[string]string{})
+		if err != nil {
+			return unrenewed(err)
+		}
+		token.TTL = renewed.Auth.LeaseDuration
+	}
+	care := auto.Care{Within: time.Duration(min(max(token.TTL, 1), 1<<31)) * time.Second / 3}
+	// A token of a role has the role's period and does not show it, but no renewal leaves it with less than it began with.
+	periodic := token.Period > 0 || token.Role != "" && token.TTL >= token.CreationTTL
+	if !token.Renewable || !periodic || token.ExplicitMaxTTL > 0 {
+		care.Warning = fmt.Sprintf("the token in %s will end although the node renews it: unless an agent replaces it, use one of 'vault token create -orphan -period=720h'", k.tokenFile)
+	}
+	return care
+}
+
+// answer has the fields of all four calls.
+type answer struct {
+	Errors []string `json:"errors"`
+	Data   struct {
+		Ciphertext     string `json:"ciphertext"`
+		Plaintext      []byte `json:"plaintext"`
+		ExpireTime     string `json:"expire_time"` // "": never
+		TTL            int64  `json:"ttl"`         // seconds, like the following
+		CreationTTL    int64  `json:"creation_ttl"`
+		ExplicitMaxTTL int64  `json:"explicit_max_ttl"`
+		Period         int64  `json:"period"`
+		Renewable      bool   `json:"renewable"`
+		Role           string `json:"role"`
+	} `json:"data"`
+	Auth struct {
+		LeaseDuration int64 `json:"lease_duration"`
+	} `json:"auth"`
+}
+
+func (k *keeper) call(ctx context.Context, method, path string, fields map[string]string) (answer, error) {
+	token, err := auto.ReadLine(k.tokenFile, "token")
+	if err != nil {
+		return answer{}, err
+	}
+	token = strings.TrimSpace(token)
+	at := k.address.JoinPath("v1", path).String()
+	status, body, err := k.send(ctx, method, at, token, fields)
+	if err != nil {
+		return answer{}, err
+	}
+	defer redact.Wipe(body)
+	var a answer
+	unread := json.Unmarshal(body, &a)
+	switch {
+	case status != http.StatusOK:
+		said := auto.Quote(strings.Join(a.Errors, "; "), token, fields["plaintext"])
+		return answer{}, fmt.Errorf("%s answers %d (%s)%s", at, status, cmp.Or(said, http.StatusText(status)), k.advice(status, path))
+	case unread != nil:
+		return answer{}, fmt.Errorf("%s does not answer as Vault or OpenBao do", at)
+	}
+	return a, nil
+}
+
+func (k *keeper) advice(status int, path string) string {
+	switch {
+	case status == http.StatusForbidden:
+		return fmt.Sprintf(": put a token into %s that has not ended and may use %s, and see that this exists", k.tokenFile, path)
+	case status == http.StatusNotFound:
+		return ": see that a transit engine is mounted at " + k.mount
+	case status/100 == 3:
+		return ": the token follows no redirect, so name the active server or a load balancer"
+	}
+	return ""
+}
+
+// send makes a connection for one request, because calls are rare and the file of authorities may change.
+func (k *keeper) send(ctx context.Context, method, at, token string, fields map[string]string) (status int, body []byte, err error) {
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12},
+		DialContext: (&net.Dialer{Timeout: auto.Patience}).DialContext, TLSHandshakeTimeout: auto.Patience}
+	if k.caFile != "" {
+		pem, err := auto.ReadFile(k.caFile, 4<<20)
+		if err != nil {
+			return 0, nil, fmt.Errorf("reading the authorities: %w", err)
+		}
+		if transport.TLSClientConfig.RootCAs = plain.Authorities(pem); transport.TLSClientConfig.RootCAs == nil {
+			return 0, nil, fmt.Errorf("%s has no certificate in PEM", k.caFile)
+		}
+	}
+	var sent []byte
+	if fields != nil {
+		if sent, err = json.Marshal(fields); err != nil {
+			return 0, nil, err
+		}
+	}
+	request, err := http.NewRequestWithContext(ctx, method, at, bytes.NewReader(sent))
+	if err != nil {
+		return 0, nil, err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set("X-Vault-Request", "true")
+	request.Header.Set("X-Vault-Token", token)
+	if k.namespace != "" {
+		request.Header.Set("X-Vault-Namespace", k.namespace)
+	}
+	response, err := transport.RoundTrip(request)
+	if unknown := new(tls.CertificateVerificationError); errors.As(err, &unknown) {
+		return 0, nil, fmt.Errorf("calling %s: %w: name its authority in ca_file, and use a name that its certificate has", at, err)
+	}
+	if err != nil {
+		return 0, nil, fmt.Errorf("calling %s: %w", at, err)
+	}
+	defer response.Body.Close()
+	if body, err = io.ReadAll(io.LimitReader(response.Body, 1<<20)); err != nil {
+		return 0, nil, fmt.Errorf("calling %s: %w", at, err)
+	}
+	return response.StatusCode, body, nil
+}
