@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -76,7 +77,8 @@ func (c UnsealConfig) validate(wrong complaint) {
 	}
 }
 
-// checkUnseal has each provider wrap and unwrap a key, all at once. The notes say which have done so, and what they warn of.
+// checkUnseal has each provider wrap and unwrap a key, all at once. The notes say which have done so, what they warn of, and
+// whether the node would lose its way to open itself.
 func checkUnseal(ctx context.Context, cfg Config) (notes []string, err error) {
 	all, _ := cfg.Unseal.providers() // validate has refused what is wrong
 	errs, cares := make([]error, len(all)), make([]auto.Care, len(all))
@@ -100,5 +102,11 @@ func checkUnseal(ctx context.Context, cfg Config) (notes []string, err error) {
 			notes = append(notes, fmt.Sprintf("unseal.%s has wrapped and unwrapped a key.", p.Name()))
 		}
 	}
-	return notes, errors.Join(errs...)
+	if err = errors.Join(errs...); err != nil || cfg.Unseal.PeersOnly {
+		return notes, err
+	}
+	if why := auto.Stranded(ctx, filepath.Join(cfg.DataDir, copyFile), all); why != nil {
+		notes = append(notes, fmt.Sprintf("The node will not open itself at its next start: %v. To change the provider, keep the old one beside the new one for one restart.", why))
+	}
+	return notes, nil
 }

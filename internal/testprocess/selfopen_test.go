@@ -38,7 +38,7 @@ func TestNodesReturnWithoutCustodians(t *testing.T) {
 			}
 		})
 	})
-	t.Run("PKCS#11", func(t *testing.T) {
+	t.Run("HSM", func(t *testing.T) {
 		t.Parallel()
 		hsms := []*autotest.HSM{autotest.NewHSM(t), autotest.NewHSM(t), autotest.NewHSM(t)} // SoftHSM does not share a token well
 		path := autotest.BuildKeeper(t, "noclouds")

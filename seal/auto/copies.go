@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
+	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -70,6 +73,21 @@ func (all copies) of(generation uint32) copies {
 		}
 	}
 	return current
+}
+
+// Stranded says why none of the providers unwraps the key of a copy in a file. It returns nil if one does, or if there is no copy.
+func Stranded(ctx context.Context, path string, providers []*Provider) error {
+	all, err := readCopies(path)
+	if len(all) == 0 {
+		return err
+	}
+	for _, p := range providers {
+		key, err := firstOf(candidates(all, p), func(c rootCopy) (redact.Bytes, error) { return p.Unwrap(ctx, c.Key) })
+		if key.Wipe(); err == nil {
+			return nil
+		}
+	}
+	return fmt.Errorf("no provider of this configuration opens its copies of the root key, which %v made", slices.Sorted(maps.Keys(all)))
 }
 
 // readCopies returns no copies, and never nil, if the file is not there or wrong.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/hex"
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -63,4 +64,16 @@ func TestContract(t *testing.T) {
 		path := autotest.KeyFile(t)
 		return autotest.Key{Values: map[string]string{"": path}, Lose: func() error { return os.Remove(path) }}
 	}})
+}
+
+// What a key file has wrapped in the first release that had them opens for ever.
+func TestMuseum(t *testing.T) {
+	raw, err := os.ReadFile("../testdata/format1.json")
+	autotest.Must(t, err)
+	var piece struct {
+		Key []byte `json:"wrapped_key"`
+	}
+	autotest.Must(t, json.Unmarshal(raw, &piece))
+	_, err = File(autotest.File(t, strings.Repeat("5c", 32))).Unwrap(t.Context(), piece.Key)
+	autotest.Must(t, err)
 }
