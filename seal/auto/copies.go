@@ -78,8 +78,11 @@ func (all copies) of(generation uint32) copies {
 // Stranded says why none of the providers unwraps the key of a copy in a file. It returns nil if one does, or if there is no copy.
 func Stranded(ctx context.Context, path string, providers []*Provider) error {
 	all, err := readCopies(path)
-	if len(all) == 0 {
+	switch {
+	case err != nil && len(providers) > 0:
 		return err
+	case len(all) == 0:
+		return nil
 	}
 	for _, p := range providers {
 		key, err := firstOf(candidates(all, p), func(c rootCopy) (redact.Bytes, error) { return p.Unwrap(ctx, c.Key) })

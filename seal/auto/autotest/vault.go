@@ -32,7 +32,7 @@ func StartVault(t testing.TB) *Vault {
 		program, err = testserver.Program("vault")
 	}
 	testserver.Need(t, err)
-	s, err := testserver.New("Vault")
+	s, err := testserver.New("Vault", "root") // it need not change its user, and another may not reach the program
 	Must(t, err)
 	t.Cleanup(func() { Must(t, s.Stop(syscall.SIGTERM)) })
 	v := &Vault{Server: s, client: &http.Client{Transport: &http.Transport{
