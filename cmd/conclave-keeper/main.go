@@ -57,6 +57,7 @@ func main() {
 		}
 		return
 	}
+	time.AfterFunc(2*patience, func() { os.Exit(1) }) // a library may hang, and the node that would kill this program may be gone
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	data, err := serve(ctx, os.Stdin)
 	cancel()

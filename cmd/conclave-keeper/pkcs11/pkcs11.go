@@ -75,6 +75,11 @@ func gcm(params *pkcs11.GCMParams) []*pkcs11.Mechanism {
 }
 
 func use(settings map[string]string, do func(session) ([]byte, error)) (out []byte, err error) {
+	restore, err := divertOutput()
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, restore()) }()
 	s := session{Ctx: pkcs11.New(settings["module"])}
 	if s.Ctx == nil {
 		return nil, fmt.Errorf("%s cannot be loaded as a library of PKCS#11: see that it is there, and what 'ldd' says of it", settings["module"])

@@ -3,6 +3,7 @@ package pkcs11
 import (
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -32,6 +33,18 @@ func TestWithSoftHSM(t *testing.T) {
 		}
 		t.Setenv("PATH", t.TempDir())
 		autotest.Refused(t, autotest.Try(t, Kind, key.Values), "needs the program conclave-keeper")
+	})
+
+	t.Run("a library may print", func(t *testing.T) {
+		key, chatty := hsm.NewKey(t), filepath.Join(t.TempDir(), "chatty.so")
+		build := exec.Command("gcc", "-shared", "-fPIC", "-o", chatty, "-Wl,--no-as-needed", key.Values["module"], "-x", "c", "-")
+		build.Stdin = strings.NewReader("#include <stdio.h>\n" + `__attribute__((constructor)) static void hello(void) { puts("hello"); fflush(stdout); }`)
+		if out, err := build.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		t.Setenv("LD_LIBRARY_PATH", filepath.Dir(key.Values["module"]))
+		key.Values["module"] = chatty
+		autotest.Must(t, autotest.Try(t, Kind, key.Values))
 	})
 
 	t.Run("a token sees a wrong PIN once", func(t *testing.T) {

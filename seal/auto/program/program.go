@@ -96,7 +96,11 @@ func (k Keeper) call(ctx context.Context, operation string, data []byte) ([]byte
 	defer redact.Wipe(asked)
 	printed := bounded(make([]byte, 0, 4*auto.MaxWrapped))
 	defer func() { redact.Wipe(printed) }()
-	cmd := exec.CommandContext(ctx, path)
+	// A program that nobody waits for any more gets a moment to finish, because it may be writing to a token.
+	lasting, kill := context.WithCancel(context.WithoutCancel(ctx))
+	defer kill()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, kill) })()
+	cmd := exec.CommandContext(lasting, path)
 	// Its standard error goes nowhere, because a program that traces itself prints keys there.
 	cmd.Stdin, cmd.Stdout, cmd.WaitDelay = bytes.NewReader(asked), &printed, time.Second
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "CONCLAVE_") }) // such as a join token
