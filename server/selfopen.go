@@ -2,7 +2,10 @@ package server
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"sync"
 	"syscall"
@@ -10,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/auto"
 	"github.com/conclave-secrets/conclave/seal/auto/providers"
+	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
 // copyFile has the copies of the root key with which a node opens itself; see package auto.
@@ -24,7 +28,7 @@ type selfOpener struct {
 func newSelfOpener(cfg Config) *selfOpener {
 	all, _ := cfg.Unseal.providers() // validate has refused what is wrong
 	return &selfOpener{opener: auto.NewOpener(auto.Options{
-		Path: filepath.Join(cfg.DataDir, copyFile), Providers: all, NoCopies: cfg.Unseal.PeersOnly, Interval: cfg.Unseal.checkInterval(),
+		Disk: copiesIn(cfg.DataDir), Providers: all, NoCopies: cfg.Unseal.PeersOnly, Interval: cfg.Unseal.checkInterval(),
 	})}
 }
 
@@ -53,6 +57,31 @@ func warnOfKeyFiles(cfg Config, logger *slog.Logger) {
 func onOneDisk(a, b string) bool {
 	var of [2]syscall.Stat_t
 	return syscall.Stat(a, &of[0]) == nil && syscall.Stat(b, &of[1]) == nil && of[0].Dev == of[1].Dev
+}
+
+// copiesIn is the file of copies in a data directory, as an auto.Disk.
+type copiesIn string
+
+func (dir copiesIn) path() string         { return filepath.Join(string(dir), copyFile) }
+func (dir copiesIn) Write(p []byte) error { return vfs.AtomicWrite(vfs.Default, dir.path(), p) }
+
+func (dir copiesIn) Read() ([]byte, error) {
+	p, err := os.ReadFile(dir.path())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return p, err
+}
+
+// Remove also removes what a crash has left of a write, because that opens the node just as well.
+func (dir copiesIn) Remove() error {
+	var errs []error
+	for _, name := range []string{dir.path(), dir.path() + vfs.TempSuffix} {
+		if err := vfs.Default.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err, vfs.SyncDir(vfs.Default, string(dir)))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // openable is a member as an auto.Node.

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
+	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
 // A node that is restarted opens itself with the key in its file, and with no other. One that somebody has sealed on purpose
@@ -48,7 +49,7 @@ func TestNodesOpenThemselves(t *testing.T) {
 		_, m := n.current()
 		for {
 			m.opener.look(ctx, m)
-			there, err := filepath.Glob(filepath.Join(n.cfg.DataDir, copyFile))
+			there, err := filepath.Glob(filepath.Join(n.cfg.DataDir, copyFile+"*"))
 			known := m.opener.providers()
 			if err == nil && m.gate.Sealed() == sealed && len(there) == copies && (answered == nil || !known[0].Checked.IsZero() && answered(known[0].Err)) {
 				return
@@ -75,6 +76,7 @@ func TestNodesOpenThemselves(t *testing.T) {
 	restart(key)
 	look(false, 1, well)
 
+	autotest.Must(t, os.WriteFile(filepath.Join(n.cfg.DataDir, copyFile+vfs.TempSuffix), nil, 0o600)) // as a crash leaves it
 	root := callerOf(made.RootToken)
 	for { // until it leads
 		if err = n.Seal(ctx, root); err == nil || ctx.Err() != nil {

@@ -5,16 +5,22 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/seal"
-	"github.com/conclave-secrets/conclave/storage/vfs"
 )
+
+// A Disk keeps the file of copies. What Write and Remove have done survives a power cut.
+type Disk interface {
+	// Read returns nil if there is no file.
+	Read() ([]byte, error)
+	// Write replaces the file at once.
+	Write([]byte) error
+	// Remove leaves nothing that was ever written, and succeeds if there is no file.
+	Remove() error
+}
 
 // The file of copies is JSON, with bytes in base64:
 //
@@ -75,9 +81,9 @@ func (all copies) of(generation uint32) copies {
 	return current
 }
 
-// Stranded says why none of the providers unwraps the key of a copy in a file. It returns nil if one does, or if there is no copy.
-func Stranded(ctx context.Context, path string, providers []*Provider) error {
-	all, err := readCopies(path)
+// Stranded says why none of the providers unwraps the key of a copy on a disk. It returns nil if one does, or if there is no copy.
+func Stranded(ctx context.Context, disk Disk, providers []*Provider) error {
+	all, err := readCopies(disk)
 	switch {
 	case err != nil && len(providers) > 0:
 		return err
@@ -94,29 +100,26 @@ func Stranded(ctx context.Context, path string, providers []*Provider) error {
 }
 
 // readCopies returns no copies, and never nil, if the file is not there or wrong.
-func readCopies(path string) (copies, error) {
-	raw, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return copies{}, nil
-	}
-	if err != nil {
+func readCopies(disk Disk) (copies, error) {
+	raw, err := disk.Read()
+	if err != nil || raw == nil {
 		return copies{}, err
 	}
 	var f file
 	switch err := json.Unmarshal(raw, &f); {
 	case f.Format > formatFile2:
-		return copies{}, fmt.Errorf("%s is of a newer release, format %d", path, f.Format)
+		return copies{}, fmt.Errorf("its copies of the root key are of a newer release, format %d", f.Format)
 	case err == nil && f.Format == formatFile1:
 		return copies{KeyFileName: f.rootCopy}, nil
 	case err == nil && f.Format == formatFile2 && f.Copies != nil:
 		return f.Copies, nil
 	}
-	return copies{}, fmt.Errorf("%s is damaged", path)
+	return copies{}, errors.New("its copies of the root key are damaged")
 }
 
-func (all copies) write(path string) error {
+func (all copies) write(disk Disk) error {
 	if len(all) == 0 {
-		return removeCopies(path)
+		return disk.Remove()
 	}
 	f := file{Format: formatFile2, Copies: all}
 	if only, ok := all[KeyFileName]; ok && len(all) == 1 {
@@ -126,16 +129,5 @@ func (all copies) write(path string) error {
 	if err != nil {
 		return err
 	}
-	return vfs.AtomicWrite(vfs.Default, path, raw)
-}
-
-// removeCopies also removes what a crash has left of a write, because that opens the node just as well.
-func removeCopies(path string) error {
-	var errs []error
-	for _, name := range []string{path, path + vfs.TempSuffix} {
-		if err := vfs.Default.Remove(name); !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, err, vfs.SyncDir(vfs.Default, filepath.Dir(path)))
-		}
-	}
-	return errors.Join(errs...)
+	return disk.Write(raw)
 }

@@ -44,22 +44,21 @@ func TestMuseum(t *testing.T) {
 	cfg, err := seal.UnmarshalConfig(raw)
 	must(err)
 	p := NewProvider(KeyFileName, museumKeeper{})
-	path := filepath.Join(t.TempDir(), "unseal.json")
 	for _, name := range []string{"format1.json", "format2.json"} {
-		all, err := readCopies(filepath.Join("testdata", name))
+		all, err := readCopies(&memory{piece(name)})
 		must(err)
 		keyring, err := (&errand{provider: p, holder: "n1", cfg: cfg, copies: all.of(cfg.Generation)}).open(t.Context())
-		must(errors.Join(err, wipe(keyring), all.write(path)))
-		if written, err := os.ReadFile(path); !bytes.Equal(written, piece(name)) {
-			t.Errorf("%s is written as %s, %v", name, written, err)
+		var written memory
+		must(errors.Join(err, wipe(keyring), all.write(&written)))
+		if !bytes.Equal(written.file, piece(name)) {
+			t.Errorf("%s is written as %s", name, written.file)
 		}
 	}
 	if secret, err := (Any{p}).Unwrap(t.Context(), piece("envelope1.json")); string(secret.Expose()) != "a ticket" {
 		t.Errorf("the envelope does not open: %v", err)
 	}
 	for text, want := range map[string]string{`{"format": 3, "copies": []}`: "newer release", `{"format": 2}`: "damaged", `{}`: "damaged", ``: "damaged"} {
-		must(os.WriteFile(path, []byte(text), 0o600))
-		if _, err := readCopies(path); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := readCopies(&memory{[]byte(text)}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}

@@ -19,7 +19,7 @@ const grace = 250 * time.Millisecond
 
 // Options are what an Opener is made of.
 type Options struct {
-	Path      string // of the file with the copies
+	Disk      Disk
 	Providers []*Provider
 	// NoCopies has the Opener only watch over the providers, which guard something else.
 	NoCopies bool
@@ -51,7 +51,7 @@ type Opener struct {
 	options  Options
 	outcomes chan outcome // without a buffer: an errand owns its keyring until Look takes it
 
-	mu      sync.Mutex // guards the fields below, and the file
+	mu      sync.Mutex // guards the fields below, and the disk
 	watches []*watch
 	barred  bool // the node was sealed on purpose; a copy that could not be removed must not be used
 	tidy    bool // the copies for kinds of providers that are not configured are removed
@@ -152,7 +152,7 @@ func discard(log *slog.Logger, out outcome) {
 func (o *Opener) survey(n Node) (errand, error) {
 	idle := errand{task: task{purpose: toTry}}
 	if o.options.NoCopies || len(o.watches) == 0 {
-		return idle, o.tidyUp(func() error { return removeCopies(o.options.Path) }) // what nobody uses, nobody shall steal
+		return idle, o.tidyUp(o.options.Disk.Remove) // what nobody uses, nobody shall steal
 	}
 	barrier, err := n.Barrier()
 	sealed := err != nil
@@ -163,7 +163,7 @@ func (o *Opener) survey(n Node) (errand, error) {
 	if err != nil || !ok {
 		return idle, err
 	}
-	all, err := readCopies(o.options.Path)
+	all, err := readCopies(o.options.Disk)
 	e := errand{task: task{toOpen, cfg.Generation}, cfg: cfg, copies: all.of(cfg.Generation)}
 	if sealed {
 		return e, errors.Join(err, o.useless(all, e.copies))
@@ -218,13 +218,13 @@ func (o *Opener) tidyUp(do func() error) error {
 
 // rewrite changes the copies on the disk. Those of a file that cannot be read open nothing, so it is replaced.
 func (o *Opener) rewrite(change func(copies)) error {
-	all, unread := readCopies(o.options.Path)
+	all, unread := readCopies(o.options.Disk)
 	before := maps.Clone(all)
 	change(all)
 	if unread == nil && maps.EqualFunc(all, before, func(a, b rootCopy) bool { return slices.Equal(a.Root, b.Root) }) {
 		return nil
 	}
-	return all.write(o.options.Path)
+	return all.write(o.options.Disk)
 }
 
 // take uses the outcome of an errand, unless that was given up.
@@ -314,8 +314,8 @@ func (o *Opener) Forget(forgetKeys func() error) error {
 	for _, w := range o.watches {
 		w.want(task{})
 	}
-	if left := removeCopies(o.options.Path); left != nil {
-		err = errors.Join(err, fmt.Errorf("this node is sealed, and would open itself after a restart: remove %s: %w", o.options.Path, left))
+	if left := o.options.Disk.Remove(); left != nil {
+		err = errors.Join(err, fmt.Errorf("this node is sealed, and would open itself after a restart: remove its copies of the root key by hand: %w", left))
 	}
 	return err
 }

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -108,9 +106,16 @@ func (s services) providers() (all []*Provider) {
 	return all
 }
 
+// memory is a Disk.
+type memory struct{ file []byte }
+
+func (m *memory) Read() ([]byte, error) { return m.file, nil }
+func (m *memory) Write(p []byte) error  { m.file = p; return nil }
+func (m *memory) Remove() error         { return m.Write(nil) }
+
 const interval = 10 * time.Minute
 
-// A node is one with a real seal and a real file, in a time that the test owns.
+// A node is one with a real seal, in a time that the test owns.
 type node struct {
 	*testing.T
 	options Options
@@ -129,10 +134,9 @@ var spareKey = newKey()
 // story runs a test on a node that has providers and was unsealed by custodians.
 func story(t *testing.T, s services, tell func(*node)) {
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), "unseal.json")
 	synctest.Test(t, func(t *testing.T) {
 		made, err := seal.Init(rand.Reader, seal.ClusterID{1}, 1, 1)
-		n := &node{T: t, options: Options{Path: path, Interval: interval}, stop: func() {}}
+		n := &node{T: t, options: Options{Disk: new(memory), Interval: interval}, stop: func() {}}
 		n.must(err)
 		n.adopt(made.Config, made.Keyring)
 		n.restart(s)
@@ -218,7 +222,7 @@ func (n *node) pass(d time.Duration) {
 
 func (n *node) want(open bool, copies ...string) {
 	n.Helper()
-	all, err := readCopies(n.options.Path)
+	all, err := readCopies(n.options.Disk)
 	if got := slices.Sorted(maps.Keys(all)); err != nil || (n.barrier != nil) != open || !slices.Equal(got, copies) {
 		n.Errorf("open: %v, want %v; copies: %v, want %v; %v\n%s", n.barrier != nil, open, got, copies, err, &n.log)
 	}
@@ -305,7 +309,7 @@ func TestKeysThatChange(t *testing.T) {
 		n.said(1, "no longer opened")
 		n.returns(only)
 
-		n.must(os.WriteFile(n.options.Path, []byte("{rot"), 0o600))
+		n.must(n.options.Disk.Write([]byte("{rot")))
 		n.pass(time.Second)
 		n.returns(only)
 	})
@@ -394,12 +398,10 @@ func TestCopiesThatMustNotOpen(t *testing.T) {
 		n.want(false, "transit")
 		n.said(1, "new shares")
 		n.unseal()
-		left, err := os.ReadFile(n.options.Path)
-		n.must(errors.Join(err, os.WriteFile(n.options.Path+".tmp", left, 0o600), n.opener.Forget(n.wipe)))
-		if files, err := os.ReadDir(filepath.Dir(n.options.Path)); err != nil || len(files) > 0 {
-			n.Errorf("left: %v, %v", files, err)
-		}
-		n.must(os.WriteFile(n.options.Path, left, 0o600))
+		left, err := n.options.Disk.Read()
+		n.must(errors.Join(err, n.opener.Forget(n.wipe)))
+		n.want(false)
+		n.must(n.options.Disk.Write(left))
 		n.pass(time.Minute)
 		n.want(false, "transit")
 		n.removed = true
