@@ -48,11 +48,11 @@ func (l *Log) obey(run func(*file) error) error {
 
 func (l *Log) end() error {
 	began := time.Now()
-	for _, c := range l.copiers {
+	for _, c := range l.copies() {
 		close(c.queue)
 	}
 	var all []error
-	for _, c := range l.copiers {
+	for _, c := range l.copies() {
 		all = append(all, c.ended(began))
 	}
 	// Everything is synced already.
@@ -139,7 +139,7 @@ func (l *Log) estimate() int {
 // spread sends the copies what the file wrote by itself, and then lines. It returns the error of a required
 // copy.
 func (l *Log) spread(lines []byte, records int) error {
-	if len(l.copiers) == 0 {
+	if len(l.copies()) == 0 {
 		l.file.self = l.file.self[:0]
 		return nil
 	}
@@ -153,12 +153,12 @@ func (l *Log) spread(lines []byte, records int) error {
 		return nil
 	}
 	l.verdict = l.verdict[:0]
-	for _, c := range l.copiers {
+	for _, c := range l.copies() {
 		l.verdict = append(l.verdict, c.offer(lines, records))
 	}
 	var first error
 	began := time.Now()
-	for i, c := range l.copiers {
+	for i, c := range l.copies() {
 		if c.strict != Required {
 			continue
 		}

@@ -18,6 +18,14 @@ type keeping struct {
 	looked time.Time // when it was last asked whether the disk is short
 }
 
+// follow takes the limits of o.
+func (k *keeping) follow(o Options) {
+	k.maxSize, k.maxAge, k.files, k.age = o.MaxSize, o.MaxAge, o.Keep, time.Duration(o.KeepDays)*24*time.Hour
+	if k.maxSize <= 0 {
+		k.maxSize = 100 << 20
+	}
+}
+
 const (
 	// shortEvery is how often a log looks whether its disk is running out of room.
 	shortEvery = 10 * time.Second

@@ -67,9 +67,6 @@ func (o *Options) fill() error {
 	if o.Queue <= 0 {
 		o.Queue = 8192
 	}
-	if o.MaxSize <= 0 {
-		o.MaxSize = 100 << 20
-	}
 	if o.Notify == nil {
 		o.Notify = func(Event) {}
 	}
@@ -116,6 +113,7 @@ type Log struct {
 
 	strangers strangers
 
+	copiers atomic.Pointer[[]*copier] // only the goroutine that writes replaces them
 	head    atomic.Pointer[Head]
 	size    atomic.Int64
 	account account // of the file
@@ -123,7 +121,6 @@ type Log struct {
 
 	// What follows belongs to the goroutine that writes.
 	file    *file
-	copiers []*copier
 	group   []*pending
 	lines   []byte
 	verdict []*delivery
@@ -165,8 +162,9 @@ func Open(o Options) (*Log, error) {
 	}
 	f := &file{
 		fs: o.FS, path: o.Path, previous: o.Previous, now: o.Now, node: o.Node, cluster: o.Cluster, notify: o.Notify,
-		keeping: keeping{maxSize: o.MaxSize, maxAge: o.MaxAge, files: o.Keep, age: time.Duration(o.KeepDays) * 24 * time.Hour, short: o.Short},
+		keeping: keeping{short: o.Short},
 	}
+	f.keeping.follow(o)
 	if err := f.open(o.Anchor); err != nil {
 		return nil, err
 	}
@@ -180,9 +178,11 @@ func Open(o Options) (*Log, error) {
 	l.unused.New = func() any { return &pending{done: make(chan result, 1)} }
 	l.watch.log = l
 	l.patient = time.NewTimer(0)
+	var copiers []*copier
 	for _, s := range o.Sinks {
-		l.copiers = append(l.copiers, startCopier(s, o.Now, o.Notify))
+		copiers = append(copiers, startCopier(s, o.Now, o.Notify))
 	}
+	l.copiers.Store(&copiers)
 	l.publish()
 	go l.run()
 	return l, nil
@@ -303,7 +303,7 @@ func (l *Log) excuse(err error) error {
 	if l.account.strict == Required {
 		return &SinkError{Sink: fileSink, Err: err}
 	}
-	for _, c := range l.copiers {
+	for _, c := range l.copies() {
 		if c.strict == Required {
 			return &SinkError{Sink: c.name, Err: fmt.Errorf("the file before it failed: %w", err)}
 		}
@@ -317,7 +317,7 @@ func (l *Log) Head() Head { return *l.head.Load() }
 
 // Status returns the condition of each sink, the file first.
 func (l *Log) Status() []Status {
-	all := make([]Status, 1, 1+len(l.copiers))
+	all := make([]Status, 1, 1+len(l.copies()))
 	all[0] = l.account.status()
 	all[0].Size = l.size.Load()
 	l.mu.Lock()
@@ -325,7 +325,7 @@ func (l *Log) Status() []Status {
 		all[0].Waiting += int64(len(p.body))
 	}
 	l.mu.Unlock()
-	for _, c := range l.copiers {
+	for _, c := range l.copies() {
 		all = append(all, c.status())
 	}
 	return all
@@ -392,7 +392,7 @@ func (l *Log) Close() error {
 		close(l.closing)
 	})
 	patience := 2 * l.deadline
-	for _, c := range l.copiers {
+	for _, c := range l.copies() {
 		patience = max(patience, 2*l.deadline+2*c.cfg.Deadline)
 	}
 	late := time.NewTimer(patience)

@@ -198,7 +198,7 @@ type Description struct {
 // Sinks lists where the log's records go, the file first.
 func (l *Log) Sinks() []Description {
 	all := []Description{{Name: fileSink, Type: "file", Strictness: l.account.strict, Options: map[string]string{"file_path": l.path}}}
-	for _, c := range l.copiers {
+	for _, c := range l.copies() {
 		all = append(all, Description{Name: c.name, Type: c.cfg.Type, Strictness: c.strict, Options: c.cfg.Options})
 	}
 	return all

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -36,6 +37,7 @@ type Pipeline struct {
 
 	strangers *strangers
 	watches   *watches
+	tally     *tally
 }
 
 // Options is what a Pipeline is made of. All fields but the last two are required.
@@ -53,7 +55,8 @@ type Options struct {
 }
 
 func NewPipeline(o Options) *Pipeline {
-	o.Ledger = patient{o.Ledger}
+	counts := newTally(o.Gate.catalog)
+	o.Ledger = patient{timed{o.Ledger, &counts.commits}}
 	p := &Pipeline{
 		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, lanes: newLanes(), queues: newQueues(), writable: o.Writable,
 		views:    &views{ledger: o.Ledger, clock: o.Clock, alone: o.LocalReads},
@@ -61,6 +64,7 @@ func NewPipeline(o Options) *Pipeline {
 		meters:   &meters{clock: o.Clock, byKey: map[string]*meter{}},
 
 		strangers: newStrangers(o.Clock, o.MaxFailures),
+		tally:     counts,
 	}
 	p.watches = newWatches(o.Ledger, func() (*fsm.View, error) {
 		if _, err := p.gate.open(); err != nil {
@@ -191,6 +195,7 @@ func (p *Pipeline) answer(ctx context.Context, keys *keys, r *request, a *accoun
 		return nil, err
 	}
 	defer closeView(view, &err)
+	defer span.Step(ctx, "evaluate").End(false)
 	t := newTx(view, keys, p.rand, false)
 	t.account, t.answers, t.pipeline = a, &r.answers, p
 	run := attempt{commit: engine.Commit{Index: view.Index(), Time: t.Now()}}

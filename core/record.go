@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
@@ -298,7 +299,10 @@ func (a *account) replied(r *Reply) error {
 }
 
 func (a *account) append(ctx context.Context) error {
-	if err := a.recorder.Append(ctx, &a.entry); err != nil {
+	step := span.Step(ctx, "audit")
+	err := a.recorder.Append(ctx, &a.entry)
+	step.End(err != nil)
+	if err != nil {
 		if a.entry.Type == audit.TypeRequest && ctx.Err() != nil {
 			return fmt.Errorf("recording a request: %w: %w", fsm.ErrNotDone, context.Cause(ctx))
 		}

@@ -64,6 +64,8 @@ func (p *Pipeline) Serve(ctx context.Context, c Caller, q Request) (*Reply, erro
 // serve answers a request with a Reply or, if a message was sent, with a message. id identifies the request in
 // the audit log.
 func (p *Pipeline) serve(ctx context.Context, c Caller, q *Request) (value any, id string, err error) {
+	var routed *plan
+	defer func(began time.Time) { p.tally.served(ctx, began, routed, id, err) }(time.Now())
 	keys, err := p.gate.open()
 	if err != nil {
 		return nil, "", fault.Explain(err, false)
@@ -73,7 +75,7 @@ func (p *Pipeline) serve(ctx context.Context, c Caller, q *Request) (value any, 
 		route: func(t *tx) (*plan, error) {
 			out, err := t.plan(ctx, c, q)
 			if err == nil {
-				q.form = out.form
+				q.form, routed = out.form, out
 			}
 			return out, err
 		},

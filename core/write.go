@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/span"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -59,7 +60,9 @@ const maxAttempts = 64
 
 // write runs a request until it is answered. Its first view reflects atLeast.
 func (p *Pipeline) write(ctx context.Context, keys *keys, r *request, account *account, atLeast uint64) (any, error) {
+	waiting := span.Step(ctx, "wait for other writers")
 	turn, err := p.lanes.enter(ctx, r.lane)
+	waiting.End(err != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -125,6 +128,7 @@ func (w *writing) attempt(ctx context.Context, atLeast uint64) (a attempt, err e
 		}
 	}
 	err = w.p.lookAt(ctx, w.keys, max(atLeast, w.turn.after()), func(t *tx) error {
+		defer span.Step(ctx, "evaluate").End(false)
 		t.account, t.continued, t.answers, t.pipeline, t.Ledger = w.account, w.r.continued, &w.r.answers, w.p, w.p.ledger
 		a.index, a.batch = t.View.Index(), &t.Batch
 		a.commit = engine.Commit{Index: a.index, Time: t.Now()}
@@ -160,7 +164,9 @@ func (w *writing) ask(ctx context.Context, q *engine.Question) (next, error) {
 		w.account.leave() // no record comes until the question is answered
 		defer w.account.enter()
 	}
+	step := span.Step(ctx, "ask")
 	failure := q.Put(ctx)
+	step.End(failure != nil)
 	if ctx.Err() != nil { // the caller has gone
 		return next{}, cmp.Or(failure, ctx.Err())
 	}
@@ -297,7 +303,7 @@ func (w *writing) applied(ctx context.Context, a *attempt, result fsm.Result) (n
 	}
 	if a.reply.intent != nil {
 		w.turn.leave() // work outside must not hold up other writes
-		if err := (effect{a.reply.intent, w.p}).realise(ctx); err != nil {
+		if err := outside(ctx, effect{a.reply.intent, w.p}.realise); err != nil {
 			return next{}, err
 		}
 	}
@@ -331,7 +337,7 @@ func (a *attempt) actFirst(ctx context.Context, account *account) error {
 		return err
 	}
 	for _, act := range a.First {
-		if err := act(ctx); err != nil {
+		if err := outside(ctx, act); err != nil {
 			return err
 		}
 	}

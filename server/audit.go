@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -49,11 +51,77 @@ func (c *AuditConfig) defaults(dataDir string) {
 	def(&c.Deadline, 5*time.Second)
 }
 
+// auditing keeps an unsealing, which opens the audit log, and a reload, which changes it, apart.
+type auditing struct {
+	mu       sync.Mutex
+	reloaded *AuditConfig // nil: the one of the start counts
+	log      *audit.Log   // the last that was opened; it may be closed since
+}
+
+// auditConfig is the one in force. The caller holds auditing.mu.
+func (m *member) auditConfig() AuditConfig { return *cmp.Or(m.auditing.reloaded, &m.cfg.Audit) }
+
+// changeAudit records that the given settings change, and has the audit log go on with c: now, or when the node is unsealed.
+func (m *member) changeAudit(ctx context.Context, c AuditConfig, settings []string) error {
+	m.auditing.mu.Lock()
+	defer m.auditing.mu.Unlock()
+	log, before := m.auditing.log, m.auditConfig()
+	if log != nil && len(settings) > 0 {
+		// The record comes first, so that a sink hears that it is taken away. A sink that fails does not stop the reload,
+		// which may be its cure; the node's log tells of the failure, and of the reload.
+		if err := log.Append(ctx, &audit.Entry{Type: audit.TypeAccess, Auth: audit.Auth{DisplayName: "conclave"}, Operation: "update", Path: "sys/config/reload",
+			Reason: "SIGHUP: " + strings.Join(settings, ", "), Outcome: audit.OutcomeOK}); err != nil {
+			m.logger.Debug("not all sinks have the record of a reload", "error", err)
+		}
+	}
+	if log != nil && !reflect.DeepEqual(c, before) {
+		var o audit.Options
+		if err := m.liveAuditOptions(&o, c, before.Sinks); err != nil {
+			return err
+		}
+		if err := log.Change(o); err != nil && !errors.Is(err, audit.ErrClosed) {
+			return err
+		}
+	}
+	m.auditing.reloaded = &c
+	return nil
+}
+
+// liveAuditOptions fills in what can change while the log is open. Sinks that are among those at work go on as they are.
+func (m *member) liveAuditOptions(o *audit.Options, c AuditConfig, atWork []AuditSinkConfig) error {
+	o.MaxSize, o.MaxAge, o.Keep, o.KeepDays = int64(c.MaxSizeMiB)<<20, c.MaxAge, c.Keep, c.KeepDays
+	for _, s := range c.Sinks {
+		if slices.Contains(atWork, s) {
+			o.Sinks = append(o.Sinks, audit.Sink{Name: s.Name})
+			continue
+		}
+		sink, err := s.open(cmp.Or(m.cfg.NodeName, m.id.NodeID))
+		if err != nil {
+			return err
+		}
+		o.Sinks = append(o.Sinks, sink)
+	}
+	return nil
+}
+
+// auditAdvice says what a person should do about an event of the audit log.
+var auditAdvice = map[audit.EventKind]string{
+	audit.EventFailed:         "look at its disk or collector; if the sink is required, this node refuses requests until it works, or until you take it out of the configuration and send SIGHUP",
+	audit.EventRecovered:      "if it is a copy, take the records that it lacks from the file",
+	audit.EventDropping:       "look at its disk or collector; a copy that is only slow needs more buffer_kib",
+	audit.EventCut:            "nothing needs to be done: the node had stopped while it wrote, and that request got no answer",
+	audit.EventTampered:       "keep the files as they are, find the place with 'conclave audit verify', and find out who could write there",
+	audit.EventRotationFailed: "see whether the directory has room and may be written to; records go on into the old file",
+	audit.EventShed:           "make room, or say with audit.keep_days how long the files must stay",
+}
+
 // openAudit opens the audit log of an unsealed node.
 func (m *member) openAudit(b *seal.Barrier) (core.Recorder, error) {
-	c := m.cfg.Audit
+	m.auditing.mu.Lock()
+	defer m.auditing.mu.Unlock()
+	c := m.auditConfig()
 	if c.Disable {
-		m.logger.Warn("no audit log is kept: who reads which secret is not recorded")
+		m.logger.Warn("no audit log is kept: who reads which secret is not recorded; remove audit.disable to keep one")
 		return nil, nil
 	}
 	if err := vfs.MkdirAllSync(vfs.Default, filepath.Dir(c.File)); err != nil {
@@ -63,7 +131,7 @@ func (m *member) openAudit(b *seal.Barrier) (core.Recorder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the audit log: %w", err)
 	}
-	options, err := m.auditOptions(b, disk)
+	options, err := m.auditOptions(c, b, disk)
 	if err != nil {
 		return nil, fmt.Errorf("opening the audit log: %w", err)
 	}
@@ -71,6 +139,7 @@ func (m *member) openAudit(b *seal.Barrier) (core.Recorder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the audit log: %w", err)
 	}
+	m.auditing.log = log
 	if options.Previous != "" {
 		if err := writePrivate(m.cfg.DataDir, auditPlaceFile, []byte(c.File+"\n")); err != nil {
 			m.logger.Warn("could not note where the audit log is; keep its files in place if you change audit.file again", "error", err)
@@ -99,26 +168,21 @@ func (m *member) previousAudit() (string, error) {
 	return before, nil
 }
 
-func (m *member) auditOptions(b *seal.Barrier, disk *diskGuard) (o audit.Options, err error) {
-	c, logger := m.cfg.Audit, m.logger.With("part", "audit")
+func (m *member) auditOptions(c AuditConfig, b *seal.Barrier, disk *diskGuard) (o audit.Options, err error) {
+	logger := m.logger.With("part", "audit")
 	o = audit.Options{
 		FS: disk.auditFiles(), Path: c.File, Node: m.id.NodeID, Cluster: m.id.Cluster, Strictness: strictness(c.Strictness), Deadline: c.Deadline,
-		MaxSize: int64(c.MaxSizeMiB) << 20, MaxAge: c.MaxAge, Keep: c.Keep, KeepDays: c.KeepDays,
 		Short: func() bool { return runsShort(vfs.FreeSpace, filepath.Dir(c.File)) },
 		Notify: func(e audit.Event) {
 			if e.Err != nil {
-				logger.Error(string(e.Kind), "sink", e.Sink, "detail", e.Detail, "error", e.Err)
+				logger.Error(string(e.Kind), "sink", e.Sink, "detail", e.Detail, "error", e.Err, "next", auditAdvice[e.Kind])
 				return
 			}
-			logger.Warn(string(e.Kind), "sink", e.Sink, "detail", e.Detail)
+			logger.Warn(string(e.Kind), "sink", e.Sink, "detail", e.Detail, "next", auditAdvice[e.Kind])
 		},
 	}
-	for i := range c.Sinks {
-		sink, err := c.Sinks[i].open(cmp.Or(m.cfg.NodeName, m.id.NodeID))
-		if err != nil {
-			return o, err
-		}
-		o.Sinks = append(o.Sinks, sink)
+	if err := m.liveAuditOptions(&o, c, nil); err != nil {
+		return o, err
 	}
 	if o.Hash, err = core.AuditHasher(b); err != nil {
 		return o, err
@@ -221,7 +285,7 @@ func (m *member) lookAfterAudit(ctx context.Context) {
 // notes all that this one would have.
 func (m *member) anchor(ctx context.Context, patience time.Duration) {
 	if err := m.anchoring.now(ctx, patience); err != nil && ctx.Err() == nil {
-		m.logger.Warn("the audit log is not anchored", "error", err)
+		m.logger.Warn("the audit log is not anchored, so a change of its newest records would not show; the node tries again, and needs a leader for it: see 'conclave operator diagnose'", "error", err)
 	}
 }
 

@@ -155,13 +155,10 @@ func (s *AuditSinkConfig) open(host string) (audit.Sink, error) {
 	if err != nil {
 		return out, fmt.Errorf("audit sink %s: address %w", s.Name, err)
 	}
-	var dialer audit.Dialer = &net.Dialer{}
 	if network != "" {
 		out.Options["address"] = network + "://" + address
 	}
-	if network == "tls" {
-		network, dialer = "tcp", tlsCollector{s.TLSCAFile}
-	}
+	network, dialer := s.dialer(network)
 	switch s.Type {
 	case "stdout":
 		out.Writer = audit.NewStream(os.Stdout)
@@ -171,6 +168,40 @@ func (s *AuditSinkConfig) open(host string) (audit.Sink, error) {
 		out.Writer = audit.NewSocket(network, address, dialer)
 	}
 	return out, nil
+}
+
+// dialer returns what connects over a network of target, and the name of that network for it.
+func (s *AuditSinkConfig) dialer(network string) (string, audit.Dialer) {
+	if network == "tls" {
+		return "tcp", tlsCollector{s.TLSCAFile}
+	}
+	return network, &net.Dialer{}
+}
+
+// reachTime bounds the try of a new sink.
+const reachTime = 5 * time.Second
+
+// reachSinks connects once to each required sink that is not among those at work. One that cannot be reached would have
+// the node refuse every request.
+func reachSinks(ctx context.Context, atWork, sinks []AuditSinkConfig) error {
+	ctx, cancel := context.WithTimeout(ctx, reachTime)
+	defer cancel()
+	for _, s := range sinks {
+		network, address, err := s.target()
+		if err != nil {
+			return err
+		}
+		if network == "" || s.Strictness != strictRequired || slices.Contains(atWork, s) {
+			continue
+		}
+		network, dialer := s.dialer(network)
+		conn, err := dialer.DialContext(ctx, network, address)
+		if err != nil {
+			return &SettingError{Key: "audit.sink." + s.Name + ".address", Problem: fmt.Sprintf("must answer, because the sink is required: %v", err)}
+		}
+		_ = conn.Close() // nothing was written
+	}
+	return nil
 }
 
 // tlsCollector connects to a collector over TLS. The file of authorities is read each time, so that it can be replaced

@@ -28,7 +28,7 @@ func Check(cfg Config) (notes []string, err error) {
 	if runs && errors.Is(ports, syscall.EADDRINUSE) {
 		notes, ports = append(notes, "A node runs with this data directory, so its ports are in use and were not tried."), nil
 	}
-	return notes, errors.Join(ports, err, checkDirectories(cfg), checkAPICertificate(cfg), checkSinks(cfg), checkUnseal(cfg), checkMembership(cfg))
+	return notes, errors.Join(ports, err, checkDirectories(cfg), checkAPICertificate(cfg), checkSinks(cfg), checkTracing(cfg), checkUnseal(cfg), checkMembership(cfg))
 }
 
 func (n *Node) closeListeners() error {

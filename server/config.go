@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"path/filepath"
 	"slices"
@@ -30,6 +31,7 @@ type Config struct {
 	Join     JoinConfig
 	Unseal   UnsealConfig
 	Metrics  MetricsConfig
+	Tracing  TracingConfig
 	Limits   LimitsConfig
 	Raft     RaftConfig
 	Log      LogConfig
@@ -39,6 +41,8 @@ type Config struct {
 
 	// Catalog is what can be mounted on this node: what the binary carries.
 	Catalog core.Catalog
+	// Given is what the fields above were made from. A reload names changes by it, and a bug report shows it.
+	Given Given
 }
 
 // A ListenConfig is an address to listen on and the one that others dial.
@@ -153,6 +157,15 @@ type LogConfig struct {
 	Format string // text or json. Empty: text
 }
 
+// Least is the lowest level that is logged.
+func (c LogConfig) Least() slog.Level {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(c.Level)); err != nil {
+		return slog.LevelInfo // Validate lets nothing else through
+	}
+	return level
+}
+
 // Defaults fills every field that is zero.
 func (c *Config) Defaults() {
 	def(&c.API.Address, "127.0.0.1:8210")
@@ -217,6 +230,7 @@ func (c *Config) Validate() error {
 	c.validateAddresses(wrong)
 	c.validateJoin(wrong)
 	c.validateNumbers(wrong)
+	c.Tracing.validate(wrong)
 	c.Audit.validate(wrong)
 	c.Unseal.validate(wrong)
 	if !oneOf(c.Log.Level, "debug", "info", "warn", "error") {

@@ -8,15 +8,17 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
+	"github.com/conclave-secrets/conclave/internal/metrics"
 	"github.com/conclave-secrets/conclave/transport/places"
 )
 
 // connections bounds those of clients, of both APIs together. Members reach one another at other ports.
 type connections struct {
-	places  *places.Places
-	logger  *slog.Logger
-	refused atomic.Int64
+	places *places.Places
+	logger *slog.Logger
+	most   int
+
+	refused, overloaded atomic.Int64
 }
 
 func newConnections(limits LimitsConfig, files uint64, logger *slog.Logger) *connections {
@@ -28,7 +30,7 @@ func newConnections(limits LimitsConfig, files uint64, logger *slog.Logger) *con
 		logger.Warn("the process may open few files, so the node takes fewer connections than limits.max_connections says: allow more ('ulimit -n', or LimitNOFILE of systemd)",
 			"files", files, "connections", most)
 	}
-	c := &connections{logger: logger}
+	c := &connections{logger: logger, most: most}
 	c.places = places.New(most, limits.MaxConnectionsPerAddress, c.refuse)
 	return c
 }
@@ -55,6 +57,7 @@ func (c *connections) refuse(from netip.Addr, why error) {
 
 // busy hears of requests that were refused because of limits.max_in_flight.
 func (c *connections) busy(from netip.Addr, _ error) {
+	c.overloaded.Add(1)
 	c.logger.Warn("a request was refused, because there are nearly as many as limits.max_in_flight allows and the rest is kept for addresses with fewer; "+
 		"raise the limit if the node has room for more", "from", from)
 }
@@ -66,10 +69,7 @@ func (c *connections) cut(from netip.Addr) {
 		"raise the limit if such large messages are usual", "from", from)
 }
 
-func (c *connections) gauges(held int64) []vaulthttp.Gauge {
-	return []vaulthttp.Gauge{
-		{Name: "grpc_held_bytes", Help: "what counts for limits.max_grpc_bytes; little is not counted", Value: float64(held)},
-		{Name: "connections", Help: "connections of clients", Value: float64(c.places.Taken())},
-		{Name: "connections_refused_total", Help: "connections that were refused or closed because of a limit; the log says which", Counter: true, Value: float64(c.refused.Load())},
-	}
+func (c *connections) numbers() metrics.Samples {
+	return metrics.Samples{metrics.Connections.Is(float64(c.places.Taken())), metrics.ConnectionsLimit.Is(float64(c.most)),
+		metrics.ConnectionsRefused.Is(float64(c.refused.Load())), metrics.Overloaded.Is(float64(c.overloaded.Load()))}
 }

@@ -76,6 +76,7 @@ func loopbackHost(host string) bool {
 type httpServer struct {
 	listener net.Listener
 	files    *tlsFiles
+	api      vaulthttp.API
 	server   *http.Server
 }
 
@@ -99,23 +100,22 @@ func (n *Node) openHTTP() error {
 // serveHTTP starts to answer.
 func (n *Node) serveHTTP() {
 	if n.http == nil {
-		n.serveMetrics(nil)
 		return
 	}
 	logger := n.logger.With("part", "http")
 	closing, cancel := context.WithCancel(context.Background())
-	s := &http.Server{Handler: vaulthttp.Handler(vaulthttp.Options{Node: n, Logger: logger, Closing: closing,
+	n.http.api = vaulthttp.Handler(vaulthttp.Options{Node: n, Logger: logger, Tracer: &n.traces.tracer, Closing: closing,
 		Version: n.cfg.HTTP.ReportedVersion, MaxInFlight: n.cfg.Limits.MaxInFlight,
-		Hosts: n.hosts(), Proxies: n.cfg.HTTP.Proxies.ForwardedFor, Busy: n.clients.busy})}
+		Hosts: n.hosts(), Proxies: n.cfg.HTTP.Proxies.ForwardedFor, Busy: n.clients.busy})
+	s := &http.Server{Handler: n.http.api}
 	vaulthttp.Harden(s)
-	n.serveMetrics(s.Handler)
 	s.RegisterOnShutdown(cancel)
 	// What it has to say is about connections that never became a request. Whoever reaches the port can make as many as he likes.
 	s.ErrorLog = slog.NewLogLogger(logger.Handler(), slog.LevelDebug)
 	n.http.server = s
 	l := n.clients.listen(n.cfg.HTTP.Proxies.Protocol.Listen(n.http.listener))
 	if n.cfg.HTTP.TLSDisable {
-		n.logger.Warn("the HTTP API is served WITHOUT TLS: tokens and secrets are readable on the way", "address", l.Addr().String())
+		n.logger.Warn("the HTTP API is served WITHOUT TLS: tokens and secrets are readable on the way; remove http.tls_disable, unless a proxy on this machine adds TLS", "address", l.Addr().String())
 	} else {
 		secure := n.http.files.config(n.creds.forClients().GetCertificate)
 		l = tls.NewListener(l, secure)
@@ -179,15 +179,6 @@ func (c HTTPConfig) url(bound, api string) string {
 		return "http://" + bound
 	}
 	return "https://" + bound
-}
-
-// Serve implements the Node of transport/http.
-func (n *Node) Serve(ctx context.Context, c core.Caller, q core.Request) (*core.Reply, error) {
-	rooms, err := n.Rooms()
-	if err != nil {
-		return nil, err
-	}
-	return rooms.Pipeline.Serve(ctx, c, q)
 }
 
 // Watch implements the Node of transport/http.

@@ -49,6 +49,7 @@ type member struct {
 	auditDisk atomic.Pointer[diskGuard] // nil: the audit log was not opened yet
 	rooms     *grpc.Rooms
 	anchoring *anchoring
+	auditing  auditing
 	scrubber  *scrub.Scrubber
 	opened    []func() error // what to close, in the order in which it was opened
 	saving    atomic.Int32   // snapshots that are being written for callers

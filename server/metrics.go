@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"log/slog"
 	"net/http"
 
@@ -34,22 +33,13 @@ func (n *Node) openMetrics() error {
 	return nil
 }
 
-// serveMetrics starts to answer. api is the handler of the HTTP API; nil: there is none.
-func (n *Node) serveMetrics(api http.Handler) {
+// serveMetrics starts to answer. It comes after serveHTTP, whose numbers it tells.
+func (n *Node) serveMetrics() {
 	if n.metrics == nil {
 		return
 	}
-	s := &http.Server{Handler: vaulthttp.Metrics(n.allNumbers, api), ErrorLog: slog.NewLogLogger(n.logger.Handler(), slog.LevelDebug)}
+	s := &http.Server{Handler: vaulthttp.Metrics(n.numbers), ErrorLog: slog.NewLogLogger(n.logger.Handler(), slog.LevelDebug)}
 	vaulthttp.Harden(s)
 	n.metrics.server = s
 	go n.answer(s, n.metrics.listener)
-}
-
-// allNumbers are what the node knows of itself, whoever asks and whatever state it is in.
-func (n *Node) allNumbers(ctx context.Context) []vaulthttp.Gauge {
-	m, err := n.membership()
-	if err != nil { // it belongs to no cluster yet
-		return append(processGauges(), buildInfo(), sealGauge(true))
-	}
-	return n.numbers(ctx, m)
 }

@@ -24,6 +24,10 @@ type Node struct {
 	cfg       Config
 	logger    *slog.Logger
 	repeats   *repeats // of logger
+	recent    recent   // of logger
+	reloads   reloads
+	traces    traces
+	disks     *disks
 	lock      *os.File
 	disk      *diskGuard
 	creds     *credentials
@@ -33,7 +37,7 @@ type Node struct {
 	metrics   *httpServer // nil: none
 	api       *grpc.Server
 
-	changing sync.Mutex // one founding or joining at a time
+	changing sync.Mutex // one founding, joining or reload at a time
 
 	mu     sync.Mutex
 	id     *identity // guarded by mu; swapped whole
@@ -61,9 +65,10 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	repeats := newRepeats(afterFunc)
-	logger = repeats.logger(logger)
-	n = &Node{cfg: cfg, logger: logger, repeats: repeats, fatal: make(chan error, 1), served: make(chan error, 1), closed: make(chan struct{})}
+	n = &Node{cfg: cfg, repeats: newRepeats(afterFunc), disks: disksOf(cfg), fatal: make(chan error, 1), served: make(chan error, 1), closed: make(chan struct{})}
+	logger = n.repeats.logger(n.recent.logger(logger))
+	n.logger, n.traces.logger = logger, logger.With("part", "tracing")
+	n.reloads.running.Store(&cfg)
 	defer func() {
 		if err != nil {
 			if cerr := n.Close(); cerr != nil {
@@ -84,12 +89,17 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 	if err := n.publishAuthority(); err != nil {
 		return n, err
 	}
+	provider, err := n.traces.prepare(cfg, n.id.NodeID)
+	if err != nil {
+		return n, err
+	}
+	n.traces.use(provider)
 	files, err := openFiles()
 	if err != nil {
 		return n, fmt.Errorf("asking how many files the process may open: %w", err)
 	}
 	n.clients = newConnections(n.cfg.Limits, files, logger)
-	n.api = grpc.New(grpc.Options{TLS: n.creds.forClients(), Node: n, Logger: logger.With("part", "api"),
+	n.api = grpc.New(grpc.Options{TLS: n.creds.forClients(), Node: n, Logger: logger.With("part", "api"), Tracer: &n.traces.tracer,
 		Proxies:     n.cfg.API.Proxies.ForwardedFor,
 		MaxInFlight: n.cfg.Limits.MaxInFlight, MaxMessageBytes: n.cfg.Limits.MaxValueBytes + (1 << 20),
 		MaxConcurrentStreams: uint32(n.cfg.Limits.MaxCallsPerConnection), MaxHeld: int64(n.cfg.Limits.MaxGRPCBytes), Cut: n.clients.cut, Busy: n.clients.busy})
@@ -105,8 +115,10 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 		return n, err
 	}
 	n.serveHTTP()
+	n.serveMetrics()
 	go func() { n.served <- n.api.Serve(n.clients.listen(n.cfg.API.Proxies.Protocol.Listen(n.listeners.api))) }()
 	go n.tellReadiness()
+	go n.disks.watch(n.closed)
 	logger.Info("node serves", "node", n.id.NodeID, "api", n.APIAddress(), "member", n.id.member(), "version", Version)
 	return n, nil
 }
@@ -130,7 +142,7 @@ func (n *Node) openDataDir() error {
 		return &DataDirError{dir, "is in use by another process", "stop the other conclave server, or choose another data directory"}
 	}
 	if fast, err := vfs.FastCommit(dir); err != nil {
-		n.logger.Warn("could not look at the file system of the data directory", "error", err)
+		n.logger.Warn("could not find out whether the data directory lies on ext4 with fast_commit, which can damage the log at a power cut; look with tune2fs -l", "error", err)
 	} else if fast {
 		n.logger.Warn("the data directory lies on ext4 with fast_commit, under which the log can be damaged by a power cut; turn it off with tune2fs -O ^fast_commit")
 	}
@@ -141,7 +153,7 @@ func (n *Node) openDataDir() error {
 	}
 	if err := n.id.takeRenewed(dir); err != nil {
 		// The one in identity.json will do, or be renewed again.
-		n.logger.Warn("the renewed certificate of the data directory cannot be used", "file", certificateFile, "error", err)
+		n.logger.Warn("the renewed certificate of the data directory cannot be used; the node gets another by itself, so only look at the disk if this comes again", "file", certificateFile, "error", err)
 	}
 	return nil
 }
@@ -223,7 +235,9 @@ func (n *Node) publishAuthority() error {
 
 // openMember opens the rooms for id and takes them in.
 func (n *Node) openMember(ctx context.Context, id *identity, as entrance) error {
-	m, err := openMember(ctx, n.cfg, n.disk, id, n.creds, n.listeners, n.logger, as, n.fail)
+	cfg := n.cfg
+	cfg.Audit = n.running().Audit
+	m, err := openMember(ctx, cfg, n.disk, id, n.creds, n.listeners, n.logger, as, n.fail)
 	if err != nil {
 		return err
 	}
@@ -300,6 +314,7 @@ func (n *Node) shutDown() error {
 	if n.lock != nil {
 		errs = append(errs, n.lock.Close())
 	}
+	n.traces.use(nil)
 	n.repeats.close()
 	return errors.Join(errs...)
 }

@@ -1,18 +1,10 @@
 package server
 
 import (
-	"bufio"
-	"bytes"
 	"context"
-	"io/fs"
+	"crypto/tls"
 	"maps"
-	"os"
-	"runtime"
-	"runtime/metrics"
 	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
@@ -20,312 +12,194 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/metrics"
 	"github.com/conclave-secrets/conclave/policy"
-	"github.com/conclave-secrets/conclave/storage/vfs"
-	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// This file has what a node can tell of itself in numbers: sys/metrics, sys/host-info.
+// This file has what a node can tell of itself in numbers. Package metrics has their names and meanings. A number
+// that is not known is left out, and never given as 0.
 
-// Gauges implements the Node of transport/http. It works without a quorum: that is
+// Numbers implements the Node of transport/http. It works without a quorum: that is
 // when one looks at it.
-func (n *Node) Gauges(ctx context.Context, c core.Caller) ([]vaulthttp.Gauge, error) {
+func (n *Node) Numbers(ctx context.Context, c core.Caller) (metrics.Samples, error) {
 	m, err := n.membership()
 	if err != nil {
 		return nil, err
 	}
-	if _, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/metrics", Unmetered: true, Capability: policy.CapabilityRead}); err != nil {
+	if _, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: metricsPath, Unmetered: true, Capability: policy.CapabilityRead}); err != nil {
 		return nil, err
 	}
-	return n.numbers(ctx, m), nil
+	return n.numbers(ctx), nil
 }
 
-// numbers are what a member knows of itself. What needs keys is missing while it is sealed.
-func (n *Node) numbers(ctx context.Context, m *member) []vaulthttp.Gauge {
-	all := slices.Concat(m.raftGauges(), processGauges(), n.clients.gauges(n.api.Held()), m.ledgerGauges(), m.effectGauges(), m.scrubGauges())
-	if !m.gate.Sealed() {
-		all = slices.Concat(all, m.rotatorGauges(ctx), m.findingGauges(ctx), m.backupGauges(ctx))
+// numbers are what the node knows of itself, whatever state it is in.
+func (n *Node) numbers(ctx context.Context) metrics.Samples {
+	_, m := n.current()
+	all := slices.Concat(metrics.Samples{metrics.BuildInfo.Is(1, Version), metrics.Initialized.Whether(m != nil), metrics.AuditEnabled.Whether(!n.cfg.Audit.Disable)},
+		processNumbers(), machineNumbers(), n.disks.numbers(), n.creds.numbers(), n.clients.numbers(), n.api.Numbers(),
+		n.recent.numbers(), n.reloads.numbers(), n.traces.numbers())
+	if n.http != nil {
+		all = slices.Concat(all, n.http.api.Numbers(), expiry(n.http.files.current().cert, "http"))
 	}
-	if log, ok := m.gate.Recorder().(*audit.Log); ok {
-		all = append(all, auditGauges(log.Status())...)
+	if m == nil {
+		return append(all, metrics.Unsealed.Is(0), metrics.CanAnswer.Is(0), metrics.Removed.Is(0))
 	}
-	if free, total, err := vfs.FreeSpace(m.cfg.DataDir); err == nil { // else it is not known
-		all = append(all,
-			vaulthttp.Gauge{Name: "disk_free_bytes", Help: "room in the file system of the data directory", Value: float64(free)},
-			vaulthttp.Gauge{Name: "disk_bytes", Help: "size of that file system", Value: float64(total)})
+	return append(all, m.numbers(ctx)...)
+}
+
+// numbers are what a member knows. One that was removed tells nothing of the cluster, because that would be out of date for ever.
+func (m *member) numbers(ctx context.Context) metrics.Samples {
+	sealed, hindrance := m.gate.Sealed(), m.hindrance()
+	removed := hindrance == conclavev1.Hindrance_HINDRANCE_REMOVED
+	all := append(m.rooms.Pipeline.Numbers(), metrics.Unsealed.Whether(!sealed), metrics.Removed.Whether(removed),
+		metrics.CanAnswer.Whether(!sealed && hindrance == conclavev1.Hindrance_HINDRANCE_UNSPECIFIED))
+	if removed {
+		return all
+	}
+	all = slices.Concat(all, m.raftNumbers(), m.effectNumbers(), m.scrubNumbers(), m.auditNumbers())
+	counts := []func(context.Context) (metrics.Samples, error){m.ledgerNumbers}
+	if barrier, err := m.gate.Barrier(); err == nil {
+		all = append(all, metrics.KeysLocked.Whether(barrier.MemoryWarning() == ""))
+		counts = append(counts, m.rotationNumbers, m.rotatorNumbers, m.findingNumbers, m.backupNumbers)
+	}
+	for _, count := range counts {
+		more, err := count(ctx)
+		if err == nil {
+			all = append(all, more...)
+		} else if ctx.Err() == nil && !m.gate.Sealed() {
+			m.logger.With("part", "metrics").Warn("some metrics are missing, because they could not be counted; if that goes on, run 'conclave operator diagnose'", "error", err)
+		}
 	}
 	return all
 }
 
-func label(name, value string) []vaulthttp.Label {
-	return []vaulthttp.Label{{Name: name, Value: value}}
-}
-
-func buildInfo() vaulthttp.Gauge {
-	return vaulthttp.Gauge{Name: "build_info", Help: "1, with the version of the binary", Labels: label("version", Version), Value: 1}
-}
-
-func sealGauge(sealed bool) vaulthttp.Gauge {
-	return vaulthttp.Gauge{Name: "unsealed", Vault: "core.unsealed", Help: "whether this node has its keys: an alarm if it has not", Value: truthValue(!sealed)}
-}
-
-func (m *member) raftGauges() []vaulthttp.Gauge {
-	stats := m.node.Stats()
+func (m *member) raftNumbers() metrics.Samples {
+	stats, heard := m.node.Stats(), m.heard()
 	role := m.role(stats)
-	voters, others := 0, 0
+	voters, alive, others := 0, 0, 0
 	for _, other := range m.node.Members() {
-		if other.Voter {
-			voters++
-		} else {
+		if !other.Voter {
 			others++
+			continue
+		}
+		voters++
+		if _, ok := heard[other.ID]; ok || other.ID == m.id.NodeID {
+			alive++
 		}
 	}
-	const members = "members of the cluster, as this node knows it"
-	return []vaulthttp.Gauge{
-		buildInfo(),
-		sealGauge(m.gate.Sealed()),
-		{Name: "leads", Vault: "core.active", Help: "whether this node leads", Value: truthValue(role == "leader")},
-		{Name: "raft_term", Help: "the term that this node is in", Value: float64(stats.Term)},
-		{Name: "raft_commit_index", Help: "highest index that this node knows to be committed", Value: float64(stats.Commit)},
-		{Name: "raft_applied_index", Vault: "raft.fsm.last_applied", Help: "highest index that this node has applied", Value: float64(stats.Applied)},
-		{Name: "raft_last_index", Help: "highest index in this node's log", Value: float64(stats.Last)},
-		{Name: "raft_leader_known", Help: "whether this node knows a leader", Value: truthValue(stats.Leader.ID != "")},
-		{Name: "feature_level", Help: "what all members of the cluster know", Value: float64(m.machine.FeatureLevel())},
-		{Name: "clock_offset_seconds", Help: "by how much this node's wall clock is ahead of the members' median: an alarm beyond 2", Value: m.node.ClockOffset().Seconds()},
-		{Name: "raft_role", Help: "1, with what this node is in the cluster", Labels: label("role", role), Value: 1},
-		{Name: "raft_members", Help: members, Labels: label("kind", "voter"), Value: float64(voters)},
-		{Name: "raft_members", Help: members, Labels: label("kind", "non-voter"), Value: float64(others)},
+	return metrics.Samples{
+		metrics.Leads.Whether(role == "leader"),
+		metrics.Term.Is(float64(stats.Term)),
+		metrics.CommitIndex.Is(float64(stats.Commit)),
+		metrics.AppliedIndex.Is(float64(stats.Applied)),
+		metrics.LastIndex.Is(float64(stats.Last)),
+		metrics.LeaderKnown.Whether(stats.Leader.ID != ""),
+		metrics.FeatureLevel.Is(float64(m.machine.FeatureLevel())),
+		metrics.ClockOffset.Is(m.node.ClockOffset().Seconds()),
+		metrics.Role.Is(1, role),
+		metrics.Members.Is(float64(voters), "voter"),
+		metrics.Members.Is(float64(others), "non-voter"),
+		metrics.FailureTolerance.Is(float64(alive - (voters/2 + 1))),
 	}
 }
 
-// ledgerGauges count what lives in the ledger, as this node knows it.
-func (m *member) ledgerGauges() (all []vaulthttp.Gauge) {
-	if err := m.look(func(v *fsm.View) error {
+// ledgerNumbers count what every node can see in its ledger, a sealed one, too.
+func (m *member) ledgerNumbers(context.Context) (all metrics.Samples, err error) {
+	err = m.look(func(v *fsm.View) error {
 		live, err := tokens.CountTokens(v)
 		if err != nil {
 			return err
 		}
 		leases, err := mounts.CountAll(v)
-		all = []vaulthttp.Gauge{
-			{Name: "tokens", Vault: "token.count", Help: "tokens that are kept; those of type batch are not", Value: float64(live)},
-			{Name: "leases", Vault: "expire.num_leases", Help: "leases, without those of tokens", Value: float64(leases)},
+		if err != nil {
+			return err
 		}
-		return err
-	}); err != nil { // it is not known
-		m.logger.Warn("tokens and leases could not be counted", "error", err)
-		return nil
-	}
-	return all
-}
-
-// effectGauges tell how it stands with effects on outside systems: those that wait,
-// as this node knows it; what was undone, by this node while it led.
-func (m *member) effectGauges() []vaulthttp.Gauge {
-	counts := m.undoer.Counts()
-	all := []vaulthttp.Gauge{
-		{Name: "effects_undone_total", Help: "effects of ended leases that this node has undone on outside systems", Counter: true, Value: float64(counts.Undone)},
-		{Name: "effects_queued", Help: "requests that wait until an outside system has time for them", Value: float64(m.rooms.Pipeline.Queued())},
-		{Name: "effects_failed_total", Help: "attempts to undo one that failed", Counter: true, Value: float64(counts.Failed)},
-		{Name: "effects_systems_failing", Help: "outside systems on which nothing can be undone at the moment: an alarm", Value: float64(counts.Failing)},
-	}
-	var waiting uint64
-	if err := m.look(func(v *fsm.View) (err error) {
-		waiting, err = mounts.CountWaiting(v, nil)
-		return err
-	}); err == nil { // else it is not known
-		all = append(all, vaulthttp.Gauge{Name: "effects_waiting", Help: "effects of ended leases that wait to be undone", Value: float64(waiting)})
-	}
-	return all
-}
-
-// rotatorGauges tell how many rotators go on without their authors.
-func (m *member) rotatorGauges(ctx context.Context) []vaulthttp.Gauge {
-	n, err := m.rooms.Pipeline.CountAuthors(ctx)
-	if err != nil { // it is not known
-		m.logger.Warn("the authors of rotators could not be looked at", "error", err)
-		return nil
-	}
-	var all []vaulthttp.Gauge
-	for _, s := range []struct {
-		state string
-		count int
-	}{{"stands", n.Standing}, {"lost", n.Lost}, {"unknown", n.Unknown}} {
-		all = append(all, vaulthttp.Gauge{Name: "rotators", Help: "rotators of secrets, by what is known of their authors; lost, who is gone or has lost the right to the secret: an alarm",
-			Labels: []vaulthttp.Label{{Name: "author", Value: s.state}}, Value: float64(s.count)})
-	}
-	return all
-}
-
-// findingGauges tell how many leaked secrets wait to be cured, if an engine looks after findings.
-func (m *member) findingGauges(ctx context.Context) (all []vaulthttp.Gauge) {
-	sum, err := m.rooms.Pipeline.Exposure(ctx)
-	if err != nil { // it is not known
-		m.logger.Warn("the findings of scanners could not be counted", "error", err)
-		return nil
-	}
-	for _, word := range slices.Sorted(maps.Keys(sum.Risks)) {
-		all = append(all, vaulthttp.Gauge{Name: "findings", Help: "leaked secrets that scanners have found and nobody has cured or accepted, by their risk",
-			Labels: []vaulthttp.Label{{Name: "risk", Value: word}}, Value: float64(sum.Risks[word])})
-	}
-	if !sum.Oldest.IsZero() {
-		all = append(all, vaulthttp.Gauge{Name: "findings_oldest_seconds", Help: "time since the oldest of these became known; missing if there are none", Value: m.now().Sub(sum.Oldest).Seconds()})
-	}
-	return all
-}
-
-// backupGauges tell how it stands with the snapshots that schedules make.
-func (m *member) backupGauges(ctx context.Context) (all []vaulthttp.Gauge) {
-	if err := m.look(func(v *fsm.View) error {
+		waiting, err := mounts.CountWaiting(v, nil)
+		if err != nil {
+			return err
+		}
+		all = metrics.Samples{metrics.Tokens.Is(float64(live)), metrics.Leases.Is(float64(leases)), metrics.EffectsWaiting.Is(float64(waiting))}
 		_, proven, err := upkeep.ScheduledBackups(v)
 		if !proven.IsZero() {
-			all = append(all, vaulthttp.Gauge{Name: "backup_age_seconds", Help: "time since a scheduled snapshot was last read back and found good; missing if none ever was", Value: m.now().Sub(proven).Seconds()})
+			all = append(all, metrics.BackupAge.Is(m.now().Sub(proven).Seconds()))
 		}
 		return err
-	}); err != nil { // it is not known
-		m.logger.Warn("the age of the last scheduled snapshot could not be read", "error", err)
+	})
+	return all, err
+}
+
+// effectNumbers tell what this node has done on outside systems while it led.
+func (m *member) effectNumbers() metrics.Samples {
+	counts := m.undoer.Counts()
+	return metrics.Samples{metrics.EffectsUndone.Is(float64(counts.Undone)), metrics.EffectsFailed.Is(float64(counts.Failed)),
+		metrics.SystemsFailing.Is(float64(counts.Failing)), metrics.EffectsQueued.Is(float64(m.rooms.Pipeline.Queued()))}
+}
+
+func (m *member) rotationNumbers(ctx context.Context) (metrics.Samples, error) {
+	n, err := m.rooms.Pipeline.CountRotations(ctx)
+	return metrics.Samples{metrics.Rotations.Is(float64(n.Well), "ok"), metrics.Rotations.Is(float64(n.Failing), "failing")}, err
+}
+
+func (m *member) rotatorNumbers(ctx context.Context) (metrics.Samples, error) {
+	n, err := m.rooms.Pipeline.CountAuthors(ctx)
+	return metrics.Samples{metrics.Rotators.Is(float64(n.Standing), "stands"), metrics.Rotators.Is(float64(n.Lost), "lost"),
+		metrics.Rotators.Is(float64(n.Unknown), "unknown")}, err
+}
+
+func (m *member) findingNumbers(ctx context.Context) (all metrics.Samples, err error) {
+	sum, err := m.rooms.Pipeline.Exposure(ctx)
+	for _, word := range slices.Sorted(maps.Keys(sum.Risks)) {
+		all = append(all, metrics.Findings.Is(float64(sum.Risks[word]), word))
 	}
+	if !sum.Oldest.IsZero() {
+		all = append(all, metrics.FindingsOldest.Is(m.now().Sub(sum.Oldest).Seconds()))
+	}
+	return all, err
+}
+
+func (m *member) backupNumbers(ctx context.Context) (metrics.Samples, error) {
 	schedules, err := m.backups.Schedules.All(ctx)
-	if err != nil { // sealed nodes do not know it
-		return all
-	}
 	failing := 0
 	for _, s := range schedules {
 		if s.Runs.GetFailures() > 0 {
 			failing++
 		}
 	}
-	return append(all,
-		vaulthttp.Gauge{Name: "backup_schedules", Help: "schedules of snapshots", Value: float64(len(schedules))},
-		vaulthttp.Gauge{Name: "backup_schedules_failing", Help: "those whose last attempt has failed: an alarm", Value: float64(failing)})
+	return metrics.Samples{metrics.BackupSchedules.Is(float64(len(schedules))), metrics.BackupsFailing.Is(float64(failing))}, err
 }
 
-func truthValue(v bool) float64 {
-	if v {
-		return 1
+func (m *member) auditNumbers() (all metrics.Samples) {
+	log, ok := m.gate.Recorder().(*audit.Log)
+	if !ok {
+		return nil
 	}
-	return 0
-}
-
-func auditGauges(sinks []audit.Status) []vaulthttp.Gauge {
-	var all []vaulthttp.Gauge
-	for _, s := range sinks {
-		add := func(name, help string, counter bool, value float64) {
-			all = append(all, vaulthttp.Gauge{Name: "audit_" + name, Help: help, Counter: counter, Value: value,
-				Labels: []vaulthttp.Label{{Name: "sink", Value: s.Name}, {Name: "strictness", Value: s.Strictness}}})
-		}
-		add("sink_up", "whether the sink takes records", false, truthValue(s.State == audit.StateOK))
-		add("records_total", "records that the sink has got", true, float64(s.Records))
-		add("bytes_total", "their bytes", true, float64(s.Bytes))
-		add("failures_total", "groups of records that failed or were late", true, float64(s.Failures))
-		all[len(all)-1].Vault = "audit.log_request_failure"
-		add("dropped_total", "records that the sink does not have", true, float64(s.Dropped))
-		add("waiting_bytes", "bytes on their way to the sink", false, float64(s.Waiting))
+	for _, s := range log.Status() {
+		of := []string{s.Name, s.Strictness}
+		all = append(all, metrics.AuditSinkUp.Whether(s.State == audit.StateOK, of...),
+			metrics.AuditRecords.Is(float64(s.Records), of...), metrics.AuditBytes.Is(float64(s.Bytes), of...),
+			metrics.AuditFailures.Is(float64(s.Failures), of...), metrics.AuditDropped.Is(float64(s.Dropped), of...),
+			metrics.AuditWaiting.Is(float64(s.Waiting), of...))
 	}
 	return all
 }
 
-// started is when this process began, as near as it can tell.
-var started = time.Now()
-
-func processGauges() []vaulthttp.Gauge {
-	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/objects:objects"}}
-	metrics.Read(samples)
-	value := func(i int) float64 {
-		if samples[i].Value.Kind() != metrics.KindUint64 {
-			return 0
-		}
-		return float64(samples[i].Value.Uint64())
+// numbers tell when the certificates expire.
+func (c *credentials) numbers() (all metrics.Samples) {
+	if c.custom != nil {
+		all = expiry(c.custom.current().cert, "api")
 	}
-	return []vaulthttp.Gauge{
-		{Name: "goroutines", Vault: "runtime.num_goroutines", Help: "goroutines of the process", Value: float64(runtime.NumGoroutine())},
-		{Name: "heap_bytes", Vault: "runtime.alloc_bytes", Help: "memory of the objects on the heap", Value: value(0)},
-		{Name: "memory_bytes", Vault: "runtime.sys_bytes", Help: "memory that the Go runtime has mapped", Value: value(1)},
-		{Name: "gc_cycles_total", Vault: "runtime.total_gc_runs", Help: "collections of garbage since the start", Counter: true, Value: value(2)},
-		{Name: "heap_objects", Vault: "runtime.heap_objects", Help: "objects on the heap", Value: value(3)},
-		{Name: "start_time_seconds", Help: "when the process started, in seconds since 1970", Value: float64(started.Unix())},
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.trusts) == 0 { // the node's certificate is not the cluster's yet
+		return all
 	}
+	return slices.Concat(all, expiry(c.own, "node"), metrics.Samples{metrics.Certificates.At(c.trusts[0].NotAfter, "authority")})
 }
 
-// Host implements the Node of transport/http.
-func (n *Node) Host(ctx context.Context, c core.Caller) (*vaulthttp.Host, string, error) {
-	m, err := n.membership()
-	if err != nil {
-		return nil, "", err
+func expiry(c *tls.Certificate, which string) metrics.Samples {
+	if c == nil || c.Leaf == nil {
+		return nil
 	}
-	id, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/host-info", Unmetered: true, Capability: policy.CapabilityRead})
-	if err != nil {
-		return nil, "", err
-	}
-	host := readHost(os.DirFS("/proc"))
-	host.Timestamp = time.Now().UTC()
-	if host.Machine.Hostname == "" {
-		host.Machine.Hostname, _ = os.Hostname() // it stays empty where the system does not say
-	}
-	return host, id, nil
-}
-
-// readHost takes what the kernel tells from its files (proc(5)). What is not there,
-// as on other systems, stays empty.
-func readHost(proc fs.FS) *vaulthttp.Host {
-	line := func(name string) string {
-		text, _ := fs.ReadFile(proc, name)
-		first, _, _ := strings.Cut(string(text), "\n")
-		return first
-	}
-	host := &vaulthttp.Host{CPU: readCPUs(proc), Memory: readMemory(proc), Machine: vaulthttp.Machine{OS: runtime.GOOS, Arch: runtime.GOARCH,
-		Hostname: line("sys/kernel/hostname"), Kernel: line("sys/kernel/osrelease")}}
-	uptime, _, _ := strings.Cut(line("uptime"), " ")
-	if seconds, err := strconv.ParseFloat(uptime, 64); err == nil {
-		host.Machine.Uptime = uint64(seconds)
-	}
-	return host
-}
-
-// pairs walks over "name: value" lines.
-func pairs(proc fs.FS, file string, each func(name, value string)) {
-	text, err := fs.ReadFile(proc, file)
-	if err != nil {
-		return
-	}
-	for s := bufio.NewScanner(bytes.NewReader(text)); s.Scan(); {
-		name, value, _ := strings.Cut(s.Text(), ":")
-		each(strings.TrimSpace(name), strings.TrimSpace(value))
-	}
-}
-
-func readCPUs(proc fs.FS) []vaulthttp.CPU {
-	cpus := []vaulthttp.CPU{}
-	pairs(proc, "cpuinfo", func(name, value string) {
-		if name == "processor" {
-			if n, err := strconv.Atoi(value); err == nil {
-				cpus = append(cpus, vaulthttp.CPU{Number: n})
-			}
-		}
-		if len(cpus) == 0 {
-			return
-		}
-		last := &cpus[len(cpus)-1]
-		switch name {
-		case "model name":
-			last.Model = value
-		case "cpu MHz":
-			if mhz, err := strconv.ParseFloat(value, 64); err == nil {
-				last.MHz = mhz
-			}
-		}
-	})
-	return cpus
-}
-
-func readMemory(proc fs.FS) (m vaulthttp.Memory) {
-	into := map[string]*uint64{"MemTotal": &m.Total, "MemAvailable": &m.Available, "MemFree": &m.Free}
-	pairs(proc, "meminfo", func(name, value string) {
-		number, isKiB := strings.CutSuffix(value, " kB")
-		if to := into[name]; to != nil && isKiB {
-			if kib, err := strconv.ParseUint(number, 10, 64); err == nil {
-				*to = kib << 10
-			}
-		}
-	})
-	return m
+	return metrics.Samples{metrics.Certificates.At(c.Leaf.NotAfter, which)}
 }

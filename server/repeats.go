@@ -19,10 +19,10 @@ const (
 )
 
 // sameParts are the parts of the log whose repetitions are left out: those that speak of
-// each attempt of another node, or of anybody who connects. sameNames are the attributes that make two of their messages
+// each attempt of another node, or of anybody who connects or asks for metrics. sameNames are the attributes that make two of their messages
 // different ones; others, such as back-off and term, change each time.
 var (
-	sameParts = map[string]bool{"raft": true, "peer": true, "connections": true}
+	sameParts = map[string]bool{"raft": true, "peer": true, "connections": true, "metrics": true}
 	sameNames = map[string]bool{"peer": true, "target": true, "server-id": true, "node": true, "host": true}
 )
 

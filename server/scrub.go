@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/conclave-secrets/conclave/internal/metrics"
 	"github.com/conclave-secrets/conclave/storage/scrub"
-	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
 )
 
 // openScrub has log and state read again and again. Of what is damaged and cannot be
@@ -54,16 +54,14 @@ func (m *member) giveBack(free func(rest func() error, room func(bytes int64) bo
 	}
 }
 
-func (m *member) scrubGauges() []vaulthttp.Gauge {
+func (m *member) scrubNumbers() metrics.Samples {
 	at, rounds := m.scrubber.Completed()
-	all := []vaulthttp.Gauge{{Name: "scrub_rounds_total", Help: "times that this node has read and verified all that it stores", Counter: true, Value: float64(rounds)}}
+	all := metrics.Samples{metrics.ScrubRounds.Is(float64(rounds))}
 	if !at.IsZero() {
-		all = append(all, vaulthttp.Gauge{Name: "scrub_completed_seconds", Help: "when it last had, in seconds since 1970: an alarm when it is days ago", Value: float64(at.Unix())})
+		all = append(all, metrics.ScrubCompleted.At(at))
 	}
 	if rows, tables, err := m.machine.Sizes(); err == nil { // else the store has failed, and the node ends
-		all = append(all,
-			vaulthttp.Gauge{Name: "state_rows_bytes", Help: "what is stored, as the scrub last found it", Value: float64(rows)},
-			vaulthttp.Gauge{Name: "state_disk_bytes", Help: "what that takes up on disk", Value: float64(tables)})
+		all = append(all, metrics.StateRows.Is(float64(rows)), metrics.StateDisk.Is(float64(tables)))
 	}
 	return all
 }

@@ -149,6 +149,9 @@ func textOf(v cty.Value, s setting) (string, error) {
 		if n, accuracy := v.AsBigFloat().Int(nil); accuracy == big.Exact {
 			return n.String(), nil
 		}
+		if s.value == "RATIO" {
+			return v.AsBigFloat().Text('g', -1), nil
+		}
 	}
 	return "", errNotText
 }

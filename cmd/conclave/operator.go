@@ -19,6 +19,7 @@ func operatorCommand(inv *invocation) *cobra.Command {
 		operatorMembers(inv), operatorRemove(inv), operatorTransfer(inv),
 		operatorSnapshot(inv), operatorAdopt(inv), operatorRecover(inv), operatorRewrap(inv), operatorGenerateRoot(inv), operatorRekey(inv), operatorRotate(inv),
 		operatorRotateAuthority(inv))
+	cmd.AddCommand(operatorDiagnose(inv), operatorTop(inv), operatorDebug(inv))
 	completeNames(cmd, inv.offering(nodeNames))
 	return cmd
 }

@@ -23,7 +23,11 @@ func serverCommand(inv *invocation) *cobra.Command {
 
 Each setting is a flag (--api-address), an environment variable (CONCLAVE_API_ADDRESS)
 and a key in the file of --config (address in the block api). A flag wins over a
-variable, a variable over the file, and the file over the default.`,
+variable, a variable over the file, and the file over the default.
+
+At SIGHUP the node reads the file again, and takes log.level, tracing, the sinks of
+the audit log, how its files are kept, and certificates. Its log names the settings
+that wait for a restart. A file with a mistake changes nothing.`,
 		Example: `  conclave server --config /etc/conclave/node.hcl --check
   conclave server --data-dir /var/lib/conclave
   CONCLAVE_JOIN_TOKEN=… conclave server --config /etc/conclave/node.hcl --join node1:8210`,
@@ -47,14 +51,15 @@ variable, a variable over the file, and the file over the default.`,
 		if file == "" {
 			file, _ = inv.env("CONCLAVE_CONFIG")
 		}
-		cfg, err := sources{file: file, env: inv.env, flags: givenFlags(cmd.Flags()), readFile: readFileNamed}.load()
+		from := sources{file: file, env: inv.env, flags: givenFlags(cmd.Flags()), readFile: readFileNamed}
+		cfg, err := from.load()
 		if err != nil {
 			return &failure{exitUsage, fmt.Errorf("configuring the server: %w", err), "See 'conclave server --help' for the settings; try again with --check."}
 		}
 		if check {
 			return checkServer(inv, cfg)
 		}
-		return runServer(cfg, newLogger(cfg.Log, inv.err))
+		return runServer(cfg, from.load, inv.err)
 	}
 	return cmd
 }
@@ -103,11 +108,10 @@ func givenFlags(flags *pflag.FlagSet) map[string]string {
 	return out
 }
 
-func newLogger(cfg server.LogConfig, w io.Writer) *slog.Logger {
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(cfg.Level)); err != nil {
-		level = slog.LevelInfo // Validate lets nothing else through
-	}
+func newLogger(cfg server.LogConfig, w io.Writer) *slog.Logger { return loggerAt(cfg, cfg.Least(), w) }
+
+// loggerAt is newLogger with a level that may change.
+func loggerAt(cfg server.LogConfig, level slog.Leveler, w io.Writer) *slog.Logger {
 	options := &slog.HandlerOptions{Level: level, ReplaceAttr: plainErrors}
 	if cfg.Format == "json" {
 		return slog.New(slog.NewJSONHandler(w, options))

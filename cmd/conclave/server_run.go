@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -13,8 +14,14 @@ import (
 	"github.com/conclave-secrets/conclave/server"
 )
 
-// runServer runs a node until a signal or a fatal error.
-func runServer(cfg server.Config, logger *slog.Logger) error {
+// runServer runs a node until a signal or a fatal error. load reads its configuration again.
+func runServer(cfg server.Config, load func() (server.Config, error), log io.Writer) error {
+	level := new(slog.LevelVar)
+	level.Set(cfg.Log.Least())
+	logger := loggerAt(cfg.Log, level, log)
+	hangup := make(chan os.Signal, 1)
+	signal.Notify(hangup, syscall.SIGHUP) // before the start, which that signal would end
+	defer signal.Stop(hangup)
 	if err := seal.HardenProcess(); err != nil {
 		return serverFailure("hardening the process", err)
 	}
@@ -28,7 +35,16 @@ func runServer(cfg server.Config, logger *slog.Logger) error {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- node.Wait() }()
-	defer reopenOnHangup(node, logger)()
+	go func() {
+		for {
+			select {
+			case <-hangup:
+				node.Reload(ctx, load, level)
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
 	select {
 	case <-ctx.Done():
 		stop() // a second signal ends the process at once
@@ -61,29 +77,5 @@ func closeFailed(node *server.Node, patience time.Duration) error {
 		return err
 	case <-time.After(patience):
 		return errClose
-	}
-}
-
-// reopenOnHangup has the node let go of a renamed audit file at each SIGHUP, as
-// log rotators expect, until the returned function is called.
-func reopenOnHangup(node *server.Node, logger *slog.Logger) (stop func()) {
-	hangup := make(chan os.Signal, 1)
-	signal.Notify(hangup, syscall.SIGHUP)
-	done := make(chan struct{})
-	go func() {
-		for {
-			select {
-			case <-hangup:
-				if err := node.ReopenAudit(context.Background()); err != nil {
-					logger.Error("the audit log could not be opened anew", "error", err)
-				}
-			case <-done:
-				return
-			}
-		}
-	}()
-	return func() {
-		signal.Stop(hangup)
-		close(done)
 	}
 }

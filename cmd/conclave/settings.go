@@ -76,7 +76,7 @@ var settings = slices.Concat([]setting{
 	{key: "join.token", rename: "join-token", noFile: true, value: "TOKEN", usage: "the token of 'conclave operator join-token'; it shows in process lists, so prefer the environment or a file", set: func(c *server.Config, v string) error { c.Join.Token = server.JoinToken(v); return nil }},
 	{key: "join.token_file", value: "FILE", usage: "read the join token from here", set: text(func(c *server.Config) *string { return &c.Join.TokenFile })},
 	{key: "metrics.address", value: "HOST:PORT", usage: "tell the node's numbers here to everybody, without a token and also while it is sealed, for Prometheus at /metrics (default: nowhere)", set: text(func(c *server.Config) *string { return &c.Metrics.Address })},
-}, unsealSettings, []setting{
+}, tracingSettings, unsealSettings, []setting{
 	{key: "limits.max_value_bytes", value: "N", usage: "refuse larger secrets (default 1048576)", set: number(func(c *server.Config) *int { return &c.Limits.MaxValueBytes })},
 	{key: "limits.max_path_bytes", value: "N", usage: "refuse longer paths (default 1024)", set: number(func(c *server.Config) *int { return &c.Limits.MaxPathBytes })},
 	{key: "limits.max_in_flight", value: "N", usage: "refuse more calls at a time (default 4096)", set: number(func(c *server.Config) *int { return &c.Limits.MaxInFlight })},
@@ -202,10 +202,14 @@ func (s sources) load() (server.Config, error) {
 	var cfg server.Config
 	origins := map[string]string{}
 	var mistakes []error
-	note := func(key, origin string, err error) {
-		origins[key] = origin
-		if err != nil {
-			mistakes = append(mistakes, &server.SettingError{Key: key, Problem: err.Error(), Origin: origin})
+	cfg.Given = server.Given{}
+	take := func(s setting, value, origin string) {
+		origins[s.key] = origin
+		if !s.noFile { // what must not stand in a file is secret
+			cfg.Given[s.key] = value
+		}
+		if err := s.set(&cfg, value); err != nil {
+			mistakes = append(mistakes, &server.SettingError{Key: s.key, Problem: err.Error(), Origin: origin})
 		}
 	}
 	if s.file != "" {
@@ -214,15 +218,15 @@ func (s sources) load() (server.Config, error) {
 			return cfg, err
 		}
 		for _, v := range values {
-			note(v.setting.key, v.place, v.setting.set(&cfg, v.text))
+			take(v.setting, v.text, v.place)
 		}
 	}
 	for _, each := range settings {
 		if v, ok := s.env(each.env()); ok && v != "" {
-			note(each.key, "environment "+each.env(), each.set(&cfg, v))
+			take(each, v, "environment "+each.env())
 		}
 		if v, ok := s.flags[each.flag()]; ok {
-			note(each.key, "flag --"+each.flag(), each.set(&cfg, v))
+			take(each, v, "flag --"+each.flag())
 		}
 	}
 	// A token on a stronger level replaces one of either form on a weaker.

@@ -25,15 +25,14 @@ type paths struct {
 
 // Call answers a request by verb and path.
 func (s paths) Call(ctx context.Context, r *conclavev1.CallPathRequest) (*conclavev1.CallPathResponse, error) {
-	rooms, err := s.node.Rooms()
-	if err != nil {
+	if _, err := s.node.Rooms(); err != nil {
 		return nil, err
 	}
 	q, err := readCall(r)
 	if err != nil {
 		return nil, err
 	}
-	reply, err := rooms.Pipeline.Serve(ctx, caller(ctx), *q)
+	reply, err := s.node.Serve(ctx, caller(ctx), *q)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,7 @@
 //
 // Start at New; services.go is the list of calls, paths.go those by verb and path,
 // errors.go the one table from reasons to codes, held.go the bound of what is kept for calls before and
-// after they are answered, forwarded.go who is behind a proxy.
+// after they are answered, forwarded.go who is behind a proxy, numbers.go what is counted and traced.
 package grpc
 
 import (
@@ -28,6 +28,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/internal/span"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/transport/places"
 	"github.com/conclave-secrets/conclave/transport/proxies"
@@ -38,6 +39,7 @@ type Options struct {
 	TLS    *tls.Config // required
 	Node   Node        // required
 	Logger *slog.Logger
+	Tracer *span.Tracer // nil: nothing is traced
 	// Proxies are believed when they say in x-forwarded-for whose calls they pass on.
 	Proxies proxies.List
 	// MaxMessageBytes bounds one request. 0: 8 MiB.
@@ -65,6 +67,7 @@ type Server struct {
 	grpc   *grpc.Server
 	health *health.Server
 	held   *held
+	served tally
 	ending context.CancelFunc // of the watches
 }
 
@@ -90,7 +93,8 @@ func New(o Options) *Server {
 	}
 	kept := &held{most: o.MaxHeld, cut: o.Cut, by: map[*watchedConn]int64{}}
 	calls := places.New(o.MaxInFlight, o.MaxInFlight, o.Busy)
-	guards := []grpc.UnaryServerInterceptor{guardCall(o.Logger), findClient(o.Proxies), limitCalls(calls, places.New(o.MaxInFlight, o.MaxInFlight, o.Busy))}
+	served := tally{}
+	guards := []grpc.UnaryServerInterceptor{served.observe(o.Tracer), guardCall(o.Logger), findClient(o.Proxies), limitCalls(calls, places.New(o.MaxInFlight, o.MaxInFlight, o.Busy))}
 	g := grpc.NewServer(
 		grpc.Creds(watching{credentials.NewTLS(o.TLS), kept}),
 		grpc.ForceServerCodecV2(newCodec()),
@@ -104,10 +108,10 @@ func New(o Options) *Server {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.ChainUnaryInterceptor(append([]grpc.UnaryServerInterceptor{addressAnswer}, guards...)...),
-		grpc.ChainStreamInterceptor(addressAnswers, guardStream(guards[0]), guardStream(guards[1]), guardStream(guards[2])),
+		grpc.ChainStreamInterceptor(addressAnswers, guardStream(guards[0]), guardStream(guards[1]), guardStream(guards[2]), guardStream(guards[3])),
 	)
 	closing, ending := context.WithCancel(context.Background())
-	s := &Server{grpc: g, health: health.NewServer(), held: kept, ending: ending}
+	s := &Server{grpc: g, health: health.NewServer(), held: kept, served: served, ending: ending}
 	conclavev1.RegisterSecretsServer(g, secrets{node: o.Node, closing: closing})
 	conclavev1.RegisterLeasesServer(g, leases{node: o.Node})
 	conclavev1.RegisterPathsServer(g, paths{node: o.Node, closing: closing})
@@ -117,6 +121,7 @@ func New(o Options) *Server {
 	conclavev1.RegisterStatusServer(g, status{node: o.Node})
 	healthpb.RegisterHealthServer(g, s.health)
 	reflection.Register(g)
+	served.learn(g.GetServiceInfo())
 	s.SetServing(false)
 	return s
 }
@@ -167,7 +172,7 @@ func guardCall(log *slog.Logger) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (resp any, err error) {
 		defer func() {
 			if r := recover(); r != nil {
-				log.Error("a call panicked", "method", info.FullMethod, "stack", string(debug.Stack()))
+				log.Error("a call panicked, and the node goes on; report this as a bug, with the file of 'conclave operator debug'", "method", info.FullMethod, "stack", string(debug.Stack()))
 				resp, err = nil, spell(&core.Error{Reason: conclavev1.Reason_REASON_INTERNAL, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
 					Message: "internal error; the node's log tells more"})
 			}

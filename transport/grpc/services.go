@@ -16,6 +16,8 @@ import (
 // rooms to answer requests with, and Rooms says so.
 type Node interface {
 	Rooms() (*Rooms, error)
+	// Serve answers a request by verb and path.
+	Serve(ctx context.Context, c core.Caller, q core.Request) (*core.Reply, error)
 	Status(ctx context.Context) (*conclavev1.GetStatusResponse, error)
 	Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1.InitResponse, error)
 	Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRequest) (*conclavev1.UnsealResponse, error)

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/metrics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -103,7 +104,7 @@ func (panicker) Unseal(context.Context, core.Caller, *conclavev1.UnsealRequest) 
 	panic(canary)
 }
 func (panicker) Settings(context.Context, core.Caller, string) (*Settings, error) { panic(canary) }
-func (panicker) Gauges(context.Context, core.Caller) ([]Gauge, error)             { panic(canary) }
+func (panicker) Numbers(context.Context, core.Caller) (metrics.Samples, error)    { panic(canary) }
 
 // A body of MaxBody is taken, one byte more is not, said beforehand or not.
 func TestBodyLimit(t *testing.T) {

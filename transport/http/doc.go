@@ -17,9 +17,10 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
-	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/internal/span"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/transport/places"
 	"github.com/conclave-secrets/conclave/transport/proxies"
@@ -52,14 +53,15 @@ type Node interface {
 	Host(ctx context.Context, c core.Caller) (host *Host, id string, err error)
 	// Settings are how the node was started, for who may read a path.
 	Settings(ctx context.Context, c core.Caller, path string) (*Settings, error)
-	// Gauges are the node's numbers, for who may read sys/metrics.
-	Gauges(ctx context.Context, c core.Caller) ([]Gauge, error)
+	// Numbers are those of the node, its APIs among them, for who may read sys/metrics.
+	Numbers(ctx context.Context, c core.Caller) (metrics.Samples, error)
 }
 
 // Options is what a handler is made of.
 type Options struct {
 	Node   Node
 	Logger *slog.Logger
+	Tracer *span.Tracer // nil: nothing is traced
 	// Version is what clients are told, who compare it with Vault's.
 	Version string
 	// MaxInFlight bounds the requests at once: those whose bodies are on their way, those whose
@@ -79,8 +81,14 @@ type Options struct {
 	MaxBodies int64
 }
 
+// An API serves a node, and counts its answers.
+type API interface {
+	http.Handler
+	Numbers() metrics.Samples
+}
+
 // Handler serves a node.
-func Handler(o Options) http.Handler {
+func Handler(o Options) API {
 	if o.MaxInFlight == 0 {
 		o.MaxInFlight = 4096
 	}
@@ -90,7 +98,7 @@ func Handler(o Options) http.Handler {
 	if o.Closing == nil {
 		o.Closing = context.Background()
 	}
-	h := &handler{node: o.Node, closing: o.Closing, version: o.Version, logger: o.Logger, hosts: o.Hosts, proxies: o.Proxies, bodies: shared{most: o.MaxBodies},
+	h := &handler{node: o.Node, closing: o.Closing, version: o.Version, logger: o.Logger, tracer: o.Tracer, hosts: o.Hosts, proxies: o.Proxies, bodies: shared{most: o.MaxBodies},
 		arrivals: arrivals{most: o.MaxInFlight, byHost: map[string]*list.List{}}, writes: places.New(o.MaxInFlight, o.MaxInFlight, o.Busy), others: places.New(o.MaxInFlight, o.MaxInFlight, o.Busy),
 		watching: places.New(o.MaxInFlight, o.MaxInFlight, o.Busy)}
 	h.endpoints = h.ofNode()
@@ -102,6 +110,7 @@ type handler struct {
 	closing context.Context
 	version string
 	logger  *slog.Logger
+	tracer  *span.Tracer
 	hosts   []string
 	proxies proxies.List
 
@@ -118,8 +127,8 @@ type handler struct {
 // ServeHTTP implements http.Handler.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	noted := &noted{ResponseWriter: w, code: http.StatusOK}
-	began := time.Now()
-	defer func() { h.served.count(r.Method, noted.code, time.Since(began)) }()
+	r, done := h.observe(r)
+	defer func() { done(noted.code) }()
 	header := w.Header()
 	header.Set("Content-Type", "application/json")
 	header.Set("Cache-Control", "no-store")

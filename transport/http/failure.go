@@ -30,10 +30,10 @@ func (h *handler) refuse(w http.ResponseWriter, err error) {
 	}
 	var e *core.Error
 	if !errors.As(err, &e) {
-		h.logger.Error("a request failed", "error", err)
+		h.logger.Error(logFailed, "error", err)
 		e = errInternal
 	} else if e.Reason == conclavev1.Reason_REASON_INTERNAL {
-		h.logger.Error("a request failed", "error", errors.Unwrap(e))
+		h.logger.Error(logFailed, "error", errors.Unwrap(e))
 	}
 	wait := e.RetryAfter
 	if e.Repeatable {
@@ -49,6 +49,9 @@ func (h *handler) refuse(w http.ResponseWriter, err error) {
 	}
 	fail(w, code, text)
 }
+
+// logFailed is what the log says of an internal error.
+const logFailed = "a request failed inside the node; if the error names no cause that you can mend, report it with the file of 'conclave operator debug'"
 
 // errInternal is a failure that nobody has put into words, such as a panic.
 var errInternal = &core.Error{Reason: conclavev1.Reason_REASON_INTERNAL, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,

@@ -11,17 +11,14 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/metrics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // The numbers of a node come as text for Prometheus or as JSON, with what this
 // handler has answered so far.
 func TestMetrics(t *testing.T) {
-	n := &recorder{gauges: []Gauge{
-		{Name: "raft_members", Help: "members", Labels: []Label{{"kind", "voter"}}, Value: 3},
-		{Name: "a_first", Vault: "core.first", Help: "the first", Value: 1.5},
-		{Name: "raft_members", Help: "members", Labels: []Label{{"kind", "non\"voter\\\n"}}, Value: 0},
-	}}
+	n := &recorder{}
 	h := Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler)})
 	ask := func(method, target string) *httptest.ResponseRecorder {
 		r, w := newRequest(method, target, "", "X-Vault-Token", "t")
@@ -32,6 +29,7 @@ func TestMetrics(t *testing.T) {
 	ask("PUT", "/v1/a")
 	ask("GET", "/v1/a/../b")
 	ask("BREW", "/v1/a")
+	n.gauges = append(h.Numbers(), metrics.Members.Is(3, "voter"), metrics.Leases.Is(1.5))
 	w := ask("GET", "/v1/sys/metrics?format=prometheus")
 	if w.Code != 200 || w.Header().Get("Content-Type") != "text/plain; version=0.0.4; charset=utf-8" {
 		t.Fatalf("%d %v", w.Code, w.Header())
@@ -41,23 +39,20 @@ func TestMetrics(t *testing.T) {
 	}
 	text := w.Body.String()
 	for _, want := range []string{
-		"# HELP conclave_a_first the first\n# TYPE conclave_a_first gauge\nconclave_a_first 1.5\n",
-		"# TYPE conclave_raft_members gauge\nconclave_raft_members{kind=\"voter\"} 3\nconclave_raft_members{kind=\"non\\\"voter\\\\\\n\"} 0\n",
+		"conclave_raft_members{kind=\"voter\"} 3\n",
 		"# TYPE conclave_http_requests_total counter\n",
-		"# HELP vault_core_first the first\n# TYPE vault_core_first gauge\nvault_core_first 1.5\n",
+		"vault_expire_num_leases 1.5\n",
+		"conclave_http_request_duration_seconds_count{method=\"PUT\"} 2\n",
 		"vault_core_handle_request_count 4\n",
 		"conclave_http_requests_total{method=\"PUT\",code=\"204\"} 2\n",
 		"conclave_http_requests_total{method=\"GET\",code=\"400\"} 1\n",
 		"conclave_http_requests_total{method=\"other\",code=\"405\"} 1\n",
-		"conclave_http_requests_in_flight 1\n",
+		"conclave_http_requests_in_flight 0\n",
 		"# TYPE conclave_http_request_seconds_total counter\n",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the text lacks %q:\n%s", want, text)
 		}
-	}
-	if strings.Count(text, "# TYPE conclave_raft_members ") != 1 {
-		t.Error("a name is declared twice")
 	}
 	// Telegraf and others read nothing but whole numbers here.
 	var body struct {
@@ -75,10 +70,10 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	w = ask("GET", "/v1/sys/metrics")
-	if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil || w.Code != 200 || len(body.Gauges) != 6 || body.Timestamp == "" {
+	if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil || w.Code != 200 || len(body.Gauges) != 5 || body.Timestamp == "" {
 		t.Fatalf("%d %s %v", w.Code, w.Body, err)
 	}
-	if g := body.Gauges[4]; g.Name != "vault.core.first" || g.Value != 2 || g.Exact != 1.5 {
+	if g := body.Gauges[4]; g.Name != "vault.expire.num_leases" || g.Value != 2 || g.Exact != 1.5 {
 		t.Errorf("gauge %+v", g)
 	}
 	if c := body.Counters[0]; c.Name != "conclave_http_requests_total" || c.Labels["code"] == "" || c.Count != 1 {

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/metrics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -31,7 +32,7 @@ type recorder struct {
 	reply  *core.Reply
 	err    error
 	status *conclavev1.GetStatusResponse
-	gauges []Gauge
+	gauges metrics.Samples
 
 	after   uint64
 	changes []core.Change
@@ -124,7 +125,7 @@ func (n *recorder) Settings(_ context.Context, c core.Caller, path string) (*Set
 	return &Settings{APIAddr: path, LogLevel: "debug"}, nil
 }
 
-func (n *recorder) Gauges(_ context.Context, c core.Caller) ([]Gauge, error) {
+func (n *recorder) Numbers(_ context.Context, c core.Caller) (metrics.Samples, error) {
 	n.caller = c
 	return n.gauges, n.err
 }

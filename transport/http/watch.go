@@ -111,7 +111,7 @@ func (e *events) fail(h *handler, err error) {
 	}
 	var known *core.Error
 	if !errors.As(err, &known) {
-		h.logger.Error("a watch failed", "error", err)
+		h.logger.Error(logFailed, "error", err)
 		known = errInternal
 	}
 	code, text := spell(known)

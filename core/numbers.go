@@ -1,0 +1,161 @@
+package core
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/internal/span"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// This file has what the pipeline tells those who watch the node: numbers, and the spans of traces.
+
+// An ending is how a request has ended, for those who count them.
+type ending int
+
+const (
+	endedWell    ending = iota
+	endedDenied         // the caller lacks a token or a right
+	endedRefused        // what the caller asked for cannot be done
+	endedFailed         // the node, the cluster or a system outside could not do it
+)
+
+var endings = [...]string{"ok", "denied", "refused", "failed"}
+
+// failures are the reasons that are not the caller's doing.
+var failures = []conclavev1.Reason{conclavev1.Reason_REASON_SEALED, conclavev1.Reason_REASON_NO_LEADER, conclavev1.Reason_REASON_OVERLOADED,
+	conclavev1.Reason_REASON_UNKNOWN_OUTCOME, conclavev1.Reason_REASON_DISK_FULL, conclavev1.Reason_REASON_INTERNAL, conclavev1.Reason_REASON_OUTSIDE}
+
+func endingOf(refusal *Error) ending {
+	switch {
+	case refusal == nil:
+		return endedWell
+	case refusal.Reason == conclavev1.Reason_REASON_DENIED, refusal.Reason == conclavev1.Reason_REASON_UNAUTHENTICATED:
+		return endedDenied
+	case slices.Contains(failures, refusal.Reason):
+		return endedFailed
+	}
+	return endedRefused
+}
+
+type byEnding [len(endings)]atomic.Uint64
+
+// tally counts since the start of the process. It takes no lock.
+type tally struct {
+	requests byEnding
+	took     metrics.Histogram
+	commits  metrics.Histogram
+	logins   map[string]*byEnding // by the type of the method; the keys never change
+}
+
+func newTally(catalog Catalog) *tally {
+	t := &tally{logins: map[string]*byEnding{}}
+	for kind := range catalog.Auth {
+		if kind != "token" { // nobody logs in there
+			t.logins[kind] = new(byEnding)
+		}
+	}
+	return t
+}
+
+// served counts a request of a client and describes it in its span. routed is nil if it was not routed.
+func (t *tally) served(ctx context.Context, began time.Time, routed *plan, id string, err error) {
+	var refusal *Error
+	s := span.Of(ctx)
+	if err != nil {
+		refusal = fault.Explain(err, false)
+		s.Word("conclave.reason", refusal.Reason.String())
+	}
+	end := endingOf(refusal)
+	t.requests[end].Add(1)
+	t.took.Observe(time.Since(began))
+	s.Word("conclave.request_id", id)
+	if routed == nil || routed.mount == nil {
+		return
+	}
+	if s.On() {
+		s.Word("conclave.operation", routed.access.Capability.String())
+		s.Word("conclave.mount_type", routed.mount.Type)
+		s.Word("conclave.route", routed.match.Route.Path) // with {path...} in the place of the name
+	}
+	if logins := t.logins[routed.mount.Type]; logins != nil && routed.match.Route.Open && strings.HasPrefix(routed.mount.Path, "auth/") {
+		logins[end].Add(1)
+	}
+}
+
+// Numbers returns what the pipeline has counted.
+func (p *Pipeline) Numbers() metrics.Samples {
+	t := p.tally
+	all := metrics.Samples{metrics.RequestDuration.Shows(&t.took), metrics.CommitDuration.Shows(&t.commits)}
+	for i, word := range endings {
+		all = append(all, metrics.Requests.Is(float64(t.requests[i].Load()), word))
+	}
+	for _, kind := range slices.Sorted(maps.Keys(t.logins)) {
+		n := t.logins[kind]
+		all = append(all,
+			metrics.Logins.Is(float64(n[endedWell].Load()), kind, endings[endedWell]),
+			metrics.Logins.Is(float64(n[endedDenied].Load()+n[endedRefused].Load()), kind, endings[endedRefused]),
+			metrics.Logins.Is(float64(n[endedFailed].Load()), kind, endings[endedFailed]))
+	}
+	return all
+}
+
+// CountRotations counts the passwords that all mounts rotate.
+func (p *Pipeline) CountRotations(ctx context.Context) (sum engine.RotationCounts, err error) {
+	err = eachBackend(ctx, p, func(b engine.Rotating, c *engine.Call) error {
+		n, err := b.CountRotations(c)
+		sum.Well, sum.Failing = sum.Well+n.Well, sum.Failing+n.Failing
+		return err
+	})
+	return sum, err
+}
+
+// timed is a Ledger that tells how long the cluster takes.
+type timed struct {
+	Ledger
+	commits *metrics.Histogram
+}
+
+func (l timed) Propose(ctx context.Context, b *fsm.Batch) (fsm.Result, error) {
+	began, step := time.Now(), span.Step(ctx, "commit")
+	result, err := l.Ledger.Propose(ctx, b)
+	if err == nil {
+		l.commits.Observe(time.Since(began))
+		step.Number("conclave.index", int64(result.Index))
+	}
+	step.End(err != nil)
+	return result, err
+}
+
+func (l timed) ReadIndex(ctx context.Context) (uint64, error) {
+	step := span.Step(ctx, "confirm with the quorum")
+	index, err := l.Ledger.ReadIndex(ctx)
+	step.End(err != nil)
+	return index, err
+}
+
+func (l timed) WaitApplied(ctx context.Context, index uint64) error {
+	if index == 0 { // any view will do
+		return l.Ledger.WaitApplied(ctx, index)
+	}
+	step := span.Step(ctx, "catch up")
+	err := l.Ledger.WaitApplied(ctx, index)
+	step.End(err != nil)
+	return err
+}
+
+// outside does what a request asks of a system outside, as a step of its trace.
+func outside(ctx context.Context, act func(context.Context) error) error {
+	step := span.Step(ctx, "outside")
+	err := act(ctx)
+	step.End(err != nil)
+	return err
+}

@@ -1,0 +1,12 @@
+package database
+
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/rotation"
+)
+
+// CountRotations implements engine.Rotating.
+func (*Backend) CountRotations(c *engine.Call) (engine.RotationCounts, error) {
+	anyState := statePath("")
+	return rotation.Count(c, anyState[:len(anyState)-1])
+}

@@ -1,0 +1,323 @@
+package diagnose
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/internal/survey"
+)
+
+// This file has what the rows of rules.go are made of.
+
+// A look goes over a survey. looked is false if the survey does not have what it needs.
+type look func(*survey.Cluster) (all []found, looked bool)
+
+type found struct {
+	node    string // "": the whole cluster
+	problem string
+	next    string // "": that of the rule
+}
+
+// when returns a problem if it is there, and otherwise "".
+func when(there bool, format string, args ...any) string {
+	if !there {
+		return ""
+	}
+	return fmt.Sprintf(format, args...)
+}
+
+// nodes looks at each node that has what the problem needs.
+func nodes(has func(survey.Node) bool, problem func(*survey.Cluster, survey.Node) string) look {
+	return func(c *survey.Cluster) (all []found, looked bool) {
+		for _, n := range c.Nodes {
+			if !has(n) {
+				continue
+			}
+			looked = true
+			if p := problem(c, n); p != "" {
+				all = append(all, found{node: n.Name, problem: p})
+			}
+		}
+		return all, looked
+	}
+}
+
+// statuses looks at what each node says of itself without a token.
+func statuses(problem func(*client.NodeStatus) string) look {
+	return nodes(func(n survey.Node) bool { return n.Status != nil }, func(_ *survey.Cluster, n survey.Node) string { return problem(n.Status) })
+}
+
+// ledgers is statuses for what stands in the ledger, which only members know.
+func ledgers(problem func(now time.Time, s *client.NodeStatus) string) look {
+	return whole(nodes(inCluster, func(c *survey.Cluster, n survey.Node) string { return problem(c.Time, n.Status) }))
+}
+
+func inCluster(n survey.Node) bool { return n.Status != nil && n.Status.Initialized && !n.Removed() }
+
+// members looks at what the cluster says of each member.
+func members(problem func(*client.Member) string) look {
+	return nodes(func(n survey.Node) bool { return n.Member != nil }, func(_ *survey.Cluster, n survey.Node) string { return problem(n.Member) })
+}
+
+// number looks at each node that has a series, and gives the problem its value and the node's other numbers.
+func number(m *metrics.Metric, problem func(v float64, all metrics.Samples) string, labels ...string) look {
+	return nodes(having(m, labels...), func(_ *survey.Cluster, n survey.Node) string { return problem(n.Numbers.Sum(m, labels...), n.Numbers) })
+}
+
+func having(m *metrics.Metric, labels ...string) func(survey.Node) bool {
+	return func(n survey.Node) bool { return len(n.Numbers.Of(m, labels...)) > 0 }
+}
+
+// some finds a number above 0. The format has a verb for it.
+func some(m *metrics.Metric, format string, labels ...string) look {
+	return number(m, func(v float64, _ metrics.Samples) string { return when(v > 0, format, v) }, labels...)
+}
+
+// is finds a number that has a value.
+func is(m *metrics.Metric, value float64, problem string) look {
+	return number(m, func(v float64, _ metrics.Samples) string { return when(v == value, "%s", problem) })
+}
+
+// near finds a number above four fifths of its limit. The format has a verb for each.
+func near(m, limit *metrics.Metric, spell func(float64) string, format string) look {
+	return nodes(func(n survey.Node) bool { return having(m)(n) && having(limit)(n) }, func(_ *survey.Cluster, n survey.Node) string {
+		v, most := n.Numbers.Sum(m), n.Numbers.Sum(limit)
+		return when(v > most*0.8, format, spell(v), spell(most))
+	})
+}
+
+func count(v float64) string { return fmt.Sprintf("%.0f", v) }
+
+// whole makes one finding of the cluster out of what each node would say alike.
+func whole(l look) look {
+	return func(c *survey.Cluster) ([]found, bool) {
+		all, looked := l(c)
+		if len(all) > 0 {
+			all = []found{{problem: all[0].problem}}
+		}
+		return all, looked
+	}
+}
+
+func ofCluster(problem func(*survey.Cluster) (text string, looked bool)) look {
+	return func(c *survey.Cluster) (all []found, looked bool) {
+		text, looked := problem(c)
+		if text != "" {
+			all = []found{{problem: text}}
+		}
+		return all, looked
+	}
+}
+
+func anyNode(c *survey.Cluster, fits func(survey.Node) bool) bool {
+	return slices.ContainsFunc(c.Nodes, fits)
+}
+
+// failed is a finding about a question that has failed, with the node's or the client's own hint.
+func failed(node, what string, err error) found {
+	if e := client.AsError(err); e != nil {
+		return found{node, what + ": " + e.Message, e.Hint}
+	}
+	return found{node, what + ": " + err.Error(), ""}
+}
+
+// silent finds the addresses that do not answer, if that fits the rest of the survey.
+func silent(fits func(*survey.Cluster, survey.Node) bool) look {
+	return func(c *survey.Cluster) (all []found, looked bool) {
+		for _, n := range c.Nodes {
+			if n.Silent != nil && fits(c, n) {
+				all = append(all, failed(n.Name, "No answer", n.Silent))
+			}
+		}
+		return all, anyNode(c, func(n survey.Node) bool { return n.Address != "" })
+	}
+}
+
+func noneAnswers(c *survey.Cluster, _ survey.Node) bool { return c.Unanswered() != nil }
+
+// othersAnswer leaves out an address that may be that of a member who is down: that has a finding of its own.
+func othersAnswer(c *survey.Cluster, n survey.Node) bool {
+	if n.Member != nil {
+		return n.Member.Alive
+	}
+	return !noneAnswers(c, n) && !anyNode(c, func(o survey.Node) bool { return o.Member != nil && !o.Member.Alive && o.Address == "" })
+}
+
+// untold finds what the unsealed nodes have refused to tell, because of the token or for another reason.
+func untold(denied bool) look {
+	return func(c *survey.Cluster) (all []found, looked bool) {
+		tell := func(node, what string, err error) {
+			if err != nil && denied == errors.Is(err, client.ErrDenied) {
+				f := failed(node, what, err)
+				all = append(all, found{node: f.node, problem: f.problem})
+			}
+		}
+		tell("", "The members could not be listed, so some may be missing here", c.Unlisted)
+		for _, n := range c.Nodes {
+			tell(n.Name, "The metrics could not be read, so disk, certificates and limits were not checked", n.Untold)
+		}
+		return all, anyNode(c, survey.Node.Open)
+	}
+}
+
+// sealed finds the sealed nodes: either if they are all that are known to run, or if they are not.
+func sealed(all bool) look {
+	return nodes(func(n survey.Node) bool { return inCluster(n) || n.Sealed() }, func(c *survey.Cluster, n survey.Node) string {
+		serves := anyNode(c, func(o survey.Node) bool { return o.Open() || o.Member != nil && o.Member.Alive && !o.Member.Sealed })
+		if all {
+			return when(n.Sealed() && !serves, "Every node that has answered is sealed, so no client is served.")
+		}
+		return when(n.Sealed() && serves, "Sealed: it votes and replicates, and serves no client.")
+	})
+}
+
+func leaderless(c *survey.Cluster) bool {
+	return !anyNode(c, func(n survey.Node) bool { return inCluster(n) && n.Status.LeaderID != "" })
+}
+
+// quorumOf goes by the members or, if they are not known, by what the leader hears.
+func quorumOf(c *survey.Cluster) *Quorum {
+	q := &Quorum{}
+	for _, n := range c.Nodes {
+		if n.Member != nil && n.Member.Voter {
+			q.Voters++
+			if n.Member.Alive {
+				q.Alive++
+			}
+		}
+		if tolerance, known := n.Numbers.Value(metrics.FailureTolerance); known && !c.Listed && (q.Voters == 0 || n.Numbers.Sum(metrics.Leads) == 1) {
+			q.Voters = int(n.Numbers.Sum(metrics.Members, "voter"))
+			q.Alive = int(tolerance) + q.Voters/2 + 1
+		}
+	}
+	if q.Voters == 0 {
+		return nil
+	}
+	q.Survives = q.Alive - (q.Voters/2 + 1)
+	return q
+}
+
+func quorum(problem func(Quorum) string) look {
+	return ofCluster(func(c *survey.Cluster) (string, bool) {
+		if q := quorumOf(c); q != nil {
+			return problem(*q), true
+		}
+		return "", false
+	})
+}
+
+// differ finds nodes that do not agree. A node of which of returns "" does not count.
+func differ(problem string, of func(survey.Node) string) look {
+	return ofCluster(func(c *survey.Cluster) (string, bool) {
+		names := map[string][]string{}
+		for _, n := range c.Nodes {
+			if value := of(n); value != "" {
+				names[value] = append(names[value], n.Name)
+			}
+		}
+		var groups []string
+		for _, value := range slices.Sorted(maps.Keys(names)) {
+			groups = append(groups, value+" on "+strings.Join(names[value], ", "))
+		}
+		return when(len(groups) > 1, "%s: %s.", problem, strings.Join(groups, "; ")), len(groups) > 0
+	})
+}
+
+func versionOf(n survey.Node) string {
+	switch {
+	case inCluster(n):
+		return n.Status.Version
+	case n.Member != nil:
+		return n.Member.Version
+	}
+	return ""
+}
+
+func clusterOf(n survey.Node) string {
+	if !inCluster(n) {
+		return ""
+	}
+	return n.Status.ClusterID
+}
+
+// clocks finds a clock that differs from the median. The members' list has it of sealed nodes, too.
+func clocks(most time.Duration) look {
+	return nodes(func(n survey.Node) bool { return n.Member != nil && n.Member.Alive || having(metrics.ClockOffset)(n) }, func(_ *survey.Cluster, n survey.Node) string {
+		offset, side := seconds(n.Numbers.Sum(metrics.ClockOffset)), "ahead of"
+		if n.Member != nil {
+			offset = n.Member.ClockOffset
+		}
+		if offset < 0 {
+			side = "behind"
+		}
+		return when(offset.Abs() > most, "The clock is %v %s those of the other members. Certificates and the audit log go by it.", offset.Abs().Round(time.Second), side)
+	})
+}
+
+// A disk is one of a node's file systems, by its metrics.
+type disk struct {
+	holds              string
+	size, free, growth *metrics.Metric
+}
+
+var (
+	dataDisk  = disk{"data directory", metrics.Disk, metrics.DiskFree, metrics.DiskGrowth}
+	auditDisk = disk{"audit log", metrics.AuditDisk, metrics.AuditDiskFree, metrics.AuditDiskGrowth}
+)
+
+// short finds a disk of which less than a tenth is free.
+func (d disk) short() look {
+	return number(d.free, func(free float64, all metrics.Samples) string {
+		return when(free < all.Sum(d.size)/10, "The disk of the %s has %s of %s left.", d.holds, Size(free), Size(all.Sum(d.size)))
+	})
+}
+
+// fills finds a disk that will be full at a time between from and before.
+func (d disk) fills(from, before time.Duration) look {
+	return number(d.growth, func(growth float64, all metrics.Samples) string {
+		if growth <= 0 {
+			return ""
+		}
+		left := seconds(all.Sum(d.free) / growth)
+		return when(from <= left && left < before, "The disk of the %s will be full in %s, if it goes on losing %s an hour.", d.holds, rough(left), Size(growth*3600))
+	})
+}
+
+// expired is the from of ends that takes in everything before.
+const expired = -1 << 63
+
+// ends finds a certificate that expires at a time between from and before.
+func ends(which, called string, from, before time.Duration) look {
+	return nodes(having(metrics.Certificates, which), func(c *survey.Cluster, n survey.Node) string {
+		end := time.Unix(int64(n.Numbers.Sum(metrics.Certificates, which)), 0)
+		left := end.Sub(c.Time)
+		text := "%s expires in %s, at %s."
+		if left < 0 {
+			text = "%s expired %s ago, at %s."
+		}
+		return when(from <= left && left < before, text, called, rough(left.Abs()), end.UTC().Format("2006-01-02 15:04Z"))
+	})
+}
+
+// sinks finds the sinks of one strictness whose metric has a value that is wrong. The format has a verb for their names.
+func sinks(m *metrics.Metric, strictness string, wrong func(float64) bool, format string) look {
+	return number(m, func(_ float64, all metrics.Samples) string {
+		var names []string
+		for _, s := range all.Of(m) {
+			if wrong(s.Value) && s.Labels["strictness"] == cmp.Or(strictness, s.Labels["strictness"]) {
+				names = append(names, s.Labels["sink"])
+			}
+		}
+		return when(len(names) > 0, format, strings.Join(names, ", "))
+	})
+}
+
+func zero(v float64) bool     { return v == 0 }
+func positive(v float64) bool { return v > 0 }

@@ -1,0 +1,111 @@
+package server
+
+import (
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/storage/vfs"
+)
+
+// A node notes the room on its disks each minute, so that it can say when they will be full to somebody who has no Prometheus.
+const (
+	trendEvery = time.Minute
+	trendLeast = 30 // notes; fewer would take a burst for a trend
+	trendMost  = 6 * 60
+)
+
+// A trend is the room on a disk, every trendEvery. Safe for concurrent use.
+type trend struct {
+	mu   sync.Mutex
+	free []float64
+}
+
+func (t *trend) note(free uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.free) == trendMost {
+		t.free = slices.Delete(t.free, 0, 1)
+	}
+	t.free = append(t.free, float64(free))
+}
+
+// growth is how many bytes of room go in a second, by the line of least squares.
+func (t *trend) growth() (perSecond float64, known bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.free) < trendLeast {
+		return 0, false
+	}
+	var gone, spread float64
+	for i, free := range t.free {
+		x := float64(i) - float64(len(t.free)-1)/2
+		gone, spread = gone+x*(t.free[0]-free), spread+x*x
+	}
+	return gone / spread / trendEvery.Seconds(), true
+}
+
+// disks are the file systems that a node writes to.
+type disks struct {
+	dataDir, auditDir string
+	data, audit       trend
+}
+
+func disksOf(cfg Config) *disks {
+	d := &disks{dataDir: cfg.DataDir, auditDir: cfg.DataDir}
+	if !cfg.Audit.Disable {
+		d.auditDir = filepath.Dir(cfg.Audit.File)
+	}
+	return d
+}
+
+// watch notes the room until closed is.
+func (d *disks) watch(closed <-chan struct{}) {
+	tick := time.NewTicker(trendEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-closed:
+			return
+		case <-tick.C:
+		}
+		for t, dir := range map[*trend]string{&d.data: d.dataDir, &d.audit: d.auditDir} {
+			if free, _, err := vfs.FreeSpace(dir); err == nil { // the disk's guard tells of errors
+				t.note(free)
+			}
+		}
+	}
+}
+
+func (d *disks) numbers() metrics.Samples {
+	data, dataDevice := nearest(d.dataDir)
+	all := diskNumbers(data, &d.data, metrics.Disk, metrics.DiskFree, metrics.DiskGrowth)
+	if audit, device := nearest(d.auditDir); device != dataDevice {
+		all = append(all, diskNumbers(audit, &d.audit, metrics.AuditDisk, metrics.AuditDiskFree, metrics.AuditDiskGrowth)...)
+	}
+	return all
+}
+
+// nearest is dir or, if that is yet to be made, the directory that it will be made in.
+func nearest(dir string) (_ string, device uint64) {
+	var info syscall.Stat_t
+	for syscall.Stat(dir, &info) != nil && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+	}
+	return dir, uint64(info.Dev)
+}
+
+func diskNumbers(dir string, t *trend, size, room, growth *metrics.Metric) metrics.Samples {
+	free, total, err := vfs.FreeSpace(dir)
+	if err != nil {
+		return nil
+	}
+	all := metrics.Samples{size.Is(float64(total)), room.Is(float64(free))}
+	if perSecond, known := t.growth(); known {
+		all = append(all, growth.Is(perSecond))
+	}
+	return all
+}

@@ -1,0 +1,112 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"runtime/pprof"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/policy"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// This file has the paths at which a node tells of itself, over both APIs. They need no leader, and each read is in
+// the audit log. No answer has a secret, a token or the name of anything that the cluster keeps.
+
+const metricsPath = "sys/metrics"
+
+// An inspection answers a path with one field.
+type inspection struct {
+	field string
+	sudo  bool
+	read  func(context.Context, *Node, core.Request) (any, error)
+}
+
+var inspections = map[string]inspection{
+	// Over HTTP the transport answers this one itself, in the shapes that clients of Vault know.
+	metricsPath:         {"samples", false, func(ctx context.Context, n *Node, _ core.Request) (any, error) { return n.numbers(ctx), nil }},
+	"sys/node/settings": {"settings", true, func(_ context.Context, n *Node, _ core.Request) (any, error) { return n.running().Given.shown(), nil }},
+	"sys/node/log":      {"lines", true, func(_ context.Context, n *Node, _ core.Request) (any, error) { return n.recent.all(), nil }},
+	// Form 1 has where each goroutine is. Form 2 would add the arguments of its calls, which may be parts of keys.
+	"sys/node/goroutines": {"profile", true, func(context.Context, *Node, core.Request) (any, error) { return profile("goroutine", 1) }},
+	// It has the places in the code that hold memory, and nothing of the memory.
+	"sys/node/heap": {"profile", true, func(context.Context, *Node, core.Request) (any, error) { return profile("heap", 0) }},
+	"sys/node/cpu":  {"profile", true, profileCPU},
+}
+
+// Serve implements the Nodes of transport/http and transport/grpc.
+func (n *Node) Serve(ctx context.Context, c core.Caller, q core.Request) (*core.Reply, error) {
+	rooms, err := n.Rooms()
+	if err != nil {
+		return nil, err
+	}
+	own, ok := inspections[q.Path]
+	if !ok || q.Verb != engine.VerbRead || q.Help {
+		return rooms.Pipeline.Serve(ctx, c, q)
+	}
+	id, err := rooms.Pipeline.Permit(ctx, c, core.Act{Path: q.Path, Unmetered: true, Capability: policy.CapabilityRead, Sudo: own.sudo})
+	if err != nil {
+		return nil, err
+	}
+	if q.WrapTTL > 0 {
+		return nil, refuse(conclavev1.Reason_REASON_INVALID, "what a node tells of itself cannot be wrapped", "ask without a time for wrapping")
+	}
+	value, err := own.read(ctx, n, q)
+	if err != nil {
+		return nil, err
+	}
+	return &core.Reply{RequestID: id, Answer: engine.Answer{Data: map[string]any{own.field: value}}}, nil
+}
+
+func profile(name string, form int) ([]byte, error) {
+	var out bytes.Buffer
+	err := pprof.Lookup(name).WriteTo(&out, form)
+	return out.Bytes(), err
+}
+
+// cpuSecondsMost is well below the time that a request may take.
+const cpuSecondsMost = 30
+
+// profileCPU notes where the process spends its time, for as many seconds as the request says.
+func profileCPU(ctx context.Context, n *Node, q core.Request) (any, error) {
+	seconds, err := strconv.Atoi(q.Input.Query.Get("seconds"))
+	if err != nil || seconds < 1 || seconds > cpuSecondsMost {
+		return nil, refuse(conclavev1.Reason_REASON_INVALID, fmt.Sprintf("seconds must be a number from 1 to %d", cpuSecondsMost), "")
+	}
+	var out bytes.Buffer
+	if pprof.StartCPUProfile(&out) != nil {
+		return nil, refuse(conclavev1.Reason_REASON_CONFLICT, "another profile of this process is being taken", "try again when it is done")
+	}
+	select { // a profile that is cut short is still one
+	case <-time.After(time.Duration(seconds) * time.Second):
+	case <-ctx.Done():
+	case <-n.closed:
+	}
+	pprof.StopCPUProfile()
+	return out.Bytes(), nil
+}
+
+// plainSettings begin the keys whose values may stand in a bug report. Of any other it says only that it is set.
+var plainSettings = []string{"data_dir", "node_name", "api.", "http.", "audit.", "peer.", "gossip.", "join.addresses", "metrics.", "limits.", "raft.", "log.",
+	"tracing.sample_ratio", "shutdown_timeout"}
+
+func (g Given) shown() map[string]string {
+	all := map[string]string{}
+	for key, value := range g {
+		all[key] = leftOut
+		if beginsWithAny(key, plainSettings) {
+			all[key] = value
+		}
+	}
+	return all
+}
+
+func beginsWithAny(key string, beginnings []string) bool {
+	return slices.ContainsFunc(beginnings, func(b string) bool { return strings.HasPrefix(key, b) })
+}

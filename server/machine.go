@@ -1,0 +1,171 @@
+package server
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io/fs"
+	"os"
+	"path"
+	"runtime"
+	runtimemetrics "runtime/metrics"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/policy"
+	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
+)
+
+// This file has what a node can tell of its process and its machine.
+
+// started is when this process began, as near as it can tell.
+var started = time.Now()
+
+func processNumbers() metrics.Samples {
+	all := metrics.Samples{metrics.Goroutines.Is(float64(runtime.NumGoroutine())), metrics.StartTime.At(started)}
+	of := []*metrics.Metric{metrics.Heap, metrics.Memory, metrics.GCCycles, metrics.HeapObjects}
+	read := []runtimemetrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/objects:objects"}}
+	runtimemetrics.Read(read)
+	for i, s := range read {
+		if s.Value.Kind() == runtimemetrics.KindUint64 {
+			all = append(all, of[i].Is(float64(s.Value.Uint64())))
+		}
+	}
+	var used syscall.Rusage
+	if syscall.Getrusage(syscall.RUSAGE_SELF, &used) == nil {
+		all = append(all, metrics.CPU.Is(time.Duration(used.Utime.Nano()+used.Stime.Nano()).Seconds()))
+	}
+	if files, err := os.ReadDir("/proc/self/fd"); err == nil {
+		all = append(all, metrics.OpenFiles.Is(float64(len(files))))
+	}
+	return all
+}
+
+// machineNumbers are the limits that the system sets for this process.
+func machineNumbers() metrics.Samples {
+	all := memoryLimits(os.DirFS("/proc"), os.DirFS("/sys/fs/cgroup"))
+	if files, err := openFiles(); err == nil {
+		all = append(all, metrics.OpenFilesLimit.Is(float64(files)))
+	}
+	return all
+}
+
+// memoryLimits are those of the machine, or the lowest of the process's control group and of those above it (cgroups(7), version 2).
+func memoryLimits(proc, groups fs.FS) (all metrics.Samples) {
+	own := "."
+	pairs(proc, "self/cgroup", func(hierarchy, rest string) {
+		if dir, ok := strings.CutPrefix(rest, ":/"); ok && hierarchy == "0" {
+			own = path.Clean(dir)
+		}
+	})
+	machine := readMeminfo(proc)
+	for _, l := range []struct {
+		metric        *metrics.Metric
+		machine, file string
+	}{{metrics.MemoryLimit, "MemTotal", "memory.max"}, {metrics.Swap, "SwapTotal", "memory.swap.max"}} {
+		most, known := machine[l.machine]
+		if !known {
+			continue
+		}
+		for dir, last := own, ""; dir != last; dir, last = path.Dir(dir), dir {
+			text, _ := fs.ReadFile(groups, path.Join(dir, l.file)) // no file, or "max", sets no limit
+			if n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil {
+				most = min(most, n)
+			}
+		}
+		all = append(all, l.metric.Is(float64(most)))
+	}
+	return all
+}
+
+// Host implements the Node of transport/http.
+func (n *Node) Host(ctx context.Context, c core.Caller) (*vaulthttp.Host, string, error) {
+	m, err := n.membership()
+	if err != nil {
+		return nil, "", err
+	}
+	id, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/host-info", Unmetered: true, Capability: policy.CapabilityRead})
+	if err != nil {
+		return nil, "", err
+	}
+	host := readHost(os.DirFS("/proc"))
+	host.Timestamp = time.Now().UTC()
+	if host.Machine.Hostname == "" {
+		host.Machine.Hostname, _ = os.Hostname() // it stays empty where the system does not say
+	}
+	return host, id, nil
+}
+
+// readHost takes what the kernel tells from its files (proc(5)). What is not there,
+// as on other systems, stays empty.
+func readHost(proc fs.FS) *vaulthttp.Host {
+	line := func(name string) string {
+		text, _ := fs.ReadFile(proc, name)
+		first, _, _ := strings.Cut(string(text), "\n")
+		return first
+	}
+	host := &vaulthttp.Host{CPU: readCPUs(proc), Memory: readMemory(proc), Machine: vaulthttp.Machine{OS: runtime.GOOS, Arch: runtime.GOARCH,
+		Hostname: line("sys/kernel/hostname"), Kernel: line("sys/kernel/osrelease")}}
+	uptime, _, _ := strings.Cut(line("uptime"), " ")
+	if seconds, err := strconv.ParseFloat(uptime, 64); err == nil {
+		host.Machine.Uptime = uint64(seconds)
+	}
+	return host
+}
+
+// pairs walks over "name: value" lines.
+func pairs(proc fs.FS, file string, each func(name, value string)) {
+	text, err := fs.ReadFile(proc, file)
+	if err != nil {
+		return
+	}
+	for s := bufio.NewScanner(bytes.NewReader(text)); s.Scan(); {
+		name, value, _ := strings.Cut(s.Text(), ":")
+		each(strings.TrimSpace(name), strings.TrimSpace(value))
+	}
+}
+
+func readCPUs(proc fs.FS) []vaulthttp.CPU {
+	cpus := []vaulthttp.CPU{}
+	pairs(proc, "cpuinfo", func(name, value string) {
+		if name == "processor" {
+			if n, err := strconv.Atoi(value); err == nil {
+				cpus = append(cpus, vaulthttp.CPU{Number: n})
+			}
+		}
+		if len(cpus) == 0 {
+			return
+		}
+		last := &cpus[len(cpus)-1]
+		switch name {
+		case "model name":
+			last.Model = value
+		case "cpu MHz":
+			if mhz, err := strconv.ParseFloat(value, 64); err == nil {
+				last.MHz = mhz
+			}
+		}
+	})
+	return cpus
+}
+
+func readMemory(proc fs.FS) vaulthttp.Memory {
+	m := readMeminfo(proc)
+	return vaulthttp.Memory{Total: m["MemTotal"], Available: m["MemAvailable"], Free: m["MemFree"]}
+}
+
+// readMeminfo returns bytes by name.
+func readMeminfo(proc fs.FS) map[string]uint64 {
+	all := map[string]uint64{}
+	pairs(proc, "meminfo", func(name, value string) {
+		number, isKiB := strings.CutSuffix(value, " kB")
+		if kib, err := strconv.ParseUint(number, 10, 64); err == nil && isKiB {
+			all[name] = kib << 10
+		}
+	})
+	return all
+}

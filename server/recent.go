@@ -1,0 +1,133 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/conclave-secrets/conclave/internal/metrics"
+)
+
+// The node keeps the last lines of its log for bug reports. These go to strangers, while the log itself may name
+// mounts, roles, schedules and clients, and quote what a database has answered.
+//
+// Invariant: a kept line has its message, its numbers, and of its texts only those that are listed below. So a new
+// attribute is left out until somebody has thought about it.
+
+const (
+	recentLines = 2000
+	recentText  = 4 << 10 // bytes of one text
+	leftOut     = "[left out]"
+)
+
+var (
+	// plainNames are attributes whose texts are words of the program, or tell of nodes.
+	plainNames = []string{"part", "node", "member", "leader", "target", "peer", "nodes", "api", "version", "method", "listener", "sink", "store", "settings", "next"}
+	// keylessParts lie below the seal, so none of their texts can have a name or a secret.
+	keylessParts = []string{"raft", "cluster", "peer", "gossip", "state", "log", "snapshot", "disk"}
+	// arguments are those in a line of a stack: raw words of memory.
+	arguments = regexp.MustCompile(`(?m)\([^()\n]*\)$`)
+)
+
+// A logLine is a line as the log has it in JSON.
+type logLine map[string]any
+
+// recent is safe for concurrent use.
+type recent struct {
+	warnings, errors atomic.Uint64
+
+	mu    sync.Mutex
+	lines []logLine // a ring, once it is full
+	next  int
+}
+
+// logger returns l, whose lines from info on are kept.
+func (r *recent) logger(l *slog.Logger) *slog.Logger {
+	return slog.New(&recentHandler{Handler: l.Handler(), kept: r})
+}
+
+func (r *recent) keep(line logLine) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.lines) < recentLines {
+		r.lines = append(r.lines, line)
+		return
+	}
+	r.lines[r.next], r.next = line, (r.next+1)%recentLines
+}
+
+// all returns the lines, the oldest first.
+func (r *recent) all() []logLine {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Concat(r.lines[r.next:], r.lines[:r.next])
+}
+
+func (r *recent) numbers() metrics.Samples {
+	return metrics.Samples{metrics.LogMessages.Is(float64(r.warnings.Load()), "warn"), metrics.LogMessages.Is(float64(r.errors.Load()), "error")}
+}
+
+type recentHandler struct {
+	slog.Handler
+	kept     *recent
+	attached []slog.Attr
+}
+
+// Enabled implements slog.Handler. A bug report needs the lines of info, also where the log has none.
+func (h *recentHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return level >= slog.LevelInfo || h.Handler.Enabled(ctx, level)
+}
+
+// Handle implements slog.Handler.
+func (h *recentHandler) Handle(ctx context.Context, m slog.Record) error {
+	switch {
+	case m.Level >= slog.LevelError:
+		h.kept.errors.Add(1)
+	case m.Level >= slog.LevelWarn:
+		h.kept.warnings.Add(1)
+	}
+	if m.Level >= slog.LevelInfo { // below it, libraries quote what strangers have sent
+		h.kept.keep(h.line(m))
+	}
+	if !h.Handler.Enabled(ctx, m.Level) {
+		return nil
+	}
+	return h.Handler.Handle(ctx, m)
+}
+
+func (h *recentHandler) line(m slog.Record) logLine {
+	attrs := slices.AppendSeq(slices.Clip(h.attached), m.Attrs)
+	keyless := slices.ContainsFunc(h.attached, func(a slog.Attr) bool { return a.Key == "part" && slices.Contains(keylessParts, a.Value.String()) })
+	line := logLine{}
+	for _, a := range attrs {
+		switch v := a.Value.Resolve(); {
+		case v.Kind() == slog.KindInt64, v.Kind() == slog.KindUint64, v.Kind() == slog.KindBool:
+			line[a.Key] = v.Any()
+		case v.Kind() == slog.KindDuration, v.Kind() == slog.KindTime, v.Kind() == slog.KindFloat64, keyless, slices.Contains(plainNames, a.Key):
+			line[a.Key] = shortened(fmt.Sprint(v.Any()))
+		case a.Key == "stack":
+			line[a.Key] = shortened(arguments.ReplaceAllString(v.String(), "(...)"))
+		default:
+			line[a.Key] = leftOut
+		}
+	}
+	line[slog.TimeKey], line[slog.LevelKey], line[slog.MessageKey] = m.Time.UTC(), m.Level.String(), shortened(m.Message)
+	return line
+}
+
+func shortened(text string) string { return strings.Clone(text[:min(len(text), recentText)]) }
+
+// WithAttrs implements slog.Handler.
+func (h *recentHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return &recentHandler{h.Handler.WithAttrs(attrs), h.kept, slices.Concat(h.attached, attrs)}
+}
+
+// WithGroup implements slog.Handler.
+func (h *recentHandler) WithGroup(name string) slog.Handler {
+	return &recentHandler{h.Handler.WithGroup(name), h.kept, h.attached}
+}

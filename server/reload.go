@@ -1,0 +1,179 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/metrics"
+)
+
+// Given are the settings that somebody has set, as texts by their keys in a file, without those that are secret.
+type Given map[string]string
+
+// A liveSetting is a group of settings that can change while the node runs. Nothing may read them from Node.cfg, which
+// stays as it was at the start: Node.running has them.
+type liveSetting struct {
+	keys []string // how they begin
+	// take copies them, unless this change needs a restart after all.
+	take func(to *Config, from Config) bool
+}
+
+var liveSettings = []liveSetting{
+	{[]string{"log.level"}, func(to *Config, from Config) bool { to.Log.Level = from.Log.Level; return true }},
+	{[]string{"tracing."}, func(to *Config, from Config) bool { to.Tracing = from.Tracing; return true }},
+	{[]string{"audit.sink.", "audit.max_size_mib", "audit.max_age", "audit.keep"}, func(to *Config, from Config) bool {
+		a, b := &to.Audit, from.Audit
+		a.Sinks, a.MaxSizeMiB, a.MaxAge, a.Keep, a.KeepDays = b.Sinks, b.MaxSizeMiB, b.MaxAge, b.Keep, b.KeepDays
+		return true
+	}},
+	{[]string{"api.tls_cert_file", "api.tls_key_file"}, func(to *Config, from Config) bool {
+		if to.API.TLSCertFile == "" || from.API.TLSCertFile == "" { // clients would have to trust another authority
+			return false
+		}
+		to.API.TLSCertFile, to.API.TLSKeyFile = from.API.TLSCertFile, from.API.TLSKeyFile
+		return true
+	}},
+	{[]string{"http.tls_cert_file", "http.tls_key_file", "http.client_ca_file"}, func(to *Config, from Config) bool {
+		a, b := &to.HTTP, from.HTTP
+		// With half of such a change, the listener would ask for certificates that it should not, or for none.
+		if a.Address == httpOff || a.TLSDisable != b.TLSDisable || a.tlsNames().optional != b.tlsNames().optional {
+			return false
+		}
+		a.TLSCertFile, a.TLSKeyFile, a.ClientCAFile = b.TLSCertFile, b.TLSKeyFile, b.ClientCAFile
+		return true
+	}},
+	// They count only at the first start, and people remove them afterwards.
+	{[]string{"join."}, func(to *Config, from Config) bool { to.Join = from.Join; return true }},
+}
+
+// taking returns c with what it can take from next without a restart. It names the settings that this changes, and those that must wait.
+func (c Config) taking(next Config) (_ Config, changed, waiting []string) {
+	var live []string
+	for _, s := range liveSettings {
+		if s.take(&c, next) {
+			live = append(live, s.keys...)
+		}
+	}
+	given, either := Given{}, Given{}
+	maps.Copy(either, c.Given)
+	maps.Copy(either, next.Given)
+	for _, key := range slices.Sorted(maps.Keys(either)) {
+		from, list := c.Given, &waiting
+		if beginsWithAny(key, live) {
+			from, list = next.Given, &changed
+		}
+		if value, ok := from[key]; ok {
+			given[key] = value
+		}
+		if c.Given[key] != next.Given[key] {
+			*list = append(*list, key)
+		}
+	}
+	c.Given, next.Given, next.Catalog = given, given, c.Catalog
+	if reflect.DeepEqual(c, next) { // somebody has only written a default out
+		waiting = nil
+	}
+	return c, changed, waiting
+}
+
+// reloads is what has come of reading the configuration again.
+type reloads struct {
+	running atomic.Pointer[Config]
+	failed  atomic.Bool
+	waiting atomic.Int64
+}
+
+func (r *reloads) numbers() metrics.Samples {
+	return metrics.Samples{metrics.ReloadFailed.Whether(r.failed.Load()), metrics.RestartNeeded.Is(float64(r.waiting.Load()))}
+}
+
+// running is the configuration that is in force, as it was given.
+func (n *Node) running() *Config { return n.reloads.running.Load() }
+
+// Reload is what SIGHUP does. It lets go of an audit file that was renamed. Then it takes from the configuration that
+// load returns what can change without a restart, all of it or nothing, and sets level. The log says what came of it.
+func (n *Node) Reload(ctx context.Context, load func() (Config, error), level *slog.LevelVar) {
+	if err := n.ReopenAudit(ctx); err != nil {
+		n.logger.Error("the audit log could not be opened anew; see whether its directory is there and has room, and send SIGHUP again", "error", err)
+	}
+	n.changing.Lock()
+	defer n.changing.Unlock()
+	changed, waiting, err := n.reload(ctx, load)
+	n.reloads.failed.Store(err != nil)
+	if err != nil {
+		n.logger.Error("the configuration was not loaded, and the node goes on with the one from before; correct it, and send SIGHUP again", "error", err)
+		return
+	}
+	level.Set(n.running().Log.Least())
+	n.reloads.waiting.Store(int64(len(waiting)))
+	n.logger.Info("the configuration was loaded", "settings", strings.Join(changed, ","))
+	if len(waiting) > 0 {
+		n.logger.Warn("these settings have changed, and take effect only at the next start; restart the nodes one by one when it suits", "settings", strings.Join(waiting, ","))
+	}
+}
+
+// reload first tries everything that can fail, and then changes. The audit log comes between, because its change does both.
+func (n *Node) reload(ctx context.Context, load func() (Config, error)) (changed, waiting []string, err error) {
+	next, err := load()
+	if err != nil {
+		return nil, nil, err
+	}
+	next.Defaults()
+	if err := next.Validate(); err != nil {
+		return nil, nil, err
+	}
+	before := n.running()
+	cfg, changed, waiting := before.taking(next)
+	useCertificates, err := n.readCertificates(cfg)
+	if err := errors.Join(err, checkSinks(cfg), reachSinks(ctx, before.Audit.Sinks, cfg.Audit.Sinks)); err != nil {
+		return nil, nil, err
+	}
+	id, m := n.current()
+	provider, err := n.traces.prepare(cfg, id.NodeID)
+	if err != nil {
+		return nil, nil, err
+	}
+	if m != nil {
+		if err := m.changeAudit(ctx, cfg.Audit, changed); err != nil {
+			n.traces.end(provider)
+			return nil, nil, fmt.Errorf("changing the audit log: %w", err)
+		}
+	}
+	useCertificates()
+	n.traces.use(provider)
+	n.reloads.running.Store(&cfg)
+	return changed, waiting, nil
+}
+
+// readCertificates reads the operator's own certificates, and returns what has the listeners use them.
+func (n *Node) readCertificates(cfg Config) (use func(), err error) {
+	listeners := map[*tlsFiles]tlsNames{}
+	if n.creds.custom != nil {
+		listeners[n.creds.custom] = cfg.API.tlsNames()
+	}
+	if n.http != nil {
+		listeners[n.http.files] = cfg.HTTP.tlsNames()
+	}
+	read := map[*tlsFiles]*tlsFiles{}
+	for f, names := range listeners {
+		if read[f], err = openTLSFiles(names, os.ReadFile, time.Now, n.logger); err != nil {
+			return nil, err
+		}
+	}
+	return func() {
+		for f, next := range read {
+			f.mu.Lock()
+			f.cert, f.key, f.clientCA, f.texts, f.good = next.cert, next.key, next.clientCA, next.texts, next.good
+			f.mu.Unlock()
+		}
+	}, nil
+}

@@ -1,0 +1,151 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net/url"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+
+	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/internal/span"
+)
+
+// A TracingConfig says where the traces of requests go.
+type TracingConfig struct {
+	// Endpoint is the URL of a collector that takes OTLP over HTTP. Without a path it is /v1/traces. Empty: nothing is traced.
+	Endpoint string
+	// TLSCAFile has the authorities, in PEM, one of which must vouch for the collector. Empty: those that the machine trusts.
+	TLSCAFile string
+	// SampleRatio is the share of requests that are traced, of those whose caller has not decided it. Zero: all. Negative: none.
+	SampleRatio float64
+}
+
+func (c TracingConfig) validate(wrong complaint) {
+	// The URL is not quoted, because it may have a password.
+	if u, err := url.Parse(c.Endpoint); c.Endpoint != "" && (err != nil || !oneOf(u.Scheme, "http", "https") || u.Hostname() == "" || u.User != nil || u.RawQuery != "") {
+		wrong("tracing.endpoint", "must be a URL such as https://collector:4318, without a user and a query; credentials go into the variable OTEL_EXPORTER_OTLP_HEADERS")
+	}
+	if c.TLSCAFile != "" && !strings.HasPrefix(c.Endpoint, "https://") {
+		wrong("tracing.tls_ca_file", "must not be set unless tracing.endpoint begins with https://")
+	}
+}
+
+// tls is how to reach the collector. The error is a *SettingError.
+func (c TracingConfig) tls() (*tls.Config, error) {
+	roots, err := tlsCollector{c.TLSCAFile}.authorities()
+	if err != nil {
+		return nil, &SettingError{Key: "tracing.tls_ca_file", Problem: err.Error()}
+	}
+	return &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}, nil
+}
+
+func checkTracing(cfg Config) error {
+	_, err := cfg.Tracing.tls()
+	return err
+}
+
+// flushTime bounds how long the last spans may hold up a stop or a change of the collector.
+const flushTime = 2 * time.Second
+
+// traces sends spans to a collector, in batches and beside the requests: one that is slow or gone costs spans, and no
+// request waits for it. Safe for concurrent use.
+type traces struct {
+	tracer span.Tracer
+	logger *slog.Logger
+	lost   atomic.Uint64
+
+	mu       sync.Mutex
+	provider *sdktrace.TracerProvider // nil: nothing is traced
+}
+
+// prepare returns what use takes. It connects to nothing.
+func (t *traces) prepare(cfg Config, nodeID string) (*sdktrace.TracerProvider, error) {
+	c := cfg.Tracing
+	if c.Endpoint == "" {
+		return nil, nil
+	}
+	to, err := url.Parse(c.Endpoint)
+	if err != nil {
+		return nil, fmt.Errorf("reading tracing.endpoint: %w", err)
+	}
+	to.Path = cmp.Or(strings.TrimSuffix(to.Path, "/"), "/v1/traces")
+	options := []otlptracehttp.Option{otlptracehttp.WithEndpointURL(to.String()), otlptracehttp.WithRetry(otlptracehttp.RetryConfig{})}
+	if to.Scheme == "https" {
+		secure, err := c.tls()
+		if err != nil {
+			return nil, err
+		}
+		options = append(options, otlptracehttp.WithTLSClientConfig(secure))
+	}
+	exporter, err := otlptracehttp.New(context.Background(), options...)
+	if err != nil {
+		return nil, fmt.Errorf("preparing to send traces: %w", err)
+	}
+	return sdktrace.NewTracerProvider(
+		sdktrace.WithBatcher(&collector{SpanExporter: exporter, of: t}),
+		sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(cmp.Or(c.SampleRatio, 1)))),
+		sdktrace.WithResource(resource.NewSchemaless(attribute.String("service.name", "conclave"), attribute.String("service.version", Version),
+			attribute.String("service.instance.id", cmp.Or(cfg.NodeName, nodeID))))), nil
+}
+
+// use has requests traced by p from now on; nil: by nobody.
+func (t *traces) use(p *sdktrace.TracerProvider) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p == nil {
+		t.tracer.Use(nil)
+	} else {
+		t.tracer.Use(p)
+	}
+	t.end(t.provider)
+	t.provider = p
+}
+
+// end sends what a provider still has.
+func (t *traces) end(p *sdktrace.TracerProvider) {
+	if p == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), flushTime)
+	defer cancel()
+	if err := p.Shutdown(ctx); err != nil {
+		t.logger.Info("the collector has not taken the last traces in time", "error", err)
+	}
+}
+
+func (t *traces) numbers() metrics.Samples {
+	return metrics.Samples{metrics.SpansLost.Is(float64(t.lost.Load()))}
+}
+
+// collector tells the node's log of failures, once until they end. The library would print each to standard error.
+type collector struct {
+	sdktrace.SpanExporter
+	of      *traces
+	failing atomic.Bool
+}
+
+// ExportSpans implements sdktrace.SpanExporter.
+func (c *collector) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+	err := c.SpanExporter.ExportSpans(ctx, spans)
+	if err != nil {
+		c.of.lost.Add(uint64(len(spans)))
+	}
+	switch was := c.failing.Swap(err != nil); {
+	case err != nil && !was:
+		c.of.logger.Warn("traces are lost, and requests go on; see whether the collector at tracing.endpoint runs and takes OTLP over HTTP", "error", err)
+	case err == nil && was:
+		c.of.logger.Info("the collector takes traces again")
+	}
+	return nil
+}
