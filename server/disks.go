@@ -4,7 +4,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/metrics"
@@ -91,11 +90,12 @@ func (d *disks) numbers() metrics.Samples {
 
 // nearest is dir or, if that is yet to be made, the directory that it will be made in.
 func nearest(dir string) (_ string, device uint64) {
-	var info syscall.Stat_t
-	for syscall.Stat(dir, &info) != nil && dir != filepath.Dir(dir) {
+	for {
+		if device, known := deviceOf(dir); known || dir == filepath.Dir(dir) {
+			return dir, device
+		}
 		dir = filepath.Dir(dir)
 	}
-	return dir, uint64(info.Dev)
 }
 
 func diskNumbers(dir string, t *trend, size, room, growth *metrics.Metric) metrics.Samples {

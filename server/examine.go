@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/metrics"
@@ -17,9 +16,8 @@ import (
 func Examine(cfg Config) metrics.Samples {
 	cfg.Defaults()
 	quiet := slog.New(slog.DiscardHandler)
-	page := make([]byte, os.Getpagesize())
 	all := slices.Concat(machineNumbers(), disksOf(cfg).numbers(), metrics.Samples{metrics.AuditEnabled.Whether(!cfg.Audit.Disable),
-		metrics.KeysLocked.Whether(syscall.Mlock(page) == nil && syscall.Munlock(page) == nil)})
+		metrics.KeysLocked.Whether(mayLockMemory())})
 	for _, names := range []tlsNames{cfg.API.tlsNames(), cfg.HTTP.tlsNames()} {
 		if files, err := openTLSFiles(names, os.ReadFile, time.Now, quiet); err == nil {
 			all = append(all, expiry(files.current().cert, names.listener)...)

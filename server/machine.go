@@ -11,7 +11,6 @@ import (
 	runtimemetrics "runtime/metrics"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -35,9 +34,8 @@ func processNumbers() metrics.Samples {
 			all = append(all, of[i].Is(float64(s.Value.Uint64())))
 		}
 	}
-	var used syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &used) == nil {
-		all = append(all, metrics.CPU.Is(time.Duration(used.Utime.Nano()+used.Stime.Nano()).Seconds()))
+	if used, known := cpuTime(); known {
+		all = append(all, metrics.CPU.Is(used.Seconds()))
 	}
 	if files, err := os.ReadDir("/proc/self/fd"); err == nil {
 		all = append(all, metrics.OpenFiles.Is(float64(len(files))))

@@ -1,11 +1,13 @@
 package server
 
 import (
+	"math"
 	"reflect"
 	"runtime"
 	"testing"
 	"testing/fstest"
 
+	"github.com/conclave-secrets/conclave/internal/metrics"
 	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
 )
 
@@ -38,5 +40,53 @@ func TestReadHost(t *testing.T) {
 	garbled := fstest.MapFS{"meminfo": {Data: []byte("MemTotal: many kB\nMemFree: 5\n")}, "cpuinfo": {Data: []byte("model name: x\nprocessor: first\n")}, "uptime": {Data: []byte("soon")}}
 	if got := readHost(garbled); !reflect.DeepEqual(got, empty) {
 		t.Errorf("of garbage: %+v", got)
+	}
+}
+
+// A control group, or one above it, may allow less than the machine has.
+func TestMemoryLimits(t *testing.T) {
+	t.Parallel()
+	proc := fstest.MapFS{"meminfo": {Data: []byte("MemTotal: 8000 kB\nSwapTotal: 100 kB\n")}, "self/cgroup": {Data: []byte("1:cpu:/old\n0::/system.slice/conclave.service\n")}}
+	for name, c := range map[string]struct {
+		groups       fstest.MapFS
+		memory, swap float64
+	}{
+		"no groups": {nil, 8000 << 10, 100 << 10},
+		"the unit and its slice": {fstest.MapFS{"system.slice/conclave.service/memory.swap.max": {Data: []byte("0\n")},
+			"system.slice/conclave.service/memory.max": {Data: []byte("max\n")}, "system.slice/memory.max": {Data: []byte("4096\n")}}, 4096, 0},
+		"a container":           {fstest.MapFS{"memory.max": {Data: []byte("8192\n")}}, 8192, 100 << 10},
+		"more than the machine": {fstest.MapFS{"memory.max": {Data: []byte("99999999999\n")}}, 8000 << 10, 100 << 10},
+	} {
+		if got, want := memoryLimits(proc, c.groups), (metrics.Samples{metrics.MemoryLimit.Is(c.memory), metrics.Swap.Is(c.swap)}); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %v, want %v", name, got, want)
+		}
+	}
+	if got := memoryLimits(fstest.MapFS{}, fstest.MapFS{}); got != nil {
+		t.Errorf("of a system that tells nothing: %v", got)
+	}
+}
+
+// The growth of a disk is not told too early, and is that of the last hours.
+func TestTrend(t *testing.T) {
+	t.Parallel()
+	var disk trend
+	free := uint64(1 << 40)
+	lose := func(minutes int, perSecond uint64) (float64, bool) {
+		for range minutes {
+			free -= 60 * perSecond
+			disk.note(free)
+		}
+		return disk.growth()
+	}
+	if got, known := lose(trendLeast-1, 5000); known {
+		t.Errorf("after a few minutes: %v", got)
+	}
+	for _, c := range []struct {
+		minutes   int
+		perSecond uint64
+	}{{1, 5000}, {trendMost, 7}, {trendMost, 0}} {
+		if got, known := lose(c.minutes, c.perSecond); !known || math.Abs(got-float64(c.perSecond)) > 0.01 {
+			t.Errorf("got %v, %v; want %d", got, known, c.perSecond)
+		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"os"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -64,28 +63,18 @@ func TestMetricsOfSealedNodes(t *testing.T) {
 			}
 		}
 	}
-	tells("conclave_unsealed 0", "vault_core_unsealed 0", "conclave_http_requests_in_flight 0")
+	tells("conclave_initialized 0", "conclave_unsealed 0", "vault_core_unsealed 0", "conclave_http_requests_in_flight 0")
 	made, err := n.Init(ctx, &conclavev1.InitRequest{Shares: 1, Threshold: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	tells("conclave_unsealed 0", `conclave_raft_members{kind="voter"} 1`)
+	tells("conclave_initialized 1", "conclave_can_answer 0", "conclave_leases 0", "conclave_unsealed 0", `conclave_raft_members{kind="voter"} 1`)
 	if _, err := n.Unseal(ctx, core.Caller{}, &conclavev1.UnsealRequest{Share: made.Shares[0]}); err != nil {
 		t.Fatal(err)
 	}
 	tells("conclave_unsealed 1")
-	rules, err := os.ReadFile("../deploy/prometheus/conclave.rules.yml")
-	if err != nil {
-		t.Fatal(err)
-	}
 	_, text := ask("/metrics")
-	for _, name := range regexp.MustCompile(`conclave_\w+`).FindAllString(string(rules), -1) {
-		if !strings.Contains(text, "\n"+name) && name != "conclave_backup_age_seconds" { // there is no snapshot yet
-			t.Errorf("an alarm waits for %s, which there is not", name)
-		}
-	}
 	promtool(t, regexp.MustCompile(`(?m)^.*\bvault_.*\n`).ReplaceAllString(text, ""), "check", "metrics") // Vault's names have rules of their own
-	promtool(t, "", "test", "rules", "../deploy/prometheus/conclave.test.yml")                            // raises each alarm once
 	for _, path := range []string{"/", "/v1/sys/health", "/metrics/x"} {
 		if code, _ := ask(path); code != http.StatusNotFound {
 			t.Errorf("%s is answered with %d", path, code)

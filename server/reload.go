@@ -51,8 +51,23 @@ var liveSettings = []liveSetting{
 		a.TLSCertFile, a.TLSKeyFile, a.ClientCAFile = b.TLSCertFile, b.TLSKeyFile, b.ClientCAFile
 		return true
 	}},
-	// They count only at the first start, and people remove them afterwards.
-	{[]string{"join."}, func(to *Config, from Config) bool { to.Join = from.Join; return true }},
+}
+
+// joined returns next with the settings of c for joining. They mean nothing to a member, and people remove them.
+func (c Config) joined(next Config) Config {
+	given := Given{}
+	for _, from := range []struct {
+		Given
+		join bool
+	}{{c.Given, true}, {next.Given, false}} {
+		for key, value := range from.Given {
+			if strings.HasPrefix(key, "join.") == from.join {
+				given[key] = value
+			}
+		}
+	}
+	next.Join, next.Given = c.Join, given
+	return next
 }
 
 // taking returns c with what it can take from next without a restart. It names the settings that this changes, and those that must wait.
@@ -132,12 +147,15 @@ func (n *Node) reload(ctx context.Context, load func() (Config, error)) (changed
 		return nil, nil, err
 	}
 	before := n.running()
+	id, m := n.current()
+	if m != nil {
+		next = before.joined(next)
+	}
 	cfg, changed, waiting := before.taking(next)
 	useCertificates, err := n.readCertificates(cfg)
 	if err := errors.Join(err, checkSinks(cfg), reachSinks(ctx, before.Audit.Sinks, cfg.Audit.Sinks)); err != nil {
 		return nil, nil, err
 	}
-	id, m := n.current()
 	provider, err := n.traces.prepare(cfg, id.NodeID)
 	if err != nil {
 		return nil, nil, err

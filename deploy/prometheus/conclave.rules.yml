@@ -1,4 +1,4 @@
-# Alarms for Prometheus. They expect the job "conclave" of docs/health.md, with one target for each node.
+# Alarms for Prometheus. They expect the job "conclave" of docs/monitoring.md, with one target for each node.
 groups:
   - name: conclave
     rules:
@@ -10,21 +10,21 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           action: "Start it again. With two nodes of three the cluster goes on, with one it does not."
       - alert: ConclaveSealed
-        expr: conclave_unsealed == 0
+        expr: conclave_unsealed == 0 unless conclave_removed == 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is sealed, and answers nobody"
           action: "conclave operator unseal"
       - alert: ConclaveWithoutLeader
-        expr: max(conclave_raft_leader_known) == 0
+        expr: max by (job) (conclave_raft_leader_known) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "The cluster has no leader, so nobody can write"
           action: "See which nodes are down: conclave status. docs/disaster.md has the way out if a majority is lost."
       - alert: ConclaveDiskFull
-        expr: conclave_disk_free_bytes / conclave_disk_bytes < 0.1
+        expr: conclave_disk_free_bytes / conclave_disk_bytes < 0.1 or conclave_audit_disk_free_bytes / conclave_audit_disk_bytes < 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -38,18 +38,18 @@ groups:
           summary: "The clock of {{ $labels.instance }} differs from those of the others"
           action: "Correct it; the node need not be restarted."
       - alert: ConclaveBackupsFail
-        expr: max(conclave_backup_schedules_failing) > 0 or min(conclave_backup_age_seconds) > 2 * 86400
+        expr: max by (job) (conclave_backup_schedules_failing) > 0 or min by (job) (conclave_backup_age_seconds) > 2 * 86400
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "No good snapshot was made lately"
           action: "conclave operator snapshot schedules"
       - alert: ConclaveUsersStay
-        expr: max(conclave_effects_systems_failing) > 0
+        expr: max by (job) (conclave_effects_systems_failing) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Users whose lease has ended cannot be removed from a database or another system"
+          summary: "A database or another system fails, so users stay there after their lease, or passwords are not rotated"
           action: "The leader's log names the system and the reason."
       - alert: ConclaveScrubOverdue
         expr: time() - conclave_scrub_completed_seconds > 7 * 86400 and conclave_scrub_completed_seconds > 0
@@ -57,3 +57,120 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not verified its data for a week"
           action: "See its log: the disk may be too slow."
+      - alert: ConclaveServesNobody
+        expr: max by (job) (conclave_can_answer) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node can answer: each is sealed, has no leader, or cannot write its audit log"
+          action: "conclave operator diagnose"
+      - alert: ConclaveRemovedNodeRuns
+        expr: conclave_removed == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} was removed from the cluster, and still runs"
+          action: "Stop it, and take it out of Prometheus, load balancers and clients."
+      - alert: ConclaveSurvivesNoFailure
+        expr: max by (job) (conclave_raft_failure_tolerance) < 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The next failure of a voter stops the cluster"
+          action: "Bring back the voters that are down, or add nodes until there are three. Restart no other until then."
+      - alert: ConclaveNodeBehind
+        expr: max by (job) (conclave_raft_applied_index) - on (job) group_right conclave_raft_applied_index > 50000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not keep up with the others"
+          action: "See in conclave operator members whether it gets a snapshot. If not, look at its disk and its network."
+      - alert: ConclaveElections
+        expr: max by (job) (delta(conclave_raft_term[15m])) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader keeps changing, and writes wait each time"
+          action: "Look for a slow disk, a busy machine or lost packets. Between data centres, raise raft.heartbeat."
+      - alert: ConclaveVersionsDiffer
+        expr: count by (job) (count by (job, version) (conclave_build_info)) > 1
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "The nodes have run different versions for a day"
+          action: "Finish the upgrade: conclave operator members shows who has which."
+      - alert: ConclaveRequestsFail
+        expr: sum without (outcome) (rate(conclave_requests_total{outcome="failed"}[5m])) / sum without (outcome) (rate(conclave_requests_total[5m])) > 0.05 and conclave_unsealed == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} fails more than one request in twenty"
+          action: "conclave operator diagnose, and then the node's log."
+      - alert: ConclaveOverloaded
+        expr: rate(conclave_requests_overloaded_total[5m]) > 0 or rate(conclave_connections_refused_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} turns clients away because of a limit"
+          action: "Its log names the limit and the client. docs/limits.md says what to raise."
+      - alert: ConclaveCommitsSlow
+        expr: histogram_quantile(0.9, rate(conclave_commit_duration_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One write in ten through {{ $labels.instance }} waits more than 250 ms for its commit"
+          action: "Look at how long the disks take to sync, and at the network between the nodes."
+      - alert: ConclaveLoginsRefused
+        expr: sum by (job, method) (increase(conclave_logins_total{outcome="refused"}[10m])) > 100
+        labels: {severity: warning}
+        annotations:
+          summary: "Many logins by {{ $labels.method }} are refused: a program has old credentials, or somebody guesses"
+          action: "conclave audit query --outcome denied --since 1h"
+      - alert: ConclaveRotationsFail
+        expr: max by (job) (conclave_rotations{state="failing"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Passwords are not rotated"
+          action: "conclave rotation status says which and why; with --mount secret for those of secrets."
+      - alert: ConclaveNoBackups
+        expr: max by (job) (conclave_backup_schedules) == 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "No schedule makes snapshots"
+          action: "conclave operator snapshot schedule. If something else saves them, remove this alarm."
+      - alert: ConclaveAuditSinkDown
+        expr: conclave_audit_sink_up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log to {{ $labels.sink }}, which is {{ $labels.strictness }}"
+          action: "Its log has the reason. To do without a copy, take it out of the configuration and send SIGHUP."
+      - alert: ConclaveDiskFills
+        expr: conclave_disk_free_bytes < 2 * 86400 * conclave_disk_growth_bytes_per_second or conclave_audit_disk_free_bytes < 2 * 86400 * conclave_audit_disk_growth_bytes_per_second
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} will be full within two days"
+          action: "Make room or enlarge it; docs/disk.md says what takes the room."
+      - alert: ConclaveCertificateExpires
+        expr: conclave_certificate_expiry_seconds - time() < 7 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within a week"
+          action: "conclave operator diagnose says how each kind is renewed."
+      - alert: ConclaveOpenFiles
+        expr: conclave_open_files / conclave_open_files_limit > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} will soon be unable to open a file, and then it stops"
+          action: "Raise LimitNOFILE in its unit, and restart it."
+      - alert: ConclaveConfigurationRefused
+        expr: conclave_config_reload_failed == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has refused its configuration at SIGHUP, and may not start with it"
+          action: "Its log has the reason. Correct the file, and send SIGHUP again."

@@ -1,4 +1,4 @@
-# Each alarm is raised once: promtool test rules conclave.test.yml
+# Each alarm is raised once: promtool test rules conclave.test.yml conclave.days.test.yml
 rule_files: [conclave.rules.yml]
 evaluation_interval: 30s
 tests:
@@ -35,12 +35,83 @@ tests:
         exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "No good snapshot was made lately", action: "conclave operator snapshot schedules"}}]
       - eval_time: 20m
         alertname: ConclaveUsersStay
-        exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "Users whose lease has ended cannot be removed from a database or another system", action: "The leader's log names the system and the reason."}}]
-  - interval: 1d
+        exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "A database or another system fails, so users stay there after their lease, or passwords are not rotated", action: "The leader's log names the system and the reason."}}]
+  # A cluster in which much is wrong for an hour. The removed node n2 raises no alarm for its seal.
+  - interval: 2m
     input_series:
-      - {series: 'conclave_scrub_completed_seconds{instance="n1"}', values: "3600x20"}
-    alert_rule_test:
-      - {eval_time: 6d, alertname: ConclaveScrubOverdue}
-      - eval_time: 8d
-        alertname: ConclaveScrubOverdue
-        exp_alerts: [{exp_labels: {severity: warning, instance: n1}, exp_annotations: {summary: "n1 has not verified its data for a week", action: "See its log: the disk may be too slow."}}]
+      - {series: 'conclave_unsealed{job="conclave", instance="n1"}', values: "1x40"}
+      - {series: 'conclave_can_answer{job="conclave", instance="n1"}', values: "0x40"}
+      - {series: 'conclave_unsealed{job="conclave", instance="n2"}', values: "0x40"}
+      - {series: 'conclave_removed{job="conclave", instance="n2"}', values: "1x40"}
+      - {series: 'conclave_raft_failure_tolerance{job="conclave", instance="n1"}', values: "0x40"}
+      - {series: 'conclave_raft_applied_index{job="conclave", instance="n1"}', values: "0+10000x40"}
+      - {series: 'conclave_raft_applied_index{job="conclave", instance="n2"}', values: "5x40"}
+      - {series: 'conclave_raft_term{job="conclave", instance="n1"}', values: "0+4x40"}
+      - {series: 'conclave_build_info{job="conclave", instance="n1", version="1"}', values: "1x40"}
+      - {series: 'conclave_build_info{job="conclave", instance="n2", version="2"}', values: "1x40"}
+      - {series: 'conclave_requests_total{job="conclave", instance="n1", outcome="ok"}', values: "0+1000x40"}
+      - {series: 'conclave_requests_total{job="conclave", instance="n1", outcome="failed"}', values: "0+100x40"}
+      - {series: 'conclave_requests_overloaded_total{job="conclave", instance="n1"}', values: "0+1x40"}
+      - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="0.25"}', values: "0+80x40"}
+      - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="1"}', values: "0+100x40"}
+      - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="+Inf"}', values: "0+100x40"}
+      - {series: 'conclave_logins_total{job="conclave", instance="n1", method="approle", outcome="refused"}', values: "0+50x40"}
+      - {series: 'conclave_rotations{job="conclave", instance="n1", state="failing"}', values: "1x40"}
+      - {series: 'conclave_backup_schedules{job="conclave", instance="n1"}', values: "0x40"}
+      - {series: 'conclave_audit_sink_up{job="conclave", instance="n1", sink="siem", strictness="best-effort"}', values: "0x40"}
+      - {series: 'conclave_disk_free_bytes{job="conclave", instance="n1"}', values: "1000000x40"}
+      - {series: 'conclave_disk_growth_bytes_per_second{job="conclave", instance="n1"}', values: "10x40"}
+      - {series: 'conclave_certificate_expiry_seconds{job="conclave", instance="n1", certificate="node"}', values: "500000x40"}
+      - {series: 'conclave_open_files{job="conclave", instance="n1"}', values: "900x40"}
+      - {series: 'conclave_open_files_limit{job="conclave", instance="n1"}', values: "1024x40"}
+      - {series: 'conclave_config_reload_failed{job="conclave", instance="n1"}', values: "1x40"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="ConclaveServesNobody"}', value: 1}
+          - {labels: '{alertname="ConclaveRemovedNodeRuns"}', value: 1}
+          - {labels: '{alertname="ConclaveSurvivesNoFailure"}', value: 1}
+          - {labels: '{alertname="ConclaveNodeBehind"}', value: 1}
+          - {labels: '{alertname="ConclaveElections"}', value: 1}
+          - {labels: '{alertname="ConclaveRequestsFail"}', value: 1}
+          - {labels: '{alertname="ConclaveOverloaded"}', value: 1}
+          - {labels: '{alertname="ConclaveCommitsSlow"}', value: 1}
+          - {labels: '{alertname="ConclaveLoginsRefused"}', value: 1}
+          - {labels: '{alertname="ConclaveRotationsFail"}', value: 1}
+          - {labels: '{alertname="ConclaveAuditSinkDown"}', value: 1}
+          - {labels: '{alertname="ConclaveDiskFills"}', value: 1}
+          - {labels: '{alertname="ConclaveCertificateExpires"}', value: 1}
+          - {labels: '{alertname="ConclaveOpenFiles"}', value: 1}
+          - {labels: '{alertname="ConclaveConfigurationRefused"}', value: 1}
+  # The same cluster in good health raises none.
+  - interval: 2m
+    input_series:
+      - {series: 'conclave_unsealed{job="conclave", instance="n1"}', values: "1x40"}
+      - {series: 'conclave_can_answer{job="conclave", instance="n1"}', values: "1x40"}
+      - {series: 'conclave_unsealed{job="conclave", instance="n2"}', values: "1x40"}
+      - {series: 'conclave_removed{job="conclave", instance="n2"}', values: "0x40"}
+      - {series: 'conclave_raft_failure_tolerance{job="conclave", instance="n1"}', values: "1x40"}
+      - {series: 'conclave_raft_applied_index{job="conclave", instance="n1"}', values: "0+10000x40"}
+      - {series: 'conclave_raft_applied_index{job="conclave", instance="n2"}', values: "0+9900x40"}
+      - {series: 'conclave_raft_term{job="conclave", instance="n1"}', values: "3x40"}
+      - {series: 'conclave_build_info{job="conclave", instance="n1", version="1"}', values: "1x40"}
+      - {series: 'conclave_build_info{job="conclave", instance="n2", version="1"}', values: "1x40"}
+      - {series: 'conclave_requests_total{job="conclave", instance="n1", outcome="ok"}', values: "0+1000x40"}
+      - {series: 'conclave_requests_total{job="conclave", instance="n1", outcome="failed"}', values: "0+10x40"}
+      - {series: 'conclave_requests_overloaded_total{job="conclave", instance="n1"}', values: "0+0x40"}
+      - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="0.25"}', values: "0+95x40"}
+      - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="1"}', values: "0+100x40"}
+      - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="+Inf"}', values: "0+100x40"}
+      - {series: 'conclave_logins_total{job="conclave", instance="n1", method="approle", outcome="refused"}', values: "0+5x40"}
+      - {series: 'conclave_rotations{job="conclave", instance="n1", state="failing"}', values: "0x40"}
+      - {series: 'conclave_backup_schedules{job="conclave", instance="n1"}', values: "1x40"}
+      - {series: 'conclave_audit_sink_up{job="conclave", instance="n1", sink="siem", strictness="best-effort"}', values: "1x40"}
+      - {series: 'conclave_disk_free_bytes{job="conclave", instance="n1"}', values: "1000000x40"}
+      - {series: 'conclave_disk_growth_bytes_per_second{job="conclave", instance="n1"}', values: "1x40"}
+      - {series: 'conclave_certificate_expiry_seconds{job="conclave", instance="n1", certificate="node"}', values: "864000x40"}
+      - {series: 'conclave_open_files{job="conclave", instance="n1"}', values: "100x40"}
+      - {series: 'conclave_open_files_limit{job="conclave", instance="n1"}', values: "1024x40"}
+      - {series: 'conclave_config_reload_failed{job="conclave", instance="n1"}', values: "0x40"}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 70m, exp_samples: []}

@@ -173,7 +173,7 @@ func spell(v *float64, as func(float64) string) string {
 func whole(v float64) string { return fmt.Sprintf("%.0f", v) }
 
 func rate(v float64) string {
-	if v > 0 && v < 10 {
+	if v > 0 && v < 9.95 {
 		return fmt.Sprintf("%.1f", v)
 	}
 	return whole(v)

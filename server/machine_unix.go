@@ -1,0 +1,29 @@
+//go:build unix
+
+package server
+
+import (
+	"os"
+	"syscall"
+	"time"
+)
+
+// cpuTime is the processor time of this process.
+func cpuTime() (_ time.Duration, known bool) {
+	var used syscall.Rusage
+	err := syscall.Getrusage(syscall.RUSAGE_SELF, &used)
+	return time.Duration(used.Utime.Nano() + used.Stime.Nano()), err == nil
+}
+
+// deviceOf tells file systems apart.
+func deviceOf(path string) (_ uint64, known bool) {
+	var info syscall.Stat_t
+	err := syscall.Stat(path, &info)
+	return uint64(info.Dev), err == nil
+}
+
+// mayLockMemory tries what a node does for its keys.
+func mayLockMemory() bool {
+	page := make([]byte, os.Getpagesize())
+	return syscall.Mlock(page) == nil && syscall.Munlock(page) == nil
+}

@@ -1,0 +1,154 @@
+package server
+
+import (
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	otlp "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	tracev1 "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/internal/testport"
+)
+
+// receiver takes OTLP over HTTP, as a collector does.
+type receiver struct {
+	t     *testing.T
+	mu    sync.Mutex
+	raw   []byte
+	spans []*tracev1.Span
+}
+
+func (r *receiver) ServeHTTP(_ http.ResponseWriter, q *http.Request) {
+	raw, err := io.ReadAll(q.Body)
+	var export otlp.ExportTraceServiceRequest
+	if err != nil { // the node has stopped waiting
+		return
+	}
+	if err := proto.Unmarshal(raw, &export); err != nil || q.URL.Path != "/v1/traces" {
+		r.t.Errorf("the collector got at %s: %v", q.URL.Path, err)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.raw = append(r.raw, raw...)
+	for _, resource := range export.ResourceSpans {
+		for _, scope := range resource.ScopeSpans {
+			r.spans = append(r.spans, scope.Spans...)
+		}
+	}
+}
+
+// callersSpan is the parent that the tests name.
+const callersSpan = "b7ad6b7169203331"
+
+func traceparent(trace byte, flags string) string {
+	return fmt.Sprintf("00-%032x-%s-%s", trace, callersSpan, flags)
+}
+
+// trace returns the span of a request, if it has come, and the names of its steps in their order.
+func (r *receiver) trace(number byte) (request *tracev1.Span, steps []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	id := append(make([]byte, 15), number)
+	for _, s := range r.spans {
+		if bytes.Equal(s.TraceId, id) && hex.EncodeToString(s.ParentSpanId) == callersSpan {
+			request = s
+		}
+	}
+	for _, s := range r.spans {
+		if request != nil && bytes.Equal(s.TraceId, id) && bytes.Equal(s.ParentSpanId, request.SpanId) {
+			steps = append(steps, s.Name)
+		}
+	}
+	return request, steps
+}
+
+// A write over either API goes on in its caller's trace, with its steps up to the commit, and no span has a name or a token.
+func TestTraces(t *testing.T) {
+	t.Parallel()
+	got := &receiver{t: t}
+	collector := httptest.NewTLSServer(got)
+	t.Cleanup(collector.Close)
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(ca, encodeCertificate(collector.Certificate().Raw), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f := foundClusterWith(t, withLogins(Config{Tracing: TracingConfig{Endpoint: collector.URL, TLSCAFile: ca}}))
+	const body = `{"data": {"canary": "canary"}}`
+	f.send(f.first, "PUT", "secret/data/"+canary, body, "traceparent", traceparent(3, "00")) // its caller wants no trace
+	f.send(f.first, "CANARY", canary, "", "traceparent", canary)
+	f.send(f.first, "GET", canary+"/"+canary, "", "X-Vault-Token", canary)
+	f.send(f.first, "PUT", "secret/data/"+canary, body, "traceparent", traceparent(1, "01"), "tracestate", "a="+canary, "baggage", "a="+canary, "X-Conclave-Reason", canary)
+	ctx := metadata.AppendToOutgoingContext(f.ctx, "traceparent", traceparent(2, "01"), "tracestate", "a="+canary)
+	answer, err := f.client(f.first, f.made.RootToken).Paths.Write(ctx, "secret/data/"+canary, map[string]any{"data": map[string]string{canary: canary}}, client.PathOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for number, want := range map[byte][]string{1: {"HTTP PUT", `"kv"`, `"data/{path...}"`}, 2: {"conclave.v1.Paths/CallOnce", answer.RequestID}} {
+		var request *tracev1.Span
+		var steps []string
+		f.eventually("the trace", func() error {
+			if request, steps = got.trace(number); request == nil {
+				return errNotYet
+			}
+			return nil
+		})
+		if all := strings.Join(steps, ", "); !strings.Contains(all, "evaluate") || !strings.HasSuffix(all, "audit, commit, audit") {
+			t.Errorf("%s has the steps %q", request.Name, steps)
+		}
+		for _, text := range want {
+			if !strings.Contains(request.String(), text) || request.Kind != tracev1.Span_SPAN_KIND_SERVER {
+				t.Errorf("the span lacks %s: %v", text, request)
+			}
+		}
+	}
+	if request, _ := got.trace(3); request != nil {
+		t.Errorf("traced against its caller's wish: %v", request)
+	}
+	got.mu.Lock()
+	defer got.mu.Unlock()
+	for _, secret := range []string{canary, "CANARY", f.made.RootToken} {
+		if bytes.Contains(got.raw, []byte(secret)) {
+			t.Errorf("the collector got %q: %v", secret, got.spans)
+		}
+	}
+}
+
+// A collector that is gone costs spans, and no request.
+func TestTracesWithoutCollector(t *testing.T) {
+	t.Parallel()
+	f := foundClusterWith(t, withLogins(Config{Tracing: TracingConfig{Endpoint: "http://" + testport.One(t)}}))
+	f.write("secret/data/a", map[string]any{"data": map[string]string{"a": "b"}})
+	f.eventually("the loss is counted and told", func() error {
+		if f.first.numbers(f.ctx).Sum(metrics.SpansLost) == 0 || !strings.Contains(fmt.Sprint(f.first.recent.all()), "traces are lost") {
+			return errNotYet
+		}
+		return nil
+	})
+}
+
+func TestTracingSettings(t *testing.T) {
+	t.Parallel()
+	for _, c := range []TracingConfig{{Endpoint: "collector:4318"}, {Endpoint: "grpc://collector:4317"}, {Endpoint: "https://"}, {Endpoint: "https://me:canary@collector"},
+		{Endpoint: "https://collector/?key=canary"}, {Endpoint: "http://collector", TLSCAFile: "ca.pem"}, {TLSCAFile: "ca.pem"}} {
+		cfg := valid()
+		cfg.Tracing = c
+		var wrong *SettingError
+		if err := cfg.Validate(); !errors.As(err, &wrong) || !strings.HasPrefix(wrong.Key, "tracing.") || strings.Contains(err.Error(), canary) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
