@@ -138,6 +138,7 @@ func fillHostile(m protoreflect.Message, raw []byte, depth int) {
 // Whatever a server answers, no command writes what moves a cursor or hides text to a terminal, and
 // none begins a line with words of the server's. The commands are those of the examples in the help.
 func TestHostileServers(t *testing.T) {
+	t.Chdir(t.TempDir()) // some commands write files
 	for name, data := range hostileAnswers {
 		var calls atomic.Int64
 		address, ca := serveHostile(t, data, &calls)
@@ -174,7 +175,7 @@ func harmless(text string) bool {
 // notAsked tells of a command that asks no server or not this one, prints a value as it is because
 // that was asked for, or waits.
 func notAsked(line string) bool {
-	for _, word := range []string{"--address", "conclave server", "conclave dev", "conclave scan", "conclave audit verify", "conclave audit query", "-field", "--wait", "--format", "|", ">"} {
+	for _, word := range []string{"--address", "--config", "conclave server", "conclave dev", "conclave scan", "conclave audit verify", "conclave audit query", "-field", "--wait", "--format", "|", ">"} {
 		if strings.Contains(line, word) {
 			return true
 		}

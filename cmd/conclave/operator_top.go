@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -24,8 +25,8 @@ func operatorTop(inv *invocation) *cobra.Command {
 		Short: "Watch all nodes live",
 		Long: `Watch all nodes live: role, seal, lag, requests and errors per second, how long
 requests take, leases and disk, and below them what 'conclave operator diagnose' finds.
-q or Ctrl-C ends it. When the output is no terminal, or is JSON or YAML, it waits for
-one interval and prints one frame.
+q or Ctrl-C ends it. Without a terminal, and for JSON and YAML, it waits for one
+interval and prints one frame.
 
 Errors are the requests that failed for the node's own reasons. Health checks and this
 command's questions do not count as requests, but each is a record in the audit log.
@@ -42,7 +43,7 @@ The token must be allowed to read sys/metrics, and sys/members with sudo.`,
 				if err := first.Unanswered(); err != nil {
 					return err
 				}
-				if inv.outIsTerminal && inv.format == formatTable {
+				if inv.inIsTerminal && inv.outIsTerminal && inv.format == formatTable {
 					return inv.watchFrames(ctx, s, first, interval)
 				}
 				pause.For(ctx, interval)
@@ -82,14 +83,13 @@ func (inv *invocation) renderFrame(f top.Frame) error {
 func (inv *invocation) watchFrames(ctx context.Context, s *survey.Surveyor, now *survey.Cluster, interval time.Duration) (err error) {
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()
-	if keys := int(os.Stdin.Fd()); inv.inIsTerminal {
-		usual, rerr := term.MakeRaw(keys)
-		if rerr != nil {
-			return rerr
-		}
-		defer func() { err = errors.Join(err, term.Restore(keys, usual)) }()
-		go awaitQuit(inv.in, quit) // it ends with the process, because a read cannot be stopped
+	keys := int(os.Stdin.Fd())
+	usual, err := term.MakeRaw(keys)
+	if err != nil {
+		return fmt.Errorf("reading keys from the terminal: %w", err)
 	}
+	defer func() { err = errors.Join(err, term.Restore(keys, usual)) }()
+	go awaitQuit(inv.in, quit) // it ends with the process, because a read cannot be stopped
 	defer func() { err = errors.Join(err, inv.write([]byte(top.Leave))) }()
 	lead := top.Enter
 	for before := (*survey.Cluster)(nil); ctx.Err() == nil; before, now = now, s.Look(ctx) {
