@@ -29,7 +29,7 @@ func Check(cfg Config) (notes []string, err error) {
 		notes, ports = append(notes, "A node runs with this data directory, so its ports are in use and were not tried."), nil
 	}
 	tried, unseal := checkUnseal(context.Background(), cfg)
-	return append(notes, tried...), errors.Join(ports, err, checkDirectories(cfg), checkAPICertificate(cfg), checkSinks(cfg), unseal, checkMembership(cfg))
+	return append(notes, tried...), errors.Join(ports, err, checkDirectories(cfg), checkAPICertificate(cfg), checkSinks(cfg), checkTracing(cfg), unseal, checkMembership(cfg))
 }
 
 func (n *Node) closeListeners() error {

@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"path/filepath"
 	"slices"
@@ -34,6 +35,7 @@ type Config struct {
 	Join    JoinConfig
 	Unseal  UnsealConfig
 	Metrics MetricsConfig
+	Tracing TracingConfig
 	Limits  LimitsConfig
 	Raft    RaftConfig
 	Log     LogConfig
@@ -43,6 +45,8 @@ type Config struct {
 
 	// Catalog is what can be mounted on this node: what the binary carries.
 	Catalog core.Catalog
+	// Given is what the fields above were made from. A reload names changes by it, and a bug report shows it.
+	Given Given
 }
 
 // A ListenConfig is an address to listen on and the one that others dial.
@@ -159,6 +163,15 @@ type LogConfig struct {
 	Format string // text or json. Empty: text
 }
 
+// Least is the lowest level that is logged.
+func (c LogConfig) Least() slog.Level {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(c.Level)); err != nil {
+		return slog.LevelInfo // Validate lets nothing else through
+	}
+	return level
+}
+
 // Defaults fills every field that is zero.
 func (c *Config) Defaults() {
 	def(&c.API.Address, "127.0.0.1:8210")
@@ -224,6 +237,7 @@ func (c *Config) Validate() error {
 	c.validateAddresses(wrong)
 	c.validateJoin(wrong)
 	c.validateNumbers(wrong)
+	c.Tracing.validate(wrong)
 	c.Audit.validate(wrong)
 	c.Unseal.validate(wrong)
 	if !oneOf(c.Log.Level, "debug", "info", "warn", "error") {
