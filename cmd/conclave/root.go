@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -84,6 +85,7 @@ func newRoot(io streams) *cobra.Command {
 	addHelpAndCompletion(root)
 	completeArguments(root)
 	takeFieldDurations(root)
+	markAbsent(root, runtime.GOOS)
 	return root
 }
 

@@ -6,23 +6,10 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"syscall"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/reference"
 )
-
-// signalNamed reads HUP or SIGHUP.
-func signalNamed(name string) (syscall.Signal, error) {
-	for _, full := range []string{name, "SIG" + name} {
-		if s := unix.SignalNum(full); s != 0 {
-			return s, nil
-		}
-	}
-	return 0, usageError("Use a name such as HUP.", "--signal %q is no signal", name)
-}
 
 // changes tells of the changes of a path: the version of a secret of kv, or 0.
 func (s *secretsOfRun) changes(ctx context.Context, path string) iter.Seq2[uint64, error] {
@@ -97,7 +84,7 @@ func (s *secretsOfRun) changed(ctx context.Context, path string, version uint64,
 	}
 	what := "the command starts again"
 	if s.onChange != 0 {
-		what = "the command is told by " + unix.SignalName(s.onChange)
+		what = "the command is told by " + signalName(s.onChange)
 	}
 	tell(s.inv.err, "", fmt.Sprintf("conclave: %s has changed; %s", path, what))
 	select {

@@ -1,7 +1,8 @@
+//go:build unix
+
 package main
 
 import (
-	"fmt"
 	"os"
 	"os/signal"
 	"runtime"
@@ -29,12 +30,6 @@ type child struct {
 	grace       time.Duration   // from the request to end until it is killed, at a restart
 	environment func() []string // for the next start
 	restarts    <-chan restart
-}
-
-// A restart asks for a new start, with the environment of that time.
-type restart struct {
-	started func()         // called when the command has started again
-	instead syscall.Signal // send this and let the command run; 0: none
 }
 
 // passedOn are the signals for the child. SIGTSTP is none of them: Go cannot go back from catching
@@ -224,56 +219,19 @@ func (c *child) endLike(status syscall.WaitStatus) error {
 	return exitWith(128 + int(s))
 }
 
-// outputs has the child write to our standard output and error, through the masker if there is
-// one. The function it returns waits for the last of it.
-func (c *child) outputs(inv *invocation, m *masker) (finish func(), err error) {
-	c.files = [3]uintptr{os.Stdin.Fd(), os.Stdout.Fd(), os.Stderr.Fd()}
-	if m == nil {
-		return func() {}, nil
-	}
-	var ends []*os.File
-	copied := make(chan struct{}, 2)
-	for i, to := range []*maskedWriter{{masker: m, to: inv.out}, {masker: m, to: inv.err}} {
-		r, w, err := os.Pipe()
-		if err != nil {
-			return nil, fmt.Errorf("making a pipe for the output: %w", err)
-		}
-		c.files[i+1] = w.Fd()
-		ends = append(ends, w)
-		go func() {
-			copyMasked(to, r)
-			copied <- struct{}{}
-		}()
-	}
-	return func() {
-		for _, w := range ends {
-			_ = w.Close() // nothing was written here
-		}
-		// What the command has left behind in the background may hold the pipe for ever.
-		patience := time.After(time.Second)
-		for range ends {
-			select {
-			case <-copied:
-			case <-patience:
-				return
-			}
-		}
-	}, nil
+// become has the command take the place of this process. It returns only if that fails.
+func become(program string, argv, env []string) error {
+	return cannotRun(argv[0], syscall.Exec(program, argv, env))
 }
 
-// copyMasked ends when the reader does, or when nobody takes the output any more: then the
-// command gets SIGPIPE, as it would without us.
-func copyMasked(to *maskedWriter, from *os.File) {
-	defer from.Close()
-	buffer := make([]byte, 32<<10)
-	for {
-		n, err := from.Read(buffer)
-		if _, lost := to.Write(buffer[:n]); lost != nil {
-			return
-		}
-		if err != nil {
-			_ = to.Close() // there is nobody left to tell
-			return
+// signalNamed reads HUP or SIGHUP.
+func signalNamed(name string) (syscall.Signal, error) {
+	for _, full := range []string{name, "SIG" + name} {
+		if s := unix.SignalNum(full); s != 0 {
+			return s, nil
 		}
 	}
+	return 0, usageError("Use a name such as HUP.", "--signal %q is no signal", name)
 }
+
+func signalName(s syscall.Signal) string { return unix.SignalName(s) }

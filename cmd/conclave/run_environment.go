@@ -93,8 +93,3 @@ func cannotRun(name string, err error) error {
 	}
 	return &failure{exitCannotRun, fmt.Errorf("running %s: %w", name, err), advice}
 }
-
-// become has the command take the place of this process. It returns only if that fails.
-func become(program string, argv, env []string) error {
-	return cannotRun(argv[0], syscall.Exec(program, argv, env))
-}

@@ -15,6 +15,12 @@ import (
 // restartGrace is how long a command that is to start again has to end.
 const restartGrace = 10 * time.Second
 
+// A restart asks for a new start, with the environment of that time.
+type restart struct {
+	started func()         // called when the command has started again
+	instead syscall.Signal // send this and let the command run; 0: none
+}
+
 // secretsOfRun are the secrets of a command, as long as it runs.
 type secretsOfRun struct {
 	inv       *invocation

@@ -4,9 +4,11 @@ package home
 import (
 	"io/fs"
 	"path/filepath"
+	"runtime"
 )
 
-// TokenFile is the file with the token: in $CONCLAVE_HOME, or in ~/.config/conclave. It is "" if there is no home.
+// TokenFile is the file with the token: in $CONCLAVE_HOME, or in ~/.config/conclave, or on Windows in %LOCALAPPDATA%\conclave.
+// It is "" if there is no home.
 func TokenFile(env func(name string) (value string, set bool)) string {
 	if dir, _ := env("CONCLAVE_HOME"); dir != "" {
 		return filepath.Join(dir, "token")
@@ -14,8 +16,14 @@ func TokenFile(env func(name string) (value string, set bool)) string {
 	if dir, _ := env("HOME"); dir != "" {
 		return filepath.Join(dir, ".config", "conclave", "token")
 	}
+	if dir, _ := env("LOCALAPPDATA"); dir != "" && runtime.GOOS == "windows" {
+		return filepath.Join(dir, "conclave", "token")
+	}
 	return ""
 }
 
 // Exposed tells whether others than the owner may read the file. Whoever made it so may have taken the token already.
-func Exposed(file fs.FileInfo) bool { return file.Mode().Perm()&0o077 != 0 }
+// The mode of a file on Windows says nothing about that: there the user's folder keeps others out.
+func Exposed(file fs.FileInfo) bool {
+	return runtime.GOOS != "windows" && file.Mode().Perm()&0o077 != 0
+}

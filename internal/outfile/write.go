@@ -63,11 +63,10 @@ func (t Target) Create() (*File, error) {
 func (t Target) into() (*os.File, error) {
 	if t.descriptor != nil && *t.descriptor >= 0 {
 		// Opened by its name, it would be written from its beginning.
-		own, err := syscall.Dup(*t.descriptor)
+		own, err := duplicate(*t.descriptor)
 		if err != nil {
 			return nil, &os.PathError{Op: "open", Path: t.Path, Err: err}
 		}
-		syscall.CloseOnExec(own)
 		return os.NewFile(uintptr(own), t.Path), nil
 	}
 	flags := os.O_WRONLY
@@ -93,6 +92,9 @@ func (f *File) Finish() error {
 		err = f.Sync()
 	}
 	if err == nil {
+		err = f.Close() // Windows renames no file that is open
+	}
+	if err == nil {
 		err = os.Rename(f.Name(), f.target.Path)
 		if errors.Is(err, syscall.EBUSY) {
 			return f.overwrite()
@@ -101,7 +103,7 @@ func (f *File) Finish() error {
 	if err != nil {
 		return errors.Join(err, f.Discard())
 	}
-	return errors.Join(f.Close(), syncFolder(filepath.Dir(f.target.Path)))
+	return syncFolder(filepath.Dir(f.target.Path))
 }
 
 // overwrite copies the file into the old one. That one is mounted by itself, as containers have it, and cannot be replaced.
@@ -126,21 +128,11 @@ func (f *File) overwrite() (err error) {
 // Discard ends the writing. An ordinary file stays as it was; what was written into something else is there.
 func (f *File) Discard() error {
 	err := f.Close()
+	if errors.Is(err, fs.ErrClosed) { // by Finish
+		err = nil
+	}
 	if f.aside {
 		err = errors.Join(err, os.Remove(f.Name()))
 	}
 	return err
-}
-
-// syncFolder makes the new name outlive a power cut, where the file system can do that.
-func syncFolder(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return nil // one may write to a folder that one cannot read
-	}
-	err = dir.Sync()
-	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
-		err = nil
-	}
-	return errors.Join(err, dir.Close())
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -85,7 +84,7 @@ func createBolt(path string) error {
 		return err
 	}
 	defer dir.Close() // also releases the lock
-	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX); err != nil {
+	if err := vfs.Lock(dir); err != nil {
 		return fmt.Errorf("locking the directory: %w", err)
 	}
 	if _, err := os.Stat(path); err == nil {

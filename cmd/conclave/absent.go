@@ -1,0 +1,28 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// ofNodes are the commands that run a node or open its data directory. A node relies on the locks, permissions and
+// durable directories of Unix.
+var ofNodes = []string{"server", "dev", "operator recover"}
+
+// markAbsent has the commands that an operating system lacks say so, in the help and when they are run.
+func markAbsent(root *cobra.Command, system string) {
+	if system != "windows" {
+		return
+	}
+	for _, path := range ofNodes {
+		cmd, _, err := root.Find(strings.Fields(path))
+		if err != nil {
+			panic("there is no command " + path)
+		}
+		cmd.Short += " (not on Windows)"
+		cmd.RunE = func(*cobra.Command, []string) error {
+			return usageError("Use the binary for Linux, for example in WSL. This one is the client and the scanner.", "%s is not available on Windows, where no node runs", cmd.CommandPath())
+		}
+	}
+}

@@ -1,0 +1,6 @@
+package main
+
+import "syscall"
+
+// childAttributes are none, because no node runs on Windows.
+func childAttributes() *syscall.SysProcAttr { return nil }

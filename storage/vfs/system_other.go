@@ -1,0 +1,17 @@
+//go:build !unix
+
+package vfs
+
+import (
+	"errors"
+	"os"
+)
+
+// Nodes run on Unix alone. Elsewhere nothing can be locked, so no data directory is opened.
+
+func Lock(*os.File) error                { return errors.ErrUnsupported }
+func TryLock(*os.File) error             { return errors.ErrUnsupported }
+func Locked(*os.File) bool               { return false }
+func SameDisk(_, _ string) (bool, error) { return false, errors.ErrUnsupported }
+func MayWrite(string) error              { return errors.ErrUnsupported }
+func MaxOpenFiles() (uint64, error)      { return 0, errors.ErrUnsupported }
