@@ -90,7 +90,7 @@ func checkMembership(cfg Config) error {
 			return err
 		}
 	}
-	if len(cfg.Join.Addresses) == 0 {
+	if len(cfg.Join.Addresses) == 0 || cfg.Join.Wait {
 		return nil
 	}
 	_, err := cfg.Join.ReadToken(os.ReadFile)

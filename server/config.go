@@ -77,6 +77,8 @@ type JoinConfig struct {
 	Token JoinToken
 	// TokenFile is a file that holds the token.
 	TokenFile string
+	// Wait has an empty node serve, and join as soon as TokenFile has a token that a member accepts.
+	Wait bool
 }
 
 // A JoinToken prints as redacted.
@@ -297,6 +299,9 @@ func (c *Config) validateJoin(wrong complaint) {
 	}
 	if (c.Join.TokenFile != "" || c.Join.Token != "") && len(c.Join.Addresses) == 0 {
 		wrong("join.addresses", "must be set when a join token is")
+	}
+	if c.Join.Wait && c.Join.TokenFile == "" {
+		wrong("join.wait", "needs join.token_file, the file to wait for")
 	}
 }
 

@@ -38,6 +38,9 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 		return nil, &core.Error{Reason: conclavev1.Reason_REASON_ALREADY_INITIALIZED, Outcome: conclavev1.Outcome_OUTCOME_NOT_DONE,
 			Message: "this node belongs to a cluster already", Hint: "unseal it with the shares of that cluster: conclave operator unseal"}
 	}
+	if err := n.mayFound(ctx); err != nil {
+		return nil, err
+	}
 	f, err := core.Found(rand.Reader, time.Now(), id.NodeID, n.cfg.Catalog, int(r.Shares), int(r.Threshold), r.AgeRecipients)
 	if err != nil {
 		return nil, err
@@ -130,6 +133,10 @@ func (n *Node) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return n.joinAt(ctx, n.cfg.Join.Addresses, text)
+}
+
+func (n *Node) joinAt(ctx context.Context, addresses []string, text string) error {
 	token, err := core.ParseJoinToken(text)
 	if err != nil {
 		return &JoinError{err.Error(), "copy it whole from conclave operator join-token"}
@@ -153,7 +160,7 @@ func (n *Node) join(ctx context.Context) error {
 		PeerAddress: n.cfg.Peer.Advertise, ApiAddress: n.cfg.API.Advertise, GossipAddress: gossipAddress(n.cfg.Gossip, n.listeners.gossip.address),
 		FeatureLevel: fsm.FeatureLevel,
 	}
-	answer, err := askToJoin(ctx, n.cfg.Join.Addresses, token, request)
+	answer, err := askToJoin(ctx, addresses, token, request)
 	if err != nil {
 		return err
 	}

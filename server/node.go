@@ -35,6 +35,8 @@ type Node struct {
 
 	changing sync.Mutex // one founding or joining at a time
 
+	waiting sync.WaitGroup // for joinWhenInvited
+
 	mu     sync.Mutex
 	id     *identity // guarded by mu; swapped whole
 	member *member   // guarded by mu; nil until the node belongs to a cluster
@@ -98,6 +100,8 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 		if err = n.checkJoin(); err == nil {
 			err = n.openMember(ctx, n.id, returns)
 		}
+	case cfg.Join.Wait:
+		n.waiting.Go(n.joinWhenInvited)
 	case len(cfg.Join.Addresses) > 0:
 		err = n.join(ctx)
 	}
@@ -270,6 +274,7 @@ func (n *Node) Wait() error {
 func (n *Node) Close() (err error) {
 	n.once.Do(func() {
 		close(n.closed)
+		n.waiting.Wait()
 		err = n.shutDown()
 	})
 	return err

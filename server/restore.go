@@ -47,6 +47,9 @@ func (n *Node) RestoreSnapshot(ctx context.Context, c core.Caller, shares []stri
 // identity file is the commit point.
 func (n *Node) refound(ctx context.Context, c core.Caller, shares []string, r io.Reader) (*conclavev1.RestoreSnapshotResponse, error) {
 	id, _ := n.current()
+	if err := n.mayFound(ctx); err != nil {
+		return nil, err
+	}
 	if err := wipe(n.cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("clearing the data directory: %w", err)
 	}

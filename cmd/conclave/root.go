@@ -71,6 +71,8 @@ func newRoot(io streams) *cobra.Command {
 		quotaCommand(inv),
 		auditCommand(inv),
 		identityCommand(inv),
+		caCommand(inv),
+		manCommand(inv),
 		versionCommand(inv),
 	)
 	root.AddCommand(mountCommands(inv)...)

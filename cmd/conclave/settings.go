@@ -74,6 +74,7 @@ var settings = slices.Concat([]setting{
 	{key: "gossip.advertise", value: "HOST:PORT", usage: "where discovery reaches this node (default: gossip.address)", set: text(func(c *server.Config) *string { return &c.Gossip.Advertise })},
 	{key: "join.addresses", rename: "join", list: true, value: "HOST:PORT", usage: "join the cluster of these unsealed nodes, by their API addresses; repeated or separated by commas", set: setJoinAddresses},
 	{key: "join.token", rename: "join-token", noFile: true, value: "TOKEN", usage: "the token of 'conclave operator join-token'; it shows in process lists, so prefer the environment or a file", set: func(c *server.Config, v string) error { c.Join.Token = server.JoinToken(v); return nil }},
+	{key: "join.wait", truth: true, value: "BOOL", usage: "serve as an empty node until join.token_file has a token that admits this one, so that all nodes can have the same settings", set: truth(func(c *server.Config) *bool { return &c.Join.Wait })},
 	{key: "join.token_file", value: "FILE", usage: "read the join token from here", set: text(func(c *server.Config) *string { return &c.Join.TokenFile })},
 	{key: "metrics.address", value: "HOST:PORT", usage: "tell the node's numbers here to everybody, without a token and also while it is sealed, for Prometheus at /metrics (default: nowhere)", set: text(func(c *server.Config) *string { return &c.Metrics.Address })},
 }, unsealSettings, []setting{

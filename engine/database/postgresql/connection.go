@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -157,7 +158,7 @@ const namesAtOnce = 1000
 func (c *connection) Names(ctx context.Context, prefix string, visit func(string) error) error {
 	return database.InPages(func(after string) (names []string, err error) {
 		err = c.with(ctx, func(one *pgx.Conn) error {
-			rows, err := one.Query(ctx, "SELECT rolname::text FROM pg_roles WHERE starts_with(rolname, $1) AND rolname > $2::name ORDER BY rolname LIMIT $3", prefix, after, namesAtOnce)
+			rows, err := one.Query(ctx, "SELECT rolname::text FROM pg_roles WHERE starts_with(rolname, $1) AND rolname > $2::name ORDER BY rolname LIMIT $3", prefix, after, strconv.Itoa(namesAtOnce)) // all text: the build leaves out pgx's types of Go
 			if err == nil {
 				names, err = pgx.CollectRows(rows, pgx.RowTo[string])
 			}

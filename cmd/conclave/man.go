@@ -1,0 +1,135 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/conclave-secrets/conclave/internal/outfile"
+	"github.com/conclave-secrets/conclave/server"
+)
+
+func manCommand(inv *invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:     "man DIR",
+		Short:   "Write a man page for each command",
+		Example: `  conclave man ~/.local/share/man/man1`,
+		Args:    exactArgs("DIR"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			pages := manPages(cmd.Root())
+			err := os.MkdirAll(args[0], 0o755)
+			for name, text := range pages {
+				if err == nil {
+					err = outfile.Rewrite(filepath.Join(args[0], name+".1"), []byte(text), 0o644)
+				}
+			}
+			if err != nil {
+				return &failure{exitUsage, fmt.Errorf("writing man pages: %w", err), "Name a directory that you may write to."}
+			}
+			return inv.render(map[string]int{"pages": len(pages)}, func(out io.Writer) { row(out, fmt.Sprintf("%d pages are in %s.", len(pages), args[0])) })
+		},
+	}
+}
+
+// manPages are the pages of a command and of all below it, by their names. They have no date, so that a release has the same bytes each time.
+func manPages(cmd *cobra.Command) map[string]string {
+	pages := map[string]string{manName(cmd): manPage(cmd)}
+	for _, sub := range cmd.Commands() {
+		if sub.IsAvailableCommand() {
+			for name, text := range manPages(sub) {
+				pages[name] = text
+			}
+		}
+	}
+	return pages
+}
+
+func manName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
+
+func manPage(cmd *cobra.Command) string {
+	var p strings.Builder
+	section := func(title, body string) {
+		if body != "" {
+			fmt.Fprintf(&p, ".SH %s\n%s", title, body)
+		}
+	}
+	fmt.Fprintf(&p, ".TH %s 1 \"\" \"Conclave %s\" \"Conclave Manual\"\n.ad l\n.nh\n", strings.ToUpper(manName(cmd)), roff(server.Version))
+	section("NAME", roff(manName(cmd)+" - "+cmd.Short)+"\n")
+	section("SYNOPSIS", ".B "+roff(cmd.UseLine())+"\n")
+	section("DESCRIPTION", manText(cmd.Long))
+	var commands string
+	for _, sub := range cmd.Commands() {
+		if sub.IsAvailableCommand() {
+			commands += fmt.Sprintf(".TP\n.BR %s (1)\n%s\n", roff(manName(sub)), roff(sub.Short))
+		}
+	}
+	section("COMMANDS", commands)
+	section("OPTIONS", manFlags(cmd.LocalFlags()))
+	section("GLOBAL OPTIONS", manFlags(cmd.InheritedFlags()))
+	section("EXAMPLES", manText(cmd.Example))
+	if cmd.HasParent() {
+		section("SEE ALSO", ".BR "+roff(manName(cmd.Parent()))+" (1)\n")
+	}
+	return p.String()
+}
+
+// manText fills the paragraphs of a help text, but keeps the lines of those that have a table or a command in them.
+func manText(text string) (out string) {
+	for paragraph := range strings.SplitSeq(text, "\n\n") {
+		switch paragraph = strings.Trim(paragraph, "\n"); {
+		case paragraph == "":
+		case strings.Contains(paragraph, "  ") || strings.Contains(paragraph, "\t"):
+			out += ".PP\n.nf\n" + roff(paragraph) + "\n.fi\n"
+		default:
+			out += ".PP\n" + roff(paragraph) + "\n"
+		}
+	}
+	return out
+}
+
+func manFlags(flags *pflag.FlagSet) (out string) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Hidden || f.Name == "help" {
+			return
+		}
+		value, usage := pflag.UnquoteUsage(f)
+		name := "--" + f.Name
+		if f.Shorthand != "" {
+			name = "-" + f.Shorthand + ", " + name
+		}
+		switch f.DefValue {
+		case "", "false", "0", "0s", "[]":
+		default:
+			usage += " (default " + f.DefValue + ")"
+		}
+		out += fmt.Sprintf(".TP\n\\fB%s\\fR \\fI%s\\fR\n%s\n", roff(name), roff(value), roff(usage))
+	})
+	return out
+}
+
+// roff has a text shown as it is, so that a command can be copied from the page.
+func roff(text string) string {
+	var out strings.Builder
+	last := '\n'
+	for _, r := range text {
+		switch escaped, special := roffEscapes[r]; {
+		case special:
+			out.WriteString(escaped)
+		case r == '.' && last == '\n': // it would begin a request
+			out.WriteString(`\&.`)
+		case r > '~':
+			fmt.Fprintf(&out, `\[u%04X]`, r)
+		default:
+			out.WriteRune(r)
+		}
+		last = r
+	}
+	return out.String()
+}
+
+var roffEscapes = map[rune]string{'\\': `\e`, '-': `\-`, '\'': `\(aq`, '"': `\(dq`, '`': `\(ga`, '~': `\(ti`, '^': `\(ha`}

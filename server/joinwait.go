@@ -1,0 +1,132 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// With join.wait all nodes start with the same settings, as the pods of a StatefulSet must. An operator initialises one of them,
+// and puts a join token where the others wait for it.
+//
+// Invariant: a node that waits never founds a cluster beside one that it can know of. An empty node among members has lost its
+// disk, or got the wrong one.
+
+const (
+	// waitPause is the least time between two looks at the token file.
+	waitPause = 500 * time.Millisecond
+	// refusedPause is the time until a token that has failed is shown again. Each attempt is in the members' audit log.
+	refusedPause = 10 * time.Second
+)
+
+// joinWhenInvited runs until the node is a member, or closed.
+func (n *Node) joinWhenInvited() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	go func() {
+		select {
+		case <-n.closed:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	n.logger.Info("this node is empty, and waits for a join token or for 'conclave operator init'", "file", n.cfg.Join.TokenFile)
+	var failed JoinToken // the last one that did not admit this node
+	var failedAt time.Time
+	var told string
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(waitPause + rand.N(waitPause)): // nodes that get the token at once ask one after the other
+		}
+		if _, m := n.current(); m != nil && n.settled() {
+			return
+		}
+		token, err := n.cfg.Join.ReadToken(os.ReadFile)
+		if errors.Is(err, fs.ErrNotExist) || err == nil && token == failed && time.Since(failedAt) < refusedPause {
+			continue
+		}
+		if err == nil {
+			err = n.tryToJoin(ctx, token)
+			failed, failedAt = token, time.Now()
+		}
+		if err == nil || ctx.Err() != nil || err.Error() == told {
+			continue
+		}
+		told = err.Error()
+		next := "put the token of 'conclave operator join-token' into " + n.cfg.Join.TokenFile
+		if refusal := (*JoinError)(nil); errors.As(err, &refusal) {
+			next = refusal.Hint
+		}
+		n.logger.Warn("this node is empty and has not joined; it keeps trying", "error", err, "next", next)
+	}
+}
+
+// settled tells whether the node is a member for good. During a founding it is one that may yet be undone.
+func (n *Node) settled() bool {
+	n.changing.Lock()
+	defer n.changing.Unlock()
+	_, m := n.current()
+	return m != nil
+}
+
+// tryToJoin shows the token to the members. A failure of this machine ends the node, because it may have been admitted already.
+func (n *Node) tryToJoin(ctx context.Context, token JoinToken) error {
+	members := n.membersAround(ctx)
+	if len(members) == 0 {
+		return &JoinError{"no node of join.addresses answers as a member of a cluster",
+			"start the members; if their data is lost for good, remove the join token, and restore a snapshot on one node"}
+	}
+	n.changing.Lock()
+	defer n.changing.Unlock()
+	if _, m := n.current(); m != nil {
+		return nil
+	}
+	err := n.joinAt(ctx, members, token.Reveal())
+	if refusal := (*JoinError)(nil); err != nil && !errors.As(err, &refusal) && ctx.Err() == nil {
+		n.fail(err)
+	}
+	return err
+}
+
+// membersAround are the addresses of join.addresses at which a member of some cluster answers.
+func (n *Node) membersAround(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, findTime)
+	defer cancel()
+	found := slices.Clone(n.cfg.Join.Addresses)
+	var asked sync.WaitGroup
+	for i, address := range found {
+		asked.Go(func() {
+			if ClusterAt(ctx, address) == "" {
+				found[i] = ""
+			}
+		})
+	}
+	asked.Wait()
+	return slices.DeleteFunc(found, func(address string) bool { return address == "" })
+}
+
+// mayFound refuses to begin a cluster on a node that waits to join one, if there is a sign of that cluster.
+func (n *Node) mayFound(ctx context.Context) error {
+	if !n.cfg.Join.Wait {
+		return nil
+	}
+	const second = ": this node would found a second one beside it"
+	if members := n.membersAround(ctx); len(members) > 0 {
+		return refuse(conclavev1.Reason_REASON_CONFLICT, members[0]+" belongs to a cluster"+second,
+			"let this node join: put a token of 'conclave operator join-token' into its join.token_file")
+	}
+	if _, err := os.Stat(n.cfg.Join.TokenFile); !errors.Is(err, fs.ErrNotExist) {
+		return refuse(conclavev1.Reason_REASON_CONFLICT, "there is a join token, so there is a cluster"+second,
+			"start the members; if their data is lost for good, remove the file of join.token_file, and try again")
+	}
+	return nil
+}
