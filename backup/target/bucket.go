@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"net"
 	"net/http"
 	"net/url"
@@ -25,9 +26,19 @@ import (
 // A bucket lies at a service that speaks S3. The client goes to its endpoint and nowhere else: neither where an
 // answer points, nor by a proxy of the node's surroundings.
 type bucket struct {
-	core                 minio.Core
+	service              service
 	name, prefix, folder string // folder ends in a slash, or is empty
 	options              minio.PutObjectOptions
+}
+
+// A service has the methods of the client that a bucket uses. With the client itself in a field, the linker would keep all its
+// other methods, too, which are more than a megabyte.
+type service struct {
+	put          func(ctx context.Context, bucket, name string, r io.Reader, size int64, o minio.PutObjectOptions) (minio.UploadInfo, error)
+	get          func(ctx context.Context, bucket, name string, o minio.GetObjectOptions) (io.ReadCloser, minio.ObjectInfo, http.Header, error)
+	removeUpload func(ctx context.Context, bucket, name string) error
+	remove       func(ctx context.Context, bucket, name string, o minio.RemoveObjectOptions) error
+	list         func(ctx context.Context, bucket string, o minio.ListObjectsOptions) iter.Seq[minio.ObjectInfo]
 }
 
 const (
@@ -57,7 +68,7 @@ func newBucket(s *storev1.SnapshotTarget) (Target, error) {
 	case s.AwsS3KmsKey != "" && !s.AwsS3EnableKms:
 		return nil, invalid("aws_s3_kms_key is there without aws_s3_enable_kms")
 	}
-	host, secure, err := endpoint(s)
+	client, err := clientOf(s)
 	if err != nil {
 		return nil, err
 	}
@@ -72,6 +83,15 @@ func newBucket(s *storev1.SnapshotTarget) (Target, error) {
 	case s.AwsS3EnableKms:
 		b.options.ServerSideEncryption, _ = encrypt.NewSSEKMS(s.AwsS3KmsKey, nil) // which fails for contexts that are no JSON
 	}
+	b.service = service{client.PutObject, minio.Core{Client: client}.GetObject, client.RemoveIncompleteUpload, client.RemoveObject, client.ListObjectsIter}
+	return b, nil
+}
+
+func clientOf(s *storev1.SnapshotTarget) (*minio.Client, error) {
+	host, secure, err := endpoint(s)
+	if err != nil {
+		return nil, err
+	}
 	lookup := minio.BucketLookupAuto
 	if s.AwsS3ForcePathStyle {
 		lookup = minio.BucketLookupPath
@@ -85,8 +105,7 @@ func newBucket(s *storev1.SnapshotTarget) (Target, error) {
 	if err != nil {
 		return nil, invalid("aws_s3_endpoint does not say where the service is, as https://host:port does")
 	}
-	b.core = minio.Core{Client: client}
-	return b, nil
+	return client, nil
 }
 
 // endpoint is the host of a service, and whether to speak TLS there.
@@ -159,7 +178,7 @@ func (b *bucket) Write(ctx context.Context, name string, fill func(io.Writer) er
 		_ = w.CloseWithError(err) // always nil
 		filled <- err
 	}()
-	_, err := b.core.Client.PutObject(ctx, b.name, b.folder+name, r, -1, b.options)
+	_, err := b.service.put(ctx, b.name, b.folder+name, r, -1, b.options)
 	_ = r.CloseWithError(errNotTaken) // always nil
 	if ferr := <-filled; ferr != nil && !errors.Is(ferr, errNotTaken) {
 		return ferr
@@ -169,7 +188,7 @@ func (b *bucket) Write(ctx context.Context, name string, fill func(io.Writer) er
 
 // Read implements Target.
 func (b *bucket) Read(ctx context.Context, name string) (io.ReadCloser, error) {
-	body, _, _, err := b.core.GetObject(ctx, b.name, b.folder+name, minio.GetObjectOptions{})
+	body, _, _, err := b.service.get(ctx, b.name, b.folder+name, minio.GetObjectOptions{})
 	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 		return nil, ErrMissing
 	}
@@ -196,11 +215,11 @@ func (e *explained) Read(p []byte) (int, error) {
 
 // Remove implements Target.
 func (b *bucket) Remove(ctx context.Context, name string) error {
-	err := b.core.RemoveIncompleteUpload(ctx, b.name, b.folder+name)
+	err := b.service.removeUpload(ctx, b.name, b.folder+name)
 	if minio.ToErrorResponse(err).Code == minio.AccessDenied {
 		err = nil // a key may put, get, list and delete objects, and still not list what was never finished
 	}
-	if rerr := b.core.Client.RemoveObject(ctx, b.name, b.folder+name, minio.RemoveObjectOptions{}); rerr != nil {
+	if rerr := b.service.remove(ctx, b.name, b.folder+name, minio.RemoveObjectOptions{}); rerr != nil {
 		err = rerr
 	}
 	return b.explain(ctx, err)
@@ -209,7 +228,7 @@ func (b *bucket) Remove(ctx context.Context, name string) error {
 // Sizes implements Target.
 func (b *bucket) Sizes(ctx context.Context) (map[string]int64, error) {
 	sizes := map[string]int64{}
-	for o := range b.core.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.folder + b.prefix}) {
+	for o := range b.service.list(ctx, b.name, minio.ListObjectsOptions{Prefix: b.folder + b.prefix}) {
 		if o.Err != nil {
 			return nil, b.explain(ctx, o.Err)
 		}

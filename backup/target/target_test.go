@@ -336,7 +336,11 @@ func TestPathStyle(t *testing.T) {
 	for forced, want := range map[bool]string{false: "backups.s3.dualstack.us-east-1.amazonaws.com/a", true: "s3.dualstack.us-east-1.amazonaws.com/backups/a"} {
 		s := settings("")
 		s.AwsS3ForcePathStyle = forced
-		at, err := made(t, s).(*bucket).core.PresignedGetObject(t.Context(), tests3.Bucket, "a", time.Minute, nil) // which asks nobody
+		client, err := clientOf(s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		at, err := client.PresignedGetObject(t.Context(), tests3.Bucket, "a", time.Minute, nil) // which asks nobody
 		if err != nil || at.Host+at.Path != want {
 			t.Errorf("forced %v: %v, %v, want %s", forced, at, err, want)
 		}
