@@ -8,16 +8,24 @@
 # make lint       gofmt, go vet, staticcheck, generated code up to date
 # make bench      the figures of bench/results
 # make build      ./conclave
-# make generate   the code of the .proto files, and docs/reference.md
+# make release    all binaries and packages, in dist/; KEY=FILE signs them (docs/install.md)
+# make sizes      what each part of the binary costs
+# make generate   the code of the .proto files, docs/reference.md, and the manifests of the Helm chart
 
 SHELL := /bin/bash
 GO ?= go
 VERSION ?= $(shell git describe --always --dirty 2>/dev/null || echo unknown)
 LDFLAGS := -s -w -X github.com/conclave-secrets/conclave/server.Version=$(VERSION)
 
-# Pebble's compression in C takes a minute to compile, and once more for the race detector.
-# The state store compresses nothing.
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=pebblegozstd
+# pebblegozstd: Pebble's compression in C takes a minute to compile, and the state store compresses nothing.
+# The other two leave out megabytes that nothing uses: pgx's table of Go's types, and gRPC's pages for debugging.
+# scripts/release has the same tags.
+TAGS := pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=$(TAGS)
+
+# Where scripts/test-deps puts programs that Debian lacks. Those of the machine come first.
+export CONCLAVE_TEST_TOOLS ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/conclave-test-tools
+export PATH := $(PATH):$(CONCLAVE_TEST_TOOLS)/bin
 
 # What is concurrent: these run under the race detector alone, in their short form. It also
 # turns on the checks of internal/invariant. The state machine applies on one goroutine; what
@@ -26,13 +34,13 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=pebblegozstd
 RACE := ./core/... ./server/... ./cluster/... ./audit ./auth/... ./storage/state ./storage/raftlog ./seal ./transport/... ./client/...
 
 # These build the binary, and run it.
-PROCESS := ./internal/testprocess ./internal/testforeign ./internal/museum ./internal/surface ./jepsen/faultfs ./jepsen/real
+PROCESS := ./internal/testprocess ./internal/testforeign ./internal/museum ./internal/surface ./deploy ./jepsen/faultfs ./jepsen/real
 
 # Tests are linked without symbols, and vetted by lint already: that is minutes on two cores.
 # Those that wait for nodes do so four at a time.
 TEST := -vet=off -ldflags='-s -w' -timeout 20m -parallel 4
 
-.PHONY: test test-deps lint race unit prebuild process jepsen build bench generate
+.PHONY: test test-deps lint race unit prebuild process jepsen build bench generate release sizes
 
 test: test-deps lint prebuild unit race process jepsen
 
@@ -67,9 +75,16 @@ jepsen:
 build:
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o conclave ./cmd/conclave
 
+release:
+	$(GO) run ./scripts/release $(if $(KEY),-key '$(KEY)') $(if $(PLATFORMS),-platforms '$(PLATFORMS)') $(if $(MAINTAINER),-maintainer '$(MAINTAINER)')
+
+sizes:
+	@$(GO) run ./scripts/release -sizes
+
 bench:
 	$(GO) run ./bench
 
 generate:
 	$(GO) run ./proto/protogen
 	$(GO) test ./cmd/conclave -run TestReferencePage -update
+	$(GO) test ./deploy -run TestManifests -update

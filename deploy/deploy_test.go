@@ -24,7 +24,7 @@ func TestUnit(t *testing.T) {
 	if err := os.WriteFile(copied, bytes.Replace(unit, []byte("/usr/bin/conclave"), []byte("/bin/true"), 1), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, args := range [][]string{{"verify", copied}, {"security", "--offline=yes", "--threshold=20", copied}} {
+	for _, args := range [][]string{{"verify", "--man=no", copied}, {"security", "--offline=yes", "--threshold=20", copied}} {
 		if out, err := exec.CommandContext(t.Context(), tool, args...).CombinedOutput(); err != nil {
 			t.Errorf("systemd-analyze %v: %v\n%s", args, err, out)
 		}

@@ -1,0 +1,28 @@
+# The image has the binary of the release, the certificates of public authorities, and a user. It has no shell.
+#
+#     docker build --tag registry.example.org/conclave:1.2.0 .
+
+FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+ARG TARGETARCH
+WORKDIR /src
+COPY . .
+RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
+    go run ./scripts/release -platforms "linux/${TARGETARCH}" -binary /image/usr/bin/conclave
+RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt && \
+    install -D -m 644 LICENSE /image/usr/share/doc/conclave/LICENSE && \
+    echo 'conclave:x:65532:65532::/var/lib/conclave:/nonexistent' >/image/etc/passwd && \
+    echo 'conclave:x:65532:' >/image/etc/group && \
+    install -d -m 1777 /image/tmp && \
+    install -d -m 700 -o 65532 -g 65532 /image/var/lib/conclave
+
+FROM scratch
+LABEL org.opencontainers.image.title="Conclave" org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.source="https://github.com/conclave-secrets/conclave"
+COPY --from=build /image/ /
+# A number, so that Kubernetes can see that it is not root.
+USER 65532:65532
+ENV PATH=/usr/bin
+# Vault's API, replication, discovery, gRPC
+EXPOSE 8200 8201 8202 8202/udp 8210
+ENTRYPOINT ["/usr/bin/conclave"]
+CMD ["--help"]

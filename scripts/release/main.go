@@ -1,0 +1,171 @@
+// Command release makes the files of a release: binaries, archives, Debian packages, the Helm chart, lists of components,
+// checksums and their signature. Run it with "make release" at the top of a clean checkout.
+//
+// Invariant: the files depend on the commit, the version of Go and the flags alone: not on the time, the user or the
+// directory. The program with cgo, conclave-keeper, also depends on the C compiler.
+//
+// Start reading at run. build.go has the flags of the compiler, and the reasons for them.
+package main
+
+import (
+	"crypto/sha256"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+)
+
+// A release is being made.
+type release struct {
+	source
+	maintainer string
+	work       string            // a temporary directory
+	files      map[string][]byte // what is made, by name
+}
+
+func main() {
+	var (
+		out        = flag.String("out", "dist", "write into this `directory`, which must be new or have an earlier release")
+		version    = flag.String("version", "", "the `version`, such as 1.2.0 (default: of the tag, or of the commit)")
+		platforms  = flag.String("platforms", "linux/amd64 linux/arm64 darwin/arm64 darwin/amd64 windows/amd64", "build for these")
+		key        = flag.String("key", "", "sign the checksums with the SSH key in this `file`")
+		maintainer = flag.String("maintainer", "The Conclave project <conclave@example.org>", "whom the Debian packages name")
+		only       = flag.String("binary", "", "only build the binary of the first platform, into this `file`")
+		sizes      = flag.Bool("sizes", false, "only say what the parts of the binary for linux/amd64 cost")
+	)
+	flag.Parse()
+	err := with(*version, *only == "" && !*sizes, func(r *release) error {
+		all, err := parsePlatforms(*platforms)
+		switch {
+		case err != nil:
+			return err
+		case *sizes:
+			return r.sizes(os.Stdout)
+		case *only != "":
+			return r.compile(all[0], *only, stripped)
+		}
+		r.maintainer = *maintainer
+		return r.run(all, *out, *key)
+	})
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "release:", err)
+		os.Exit(1)
+	}
+}
+
+// with prepares a release of the checkout, and cleans up after it.
+func with(version string, mustBeClean bool, do func(*release) error) error {
+	s, err := readSource(version, mustBeClean)
+	if err != nil {
+		return err
+	}
+	work, err := os.MkdirTemp("", "conclave-release-")
+	if err != nil {
+		return err
+	}
+	return errors.Join(do(&release{source: s, work: work, files: map[string][]byte{}}), os.RemoveAll(work))
+}
+
+func (r *release) run(platforms []platform, out, key string) error {
+	if err := checkOut(out); err != nil {
+		return err
+	}
+	host := platform{runtime.GOOS, runtime.GOARCH}
+	own, err := r.conclave(host)
+	if err != nil {
+		return err
+	}
+	help, err := r.help(own.path)
+	if err != nil {
+		return err
+	}
+	for _, p := range platforms {
+		built := own
+		if p != host {
+			if built, err = r.conclave(p); err != nil {
+				return err
+			}
+		}
+		if err := r.pack(built, help); err != nil {
+			return err
+		}
+	}
+	if _, err := os.Stat(keeperDir); err == nil && host.system == "linux" && slices.Contains(platforms, host) {
+		built, err := r.keeper(host)
+		if err == nil {
+			err = r.pack(built, nil)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := r.chart(); err != nil {
+		return err
+	}
+	return r.write(out, key)
+}
+
+const (
+	checksums = "SHA256SUMS"
+	// namespace keeps a signature of a release from passing for one of anything else.
+	namespace = "conclave-release"
+)
+
+// checkOut refuses a directory that has other things than a release, because it is replaced.
+func checkOut(out string) error {
+	entries, err := os.ReadDir(out)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	for _, e := range entries {
+		if !e.Type().IsRegular() || !strings.HasPrefix(e.Name(), "conclave") && !strings.HasPrefix(e.Name(), checksums) {
+			return fmt.Errorf("%s has %s, which is of no release: name another directory with -out", out, e.Name())
+		}
+	}
+	return nil
+}
+
+// write puts all files into a directory, with their checksums and the signature of those.
+func (r *release) write(out, key string) error {
+	var sums strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(r.files)) {
+		fmt.Fprintf(&sums, "%x  %s\n", sha256.Sum256(r.files[name]), name)
+	}
+	r.files[checksums] = []byte(sums.String())
+	if err := errors.Join(os.RemoveAll(out), os.MkdirAll(out, 0o755)); err != nil {
+		return err
+	}
+	for name, content := range r.files {
+		if err := os.WriteFile(filepath.Join(out, name), content, 0o644); err != nil {
+			return err
+		}
+	}
+	fmt.Print(sums.String())
+	if key == "" {
+		fmt.Fprintln(os.Stderr, "release: NOT SIGNED: name an SSH key with 'make release KEY=FILE'")
+		return nil
+	}
+	sign := exec.Command("ssh-keygen", "-Y", "sign", "-n", namespace, "-f", key, filepath.Join(out, checksums))
+	sign.Stdin, sign.Stderr = os.Stdin, os.Stderr // it may ask for a passphrase
+	if err := sign.Run(); err != nil {
+		return fmt.Errorf("signing with %s: %w", key, err)
+	}
+	return nil
+}
+
+// output runs a command, and returns what it prints.
+func output(cmd *exec.Cmd) (string, error) {
+	var complaints strings.Builder
+	cmd.Stderr = &complaints
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args[:min(len(cmd.Args), 2)], " "), err, complaints.String())
+	}
+	return string(out), nil
+}

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"debug/buildinfo"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+)
+
+// completions are where Debian's shells look, below /usr/share.
+var completions = map[string]string{
+	"bash": "bash-completion/completions/conclave",
+	"zsh":  "zsh/vendor-completions/_conclave",
+	"fish": "fish/vendor_completions.d/conclave.fish",
+}
+
+// help asks a binary of this machine for its man pages and completions. Their paths are those below /usr.
+func (r *release) help(binary string) (tree, error) {
+	dir := filepath.Join(r.work, "man")
+	if _, err := output(exec.Command(binary, "man", dir)); err != nil {
+		return nil, err
+	}
+	pages, err := readTree(dir)
+	if err != nil {
+		return nil, err
+	}
+	help := tree{}
+	for name, page := range pages {
+		help["share/man/man1/"+name+".gz"] = file{content: compress(page.content)}
+	}
+	for shell, path := range completions {
+		script, err := output(exec.Command(binary, "completion", shell))
+		if err != nil {
+			return nil, err
+		}
+		help["share/"+path] = file{content: []byte(script)}
+	}
+	return help, nil
+}
+
+func readTree(dir string) (tree, error) {
+	t := tree{}
+	return t, fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		content, err := os.ReadFile(filepath.Join(dir, path))
+		t[path] = file{content: content}
+		return err
+	})
+}
+
+// pack makes the archive of a program, the list of its components, and for Linux its Debian package.
+func (r *release) pack(p program, help tree) error {
+	binary, err := os.ReadFile(p.path)
+	if err != nil {
+		return err
+	}
+	info, err := buildinfo.ReadFile(p.path)
+	if err != nil {
+		return err
+	}
+	licences, err := licences(p.dir, info)
+	if err != nil {
+		return err
+	}
+	base := fmt.Sprintf("%s_%s_%s_%s", p.name, r.version, p.system, p.processor)
+	if r.files[base+".cdx.json"], err = r.components(p.name, binary, info); err != nil {
+		return err
+	}
+	if p.system == "windows" {
+		r.files[base+".zip"], err = tree{p.name + ".exe": {binary, true}, "LICENSES.txt": {content: licences}}.zip(base, r.time)
+		return err
+	}
+	all := tree{"bin/" + p.name: {binary, true}, "share/doc/" + p.name + "/LICENSES": {content: licences}}
+	maps.Copy(all, help)
+	if r.files[base+".tar.gz"], err = all.tarGz(base, r.time); err != nil || p.system != "linux" {
+		return err
+	}
+	return r.deb(p, all)
+}
+
+var chartVersions = regexp.MustCompile(`(?m)^(version|appVersion): .*$`)
+
+// chart packs the Helm chart with the version of the release.
+func (r *release) chart() error {
+	chart, err := readTree("deploy/helm/conclave")
+	if err != nil {
+		return err
+	}
+	chart["Chart.yaml"] = file{content: chartVersions.ReplaceAll(chart["Chart.yaml"].content, []byte(`$1: "`+r.version+`"`))}
+	r.files["conclave-"+r.version+".tgz"], err = chart.tarGz("conclave", r.time)
+	return err
+}

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"fmt"
+	"os/exec"
+	"regexp"
+	"strings"
+	"time"
+)
+
+// A source is the commit that is released.
+type source struct {
+	version string    // semantic, without a v
+	time    time.Time // of the commit, and so of every file
+}
+
+var semantic = regexp.MustCompile(`^\d+\.\d+\.\d+(-[0-9A-Za-z.]+)?$`)
+
+func readSource(version string, mustBeClean bool) (source, error) {
+	said, err := output(exec.Command("git", "log", "-1", "--no-show-signature", "--format=%ct %H"))
+	if err != nil {
+		return source{}, fmt.Errorf("a release is made in a checkout of git: %w", err)
+	}
+	var seconds int64
+	var commit string
+	if _, err := fmt.Sscan(said, &seconds, &commit); err != nil {
+		return source{}, fmt.Errorf("reading the commit: %w", err)
+	}
+	changes, err := output(exec.Command("git", "status", "--porcelain"))
+	if err != nil {
+		return source{}, err
+	}
+	if changes != "" && mustBeClean {
+		return source{}, fmt.Errorf("nobody could build this release again, because the checkout has changes; commit or remove them:\n%s", changes)
+	}
+	s := source{version: strings.TrimPrefix(version, "v"), time: time.Unix(seconds, 0).UTC()}
+	if s.version == "" {
+		s.version = fmt.Sprintf("0.0.0-%s.g%.12s", s.time.Format("20060102150405"), commit)
+		if tag, err := output(exec.Command("git", "describe", "--tags", "--exact-match", "--match", "v[0-9]*")); err == nil { // else it has none
+			s.version = strings.TrimSpace(tag)[1:]
+		}
+	}
+	if !semantic.MatchString(s.version) {
+		return s, fmt.Errorf("the version %q is not like 1.2.0 or 1.2.0-rc.1", s.version)
+	}
+	return s, nil
+}
