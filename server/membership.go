@@ -19,6 +19,7 @@ import (
 	grpccreds "google.golang.org/grpc/credentials"
 	gstatus "google.golang.org/grpc/status"
 
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -146,6 +147,12 @@ func (n *Node) joinAt(ctx context.Context, addresses []string, text string) erro
 	member, err := drawIdentity()
 	if err != nil {
 		return err
+	}
+	if n.cfg.Reader {
+		member.NodeID = cluster.ReaderPrefix + member.NodeID
+	}
+	if err := wipe(n.cfg.DataDir); err != nil {
+		return fmt.Errorf("clearing the data directory: %w", err)
 	}
 	key, err := member.key()
 	if err != nil {
