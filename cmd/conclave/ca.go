@@ -29,7 +29,7 @@ with them. This brings ca.pem out of a container that has no other program.`,
 				return usageError("Name ca.pem of a node's data directory with --cacert or CONCLAVE_CACERT.", "no file with certificates is named")
 			}
 			return inv.withNode(func(ctx context.Context, c *client.Client) error {
-				status, err := c.Operator.Status(ctx)
+				status, err := c.Status(ctx)
 				if err != nil {
 					return err
 				}
