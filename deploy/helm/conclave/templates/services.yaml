@@ -1,0 +1,35 @@
+# For clients: the pods that can answer.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "conclave.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "conclave.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "conclave.selector" . | nindent 4 }}
+  ports:
+    - {name: https, port: 8200, targetPort: https}
+    - {name: api, port: 8210, targetPort: api}
+---
+# For nodes, custodians and Prometheus: a name for each pod, also while it is sealed or empty.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "conclave.name" . }}-nodes
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "conclave.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "conclave.selector" . | nindent 4 }}
+  ports:
+    - {name: https, port: 8200, targetPort: https}
+    - {name: api, port: 8210, targetPort: api}
+    - {name: peer, port: 8201, targetPort: peer}
+    {{- if .Values.metrics.enabled }}
+    - {name: metrics, port: 9102, targetPort: metrics}
+    {{- end }}
