@@ -7,10 +7,8 @@ import (
 	"crypto/rsa"
 	"crypto/sha256"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
-	"encoding/pem"
 	"flag"
 	"fmt"
 	"math/big"
@@ -28,12 +26,13 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkubernetes"
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 )
 
 var vaultAction = flag.String("vault-action", "", "run this dist/index.js of hashicorp/vault-action on the workflow of docs/github.md; needs node")
 
-// An issuer signs tokens as Kubernetes and GitHub do.
+// An issuer signs tokens as GitHub does.
 type issuer struct {
 	t   *testing.T
 	url string
@@ -105,23 +104,36 @@ func withShop(t *testing.T) *testprocess.Cluster {
 	return c
 }
 
-// The logins of docs/kubernetes.md let in the service account that the page names, and nobody else.
+// The logins of docs/kubernetes.md let in the service account that the page names, and nobody else. A real API server judges the
+// page's pod, and signs the tokens.
 func TestKubernetesPage(t *testing.T) {
 	t.Parallel()
+	k := testkubernetes.Start(t)
 	c := withShop(t)
 	p := openPage(t, "kubernetes.md")
 	p.at(c.Nodes[0], c.RootToken)
-	cluster := newIssuer(t, "https://kubernetes.default.svc.cluster.local")
-	public, err := x509.MarshalPKIXPublicKey(cluster.key.Public())
+	p.file("sa.pub", k.PublicKey)
+	p.follow("Let service accounts log in")
+	if said := k.Kubectl(t, "", "get", "--raw", "/.well-known/openid-configuration"); !strings.Contains(said, `"issuer":"`+testkubernetes.Issuer+`"`) {
+		t.Errorf("the page says that this shows the issuer: %s", said)
+	}
+	for _, namespace := range []string{"shop", "other"} {
+		k.Kubectl(t, "", "create", "namespace", namespace)
+		k.Kubectl(t, "", "create", "serviceaccount", "web", "--namespace", namespace)
+	}
+	whole, err := yaml.Marshal(yamlOf[map[string]any](p, "A pod")[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.file("sa.pub", pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}))
-	p.follow("Let service accounts log in")
+	k.Kubectl(t, string(whole), "create", "--validate=strict", "--filename", "-")
+	sign := func(namespace, account string, flags ...string) string {
+		t.Helper()
+		return k.Kubectl(t, "", append([]string{"create", "token", account, "--namespace", namespace}, flags...)...)
+	}
 
 	type variable struct{ Name, Value string }
 	pod := yamlOf[struct {
-		Metadata struct{ Namespace string }
+		Metadata struct{ Name, Namespace string }
 		Spec     struct {
 			Account    string `yaml:"serviceAccountName"`
 			Containers []struct {
@@ -139,9 +151,9 @@ func TestKubernetesPage(t *testing.T) {
 	}](p, "A pod")[0]
 	token := pod.Spec.Volumes[0].Projected.Sources[0].Token
 	// start does what a node of Kubernetes would, with a program that prints its environment.
-	start := func(account string) (string, error) {
+	start := func(signed string) (string, error) {
 		t.Helper()
-		p.file(token.Path, []byte(cluster.token("system:serviceaccount:"+account, nil, token.Audience)))
+		p.file(token.Path, []byte(signed))
 		command := slices.Clone(pod.Spec.Containers[0].Command)
 		command = slices.DeleteFunc(command, func(word string) bool { return word == "--watch" }) // it would restart what has ended
 		command[len(command)-1] = "printenv"
@@ -156,11 +168,17 @@ func TestKubernetesPage(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
-	if out, err := start(pod.Metadata.Namespace + ":" + pod.Spec.Account); err != nil || !strings.Contains(out, "PASSWORD=swordfish\n") {
+	ofPod := sign(pod.Metadata.Namespace, pod.Spec.Account, "--audience", token.Audience, "--bound-object-kind", "Pod", "--bound-object-name", pod.Metadata.Name)
+	if out, err := start(ofPod); err != nil || !strings.Contains(out, "PASSWORD=swordfish\n") {
 		t.Errorf("the pod gets no secret: %v\n%s", err, out)
 	}
-	if out, err := start("other:" + pod.Spec.Account); err == nil || strings.Contains(out, "swordfish") {
-		t.Errorf("a pod of another namespace gets the secret:\n%s", out)
+	for whose, signed := range map[string]string{
+		"of another namespace":       sign("other", pod.Spec.Account, "--audience", token.Audience),
+		"that is for the API server": sign(pod.Metadata.Namespace, pod.Spec.Account),
+	} {
+		if out, err := start(signed); err == nil || strings.Contains(out, "swordfish") {
+			t.Errorf("a token %s gets the secret:\n%s", whose, out)
+		}
 	}
 
 	// External Secrets Operator asks for a token with its own audience, too, and logs in for each copy.
@@ -188,7 +206,7 @@ func TestKubernetesPage(t *testing.T) {
 	}](p, "External Secrets Operator")
 	store := objects[0].Spec.Provider.Vault
 	login := store.Auth.JWT
-	signed := cluster.token("system:serviceaccount:"+objects[0].Metadata.Namespace+":"+login.Token.Account.Name, nil, append(login.Token.Account.Audiences, "vault")...)
+	signed := sign(objects[0].Metadata.Namespace, login.Token.Account.Name, "--audience", login.Token.Account.Audiences[0], "--audience", "vault")
 	made := overHTTP(t, c, http.MethodPut, "auth/"+login.Path+"/login", "", map[string]string{"role": login.Role, "jwt": signed})
 	copied := overHTTP(t, c, http.MethodGet, store.Path+"/data/"+objects[1].Spec.Data[0].Extract.Key, made.Auth.Token, nil)
 	if copied.Data.Data["password"] != "swordfish" {

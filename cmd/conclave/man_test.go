@@ -1,0 +1,23 @@
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+// Each command has a page with its flags, and no help text is taken for a request of roff.
+func TestManPages(t *testing.T) {
+	pages := manPages(newRoot(streams{}))
+	for name, want := range map[string]string{
+		"conclave":               ".BR conclave\\-operator (1)\n",
+		"conclave-operator-init": "\\fB\\-\\-shares\\fR \\fIN\\fR\nmake N shares of the root key (default 5)\n",
+		"conclave-server":        `\-\-join\-wait`,
+	} {
+		if !strings.Contains(pages[name], want) {
+			t.Errorf("the page %s lacks %q:\n%s", name, want, pages[name])
+		}
+	}
+	if got, want := roff(".env a\\b\n'x' … -n\n.so file"), "\\&.env a\\eb\n\\(aqx\\(aq \\[u2026] \\-n\n\\&.so file"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

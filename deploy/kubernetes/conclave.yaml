@@ -1,0 +1,251 @@
+# Three nodes in the namespace conclave; see docs/helm.md. "make generate" makes this file from the chart.
+---
+# Source: conclave/templates/budget.yaml
+# Machines are drained one pod at a time, and only while all other pods are unsealed.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: conclave
+  namespace: "conclave"
+  labels:
+    app.kubernetes.io/name: conclave
+    app.kubernetes.io/instance: "conclave"
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: conclave
+      app.kubernetes.io/instance: "conclave"
+
+---
+# Source: conclave/templates/account.yaml
+# It has no rights: the nodes never talk to Kubernetes.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: conclave
+  namespace: "conclave"
+  labels:
+    app.kubernetes.io/name: conclave
+    app.kubernetes.io/instance: "conclave"
+    app.kubernetes.io/version: "0.1.0"
+automountServiceAccountToken: false
+
+---
+# Source: conclave/templates/config.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: conclave-config
+  namespace: "conclave"
+  labels:
+    app.kubernetes.io/name: conclave
+    app.kubernetes.io/instance: "conclave"
+    app.kubernetes.io/version: "0.1.0"
+data:
+  node.hcl: |
+    # Further settings of the nodes. The arguments of the pods win over these.
+
+---
+# Source: conclave/templates/services.yaml
+# For clients: the pods that can answer.
+apiVersion: v1
+kind: Service
+metadata:
+  name: conclave
+  namespace: "conclave"
+  labels:
+    app.kubernetes.io/name: conclave
+    app.kubernetes.io/instance: "conclave"
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: conclave
+    app.kubernetes.io/instance: "conclave"
+  ports:
+    - {name: https, port: 8200, targetPort: https}
+    - {name: api, port: 8210, targetPort: api}
+---
+# Source: conclave/templates/services.yaml
+# For nodes, custodians and Prometheus: a name for each pod, also while it is sealed or empty.
+apiVersion: v1
+kind: Service
+metadata:
+  name: conclave-nodes
+  namespace: "conclave"
+  labels:
+    app.kubernetes.io/name: conclave
+    app.kubernetes.io/instance: "conclave"
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: conclave
+    app.kubernetes.io/instance: "conclave"
+  ports:
+    - {name: https, port: 8200, targetPort: https}
+    - {name: api, port: 8210, targetPort: api}
+    - {name: peer, port: 8201, targetPort: peer}
+    - {name: metrics, port: 9102, targetPort: metrics}
+
+---
+# Source: conclave/templates/statefulset.yaml
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: conclave
+  namespace: "conclave"
+  labels:
+    app.kubernetes.io/name: conclave
+    app.kubernetes.io/instance: "conclave"
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  replicas: 3
+  serviceName: conclave-nodes
+  # No pod is ready without a majority, so none may wait for another to be ready.
+  podManagementPolicy: Parallel
+  # An upgrade goes on when the last pod has been serving for so long, and has caught up.
+  minReadySeconds: 15
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: conclave
+      app.kubernetes.io/instance: "conclave"
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: conclave
+        app.kubernetes.io/instance: "conclave"
+        app.kubernetes.io/version: "0.1.0"
+      annotations:
+        kubectl.kubernetes.io/default-container: conclave
+        checksum/config: "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "9102"
+    spec:
+      serviceAccountName: conclave
+      # The variables for Services would begin with CONCLAVE_, as the settings do.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 35
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile: {type: RuntimeDefault}
+        # Otherwise each start would let the group write to the data directory, which a node refuses.
+        fsGroupChangePolicy: OnRootMismatch
+        fsGroup: 65532
+        runAsGroup: 65532
+        runAsUser: 65532
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: conclave
+                  app.kubernetes.io/instance: "conclave"
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: conclave
+              app.kubernetes.io/instance: "conclave"
+      containers:
+        - name: conclave
+          image: "registry.example.org/conclave:0.1.0"
+          imagePullPolicy: IfNotPresent
+          args:
+            - server
+            - --config=/etc/conclave/node.hcl
+            - --node-name=$(POD_NAME)
+            # The directory has the pod's name, so a pod never opens the data on another pod's volume.
+            - --data-dir=/var/lib/conclave/$(POD_NAME)
+            - --http-address=:8200
+            - --api-address=:8210
+            - --api-advertise=$(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8210
+            - --peer-address=:8201
+            - --peer-advertise=$(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8201
+            - --gossip-address=[$(POD_IP)]:8202
+            # An empty pod waits for a token. It founds a cluster only if it is told to, and if there is no sign of one.
+            - --join=conclave-0.conclave-nodes.conclave.svc.cluster.local:8210,conclave-1.conclave-nodes.conclave.svc.cluster.local:8210,conclave-2.conclave-nodes.conclave.svc.cluster.local:8210
+            - --join-token-file=/run/conclave/join/token
+            - --join-wait
+            - --metrics-address=:9102
+            - --unseal-key-file=/run/conclave/unseal/key
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            # These three are for "kubectl exec".
+            - name: CONCLAVE_ADDR
+              value: $(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8210
+            - name: CONCLAVE_CACERT
+              value: /var/lib/conclave/$(POD_NAME)/ca.pem
+            - name: CONCLAVE_HOME
+              value: /tmp/conclave
+          ports:
+            - {name: https, containerPort: 8200}
+            - {name: api, containerPort: 8210}
+            - {name: peer, containerPort: 8201}
+            - {name: gossip, containerPort: 8202}
+            - {name: gossip-udp, containerPort: 8202, protocol: UDP}
+            - {name: metrics, containerPort: 9102}
+          readinessProbe:
+            httpGet: {path: "/v1/sys/health?standbyok=true", port: https, scheme: HTTPS}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 2
+          # A pod that is sealed or empty is alive: a restart would mend nothing.
+          startupProbe:
+            httpGet: {path: /v1/sys/live, port: https, scheme: HTTPS}
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: {path: /v1/sys/live, port: https, scheme: HTTPS}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # The pod serves until the Services have dropped it. Then SIGTERM has it finish its requests and hand over what it leads.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            requests:
+              cpu: 250m
+              memory: 512Mi
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/conclave}
+            - {name: config, mountPath: /etc/conclave, readOnly: true}
+            - {name: join, mountPath: /run/conclave/join, readOnly: true}
+            - {name: unseal, mountPath: /run/conclave/unseal, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: config
+          configMap: {name: conclave-config}
+        # The operator makes this Secret when the cluster is founded.
+        - name: join
+          secret: {secretName: conclave-join, optional: true, defaultMode: 288}
+        # If the Secret is lost, the pods must still start, so that shares can open them.
+        - name: unseal
+          secret: {secretName: "conclave-unseal", optional: true, defaultMode: 288}
+        - name: tmp
+          emptyDir: {medium: Memory, sizeLimit: 16Mi}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 10Gi
