@@ -1,6 +1,8 @@
 # The image has the binary of the release, the certificates of public authorities, and a user. It has no shell.
 #
 #     docker build --tag registry.example.org/conclave:1.2.0 .
+#
+# With "--target clouds" it has conclave-keeper, too, which unseals nodes by the key services of clouds.
 
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 ARG TARGETARCH
@@ -15,7 +17,12 @@ RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca
     install -d -m 1777 /image/tmp && \
     install -d -m 700 -o 65532 -g 65532 /image/var/lib/conclave
 
-FROM scratch
+FROM build AS keeper
+ARG TARGETARCH
+RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
+    CGO_ENABLED=0 GOARCH="${TARGETARCH}" go -C cmd/conclave-keeper build -trimpath -ldflags='-s -w' -o /conclave-keeper .
+
+FROM scratch AS plain
 LABEL org.opencontainers.image.title="Conclave" org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.source="https://github.com/conclave-secrets/conclave"
 COPY --from=build /image/ /
@@ -26,3 +33,9 @@ ENV PATH=/usr/bin
 EXPOSE 8200 8201 8202 8202/udp 8210
 ENTRYPOINT ["/usr/bin/conclave"]
 CMD ["--help"]
+
+FROM plain AS clouds
+COPY --from=keeper /conclave-keeper /usr/bin/
+
+# The last stage is the default.
+FROM plain

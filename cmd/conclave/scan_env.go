@@ -37,6 +37,9 @@ func scanEnvCommand(inv *invocation, r *scanRequest) *cobra.Command {
 				return &failure{exitUsage, fmt.Errorf("finding out which folder you are in: %w", err), "Change to a folder that exists."}
 			}
 			home, _ := inv.env("HOME")
+			if home == "" {
+				home, _ = inv.env("USERPROFILE") // on Windows
+			}
 			return inv.scan(r, func(context.Context, *rules.Set) (scan.Source, error) {
 				return &machine.Source{Home: home, Folder: here, Env: inv.env}, nil
 			}, scan.Machine)

@@ -29,10 +29,6 @@ func (r *release) components(name string, binary []byte, info *debug.BuildInfo) 
 
 	all := []object{component("library", "stdlib", strings.TrimPrefix(info.GoVersion, "go"))}
 	for _, m := range info.Deps {
-		if m.Path == module { // beside a program that is a module of its own
-			all = append(all, component("library", module, "v"+r.version))
-			continue
-		}
 		m = cmp.Or(m.Replace, m)
 		one := component("library", m.Path, m.Version)
 		one["properties"] = []object{{"name": "go.sum", "value": m.Sum}}
@@ -63,9 +59,7 @@ func licences(dir string, info *debug.BuildInfo) ([]byte, error) {
 	}
 	list := []string{"list", "-m", "-f", "{{.Path}} {{.Version}}\t{{.Dir}}"}
 	for _, m := range info.Deps {
-		if m.Path != module {
-			list = append(list, m.Path)
-		}
+		list = append(list, m.Path)
 	}
 	modules, err := output(goCommand(dir, list...))
 	if err != nil {
