@@ -19,7 +19,7 @@ LDFLAGS := -s -w -X github.com/conclave-secrets/conclave/server.Version=$(VERSIO
 
 # pebblegozstd: Pebble's compression in C takes a minute to compile, and the state store compresses nothing.
 # The other two leave out megabytes that nothing uses: pgx's table of Go's types, and gRPC's pages for debugging.
-# scripts/release has the same tags.
+# scripts/release and internal/testprocess have the same tags.
 TAGS := pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=$(TAGS)
 

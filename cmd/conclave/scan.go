@@ -243,7 +243,7 @@ func explainScan(ctx context.Context, err error) error {
 	case errors.Is(err, git.ErrNoCommit):
 		return &failure{exitServer, err, "Check its name, or fetch it first, such as with 'git fetch origin main'. A pipeline has only the last commit unless you set fetch-depth: 0 in GitHub Actions, or GIT_DEPTH: 0 in GitLab."}
 	case errors.Is(err, git.ErrNoGit):
-		return &failure{exitServer, err, "Install git, or scan the folder without its history by naming one below it."}
+		return &failure{exitServer, err, "Install git, or scan a copy of the files without the folder .git."}
 	}
 	return err
 }

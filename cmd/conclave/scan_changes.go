@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -46,6 +47,9 @@ func (c *scanChanges) check() error {
 // openSource returns the source for a path: a repository, a folder of one or what is new in one, another folder, or a file.
 func (inv *invocation) openSource(ctx context.Context, c *scanChanges, path string, passes func(string) bool, set *rules.Set) (scan.Source, error) {
 	repository, err := git.Find(ctx, path)
+	if errors.Is(err, git.ErrNoGit) && !hasHistory(path) {
+		err = nil // a plain folder needs no git
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -70,6 +74,14 @@ func (inv *invocation) openSource(ctx context.Context, c *scanChanges, path stri
 		return &git.Source{Repository: repository, Part: path, Passes: passes, Rules: set}, nil
 	}
 	return &git.Source{Repository: repository, Address: repository.Address(ctx), Passes: passes, Rules: set}, nil
+}
+
+// hasHistory tells without git whether a folder belongs to a repository, or is a bare one.
+func hasHistory(folder string) bool {
+	top, _ := workingTree(folder)
+	_, head := os.Stat(filepath.Join(folder, "HEAD"))
+	_, objects := os.Stat(filepath.Join(folder, "objects"))
+	return top != "" || head == nil && objects == nil
 }
 
 // versioned is a single file of a repository. It says that only the file as it is now is read.

@@ -26,7 +26,7 @@ const patience = 3 * time.Minute
 // What any release wrote opens in this one, whole; it is written to, gets a snapshot, and
 // opens again. The release's own snapshot begins a new cluster with the same answers.
 func TestPiecesOpen(t *testing.T) {
-	binary, err := testprocess.Build(context.Background(), t.TempDir(), "-tags", "faultclock,pebblegozstd")
+	binary, err := testprocess.Build(context.Background(), t.TempDir(), "-tags", "faultclock,"+testprocess.Tags)
 	if err != nil {
 		t.Fatal(err)
 	}

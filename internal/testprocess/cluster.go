@@ -89,6 +89,9 @@ type Node struct {
 	exited  chan struct{} // guarded by mu; closed when process has ended
 }
 
+// Tags are the build tags of the Makefile. A build that adds one repeats these, or it compiles most libraries again.
+const Tags = "pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace"
+
 // Build compiles the conclave binary into dir and returns its path. Extra
 // arguments go to go build.
 func Build(ctx context.Context, dir string, args ...string) (string, error) {

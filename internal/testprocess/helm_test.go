@@ -161,6 +161,14 @@ func TestHelmPage(t *testing.T) {
 	login("conclave-0")
 	i.do("kubectl exec conclave-0 -- conclave kv put app/db user=app")
 
+	// An upgrade replaces one pod after the other, and nobody types a share.
+	for _, name := range slices.Backward(all) {
+		i.stop(name)
+		i.start(name)
+		i.await(name+" is ready again", func() bool { return i.ready(name) })
+	}
+	i.awaitVoters(all...)
+
 	// All machines lose power. The first pod to come back has the volume of another, and sees no member.
 	for _, name := range all {
 		i.kill(name)

@@ -45,7 +45,8 @@ func BuildRelease(ctx context.Context, dir, commit string) (string, error) {
 		}
 	}
 	path := filepath.Join(dir, "conclave-"+commit)
-	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags=-s -w", "-o", path, "./cmd/conclave")
+	// Not all of Tags: earlier releases need what the others leave out.
+	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-tags=pebblegozstd", "-ldflags=-s -w", "-o", path, "./cmd/conclave")
 	build.Dir = source
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building %s: %w\n%s", commit, err, out)

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testprocess"
 )
 
 // packed is a release in which the test's own binary stands for the program, because that takes minutes to compile.
@@ -105,5 +107,8 @@ func TestTags(t *testing.T) {
 	makefile, err := os.ReadFile("../../Makefile")
 	if err != nil || !slices.Contains(strings.Split(string(makefile), "\n"), "TAGS := "+tags) {
 		t.Errorf("the Makefile has other tags than %s: %v", tags, err)
+	}
+	if testprocess.Tags != tags {
+		t.Errorf("testprocess.Tags are not %s", tags)
 	}
 }
