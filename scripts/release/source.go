@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -32,6 +34,9 @@ func readSource(version string, mustBeClean bool) (source, error) {
 	}
 	if changes != "" && mustBeClean {
 		return source{}, fmt.Errorf("nobody could build this release again, because the checkout has changes; commit or remove them:\n%s", changes)
+	}
+	if own, err := os.Stat(".git"); mustBeClean && (err != nil || !own.IsDir()) {
+		return source{}, errors.New("make a release at the top of a clone: in a linked worktree, Go does not write the commit into the binary")
 	}
 	s := source{version: strings.TrimPrefix(version, "v"), time: time.Unix(seconds, 0).UTC()}
 	if s.version == "" {
