@@ -39,6 +39,8 @@ type Node struct {
 
 	changing sync.Mutex // one founding, joining or reload at a time
 
+	waiting sync.WaitGroup // for joinWhenInvited
+
 	mu     sync.Mutex
 	id     *identity // guarded by mu; swapped whole
 	member *member   // guarded by mu; nil until the node belongs to a cluster
@@ -108,6 +110,8 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 		if err = n.checkJoin(); err == nil {
 			err = n.openMember(ctx, n.id, returns)
 		}
+	case cfg.Join.Wait:
+		n.waiting.Go(n.joinWhenInvited)
 	case len(cfg.Join.Addresses) > 0:
 		err = n.join(ctx)
 	}
@@ -285,6 +289,7 @@ func (n *Node) Wait() error {
 func (n *Node) Close() (err error) {
 	n.once.Do(func() {
 		close(n.closed)
+		n.waiting.Wait()
 		err = n.shutDown()
 	})
 	return err

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -70,6 +71,8 @@ func newRoot(io streams) *cobra.Command {
 		quotaCommand(inv),
 		auditCommand(inv),
 		identityCommand(inv),
+		caCommand(inv),
+		manCommand(inv),
 		versionCommand(inv),
 	)
 	root.AddCommand(mountCommands(inv)...)
@@ -84,6 +87,7 @@ func newRoot(io streams) *cobra.Command {
 	addHelpAndCompletion(root)
 	completeArguments(root)
 	takeFieldDurations(root)
+	markAbsent(root, runtime.GOOS)
 	return root
 }
 
