@@ -51,7 +51,7 @@ The token must be allowed to read sys/metrics, and sys/members with sudo.`,
 				if ctx.Err() != nil {
 					return context.Cause(ctx)
 				}
-				return inv.renderFrame(frame)
+				return inv.renderFrame(frame, 0)
 			})
 		},
 	}
@@ -59,7 +59,7 @@ The token must be allowed to read sys/metrics, and sys/members with sudo.`,
 	return cmd
 }
 
-func (inv *invocation) renderFrame(f top.Frame) error {
+func (inv *invocation) renderFrame(f top.Frame, width int) error {
 	return inv.render(f, func(out io.Writer) {
 		head := shortStamp(f.Time)
 		if f.Quorum != nil {
@@ -67,7 +67,7 @@ func (inv *invocation) renderFrame(f top.Frame) error {
 		}
 		row(out, head)
 		row(out)
-		for _, cells := range f.Table() {
+		for _, cells := range f.Table(width) {
 			row(out, cells...)
 		}
 		if len(f.Findings) > 0 {
@@ -93,15 +93,15 @@ func (inv *invocation) watchFrames(ctx context.Context, s *survey.Surveyor, now 
 	defer func() { err = errors.Join(err, inv.write([]byte(top.Leave))) }()
 	lead := top.Enter
 	for before := (*survey.Cluster)(nil); ctx.Err() == nil; before, now = now, s.Look(ctx) {
-		var text bytes.Buffer
-		into := *inv
-		into.out = &text
-		if err := into.renderFrame(top.Between(before, now)); err != nil {
-			return err
-		}
 		width, height, err := term.GetSize(int(os.Stdout.Fd()))
 		if err != nil || width == 0 { // a serial line does not say
 			width, height = 80, 24
+		}
+		var text bytes.Buffer
+		into := *inv
+		into.out = &text
+		if err := into.renderFrame(top.Between(before, now), width); err != nil {
+			return err
 		}
 		if err := inv.write([]byte(lead + top.Screen(text.String(), width, height))); err != nil {
 			return err

@@ -69,11 +69,14 @@ type Surveyor struct {
 	// Patience bounds each question to a node.
 	Patience time.Duration
 
-	homes map[string]string // the address at which each member has answered last, by its id
+	homes map[string]home // by id
 
 	mu      sync.Mutex
 	clients map[string]*client.Client
 }
+
+// A home is what a member was called and where it was, when it was heard last. The cluster forgets both of one that is down.
+type home struct{ name, address string }
 
 // Prepare makes the clients for Addresses, so that a mistake in how to connect is told as one, and not as a silent node.
 func (s *Surveyor) Prepare() error {
@@ -90,9 +93,9 @@ func (s *Surveyor) Look(ctx context.Context) *Cluster {
 	c := &Cluster{}
 	s.visit(ctx, c, s.Addresses)
 	var more []string
-	for id, address := range s.homes {
+	for id, last := range s.homes {
 		if c.answered(id) == nil {
-			more = append(more, address)
+			more = append(more, last.address)
 		}
 	}
 	for _, n := range c.Nodes { // a sealed node knows where the leader is
@@ -188,15 +191,16 @@ func (s *Surveyor) join(ctx context.Context, c *Cluster, members []client.Member
 		}
 	}
 	s.visit(ctx, c, more)
-	homes := map[string]string{}
+	homes := map[string]home{}
 	for _, m := range members {
-		address := cmp.Or(m.APIAddress, s.homes[m.ID])
+		address := cmp.Or(m.APIAddress, s.homes[m.ID].address)
 		n := cmp.Or(c.answered(m.ID), c.find(func(n Node) bool { return n.Status == nil && n.Member == nil && n.Address == address }))
 		if n == nil {
 			c.Nodes = append(c.Nodes, Node{})
 			n = &c.Nodes[len(c.Nodes)-1]
 		}
-		n.Member, n.Name, homes[m.ID] = &m, cmp.Or(m.Name, m.ID), n.Address
+		n.Member, n.Name = &m, cmp.Or(m.Name, s.homes[m.ID].name, m.ID)
+		homes[m.ID] = home{n.Name, n.Address}
 	}
 	s.homes = homes
 	c.Nodes = slices.DeleteFunc(c.Nodes, func(n Node) bool { return n.Member == nil && !slices.Contains(s.Addresses, n.Address) })

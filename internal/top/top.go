@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/diagnose"
@@ -151,13 +152,22 @@ var columns = []struct {
 	{"VERSION", func(r Row) string { return r.Version }},
 }
 
-// Table returns the heads, and then the cells of each node. They have what nodes have said, as they said it.
-func (f Frame) Table() [][]any {
-	table := make([][]any, 1+len(f.Nodes))
+// Table returns the heads, and then the cells of each node, with what nodes have said as they said it. It leaves out the
+// columns that would not fit into width, with two spaces between them; 0: any width will do.
+func (f Frame) Table(width int) [][]any {
+	table, used := make([][]any, 1+len(f.Nodes)), 0
 	for _, c := range columns {
-		table[0] = append(table[0], c.head)
-		for i, r := range f.Nodes {
-			table[1+i] = append(table[1+i], cmp.Or(c.cell(r), "-"))
+		cells, widest := []string{c.head}, len(c.head)
+		for _, r := range f.Nodes {
+			cell := cmp.Or(c.cell(r), "-")
+			cells, widest = append(cells, cell), max(widest, utf8.RuneCountInString(cell))
+		}
+		if width > 0 && used > 0 && used+widest >= width {
+			break
+		}
+		used += widest + 2
+		for i, cell := range cells {
+			table[i] = append(table[i], cell)
 		}
 	}
 	return table

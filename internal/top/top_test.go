@@ -32,7 +32,11 @@ func TestFrame(t *testing.T) {
 	before := at(100, 1, 1000, 50)
 	took.Observe(7 * time.Millisecond)
 	var got strings.Builder
-	for _, cells := range Between(before, at(102, 101, 1199, 51)).Table() {
+	frame := Between(before, at(102, 101, 1199, 51))
+	if heads := fmt.Sprint(frame.Table(34)[0]); heads != "[NODE ROLE STATE LAG]" {
+		t.Errorf("a narrow terminal has %s", heads)
+	}
+	for _, cells := range frame.Table(0) {
 		fmt.Fprintln(&got, cells...)
 	}
 	const want = `NODE ROLE STATE LAG REQ/S ERR/S P50 P99 LEASES DISK FREE COMMIT P99 DENIED/S TOKENS CONNS VERSION

@@ -45,6 +45,9 @@ var serverFaults = []codes.Code{codes.Unknown, codes.DeadlineExceeded, codes.Uni
 func (t tally) observe(tracer *span.Tracer) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		method, began := t[info.FullMethod], time.Now()
+		if method == nil { // a stream has its method as the caller spelled it
+			method = &answers{stream: true}
+		}
 		var s span.Span
 		if tracer.On() && !method.stream && !strings.HasPrefix(method.name, "grpc.health.") {
 			ctx, s = tracer.Request(ctx, method.name, strings.Join(metadata.ValueFromIncomingContext(ctx, span.ParentHeader), ","))
