@@ -96,12 +96,8 @@ func (r *release) run(platforms []platform, out, key string) error {
 			return err
 		}
 	}
-	if _, err := os.Stat(keeperDir); err == nil && host.system == "linux" && slices.Contains(platforms, host) {
-		built, err := r.keeper(host)
-		if err == nil {
-			err = r.pack(built, nil)
-		}
-		if err != nil {
+	if host.system == "linux" && slices.Contains(platforms, host) {
+		if err := r.packKeeper(host); err != nil {
 			return err
 		}
 	}

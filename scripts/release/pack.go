@@ -84,6 +84,18 @@ func (r *release) pack(p program, help tree) error {
 	return r.deb(p, all)
 }
 
+func (r *release) packKeeper(host platform) error {
+	built, err := r.keeper(host)
+	if err != nil {
+		return err
+	}
+	page, err := os.ReadFile("deploy/debian/conclave-keeper.1")
+	if err != nil {
+		return err
+	}
+	return r.pack(built, tree{"share/man/man1/conclave-keeper.1.gz": {content: compress(page)}})
+}
+
 var chartVersions = regexp.MustCompile(`(?m)^(version|appVersion): .*$`)
 
 // chart packs the Helm chart with the version of the release.
