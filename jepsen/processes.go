@@ -122,7 +122,7 @@ func (f *realFlags) run(ctx context.Context, out io.Writer, more func(i int) boo
 	}()
 	if f.options.Binary == "" {
 		fmt.Fprintln(os.Stderr, "building conclave …")
-		args := []string{"-tags", real.BuildTag + ",pebblegozstd"} // see Makefile
+		args := []string{"-tags", real.BuildTag + "," + testprocess.Tags} // see Makefile
 		if f.race {
 			args = append(args, "-race")
 		}

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
 // Check tries what Start will need of this machine: ports, files, directories and the providers that open the node. It changes
@@ -49,7 +51,7 @@ func inUse(dir string) (runs bool, err error) {
 		return false, nil // there is none, or checkDirectories says why not
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }() // which unlocks it
-	return syscall.Flock(int(lock.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) != nil, nil
+	return vfs.Locked(lock), nil
 }
 
 func checkDirectories(cfg Config) error {
@@ -115,8 +117,7 @@ func writable(dir string) error {
 		case !info.IsDir():
 			return fmt.Errorf("%s: %w", dir, syscall.ENOTDIR)
 		}
-		const writeAndSearch = 0x2 | 0x1
-		if err := syscall.Access(dir, writeAndSearch); err != nil {
+		if err := vfs.MayWrite(dir); err != nil {
 			return fmt.Errorf("%s: %w", dir, err)
 		}
 		return nil

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/netip"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/conclave-secrets/conclave/internal/metrics"
 	"github.com/conclave-secrets/conclave/transport/places"
@@ -33,13 +32,6 @@ func newConnections(limits LimitsConfig, files uint64, logger *slog.Logger) *con
 	c := &connections{logger: logger, most: most}
 	c.places = places.New(most, limits.MaxConnectionsPerAddress, c.refuse)
 	return c
-}
-
-// openFiles is how many files the process may have open.
-func openFiles() (uint64, error) {
-	var limit syscall.Rlimit
-	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
-	return limit.Cur, err
 }
 
 func (c *connections) listen(l net.Listener) net.Listener { return c.places.Listen(l) }

@@ -195,9 +195,7 @@ func (d *diskGuard) files() vfs.FS { return vfs.WhenFull(vfs.Default, d.relieve)
 
 // onDiskOf tells whether a directory lies on this disk.
 func (d *diskGuard) onDiskOf(dir string) (bool, error) {
-	var here, there syscall.Stat_t
-	err := errors.Join(syscall.Stat(d.dir, &here), syscall.Stat(dir, &there))
-	return here.Dev == there.Dev, err
+	return vfs.SameDisk(d.dir, dir)
 }
 
 // guardAudit returns the guard of the disk that the audit log lies on, which may be the

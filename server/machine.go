@@ -17,6 +17,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/metrics"
 	"github.com/conclave-secrets/conclave/policy"
 	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
+
+	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
 // This file has what a node can tell of its process and its machine.
@@ -46,7 +48,7 @@ func processNumbers() metrics.Samples {
 // machineNumbers are the limits that the system sets for this process.
 func machineNumbers() metrics.Samples {
 	all := memoryLimits(os.DirFS("/proc"), os.DirFS("/sys/fs/cgroup"))
-	if files, err := openFiles(); err == nil {
+	if files, err := vfs.MaxOpenFiles(); err == nil {
 		all = append(all, metrics.OpenFilesLimit.Is(float64(files)))
 	}
 	return all

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 
 	"github.com/conclave-secrets/conclave/storage/vfs"
 	"github.com/conclave-secrets/conclave/transport/grpc"
@@ -96,7 +95,7 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 		return n, err
 	}
 	n.traces.use(provider)
-	files, err := openFiles()
+	files, err := vfs.MaxOpenFiles()
 	if err != nil {
 		return n, fmt.Errorf("asking how many files the process may open: %w", err)
 	}
@@ -142,7 +141,7 @@ func (n *Node) openDataDir() error {
 		return fmt.Errorf("locking data directory: %w", err)
 	}
 	n.lock = lock
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := vfs.TryLock(lock); err != nil {
 		return &DataDirError{dir, "is in use by another process", "stop the other conclave server, or choose another data directory"}
 	}
 	if fast, err := vfs.FastCommit(dir); err != nil {

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/auto"
@@ -55,8 +54,8 @@ func warnOfKeyFiles(cfg Config, logger *slog.Logger) {
 
 // onOneDisk tells whether two files are on the same file system.
 func onOneDisk(a, b string) bool {
-	var of [2]syscall.Stat_t
-	return syscall.Stat(a, &of[0]) == nil && syscall.Stat(b, &of[1]) == nil && of[0].Dev == of[1].Dev
+	same, _ := vfs.SameDisk(a, b) // a file that is gone is on no disk
+	return same
 }
 
 // copiesIn is the file of copies in a data directory, as an auto.Disk.

@@ -30,7 +30,7 @@ func TestSmoke(t *testing.T) {
 		t.Skipf("SKIPPED, NOTHING WAS TESTED: %v", err)
 	}
 	dir := t.TempDir()
-	binary, err := testprocess.Build(t.Context(), dir, "-tags", real.BuildTag+",pebblegozstd")
+	binary, err := testprocess.Build(t.Context(), dir, "-tags", real.BuildTag+","+testprocess.Tags)
 	if err != nil {
 		t.Fatal(err)
 	}
