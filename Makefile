@@ -6,6 +6,7 @@
 # make process    real processes, of this version and earlier ones, and clients of others
 # make jepsen     ten simulated days, and 90 seconds of real processes under faults
 # make lint       gofmt, go vet, staticcheck, generated code up to date
+# make keeper     conclave-keeper with the clouds' SDKs, against stand-ins; no part of make test
 # make bench      the figures of bench/results
 # make build      ./conclave
 # make release    all binaries and packages, in dist/; KEY=FILE signs them (docs/install.md)
@@ -31,7 +32,7 @@ export PATH := $(PATH):$(CONCLAVE_TEST_TOOLS)/bin
 # turns on the checks of internal/invariant. The state machine applies on one goroutine; what
 # readers share with it is a test apart. What takes longest comes first, or one processor
 # would wait for it at the end.
-RACE := ./core/... ./server/... ./cluster/... ./audit ./auth/... ./storage/state ./storage/raftlog ./seal ./transport/... ./client/...
+RACE := ./core/... ./server/... ./cluster/... ./audit ./auth/... ./storage/state ./storage/raftlog ./seal ./seal/auto ./transport/... ./client/...
 
 # These build the binary, and run it.
 PROCESS := ./internal/testprocess ./internal/testforeign ./internal/museum ./internal/surface ./deploy ./jepsen/faultfs ./jepsen/real
@@ -40,7 +41,7 @@ PROCESS := ./internal/testprocess ./internal/testforeign ./internal/museum ./int
 # Those that wait for nodes do so four at a time.
 TEST := -vet=off -ldflags='-s -w' -timeout 20m -parallel 4
 
-.PHONY: test test-deps lint race unit prebuild process jepsen build bench generate release sizes
+.PHONY: test test-deps lint race unit prebuild process jepsen build bench generate release sizes keeper
 
 test: test-deps lint prebuild unit race process jepsen
 
@@ -80,6 +81,9 @@ release:
 
 sizes:
 	@$(GO) run ./scripts/release -sizes
+
+keeper:
+	@scripts/test-keeper
 
 bench:
 	$(GO) run ./bench

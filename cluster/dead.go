@@ -124,7 +124,7 @@ func (w *deathWatch) explain(m Member, why error) {
 			continue
 		}
 		w.stays[m.ID] = reason
-		w.n.cfg.Logger.Warn("a member is dead and cannot be removed by itself", "member", m.ID, "voter", m.Voter,
+		w.n.cfg.Logger.Warn("a member is dead and cannot be removed by itself; start it, or let a new node join", "member", m.ID, "voter", m.Voter,
 			"silent", w.silent[m.ID], "reason", why)
 	}
 }

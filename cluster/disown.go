@@ -64,7 +64,7 @@ func (n *Node) disown(ctx context.Context) {
 		}
 		spread = ids
 		if len(ids) > 0 {
-			n.cfg.Logger.Warn("nodes that are no members try to take part", "nodes", ids)
+			n.cfg.Logger.Warn("nodes that are no members try to take part; stop them, or have them join anew", "nodes", ids)
 		}
 	}
 	n.everyInterval(ctx, func(ctx context.Context) { tell(ctx, n.strangers()) })

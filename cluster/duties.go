@@ -117,6 +117,6 @@ func (n *Node) preferUnsealed(ctx context.Context) {
 		if err == nil || errors.Is(err, ErrTransferRunning) || ctx.Err() != nil {
 			return
 		}
-		n.cfg.Logger.Warn("handing leadership to an unsealed voter failed", "target", m.ID, "error", err)
+		n.cfg.Logger.Warn("handing leadership to an unsealed voter failed; the leader tries again by itself", "target", m.ID, "error", err)
 	}
 }

@@ -156,6 +156,6 @@ func (n *Node) judge(index uint64, ours fsm.StateHash, votes map[fsm.StateHash]i
 			n.halt(&DivergedError{Index: index, Ours: ours, Theirs: sum})
 			return
 		}
-		n.cfg.Logger.Error("another replica has another state", "index", index, "replicas", count, "of", members)
+		n.cfg.Logger.Error("another replica has another state; keep the data directories of all nodes, and report this as a bug", "index", index, "replicas", count, "of", members)
 	}
 }

@@ -83,7 +83,7 @@ func (n *Node) preferRoom(ctx context.Context) {
 		if err == nil || errors.Is(err, ErrTransferRunning) || ctx.Err() != nil {
 			return
 		}
-		n.cfg.Logger.Warn("handing leadership to a voter with room failed", "target", m.ID, "error", err)
+		n.cfg.Logger.Warn("handing leadership to a voter with room failed; the leader tries again by itself", "target", m.ID, "error", err)
 	}
 }
 

@@ -139,7 +139,7 @@ func (u *usher) look() (seats []seat, known bool) {
 
 func (u *usher) promote(ctx context.Context, id string) {
 	if err := u.n.Promote(ctx, id); err != nil {
-		u.n.cfg.Logger.Warn("promoting a stable non-voter failed", "member", id, "error", err)
+		u.n.cfg.Logger.Warn("promoting a stable non-voter failed; the leader tries again by itself", "member", id, "error", err)
 		return
 	}
 	u.n.cfg.Logger.Info("promoted to voter", "member", id)

@@ -104,7 +104,7 @@ func checkUnseal(ctx context.Context, cfg Config) (notes []string, err error) {
 	if err = errors.Join(errs...); err != nil || cfg.Unseal.PeersOnly {
 		return notes, err
 	}
-	if why := auto.Stranded(ctx, copiesIn(cfg.DataDir), all); why != nil {
+	if why := auto.Stranded(ctx, dataFile{cfg.DataDir, copyFile}, all); why != nil {
 		notes = append(notes, fmt.Sprintf("The node will not open itself at its next start: %v. To change the provider, keep the old one beside the new one for one restart.", why))
 	}
 	return notes, nil

@@ -66,7 +66,7 @@ type diskGuard struct {
 func newDiskGuard(reserve, holds string, free vfs.SpaceChecker, logger *slog.Logger) *diskGuard {
 	held, err := vfs.OpenReserve(reserve, reservePiece)
 	if err != nil {
-		logger.Warn("the reserve of disk space cannot be used", "error", err)
+		logger.Warn("the reserve of disk space cannot be used; look at the disk of the data directory", "error", err)
 	}
 	d := &diskGuard{dir: filepath.Dir(reserve), holds: holds, free: free, reserve: held, logger: logger, ended: make(chan struct{})}
 	for {
@@ -99,7 +99,7 @@ func (d *diskGuard) look() int64 {
 	free, total, err := d.free(d.dir)
 	if err != nil {
 		// A disk that cannot be asked is no full disk; one that fails stops the log.
-		d.logger.Warn("cannot find out how much room the disk has", "error", err)
+		d.logger.Warn("cannot find out how much room the disk has; look at the disk of the data directory", "error", err)
 		free, total = 1<<62, 1<<62
 	}
 	d.mu.Lock()
@@ -125,7 +125,7 @@ func (d *diskGuard) keepReserve(free int64) {
 	d.mu.Unlock()
 	for free-reservePiece >= max(roomForWrites, d.reserve.Held()) && d.reserve.Held()+reservePiece <= want {
 		if err := d.reserve.Grow(); err != nil {
-			d.logger.Warn("cannot hold disk space in reserve", "error", err)
+			d.logger.Warn("cannot hold disk space in reserve; look at the disk of the data directory", "error", err)
 			return
 		}
 		free -= reservePiece
@@ -143,7 +143,7 @@ func (d *diskGuard) expect(recorded uint64) {
 func (d *diskGuard) shrink() bool {
 	ok, err := d.reserve.Shrink()
 	if err != nil {
-		d.logger.Error("cannot use the reserve of disk space", "error", err)
+		d.logger.Error("cannot use the reserve of disk space; look at the disk of the data directory", "error", err)
 	}
 	return ok
 }

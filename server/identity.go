@@ -152,11 +152,14 @@ func (i *identity) save(dir string) error {
 	return nil
 }
 
+// unfinished ends the name of a file while writePrivate writes it.
+const unfinished = ".new"
+
 // writePrivate replaces a file of dir, at once and durably, by one with mode
 // 0600. It is not vfs.AtomicWrite, because Pebble's file systems know no modes.
 func writePrivate(dir, name string, data []byte) error {
 	path := filepath.Join(dir, name)
-	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	f, err := os.OpenFile(path+unfinished, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
@@ -170,7 +173,7 @@ func writePrivate(dir, name string, data []byte) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(path+".new", path); err != nil {
+	if err := os.Rename(path+unfinished, path); err != nil {
 		return err
 	}
 	return vfs.SyncDir(vfs.Default, dir)

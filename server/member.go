@@ -466,7 +466,7 @@ func (m *member) noteOthers() {
 		return
 	}
 	if err := m.save(func(i *identity) { i.Others = others }); err != nil {
-		m.logger.Warn("could not keep the addresses of other nodes", "error", err)
+		m.logger.Warn("could not keep the addresses of other nodes; look at the disk of the data directory", "error", err)
 		return
 	}
 	m.lastHeard.Store(&others)

@@ -60,7 +60,7 @@ func (m *member) numbers(ctx context.Context) metrics.Samples {
 	all = slices.Concat(all, m.raftNumbers(), m.effectNumbers(), m.scrubNumbers(), m.auditNumbers())
 	counts := []func(context.Context) (metrics.Samples, error){m.ledgerNumbers}
 	if barrier, err := m.gate.Barrier(); err == nil {
-		all = append(all, metrics.KeysLocked.Whether(barrier.MemoryWarning() == ""))
+		all = append(all, metrics.KeysLocked.Whether(barrier.MemoryWarning() == ""), metrics.UnsealFailing.Is(m.failingUnseals()))
 		counts = append(counts, m.rotationNumbers, m.rotatorNumbers, m.findingNumbers, m.backupNumbers)
 	}
 	for _, count := range counts {

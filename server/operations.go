@@ -255,10 +255,10 @@ func (n *Node) showSealed(ctx context.Context, m *member, sealed bool) {
 	n.api.SetServing(!sealed)
 	n.logger.Info("seal changed", "node", m.id.NodeID, "sealed", sealed)
 	if barrier, err := m.gate.Barrier(); err == nil && barrier.MemoryWarning() != "" {
-		n.logger.Warn("the keys of this node are less protected than they could be", "why", barrier.MemoryWarning())
+		n.logger.Warn("the keys of this node are less protected than they could be; let it lock memory (LimitMEMLOCK of systemd, or 'ulimit -l'), and restart it", "why", barrier.MemoryWarning())
 	}
 	if err := m.gossip.UpdateMeta(ctx, func(meta *cluster.NodeMeta) { meta.Unsealed = !sealed }); err != nil {
-		n.logger.Warn("the other nodes were not told of the seal", "error", err)
+		n.logger.Warn("the other nodes were not told of the seal; if that comes again, check the network between the gossip addresses", "error", err)
 	}
 }
 

@@ -3,16 +3,11 @@ package server
 import (
 	"context"
 	"crypto/rand"
-	"errors"
-	"io/fs"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"sync"
 
 	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/seal"
-	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
 // ticketFile has the ticket for which peers unseal this node; see package peers.
@@ -62,23 +57,15 @@ func (m *member) sealForGood() error {
 	}
 }
 
-// A dataFile is a file of the data directory that nobody else may read. It implements peers.Disk.
-type dataFile struct{ dir, name string }
-
-func (f dataFile) Read() ([]byte, error) {
-	raw, err := os.ReadFile(filepath.Join(f.dir, f.name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+// failingUnseals counts the ways to be unsealed without shares that this node has, and that may not work at its next start.
+func (m *member) failingUnseals() (failing float64) {
+	for _, p := range m.opener.providers() {
+		if p.Err != nil || p.Warning != "" {
+			failing++
+		}
 	}
-	return raw, err
-}
-
-func (f dataFile) Write(data []byte) error { return writePrivate(f.dir, f.name, data) }
-
-func (f dataFile) Remove() error {
-	err := os.Remove(filepath.Join(f.dir, f.name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	if m.byPeers.Failing() {
+		failing++
 	}
-	return errors.Join(err, vfs.SyncDir(vfs.Default, f.dir))
+	return failing
 }

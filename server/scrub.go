@@ -50,7 +50,7 @@ func (m *member) scrubState(rest func() error) error {
 func (m *member) giveBack(free func(rest func() error, room func(bytes int64) bool) error, rest func() error) {
 	room := func(bytes int64) bool { return m.disk.hasRoom(bytes, false) }
 	if err := free(rest, room); err != nil && !errors.Is(err, context.Canceled) {
-		m.logger.Warn("what was deleted still takes up space", "error", err)
+		m.logger.Warn("what was deleted still takes up space; look at the disk of the data directory", "error", err)
 	}
 }
 

@@ -2,11 +2,7 @@ package server
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"sync"
 
 	"github.com/conclave-secrets/conclave/seal"
@@ -27,7 +23,7 @@ type selfOpener struct {
 func newSelfOpener(cfg Config) *selfOpener {
 	all, _ := cfg.Unseal.providers() // validate has refused what is wrong
 	return &selfOpener{opener: auto.NewOpener(auto.Options{
-		Disk: copiesIn(cfg.DataDir), Providers: all, NoCopies: cfg.Unseal.PeersOnly, Interval: cfg.Unseal.checkInterval(),
+		Disk: dataFile{cfg.DataDir, copyFile}, Providers: all, NoCopies: cfg.Unseal.PeersOnly, Interval: cfg.Unseal.checkInterval(),
 	})}
 }
 
@@ -56,31 +52,6 @@ func warnOfKeyFiles(cfg Config, logger *slog.Logger) {
 func onOneDisk(a, b string) bool {
 	same, _ := vfs.SameDisk(a, b) // a file that is gone is on no disk
 	return same
-}
-
-// copiesIn is the file of copies in a data directory, as an auto.Disk.
-type copiesIn string
-
-func (dir copiesIn) path() string         { return filepath.Join(string(dir), copyFile) }
-func (dir copiesIn) Write(p []byte) error { return vfs.AtomicWrite(vfs.Default, dir.path(), p) }
-
-func (dir copiesIn) Read() ([]byte, error) {
-	p, err := os.ReadFile(dir.path())
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return p, err
-}
-
-// Remove also removes what a crash has left of a write, because that opens the node just as well.
-func (dir copiesIn) Remove() error {
-	var errs []error
-	for _, name := range []string{dir.path(), dir.path() + vfs.TempSuffix} {
-		if err := vfs.Default.Remove(name); !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, err, vfs.SyncDir(vfs.Default, string(dir)))
-		}
-	}
-	return errors.Join(errs...)
 }
 
 // openable is a member as an auto.Node.

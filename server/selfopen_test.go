@@ -15,7 +15,6 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
-	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
 // A node that is restarted opens itself with the key in its file, and with no other. One that somebody has sealed on purpose
@@ -76,7 +75,7 @@ func TestNodesOpenThemselves(t *testing.T) {
 	restart(key)
 	look(false, 1, well)
 
-	autotest.Must(t, os.WriteFile(filepath.Join(n.cfg.DataDir, copyFile+vfs.TempSuffix), nil, 0o600)) // as a crash leaves it
+	autotest.Must(t, os.WriteFile(filepath.Join(n.cfg.DataDir, copyFile+unfinished), nil, 0o600)) // as a crash leaves it
 	root := callerOf(made.RootToken)
 	for { // until it leads
 		if err = n.Seal(ctx, root); err == nil || ctx.Err() != nil {

@@ -58,7 +58,7 @@ func (m *member) writeSnapshot(ctx context.Context, w io.Writer) (err error) {
 	began := time.Now()
 	o := backup.Origin{Release: Version, FeatureLevel: m.machine.FeatureLevel(), TakenAt: m.now().UTC()}
 	if err := contents.Write(w, considerate{state, ctx}, o, cfg, barrier); err != nil {
-		m.logger.Warn("a snapshot was not written whole", "index", state.Index(), "error", err)
+		m.logger.Warn("a snapshot was not written whole; do not keep that file, and save another", "index", state.Index(), "error", err)
 		return err
 	}
 	m.logger.Info("snapshot written", "index", state.Index(), "took", time.Since(began))

@@ -110,12 +110,12 @@ func (k *Keeper) Make(ctx context.Context, s *storev1.SnapshotSchedule) {
 	}
 	if err != nil {
 		outcome = Outcome{Error: bounded(err.Error())}
-		k.Logger.Warn("a scheduled snapshot failed", "schedule", s.Name, "file", file, "error", err)
+		k.Logger.Warn("a scheduled snapshot failed; see 'conclave operator snapshot schedules'", "schedule", s.Name, "file", file, "error", err)
 	} else {
 		k.Logger.Info("a scheduled snapshot was made and read back", "schedule", s.Name, "file", file, "bytes", outcome.Good.Size, "values", outcome.Good.Values)
 	}
 	if outcome.Warning != "" {
-		k.Logger.Warn("old snapshots could not be removed", "schedule", s.Name, "error", outcome.Warning)
+		k.Logger.Warn("old snapshots could not be removed; check that the node may delete files at the target", "schedule", s.Name, "error", outcome.Warning)
 	}
 	if err := k.Schedules.End(ctx, s.Name, file, outcome); err != nil && ctx.Err() == nil {
 		k.Logger.Warn("what came of a scheduled snapshot could not be noted; it will be looked at again", "schedule", s.Name, "error", err)

@@ -22,7 +22,8 @@ operator init', 'unseal' and 'join-token'.
 
 Exit codes: 0 ok, 1 usage, 2 server or network, 3 denied, 4 not found,
 5 conflict, 6 sealed or no leader, 7 begun and not finished, 8 'conclave scan' found
-secrets. 'conclave status' has others: 0 the node can answer, 1 error, 2 sealed, 3 unsealed but unable to answer.`
+secrets, 9 and 10 'conclave operator diagnose' found warnings or something critical.
+'conclave status' has others: 0 the node can answer, 1 error, 2 sealed, 3 unsealed but unable to answer.`
 
 // run carries out one invocation and returns its exit code.
 func run(args []string, io streams) int {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/custody"
@@ -35,6 +36,8 @@ type Opener struct {
 	public   []byte        // of that ticket
 	asked    int           // requests so far; the next goes to another peer
 
+	failing atomic.Bool // the last look has failed
+
 	mu     sync.Mutex
 	cancel context.CancelFunc // ends the look that is under way; guarded by mu
 }
@@ -63,6 +66,7 @@ func (o *Opener) Run(ctx context.Context, opened func()) {
 			told = err.Error()
 			o.warn(err)
 		}
+		o.failing.Store(pause > 0)
 		if did && ctx.Err() == nil {
 			continue // the ticket that was shown is replaced at once
 		}
@@ -83,6 +87,9 @@ func (o *Opener) warn(err error) {
 		o.Logger.Warn("this node cannot renew the ticket for which peers unseal it; it tries on, and may need shares after a restart", "error", err)
 	}
 }
+
+// Failing tells whether the node cannot renew its ticket, or peers do not unseal it.
+func (o *Opener) Failing() bool { return o.failing.Load() }
 
 // Wake has the opener look now, because the node was unsealed in another way.
 func (o *Opener) Wake() {

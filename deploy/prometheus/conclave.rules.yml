@@ -174,3 +174,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has refused its configuration at SIGHUP, and may not start with it"
           action: "Its log has the reason. Correct the file, and send SIGHUP again."
+      - alert: ConclaveWillNeedShares
+        expr: conclave_unseal_ways_failing > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} may stay sealed after its next restart"
+          action: "Its log names the provider that fails. Repair it while the node runs."

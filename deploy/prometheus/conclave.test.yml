@@ -65,6 +65,7 @@ tests:
       - {series: 'conclave_open_files{job="conclave", instance="n1"}', values: "900x40"}
       - {series: 'conclave_open_files_limit{job="conclave", instance="n1"}', values: "1024x40"}
       - {series: 'conclave_config_reload_failed{job="conclave", instance="n1"}', values: "1x40"}
+      - {series: 'conclave_unseal_ways_failing{job="conclave", instance="n1"}', values: "1x40"}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 70m
@@ -84,6 +85,7 @@ tests:
           - {labels: '{alertname="ConclaveCertificateExpires"}', value: 1}
           - {labels: '{alertname="ConclaveOpenFiles"}', value: 1}
           - {labels: '{alertname="ConclaveConfigurationRefused"}', value: 1}
+          - {labels: '{alertname="ConclaveWillNeedShares"}', value: 1}
   # The same cluster in good health raises none.
   - interval: 2m
     input_series:
@@ -113,5 +115,6 @@ tests:
       - {series: 'conclave_open_files{job="conclave", instance="n1"}', values: "100x40"}
       - {series: 'conclave_open_files_limit{job="conclave", instance="n1"}', values: "1024x40"}
       - {series: 'conclave_config_reload_failed{job="conclave", instance="n1"}', values: "0x40"}
+      - {series: 'conclave_unseal_ways_failing{job="conclave", instance="n1"}', values: "0x40"}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 70m, exp_samples: []}

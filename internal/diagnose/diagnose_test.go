@@ -140,6 +140,7 @@ var troubles = []struct {
 	{has(metrics.OpenFilesLimit.Is(1024), metrics.OpenFiles.Is(1000)), "critical open-files n2; warning open-files n2", "1000 of 1024"},
 	{has(metrics.Connections.Is(81)), "warning connections n2", "81 of the 100"},
 	{has(metrics.Memory.Is(1.9 * gib)), "warning memory n2", "1.9 GiB of the 2.0 GiB"},
+	{has(metrics.UnsealFailing.Is(1)), "warning seal n2", "next start"},
 	{has(metrics.KeysLocked.Is(0)), "warning locked-memory n2", "lock"},
 	{has(metrics.Swap.Is(gib)), "warning swap n2", "swapped"},
 	{has(metrics.ReloadFailed.Is(1), metrics.RestartNeeded.Is(2)), "warning settings n2; note settings n2", "SIGHUP"},

@@ -46,6 +46,7 @@ var rules = []rule{
 
 	{"seal", Critical, sealed(true), nextUnseal},
 	{"seal", Warning, sealed(false), nextUnseal},
+	{"seal", Warning, some(metrics.UnsealFailing, "Ways to unseal it without shares that may fail at its next start: %.0f."), "Read the reason in its log, and repair the provider before the node restarts."},
 
 	{"leader", Critical, ofCluster(func(c *survey.Cluster) (string, bool) {
 		asked := anyNode(c, inCluster)

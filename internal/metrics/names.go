@@ -93,6 +93,7 @@ var (
 	ScrubCompleted  = gauge("scrub_completed_seconds", "when it last had, in seconds since 1970; missing before the first time")
 	OpenFiles       = gauge("open_files", "files and sockets that the process has open; only on Linux")
 	OpenFilesLimit  = gauge("open_files_limit", "how many it may have open")
+	UnsealFailing   = gauge("unseal_ways_failing", "providers that fail or will, and a ticket for peers that is not renewed; missing while the node is sealed")
 	KeysLocked      = gauge("keys_locked", "whether the keys lie in memory that is neither swapped nor dumped; missing while the node is sealed")
 	Swap            = gauge("swap_bytes", "swap space that the process may use; only on Linux")
 	Memory          = gauge("memory_bytes", "memory that the Go runtime has mapped").vault("runtime.sys_bytes")

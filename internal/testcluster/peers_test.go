@@ -333,7 +333,12 @@ func TestGuardedTickets(t *testing.T) {
 		}
 		thieves.Store(false)
 		delay.Store(-1)
-		n.returns(false, "its keeper gives another key")
+		if n.first.Opener.Failing() {
+			n.t.Error("a node that has its ticket says that it fails")
+		}
+		if n.returns(false, "its keeper gives another key"); !n.last.Process().Opener.Failing() {
+			n.t.Error("a node that is refused does not say so")
+		}
 
 		delay.Store(int64(10 * time.Second))
 		restart(n.t, n.last, testcluster.Killed)

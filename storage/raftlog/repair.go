@@ -51,7 +51,7 @@ func (s *Store) mend(rot *RotError, log *raft.Log) error {
 	if err := s.read(rot.Index, log); err != nil {
 		return s.fail(fmt.Errorf("%s: reading it back: %w", op, err))
 	}
-	s.logger.Warn("repaired a rotten raft log entry from a peer", "index", rot.Index, "reason", rot.Reason)
+	s.logger.Warn("repaired a rotten raft log entry from a peer; replace the disk if that comes again", "index", rot.Index, "reason", rot.Reason)
 	return nil
 }
 

@@ -182,7 +182,7 @@ func (s *Store) judge(name string, err error) error {
 	if slices.Contains(s.damaged, aside) {
 		return err
 	}
-	s.logger.Error("snapshot is damaged and set aside", "file", s.path(aside), "error", err)
+	s.logger.Error("snapshot is damaged and set aside; look at the disk of the data directory", "file", s.path(aside), "error", err)
 	if moved := s.fs.Rename(s.path(name), s.path(aside)); moved != nil {
 		return errors.Join(err, fmt.Errorf("setting it aside: %w", moved))
 	}

@@ -343,7 +343,7 @@ func (s *Store) Replace(fill func(*Writer) error) error {
 	if err := s.release(old); err != nil {
 		// The new map is in place, which is what was asked. If this was more than
 		// untidiness, the store has failed and the next call says so.
-		s.opts.Logger.Warn("replaced state could not be closed", "error", err)
+		s.opts.Logger.Warn("replaced state could not be closed; look at the disk of the data directory", "error", err)
 	}
 	return nil
 }

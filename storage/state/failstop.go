@@ -115,7 +115,7 @@ const maxRetries = 8
 // backgroundError is called on the goroutine that flushes or compacts. What it
 // could not write is still in memory and in the Raft log.
 func (s *Store) backgroundError(err error) {
-	s.opts.Logger.Error("state store background error", "error", err)
+	s.opts.Logger.Error("state store background error; look at the disk of the data directory", "error", err)
 	if s.retries.Add(1) >= maxRetries {
 		_ = s.fail(fmt.Errorf("writing in the background: %w", err)) // noted; nobody here to return it to
 		runtime.Goexit()

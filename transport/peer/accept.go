@@ -22,7 +22,7 @@ func (t *Transport) accept() {
 			if errors.Is(err, net.ErrClosed) || t.ctx.Err() != nil {
 				return
 			}
-			t.cfg.Logger.Warn("accepting a peer failed", "error", err)
+			t.cfg.Logger.Warn("accepting a peer failed; if it goes on, allow the process more open files", "error", err)
 			pause(t.ctx, 50*time.Millisecond) // too many open files, say: do not spin
 			continue
 		}

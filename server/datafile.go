@@ -1,0 +1,34 @@
+package server
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/conclave-secrets/conclave/storage/vfs"
+)
+
+// A dataFile is a file of the data directory that nobody else may read. It implements peers.Disk and auto.Disk.
+type dataFile struct{ dir, name string }
+
+func (f dataFile) Read() ([]byte, error) {
+	raw, err := os.ReadFile(filepath.Join(f.dir, f.name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return raw, err
+}
+
+func (f dataFile) Write(data []byte) error { return writePrivate(f.dir, f.name, data) }
+
+// Remove also removes what a crash has left of a write, because that opens the node just as well.
+func (f dataFile) Remove() error {
+	var errs []error
+	for _, name := range []string{f.name, f.name + unfinished} {
+		if err := os.Remove(filepath.Join(f.dir, name)); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err, vfs.SyncDir(vfs.Default, f.dir))
+		}
+	}
+	return errors.Join(errs...)
+}
