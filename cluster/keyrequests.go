@@ -39,7 +39,7 @@ func (n *Node) UnsealedMembers(ctx context.Context) (ids []string) {
 	return ids
 }
 
-var errUnsealedAtHome = errors.New("it is unsealed at its address, so a copy of it has asked")
+var errUnsealedAtHome = errors.New("it is unsealed at its address: it has just opened in another way, or a copy of it has asked")
 
 // SealedAtHome returns nil if a member answers where the others reach it, and is sealed. A copy of its disk has its certificate,
 // and not its address.

@@ -37,13 +37,16 @@ func (o *Opener) ask(ctx context.Context) (opened bool, err error) {
 		return false, nil
 	}
 	unsealed := o.Cluster.UnsealedMembers(ctx)
-	if len(unsealed) == 0 {
+	if len(unsealed) == 0 || !o.Gate.Sealed() { // a provider or custodians may have been faster
 		return false, nil
 	}
 	slices.Sort(unsealed)
 	o.asked++
 	peer := unsealed[o.asked%len(unsealed)]
 	if err := o.askPeer(ctx, peer, w); err != nil {
+		if !o.Gate.Sealed() {
+			return false, nil
+		}
 		return false, err
 	}
 	o.Logger.Info("a peer has unsealed this node", "peer", peer)

@@ -370,6 +370,37 @@ func TestBadTickets(t *testing.T) {
 	})
 }
 
+// A node that opens in another way while it looks for a peer asks nobody, because the peer would take it for a copy.
+func TestOpenedMeanwhile(t *testing.T) {
+	var meanwhile atomic.Pointer[func()]
+	among(t, testcluster.Seams{Peers: func(n *peers.Node) { n.Cluster = aSearch{n.Cluster, &meanwhile} }}, &terms{}, func(n *neighbourhood) {
+		meanwhile.Store(new(func() {
+			if err := n.last.Unseal(n.t.Context()); err != nil {
+				n.t.Error(err)
+			}
+		}))
+		n.returns(true, "custodians were faster")
+		for _, r := range n.Replicas {
+			if asked := r.Trail.KeyRequests("node-n2  denied") + r.Trail.KeyRequests("node-n2  ok"); asked > 0 {
+				n.t.Errorf("%s was asked %d times", r.ID, asked)
+			}
+		}
+	})
+}
+
+// aSearch does something once while a node looks for unsealed members.
+type aSearch struct {
+	peers.Cluster
+	meanwhile *atomic.Pointer[func()]
+}
+
+func (c aSearch) UnsealedMembers(ctx context.Context) []string {
+	if do := c.meanwhile.Swap(nil); do != nil {
+		(*do)()
+	}
+	return c.Cluster.UnsealedMembers(ctx)
+}
+
 // A dyingDisk ends its node before or after one of its writes.
 type dyingDisk struct {
 	peers.Disk

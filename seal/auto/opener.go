@@ -166,7 +166,7 @@ func (o *Opener) survey(n Node) (errand, error) {
 	all, err := readCopies(o.options.Disk)
 	e := errand{task: task{toOpen, cfg.Generation}, cfg: cfg, copies: all.of(cfg.Generation)}
 	if sealed {
-		return e, errors.Join(err, o.useless(all, e.copies))
+		return e, errors.Join(err, o.useless(all, cfg.Generation))
 	}
 	o.barred = false // custodians have opened the node again
 	if generation, err := barrier.Generation(); err != nil || generation != cfg.Generation {
@@ -187,7 +187,8 @@ func (o *Opener) survey(n Node) (errand, error) {
 }
 
 // useless says why a sealed node does not ask any provider although it has copies.
-func (o *Opener) useless(all, current copies) error {
+func (o *Opener) useless(all copies, generation uint32) error {
+	current := all.of(generation)
 	for name := range current {
 		if o.configured((*Provider).akin, name) {
 			return nil
@@ -196,6 +197,7 @@ func (o *Opener) useless(all, current copies) error {
 	switch {
 	case len(current) > 0:
 		return fmt.Errorf("its copies of the root key are for %v, which is not configured", slices.Sorted(maps.Keys(current)))
+	case len(all.of(generation+1)) > 0: // after a crash, the state is behind until the log is applied again
 	case len(all) > 0:
 		return errors.New("there are new shares since it was unsealed last, or its copies of the root key are damaged")
 	}

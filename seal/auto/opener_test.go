@@ -473,3 +473,22 @@ func TestAny(t *testing.T) {
 		}
 	})
 }
+
+// After a crash the state may be from before a rekey, and the copy from after it. The node opens when it has caught up, and calls
+// for no shares until then.
+func TestStateBehindTheCopy(t *testing.T) {
+	only := services{"transit": newService()}
+	story(t, only, func(n *node) {
+		before := n.cfg
+		n.rekey()
+		n.pass(2 * time.Second)
+		after := n.cfg
+		n.cfg = before
+		n.restart(only)
+		n.pass(2 * time.Second)
+		n.said(0, "shares")
+		n.cfg = after
+		n.pass(time.Second)
+		n.want(true, "transit")
+	})
+}
