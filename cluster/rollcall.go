@@ -11,12 +11,17 @@ import (
 // copy of another, and then it halts. Most voters may say that it is no member any more (dismissed.go).
 //
 // Readers count for neither: all that this node knows of may be gone. And a node that is catching up does not know the newest members yet.
+//
+// The times in the answers are those of the moment of the return. An answer may have waited for a slower one, or for this process,
+// if that was stopped. One that is read after d is dropped, because nobody knows how old it is.
 func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
+	began := n.cfg.Clock.Monotonic()
 	var (
 		mu              sync.Mutex
 		answers         []Status
+		arrived         []time.Duration // when each answer did
 		twins           []error
 		gone            int
 		voters, lasting int
@@ -34,6 +39,7 @@ func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
 		}
 		asked.Go(func() {
 			s, err := n.cfg.Transport.Status(ctx, m.Peer)
+			at := n.cfg.Clock.Monotonic()
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -41,9 +47,9 @@ func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
 				twins = append(twins, err)
 			case errors.Is(err, ErrRemoved) && m.Voter:
 				gone++
-			case err == nil: // who is away has nothing to say
+			case err == nil && at-began <= d: // who is away has nothing to say
 				n.names.Store(s.ID, s.Name)
-				answers = append(answers, s)
+				answers, arrived = append(answers, s), append(arrived, at)
 			}
 		})
 	}
@@ -54,5 +60,18 @@ func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
 	if gone > voters/2 {
 		n.leave()
 	}
+	for i := range answers {
+		answers[i].age(n.cfg.Clock.Monotonic() - arrived[i])
+	}
 	return answers
+}
+
+// age moves the times that s tells on by d.
+func (s *Status) age(d time.Duration) {
+	if s.Time != 0 {
+		s.Time = s.Time.Add(d)
+	}
+	if s.Wall != 0 {
+		s.Wall = s.Wall.Add(d)
+	}
 }

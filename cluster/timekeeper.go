@@ -131,9 +131,10 @@ const (
 func (n *Node) watchClocks() {
 	for n.ctx.Err() == nil {
 		l := n.leadership.now()
+		answers := n.askMembers(n.ctx, n.cfg.RPCTimeout)
 		own := n.Status()
 		all := []*Status{&own}
-		for _, s := range n.askMembers(n.ctx, n.cfg.RPCTimeout) {
+		for _, s := range answers {
 			n.heed(s)
 			all = append(all, &s)
 		}
