@@ -222,6 +222,7 @@ var mirrored = []struct {
 	{"remove", func(ctx context.Context, c *client.Client) (any, error) {
 		return nil, c.Operator.RemoveMember(ctx, "n1")
 	}},
+	{"leave", func(ctx context.Context, c *client.Client) (any, error) { return c.Operator.Leave(ctx) }},
 	{"transfer", func(ctx context.Context, c *client.Client) (any, error) {
 		return c.Operator.TransferLeadership(ctx, "n1")
 	}},

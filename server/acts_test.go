@@ -42,6 +42,10 @@ func TestActsTakeSudo(t *testing.T) {
 			return err
 		},
 		"remove a member": func(c core.Caller) error { return f.first.RemoveMember(f.ctx, c, "nobody") },
+		"have a node leave": func(c core.Caller) error {
+			_, err := f.first.Leave(f.ctx, c) // it is the only voter, and stays
+			return err
+		},
 		"transfer the leadership": func(c core.Caller) error {
 			_, err := f.first.TransferLeadership(f.ctx, c, "nobody")
 			return err

@@ -15,8 +15,8 @@ var keyless = map[string]string{
 	"Leases":  "Remaining Tree Lookup List",
 	"Paths":   "Watch",
 	// What these do concerns one node or the members of the cluster, and is not written into the ledger, where receipts lie.
-	// Who has a join token can use it once.
-	"Operator": "Init Unseal Seal Join Members RemoveMember TransferLeadership GetCeremony",
+	// A join token counts its uses.
+	"Operator": "Init Unseal Seal Join Members RemoveMember Leave TransferLeadership GetCeremony",
 	// A restored cluster has the receipts of the snapshot.
 	"Snapshots": "Save Restore",
 	"Status":    "Get",
