@@ -82,6 +82,28 @@ func clocks(t *testing.T, contents museum.Contents) func(node int) []string {
 	}
 }
 
+// A thenClock is that of clients on the day when a piece was put away; zero: today. By today's, the nodes' proof that they are members
+// would have ended long ago.
+type thenClock struct{ at time.Time }
+
+var began = time.Now()
+
+func (c thenClock) Now() time.Time {
+	if c.at.IsZero() {
+		return time.Now()
+	}
+	return c.at.Add(time.Since(began))
+}
+
+func (thenClock) Wait(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // restore begins a cluster of one node with a piece's snapshot.
 func restore(t *testing.T, binary, piece string, contents museum.Contents) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -92,7 +114,7 @@ func restore(t *testing.T, binary, piece string, contents museum.Contents) {
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	of := &testprocess.Cluster{Shares: sharesOf(contents), RootToken: client.NewToken(contents.Tokens["root"])}
-	c, err := testprocess.Restore(ctx, testprocess.Options{Binary: binary, Dir: t.TempDir(), Threshold: 2, Env: clocks(t, contents)}, file, of)
+	c, err := testprocess.Restore(ctx, testprocess.Options{Binary: binary, Dir: t.TempDir(), Threshold: 2, Env: clocks(t, contents), Clock: thenClock{contents.At}}, file, of)
 	t.Cleanup(func() {
 		if err := c.Stop(); err != nil {
 			t.Error(err)
@@ -115,7 +137,7 @@ func visit(t *testing.T, binary, piece string, contents museum.Contents) {
 	if err := unpack(filepath.Join(piece, "nodes.tar.gz"), dir); err != nil {
 		t.Fatal(err)
 	}
-	c, err := testprocess.Reopen(testprocess.Options{Binary: binary, Dir: dir, Nodes: museum.Nodes, Host: museum.Host, Env: clocks(t, contents),
+	c, err := testprocess.Reopen(testprocess.Options{Binary: binary, Dir: dir, Nodes: museum.Nodes, Host: museum.Host, Env: clocks(t, contents), Clock: thenClock{contents.At},
 		Args: []string{"--raft-snapshot-threshold", "8", "--raft-snapshot-interval", "200ms"}}, sharesOf(contents), 2, client.NewToken(contents.Tokens["root"]))
 	if err != nil {
 		t.Fatal(err)
@@ -204,7 +226,7 @@ func compare(t *testing.T, ctx context.Context, c *testprocess.Cluster, n *testp
 
 func answer(t *testing.T, ctx context.Context, c *testprocess.Cluster, n *testprocess.Node, e museum.Exhibit, contents museum.Contents) (json.RawMessage, string) {
 	t.Helper()
-	cl, err := client.New(client.Config{Addresses: []string{n.API}, CAFile: c.CAFile(), Token: client.NewToken(contents.Tokens[e.As])})
+	cl, err := client.New(client.Config{Addresses: []string{n.API}, CAFile: c.CAFile(), Token: client.NewToken(contents.Tokens[e.As]), Clock: thenClock{contents.At}})
 	if err != nil {
 		t.Fatal(err)
 	}

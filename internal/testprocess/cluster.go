@@ -50,6 +50,8 @@ type Options struct {
 	Spawn func(node int, cmd *exec.Cmd) error
 	// Dial is how this process reaches the nodes. Nil: TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Clock is that of clients, for nodes whose clocks are set to another day. Nil: the machine's.
+	Clock client.Clock
 }
 
 // The ports of nodes that have a host to themselves.
@@ -463,7 +465,7 @@ func (c *Cluster) Dialer() func(ctx context.Context, address string) (net.Conn, 
 
 func (c *Cluster) client(addresses []string, n *Node) (*client.Client, error) {
 	return client.New(client.Config{Addresses: addresses, CAFile: c.caFile(n),
-		Token: c.RootToken, AttemptTimeout: 3 * time.Second, Dial: c.opts.Dial})
+		Token: c.RootToken, AttemptTimeout: 3 * time.Second, Dial: c.opts.Dial, Clock: c.opts.Clock})
 }
 
 // retryPause is the time between two attempts to reach a node that starts.
@@ -495,7 +497,7 @@ func (n *Node) with(ctx context.Context, what string, do func(*client.Client) er
 
 func (n *Node) try(do func(*client.Client) error) (err error) {
 	c, err := client.New(client.Config{Addresses: []string{n.API}, CAFile: n.cluster.caFile(n),
-		Token: n.cluster.RootToken, AttemptTimeout: 3 * time.Second, RetryFor: -1, Dial: n.cluster.opts.Dial})
+		Token: n.cluster.RootToken, AttemptTimeout: 3 * time.Second, RetryFor: -1, Dial: n.cluster.opts.Dial, Clock: n.cluster.opts.Clock})
 	if err != nil {
 		return err
 	}
