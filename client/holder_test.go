@@ -216,6 +216,7 @@ func TestRenewedOrReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		o.meet(renewPath, c.met)
+		o.clock.pass(0, 1) // the task waits, or the clock would move without it
 		o.clock.pass(40*time.Second-1, 1)
 		if got := s.nodes[0].asked(); len(got) != 1 {
 			t.Errorf("%s: before its time there were %q", name, got)
@@ -284,6 +285,7 @@ func TestUsersAreMadeUnderAFreshToken(t *testing.T) {
 			t.Fatal(err)
 		}
 		o.meet(loginPath, wrongSecret)
+		o.clock.pass(0, 1) // the task waits, or the clock would move without it
 		o.clock.pass(c.at, 1)
 		if !c.fails {
 			o.meet(loginPath, nil)
@@ -324,6 +326,7 @@ func TestTokensThatAnAgentReplaces(t *testing.T) {
 		if err := c.change(t, file, next); err != nil {
 			t.Fatal(err)
 		}
+		o.clock.pass(0, 1) // the task waits, or the clock would move without it
 		o.clock.pass(40*time.Second, 1)
 		if got := strings.Join(s.nodes[0].asked(), " "); got != c.want {
 			t.Errorf("%s: asked for %s, want %s", name, got, c.want)
@@ -378,6 +381,7 @@ func TestLogout(t *testing.T) {
 		t.Errorf("a call after that: %v, %d logins, %d refused", err, o.logins, o.losses)
 	}
 	o.meet(loginPath, wrongSecret)
+	o.clock.pass(0, 1) // the task waits, or the clock would move without it
 	o.clock.pass(time.Minute, 1)
 	before := strings.Join(s.nodes[0].asked(), " ")
 	logout("when the token has ended", before)

@@ -370,6 +370,7 @@ func TestLastingRequests(t *testing.T) {
 			t.Fatal(err)
 		}
 		o.meet(loginPath, wrongSecret)
+		o.clock.pass(0, 1) // the task waits, or the clock would move without it
 		o.clock.pass(45*time.Second, 1)
 		o.meet(loginPath, nil)
 		if made, err := s.Paths.Read(t.Context(), "database/creds/app", client.PathOptions{Lasting: lasting}); err != nil || made.LeaseDuration != want {
