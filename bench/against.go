@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -23,11 +22,7 @@ func against(ctx context.Context, s settings, r *report) (err error) {
 	var clusters [2]*testprocess.Cluster
 	for i, binary := range []string{s.binary, s.against} {
 		s.binary = binary
-		dir := filepath.Join(s.dir, fmt.Sprintf("against%d", i))
-		if err := os.Mkdir(dir, 0o700); err != nil {
-			return err
-		}
-		if clusters[i], err = testprocess.Start(ctx, s.options(dir)); err != nil {
+		if clusters[i], err = s.startCluster(ctx, fmt.Sprintf("against%d", i)); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, clusters[i].Stop()) }()

@@ -71,6 +71,15 @@ func (s settings) options(dir string) testprocess.Options {
 	return o
 }
 
+// startCluster starts three nodes in a new directory of that name.
+func (s settings) startCluster(ctx context.Context, name string) (*testprocess.Cluster, error) {
+	dir := filepath.Join(s.dir, name)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	return testprocess.Start(ctx, s.options(dir))
+}
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -252,11 +261,7 @@ func overGRPC(ctx context.Context, s settings, r *report) (err error) {
 	if len(parts) == 0 {
 		return nil
 	}
-	dir := filepath.Join(s.dir, "cluster")
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return err
-	}
-	c, err := testprocess.Start(ctx, s.options(dir))
+	c, err := s.startCluster(ctx, "cluster")
 	if err != nil {
 		return err
 	}

@@ -18,11 +18,7 @@ import (
 
 // restarts measures restarts for which nobody types a share. It has a cluster of its own.
 func restarts(ctx context.Context, s settings, r *report) (err error) {
-	dir := filepath.Join(s.dir, "restart")
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return err
-	}
-	c, err := testprocess.Start(ctx, s.options(dir))
+	c, err := s.startCluster(ctx, "restart")
 	if err != nil {
 		return err
 	}
