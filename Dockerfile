@@ -6,9 +6,10 @@
 
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 ARG TARGETARCH
+ENV GOCACHE=/cache/build GOMODCACHE=/cache/mod
 WORKDIR /src
 COPY . .
-RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
+RUN --mount=type=cache,target=/cache \
     go run ./scripts/release -platforms "linux/${TARGETARCH}" -binary /image/usr/bin/conclave
 RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt && \
     install -D -m 644 LICENSE /image/usr/share/doc/conclave/LICENSE && \
@@ -19,7 +20,7 @@ RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca
 
 FROM build AS keeper
 ARG TARGETARCH
-RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
+RUN --mount=type=cache,target=/cache \
     CGO_ENABLED=0 GOARCH="${TARGETARCH}" go -C cmd/conclave-keeper build -trimpath -ldflags='-s -w' -o /conclave-keeper .
 
 FROM scratch AS plain
