@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// askMembers asks the other members how they are, and returns what came within d. Most of them may say instead that this node is a
-// copy of another, and then it halts. Most voters may say that it is no member any more (dismissed.go).
+// askMembers asks the other members how they are, and returns the answers that came within d. If most of them say that this node is
+// a copy of another, it halts. If most voters say that it is no member any more, it is dismissed (dismissed.go).
 //
-// Readers count for neither: all that this node knows of may be gone. And a node that is catching up does not know the newest members yet.
+// Readers count in neither case, because every reader that this node knows may be gone. Only voters can dismiss it, because
+// a node that is catching up does not know the newest members yet.
 //
-// The times in the answers are those of the moment of the return. An answer may have waited for a slower one, or for this process,
-// if that was stopped. One that is read after d is dropped, because nobody knows how old it is.
+// An answer ages while it waits for a slower one, or while this process is stopped, so askMembers adds that wait to the times in it.
+// It drops an answer that it reads after d, because nobody knows how old that is.
 func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
@@ -21,7 +22,7 @@ func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
 	var (
 		mu              sync.Mutex
 		answers         []Status
-		arrived         []time.Duration // when each answer did
+		arrived         []time.Duration // when each answer arrived
 		twins           []error
 		gone            int
 		voters, lasting int

@@ -35,7 +35,7 @@ func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) 
 
 // leave takes this node out of the cluster, and has it forget whatever could unseal it.
 func (m *member) leave(ctx context.Context) error {
-	m.anchor(ctx, anchorLastTime) // only a member can
+	m.anchor(ctx, anchorLastTime) // a node that has left cannot anchor its audit log
 	m.leaving.Store(true)
 	if err := m.node.Leave(ctx); err != nil {
 		m.leaving.Store(false)
@@ -65,7 +65,7 @@ func (n *Node) closeMember(m *member) error {
 	return err
 }
 
-// forgetMembership makes a data directory that of a node without a cluster. The audit log stays, in a directory
+// forgetMembership resets a data directory, so that its node belongs to no cluster. The audit log stays, in a directory
 // with the former id. The new identity comes first: a node that dies in between wipes the rest before it joins.
 func forgetMembership(dir, former string) error {
 	id, err := drawIdentity()

@@ -28,7 +28,7 @@ const (
 type Opener struct {
 	*Node
 	wake chan struct{} // capacity 1
-	turn chan struct{} // capacity 1: who holds it uses the file and the fields below
+	turn chan struct{} // capacity 1: a lock for the file and the fields below
 
 	held     bool          // somebody has sealed the node on purpose in this process
 	cleared  bool          // there is no file, as far as this process knows
@@ -132,7 +132,7 @@ func (o *Opener) allowed() (bool, error) {
 // With one, copies of the node's disk are refused, too.
 func (o *Opener) Hold(ctx context.Context, forgetKeys func() error) error {
 	defer o.stopAsking()()
-	// Remove comes first because it works on a full disk. The note is for a new node, which needs no ticket.
+	// Remove comes first because it works on a full disk. A new node gets keys without a ticket, so the file must also say Held.
 	err := o.Disk.Remove()
 	if allowed, _ := o.allowed(); allowed { // a node that cannot read its state gets no keys anyway
 		err = errors.Join(err, o.writeWallet(wallet{Held: true}))
