@@ -61,6 +61,11 @@ type auditing struct {
 // auditConfig is the one in force. The caller holds auditing.mu.
 func (m *member) auditConfig() AuditConfig { return *cmp.Or(m.auditing.reloaded, &m.cfg.Audit) }
 
+// ownRecord is the record of a change that the node begins without a caller.
+func ownRecord(path, reason string) *audit.Entry {
+	return &audit.Entry{Type: audit.TypeAccess, Auth: audit.Auth{DisplayName: "conclave"}, Operation: "update", Path: path, Reason: reason, Outcome: audit.OutcomeOK}
+}
+
 // changeAudit records that the given settings change, and has the audit log go on with c: now, or when the node is unsealed.
 func (m *member) changeAudit(ctx context.Context, c AuditConfig, settings []string) error {
 	m.auditing.mu.Lock()
@@ -69,8 +74,7 @@ func (m *member) changeAudit(ctx context.Context, c AuditConfig, settings []stri
 	if log != nil && len(settings) > 0 {
 		// The record comes first, so that a sink hears that it is taken away. A sink that fails does not stop the reload,
 		// which may be its cure; the node's log tells of the failure, and of the reload.
-		if err := log.Append(ctx, &audit.Entry{Type: audit.TypeAccess, Auth: audit.Auth{DisplayName: "conclave"}, Operation: "update", Path: "sys/config/reload",
-			Reason: "SIGHUP: " + strings.Join(settings, ", "), Outcome: audit.OutcomeOK}); err != nil {
+		if err := log.Append(ctx, ownRecord("sys/config/reload", "SIGHUP: "+strings.Join(settings, ", "))); err != nil {
 			m.logger.Debug("not all sinks have the record of a reload", "error", err)
 		}
 	}

@@ -39,6 +39,8 @@ type Config struct {
 	Limits  LimitsConfig
 	Raft    RaftConfig
 	Log     LogConfig
+
+	Termination TerminationConfig
 	// ShutdownTimeout bounds a clean stop; after it, calls in progress are cut.
 	// Zero: 10 s.
 	ShutdownTimeout time.Duration
@@ -242,6 +244,7 @@ func (c *Config) Validate() error {
 	c.Tracing.validate(wrong)
 	c.Audit.validate(wrong)
 	c.Unseal.validate(wrong)
+	c.Termination.validate(wrong)
 	if !oneOf(c.Log.Level, "debug", "info", "warn", "error") {
 		wrong("log.level", "must be debug, info, warn or error, not %q", c.Log.Level)
 	}

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -15,14 +14,7 @@ const sealPace = time.Second
 // followSeal has this node go over to the newest keys while it is unsealed, until the member is closed: also if nobody
 // asks it anything. A node that can't is sealed, so that another one leads.
 func (n *Node) followSeal(m *member) {
-	ctx, stop := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { n.lookAtSeal(ctx, m) })
-	m.closeLater(func() error {
-		stop()
-		running.Wait()
-		return nil
-	})
+	m.runUntilClosed(func(ctx context.Context) { n.lookAtSeal(ctx, m) })
 }
 
 func (n *Node) lookAtSeal(ctx context.Context, m *member) {

@@ -13,24 +13,35 @@ import (
 	"github.com/conclave-secrets/conclave/policy"
 )
 
+// leavePath names leaving in policies and in the audit log.
+const leavePath = "sys/members/leave"
+
 // Leave implements grpc.Node: this node leaves the cluster in good order, gives up its keys, and ends.
 func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) {
 	m, err := n.membership()
 	if err != nil {
 		return "", err
 	}
-	if _, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/members/leave", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
+	if _, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: leavePath, Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
 		return "", err
 	}
 	// A caller who hangs up must not leave the node half gone.
 	leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), admissionTime)
 	defer cancel()
-	if err := m.leave(leaving); err != nil {
-		return "", explainChange(err)
+	if err := n.depart(leaving, m); err != nil {
+		return "", err
+	}
+	return m.id.NodeID, nil
+}
+
+// depart has the member leave, and the node end.
+func (n *Node) depart(ctx context.Context, m *member) error {
+	if err := m.leave(ctx); err != nil {
+		return explainChange(err)
 	}
 	n.api.SetServing(false)
-	n.fail(nil) // Wait returns, and Close finishes this call
-	return m.id.NodeID, nil
+	n.fail(nil) // Wait returns, and Close finishes the calls in progress
+	return nil
 }
 
 // leave takes this node out of the cluster, and has it forget whatever could unseal it.
@@ -48,6 +59,9 @@ func (m *member) leave(ctx context.Context) error {
 
 // closeMember closes the member. A reader leaves the cluster first, and joins as a new one at its next start.
 func (n *Node) closeMember(m *member) error {
+	if m.lastNotice != nil && !m.gone.Load() && m.node.Halted() == nil {
+		m.lastNotice()
+	}
 	if !cluster.IsReader(m.id.NodeID) {
 		return m.close()
 	}

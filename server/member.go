@@ -56,6 +56,8 @@ type member struct {
 	opened    []func() error // what to close, in the order in which it was opened
 	saving    atomic.Int32   // snapshots that are being written for callers
 
+	lastNotice func() // ends the watch for termination notices with a last look; nil: there is none
+
 	// The callbacks of rooms that open earlier look at rooms that open later;
 	// nil: not open yet.
 	nodeNow   atomic.Pointer[cluster.Node]
@@ -138,6 +140,22 @@ func openMember(ctx context.Context, cfg Config, disk *diskGuard, id *identity, 
 
 // closeLater notes how to close what was just opened.
 func (m *member) closeLater(f func() error) { m.opened = append(m.opened, f) }
+
+// runUntilClosed does work beside the caller, until the member is closed or stop is called. Both wait for the work to end.
+func (m *member) runUntilClosed(work func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { work(ctx) })
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+	m.closeLater(func() error {
+		stop()
+		return nil
+	})
+	return stop
+}
 
 // close closes the rooms from the top downwards.
 func (m *member) close() error {
@@ -360,12 +378,19 @@ func (m *member) checkLog(ctx context.Context, snapshots raft.SnapshotStore, new
 func (m *member) closeNode() error {
 	ctx, cancel := context.WithTimeout(context.Background(), m.cfg.ShutdownTimeout)
 	defer cancel()
-	if m.node.IsLeader() && len(m.node.Members()) > 1 {
-		if err := m.node.StepDown(ctx); err != nil {
-			m.logger.Info("stopping without a handover", "error", err)
-		}
+	if _, err := m.handOver(ctx); err != nil {
+		m.logger.Info("stopping without a handover", "error", err)
 	}
 	return m.node.Close(ctx)
+}
+
+// handOver has another member lead, if this one does and is not alone. It tells whether it did.
+func (m *member) handOver(ctx context.Context) (bool, error) {
+	if !m.node.IsLeader() || len(m.node.Members()) <= 1 {
+		return false, nil
+	}
+	err := m.node.StepDown(ctx)
+	return err == nil, err
 }
 
 // peerAddress is where another node was heard last. One that moved and then died is not

@@ -248,6 +248,7 @@ func (n *Node) openMember(ctx context.Context, id *identity, as entrance) error 
 	n.followTrust(m, r)
 	n.followSeal(m)
 	n.openByPeers(m)
+	n.watchNotices(m)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.id, n.member, n.renew = id, m, r

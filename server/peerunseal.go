@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"net/netip"
-	"sync"
 
 	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/seal"
@@ -31,14 +30,7 @@ func (m *member) grantKeys(ctx context.Context, from string, at netip.Addr, requ
 
 // openByPeers has peers unseal this node where custodians allow it, until the member is closed.
 func (n *Node) openByPeers(m *member) {
-	ctx, stop := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { m.byPeers.Run(ctx, func() { n.showOpened(ctx, m) }) })
-	m.closeLater(func() error {
-		stop()
-		running.Wait()
-		return nil
-	})
+	m.runUntilClosed(func(ctx context.Context) { m.byPeers.Run(ctx, func() { n.showOpened(ctx, m) }) })
 }
 
 // sealOnPurpose seals the node until custodians open it: neither it nor its peers will.

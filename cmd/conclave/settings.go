@@ -79,7 +79,7 @@ var settings = slices.Concat([]setting{
 	{key: "join.wait", truth: true, value: "BOOL", usage: "serve as an empty node until join.token_file has a token that admits this one, so that all nodes can have the same settings", set: truth(func(c *server.Config) *bool { return &c.Join.Wait })},
 	{key: "join.token_file", value: "FILE", usage: "read the join token from here", set: text(func(c *server.Config) *string { return &c.Join.TokenFile })},
 	{key: "metrics.address", value: "HOST:PORT", usage: "tell the node's numbers here to everybody, without a token and also while it is sealed, for Prometheus at /metrics (default: nowhere)", set: text(func(c *server.Config) *string { return &c.Metrics.Address })},
-}, tracingSettings, unsealSettings, []setting{
+}, tracingSettings, terminationSettings, unsealSettings, []setting{
 	{key: "limits.max_value_bytes", value: "N", usage: "refuse larger secrets (default 1048576)", set: number(func(c *server.Config) *int { return &c.Limits.MaxValueBytes })},
 	{key: "limits.max_path_bytes", value: "N", usage: "refuse longer paths (default 1024)", set: number(func(c *server.Config) *int { return &c.Limits.MaxPathBytes })},
 	{key: "limits.max_in_flight", value: "N", usage: "refuse more calls at a time (default 4096)", set: number(func(c *server.Config) *int { return &c.Limits.MaxInFlight })},

@@ -1,0 +1,54 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/internal/notice"
+)
+
+// watchNotices has the node leave by itself when its machine is about to end, if the configuration names a source.
+func (n *Node) watchNotices(m *member) {
+	c := n.cfg.Termination
+	source := c.source()
+	if source == nil {
+		return
+	}
+	w := &notice.Watcher{Source: source, Node: &noticed{n: n, m: m}, Logger: m.logger.With("part", "termination"), Wait: c.wait(), StopIsFinal: c.StopIsFinal}
+	stop := m.runUntilClosed(w.Run)
+	m.lastNotice = func() {
+		stop()
+		ctx, cancel := context.WithTimeout(context.Background(), n.cfg.ShutdownTimeout/4)
+		defer cancel()
+		w.Look(ctx)
+	}
+}
+
+// noticed is a member as a notice.Watcher needs it.
+type noticed struct {
+	n        *Node
+	m        *member
+	recorded notice.Notice // the audit log has this one already
+}
+
+// Leave implements notice.Node.
+func (d *noticed) Leave(ctx context.Context, why notice.Notice) error {
+	if d.m.gate.Sealed() && !cluster.IsReader(d.m.id.NodeID) {
+		return errors.New("this node is sealed, and only a reader may leave without keys: unseal it")
+	}
+	ctx, cancel := context.WithTimeout(ctx, admissionTime)
+	defer cancel()
+	if log, ok := d.m.gate.Recorder().(*audit.Log); ok && d.recorded != why {
+		if err := log.Append(ctx, ownRecord(leavePath, "termination notice: "+why.What)); err != nil {
+			return fmt.Errorf("recording the notice in the audit log: %w", err)
+		}
+		d.recorded = why
+	}
+	return d.n.depart(ctx, d.m)
+}
+
+// HandOver implements notice.Node.
+func (d *noticed) HandOver(ctx context.Context) (bool, error) { return d.m.handOver(ctx) }
