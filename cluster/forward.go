@@ -3,9 +3,11 @@ package cluster
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // forwardGroups is how many groups of batches a follower has under way to its
@@ -65,7 +67,7 @@ func (n *Node) forwardGroup(l *leader, items []*item) {
 	if len(items) == 0 {
 		return
 	}
-	replies, err := n.cfg.Transport.Propose(ctx, n.reach(l.peer), batches)
+	replies, err := n.cfg.Transport.Propose(traced(ctx, items), n.reach(l.peer), batches)
 	switch {
 	case errors.Is(err, fsm.ErrNotDone):
 		answerAll(items, ReplyNotLeader)
@@ -78,4 +80,16 @@ func (n *Node) forwardGroup(l *leader, items []*item) {
 			i.answer <- outcome{code: replies[k].Code, results: results[k : k+1]}
 		}
 	}
+}
+
+// traced adds the spans of items to ctx, so that the leader can continue them. It is ctx itself if none is traced.
+func traced(ctx context.Context, items []*item) context.Context {
+	if !slices.ContainsFunc(items, func(i *item) bool { return i.span.On() }) {
+		return ctx
+	}
+	parents := make([]string, len(items))
+	for k, i := range items {
+		parents[k] = i.span.Parent()
+	}
+	return span.WithParents(ctx, parents)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // retryPause is how long a refused or unanswered batch waits before it is sent
@@ -115,7 +116,7 @@ func (n *Node) deliver(ctx context.Context, raw RawBatch, sign bool) (delivery, 
 			to = n.orders
 		}
 		i := newItem(raw, 1)
-		i.ours = sign
+		i.ours, i.span = sign, span.Of(ctx)
 		if !to.put(i) {
 			if !d.unresolved {
 				return d, n.load.overloaded()

@@ -6,14 +6,16 @@ import (
 	"sync/atomic"
 
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // An item is an encoded batch on its way, or a bundle of them from another node. Its waiter
 // may withdraw it until somebody has taken it; from then on it may have been proposed.
 type item struct {
 	raw     RawBatch
-	batches int  // in it
-	ours    bool // this node has decided on it, and signs it
+	batches int       // in it
+	ours    bool      // this node has decided on it, and signs it
+	span    span.Span // of the request that waits for it
 	state   atomic.Int32
 	answer  chan outcome // capacity 1, sent to once by whoever took it
 }

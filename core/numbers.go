@@ -126,7 +126,7 @@ type timed struct {
 
 func (l timed) Propose(ctx context.Context, b *fsm.Batch) (fsm.Result, error) {
 	began, step := time.Now(), span.Step(ctx, "commit")
-	result, err := l.Ledger.Propose(ctx, b)
+	result, err := l.Ledger.Propose(step.Into(ctx), b)
 	if err == nil {
 		l.commits.Observe(time.Since(began))
 		step.Number("conclave.index", int64(result.Index))

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
 	"github.com/conclave-secrets/conclave/storage/scrub"
 	"github.com/conclave-secrets/conclave/storage/snapshot"
@@ -110,7 +111,7 @@ const (
 
 // openMember opens the rooms, from the disk upwards. fatal hears once of what the node
 // cannot survive.
-func openMember(ctx context.Context, cfg Config, disk *diskGuard, id *identity, c *credentials, l listeners, logger *slog.Logger, as entrance, fatal func(error)) (*member, error) {
+func openMember(ctx context.Context, cfg Config, disk *diskGuard, id *identity, c *credentials, l listeners, logger *slog.Logger, tracer *span.Tracer, as entrance, fatal func(error)) (*member, error) {
 	m := &member{cfg: cfg, disk: disk, logger: logger, id: id, serving: make(chan struct{}), begun: make(chan struct{})}
 	if as != refounds {
 		close(m.begun)
@@ -122,7 +123,7 @@ func openMember(ctx context.Context, cfg Config, disk *diskGuard, id *identity, 
 	for _, step := range []func() error{
 		m.claim,
 		func() error { return m.openState(fatal) },
-		func() error { return m.openTransport(c, l.peer) },
+		func() error { return m.openTransport(c, l.peer, tracer) },
 		func() error { return m.openNode(ctx, as, fatal) },
 		func() error { return m.openGossip(ctx, c, l) },
 	} {
@@ -188,10 +189,10 @@ func (m *member) openState(fatal func(error)) error {
 	return nil
 }
 
-func (m *member) openTransport(c *credentials, listener net.Listener) (err error) {
+func (m *member) openTransport(c *credentials, listener net.Listener, tracer *span.Tracer) (err error) {
 	m.transport, err = peer.New(peer.Config{
 		Listener: listener, Address: advertised(m.cfg.Peer, listener.Addr()), TLS: c.forPeers(), Authorities: c.authorities,
-		Allowed: m.allowed, Homes: m.homes, Logger: m.logger.With("part", "peer"),
+		Allowed: m.allowed, Homes: m.homes, Logger: m.logger.With("part", "peer"), Tracer: tracer,
 	})
 	if err == nil {
 		m.closeLater(m.transport.Close)

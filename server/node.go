@@ -240,7 +240,7 @@ func (n *Node) publishAuthority() error {
 func (n *Node) openMember(ctx context.Context, id *identity, as entrance) error {
 	cfg := n.cfg
 	cfg.Audit = n.running().Audit
-	m, err := openMember(ctx, cfg, n.disk, id, n.creds, n.listeners, n.logger, as, n.fail)
+	m, err := openMember(ctx, cfg, n.disk, id, n.creds, n.listeners, n.logger, &n.traces.tracer, as, n.fail)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -30,6 +31,7 @@ type receiver struct {
 	mu    sync.Mutex
 	raw   []byte
 	spans []*tracev1.Span
+	nodes []string // the resource of each span
 }
 
 func (r *receiver) ServeHTTP(_ http.ResponseWriter, q *http.Request) {
@@ -47,6 +49,7 @@ func (r *receiver) ServeHTTP(_ http.ResponseWriter, q *http.Request) {
 	for _, resource := range export.ResourceSpans {
 		for _, scope := range resource.ScopeSpans {
 			r.spans = append(r.spans, scope.Spans...)
+			r.nodes = append(r.nodes, slices.Repeat([]string{resource.Resource.String()}, len(scope.Spans))...)
 		}
 	}
 }
@@ -125,6 +128,47 @@ func TestTraces(t *testing.T) {
 			t.Errorf("the collector got %q: %v", secret, got.spans)
 		}
 	}
+}
+
+// child returns the span with that name below parent, if it has come, and describes the node that sent it.
+func (r *receiver) child(parent *tracev1.Span, name string) (_ *tracev1.Span, node string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i, s := range r.spans {
+		if parent != nil && s.Name == name && bytes.Equal(s.TraceId, parent.TraceId) && bytes.Equal(s.ParentSpanId, parent.SpanId) {
+			return s, r.nodes[i]
+		}
+	}
+	return nil, ""
+}
+
+// A write at a follower has a span on the leader, below its commit and with the same index.
+func TestTraceReachesTheLeader(t *testing.T) {
+	t.Parallel()
+	got := &receiver{t: t}
+	collector := httptest.NewServer(got)
+	t.Cleanup(collector.Close)
+	tracing := TracingConfig{Endpoint: collector.URL, SampleRatio: -1}
+	f := foundClusterWith(t, withLogins(Config{NodeName: "leader", Tracing: tracing}))
+	follower := f.joinWith(withLogins(Config{Tracing: tracing}))
+	f.unseal(follower)
+	for _, sampled := range []string{"00", "01"} { // the first write also opens the node's session
+		if code := f.send(follower, "PUT", "secret/data/a", `{"data": {"a": "b"}}`, "traceparent", traceparent(1, sampled)); code != http.StatusOK {
+			t.Fatalf("the write got status %d", code)
+		}
+	}
+	f.eventually("the leader's span", func() error {
+		request, _ := got.trace(1)
+		commit, _ := got.child(request, "commit")
+		order, node := got.child(commit, "order")
+		if order == nil {
+			return errNotYet
+		}
+		if !strings.Contains(node, `"leader"`) || len(order.Attributes) != 1 || !proto.Equal(order.Attributes[0], commit.Attributes[0]) {
+			t.Errorf("%v comes from %s, below %v", order, node, commit)
+		}
+		return nil
+	})
 }
 
 // A collector that is gone costs spans, and no request.

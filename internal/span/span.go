@@ -12,7 +12,6 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
-	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 )
 
@@ -44,13 +43,12 @@ func (t *Tracer) Request(ctx context.Context, name, parent string) (context.Cont
 	if tracer == nil {
 		return ctx, Span{}
 	}
-	below := propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{ParentHeader: parent})
-	_, s := (*tracer).Start(below, name, trace.WithSpanKind(trace.SpanKindServer))
+	_, s := (*tracer).Start(below(ctx, parent), name, trace.WithSpanKind(trace.SpanKindServer))
 	if !s.IsRecording() {
 		return ctx, Span{}
 	}
 	own := Span{s, *tracer}
-	return context.WithValue(ctx, key{}, own), own
+	return own.Into(ctx), own
 }
 
 type key struct{}
@@ -65,6 +63,14 @@ type Span struct {
 func Of(ctx context.Context) Span {
 	s, _ := ctx.Value(key{}).(Span)
 	return s
+}
+
+// Into returns a context in which Of finds s. It is ctx itself if s is not recorded.
+func (s Span) Into(ctx context.Context) context.Context {
+	if s.span == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, key{}, s)
 }
 
 // Step begins a step of the request that ctx belongs to.

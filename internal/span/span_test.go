@@ -13,6 +13,7 @@ func TestOffIsFree(t *testing.T) {
 			Of(ctx).Word("a", "b")
 			step := Step(ctx, "step")
 			step.Number("n", 1)
+			tracer.Continue("order", Of(step.Into(ctx)).Parent()).End(Parents(ctx) != nil)
 			step.End(true)
 			request.End(false)
 		}); n != 0 || tracer.On() {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // accept takes connections until the listener is closed.
@@ -200,7 +201,7 @@ func (t *Transport) serveCall(ctx context.Context, w *frameWriter, id string, f 
 	case !t.cfg.Allowed(id):
 		err = ErrNotAllowed
 	default:
-		body, err = dispatch(ctx, h, id, w.conn, f)
+		body, err = dispatch(ctx, h, t.cfg.Tracer, id, w.conn, f)
 	}
 	answer := frame{request: f.request, kind: statusOf(err), body: body}
 	if err != nil {
@@ -212,10 +213,12 @@ func (t *Transport) serveCall(ctx context.Context, w *frameWriter, id string, f 
 }
 
 // dispatch has h handle the request f that the member from has sent over c, and returns the encoded answer.
-func dispatch(ctx context.Context, h cluster.Handler, from string, c net.Conn, f frame) ([]byte, error) {
+func dispatch(ctx context.Context, h cluster.Handler, tracer *span.Tracer, from string, c net.Conn, f frame) ([]byte, error) {
 	switch f.kind {
 	case methodPropose:
 		return handleWith(f.body, func(b []cluster.RawBatch) ([]cluster.Reply, error) { return h.HandlePropose(ctx, b) })
+	case methodProposeTraced:
+		return handleWith(f.body, func(b []cluster.RawBatch) ([]cluster.Reply, error) { return proposeTraced(ctx, h, tracer, b) })
 	case methodReadIndex:
 		return handleWith(f.body, func(newest uint64) (uint64, error) { return h.HandleReadIndex(ctx, from, newest) })
 	case methodNewestTerm:

@@ -26,6 +26,8 @@ const (
 	methodGossipKeys = 8
 	methodNewestTerm = 9
 	methodKeyRequest = 10
+
+	methodProposeTraced = 11
 )
 
 // Statuses of an answer.
@@ -356,7 +358,9 @@ func ask[Q, A any](ctx context.Context, t *Transport, p cluster.Peer, method byt
 
 // Propose implements cluster.Caller.
 func (t *Transport) Propose(ctx context.Context, to cluster.Peer, batches []cluster.RawBatch) ([]cluster.Reply, error) {
-	return ask[[]cluster.RawBatch, []cluster.Reply](ctx, t, to, methodPropose, batches)
+	return propose(ctx, batches, func(method byte, request []cluster.RawBatch) ([]cluster.Reply, error) {
+		return ask[[]cluster.RawBatch, []cluster.Reply](ctx, t, to, method, request)
+	})
 }
 
 // ReadIndex implements cluster.Caller.

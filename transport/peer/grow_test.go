@@ -22,7 +22,7 @@ func (d described) HandleStatus(context.Context) (cluster.Status, error) { retur
 // not know. These are the bytes that it sent and read.
 func TestFirstReleaseReadsStatus(t *testing.T) {
 	s := cluster.Status{ID: "n1", Term: 2, Applied: 3, Last: 4, Unsealed: true, Version: "v", Level: 5, Time: 6, Wall: 7, Name: "eight", Full: true}
-	got, err := dispatch(t.Context(), described{status: s}, "n2", nil, frame{kind: methodStatus, body: []byte{0}})
+	got, err := dispatch(t.Context(), described{status: s}, nil, "n2", nil, frame{kind: methodStatus, body: []byte{0}})
 	if want := "97a26e31020304c3c2a176"; err != nil || hex.EncodeToString(got) != want {
 		t.Errorf("got %x, %v; want %s", got, err, want)
 	}
@@ -30,7 +30,7 @@ func TestFirstReleaseReadsStatus(t *testing.T) {
 	if err := decode(got, &back); err != nil || back.ID != "n1" || back.Version != "v" || back.Level != 0 || back.Knows() != 1 {
 		t.Errorf("today's node reads it as %+v, %v", back, err)
 	}
-	got, err = dispatch(t.Context(), described{status: s}, "n2", nil, frame{kind: methodStatus, body: []byte{byte(readsLater)}})
+	got, err = dispatch(t.Context(), described{status: s}, nil, "n2", nil, frame{kind: methodStatus, body: []byte{byte(readsLater)}})
 	if err != nil {
 		t.Fatal(err)
 	}

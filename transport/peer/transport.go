@@ -18,6 +18,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/span"
 )
 
 // Config is what a transport is made of. Zero means the stated default; fields
@@ -49,6 +50,7 @@ type Config struct {
 	// Calls bounds the calls that one peer has under way here. Zero: 64.
 	Calls  int
 	Logger *slog.Logger // zero: discards
+	Tracer *span.Tracer // for the writes that other nodes pass on; nil: nothing is traced
 }
 
 func (c *Config) fill() error {
