@@ -1,6 +1,7 @@
 package pairs
 
 import (
+	"bytes"
 	"context"
 	"crypto/ed25519"
 	"fmt"
@@ -12,9 +13,11 @@ import (
 	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/internal/testcluster"
 	"github.com/conclave-secrets/conclave/jepsen/bubble"
 	"github.com/conclave-secrets/conclave/seal"
+	"github.com/conclave-secrets/conclave/seal/auto"
 )
 
 // A Mutant is a fault that somebody could make in one of the operations. It is planted between the request path and the ledger, to
@@ -35,6 +38,8 @@ const (
 	stepRemove  = "the leader removes the member"
 	stepUpgrade = "the node starts with the present release"
 	stepFormer  = "users are dropped on the server that a config has left"
+	stepCheck   = "the node has its provider unwrap what it has wrapped"
+	stepForget  = "sealing a node ends the calls to its provider"
 )
 
 // Mutants returns all mutants.
@@ -59,10 +64,34 @@ func Mutants() []Mutant {
 		{Name: "tickets that are never replaced", Breaks: "a copy gets no keys", only: thieves, peers: func(n *peers.Node) { n.Rand = sameDraw{ed25519.SeedSize, n.Rand} }},
 		{Name: "one key for all sessions", Breaks: "a recorded grant opens nothing", only: thieves, peers: func(n *peers.Node) { n.Rand = sameDraw{sessionSeed, n.Rand} }},
 		{Name: "tickets that are not written down", Breaks: "peers unseal a node that was restarted", only: []string{"peers unseal a node", "new data key"}, peers: func(n *peers.Node) { n.Disk = &testcluster.Wallet{} }},
+		{Name: "wrong answers of a provider that are believed", Breaks: "a node opens itself after a power cut", only: providers, omit: stepCheck},
+		{Name: "late answers of a provider that count after a seal", Breaks: "a node that was sealed on purpose stays sealed", only: providers, omit: stepForget},
 	}
 }
 
-var thieves = []string{"thieves ask for the keys", "new data key"}
+var (
+	thieves   = []string{"thieves ask for the keys", "new data key"}
+	providers = []string{"a node opens itself", "new data key"}
+)
+
+// unchecked answers from memory what its Keeper has wrapped last, so the node never sees whether that opens.
+type unchecked struct {
+	auto.Keeper
+	key, wrapped []byte
+}
+
+func (u *unchecked) Wrap(ctx context.Context, key redact.Bytes) (wrapped []byte, err error) {
+	wrapped, err = u.Keeper.Wrap(ctx, key)
+	u.key, u.wrapped = bytes.Clone(key.Expose()), wrapped
+	return wrapped, err
+}
+
+func (u *unchecked) Unwrap(ctx context.Context, wrapped []byte) (redact.Bytes, error) {
+	if bytes.Equal(wrapped, u.wrapped) {
+		return redact.New(bytes.Clone(u.key)), nil
+	}
+	return u.Keeper.Unwrap(ctx, wrapped)
+}
 
 type allBelong struct{ peers.Cluster }
 

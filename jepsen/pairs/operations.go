@@ -47,6 +47,7 @@ var operations = []operation{
 	{name: "one node goes on alone", do: goOnAlone},
 	{name: "peers unseal a node", do: withPeers(openedByPeers), peers: true},
 	{name: "thieves ask for the keys", do: withPeers(thievesAsk), peers: true},
+	{name: "a node opens itself", do: opensItself},
 }
 
 // Names lists the operations.
