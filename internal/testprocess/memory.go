@@ -2,6 +2,7 @@ package testprocess
 
 import (
 	"encoding/base32"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -23,6 +24,11 @@ func (n *Node) SearchMemory(c *Canaries, found func(f Find, region string)) (err
 		return err
 	}
 	defer func() { err = errors.Join(err, memory.Close()) }()
+	pages, err := os.Open(fmt.Sprintf("/proc/%d/pagemap", n.PID()))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, pages.Close()) }()
 	for line := range strings.Lines(string(maps)) {
 		var from, to uint64
 		var mode string
@@ -32,7 +38,11 @@ func (n *Node) SearchMemory(c *Canaries, found func(f Find, region string)) (err
 		if !strings.HasPrefix(mode, "rw") || strings.Contains(line, "[v") {
 			continue
 		}
-		finds, err := c.SearchReader(io.NewSectionReader(memory, int64(from), int64(to-from)))
+		used, err := usedPages(memory, pages, int64(from), int64(to))
+		if err != nil {
+			return fmt.Errorf("reading the page table of %s: %w", n.Name, err)
+		}
+		finds, err := c.SearchReader(used)
 		if err != nil && !errors.Is(err, syscall.EIO) { // a page that cannot be read holds nothing of ours
 			return fmt.Errorf("searching the memory of %s: %w", n.Name, err)
 		}
@@ -41,6 +51,27 @@ func (n *Node) SearchMemory(c *Canaries, found func(f Find, region string)) (err
 		}
 	}
 	return nil
+}
+
+// usedPages reads the pages of a region that are in memory or in swap. The others hold nothing, and reading them takes most of the time.
+func usedPages(memory, pagemap *os.File, from, to int64) (io.Reader, error) {
+	const entryBytes, presentOrSwapped = 8, 3 << 62
+	page := int64(os.Getpagesize())
+	entries := make([]byte, (to-from)/page*entryBytes)
+	if _, err := pagemap.ReadAt(entries, from/page*entryBytes); err != nil {
+		return nil, err
+	}
+	var runs []io.Reader
+	for start, at := from, from; at <= to; at += page {
+		if at < to && binary.NativeEndian.Uint64(entries[(at-from)/page*entryBytes:])&presentOrSwapped != 0 {
+			continue
+		}
+		if at > start {
+			runs = append(runs, io.NewSectionReader(memory, start, at-start))
+		}
+		start = at + page
+	}
+	return io.MultiReader(runs...), nil
 }
 
 // Usage is what a process holds of the system.

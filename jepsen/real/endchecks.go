@@ -27,8 +27,8 @@ type held struct {
 // checkProcesses looks into processes that have seen all the trouble: once sealed,
 // they keep no share; and they hold hardly more than ones that have just started, which
 // come to the same state from their disks.
-func (r *run) checkProcesses(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+func (r *run) checkProcesses(whole context.Context) {
+	ctx, cancel := context.WithTimeout(whole, 2*time.Minute)
 	defer cancel()
 	old := make([]held, r.options.Nodes)
 	for i := range old {
@@ -44,6 +44,8 @@ func (r *run) checkProcesses(ctx context.Context) {
 		hands.Go(func() { r.checkSealed(ctx, i) })
 	}
 	hands.Wait()
+	ctx, cancel = context.WithTimeout(whole, 2*time.Minute) // on a busy machine, the search of the memory may have used up the first
+	defer cancel()
 	if err := r.startAnew(ctx); err != nil {
 		r.report("restarting at the end: %v", err)
 		return
