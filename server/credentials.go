@@ -54,7 +54,7 @@ func newCredentials(id *identity, cfg Config, logger *slog.Logger) (*credentials
 		if err := c.adopt(id); err != nil {
 			return nil, err
 		}
-		if time.Now().Before(c.own.Leaf.NotAfter) {
+		if wallTime().Before(c.own.Leaf.NotAfter) {
 			return c, nil
 		}
 	}
@@ -331,7 +331,7 @@ func selfSign(nodeID string, key *ecdsa.PrivateKey, addresses ...string) ([]byte
 	if _, err := rand.Read(serial[:]); err != nil {
 		return nil, fmt.Errorf("drawing a serial number: %w", err)
 	}
-	now := time.Now()
+	now := wallTime()
 	template := &x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(serial[1:]), Subject: pkix.Name{CommonName: nodeID},
 		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(365 * 24 * time.Hour),

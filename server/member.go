@@ -344,8 +344,11 @@ func (m *member) now() time.Time {
 			return t.Time()
 		}
 	}
-	return systemClock().Wall()
+	return wallTime()
 }
+
+// wallTime dates certificates before the node knows the cluster's time.
+func wallTime() time.Time { return systemClock().Wall() }
 
 // leastDuty is the fastest pace of the leader's duties.
 const leastDuty = 200 * time.Millisecond

@@ -42,7 +42,7 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 	if err := n.mayFound(ctx); err != nil {
 		return nil, err
 	}
-	f, err := core.Found(rand.Reader, time.Now(), id.NodeID, n.cfg.Catalog, int(r.Shares), int(r.Threshold), r.AgeRecipients)
+	f, err := core.Found(rand.Reader, wallTime(), id.NodeID, n.cfg.Catalog, int(r.Shares), int(r.Threshold), r.AgeRecipients)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func (n *Node) enrol(id *identity, f *core.Founding) (*identity, error) {
 	member := *id
 	member.Cluster = f.Config.Cluster.String()
 	member.AuthorityPEM, member.GossipKey = f.Authority.PEM(), f.Authority.GossipKey
-	member.CertificatePEM, err = f.Authority.Sign(id.NodeID, key.Public(), []string{n.cfg.API.Advertise, n.cfg.Peer.Advertise}, time.Now())
+	member.CertificatePEM, err = f.Authority.Sign(id.NodeID, key.Public(), []string{n.cfg.API.Advertise, n.cfg.Peer.Advertise}, wallTime())
 	return &member, err
 }
 

@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -59,7 +58,7 @@ func (n *Node) refound(ctx context.Context, c core.Caller, shares []string, r io
 	}
 	var f *core.Founding
 	if err == nil {
-		f, err = core.Refound(rand.Reader, time.Now(), taken.cfg)
+		f, err = core.Refound(rand.Reader, wallTime(), taken.cfg)
 	}
 	var founder *identity
 	if err == nil {
@@ -147,7 +146,7 @@ func (n *Node) takeOver(ctx context.Context, m *member, c core.Caller, f *core.F
 	if err := m.node.AwaitLeader(ctx); err != nil {
 		return err
 	}
-	if err := m.rooms.Pipeline.TakeOver(ctx, f, m.id.NodeID, time.Now()); err != nil {
+	if err := m.rooms.Pipeline.TakeOver(ctx, f, m.id.NodeID, wallTime()); err != nil {
 		return err
 	}
 	close(m.begun)

@@ -35,9 +35,9 @@ const Nodes = 3
 // that nobody ever used.
 type Contents struct {
 	Release  string            `json:"release"`
-	At       time.Time         `json:"at,omitzero"` // when it was put away; some of it ends within a month
-	Shares   []string          `json:"shares"`      // any two of them open it
-	Tokens   map[string]string `json:"tokens"`      // by name; "root" has all rights
+	At       time.Time         `json:"at"`     // when it was put away; its certificates and some of its contents end within a month
+	Shares   []string          `json:"shares"` // any two of them open it
+	Tokens   map[string]string `json:"tokens"` // by name; "root" has all rights
 	Exhibits []Exhibit         `json:"exhibits"`
 }
 

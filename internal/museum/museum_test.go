@@ -69,9 +69,6 @@ func sharesOf(contents museum.Contents) (shares []client.Share) {
 // clocks sets the clock of each node back to when the piece was put away, because some of what
 // is in it ends within a month.
 func clocks(t *testing.T, contents museum.Contents) func(node int) []string {
-	if contents.At.IsZero() {
-		return nil
-	}
 	dir, offset := t.TempDir(), time.Until(contents.At).Nanoseconds()
 	return func(node int) []string {
 		file := filepath.Join(dir, fmt.Sprint(node))
@@ -82,18 +79,12 @@ func clocks(t *testing.T, contents museum.Contents) func(node int) []string {
 	}
 }
 
-// A thenClock is that of clients on the day when a piece was put away; zero: today. By today's, the nodes' proof that they are members
-// would have ended long ago.
+// A thenClock is that of clients on the day when a piece was put away. By today's clock, the nodes' certificates have expired.
 type thenClock struct{ at time.Time }
 
 var began = time.Now()
 
-func (c thenClock) Now() time.Time {
-	if c.at.IsZero() {
-		return time.Now()
-	}
-	return c.at.Add(time.Since(began))
-}
+func (c thenClock) Now() time.Time { return c.at.Add(time.Since(began)) }
 
 func (thenClock) Wait(ctx context.Context, d time.Duration) error {
 	select {
@@ -195,7 +186,7 @@ func ask(t *testing.T, ctx context.Context, c *testprocess.Cluster, contents mus
 	for _, n := range c.Nodes {
 		for _, e := range contents.Exhibits {
 			if !e.Once && (e.Node == "" || e.Node == n.Name) {
-				compare(t, ctx, c, n, e, contents)
+				compare(t, ctx, n, e, contents)
 			}
 		}
 	}
@@ -208,25 +199,25 @@ func askOnce(t *testing.T, ctx context.Context, c *testprocess.Cluster, contents
 		if !e.Once {
 			continue
 		}
-		compare(t, ctx, c, c.Nodes[0], e, contents)
-		if _, refused := answer(t, ctx, c, c.Nodes[0], e, contents); refused == "" {
+		compare(t, ctx, c.Nodes[0], e, contents)
+		if _, refused := answer(t, ctx, c.Nodes[0], e, contents); refused == "" {
 			t.Errorf("%s was answered twice", e.Path)
 		}
 	}
 }
 
 // compare demands today the answer of then.
-func compare(t *testing.T, ctx context.Context, c *testprocess.Cluster, n *testprocess.Node, e museum.Exhibit, contents museum.Contents) {
+func compare(t *testing.T, ctx context.Context, n *testprocess.Node, e museum.Exhibit, contents museum.Contents) {
 	t.Helper()
-	got, refused := answer(t, ctx, c, n, e, contents)
+	got, refused := answer(t, ctx, n, e, contents)
 	if err := e.Check(got, refused); err != nil {
 		t.Errorf("%s: %v", n.Name, err)
 	}
 }
 
-func answer(t *testing.T, ctx context.Context, c *testprocess.Cluster, n *testprocess.Node, e museum.Exhibit, contents museum.Contents) (json.RawMessage, string) {
+func answer(t *testing.T, ctx context.Context, n *testprocess.Node, e museum.Exhibit, contents museum.Contents) (json.RawMessage, string) {
 	t.Helper()
-	cl, err := client.New(client.Config{Addresses: []string{n.API}, CAFile: c.CAFile(), Token: client.NewToken(contents.Tokens[e.As]), Clock: thenClock{contents.At}})
+	cl, err := n.ClientWith(client.Config{Token: client.NewToken(contents.Tokens[e.As])})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ package testprocess
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -23,6 +24,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/plain"
 	"github.com/conclave-secrets/conclave/internal/testport"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -464,8 +466,25 @@ func (c *Cluster) Dialer() func(ctx context.Context, address string) (net.Conn, 
 }
 
 func (c *Cluster) client(addresses []string, n *Node) (*client.Client, error) {
-	return client.New(client.Config{Addresses: addresses, CAFile: c.caFile(n),
-		Token: c.RootToken, AttemptTimeout: 3 * time.Second, Dial: c.opts.Dial, Clock: c.opts.Clock})
+	return n.ClientWith(client.Config{Addresses: addresses, Token: c.RootToken, AttemptTimeout: 3 * time.Second})
+}
+
+// ClientWith returns a client with these settings that trusts what the node's clients trust. Without addresses it asks only this node.
+func (n *Node) ClientWith(cfg client.Config) (*client.Client, error) {
+	if cfg.Addresses == nil {
+		cfg.Addresses = []string{n.API}
+	}
+	cfg.Dial, cfg.Clock = n.cluster.opts.Dial, n.cluster.opts.Clock
+	if cfg.Clock == nil {
+		cfg.CAFile = n.cluster.caFile(n)
+		return client.New(cfg)
+	}
+	trusted, err := os.ReadFile(n.cluster.caFile(n))
+	if err != nil {
+		return nil, err
+	}
+	cfg.TLS = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: plain.Authorities(trusted), Time: cfg.Clock.Now}
+	return client.New(cfg)
 }
 
 // retryPause is the time between two attempts to reach a node that starts.
@@ -474,7 +493,7 @@ const retryPause = 20 * time.Millisecond
 // with runs steps against the node until all succeed or ctx ends; its first
 // client sees the node's certificate as it is then.
 func (n *Node) with(ctx context.Context, what string, do func(*client.Client) error, then ...func(context.Context) error) error {
-	var last error
+	last := errors.New("there was no time for an attempt")
 	began := time.Now()
 	for ctx.Err() == nil {
 		if last = n.try(do); last == nil {
@@ -496,8 +515,7 @@ func (n *Node) with(ctx context.Context, what string, do func(*client.Client) er
 }
 
 func (n *Node) try(do func(*client.Client) error) (err error) {
-	c, err := client.New(client.Config{Addresses: []string{n.API}, CAFile: n.cluster.caFile(n),
-		Token: n.cluster.RootToken, AttemptTimeout: 3 * time.Second, RetryFor: -1, Dial: n.cluster.opts.Dial, Clock: n.cluster.opts.Clock})
+	c, err := n.ClientWith(client.Config{Token: n.cluster.RootToken, AttemptTimeout: 3 * time.Second, RetryFor: -1})
 	if err != nil {
 		return err
 	}
