@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/transport/door"
 	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
 )
 
@@ -104,11 +105,11 @@ func (n *Node) serveHTTP() {
 	}
 	logger := n.logger.With("part", "http")
 	closing, cancel := context.WithCancel(context.Background())
+	front := door.New(door.Options{MaxInFlight: n.cfg.Limits.MaxInFlight, Busy: n.clients.busy, Hosts: n.hosts(), Proxies: n.cfg.HTTP.Proxies.ForwardedFor})
 	n.http.api = vaulthttp.Handler(vaulthttp.Options{Node: n, Logger: logger, Tracer: &n.traces.tracer, Closing: closing,
-		Version: n.cfg.HTTP.ReportedVersion, MaxInFlight: n.cfg.Limits.MaxInFlight,
-		Hosts: n.hosts(), Proxies: n.cfg.HTTP.Proxies.ForwardedFor, Busy: n.clients.busy})
+		Version: n.cfg.HTTP.ReportedVersion, Door: front})
 	s := &http.Server{Handler: n.http.api}
-	vaulthttp.Harden(s)
+	door.Harden(s)
 	s.RegisterOnShutdown(cancel)
 	// What it has to say is about connections that never became a request. Whoever reaches the port can make as many as he likes.
 	s.ErrorLog = slog.NewLogLogger(logger.Handler(), slog.LevelDebug)
@@ -181,7 +182,7 @@ func (c HTTPConfig) url(bound, api string) string {
 	return "https://" + bound
 }
 
-// Watch implements the Node of transport/http.
+// Watch implements transport.Requests.
 func (n *Node) Watch(ctx context.Context, c core.Caller, q core.Request, after uint64, l core.Listener) error {
 	rooms, err := n.Rooms()
 	if err != nil {

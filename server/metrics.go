@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net/http"
 
+	"github.com/conclave-secrets/conclave/transport/door"
 	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
 )
 
@@ -33,13 +34,17 @@ func (n *Node) openMetrics() error {
 	return nil
 }
 
+// maxScrapes bounds the requests at once. They need no token, so they take no places from the API.
+const maxScrapes = 64
+
 // serveMetrics starts to answer. It comes after serveHTTP, whose numbers it tells.
 func (n *Node) serveMetrics() {
 	if n.metrics == nil {
 		return
 	}
-	s := &http.Server{Handler: vaulthttp.Metrics(n.numbers), ErrorLog: slog.NewLogLogger(n.logger.Handler(), slog.LevelDebug)}
-	vaulthttp.Harden(s)
+	front := door.New(door.Options{MaxInFlight: maxScrapes})
+	s := &http.Server{Handler: vaulthttp.Metrics(front, n.logger, n.numbers), ErrorLog: slog.NewLogLogger(n.logger.Handler(), slog.LevelDebug)}
+	door.Harden(s)
 	n.metrics.server = s
 	go n.answer(s, n.metrics.listener)
 }

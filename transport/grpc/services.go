@@ -3,40 +3,28 @@ package grpc
 import (
 	"context"
 	"crypto/x509"
-	"io"
 
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/transport"
 )
 
-// Node is the node behind the API. Before the cluster is founded it has no
+// Node is the node behind the API, with what only gRPC asks of it. Before the cluster is founded it has no
 // rooms to answer requests with, and Rooms says so.
 type Node interface {
+	transport.Node
 	Rooms() (*Rooms, error)
-	// Serve answers a request by verb and path.
-	Serve(ctx context.Context, c core.Caller, q core.Request) (*core.Reply, error)
-	Status(ctx context.Context) (*conclavev1.GetStatusResponse, error)
-	Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1.InitResponse, error)
-	Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRequest) (*conclavev1.UnsealResponse, error)
-	Seal(ctx context.Context, c core.Caller) error
 	Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1.JoinResponse, error)
 	// Renew answers a member that has proved, in its handshake, to hold the key
 	// of certificate. The cluster's authority vouches for that one.
 	Renew(ctx context.Context, certificate *x509.Certificate) (*conclavev1.JoinResponse, error)
 	// Locate tells such a member where the others are.
 	Locate(ctx context.Context, certificate *x509.Certificate) (*conclavev1.JoinResponse, error)
-	Members(ctx context.Context, c core.Caller) (*conclavev1.MembersResponse, error)
-	RemoveMember(ctx context.Context, c core.Caller, id string) error
 	// Leave has this node leave the cluster, and returns its id.
 	Leave(ctx context.Context, c core.Caller) (id string, err error)
-	TransferLeadership(ctx context.Context, c core.Caller, id string) (leaderID string, err error)
-	// SaveSnapshot writes the cluster's state, as package backup has it.
-	SaveSnapshot(ctx context.Context, c core.Caller, w io.Writer) error
-	// RestoreSnapshot takes such a file in. It calls permitted when it knows that the caller may do that, and reads on.
-	RestoreSnapshot(ctx context.Context, c core.Caller, shares []string, r io.Reader, permitted func()) (*conclavev1.RestoreSnapshotResponse, error)
 	Adopt(ctx context.Context, c core.Caller, r *conclavev1.AdoptRequest) (*conclavev1.AdoptResponse, error)
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/metrics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/transport/door"
 )
 
 const canary = "hunter2-canary"
@@ -106,7 +107,7 @@ func (panicker) Unseal(context.Context, core.Caller, *conclavev1.UnsealRequest) 
 func (panicker) Settings(context.Context, core.Caller, string) (*Settings, error) { panic(canary) }
 func (panicker) Numbers(context.Context, core.Caller) (metrics.Samples, error)    { panic(canary) }
 
-// A body of MaxBody is taken, one byte more is not, said beforehand or not.
+// A body of door.MaxBody is taken, one byte more is not, said beforehand or not.
 func TestBodyLimit(t *testing.T) {
 	fill := func(size int) string {
 		const frame = `{"a":""}`
@@ -114,7 +115,7 @@ func TestBodyLimit(t *testing.T) {
 	}
 	for _, c := range []struct {
 		size, code int
-	}{{MaxBody, 204}, {MaxBody + 1, 413}} {
+	}{{door.MaxBody, 204}, {door.MaxBody + 1, 413}} {
 		for _, length := range []int64{int64(c.size), -1} {
 			n := &recorder{}
 			r, w := newRequest("PUT", "/v1/a", fill(c.size))
@@ -132,7 +133,7 @@ func TestBodyLimit(t *testing.T) {
 func TestBodiesTogether(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})
 	n := &slowOnce{slow: slow{recorder{}, entered, leave}}
-	h := Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), MaxBodies: 1 << 20})
+	h := Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{MaxBodies: 1 << 20})})
 	put := func(h http.Handler, size int) *httptest.ResponseRecorder {
 		r, w := newRequest("PUT", "/v1/a", `{"a":"`+strings.Repeat("x", size)+`"}`)
 		h.ServeHTTP(w, r)
@@ -150,10 +151,8 @@ func TestBodiesTogether(t *testing.T) {
 	}
 	close(leave)
 	group.Wait()
-	if now := h.(*handler).bodies.held.Load(); now != 0 {
-		t.Errorf("%d bytes were not given back", now)
-	}
-	if w = put(h, 800<<10); w.Code != 204 {
+	const allTheRoom = 1<<20 + 64<<10 - len(`{"a":""}`) // the first 64 KiB of a body do not count
+	if w = put(h, allTheRoom); w.Code != 204 {
 		t.Errorf("a large body afterwards: %d", w.Code)
 	}
 }
@@ -199,7 +198,7 @@ func TestSlowClients(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := wire{make(chan net.Conn, 1)}
 			s := &http.Server{Handler: newHandler(&recorder{}), ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)}
-			Harden(s)
+			door.Harden(s)
 			done := make(chan struct{})
 			go func() {
 				defer close(done)
@@ -325,8 +324,8 @@ func FuzzBody(f *testing.F) {
 		}
 		raw, body, err := readBody(r)
 		if err != nil {
-			var own *statusError
-			if !errors.As(err, &own) || own.code != http.StatusBadRequest {
+			var own *door.Refusal
+			if !errors.As(err, &own) || own.Code != http.StatusBadRequest {
 				t.Errorf("%q: %v", text, err)
 			}
 			return

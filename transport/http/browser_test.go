@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/transport/door"
 )
 
 // willing is a node that does whatever it is asked, and counts it.
@@ -69,7 +70,7 @@ func TestPagesOfOtherSites(t *testing.T) {
 		"a link to a health check":      {"GET", "vault.example", "sys/health", "", []string{"Sec-Fetch-Site", "cross-site"}, false},
 	} {
 		n := &willing{recorder: recorder{status: &conclavev1.GetStatusResponse{Initialized: true, Role: "leader"}}}
-		h := Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), Hosts: []string{"node1.corp.test"}})
+		h := Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{Hosts: []string{"node1.corp.test"}})})
 		r := httptest.NewRequest(c.method, "/v1/"+c.path, strings.NewReader(c.body))
 		r.Host = c.host
 		for i := 0; i < len(c.headers); i += 2 {

@@ -2,6 +2,7 @@ package http
 
 import (
 	"errors"
+	"log/slog"
 	"math"
 	"net/http"
 	"strconv"
@@ -11,29 +12,33 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/engine"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/transport/door"
 )
+
+// A refuser answers with errors, and logs those that are the node's own.
+type refuser struct{ logger *slog.Logger }
 
 // refuse writes an error in the words that clients know. Clients match some of
 // them, so these texts are part of the API.
-func (h *handler) refuse(w http.ResponseWriter, err error) {
-	var own *statusError
+func (r refuser) refuse(w http.ResponseWriter, err error) {
+	var own *door.Refusal
 	if errors.As(err, &own) {
-		if own.code == http.StatusServiceUnavailable {
+		if own.Code == http.StatusServiceUnavailable {
 			w.Header().Set("Retry-After", "1")
 		}
-		if own.text == "" {
-			fail(w, own.code)
+		if own.Text == "" {
+			fail(w, own.Code)
 		} else {
-			fail(w, own.code, own.text)
+			fail(w, own.Code, own.Text)
 		}
 		return
 	}
 	var e *core.Error
 	if !errors.As(err, &e) {
-		h.logger.Error(logFailed, "error", err)
+		r.logger.Error(logFailed, "error", err)
 		e = errInternal
 	} else if e.Reason == conclavev1.Reason_REASON_INTERNAL {
-		h.logger.Error(logFailed, "error", errors.Unwrap(e))
+		r.logger.Error(logFailed, "error", errors.Unwrap(e))
 	}
 	wait := e.RetryAfter
 	if e.Repeatable {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/transport/door"
 	"github.com/conclave-secrets/conclave/transport/proxies"
 )
 
@@ -28,7 +29,7 @@ func TestForwardedFor(t *testing.T) {
 			node := &recorder{}
 			r, w := newRequest(method, "/v1/secret/app", "", "X-Forwarded-For", c.forwarded)
 			r.RemoteAddr = c.from
-			Handler(Options{Node: node, Logger: slog.New(slog.DiscardHandler), Proxies: trusted}).ServeHTTP(w, r)
+			Handler(Options{Node: node, Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{Proxies: trusted})}).ServeHTTP(w, r)
 			got := ""
 			if node.asked != nil {
 				got = node.caller.Address.String()

@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"math"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/metrics"
 	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/transport/door"
 )
 
 // A Host describes a machine, as far as it is known.
@@ -120,7 +122,7 @@ func (h *handler) Numbers() (all metrics.Samples) {
 		}
 	}
 	return append(all, metrics.VaultRequests.Is(float64(answers)), metrics.VaultRequestTime.Is(float64(took.Milliseconds())),
-		metrics.HTTPInFlight.Is(float64(h.writes.Taken()+h.others.Taken())))
+		metrics.HTTPInFlight.Is(float64(h.door.InFlight())))
 }
 
 // metrics answers with the numbers of this node, in the form that the parameter
@@ -145,10 +147,10 @@ func (h *handler) metrics(w http.ResponseWriter, r *http.Request) {
 
 // Metrics serves numbers to everybody, in the text format of Prometheus. It is for a listener of its own, and needs no keys, so a
 // sealed node has it, too.
-func Metrics(numbers func(context.Context) metrics.Samples) http.Handler {
+func Metrics(d *door.Door, logger *slog.Logger, numbers func(context.Context) metrics.Samples) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) { expose(w, numbers(r.Context())) })
-	return mux
+	return d.Before(door.Handler{Serve: mux.ServeHTTP, Refuse: refuser{logger}.refuse})
 }
 
 // expose answers with numbers in the text format of Prometheus.

@@ -3,12 +3,9 @@ package http
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"mime"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
@@ -24,23 +21,16 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/redact"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/transport/door"
 )
 
-// A statusError is a refusal of this package: a status code and its text.
-type statusError struct {
-	code int
-	text string
-}
-
-func (e *statusError) Error() string { return e.text }
-
-func bad(format string, args ...any) *statusError {
-	return &statusError{http.StatusBadRequest, fmt.Sprintf(format, args...)}
+func bad(format string, args ...any) *door.Refusal {
+	return &door.Refusal{Code: http.StatusBadRequest, Text: fmt.Sprintf(format, args...)}
 }
 
 var (
-	errNotHere = &statusError{http.StatusNotFound, ""}
-	errMethod  = &statusError{http.StatusMethodNotAllowed, ""}
+	errNotHere = &door.Refusal{Code: http.StatusNotFound, Text: ""}
+	errMethod  = &door.Refusal{Code: http.StatusMethodNotAllowed, Text: ""}
 )
 
 // maxPath bounds a path, in bytes.
@@ -76,7 +66,7 @@ func cleanPath(u *url.URL) (string, error) {
 // withoutEmptySegments is where a client that reads from a path such as /v1//secret/a should ask, as some put a slash of their own before
 // a path; "": the path has no empty segment, or is for a write, which not every client would send again in full.
 func withoutEmptySegments(r *http.Request) string {
-	if !strings.Contains(r.URL.Path, "//") || readsBody(r.Method) || r.Method == http.MethodDelete {
+	if !strings.Contains(r.URL.Path, "//") || door.HasBody(r.Method) || r.Method == http.MethodDelete {
 		return ""
 	}
 	path := r.URL.EscapedPath()
@@ -128,7 +118,7 @@ func (h *handler) readRequest(r *http.Request, path string) (*core.Request, core
 		return nil, c, err
 	}
 	q.Input.Query = query
-	if readsBody(r.Method) {
+	if door.HasBody(r.Method) {
 		q.Raw, q.Input.Body, err = readBody(r)
 	}
 	return q, c, err
@@ -142,26 +132,7 @@ func caller(r *http.Request) core.Caller {
 			token = bearer
 		}
 	}
-	return core.Caller{Token: redact.New([]byte(token)), Reason: r.Header.Get("X-Conclave-Reason"), Address: address(r), Header: r.Header.Values}
-}
-
-// address is where r comes from; zero: unknown.
-func address(r *http.Request) netip.Addr {
-	at, _ := netip.ParseAddrPort(r.RemoteAddr)
-	return at.Addr().Unmap()
-}
-
-// findClient gives a request that a trusted proxy passes on the address of the proxy's client.
-func (h *handler) findClient(r *http.Request) error {
-	if h.proxies.Empty() {
-		return nil
-	}
-	client, err := h.proxies.Client(address(r), r.Header.Values("X-Forwarded-For"))
-	if err != nil {
-		return bad("%v", err)
-	}
-	r.RemoteAddr = netip.AddrPortFrom(client, 0).String()
-	return nil
+	return core.Caller{Token: redact.New([]byte(token)), Reason: r.Header.Get("X-Conclave-Reason"), Address: door.Address(r), Header: r.Header.Values}
 }
 
 // maxReason bounds a reason, in bytes: as much as the audit log keeps.
@@ -213,7 +184,7 @@ func verb(r *http.Request, query url.Values) (engine.Verb, error) {
 	case http.MethodPatch:
 		kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 		if err != nil || kind != "application/merge-patch+json" {
-			return 0, &statusError{http.StatusUnsupportedMediaType, "PATCH requires Content-Type to be application/merge-patch+json"}
+			return 0, &door.Refusal{Code: http.StatusUnsupportedMediaType, Text: "PATCH requires Content-Type to be application/merge-patch+json"}
 		}
 		return engine.VerbPatch, nil
 	case http.MethodDelete:
@@ -241,7 +212,7 @@ func checkNamespace(name string) error {
 	if name = strings.Trim(name, "/"); name == "" || name == "root" {
 		return nil
 	}
-	return &statusError{http.StatusNotFound, "namespace not found"}
+	return &door.Refusal{Code: http.StatusNotFound, Text: "namespace not found"}
 }
 
 // maxWrapTTL bounds how long an answer may wait for its reader.
@@ -306,24 +277,10 @@ func (h *handler) consistency(header http.Header) (*conclavev1.ReadOptions, erro
 	}
 }
 
-// readsBody tells whether the body of a request by method is read. The method alone
-// decides: a length is only what the sender says of it.
-func readsBody(method string) bool {
-	return method == http.MethodPost || method == http.MethodPut || method == http.MethodPatch
-}
-
 // readBody reads a JSON object, whatever the content type says, or a form.
 func readBody(r *http.Request) (raw []byte, body engine.Object, err error) {
-	raw, err = io.ReadAll(http.MaxBytesReader(nil, r.Body, MaxBody))
-	var large *http.MaxBytesError
-	var noRoom *statusError
-	switch {
-	case errors.As(err, &noRoom):
-		return nil, nil, noRoom
-	case errors.As(err, &large):
-		return nil, nil, &statusError{http.StatusRequestEntityTooLarge, "http: request body too large"}
-	case err != nil:
-		return nil, nil, bad("the body ended too early")
+	if raw, err = door.ReadBody(r); err != nil {
+		return nil, nil, err
 	}
 	// The content type says little: curl -d sends that of a form with every body.
 	if strings.HasPrefix(r.Header.Get("Content-Type"), "application/x-www-form-urlencoded") && isForm(raw) {

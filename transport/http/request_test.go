@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/metrics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/transport/door"
 )
 
 // recorder is a node that writes down what it is asked and answers as it is told.
@@ -147,7 +148,7 @@ func newHandler(n Node) http.Handler {
 
 func newServer(t *testing.T, n Node) *httptest.Server {
 	s := httptest.NewUnstartedServer(newHandler(n))
-	Harden(s.Config)
+	door.Harden(s.Config)
 	s.Start()
 	t.Cleanup(s.Close)
 	return s
@@ -253,7 +254,7 @@ func TestBadRequests(t *testing.T) {
 		"half an object":        {"PUT", "/v1/a", `{"` + canary, nil, 400},
 		"two objects":           {"PUT", "/v1/a", `{} {}`, nil, 400},
 		"a deep nest":           {"PUT", "/v1/a", `{"a":` + strings.Repeat("[", 1000) + strings.Repeat("]", 1000) + `}`, nil, 400},
-		"a body that is large":  {"PUT", "/v1/a", `{"a":"` + strings.Repeat("x", MaxBody) + `"}`, nil, 413},
+		"a body that is large":  {"PUT", "/v1/a", `{"a":"` + strings.Repeat("x", door.MaxBody) + `"}`, nil, 413},
 		"a query with bad code": {"GET", "/v1/a?x=%zz" + canary, "", nil, 400},
 	} {
 		n := &recorder{}
@@ -444,7 +445,7 @@ func TestHealth(t *testing.T) {
 func TestOverload(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})
 	told := 0
-	h := Handler(Options{Node: &slow{recorder{}, entered, leave}, Logger: slog.New(slog.DiscardHandler), MaxInFlight: 1, Busy: func(netip.Addr, error) { told++ }})
+	h := Handler(Options{Node: &slow{recorder{}, entered, leave}, Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{MaxInFlight: 1, Busy: func(netip.Addr, error) { told++ }})})
 	go h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/v1/a", nil))
 	<-entered
 	w := httptest.NewRecorder()
@@ -459,7 +460,7 @@ func TestOverload(t *testing.T) {
 func TestOneAddressLeavesRequestsToOthers(t *testing.T) {
 	for method, body := range map[string]string{"GET": "", "PUT": "{}"} {
 		entered, leave := make(chan struct{}), make(chan struct{})
-		h := Handler(Options{Node: &slow{recorder{}, entered, leave}, Logger: slog.New(slog.DiscardHandler), MaxInFlight: 16})
+		h := Handler(Options{Node: &slow{recorder{}, entered, leave}, Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{MaxInFlight: 16})})
 		send := func(from string) int {
 			r, w := httptest.NewRequest(method, "/v1/a", strings.NewReader(body)), httptest.NewRecorder()
 			r.RemoteAddr = from
@@ -500,7 +501,7 @@ func TestOneAddressLeavesRequestsToOthers(t *testing.T) {
 // said of their length: on HTTP/2, a stream may stay open though its length is 0.
 func TestEndlessBodies(t *testing.T) {
 	h := Handler(Options{Node: &recorder{status: &conclavev1.GetStatusResponse{Initialized: true, Role: "leader"}},
-		Logger: slog.New(slog.DiscardHandler), MaxInFlight: 1})
+		Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{MaxInFlight: 1})})
 	serve := func(r *http.Request) int {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net/http"
 	"time"
+
+	"github.com/conclave-secrets/conclave/transport/door"
 )
 
 // saveSnapshot streams the file of a snapshot. Once something of it is out, an error can only be told by
@@ -49,7 +51,7 @@ func (h *handler) restoreSnapshot(w http.ResponseWriter, r *http.Request) {
 	var failure error
 	_, err := h.node.RestoreSnapshot(r.Context(), caller(r), nil, r.Body, func() {
 		rc := http.NewResponseController(w)
-		failure = errors.Join(r.Body.(*body).stream(w), rc.SetWriteDeadline(time.Time{}))
+		failure = errors.Join(door.Stream(w, r), rc.SetWriteDeadline(time.Time{}))
 	})
 	if err = errors.Join(err, failure); err != nil {
 		h.refuse(w, err)

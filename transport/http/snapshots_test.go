@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/transport/door"
 )
 
 // A client can tell a snapshot that was cut off from one that is whole, and one that did not begin from both.
@@ -46,7 +47,7 @@ func TestSnapshotsAreWholeOrCut(t *testing.T) {
 // A snapshot may be larger than all bodies together that the node holds.
 func TestSnapshotsAreNotHeld(t *testing.T) {
 	n := &recorder{}
-	s := httptest.NewServer(Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), MaxBodies: 1 << 10}))
+	s := httptest.NewServer(Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{MaxBodies: 1 << 10})}))
 	defer s.Close()
 	large := strings.Repeat("a snapshot ", 1<<17)
 	for _, path := range []string{"snapshot", "snapshot-force"} {

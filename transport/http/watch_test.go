@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/transport/door"
 )
 
 // A read that accepts an event stream is a watch, as browsers and curl know it.
@@ -67,7 +68,7 @@ func TestWatchIsAnEventStream(t *testing.T) {
 // Watches last for days: they keep out no reads, however many there are.
 func TestWatchesKeepOutNobody(t *testing.T) {
 	n := &recorder{watched: make(chan struct{})}
-	h := Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), MaxInFlight: 1})
+	h := Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{MaxInFlight: 1})})
 	ask := func(accept string) int {
 		r, w := newRequest("GET", "/v1/secret/data/app", "", "Accept", accept)
 		h.ServeHTTP(w, r)

@@ -1,4 +1,4 @@
-package http
+package door
 
 import (
 	"net/http"
@@ -21,15 +21,15 @@ func Harden(s *http.Server) {
 // errBusy is the refusal of a request, errBodies that of a body, for which there is
 // no room now; errSlow that of a body which others could not wait for.
 var (
-	errBusy   = &statusError{http.StatusServiceUnavailable, "this node has more to do than it can"}
-	errSlow   = &statusError{http.StatusServiceUnavailable, "the body of this request was slow to come, and others needed the room"}
-	errBodies = &statusError{http.StatusServiceUnavailable, "this node holds as many bodies of requests as it can"}
+	errBusy   = &Refusal{http.StatusServiceUnavailable, "this node has more to do than it can"}
+	errSlow   = &Refusal{http.StatusServiceUnavailable, "the body of this request was slow to come, and others needed the room"}
+	errBodies = &Refusal{http.StatusServiceUnavailable, "this node holds as many bodies of requests as it can"}
 )
 
 // shared is the room that the bodies of all requests share. Without it, everybody
 // who can connect, with a token or without, could have the node hold as many bodies
-// of MaxBody as there may be requests. Bodies of usual size need none of it, so who
-// fills it keeps out nobody but others with large ones.
+// of MaxBody as there may be requests. Bodies of usual size need none of it, so a full
+// room keeps out only large ones.
 type shared struct {
 	most int64
 	held atomic.Int64

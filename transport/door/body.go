@@ -1,0 +1,106 @@
+package door
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/netip"
+	"time"
+
+	"github.com/conclave-secrets/conclave/auth"
+)
+
+// HasBody tells whether the body of a request by this method is read. The method alone decides, because the sender chooses the length.
+func HasBody(method string) bool {
+	return method == http.MethodPost || method == http.MethodPut || method == http.MethodPatch
+}
+
+// ReadBody reads the whole body of a request. Its error is a *Refusal.
+func ReadBody(r *http.Request) ([]byte, error) {
+	raw, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, MaxBody))
+	var large *http.MaxBytesError
+	var noRoom *Refusal
+	switch {
+	case errors.As(err, &noRoom):
+		return nil, noRoom
+	case errors.As(err, &large):
+		return nil, &Refusal{http.StatusRequestEntityTooLarge, "http: request body too large"}
+	case err != nil:
+		return nil, &Refusal{http.StatusBadRequest, "the body ended too early"}
+	}
+	return raw, nil
+}
+
+// A body is that of one request. It is an arrival from the first time that it is read to its end, and then the
+// request has its place among the writes. What is above usualBody counts as it is read, and until it is released.
+type body struct {
+	io.ReadCloser
+	door    *Door
+	from    netip.Addr
+	arrival arrival
+	begun   bool
+	there   bool
+	counted bool // it has a place among the writes
+	read    int64
+	mine    int64 // of what all hold
+	flows   bool  // it is handed on as it comes, and nobody holds it
+}
+
+func (d *Door) newBody(w http.ResponseWriter, r *http.Request) *body {
+	from := Address(r)
+	return &body{ReadCloser: r.Body, door: d, from: from, arrival: arrival{host: auth.Host(from),
+		cut: func() error { return http.NewResponseController(w).SetReadDeadline(time.Unix(1, 0)) }}}
+}
+
+// Read implements io.Reader; it fails with a Refusal where there is no room.
+func (b *body) Read(p []byte) (int, error) {
+	if b.flows {
+		return b.ReadCloser.Read(p)
+	}
+	if !b.begun {
+		b.begun = true
+		if !b.door.arrivals.enter(&b.arrival) {
+			return 0, errBusy
+		}
+	}
+	n, err := b.ReadCloser.Read(p)
+	b.read += int64(n)
+	more := max(b.read-usualBody, 0) - b.mine
+	b.mine += more
+	if b.door.bodies.held.Add(more) > b.door.bodies.most && more > 0 {
+		return n, errBodies
+	}
+	if err == nil || b.there {
+		return n, err
+	}
+	if !b.door.arrivals.leave(&b.arrival) {
+		return n, errSlow
+	}
+	if err == io.EOF {
+		b.there = true
+		if b.door.writes.Take(b.from) != nil {
+			return n, errBusy
+		}
+		b.counted = true
+	}
+	return n, err
+}
+
+// Stream lifts the limits of size and time from a body that has come through a Door. Call it once the sender has proved that it
+// may send much.
+func Stream(w http.ResponseWriter, r *http.Request) error {
+	b := r.Body.(*body)
+	b.flows = true
+	b.door.bodies.held.Add(-b.mine)
+	b.mine = 0
+	b.door.arrivals.leave(&b.arrival)
+	return http.NewResponseController(w).SetReadDeadline(time.Time{})
+}
+
+func (b *body) release() {
+	b.door.bodies.held.Add(-b.mine)
+	b.door.arrivals.leave(&b.arrival)
+	if b.counted {
+		b.door.writes.Leave(b.from)
+	}
+}

@@ -1,0 +1,50 @@
+// Package transport has the contract between a node and every way into it. The folders below it spell that contract: grpc and http
+// for clients, peer for other nodes. door, proxies and places are what they share. Nothing here decides what a request means.
+package transport
+
+import (
+	"context"
+	"io"
+
+	"github.com/conclave-secrets/conclave/core"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// A Node is what clients reach. Each method that takes a Caller checks the caller's rights and has the act audited, so a transport
+// does neither. Errors are of type *core.Error. All methods are safe for concurrent use, also before the cluster is founded.
+type Node interface {
+	Requests
+	Custody
+	Membership
+	Snapshots
+}
+
+// Requests are what policies judge by verb and path.
+type Requests interface {
+	// Serve answers a request to the ledger.
+	Serve(ctx context.Context, c core.Caller, q core.Request) (*core.Reply, error)
+	// Watch tells of the changes of what a request reads; see core.Pipeline.
+	Watch(ctx context.Context, c core.Caller, q core.Request, after uint64, l core.Listener) error
+}
+
+// Custody founds a cluster, and opens and seals this node. It answers while the node is sealed.
+type Custody interface {
+	Status(ctx context.Context) (*conclavev1.GetStatusResponse, error)
+	Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1.InitResponse, error)
+	Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRequest) (*conclavev1.UnsealResponse, error)
+	Seal(ctx context.Context, c core.Caller) error
+}
+
+// Membership shows and changes which nodes belong to the cluster, and which one leads.
+type Membership interface {
+	Members(ctx context.Context, c core.Caller) (*conclavev1.MembersResponse, error)
+	RemoveMember(ctx context.Context, c core.Caller, id string) error
+	TransferLeadership(ctx context.Context, c core.Caller, id string) (leaderID string, err error)
+}
+
+// Snapshots saves and restores the cluster's state, in the format of package backup.
+type Snapshots interface {
+	SaveSnapshot(ctx context.Context, c core.Caller, w io.Writer) error
+	// RestoreSnapshot calls permitted when it knows that the caller may restore, and then reads on.
+	RestoreSnapshot(ctx context.Context, c core.Caller, shares []string, r io.Reader, permitted func()) (*conclavev1.RestoreSnapshotResponse, error)
+}
