@@ -10,9 +10,10 @@ import (
 // An Intent is an effect on an outside system that a handler asks for, such as a new user in a database. It
 // takes four steps, each of which survives the end of any process:
 //
-// 1. The lease is committed as pending, with Undo. From now on the cluster knows what may exist outside. 2. Act
-// runs, once, outside any transaction. 3. The lease becomes active, for TTL from then on, and the caller gets
-// the answer. 4. When the lease expires or is revoked, the effect is undone.
+//  1. The lease is committed as pending, with Undo. From now on the cluster knows what may exist outside.
+//  2. Act runs, once, outside any transaction.
+//  3. The lease becomes active, for TTL from then on, and the caller gets the answer.
+//  4. When the lease expires or is revoked, the effect is undone.
 //
 // If something fails after the first step, or takes longer than Within, the fourth follows at once: the caller
 // gets an error, and nothing stays behind.

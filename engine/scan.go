@@ -42,7 +42,7 @@ func ScanBelow(tx Tx, dir Path, after string, limit int, list Lister) (Scan, err
 type scanner struct {
 	Scan
 	list   Lister
-	rights Rights // the rights are unknown, so no directory is entered
+	rights Rights // nil: the rights are unknown, so no directory is entered
 	limit  int
 	look   int // how many more names may be read
 }

@@ -20,7 +20,7 @@ type fields = map[string]*conclavev1.Field
 // appended describes a version that is staged.
 type appended struct {
 	number   uint64
-	ttl      time.Duration // it does not expire
+	ttl      time.Duration // 0: it does not expire
 	settings *storev1.SecretSettings
 }
 
