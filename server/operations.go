@@ -56,11 +56,7 @@ func (n *Node) Rooms() (*grpc.Rooms, error) {
 
 // sealConfig reads the seal configuration from what this node has applied.
 func (m *member) sealConfig() (cfg seal.Config, ok bool, err error) {
-	err = m.look(func(v *fsm.View) error {
-		cfg, ok, err = custody.ReadSealConfig(v)
-		return err
-	})
-	return cfg, ok, err
+	return custody.AppliedSealConfig(m.machine.View)
 }
 
 // look shows what this node has applied.

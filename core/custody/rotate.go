@@ -34,6 +34,16 @@ func ReadSealConfig(v *fsm.View) (cfg seal.Config, ok bool, err error) {
 	return cfg, err == nil, err
 }
 
+// AppliedSealConfig is ReadSealConfig on a view of its own, which it gets from open and closes.
+func AppliedSealConfig(open func() (*fsm.View, error)) (cfg seal.Config, ok bool, err error) {
+	v, err := open()
+	if err != nil {
+		return seal.Config{}, false, err
+	}
+	cfg, ok, err = ReadSealConfig(v)
+	return cfg, ok, errors.Join(err, v.Close())
+}
+
 // SealConfig returns the seal configuration. It must exist.
 func (t *Tx) SealConfig() (seal.Config, error) {
 	_, cfg, err := sealConfig(t.View.Record)

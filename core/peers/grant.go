@@ -94,13 +94,9 @@ func (n *Node) decide(ctx context.Context, from string, at netip.Addr, holds fun
 
 // sealConfig reads the seal's configuration from what this node has applied.
 func (n *Node) sealConfig() (seal.Config, error) {
-	view, err := n.View()
-	if err != nil {
-		return seal.Config{}, err
-	}
-	cfg, ok, err := custody.ReadSealConfig(view)
+	cfg, ok, err := custody.AppliedSealConfig(n.View)
 	if err == nil && !ok {
 		err = errors.New("this node has not received the cluster's state yet")
 	}
-	return cfg, errors.Join(err, view.Close())
+	return cfg, err
 }

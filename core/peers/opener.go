@@ -40,6 +40,7 @@ type Opener struct {
 
 	mu     sync.Mutex
 	cancel context.CancelFunc // ends the look that is under way; guarded by mu
+	seals  int                // how many wait for the turn or have it; guarded by mu
 }
 
 // NewOpener returns the opener of a node. It does nothing until Run.
@@ -105,9 +106,9 @@ func (o *Opener) look(ctx context.Context) (opened bool, err error) {
 	defer cancel()
 	o.turn <- struct{}{}
 	defer func() { <-o.turn }()
-	o.mu.Lock()
-	o.cancel = cancel
-	o.mu.Unlock()
+	if !o.begin(cancel) {
+		return false, context.Canceled
+	}
 	if barrier, err := o.Gate.Barrier(); err == nil {
 		o.held = false
 		return false, o.keepTicket(ctx, barrier)
@@ -116,6 +117,14 @@ func (o *Opener) look(ctx context.Context) (opened bool, err error) {
 		return false, nil
 	}
 	return o.ask(ctx)
+}
+
+// begin notes how to end a look. It refuses the look while a seal waits, which came too early to cancel it.
+func (o *Opener) begin(cancel context.CancelFunc) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.cancel = cancel
+	return o.seals == 0
 }
 
 // allowed tells whether custodians have allowed it, as far as this node has heard.
@@ -153,11 +162,17 @@ func (o *Opener) Resign(forgetKeys func() error) error {
 // stopAsking ends the look that is under way, and takes the turn until done is called.
 func (o *Opener) stopAsking() (done func()) {
 	o.mu.Lock()
+	o.seals++
 	o.cancel()
 	o.mu.Unlock()
 	o.turn <- struct{}{}
 	o.held, o.cleared = true, false
-	return func() { <-o.turn }
+	return func() {
+		o.mu.Lock()
+		o.seals--
+		o.mu.Unlock()
+		<-o.turn
+	}
 }
 
 func (o *Opener) withdraw(ctx context.Context) {

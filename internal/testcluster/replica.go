@@ -126,15 +126,11 @@ func (r *Replica) sealConfig(ctx context.Context, p *Process) (cfg seal.Config, 
 	if err := p.Node.WaitApplied(ctx, r.sim.founded); err != nil {
 		return cfg, err
 	}
-	view, err := p.Machine.View()
-	if err != nil {
-		return cfg, err
-	}
-	cfg, ok, err := custody.ReadSealConfig(view)
+	cfg, ok, err := custody.AppliedSealConfig(p.Machine.View)
 	if err == nil && !ok {
 		err = errors.New("the state has no seal configuration")
 	}
-	return cfg, errors.Join(err, view.Close())
+	return cfg, err
 }
 
 // Seal takes the keys away from the node, which goes on as a replica.

@@ -1,0 +1,34 @@
+package peers
+
+import (
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/fsm"
+)
+
+// A look that gets the turn while a seal waits for it does nothing, although the seal came too early to cancel it.
+// Package testcluster has the tests of the protocol.
+func TestSealDoesNotWaitForANewLook(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		looks := 0
+		o := NewOpener(&Node{Gate: core.NewGate(rand.Reader, core.Catalog{}, nil), Logger: slog.New(slog.DiscardHandler), View: func() (*fsm.View, error) {
+			looks++
+			return nil, errors.New("no state")
+		}})
+		o.turn <- struct{}{}
+		go o.Run(t.Context(), func() {})
+		synctest.Wait()
+		go func() { o.stopAsking()() }()
+		synctest.Wait()
+		<-o.turn
+		synctest.Wait()
+		if looks != 0 || !o.held {
+			t.Errorf("the node looked %d times before it was sealed; sealed: %v", looks, o.held)
+		}
+	})
+}
