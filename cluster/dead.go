@@ -131,10 +131,10 @@ func (w *deathWatch) explain(m Member, why error) {
 
 func (w *deathWatch) remove(ctx context.Context, m Member, prev uint64) {
 	silent := w.silent[m.ID]
-	w.n.cfg.Logger.Warn("removing a dead member", "member", m.ID, "voter", m.Voter, "address", m.Address, "silent", silent)
+	w.n.cfg.Logger.Warn("removing a dead member; let a new node join if it needs a successor", "member", m.ID, "voter", m.Voter, "address", m.Address, "silent", silent)
 	if err := w.n.removeAt(ctx, m.ID, prev); err != nil {
 		if ctx.Err() == nil {
-			w.n.cfg.Logger.Warn("removing a dead member failed, trying again", "member", m.ID, "error", err)
+			w.n.cfg.Logger.Warn("removing a dead member failed, trying again; if this lasts, run 'conclave operator diagnose'", "member", m.ID, "error", err)
 		}
 		return
 	}

@@ -70,7 +70,7 @@ func (n *Node) expireLeases(ctx context.Context, o *office) {
 		began := n.cfg.Clock.Monotonic()
 		_, err := n.Propose(ctx, &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpExpireLeases, Number: expireAtOnce}}})
 		if err != nil && ctx.Err() == nil {
-			n.cfg.Logger.Warn("expiring leases failed, trying again", "error", err)
+			n.cfg.Logger.Warn("expiring leases failed, trying again; if this lasts, run 'conclave operator diagnose'", "error", err)
 			if errors.Is(err, ErrNoRoom) {
 				wait(ctx, noRoomPause)
 			}

@@ -41,8 +41,15 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	if !l.to.Enabled(ctx, at) {
 		return
 	}
-	l.to.Log(ctx, at, msg, plain(args)...)
+	args = plain(args)
+	if at == slog.LevelWarn {
+		args = append([]any{"next", raftAdvice}, args...)
+	}
+	l.to.Log(ctx, at, msg, args...)
 }
+
+// raftAdvice goes with the library's warnings, whose words are not ours. A failure that Raft cannot outlast halts the replica.
+const raftAdvice = "Raft tries again by itself; if this lasts, run 'conclave operator diagnose'"
 
 // plain renders the library's deferred formats, which slog would print raw.
 func plain(args []any) []any {

@@ -20,7 +20,7 @@ func TestWordsOfTheLibrary(t *testing.T) {
 		t.Errorf("a level that is off logs %s", &out)
 	}
 	l.Warn("failed", "peer", "n2", "error", errors.New("no route"), "rate", hclog.Fmt("%d of %d", 2, 3), "odd", hclog.Format{7}, "none", hclog.Format{})
-	for _, want := range []string{"level=WARN", "msg=failed", "peer=n2", `error="no route"`, `rate="2 of 3"`, "odd="} {
+	for _, want := range []string{"level=WARN", "msg=failed", "peer=n2", `error="no route"`, `rate="2 of 3"`, "odd=", "conclave operator diagnose"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%s lacks %s", &out, want)
 		}

@@ -301,7 +301,7 @@ func (n *Node) halt(reason error) {
 	n.once.Do(func() {
 		n.reason.Store(&reason)
 		n.end(fmt.Errorf("%w: %w", ErrClosed, reason))
-		n.cfg.Logger.Error("replica halts", "node", n.cfg.ID, "error", reason)
+		n.cfg.Logger.Error("replica halts; the node ends: mend the cause that its last message names, then start it again", "node", n.cfg.ID, "error", reason)
 		go func() {
 			if n.cfg.Fatal != nil {
 				n.cfg.Fatal(reason)

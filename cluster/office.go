@@ -164,7 +164,7 @@ func (o *office) refused(n *Node, err error) {
 	if o.refusals.stuck(n.cfg.Clock.Monotonic(), err) && !o.fenced {
 		o.fenced = true
 		n.fence(o.term)
-		n.cfg.Logger.Warn("a leadership transfer does not end; giving up leadership", "term", o.term)
+		n.cfg.Logger.Warn("a leadership transfer does not end; giving up leadership, and the voters elect a leader by themselves", "term", o.term)
 	}
 }
 

@@ -71,7 +71,7 @@ func (n *Node) propose(o *office, data []byte) (applied, ReplyCode) {
 	}
 	var name [8]byte
 	if _, err := io.ReadFull(n.cfg.Rand, name[:]); err != nil {
-		n.cfg.Logger.Error("no name for the pieces of an entry", "error", err)
+		n.cfg.Logger.Error("no name for the pieces of an entry; the write is tried again; if this lasts, restart the node, because its source of randomness fails", "error", err)
 		return applied{}, ReplyNotLeader
 	}
 	p := piece{entry: binary.BigEndian.Uint64(name[:]), of: uint32((len(data) + pieceBytes - 1) / pieceBytes)}

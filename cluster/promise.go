@@ -121,7 +121,7 @@ func (n *Node) owes() bool { return n.promised.Load() > n.marks.at() }
 // redeem waits until the node has got back what its log lost, and removes the note.
 func (n *Node) redeem() {
 	if n.owes() {
-		n.cfg.Logger.Warn("the end of this node's log was lost; it takes no part in elections until it has it back", "until", n.promised.Load(), "applied", n.marks.at())
+		n.cfg.Logger.Warn("the end of this node's log was lost; it takes no part in elections until it has it back, which it gets from the leader by itself", "until", n.promised.Load(), "applied", n.marks.at())
 	}
 	if err := n.marks.wait(n.ctx, n.stop, n.promised.Load()); err != nil {
 		return // stopped; the note stays

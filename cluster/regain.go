@@ -78,7 +78,7 @@ func (n *Node) regain(r *regaining) {
 			return
 		case <-again.C:
 			said = ""
-			n.cfg.Logger.Warn("this node has lost its data and waits for the leader of the others")
+			n.cfg.Logger.Warn("this node has lost its data and waits for the leader of the others; see that most of the other voters run and can reach it")
 		case leader := <-r.leaders:
 			owed, err := n.giveUpVote(leader)
 			if err == nil {
@@ -91,7 +91,7 @@ func (n *Node) regain(r *regaining) {
 			}
 			if err.Error() != said {
 				said = err.Error()
-				n.cfg.Logger.Warn("the leader has not taken the vote of this node, which has lost its data; asking again", "leader", leader.ID, "error", err)
+				n.cfg.Logger.Warn("the leader has not taken the vote of this node, which has lost its data; asking again; if this lasts, run 'conclave operator diagnose'", "leader", leader.ID, "error", err)
 			}
 			wait(n.ctx, changePause)
 		}
@@ -141,7 +141,7 @@ func (n *Node) expose(id raft.ServerID, had, has uint64) {
 		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RPCTimeout)
 		defer cancel()
 		if err := n.teach(ctx, string(id)); err != nil {
-			n.cfg.Logger.Warn("the member keeps its vote for now", "member", id, "error", err)
+			n.cfg.Logger.Warn("the member keeps its vote for now; the leader tries again by itself to take it; restart no other voter until then", "member", id, "error", err)
 			wait(n.ctx, time.Second)
 		}
 	})

@@ -78,7 +78,7 @@ func (n *Node) preferRoom(ctx context.Context) {
 		if err != nil || s.Full || n.cfg.Unsealed() && !s.Unsealed {
 			continue
 		}
-		n.cfg.Logger.Warn("this leader's disk is full; handing leadership over", "target", m.ID)
+		n.cfg.Logger.Warn("this leader's disk is full; handing leadership over; make room on its disk", "target", m.ID)
 		err = n.TransferLeadership(ctx, m.ID)
 		if err == nil || errors.Is(err, ErrTransferRunning) || ctx.Err() != nil {
 			return

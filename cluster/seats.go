@@ -147,7 +147,7 @@ func (u *usher) promote(ctx context.Context, id string) {
 
 func (u *usher) demote(ctx context.Context, id string) {
 	if err := u.n.Demote(ctx, id); err != nil {
-		u.n.cfg.Logger.Warn("taking the vote of a member failed, trying again", "member", id, "error", err)
+		u.n.cfg.Logger.Warn("taking the vote of a member failed, trying again; if this lasts, run 'conclave operator diagnose'", "member", id, "error", err)
 		return
 	}
 	u.n.cfg.Logger.Info("a member is a spare now, because it is silent or its zone has another voter", "member", id, "zone", u.zones[id])

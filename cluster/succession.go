@@ -228,7 +228,7 @@ func (n *Node) succeed(leader string, term uint64) {
 	}
 	n.ask(func() {
 		if err := n.stand(); err != nil {
-			n.cfg.Logger.Warn("standing for election at once failed; the timer is left", "error", err)
+			n.cfg.Logger.Warn("standing for election at once failed; the timer is left, so an election follows by itself", "error", err)
 		}
 	})
 }

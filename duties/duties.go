@@ -47,7 +47,7 @@ func (d *Duties) perform(ctx context.Context, pace time.Duration, failure string
 	for ctx.Err() == nil {
 		pause.For(ctx, pace)
 		if err := step(); err != nil && ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
-			d.logger.Warn(failure+"; trying on", "error", err)
+			d.logger.Warn(failure+"; trying on; if this lasts, run 'conclave operator diagnose'", "error", err)
 			pause.For(ctx, min(30*pace, 30*time.Second))
 		}
 	}

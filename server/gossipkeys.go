@@ -90,7 +90,7 @@ func (m *member) followGossipKeys(ctx context.Context) {
 			m.askForGossipKeys(ctx, m.peers(), m.gossipKeys.Load().Revision+1)
 		}
 		if err != nil && ctx.Err() == nil {
-			m.logger.Warn("the new keys of gossip could not be taken; trying on", "error", err)
+			m.logger.Warn("the new keys of gossip could not be taken; trying on; if this lasts, run 'conclave operator diagnose'", "error", err)
 		}
 	}
 }

@@ -519,7 +519,7 @@ const repairTime = 10 * time.Second
 func (m *member) fetchEntry(index uint64) (*raft.Log, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), repairTime)
 	defer cancel()
-	m.logger.Warn("a log entry is damaged; fetching it from another node", "index", index)
+	m.logger.Warn("a log entry is damaged; fetching it from another node; replace the disk if that comes again", "index", index)
 	return cluster.FetchEntry(ctx, m.transport, peersOf(m.others()), index)
 }
 

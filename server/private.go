@@ -35,7 +35,7 @@ func keepPrivate(dir string, logger *slog.Logger) error {
 			return &DataDirError{dir, fmt.Sprintf("is not safe: %s can be read by others than its owner (mode %04o), and that cannot be changed: %v", each.path, each.mode, err),
 				"as its owner, close it: " + each.repair()}
 		}
-		logger.Warn("others than its owner could read "+each.what+"the data directory; it is closed to them now",
+		logger.Warn("others than its owner could read "+each.what+"the data directory; it is closed to them now; find out what opened it, and whether anybody has copied it",
 			"path", each.path, "mode", fmt.Sprintf("%04o", each.mode), "now", fmt.Sprintf("%04o", each.want))
 	}
 	return nil

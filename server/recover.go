@@ -72,5 +72,7 @@ func (n *Node) recover(dry bool) (r cluster.Remains, err error) {
 
 // broken notes that a store of a stopped node can go no further. The call that failed says so, too.
 func (n *Node) broken(store string) func(error) {
-	return func(err error) { n.logger.Error("the data cannot be used", "store", store, "error", err) }
+	return func(err error) {
+		n.logger.Error("the data cannot be used; look at the disk of the data directory, or recover from another node or a snapshot", "store", store, "error", err)
+	}
 }

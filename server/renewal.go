@@ -143,7 +143,7 @@ func (r *renewal) wanted() []string {
 func (r *renewal) look(ctx context.Context) time.Duration {
 	if r.creds.settle(r.now()) {
 		if err := r.published(); err != nil {
-			r.logger.Warn("telling clients whom to trust", "error", err)
+			r.logger.Warn("telling clients whom to trust failed, so ca.pem is out of date; look at the disk of the data directory, and restart the node", "error", err)
 		}
 	}
 	old := r.creds.current().Leaf
@@ -192,7 +192,7 @@ func (r *renewal) failed(ctx context.Context, old *x509.Certificate, err error) 
 	case left < old.NotAfter.Sub(old.NotBefore)/10:
 		level = slog.LevelError
 	}
-	r.logger.Log(ctx, level, "the node's certificate could not be renewed", "until", old.NotAfter, "error", err, "again_in", pause)
+	r.logger.Log(ctx, level, "the node's certificate could not be renewed; the node tries on; see that an unsealed node runs and that this one can reach it", "until", old.NotAfter, "error", err, "again_in", pause)
 	return pause
 }
 

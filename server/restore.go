@@ -162,7 +162,7 @@ func (n *Node) Adopt(ctx context.Context, c core.Caller, r *conclavev1.AdoptRequ
 	}
 	done, err := core.Send[*conclavev1.AdoptResponse](ctx, m.rooms.Pipeline, c, r)
 	if done.GetWasQuarantined() {
-		n.logger.Warn("this cluster was a copy, and is adopted: it undoes, renews and rotates from now on what it names outside")
+		n.logger.Warn("this cluster was a copy, and is adopted: it undoes, renews and rotates from now on what it names outside; see that the original stays stopped")
 	}
 	return done, err
 }
@@ -198,7 +198,7 @@ func (n *Node) goBack(ctx context.Context, m *member, c core.Caller, r io.Reader
 		if err != nil {
 			return err
 		}
-		n.logger.Warn("the cluster went back to a snapshot", "taken", taken.about.Conclave.TakenAt, "index", index)
+		n.logger.Warn("the cluster went back to a snapshot; write again what is still needed of the later changes, which the audit log lists", "taken", taken.about.Conclave.TakenAt, "index", index)
 		answer = &conclavev1.RestoreSnapshotResponse{ClusterId: taken.about.Conclave.ClusterID, Index: index, TakenAt: timestamppb.New(taken.about.Conclave.TakenAt)}
 		return nil
 	})

@@ -152,7 +152,7 @@ func (f *tlsFiles) current() tlsMaterial {
 			return f.good
 		}
 	}
-	f.logger.Error("a listener's certificates cannot be used; those from before stay at work", "listener", f.listener, "error", err)
+	f.logger.Error("a listener's certificates cannot be used; those from before stay at work; correct the files before the next restart", "listener", f.listener, "error", err)
 	return f.good
 }
 

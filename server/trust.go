@@ -65,7 +65,7 @@ func (f *follower) run(ctx context.Context) {
 			// A node that begins a cluster with a snapshot has the original's authorities in its ledger for a moment.
 			f.m.logger.Debug("the authorities of the ledger are not this cluster's", "error", err)
 		} else if err != nil {
-			f.m.logger.Warn("a change of the authority could not be followed; trying on", "error", err)
+			f.m.logger.Warn("a change of the authority could not be followed; trying on; if this lasts, run 'conclave operator diagnose'", "error", err)
 		}
 	}
 }

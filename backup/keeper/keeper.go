@@ -60,7 +60,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		}
 		due, err := k.Schedules.Due(ctx)
 		if err != nil && ctx.Err() == nil {
-			k.Logger.Warn("the schedules of snapshots cannot be read; trying on", "error", err)
+			k.Logger.Warn("the schedules of snapshots cannot be read; trying on; if this lasts, run 'conclave operator diagnose'", "error", err)
 		}
 		for _, s := range due {
 			k.work.Go(func() { k.Make(ctx, s) })
@@ -95,7 +95,7 @@ func (k *Keeper) Make(ctx context.Context, s *storev1.SnapshotSchedule) {
 		file = fmt.Sprintf("%s-%d.snap", s.Target.FilePrefix, k.Schedules.Now().UnixNano())
 		ok, err := k.Schedules.Begin(ctx, s, k.NodeID, file)
 		if err != nil && ctx.Err() == nil {
-			k.Logger.Warn("a scheduled snapshot could not be begun; trying on", "schedule", s.Name, "error", err)
+			k.Logger.Warn("a scheduled snapshot could not be begun; trying on; if this lasts, run 'conclave operator diagnose'", "schedule", s.Name, "error", err)
 		}
 		if err != nil || !ok {
 			return

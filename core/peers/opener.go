@@ -85,7 +85,7 @@ func (o *Opener) warn(err error) {
 	if o.Gate.Sealed() {
 		o.Logger.Warn("peers do not unseal this node; it tries on, and shares open it: conclave operator unseal", "error", err)
 	} else {
-		o.Logger.Warn("this node cannot renew the ticket for which peers unseal it; it tries on, and may need shares after a restart", "error", err)
+		o.Logger.Warn("this node cannot renew the ticket for which peers unseal it; it tries on, and may need shares after a restart; if this lasts, run 'conclave operator diagnose'", "error", err)
 	}
 }
 

@@ -143,7 +143,7 @@ func (o *Opener) start(ctx context.Context, log *slog.Logger, e *errand) {
 
 func discard(log *slog.Logger, out outcome) {
 	if err := wipe(out.keyring); err != nil {
-		log.Error("wiping keys that came too late", "error", err)
+		log.Error("wiping keys that came too late failed, so they may stay in memory; restart the node when it suits", "error", err)
 	}
 }
 
@@ -302,7 +302,7 @@ func (w *watch) tell(log *slog.Logger) {
 	if w.status.Warning == "" {
 		w.warning.clear()
 	} else if w.status.Err == nil {
-		w.warning.warn(log, "a provider works now, and will not for ever", w.status.Warning)
+		w.warning.warn(log, "a provider works now, and will not for ever; renew or replace its credentials before the next restart", w.status.Warning)
 	}
 }
 

@@ -42,7 +42,7 @@ func (s *Store) fail(cause error) error {
 	}
 	close(s.stop)
 	if !s.opening.Load() {
-		s.opts.Logger.Error("state store stops", "error", cause)
+		s.opts.Logger.Error("state store stops, and the node with it; look at the disk of the data directory, then start the node again", "error", cause)
 		s.opts.Fatal(err)
 	}
 	return err
@@ -98,8 +98,10 @@ type logger struct {
 	store *Store
 }
 
-func (l logger) Infof(format string, args ...any)  { l.log.Debug(fmt.Sprintf(format, args...)) }
-func (l logger) Errorf(format string, args ...any) { l.log.Error(fmt.Sprintf(format, args...)) }
+func (l logger) Infof(format string, args ...any) { l.log.Debug(fmt.Sprintf(format, args...)) }
+func (l logger) Errorf(format string, args ...any) {
+	l.log.Error(fmt.Sprintf(format, args...), "next", "if this comes again, look at the disk of the data directory")
+}
 
 // Fatalf does not return.
 func (l logger) Fatalf(format string, args ...any) {

@@ -45,7 +45,7 @@ func (t *Transport) greet(plain net.Conn) {
 		id, err = admit(c.ConnectionState(), t.cfg.Allowed)
 	}
 	if err != nil {
-		t.cfg.Logger.Warn("refusing a peer", "host", hostOf(c), "error", err)
+		t.cfg.Logger.Warn("refusing a peer; stop it if it is a removed node or a stranger; if it is a member, check its certificate and both clocks", "host", hostOf(c), "error", err)
 		if errors.Is(err, ErrNotAllowed) && c.ConnectionState().NegotiatedProtocol == protocolNode {
 			t.turnAway(c, id)
 		}
@@ -68,7 +68,7 @@ func (t *Transport) greet(plain net.Conn) {
 		return
 	}
 	if err != nil {
-		t.cfg.Logger.Warn("refusing a peer", "peer", id, "host", hostOf(c), "error", err)
+		t.cfg.Logger.Warn("refusing a peer, because it may be a second process of its node; it tries again by itself; if this lasts, see that the node runs only once", "peer", id, "host", hostOf(c), "error", err)
 		t.release(c)
 		return
 	}
@@ -80,7 +80,7 @@ func (t *Transport) greet(plain net.Conn) {
 	}
 	// Without ALPN there is no protocol; with it TLS has refused unknown ones.
 	if c.ConnectionState().NegotiatedProtocol != protocolRaft {
-		t.cfg.Logger.Warn("refusing a peer without protocol", "peer", id)
+		t.cfg.Logger.Warn("refusing a peer without protocol; find out which program uses that node's certificate, because no release connects this way", "peer", id)
 		t.release(c)
 		return
 	}
