@@ -122,6 +122,7 @@ type Outward interface {
 
 // Staying is a directory whose records stay as they are when a cluster goes back to a snapshot.
 type Staying struct {
+	// Dir is the directory. Empty: the whole mount, which then also stays if it is newer than the snapshot.
 	Dir Path
 	// Deleted has records come back that the snapshot has, and that were deleted since.
 	Deleted bool

@@ -5,6 +5,7 @@
 //	names that are switched off                    whoever has left must not be back
 //	credentials of outside systems                 they are what those systems have
 //	mounts with users in outside systems           without their configuration nobody could remove the users
+//	keys with which programs encrypt               the programs still have the ciphertexts
 //
 // The state machine keeps it, in the entry that goes back (fsm/present.go). By itself it keeps the ends of tokens and leases.
 //
@@ -32,6 +33,7 @@ type Plan struct {
 	Stay   []fsm.Staying       // records that stay as they are
 	Mounts *storev1.MountTable // what there will be
 	// Returned are the ids of mounts in which records come back that somebody deleted, though they must match the world outside.
+	// It has only those whose backends can be woken to look after them.
 	Returned []string
 }
 
@@ -53,7 +55,7 @@ func Present(now *mounts.Tx, then *fsm.Machine) (*Plan, error) {
 }
 
 // mounts plans what becomes of each mount. Of one that the snapshot has, too, the records stay that match the world outside. One that
-// is newer, and acts outside, stays with all records.
+// is newer stays with all records if it acts outside, or if all of it must match the world outside.
 func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 	present, err := now.Table()
 	if err == nil {
@@ -78,7 +80,8 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 			dirs = outward.Outward()
 		}
 		if !both[id] {
-			if _, acts := m.Backend.(engine.Effects); !acts {
+			whole := slices.ContainsFunc(dirs, func(d engine.Staying) bool { return len(d.Dir) == 0 })
+			if _, acts := m.Backend.(engine.Effects); !acts && !whole {
 				continue
 			}
 			dirs = []engine.Staying{{}}
@@ -86,20 +89,23 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 			row.Path = free(row.Path, p.Mounts.Mounts)
 			p.Mounts.Mounts = append(p.Mounts.Mounts, row)
 		}
-		if err := p.keep(now, old, id, dirs); err != nil {
+		returns, err := p.keep(now, old, id, dirs)
+		if err != nil {
 			return err
+		}
+		if _, wakes := m.Backend.(engine.Waker); returns && wakes {
+			p.Returned = append(p.Returned, id)
 		}
 	}
 	return nil
 }
 
-// keep plans that directories of a mount stay.
-func (p *Plan) keep(now *mounts.Tx, old *fsm.View, id string, dirs []engine.Staying) error {
-	returns := false
+// keep plans that directories of a mount stay, and tells whether deleted records come back in them.
+func (p *Plan) keep(now *mounts.Tx, old *fsm.View, id string, dirs []engine.Staying) (returns bool, err error) {
 	for _, d := range dirs {
 		prefix, err := now.Barrier.BlindPrefix(txn.SpaceSecret, append([]string{id}, d.Dir...))
 		if err != nil {
-			return err
+			return false, err
 		}
 		p.Stay = append(p.Stay, fsm.Staying{Prefix: prefix, Deleted: d.Deleted})
 		if !d.Deleted {
@@ -111,13 +117,10 @@ func (p *Plan) keep(now *mounts.Tx, old *fsm.View, id string, dirs []engine.Stay
 			return err
 		})
 		if err != nil {
-			return err
+			return false, err
 		}
 	}
-	if returns {
-		p.Returned = append(p.Returned, id)
-	}
-	return nil
+	return returns, nil
 }
 
 // free returns path, or one like it if a mount of the snapshot is there, above it or below it. Below another mount nothing
