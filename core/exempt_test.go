@@ -72,12 +72,12 @@ func TestOwnFieldsAreAlwaysHashed(t *testing.T) {
 // Fields that sound like a credential and are none.
 var harmless = regexp.MustCompile(`^(token_.+|(old_)?secret_id_(ttl|num_uses|accessor|bound_cidrs)|local_secret_ids|bind_secret_id|password_(policy|authentication)|` +
 	`jwt_.+|keys|key_info|subkeys|secret|revoke_tokens|ended_tokens|audit_non_hmac_.+|wait_for_.+|next_.+|previous_until|` +
-	`pgp_keys?|secret_(shares|threshold)|aws_s3_kms_key)$`)
+	`pgp_keys?|secret_(shares|threshold)|aws_s3_kms_key|key_version|imported_key)$`)
 
 // What a route of this release takes or answers with, and sounds like a credential, is among
 // what is always hashed.
 func TestAllCredentialsAreKnown(t *testing.T) {
-	suspicious := regexp.MustCompile(`password|secret|token|jwt|key|^id$|^data$|^next$|^previous$`)
+	suspicious := regexp.MustCompile(`password|secret|token|jwt|key|plaintext$|^id$|^data$|^next$|^previous$`)
 	check := func(where, name string) {
 		name, _, _ = strings.Cut(name, ",")
 		if suspicious.MatchString(name) && !harmless.MatchString(name) && !mounts.AlwaysHashed(name) {

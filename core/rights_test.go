@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/database/postgresql"
 	"github.com/conclave-secrets/conclave/engine/kv"
+	"github.com/conclave-secrets/conclave/engine/transit"
 )
 
 var updateRights = flag.Bool("update-rights", false, "write testdata/rights.txt anew")
@@ -38,6 +39,7 @@ var carried = []struct {
 	{"database/", database.New(postgresql.Plugin{}), nil},
 	{"kv1/", kv.Backend{}, map[string]string{"version": "1"}},
 	{"secret/", kv.Backend{}, map[string]string{"version": "2"}},
+	{"transit/", transit.Backend{}, nil},
 }
 
 // Which right each route demands stands in a file, so that a change of rights shows

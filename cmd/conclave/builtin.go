@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/webhook"
 	"github.com/conclave-secrets/conclave/engine/findings"
 	"github.com/conclave-secrets/conclave/engine/kv"
+	"github.com/conclave-secrets/conclave/engine/transit"
 	"github.com/conclave-secrets/conclave/server"
 )
 
@@ -31,6 +32,7 @@ func builtin(l server.LimitsConfig) core.Catalog {
 			kv.Backend{Engine: &kv.Engine{MaxValueBytes: l.MaxValueBytes, MaxPathBytes: l.MaxPathBytes}},
 			cubbyhole.Backend{MaxValueBytes: l.MaxValueBytes, MaxPathBytes: l.MaxPathBytes},
 			findings.Backend{},
+			transit.Backend{},
 			database.New(postgresql.Plugin{}, mysql.Plugin{}, redis.Plugin{}, rabbitmq.Plugin{}, webhook.Plugin{})),
 		Auth: byType(sys.Tokens{}, approle.Backend{}, userpass.New(), jwt.New(time.Now)),
 	}

@@ -410,7 +410,9 @@ var alwaysHashed = []string{
 	"connection_url",           // some people write a database's password into it
 	"id",                       // the token itself, when one is created or described
 	"data", "next", "previous", // secrets, and credentials that are rotated
-	"value", // what somebody looks for in secrets
+	"value",                        // what somebody looks for in secrets
+	"plaintext",                    // data that programs encrypt, and data keys
+	"batch_input", "batch_results", // lists of these
 }
 
 // AlwaysHashed tells whether no mount can exempt the field.

@@ -250,7 +250,7 @@ func TestRoutes(t *testing.T, b engine.Backend, o RouteOptions, asks ...Ask) {
 	}
 }
 
-// covered: every route has a successful request, because refused ones prove nothing.
+// covered: every route has a successful request, because refused ones prove nothing. A stray route may refuse all.
 func covered(t *testing.T, d *desk, asks []Ask) {
 	name := func(r *engine.Route, method string) string {
 		return strings.TrimSpace(method + " " + r.Verb.String() + " " + r.Path)
@@ -268,7 +268,7 @@ func covered(t *testing.T, d *desk, asks []Ask) {
 	}
 	check := func(r *engine.Route, method string) {
 		switch of := name(r, method); {
-		case !succeeded[of]:
+		case !succeeded[of] && !r.Stray:
 			t.Errorf("%s: no ask succeeds", of)
 		case r.Writes && !wrote[of]:
 			t.Errorf("%s says that it writes, and no ask makes it", of)

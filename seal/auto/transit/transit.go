@@ -1,5 +1,5 @@
-// Package transit is the provider whose key lies in the transit engine of Vault or OpenBao. It makes four calls of their API, which
-// is too little to carry their SDK in the binary.
+// Package transit is the provider whose key lies in the transit engine of another cluster, of Vault or of OpenBao. It makes four
+// calls of Vault's API, which is too little to carry an SDK in the binary.
 package transit
 
 import (
@@ -29,7 +29,7 @@ import (
 var Kind = auto.Kind{
 	Name: "transit",
 	Settings: []auto.Setting{
-		{Name: "address", Value: "URL", Required: true, Usage: "have the node open itself with the transit engine of the Vault or OpenBao at this address"},
+		{Name: "address", Value: "URL", Required: true, Usage: "have the node open itself with the transit engine of another Conclave cluster, Vault or OpenBao at this address"},
 		{Name: "key", Value: "NAME", Required: true, Usage: "the key in that engine"},
 		{Name: "token_file", Value: "FILE", Required: true, Usage: "a token that may encrypt and decrypt with the key; the node reads it for each call, and renews it"},
 		{Name: "mount", Value: "PATH", Usage: "where the engine is mounted (default transit)"},

@@ -1,0 +1,105 @@
+package core_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/transit"
+	"github.com/conclave-secrets/conclave/fsm"
+)
+
+func newTransit(t *testing.T) *office {
+	o := newOfficeWith(t, map[string]engine.Backend{"transit": transit.Backend{}})
+	o.raise()
+	o.must(o.root, write, "sys/mounts/transit", `{"type": "transit"}`)
+	o.must(o.root, write, "transit/keys/k", "")
+	return o
+}
+
+// encrypt returns the body of a request to decrypt.
+func (o *office) encrypt(mount, key string) string {
+	o.t.Helper()
+	return fmt.Sprintf(`{"ciphertext": %q}`, data(o.t, o.must(o.root, write, mount+"/encrypt/"+key, `{"plaintext": "aGk="}`))["ciphertext"])
+}
+
+// Programs keep their ciphertexts when the cluster goes back to a snapshot, so no key and no version is taken away.
+// A key that was deleted comes back, and a version that was retired stays so.
+func TestKeysAfterGoingBack(t *testing.T) {
+	o := newTransit(t)
+	o.must(o.root, write, "transit/keys/deleted", "")
+	o.must(o.root, write, "sys/mounts/replaced", `{"type": "kv"}`)
+	retired := o.encrypt("transit", "k")
+	opens := map[string]string{"transit/decrypt/deleted": o.encrypt("transit", "deleted")}
+	image := o.image()
+
+	o.must(o.root, write, "transit/keys/k/rotate", "")
+	o.must(o.root, write, "transit/keys/k/config", `{"min_decryption_version": 2}`)
+	opens["transit/decrypt/k"] = o.encrypt("transit", "k")
+	o.must(o.root, write, "transit/keys/newer", "")
+	opens["transit/decrypt/newer"] = o.encrypt("transit", "newer")
+	o.must(o.root, write, "transit/keys/deleted/config", `{"deletion_allowed": true}`)
+	o.must(o.root, engine.VerbDelete, "transit/keys/deleted", "")
+	o.must(o.root, engine.VerbDelete, "sys/mounts/replaced", "")
+	for mount, after := range map[string]string{"newer": "newer", "replaced": "replaced-newer1"} {
+		o.must(o.root, write, "sys/mounts/"+mount, `{"type": "transit"}`)
+		o.must(o.root, write, mount+"/keys/k", "")
+		opens[after+"/decrypt/k"] = o.encrypt(mount, "k")
+	}
+	o.goBack(image)
+
+	for path, body := range opens {
+		if r, err := o.do(o.root, write, path, body); err != nil || data(t, r)["plaintext"] != "aGk=" {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+	if _, err := o.do(o.root, write, "transit/decrypt/k", retired); err == nil {
+		t.Error("a version that was retired decrypts again")
+	}
+	view, err := o.ledger.View()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer view.Close()
+	waiting, err := view.Keys(fsm.Effects, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer waiting.Close()
+	if waiting.Next() {
+		t.Error("a wake-up waits for an engine that cannot be woken")
+	}
+}
+
+// Using a key commits nothing, also under an idempotency key, so no plaintext is stored in a receipt.
+func TestUsingAKeyCommitsNothing(t *testing.T) {
+	o := newTransit(t)
+	sealed := o.encrypt("transit", "k")
+	before := o.must(o.root, read, "transit/keys/k", "").Index
+	for path, body := range map[string]string{"encrypt": `{"plaintext": ""}`, "decrypt": sealed, "rewrap": sealed, "datakey/plaintext": "{}"} {
+		q := core.Request{Verb: write, Path: "transit/" + path + "/k", IdempotencyKey: path}
+		if err := q.Input.Body.UnmarshalJSON([]byte(body)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := o.pipeline.Serve(t.Context(), o.root, q); err != nil {
+			t.Fatal(err)
+		}
+		if after := o.must(o.root, read, "transit/keys/k", "").Index; after != before {
+			t.Fatalf("%s: the index went from %d to %d", path, before, after)
+		}
+	}
+}
+
+// No mount can have the audit log show plaintexts or data keys.
+func TestPlaintextsAreAlwaysHashed(t *testing.T) {
+	o := newTransit(t)
+	o.must(o.root, write, "sys/mounts/transit/tune",
+		`{"audit_non_hmac_request_keys": "plaintext,batch_input,key_version", "audit_non_hmac_response_keys": "plaintext,batch_results,key_version"}`)
+	o.encrypt("transit", "k")
+	want := []string{"key_version"}
+	if e := o.log.last(); !slices.Equal(e.Request.Clear, want) || !slices.Equal(e.Response.Clear, want) {
+		t.Errorf("in clear: %q of requests, %q of answers", e.Request.Clear, e.Response.Clear)
+	}
+}
