@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -23,6 +24,8 @@ type Config struct {
 	DataDir string
 	// NodeName is what operators call this node. Empty: its id.
 	NodeName string
+	// Network has one address of each machine; see TakeNetwork. Zero: none.
+	Network netip.Prefix
 	// Zone is what can fail together with this node, such as a data centre. Each zone has one voter. Empty: none.
 	Zone string
 	// Reader has the node join as one that never votes, and leave the cluster when it stops.
@@ -178,12 +181,9 @@ func (c LogConfig) Least() slog.Level {
 
 // Defaults fills every field that is zero.
 func (c *Config) Defaults() {
-	def(&c.API.Address, "127.0.0.1:8210")
-	def(&c.HTTP.Address, "127.0.0.1:8200")
+	c.listenAt("127.0.0.1")
 	def(&c.HTTP.ReportedVersion, reportedVersion)
 	c.Audit.defaults(c.DataDir)
-	def(&c.Peer.Address, "127.0.0.1:8201")
-	def(&c.Gossip.Address, "127.0.0.1:8202")
 	def(&c.Limits.MaxValueBytes, 1<<20)
 	def(&c.Limits.MaxPathBytes, 1024)
 	def(&c.Limits.MaxInFlight, 4096)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
@@ -43,6 +44,7 @@ func (s setting) env() string {
 var settings = slices.Concat([]setting{
 	{key: "data_dir", value: "DIR", usage: "keep everything here (required)", set: text(func(c *server.Config) *string { return &c.DataDir })},
 	{key: "node_name", value: "NAME", usage: "what operators call this node (default: its id)", set: text(func(c *server.Config) *string { return &c.NodeName })},
+	{key: "network", value: "RANGE", usage: "listen at this machine's address in a range such as 10.0.0.0/24 instead of 127.0.0.1, and take the host's name as node_name, so that all nodes can have the same settings", set: setNetwork},
 	{key: "zone", value: "NAME", usage: "what can fail together with this node, such as a data centre; each zone has one voter; set it on all nodes or on none", set: text(func(c *server.Config) *string { return &c.Zone })},
 	{key: "reader", truth: true, value: "BOOL", usage: "join as a node that never votes, and leave the cluster at each clean stop (default false)", set: truth(func(c *server.Config) *bool { return &c.Reader })},
 	{key: "api.address", value: "HOST:PORT", usage: "listen here for clients, gRPC (default 127.0.0.1:8210)", set: text(func(c *server.Config) *string { return &c.API.Address })},
@@ -169,6 +171,13 @@ func setSnapshotThreshold(c *server.Config, v string) error {
 	return nil
 }
 
+func setNetwork(c *server.Config, v string) (err error) {
+	if c.Network, err = netip.ParsePrefix(v); err != nil {
+		return errors.New(`must be a range of addresses such as "10.0.0.0/24"`)
+	}
+	return nil
+}
+
 func setJoinAddresses(c *server.Config, v string) error {
 	c.Join.Addresses = elements(v)
 	return nil
@@ -241,6 +250,9 @@ func (s sources) load() (server.Config, error) {
 	}
 	if len(mistakes) > 0 {
 		return cfg, errors.Join(mistakes...)
+	}
+	if err := cfg.TakeNetwork(); err != nil {
+		return cfg, withOrigins(err, origins)
 	}
 	cfg.Defaults()
 	return cfg, withOrigins(cfg.Validate(), origins)

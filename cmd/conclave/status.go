@@ -70,17 +70,25 @@ func viewStatus(s client.NodeStatus) statusView {
 }
 
 func statusCommand(inv *invocation) *cobra.Command {
-	return &cobra.Command{
+	var wait time.Duration
+	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of one node",
 		Long: `Show the state of one node, the first of --address. It needs no token.
 
+With --wait it first waits until the node serves: it is unsealed, knows a leader, and has
+caught up. So a loop that restarts nodes takes the next only when this one is back.
+
 Exit codes: 0 unsealed, 2 sealed or not initialised, 3 unsealed but unable to answer, 1 error.`,
 		Example: `  conclave status
-  conclave status --address node2.example.org:8210 --format json`,
+  conclave status --address node2.example.org:8210 --format json
+  conclave status --address node2.example.org:8210 --wait 2m`,
 		Args: exactArgs(),
 		RunE: func(*cobra.Command, []string) error {
-			err := inv.withNode(inv.showStatus)
+			if wait < 0 {
+				return usageError("Use a duration such as 2m.", "--wait %v is negative", wait)
+			}
+			err := inv.withNode(func(ctx context.Context, c *client.Client) error { return inv.showStatus(ctx, c, wait) })
 			var silent exitWith
 			if err == nil || errors.As(err, &silent) {
 				return err
@@ -88,21 +96,35 @@ Exit codes: 0 unsealed, 2 sealed or not initialised, 3 unsealed but unable to an
 			return &failure{exitStatusError, err, hint(err)}
 		},
 	}
+	cmd.Flags().DurationVar(&wait, "wait", 0, "wait for this `DURATION` at most until the node serves")
+	return cmd
 }
 
-func (inv *invocation) showStatus(ctx context.Context, c *client.Client) error {
-	s, err := c.Status(ctx)
+func (inv *invocation) showStatus(ctx context.Context, c *client.Client, wait time.Duration) (err error) {
+	var s client.NodeStatus
+	var lacks string
+	if wait > 0 {
+		s, lacks, err = awaitService(ctx, c.Status, pauseUntil(ctx, time.Now().Add(wait)))
+	} else {
+		s, err = c.Status(ctx)
+	}
 	if err != nil {
 		return err
 	}
 	if err := inv.render(viewStatus(s), func(out io.Writer) { statusTable(out, s) }); err != nil {
 		return err
 	}
+	if lacks != "" {
+		tell(inv.err, "", fmt.Sprintf("%s does not serve yet: %s.", inv.nodes()[0], lacks))
+	}
 	if s.Hindrance != "" {
 		return exitWith(exitStatusHindered)
 	}
 	if s.Sealed || !s.Initialized {
 		return exitWith(exitStatusSealed)
+	}
+	if lacks != "" {
+		return exitWith(exitStatusHindered)
 	}
 	return nil
 }

@@ -4,25 +4,12 @@
 
 data_dir = "/var/lib/conclave"
 
-# With 127.0.0.1 the node serves this machine alone. For a cluster, put in an address that the other machines reach.
-api {
-  address = "127.0.0.1:8210"
-}
+# As it is, the node serves this machine alone, at 127.0.0.1. For a cluster, give all machines the lines below.
 
-# For clients of Vault.
-http {
-  address = "127.0.0.1:8200"
-}
+# The node listens at the address that its machine has in this network.
+# network = "10.0.0.0/24"
 
-peer {
-  address = "127.0.0.1:8201"
-}
-
-gossip {
-  address = "127.0.0.1:8202"
-}
-
-# For a cluster, too, and alike on all nodes: an empty node joins as soon as the file has a token of "conclave operator join-token".
+# An empty node joins as soon as the file has a token of "conclave operator join-token".
 # join {
 #   addresses  = ["10.0.0.1:8210", "10.0.0.2:8210", "10.0.0.3:8210"]
 #   token_file = "/etc/conclave/join-token"
