@@ -69,3 +69,19 @@ func TestCleanupSettingsAreChecked(t *testing.T) {
 		t.Error("accepted yes for true")
 	}
 }
+
+// The setting network reaches the listeners and the name, and a wrong one is refused with its place.
+func TestNetworkSetting(t *testing.T) {
+	load := func(network string) (server.Config, error) {
+		return sources{env: func(string) (string, bool) { return "", false }, flags: map[string]string{"data-dir": "d", "network": network}}.load()
+	}
+	if cfg, err := load("127.0.0.1/32"); err != nil || cfg.NodeName == "" || cfg.API.Address != "127.0.0.1:8210" {
+		t.Errorf("got the name %q at %s, %v; want the host's name at 127.0.0.1:8210", cfg.NodeName, cfg.API.Address, err)
+	}
+	for _, network := range []string{"", "eth0", "10.0.0.1", "10.0.0.0/33", "0.0.0.0/32"} {
+		_, err := load(network)
+		if wrong := (*server.SettingError)(nil); !errors.As(err, &wrong) || wrong.Key != "network" || wrong.Origin != "flag --network" {
+			t.Errorf("%q: got %v, want a refusal of --network", network, err)
+		}
+	}
+}
