@@ -68,7 +68,8 @@ func (inv *invocation) renderRekey(r quorumRun) error {
 		}
 		switch {
 		case r.Complete:
-			row(out, fmt.Sprintf("The new shares count now: %d of %d unseal a node. The old ones open nothing any more; destroy them.", r.NewThreshold, r.NewShares))
+			row(out, fmt.Sprintf("The new shares count now: %d of %d unseal a node. The old ones unseal none.", r.NewThreshold, r.NewShares))
+			row(out, "Earlier snapshots open only with the old shares: save a new snapshot before you destroy those.")
 		case !r.Started:
 			row(out, "Nothing is under way. A custodian begins with: conclave operator rekey")
 		case r.Verifying:
