@@ -160,7 +160,7 @@ func explainLedger(err error, writes bool) *Error {
 	case errors.Is(err, fsm.ErrNotDone) && !writes:
 		return Refuse(conclavev1.Reason_REASON_NO_LEADER, "there is no leader, so nobody can tell what is current", "try again, or read with weaker consistency; if it lasts, see whether a majority of the nodes runs: conclave operator members")
 	case errors.Is(err, fsm.ErrNotDone):
-		return Refuse(conclavev1.Reason_REASON_NO_LEADER, "there is no leader to order this", "try again; if it lasts, see whether a majority of the nodes runs: conclave operator members")
+		return Refuse(conclavev1.Reason_REASON_NO_LEADER, "there is no leader to order this", "try again; if it lasts, see whether a majority of the nodes runs and has room on its disks: conclave operator diagnose")
 	case errors.Is(err, fsm.ErrStopped):
 		// A proposal returns ErrStopped together with ErrUnknown or ErrNotDone. Alone it comes from a read: the
 		// one that the request began with, or the one that was to confirm its refusal.
