@@ -151,13 +151,14 @@ func (l *list) text() string {
 
 func newOffice(t *testing.T) *office { return newOfficeWith(t, nil) }
 
-// newOfficeWith has more engines in its catalog.
+// newOfficeWith has more backends in its catalog, as engines and as logins.
 func newOfficeWith(t *testing.T, more map[string]engine.Backend) *office {
 	t.Helper()
 	o := &office{t: t, ledger: &interposed{Ledger: core.NewSingle(t)}, log: &list{}, clock: core.NewHandClock()}
 	catalog := core.Catalog{Engines: map[string]engine.Backend{"system": sys.Backend{}, "kv": kv.Backend{}, "cubbyhole": cubbyhole.Backend{}},
 		Auth: map[string]engine.Backend{"token": sys.Tokens{}, "door": door{}, "userpass": userpass.New(), "approle": approle.Backend{}, "jwt": jwt.New(time.Now)}}
 	maps.Copy(catalog.Engines, more)
+	maps.Copy(catalog.Auth, more)
 	f, err := core.Found(rand.Reader, time.Unix(1_767_225_600, 0), "n1", catalog, 1, 1, nil)
 	if err != nil {
 		t.Fatal(err)

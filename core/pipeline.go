@@ -197,7 +197,7 @@ func (p *Pipeline) answer(ctx context.Context, keys *keys, r *request, a *accoun
 	defer closeView(view, &err)
 	defer span.Step(ctx, "evaluate").End(false)
 	t := newTx(view, keys, p.rand, false)
-	t.account, t.answers, t.pipeline = a, &r.answers, p
+	t.account, t.Mounts.Answers, t.pipeline = a, &r.answers, p
 	run := attempt{commit: engine.Commit{Index: view.Index(), Time: t.Now()}}
 	if err := run.evaluate(t, r, nil, false); err != nil {
 		var question *engine.Question

@@ -182,7 +182,7 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 		in, out.missed = match.Bind(q.Input)
 	}
 	out.match = match
-	call := &engine.Call{Tx: t.in(m), Context: ctx, Mount: m.Mount, Rand: t.Rand, Path: q.Path, Wraps: q.WrapTTL > 0, Continued: t.continued, Watched: t.Watched, Answers: t.answers,
+	call := &engine.Call{Tx: t.in(m), Context: ctx, Mount: m.Mount, Rand: t.Rand, Path: q.Path, Wraps: q.WrapTTL > 0, Continued: t.continued, Watched: t.Watched, Answers: t.Mounts.Answers,
 		Caller: engine.Caller{Address: c.Address}}
 	if q.Verb == engine.VerbWrite {
 		out.creates = func() (bool, error) {

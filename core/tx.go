@@ -29,12 +29,12 @@ type tx struct {
 	Upkeep  upkeep.Tx
 	Wrapped wrapped.Tx
 
-	account   *account  // never nil while a request is carried out
-	pipeline  *Pipeline // carries out the request; this and keys are for Kept
-	keys      *keys
-	continued bool // this and answers: see engine.Call
-	answers   *engine.Answers
-	asked     *plan // what the policies have judged; nil: nothing yet
+	account    *account  // never nil while a request is carried out
+	pipeline   *Pipeline // carries out the request; this and keys are for Kept
+	keys       *keys
+	continued  bool           // see engine.Call
+	unanswered engine.Answers // for a transaction that is not run again
+	asked      *plan          // what the policies have judged; nil: nothing yet
 
 	// Names and heads that were looked up before. Methods ask for the same few again and again, and a view
 	// never changes.
@@ -46,7 +46,7 @@ func newTx(view *fsm.View, k *keys, rand io.Reader, writes bool) *tx {
 	t := &tx{Tx: txn.Tx{View: view, Barrier: k.barrier, Followed: k.followed, Rand: rand, Writes: writes},
 		names: map[string]fsm.Key{}, heads: map[string]*fsm.Head{}, keys: k}
 	t.Engines = t
-	t.Mounts = mounts.Tx{Tx: &t.Tx, Cache: k.directory}
+	t.Mounts = mounts.Tx{Tx: &t.Tx, Cache: k.directory, Answers: &t.unanswered}
 	t.Rights = rights.Tx{Tx: &t.Tx, Mounts: &t.Mounts, Lists: k.lists}
 	t.Quotas = quotas.Tx{Tx: &t.Tx, Mounts: &t.Mounts, Bounds: k.bounds}
 	t.Tokens = tokens.Tx{Tx: &t.Tx, Mounts: &t.Mounts, Rights: &t.Rights, Quotas: &t.Quotas, Known: k.tokens, Off: tokens.Off{Tx: &t.Tx}}

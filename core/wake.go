@@ -103,7 +103,7 @@ func (t *tx) planWake(ctx context.Context, key fsm.Key, run func(engine.Waker, *
 	out.mount, out.access.Path = m, m.Path+data.Wake
 	out.handle = func() (reply, error) {
 		call := t.Mounts.Call(ctx, m)
-		call.Path, call.Continued, call.Answers = out.access.Path, t.continued, t.answers
+		call.Path, call.Continued = out.access.Path, t.continued
 		answer, err := call.Run(func() (any, error) { return nil, run(waker, call, data.Wake) })
 		if err != nil {
 			return reply{}, err

@@ -63,7 +63,7 @@ func TestRoundsOfAWrite(t *testing.T) {
 	}
 	ask := func(outside bool) func(*tx) (reply, error) {
 		return func(t *tx) (reply, error) {
-			c, put := &engine.Call{Answers: t.answers}, engine.Work[string, int]
+			c, put := &engine.Call{Answers: t.Mounts.Answers}, engine.Work[string, int]
 			if outside {
 				put = engine.Ask[string, int]
 			}

@@ -64,6 +64,8 @@ func (c *Call) Refuse(err error) { c.answer.Refusal = err }
 type Renewer interface {
 	// Standing returns what a login of the bearer would ask for now, an InvalidError if there
 	// would be none, and nil if the token rests on nothing that could change.
+	// It may call Ask, as a handler does. If the other system does not answer, it returns an error that is no
+	// InvalidError: the renewal then fails, and the bearer may try again.
 	Standing(c *Call, b Bearer) (*Login, error)
 }
 

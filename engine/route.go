@@ -49,7 +49,7 @@ type Call struct {
 	Continued bool
 	// Watched: the answer is not sent, but compared with the last one. What counts down in it must stay the same.
 	Watched bool
-	Answers *Answers // to Ask and Work; never nil if a handler may use these
+	Answers *Answers // to Ask and Work
 
 	answer Answer
 }

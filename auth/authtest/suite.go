@@ -211,9 +211,16 @@ func (s *suite) renewal(t testing.TB) {
 	}
 	l := o.answer.Login
 	standing := func(m *Mount) (*engine.Login, error) {
-		tx := m.Store.Begin(mountID)
-		return renewer.Standing(&engine.Call{Tx: tx, Context: context.Background(), Mount: m.Info, Rand: Dice(2)},
-			engine.Bearer{Alias: l.Alias, Metadata: l.Metadata, Since: tx.Now(), Policies: l.Token.Policies})
+		for answers := new(engine.Answers); ; {
+			tx := m.Store.Begin(mountID)
+			now, err := renewer.Standing(&engine.Call{Tx: tx, Context: t.Context(), Mount: m.Info, Rand: Dice(2), Answers: answers},
+				engine.Bearer{Alias: l.Alias, Metadata: l.Metadata, Since: tx.Now(), Policies: l.Token.Policies})
+			var question *engine.Question
+			if !errors.As(err, &question) {
+				return now, err
+			}
+			_ = question.Put(t.Context()) // the method gets the error
+		}
 	}
 	if now, err := standing(s.mount); err != nil || now == nil || !reflect.DeepEqual(now.Token, l.Token) || now.Alias != l.Alias || !reflect.DeepEqual(now.Vouched, l.Vouched) {
 		t.Errorf("the login gave %+v, and a renewal finds %+v, %v", l, now, err)

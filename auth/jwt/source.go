@@ -13,18 +13,18 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/plain"
 )
 
 const (
-	fetchTimeout  = 5 * time.Second
-	maxSetBytes   = 1 << 20
-	maxSources    = 64
-	freshFor      = 10 * time.Minute // after this a set is fetched again
-	usableFor     = time.Hour        // how long an old set is used while fetching fails
-	betweenTries  = 10 * time.Second // between fetches, however many tokens name unknown keys
-	retryLogin    = 10 * time.Second // when a login should be tried again that finds no keys
-	maxHeaderSize = 64 << 10
+	fetchTimeout = 5 * time.Second
+	maxSetBytes  = 1 << 20
+	maxSources   = 64
+	freshFor     = 10 * time.Minute // after this a set is fetched again
+	usableFor    = time.Hour        // how long an old set is used while fetching fails
+	betweenTries = 10 * time.Second // between fetches, however many tokens name unknown keys
+	retryLogin   = 10 * time.Second // when a login should be tried again that finds no keys
 )
 
 // sources are the key sets that this node has fetched, by address and trusted certificates.
@@ -65,14 +65,7 @@ func newClient(ca string) (*http.Client, error) {
 			return nil, errors.New("reading jwks_ca_pem: it holds no certificate")
 		}
 	}
-	return &http.Client{
-		Timeout: fetchTimeout,
-		// There is one request in ten minutes, so it is not worth keeping the connection.
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, DisableKeepAlives: true,
-			MaxResponseHeaderBytes: maxHeaderSize},
-		// Only the configuration may say where keys are, so redirects are not followed.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}, nil
+	return reach.Public(trust, fetchTimeout), nil
 }
 
 // source is a key set at an address. All requests that need the keys wait for the same fetch, which continues

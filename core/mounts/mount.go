@@ -25,6 +25,8 @@ import (
 type Tx struct {
 	*txn.Tx
 	Cache *Directory
+	// Answers are what engines have learnt by Ask and Work in earlier runs of the request. Never nil.
+	Answers *engine.Answers
 }
 
 // TableKey is the record of all mounts. One record is enough because there are few.
@@ -177,7 +179,7 @@ func (m *Table) ByAccessor(accessor string) *Mount {
 
 // Call prepares a call on the engine of a mount that the cluster makes by itself, without a request.
 func (t *Tx) Call(ctx context.Context, m *Mount) *engine.Call {
-	return &engine.Call{Tx: t.Engines.Enter(m.ID), Context: ctx, Mount: m.Mount, Rand: t.Rand, Path: m.Path}
+	return &engine.Call{Tx: t.Engines.Enter(m.ID), Context: ctx, Mount: m.Mount, Rand: t.Rand, Path: m.Path, Answers: t.Answers}
 }
 
 // Mounts lists the mounts by path. Callers must not change the rows.

@@ -62,8 +62,7 @@ func NewHook(s HookSettings) (*Hook, error) {
 	return &Hook{url: s.URL, username: s.Username, password: s.Password, client: client}, nil
 }
 
-// Client returns an HTTP client for the service, whatever its API. Its errors are those of NewHook. The client
-// connects only to the service: it follows no redirects and uses no proxy from the node's environment.
+// Client returns an HTTP client for the service, whatever its API. Its errors are those of NewHook.
 func (s HookSettings) Client() (*http.Client, error) {
 	refuse := func(why string) error { return &engine.InvalidError{Why: s.Field + " " + why} }
 	to, err := url.Parse(s.URL)
@@ -83,10 +82,8 @@ func (s HookSettings) Client() (*http.Client, error) {
 	if err := s.TLS.Secure(secure, to.Hostname()); err != nil {
 		return nil, err
 	}
-	way := &http.Transport{DialContext: Dialer().DialContext, TLSClientConfig: secure, MaxResponseHeaderBytes: maxAnswer,
-		MaxConnsPerHost: cmp.Or(s.MaxOpen, 4), MaxIdleConnsPerHost: cmp.Or(s.MaxIdle, 4), IdleConnTimeout: cmp.Or(s.Idle, time.Minute)}
-	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &http.Client{Transport: way, Timeout: hookTimeout, CheckRedirect: stay}, nil
+	pool := &http.Transport{MaxConnsPerHost: cmp.Or(s.MaxOpen, 4), MaxIdleConnsPerHost: cmp.Or(s.MaxIdle, 4), IdleConnTimeout: cmp.Or(s.Idle, time.Minute)}
+	return direct(pool, secure, hookTimeout), nil
 }
 
 // Loopback tells whether a host is the node's own machine, where no TLS is needed.
