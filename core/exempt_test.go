@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -74,14 +73,15 @@ var harmless = regexp.MustCompile(`^(token_.+|(old_)?secret_id_(ttl|num_uses|acc
 	`jwt_.+|keys|key_info|subkeys|secret|revoke_tokens|ended_tokens|audit_non_hmac_.+|wait_for_.+|next_.+|previous_until|` +
 	`pgp_keys?|secret_(shares|threshold)|aws_s3_kms_key|key_version|imported_key)$`)
 
-// What a route of this release takes or answers with, and sounds like a credential, is among
-// what is always hashed.
+// What a route of this release takes or answers with, and sounds like a credential, has the
+// tag secret.
 func TestAllCredentialsAreKnown(t *testing.T) {
-	suspicious := regexp.MustCompile(`password|secret|token|jwt|key|plaintext$|^id$|^data$|^next$|^previous$`)
+	suspicious := regexp.MustCompile(`password|secret|token|jwt|key|pem_|plaintext$|^otp$|^value$|^id$|^data$|^next$|^previous$`)
+	var table *engine.Routes
 	check := func(where, name string) {
 		name, _, _ = strings.Cut(name, ",")
-		if suspicious.MatchString(name) && !harmless.MatchString(name) && !mounts.AlwaysHashed(name) {
-			t.Errorf("%s: the field %q could be exempted from hashing", where, name)
+		if suspicious.MatchString(name) && !harmless.MatchString(name) && table.MayShow(name) {
+			t.Errorf("%s: the field %q could be exempted from hashing; if it holds a secret, give it the tag secret:\"true\"", where, name)
 		}
 	}
 	for _, m := range carried {
@@ -89,6 +89,7 @@ func TestAllCredentialsAreKnown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		table = engine.CompileRoutes(routes)
 		for _, r := range routes {
 			where := r.Verb.String() + " " + m.path + r.Path
 			for _, p := range r.Parameters() {

@@ -180,6 +180,7 @@ type Route struct {
 //	json:"name"   a field of the body, or a parameter of the query
 //	body:"object" the whole body, as an Object
 //	doc:"…"       for help and OpenAPI
+//	secret:"true" it holds a credential or a secret, so no mount can exempt it from hashing in the audit log; in Resp, too
 //	refuse:"name" why:"…"  on a field named _: a request with this field is refused, with this reason
 //	accept:"name,name"     on a field named _: these fields are ignored without a warning, because they mean nothing here
 //

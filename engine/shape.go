@@ -235,6 +235,7 @@ type Routes struct {
 	routes    []compiled
 	respelled []compiled // see Proper
 	byMethod  map[string][]answering
+	harmless  map[string]bool // see MayShow
 }
 
 type compiled struct {
@@ -245,7 +246,7 @@ type compiled struct {
 // CompileRoutes prepares a table. If several routes match a path, the one with more literal segments, from the
 // left, wins. Stray routes come last.
 func CompileRoutes(routes []Route) *Routes {
-	t := &Routes{byMethod: byMethod(routes)}
+	t := &Routes{byMethod: byMethod(routes), harmless: harmlessFields(routes)}
 	for _, r := range routes {
 		if r.serve == nil && len(r.methods) == 0 {
 			panic("engine: route " + r.Path + " was made neither with NewRoute nor with WithMethod")

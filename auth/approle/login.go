@@ -10,7 +10,7 @@ import (
 
 type loginRequest struct {
 	RoleID   engine.Text `json:"role_id" doc:"id of the role"`
-	SecretID engine.Text `json:"secret_id" doc:"secret id of the role; empty where the role needs none"`
+	SecretID engine.Text `json:"secret_id" secret:"true" doc:"secret id of the role; empty where the role needs none"`
 }
 
 // login checks a role id and a secret id. It looks up the same records whether or not the role exists. It

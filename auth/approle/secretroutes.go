@@ -48,7 +48,7 @@ type generateRequest struct {
 
 // generateResponse shows a secret id. No other answer does.
 type generateResponse struct {
-	SecretID string          `json:"secret_id"`
+	SecretID string          `json:"secret_id" secret:"true"`
 	Accessor string          `json:"secret_id_accessor"`
 	Uses     int64           `json:"secret_id_num_uses"`
 	TTL      engine.Duration `json:"secret_id_ttl"`
@@ -77,7 +77,7 @@ const minSecretID = 12
 type customRequest struct {
 	roleName
 	secretFields
-	SecretID engine.Text `json:"secret_id" doc:"the secret id"`
+	SecretID engine.Text `json:"secret_id" secret:"true" doc:"the secret id"`
 }
 
 func custom(c *engine.Call, q *customRequest) (*generateResponse, error) {
@@ -112,7 +112,7 @@ func issue(c *engine.Call, name string, f *secretFields, id string) (*generateRe
 
 type secretIDRequest struct {
 	roleName
-	SecretID engine.Text `json:"secret_id" doc:"the secret id"`
+	SecretID engine.Text `json:"secret_id" secret:"true" doc:"the secret id"`
 }
 
 type accessorRequest struct {

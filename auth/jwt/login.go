@@ -10,7 +10,7 @@ import (
 
 type loginRequest struct {
 	Role engine.Text `json:"role" doc:"name of the role; the default is default_role"`
-	JWT  engine.Text `json:"jwt" doc:"the signed token"`
+	JWT  engine.Text `json:"jwt" secret:"true" doc:"the signed token"`
 }
 
 func (b *Backend) login(c *engine.Call, q *loginRequest) (*struct{}, error) {

@@ -13,7 +13,7 @@ type method struct {
 
 type loginRequest struct {
 	userName
-	Password engine.Text `json:"password" doc:"the password"`
+	Password engine.Text `json:"password" secret:"true" doc:"the password"`
 }
 
 // login checks a password. It commits a failure in a batch of its own. A success deletes the count in the batch

@@ -41,7 +41,7 @@ type userName struct {
 type writeUserRequest struct {
 	userName
 	auth.TokenFields
-	Password engine.Text `json:"password" doc:"the password; needed when the user is made"`
+	Password engine.Text `json:"password" secret:"true" doc:"the password; needed when the user is made"`
 	_        struct{}    `refuse:"password_hash" why:"send the password, which is hashed here"`
 }
 
@@ -113,7 +113,7 @@ func (m *method) stagePassword(c *engine.Call, name string, u *user, password st
 
 type writePasswordRequest struct {
 	userName
-	Password engine.Text `json:"password" doc:"the password"`
+	Password engine.Text `json:"password" secret:"true" doc:"the password"`
 	_        struct{}    `refuse:"password_hash" why:"send the password, which is hashed here"`
 }
 

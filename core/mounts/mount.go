@@ -86,7 +86,7 @@ func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTabl
 	table := &Table{revision: revision, rows: rows, ByID: map[string]*Mount{}}
 	alike := d.routesInUse()
 	for _, row := range rows.Mounts {
-		m := &Mount{Row: row, ClearOfRequests: exempted(row.AuditClearRequestKeys), ClearOfAnswers: exempted(row.AuditClearResponseKeys), Mount: engine.Mount{ID: row.Id, Path: row.Path, Accessor: row.Accessor, Type: row.Type, Options: row.Options,
+		m := &Mount{Row: row, Mount: engine.Mount{ID: row.Id, Path: row.Path, Accessor: row.Accessor, Type: row.Type, Options: row.Options,
 			DefaultTTL: cmp.Or(row.DefaultTtl.AsDuration(), SystemTTL), MaxTTL: cmp.Or(row.MaxTtl.AsDuration(), SystemTTL)}}
 		// If this binary does not know the type, only this mount does not answer.
 		if m.Backend = d.Catalog.Backend(row.Path, row.Type); m.Backend != nil {
@@ -99,6 +99,7 @@ func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTabl
 				alike[kind] = engine.CompileRoutes(routes)
 			}
 			m.Routes = alike[kind]
+			m.ClearOfRequests, m.ClearOfAnswers = exempted(m.Routes, row.AuditClearRequestKeys), exempted(m.Routes, row.AuditClearResponseKeys)
 		}
 		table.ByID[row.Id] = m
 		if !row.Ending {
@@ -403,24 +404,10 @@ func (c Catalog) Backend(path, kind string) engine.Backend {
 	return c.Engines[kind]
 }
 
-// alwaysHashed are the fields that no mount can exempt from hashing in the audit log. They hold credentials or
-// secrets, and whoever may tune a mount need not be allowed to read its data or to log in as its users.
-var alwaysHashed = []string{
-	"password", "secret_id", "jwt", "token", "client_token", "private_key",
-	"key", "keys_base64", "otp", "encoded_token", "encoded_root_token", // shares and root tokens
-	"aws_access_key_id", "aws_secret_access_key", "aws_session_token", // for the bucket with the snapshots
-	"connection_url",           // some people write a database's password into it
-	"id",                       // the token itself, when one is created or described
-	"data", "next", "previous", // secrets, and credentials that are rotated
-	"value",                        // what somebody looks for in secrets
-	"plaintext",                    // data that programs encrypt, and data keys
-	"batch_input", "batch_results", // lists of these
-}
-
-// AlwaysHashed tells whether no mount can exempt the field.
-func AlwaysHashed(field string) bool { return slices.Contains(alwaysHashed, field) }
-
-// exempted returns those of the wanted fields that the audit log may show without hashing.
-func exempted(wanted []string) []string {
-	return slices.DeleteFunc(slices.Clone(wanted), AlwaysHashed)
+// exempted returns those of the wanted fields that the audit log may show without hashing. Somebody who may tune a mount need not
+// be allowed to read its data or to log in as its users, so secrets are never among them.
+func exempted(routes *engine.Routes, wanted []string) []string {
+	return slices.DeleteFunc(slices.Clone(wanted), func(field string) bool {
+		return field != "accessor" && !routes.MayShow(field) // core adds the accessor to the answer of each login
+	})
 }

@@ -16,12 +16,12 @@ type ownCapabilities struct {
 
 type selfCapabilities struct {
 	ownCapabilities
-	Token string `json:"token" doc:"accepted: it is the caller's own that counts"`
+	Token string `json:"token" secret:"true" doc:"accepted: it is the caller's own that counts"`
 }
 
 type tokenCapabilities struct {
 	ownCapabilities
-	Token    string `json:"token" doc:"the token asked about"`
+	Token    string `json:"token" secret:"true" doc:"the token asked about"`
 	Accessor string `json:"accessor" doc:"the accessor of the token asked about"`
 }
 

@@ -18,17 +18,17 @@ const (
 )
 
 type beginRootToken struct {
-	OTP    string `json:"otp" doc:"a one-time password of 28 characters with which the token is encoded; without it and pgp_key one is made"`
+	OTP    string `json:"otp" secret:"true" doc:"a one-time password of 28 characters with which the token is encoded; without it and pgp_key one is made"`
 	PGPKey string `json:"pgp_key" doc:"a public key of PGP, in base64, to which the token is encrypted"`
 }
 
 type giveShare struct {
-	Key   string `json:"key" doc:"a share"`
+	Key   string `json:"key" secret:"true" doc:"a share"`
 	Nonce string `json:"nonce" doc:"of the attempt that the share is for"`
 }
 
 type cancelCeremony struct {
-	Key string `json:"key" doc:"a share, which it takes once one was shown, unless the token has sudo"`
+	Key string `json:"key" secret:"true" doc:"a share, which it takes once one was shown, unless the token has sudo"`
 }
 
 type rootTokenStatus struct {
@@ -37,10 +37,10 @@ type rootTokenStatus struct {
 	Progress         int    `json:"progress" doc:"how many shares were shown"`
 	Required         uint32 `json:"required" doc:"how many it takes"`
 	Complete         bool   `json:"complete"`
-	EncodedToken     string `json:"encoded_token" doc:"the token in base64, after XOR with the one-time password, or encrypted"`
-	EncodedRootToken string `json:"encoded_root_token" doc:"the same"`
+	EncodedToken     string `json:"encoded_token" secret:"true" doc:"the token in base64, after XOR with the one-time password, or encrypted"`
+	EncodedRootToken string `json:"encoded_root_token" secret:"true" doc:"the same"`
 	PGPFingerprint   string `json:"pgp_fingerprint"`
-	OTP              string `json:"otp" doc:"told once, to who began"`
+	OTP              string `json:"otp" secret:"true" doc:"told once, to who began"`
 	OTPLength        uint32 `json:"otp_length"`
 }
 
@@ -89,7 +89,7 @@ type rekeyStatus struct {
 	Required             uint32   `json:"required" doc:"how many it takes"`
 	Complete             bool     `json:"complete,omitempty"`
 	Keys                 []string `json:"keys,omitempty" doc:"the new shares, in hex"`
-	KeysBase64           []string `json:"keys_base64,omitempty" doc:"the new shares, in base64"`
+	KeysBase64           []string `json:"keys_base64,omitempty" secret:"true" doc:"the new shares, in base64"`
 	PGPFingerprints      []string `json:"pgp_fingerprints"`
 	Backup               bool     `json:"backup"`
 	VerificationRequired bool     `json:"verification_required"`

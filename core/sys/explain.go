@@ -15,7 +15,7 @@ import (
 )
 
 type explainRequest struct {
-	Token      string          `json:"token" doc:"whose rights to look at; without token, accessor and policies, the caller's own"`
+	Token      string          `json:"token" secret:"true" doc:"whose rights to look at; without token, accessor and policies, the caller's own"`
 	Accessor   string          `json:"accessor" doc:"the same, by the token's accessor"`
 	Policies   engine.Strings  `json:"policies" doc:"instead: what a token with these policies could do"`
 	Capability string          `json:"capability" doc:"create, read, update, patch, delete, list, scan"`

@@ -146,7 +146,7 @@ func known(err error) error {
 }
 
 type leaseData struct {
-	ID          string  `json:"id"`
+	ID          string  `json:"id" secret:"true"`
 	IssueTime   string  `json:"issue_time"`
 	ExpireTime  string  `json:"expire_time"`
 	LastRenewal *string `json:"last_renewal"`

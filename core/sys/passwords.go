@@ -20,7 +20,7 @@ type passwordPolicyText struct {
 }
 
 type madePassword struct {
-	Password string `json:"password"`
+	Password string `json:"password" secret:"true"`
 }
 
 // passwordRoutes are the routes of password policies.

@@ -38,9 +38,9 @@ type writeSchedule struct {
 	Endpoint     *engine.Text     `json:"aws_s3_endpoint" doc:"where the service is, if it is not Amazon's"`
 	DisableTLS   *engine.Bool     `json:"aws_s3_disable_tls" doc:"only for a service on the node itself"`
 	PathStyle    *engine.Bool     `json:"aws_s3_force_path_style" doc:"whether the bucket is in the path of requests, and not in the name of the host"`
-	AccessKey    *engine.Text     `json:"aws_access_key_id" doc:"who the nodes are there; never shown"`
-	Secret       *engine.Text     `json:"aws_secret_access_key" doc:"its secret; never shown"`
-	SessionToken *engine.Text     `json:"aws_session_token" doc:"of a key that ends by itself; never shown"`
+	AccessKey    *engine.Text     `json:"aws_access_key_id" secret:"true" doc:"who the nodes are there; never shown"`
+	Secret       *engine.Text     `json:"aws_secret_access_key" secret:"true" doc:"its secret; never shown"`
+	SessionToken *engine.Text     `json:"aws_session_token" secret:"true" doc:"of a key that ends by itself; never shown"`
 	Encrypt      *engine.Bool     `json:"aws_s3_server_side_encryption" doc:"have the service encrypt objects with its own key"`
 	KMS          *engine.Bool     `json:"aws_s3_enable_kms" doc:"have it encrypt them with a key of its key service"`
 	KMSKey       *engine.Text     `json:"aws_s3_kms_key" doc:"which key"`

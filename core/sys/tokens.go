@@ -90,12 +90,12 @@ var (
 )
 
 type namedToken struct {
-	Token    string `json:"token" doc:"the token"`
+	Token    string `json:"token" secret:"true" doc:"the token"`
 	Accessor string `json:"accessor" doc:"the accessor of the token"`
 }
 
 type createToken struct {
-	ID              string          `json:"id" doc:"the token itself, chosen; needs sudo"`
+	ID              string          `json:"id" secret:"true" doc:"the token itself, chosen; needs sudo"`
 	Policies        engine.Strings  `json:"policies" doc:"policies, of those of the caller; all of them when none are named"`
 	Meta            engine.Map      `json:"meta" doc:"shown with the token and in the audit log"`
 	NoParent        engine.Bool     `json:"no_parent" doc:"an orphan; needs sudo"`
@@ -319,7 +319,7 @@ type tokenData struct {
 	EntityID       string            `json:"entity_id"`
 	ExpireTime     *string           `json:"expire_time"`
 	ExplicitMaxTTL int64             `json:"explicit_max_ttl"`
-	ID             string            `json:"id"`
+	ID             string            `json:"id" secret:"true"`
 	IssueTime      *string           `json:"issue_time,omitempty"`
 	LastRenewal    *string           `json:"last_renewal,omitempty"`
 	Meta           map[string]string `json:"meta"`

@@ -15,7 +15,7 @@ type wrapRequest struct {
 }
 
 type unwrapRequest struct {
-	Token string `json:"token" doc:"the wrapping token; without it, the caller's own"`
+	Token string `json:"token" secret:"true" doc:"the wrapping token; without it, the caller's own"`
 }
 
 // errNoWrapping is the answer to every wrapping token that opens nothing, whatever the reason.

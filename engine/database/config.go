@@ -115,12 +115,12 @@ type configName struct {
 type writeConfigRequest struct {
 	configName
 	Plugin           *engine.Text         `json:"plugin_name" doc:"kind of the database, such as postgresql-database-plugin"`
-	URL              *engine.Text         `json:"connection_url" doc:"address of the database, with {{username}} and {{password}} as placeholders"`
+	URL              *engine.Text         `json:"connection_url" secret:"true" doc:"address of the database, with {{username}} and {{password}} as placeholders"`
 	Host             *engine.Text         `json:"host" doc:"host of a Redis server, instead of a connection_url"`
 	Port             *engine.Int          `json:"port" doc:"port of a Redis server"`
 	TLS              *engine.Bool         `json:"tls" doc:"whether the Redis server uses TLS"`
 	Username         *engine.Text         `json:"username" doc:"user to log in as"`
-	Password         *engine.Text         `json:"password" doc:"password of that user; never shown"`
+	Password         *engine.Text         `json:"password" secret:"true" doc:"password of that user; never shown"`
 	AllowedRoles     *engine.Strings      `json:"allowed_roles" doc:"roles that may use it; * stands for anything"`
 	Verify           *engine.Bool         `json:"verify_connection" doc:"whether to test the login before this is written; the default is true"`
 	PasswordPolicy   *engine.Text         `json:"password_policy" doc:"password policy of users and of rotations; empty: 20 letters, digits and underscores"`
@@ -132,7 +132,7 @@ type writeConfigRequest struct {
 	Authentication   *engine.Text         `json:"password_authentication" doc:"scram-sha-256 (the database does not see the passwords of users) or password"`
 	TLSAuthority     *engine.Text         `json:"tls_ca" doc:"certificate authority of the database's certificate, in PEM"`
 	TLSCertificate   *engine.Text         `json:"tls_certificate" doc:"certificate, in PEM, to log in with"`
-	TLSKey           *engine.Text         `json:"private_key" doc:"key of that certificate, in PEM; never shown"`
+	TLSKey           *engine.Text         `json:"private_key" secret:"true" doc:"key of that certificate, in PEM; never shown"`
 	TLSServerName    *engine.Text         `json:"tls_server_name" doc:"name in the certificate of the database, if it is not the name of its host"`
 	CACert           *engine.Text         `json:"ca_cert" doc:"another name of tls_ca"`
 	NoEscaping       *engine.Bool         `json:"disable_escaping" doc:"shown as it was sent, without effect: user name and password may have any characters, because they are not put into the text of connection_url"`
@@ -300,7 +300,7 @@ func (r *configResponse) Typed() any {
 
 type connectionDetails struct {
 	Address
-	URL              string               `json:"connection_url"`
+	URL              string               `json:"connection_url" secret:"true"`
 	Username         string               `json:"username"`
 	UsernameTemplate string               `json:"username_template"`
 	MaxOpen          int                  `json:"max_open_connections"`

@@ -26,7 +26,7 @@ type made struct {
 
 type credentials struct {
 	Username string `json:"username"`
-	Password string `json:"password"`
+	Password string `json:"password" secret:"true"`
 }
 
 // grace is how much later than its lease a user ends by itself, in case nobody can remove it then. It covers

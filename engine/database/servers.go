@@ -122,7 +122,7 @@ func usersOn(c *engine.Call, name string) (map[int]int, error) {
 
 // formerServer is what a reader sees of a server that the config has left.
 type formerServer struct {
-	URL   string `json:"connection_url"`
+	URL   string `json:"connection_url" secret:"true"`
 	Users int    `json:"users"`
 }
 

@@ -80,7 +80,7 @@ type writeStaticRequest struct {
 	Statements *Statements  `json:"rotation_statements" doc:"statements that change a password, with {{name}} and {{password}}; empty: the usual ones"`
 	rotation.Changes
 	Credential *engine.Text `json:"credential_type" doc:"password; there is no other kind"`
-	Password   *engine.Text `json:"password" doc:"password that the user has now, for skip_import_rotation; never shown"`
+	Password   *engine.Text `json:"password" secret:"true" doc:"password that the user has now, for skip_import_rotation; never shown"`
 	Skip       engine.Bool  `json:"skip_import_rotation" doc:"keep the password that the user has until the first rotation is due"`
 }
 
@@ -341,7 +341,7 @@ func (r *staticRole) beginFirst(c *engine.Call, s *staticState) error {
 // staticCredential is the answer to readers. Clients of Vault know the fields up to ttl.
 type staticCredential struct {
 	Username string              `json:"username"`
-	Password string              `json:"password"`
+	Password string              `json:"password" secret:"true"`
 	Rotated  time.Time           `json:"last_vault_rotation,omitzero"`
 	Period   engine.Duration     `json:"rotation_period,omitempty"`
 	Schedule string              `json:"rotation_schedule,omitempty"`
@@ -354,7 +354,7 @@ type staticCredential struct {
 // previousCredential is valid beside the current one, for TTL seconds.
 type previousCredential struct {
 	Username string `json:"username"`
-	Password string `json:"password"`
+	Password string `json:"password" secret:"true"`
 	TTL      int64  `json:"ttl"`
 }
 

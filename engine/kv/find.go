@@ -21,7 +21,7 @@ const findAtOnce = 5000
 
 type findRequest struct {
 	Path  string       `path:"path" doc:"the directory to search; empty: the whole mount"`
-	Value *engine.Text `json:"value" doc:"the value; the end of a line behind it does not count"`
+	Value *engine.Text `json:"value" secret:"true" doc:"the value; the end of a line behind it does not count"`
 	After string       `json:"after" doc:"go on after this path, which the answer before had"`
 }
 

@@ -62,7 +62,7 @@ type rotatorWrite struct {
 	secretPath
 	URL            *engine.Text    `json:"url" doc:"address of the service that installs new passwords; it gets POST requests over HTTPS"`
 	Username       *engine.Text    `json:"username" doc:"user to log in as at the service"`
-	Password       *engine.Text    `json:"password" doc:"password of that user; never shown"`
+	Password       *engine.Text    `json:"password" secret:"true" doc:"password of that user; never shown"`
 	Authority      *engine.Text    `json:"tls_ca" doc:"certificate authority of the service's certificate, in PEM"`
 	Fields         *engine.Strings `json:"fields" doc:"fields of the secret that get new passwords; the default is password"`
 	PasswordPolicy *engine.Text    `json:"password_policy" doc:"password policy of the new passwords; empty: 20 letters, digits and underscores"`

@@ -47,7 +47,7 @@ type dataRead struct {
 }
 
 type dataAnswer struct {
-	Data     engine.Object `json:"data"` // null: deleted or destroyed
+	Data     engine.Object `json:"data" secret:"true"` // null: deleted or destroyed
 	Metadata versionAnswer `json:"metadata"`
 }
 
@@ -57,7 +57,7 @@ type writeOptions struct {
 
 type dataWrite struct {
 	Path    string        `path:"path" doc:"path of the secret"`
-	Data    engine.Object `json:"data" doc:"the secret's fields"`
+	Data    engine.Object `json:"data" secret:"true" doc:"the secret's fields"`
 	Options writeOptions  `json:"options" doc:"cas: the version that must be current, 0 for a secret that must not exist"`
 }
 

@@ -14,9 +14,9 @@ const maxItems = 1000
 
 // An item is one thing to encrypt, decrypt or rewrap.
 type item struct {
-	Plaintext      secret     `json:"plaintext" doc:"for encrypt"`
+	Plaintext      secret     `json:"plaintext" secret:"true" doc:"for encrypt"`
 	Ciphertext     string     `json:"ciphertext" doc:"for decrypt and rewrap"`
-	AssociatedData secret     `json:"associated_data" doc:"as for a single item"`
+	AssociatedData secret     `json:"associated_data" secret:"true" doc:"as for a single item"`
 	KeyVersion     engine.Int `json:"key_version" doc:"for encrypt and rewrap"`
 	Reference      string     `json:"reference" doc:"any text, which comes back with the result"`
 }
@@ -59,8 +59,8 @@ func (b *batch) UnmarshalJSON(p []byte) error {
 type cryptRequest struct {
 	named
 	underived
-	AssociatedData secret `json:"associated_data" doc:"base64 that is not encrypted, and must be the same to encrypt and to decrypt"`
-	Batch          batch  `json:"batch_input" doc:"up to 1000 items, in place of the fields of a single one"`
+	AssociatedData secret `json:"associated_data" secret:"true" doc:"base64 that is not encrypted, and must be the same to encrypt and to decrypt"`
+	Batch          batch  `json:"batch_input" secret:"true" doc:"up to 1000 items, in place of the fields of a single one"`
 }
 
 // partial says what happens to a batch in which only some items fail. Vault's clients say it with a status of HTTP.
@@ -75,7 +75,7 @@ const (
 
 type answer struct {
 	result
-	Batch []batchResult `json:"batch_results,omitempty" doc:"for each item of batch_input, in its order"`
+	Batch []batchResult `json:"batch_results,omitempty" secret:"true" doc:"for each item of batch_input, in its order"`
 }
 
 type batchResult struct {

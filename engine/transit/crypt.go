@@ -18,13 +18,13 @@ type underived struct {
 type result struct {
 	Ciphertext string `json:"ciphertext,omitempty" doc:"vault:vN:…, where N is the version of the key"`
 	KeyVersion int64  `json:"key_version,omitempty" doc:"the version that has encrypted"`
-	Plaintext  secret `json:"plaintext,omitzero" doc:"the data, in base64"`
+	Plaintext  secret `json:"plaintext,omitzero" secret:"true" doc:"the data, in base64"`
 }
 
 type encryptRequest struct {
 	cryptRequest
 	partial
-	Plaintext  secret     `json:"plaintext" doc:"the data, in base64"`
+	Plaintext  secret     `json:"plaintext" secret:"true" doc:"the data, in base64"`
 	KeyVersion engine.Int `json:"key_version" doc:"the version to encrypt with; 0: the latest"`
 	_          struct{}   `accept:"type"` // of the key that Vault would create
 }
@@ -73,7 +73,7 @@ type dataKeyRequest struct {
 	underived
 	Bits           engine.Int `json:"bits" doc:"128, 256 (the default) or 512"`
 	KeyVersion     engine.Int `json:"key_version" doc:"the version to encrypt with; 0: the latest"`
-	AssociatedData secret     `json:"associated_data" doc:"base64 that is not encrypted, and that decrypt must be given, too"`
+	AssociatedData secret     `json:"associated_data" secret:"true" doc:"base64 that is not encrypted, and that decrypt must be given, too"`
 }
 
 func plainDataKey(c *engine.Call, r *dataKeyRequest) (*result, error) {
