@@ -19,15 +19,10 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
-	"github.com/conclave-secrets/conclave/auth/approle"
-	"github.com/conclave-secrets/conclave/auth/jwt"
-	"github.com/conclave-secrets/conclave/auth/userpass"
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/cubbyhole"
-	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/redact"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -50,10 +45,7 @@ func newWhole(t *testing.T, log func(*seal.Barrier) (core.Recorder, error)) *who
 	if log == nil {
 		log = func(*seal.Barrier) (core.Recorder, error) { return o.log, nil }
 	}
-	catalog := core.Catalog{
-		Engines: map[string]engine.Backend{"system": sys.Backend{}, "kv": kv.Backend{}, "cubbyhole": cubbyhole.Backend{}},
-		Auth:    map[string]engine.Backend{"token": sys.Tokens{}, "approle": approle.Backend{}, "userpass": userpass.New(), "jwt": jwt.New(time.Now)},
-	}
+	catalog := catalogue.Builtin(catalogue.Limits{})
 	gate := core.NewGate(rand.Reader, catalog, log)
 	f, err := core.Found(rand.Reader, time.Unix(1_767_225_600, 0), "n1", catalog, 1, 1, nil)
 	if err != nil {
@@ -303,11 +295,8 @@ func TestAttackWhatIsThere(t *testing.T) {
 	bodies := []string{"", `{}`, `{"data": 1, "options": [], "ttl": "x", "versions": "x", "policies": {}, "type": 1, "token_num_uses": "x", "meta": 7, "cas": -1, "num_uses": "x"}`,
 		`{"role_id": "x", "policy": "path", "password": "p", "user_claim": "sub", "token": "x", "paths": "x", "bound_audiences": "x"}`}
 	tried := 0
-	for _, m := range append(carried, carried[6]) {
-		if m.path == "kv1/" {
-			m.path = "old/"
-		}
-		routes, err := m.backend.Routes(m.options)
+	for _, m := range carried {
+		routes, err := m.Backend.Routes(m.Options)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -323,7 +312,7 @@ func TestAttackWhatIsThere(t *testing.T) {
 					}
 					segments = append(segments, s)
 				}
-				path := m.path + strings.Join(segments, "/")
+				path := m.Path + strings.Join(segments, "/")
 				for _, body := range bodies {
 					for _, wrap := range []time.Duration{0, time.Hour} {
 						q := core.Request{Verb: r.Verb, Path: path, WrapTTL: wrap, Raw: []byte(body)}

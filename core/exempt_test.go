@@ -79,19 +79,21 @@ func TestAllCredentialsAreKnown(t *testing.T) {
 	suspicious := regexp.MustCompile(`password|secret|token|jwt|key|pem_|plaintext$|^otp$|^value$|^id$|^data$|^next$|^previous$`)
 	var table *engine.Routes
 	check := func(where, name string) {
-		name, _, _ = strings.Cut(name, ",")
+		if name, _, _ = strings.Cut(name, ","); name == "id" && strings.Contains(where, " findings/") {
+			return // a fingerprint, which reports show
+		}
 		if suspicious.MatchString(name) && !harmless.MatchString(name) && table.MayShow(name) {
 			t.Errorf("%s: the field %q could be exempted from hashing; if it holds a secret, give it the tag secret:\"true\"", where, name)
 		}
 	}
 	for _, m := range carried {
-		routes, err := m.backend.Routes(m.options)
+		routes, err := m.Backend.Routes(m.Options)
 		if err != nil {
 			t.Fatal(err)
 		}
 		table = engine.CompileRoutes(routes)
 		for _, r := range routes {
-			where := r.Verb.String() + " " + m.path + r.Path
+			where := r.Verb.String() + " " + m.Path + r.Path
 			for _, p := range r.Parameters() {
 				if !p.InPath {
 					check(where, p.Name)

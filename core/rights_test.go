@@ -1,72 +1,59 @@
 package core_test
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/conclave-secrets/conclave/auth/approle"
-	"github.com/conclave-secrets/conclave/auth/jwt"
-	"github.com/conclave-secrets/conclave/auth/userpass"
-	"github.com/conclave-secrets/conclave/core/sys"
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/cubbyhole"
-	"github.com/conclave-secrets/conclave/engine/database"
-	"github.com/conclave-secrets/conclave/engine/database/postgresql"
-	"github.com/conclave-secrets/conclave/engine/kv"
-	"github.com/conclave-secrets/conclave/engine/transit"
 )
 
-var updateRights = flag.Bool("update-rights", false, "write testdata/rights.txt anew")
+var updateRights = flag.Bool("update-rights", false, "write the files rights.txt anew")
 
 // carried are the mounts of everything that this release carries.
-var carried = []struct {
-	path    string
-	backend engine.Backend
-	options map[string]string
-}{
-	{"sys/", sys.Backend{}, nil},
-	{"auth/token/", sys.Tokens{}, nil},
-	{"auth/approle/", approle.Backend{}, nil},
-	{"auth/jwt/", jwt.New(time.Now), nil},
-	{"auth/userpass/", userpass.New(), nil},
-	{"cubbyhole/", cubbyhole.Backend{}, nil},
-	{"database/", database.New(postgresql.Plugin{}), nil},
-	{"kv1/", kv.Backend{}, map[string]string{"version": "1"}},
-	{"secret/", kv.Backend{}, map[string]string{"version": "2"}},
-	{"transit/", transit.Backend{}, nil},
-}
+var carried = catalogue.Entries(catalogue.Limits{})
 
-// Which right each route demands stands in a file, so that a change of rights shows
-// in review: path, capability, and what there is beside it.
+// The right that each route demands stands in rights.txt of its backend's folder, so that a change of rights shows in review.
 func TestRights(t *testing.T) {
-	var lines []string
+	byFolder := map[string][]string{}
 	for _, m := range carried {
-		routes, err := m.backend.Routes(m.options)
+		routes, err := m.Backend.Routes(m.Options)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, r := range routes {
-			if !r.Stray {
-				lines = append(lines, fmt.Sprintf("%-60s %s", m.path+r.Path, rightsOf(r)))
+			if folder := folderOf(m.Backend); !r.Stray {
+				byFolder[folder] = append(byFolder[folder], fmt.Sprintf("%-60s %s", m.Path+r.Path, rightsOf(r)))
 			}
 		}
 	}
+	for folder, lines := range byFolder {
+		t.Run(folder, func(t *testing.T) { compareRights(t, filepath.Join("..", folder, "rights.txt"), lines) })
+	}
+}
+
+// folderOf is where the source of a backend lies, from the top of the repository.
+func folderOf(b engine.Backend) string {
+	return strings.TrimPrefix(reflect.Indirect(reflect.ValueOf(b)).Type().PkgPath(), "github.com/conclave-secrets/conclave/")
+}
+
+func compareRights(t *testing.T, golden string, lines []string) {
 	slices.Sort(lines)
 	got := strings.Join(lines, "\n") + "\n"
-	golden := filepath.Join("testdata", "rights.txt")
 	if *updateRights {
 		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	want, err := os.ReadFile(golden)
-	if err != nil {
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		t.Fatal(err)
 	}
 	if got == string(want) {
@@ -104,12 +91,12 @@ func rightsOf(r engine.Route) string {
 func TestRootProtected(t *testing.T) {
 	sudo := map[string]bool{}
 	for _, m := range carried {
-		routes, err := m.backend.Routes(m.options)
+		routes, err := m.Backend.Routes(m.Options)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, r := range routes {
-			sudo[r.Verb.String()+" "+m.path+r.Path] = r.Sudo
+			sudo[r.Verb.String()+" "+m.Path+r.Path] = r.Sudo
 		}
 	}
 	for _, protected := range []string{

@@ -55,16 +55,16 @@ var walked = []string{"sys/", "auth/token/", "auth/userpass/", "auth/approle/", 
 func walkedRoutes(t *testing.T) (all []engine.Route) {
 	t.Helper()
 	for _, m := range carried {
-		if !slices.Contains(walked, m.path) {
+		if !slices.Contains(walked, m.Path) {
 			continue
 		}
-		routes, err := m.backend.Routes(m.options)
+		routes, err := m.Backend.Routes(m.Options)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, r := range routes {
 			if !r.Stray {
-				r.Path = m.path + r.Path
+				r.Path = m.Path + r.Path
 				all = append(all, r)
 			}
 		}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/server"
 )
 
 // A mountKind is one of the two kinds of mounts, which have the same commands.
@@ -25,8 +25,8 @@ type mountKind struct {
 }
 
 var mountKinds = []mountKind{
-	{command: "secrets", route: "sys/mounts", thing: "secret engine", example: "kv", types: mountable(builtin(server.LimitsConfig{}).Engines)},
-	{command: "auth", route: "sys/auth", prefix: "auth/", thing: "auth method", example: "approle", types: mountable(builtin(server.LimitsConfig{}).Auth)},
+	{command: "secrets", route: "sys/mounts", thing: "secret engine", example: "kv", types: catalogue.Mountable(false)},
+	{command: "auth", route: "sys/auth", prefix: "auth/", thing: "auth method", example: "approle", types: catalogue.Mountable(true)},
 }
 
 // typesOf lists what can be mounted with a group of commands.

@@ -9,13 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/server"
 )
 
 // One person at a terminal changes the shares with one command: it asks for the old shares, shows the new ones, and asks for these.
 func TestRekeyAtATerminal(t *testing.T) {
-	cfg := server.Config{DataDir: filepath.Join(t.TempDir(), "data"), HTTP: server.HTTPConfig{Address: "off"}, Catalog: builtin(server.LimitsConfig{})}
+	cfg := server.Config{DataDir: filepath.Join(t.TempDir(), "data"), HTTP: server.HTTPConfig{Address: "off"}, Catalog: catalogue.Builtin(catalogue.Limits{})}
 	for _, l := range []*server.ListenConfig{&cfg.API.ListenConfig, &cfg.Peer, &cfg.Gossip} {
 		l.Address = "127.0.0.1:0"
 	}

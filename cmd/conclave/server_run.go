@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/server"
 )
@@ -28,7 +29,7 @@ func runServer(cfg server.Config, load func() (server.Config, error), log io.Wri
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	go paceCollector(ctx)
-	cfg.Catalog = builtin(cfg.Limits)
+	cfg.Catalog = catalogue.Builtin(catalogue.Limits{MaxValueBytes: cfg.Limits.MaxValueBytes, MaxPathBytes: cfg.Limits.MaxPathBytes})
 	node, err := server.Start(ctx, cfg, logger)
 	if err != nil {
 		return serverFailure("starting the node", err)

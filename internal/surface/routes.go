@@ -9,19 +9,30 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/catalogue"
 )
 
-// describe mounts what a new cluster does not have, so that those routes are listed, too.
+// describe mounts what its arguments name, each PATH:TYPE, and prints all routes. An earlier release lacks some of the types.
 const describe = `set -e
 conclave=$0
-for each in auth/userpass:userpass auth/approle:approle auth/jwt:jwt mounts/database:database mounts/old:kv; do
-  "$conclave" write "sys/${each%:*}" "type=${each#*:}" >&2
+for each; do
+  said=$("$conclave" write "${each%:*}" "type=${each#*:}" 2>&1) || case $said in
+    *"plugin not found in the catalog"*) ;;
+    *) echo "$said" >&2; exit 1 ;;
+  esac
 done
 exec "$conclave" read --format json sys/internal/specs/openapi`
 
 // routes lists the routes of HTTP, with what can be sent and what is answered, as a cluster describes itself.
 func routes(ctx context.Context, binary string) ([]string, error) {
-	out, err := exec.CommandContext(ctx, binary, "dev", "--nodes", "1", "--port", "0", "--", "sh", "-c", describe, binary).Output()
+	args := []string{"dev", "--nodes", "1", "--port", "0", "--", "sh", "-c", describe, binary}
+	for _, e := range catalogue.Entries(catalogue.Limits{}) {
+		if !e.Founded {
+			args = append(args, e.MountedBy()+":"+e.Backend.Type())
+		}
+	}
+	out, err := exec.CommandContext(ctx, binary, args...).Output()
 	if err != nil {
 		var ended *exec.ExitError
 		if errors.As(err, &ended) {

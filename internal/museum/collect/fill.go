@@ -1,9 +1,11 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"time"
 
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/museum"
 )
@@ -59,6 +61,10 @@ rule "charset" { charset = "abcdefghijkmnpqrstuvwxyz23456789" }`}},
 	}}},
 	{"findings/finding/git:shop/3fa94c1b7d20e6a5", object{"state": "accepted", "until": "2056-01-01T00:00:00Z", "reason": "a test", "owner": "ann"}},
 
+	{"sys/mounts/transit", object{"type": "transit"}},
+	{"transit/keys/orders", object{"type": "chacha20-poly1305"}},
+	{"transit/keys/orders/rotate", object{}},
+
 	{"auth/people/users/ada", object{"password": "correct horse", "token_policies": []string{"reader"}}},
 	{"auth/people/users/bob", object{"password": "left the company", "token_policies": []string{"reader"}}},
 	{"sys/identity/off/bob", object{}},
@@ -111,6 +117,30 @@ func (c *collector) fill() error {
 			return err
 		}
 	}
+	return c.complete(root)
+}
+
+// complete fails if the cluster has no mount of a type that the release carries, because no later release would be tried on its records.
+func (c *collector) complete(root *client.Client) error {
+	mounted := map[string]bool{}
+	for _, table := range []string{"sys/mounts", "sys/auth"} {
+		answer, err := root.Paths.Read(c.ctx, table, client.PathOptions{})
+		if err != nil {
+			return err
+		}
+		var mounts map[string]struct{ Type string }
+		if err := json.Unmarshal([]byte(answer.Data.Reveal()), &mounts); err != nil {
+			return fmt.Errorf("reading %s: %w", table, err)
+		}
+		for _, m := range mounts {
+			mounted[m.Type] = true
+		}
+	}
+	for _, e := range catalogue.Entries(catalogue.Limits{}) {
+		if !mounted[e.Backend.Type()] {
+			return fmt.Errorf("the piece would have no records of %s: add some to deeds, and ask for them in questions", e.Backend.Type())
+		}
+	}
 	return nil
 }
 
@@ -157,6 +187,7 @@ var questions = []museum.Exhibit{
 	{As: "root", Path: "old/plain"},
 	{As: "root", Path: "findings/finding/git:shop/3fa94c1b7d20e6a5"},
 	{As: "root", Path: "findings/search"},
+	{As: "root", Path: "transit/keys/orders"},
 	{As: "root", Path: "findings/finding/git:shop/9b01cc270a44d1f8"},
 	{As: "root", Path: "auth/people/users/ada"},
 	{As: "root", Path: "auth/people/login/ada", Body: object{"password": "correct horse"}},

@@ -1,0 +1,96 @@
+// Package catalogue is the one list of what a release carries: its engines, logins and database plug-ins. The server mounts from it,
+// and the reviewed lists of rights, the promises of a release and the museum are made from it. It holds no behaviour.
+//
+// A new engine or login is a row of Entries.
+package catalogue
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/auth/approle"
+	"github.com/conclave-secrets/conclave/auth/jwt"
+	"github.com/conclave-secrets/conclave/auth/userpass"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/sys"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/cubbyhole"
+	"github.com/conclave-secrets/conclave/engine/database"
+	"github.com/conclave-secrets/conclave/engine/database/mysql"
+	"github.com/conclave-secrets/conclave/engine/database/postgresql"
+	"github.com/conclave-secrets/conclave/engine/database/rabbitmq"
+	"github.com/conclave-secrets/conclave/engine/database/redis"
+	"github.com/conclave-secrets/conclave/engine/database/webhook"
+	"github.com/conclave-secrets/conclave/engine/findings"
+	"github.com/conclave-secrets/conclave/engine/kv"
+	"github.com/conclave-secrets/conclave/engine/transit"
+)
+
+// Limits are a node's settings for the size of secrets and of their paths. Zero: the default.
+type Limits struct{ MaxValueBytes, MaxPathBytes int }
+
+// An Entry is a backend with one set of routes. A backend whose routes depend on its options has an Entry for each set.
+type Entry struct {
+	// Path is where tests mount it; that of a login begins with auth/. The promises of releases name it, so it never changes.
+	Path    string
+	Backend engine.Backend
+	Options map[string]string
+	Founded bool // a new cluster has it at Path
+}
+
+// Entries returns new backends, which the caller owns.
+func Entries(l Limits) []Entry {
+	secrets := kv.Backend{Engine: &kv.Engine{MaxValueBytes: l.MaxValueBytes, MaxPathBytes: l.MaxPathBytes}}
+	return []Entry{
+		{Path: "sys/", Backend: sys.Backend{}, Founded: true},
+		{Path: "secret/", Backend: secrets, Options: map[string]string{"version": "2"}, Founded: true},
+		{Path: "old/", Backend: secrets, Options: map[string]string{"version": "1"}},
+		{Path: "cubbyhole/", Backend: cubbyhole.Backend{MaxValueBytes: l.MaxValueBytes, MaxPathBytes: l.MaxPathBytes}, Founded: true},
+		{Path: "database/", Backend: database.New(postgresql.Plugin{}, mysql.Plugin{}, redis.Plugin{}, rabbitmq.Plugin{}, webhook.Plugin{})},
+		{Path: "findings/", Backend: findings.Backend{}},
+		{Path: "transit/", Backend: transit.Backend{}},
+
+		{Path: "auth/token/", Backend: sys.Tokens{}, Founded: true},
+		{Path: "auth/approle/", Backend: approle.Backend{}},
+		{Path: "auth/jwt/", Backend: jwt.New(time.Now)},
+		{Path: "auth/userpass/", Backend: userpass.New()},
+	}
+}
+
+// IsLogin tells a login from an engine.
+func (e Entry) IsLogin() bool { return strings.HasPrefix(e.Path, mounts.AuthPrefix) }
+
+// MountedBy is the path to which a client writes to mount the entry.
+func (e Entry) MountedBy() string {
+	path := strings.TrimSuffix(e.Path, "/")
+	if e.IsLogin() {
+		return "sys/" + path
+	}
+	return "sys/mounts/" + path
+}
+
+// Builtin is what a node can mount.
+func Builtin(l Limits) core.Catalog {
+	c := core.Catalog{Engines: map[string]engine.Backend{}, Auth: map[string]engine.Backend{}}
+	for _, e := range Entries(l) {
+		if e.IsLogin() {
+			c.Auth[e.Backend.Type()] = e.Backend
+		} else {
+			c.Engines[e.Backend.Type()] = e.Backend
+		}
+	}
+	return c
+}
+
+// Mountable lists the types of logins, or else of engines, that a client can mount.
+func Mountable(logins bool) (types []string) {
+	for _, e := range Entries(Limits{}) {
+		if e.IsLogin() == logins && sys.Mountable(e.Backend.Type()) {
+			types = append(types, e.Backend.Type())
+		}
+	}
+	slices.Sort(types)
+	return slices.Compact(types)
+}
