@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/policy"
+	"github.com/conclave-secrets/conclave/server/host"
 	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
 )
 
@@ -25,4 +26,17 @@ func (n *Node) Settings(ctx context.Context, c core.Caller, path string) (*vault
 		Listeners: []vaulthttp.Listener{clients}, Storage: vaulthttp.Storage{Type: "raft", ClusterAddr: peer},
 		Autopilot: vaulthttp.Autopilot{Cleanup: raft.CleanupDeadServers, LastContact: raft.Heartbeat.String(), DeadAfter: raft.DeadServerThreshold.String(),
 			MinQuorum: raft.MinQuorum, Stabilization: raft.PromoteAfter.String(), NoMigration: true}}, nil
+}
+
+// Host implements the Node of transport/http.
+func (n *Node) Host(ctx context.Context, c core.Caller) (*vaulthttp.Host, string, error) {
+	m, err := n.membership()
+	if err != nil {
+		return nil, "", err
+	}
+	id, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/host-info", Unmetered: true, Capability: policy.CapabilityRead})
+	if err != nil {
+		return nil, "", err
+	}
+	return host.Describe(), id, nil
 }

@@ -1,23 +1,25 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/duties"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/seal"
+	"github.com/conclave-secrets/conclave/server/disk"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
@@ -51,55 +53,61 @@ func (c *AuditConfig) defaults(dataDir string) {
 	def(&c.Deadline, 5*time.Second)
 }
 
-// auditing keeps an unsealing, which opens the audit log, and a reload, which changes it, apart.
+// auditing opens and changes the audit log of a member, and guards its disk.
 type auditing struct {
-	mu       sync.Mutex
-	reloaded *AuditConfig // nil: the one of the start counts
-	log      *audit.Log   // the last that was opened; it may be closed since
-}
+	dir    *dataDir
+	file   string // of the log; no reload changes it
+	id     *identity
+	name   string // of the node, for collectors
+	view   func() (*fsm.View, error)
+	logger *slog.Logger
 
-// auditConfig is the one in force. The caller holds auditing.mu.
-func (m *member) auditConfig() AuditConfig { return *cmp.Or(m.auditing.reloaded, &m.cfg.Audit) }
+	disk atomic.Pointer[disk.Guard] // of the log; nil: it was not opened yet
+
+	mu     sync.Mutex  // keeps an unsealing, which opens the log, and a reload, which changes it, apart
+	config AuditConfig // the one in force
+	log    *audit.Log  // the last that was opened; it may be closed since
+}
 
 // ownRecord is the record of a change that the node begins without a caller.
 func ownRecord(path, reason string) *audit.Entry {
 	return &audit.Entry{Type: audit.TypeAccess, Auth: audit.Auth{DisplayName: "conclave"}, Operation: "update", Path: path, Reason: reason, Outcome: audit.OutcomeOK}
 }
 
-// changeAudit records that the given settings change, and has the audit log go on with c: now, or when the node is unsealed.
-func (m *member) changeAudit(ctx context.Context, c AuditConfig, settings []string) error {
-	m.auditing.mu.Lock()
-	defer m.auditing.mu.Unlock()
-	log, before := m.auditing.log, m.auditConfig()
+// change records that the given settings change, and has the audit log go on with c: now, or when the node is unsealed.
+func (a *auditing) change(ctx context.Context, c AuditConfig, settings []string) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	log, before := a.log, a.config
 	if log != nil && len(settings) > 0 {
 		// The record comes first, so that a sink hears that it is taken away. A sink that fails does not stop the reload,
 		// which may be its cure; the node's log tells of the failure, and of the reload.
 		if err := log.Append(ctx, ownRecord("sys/config/reload", "SIGHUP: "+strings.Join(settings, ", "))); err != nil {
-			m.logger.Debug("not all sinks have the record of a reload", "error", err)
+			a.logger.Debug("not all sinks have the record of a reload", "error", err)
 		}
 	}
 	if log != nil && !reflect.DeepEqual(c, before) {
 		var o audit.Options
-		if err := m.liveAuditOptions(&o, c, before.Sinks); err != nil {
+		if err := a.liveOptions(&o, c, before.Sinks); err != nil {
 			return err
 		}
 		if err := log.Change(o); err != nil && !errors.Is(err, audit.ErrClosed) {
 			return err
 		}
 	}
-	m.auditing.reloaded = &c
+	a.config = c
 	return nil
 }
 
-// liveAuditOptions fills in what can change while the log is open. Sinks that are among those at work go on as they are.
-func (m *member) liveAuditOptions(o *audit.Options, c AuditConfig, atWork []AuditSinkConfig) error {
+// liveOptions fills in what can change while the log is open. Sinks that are among those at work go on as they are.
+func (a *auditing) liveOptions(o *audit.Options, c AuditConfig, atWork []AuditSinkConfig) error {
 	o.MaxSize, o.MaxAge, o.Keep, o.KeepDays = int64(c.MaxSizeMiB)<<20, c.MaxAge, c.Keep, c.KeepDays
 	for _, s := range c.Sinks {
 		if slices.Contains(atWork, s) {
 			o.Sinks = append(o.Sinks, audit.Sink{Name: s.Name})
 			continue
 		}
-		sink, err := s.open(cmp.Or(m.cfg.NodeName, m.id.NodeID))
+		sink, err := s.open(a.name)
 		if err != nil {
 			return err
 		}
@@ -119,23 +127,23 @@ var auditAdvice = map[audit.EventKind]string{
 	audit.EventShed:           "make room, or say with audit.keep_days how long the files must stay",
 }
 
-// openAudit opens the audit log of an unsealed node.
-func (m *member) openAudit(b *seal.Barrier) (core.Recorder, error) {
-	m.auditing.mu.Lock()
-	defer m.auditing.mu.Unlock()
-	c := m.auditConfig()
+// open opens the audit log of an unsealed node.
+func (a *auditing) open(b *seal.Barrier) (core.Recorder, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	c := a.config
 	if c.Disable {
-		m.logger.Warn("no audit log is kept: who reads which secret is not recorded; remove audit.disable to keep one")
+		a.logger.Warn("no audit log is kept: who reads which secret is not recorded; remove audit.disable to keep one")
 		return nil, nil
 	}
 	if err := vfs.MkdirAllSync(vfs.Default, filepath.Dir(c.File)); err != nil {
 		return nil, fmt.Errorf("making the directory of the audit log: %w", err)
 	}
-	disk, err := m.guardAudit()
+	guard, err := a.guard()
 	if err != nil {
 		return nil, fmt.Errorf("opening the audit log: %w", err)
 	}
-	options, err := m.auditOptions(c, b, disk)
+	options, err := a.options(c, b, guard)
 	if err != nil {
 		return nil, fmt.Errorf("opening the audit log: %w", err)
 	}
@@ -143,10 +151,10 @@ func (m *member) openAudit(b *seal.Barrier) (core.Recorder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the audit log: %w", err)
 	}
-	m.auditing.log = log
+	a.log = log
 	if options.Previous != "" {
-		if err := writePrivate(m.cfg.DataDir, auditPlaceFile, []byte(c.File+"\n")); err != nil {
-			m.logger.Warn("could not note where the audit log is; keep its files in place if you change audit.file again", "error", err)
+		if err := writePrivate(a.dir.path, auditPlaceFile, []byte(c.File+"\n")); err != nil {
+			a.logger.Warn("could not note where the audit log is; keep its files in place if you change audit.file again", "error", err)
 		}
 	}
 	return log, nil
@@ -156,27 +164,27 @@ func (m *member) openAudit(b *seal.Barrier) (core.Recorder, error) {
 // where it is by default.
 const auditPlaceFile = "audit-file"
 
-// previousAudit is where the audit log was when it was opened last, if it was elsewhere.
-func (m *member) previousAudit() (string, error) {
-	before := filepath.Join(m.cfg.DataDir, "audit", "audit.log")
-	raw, err := os.ReadFile(filepath.Join(m.cfg.DataDir, auditPlaceFile))
+// previous is where the audit log was when it was opened last, if it was elsewhere.
+func (a *auditing) previous() (string, error) {
+	before := filepath.Join(a.dir.path, "audit", "audit.log")
+	raw, err := os.ReadFile(filepath.Join(a.dir.path, auditPlaceFile))
 	switch {
 	case err == nil:
 		before = strings.TrimSuffix(string(raw), "\n")
 	case !errors.Is(err, fs.ErrNotExist):
 		return "", fmt.Errorf("reading where the audit log was: %w", err)
 	}
-	if before == m.cfg.Audit.File {
+	if before == a.file {
 		return "", nil
 	}
 	return before, nil
 }
 
-func (m *member) auditOptions(c AuditConfig, b *seal.Barrier, disk *diskGuard) (o audit.Options, err error) {
-	logger := m.logger.With("part", "audit")
+func (a *auditing) options(c AuditConfig, b *seal.Barrier, guard *disk.Guard) (o audit.Options, err error) {
+	logger := a.logger.With("part", "audit")
 	o = audit.Options{
-		FS: disk.auditFiles(), Path: c.File, Node: m.id.NodeID, Cluster: m.id.Cluster, Strictness: strictness(c.Strictness), Deadline: c.Deadline,
-		Short: func() bool { return runsShort(vfs.FreeSpace, filepath.Dir(c.File)) },
+		FS: guard.AuditFiles(), Path: c.File, Node: a.id.NodeID, Cluster: a.id.Cluster, Strictness: strictness(c.Strictness), Deadline: c.Deadline,
+		Short: func() bool { return disk.RunsShort(vfs.FreeSpace, filepath.Dir(c.File)) },
 		Notify: func(e audit.Event) {
 			if e.Err != nil {
 				logger.Error(string(e.Kind), "sink", e.Sink, "detail", e.Detail, "error", e.Err, "next", auditAdvice[e.Kind])
@@ -185,112 +193,29 @@ func (m *member) auditOptions(c AuditConfig, b *seal.Barrier, disk *diskGuard) (
 			logger.Warn(string(e.Kind), "sink", e.Sink, "detail", e.Detail, "next", auditAdvice[e.Kind])
 		},
 	}
-	if err := m.liveAuditOptions(&o, c, nil); err != nil {
+	if err := a.liveOptions(&o, c, nil); err != nil {
 		return o, err
 	}
 	if o.Hash, err = core.AuditHasher(b); err != nil {
 		return o, err
 	}
-	if o.Previous, err = m.previousAudit(); err != nil {
+	if o.Previous, err = a.previous(); err != nil {
 		return o, err
 	}
-	o.Anchor, err = m.lastAnchor(b)
+	o.Anchor, err = a.lastAnchor(b)
 	return o, err
 }
 
 // lastAnchor is the newest head of this node's log that this node has in its ledger.
 // The rest of the cluster may know a newer one, if this node was stopped right after
 // it; an older anchor proves less, and nothing wrong.
-func (m *member) lastAnchor(b *seal.Barrier) (head audit.Head, err error) {
-	view, err := m.machine.View()
+func (a *auditing) lastAnchor(b *seal.Barrier) (head audit.Head, err error) {
+	view, err := a.view()
 	if err != nil {
 		return head, err
 	}
-	head, err = core.LastAnchor(view, b, m.id.NodeID)
+	head, err = core.LastAnchor(view, b, a.id.NodeID)
 	return head, errors.Join(err, view.Close())
-}
-
-const (
-	// anchorEvery is how often the head of the log goes into the ledger, if anything
-	// was recorded: what a thief of the file can write anew is younger than that, and
-	// one small entry per node in that time costs nothing.
-	anchorEvery = 10 * time.Second
-	// anchorTime bounds one try, anchorLastTime the one before a seal or an end: it
-	// fails without a quorum, and nobody should wait long for that.
-	anchorTime     = 5 * time.Second
-	anchorLastTime = time.Second
-)
-
-// anchoring notes heads of the audit log in the ledger, now and then.
-type anchoring struct {
-	turn    chan struct{} // holds one while somebody uses anchors
-	anchors *duties.Anchors
-}
-
-// now notes the head.
-func (a *anchoring) now(ctx context.Context, patience time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	select {
-	case a.turn <- struct{}{}:
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	defer func() { <-a.turn }()
-	return a.anchors.Note(ctx)
-}
-
-// startAnchors anchors the audit log until the member closes, and then once more,
-// while there still is a cluster to tell.
-func (m *member) startAnchors(p *core.Pipeline) {
-	m.anchoring = &anchoring{turn: make(chan struct{}, 1), anchors: &duties.Anchors{Cluster: p, Node: m.id.NodeID, Head: m.gate.AuditHead, Now: time.Now}}
-	if m.cfg.Audit.Disable {
-		return
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	var loop sync.WaitGroup
-	loop.Go(func() {
-		tick := time.NewTicker(anchorEvery)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-				m.lookAfterAudit(ctx)
-				m.anchor(ctx, anchorTime)
-			}
-		}
-	})
-	m.closeLater(func() error {
-		stop()
-		loop.Wait()
-		m.anchor(context.Background(), anchorLastTime)
-		return nil
-	})
-}
-
-// lookAfterAudit has the log repair itself although nobody asks this node for anything. What
-// is wrong the log tells by itself.
-func (m *member) lookAfterAudit(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, anchorTime)
-	defer cancel()
-	if log, ok := m.gate.Recorder().(*audit.Log); ok {
-		if d := m.auditDisk.Load(); d != nil {
-			d.expect(log.Status()[0].Bytes)
-		}
-		if err := log.LookAfter(ctx); err != nil && ctx.Err() == nil {
-			m.logger.Debug("looking after the audit log failed", "error", err)
-		}
-	}
-}
-
-// anchor notes the head of the audit log, and logs that it could not: the next try
-// notes all that this one would have.
-func (m *member) anchor(ctx context.Context, patience time.Duration) {
-	if err := m.anchoring.now(ctx, patience); err != nil && ctx.Err() == nil {
-		m.logger.Warn("the audit log is not anchored, so a change of its newest records would not show; the node tries again, and needs a leader for it: see 'conclave operator diagnose'", "error", err)
-	}
 }
 
 // ReopenAudit lets go of an audit file that somebody has renamed, and goes on in a
@@ -304,4 +229,40 @@ func (n *Node) ReopenAudit(ctx context.Context) error {
 		return log.Reopen(ctx)
 	}
 	return nil
+}
+
+// guard returns the guard of the disk that the audit log lies on, which may be the
+// data directory's.
+func (a *auditing) guard() (*disk.Guard, error) {
+	if d := a.disk.Load(); d != nil {
+		return d, nil
+	}
+	d := a.dir.disk
+	same, err := d.OnDiskOf(filepath.Dir(a.file))
+	if err != nil {
+		return nil, fmt.Errorf("looking at the disk of the audit log: %w", err)
+	}
+	if !same {
+		d = disk.NewGuard(a.file+"."+disk.ReserveDir, "audit log", vfs.FreeSpace, a.logger.With("part", "disk"))
+		go d.Run()
+	}
+	a.disk.Store(d)
+	return d, nil
+}
+
+// writable refuses requests that add data while a disk that they need is nearly full.
+func (a *auditing) writable() error {
+	if d := a.disk.Load(); d != nil && d != a.dir.disk {
+		if err := d.Writable(); err != nil {
+			return err
+		}
+	}
+	return a.dir.disk.Writable()
+}
+
+// closeDisk ends the guard of the log's disk, unless it is that of the data directory.
+func (a *auditing) closeDisk() {
+	if d := a.disk.Load(); d != nil && d != a.dir.disk {
+		d.Close()
+	}
 }

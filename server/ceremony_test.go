@@ -26,7 +26,7 @@ func TestResetIsLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(n.creds.trusted()) {
+	if !pool.AppendCertsFromPEM(n.creds.Trusted()) {
 		t.Fatal("the node tells nobody whom to trust")
 	}
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, DisableKeepAlives: true}}

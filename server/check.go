@@ -21,8 +21,9 @@ func Check(cfg Config) (notes []string, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, logger: slog.New(slog.DiscardHandler)}
-	ports := errors.Join(n.listen(), n.closeListeners())
+	var l listeners
+	bound := cfg
+	ports := errors.Join(l.listen(&bound, slog.New(slog.DiscardHandler)), l.close())
 	if errors.Is(ports, syscall.EADDRNOTAVAIL) {
 		return []string{fmt.Sprintf("It is for another machine, for this one %v. So no port, file or directory was tried.", ports)}, nil
 	}
@@ -32,16 +33,6 @@ func Check(cfg Config) (notes []string, err error) {
 	}
 	tried, unseal := checkUnseal(context.Background(), cfg)
 	return append(notes, tried...), errors.Join(ports, err, checkDirectories(cfg), checkAPICertificate(cfg), checkSinks(cfg), checkTracing(cfg), unseal, checkMembership(cfg))
-}
-
-func (n *Node) closeListeners() error {
-	err := errors.Join(n.http.close(context.Background()), n.metrics.close(context.Background()), n.listeners.gossip.giveUp())
-	for _, l := range []interface{ Close() error }{n.listeners.api, n.listeners.peer} {
-		if l != nil {
-			err = errors.Join(err, l.Close())
-		}
-	}
-	return err
 }
 
 // inUse tells whether a node runs with a data directory.

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/server/certs"
+	"github.com/conclave-secrets/conclave/server/host"
 )
 
 // Examine returns the numbers that a node of this configuration would have on this machine, as far as they are known
@@ -16,11 +18,11 @@ import (
 func Examine(cfg Config) metrics.Samples {
 	cfg.Defaults()
 	quiet := slog.New(slog.DiscardHandler)
-	all := slices.Concat(machineNumbers(), disksOf(cfg).numbers(), metrics.Samples{metrics.AuditEnabled.Whether(!cfg.Audit.Disable),
-		metrics.KeysLocked.Whether(mayLockMemory())})
-	for _, names := range []tlsNames{cfg.API.tlsNames(), cfg.HTTP.tlsNames()} {
+	all := slices.Concat(host.Limits(), trendsOf(cfg).Numbers(), metrics.Samples{metrics.AuditEnabled.Whether(!cfg.Audit.Disable),
+		metrics.KeysLocked.Whether(host.MayLockMemory())})
+	for _, names := range []certs.Names{cfg.API.tlsNames(), cfg.HTTP.tlsNames()} {
 		if files, err := openTLSFiles(names, os.ReadFile, time.Now, quiet); err == nil {
-			all = append(all, expiry(files.current().cert, names.listener)...)
+			all = append(all, files.Numbers()...)
 		}
 	}
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, identityFile)); err != nil { // loadIdentity would make one
@@ -31,8 +33,8 @@ func Examine(cfg Config) metrics.Samples {
 		return all
 	}
 	_ = id.takeRenewed(cfg.DataDir) // as at a start, the certificate of identity.json counts if there is no better one
-	if c := new(credentials); c.adopt(id) == nil {
-		all = append(all, c.numbers()...)
+	if c := new(certs.Credentials); id.adoptInto(c) == nil {
+		all = append(all, c.Numbers()...)
 	}
 	return all
 }

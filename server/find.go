@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/custody"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/server/certs"
 )
 
 // A member finds the others by gossip, which needs one address that is right. It remembers
@@ -28,7 +29,7 @@ const (
 )
 
 // findOthers asks the known nodes, and those that join.addresses names, until one answers.
-func (m *member) findOthers(ctx context.Context, c *credentials) {
+func (m *member) findOthers(ctx context.Context, c *certs.Credentials) {
 	var known []string
 	for _, o := range m.others() {
 		if o.Gossip != "" {
@@ -78,10 +79,10 @@ func (m *member) gossipOfMembers() map[string]string {
 }
 
 // locate asks the member with an API address where the members are.
-func locate(ctx context.Context, address string, c *credentials) (members []otherNode, err error) {
+func locate(ctx context.Context, address string, c *certs.Credentials) (members []otherNode, err error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
-	conn, err := ggrpc.NewClient(address, ggrpc.WithTransportCredentials(grpccreds.NewTLS(c.forNode(""))))
+	conn, err := ggrpc.NewClient(address, ggrpc.WithTransportCredentials(grpccreds.NewTLS(c.ForNode(""))))
 	if err != nil {
 		return nil, err
 	}
@@ -107,22 +108,14 @@ func (n *Node) Locate(_ context.Context, certificate *x509.Certificate) (*concla
 	if _, err := m.certified(n.creds, certificate); err != nil {
 		return nil, err
 	}
-	return &conclavev1.JoinResponse{ClusterId: m.id.Cluster, Members: m.neighbours()}, nil
-}
-
-// neighbours are the nodes that gossip hears, this one too.
-func (m *member) neighbours() (all []*conclavev1.Member) {
-	for _, meta := range m.gossip.Members() {
-		all = append(all, &conclavev1.Member{Id: meta.ID, PeerAddress: meta.PeerAddress, ApiAddress: meta.APIAddress, GossipAddress: meta.GossipAddress})
-	}
-	return all
+	return &conclavev1.JoinResponse{ClusterId: m.id.Cluster, Members: m.roll.neighbours()}, nil
 }
 
 // ClusterAt is the cluster that the node at an API address says it belongs to; empty: to
 // none, or nobody answers. It proves nothing, and is for warnings only.
 func ClusterAt(ctx context.Context, address string) string {
 	// The node shows the certificate of its authority to whoever asks as one that joins.
-	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, ServerName: joinServerName, InsecureSkipVerify: true, NextProtos: []string{"h2"}}}
+	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, ServerName: certs.JoinServerName, InsecureSkipVerify: true, NextProtos: []string{"h2"}}}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return ""

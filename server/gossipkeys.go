@@ -37,7 +37,7 @@ func (i *identity) useGossipKeys(k *cluster.GossipKeys) {
 
 // followers is the cluster as package duties sees it when it changes what all members have.
 type followers struct {
-	m        *member
+	roll     *roll
 	revision func(*cluster.Status) fsm.Revision // of what a member follows
 }
 
@@ -45,7 +45,7 @@ func revisionOfGossipKeys(s *cluster.Status) fsm.Revision { return s.GossipKeys 
 
 // Members implements duties.Followers.
 func (f followers) Members() (ids []string) {
-	for _, other := range f.m.node.Members() {
+	for _, other := range f.roll.node.Members() {
 		ids = append(ids, other.ID)
 	}
 	return ids
@@ -54,7 +54,7 @@ func (f followers) Members() (ids []string) {
 // Revisions implements duties.Followers.
 func (f followers) Revisions(ctx context.Context) map[string]fsm.Revision {
 	revisions := map[string]fsm.Revision{}
-	for _, status := range f.m.statuses(ctx, f.m.node.Members()) {
+	for _, status := range f.roll.statuses(ctx, f.roll.node.Members()) {
 		if status != nil {
 			revisions[status.ID] = f.revision(status)
 		}

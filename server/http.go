@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/transport/door"
 	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
 )
@@ -76,49 +77,49 @@ func loopbackHost(host string) bool {
 // httpServer is the listener of the API in Vault's shape.
 type httpServer struct {
 	listener net.Listener
-	files    *tlsFiles
+	files    *certs.Files
 	api      vaulthttp.API
 	server   *http.Server
 }
 
 // openHTTP takes the port. Nil: there shall be none.
-func (n *Node) openHTTP() error {
-	if n.cfg.HTTP.Address == httpOff {
+func (l *listeners) openHTTP(cfg HTTPConfig, logger *slog.Logger) error {
+	if cfg.Address == httpOff {
 		return nil
 	}
-	files, err := openTLSFiles(n.cfg.HTTP.tlsNames(), os.ReadFile, time.Now, n.logger.With("part", "http"))
+	files, err := openTLSFiles(cfg.tlsNames(), os.ReadFile, time.Now, logger.With("part", "http"))
 	if err != nil {
 		return err
 	}
-	l, err := listenTCP("http.address", n.cfg.HTTP.Address)
+	port, err := listenTCP("http.address", cfg.Address)
 	if err != nil {
 		return err
 	}
-	n.http = &httpServer{listener: l, files: files}
+	l.http = &httpServer{listener: port, files: files}
 	return nil
 }
 
 // serveHTTP starts to answer.
 func (n *Node) serveHTTP() {
-	if n.http == nil {
+	if n.listeners.http == nil {
 		return
 	}
 	logger := n.logger.With("part", "http")
 	closing, cancel := context.WithCancel(context.Background())
-	front := door.New(door.Options{MaxInFlight: n.cfg.Limits.MaxInFlight, Busy: n.clients.busy, Hosts: n.hosts(), Proxies: n.cfg.HTTP.Proxies.ForwardedFor})
-	n.http.api = vaulthttp.Handler(vaulthttp.Options{Node: n, Logger: logger, Tracer: &n.traces.tracer, Closing: closing,
+	front := door.New(door.Options{MaxInFlight: n.cfg.Limits.MaxInFlight, Busy: n.clients.busy, Hosts: n.cfg.hosts(), Proxies: n.cfg.HTTP.Proxies.ForwardedFor})
+	n.listeners.http.api = vaulthttp.Handler(vaulthttp.Options{Node: n, Logger: logger, Tracer: &n.traces.tracer, Closing: closing,
 		Version: n.cfg.HTTP.ReportedVersion, Door: front})
-	s := &http.Server{Handler: n.http.api}
+	s := &http.Server{Handler: n.listeners.http.api}
 	door.Harden(s)
 	s.RegisterOnShutdown(cancel)
 	// What it has to say is about connections that never became a request. Whoever reaches the port can make as many as he likes.
 	s.ErrorLog = slog.NewLogLogger(logger.Handler(), slog.LevelDebug)
-	n.http.server = s
-	l := n.clients.listen(n.cfg.HTTP.Proxies.Protocol.Listen(n.http.listener))
+	n.listeners.http.server = s
+	l := n.clients.listen(n.cfg.HTTP.Proxies.Protocol.Listen(n.listeners.http.listener))
 	if n.cfg.HTTP.TLSDisable {
 		n.logger.Warn("the HTTP API is served WITHOUT TLS: tokens and secrets are readable on the way; remove http.tls_disable, unless a proxy on this machine adds TLS", "address", l.Addr().String())
 	} else {
-		secure := n.http.files.config(n.creds.forClients().GetCertificate)
+		secure := n.listeners.http.files.Config(n.creds.ForClients().GetCertificate)
 		l = tls.NewListener(l, secure)
 		s.TLSConfig = secure
 	}
@@ -133,8 +134,8 @@ func (n *Node) answer(s *http.Server, l net.Listener) {
 }
 
 // hosts are the names by which this node's configuration calls it.
-func (n *Node) hosts() (names []string) {
-	for _, address := range []string{n.cfg.HTTP.Address, n.cfg.API.Address, n.cfg.API.Advertise} {
+func (c *Config) hosts() (names []string) {
+	for _, address := range []string{c.HTTP.Address, c.API.Address, c.API.Advertise} {
 		if host, ok := hostPort(address, true); ok {
 			names = append(names, host)
 		}
@@ -158,11 +159,13 @@ func (s *httpServer) close(ctx context.Context) error {
 
 // HTTPAddress is the address that the API in Vault's shape listens on; "" if
 // there is none.
-func (n *Node) HTTPAddress() string {
-	if n.http == nil {
+func (n *Node) HTTPAddress() string { return n.listeners.httpAddress() }
+
+func (l *listeners) httpAddress() string {
+	if l.http == nil {
 		return ""
 	}
-	return n.http.listener.Addr().String()
+	return l.http.listener.Addr().String()
 }
 
 // url is where clients of Vault reach the node; "" if it does not serve them. A node that

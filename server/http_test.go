@@ -86,7 +86,7 @@ func TestHTTPWithoutCertificates(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, Config{})
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(n.creds.trusted()) {
+	if !pool.AppendCertsFromPEM(n.creds.Trusted()) {
 		t.Fatal("the node tells nobody whom to trust")
 	}
 	if code, _, err := fetch(t, n, &tls.Config{RootCAs: pool}, "/v1/sys/health", ""); err != nil || code != 501 {

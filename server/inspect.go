@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/server/logs"
 )
 
 // This file has the paths at which a node tells of itself, over both APIs. They need no leader, and each read is in
@@ -32,7 +33,7 @@ var inspections = map[string]inspection{
 	// Over HTTP the transport answers this one itself, in the shapes that clients of Vault know.
 	metricsPath:         {"samples", false, func(ctx context.Context, n *Node, _ core.Request) (any, error) { return n.numbers(ctx), nil }},
 	"sys/node/settings": {"settings", true, func(_ context.Context, n *Node, _ core.Request) (any, error) { return n.running().Given.shown(), nil }},
-	"sys/node/log":      {"lines", true, func(_ context.Context, n *Node, _ core.Request) (any, error) { return n.recent.all(), nil }},
+	"sys/node/log":      {"lines", true, func(_ context.Context, n *Node, _ core.Request) (any, error) { return n.recent.All(), nil }},
 	// Form 1 has where each goroutine is. Form 2 would add the arguments of its calls, which may be parts of keys.
 	"sys/node/goroutines": {"profile", true, func(context.Context, *Node, core.Request) (any, error) { return profile("goroutine", 1) }},
 	// It has the places in the code that hold memory, and nothing of the memory.
@@ -99,7 +100,7 @@ var plainSettings = []string{"data_dir", "node_name", "zone", "reader", "api.", 
 func (g Given) shown() map[string]string {
 	all := map[string]string{}
 	for key, value := range g {
-		all[key] = leftOut
+		all[key] = logs.LeftOut
 		if beginsWithAny(key, plainSettings) {
 			all[key] = value
 		}

@@ -2,12 +2,9 @@ package server
 
 import (
 	"errors"
-	"fmt"
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/client"
 )
@@ -46,34 +43,5 @@ func TestInspectionsAreGuarded(t *testing.T) {
 		if _, err := read(sudo, "sys/node/cpu", seconds); !errors.Is(err, client.ErrInvalid) {
 			t.Errorf("a profile of %q seconds: %v", seconds, err)
 		}
-	}
-}
-
-// Of a line that is kept for bug reports, every text is left out unless it is known to have no name. The log itself has all.
-func TestRecentLines(t *testing.T) {
-	t.Parallel()
-	var kept recent
-	var log lockedLog
-	logger := kept.logger(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})))
-	logger.Debug(canary)
-	logger.With("part", "undo", "schedule", canary).Warn("above the seal", "path", canary, "error", errors.New(canary), "failed", 3, "within", time.Second,
-		slog.Group("group", "name", canary), "node", "n1")
-	logger.With("part", "raft").Info("below the seal", "error", errors.New("disk"))
-	logger.Error("panicked", "stack", "core.(*tx).run({0xc0ffee, 0x20})\n\t/core/pipeline.go:12 +0x1d\n")
-	for _, line := range kept.all() {
-		delete(line, slog.TimeKey)
-	}
-	if got, want := fmt.Sprint(kept.all()), "[map[error:[left out] failed:3 group:[left out] level:WARN msg:above the seal node:n1 part:undo path:[left out] schedule:[left out] within:1s] "+
-		"map[error:disk level:INFO msg:below the seal part:raft] map[level:ERROR msg:panicked stack:core.(*tx).run(...)\n\t/core/pipeline.go:12 +0x1d\n]]"; got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
-	if text := log.String(); !strings.Contains(text, "path="+canary) || strings.Contains(text, "below the seal") {
-		t.Errorf("the log has:\n%s", text)
-	}
-	for i := range recentLines + 5 {
-		logger.Info("line", "i", i)
-	}
-	if all := kept.all(); len(all) != recentLines || all[0]["i"] != int64(5) || all[recentLines-1]["i"] != int64(recentLines+4) {
-		t.Errorf("%d lines, from %v to %v", len(all), all[0], all[len(all)-1])
 	}
 }

@@ -80,7 +80,7 @@ func (n *Node) settled() bool {
 
 // tryToJoin shows the token to the members. A failure of this machine ends the node, because it may have been admitted already.
 func (n *Node) tryToJoin(ctx context.Context, token JoinToken) error {
-	members := n.membersAround(ctx)
+	members := n.cfg.Join.membersAround(ctx)
 	if len(members) == 0 {
 		return &JoinError{"no node of join.addresses answers as a member of a cluster",
 			"start the members; if their data is lost for good, remove the join token, and restore a snapshot on one node"}
@@ -98,10 +98,10 @@ func (n *Node) tryToJoin(ctx context.Context, token JoinToken) error {
 }
 
 // membersAround are the addresses of join.addresses at which a member of some cluster answers.
-func (n *Node) membersAround(ctx context.Context) []string {
+func (c JoinConfig) membersAround(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
-	found := slices.Clone(n.cfg.Join.Addresses)
+	found := slices.Clone(c.Addresses)
 	var asked sync.WaitGroup
 	for i, address := range found {
 		asked.Go(func() {
@@ -115,16 +115,16 @@ func (n *Node) membersAround(ctx context.Context) []string {
 }
 
 // mayFound refuses to begin a cluster on a node that waits to join one, if there is a sign of that cluster.
-func (n *Node) mayFound(ctx context.Context) error {
-	if !n.cfg.Join.Wait {
+func (c JoinConfig) mayFound(ctx context.Context) error {
+	if !c.Wait {
 		return nil
 	}
 	const second = ": this node would found a second one beside it"
-	if members := n.membersAround(ctx); len(members) > 0 {
+	if members := c.membersAround(ctx); len(members) > 0 {
 		return refuse(conclavev1.Reason_REASON_CONFLICT, members[0]+" belongs to a cluster"+second,
 			"let this node join: put a token of 'conclave operator join-token' into its join.token_file")
 	}
-	if _, err := os.Stat(n.cfg.Join.TokenFile); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(c.TokenFile); !errors.Is(err, fs.ErrNotExist) {
 		return refuse(conclavev1.Reason_REASON_CONFLICT, "there is a join token, so there is a cluster"+second,
 			"start the members; if their data is lost for good, remove the file of join.token_file, and try again")
 	}

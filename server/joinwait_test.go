@@ -34,7 +34,7 @@ func TestWaitingNodeFoundsNoSecondCluster(t *testing.T) {
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	if err := waiting.mayFound(t.Context()); err != nil {
+	if err := waiting.cfg.Join.mayFound(t.Context()); err != nil {
 		t.Errorf("among empty nodes: %v", err)
 	}
 	if _, err := other.Init(t.Context(), &conclavev1.InitRequest{Shares: 1, Threshold: 1}); err != nil {

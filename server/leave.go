@@ -46,7 +46,7 @@ func (n *Node) depart(ctx context.Context, m *member) error {
 
 // leave takes this node out of the cluster, and has it forget whatever could unseal it.
 func (m *member) leave(ctx context.Context) error {
-	m.anchor(ctx, anchorLastTime) // a node that has left cannot anchor its audit log
+	m.anchoring.anchor(ctx, anchorLastTime) // a node that has left cannot anchor its audit log
 	m.leaving.Store(true)
 	if err := m.node.Leave(ctx); err != nil {
 		m.leaving.Store(false)
@@ -57,8 +57,8 @@ func (m *member) leave(ctx context.Context) error {
 	return m.sealForGood()
 }
 
-// closeMember closes the member. A reader leaves the cluster first, and joins as a new one at its next start.
-func (n *Node) closeMember(m *member) error {
+// shutDown closes the member. A reader leaves the cluster first, and joins as a new one at its next start.
+func (m *member) shutDown() error {
 	if m.lastNotice != nil && !m.gone.Load() && m.node.Halted() == nil {
 		m.lastNotice()
 	}
@@ -66,15 +66,15 @@ func (n *Node) closeMember(m *member) error {
 		return m.close()
 	}
 	if !m.gone.Load() && m.node.Halted() == nil {
-		ctx, cancel := context.WithTimeout(context.Background(), n.cfg.ShutdownTimeout/2)
+		ctx, cancel := context.WithTimeout(context.Background(), m.cfg.ShutdownTimeout/2)
 		defer cancel()
 		if err := m.leave(ctx); err != nil {
-			n.logger.Warn("this reader stops without having left; the leader removes it unless it is back soon", "error", err)
+			m.logger.Warn("this reader stops without having left; the leader removes it unless it is back soon", "error", err)
 		}
 	}
 	err := m.close()
 	if m.gone.Load() {
-		err = errors.Join(err, forgetMembership(n.cfg.DataDir, m.id.NodeID))
+		err = errors.Join(err, forgetMembership(m.cfg.DataDir, m.id.NodeID))
 	}
 	return err
 }

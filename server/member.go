@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -24,8 +25,8 @@ import (
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/span"
+	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
-	"github.com/conclave-secrets/conclave/storage/scrub"
 	"github.com/conclave-secrets/conclave/storage/snapshot"
 	"github.com/conclave-secrets/conclave/storage/state"
 	"github.com/conclave-secrets/conclave/storage/vfs"
@@ -48,12 +49,13 @@ type member struct {
 	gate      *core.Gate
 	opener    *selfOpener
 	byPeers   *peers.Opener
-	disk      *diskGuard
-	auditDisk atomic.Pointer[diskGuard] // nil: the audit log was not opened yet
+	dir       *dataDir
 	rooms     *grpc.Rooms
 	anchoring *anchoring
-	auditing  auditing
-	scrubber  *scrub.Scrubber
+	auditing  *auditing
+	scrubbing *scrubbing
+	roll      *roll
+	census    *census
 	opened    []func() error // what to close, in the order in which it was opened
 	saving    atomic.Int32   // snapshots that are being written for callers
 
@@ -111,17 +113,19 @@ const (
 
 // openMember opens the rooms, from the disk upwards. fatal hears once of what the node
 // cannot survive.
-func openMember(ctx context.Context, cfg Config, disk *diskGuard, id *identity, c *credentials, l listeners, logger *slog.Logger, tracer *span.Tracer, as entrance, fatal func(error)) (*member, error) {
-	m := &member{cfg: cfg, disk: disk, logger: logger, id: id, serving: make(chan struct{}), begun: make(chan struct{})}
+func openMember(ctx context.Context, cfg Config, dir *dataDir, id *identity, c *certs.Credentials, l listeners, logger *slog.Logger, tracer *span.Tracer, as entrance, fatal func(error)) (*member, error) {
+	m := &member{cfg: cfg, dir: dir, logger: logger, id: id, serving: make(chan struct{}), begun: make(chan struct{})}
 	if as != refounds {
 		close(m.begun)
 	}
 	m.lastHeard.Store(&id.Others)
 	m.gossipKeys.Store(id.gossipKeys())
 	m.trusts.Store(id.trust())
-	m.gate, m.opener = core.NewGate(rand.Reader, cfg.Catalog, m.openAudit), newSelfOpener(cfg)
+	m.auditing = &auditing{dir: dir, file: cfg.Audit.File, config: cfg.Audit, id: id, name: cmp.Or(cfg.NodeName, id.NodeID), logger: logger,
+		view: func() (*fsm.View, error) { return m.machine.View() }}
+	m.gate, m.opener = core.NewGate(rand.Reader, cfg.Catalog, m.auditing.open), newSelfOpener(cfg)
 	for _, step := range []func() error{
-		m.claim,
+		func() error { return dir.claim(id) },
 		func() error { return m.openState(fatal) },
 		func() error { return m.openTransport(c, l.peer, tracer) },
 		func() error { return m.openNode(ctx, as, fatal) },
@@ -160,9 +164,7 @@ func (m *member) runUntilClosed(work func(context.Context)) (stop func()) {
 
 // close closes the rooms from the top downwards.
 func (m *member) close() error {
-	if d := m.auditDisk.Load(); d != nil && d != m.disk {
-		defer d.close()
-	}
+	defer m.auditing.closeDisk()
 	var errs []error
 	for i := len(m.opened) - 1; i >= 0; i-- {
 		errs = append(errs, m.opened[i]())
@@ -172,7 +174,7 @@ func (m *member) close() error {
 }
 
 func (m *member) openState(fatal func(error)) error {
-	store, err := state.Open(filepath.Join(m.cfg.DataDir, stateDir), m.disk.files(), state.Options{Fatal: func(err error) { fatal(m.ended(err)) }, Logger: m.logger.With("part", "state")})
+	store, err := state.Open(filepath.Join(m.cfg.DataDir, stateDir), m.dir.disk.Files(), state.Options{Fatal: func(err error) { fatal(m.ended(err)) }, Logger: m.logger.With("part", "state")})
 	if err != nil {
 		return m.ended(err)
 	}
@@ -189,9 +191,9 @@ func (m *member) openState(fatal func(error)) error {
 	return nil
 }
 
-func (m *member) openTransport(c *credentials, listener net.Listener, tracer *span.Tracer) (err error) {
+func (m *member) openTransport(c *certs.Credentials, listener net.Listener, tracer *span.Tracer) (err error) {
 	m.transport, err = peer.New(peer.Config{
-		Listener: listener, Address: advertised(m.cfg.Peer, listener.Addr()), TLS: c.forPeers(), Authorities: c.authorities,
+		Listener: listener, Address: advertised(m.cfg.Peer, listener.Addr()), TLS: c.ForPeers(), Authorities: c.Authorities,
 		Allowed: m.allowed, Homes: m.homes, Logger: m.logger.With("part", "peer"), Tracer: tracer,
 	})
 	if err == nil {
@@ -243,7 +245,7 @@ func (m *member) openNode(ctx context.Context, as entrance, fatal func(error)) e
 	}
 	m.closeLater(m.endBackups)
 	newest := newestOf(snapshots)
-	if m.log, err = raftlog.Open(dir, raftlog.Options{Fail: fatal, MakeRoom: m.disk.shrink, LastSnapshot: newest, Logger: m.logger.With("part", "log")}); err != nil {
+	if m.log, err = raftlog.Open(dir, raftlog.Options{Fail: fatal, MakeRoom: m.dir.disk.Shrink, LastSnapshot: newest, Logger: m.logger.With("part", "log")}); err != nil {
 		return err
 	}
 	m.closeLater(m.log.Close)
@@ -258,7 +260,7 @@ func (m *member) openNode(ctx context.Context, as entrance, fatal func(error)) e
 	}
 	m.node, err = cluster.Start(ctx, cluster.Config{
 		ID: m.id.NodeID, Version: Version, Name: m.cfg.NodeName, Zone: m.cfg.Zone, Machine: m.machine, Log: m.log, Stable: m.log, Snapshots: snapshots,
-		Transport: m.transport, Addresses: m.peerAddress, Room: m.disk.hasRoom, Clock: systemClock(), Rand: rand.Reader,
+		Transport: m.transport, Addresses: m.peerAddress, Room: m.dir.disk.HasRoom, Clock: systemClock(), Rand: rand.Reader,
 		Logger: m.logger.With("part", "cluster"), Bootstrap: as == founds, Member: as == returns,
 		Fatal:     func(reason error) { fatal(m.ended(reason)) },
 		Rumours:   rumours{m},
@@ -328,8 +330,8 @@ func (m *member) lead(ctx context.Context) {
 		return duties.New(m.rooms.Pipeline, m.now, m.logger.With("part", part))
 	}
 	work.Go(func() { duty("rewrap").Rewrap(ctx, time.Second) })
-	work.Go(func() { duty("gossip").ChangeGossipKey(ctx, followers{m, revisionOfGossipKeys}, followPace) })
-	work.Go(func() { duty("certificate").ChangeAuthority(ctx, followers{m, revisionOfTrust}, followPace) })
+	work.Go(func() { duty("gossip").ChangeGossipKey(ctx, followers{m.roll, revisionOfGossipKeys}, followPace) })
+	work.Go(func() { duty("certificate").ChangeAuthority(ctx, followers{m.roll, revisionOfTrust}, followPace) })
 	work.Go(func() { duty("rotate").RotateKeys(ctx, keyRotationPace) })
 	work.Go(func() { duty("version").NoteVersion(ctx, Version) })
 	work.Go(func() { m.backups.Run(ctx) })
@@ -416,7 +418,7 @@ func (m *member) peerAddress(id string) (string, bool) {
 // openGossip begins to listen and looks for the nodes that were heard last. It
 // does not wait to find one: a cluster whose nodes all start again has to begin
 // somewhere.
-func (m *member) openGossip(ctx context.Context, c *credentials, l listeners) error {
+func (m *member) openGossip(ctx context.Context, c *certs.Credentials, l listeners) error {
 	advertise, err := gossipAdvertised(m.cfg.Gossip)
 	if err != nil {
 		return err
@@ -526,7 +528,7 @@ func (m *member) fetchEntry(index uint64) (*raft.Log, error) {
 func (m *member) openRooms() {
 	clock := systemClock()
 	p := core.NewPipeline(core.Options{
-		Gate: m.gate, Ledger: ledger{m.node, m.machine}, Clock: clock, Rand: rand.Reader, Writable: m.writable,
+		Gate: m.gate, Ledger: ledger{m.node, m.machine}, Clock: clock, Rand: rand.Reader, Writable: m.auditing.writable,
 		MaxFailures: m.cfg.Limits.MaxFailures, LocalReads: m.cfg.Limits.LocalReads,
 	})
 	m.rooms = &grpc.Rooms{
@@ -534,7 +536,9 @@ func (m *member) openRooms() {
 		Admission: core.NewAdmission(p, m.now),
 	}
 	m.undoer = duties.NewUndoer(p, m.now, m.logger.With("part", "undo"), duties.Pace{})
-	m.backups = &keeper.Keeper{Schedules: keeper.NewSchedules(p, m.now), NodeID: m.id.NodeID, Save: m.writeSnapshot, Open: m.openTarget, Logger: m.logger.With("part", "backup")}
+	m.backups = &keeper.Keeper{Schedules: keeper.NewSchedules(p, m.now), NodeID: m.id.NodeID, Save: m.writeSnapshot, Open: m.dir.openTarget, Logger: m.logger.With("part", "backup")}
+	m.roll = &roll{self: m.id.NodeID, node: m.node, transport: m.transport, gossip: m.gossip, machine: m.machine}
+	m.census = &census{machine: m.machine, pipeline: p, undoer: m.undoer, schedules: m.backups.Schedules, now: m.now}
 	m.byPeers = m.newPeers()
 	close(m.serving)
 	m.startAnchors(p)
@@ -543,7 +547,7 @@ func (m *member) openRooms() {
 // wipe removes what a node without a cluster has left of one: of an unfinished founding, or of its time as a reader.
 func wipe(dir string) error {
 	var errs []error
-	for _, name := range []string{stateDir, raftDir, snapshotDir, certificateFile, copyFile, ticketFile} {
+	for _, name := range []string{stateDir, raftDir, snapshotDir, certs.RenewedFile, copyFile, ticketFile} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, name)))
 	}
 	return errors.Join(errs...)

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/server/certs"
 )
 
 // Init founds a cluster with this node as its first member. Shares and token
@@ -39,7 +40,7 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 		return nil, &core.Error{Reason: conclavev1.Reason_REASON_ALREADY_INITIALIZED, Outcome: conclavev1.Outcome_OUTCOME_NOT_DONE,
 			Message: "this node belongs to a cluster already", Hint: "unseal it with the shares of that cluster: conclave operator unseal"}
 	}
-	if err := n.mayFound(ctx); err != nil {
+	if err := n.cfg.Join.mayFound(ctx); err != nil {
 		return nil, err
 	}
 	f, err := core.Found(rand.Reader, wallTime(), id.NodeID, n.cfg.Catalog, int(r.Shares), int(r.Threshold), r.AgeRecipients)
@@ -50,7 +51,7 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 	if err := wipe(n.cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("clearing the data directory: %w", err)
 	}
-	founder, err := n.enrol(id, f)
+	founder, err := id.enrol(f, n.cfg.API.Advertise, n.cfg.Peer.Advertise)
 	if err != nil {
 		return nil, err
 	}
@@ -65,22 +66,22 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 }
 
 // enrol gives a node its place in the cluster that f founds.
-func (n *Node) enrol(id *identity, f *core.Founding) (*identity, error) {
-	key, err := id.key()
+func (i *identity) enrol(f *core.Founding, addresses ...string) (*identity, error) {
+	key, err := i.key()
 	if err != nil {
 		return nil, err
 	}
-	member := *id
+	member := *i
 	member.Cluster = f.Config.Cluster.String()
 	member.AuthorityPEM, member.GossipKey = f.Authority.PEM(), f.Authority.GossipKey
-	member.CertificatePEM, err = f.Authority.Sign(id.NodeID, key.Public(), []string{n.cfg.API.Advertise, n.cfg.Peer.Advertise}, wallTime())
+	member.CertificatePEM, err = f.Authority.Sign(i.NodeID, key.Public(), addresses, wallTime())
 	return &member, err
 }
 
 // found starts the cluster's first node and has it commit the first change.
 func (n *Node) found(ctx context.Context, id *identity, as entrance, begin func(*member) error) error {
 	before, _ := n.current()
-	if err := n.creds.adopt(id); err != nil {
+	if err := id.adoptInto(n.creds); err != nil {
 		return err
 	}
 	if err := n.openMember(ctx, id, as); err != nil {
@@ -130,7 +131,7 @@ func (e *JoinError) Error() string { return "joining the cluster: " + e.Problem 
 // join makes this empty node a member: it shows its token to an unsealed node,
 // whose certificate it checks against the hash in the token.
 func (n *Node) join(ctx context.Context) error {
-	text, err := n.joinText()
+	text, err := n.cfg.Join.text()
 	if err != nil {
 		return err
 	}
@@ -177,7 +178,7 @@ func (n *Node) joinAt(ctx context.Context, addresses []string, text string) erro
 	for _, other := range answer.Members {
 		member.Others = append(member.Others, otherNode{ID: other.Id, Peer: other.PeerAddress, Gossip: other.GossipAddress})
 	}
-	if err := n.creds.adopt(member); err != nil {
+	if err := member.adoptInto(n.creds); err != nil {
 		return err
 	}
 	if err := member.save(n.cfg.DataDir); err != nil {
@@ -190,13 +191,13 @@ func (n *Node) joinAt(ctx context.Context, addresses []string, text string) erro
 	return n.openMember(ctx, member, joins)
 }
 
-// checkJoin refuses a member's directory when the configuration has a token of another
+// check refuses a member's directory when the configuration has a token of another
 // cluster. Its own token may stay there: it was used at the first start.
-func (n *Node) checkJoin() error {
-	if len(n.cfg.Join.Addresses) == 0 {
+func (c JoinConfig) check(dir string, id *identity) error {
+	if len(c.Addresses) == 0 {
 		return nil
 	}
-	text, err := n.joinText()
+	text, err := c.text()
 	if err != nil {
 		return nil // the token is gone, as it may be
 	}
@@ -204,15 +205,15 @@ func (n *Node) checkJoin() error {
 	if err != nil {
 		return nil
 	}
-	if wanted := hex.EncodeToString(token.Cluster[:]); wanted != n.id.Cluster {
-		return &DataDirError{n.cfg.DataDir, fmt.Sprintf("belongs to node %s of cluster %s, and the join token is of cluster %s", n.id.NodeID, n.id.Cluster, wanted),
+	if wanted := hex.EncodeToString(token.Cluster[:]); wanted != id.Cluster {
+		return &DataDirError{dir, fmt.Sprintf("belongs to node %s of cluster %s, and the join token is of cluster %s", id.NodeID, id.Cluster, wanted),
 			"to go on in the directory's cluster, start without --join; to join the token's, choose an empty data directory"}
 	}
 	return nil
 }
 
-func (n *Node) joinText() (string, error) {
-	token, err := n.cfg.Join.ReadToken(os.ReadFile)
+func (c JoinConfig) text() (string, error) {
+	token, err := c.ReadToken(os.ReadFile)
 	if err == nil && token == "" {
 		err = &JoinError{"there is no join token", "make one on an unsealed node with conclave operator join-token, and give it with --join-token or CONCLAVE_JOIN_TOKEN"}
 	}
@@ -289,7 +290,7 @@ var errForeignNode = errors.New("the node does not belong to the cluster of the 
 // cannot run, because the authority is known by its hash alone.
 func pinned(authority [sha256.Size]byte) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, ServerName: joinServerName, InsecureSkipVerify: true,
+		MinVersion: tls.VersionTLS13, ServerName: certs.JoinServerName, InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			roots := x509.NewCertPool()
 			found := false

@@ -22,15 +22,15 @@ func (c MetricsConfig) validate(wrong complaint) {
 }
 
 // openMetrics takes the port, if there shall be one.
-func (n *Node) openMetrics() error {
-	if n.cfg.Metrics.Address == "" {
+func (l *listeners) openMetrics(cfg MetricsConfig) error {
+	if cfg.Address == "" {
 		return nil
 	}
-	l, err := listenTCP("metrics.address", n.cfg.Metrics.Address)
+	port, err := listenTCP("metrics.address", cfg.Address)
 	if err != nil {
 		return err
 	}
-	n.metrics = &httpServer{listener: l}
+	l.metrics = &httpServer{listener: port}
 	return nil
 }
 
@@ -39,12 +39,12 @@ const maxScrapes = 64
 
 // serveMetrics starts to answer. It comes after serveHTTP, whose numbers it tells.
 func (n *Node) serveMetrics() {
-	if n.metrics == nil {
+	if n.listeners.metrics == nil {
 		return
 	}
 	front := door.New(door.Options{MaxInFlight: maxScrapes})
 	s := &http.Server{Handler: vaulthttp.Metrics(front, n.logger, n.numbers), ErrorLog: slog.NewLogLogger(n.logger.Handler(), slog.LevelDebug)}
 	door.Harden(s)
-	n.metrics.server = s
-	go n.answer(s, n.metrics.listener)
+	n.listeners.metrics.server = s
+	go n.answer(s, n.listeners.metrics.listener)
 }

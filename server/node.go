@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 
+	"github.com/conclave-secrets/conclave/server/certs"
+	"github.com/conclave-secrets/conclave/server/disk"
+	"github.com/conclave-secrets/conclave/server/logs"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 	"github.com/conclave-secrets/conclave/transport/grpc"
 )
@@ -22,18 +24,15 @@ var Version = "0.1.0-dev"
 type Node struct {
 	cfg       Config
 	logger    *slog.Logger
-	repeats   *repeats // of logger
-	recent    recent   // of logger
+	repeats   *logs.Repeats // of logger
+	recent    logs.Recent   // of logger
 	reloads   reloads
 	traces    traces
-	disks     *disks
-	lock      *os.File
-	disk      *diskGuard
-	creds     *credentials
+	disks     *disk.Trends
+	dir       dataDir
+	creds     *certs.Credentials
 	listeners listeners
 	clients   *connections
-	http      *httpServer // nil: none
-	metrics   *httpServer // nil: none
 	api       *grpc.Server
 
 	changing sync.Mutex // one founding, joining or reload at a time
@@ -41,21 +40,14 @@ type Node struct {
 	waiting sync.WaitGroup // for joinWhenInvited
 
 	mu     sync.Mutex
-	id     *identity // guarded by mu; swapped whole
-	member *member   // guarded by mu; nil until the node belongs to a cluster
-	renew  *renewal  // guarded by mu; of member
+	id     *identity      // guarded by mu; swapped whole
+	member *member        // guarded by mu; nil until the node belongs to a cluster
+	renew  *certs.Renewal // guarded by mu; of member
 
 	fatal  chan error // capacity 1
 	served chan error // capacity 1: what ended the API
 	closed chan struct{}
 	once   sync.Once
-}
-
-// listeners are the node's ports.
-type listeners struct {
-	api, peer net.Listener
-	gossip    *gossipPort
-	httpURL   string // where clients of Vault reach the node; "": nowhere
 }
 
 // Start starts a node and returns when it serves: as a member if its data
@@ -66,8 +58,8 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	n = &Node{cfg: cfg, repeats: newRepeats(afterFunc), disks: disksOf(cfg), fatal: make(chan error, 1), served: make(chan error, 1), closed: make(chan struct{})}
-	logger = n.repeats.logger(n.recent.logger(logger))
+	n = &Node{cfg: cfg, repeats: logs.NewRepeats(), disks: trendsOf(cfg), fatal: make(chan error, 1), served: make(chan error, 1), closed: make(chan struct{})}
+	logger = n.repeats.Logger(n.recent.Logger(logger))
 	n.logger, n.traces.logger = logger, logger.With("part", "tracing")
 	n.reloads.running.Store(&cfg)
 	defer func() {
@@ -78,13 +70,14 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 			n = nil
 		}
 	}()
-	if err := n.openDataDir(); err != nil {
+	n.dir = dataDir{path: cfg.DataDir, logger: logger}
+	if n.id, err = n.dir.open(); err != nil {
 		return n, err
 	}
-	if err := n.listen(); err != nil {
+	if err := n.listeners.listen(&n.cfg, n.logger); err != nil {
 		return n, err
 	}
-	if n.creds, err = newCredentials(n.id, n.cfg, n.logger); err != nil {
+	if n.creds, err = newCredentials(n.id, n.cfg.API, n.logger); err != nil {
 		return n, err
 	}
 	if err := n.publishAuthority(); err != nil {
@@ -100,13 +93,13 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 		return n, fmt.Errorf("asking how many files the process may open: %w", err)
 	}
 	n.clients = newConnections(n.cfg.Limits, files, logger)
-	n.api = grpc.New(grpc.Options{TLS: n.creds.forClients(), Node: n, Logger: logger.With("part", "api"), Tracer: &n.traces.tracer,
+	n.api = grpc.New(grpc.Options{TLS: n.creds.ForClients(), Node: n, Logger: logger.With("part", "api"), Tracer: &n.traces.tracer,
 		Proxies:     n.cfg.API.Proxies.ForwardedFor,
 		MaxInFlight: n.cfg.Limits.MaxInFlight, MaxMessageBytes: n.cfg.Limits.MaxValueBytes + (1 << 20),
 		MaxConcurrentStreams: uint32(n.cfg.Limits.MaxCallsPerConnection), MaxHeld: int64(n.cfg.Limits.MaxGRPCBytes), Cut: n.clients.cut, Busy: n.clients.busy})
 	switch {
 	case n.id.member():
-		if err = n.checkJoin(); err == nil {
+		if err = cfg.Join.check(cfg.DataDir, n.id); err == nil {
 			err = n.openMember(ctx, n.id, returns)
 		}
 	case cfg.Join.Wait:
@@ -121,126 +114,21 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 	n.serveMetrics()
 	go func() { n.served <- n.api.Serve(n.clients.listen(n.cfg.API.Proxies.Protocol.Listen(n.listeners.api))) }()
 	go n.tellReadiness()
-	go n.disks.watch(n.closed)
+	go n.disks.Watch(n.closed)
 	logger.Info("node serves", "node", n.id.NodeID, "api", n.APIAddress(), "member", n.id.member(), "version", Version)
 	return n, nil
 }
 
-// openDataDir takes the data directory for this process alone and reads who the
-// node is.
-func (n *Node) openDataDir() error {
-	dir := n.cfg.DataDir
-	if err := vfs.MkdirAllSync(vfs.Default, dir); err != nil {
-		return &DataDirError{dir, fmt.Sprintf("cannot be created: %v", err), "check the path and who may write there"}
-	}
-	if err := keepPrivate(dir, n.logger); err != nil {
-		return err
-	}
-	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return fmt.Errorf("locking data directory: %w", err)
-	}
-	n.lock = lock
-	if err := vfs.TryLock(lock); err != nil {
-		return &DataDirError{dir, "is in use by another process", "stop the other conclave server, or choose another data directory"}
-	}
-	if fast, err := vfs.FastCommit(dir); err != nil {
-		n.logger.Warn("could not find out whether the data directory lies on ext4 with fast_commit, which can damage the log at a power cut; look with tune2fs -l", "error", err)
-	} else if fast {
-		n.logger.Warn("the data directory lies on ext4 with fast_commit, under which the log can be damaged by a power cut; turn it off with tune2fs -O ^fast_commit")
-	}
-	n.disk = newDiskGuard(filepath.Join(dir, reserveDir), "data directory", vfs.FreeSpace, n.logger.With("part", "disk"))
-	go n.disk.run()
-	if n.id, err = loadIdentity(dir); err != nil {
-		return err
-	}
-	if err := n.id.takeRenewed(dir); err != nil {
-		// The one in identity.json will do, or be renewed again.
-		n.logger.Warn("the renewed certificate of the data directory cannot be used; the node gets another by itself, so only look at the disk if this comes again", "file", certificateFile, "error", err)
-	}
-	return nil
-}
-
-// A PortError says which address cannot be listened on.
-type PortError struct {
-	Setting string // as in a file: "api.address"
-	Address string
-	Cause   error
-}
-
-func (e *PortError) Error() string {
-	return fmt.Sprintf("cannot listen on %s (%s): %v", e.Address, e.Setting, e.Cause)
-}
-
-func (e *PortError) Unwrap() error { return e.Cause }
-
-// listen takes the ports before anything else starts, so that one in use is
-// told at once. Addresses with port 0 become known here.
-func (n *Node) listen() (err error) {
-	if n.listeners.api, err = listenTCP("api.address", n.cfg.API.Address); err != nil {
-		return err
-	}
-	if err := errors.Join(n.openHTTP(), n.openMetrics()); err != nil {
-		return err
-	}
-	if n.listeners.peer, err = listenTCP("peer.address", n.cfg.Peer.Address); err != nil {
-		return err
-	}
-	if n.listeners.gossip, err = keepGossipPort(n.cfg.Gossip.Address); err != nil {
-		return err
-	}
-	if _, err := gossipAdvertised(n.cfg.Gossip); err != nil {
-		return err
-	}
-	n.cfg.API.Advertise = advertised(n.cfg.API.ListenConfig, n.listeners.api.Addr())
-	n.cfg.Peer.Advertise = advertised(n.cfg.Peer, n.listeners.peer.Addr())
-	n.listeners.httpURL = n.cfg.HTTP.url(n.HTTPAddress(), n.cfg.API.Advertise)
-	return nil
-}
-
-func listenTCP(setting, address string) (net.Listener, error) {
-	l, err := net.Listen("tcp", address)
-	if err != nil {
-		return nil, &PortError{setting, address, errors.Unwrap(err)}
-	}
-	return l, nil
-}
-
-// advertised is what others dial to reach a listener.
-func advertised(cfg ListenConfig, bound net.Addr) string {
-	if cfg.Advertise != "" {
-		return cfg.Advertise
-	}
-	return bound.String()
-}
-
-// gossipAdvertised is the address of gossip.advertise, whose host may be a name: gossip tells
-// others of itself by address only. "": it is not set.
-func gossipAdvertised(cfg ListenConfig) (string, error) {
-	if cfg.Advertise == "" {
-		return "", nil
-	}
-	address, err := net.ResolveTCPAddr("tcp", cfg.Advertise)
-	if err != nil {
-		return "", &SettingError{Key: "gossip.advertise", Problem: fmt.Sprintf("must name a host that can be found: %v", err)}
-	}
-	return address.String(), nil
-}
-
 // publishAuthority writes what clients of this node must trust.
 func (n *Node) publishAuthority() error {
-	path := filepath.Join(n.cfg.DataDir, authorityPEM)
-	if err := vfs.AtomicWrite(vfs.Default, path, n.creds.trusted()); err != nil {
-		return fmt.Errorf("writing %s: %w", path, err)
-	}
-	return nil
+	return n.creds.Publish(filepath.Join(n.cfg.DataDir, authorityPEM))
 }
 
 // openMember opens the rooms for id and takes them in.
 func (n *Node) openMember(ctx context.Context, id *identity, as entrance) error {
 	cfg := n.cfg
 	cfg.Audit = n.running().Audit
-	m, err := openMember(ctx, cfg, n.disk, id, n.creds, n.listeners, n.logger, &n.traces.tracer, as, n.fail)
+	m, err := openMember(ctx, cfg, &n.dir, id, n.creds, n.listeners, n.logger, &n.traces.tracer, as, n.fail)
 	if err != nil {
 		return err
 	}
@@ -299,17 +187,17 @@ func (n *Node) shutDown() error {
 	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.ShutdownTimeout)
 	defer cancel()
 	var errs []error
-	if n.disk != nil {
-		defer n.disk.close()
-		stop := context.AfterFunc(ctx, n.disk.close) // else a write that waits for room holds the end up
+	if n.dir.disk != nil {
+		defer n.dir.disk.Close()
+		stop := context.AfterFunc(ctx, n.dir.disk.Close) // else a write that waits for room holds the end up
 		defer stop()
 	}
-	errs = append(errs, n.http.close(ctx), n.metrics.close(ctx))
+	errs = append(errs, n.listeners.http.close(ctx), n.listeners.metrics.close(ctx))
 	if n.api != nil {
 		n.api.Close(ctx)
 	}
 	if _, m := n.current(); m != nil {
-		errs = append(errs, n.closeMember(m))
+		errs = append(errs, m.shutDown())
 	} else if n.listeners.peer != nil {
 		errs = append(errs, ignoreClosed(n.listeners.peer.Close()))
 	}
@@ -317,11 +205,11 @@ func (n *Node) shutDown() error {
 		errs = append(errs, ignoreClosed(n.listeners.api.Close()))
 	}
 	errs = append(errs, n.listeners.gossip.giveUp())
-	if n.lock != nil {
-		errs = append(errs, n.lock.Close())
+	if n.dir.lock != nil {
+		errs = append(errs, n.dir.lock.Close())
 	}
 	n.traces.use(nil)
-	n.repeats.close()
+	n.repeats.Close()
 	return errors.Join(errs...)
 }
 

@@ -8,9 +8,6 @@ import (
 	"fmt"
 	"net/netip"
 	"runtime/debug"
-	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -60,8 +57,8 @@ func (m *member) sealConfig() (cfg seal.Config, ok bool, err error) {
 }
 
 // look shows what this node has applied.
-func (m *member) look(see func(*fsm.View) error) error {
-	v, err := m.machine.View()
+func look(machine *fsm.Machine, see func(*fsm.View) error) error {
+	v, err := machine.View()
 	if err != nil {
 		return err
 	}
@@ -87,16 +84,16 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 		}
 	}
 	stats := m.node.Stats()
-	s.Role, s.Term, s.CommitIndex = m.role(stats), stats.Term, stats.Commit
+	s.Role, s.Term, s.CommitIndex = m.roll.role(stats), stats.Term, stats.Commit
 	s.LeaderId, s.LeaderPeerAddress = stats.Leader.ID, stats.Leader.Address
-	if meta, ok := m.heard()[stats.Leader.ID]; ok {
+	if meta, ok := m.roll.heard()[stats.Leader.ID]; ok {
 		s.LeaderApiAddress, s.LeaderHttpUrl = meta.APIAddress, meta.HTTPURL
 	}
 	if !s.Sealed || m.node.Dismissed() {
 		s.Hindrance = m.hindrance()
 	}
-	s.DiskNearlyFull = m.writable() != nil
-	if err := m.look(func(v *fsm.View) error { return tellLedger(s, v) }); err != nil {
+	s.DiskNearlyFull = m.auditing.writable() != nil
+	if err := look(m.machine, func(v *fsm.View) error { return tellLedger(s, v) }); err != nil {
 		return nil, err
 	}
 	if !s.Sealed {
@@ -134,25 +131,6 @@ func tellLedger(s *conclavev1.GetStatusResponse, v *fsm.View) error {
 	return errors.Join(err, berr, terr)
 }
 
-// role says what the node is in the cluster, in lower case.
-func (m *member) role(s cluster.Stats) string {
-	for _, other := range m.node.Members() {
-		if other.ID == m.id.NodeID && !other.Voter {
-			return "non-voter"
-		}
-	}
-	return strings.ToLower(s.State)
-}
-
-// heard is what gossip knows of the nodes that are alive, by id.
-func (m *member) heard() map[string]cluster.NodeMeta {
-	all := map[string]cluster.NodeMeta{}
-	for _, meta := range m.gossip.Members() {
-		all[meta.ID] = meta
-	}
-	return all
-}
-
 // Unseal implements grpc.Node: one step of the ceremony on this node.
 func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRequest) (*conclavev1.UnsealResponse, error) {
 	m, err := n.membership()
@@ -171,7 +149,7 @@ func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRe
 		return nil, refuse(conclavev1.Reason_REASON_NO_LEADER, "this node has not received the cluster's state yet", "try again when it has caught up: conclave status")
 	}
 	wasSealed := m.gate.Sealed()
-	progress, err := n.stepCeremony(m, cfg, c.Address, r)
+	progress, err := m.stepCeremony(cfg, c.Address, r)
 	if err != nil {
 		return nil, err
 	}
@@ -194,14 +172,14 @@ func (n *Node) showOpened(ctx context.Context, m *member) {
 
 // stepCeremony resets the ceremony, takes a share, or both. Wrong shares do not count as failed logins do: nobody can
 // guess one, and a custodian behind the same load balancer would be refused.
-func (n *Node) stepCeremony(m *member, cfg seal.Config, from netip.Addr, r *conclavev1.UnsealRequest) (seal.Progress, error) {
+func (m *member) stepCeremony(cfg seal.Config, from netip.Addr, r *conclavev1.UnsealRequest) (seal.Progress, error) {
 	if r.Reset_ {
 		forgotten, err := m.gate.Reset(cfg, r.Share, from)
 		if err != nil {
 			return seal.Progress{}, err
 		}
 		if forgotten > 0 { // the other custodians must be able to find out who it was
-			n.logger.Warn("the unsealing was reset: its shares must be given again", "shares", forgotten, "from", from)
+			m.logger.Warn("the unsealing was reset: its shares must be given again", "shares", forgotten, "from", from)
 		}
 	}
 	if r.Share == "" {
@@ -216,7 +194,7 @@ func (n *Node) lookAtCertificate() {
 	r := n.renew
 	n.mu.Unlock()
 	if r != nil {
-		r.lookNow()
+		r.LookNow()
 	}
 }
 
@@ -229,7 +207,7 @@ func (n *Node) Seal(ctx context.Context, c core.Caller) error {
 	if _, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/seal", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}); err != nil {
 		return err
 	}
-	m.anchor(ctx, anchorLastTime) // the keys that would do it later are about to go
+	m.anchoring.anchor(ctx, anchorLastTime) // the keys that would do it later are about to go
 	err = m.sealOnPurpose(ctx)
 	if m.gate.Sealed() {
 		n.showSealed(ctx, m, true)
@@ -268,9 +246,9 @@ func (n *Node) Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1
 	if err != nil {
 		return nil, err
 	}
-	unwanted := m.checkReader(ctx, r)
+	unwanted := m.roll.checkReader(ctx, r)
 	answer, err := m.rooms.Admission.Admit(ctx, r, func() error {
-		return cmp.Or(unwanted, m.checkRelease(r), checkNewcomer(r, m.node.Members()))
+		return cmp.Or(unwanted, m.roll.checkRelease(r), checkNewcomer(r, m.node.Members()))
 	})
 	if err != nil {
 		return nil, err
@@ -278,32 +256,9 @@ func (n *Node) Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1
 	if err := m.change(ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: r.NodeId, Address: r.PeerAddress}); err != nil {
 		return nil, err
 	}
-	answer.Members = m.neighbours()
+	answer.Members = m.roll.neighbours()
 	n.logger.Info("node admitted", "node", r.NodeId, "peer", r.PeerAddress)
 	return answer, nil
-}
-
-// checkRelease refuses a node that cannot read what the members write.
-func (m *member) checkRelease(r *conclavev1.JoinRequest) error {
-	var later *fsm.LevelError
-	if errors.As(m.machine.CheckLevel(max(r.FeatureLevel, fsm.LevelFirst)), &later) {
-		return refuse(conclavev1.Reason_REASON_CONFLICT, later.Error(), "install that version on the new node, and start it again with the same token")
-	}
-	return nil
-}
-
-// checkReader refuses a reader while a member would give it a vote. It asks the members, because the feature level of a new cluster
-// takes a moment to rise.
-func (m *member) checkReader(ctx context.Context, r *conclavev1.JoinRequest) error {
-	if !cluster.IsReader(r.NodeId) || m.machine.FeatureLevel() >= fsm.LevelReaders {
-		return nil
-	}
-	for _, s := range m.statuses(ctx, m.node.Members()) {
-		if s != nil && s.Knows() < fsm.LevelReaders {
-			return refuse(conclavev1.Reason_REASON_CONFLICT, fmt.Sprintf("member %s runs an earlier release, which would give a reader a vote", s.ID), "upgrade all nodes first")
-		}
-	}
-	return nil
 }
 
 // checkNewcomer refuses, before the token is spent, the identity of a member, and
@@ -378,7 +333,7 @@ func (n *Node) Members(ctx context.Context, c core.Caller) (*conclavev1.MembersR
 	if _, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/members", Unmetered: true, Capability: policy.CapabilityRead, Sudo: true}); err != nil {
 		return nil, err
 	}
-	members, err := m.askMembers(ctx)
+	members, err := m.roll.askMembers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -396,87 +351,6 @@ func (n *Node) Members(ctx context.Context, c core.Caller) (*conclavev1.MembersR
 	return resp, nil
 }
 
-// askTime bounds how long a member is waited for when it is asked how it does.
-const askTime = time.Second
-
-// askMembers asks every member how it does, all at once.
-func (m *member) askMembers(ctx context.Context) (all []*conclavev1.Member, err error) {
-	trust, err := m.readTrust()
-	if err != nil {
-		return nil, err
-	}
-	rumours := m.heard()
-	members := m.node.Members()
-	answers := m.statuses(ctx, members)
-	for i, other := range members {
-		meta := rumours[other.ID]
-		out := &conclavev1.Member{Id: other.ID, PeerAddress: other.Address, ApiAddress: meta.APIAddress, HttpUrl: meta.HTTPURL,
-			GossipAddress: meta.GossipAddress, Voter: other.Voter, Leader: other.Leader, Sealed: true, Version: meta.Version, Name: m.node.NameOf(other.ID), AuthorityBehind: trust.Awaits(0),
-			Reader: cluster.IsReader(other.ID)}
-		all = append(all, out)
-		if status := answers[i]; status != nil {
-			out.Alive, out.Sealed, out.AppliedIndex, out.Version = true, !status.Unsealed, status.Applied, status.Version
-			out.Name, out.Zone, out.FeatureLevel = status.Name, status.Zone, status.Knows()
-			out.SnapshotArrived, out.SnapshotSize = status.Arrived, status.Snapshot
-			out.AuthorityBehind = trust.Awaits(status.Trust)
-		}
-	}
-	for i, offset := range cluster.ClockOffsets(answers) {
-		all[i].ClockOffsetMs = offset.Milliseconds()
-	}
-	slices.SortFunc(all, func(a, b *conclavev1.Member) int { return strings.Compare(a.Id, b.Id) })
-	return all, nil
-}
-
-// statuses asks members how they do, all at once. An answer is nil if there was none: the member is
-// not alive, as far as this node can tell.
-func (m *member) statuses(ctx context.Context, members []cluster.Member) []*cluster.Status {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
-	defer cancel()
-	answers := make([]*cluster.Status, len(members))
-	var group sync.WaitGroup
-	for i, other := range members {
-		group.Go(func() {
-			if status, err := m.ask(ctx, other.Peer); err == nil {
-				answers[i] = &status
-			}
-		})
-	}
-	group.Wait()
-	return answers
-}
-
-func (m *member) ask(ctx context.Context, p cluster.Peer) (cluster.Status, error) {
-	if p.ID != m.id.NodeID {
-		return m.transport.Status(ctx, p)
-	}
-	return m.node.Status(), nil
-}
-
-// find is the id of the member that is called so: by its id, or by its node_name.
-func (m *member) find(ctx context.Context, called string) (string, error) {
-	members, err := m.askMembers(ctx)
-	if err != nil {
-		return "", err
-	}
-	var found []string
-	for _, other := range members {
-		if other.Id == called {
-			return called, nil
-		}
-		if other.Name == called && called != "" {
-			found = append(found, other.Id)
-		}
-	}
-	switch len(found) {
-	case 0:
-		return called, nil // the leader may know it; else it says that there is none
-	case 1:
-		return found[0], nil
-	}
-	return "", refuse(conclavev1.Reason_REASON_CONFLICT, fmt.Sprintf("%d members are called %s", len(found), called), "name it by its id: "+strings.Join(found, " or "))
-}
-
 // RemoveMember implements grpc.Node.
 func (n *Node) RemoveMember(ctx context.Context, c core.Caller, id string) error {
 	m, err := n.membership()
@@ -489,7 +363,7 @@ func (n *Node) RemoveMember(ctx context.Context, c core.Caller, id string) error
 	if id == "" {
 		return refuse(conclavev1.Reason_REASON_INVALID, "the id of a member is missing", "see conclave operator members")
 	}
-	if id, err = m.find(ctx, id); err != nil {
+	if id, err = m.roll.find(ctx, id); err != nil {
 		return err
 	}
 	if err := m.change(ctx, cluster.Change{Kind: cluster.ChangeRemove, ID: id}); err != nil {
@@ -509,7 +383,7 @@ func (n *Node) TransferLeadership(ctx context.Context, c core.Caller, id string)
 		return "", err
 	}
 	if id != "" {
-		if id, err = m.find(ctx, id); err != nil {
+		if id, err = m.roll.find(ctx, id); err != nil {
 			return "", err
 		}
 	}

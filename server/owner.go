@@ -56,13 +56,13 @@ func parseOwner(raw []byte) (owner string, summed bool, err error) {
 }
 
 // claim refuses directories of another node, and marks new ones.
-func (m *member) claim() error {
+func (d *dataDir) claim(id *identity) error {
 	for _, name := range []string{stateDir, raftDir} {
-		dir := filepath.Join(m.cfg.DataDir, name)
+		dir := filepath.Join(d.path, name)
 		if err := vfs.MkdirAllSync(vfs.Default, dir); err != nil {
 			return fmt.Errorf("creating %s: %w", dir, err)
 		}
-		if err := claimDir(m.cfg.DataDir, name, m.id.Cluster+" "+m.id.NodeID); err != nil {
+		if err := claimDir(d.path, name, id.Cluster+" "+id.NodeID); err != nil {
 			return err
 		}
 	}

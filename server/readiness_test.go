@@ -87,6 +87,6 @@ func TestHinderedByTheAuditLog(t *testing.T) {
 	}
 	defer l.Close()
 	_, m := f.first.current()
-	m.lookAfterAudit(f.ctx)
+	m.anchoring.lookAfterAudit(f.ctx)
 	f.hindered(f.first, conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
 }

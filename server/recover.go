@@ -27,52 +27,46 @@ func Recover(dir string, dry bool, logger *slog.Logger) (r Remains, err error) {
 	if _, err := os.Stat(filepath.Join(dir, identityFile)); errors.Is(err, fs.ErrNotExist) {
 		return r, &DataDirError{dir, "has no " + identityFile, "name the data directory of a node (data_dir in its configuration)"}
 	}
-	n := &Node{cfg: Config{DataDir: dir}, logger: logger}
+	d := &dataDir{path: dir, logger: logger}
 	defer func() {
-		if n.disk != nil {
-			n.disk.close()
+		if d.disk != nil {
+			d.disk.Close()
 		}
-		if n.lock != nil {
-			err = errors.Join(err, n.lock.Close())
+		if d.lock != nil {
+			err = errors.Join(err, d.lock.Close())
 		}
 	}()
-	if err := n.openDataDir(); err != nil {
+	id, err := d.open()
+	if err != nil {
 		return r, err
 	}
-	if !n.id.member() {
+	if !id.member() {
 		return r, &DataDirError{dir, "belongs to no cluster", "name the data directory of a member"}
 	}
-	r.NodeID, r.Cluster = n.id.NodeID, n.id.Cluster
-	r.Remains, err = n.recover(dry)
+	r.NodeID, r.Cluster = id.NodeID, id.Cluster
+	r.Remains, err = d.recover(id.NodeID, dry)
 	return r, err
 }
 
-func (n *Node) recover(dry bool) (r cluster.Remains, err error) {
-	snapshots, err := snapshot.New(filepath.Join(n.cfg.DataDir, snapshotDir), vfs.Default, snapshotRetain, snapshot.WithLogger(n.logger.With("part", "snapshot")))
+func (d *dataDir) recover(nodeID string, dry bool) (r cluster.Remains, err error) {
+	snapshots, err := snapshot.New(filepath.Join(d.path, snapshotDir), vfs.Default, snapshotRetain, snapshot.WithLogger(d.logger.With("part", "snapshot")))
 	if err != nil {
 		return r, err
 	}
-	log, err := raftlog.Open(filepath.Join(n.cfg.DataDir, raftDir), raftlog.Options{Fail: n.broken("log"), LastSnapshot: newestOf(snapshots), Logger: n.logger.With("part", "log")})
+	log, err := raftlog.Open(filepath.Join(d.path, raftDir), raftlog.Options{Fail: d.broken("log"), LastSnapshot: newestOf(snapshots), Logger: d.logger.With("part", "log")})
 	if err != nil {
 		return r, err
 	}
-	err = n.withMachine(stateDir, func(machine *fsm.Machine) error {
+	err = d.withMachine(stateDir, func(machine *fsm.Machine) error {
 		if r, err = cluster.Survey(machine, log, snapshots); err != nil || dry {
 			return err
 		}
 		for _, self := range r.Members {
-			if self.ID == n.id.NodeID {
+			if self.ID == nodeID {
 				return cluster.GoOnAlone(machine, log, log, snapshots, self)
 			}
 		}
-		return &DataDirError{n.cfg.DataDir, "is that of a node which was removed from the cluster", "keep another node"}
+		return &DataDirError{d.path, "is that of a node which was removed from the cluster", "keep another node"}
 	})
 	return r, errors.Join(err, log.Close())
-}
-
-// broken notes that a store of a stopped node can go no further. The call that failed says so, too.
-func (n *Node) broken(store string) func(error) {
-	return func(err error) {
-		n.logger.Error("the data cannot be used; look at the disk of the data directory, or recover from another node or a snapshot", "store", store, "error", err)
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/server/certs"
 )
 
 // Given are the settings that somebody has set, as texts by their keys in a file, without those that are secret.
@@ -45,7 +46,7 @@ var liveSettings = []liveSetting{
 	{[]string{"http.tls_cert_file", "http.tls_key_file", "http.client_ca_file"}, func(to *Config, from Config) bool {
 		a, b := &to.HTTP, from.HTTP
 		// With half of such a change, the listener would ask for certificates that it should not, or for none.
-		if a.Address == httpOff || a.TLSDisable != b.TLSDisable || a.tlsNames().optional != b.tlsNames().optional {
+		if a.Address == httpOff || a.TLSDisable != b.TLSDisable || a.tlsNames().Optional != b.tlsNames().Optional {
 			return false
 		}
 		a.TLSCertFile, a.TLSKeyFile, a.ClientCAFile = b.TLSCertFile, b.TLSKeyFile, b.ClientCAFile
@@ -161,7 +162,7 @@ func (n *Node) reload(ctx context.Context, load func() (Config, error)) (changed
 		return nil, nil, err
 	}
 	if m != nil {
-		if err := m.changeAudit(ctx, cfg.Audit, changed); err != nil {
+		if err := m.auditing.change(ctx, cfg.Audit, changed); err != nil {
 			n.traces.end(provider)
 			return nil, nil, fmt.Errorf("changing the audit log: %w", err)
 		}
@@ -174,14 +175,14 @@ func (n *Node) reload(ctx context.Context, load func() (Config, error)) (changed
 
 // readCertificates reads the operator's own certificates, and returns what has the listeners use them.
 func (n *Node) readCertificates(cfg Config) (use func(), err error) {
-	listeners := map[*tlsFiles]tlsNames{}
-	if n.creds.custom != nil {
-		listeners[n.creds.custom] = cfg.API.tlsNames()
+	listeners := map[*certs.Files]certs.Names{}
+	if n.creds.Custom() != nil {
+		listeners[n.creds.Custom()] = cfg.API.tlsNames()
 	}
-	if n.http != nil {
-		listeners[n.http.files] = cfg.HTTP.tlsNames()
+	if n.listeners.http != nil {
+		listeners[n.listeners.http.files] = cfg.HTTP.tlsNames()
 	}
-	read := map[*tlsFiles]*tlsFiles{}
+	read := map[*certs.Files]*certs.Files{}
 	for f, names := range listeners {
 		if read[f], err = openTLSFiles(names, os.ReadFile, time.Now, n.logger); err != nil {
 			return nil, err
@@ -189,9 +190,7 @@ func (n *Node) readCertificates(cfg Config) (use func(), err error) {
 	}
 	return func() {
 		for f, next := range read {
-			f.mu.Lock()
-			f.cert, f.key, f.clientCA, f.texts, f.good = next.cert, next.key, next.clientCA, next.texts, next.good
-			f.mu.Unlock()
+			f.Take(next)
 		}
 	}, nil
 }

@@ -4,29 +4,19 @@ import (
 	"bytes"
 	"context"
 	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/custody"
-	"github.com/conclave-secrets/conclave/internal/vouched"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
-	"github.com/conclave-secrets/conclave/seal"
+	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
@@ -125,7 +115,7 @@ func (f *founded) aged(n, signer *Node, age time.Duration) *Node {
 		f.t.Fatal(err)
 	}
 	then := core.NewAdmission(rooms.Pipeline, func() time.Time { return time.Now().Add(-age) })
-	old, _, err := then.Renew(n.creds.current().Leaf)
+	old, _, err := then.Renew(n.creds.Current().Leaf)
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -188,17 +178,17 @@ func sealedNodeRenews(t *testing.T, age time.Duration) {
 	f := foundCluster(t)
 	second := f.aged(f.join(), f.first, age)
 	before, _ := second.current()
-	f.eventually("the certificate is renewed", func() error { return young(second.creds.current().Leaf) })
+	f.eventually("the certificate is renewed", func() error { return young(second.creds.Current().Leaf) })
 	if !second.member.gate.Sealed() {
 		t.Error("it was not sealed")
 	}
-	leaf := second.creds.current().Leaf
-	if old, err := parseCertificate(before.CertificatePEM); err != nil || !leaf.PublicKey.(*ecdsa.PublicKey).Equal(old.PublicKey) {
+	leaf := second.creds.Current().Leaf
+	if old, err := certs.Parse(before.CertificatePEM); err != nil || !leaf.PublicKey.(*ecdsa.PublicKey).Equal(old.PublicKey) {
 		t.Errorf("it has another key, or: %v", err)
 	}
 	asFirst := func(c *tls.Config) {
 		c.NextProtos = []string{"conclave-node/1"}
-		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return f.first.creds.current(), nil }
+		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return f.first.creds.Current(), nil }
 	}
 	for _, see := range []struct {
 		what, address, name string
@@ -223,7 +213,7 @@ func sealedNodeRenews(t *testing.T, age time.Duration) {
 		t.Fatal(err)
 	}
 	again := startNode(t, restarted(second))
-	if !again.creds.current().Leaf.Equal(leaf) {
+	if !again.creds.Current().Leaf.Equal(leaf) {
 		t.Error("after a restart it shows another certificate")
 	}
 }
@@ -251,7 +241,7 @@ func TestUnsealedNodeRenews(t *testing.T) {
 				t.Errorf("clients that trust ca.pem: %v", err)
 			}
 			f.unseal(n)
-			f.eventually("the certificate is renewed", func() error { return young(n.creds.current().Leaf) })
+			f.eventually("the certificate is renewed", func() error { return young(n.creds.Current().Leaf) })
 			got, err := f.shown(n.APIAddress(), "localhost", nil, nil)
 			if err != nil || young(got) != nil {
 				t.Errorf("clients that trust the authority: %v, or an old certificate", err)
@@ -281,29 +271,29 @@ func TestRenewalIsForMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	ask := func(c *tls.Certificate) ([]byte, error) {
-		cfg := f.first.creds.forNode(id.NodeID)
+		cfg := f.first.creds.ForNode(id.NodeID)
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c, nil }
 		return askOneRenewal(f.ctx, f.first.APIAddress(), cfg)
 	}
-	if text, err := ask(f.first.creds.current()); err != nil || len(text) == 0 {
+	if text, err := ask(f.first.creds.Current()); err != nil || len(text) == 0 {
 		t.Errorf("a member is refused: %v", err)
 	}
 	if text, err := ask(&tls.Certificate{}); err == nil || len(text) > 0 || errorDetail(err).GetReason() != conclavev1.Reason_REASON_JOIN_TOKEN_INVALID {
 		t.Errorf("without a certificate: got %v, want that a token is missing", err)
 	}
-	stranger, err := selfSigned(id, f.first.cfg) // the right name and key, and nobody vouches for it
+	stranger, err := certs.New(certs.Identity{NodeID: id.NodeID, Key: key}, nil, time.Now()) // the right name and key, and nobody vouches for it
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text, err := ask(stranger); err == nil || len(text) > 0 {
+	if text, err := ask(stranger.Current()); err == nil || len(text) > 0 {
 		t.Errorf("a certificate that no authority signed: got %v", err)
 	}
 	then := core.NewAdmission(rooms.Pipeline, func() time.Time { return time.Now().Add(-100 * day) })
-	text, _, err := then.Renew(f.first.creds.current().Leaf)
+	text, _, err := then.Renew(f.first.creds.Current().Leaf)
 	if err != nil {
 		t.Fatal(err)
 	}
-	expired, err := parseCertificate(text)
+	expired, err := certs.Parse(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -312,7 +302,7 @@ func TestRenewalIsForMembers(t *testing.T) {
 	}
 
 	second := f.join()
-	removed := second.creds.current()
+	removed := second.creds.Current()
 	if text, err := ask(removed); err != nil || len(text) == 0 {
 		t.Errorf("the second member is refused: %v", err)
 	}
@@ -334,19 +324,19 @@ func TestRenewedCertificateOfAnother(t *testing.T) {
 	f := foundCluster(t)
 	other := foundCluster(t)
 	dir := f.first.cfg.DataDir
-	leaf := f.first.creds.current().Leaf
+	leaf := f.first.creds.Current().Leaf
 	if err := f.first.Close(); err != nil {
 		t.Fatal(err)
 	}
 	for what, text := range map[string][]byte{
-		"garbage": []byte("x"), "empty": nil, "of another cluster": encodeCertificate(other.first.creds.current().Leaf.Raw),
+		"garbage": []byte("x"), "empty": nil, "of another cluster": certs.Encode(other.first.creds.Current().Leaf.Raw),
 		"the authority": f.made.CaPem,
 	} {
 		id, err := loadIdentity(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, certificateFile), text, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, certs.RenewedFile), text, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		own := bytes.Clone(id.CertificatePEM)
@@ -355,36 +345,9 @@ func TestRenewedCertificateOfAnother(t *testing.T) {
 		}
 	}
 	again := startNode(t, Config{DataDir: dir})
-	if !again.creds.current().Leaf.Equal(leaf) {
+	if !again.creds.Current().Leaf.Equal(leaf) {
 		t.Error("the node has another certificate")
 	}
-}
-
-// renewing is a renewal with an authority of its own, in virtual time.
-func renewing(t *testing.T, f *core.Founding, log io.Writer) *renewal {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := f.Authority.Sign("n1", key.Public(), []string{"10.0.0.1:1"}, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	leaf, err := parseCertificate(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	creds := &credentials{}
-	creds.trustOnly([]*x509.Certificate{f.Authority.Certificate})
-	creds.show(leaf, key)
-	return &renewal{dir: t.TempDir(), addresses: []string{"10.0.0.1:1"}, creds: creds, now: time.Now, soon: make(chan struct{}, 1),
-		logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelInfo})), sealed: func() bool { return false },
-		sign: func(old *x509.Certificate, a []string) ([]byte, error) {
-			return f.Authority.Sign("n1", old.PublicKey, a, time.Now())
-		},
-		ask:       func(context.Context, *x509.Certificate) ([]byte, error) { return nil, errNoSigner },
-		published: func() error { return nil }}
 }
 
 // lockedLog is a log that is read while others write it.
@@ -403,214 +366,4 @@ func (l *lockedLog) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
-}
-
-func sealedError(*x509.Certificate, []string) ([]byte, error) {
-	return nil, &core.Error{Reason: conclavev1.Reason_REASON_SEALED}
-}
-
-// Over a year certificates follow each other every hour, and at no moment is one shown that expires soon, or that clients
-// would doubt.
-func TestRenewalOverAYear(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		f, err := core.Found(rand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var log bytes.Buffer
-		r := renewing(t, f, &log)
-		ctx, stop := context.WithCancel(t.Context())
-		done := make(chan struct{})
-		go func() { r.run(ctx); close(done) }()
-		for range 365 {
-			time.Sleep(day) // virtual
-			synctest.Wait()
-			now := r.creds.current().Leaf
-			until, ok := vouched.Until(now)
-			if left, member := time.Until(now.NotAfter), time.Until(until); left < 9*day || !ok || member < 22*time.Hour || member > day {
-				t.Fatalf("%v are left of the certificate, and %v of its proof", left, member)
-			}
-		}
-		stop()
-		<-done
-	})
-}
-
-// A failed renewal is tried again, at first soon and then hourly, and louder
-// near the end; with the keys there it is not waited for the hour.
-func TestRenewalRetries(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		f, err := core.Found(rand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var log lockedLog
-		r := renewing(t, f, &log)
-		sign := r.sign
-		var open atomic.Bool
-		r.sealed = func() bool { return !open.Load() }
-		r.sign = func(old *x509.Certificate, a []string) ([]byte, error) {
-			if !open.Load() {
-				return sealedError(old, a)
-			}
-			return sign(old, a)
-		}
-		var questions atomic.Int64
-		r.ask = func(context.Context, *x509.Certificate) ([]byte, error) {
-			questions.Add(1)
-			return nil, errNoSigner
-		}
-		ctx, stop := context.WithCancel(t.Context())
-		done := make(chan struct{})
-		go func() { r.run(ctx); close(done) }()
-
-		old := r.creds.current().Leaf
-		time.Sleep(time.Until(custody.RenewalTime(old)) + time.Second)
-		synctest.Wait()
-		early := questions.Load()
-		if early == 0 || log.String() != "" {
-			t.Errorf("asked %d times, and said %q: while the certificate is good for days there is nothing to tell", early, &log)
-		}
-		time.Sleep(day)
-		synctest.Wait()
-		if asked := questions.Load() - early; asked < 20 || asked > 40 || !strings.Contains(log.String(), "level=WARN") || strings.Contains(log.String(), "level=ERROR") {
-			t.Errorf("asked %d times in a day, and said\n%s", asked, &log)
-		}
-		time.Sleep(time.Until(old.NotAfter.Add(-12 * time.Hour)))
-		synctest.Wait()
-		if !strings.Contains(log.String(), "level=ERROR") {
-			t.Error("half a day before its end the log shows no error")
-		}
-		open.Store(true)
-		r.lookNow()
-		synctest.Wait()
-		if r.creds.current().Leaf.Equal(old) {
-			t.Error("with the keys there it was not renewed at once")
-		}
-		stop()
-		<-done
-	})
-}
-
-// An answer that is no better certificate of this very node changes nothing.
-func TestRenewalRefuses(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		f, err := core.Found(rand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		stranger, err := core.Found(rand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		other, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var log bytes.Buffer
-		r := renewing(t, f, &log)
-		old := r.creds.current()
-		public := old.Leaf.PublicKey
-		early := time.Now().Add(time.Minute)
-		time.Sleep(time.Until(old.Leaf.NotAfter.Add(time.Hour))) // virtual
-		sign := func(a *custody.Authority, node string, public any, at time.Time) func() ([]byte, error) {
-			return func() ([]byte, error) { return a.Sign(node, public, nil, at) }
-		}
-		for what, answer := range map[string]func() ([]byte, error){
-			"garbage":         func() ([]byte, error) { return []byte("x"), nil },
-			"nothing":         func() ([]byte, error) { return nil, nil },
-			"another node":    sign(f.Authority, "n2", public, time.Now()),
-			"another key":     sign(f.Authority, "n1", other.Public(), time.Now()),
-			"another cluster": sign(stranger.Authority, "n1", public, time.Now()),
-			"older":           sign(f.Authority, "n1", public, time.Now().Add(-300*day)),
-			"expired":         sign(f.Authority, "n1", public, early),
-			"of the future":   sign(f.Authority, "n1", public, time.Now().Add(2*time.Hour)),
-		} {
-			r.sign, r.ask = sealedError, func(context.Context, *x509.Certificate) ([]byte, error) { return answer() }
-			if _, err := r.renew(t.Context(), old.Leaf); err == nil || r.creds.current() != old {
-				t.Errorf("%s: it was taken: %v", what, err)
-			}
-			if _, err := os.Stat(filepath.Join(r.dir, certificateFile)); err == nil {
-				t.Errorf("%s: it was kept", what)
-			}
-		}
-		r.ask = func(context.Context, *x509.Certificate) ([]byte, error) {
-			return f.Authority.Renew(old.Leaf, time.Now())
-		}
-		if _, err := r.renew(t.Context(), old.Leaf); err != nil {
-			t.Errorf("a good one is refused: %v", err)
-		}
-	})
-}
-
-// An unsealed node whose addresses changed puts them into its certificate; the
-// sealed one cannot, and does not bother the others.
-func TestRenewalForNewAddress(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		f, err := core.Found(rand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var log bytes.Buffer
-		r := renewing(t, f, &log)
-		r.addresses = []string{"10.9.9.9:1", "node.example.org:2"}
-		time.Sleep(time.Minute) // virtual
-		old := r.creds.current().Leaf
-		r.sealed = func() bool { return true }
-		if r.look(t.Context()); !r.creds.current().Leaf.Equal(old) {
-			t.Error("sealed, it renewed")
-		}
-		r.sealed = func() bool { return false }
-		r.look(t.Context())
-		leaf := r.creds.current().Leaf
-		if leaf.VerifyHostname("node.example.org") != nil || leaf.VerifyHostname(net.IPv4(10, 9, 9, 9).String()) != nil {
-			t.Errorf("it names %v %v", leaf.DNSNames, leaf.IPAddresses)
-		}
-		if r.look(t.Context()); !r.creds.current().Leaf.Equal(leaf) {
-			t.Error("it renewed again although nothing changed")
-		}
-	})
-}
-
-// The certificate is soon for a name that all nodes share, such as a load balancer's, and not for one that was taken away when it is next renewed.
-func TestRenewalForSharedNames(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		f, err := core.Found(rand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var log bytes.Buffer
-		r := renewing(t, f, &log)
-		var shared atomic.Pointer[[]string]
-		r.shared = func() ([]string, error) {
-			if names := shared.Load(); names != nil {
-				return *names, nil
-			}
-			return nil, seal.ErrSealed
-		}
-		ctx, stop := context.WithCancel(t.Context())
-		done := make(chan struct{})
-		go func() { r.run(ctx); close(done) }()
-		time.Sleep(time.Minute) // virtual
-		for _, names := range [][]string{{"vault.example.org", "10.1.2.3", "fd00::1"}, {"other.example.org"}} {
-			shared.Store(&names)
-			time.Sleep(2 * hostsLook)
-			synctest.Wait()
-			for _, name := range names {
-				if err := r.creds.current().Leaf.VerifyHostname(name); err != nil {
-					t.Error(err)
-				}
-			}
-		}
-		if r.creds.current().Leaf.VerifyHostname("vault.example.org") == nil {
-			t.Error("it is still for a name that was taken away")
-		}
-		stop()
-		<-done
-	})
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
-	"github.com/conclave-secrets/conclave/storage/state"
 )
 
 // RestoreSnapshot implements grpc.Node. A node that belongs to no cluster begins one with the snapshot. A member has its
@@ -46,13 +45,13 @@ func (n *Node) RestoreSnapshot(ctx context.Context, c core.Caller, shares []stri
 // identity file is the commit point.
 func (n *Node) refound(ctx context.Context, c core.Caller, shares []string, r io.Reader) (*conclavev1.RestoreSnapshotResponse, error) {
 	id, _ := n.current()
-	if err := n.mayFound(ctx); err != nil {
+	if err := n.cfg.Join.mayFound(ctx); err != nil {
 		return nil, err
 	}
 	if err := wipe(n.cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("clearing the data directory: %w", err)
 	}
-	taken, err := n.unpackHere(r)
+	taken, err := n.dir.unpackHere(r)
 	if err == nil {
 		err = contents.Check(rand.Reader, taken.cfg, taken.proof, shares)
 	}
@@ -62,7 +61,7 @@ func (n *Node) refound(ctx context.Context, c core.Caller, shares []string, r io
 	}
 	var founder *identity
 	if err == nil {
-		founder, err = n.enrol(id, f)
+		founder, err = id.enrol(f, n.cfg.API.Advertise, n.cfg.Peer.Advertise)
 	}
 	if err == nil {
 		err = n.found(ctx, founder, refounds, func(m *member) error { return n.takeOver(ctx, m, c, f, taken, shares) })
@@ -82,28 +81,6 @@ type unpacked struct {
 	about backup.Manifest
 	proof backup.Seal
 	cfg   seal.Config
-}
-
-// unpackHere makes the state of a snapshot that of this node.
-func (n *Node) unpackHere(r io.Reader) (out *unpacked, err error) {
-	err = n.withMachine(stateDir, func(machine *fsm.Machine) error {
-		out, err = unpack(machine, r)
-		return err
-	})
-	return out, err
-}
-
-// withMachine opens the state in a directory of a node that is no member, does not run, or has it aside.
-func (n *Node) withMachine(dir string, do func(*fsm.Machine) error) error {
-	store, err := state.Open(filepath.Join(n.cfg.DataDir, dir), n.disk.files(), state.Options{Fatal: n.broken(dir), Logger: n.logger.With("part", dir)})
-	if err != nil {
-		return err
-	}
-	machine, err := fsm.Open(store)
-	if err == nil {
-		err = errors.Join(do(machine), machine.Close())
-	}
-	return errors.Join(err, store.Close())
 }
 
 // unpack has a machine hold the state of a snapshot.
@@ -185,7 +162,7 @@ func (n *Node) goBack(ctx context.Context, m *member, c core.Caller, r io.Reader
 		return nil, fmt.Errorf("clearing the place of the snapshot: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(aside)) }()
-	err = n.withMachine(asideDir, func(old *fsm.Machine) error {
+	err = n.dir.withMachine(asideDir, func(old *fsm.Machine) error {
 		taken, err := unpack(old, r)
 		if err != nil {
 			return err

@@ -3,20 +3,35 @@ package server
 import (
 	"context"
 	"errors"
+	"log/slog"
 
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/server/disk"
+	"github.com/conclave-secrets/conclave/storage/raftlog"
 	"github.com/conclave-secrets/conclave/storage/scrub"
 )
+
+// scrubbing reads a member's stores to find damage, and frees the space of what was deleted.
+type scrubbing struct {
+	scrubber *scrub.Scrubber
+	log      *raftlog.Store
+	machine  *fsm.Machine
+	disk     *disk.Guard
+	logger   *slog.Logger
+}
 
 // openScrub has log and state read again and again. Of what is damaged and cannot be
 // mended, fatal hears: to go on would be to answer from it.
 func (m *member) openScrub(fatal func(error)) {
-	m.scrubber = &scrub.Scrubber{Parts: []scrub.Part{{Name: "log", Verify: m.scrubLog}, {Name: "state", Verify: m.scrubState}}}
+	s := &scrubbing{log: m.log, machine: m.machine, disk: m.dir.disk, logger: m.logger}
+	m.scrubbing = s
+	s.scrubber = &scrub.Scrubber{Parts: []scrub.Part{{Name: "log", Verify: s.scrubLog}, {Name: "state", Verify: s.scrubState}}}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		if err := m.scrubber.Run(ctx); err != nil {
+		if err := s.scrubber.Run(ctx); err != nil {
 			fatal(err)
 		}
 	}()
@@ -28,39 +43,39 @@ func (m *member) openScrub(fatal func(error)) {
 }
 
 // scrubLog also removes what deleted entries have left on the disk.
-func (m *member) scrubLog(rest func() error) error {
-	if err := m.log.Verify(rest); err != nil {
+func (s *scrubbing) scrubLog(rest func() error) error {
+	if err := s.log.Verify(rest); err != nil {
 		return err
 	}
-	m.giveBack(m.log.Shrink, rest)
+	s.giveBack(s.log.Shrink, rest)
 	return nil
 }
 
 // scrubState also removes what deleted rows have left on the disk and in memory.
-func (m *member) scrubState(rest func() error) error {
-	if err := m.machine.Verify(rest); err != nil {
+func (s *scrubbing) scrubState(rest func() error) error {
+	if err := s.machine.Verify(rest); err != nil {
 		return err
 	}
-	m.giveBack(m.machine.Tidy, rest)
+	s.giveBack(s.machine.Tidy, rest)
 	return nil
 }
 
 // giveBack has a store free space on the disk. That it could not is no damage: the next
 // round tries again.
-func (m *member) giveBack(free func(rest func() error, room func(bytes int64) bool) error, rest func() error) {
-	room := func(bytes int64) bool { return m.disk.hasRoom(bytes, false) }
+func (s *scrubbing) giveBack(free func(rest func() error, room func(bytes int64) bool) error, rest func() error) {
+	room := func(bytes int64) bool { return s.disk.HasRoom(bytes, false) }
 	if err := free(rest, room); err != nil && !errors.Is(err, context.Canceled) {
-		m.logger.Warn("what was deleted still takes up space; look at the disk of the data directory", "error", err)
+		s.logger.Warn("what was deleted still takes up space; look at the disk of the data directory", "error", err)
 	}
 }
 
-func (m *member) scrubNumbers() metrics.Samples {
-	at, rounds := m.scrubber.Completed()
+func (s *scrubbing) numbers() metrics.Samples {
+	at, rounds := s.scrubber.Completed()
 	all := metrics.Samples{metrics.ScrubRounds.Is(float64(rounds))}
 	if !at.IsZero() {
 		all = append(all, metrics.ScrubCompleted.At(at))
 	}
-	if rows, tables, err := m.machine.Sizes(); err == nil { // else the store has failed, and the node ends
+	if rows, tables, err := s.machine.Sizes(); err == nil { // else the store has failed, and the node ends
 		all = append(all, metrics.StateRows.Is(float64(rows)), metrics.StateDisk.Is(float64(tables)))
 	}
 	return all

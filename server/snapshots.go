@@ -5,16 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"time"
 
 	"github.com/conclave-secrets/conclave/backup"
 	"github.com/conclave-secrets/conclave/backup/contents"
-	"github.com/conclave-secrets/conclave/backup/target"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/policy"
-	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -63,26 +60,6 @@ func (m *member) writeSnapshot(ctx context.Context, w io.Writer) (err error) {
 	}
 	m.logger.Info("snapshot written", "index", state.Index(), "took", time.Since(began))
 	return nil
-}
-
-// openTarget opens where snapshots go. A directory within the node's own data is none: its files are the node's alone, and would
-// be lost together with the snapshots.
-func (m *member) openTarget(s *storev1.SnapshotTarget) (target.Target, error) {
-	if s.StorageType == target.Local {
-		own, err := filepath.Abs(m.cfg.DataDir)
-		if err == nil {
-			own, err = filepath.EvalSymlinks(own)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("finding the data directory: %w", err)
-		}
-		if at, err := filepath.EvalSymlinks(s.PathPrefix); err == nil { // else there is none, which the target tells
-			if below, err := filepath.Rel(own, at); err == nil && filepath.IsLocal(below) {
-				return nil, &target.Error{Problem: s.PathPrefix + " lies in the data directory of the node", Next: "use a directory on another disk, best a shared mount"}
-			}
-		}
-	}
-	return target.New(s)
 }
 
 // endBackups waits for snapshots that were being made when this node stopped leading: they read the state.

@@ -22,7 +22,7 @@ func TestTargetsOutsideOfTheData(t *testing.T) {
 	if err := os.Symlink(data, link); err != nil {
 		t.Fatal(err)
 	}
-	m := &member{cfg: Config{DataDir: data}}
+	m := &dataDir{path: data}
 	for path, good := range map[string]bool{data: false, data + "/state": false, link + "/state": false, beside: true, dir: true, dir + "/gone": true} {
 		_, err := m.openTarget(&storev1.SnapshotTarget{StorageType: target.Local, PathPrefix: path, FilePrefix: "x"})
 		if good != (err == nil) {

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/metrics"
 	"github.com/conclave-secrets/conclave/internal/testport"
+	"github.com/conclave-secrets/conclave/server/certs"
 )
 
 // receiver takes OTLP over HTTP, as a collector does.
@@ -86,7 +87,7 @@ func TestTraces(t *testing.T) {
 	collector := httptest.NewTLSServer(got)
 	t.Cleanup(collector.Close)
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(ca, encodeCertificate(collector.Certificate().Raw), 0o600); err != nil {
+	if err := os.WriteFile(ca, certs.Encode(collector.Certificate().Raw), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	f := foundClusterWith(t, withLogins(Config{Tracing: TracingConfig{Endpoint: collector.URL, TLSCAFile: ca}}))
@@ -177,7 +178,7 @@ func TestTracesWithoutCollector(t *testing.T) {
 	f := foundClusterWith(t, withLogins(Config{Tracing: TracingConfig{Endpoint: "http://" + testport.One(t)}}))
 	f.write("secret/data/a", map[string]any{"data": map[string]string{"a": "b"}})
 	f.eventually("the loss is counted and told", func() error {
-		if f.first.numbers(f.ctx).Sum(metrics.SpansLost) == 0 || !strings.Contains(fmt.Sprint(f.first.recent.all()), "traces are lost") {
+		if f.first.numbers(f.ctx).Sum(metrics.SpansLost) == 0 || !strings.Contains(fmt.Sprint(f.first.recent.All()), "traces are lost") {
 			return errNotYet
 		}
 		return nil

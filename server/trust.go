@@ -3,12 +3,12 @@ package server
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/server/certs"
 )
 
 // The authority that vouches for members changes (duties/authorities.go), and a node has to follow. Whom to trust it reads in
@@ -32,23 +32,16 @@ func (i *identity) trust() *trust {
 // A follower has one node trust whom the members trust.
 type follower struct {
 	m         *member
-	creds     *credentials
+	creds     *certs.Credentials
 	published func() error // tells clients whom to trust
 	certify   func()       // has this node's certificate looked at
 	distrust  time.Time    // when to end connections of those who are trusted no more; zero: there are none
 }
 
 // followTrust follows the authorities for as long as m is open.
-func (n *Node) followTrust(m *member, r *renewal) {
-	f := &follower{m: m, creds: n.creds, published: n.publishAuthority, certify: r.lookNow}
-	ctx, stop := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { f.run(ctx) })
-	m.closeLater(func() error {
-		stop()
-		running.Wait()
-		return nil
-	})
+func (n *Node) followTrust(m *member, r *certs.Renewal) {
+	f := &follower{m: m, creds: n.creds, published: n.publishAuthority, certify: r.LookNow}
+	m.runUntilClosed(f.run)
 }
 
 func (f *follower) run(ctx context.Context) {
@@ -61,7 +54,7 @@ func (f *follower) run(ctx context.Context) {
 		case <-look.C:
 		}
 		err := f.look()
-		if errors.Is(err, errStrangers) {
+		if errors.Is(err, certs.ErrStrangers) {
 			// A node that begins a cluster with a snapshot has the original's authorities in its ledger for a moment.
 			f.m.logger.Debug("the authorities of the ledger are not this cluster's", "error", err)
 		} else if err != nil {
@@ -76,7 +69,7 @@ func (f *follower) look() error {
 		f.m.transport.CloseDistrusted()
 		f.distrust = time.Time{}
 	}
-	now, err := f.m.readTrust()
+	now, err := readTrust(f.m.machine)
 	if err != nil {
 		return err
 	}
@@ -90,7 +83,7 @@ func (f *follower) look() error {
 	if has != now.Revision || f.m.follows.Load() == has { // the ledger of a node that has just joined, or was started, may be behind
 		return nil
 	}
-	if has != 0 && !f.creds.upToDate() {
+	if has != 0 && !f.creds.UpToDate() {
 		if !f.m.gate.Sealed() {
 			f.certify()
 		}
@@ -104,16 +97,16 @@ func (f *follower) look() error {
 // take has this node trust others than before. That is durable before the node says that it follows: soon nobody may
 // believe anybody else.
 func (f *follower) take(now custody.Trust) error {
-	authorities, err := parseCertificates(now.PEM())
+	authorities, err := certs.ParseAll(now.PEM())
 	if err != nil {
 		return err
 	}
-	if err := f.creds.follow(authorities); err != nil {
+	if err := f.creds.Follow(authorities); err != nil {
 		return err
 	}
 	f.m.savingMu.Lock()
 	defer f.m.savingMu.Unlock()
-	next := &trust{now.Revision, now.PEM(), encodeCertificate(f.creds.current().Leaf.Raw)}
+	next := &trust{now.Revision, now.PEM(), certs.Encode(f.creds.Current().Leaf.Raw)}
 	if err := f.m.save(func(i *identity) { i.use(next) }); err != nil {
 		return err
 	}
@@ -127,8 +120,8 @@ func (f *follower) take(now custody.Trust) error {
 }
 
 // readTrust reads whom members trust by this node's ledger.
-func (m *member) readTrust() (trust custody.Trust, err error) {
-	err = m.look(func(v *fsm.View) error {
+func readTrust(machine *fsm.Machine) (trust custody.Trust, err error) {
+	err = look(machine, func(v *fsm.View) error {
 		trust, err = custody.ReadTrust(v)
 		return err
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
@@ -73,7 +74,7 @@ func (f *founded) asMember(shows *tls.Certificate, n *Node, ca []byte) (byPeer, 
 	if err := transport.Close(); err != nil {
 		f.t.Error(err)
 	}
-	cfg := n.creds.forNode(n.id.NodeID)
+	cfg := n.creds.ForNode(n.id.NodeID)
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return shows, nil }
 	_, byAPI = askOneRenewal(f.ctx, n.APIAddress(), cfg)
 	return byPeer, byAPI
@@ -85,7 +86,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
 	sealed := f.join()
-	old := f.first.creds.current()
+	old := f.first.creds.Current()
 	f.rotateAuthority(false)
 	both := f.trusting(2, f.first, sealed)
 	if !bytes.HasPrefix(both, f.made.CaPem) {
@@ -93,7 +94,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 	}
 	f.rotateAuthority(true)
 	f.eventually("the first shows another certificate", func() error {
-		if f.first.creds.current().Leaf.Equal(old.Leaf) {
+		if f.first.creds.Current().Leaf.Equal(old.Leaf) {
 			return errNotYet
 		}
 		return nil
@@ -120,7 +121,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 	if byPeer, byAPI := f.asMember(old, f.first, alone); byPeer == nil || errors.Is(byPeer, cluster.ErrTwin) || byAPI == nil {
 		t.Errorf("the old certificate lets somebody in: %v, %v", byPeer, byAPI)
 	}
-	if byPeer, byAPI := f.asMember(f.first.creds.current(), f.first, alone); !errors.Is(byPeer, cluster.ErrTwin) || byAPI != nil {
+	if byPeer, byAPI := f.asMember(f.first.creds.Current(), f.first, alone); !errors.Is(byPeer, cluster.ErrTwin) || byAPI != nil {
 		t.Errorf("the new certificate: %v, %v", byPeer, byAPI)
 	}
 	f.eventually("the change is over", func() error {
@@ -136,7 +137,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 	if err := sealed.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(filepath.Join(cfg.DataDir, certificateFile)); err != nil {
+	if err := os.Remove(filepath.Join(cfg.DataDir, certs.RenewedFile)); err != nil {
 		t.Fatal(err)
 	}
 	again := startNode(t, cfg)

@@ -41,7 +41,7 @@ var mutants = []struct {
 	{"intents have no deadline", "core/leases/intent.go", "TTL: i.Within + settleTime,", "TTL: time.Hour,", []string{"leader killed", "database hung"}},
 	{"replaced passwords have no grace period", "rotation/rotation.go", "r.Previous, r.Until = r.Current, now.Add(time.Duration(rule.Grace))", "r.Previous, r.Until = r.Current, now", []string{"leader killed"}},
 	{"passwords are handed out before they are installed", "engine/database/static.go", "\tif s.Current == nil {\n", "\tif s.Next != nil {\n\t\ts.Current = s.Next\n\t}\n\tif s.Current == nil {\n", []string{"database killed", "database hung"}},
-	{"the reserve of disk space stays where it is", "server/diskguard.go", "ok, err := d.reserve.Shrink()", "ok, err := false, error(nil)", []string{"all disks full"}},
+	{"the reserve of disk space stays where it is", "server/disk/guard.go", "ok, err := d.reserve.Shrink()", "ok, err := false, error(nil)", []string{"all disks full"}},
 	{"a node without a leader looks well", "server/readiness.go", "m.node.Leaderless() >= leaderPatience", "m.node.Leaderless() < 0", []string{"majority killed"}},
 	{"a renamed audit log is written on", "audit/recover.go", "if c.away(info.ID) {", "if false {", []string{"audit log renamed"}},
 	{"deletions wait for room", "core/write.go", "return !has(removing...)", "return !has()", []string{"all disks full"}},

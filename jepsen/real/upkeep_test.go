@@ -55,7 +55,7 @@ func TestUpkeepMutantsAreCaught(t *testing.T) {
 	for _, m := range []struct{ name, file, old, new, by string }{
 		{"deleted rows stay on the disk", "fsm/machine.go", "if !room(2 * outlinePart) {", "if true {", "on disk"},
 		{"large values are too large for the cluster", "fsm/keys.go", "return MaxBatchSize", "return firstBatchSize", "writing"},
-		{"nobody scrubs", "server/scrub.go", "m.scrubber.Run(ctx)", "(&scrub.Scrubber{}).Run(ctx)", "scrub"},
+		{"nobody scrubs", "server/scrub.go", "s.scrubber.Run(ctx)", "(&scrub.Scrubber{}).Run(ctx)", "scrub"},
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -18,6 +18,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/server/certs"
 )
 
 // issuer is an authority of a test.
@@ -46,7 +48,7 @@ func newIssuer(t *testing.T, name string) *issuer {
 	return &issuer{t, cert, key}
 }
 
-func (i *issuer) pem() []byte { return encodeCertificate(i.cert.Raw) }
+func (i *issuer) pem() []byte { return certs.Encode(i.cert.Raw) }
 
 func (i *issuer) pool() *x509.CertPool {
 	p := x509.NewCertPool()
@@ -72,7 +74,7 @@ func (i *issuer) issue(name string) (cert, key []byte) {
 	if err != nil {
 		i.t.Fatal(err)
 	}
-	return encodeCertificate(der), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})
+	return certs.Encode(der), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})
 }
 
 func (i *issuer) pair(name string) []tls.Certificate {
@@ -98,13 +100,13 @@ func (s *shelf) read(name string) ([]byte, error) {
 	return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 }
 
-func (s *shelf) open(cfg HTTPConfig) (*tlsFiles, error) {
+func (s *shelf) open(cfg HTTPConfig) (*certs.Files, error) {
 	return openTLSFiles(cfg.tlsNames(), s.read, func() time.Time { return s.clock }, slog.New(slog.NewTextHandler(&s.log, nil)))
 }
 
 func (s *shelf) put(name string, text []byte) {
 	s.files[name] = text
-	s.clock = s.clock.Add(tlsLookEvery)
+	s.clock = s.clock.Add(certs.LookEvery)
 }
 
 // greet shakes hands, exchanges a byte each way, and returns what the client sees
@@ -175,15 +177,15 @@ func TestClientCertificates(t *testing.T) {
 				}
 				return &c.show[0], nil
 			}}
-		_, who, err := greet(f.config(own), client)
+		_, who, err := greet(f.Config(own), client)
 		if (err == nil) != c.ok || who != c.who {
 			t.Errorf("%+v: taken for %q, %v", c.mode, who, err)
 		}
 		// The name by which nodes join is none of the HTTP listener's.
-		client.ServerName = joinServerName
+		client.ServerName = certs.JoinServerName
 		client.InsecureSkipVerify = true
-		if _, _, err := greet(f.config(own), client); (err == nil) != c.ok {
-			t.Errorf("%+v, asking for %s: %v", c.mode, joinServerName, err)
+		if _, _, err := greet(f.Config(own), client); (err == nil) != c.ok {
+			t.Errorf("%+v, asking for %s: %v", c.mode, certs.JoinServerName, err)
 		}
 	}
 }
@@ -213,7 +215,7 @@ func TestVersionsOfTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		client := &tls.Config{RootCAs: ours.pool(), ServerName: "node.test", MinVersion: tls.VersionTLS10, MaxVersion: c.most, CipherSuites: c.suites}
-		if _, _, err := greet(f.config(own), client); (err == nil) != c.ok {
+		if _, _, err := greet(f.Config(own), client); (err == nil) != c.ok {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -230,7 +232,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := f.config(nil)
+	cfg := f.Config(nil)
 	sees := func(name string, show []tls.Certificate, let bool) {
 		t.Helper()
 		shown, _, err := greet(cfg, &tls.Config{InsecureSkipVerify: true, ServerName: "x", GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &show[0], nil }})
@@ -268,13 +270,15 @@ func TestGRPCCertificateIsReadAgain(t *testing.T) {
 	ours := newIssuer(t, "ours")
 	s := &shelf{files: map[string][]byte{}, clock: time.Unix(1, 0)}
 	s.files["cert"], s.files["key"] = ours.issue("first.test")
-	custom, err := openTLSFiles(tlsNames{listener: "api", cert: "cert", key: "key"}, s.read, func() time.Time { return s.clock }, slog.New(slog.DiscardHandler))
+	custom, err := openTLSFiles(certs.Names{Listener: "api", Cert: "cert", Key: "key"}, s.read, func() time.Time { return s.clock }, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	node := ours.pair("node.test")
-	creds := &credentials{custom: custom, own: &node[0]}
-	cfg := creds.forClients()
+	creds, err := certs.New(certs.Identity{NodeID: "node.test", Key: ours.key}, custom, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := creds.ForClients()
 	for _, name := range []string{"first.test", "second.test"} {
 		var key []byte
 		s.files["key"] = nil // the key is there a moment before its certificate, or after
@@ -283,7 +287,7 @@ func TestGRPCCertificateIsReadAgain(t *testing.T) {
 		if shown, _, err := greet(cfg, &tls.Config{RootCAs: ours.pool(), ServerName: name}); err != nil || shown != name {
 			t.Errorf("asked for %s, shown %q: %v", name, shown, err)
 		}
-		if shown, _, _ := greet(cfg, &tls.Config{InsecureSkipVerify: true, ServerName: joinServerName}); shown != "node.test" {
+		if shown, _, _ := greet(cfg, &tls.Config{InsecureSkipVerify: true, ServerName: certs.JoinServerName}); shown != "node.test" {
 			t.Errorf("who joins is shown %q", shown)
 		}
 	}

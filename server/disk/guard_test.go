@@ -1,4 +1,4 @@
-package server
+package disk
 
 import (
 	"log/slog"
@@ -13,7 +13,7 @@ import (
 // smallDisk is a disk that others fill. What the guard holds in reserve is not free.
 type smallDisk struct {
 	total, others int64
-	guard         *diskGuard
+	guard         *Guard
 }
 
 func (s *smallDisk) free(string) (free, total uint64, err error) {
@@ -24,11 +24,11 @@ func (s *smallDisk) free(string) (free, total uint64, err error) {
 	return uint64(max(0, left)), uint64(s.total), nil
 }
 
-func guardOf(t *testing.T, disk *smallDisk) *diskGuard {
+func guardOf(t *testing.T, disk *smallDisk) *Guard {
 	t.Helper()
-	d := newDiskGuard(filepath.Join(t.TempDir(), reserveDir), "data directory", disk.free, slog.New(slog.DiscardHandler))
+	d := NewGuard(filepath.Join(t.TempDir(), ReserveDir), "data directory", disk.free, slog.New(slog.DiscardHandler))
 	disk.guard = d
-	t.Cleanup(d.close)
+	t.Cleanup(d.Close)
 	return d
 }
 
@@ -55,17 +55,17 @@ func TestDiskFills(t *testing.T) {
 	} {
 		disk.others = disk.total - step.left
 		for disk.others+d.reserve.Held() > disk.total {
-			d.shrink()
+			d.Shrink()
 		}
 		d.look()
-		if got := d.writable() == nil; got != step.writes {
+		if got := d.Writable() == nil; got != step.writes {
 			t.Errorf("%d MiB left: writable %v", step.left>>20, got)
 		}
-		if entries, vital := d.hasRoom(0, false), d.hasRoom(0, true); entries != step.entries || vital != step.vital {
+		if entries, vital := d.HasRoom(0, false), d.HasRoom(0, true); entries != step.entries || vital != step.vital {
 			t.Errorf("%d MiB left: room for entries %v, for vital ones %v", step.left>>20, entries, vital)
 		}
 	}
-	if d.hasRoom(2<<30, false) {
+	if d.HasRoom(2<<30, false) {
 		t.Error("there is room for more than is left")
 	}
 }
@@ -86,7 +86,7 @@ func TestReserveIsForFullDisks(t *testing.T) {
 	}
 	done := make(chan struct{})
 	go func() { d.relieve(); close(done) }()
-	d.close()
+	d.Close()
 	<-done
 	disk.others = 0
 	if d.keepReserve(d.look()); d.reserve.Held() != reservePieces*reservePiece {
@@ -101,7 +101,7 @@ func TestStartOnAFullDisk(t *testing.T) {
 	d := guardOf(t, disk)
 	d.keepReserve(d.look())
 	disk.others = disk.total
-	again := newDiskGuard(filepath.Join(d.dir, reserveDir), "data directory", disk.free, d.logger)
+	again := NewGuard(filepath.Join(d.dir, ReserveDir), "data directory", disk.free, d.logger)
 	if held := again.reserve.Held(); held >= reservePieces*reservePiece {
 		t.Errorf("%d bytes are still in reserve", held)
 	}
@@ -150,21 +150,21 @@ func TestReserveGrowsWithTheLog(t *testing.T) {
 	t.Parallel()
 	disk := &smallDisk{total: 40 << 30}
 	d := guardOf(t, disk)
-	d.expect(200 << 20)
+	d.Expect(200 << 20)
 	d.keepReserve(d.look())
 	held := d.reserve.Held()
 	if held != 200<<20 {
 		t.Fatalf("%d MiB are in reserve", held>>20)
 	}
 	disk.others = disk.total - held - roomBeside
-	if d.look(); d.writable() != nil {
+	if d.look(); d.Writable() != nil {
 		t.Error("there is room beside the reserve, and writes are refused")
 	}
 	disk.others++
-	if d.look(); d.writable() == nil || !d.hasRoom(100<<20, false) {
+	if d.look(); d.Writable() == nil || !d.HasRoom(100<<20, false) {
 		t.Error("the reserve is for all but what adds data")
 	}
-	d.expect(1 << 40)
+	d.Expect(1 << 40)
 	disk.others = disk.total - held - 300<<20
 	if d.keepReserve(d.look()); d.reserve.Held() > 252<<20 {
 		t.Errorf("of 500 MiB, %d are in reserve", d.reserve.Held()>>20)

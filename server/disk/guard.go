@@ -1,15 +1,14 @@
-package server
+// Package disk keeps a node alive on a disk that fills. A Guard knows how much room is left, says which writes still fit, and holds
+// a reserve. Trends tell how fast the room goes. The package knows directories, and nothing of what lies in them.
+package disk
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 
-	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/storage/vfs"
@@ -30,7 +29,7 @@ const (
 
 // The reserve that a node holds on its disk, for the day when others fill it.
 const (
-	reserveDir    = "reserve" // in the data directory; beside an audit log elsewhere it adds to that one's name
+	ReserveDir    = "reserve" // in the data directory; beside an audit log elsewhere it adds to that one's name
 	reservePiece  = 8 << 20
 	reservePieces = 8
 	// reserveMost bounds the reserve of a node that records much: it grows with the audit
@@ -40,12 +39,12 @@ const (
 	roomBeside = roomForWrites - reservePieces*reservePiece
 )
 
-// diskLookEvery is how often the guard looks at the disk, and how often a write that has
+// lookEvery is how often the guard looks at the disk, and how often a write that has
 // met a full disk looks for room.
-const diskLookEvery = time.Second
+const lookEvery = time.Second
 
-// diskGuard knows how much room a disk has, and keeps some in reserve.
-type diskGuard struct {
+// Guard knows how much room a disk has, and keeps some in reserve.
+type Guard struct {
 	dir     string
 	holds   string // what lies there: "data directory"
 	free    vfs.SpaceChecker
@@ -61,25 +60,25 @@ type diskGuard struct {
 	recorded int64 // what the audit log has grown by since it was opened
 }
 
-// newDiskGuard looks at the disk on which reserve lies, the directory of what it holds
+// NewGuard looks at the disk on which reserve lies, the directory of what it holds
 // back, and gives some of it back if there is too little room to start with.
-func newDiskGuard(reserve, holds string, free vfs.SpaceChecker, logger *slog.Logger) *diskGuard {
+func NewGuard(reserve, holds string, free vfs.SpaceChecker, logger *slog.Logger) *Guard {
 	held, err := vfs.OpenReserve(reserve, reservePiece)
 	if err != nil {
 		logger.Warn("the reserve of disk space cannot be used; look at the disk of the data directory", "error", err)
 	}
-	d := &diskGuard{dir: filepath.Dir(reserve), holds: holds, free: free, reserve: held, logger: logger, ended: make(chan struct{})}
+	d := &Guard{dir: filepath.Dir(reserve), holds: holds, free: free, reserve: held, logger: logger, ended: make(chan struct{})}
 	for {
 		free := d.look()
-		if free >= reservePiece || !d.shrink() {
+		if free >= reservePiece || !d.Shrink() {
 			return d
 		}
 	}
 }
 
-// run looks at the disk until the guard is closed.
-func (d *diskGuard) run() {
-	tick := time.NewTicker(diskLookEvery)
+// Run looks at the disk until the guard is closed.
+func (d *Guard) Run() {
+	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	for {
 		d.keepReserve(d.look())
@@ -91,11 +90,11 @@ func (d *diskGuard) run() {
 	}
 }
 
-// close lets writes go that wait for room. They fail.
-func (d *diskGuard) close() { d.end.Do(func() { close(d.ended) }) }
+// Close lets writes go that wait for room. They fail.
+func (d *Guard) Close() { d.end.Do(func() { close(d.ended) }) }
 
 // look finds out how much room there is, and returns how much of it is not in the reserve.
-func (d *diskGuard) look() int64 {
+func (d *Guard) look() int64 {
 	free, total, err := d.free(d.dir)
 	if err != nil {
 		// A disk that cannot be asked is no full disk; one that fails stops the log.
@@ -119,7 +118,7 @@ func (d *diskGuard) look() int64 {
 
 // keepReserve holds one piece more if the reserve is not whole and the disk has room.
 // A small disk has a small one, and none has more than half of what was free.
-func (d *diskGuard) keepReserve(free int64) {
+func (d *Guard) keepReserve(free int64) {
 	d.mu.Lock()
 	want := max(min(reservePieces*reservePiece, d.total/16), min(d.recorded, d.total/100, reserveMost))
 	d.mu.Unlock()
@@ -132,15 +131,15 @@ func (d *diskGuard) keepReserve(free int64) {
 	}
 }
 
-// expect tells how much the audit log has grown by.
-func (d *diskGuard) expect(recorded uint64) {
+// Expect tells how much the audit log has grown by.
+func (d *Guard) Expect(recorded uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.recorded = int64(min(recorded, reserveMost))
 }
 
-// shrink gives a piece of the reserve back.
-func (d *diskGuard) shrink() bool {
+// Shrink gives a piece of the reserve back.
+func (d *Guard) Shrink() bool {
 	ok, err := d.reserve.Shrink()
 	if err != nil {
 		d.logger.Error("cannot use the reserve of disk space; look at the disk of the data directory", "error", err)
@@ -151,10 +150,10 @@ func (d *diskGuard) shrink() bool {
 // relieve is called by a write that the disk had no room for. It returns when the write
 // may be tried again: at once while there is a reserve, and then when somebody has made
 // room. The write fails only if the node is stopped meanwhile.
-func (d *diskGuard) relieve() {
-	tick := time.NewTicker(diskLookEvery)
+func (d *Guard) relieve() {
+	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
-	for !d.shrink() {
+	for !d.Shrink() {
 		if d.look() >= reservePiece {
 			return
 		}
@@ -168,8 +167,8 @@ func (d *diskGuard) relieve() {
 	d.look()
 }
 
-// hasRoom is the cluster's question before each entry.
-func (d *diskGuard) hasRoom(bytes int64, vital bool) bool {
+// HasRoom is the cluster's question before each entry.
+func (d *Guard) HasRoom(bytes int64, vital bool) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if vital {
@@ -178,8 +177,8 @@ func (d *diskGuard) hasRoom(bytes int64, vital bool) bool {
 	return d.room-bytes >= roomForEntries
 }
 
-// writable refuses requests that add data while the disk is nearly full.
-func (d *diskGuard) writable() error {
+// Writable refuses requests that add data while the disk is nearly full.
+func (d *Guard) Writable() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.scarce {
@@ -190,85 +189,10 @@ func (d *diskGuard) writable() error {
 		Hint:    "make room in the file system of its " + d.holds + ", or delete and revoke what is not needed; this node goes on by itself"}
 }
 
-// files is the file system of the data directory, whose writes wait for room.
-func (d *diskGuard) files() vfs.FS { return vfs.WhenFull(vfs.Default, d.relieve) }
+// Files is the file system of the data directory, whose writes wait for room.
+func (d *Guard) Files() vfs.FS { return vfs.WhenFull(vfs.Default, d.relieve) }
 
-// onDiskOf tells whether a directory lies on this disk.
-func (d *diskGuard) onDiskOf(dir string) (bool, error) {
+// OnDiskOf tells whether a directory lies on this disk.
+func (d *Guard) OnDiskOf(dir string) (bool, error) {
 	return vfs.SameDisk(d.dir, dir)
-}
-
-// guardAudit returns the guard of the disk that the audit log lies on, which may be the
-// data directory's.
-func (m *member) guardAudit() (*diskGuard, error) {
-	if d := m.auditDisk.Load(); d != nil {
-		return d, nil
-	}
-	d := m.disk
-	same, err := d.onDiskOf(filepath.Dir(m.cfg.Audit.File))
-	if err != nil {
-		return nil, fmt.Errorf("looking at the disk of the audit log: %w", err)
-	}
-	if !same {
-		d = newDiskGuard(m.cfg.Audit.File+"."+reserveDir, "audit log", vfs.FreeSpace, m.logger.With("part", "disk"))
-		go d.run()
-	}
-	m.auditDisk.Store(d)
-	return d, nil
-}
-
-// writable refuses requests that add data while a disk that they need is nearly full.
-func (m *member) writable() error {
-	if d := m.auditDisk.Load(); d != nil && d != m.disk {
-		if err := d.writable(); err != nil {
-			return err
-		}
-	}
-	return m.disk.writable()
-}
-
-// auditFiles is the file system of the audit log.
-func (d *diskGuard) auditFiles() audit.FS { return auditFS{audit.Disk, d} }
-
-type auditFS struct {
-	audit.FS
-	guard *diskGuard
-}
-
-// Open implements audit.FS.
-func (a auditFS) Open(name string, mode audit.Mode) (audit.File, error) {
-	f, err := a.FS.Open(name, mode)
-	if errors.Is(err, syscall.ENOSPC) && a.guard.shrink() {
-		f, err = a.FS.Open(name, mode)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return auditFile{f, a.guard}, nil
-}
-
-type auditFile struct {
-	audit.File
-	guard *diskGuard
-}
-
-// Write implements audit.File. It takes from the reserve, and does not wait: the log has
-// a deadline, and repairs itself.
-func (a auditFile) Write(p []byte) (int, error) {
-	wrote := 0
-	for {
-		n, err := a.File.Write(p[wrote:])
-		wrote += n
-		if !errors.Is(err, syscall.ENOSPC) || !a.guard.shrink() {
-			return wrote, err
-		}
-	}
-}
-
-// runsShort tells whether less than a tenth of the disk of dir is free: time for the audit
-// log to give up what nobody asks it to keep. It is soon enough to matter long before any
-// write is refused.
-func runsShort(free vfs.SpaceChecker, dir string) bool {
-	left, total, err := free(dir)
-	return err == nil && left < total/10 // who cannot ask removes nothing
 }

@@ -1,4 +1,4 @@
-package server
+package logs
 
 import (
 	"context"
@@ -26,11 +26,9 @@ var (
 	sameNames = map[string]bool{"peer": true, "target": true, "server-id": true, "node": true, "host": true}
 )
 
-// repeats is what was logged lately. Invariant: every such message
+// Repeats is what was logged lately. Invariant: every such message
 // reaches the log, or is counted in one that does, until close at the latest.
-type repeats struct {
-	after func(time.Duration, func()) (stop func() bool)
-
+type Repeats struct {
 	mu     sync.Mutex
 	recent map[string]*repeated
 	closed bool
@@ -46,21 +44,18 @@ type repeated struct {
 	logger slog.Handler // with what was attached to the last
 }
 
-// newRepeats returns a memory whose windows are timed by after.
-func newRepeats(after func(time.Duration, func()) (stop func() bool)) *repeats {
-	return &repeats{after: after, recent: map[string]*repeated{}}
+// NewRepeats returns a memory that is empty.
+func NewRepeats() *Repeats {
+	return &Repeats{recent: map[string]*repeated{}}
 }
 
-// afterFunc is time.AfterFunc in the form that newRepeats takes.
-func afterFunc(d time.Duration, f func()) (stop func() bool) { return time.AfterFunc(d, f).Stop }
-
-// logger returns l with repetitions left out.
-func (r *repeats) logger(l *slog.Logger) *slog.Logger {
+// Logger returns l with repetitions left out.
+func (r *Repeats) Logger(l *slog.Logger) *slog.Logger {
 	return slog.New(&repeatsHandler{Handler: l.Handler(), memory: r})
 }
 
 // take notes a message and tells whether it is to be logged now.
-func (r *repeats) take(key string, m slog.Record, logger slog.Handler) bool {
+func (r *Repeats) take(key string, m slog.Record, logger slog.Handler) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
@@ -76,13 +71,13 @@ func (r *repeats) take(key string, m slog.Record, logger slog.Handler) bool {
 	}
 	e := &repeated{window: repeatsFirst}
 	r.recent[key] = e
-	e.stop = r.after(e.window, func() { r.windowEnds(key) })
+	e.stop = time.AfterFunc(e.window, func() { r.windowEnds(key) }).Stop
 	return true
 }
 
 // windowEnds tells how often the message came in its window, and forgets one
 // that did not.
-func (r *repeats) windowEnds(key string) {
+func (r *Repeats) windowEnds(key string) {
 	r.mu.Lock()
 	e := r.recent[key]
 	if e == nil || r.closed {
@@ -96,7 +91,7 @@ func (r *repeats) windowEnds(key string) {
 	}
 	tell := e.summary()
 	e.window = min(2*e.window, repeatsMost)
-	e.stop = r.after(e.window, func() { r.windowEnds(key) })
+	e.stop = time.AfterFunc(e.window, func() { r.windowEnds(key) }).Stop
 	r.mu.Unlock()
 	tell()
 }
@@ -113,8 +108,8 @@ func (e *repeated) summary() func() {
 	}
 }
 
-// close tells what was left out so far. What comes after it is logged as it is.
-func (r *repeats) close() {
+// Close tells what was left out so far. What comes after it is logged as it is.
+func (r *Repeats) Close() {
 	r.mu.Lock()
 	r.closed = true
 	var tell []func()
@@ -134,7 +129,7 @@ func (r *repeats) close() {
 // repeatsHandler passes on what repeats does not hold back.
 type repeatsHandler struct {
 	slog.Handler
-	memory *repeats
+	memory *Repeats
 	key    string // of what was attached
 	part   bool   // it is of sameParts
 }

@@ -1,9 +1,9 @@
-package server
+// Package host tells what the system knows of this process and its machine. It only reads, and leaves out what the system does not tell.
+package host
 
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"io/fs"
 	"os"
 	"path"
@@ -13,20 +13,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/metrics"
-	"github.com/conclave-secrets/conclave/policy"
 	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
 
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
-// This file has what a node can tell of its process and its machine.
-
 // started is when this process began, as near as it can tell.
 var started = time.Now()
 
-func processNumbers() metrics.Samples {
+// ProcessNumbers tell how much this process uses.
+func ProcessNumbers() metrics.Samples {
 	all := metrics.Samples{metrics.Goroutines.Is(float64(runtime.NumGoroutine())), metrics.StartTime.At(started)}
 	of := []*metrics.Metric{metrics.Heap, metrics.Memory, metrics.GCCycles, metrics.HeapObjects}
 	read := []runtimemetrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/objects:objects"}}
@@ -45,8 +42,8 @@ func processNumbers() metrics.Samples {
 	return all
 }
 
-// machineNumbers are the limits that the system sets for this process.
-func machineNumbers() metrics.Samples {
+// Limits are the limits that the system sets for this process.
+func Limits() metrics.Samples {
 	all := memoryLimits(os.DirFS("/proc"), os.DirFS("/sys/fs/cgroup"))
 	if files, err := vfs.MaxOpenFiles(); err == nil {
 		all = append(all, metrics.OpenFilesLimit.Is(float64(files)))
@@ -82,22 +79,14 @@ func memoryLimits(proc, groups fs.FS) (all metrics.Samples) {
 	return all
 }
 
-// Host implements the Node of transport/http.
-func (n *Node) Host(ctx context.Context, c core.Caller) (*vaulthttp.Host, string, error) {
-	m, err := n.membership()
-	if err != nil {
-		return nil, "", err
-	}
-	id, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/host-info", Unmetered: true, Capability: policy.CapabilityRead})
-	if err != nil {
-		return nil, "", err
-	}
+// Describe describes the machine as it is now.
+func Describe() *vaulthttp.Host {
 	host := readHost(os.DirFS("/proc"))
 	host.Timestamp = time.Now().UTC()
 	if host.Machine.Hostname == "" {
 		host.Machine.Hostname, _ = os.Hostname() // it stays empty where the system does not say
 	}
-	return host, id, nil
+	return host
 }
 
 // readHost takes what the kernel tells from its files (proc(5)). What is not there,

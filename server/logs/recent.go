@@ -1,4 +1,4 @@
-package server
+package logs
 
 import (
 	"context"
@@ -22,8 +22,11 @@ import (
 const (
 	recentLines = 2000
 	recentText  = 4 << 10 // bytes of one text
-	leftOut     = "[left out]"
+
 )
+
+// LeftOut stands in a bug report for a text that might be a name or a secret.
+const LeftOut = "[left out]"
 
 var (
 	// plainNames are attributes whose texts are words of the program, or tell of nodes.
@@ -34,24 +37,24 @@ var (
 	arguments = regexp.MustCompile(`(?m)\([^()\n]*\)$`)
 )
 
-// A logLine is a line as the log has it in JSON.
-type logLine map[string]any
+// A Line is a line as the log has it in JSON.
+type Line map[string]any
 
-// recent is safe for concurrent use.
-type recent struct {
+// Recent keeps the last lines of a log. It is safe for concurrent use.
+type Recent struct {
 	warnings, errors atomic.Uint64
 
 	mu    sync.Mutex
-	lines []logLine // a ring, once it is full
+	lines []Line // a ring, once it is full
 	next  int
 }
 
-// logger returns l, whose lines from info on are kept.
-func (r *recent) logger(l *slog.Logger) *slog.Logger {
+// Logger returns l, whose lines from info on are kept.
+func (r *Recent) Logger(l *slog.Logger) *slog.Logger {
 	return slog.New(&recentHandler{Handler: l.Handler(), kept: r})
 }
 
-func (r *recent) keep(line logLine) {
+func (r *Recent) keep(line Line) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.lines) < recentLines {
@@ -61,20 +64,21 @@ func (r *recent) keep(line logLine) {
 	r.lines[r.next], r.next = line, (r.next+1)%recentLines
 }
 
-// all returns the lines, the oldest first.
-func (r *recent) all() []logLine {
+// All returns the lines, the oldest first.
+func (r *Recent) All() []Line {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Concat(r.lines[r.next:], r.lines[:r.next])
 }
 
-func (r *recent) numbers() metrics.Samples {
+// Numbers count the warnings and the errors.
+func (r *Recent) Numbers() metrics.Samples {
 	return metrics.Samples{metrics.LogMessages.Is(float64(r.warnings.Load()), "warn"), metrics.LogMessages.Is(float64(r.errors.Load()), "error")}
 }
 
 type recentHandler struct {
 	slog.Handler
-	kept     *recent
+	kept     *Recent
 	attached []slog.Attr
 }
 
@@ -100,10 +104,10 @@ func (h *recentHandler) Handle(ctx context.Context, m slog.Record) error {
 	return h.Handler.Handle(ctx, m)
 }
 
-func (h *recentHandler) line(m slog.Record) logLine {
+func (h *recentHandler) line(m slog.Record) Line {
 	attrs := slices.AppendSeq(slices.Clip(h.attached), m.Attrs)
 	keyless := slices.ContainsFunc(h.attached, func(a slog.Attr) bool { return a.Key == "part" && slices.Contains(keylessParts, a.Value.String()) })
-	line := logLine{}
+	line := Line{}
 	for _, a := range attrs {
 		switch v := a.Value.Resolve(); {
 		case v.Kind() == slog.KindInt64, v.Kind() == slog.KindUint64, v.Kind() == slog.KindBool:
@@ -113,7 +117,7 @@ func (h *recentHandler) line(m slog.Record) logLine {
 		case a.Key == "stack":
 			line[a.Key] = shortened(arguments.ReplaceAllString(v.String(), "(...)"))
 		default:
-			line[a.Key] = leftOut
+			line[a.Key] = LeftOut
 		}
 	}
 	line[slog.TimeKey], line[slog.LevelKey], line[slog.MessageKey] = m.Time.UTC(), m.Level.String(), shortened(m.Message)

@@ -1,6 +1,6 @@
 //go:build unix
 
-package server
+package host
 
 import (
 	"os"
@@ -15,15 +15,15 @@ func cpuTime() (_ time.Duration, known bool) {
 	return time.Duration(used.Utime.Nano() + used.Stime.Nano()), err == nil
 }
 
-// deviceOf tells file systems apart.
-func deviceOf(path string) (_ uint64, known bool) {
+// DeviceOf tells file systems apart.
+func DeviceOf(path string) (_ uint64, known bool) {
 	var info syscall.Stat_t
 	err := syscall.Stat(path, &info)
 	return uint64(info.Dev), err == nil
 }
 
-// mayLockMemory tries what a node does for its keys.
-func mayLockMemory() bool {
+// MayLockMemory tries what a node does for its keys.
+func MayLockMemory() bool {
 	page := make([]byte, os.Getpagesize())
 	return syscall.Mlock(page) == nil && syscall.Munlock(page) == nil
 }

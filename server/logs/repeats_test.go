@@ -1,4 +1,4 @@
-package server
+package logs
 
 import (
 	"bytes"
@@ -15,15 +15,15 @@ import (
 )
 
 // limited is a log without times, and without repetitions.
-func limited(log io.Writer) (*repeats, *slog.Logger) {
-	r := newRepeats(afterFunc)
+func limited(log io.Writer) (*Repeats, *slog.Logger) {
+	r := NewRepeats()
 	noTime := func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey {
 			return slog.Attr{}
 		}
 		return a
 	}
-	return r, r.logger(slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{ReplaceAttr: noTime})))
+	return r, r.Logger(slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{ReplaceAttr: noTime})))
 }
 
 // A message that repeats is logged at once and then by its number, with what
@@ -63,7 +63,7 @@ level=WARN msg="no heartbeat" part=cluster part=raft peer=a backoff=8 repeated=9
 		if want := "level=WARN msg=\"no heartbeat\" part=cluster part=raft peer=a backoff=1\n"; log.String() != want {
 			t.Errorf("after a pause: got %q, want %q", &log, want)
 		}
-		r.close()
+		r.Close()
 	})
 }
 
@@ -82,7 +82,7 @@ func TestRepeatsLoseNothing(t *testing.T) {
 			time.Sleep(500 * time.Millisecond) // virtual
 		}
 		synctest.Wait()
-		r.close()
+		r.Close()
 		lines := strings.Count(log.String(), "\n")
 		if lines < 24*6 || lines > 24*6+20 {
 			t.Errorf("%d lines in a day", lines)
@@ -134,7 +134,7 @@ func TestRepeatsAreBounded(t *testing.T) {
 		if n := len(r.recent); n != repeatsKept {
 			t.Errorf("%d messages are remembered, want %d", n, repeatsKept)
 		}
-		r.close()
+		r.Close()
 		for range 2 {
 			raft.Warn("message 0")
 		}
@@ -159,7 +159,7 @@ func TestRefusedPeerIsOneMessage(t *testing.T) {
 			time.Sleep(time.Second / 30) // virtual
 		}
 		peers.Warn("refusing a peer", "host", "10.0.0.8", "error", "x")
-		r.close()
+		r.Close()
 		if lines := strings.Count(log.String(), "10.0.0.9"); lines > 10 {
 			t.Errorf("%d lines about one peer", lines)
 		}

@@ -1,4 +1,4 @@
-package server
+package certs
 
 import (
 	"crypto"
@@ -7,30 +7,29 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/big"
 	"net"
-	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/custody"
+	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
-// joinServerName is what a joining node asks for in its handshake, to be shown
+// JoinServerName is what a joining node asks for in its handshake, to be shown
 // the cluster's own certificate even where clients are shown another one.
-const joinServerName = "join.conclave"
+const JoinServerName = "join.conclave"
 
-// credentials is what this node proves itself with. It changes when the node
+// Credentials is what this node proves itself with. It changes when the node
 // becomes a member, and when its certificate is renewed; connections made later
 // use what is there then. What was made before goes on: an old certificate is
 // not wrong before its end.
-type credentials struct {
-	custom *tlsFiles // for clients, when the operator gave a certificate; else nil
+type Credentials struct {
+	custom *Files // for clients, when the operator gave a certificate; else nil
 
 	mu        sync.Mutex
 	own       *tls.Certificate    // with Leaf set
@@ -40,34 +39,36 @@ type credentials struct {
 	pem       []byte              // what clients must trust
 }
 
-// newCredentials starts with the node's certificate, or, before it has one,
-// with one that it signs itself.
-func newCredentials(id *identity, cfg Config, logger *slog.Logger) (*credentials, error) {
-	c := &credentials{}
-	if cfg.API.TLSCertFile != "" {
-		var err error
-		if c.custom, err = openTLSFiles(cfg.API.tlsNames(), os.ReadFile, time.Now, logger); err != nil {
+// An Identity is the part of a node's identity that certificates are about.
+type Identity struct {
+	NodeID                   string
+	Key                      *ecdsa.PrivateKey
+	Member                   bool // it belongs to a cluster, and has the following two, in PEM
+	Certificate, Authorities []byte
+}
+
+// New starts with the node's certificate, or, before it has one, with one that it signs itself for its addresses.
+// custom is the operator's own certificate for clients, or nil.
+func New(id Identity, custom *Files, now time.Time, addresses ...string) (*Credentials, error) {
+	c := &Credentials{custom: custom}
+	if id.Member {
+		if err := c.Adopt(id); err != nil {
 			return nil, err
 		}
-	}
-	if id.member() {
-		if err := c.adopt(id); err != nil {
-			return nil, err
-		}
-		if wallTime().Before(c.own.Leaf.NotAfter) {
+		if now.Before(c.own.Leaf.NotAfter) {
 			return c, nil
 		}
 	}
-	first, err := selfSigned(id, cfg)
+	first, err := selfSigned(id, now, addresses)
 	if err != nil {
 		return nil, err
 	}
-	if id.member() {
+	if id.Member {
 		c.standIn = first
 	} else {
 		c.own = first
 	}
-	c.pem = encodeCertificate(first.Leaf.Raw)
+	c.pem = Encode(first.Leaf.Raw)
 	return c, nil
 }
 
@@ -75,12 +76,8 @@ func newCredentials(id *identity, cfg Config, logger *slog.Logger) (*credentials
 // into a cluster yet, or it was down for so long that its own has expired. Then
 // clients must be able to reach it all the same, for once it is unsealed it can
 // renew its own. They trust it by its ca.pem, as they do a new one.
-func selfSigned(id *identity, cfg Config) (*tls.Certificate, error) {
-	key, err := id.key()
-	if err != nil {
-		return nil, err
-	}
-	der, err := selfSign(id.NodeID, key, cfg.API.Address, cfg.API.Advertise)
+func selfSigned(id Identity, now time.Time, addresses []string) (*tls.Certificate, error) {
+	der, err := selfSign(id.NodeID, id.Key, now, addresses...)
 	if err != nil {
 		return nil, err
 	}
@@ -88,52 +85,44 @@ func selfSigned(id *identity, cfg Config) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the node's first certificate: %w", err)
 	}
-	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, nil
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: id.Key, Leaf: leaf}, nil
 }
 
-func encodeCertificate(der []byte) []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-}
-
-// adopt goes over to the certificate that the cluster's authority signed.
-func (c *credentials) adopt(id *identity) error {
-	key, err := id.key()
-	if err != nil {
-		return err
-	}
-	leaf, err := parseCertificate(id.CertificatePEM)
+// Adopt goes over to the certificate that the cluster's authority signed.
+func (c *Credentials) Adopt(id Identity) error {
+	leaf, err := Parse(id.Certificate)
 	if err != nil {
 		return fmt.Errorf("reading the node's certificate: %w", err)
 	}
-	trusted, err := parseCertificates(id.AuthorityPEM)
+	trusted, err := ParseAll(id.Authorities)
 	if err != nil {
 		return fmt.Errorf("reading the authority's certificate: %w", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.trustOnly(trusted)
-	c.show(leaf, key)
+	c.show(leaf, id.Key)
 	return nil
 }
 
 // trustOnly has connections from now on believe these authorities. The caller holds mu.
-func (c *credentials) trustOnly(trusted []*x509.Certificate) {
+func (c *Credentials) trustOnly(trusted []*x509.Certificate) {
 	c.trusts, c.authority = trusted, x509.NewCertPool()
 	for _, each := range trusted {
 		c.authority.AddCert(each)
 	}
 	if c.standIn == nil {
-		c.pem = encodeCertificates(trusted)
+		c.pem = encodeAll(trusted)
 	}
 }
 
 // show has connections from now on see leaf. The caller holds mu.
-func (c *credentials) show(leaf *x509.Certificate, key crypto.PrivateKey) {
+func (c *Credentials) show(leaf *x509.Certificate, key crypto.PrivateKey) {
 	c.own = &tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}
 	if signer := signerOf(leaf, c.trusts); signer != nil {
 		c.own.Certificate = append(c.own.Certificate, signer.Raw) // a joining node knows its hash only
 	}
-	c.standIn, c.pem = nil, encodeCertificates(c.trusts)
+	c.standIn, c.pem = nil, encodeAll(c.trusts)
 }
 
 // signerOf is the one of authorities that signed a certificate; nil: none.
@@ -146,22 +135,22 @@ func signerOf(leaf *x509.Certificate, authorities []*x509.Certificate) *x509.Cer
 	return nil
 }
 
-// follow goes over to other authorities. One of them must be trusted already.
-func (c *credentials) follow(authorities []*x509.Certificate) error {
+// Follow goes over to other authorities. One of them must be trusted already.
+func (c *Credentials) Follow(authorities []*x509.Certificate) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !slices.ContainsFunc(authorities, func(next *x509.Certificate) bool { return slices.ContainsFunc(c.trusts, next.Equal) }) {
-		return errStrangers
+		return ErrStrangers
 	}
 	c.trustOnly(authorities)
 	return nil
 }
 
-// errStrangers: the members trust only authorities of which this node knows none.
-var errStrangers = errors.New("this node trusts none of the cluster's authorities")
+// ErrStrangers: the members trust only authorities of which this node knows none.
+var ErrStrangers = errors.New("this node trusts none of the cluster's authorities")
 
-// upToDate tells whether the authority that signs now has signed the node's certificate.
-func (c *credentials) upToDate() bool {
+// UpToDate tells whether the authority that signs now has signed the node's certificate.
+func (c *Credentials) UpToDate() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.own.Leaf.CheckSignatureFrom(c.trusts[0]) == nil
@@ -169,13 +158,13 @@ func (c *credentials) upToDate() bool {
 
 // settle has clients see the node's own certificate again, if the time is not what it seemed to be
 // when the node started, and tells whether that changed anything.
-func (c *credentials) settle(now time.Time) (changed bool) {
+func (c *Credentials) settle(now time.Time) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.standIn == nil || !now.Before(c.own.Leaf.NotAfter) {
 		return false
 	}
-	c.standIn, c.pem = nil, encodeCertificates(c.trusts)
+	c.standIn, c.pem = nil, encodeAll(c.trusts)
 	return true
 }
 
@@ -184,7 +173,7 @@ var errCertificate = errors.New("the certificate is not this node's")
 
 // renewed checks a new certificate of this node against the one it has, and
 // goes over to it.
-func (c *credentials) renewed(leaf *x509.Certificate) error {
+func (c *Credentials) renewed(leaf *x509.Certificate) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := sameNode(c.own.Leaf, leaf, c.trusts); err != nil {
@@ -209,60 +198,28 @@ func sameNode(old, leaf *x509.Certificate, authorities []*x509.Certificate) erro
 	return nil
 }
 
-func parseCertificate(text []byte) (*x509.Certificate, error) {
-	block, _ := pem.Decode(text)
-	if block == nil {
-		return nil, errors.New("it is not PEM")
-	}
-	return x509.ParseCertificate(block.Bytes)
-}
-
-// parseCertificates reads one certificate or more.
-func parseCertificates(text []byte) (all []*x509.Certificate, err error) {
-	for {
-		block, rest := pem.Decode(text)
-		if block == nil && len(all) > 0 {
-			return all, nil
-		}
-		if block == nil {
-			return nil, errors.New("it is not PEM")
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, err
-		}
-		all, text = append(all, c), rest
-	}
-}
-
-func encodeCertificates(all []*x509.Certificate) (text []byte) {
-	for _, c := range all {
-		text = append(text, encodeCertificate(c.Raw)...)
-	}
-	return text
-}
-
-func (c *credentials) current() *tls.Certificate {
+// Current is the certificate that the node shows to other nodes.
+func (c *Credentials) Current() *tls.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.own
 }
 
-// trusted is the PEM that clients of this node must trust.
-func (c *credentials) trusted() []byte {
+// Trusted is the PEM that clients of this node must trust.
+func (c *Credentials) Trusted() []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.pem
 }
 
-// forClients is the configuration of the public listener. Who asks for
-// joinServerName is a node: it is shown the cluster's own certificate, and may
+// ForClients is the configuration of the public listener. Who asks for
+// JoinServerName is a node: it is shown the cluster's own certificate, and may
 // show that it is a member by its own. Nobody else is asked for a certificate.
-func (c *credentials) forClients() *tls.Config {
+func (c *Credentials) ForClients() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
-			if h.ServerName == joinServerName {
+			if h.ServerName == JoinServerName {
 				return c.forNodes(), nil
 			}
 			return nil, nil // this very configuration
@@ -281,7 +238,7 @@ func (c *credentials) forClients() *tls.Config {
 	}
 }
 
-func (c *credentials) forNodes() *tls.Config {
+func (c *Credentials) forNodes() *tls.Config {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	cfg := &tls.Config{
@@ -308,17 +265,17 @@ func ofNode(authorities []*x509.Certificate) func(tls.ConnectionState) error {
 	}
 }
 
-// forPeers is the configuration between members.
-func (c *credentials) forPeers() *tls.Config {
+// ForPeers is the configuration between members.
+func (c *Credentials) ForPeers() *tls.Config {
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS13,
-		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.current(), nil },
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.current(), nil },
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.Current(), nil },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.Current(), nil },
 	}
 }
 
-// authorities vouch for members.
-func (c *credentials) authorities() *x509.CertPool {
+// Authorities vouch for members.
+func (c *Credentials) Authorities() *x509.CertPool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.authority
@@ -326,12 +283,11 @@ func (c *credentials) authorities() *x509.CertPool {
 
 // selfSign makes the certificate of a node that belongs to no cluster yet. It is
 // good for one thing: to found or join one.
-func selfSign(nodeID string, key *ecdsa.PrivateKey, addresses ...string) ([]byte, error) {
+func selfSign(nodeID string, key *ecdsa.PrivateKey, now time.Time, addresses ...string) ([]byte, error) {
 	var serial [16]byte
 	if _, err := rand.Read(serial[:]); err != nil {
 		return nil, fmt.Errorf("drawing a serial number: %w", err)
 	}
-	now := wallTime()
 	template := &x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(serial[1:]), Subject: pkix.Name{CommonName: nodeID},
 		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(365 * 24 * time.Hour),
@@ -346,4 +302,71 @@ func selfSign(nodeID string, key *ecdsa.PrivateKey, addresses ...string) ([]byte
 		return nil, fmt.Errorf("making the node's first certificate: %w", err)
 	}
 	return der, nil
+}
+
+// ForNode is the configuration of a call to another member's API: it must prove
+// to be that very node, or any other member if id is empty, and is shown this one's certificate. The usual
+// verification is replaced, not dropped: the name that is asked for
+// (JoinServerName) is not the one that the certificate must have.
+func (c *Credentials) ForNode(id string) *tls.Config {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	roots := c.authority
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13, ServerName: JoinServerName, InsecureSkipVerify: true,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.Current(), nil },
+		VerifyConnection: func(s tls.ConnectionState) error {
+			shown, expected := s.PeerCertificates[0], id
+			if found, ok := custody.CertifiedNode(shown); ok && id == "" {
+				expected = found
+			}
+			_, err := shown.Verify(x509.VerifyOptions{Roots: roots, DNSName: custody.NodeName(expected),
+				KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+			return err
+		},
+	}
+}
+
+// trustedNow are the authorities' certificates.
+func (c *Credentials) trustedNow() []*x509.Certificate {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.trusts
+}
+
+// Numbers tell when the certificates expire.
+func (c *Credentials) Numbers() (all metrics.Samples) {
+	if c.custom != nil {
+		all = c.custom.Numbers()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.trusts) == 0 { // the node's certificate is not the cluster's yet
+		return all
+	}
+	return slices.Concat(all, expiry(c.own, "node"), metrics.Samples{metrics.Certificates.At(c.trusts[0].NotAfter, "authority")})
+}
+
+// expiry tells when a certificate expires, if there is one.
+func expiry(c *tls.Certificate, which string) metrics.Samples {
+	if c == nil || c.Leaf == nil {
+		return nil
+	}
+	return metrics.Samples{metrics.Certificates.At(c.Leaf.NotAfter, which)}
+}
+
+// Custom is the operator's own certificate for clients; nil: there is none.
+func (c *Credentials) Custom() *Files { return c.custom }
+
+// Signed tells whether an authority that this node trusts has signed a certificate.
+func (c *Credentials) Signed(leaf *x509.Certificate) bool {
+	return signerOf(leaf, c.trustedNow()) != nil
+}
+
+// Publish writes the certificates that clients of this node must trust to a file.
+func (c *Credentials) Publish(path string) error {
+	if err := vfs.AtomicWrite(vfs.Default, path, c.Trusted()); err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	return nil
 }

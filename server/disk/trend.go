@@ -1,4 +1,4 @@
-package server
+package disk
 
 import (
 	"path/filepath"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/server/host"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
@@ -47,22 +48,19 @@ func (t *trend) growth() (perSecond float64, known bool) {
 	return gone / spread / trendEvery.Seconds(), true
 }
 
-// disks are the file systems that a node writes to.
-type disks struct {
+// Trends follow the room on the file systems that a node writes to.
+type Trends struct {
 	dataDir, auditDir string
 	data, audit       trend
 }
 
-func disksOf(cfg Config) *disks {
-	d := &disks{dataDir: cfg.DataDir, auditDir: cfg.DataDir}
-	if !cfg.Audit.Disable {
-		d.auditDir = filepath.Dir(cfg.Audit.File)
-	}
-	return d
+// NewTrends watches the disks of two directories, which may be the same.
+func NewTrends(dataDir, auditDir string) *Trends {
+	return &Trends{dataDir: dataDir, auditDir: auditDir}
 }
 
-// watch notes the room until closed is.
-func (d *disks) watch(closed <-chan struct{}) {
+// Watch notes the room until closed is.
+func (d *Trends) Watch(closed <-chan struct{}) {
 	tick := time.NewTicker(trendEvery)
 	defer tick.Stop()
 	for {
@@ -79,7 +77,8 @@ func (d *disks) watch(closed <-chan struct{}) {
 	}
 }
 
-func (d *disks) numbers() metrics.Samples {
+// Numbers tell the size, the room and the growth of each disk.
+func (d *Trends) Numbers() metrics.Samples {
 	data, dataDevice := nearest(d.dataDir)
 	all := diskNumbers(data, &d.data, metrics.Disk, metrics.DiskFree, metrics.DiskGrowth)
 	if audit, device := nearest(d.auditDir); device != dataDevice {
@@ -91,7 +90,7 @@ func (d *disks) numbers() metrics.Samples {
 // nearest is dir or, if that is yet to be made, the directory that it will be made in.
 func nearest(dir string) (_ string, device uint64) {
 	for {
-		if device, known := deviceOf(dir); known || dir == filepath.Dir(dir) {
+		if device, known := host.DeviceOf(dir); known || dir == filepath.Dir(dir) {
 			return dir, device
 		}
 		dir = filepath.Dir(dir)

@@ -1,0 +1,91 @@
+package server
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/conclave-secrets/conclave/backup/keeper"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/duties"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/metrics"
+)
+
+// A census counts what the ledger holds, and what the leader has done about it.
+type census struct {
+	machine   *fsm.Machine
+	pipeline  *core.Pipeline
+	undoer    *duties.Undoer
+	schedules *keeper.Schedules
+	now       func() time.Time
+}
+
+// ledgerNumbers count what every node can see in its ledger, a sealed one, too.
+func (c *census) ledgerNumbers(context.Context) (all metrics.Samples, err error) {
+	err = look(c.machine, func(v *fsm.View) error {
+		live, err := tokens.CountTokens(v)
+		if err != nil {
+			return err
+		}
+		leases, err := mounts.CountAll(v)
+		if err != nil {
+			return err
+		}
+		waiting, err := mounts.CountWaiting(v, nil)
+		if err != nil {
+			return err
+		}
+		all = metrics.Samples{metrics.Tokens.Is(float64(live)), metrics.Leases.Is(float64(leases)), metrics.EffectsWaiting.Is(float64(waiting))}
+		_, proven, err := upkeep.ScheduledBackups(v)
+		if !proven.IsZero() {
+			all = append(all, metrics.BackupAge.Is(c.now().Sub(proven).Seconds()))
+		}
+		return err
+	})
+	return all, err
+}
+
+// effectNumbers tell what this node has done on outside systems while it led.
+func (c *census) effectNumbers() metrics.Samples {
+	counts := c.undoer.Counts()
+	return metrics.Samples{metrics.EffectsUndone.Is(float64(counts.Undone)), metrics.EffectsFailed.Is(float64(counts.Failed)),
+		metrics.SystemsFailing.Is(float64(counts.Failing)), metrics.EffectsQueued.Is(float64(c.pipeline.Queued()))}
+}
+
+func (c *census) rotationNumbers(ctx context.Context) (metrics.Samples, error) {
+	n, err := c.pipeline.CountRotations(ctx)
+	return metrics.Samples{metrics.Rotations.Is(float64(n.Well), "ok"), metrics.Rotations.Is(float64(n.Failing), "failing")}, err
+}
+
+func (c *census) rotatorNumbers(ctx context.Context) (metrics.Samples, error) {
+	n, err := c.pipeline.CountAuthors(ctx)
+	return metrics.Samples{metrics.Rotators.Is(float64(n.Standing), "stands"), metrics.Rotators.Is(float64(n.Lost), "lost"),
+		metrics.Rotators.Is(float64(n.Unknown), "unknown")}, err
+}
+
+func (c *census) findingNumbers(ctx context.Context) (all metrics.Samples, err error) {
+	sum, err := c.pipeline.Exposure(ctx)
+	for _, word := range slices.Sorted(maps.Keys(sum.Risks)) {
+		all = append(all, metrics.Findings.Is(float64(sum.Risks[word]), word))
+	}
+	if !sum.Oldest.IsZero() {
+		all = append(all, metrics.FindingsOldest.Is(c.now().Sub(sum.Oldest).Seconds()))
+	}
+	return all, err
+}
+
+func (c *census) backupNumbers(ctx context.Context) (metrics.Samples, error) {
+	schedules, err := c.schedules.All(ctx)
+	failing := 0
+	for _, s := range schedules {
+		if s.Runs.GetFailures() > 0 {
+			failing++
+		}
+	}
+	return metrics.Samples{metrics.BackupSchedules.Is(float64(len(schedules))), metrics.BackupsFailing.Is(float64(failing))}, err
+}

@@ -1,0 +1,168 @@
+package certs
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/internal/plain"
+)
+
+// LookEvery is how often the files of certificates are looked at while clients
+// connect: who replaces them waits no longer than that, and restarts nothing.
+const LookEvery = 2 * time.Second
+
+// Files are the certificates of an operator's own: what a listener for clients
+// shows, and whom it believes. They are read again while the node runs. What cannot be
+// read, or does not fit together, as in the middle of a change, leaves what was
+// there before at work.
+type Files struct {
+	names  Names // Take changes the files, under mu
+	read   func(name string) ([]byte, error)
+	now    func() time.Time
+	logger *slog.Logger
+
+	mu     sync.Mutex
+	looked time.Time
+	texts  [3][]byte // of the certificate, its key and the authorities, as last tried
+	good   material
+}
+
+// Names are where a listener's certificates are, if anywhere.
+type Names struct {
+	Listener            string // of the settings: "api" or "http"
+	Cert, Key, ClientCA string // files; "": none
+	Optional            bool   // clients may come without a certificate
+	Least               uint16 // the lowest version of TLS
+}
+
+// material is immutable.
+type material struct {
+	cert        *tls.Certificate // nil: the node's own
+	authorities *x509.CertPool   // nil: clients need no certificate
+}
+
+// OpenFiles reads the files for the first time. The error is a *FileError.
+func OpenFiles(names Names, read func(string) ([]byte, error), now func() time.Time, logger *slog.Logger) (*Files, error) {
+	f := &Files{names: names, read: read, now: now, logger: logger, looked: now()}
+	texts, err := f.readAll()
+	if err != nil {
+		return nil, err
+	}
+	f.texts = texts
+	f.good, err = f.parse(texts)
+	return f, err
+}
+
+func (f *Files) readAll() (texts [3][]byte, err error) {
+	for i, name := range []string{f.names.Cert, f.names.Key, f.names.ClientCA} {
+		if name == "" {
+			continue
+		}
+		if texts[i], err = f.read(name); err != nil {
+			key := [...]string{".tls_cert_file", ".tls_key_file", ".client_ca_file"}[i]
+			return texts, &FileError{Key: f.names.Listener + key, Problem: fmt.Sprintf("cannot be read: %v", err)}
+		}
+	}
+	return texts, nil
+}
+
+func (f *Files) parse(texts [3][]byte) (m material, err error) {
+	if f.names.Cert != "" {
+		cert, err := tls.X509KeyPair(plain.PEM(texts[0]), plain.PEM(texts[1]))
+		if err != nil {
+			return m, &FileError{Key: f.names.Listener + ".tls_cert_file", Problem: fmt.Sprintf("and %s.tls_key_file must be a certificate and its key: %v", f.names.Listener, err)}
+		}
+		m.cert = &cert
+	}
+	if f.names.ClientCA != "" {
+		if m.authorities = plain.Authorities(texts[2]); m.authorities == nil {
+			return m, &FileError{Key: f.names.Listener + ".client_ca_file", Problem: "holds no certificate in PEM"}
+		}
+	}
+	return m, nil
+}
+
+// current is what to use for a connection that begins now.
+func (f *Files) current() material {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	now := f.now()
+	if now.Sub(f.looked) < LookEvery {
+		return f.good
+	}
+	f.looked = now
+	texts, err := f.readAll()
+	if err == nil {
+		changed := false
+		for i := range texts {
+			changed = changed || !bytes.Equal(texts[i], f.texts[i])
+		}
+		if !changed {
+			return f.good
+		}
+		f.texts = texts
+		var next material
+		if next, err = f.parse(texts); err == nil {
+			f.good = next
+			f.logger.Info("a listener's certificates were read anew", "listener", f.names.Listener)
+			return f.good
+		}
+	}
+	f.logger.Error("a listener's certificates cannot be used; those from before stay at work; correct the files before the next restart", "listener", f.names.Listener, "error", err)
+	return f.good
+}
+
+// Config is the configuration of the HTTP listener. own shows the node's own
+// certificate where the operator has given none.
+func (f *Files) Config(own func(*tls.ClientHelloInfo) (*tls.Certificate, error)) *tls.Config {
+	protocols := []string{"h2", "http/1.1"}
+	base := func() *tls.Config {
+		return &tls.Config{MinVersion: f.names.Least, CipherSuites: goodSuites, NextProtos: protocols, GetCertificate: own}
+	}
+	cfg := base()
+	cfg.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		now, cfg := f.current(), base()
+		if now.cert != nil {
+			cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return now.cert, nil }
+		}
+		if now.authorities == nil {
+			return cfg, nil
+		}
+		// A ticket would let a client in again whose authority has gone since.
+		cfg.ClientCAs, cfg.SessionTicketsDisabled = now.authorities, true
+		cfg.ClientAuth = tls.RequireAndVerifyClientCert
+		if f.names.Optional {
+			cfg.ClientAuth = tls.VerifyClientCertIfGiven
+		}
+		return cfg, nil
+	}
+	return cfg
+}
+
+// goodSuites are those of TLS 1.2 with fresh keys for each connection and authenticated encryption. TLS 1.3 has no others.
+var goodSuites = []uint16{
+	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
+	tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+}
+
+// A FileError says which file cannot be used, by the key of its setting.
+type FileError struct{ Key, Problem string }
+
+func (e *FileError) Error() string { return e.Key + " " + e.Problem }
+
+// Take goes over to the files of next, which was opened for this purpose and is not used otherwise.
+func (f *Files) Take(next *Files) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.names.Cert, f.names.Key, f.names.ClientCA = next.names.Cert, next.names.Key, next.names.ClientCA
+	f.texts, f.good = next.texts, next.good
+}
+
+// Numbers tell when the certificate expires, if the operator has given one.
+func (f *Files) Numbers() metrics.Samples { return expiry(f.current().cert, f.names.Listener) }

@@ -1,0 +1,121 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/conclave-secrets/conclave/backup/target"
+	"github.com/conclave-secrets/conclave/fsm"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+	"github.com/conclave-secrets/conclave/server/certs"
+	"github.com/conclave-secrets/conclave/server/disk"
+	"github.com/conclave-secrets/conclave/storage/state"
+	"github.com/conclave-secrets/conclave/storage/vfs"
+)
+
+// A dataDir is the data directory of a node, and this process's hold on it.
+type dataDir struct {
+	path   string
+	logger *slog.Logger
+
+	// These are nil until open has come so far.
+	lock *os.File
+	disk *disk.Guard
+}
+
+// open takes the data directory for this process alone and reads who the
+// node is.
+func (d *dataDir) open() (*identity, error) {
+	dir := d.path
+	if err := vfs.MkdirAllSync(vfs.Default, dir); err != nil {
+		return nil, &DataDirError{dir, fmt.Sprintf("cannot be created: %v", err), "check the path and who may write there"}
+	}
+	if err := keepPrivate(dir, d.logger); err != nil {
+		return nil, err
+	}
+	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("locking data directory: %w", err)
+	}
+	d.lock = lock
+	if err := vfs.TryLock(lock); err != nil {
+		return nil, &DataDirError{dir, "is in use by another process", "stop the other conclave server, or choose another data directory"}
+	}
+	if fast, err := vfs.FastCommit(dir); err != nil {
+		d.logger.Warn("could not find out whether the data directory lies on ext4 with fast_commit, which can damage the log at a power cut; look with tune2fs -l", "error", err)
+	} else if fast {
+		d.logger.Warn("the data directory lies on ext4 with fast_commit, under which the log can be damaged by a power cut; turn it off with tune2fs -O ^fast_commit")
+	}
+	d.disk = disk.NewGuard(filepath.Join(dir, disk.ReserveDir), "data directory", vfs.FreeSpace, d.logger.With("part", "disk"))
+	go d.disk.Run()
+	id, err := loadIdentity(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := id.takeRenewed(dir); err != nil {
+		// The one in identity.json will do, or be renewed again.
+		d.logger.Warn("the renewed certificate of the data directory cannot be used; the node gets another by itself, so only look at the disk if this comes again", "file", certs.RenewedFile, "error", err)
+	}
+	return id, nil
+}
+
+// withMachine opens the state in a directory of a node that is no member, does not run, or has it aside.
+func (d *dataDir) withMachine(dir string, do func(*fsm.Machine) error) error {
+	store, err := state.Open(filepath.Join(d.path, dir), d.disk.Files(), state.Options{Fatal: d.broken(dir), Logger: d.logger.With("part", dir)})
+	if err != nil {
+		return err
+	}
+	machine, err := fsm.Open(store)
+	if err == nil {
+		err = errors.Join(do(machine), machine.Close())
+	}
+	return errors.Join(err, store.Close())
+}
+
+// unpackHere makes the state of a snapshot that of this node.
+func (d *dataDir) unpackHere(r io.Reader) (out *unpacked, err error) {
+	err = d.withMachine(stateDir, func(machine *fsm.Machine) error {
+		out, err = unpack(machine, r)
+		return err
+	})
+	return out, err
+}
+
+// broken notes that a store of a stopped node can go no further. The call that failed says so, too.
+func (d *dataDir) broken(store string) func(error) {
+	return func(err error) {
+		d.logger.Error("the data cannot be used; look at the disk of the data directory, or recover from another node or a snapshot", "store", store, "error", err)
+	}
+}
+
+// openTarget opens where snapshots go. A directory within the node's own data is none: its files are the node's alone, and would
+// be lost together with the snapshots.
+func (d *dataDir) openTarget(s *storev1.SnapshotTarget) (target.Target, error) {
+	if s.StorageType == target.Local {
+		own, err := filepath.Abs(d.path)
+		if err == nil {
+			own, err = filepath.EvalSymlinks(own)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("finding the data directory: %w", err)
+		}
+		if at, err := filepath.EvalSymlinks(s.PathPrefix); err == nil { // else there is none, which the target tells
+			if below, err := filepath.Rel(own, at); err == nil && filepath.IsLocal(below) {
+				return nil, &target.Error{Problem: s.PathPrefix + " lies in the data directory of the node", Next: "use a directory on another disk, best a shared mount"}
+			}
+		}
+	}
+	return target.New(s)
+}
+
+// trendsOf watches the disks that a node of this configuration writes to.
+func trendsOf(cfg Config) *disk.Trends {
+	if cfg.Audit.Disable {
+		return disk.NewTrends(cfg.DataDir, cfg.DataDir)
+	}
+	return disk.NewTrends(cfg.DataDir, filepath.Dir(cfg.Audit.File))
+}

@@ -1,0 +1,31 @@
+package disk
+
+import (
+	"math"
+	"testing"
+)
+
+// The growth of a disk is not told too early, and is that of the last hours.
+func TestTrend(t *testing.T) {
+	t.Parallel()
+	var disk trend
+	free := uint64(1 << 40)
+	lose := func(minutes int, perSecond uint64) (float64, bool) {
+		for range minutes {
+			free -= 60 * perSecond
+			disk.note(free)
+		}
+		return disk.growth()
+	}
+	if got, known := lose(trendLeast-1, 5000); known {
+		t.Errorf("after a few minutes: %v", got)
+	}
+	for _, c := range []struct {
+		minutes   int
+		perSecond uint64
+	}{{1, 5000}, {trendMost, 7}, {trendMost, 0}} {
+		if got, known := lose(c.minutes, c.perSecond); !known || math.Abs(got-float64(c.perSecond)) > 0.01 {
+			t.Errorf("got %v, %v; want %d", got, known, c.perSecond)
+		}
+	}
+}

@@ -1,0 +1,94 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+)
+
+// listeners are the node's ports.
+type listeners struct {
+	api, peer     net.Listener
+	gossip        *gossipPort
+	http, metrics *httpServer // nil: none
+	httpURL       string      // where clients of Vault reach the node; "": nowhere
+}
+
+// A PortError says which address cannot be listened on.
+type PortError struct {
+	Setting string // as in a file: "api.address"
+	Address string
+	Cause   error
+}
+
+func (e *PortError) Error() string {
+	return fmt.Sprintf("cannot listen on %s (%s): %v", e.Address, e.Setting, e.Cause)
+}
+
+func (e *PortError) Unwrap() error { return e.Cause }
+
+// listen takes the ports before anything else starts, so that one in use is
+// told at once. Addresses with port 0 become known here, and go into cfg.
+func (l *listeners) listen(cfg *Config, logger *slog.Logger) (err error) {
+	if l.api, err = listenTCP("api.address", cfg.API.Address); err != nil {
+		return err
+	}
+	if err := errors.Join(l.openHTTP(cfg.HTTP, logger), l.openMetrics(cfg.Metrics)); err != nil {
+		return err
+	}
+	if l.peer, err = listenTCP("peer.address", cfg.Peer.Address); err != nil {
+		return err
+	}
+	if l.gossip, err = keepGossipPort(cfg.Gossip.Address); err != nil {
+		return err
+	}
+	if _, err := gossipAdvertised(cfg.Gossip); err != nil {
+		return err
+	}
+	cfg.API.Advertise = advertised(cfg.API.ListenConfig, l.api.Addr())
+	cfg.Peer.Advertise = advertised(cfg.Peer, l.peer.Addr())
+	l.httpURL = cfg.HTTP.url(l.httpAddress(), cfg.API.Advertise)
+	return nil
+}
+
+func listenTCP(setting, address string) (net.Listener, error) {
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, &PortError{setting, address, errors.Unwrap(err)}
+	}
+	return l, nil
+}
+
+// advertised is what others dial to reach a listener.
+func advertised(cfg ListenConfig, bound net.Addr) string {
+	if cfg.Advertise != "" {
+		return cfg.Advertise
+	}
+	return bound.String()
+}
+
+// gossipAdvertised is the address of gossip.advertise, whose host may be a name: gossip tells
+// others of itself by address only. "": it is not set.
+func gossipAdvertised(cfg ListenConfig) (string, error) {
+	if cfg.Advertise == "" {
+		return "", nil
+	}
+	address, err := net.ResolveTCPAddr("tcp", cfg.Advertise)
+	if err != nil {
+		return "", &SettingError{Key: "gossip.advertise", Problem: fmt.Sprintf("must name a host that can be found: %v", err)}
+	}
+	return address.String(), nil
+}
+
+// close gives up ports on which nothing was served.
+func (l *listeners) close() error {
+	err := errors.Join(l.http.close(context.Background()), l.metrics.close(context.Background()), l.gossip.giveUp())
+	for _, each := range []interface{ Close() error }{l.api, l.peer} {
+		if each != nil {
+			err = errors.Join(err, each.Close())
+		}
+	}
+	return err
+}
