@@ -63,6 +63,11 @@ func (d *dataDir) open() (*identity, error) {
 	return id, nil
 }
 
+// publish writes the certificates that clients of this node must trust.
+func (d *dataDir) publish(c *certs.Credentials) error {
+	return c.Publish(filepath.Join(d.path, authorityPEM))
+}
+
 // withMachine opens the state in a directory of a node that is no member, does not run, or has it aside.
 func (d *dataDir) withMachine(dir string, do func(*fsm.Machine) error) error {
 	store, err := state.Open(filepath.Join(d.path, dir), d.disk.Files(), state.Options{Fatal: d.broken(dir), Logger: d.logger.With("part", dir)})

@@ -93,7 +93,7 @@ func (n *Node) found(ctx context.Context, id *identity, as entrance, begin func(
 		err = id.save(n.cfg.DataDir)
 	}
 	if err == nil {
-		err = n.publishAuthority()
+		err = n.dir.publish(n.creds)
 	}
 	if err != nil {
 		n.mu.Lock()
@@ -184,7 +184,7 @@ func (n *Node) joinAt(ctx context.Context, addresses []string, text string) erro
 	if err := member.save(n.cfg.DataDir); err != nil {
 		return err
 	}
-	if err := n.publishAuthority(); err != nil {
+	if err := n.dir.publish(n.creds); err != nil {
 		return err
 	}
 	n.logger.Info("joined the cluster", "cluster", member.Cluster, "node", member.NodeID)

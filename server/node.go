@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"sync"
 
 	"github.com/conclave-secrets/conclave/server/certs"
@@ -80,7 +79,7 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 	if n.creds, err = newCredentials(n.id, n.cfg.API, n.logger); err != nil {
 		return n, err
 	}
-	if err := n.publishAuthority(); err != nil {
+	if err := n.dir.publish(n.creds); err != nil {
 		return n, err
 	}
 	provider, err := n.traces.prepare(cfg, n.id.NodeID)
@@ -119,11 +118,6 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 	return n, nil
 }
 
-// publishAuthority writes what clients of this node must trust.
-func (n *Node) publishAuthority() error {
-	return n.creds.Publish(filepath.Join(n.cfg.DataDir, authorityPEM))
-}
-
 // openMember opens the rooms for id and takes them in.
 func (n *Node) openMember(ctx context.Context, id *identity, as entrance) error {
 	cfg := n.cfg
@@ -132,8 +126,8 @@ func (n *Node) openMember(ctx context.Context, id *identity, as entrance) error 
 	if err != nil {
 		return err
 	}
-	r := n.startRenewal(m)
-	n.followTrust(m, r)
+	r := m.startRenewal(n.creds)
+	m.followTrust(n.creds, r)
 	n.followSeal(m)
 	n.openByPeers(m)
 	n.watchNotices(m)

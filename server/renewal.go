@@ -63,14 +63,14 @@ func newCredentials(id *identity, cfg APIConfig, logger *slog.Logger) (_ *certs.
 }
 
 // startRenewal looks after the certificate for as long as m is open.
-func (n *Node) startRenewal(m *member) *certs.Renewal {
+func (m *member) startRenewal(c *certs.Credentials) *certs.Renewal {
 	r := certs.NewRenewal(certs.RenewalConfig{
-		Dir: n.cfg.DataDir, Addresses: []string{n.cfg.API.Advertise, n.cfg.Peer.Advertise}, Credentials: n.creds, Now: m.now,
-		Logger: n.logger.With("part", "certificate"), Sealed: m.gate.Sealed, Ask: m.askRenewal(n.creds),
+		Dir: m.cfg.DataDir, Addresses: []string{m.cfg.API.Advertise, m.cfg.Peer.Advertise}, Credentials: c, Now: m.now,
+		Logger: m.logger.With("part", "certificate"), Sealed: m.gate.Sealed, Ask: m.askRenewal(c),
 		Sign: func(old *x509.Certificate, addresses []string) ([]byte, error) {
 			return m.rooms.Admission.Certify(old, addresses...)
 		},
-		Shared: func() ([]string, error) { return m.rooms.Admission.Names() }, Published: n.publishAuthority,
+		Shared: func() ([]string, error) { return m.rooms.Admission.Names() }, Published: func() error { return m.dir.publish(c) },
 	})
 	m.runUntilClosed(r.Run)
 	return r

@@ -12,7 +12,7 @@ import (
 )
 
 // The authority that vouches for members changes (duties/authorities.go), and a node has to follow. Whom to trust it reads in
-// its ledger, sealed or not. A certificate of the new authority it signs itself, as soon as it is unsealed (renewal.go).
+// its ledger, sealed or not. A certificate of the new authority it signs itself, as soon as it is unsealed (package certs).
 
 // distrustAfter is for how long connections go on that were made under an authority which is trusted no more. By then all members
 // have others, and their calls on the old ones have ended.
@@ -39,8 +39,8 @@ type follower struct {
 }
 
 // followTrust follows the authorities for as long as m is open.
-func (n *Node) followTrust(m *member, r *certs.Renewal) {
-	f := &follower{m: m, creds: n.creds, published: n.publishAuthority, certify: r.LookNow}
+func (m *member) followTrust(c *certs.Credentials, r *certs.Renewal) {
+	f := &follower{m: m, creds: c, published: func() error { return m.dir.publish(c) }, certify: r.LookNow}
 	m.runUntilClosed(f.run)
 }
 
