@@ -1,11 +1,13 @@
 package core_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -60,4 +62,19 @@ func TestNearlyFullDisk(t *testing.T) {
 	}
 	o.full = nil
 	o.must(o.root, engine.VerbWrite, "secret/data/d", `{"data": {"k": "2"}}`)
+}
+
+// When all disks are full to the last byte, nobody leads. A write then names the disk, also if it has an idempotency key, for which
+// the node needs a lease first.
+func TestFullDisksAreNamedBeforeTheMissingLeader(t *testing.T) {
+	o := newOffice(t)
+	o.ledger.refuse = func(*fsm.Batch) error { return fsm.ErrNotDone }
+	for full, want := range map[error]conclavev1.Reason{nil: conclavev1.Reason_REASON_NO_LEADER, fsm.ErrNoRoom: conclavev1.Reason_REASON_DISK_FULL} {
+		o.full = full
+		_, err := o.once("key-of-this-write", o.root, engine.VerbWrite, "secret/data/a", `{"data": {"k": "1"}}`)
+		var e *core.Error
+		if !errors.As(err, &e) || e.Reason != want || e.Outcome != conclavev1.Outcome_OUTCOME_NOT_DONE {
+			t.Errorf("with %v on the disk: %v, want %v", full, err, want)
+		}
+	}
 }

@@ -124,7 +124,7 @@ func (w *writing) attempt(ctx context.Context, atLeast uint64) (a attempt, err e
 	var receiptLease fsm.Key
 	if w.r.once != nil {
 		if receiptLease, err = w.p.receipts.current(ctx); err != nil {
-			return a, err
+			return a, cmp.Or(w.p.writable(), err) // nodes without room elect no leader, so a full disk is the cause to name
 		}
 	}
 	err = w.p.lookAt(ctx, w.keys, max(atLeast, w.turn.after()), func(t *tx) error {
