@@ -78,3 +78,21 @@ func checkSegment(s string, i, n int) error {
 
 // String returns the path as text, for answers to those who may read it, never for logs or errors.
 func (p Path) String() string { return strings.Join(p, "/") }
+
+// MaxNameBytes bounds the name of a record.
+const MaxNameBytes = 128
+
+// CheckName accepts letters, digits, _, - and ., with neither of the last two at an end. what is the thing that has the name.
+func CheckName(what, name string) error {
+	word := func(c byte) bool {
+		return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '_'
+	}
+	good := name != "" && len(name) <= MaxNameBytes
+	for i := 0; good && i < len(name); i++ {
+		good = word(name[i]) || i > 0 && i < len(name)-1 && (name[i] == '-' || name[i] == '.')
+	}
+	if good {
+		return nil
+	}
+	return &InvalidError{Why: fmt.Sprintf("the name of the %s must have 1 to %d letters, digits, _ - and ., with neither - nor . at its ends", what, MaxNameBytes)}
+}

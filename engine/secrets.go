@@ -1,8 +1,12 @@
 package engine
 
 import (
+	"fmt"
+	"log/slog"
 	"reflect"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 // MayShow tells whether a mount may exempt a field from hashing in the audit log. That holds only for a name that the routes have,
@@ -58,3 +62,16 @@ func holdsSecret(f reflect.StructField, seen map[reflect.Type]bool) bool {
 	}
 	return false
 }
+
+// A Secret is a text in a record, such as a password. It prints and logs as redacted, and is itself in JSON. Package fmt cannot
+// hide it in an unexported field, or when a verb does not fit the struct around it: use redact.Bytes for what is not stored.
+type Secret string
+
+// Format implements fmt.Formatter.
+func (Secret) Format(f fmt.State, verb rune) { redact.Bytes{}.Format(f, verb) }
+
+// LogValue implements slog.LogValuer.
+func (Secret) LogValue() slog.Value { return redact.Bytes{}.LogValue() }
+
+// Bytes returns a copy, for whatever takes a secret of that type.
+func (s Secret) Bytes() redact.Bytes { return redact.New([]byte(s)) }

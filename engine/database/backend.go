@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -45,7 +44,7 @@ func (*Backend) Summary() string {
 
 // Routes implements engine.Backend. There are no options.
 func (b *Backend) Routes(map[string]string) ([]engine.Route, error) {
-	return slices.Concat(b.configRoutes(), b.roleRoutes(), b.staticRoutes(), []engine.Route{
+	return slices.Concat(b.configRoutes(), b.roles().Routes(), b.staticRoutes(), []engine.Route{
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "creds/{name}", Writes: true, Parallel: true,
 			Summary: "Make a user with the rights of a role"}, b.makeUser),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "rotate-root/{name}", Writes: true,
@@ -127,25 +126,6 @@ func (b *Backend) pooled(ctx context.Context, m engine.Mount, name string, c *co
 		defer b.pools.put(key, pool, b.idle())
 		return f(ctx, pool)
 	})
-}
-
-// maxNameBytes limits the names of configs and roles.
-const maxNameBytes = 128
-
-// checkName checks the name of a config or a role: letters, digits, _, - and ., with a letter, a digit or _ at
-// both ends.
-func checkName(what, name string) error {
-	word := func(c byte) bool {
-		return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '_'
-	}
-	good := name != "" && len(name) <= maxNameBytes
-	for i := 0; good && i < len(name); i++ {
-		good = word(name[i]) || i > 0 && i < len(name)-1 && (name[i] == '-' || name[i] == '.')
-	}
-	if good {
-		return nil
-	}
-	return &engine.InvalidError{Why: fmt.Sprintf("the name of the %s must have 1 to %d letters, digits, _ - and ., with neither - nor . at its ends", what, maxNameBytes)}
 }
 
 // Outward implements engine.Outward: these records have passwords that must match those in the databases. What was deleted

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/password"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -19,9 +18,9 @@ type config struct {
 	Plugin           string          `json:"plugin_name"`
 	URL              string          `json:"connection_url"`
 	Username         string          `json:"username"`
-	Password         string          `json:"password"`
-	Next             string          `json:"next"`             // the new password of a rotation that is not promoted; see rotate.go
-	Former           []string        `json:"former,omitempty"` // earlier values of Next, which a late request may still set
+	Password         engine.Secret   `json:"password"`
+	Next             engine.Secret   `json:"next"`             // the new password of a rotation that is not promoted; see rotate.go
+	Former           []engine.Secret `json:"former,omitempty"` // earlier values of Next, which a late request may still set
 	AllowedRoles     engine.Strings  `json:"allowed_roles"`
 	Verify           bool            `json:"verify_connection"`
 	PasswordPolicy   string          `json:"password_policy"`
@@ -31,15 +30,15 @@ type config struct {
 	MaxIdle          int             `json:"max_idle_connections"`
 	MaxLifetime      engine.Duration `json:"max_connection_lifetime"`
 	// LifetimeSent is how MaxLifetime was sent: a text such as 3600s, or neverSent. Empty: as a number, or to an earlier release.
-	LifetimeSent   string `json:"lifetime_sent,omitempty"`
-	Plain          bool   `json:"plain"`
-	TLSAuthority   string `json:"tls_ca"`
-	TLSCertificate string `json:"tls_certificate"`
-	TLSKey         string `json:"private_key"`
-	TLSServerName  string `json:"tls_server_name"`
-	CACert         string `json:"ca_cert,omitempty"` // as it was sent in that field, which only Redis has
-	NoEscaping     bool   `json:"disable_escaping,omitempty"`
-	Resets         int    `json:"resets"` // increased by each reset, so that pools are opened anew
+	LifetimeSent   string        `json:"lifetime_sent,omitempty"`
+	Plain          bool          `json:"plain"`
+	TLSAuthority   string        `json:"tls_ca"`
+	TLSCertificate string        `json:"tls_certificate"`
+	TLSKey         engine.Secret `json:"private_key"`
+	TLSServerName  string        `json:"tls_server_name"`
+	CACert         string        `json:"ca_cert,omitempty"` // as it was sent in that field, which only Redis has
+	NoEscaping     bool          `json:"disable_escaping,omitempty"`
+	Resets         int           `json:"resets"` // increased by each reset, so that pools are opened anew
 
 	// Server is the number of the present server, and Newest the highest so far. Before has those that the config has
 	// left, each as it was then. See servers.go.
@@ -49,17 +48,17 @@ type config struct {
 }
 
 // passwords returns all passwords that the database may have for the user.
-func (c *config) passwords() []string {
-	all := []string{c.Password}
+func (c *config) passwords() []engine.Secret {
+	all := []engine.Secret{c.Password}
 	if c.Next != "" {
 		all = append(all, c.Next)
 	}
 	return append(all, c.Former...)
 }
 
-func (c *config) settings(password string) Settings {
-	return Settings{URL: c.URL, Username: c.Username, Password: redact.New([]byte(password)), Plain: c.Plain,
-		Authority: c.TLSAuthority, Certificate: c.TLSCertificate, Key: redact.New([]byte(c.TLSKey)), ServerName: c.TLSServerName,
+func (c *config) settings(password engine.Secret) Settings {
+	return Settings{URL: c.URL, Username: c.Username, Password: password.Bytes(), Plain: c.Plain,
+		Authority: c.TLSAuthority, Certificate: c.TLSCertificate, Key: c.TLSKey.Bytes(), ServerName: c.TLSServerName,
 		MaxOpen: c.MaxOpen, MaxIdle: c.MaxIdle, MaxLifetime: time.Duration(c.MaxLifetime)}
 }
 
@@ -83,7 +82,7 @@ func configAt(tx engine.Tx, at engine.Path) (*config, error) {
 
 // configNamed reads the config of a request; nil: there is none.
 func configNamed(c *engine.Call, name string) (*config, error) {
-	if err := checkName("config", name); err != nil {
+	if err := engine.CheckName("config", name); err != nil {
 		return nil, err
 	}
 	return configAt(c, configPath(name))
@@ -158,7 +157,7 @@ func (q *writeConfigRequest) apply(c *config) error {
 	}
 	for to, from := range map[*string]*engine.Text{&c.Plugin: q.Plugin, &c.URL: q.URL, &c.Username: q.Username,
 		&c.PasswordPolicy: q.PasswordPolicy, &c.UsernameTemplate: q.UsernameTemplate,
-		&c.TLSAuthority: q.TLSAuthority, &c.TLSCertificate: q.TLSCertificate, &c.TLSKey: q.TLSKey, &c.TLSServerName: q.TLSServerName} {
+		&c.TLSAuthority: q.TLSAuthority, &c.TLSCertificate: q.TLSCertificate, (*string)(&c.TLSKey): q.TLSKey, &c.TLSServerName: q.TLSServerName} {
 		if from != nil {
 			*to = string(*from)
 		}
@@ -196,7 +195,7 @@ func (q *writeConfigRequest) apply(c *config) error {
 // check refuses settings that cannot work, without asking the database.
 func (c *config) check(call *engine.Call, p Plugin) error {
 	for _, role := range c.AllowedRoles {
-		if err := checkName("role in allowed_roles", strings.ReplaceAll(role, "*", "x")); err != nil {
+		if err := engine.CheckName("role in allowed_roles", strings.ReplaceAll(role, "*", "x")); err != nil {
 			return err
 		}
 	}
@@ -236,7 +235,7 @@ func (c *config) allows(role string) bool {
 func (b *Backend) configRoutes() []engine.Route {
 	const one = "config/{name}"
 	return []engine.Route{
-		engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "config", Summary: "List the configs"}, list("config")),
+		engine.ListRecords(engine.Route{Path: "config", Summary: "List the configs"}, "config"),
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: one, Summary: "Read a config, without its password"}, b.readConfig),
 		engine.WithExists(engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one, Writes: true,
 			Summary: "Write how to reach and log in to a database, or change the fields that are sent"}, b.writeConfig),
@@ -246,24 +245,6 @@ func (b *Backend) configRoutes() []engine.Route {
 			}),
 		engine.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: one, Writes: true,
 			Summary: "Remove a config; the login is kept, sealed, until the mount has no leases"}, b.deleteConfig),
-	}
-}
-
-type listRequest struct {
-	After engine.Text `json:"after" doc:"list only what follows this name"`
-	Limit engine.Int  `json:"limit" doc:"list at most so many names; 0 or less: all"`
-}
-
-// maxListed limits a listing.
-const maxListed = 1 << 16
-
-func list(dir string) func(*engine.Call, *listRequest) (*engine.ListAnswer, error) {
-	return func(c *engine.Call, q *listRequest) (*engine.ListAnswer, error) {
-		page := engine.ListRequest{After: string(q.After), Limit: q.Limit}
-		keys, err := page.Page(c, maxListed, func(after string, limit int) ([]string, bool, error) {
-			return c.Records(engine.Path{dir}, after, limit)
-		})
-		return &engine.ListAnswer{Keys: keys}, err
 	}
 }
 

@@ -35,7 +35,7 @@ const grace = 30 * time.Second
 
 // makeUser draws the user's name and password, and has the user made once a lease with the name is committed.
 func (b *Backend) makeUser(c *engine.Call, q *roleName) (*credentials, error) {
-	r, err := roleAt(c, q.Name)
+	r, err := b.roles().Get(c, q.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +121,7 @@ func (b *Backend) Renew(c *engine.Call, undo []byte, until time.Time) (func(cont
 	if err != nil {
 		return nil, err
 	}
-	r, err := roleAt(c, m.Role)
+	r, err := b.roles().Get(c, m.Role)
 	if err != nil {
 		return nil, err
 	}

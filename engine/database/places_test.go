@@ -210,5 +210,9 @@ func (h *hall) logsIn(c *config) error {
 
 // shown is what matters of the passwords of a config.
 func shown(c *config) string {
-	return fmt.Sprintf("%s, next %q, former %q", c.Password, c.Next, c.Former)
+	former := []string{}
+	for _, p := range c.Former {
+		former = append(former, string(p))
+	}
+	return fmt.Sprintf("%s, next %q, former %q", string(c.Password), string(c.Next), former)
 }

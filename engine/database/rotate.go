@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
 // maxFormer limits how many former values of config.Next are kept.
@@ -29,7 +28,7 @@ func (b *Backend) rotateRoot(c *engine.Call, q *configName) (*struct{}, error) {
 	if err != nil {
 		return nil, err
 	}
-	if found.Next != "" && !policy.Satisfied(redact.New([]byte(found.Next))) {
+	if found.Next != "" && !policy.Satisfied(found.Next.Bytes()) {
 		found.Former = append(found.Former[max(0, len(found.Former)-maxFormer+1):], found.Next)
 		found.Next = ""
 	}
@@ -38,7 +37,7 @@ func (b *Backend) rotateRoot(c *engine.Call, q *configName) (*struct{}, error) {
 		if err != nil {
 			return nil, err
 		}
-		found.Next = string(next.Expose())
+		found.Next = engine.Secret(next.Expose())
 		c.Again()
 		return nil, engine.PutJSON(c, configPath(q.Name), found)
 	}
@@ -49,7 +48,7 @@ func (b *Backend) rotateRoot(c *engine.Call, q *configName) (*struct{}, error) {
 	before := *found
 	c.Before(func(ctx context.Context) error {
 		return b.login(ctx, &before, func(ctx context.Context, _ Plugin, old Settings) error {
-			return p.Rotate(ctx, old, redact.New([]byte(before.Next)), before.Rotation)
+			return p.Rotate(ctx, old, before.Next.Bytes(), before.Rotation)
 		})
 	})
 	found.Password, found.Next, found.Former = found.Next, "", nil

@@ -65,7 +65,7 @@ func TestRootPasswordIsNeverLost(t *testing.T) {
 		if c.err {
 			h.must(h.rotateRoot)
 		}
-		if found = h.config("config/pg"); found.Password != next || found.Next != "" || at.password != next || next == "old" {
+		if found = h.config("config/pg"); found.Password != next || found.Next != "" || at.password != string(next) || next == "old" {
 			t.Errorf("%s, and again: it has %s, the database %s, want %s", name, shown(found), at.password, next)
 		}
 	}
@@ -77,7 +77,7 @@ func TestRotationUnderAnotherPolicy(t *testing.T) {
 	h, at := rotating(t)
 	refuses := func(func()) error { return &engine.OutsideError{System: "places", Why: "no letters"} }
 	at.rotates = refuses
-	var drawn []string
+	var drawn []engine.Secret
 	for i := range maxFormer + 3 {
 		if err := h.do(h.rotateRoot); err == nil {
 			t.Fatal("a refusal is no error")
@@ -91,13 +91,13 @@ func TestRotationUnderAnotherPolicy(t *testing.T) {
 			h.policy = letters
 		}
 	}
-	at.password = drawn[len(drawn)-2]
+	at.password = string(drawn[len(drawn)-2])
 	if err := h.logsIn(h.config("config/pg")); err != nil {
 		t.Errorf("a late request has set an earlier password: %v", err)
 	}
 	at.rotates = nil
 	h.must(h.rotateRoot)
-	if found := h.config("config/pg"); found.Password != at.password || found.Next != "" || len(found.Former) > 0 || strings.Trim(found.Password, "0123456789") != "" && h.policy == digits {
+	if found := h.config("config/pg"); string(found.Password) != at.password || found.Next != "" || len(found.Former) > 0 || strings.Trim(string(found.Password), "0123456789") != "" && h.policy == digits {
 		t.Errorf("in the end it has %s, and the database %s", shown(found), at.password)
 	}
 }

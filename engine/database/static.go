@@ -33,8 +33,8 @@ type staticRole struct {
 
 // account is a credential of a static role. The password is empty if it is unknown and not needed.
 type account struct {
-	Name     string `json:"name"`
-	Password string `json:"password"`
+	Name     string        `json:"name"`
+	Password engine.Secret `json:"password"`
 }
 
 // staticState is the record of a static role's credentials. It is separate from the role, which a rotation does
@@ -49,7 +49,7 @@ func readersOf(name string) rotation.Readers { return rotation.Readers{"static-r
 
 // staticAt reads a static role and its state; nil: there is none.
 func staticAt(c *engine.Call, name string) (*staticRole, *staticState, error) {
-	if err := checkName("role", name); err != nil {
+	if err := engine.CheckName("role", name); err != nil {
 		return nil, nil, err
 	}
 	r, s := &staticRole{}, &staticState{}
@@ -189,13 +189,13 @@ func (r *staticRole) check() error {
 	case r.Overlap != overlapAccounts && r.Overlap != overlapPasswords && r.Overlap != overlapNone:
 		return refuse("overlap is none of accounts, passwords and none")
 	}
-	return checkName("config in db_name", r.Config)
+	return engine.CheckName("config in db_name", r.Config)
 }
 
 func (b *Backend) staticRoutes() []engine.Route {
 	const one = "static-roles/{name}"
 	return []engine.Route{
-		engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "static-roles", Summary: "List the static roles"}, list("static-role")),
+		engine.ListRecords(engine.Route{Path: "static-roles", Summary: "List the static roles"}, "static-role"),
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: one, Summary: "Read a static role"}, readStatic),
 		engine.WithExists(engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one, Writes: true,
 			Summary: "Rotate the password of an existing user, or change how"}, b.writeStatic),
@@ -208,7 +208,7 @@ func (b *Backend) staticRoutes() []engine.Route {
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "static-creds/{name}", Summary: "Read the password of a static role"}, b.readStaticCredential),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "rotate-role/{name}", Writes: true, Summary: "Rotate the password of a static role"}, b.rotateStatic),
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "rotation/{name}", Summary: "Show the state of a static role's rotation"}, readRotation),
-		engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "rotation", Summary: "List the static roles"}, list("static-role")),
+		engine.ListRecords(engine.Route{Path: "rotation", Summary: "List the static roles"}, "static-role"),
 	}
 }
 
@@ -312,7 +312,7 @@ func (b *Backend) importUser(c *engine.Call, q *writeStaticRequest, r *staticRol
 	if q.Password == nil {
 		return &engine.InvalidError{Why: "skip_import_rotation keeps the password that the user has: send it as password"}
 	}
-	s.Current, s.Since = &account{r.Username, string(*q.Password)}, c.Now()
+	s.Current, s.Since = &account{r.Username, engine.Secret(*q.Password)}, c.Now()
 	if s.Due, err = r.Next(s.Since, s.Since, c.Rand); err != nil {
 		return err
 	}
@@ -341,7 +341,7 @@ func (r *staticRole) beginFirst(c *engine.Call, s *staticState) error {
 // staticCredential is the answer to readers. Clients of Vault know the fields up to ttl.
 type staticCredential struct {
 	Username string              `json:"username"`
-	Password string              `json:"password" secret:"true"`
+	Password engine.Secret       `json:"password" secret:"true"`
 	Rotated  time.Time           `json:"last_vault_rotation,omitzero"`
 	Period   engine.Duration     `json:"rotation_period,omitempty"`
 	Schedule string              `json:"rotation_schedule,omitempty"`
@@ -353,9 +353,9 @@ type staticCredential struct {
 
 // previousCredential is valid beside the current one, for TTL seconds.
 type previousCredential struct {
-	Username string `json:"username"`
-	Password string `json:"password" secret:"true"`
-	TTL      int64  `json:"ttl"`
+	Username string        `json:"username"`
+	Password engine.Secret `json:"password" secret:"true"`
+	TTL      int64         `json:"ttl"`
 }
 
 func (b *Backend) readStaticCredential(c *engine.Call, q *roleName) (*staticCredential, error) {

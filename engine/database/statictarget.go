@@ -74,21 +74,21 @@ func (t *target) Generate(c *engine.Call, current *account) (account, error) {
 	if t.role.Overlap == overlapAccounts && current != nil && current.Name == name {
 		name = t.role.Second
 	}
-	return account{name, string(password.Expose())}, err
+	return account{name, engine.Secret(password.Expose())}, err
 }
 
 // Outdated implements rotation.Target.
 func (t *target) Outdated(c *engine.Call, next account) (bool, error) {
 	policy, err := t.by.policy(c)
-	return err == nil && !policy.Satisfied(redact.New([]byte(next.Password))), err
+	return err == nil && !policy.Satisfied(next.Password.Bytes()), err
 }
 
 // Install implements rotation.Target.
 func (t *target) Install(_ *engine.Call, current *account, next account) (rotation.Act, error) {
-	password := redact.New([]byte(next.Password))
+	password := next.Password.Bytes()
 	return t.ask(func(ctx context.Context, to Connection) error {
 		if both, can := to.(Overlapper); can && t.role.Overlap == overlapPasswords && current != nil {
-			return both.AddPassword(ctx, next.Name, redact.New([]byte(current.Password)), password)
+			return both.AddPassword(ctx, next.Name, current.Password.Bytes(), password)
 		}
 		return to.SetPassword(ctx, next.Name, password, t.role.Statements)
 	}), nil
@@ -113,7 +113,7 @@ func (*target) Promoted(*engine.Call, account) error { return nil }
 func (t *target) Revoke(c *engine.Call, previous account, current *account) (rotation.Act, error) {
 	var only redact.Bytes
 	if t.role.Overlap == overlapPasswords && current != nil {
-		only = redact.New([]byte(current.Password))
+		only = current.Password.Bytes()
 	} else {
 		policy, err := t.by.policy(c)
 		if err != nil {

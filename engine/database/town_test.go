@@ -44,7 +44,7 @@ func (*town) Rotate(context.Context, Settings, redact.Bytes, []string) error { r
 func (t *town) knows(a account) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Contains(t.people[a.Name], a.Password)
+	return slices.Contains(t.people[a.Name], string(a.Password))
 }
 
 // A walk is a connection to a town.

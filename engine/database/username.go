@@ -115,7 +115,7 @@ func (t *nameTemplate) try(maxBytes int) error {
 	if _, err := t.name(naming{"n", "n", constant(0), time.Unix(1<<30, 0)}, maxBytes); err != nil {
 		return err
 	}
-	long := strings.Repeat("n", maxNameBytes)
+	long := strings.Repeat("n", engine.MaxNameBytes)
 	var (
 		names  [2]string
 		source bytes.Buffer // the random bytes: the hash of a few is no more random than they are

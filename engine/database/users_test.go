@@ -44,7 +44,7 @@ func TestUsersAndTheirRole(t *testing.T) {
 	if err := makes(); err != nil {
 		t.Fatal(err)
 	}
-	if !at.knows(account{made.Username, made.Password}) || intent.TTL != life || !intent.Renewable {
+	if !at.knows(account{made.Username, engine.Secret(made.Password)}) || intent.TTL != life || !intent.Renewable {
 		t.Errorf("what the caller gets does not log in, or its lease is %+v", intent)
 	}
 	if ends := e.now().Add(intent.Within + life); at.until[made.Username].Before(ends) {
@@ -68,7 +68,7 @@ func TestUsersAndTheirRole(t *testing.T) {
 	if err := act(renew); err != nil || at.until[made.Username].Before(until) {
 		t.Errorf("renewed until %v, %v, want %v", at.until[made.Username], err, until)
 	}
-	e.must(func(c *engine.Call) error { _, err := deleteRole(c, &roleName{"app"}); return err })
+	e.must(func(c *engine.Call) error { return e.b.roles().Delete(c, "app") })
 	if err := act(func(c *engine.Call) (func(*engine.Call), error) {
 		do, err := e.b.Undo(c, intent.Undo)
 		return func(c *engine.Call) { c.Before(do) }, err
@@ -150,7 +150,7 @@ func TestConfigsAreDeleted(t *testing.T) {
 
 // Whoever may only write a config does not learn its password by sending it to another place, or over a connection that he can read.
 func TestPasswordsDoNotMove(t *testing.T) {
-	before := config{Plugin: "town", URL: "town://a", Username: "root", Password: "right", Next: "next", Former: []string{"former"}, TLSAuthority: "ca", TLSServerName: "db", AllowedRoles: engine.Strings{"*"}}
+	before := config{Plugin: "town", URL: "town://a", Username: "root", Password: "right", Next: "next", Former: []engine.Secret{"former"}, TLSAuthority: "ca", TLSServerName: "db", AllowedRoles: engine.Strings{"*"}}
 	off := engine.Bool(false)
 	for name, c := range map[string]struct {
 		change func(*writeConfigRequest)

@@ -18,7 +18,7 @@ const returnedAtOnce = 50
 
 // wentBack looks after what has come back.
 func wentBack(c *engine.Call) error {
-	retired, _, err := c.Records(engine.Path{"retired"}, "", maxListed)
+	retired, _, err := c.Records(engine.Path{"retired"}, "", engine.MaxListed)
 	if err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func wentBack(c *engine.Call) error {
 			return err
 		}
 	}
-	roles, _, err := c.Records(engine.Path{"static-role"}, "", maxListed)
+	roles, _, err := c.Records(engine.Path{"static-role"}, "", engine.MaxListed)
 	if err != nil {
 		return err
 	}

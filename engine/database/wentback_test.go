@@ -14,7 +14,7 @@ import (
 // that the database has. That counts only for the same user of the same server. Where users may be left, the engine still gets in.
 func TestReturnedConfigs(t *testing.T) {
 	old := config{Plugin: "places", URL: "places://a", Username: "root", Password: "of the snapshot"}
-	newer := config{Plugin: "places", URL: "places://a", Username: "root", Password: "rotated", Next: "next", Former: []string{"former"}}
+	newer := config{Plugin: "places", URL: "places://a", Username: "root", Password: "rotated", Next: "next", Former: []engine.Secret{"former"}}
 	for name, c := range map[string]struct {
 		change func(retired *config)
 		want   string

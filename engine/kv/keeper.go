@@ -76,7 +76,7 @@ func (b Backend) Where(c *engine.Call, k engine.Kept) (*engine.Whereabouts, erro
 	if err != nil {
 		return nil, err
 	}
-	if before, rotated := (*state.Previous)[k.Field]; rotated && before == data[k.Field].GetText() {
+	if before, rotated := (*state.Previous)[k.Field]; rotated && string(before) == data[k.Field].GetText() {
 		out.Use, out.Until = engine.UseGrace, state.Until
 	}
 	return out, nil

@@ -21,7 +21,7 @@ import (
 type rotator struct {
 	URL            string         `json:"url"`
 	Username       string         `json:"username"`
-	Password       string         `json:"password"`
+	Password       engine.Secret  `json:"password"`
 	Authority      string         `json:"tls_ca"`
 	Fields         engine.Strings `json:"fields"`
 	PasswordPolicy string         `json:"password_policy"`
@@ -30,8 +30,11 @@ type rotator struct {
 	rotation.Rule
 }
 
-// rotatorState is the record of a rotator's credentials. A credential consists of the fields that are replaced.
-type rotatorState = rotation.Rotation[map[string]string]
+// passwords are the fields of a secret that a rotator replaces, by their names.
+type passwords = map[string]engine.Secret
+
+// rotatorState is the record of a rotator's credentials.
+type rotatorState = rotation.Rotation[passwords]
 
 // All rotators are in one directory, so that they can be listed at once. In their names flatSlash replaces the
 // slashes of the secret's path.
@@ -71,7 +74,7 @@ type rotatorWrite struct {
 }
 
 func (q *rotatorWrite) apply(r *rotator) error {
-	for to, from := range map[*string]*engine.Text{&r.URL: q.URL, &r.Username: q.Username, &r.Password: q.Password, &r.Authority: q.Authority, &r.PasswordPolicy: q.PasswordPolicy} {
+	for to, from := range map[*string]*engine.Text{&r.URL: q.URL, &r.Username: q.Username, (*string)(&r.Password): q.Password, &r.Authority: q.Authority, &r.PasswordPolicy: q.PasswordPolicy} {
 		if from != nil {
 			*to = string(*from)
 		}
@@ -96,7 +99,7 @@ func (q *rotatorWrite) apply(r *rotator) error {
 
 // hook returns the client for the rotator's service.
 func (r *rotator) hook() (*reach.Hook, error) {
-	return reach.NewHook(reach.HookSettings{Field: "url", URL: r.URL, Username: r.Username, Password: redact.New([]byte(r.Password)), TLS: reach.TLS{Authority: r.Authority}})
+	return reach.NewHook(reach.HookSettings{Field: "url", URL: r.URL, Username: r.Username, Password: r.Password.Bytes(), TLS: reach.TLS{Authority: r.Authority}})
 }
 
 // rotatorAnswer is what readers see of a rotator.
@@ -317,16 +320,16 @@ type hookTarget struct {
 	state *rotatorState
 }
 
-var _ rotation.Target[map[string]string] = (*hookTarget)(nil)
+var _ rotation.Target[passwords] = (*hookTarget)(nil)
 
 // A hookRequest is the body of a request to the service. Secret has all fields of the current version, so that
 // the service knows whose passwords they are.
 type hookRequest struct {
-	Action   string            `json:"action"` // install, verify or revoke
-	Path     string            `json:"path"`   // of the secret, with its mount
-	Secret   engine.Object     `json:"secret,omitempty"`
-	Next     map[string]string `json:"next,omitempty"`     // install, verify
-	Previous map[string]string `json:"previous,omitempty"` // revoke
+	Action   string        `json:"action"` // install, verify or revoke
+	Path     string        `json:"path"`   // of the secret, with its mount
+	Secret   engine.Object `json:"secret,omitempty"`
+	Next     passwords     `json:"next,omitempty"`     // install, verify
+	Previous passwords     `json:"previous,omitempty"` // revoke
 }
 
 func (t *hookTarget) ask(c *engine.Call, q hookRequest) (rotation.Act, error) {
@@ -353,25 +356,25 @@ func (t *hookTarget) post(c *engine.Call, q hookRequest) rotation.Act {
 }
 
 // Generate implements rotation.Target.
-func (t *hookTarget) Generate(c *engine.Call, _ *map[string]string) (map[string]string, error) {
+func (t *hookTarget) Generate(c *engine.Call, _ *passwords) (passwords, error) {
 	policy, err := rotation.PasswordPolicy(c, t.by.PasswordPolicy)
 	if err != nil {
 		return nil, err
 	}
-	next := map[string]string{}
+	next := passwords{}
 	for _, field := range t.by.Fields {
 		password, err := t.state.History.Draw(c, policy)
 		if err != nil {
 			return nil, err
 		}
-		next[field] = string(password.Expose())
+		next[field] = engine.Secret(password.Expose())
 	}
 	return next, nil
 }
 
 // Outdated implements rotation.Target. With in_place it never replaces a password, because the service may have
 // installed it already and may need it to install another.
-func (t *hookTarget) Outdated(c *engine.Call, next map[string]string) (bool, error) {
+func (t *hookTarget) Outdated(c *engine.Call, next passwords) (bool, error) {
 	policy, err := rotation.PasswordPolicy(c, t.by.PasswordPolicy)
 	if err != nil || bool(t.by.InPlace) {
 		return false, err
@@ -385,18 +388,18 @@ func (t *hookTarget) Outdated(c *engine.Call, next map[string]string) (bool, err
 }
 
 // Install implements rotation.Target.
-func (t *hookTarget) Install(c *engine.Call, _ *map[string]string, next map[string]string) (rotation.Act, error) {
+func (t *hookTarget) Install(c *engine.Call, _ *passwords, next passwords) (rotation.Act, error) {
 	return t.ask(c, hookRequest{Action: "install", Next: next})
 }
 
 // Verify implements rotation.Target.
-func (t *hookTarget) Verify(c *engine.Call, next map[string]string) (rotation.Act, error) {
+func (t *hookTarget) Verify(c *engine.Call, next passwords) (rotation.Act, error) {
 	return t.ask(c, hookRequest{Action: "verify", Next: next})
 }
 
 // Promoted implements rotation.Target. It writes a version with the new passwords. The passwords that this
 // replaces are revoked later, even if somebody else had written them.
-func (t *hookTarget) Promoted(c *engine.Call, next map[string]string) error {
+func (t *hookTarget) Promoted(c *engine.Call, next passwords) error {
 	head, err := existing(c, t.path)
 	if err != nil {
 		return err
@@ -405,14 +408,14 @@ func (t *hookTarget) Promoted(c *engine.Call, next map[string]string) error {
 	if err != nil {
 		return err
 	}
-	had := map[string]string{}
+	had := passwords{}
 	data, err := fieldsOf(object)
 	if err != nil {
 		return err
 	}
 	for name, value := range next {
-		had[name] = data[name].GetText()
-		data[name] = &conclavev1.Field{Kind: &conclavev1.Field_Text{Text: value}}
+		had[name] = engine.Secret(data[name].GetText())
+		data[name] = &conclavev1.Field{Kind: &conclavev1.Field_Text{Text: string(value)}}
 	}
 	t.state.Current = &had
 	value, err := t.encode(data)
@@ -425,7 +428,7 @@ func (t *hookTarget) Promoted(c *engine.Call, next map[string]string) error {
 
 // Revoke implements rotation.Target. It does not revoke passwords that are in the secret, because they are in
 // use. If the secret is gone, the service only gets its path.
-func (t *hookTarget) Revoke(c *engine.Call, previous map[string]string, _ *map[string]string) (rotation.Act, error) {
+func (t *hookTarget) Revoke(c *engine.Call, previous passwords, _ *passwords) (rotation.Act, error) {
 	q := hookRequest{Action: "revoke", Previous: maps.Clone(previous)}
 	var (
 		missing *engine.NotFoundError
@@ -442,7 +445,7 @@ func (t *hookTarget) Revoke(c *engine.Call, previous map[string]string, _ *map[s
 	if err != nil {
 		return nil, err
 	}
-	maps.DeleteFunc(q.Previous, func(name, value string) bool { return data[name].GetText() == value })
+	maps.DeleteFunc(q.Previous, func(name string, value engine.Secret) bool { return data[name].GetText() == string(value) })
 	if len(q.Previous) == 0 {
 		return nil, nil
 	}
