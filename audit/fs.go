@@ -39,7 +39,7 @@ const (
 	ModeCreate             // reading, and appending to a new, empty file
 )
 
-// File is an open file. Write appends. What was written is durable when Sync
+// File is an open file. Write appends. The bytes are durable when Sync
 // returned nil; after an error of either the file's end is unknown.
 type File interface {
 	io.Writer

@@ -130,7 +130,7 @@ type oldFile struct {
 	size  int64
 }
 
-// discard removes the files that retention chose. The header that says so is durable by then. What cannot be
+// discard removes the files that retention chose. The header that says so is durable by then. A file that cannot be
 // removed is tried again at the next rotation.
 func (c *file) discard(doomed []string) {
 	for _, name := range doomed {

@@ -32,8 +32,8 @@ type PeerUnsealTerms struct {
 	Within    time.Duration // only those that were unsealed, or have joined, so recently; 0: seven days
 }
 
-// A ShownShare is the number of a share that was shown, and when. From where is told only to who has shown one, too, or may
-// cancel by his token.
+// A ShownShare is the number of a share that was shown, and when. Only a caller who has shown a share, or whose token
+// may cancel the ceremony, hears from where.
 type ShownShare struct {
 	Index   uint32
 	At      time.Time
@@ -57,9 +57,9 @@ type Agreement struct {
 	Complete                bool
 	PeerUnseal              *PeerUnsealTerms // of AllowPeerUnseal
 	// What is told once:
-	OneTimePassword Token   // to who began to make a root token; see DecodeRootToken
-	EncodedToken    string  // to who has shown the last share; armored if there is a recipient
-	Shares          []Share // the new ones, to who has shown the last old one; armored if there are recipients
+	OneTimePassword Token   // for the custodian who begins a root token; see DecodeRootToken
+	EncodedToken    string  // for the custodian with the last share; armored if there is a recipient
+	Shares          []Share // the new ones, for the custodian with the last old one; armored if there are recipients
 }
 
 // Terms are what custodians are asked to agree on.
@@ -138,7 +138,7 @@ func agreement(s *conclavev1.CeremonyStatus, err error) (Agreement, error) {
 // errEncodedToken says nothing of either text.
 var errEncodedToken = errors.New("decoding the root token: the one-time password does not belong to it, or one of the two was cut off")
 
-// DecodeRootToken reads an encoded root token with the one-time password that was told to who began.
+// DecodeRootToken reads an encoded root token with the one-time password that the first custodian got.
 func DecodeRootToken(encoded string, password Token) (Token, error) {
 	raw, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimSpace(encoded), "="))
 	if err != nil || len(raw) == 0 || len(raw) != len(password.text) {

@@ -51,7 +51,7 @@ func databasePath(mount, kind, name string) string {
 type StaticCredential struct {
 	Username string
 	Password Value
-	// Next is when the role is rotated. Whoever reads again soon after it has the new
+	// Next is when the role is rotated. A program that reads again soon after that has the new
 	// credential long before this one ends, if the role keeps both valid.
 	Next  time.Time
 	Index uint64

@@ -14,8 +14,8 @@
 //
 // What lives here: finding a node that serves, repeating what is safe to
 // repeat, idempotency keys, logins, consistency levels, and errors that a program can
-// branch on. What never does: cryptography of secrets, caching of values, or
-// anything that imports more of Conclave than its proto.
+// branch on. It encrypts no secrets, caches no values,
+// and imports none of the server.
 //
 // Start reading at Config and New; the promises about repeated calls are in
 // call.go, about tokens in holder.go; the errors are in errors.go.

@@ -13,7 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// Findings are the calls for scanners that look for leaked secrets. What people do with findings is said by path:
+// Findings are the calls for scanners that look for leaked secrets. The calls for people go by path:
 // see "conclave path-help findings/".
 type Findings struct {
 	c     *Client
@@ -73,9 +73,9 @@ type FindingStore struct {
 
 // ReportOptions belong to Findings.Report.
 type ReportOptions struct {
-	// Complete: the scan has looked at the whole source. What it has not found is gone.
+	// Complete: the scan has looked at the whole source, so findings that it lacks are gone.
 	Complete bool
-	// Began is when the scan began to look. What other scans have reported since then is left alone. Zero: now.
+	// Began is when the scan began to look. Later reports of other scans are left alone. Zero: now.
 	Began time.Time
 }
 

@@ -85,8 +85,8 @@ func (o Operator) ResetUnseal(ctx context.Context) (Ceremony, error) {
 	return o.RestartUnseal(ctx, Share{})
 }
 
-// RestartUnseal makes the node forget the shares given so far, and gives it the first one of a new start. Whoever has a
-// share can do that from any address.
+// RestartUnseal makes the node forget the shares given so far, and gives it the first one of a new start. A custodian
+// can do that from any address.
 func (o Operator) RestartUnseal(ctx context.Context, share Share) (Ceremony, error) {
 	return o.unseal(ctx, "forgetting the shares given so far", &conclavev1.UnsealRequest{Reset_: true, Share: share.Reveal()})
 }

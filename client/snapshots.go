@@ -16,7 +16,7 @@ import (
 type Snapshots struct{ c *Client }
 
 // Save writes a snapshot of all that was acknowledged before the call to w, and returns its size in bytes. Names and
-// values are sealed in it. What was written before an error is of no use.
+// values are sealed in it. After an error the file is of no use.
 func (s Snapshots) Save(ctx context.Context, w io.Writer) (written int64, err error) {
 	k := call{client: s.c, activity: "saving a snapshot", effect: reads, outside: true}
 	var stream grpc.ServerStreamingClient[conclavev1.SnapshotPiece]

@@ -17,7 +17,7 @@ type Token struct{ text string }
 // NewToken wraps the text of a token.
 func NewToken(text string) Token { return Token{text} }
 
-// Reveal returns the text of the token. Whoever calls it must not log it.
+// Reveal returns the text of the token. The caller must not log it.
 func (t Token) Reveal() string { return t.text }
 
 // errToken does not repeat the token.

@@ -32,7 +32,7 @@ func ReadBody(r *http.Request) ([]byte, error) {
 }
 
 // A body is that of one request. It is an arrival from the first time that it is read to its end, and then the
-// request has its place among the writes. What is above usualBody counts as it is read, and until it is released.
+// request has its place among the writes. Bytes above usualBody count from when they are read until it is released.
 type body struct {
 	io.ReadCloser
 	door    *Door

@@ -50,8 +50,8 @@ func invalid(hint, format string, args ...any) *core.Error {
 		Message: fmt.Sprintf(format, args...), Hint: hint}
 }
 
-// readCall turns a call into a request that core answers. What a client sent and
-// cannot mean is refused, not left out.
+// readCall turns a call into a request that core answers. It refuses fields that make no sense
+// together, and ignores none.
 func readCall(r *conclavev1.CallPathRequest) (*core.Request, error) {
 	verb, ok := engine.VerbOf(r.Verb)
 	if !ok {

@@ -166,8 +166,8 @@ func (s *Server) Close(ctx context.Context) {
 }
 
 // guardCall turns errors into statuses, and a panic into an internal error: one
-// request's bug must not take the node's other requests with it. What the
-// panic said stays here, for it could hold a secret; the stack is logged.
+// request's bug must not take the node's other requests with it. Only the
+// stack is logged, because the panic's value could hold a secret.
 func guardCall(log *slog.Logger) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (resp any, err error) {
 		defer func() {

@@ -125,7 +125,7 @@ func write(w http.ResponseWriter, code int, v any) {
 		return
 	}
 	if code < 200 || code == http.StatusNoContent || code == http.StatusNotModified {
-		// An answer with such a code has no body. Who asks for health may choose one.
+		// An answer with such a code has no body. A health check may ask for such a code.
 		w.WriteHeader(code)
 		return
 	}

@@ -103,7 +103,7 @@ const (
 )
 
 // live answers as long as the process does: to start it again would mend nothing, and seal
-// it. What the node can do is health's to say.
+// it. Only sys/health says what the node can do.
 func (h *handler) live(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodHead {
 		w.WriteHeader(http.StatusOK)
@@ -113,8 +113,8 @@ func (h *handler) live(w http.ResponseWriter, r *http.Request) {
 }
 
 // health tells by its code what a load balancer wants to know: whether this node can
-// answer. Each code can be overridden by a parameter. Who gives a code for sealed nodes, and
-// none for those that something hinders, gets that one for them, too: it is how people ask
+// answer. Each code can be overridden by a parameter. A code for sealed nodes also holds for those
+// that something hinders, unless these have their own: it is how people ask
 // whether the process lives, and one that is started again for want of a leader is sealed.
 func (h *handler) health(w http.ResponseWriter, r *http.Request) {
 	s, err := h.node.Status(r.Context())

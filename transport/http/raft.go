@@ -52,8 +52,8 @@ type removeRequest struct {
 	ID string `json:"server_id"`
 }
 
-// removePeer takes a member out of the cluster. A 404 has no text, so it is no answer for who
-// names a member that there is not.
+// removePeer takes a member out of the cluster. An unknown member is no 404, because that has no text
+// and clients take it for an empty answer.
 func (h *handler) removePeer(w http.ResponseWriter, r *http.Request) {
 	var in removeRequest
 	err := decode(r, &in)

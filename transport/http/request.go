@@ -36,8 +36,8 @@ var (
 // maxPath bounds a path, in bytes.
 const maxPath = 4096
 
-// cleanPath returns the path below /v1/. What could name one thing in two ways is
-// refused and not mended: policies match what is written.
+// cleanPath returns the path below /v1/. It refuses other spellings of a path and does not
+// mend them, because policies match what is written.
 func cleanPath(u *url.URL) (string, error) {
 	path, ok := strings.CutPrefix(u.Path, "/v1/")
 	if !ok {

@@ -19,8 +19,8 @@ import (
 //
 // with every number an unsigned varint, and time a signed one.
 //
-// Messages grow: a structure gets new fields at its end. Whoever lacks them reads zeros, and
-// whoever does not know them skips them, so a field that must not be skipped needs a method
+// Messages grow: a structure gets new fields at its end. A newer node reads missing ones as zeros, and
+// an older node skips those that it does not know, so a field that must not be skipped needs a method
 // of its own, or a feature level that all members know (package fsm). Nodes of the first
 // release skip nothing; what they read has the fields that it had then (firstStatus,
 // firstChange).

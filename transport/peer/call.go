@@ -115,7 +115,7 @@ func (w *frameWriter) write(f frame) error {
 type caller struct {
 	transport *Transport
 	peer      cluster.Peer
-	turn      chan struct{} // capacity 1: who holds it connects
+	turn      chan struct{} // capacity 1: the goroutine that holds it connects
 
 	mu      sync.Mutex
 	link    *link

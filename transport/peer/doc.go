@@ -3,9 +3,9 @@
 // messages ("conclave-raft/1", hashicorp/raft's network transport on our
 // streams) and the calls between nodes ("conclave-node/1", frame.go).
 //
-// What lives here: connections, identities, frames. What never does: a decision
-// of Raft, a batch's meaning, a certificate's making. Who may connect is a
-// callback; certificates, listener and dialler come in from outside.
+// It has connections, identities and frames. It decides nothing for Raft, reads no
+// batch and makes no certificate. A callback says which nodes may
+// connect; certificates, listener and dialler come in from outside.
 //
 // Invariant: every byte that reaches Raft or a handler came over a connection
 // whose other end proved to be a node that Config.Allowed accepted, and every

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// pieceSize is how much is given to a connection at once. What is larger is given in
-// pieces, so that whoever writes it learns that the line moves.
+// pieceSize is how much is given to a connection at once. A larger message goes in
+// pieces, so that the writer learns that the line moves.
 const pieceSize = 64 << 10
 
 // writePatiently writes p to c however long it takes, as long as the line never stands

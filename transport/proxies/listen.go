@@ -8,7 +8,7 @@ import (
 )
 
 // Listen returns l with the address of the client on each connection that a listed proxy begins with a header
-// of the PROXY protocol, version 1 or 2. Whoever is not on the list cannot send one: it is
+// of the PROXY protocol, version 1 or 2. From a sender that is not on the list, such a header is
 // data like any other, and no request. A connection of a listed proxy without a header is the
 // proxy's own, for nodes and their tools may run on the same machine.
 func (l List) Listen(listener net.Listener) net.Listener {
