@@ -17,39 +17,67 @@ const FirstRelease = "d59486f"
 // ErrNoHistory: the checkout does not reach back to the wanted commit.
 var ErrNoHistory = errors.New("the history of this checkout does not have the commit")
 
-// ReleaseSource is where BuildRelease leaves the source of a commit in its dir.
-func ReleaseSource(dir, commit string) string { return filepath.Join(dir, "source-"+commit) }
-
 // BuildRelease compiles the conclave binary of an earlier commit of this repository into
 // dir and returns its path.
 func BuildRelease(ctx context.Context, dir, commit string) (string, error) {
-	top, err := exec.CommandContext(ctx, "git", "rev-parse", "--show-toplevel").Output()
+	source, err := ReleaseSource(ctx, commit)
 	if err != nil {
-		return "", fmt.Errorf("finding the repository: %w", ErrNoHistory)
-	}
-	root := strings.TrimSpace(string(top))
-	if err := exec.CommandContext(ctx, "git", "-C", root, "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
-		return "", fmt.Errorf("looking for %s: %w", commit, ErrNoHistory)
-	}
-	source := ReleaseSource(dir, commit)
-	if err := os.Mkdir(source, 0o755); err != nil {
 		return "", err
 	}
-	packed := source + ".tar"
-	for _, args := range [][]string{
-		{"git", "-C", root, "archive", "-o", packed, commit},
-		{"tar", "-xf", packed, "-C", source},
-	} {
-		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
-			return "", fmt.Errorf("unpacking %s: %w\n%s", commit, err, out)
-		}
-	}
 	path := filepath.Join(dir, "conclave-"+commit)
-	// Not all of Tags: earlier releases need what the others leave out.
-	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-tags=pebblegozstd", "-ldflags=-s -w", "-o", path, "./cmd/conclave")
+	// Not all of Tags: earlier releases need what the others leave out. No -trimpath, or Go would compile all libraries once more.
+	build := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-tags=pebblegozstd", noSymbols, "-o", path, "./cmd/conclave")
 	build.Dir = source
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building %s: %w\n%s", commit, err, out)
 	}
 	return path, nil
+}
+
+// ReleaseSource returns a folder with the source of a commit, which the caller must not change. It lies in the user's cache,
+// because Go finds what it has compiled only under the same path.
+func ReleaseSource(ctx context.Context, commit string) (source string, err error) {
+	top, err := exec.CommandContext(ctx, "git", "rev-parse", "--show-toplevel").Output()
+	if err != nil {
+		return "", fmt.Errorf("finding the repository: %w", ErrNoHistory)
+	}
+	root := strings.TrimSpace(string(top))
+	id, err := exec.CommandContext(ctx, "git", "-C", root, "rev-parse", "--verify", commit+"^{commit}").Output()
+	if err != nil {
+		return "", fmt.Errorf("looking for %s: %w", commit, ErrNoHistory)
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	source = filepath.Join(cache, "conclave-test-releases", strings.TrimSpace(string(id)))
+	if _, err := os.Stat(source); err == nil {
+		return source, nil
+	}
+	return source, unpack(ctx, root, commit, source)
+}
+
+// unpack makes the folder source appear whole or not at all, also if another test does the same.
+func unpack(ctx context.Context, root, commit, source string) (err error) {
+	if err := os.MkdirAll(filepath.Dir(source), 0o755); err != nil {
+		return err
+	}
+	aside, err := os.MkdirTemp(filepath.Dir(source), "unpacking-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(aside)) }()
+	packed := filepath.Join(aside, "source.tar")
+	for _, args := range [][]string{
+		{"git", "-C", root, "archive", "--prefix=source/", "-o", packed, commit},
+		{"tar", "-xf", packed, "-C", aside},
+	} {
+		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
+			return fmt.Errorf("unpacking %s: %w\n%s", commit, err, out)
+		}
+	}
+	if err := os.Rename(filepath.Join(aside, "source"), source); !errors.Is(err, os.ErrExist) {
+		return err
+	}
+	return nil
 }

@@ -37,7 +37,11 @@ func add(ctx context.Context, commit string) (err error) {
 	if err != nil {
 		return err
 	}
-	lines, err := surface.Of(ctx, testprocess.ReleaseSource(dir, commit), binary)
+	source, err := testprocess.ReleaseSource(ctx, commit)
+	if err != nil {
+		return err
+	}
+	lines, err := surface.Of(ctx, source, binary)
 	if err != nil {
 		return err
 	}
