@@ -1,4 +1,5 @@
 # make test       everything CI runs: linters, layering, tests, the race detector, the simulation
+# make check      the packages that differ from main: format, vet, layers and their short tests
 # make test-deps  installs what the tests need beyond Go, where it may
 # make race       what is concurrent, under the race detector
 # make unit       all other packages, and in full what the race detector has in short
@@ -41,9 +42,12 @@ PROCESS := ./internal/testprocess ./internal/testforeign ./internal/museum ./int
 # Those that wait for nodes do so four at a time.
 TEST := -vet=off -ldflags='-s -w' -timeout 20m -parallel 4
 
-.PHONY: test test-deps lint race unit prebuild process jepsen build bench generate release sizes keeper
+.PHONY: test check test-deps lint race unit prebuild process jepsen build bench generate release sizes keeper
 
 test: test-deps lint prebuild unit race process jepsen
+
+check:
+	@scripts/check $(TEST)
 
 test-deps:
 	@scripts/test-deps
@@ -53,7 +57,7 @@ lint:
 	$(GO) vet ./...
 	$(GO) tool staticcheck ./...
 	$(GO) run ./proto/protogen -check
-	$(GO) test -count=1 ./internal/deptest # uncached: it looks at every package
+	$(GO) test $(TEST) -count=1 ./internal/deptest # uncached: it looks at every package
 
 # No test's time must cover the compiler.
 prebuild:
