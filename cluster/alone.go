@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/entries"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
 )
 
@@ -119,7 +120,7 @@ const replayedAtOnce = 64
 // replay applies what the machine lacks, as the library would once it is committed.
 func replay(m Machine, log raft.LogStore, last uint64) error {
 	var failure error
-	a := &applier{machine: m, log: newEntries(log), marks: &marks{}, moved: make(chan struct{}, 1),
+	a := &applier{machine: m, log: entries.New(log), marks: &marks{}, moved: make(chan struct{}, 1),
 		halt: func(err error) { failure = err }, members: func(raft.Configuration, uint64) {}}
 	applied, _ := m.Applied()
 	for from := applied + 1; from <= last; from += replayedAtOnce {

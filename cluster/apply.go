@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/entries"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -24,7 +25,7 @@ type applied struct {
 // raft.BatchingFSM and is called by the library's one applying goroutine.
 type applier struct {
 	machine Machine
-	log     *entries
+	log     *entries.Log
 	marks   *marks
 	halt    func(error)
 	members func(raft.Configuration, uint64)
@@ -48,7 +49,7 @@ func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	answers := make([]any, 0, len(logs))
 	for len(answers) < len(logs) {
 		rest := logs[len(answers):]
-		group, err := a.log.take(rest)
+		group, err := a.log.Take(rest)
 		if err != nil {
 			a.fail(rest[0].Index, rest[0].Index, err)
 			for range rest {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/entries"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -84,7 +85,7 @@ func (m *tape) Apply(entries []fsm.LogEntry) ([][]fsm.Result, error) {
 
 func newTestApplier(m *tape) *applier {
 	return &applier{
-		machine: m, log: newEntries(raft.NewInmemStore()), marks: &marks{}, moved: make(chan struct{}, 1),
+		machine: m, log: entries.New(raft.NewInmemStore()), marks: &marks{}, moved: make(chan struct{}, 1),
 		halt: func(error) { m.note("halt") }, settle: func() { m.note("settle") }, full: func() bool { return false },
 		members: func(c raft.Configuration, index uint64) { m.note("members", len(c.Servers), index) },
 	}
@@ -193,7 +194,7 @@ func TestPiecesThatDoNotFit(t *testing.T) {
 func TestPiecesAreJoined(t *testing.T) {
 	m := &tape{level: fsm.LevelNotes}
 	a := newTestApplier(m)
-	a.log.cut = func(to, _ uint64) (uint64, error) { return to, nil }
+	a.log.Cut = func(to, _ uint64) (uint64, error) { return to, nil }
 	index := uint64(0)
 	for _, c := range []struct {
 		extensions []byte

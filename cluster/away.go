@@ -36,26 +36,3 @@ func (w *wire) heldBack(id raft.ServerID, term uint64, err error) error {
 	}
 	return err
 }
-
-// presides tells whether the library leads, in office or not yet.
-func (n *Node) presides() bool {
-	select {
-	case <-n.started:
-		return n.raft.State() == raft.Leader
-	case <-n.ctx.Done():
-		return false
-	}
-}
-
-// feeds tells whether this node leads in term and id is a member.
-func (n *Node) feeds(id raft.ServerID, term uint64) bool {
-	if !n.presides() || n.raft.CurrentTerm() != term {
-		return false
-	}
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		if s.ID == id {
-			return true
-		}
-	}
-	return false
-}

@@ -114,13 +114,13 @@ func (n *Node) Change(ctx context.Context, c Change) error {
 	why := ErrNoLeader // there is no answer yet
 	began := n.cfg.Clock.Monotonic()
 	for {
-		l, err := n.leadership.wait(ctx, n.stop)
+		l, err := n.leadership.wait(ctx, n.life.stop)
 		if err != nil {
 			return fmt.Errorf("changing the cluster: %w: %w", why, err)
 		}
 		unclear := errors.Is(why, fsm.ErrUnknown) // an earlier attempt may have been carried out
 		if l.office != nil {
-			err = n.carryOut(ctx, c)
+			err = n.steward.carryOut(ctx, c)
 		} else {
 			err = n.passOn(ctx, l, c)
 		}
@@ -151,44 +151,44 @@ func (n *Node) passOn(ctx context.Context, l *leader, c Change) error {
 	if err != nil {
 		return err
 	}
-	answer, err := n.cfg.Transport.Change(ctx, n.reach(l.peer), c)
+	answer, err := n.cfg.Transport.Change(ctx, n.cfg.reach(l.peer), c)
 	if err != nil {
 		return fmt.Errorf("asking the leader: %w: %w", fsm.ErrUnknown, err)
 	}
 	return answer.Err()
 }
 
-func (n *Node) carryOut(ctx context.Context, c Change) error {
+func (sw *steward) carryOut(ctx context.Context, c Change) error {
 	switch {
 	case c.Kind == ChangeAdd:
-		if home, ok := n.HomeOf(c.ID); ok && home != c.Address {
+		if home, ok := sw.members.homeOf(c.ID); ok && home != c.Address {
 			return fmt.Errorf("node %s is a member already, at %s: a second one with its identity is not taken in", c.ID, home)
 		}
-		return n.AddNonvoter(ctx, Peer{c.ID, c.Address})
-	case c.Kind == ChangeRemove && c.ID == n.cfg.ID:
-		return n.stepAside(ctx)
+		return sw.addNonvoter(ctx, Peer{c.ID, c.Address})
+	case c.Kind == ChangeRemove && c.ID == sw.cfg.ID:
+		return sw.stepAside(ctx)
 	case c.Kind == ChangeLeave:
-		return n.letGo(ctx, c.ID)
+		return sw.letGo(ctx, c.ID)
 	case c.Kind == ChangeRemove:
-		return n.Remove(ctx, c.ID)
+		return sw.remove(ctx, c.ID)
 	case c.Kind == ChangeLearn:
-		return n.teach(ctx, c.ID)
+		return sw.teach(ctx, c.ID)
 	case c.Kind == ChangeLeader && c.ID == "":
-		return n.StepDown(ctx)
-	case c.Kind == ChangeLeader && c.ID == n.cfg.ID:
+		return sw.stepDown(ctx)
+	case c.Kind == ChangeLeader && c.ID == sw.cfg.ID:
 		return nil // it leads already
 	case c.Kind == ChangeLeader:
-		return n.TransferLeadership(ctx, c.ID)
+		return sw.transferLeadership(ctx, c.ID)
 	}
 	return fmt.Errorf("change kind %d is not one this version knows", c.Kind)
 }
 
 // stepAside hands leadership over, so that the next leader removes this node. Then it fails with ErrNotLeader.
-func (n *Node) stepAside(ctx context.Context) error {
-	if err := n.StepDown(ctx); err != nil {
+func (sw *steward) stepAside(ctx context.Context) error {
+	if err := sw.stepDown(ctx); err != nil {
 		return err
 	}
-	return fmt.Errorf("removing %s, which led until now: %w", n.cfg.ID, ErrNotLeader)
+	return fmt.Errorf("removing %s, which led until now: %w", sw.cfg.ID, ErrNotLeader)
 }
 
 // HandleChange implements Handler.
@@ -200,5 +200,5 @@ func (h handler) HandleChange(ctx context.Context, from string, c Change) (Chang
 		h.n.cfg.Logger.Warn("refusing a change of the cluster; check the clock of the member that asks, and remove it if nobody has ordered the change", "asked by", from, "error", err)
 		return answerChange(err), nil
 	}
-	return answerChange(h.n.carryOut(ctx, c)), nil
+	return answerChange(h.n.steward.carryOut(ctx, c)), nil
 }

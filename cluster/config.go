@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/clocks"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -203,10 +205,10 @@ func (c *Config) fill() {
 
 func (c *Config) fillSeams() {
 	if c.Clock == nil {
-		c.Clock = SystemClock()
+		c.Clock = clocks.System()
 	}
 	if c.Rand == nil {
-		c.Rand = systemRand
+		c.Rand = rand.Reader
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -241,4 +243,22 @@ func (c *Config) validate() error {
 		return fmt.Errorf("configuring node: %d batches in the queue, the session window is %d", c.QueueBatches, sessionWindow)
 	}
 	return nil
+}
+
+// reach is p at the address where it is now.
+func (c *Config) reach(p Peer) Peer {
+	if a, ok := c.Addresses(p.ID); ok {
+		p.Address = a
+	}
+	return p
+}
+
+func (c *Config) everyInterval(ctx context.Context, duty func(context.Context)) {
+	for {
+		wait(ctx, c.DutyInterval)
+		if ctx.Err() != nil {
+			return
+		}
+		duty(ctx)
+	}
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"io"
 	"net/netip"
-	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/clocks"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -50,12 +50,8 @@ type Machine interface {
 	Unfinished() bool
 }
 
-// Clock is the node's time. Wall may jump; Monotonic never does: it is the time
-// since a fixed moment, counted on.
-type Clock interface {
-	Wall() time.Time
-	Monotonic() time.Duration
-}
+// Clock is the node's time.
+type Clock = clocks.Clock
 
 // A Signer signs what this node has decided on, so that every replica can tell it from what
 // a member without the cluster's keys makes up.

@@ -22,22 +22,28 @@ var (
 // under the rules of raft-autopilot. It belongs to one office: a new leader
 // knows nothing of what an earlier one heard, so its count starts at zero.
 type deathWatch struct {
-	n      *Node
+	cfg     *Config
+	wire    *wire
+	roster  *roster
+	members *membership
+	steward *steward
+
 	looked time.Duration            // when it looked last
 	silent map[string]time.Duration // for how long each member has been
 	stays  map[string]error         // why a dead member stays, as it was logged
 }
 
-func newDeathWatch(n *Node) *deathWatch {
-	return &deathWatch{n: n, looked: n.cfg.Clock.Monotonic(), silent: map[string]time.Duration{}, stays: map[string]error{}}
+func newDeathWatch(sw *steward) *deathWatch {
+	return &deathWatch{cfg: sw.cfg, wire: sw.wire, roster: sw.roster, members: sw.members, steward: sw,
+		looked: sw.cfg.Clock.Monotonic(), silent: map[string]time.Duration{}, stays: map[string]error{}}
 }
 
 // round removes one dead member, if there is one that may go. The next waits
 // for the next round, which sees the membership without this one.
 func (w *deathWatch) round(ctx context.Context) {
-	prev := w.n.roster.at()
-	now := w.n.cfg.Clock.Monotonic()
-	members := w.n.Members()
+	prev := w.roster.at()
+	now := w.cfg.Clock.Monotonic()
+	members := w.members.all()
 	w.count(now, members)
 	for _, gone := range w.dead(members) {
 		if err := w.mayGo(gone, members); err != nil {
@@ -53,10 +59,10 @@ func (w *deathWatch) round(ctx context.Context) {
 // not heard since. A step counts for two intervals at most: a leader that was
 // itself stopped for a day has missed its members' answers, and not they.
 func (w *deathWatch) count(now time.Duration, members []Member) {
-	step := min(now-w.looked, 2*w.n.cfg.DutyInterval)
+	step := min(now-w.looked, 2*w.cfg.DutyInterval)
 	silent := map[string]time.Duration{}
 	for _, m := range members {
-		if m.ID == w.n.cfg.ID || m.Known && now-m.Contact >= w.looked || w.n.wire.installs(raft.ServerID(m.ID)) {
+		if m.ID == w.cfg.ID || m.Known && now-m.Contact >= w.looked || w.wire.installs(raft.ServerID(m.ID)) {
 			delete(w.stays, m.ID)
 			continue
 		}
@@ -67,9 +73,9 @@ func (w *deathWatch) count(now time.Duration, members []Member) {
 
 func (w *deathWatch) isDead(id string) bool {
 	if IsReader(id) {
-		return w.silent[id] >= w.n.cfg.ReaderDeadAfter
+		return w.silent[id] >= w.cfg.ReaderDeadAfter
 	}
-	return w.n.cfg.DeadAfter > 0 && w.silent[id] >= w.n.cfg.DeadAfter
+	return w.cfg.DeadAfter > 0 && w.silent[id] >= w.cfg.DeadAfter
 }
 
 // dead lists the dead members, the longest silent first.
@@ -102,15 +108,15 @@ func (w *deathWatch) mayGo(gone Member, members []Member) error {
 			continue
 		}
 		left++
-		if w.n.live(m) && m.Lag <= w.n.cfg.PromoteLag {
+		if w.members.live(m) && m.Lag <= w.cfg.PromoteLag {
 			fit++
 		}
 	}
 	switch {
 	case 2*dead >= voters:
 		return fmt.Errorf("%d of %d: %w", dead, voters, errManyDead)
-	case gone.Voter && left < w.n.cfg.MinQuorum:
-		return fmt.Errorf("%d of %d: %w", left, w.n.cfg.MinQuorum, errFewLeft)
+	case gone.Voter && left < w.cfg.MinQuorum:
+		return fmt.Errorf("%d of %d: %w", left, w.cfg.MinQuorum, errFewLeft)
 	case fit < left/2+1:
 		return fmt.Errorf("%d of %d: %w", fit, left, errRestWeak)
 	}
@@ -124,19 +130,19 @@ func (w *deathWatch) explain(m Member, why error) {
 			continue
 		}
 		w.stays[m.ID] = reason
-		w.n.cfg.Logger.Warn("a member is dead and cannot be removed by itself; start it, or let a new node join", "member", m.ID, "voter", m.Voter,
+		w.cfg.Logger.Warn("a member is dead and cannot be removed by itself; start it, or let a new node join", "member", m.ID, "voter", m.Voter,
 			"silent", w.silent[m.ID], "reason", why)
 	}
 }
 
 func (w *deathWatch) remove(ctx context.Context, m Member, prev uint64) {
 	silent := w.silent[m.ID]
-	w.n.cfg.Logger.Warn("removing a dead member; let a new node join if it needs a successor", "member", m.ID, "voter", m.Voter, "address", m.Address, "silent", silent)
-	if err := w.n.removeAt(ctx, m.ID, prev); err != nil {
+	w.cfg.Logger.Warn("removing a dead member; let a new node join if it needs a successor", "member", m.ID, "voter", m.Voter, "address", m.Address, "silent", silent)
+	if err := w.steward.removeAt(ctx, m.ID, prev); err != nil {
 		if ctx.Err() == nil {
-			w.n.cfg.Logger.Warn("removing a dead member failed, trying again; if this lasts, run 'conclave operator diagnose'", "member", m.ID, "error", err)
+			w.cfg.Logger.Warn("removing a dead member failed, trying again; if this lasts, run 'conclave operator diagnose'", "member", m.ID, "error", err)
 		}
 		return
 	}
-	w.n.cfg.Logger.Warn("removed a dead member; it must join again to come back", "member", m.ID, "voter", m.Voter, "silent", silent)
+	w.cfg.Logger.Warn("removed a dead member; it must join again to come back", "member", m.ID, "voter", m.Voter, "silent", silent)
 }

@@ -35,7 +35,7 @@ func TestMayGo(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cfg := Config{ID: "leader", DeadAfter: after, MinQuorum: c.minimum}
 			cfg.fill()
-			w := newDeathWatch(&Node{cfg: cfg})
+			w := newDeathWatch(&steward{cfg: &cfg, members: &membership{cfg: &cfg}})
 			all := append([]Member{c.gone}, c.rest...)
 			w.silent[c.gone.ID] = after
 			for _, m := range c.rest {

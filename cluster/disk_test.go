@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/cluster/entries"
 )
 
 // diskClock is the bubble's time, run at a rate, with time added in one go.
@@ -195,11 +197,11 @@ func (o ordered) IsMonotonic() bool { return o.is }
 // The library hears of the log what the log says of itself: it would have one that takes entries in order alone take a gap otherwise.
 func TestLogsSayWhetherTheyAreOrdered(t *testing.T) {
 	for want, log := range map[bool]raft.LogStore{true: ordered{is: true}, false: ordered{}} {
-		if e := newEntries(&watchedLog{LogStore: log}); e.IsMonotonic() != want {
+		if e := entries.New(&watchedLog{LogStore: log}); e.IsMonotonic() != want {
 			t.Errorf("it says %v, and the library hears %v", want, !want)
 		}
 	}
-	if newEntries(&watchedLog{LogStore: struct{ raft.LogStore }{}}).IsMonotonic() || newEntries(struct{ raft.LogStore }{}).IsMonotonic() {
+	if entries.New(&watchedLog{LogStore: struct{ raft.LogStore }{}}).IsMonotonic() || entries.New(struct{ raft.LogStore }{}).IsMonotonic() {
 		t.Error("a log that says nothing is in order")
 	}
 }

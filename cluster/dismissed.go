@@ -10,19 +10,19 @@ package cluster
 
 // leave is what this node does when most members say that it was removed. One that has come
 // back from a restart ends: it is sealed, and its exit says what to do.
-func (n *Node) leave() {
-	if n.times.now(n.cfg.Machine.Time()) == 0 {
-		n.halt(ErrRemoved)
+func (rc *rollcall) leave() {
+	if rc.times.Now(rc.cfg.Machine.Time()) == 0 {
+		rc.life.halt(ErrRemoved)
 		return
 	}
-	if n.dismissed.Swap(true) {
+	if rc.dismissed.Swap(true) {
 		return
 	}
-	n.cfg.Logger.Error("this node was removed from the cluster, and gives up its keys; to take it in again, move its data directory aside and join anew")
-	if n.cfg.Dismissed != nil {
-		n.cfg.Dismissed()
+	rc.cfg.Logger.Error("this node was removed from the cluster, and gives up its keys; to take it in again, move its data directory aside and join anew")
+	if rc.cfg.Dismissed != nil {
+		rc.cfg.Dismissed()
 	}
 }
 
 // Dismissed tells whether the other members have said that this node was removed.
-func (n *Node) Dismissed() bool { return n.dismissed.Load() }
+func (n *Node) Dismissed() bool { return n.rollcall.dismissed.Load() }

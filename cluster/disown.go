@@ -10,7 +10,7 @@ import (
 
 // Rumours is what a node uses of gossip to tell a removed node that it was
 // removed. Nobody else can: members refuse its connections, and their own to it
-// would be refused by their own rule. Gossip implements it. The methods may be
+// would be refused by their own rule. gossip.Gossip implements it. The methods may be
 // called at any time, by any goroutine; only Disown may block.
 type Rumours interface {
 	// Heard lists the ids of the nodes that are up, members or not.
@@ -36,12 +36,21 @@ const (
 	disownAtMost = 4
 )
 
+// outcasts uses gossip to tell removed nodes that they were, and to hear it of this one.
+type outcasts struct {
+	cfg     *Config
+	life    *life
+	raft    *library
+	roster  *roster
+	members *membership
+}
+
 // strangers are those who are up but are no members: neither of the committed
 // membership nor of a change under way.
-func (n *Node) strangers() []string {
+func (oc *outcasts) strangers() []string {
 	var ids []string
-	for _, id := range n.cfg.Rumours.Heard() {
-		if _, member := n.member(id); !member && !n.roster.has(id) {
+	for _, id := range oc.cfg.Rumours.Heard() {
+		if _, member := oc.members.member(id); !member && !oc.roster.has(id) {
 			ids = append(ids, id)
 		}
 	}
@@ -52,25 +61,25 @@ func (n *Node) strangers() []string {
 // disown spreads who is no member for as long as ctx, an office's, lasts. Only a
 // leader in office does: it knows the newest membership, where any other node
 // might not have heard of a new member yet.
-func (n *Node) disown(ctx context.Context) {
+func (oc *outcasts) disown(ctx context.Context) {
 	var spread []string
 	tell := func(ctx context.Context, ids []string) {
 		if slices.Equal(ids, spread) {
 			return
 		}
-		if err := n.cfg.Rumours.Disown(ctx, ids); err != nil {
-			n.cfg.Logger.Debug("telling nodes that they were removed", "nodes", ids, "error", err)
+		if err := oc.cfg.Rumours.Disown(ctx, ids); err != nil {
+			oc.cfg.Logger.Debug("telling nodes that they were removed", "nodes", ids, "error", err)
 			return
 		}
 		spread = ids
 		if len(ids) > 0 {
-			n.cfg.Logger.Warn("nodes that are no members try to take part; stop them, or have them join anew", "nodes", ids)
+			oc.cfg.Logger.Warn("nodes that are no members try to take part; stop them, or have them join anew", "nodes", ids)
 		}
 	}
-	n.everyInterval(ctx, func(ctx context.Context) { tell(ctx, n.strangers()) })
+	oc.cfg.everyInterval(ctx, func(ctx context.Context) { tell(ctx, oc.strangers()) })
 	// What is spread is replaced at once; only its way to the others takes
 	// longer, and the next office does not wait for that.
-	soon, cancel := context.WithTimeout(n.ctx, takeBackWait)
+	soon, cancel := context.WithTimeout(oc.life.ctx, takeBackWait)
 	defer cancel()
 	tell(soon, nil)
 }
@@ -79,27 +88,27 @@ func (n *Node) disown(ctx context.Context) {
 // among those who refuse it, one that comes back from a restart halts: it is sealed, serves
 // nobody, and its exit says why. Otherwise it only says so: whoever has the gossip key can
 // spread rumours, and the members themselves tell who was removed (dismissed.go).
-func (n *Node) heedRumours() {
+func (oc *outcasts) heedRumours() {
 	var led bool // a leader was known since the start
 	var heard, said time.Duration
-	for n.ctx.Err() == nil {
-		wait(n.ctx, n.cfg.DutyInterval)
-		_, leader := n.raft.LeaderWithID()
-		if leader != "" || !n.cfg.Rumours.Disowned() {
+	for oc.life.ctx.Err() == nil {
+		wait(oc.life.ctx, oc.cfg.DutyInterval)
+		_, leader := oc.raft.LeaderWithID()
+		if leader != "" || !oc.cfg.Rumours.Disowned() {
 			led, heard = led || leader != "", 0
 			continue
 		}
-		now := max(n.cfg.Clock.Monotonic(), 1)
+		now := max(oc.cfg.Clock.Monotonic(), 1)
 		if heard == 0 {
 			heard = now
 		}
 		switch {
 		case now-heard < disownedFor:
-		case !led && n.cfg.Machine.FeatureLevel() < fsm.LevelSigned:
-			n.halt(ErrRemoved)
+		case !led && oc.cfg.Machine.FeatureLevel() < fsm.LevelSigned:
+			oc.life.halt(ErrRemoved)
 		case said == 0 || now-said >= disownedAgain:
 			said = now
-			n.cfg.Logger.Error("gossip says that this node was removed from the cluster, and there is no leader for it; see on another node, with 'conclave operator members', whether that is so. To take it in again, move its data directory aside and join anew")
+			oc.cfg.Logger.Error("gossip says that this node was removed from the cluster, and there is no leader for it; see on another node, with 'conclave operator members', whether that is so. To take it in again, move its data directory aside and join anew")
 		}
 	}
 }

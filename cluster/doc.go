@@ -4,7 +4,7 @@
 // What lives here: proposals and their sessions (propose.go, order.go,
 // forward.go), the read index (readindex.go), leadership and its duties
 // (office.go, duties.go, transfer.go), elections at once when a leader is lost
-// (succession.go), members (members.go), discovery (gossip.go), and the armour
+// (succession.go), members (members.go, steward.go), and the armour
 // around hashicorp/raft: the transport that counts who accepted what and sends
 // nothing that its receiver must not believe (observe.go), and the stores that
 // end everything on the first failed write (disk.go).
@@ -12,6 +12,6 @@
 // What never does: a key, a plaintext, a policy, a listener, a file. Disks come
 // in as stores, peers as a Transport, time as a Clock.
 //
-// Start reading at Node in node.go; DESIGN.md says which fault of the library
-// each part closes.
+// Start reading at Node in node.go, and at its parts in assemble.go. DESIGN.md
+// says which fault of the library each part closes.
 package cluster

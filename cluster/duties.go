@@ -17,18 +17,18 @@ const expireAtOnce = 64
 // serveDuties runs what only the leader does, until ctx ends and all has returned.
 func (n *Node) serveDuties(ctx context.Context, o *office) {
 	var duties sync.WaitGroup
-	duties.Go(func() { n.expireLeases(ctx, o) })
-	duties.Go(func() { n.everyInterval(ctx, n.preferUnsealed) })
-	duties.Go(func() { n.everyInterval(ctx, n.raiseLevel) })
-	duties.Go(func() { n.everyInterval(ctx, n.renewKey) })
-	duties.Go(func() { n.everyInterval(ctx, n.preferRoom) })
+	duties.Go(func() { n.upkeep.expireLeases(ctx, o) })
+	duties.Go(func() { n.cfg.everyInterval(ctx, n.steward.preferUnsealed) })
+	duties.Go(func() { n.cfg.everyInterval(ctx, n.upkeep.raiseLevel) })
+	duties.Go(func() { n.cfg.everyInterval(ctx, n.upkeep.renewKey) })
+	duties.Go(func() { n.cfg.everyInterval(ctx, n.steward.preferRoom) })
 	if !n.cfg.NoPromotion {
-		duties.Go(func() { n.everyInterval(ctx, (&usher{n: n}).round) })
+		duties.Go(func() { n.cfg.everyInterval(ctx, newUsher(n.steward).round) })
 	}
-	watch := newDeathWatch(n)
-	duties.Go(func() { n.everyInterval(ctx, watch.round) })
+	watch := newDeathWatch(n.steward)
+	duties.Go(func() { n.cfg.everyInterval(ctx, watch.round) })
 	if n.cfg.Rumours != nil {
-		duties.Go(func() { n.disown(ctx) })
+		duties.Go(func() { n.outcasts.disown(ctx) })
 	}
 	if n.cfg.Lead != nil {
 		duties.Go(func() { n.cfg.Lead(ctx) })
@@ -37,40 +37,39 @@ func (n *Node) serveDuties(ctx context.Context, o *office) {
 	duties.Wait()
 }
 
-func (n *Node) everyInterval(ctx context.Context, duty func(context.Context)) {
-	for {
-		wait(ctx, n.cfg.DutyInterval)
-		if ctx.Err() != nil {
-			return
-		}
-		duty(ctx)
-	}
+// upkeep proposes the entries that a leader writes although nobody asks: ends of leases, feature levels and signing keys.
+type upkeep struct {
+	cfg      *Config
+	applier  *applier
+	members  *membership
+	rollcall *rollcall
+	proposer *proposer
 }
 
 // expireLeases proposes the end of leases when log time has passed their
 // expiry, and goes on with cascades that are unfinished. It only proposes:
 // whether a lease ends is decided where the entry is applied, so a leader that
 // wakes from a stall can end nothing that was renewed meanwhile.
-func (n *Node) expireLeases(ctx context.Context, o *office) {
+func (up *upkeep) expireLeases(ctx context.Context, o *office) {
 	const (
 		pace = 10 * time.Millisecond // between two looks at a busy machine
 		rest = 10 * time.Millisecond // at most, between two batches
 		idle = time.Second
 	)
 	for ctx.Err() == nil {
-		if !n.expiryDue(o) {
+		if !up.expiryDue(o) {
 			sleep := idle
-			if next, ok := n.cfg.Machine.NextExpiry(); ok {
-				sleep = min(idle, max(pace, time.Duration(next-o.clock.now())))
+			if next, ok := up.cfg.Machine.NextExpiry(); ok {
+				sleep = min(idle, max(pace, time.Duration(next-o.clock.Now())))
 			}
-			waitMoved(ctx, n.applier.moved, sleep)
+			waitMoved(ctx, up.applier.moved, sleep)
 			wait(ctx, pace)
 			continue
 		}
-		began := n.cfg.Clock.Monotonic()
-		_, err := n.Propose(ctx, &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpExpireLeases, Number: expireAtOnce}}})
+		began := up.cfg.Clock.Monotonic()
+		_, err := up.proposer.submit(ctx, &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpExpireLeases, Number: expireAtOnce}}})
 		if err != nil && ctx.Err() == nil {
-			n.cfg.Logger.Warn("expiring leases failed, trying again; if this lasts, run 'conclave operator diagnose'", "error", err)
+			up.cfg.Logger.Warn("expiring leases failed, trying again; if this lasts, run 'conclave operator diagnose'", "error", err)
 			if errors.Is(err, ErrNoRoom) {
 				wait(ctx, noRoomPause)
 			}
@@ -79,16 +78,16 @@ func (n *Node) expireLeases(ctx context.Context, o *office) {
 		}
 		// What has expired is of no use to anybody already, so its end can wait for those
 		// who ask for something: it takes half of the time, or more where that is slow.
-		wait(ctx, min(rest, n.cfg.Clock.Monotonic()-began))
+		wait(ctx, min(rest, up.cfg.Clock.Monotonic()-began))
 	}
 }
 
-func (n *Node) expiryDue(o *office) bool {
-	if n.cfg.Machine.Unfinished() {
+func (up *upkeep) expiryDue(o *office) bool {
+	if up.cfg.Machine.Unfinished() {
 		return true
 	}
-	next, ok := n.cfg.Machine.NextExpiry()
-	return ok && next <= o.clock.now()
+	next, ok := up.cfg.Machine.NextExpiry()
+	return ok && next <= o.clock.Now()
 }
 
 // waitMoved sleeps for d or until the machine's contents changed or ctx ends.
@@ -104,19 +103,19 @@ func waitMoved(ctx context.Context, moved <-chan struct{}, d time.Duration) {
 
 // preferUnsealed hands leadership from a sealed node to an unsealed one, when
 // there is one that is fit; else this node goes on ordering, which needs no key.
-func (n *Node) preferUnsealed(ctx context.Context) {
-	if n.cfg.Unsealed() {
+func (sw *steward) preferUnsealed(ctx context.Context) {
+	if sw.cfg.Unsealed() {
 		return
 	}
-	for _, m := range n.Members() {
-		s, err := n.fit(ctx, m)
+	for _, m := range sw.members.all() {
+		s, err := sw.fit(ctx, m)
 		if err != nil || !s.Unsealed {
 			continue
 		}
-		err = n.TransferLeadership(ctx, m.ID)
+		err = sw.transferLeadership(ctx, m.ID)
 		if err == nil || errors.Is(err, ErrTransferRunning) || ctx.Err() != nil {
 			return
 		}
-		n.cfg.Logger.Warn("handing leadership to an unsealed voter failed; the leader tries again by itself", "target", m.ID, "error", err)
+		sw.cfg.Logger.Warn("handing leadership to an unsealed voter failed; the leader tries again by itself", "target", m.ID, "error", err)
 	}
 }

@@ -11,7 +11,7 @@ import (
 // does not end would.
 func Fence(n *Node) {
 	if o := n.leadership.now().office; o != nil {
-		n.fence(o.term)
+		n.standing.fence(o.term)
 	}
 }
 
@@ -19,7 +19,7 @@ func Fence(n *Node) {
 func SeeDeparted(n *Node, p Peer) { handler{n}.HandleDeparted(p) }
 
 // Stand has n hold an election at once.
-func Stand(n *Node) error { return n.stand() }
+func Stand(n *Node) error { return n.elector.stand() }
 
 // Append sends a message as the library of n does.
 func Append(n *Node, to raft.ServerID, req *raft.AppendEntriesRequest) error {
@@ -42,20 +42,20 @@ func Term(n *Node) uint64 {
 
 // VouchedBy tells whether n, which leads, answers a reader by the word of the member from and its own.
 func VouchedBy(n *Node, from string, newest uint64) (index uint64, ok bool) {
-	return n.vouchedBy(n.leadership.now().office, from, newest)
+	return n.reads.vouchedBy(n.leadership.now().office, from, newest)
 }
 
 // Promise has n note a term in which it may vote.
-func Promise(n *Node, term uint64) { n.newest.raise(term) }
+func Promise(n *Node, term uint64) { n.standing.newest.raise(term) }
 
 // RemoveAt has n remove a member as one who decided on the membership of index prev.
-func RemoveAt(n *Node, id string, prev uint64) error { return n.removeAt(n.ctx, id, prev) }
+func RemoveAt(n *Node, id string, prev uint64) error { return n.steward.removeAt(n.life.ctx, id, prev) }
 
 // MembersSince is the index of the newest membership that n has seen committed.
 func MembersSince(n *Node) uint64 { return n.roster.at() }
 
 // Feeds tells whether n still has something to send to a node in a term.
-func Feeds(n *Node, id string, term uint64) bool { return n.feeds(raft.ServerID(id), term) }
+func Feeds(n *Node, id string, term uint64) bool { return n.raft.feeds(raft.ServerID(id), term) }
 
 // Worn is a disk of which one call fails with ErrWorn, after so many that work.
 type Worn = worn
@@ -73,15 +73,15 @@ func GiveUpOwnVote(n *Node) { n.raft.DemoteVoter(raft.ServerID(n.cfg.ID), 0, 0) 
 
 // LeaveTransfer leaves behind in n what a leadership transfer that never ended does (hashicorp/raft issue 696).
 func LeaveTransfer(n *Node) {
-	flag := reflect.ValueOf(n.raft).Elem().FieldByName("leaderState").FieldByName("leadershipTransferInProgress")
+	flag := reflect.ValueOf(n.raft.Raft).Elem().FieldByName("leaderState").FieldByName("leadershipTransferInProgress")
 	atomic.StoreInt32((*int32)(flag.Addr().UnsafePointer()), 1)
 }
 
 // CompareAt has n compare its state at an index with the others'.
-func CompareAt(n *Node, index uint64) { n.compareAt(index) }
+func CompareAt(n *Node, index uint64) { n.comparer.compareAt(index) }
 
 // Expose has n, which leads, find that a member has lost what it had acknowledged.
-func Expose(n *Node, id string) { n.expose(raft.ServerID(id), 7, 3) }
+func Expose(n *Node, id string) { n.steward.expose(raft.ServerID(id), 7, 3) }
 
 // Belongs tells whether n takes id for a member, after it has heard of a membership that began at index.
 func Belongs(n *Node, id string, index uint64, ids ...string) bool {

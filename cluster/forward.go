@@ -16,30 +16,30 @@ const forwardGroups = 8
 
 // forward is the one goroutine that sends a follower's batches to the leader,
 // in groups of what waits.
-func (n *Node) forward() {
+func (pr *proposer) forward() {
 	slots := make(chan struct{}, forwardGroups)
 	for {
 		select {
-		case <-n.forwards.wake:
-		case <-n.stop:
+		case <-pr.forwards.wake:
+		case <-pr.life.stop:
 			return // who waits sees the end, too
 		}
 		select {
 		case slots <- struct{}{}:
-		case <-n.stop:
+		case <-pr.life.stop:
 			return // who waits sees the end, too
 		}
 		gather()
-		items := n.forwards.take()
-		l := n.leadership.now()
+		items := pr.forwards.take()
+		l := pr.leadership.now()
 		if len(items) == 0 || l.peer.ID == "" {
 			answerAll(items, ReplyNotLeader)
 			<-slots
 			continue
 		}
-		n.spawn(func() {
+		pr.life.spawn(func() {
 			defer func() { <-slots }()
-			n.forwardGroup(l, items)
+			pr.forwardGroup(l, items)
 		})
 	}
 }
@@ -59,15 +59,15 @@ func crossing(items []*item) time.Duration {
 
 // forwardGroup sends items to the leader l. A group that waits on a leader who
 // is no more is given up at once: it is sent again to the next one.
-func (n *Node) forwardGroup(l *leader, items []*item) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RPCTimeout+crossing(items))
+func (pr *proposer) forwardGroup(l *leader, items []*item) {
+	ctx, cancel := context.WithTimeout(pr.life.ctx, pr.cfg.RPCTimeout+crossing(items))
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
-	batches, items := n.pack(items)
+	batches, items := pr.pack(items)
 	if len(items) == 0 {
 		return
 	}
-	replies, err := n.cfg.Transport.Propose(traced(ctx, items), n.reach(l.peer), batches)
+	replies, err := pr.cfg.Transport.Propose(traced(ctx, items), pr.cfg.reach(l.peer), batches)
 	switch {
 	case errors.Is(err, fsm.ErrNotDone):
 		answerAll(items, ReplyNotLeader)

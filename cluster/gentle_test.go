@@ -5,13 +5,15 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/conclave-secrets/conclave/cluster/clocks"
 )
 
 // A leader that measures a large state leaves half of the time to those who wait for it.
 func TestMeasuringRestsHalfOfTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const steps, work = 320, 10 * time.Millisecond
-		w := &gentle{clock: SystemClock(), ctx: t.Context(), leads: func() bool { return true }}
+		w := &gentle{clock: clocks.System(), ctx: t.Context(), leads: func() bool { return true }}
 		part := make([]byte, 1<<20)
 		began := time.Now()
 		for range steps {
@@ -30,7 +32,7 @@ func TestMeasuringRestsHalfOfTheTime(t *testing.T) {
 // may cost that one its office.
 func TestMeasuringEndsWithTheOffice(t *testing.T) {
 	leads := true
-	w := &gentle{clock: SystemClock(), ctx: t.Context(), leads: func() bool { return leads }}
+	w := &gentle{clock: clocks.System(), ctx: t.Context(), leads: func() bool { return leads }}
 	part := make([]byte, 16<<20)
 	if _, err := w.Write(part); err != nil {
 		t.Fatal(err)

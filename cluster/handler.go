@@ -17,7 +17,7 @@ var _ Handler = handler{}
 
 // HandleStatus implements Handler.
 func (h handler) HandleStatus(context.Context) (Status, error) {
-	if h.n.ctx.Err() != nil {
+	if h.n.life.ctx.Err() != nil {
 		return Status{}, ErrClosed
 	}
 	return h.n.Status(), nil
@@ -25,11 +25,11 @@ func (h handler) HandleStatus(context.Context) (Status, error) {
 
 // Status is what this node tells others about itself.
 func (n *Node) Status() Status {
-	arrived, size := n.arrived()
+	arrived, size := n.arrivals.arrived()
 	return Status{
 		ID: n.cfg.ID, Term: n.raft.CurrentTerm(), Applied: n.marks.at(), Last: n.raft.LastIndex(),
 		Unsealed: n.cfg.Unsealed(), Leader: n.IsLeader(), Version: n.cfg.Version,
-		Level: n.cfg.FeatureLevel, Time: n.Now(), Wall: fsm.LogTime(n.cfg.Clock.Wall().UnixNano()), Name: n.cfg.Name, Full: n.full(),
+		Level: n.cfg.FeatureLevel, Time: n.Now(), Wall: fsm.LogTime(n.cfg.Clock.Wall().UnixNano()), Name: n.cfg.Name, Full: n.space.full(),
 		Arrived: uint64(arrived), Snapshot: uint64(size), GossipKeys: n.gossipKeys().Revision, Trust: n.cfg.Trust(),
 		Zone: n.cfg.Zone,
 	}
@@ -37,15 +37,7 @@ func (n *Node) Status() Status {
 
 // HandleStateHash implements Handler.
 func (h handler) HandleStateHash(_ context.Context, index uint64) (HashAnswer, error) {
-	return h.n.hashAt(index), nil
-}
-
-func (n *Node) hashAt(index uint64) HashAnswer {
-	if at, sum := n.cfg.Machine.StateHash(); at == index {
-		return HashAnswer{Known: true, Sum: sum}
-	}
-	sum, ok := n.cfg.Machine.HashAt(index)
-	return HashAnswer{Known: ok, Sum: sum}
+	return h.n.comparer.hashAt(index), nil
 }
 
 // HandleFetchEntry implements Handler. It serves committed entries only: of
@@ -91,71 +83,4 @@ func FetchEntry(ctx context.Context, via Caller, peers []Peer, index uint64) (*r
 		return &raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Type), Data: e.Data, Extensions: e.Extensions}, nil
 	}
 	return nil, failed
-}
-
-// compareStates compares this replica's state with the others' for as long as
-// the node runs. Each replica judges only itself, and halts only when a
-// majority of all members has the same other state: a divergence in a minority
-// stops that minority, wherever the leader is.
-func (n *Node) compareStates() {
-	if n.cfg.HashInterval < 0 {
-		return
-	}
-	for {
-		wait(n.ctx, n.cfg.HashInterval)
-		if n.ctx.Err() != nil {
-			return
-		}
-		latest, _ := n.cfg.Machine.StateHash()
-		for _, index := range []uint64{latest - latest%fsm.HashInterval, latest} {
-			if index > 0 {
-				n.compareAt(index)
-			}
-		}
-	}
-}
-
-func (n *Node) compareAt(index uint64) {
-	ours := n.hashAt(index)
-	if !ours.Known {
-		return
-	}
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RPCTimeout)
-	defer cancel()
-	members := n.peers()
-	answers := make(chan HashAnswer, len(members))
-	asked := 0
-	for _, p := range members {
-		begun := n.spawn(func() {
-			a, err := n.cfg.Transport.StateHash(ctx, p, index)
-			if err != nil {
-				a = HashAnswer{}
-			}
-			answers <- a
-		})
-		if begun {
-			asked++
-		}
-	}
-	votes := map[fsm.StateHash]int{ours.Sum: 1}
-	for range asked {
-		if a := <-answers; a.Known {
-			votes[a.Sum]++
-		}
-	}
-	n.judge(index, ours.Sum, votes, len(members)+1)
-}
-
-// judge halts this replica when more than half of all members agree on another state.
-func (n *Node) judge(index uint64, ours fsm.StateHash, votes map[fsm.StateHash]int, members int) {
-	for sum, count := range votes {
-		if sum == ours {
-			continue
-		}
-		if count > members/2 {
-			n.halt(&DivergedError{Index: index, Ours: ours, Theirs: sum})
-			return
-		}
-		n.cfg.Logger.Error("another replica has another state; keep the data directories of all nodes, and report this as a bug", "index", index, "replicas", count, "of", members)
-	}
 }

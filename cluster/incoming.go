@@ -27,11 +27,18 @@ func (i *incoming) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// arrivals watches the snapshots that leaders send.
+type arrivals struct {
+	marks *marks
+
+	incoming atomic.Pointer[incoming] // the last one; nil: none since the start
+}
+
 // watchSnapshot counts what arrives of the snapshot that rpc carries, if it does.
-func (n *Node) watchSnapshot(rpc raft.RPC) raft.RPC {
+func (ar *arrivals) watchSnapshot(rpc raft.RPC) raft.RPC {
 	if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
 		i := &incoming{Reader: rpc.Reader, covers: req.LastLogIndex, size: req.Size}
-		n.incoming.Store(i)
+		ar.incoming.Store(i)
 		rpc.Reader = i
 	}
 	return rpc
@@ -39,9 +46,9 @@ func (n *Node) watchSnapshot(rpc raft.RPC) raft.RPC {
 
 // arrived is how much is here of the snapshot that this node is getting, and its size;
 // both are 0 when there is none.
-func (n *Node) arrived() (got, size int64) {
-	i := n.incoming.Load()
-	if i == nil || i.broken.Load() || n.marks.at() >= i.covers {
+func (ar *arrivals) arrived() (got, size int64) {
+	i := ar.incoming.Load()
+	if i == nil || i.broken.Load() || ar.marks.at() >= i.covers {
 		return 0, 0
 	}
 	return i.got.Load(), i.size

@@ -13,7 +13,7 @@ import (
 // Operators see how much has arrived of a snapshot, until the node has applied it or its
 // sender has gone.
 func TestArrivingSnapshotIsCounted(t *testing.T) {
-	n := &Node{marks: &marks{}}
+	n := &arrivals{marks: &marks{}}
 	want := func(when string, got, size int64) {
 		t.Helper()
 		if g, s := n.arrived(); g != got || s != size {

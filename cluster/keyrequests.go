@@ -22,7 +22,7 @@ func (h handler) HandleKeyRequest(ctx context.Context, from string, at netip.Add
 
 // RequestKeys sends a request for the keys to a member.
 func (n *Node) RequestKeys(ctx context.Context, to string, request []byte) ([]byte, error) {
-	m, ok := n.member(to)
+	m, ok := n.members.member(to)
 	if !ok {
 		return nil, fmt.Errorf("asking %s for the keys: %w", to, ErrUnknownMember)
 	}
@@ -31,7 +31,7 @@ func (n *Node) RequestKeys(ctx context.Context, to string, request []byte) ([]by
 
 // UnsealedMembers are the other members that answer at once and say that they are unsealed.
 func (n *Node) UnsealedMembers(ctx context.Context) (ids []string) {
-	for _, s := range n.askMembers(ctx, n.cfg.HeartbeatTimeout) {
+	for _, s := range n.rollcall.askMembers(ctx, n.cfg.HeartbeatTimeout) {
 		if s.Unsealed {
 			ids = append(ids, s.ID)
 		}
@@ -44,7 +44,7 @@ var errUnsealedAtHome = errors.New("it is unsealed at its address: it has just o
 // SealedAtHome returns nil if a member answers where the others reach it, and is sealed. A copy of its disk has its certificate,
 // and not its address.
 func (n *Node) SealedAtHome(ctx context.Context, id string) error {
-	m, ok := n.member(id)
+	m, ok := n.members.member(id)
 	if !ok {
 		return ErrUnknownMember
 	}

@@ -42,6 +42,9 @@ func (l *leadership) now() *leader {
 	return l.current
 }
 
+// leads tells whether this node holds an office.
+func (l *leadership) leads() bool { return l.now().office != nil }
+
 // swap publishes office and peer. Call it under mu, or before anybody else sees l.
 func (l *leadership) swap() {
 	if l.current != nil {
@@ -133,11 +136,11 @@ func (n *Node) followLeader(seen <-chan raft.Observation) {
 			p = Peer{ID: string(id), Address: string(address)}
 		}
 		if n.leadership.setPeer(p) && p.ID != "" {
-			n.spawn(func() { n.attend(p) })
+			n.life.spawn(func() { n.attend(p) })
 		}
 		select {
 		case <-seen:
-		case <-n.stop:
+		case <-n.life.stop:
 			return
 		}
 	}
@@ -146,26 +149,18 @@ func (n *Node) followLeader(seen <-chan raft.Observation) {
 // attend connects this node to a new leader, so that it sees the end of its process
 // (succession.go) even if nobody asks this node for anything until then, and knows its time.
 func (n *Node) attend(leader Peer) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RPCTimeout)
+	ctx, cancel := context.WithTimeout(n.life.ctx, n.cfg.RPCTimeout)
 	defer cancel()
-	s, err := n.cfg.Transport.Status(ctx, n.reach(leader))
+	s, err := n.cfg.Transport.Status(ctx, n.cfg.reach(leader))
 	if err != nil {
 		n.cfg.Logger.Debug("the new leader does not answer yet", "leader", leader.ID, "error", err)
 		return
 	}
-	n.heed(s)
-}
-
-// reach is p at the address where it is now.
-func (n *Node) reach(p Peer) Peer {
-	if a, ok := n.cfg.Addresses(p.ID); ok {
-		p.Address = a
-	}
-	return p
+	n.logTime.heed(s)
 }
 
 // AwaitLeader returns when this node knows who leads, or leads itself.
 func (n *Node) AwaitLeader(ctx context.Context) error {
-	_, err := n.leadership.wait(ctx, n.stop)
+	_, err := n.leadership.wait(ctx, n.life.stop)
 	return err
 }

@@ -20,47 +20,47 @@ func (n *Node) Leave(ctx context.Context) error {
 }
 
 // letGo is what the leader does for a member that leaves.
-func (n *Node) letGo(ctx context.Context, id string) error {
-	leave, err := n.seatsTurn(ctx)
+func (sw *steward) letGo(ctx context.Context, id string) error {
+	leave, err := sw.seatsTurn(ctx)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	m, ok := n.member(id)
+	m, ok := sw.members.member(id)
 	if !ok {
 		return fmt.Errorf("letting %s go: %w", id, ErrUnknownMember)
 	}
 	var heir string
 	if m.Voter {
-		if heir, err = n.heirOf(ctx, id); err != nil {
+		if heir, err = sw.heirOf(ctx, id); err != nil {
 			return err
 		}
 	}
-	if id == n.cfg.ID {
-		return n.stepAside(ctx)
+	if id == sw.cfg.ID {
+		return sw.stepAside(ctx)
 	}
 	if heir != "" {
-		if err := n.Promote(ctx, heir); err != nil {
+		if err := sw.promote(ctx, heir); err != nil {
 			return err
 		}
 	}
-	return n.Remove(ctx, id)
+	return sw.remove(ctx, id)
 }
 
 // heirOf names the spare that takes the vote of a member: one of its zone, or any if too few voters would be left. It is empty if none
 // is needed. Sealed members do not count, or the replacement of all machines would end with a cluster that nobody can use.
-func (n *Node) heirOf(ctx context.Context, id string) (heir string, err error) {
+func (sw *steward) heirOf(ctx context.Context, id string) (heir string, err error) {
 	// It goes by what members say now, because a new leader has not heard from all of them yet.
-	committed := n.raft.CommitIndex()
-	told := map[string]Status{n.cfg.ID: n.Status()}
-	for _, s := range n.askMembers(ctx, n.cfg.RPCTimeout) {
+	committed := sw.raft.CommitIndex()
+	told := map[string]Status{sw.cfg.ID: sw.status()}
+	for _, s := range sw.rollcall.askMembers(ctx, sw.cfg.RPCTimeout) {
 		told[s.ID] = s
 	}
 	var anySpare string
 	staying := 0
-	for _, m := range n.Members() {
+	for _, m := range sw.members.all() {
 		switch s := told[m.ID]; {
-		case m.ID == id || IsReader(m.ID) || !s.Unsealed || s.Last+n.cfg.PromoteLag < committed:
+		case m.ID == id || IsReader(m.ID) || !s.Unsealed || s.Last+sw.cfg.PromoteLag < committed:
 		case m.Voter:
 			staying++
 		case s.Zone != "" && s.Zone == told[id].Zone:
@@ -69,14 +69,14 @@ func (n *Node) heirOf(ctx context.Context, id string) (heir string, err error) {
 			anySpare = m.ID
 		}
 	}
-	if heir == "" && staying < n.cfg.MinQuorum {
+	if heir == "" && staying < sw.cfg.MinQuorum {
 		heir = anySpare
 	}
 	if heir != "" {
 		staying++
 	}
-	if staying < n.cfg.MinQuorum {
-		return "", fmt.Errorf("%d unsealed voters would be left, and %d are wanted: %w", staying, n.cfg.MinQuorum, ErrNeeded)
+	if staying < sw.cfg.MinQuorum {
+		return "", fmt.Errorf("%d unsealed voters would be left, and %d are wanted: %w", staying, sw.cfg.MinQuorum, ErrNeeded)
 	}
 	return heir, nil
 }

@@ -10,29 +10,29 @@ import (
 // A member that does not answer keeps it where it is: it could not go on with what is
 // written above its level. Until the last member runs the new release, the upgrade of
 // the others can be taken back.
-func (n *Node) raiseLevel(ctx context.Context) {
-	level := n.cfg.Machine.FeatureLevel()
-	if level >= n.cfg.FeatureLevel {
+func (up *upkeep) raiseLevel(ctx context.Context) {
+	level := up.cfg.Machine.FeatureLevel()
+	if level >= up.cfg.FeatureLevel {
 		return
 	}
-	members := n.peers()
-	answers := n.askMembers(ctx, n.cfg.RPCTimeout)
+	members := up.members.peers()
+	answers := up.rollcall.askMembers(ctx, up.cfg.RPCTimeout)
 	if len(answers) < len(members) {
 		return
 	}
-	known := n.cfg.FeatureLevel
+	known := up.cfg.FeatureLevel
 	for _, s := range answers {
 		known = min(known, s.Knows())
 	}
-	first, known := n.firstKey(known)
+	first, known := up.firstKey(known)
 	if known <= level {
 		return
 	}
-	raise := fsm.Operation{Kind: fsm.OpSetFeatureLevel, Number: known, Value: []byte(n.cfg.Version)}
-	_, err := n.Propose(ctx, &fsm.Batch{Operations: append([]fsm.Operation{raise}, first...)})
+	raise := fsm.Operation{Kind: fsm.OpSetFeatureLevel, Number: known, Value: []byte(up.cfg.Version)}
+	_, err := up.proposer.submit(ctx, &fsm.Batch{Operations: append([]fsm.Operation{raise}, first...)})
 	if err != nil {
-		n.cfg.Logger.Info("the feature level could not be raised yet", "to", known, "error", err)
+		up.cfg.Logger.Info("the feature level could not be raised yet", "to", known, "error", err)
 		return
 	}
-	n.cfg.Logger.Info("feature level raised: earlier releases cannot take part any more", "level", known)
+	up.cfg.Logger.Info("feature level raised: earlier releases cannot take part any more", "level", known)
 }

@@ -1,17 +1,12 @@
 package cluster
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // Member is one node of the cluster as this node sees it.
@@ -91,21 +86,33 @@ func (r *roster) has(id string) bool {
 	return there
 }
 
+// membership tells who the members are and how far each has come. It changes nothing, and asks no other node.
+type membership struct {
+	cfg        *Config
+	raft       *library
+	wire       *wire
+	leadership *leadership
+}
+
 // Members lists the members. The newest change in it may not be committed yet.
 func (n *Node) Members() []Member {
-	_, leaderID := n.raft.LeaderWithID()
-	office := n.leadership.now().office
-	commit := n.raft.CommitIndex()
+	return n.members.all()
+}
+
+func (ms *membership) all() []Member {
+	_, leaderID := ms.raft.LeaderWithID()
+	office := ms.leadership.now().office
+	commit := ms.raft.CommitIndex()
 	var all []Member
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range ms.raft.GetConfiguration().Configuration().Servers {
 		m := Member{
-			Peer:  Peer{string(s.ID), string(n.wire.at(s.ID, s.Address))},
+			Peer:  Peer{string(s.ID), string(ms.wire.at(s.ID, s.Address))},
 			Voter: s.Suffrage == raft.Voter, Leader: s.ID == leaderID,
 		}
 		if office != nil {
-			if m.ID == n.cfg.ID {
+			if m.ID == ms.cfg.ID {
 				m.Known = true
-			} else if matched, ago, ok := n.wire.progress(s.ID, office.term); ok {
+			} else if matched, ago, ok := ms.wire.progress(s.ID, office.term); ok {
 				m.Known, m.Contact = true, ago
 				m.Lag = commit - min(matched, commit)
 			}
@@ -117,7 +124,11 @@ func (n *Node) Members() []Member {
 
 // HomeOf is the address that the membership has for a member.
 func (n *Node) HomeOf(id string) (address string, ok bool) {
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	return n.members.homeOf(id)
+}
+
+func (ms *membership) homeOf(id string) (address string, ok bool) {
+	for _, s := range ms.raft.GetConfiguration().Configuration().Servers {
 		if s.ID == raft.ServerID(id) {
 			return string(s.Address), true
 		}
@@ -128,24 +139,24 @@ func (n *Node) HomeOf(id string) (address string, ok bool) {
 // NameOf is what operators call a member, as it told when it answered last; empty:
 // nothing, or this node has not heard it since it started.
 func (n *Node) NameOf(id string) string {
-	name, _ := n.names.Load(id)
+	name, _ := n.rollcall.names.Load(id)
 	text, _ := name.(string)
 	return text
 }
 
 // peers are the other members.
-func (n *Node) peers() []Peer {
+func (ms *membership) peers() []Peer {
 	var others []Peer
-	for _, m := range n.Members() {
-		if m.ID != n.cfg.ID {
+	for _, m := range ms.all() {
+		if m.ID != ms.cfg.ID {
 			others = append(others, m.Peer)
 		}
 	}
 	return others
 }
 
-func (n *Node) member(id string) (Member, bool) {
-	for _, m := range n.Members() {
+func (ms *membership) member(id string) (Member, bool) {
+	for _, m := range ms.all() {
 		if m.ID == id {
 			return m, true
 		}
@@ -154,147 +165,6 @@ func (n *Node) member(id string) (Member, bool) {
 }
 
 // live tells that a member answers the leader.
-func (n *Node) live(m Member) bool {
-	return m.ID == n.cfg.ID || m.Known && m.Contact <= n.cfg.HeartbeatTimeout
-}
-
-// AddNonvoter takes p in without a vote, or changes a member's address. The
-// leader makes it a voter when it has caught up and is stable (L13). On return
-// a quorum holds the change. Only the leader can do it: ErrNotLeader.
-func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
-	return n.change(ctx, "adding "+p.ID, n.roster.at(), func(prev uint64) raft.IndexFuture {
-		return n.raft.AddNonvoter(raft.ServerID(p.ID), raft.ServerAddress(p.Address), prev, n.cfg.RPCTimeout)
-	})
-}
-
-// Promote makes a non-voter a voter now, when it is live and within
-// Config.PromoteLag; otherwise ErrUnsafe.
-func (n *Node) Promote(ctx context.Context, id string) error {
-	prev := n.roster.at()
-	m, ok := n.member(id)
-	switch {
-	case !n.IsLeader():
-		return fmt.Errorf("promoting %s: %w", id, ErrNotLeader)
-	case !ok:
-		return fmt.Errorf("promoting %s: %w", id, ErrUnknownMember)
-	case m.Voter:
-		return nil
-	case IsReader(id):
-		return fmt.Errorf("promoting %s, which is a reader: %w", id, ErrUnsafe)
-	case !n.live(m) || m.Lag > n.cfg.PromoteLag:
-		return fmt.Errorf("promoting %s, which lags or does not answer: %w", id, ErrUnsafe)
-	}
-	// It answered a moment ago. If it has died since, its vote could cost the quorum.
-	asking, cancel := context.WithTimeout(ctx, n.cfg.HeartbeatTimeout)
-	defer cancel()
-	if _, err := n.cfg.Transport.Status(asking, Peer{ID: id, Address: m.Address}); err != nil {
-		return fmt.Errorf("promoting %s, which does not answer (%w): %w", id, err, ErrUnsafe)
-	}
-	return n.change(ctx, "promoting "+id, prev, func(prev uint64) raft.IndexFuture {
-		return n.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(m.Address), prev, n.cfg.RPCTimeout)
-	})
-}
-
-// Remove takes a member out. It refuses with ErrUnsafe when the live voters that
-// remain are no quorum of the remaining voters, and for the leader itself,
-// which must StepDown first.
-func (n *Node) Remove(ctx context.Context, id string) error {
-	return n.removeAt(ctx, id, n.roster.at())
-}
-
-// removeAt is Remove for a caller who decided on the membership of index prev.
-func (n *Node) removeAt(ctx context.Context, id string, prev uint64) error {
-	if err := n.spare(id); err != nil {
-		return fmt.Errorf("removing %s: %w", id, err)
-	}
-	return n.change(ctx, "removing "+id, prev, func(prev uint64) raft.IndexFuture {
-		return n.raft.RemoveServer(raft.ServerID(id), prev, n.cfg.RPCTimeout)
-	})
-}
-
-// Demote takes a member's vote, under the conditions of Remove. A duty promotes
-// it again when it is stable, unless Config.NoPromotion.
-func (n *Node) Demote(ctx context.Context, id string) error {
-	prev := n.roster.at()
-	if err := n.spare(id); err != nil {
-		return fmt.Errorf("demoting %s: %w", id, err)
-	}
-	return n.change(ctx, "demoting "+id, prev, func(prev uint64) raft.IndexFuture {
-		return n.raft.DemoteVoter(raft.ServerID(id), prev, n.cfg.RPCTimeout)
-	})
-}
-
-// spare checks that this leader can do without the vote of id: that a quorum of
-// the voters that remain is live.
-func (n *Node) spare(id string) error {
-	gone, ok := n.member(id)
-	switch {
-	case !n.IsLeader():
-		return ErrNotLeader
-	case !ok:
-		return ErrUnknownMember
-	case id == n.cfg.ID:
-		return fmt.Errorf("it leads: %w", ErrUnsafe)
-	case !gone.Voter:
-		return nil
-	}
-	voters, live := 0, 0
-	for _, m := range n.Members() {
-		if !m.Voter || m.ID == id {
-			continue
-		}
-		voters++
-		if n.live(m) {
-			live++
-		}
-	}
-	if live < voters/2+1 {
-		return fmt.Errorf("%d of %d remaining voters answer: %w", live, voters, ErrUnsafe)
-	}
-	return nil
-}
-
-// change makes one change of membership on top of the committed one of index
-// prev, which the caller took before it looked at the members. It does not
-// retry: the caller decided on a picture that may be over.
-func (n *Node) change(ctx context.Context, what string, prev uint64, do func(prev uint64) raft.IndexFuture) error {
-	if n.leadership.now().office == nil {
-		return fmt.Errorf("%s: %w", what, ErrNotLeader)
-	}
-	if n.full() {
-		return fmt.Errorf("%s: %w", what, ErrNoRoom)
-	}
-	done := make(chan error, 1)
-	n.ask(func() { done <- do(prev).Error() })
-	var err error
-	select {
-	case err = <-done:
-	case <-ctx.Done():
-		return fmt.Errorf("%s: %w: %w", what, fsm.ErrUnknown, context.Cause(ctx))
-	case <-n.stop:
-		return fmt.Errorf("%s: %w: %w", what, fsm.ErrUnknown, ErrClosed)
-	}
-	switch {
-	case err == nil:
-		return nil
-	case codeOf(err) == ReplyNotLeader:
-		return fmt.Errorf("%s: %w: %w", what, ErrNotLeader, err)
-	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
-		return fmt.Errorf("%s: %w: %w", what, fsm.ErrUnknown, err)
-	case n.moved(ctx, prev):
-		return fmt.Errorf("%s: %w", what, ErrMembershipMoved)
-	}
-	return fmt.Errorf("%s: %w", what, err)
-}
-
-// moved tells whether the membership is another than that of index prev. The
-// library refuses a change by its newest configuration and has no error of its
-// own for that; the roster learns of it only when the entry is applied.
-func (n *Node) moved(ctx context.Context, prev uint64) bool {
-	ctx, cancel := context.WithTimeout(ctx, enqueueBound)
-	defer cancel()
-	// An error changes nothing: when a no-op ends the log, which never reaches the
-	// machine, the wait is in vain and the roster is as new as it gets.
-	_ = n.marks.wait(ctx, n.stop, n.raft.LastIndex())
-	return n.roster.at() != prev
+func (ms *membership) live(m Member) bool {
+	return m.ID == ms.cfg.ID || m.Known && m.Contact <= ms.cfg.HeartbeatTimeout
 }

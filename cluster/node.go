@@ -5,61 +5,52 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/cluster/clocks"
+	"github.com/conclave-secrets/conclave/cluster/entries"
 )
 
 // A Node is one replica. Its methods may be called concurrently; each returns
 // when its context ends at the latest.
+//
+// It puts its parts together (assemble), takes and leaves office (office.go), and passes calls on. No part knows the Node.
 type Node struct {
-	cfg     Config
-	raft    *raft.Raft
+	cfg  Config
+	born time.Time
+	life *life
+
+	// The library, and all that it sees of us.
+	raft    *library
 	wire    *wire
 	disk    *disk
-	entries *entries
+	entries *entries.Log
 	images  *snapshots
-	marks   *marks
 	applier *applier
 
+	// These know something, and decide nothing for others.
+	marks      *marks
+	roster     *roster
 	leadership *leadership
-	sessions   *sessions
-	load       *load
-	orders     *queue // for the log, when this node leads
-	forwards   *queue // for the leader, when another does
-	reads      *rounds
-	succession succession
-	probes     sync.Map // raft.ServerID to chan struct{}: slots
-	newest     newestTerm
-	promised   atomic.Uint64             // see GiveUpTail; 0: nothing is owed
-	regaining  atomic.Pointer[regaining] // nil: the node has its data
-	incoming   atomic.Pointer[incoming]  // the last snapshot that a leader sent; nil: none since the start
-	timeStands atomic.Bool               // see Present
-	fencedTerm atomic.Uint64
-	fencedAt   atomic.Int64  // monotonic, of the last fence; 0: none
-	transfer   chan struct{} // capacity 1: who holds it transfers leadership
-	seating    chan struct{} // capacity 1: who holds it gives and takes votes
+	members    *membership
+	space      *space
+	arrivals   *arrivals
+	times      *clocks.Keeper
+	offset     *clocks.Offset
+	logTime    *logTime
 
-	times     timekeeper
-	offset    atomic.Int64 // of the wall clock, see ClockOffset
-	dismissed atomic.Bool  // see Dismissed
-	exposing  sync.Map     // raft.ServerID to true: members whose vote is being taken, see expose
-	names     sync.Map     // id to what operators call the member: strings
-	roster    roster
-
-	ctx    context.Context // ends with stop
-	cancel context.CancelCauseFunc
-	stop   <-chan struct{} // the node was closed or has halted
-	halted <-chan struct{} // the same; for waits of callers
-	once   sync.Once
-
-	spawning sync.Mutex     // orders spawn against the end of ctx
-	running  sync.WaitGroup // goroutines of the node; grows through spawn only
-
-	reason  atomic.Pointer[error]
-	started chan struct{} // closed when the library runs
-	born    time.Time
+	// Each of these has a job.
+	standing *standing
+	proposer *proposer
+	reads    *reads
+	elector  *elector
+	steward  *steward
+	upkeep   *upkeep
+	rollcall *rollcall
+	outcasts *outcasts
+	comparer *comparer
 }
 
 // Start brings a replica up from its stores and joins it to the others through
@@ -86,86 +77,41 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Member && nothing {
 		promised = owesAll
 		lost := &regaining{leaders: make(chan Peer, 1)}
-		n.regaining.Store(lost)
-		n.spawn(func() { n.regain(lost) })
+		n.standing.regaining.Store(lost)
+		n.life.spawn(func() { n.standing.regain(lost) })
 	}
-	n.promised.Store(promised)
+	n.standing.promised.Store(promised)
 	if promised > 0 || cfg.Room != nil {
 		n.wire.inbox = make(chan raft.RPC)
-		n.spawn(func() { n.screen(n.cfg.Transport.Consumer(), n.wire.inbox) })
+		n.life.spawn(func() { n.standing.screen(n.cfg.Transport.Consumer(), n.wire.inbox) })
 	}
 	if promised > 0 && promised < owesAll {
-		n.spawn(n.redeem)
+		n.life.spawn(n.standing.redeem)
 	}
 	notify := make(chan bool, 16)
 	if err := n.startRaft(ctx, notify); err != nil {
-		n.end(ErrClosed)
+		n.life.end(ErrClosed)
 		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)
 	}
-	close(n.started)
+	close(n.raft.started)
 	seen := make(chan raft.Observation, 1)
 	n.raft.RegisterObserver(raft.NewObserver(seen, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	}))
 	for _, run := range []func(){
-		n.order, n.forward, n.readRounds, n.compareStates, n.heedSilence, n.coverLog, n.watchClocks,
+		n.proposer.order, n.proposer.forward, n.reads.readRounds, n.comparer.compareStates,
+		n.elector.heedSilence, n.coverLog, n.watchClocks,
 		func() { n.followLeader(seen) },
 		func() { n.govern(notify) },
 	} {
-		n.spawn(run)
+		n.life.spawn(run)
 	}
 	if cfg.Rumours != nil {
-		n.spawn(n.heedRumours)
+		n.life.spawn(n.outcasts.heedRumours)
 	}
 	cfg.Transport.Serve(handler{n})
 	return n, nil
-}
-
-func assemble(cfg Config) *Node {
-	n := &Node{cfg: cfg, marks: &marks{}, transfer: make(chan struct{}, 1), seating: make(chan struct{}, 1), started: make(chan struct{}), born: time.Now()}
-	n.ctx, n.cancel = context.WithCancelCause(context.Background())
-	n.stop, n.halted = n.ctx.Done(), n.ctx.Done()
-	n.succession.fresh = cfg.HeartbeatTimeout
-	n.times.clock = cfg.Clock
-	n.roster.logger = cfg.Logger
-	n.roster.removed = func() { n.spawn(cfg.Removed) }
-	n.leadership = newLeadership(n.ctx)
-	n.sessions = newSessions(cfg.Rand, n.deliver, cfg.Machine.Time)
-	n.load = &load{maxBatches: cfg.QueueBatches, maxBytes: cfg.QueueBytes}
-	n.orders = newQueue(cfg.QueueBatches, cfg.QueueBytes)
-	n.forwards = newQueue(cfg.QueueBatches, cfg.QueueBytes)
-	n.reads = newRounds()
-	n.disk = &disk{clock: cfg.Clock, slow: cfg.DiskSlow, dead: cfg.DiskDead, halt: n.halt}
-	n.entries = newEntries(&watchedLog{cfg.Log, n.disk})
-	n.entries.cut = n.cut
-	n.wire = newWire(n)
-	n.applier = &applier{machine: cfg.Machine, log: n.entries, marks: n.marks, halt: n.halt, members: n.roster.note, moved: make(chan struct{}, 1)}
-	n.images = &snapshots{SnapshotStore: cfg.Snapshots, machine: cfg.Machine, roster: &n.roster, applier: n.applier, tally: n.entries.tally, wire: n.wire, room: cfg.Room, leads: n.presides, logger: cfg.Logger}
-	n.applier.settle, n.applier.full = n.images.settle, n.full
-	index, _ := cfg.Machine.Applied()
-	n.applier.earlier = index
-	n.marks.advance(index)
-	return n
-}
-
-// muted tells whether the node must not speak as the leader of term.
-func (n *Node) muted(term uint64) bool {
-	return n.ctx.Err() != nil || n.disk.stalled() || n.fencedTerm.Load() == term && term != 0
-}
-
-// fence gives up the leadership of term: nothing more is sent in it, so the
-// others elect another, and for transferStuck this node does not stand itself.
-func (n *Node) fence(term uint64) {
-	n.fencedTerm.Store(term)
-	n.fencedAt.Store(int64(max(n.cfg.Clock.Monotonic(), 1)))
-}
-
-// abstains tells whether the node must not ask for votes. It still gives them.
-func (n *Node) abstains() bool {
-	at := n.fencedAt.Load()
-	return n.ctx.Err() != nil || n.disk.stalled() || n.owes() || n.exhausted() ||
-		at != 0 && n.cfg.Clock.Monotonic()-time.Duration(at) < transferStuck
 }
 
 // checkMemory refuses a log that ends before the applied state: then the log
@@ -194,7 +140,7 @@ func (n *Node) startRaft(ctx context.Context, notify chan<- bool) error {
 	rc := n.cfg.raftConfig(notify)
 	stores := raftStores{
 		log:       n.entries,
-		stable:    &watchedStable{n.cfg.Stable, n.disk, &n.newest},
+		stable:    &watchedStable{n.cfg.Stable, n.disk, &n.standing.newest},
 		snapshots: n.images,
 	}
 	result := errors.New("writing the first state failed")
@@ -215,7 +161,7 @@ func (n *Node) startRaft(ctx context.Context, notify chan<- bool) error {
 }
 
 type raftStores struct {
-	log       *entries
+	log       *entries.Log
 	stable    *watchedStable
 	snapshots *snapshots
 }
@@ -249,8 +195,8 @@ func (n *Node) buildRaft(rc *raft.Config, s raftStores) error {
 	if err != nil {
 		return fmt.Errorf("starting raft: %w", err)
 	}
-	n.raft = r
-	n.newest.raise(r.CurrentTerm()) // of an earlier process
+	n.raft.Raft = r
+	n.standing.newest.raise(r.CurrentTerm()) // of an earlier process
 	return nil
 }
 
@@ -266,88 +212,43 @@ func (n *Node) firstMembers() raft.Configuration {
 	return c
 }
 
-// spawn runs f as one of the node's goroutines, or not at all when the node has
-// stopped. Whoever waits for f's answer waits for n.stop as well.
-func (n *Node) spawn(f func()) bool {
-	n.spawning.Lock()
-	defer n.spawning.Unlock()
-	if n.ctx.Err() != nil {
-		return false
-	}
-	n.running.Go(f)
-	return true
-}
-
-// ask runs f, which waits for a future of the library, beside the node's
-// goroutines: the library leaves futures unanswered that are queued when it
-// stops (L15), and Close must not wait for those.
-func (n *Node) ask(f func()) {
-	n.spawning.Lock()
-	defer n.spawning.Unlock()
-	if n.ctx.Err() == nil {
-		go f()
-	}
-}
-
-func (n *Node) end(cause error) {
-	n.spawning.Lock()
-	defer n.spawning.Unlock()
-	n.cancel(cause)
-}
-
-// halt stops the replica for good, for reason. It returns at once, may be
-// called from the library's goroutines, and only the first call counts.
-func (n *Node) halt(reason error) {
-	n.once.Do(func() {
-		n.reason.Store(&reason)
-		n.end(fmt.Errorf("%w: %w", ErrClosed, reason))
-		n.cfg.Logger.Error("replica halts; the node ends: mend the cause that its last message names, then start it again", "node", n.cfg.ID, "error", reason)
-		go func() {
-			if n.cfg.Fatal != nil {
-				n.cfg.Fatal(reason)
-			}
-		}()
-		n.endRaft()
-	})
-}
-
 // endRaft has the library stop soon, so that a halted replica neither votes
 // nor acknowledges while its process still exists. An entry under way is
 // answered when leadership is lost at the latest; after Shutdown the library
 // might never answer it (L15), hence the patience.
 func (n *Node) endRaft() {
 	select {
-	case <-n.started:
+	case <-n.raft.started:
 	default:
 		return // Start fails
 	}
 	go func() {
-		settle(&n.running, 2*n.cfg.HeartbeatTimeout)
+		settle(&n.life.running, 2*n.cfg.HeartbeatTimeout)
 		n.raft.Shutdown()
 	}()
 }
 
 // Halted returns why the replica had to halt, or nil.
 func (n *Node) Halted() error {
-	if p := n.reason.Load(); p != nil {
+	if p := n.life.reason.Load(); p != nil {
 		return *p
 	}
 	return nil
 }
 
 // Done is closed when the node was closed or has halted.
-func (n *Node) Done() <-chan struct{} { return n.stop }
+func (n *Node) Done() <-chan struct{} { return n.life.stop }
 
 // Close stops the node. What it has acknowledged is durable; what it has not
 // answered yet gets an error. When ctx ends first, goroutines may remain.
 func (n *Node) Close(ctx context.Context) error {
-	n.once.Do(func() { n.end(ErrClosed) })
+	n.life.once.Do(func() { n.life.end(ErrClosed) })
 	n.cfg.Transport.Serve(nil)
 	stopped := make(chan error, 1)
 	go func() {
-		settle(&n.running, 2*n.cfg.HeartbeatTimeout)
+		settle(&n.life.running, 2*n.cfg.HeartbeatTimeout)
 		err := n.raft.Shutdown().Error()
-		n.running.Wait()
+		n.life.running.Wait()
 		stopped <- err
 	}()
 	select {
@@ -396,7 +297,7 @@ func (n *Node) Stats() Stats {
 
 // IsLeader tells whether this node leads and may order batches. It may be over
 // by the time the caller looks.
-func (n *Node) IsLeader() bool { return n.leadership.now().office != nil }
+func (n *Node) IsLeader() bool { return n.leadership.leads() }
 
 // Snapshot has a snapshot taken now and returns when it is durable. With
 // nothing new since the last one it does nothing. While leadership is handed over
@@ -413,14 +314,14 @@ func (n *Node) Snapshot(ctx context.Context) error {
 
 func (n *Node) trySnapshot(ctx context.Context) error {
 	done := make(chan error, 1)
-	n.ask(func() { done <- n.raft.Snapshot().Error() })
+	n.life.ask(func() { done <- n.raft.Snapshot().Error() })
 	select {
 	case err := <-done:
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			return nil
 		}
 		return err
-	case <-n.stop:
+	case <-n.life.stop:
 		return ErrClosed
 	case <-ctx.Done():
 		return fmt.Errorf("taking snapshot: %w", context.Cause(ctx))

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -12,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/fsm"
@@ -27,7 +27,7 @@ func idle(t *testing.T, change func(*Config)) (*Node, *stopwatch) {
 	}
 	cfg.fill()
 	n := assemble(cfg)
-	t.Cleanup(func() { n.end(ErrClosed) })
+	t.Cleanup(func() { n.life.end(ErrClosed) })
 	return n, clock
 }
 
@@ -47,7 +47,7 @@ func TestMostMembersDecideWhoseStateIsRight(t *testing.T) {
 		if c.third > 0 {
 			votes[third] = c.third
 		}
-		n.judge(7, ours, votes, c.members)
+		n.comparer.judge(7, ours, votes, c.members)
 		var diverged *DivergedError
 		if halted := n.Halted() != nil; halted != c.halts || halted && (!errors.As(n.Halted(), &diverged) || diverged.Index != 7 || diverged.Theirs == ours) {
 			t.Errorf("of %d members %d, %d and %d have a state each: it halts for %v, want it to halt: %v", c.members, c.same, c.other, c.third, n.Halted(), c.halts)
@@ -72,7 +72,7 @@ func (h hashed) HashAt(index uint64) (fsm.StateHash, bool) {
 func TestHashesOfEarlierStates(t *testing.T) {
 	n, _ := idle(t, func(c *Config) { c.Machine = hashed{&tape{}, 70, map[uint64]fsm.StateHash{64: {64}}} })
 	for index, known := range map[uint64]bool{70: true, 64: true, 69: false, 71: false, 0: false} {
-		if got := n.hashAt(index); got.Known != known || known && got.Sum != (fsm.StateHash{byte(index)}) {
+		if got := n.comparer.hashAt(index); got.Known != known || known && got.Sum != (fsm.StateHash{byte(index)}) {
 			t.Errorf("at %d: %v %x, want it known: %v", index, got.Known, got.Sum[:1], known)
 		}
 	}
@@ -87,19 +87,19 @@ func TestWhoStandsForElection(t *testing.T) {
 		t.Helper()
 		got := ""
 		for term := range uint64(6) {
-			if n.muted(term) {
+			if n.standing.muted(term) {
 				got += fmt.Sprint(term)
 			}
 		}
-		if n.abstains() != abstains || got != muted {
-			t.Errorf("%s: it abstains: %v, and is muted in the terms %q; want %v, %q", when, n.abstains(), got, abstains, muted)
+		if n.standing.abstains() != abstains || got != muted {
+			t.Errorf("%s: it abstains: %v, and is muted in the terms %q; want %v, %q", when, n.standing.abstains(), got, abstains, muted)
 		}
 	}
 	is("at first", false, "")
 	vital = false
 	is("with a full disk", true, "")
 	vital = true
-	n.promised.Store(7)
+	n.standing.promised.Store(7)
 	n.marks.advance(6)
 	is("it lacks an entry", true, "")
 	n.marks.advance(7)
@@ -111,13 +111,13 @@ func TestWhoStandsForElection(t *testing.T) {
 	is("it takes longer", true, "012345")
 	n.disk.end(write)
 	is("it has ended", false, "")
-	n.fence(4)
+	n.standing.fence(4)
 	is("it gave up term 4", true, "4")
 	clock.monotonic += transferStuck - 1
 	is("just now", true, "4")
 	clock.monotonic++
 	is("a while ago", false, "4")
-	n.end(ErrClosed)
+	n.life.end(ErrClosed)
 	is("closed", true, "012345")
 }
 
@@ -160,11 +160,11 @@ func (e *early) SetUint64(key []byte, term uint64) error {
 // one that has lost its data says nothing.
 func TestTermsAreKnownBeforeTheyAreWritten(t *testing.T) {
 	n, _ := idle(t, nil)
-	store := &early{StableStore: raft.NewInmemStore(), newest: &n.newest}
-	stable := &watchedStable{store, n.disk, &n.newest}
+	store := &early{StableStore: raft.NewInmemStore(), newest: &n.standing.newest}
+	stable := &watchedStable{store, n.disk, &n.standing.newest}
 	for _, c := range []struct{ writes, knows uint64 }{{3, 3}, {5, 5}, {4, 5}, {6, 6}} {
-		if err := stable.SetUint64([]byte("CurrentTerm"), c.writes); err != nil || n.newest.Load() != c.knows || n.word() != c.knows {
-			t.Errorf("it writes %d and knows %d, want %d: %v", c.writes, n.newest.Load(), c.knows, err)
+		if err := stable.SetUint64([]byte("CurrentTerm"), c.writes); err != nil || n.standing.newest.Load() != c.knows || n.standing.word() != c.knows {
+			t.Errorf("it writes %d and knows %d, want %d: %v", c.writes, n.standing.newest.Load(), c.knows, err)
 		}
 	}
 	if len(store.late) > 0 {
@@ -173,8 +173,8 @@ func TestTermsAreKnownBeforeTheyAreWritten(t *testing.T) {
 	if got, err := (handler{n}).HandleNewestTerm(t.Context()); err != nil || got != 6 {
 		t.Errorf("asked, it tells %d, %v", got, err)
 	}
-	n.regaining.Store(&regaining{})
-	if got, err := (handler{n}).HandleNewestTerm(t.Context()); err == nil || n.word() != 0 {
+	n.standing.regaining.Store(&regaining{})
+	if got, err := (handler{n}).HandleNewestTerm(t.Context()); err == nil || n.standing.word() != 0 {
 		t.Errorf("without its data it tells %d", got)
 	}
 }
@@ -197,7 +197,7 @@ func TestEachStoreIsWatched(t *testing.T) {
 		go func() {
 			on := false
 			defer func() { went <- on }() // Goexit runs it, too
-			do(&watchedLog{store, n.disk}, &watchedStable{store, n.disk, &n.newest})
+			do(&watchedLog{store, n.disk}, &watchedStable{store, n.disk, &n.standing.newest})
 			on = true
 		}()
 		if on := <-went; on != (name == "a missing entry") || errors.Is(n.Halted(), broken) == on {
@@ -259,11 +259,11 @@ func TestWhatFitsOnTheDisk(t *testing.T) {
 		n, _ := idle(t, func(cfg *Config) {
 			cfg.Room = func(bytes int64, vital bool) bool { return bytes <= c.room || vital && bytes <= c.vital }
 		})
-		if n.fits(raft.RPC{Command: c.message}) != c.fits {
+		if n.space.fits(raft.RPC{Command: c.message}) != c.fits {
 			t.Errorf("%s: fits %v, want %v", c.name, !c.fits, c.fits)
 		}
 		n.cfg.Room = nil
-		if !n.fits(raft.RPC{Command: c.message}) || n.full() || n.exhausted() {
+		if !n.space.fits(raft.RPC{Command: c.message}) || n.space.full() || n.space.exhausted() {
 			t.Errorf("%s does not fit where there is always room", c.name)
 		}
 	}
@@ -312,7 +312,7 @@ func TestGivingUpOnABatch(t *testing.T) {
 			if c.answered {
 				i.answer <- outcome{code: ReplyDone}
 			}
-			if got := n.await(over, i); got.code != c.want || i.withdraw() {
+			if got := n.proposer.await(over, i); got.code != c.want || i.withdraw() {
 				t.Fatalf("%s: got %d, want %d", name, got.code, c.want)
 			}
 		}
@@ -343,7 +343,7 @@ func TestSessionsAreShared(t *testing.T) {
 		var names []fsm.SessionID
 		var result fsm.Result
 		var failure error
-		s := newSessions(systemRand, func(_ context.Context, raw RawBatch, sign bool) (delivery, error) {
+		s := newSessions(rand.Reader, func(_ context.Context, raw RawBatch, sign bool) (delivery, error) {
 			<-time.After(time.Second)
 			b, err := fsm.DecodeBatch(raw)
 			if err != nil || !sign || b.Operations[0].Kind != fsm.OpOpenSession || b.Operations[0].Number != 7 {
@@ -447,28 +447,6 @@ func TestReadersJoinTheNextRound(t *testing.T) {
 	}
 }
 
-// Log time never goes back or stands still from one entry to the next, not even over the office of a leader with a slow clock.
-func TestStampsRise(t *testing.T) {
-	clock := &stopwatch{monotonic: time.Minute}
-	for _, c := range []struct {
-		start, machine fsm.LogTime
-		want           string
-	}{{1000, 500, "1000 1001 1002 1052 1053"}, {500, 1000, "1001 1002 1003 1050 1051"}, {1000, 1000, "1001 1002 1003 1050 1051"}} {
-		l := newLogClock(clock, c.start, c.machine)
-		var got []string
-		for _, later := range []time.Duration{0, 0, 0, 52, 0} {
-			if c.start <= c.machine && later > 0 {
-				later = 50
-			}
-			clock.monotonic += later
-			got = append(got, fmt.Sprint(int64(l.stamp())))
-		}
-		if strings.Join(got, " ") != c.want {
-			t.Errorf("from %d on, after %d: %v, want %s", c.start, c.machine, got, c.want)
-		}
-	}
-}
-
 // The committed membership is the newest one, in whichever order they come. That a member is gone is told once, and that one came, or
 // got a vote, is not taken for that.
 func TestNewestMembership(t *testing.T) {
@@ -496,17 +474,17 @@ func TestRemovedNodesLeave(t *testing.T) {
 		gaveUp := 0
 		n, _ := idle(t, func(c *Config) { c.Dismissed = func() { gaveUp++ } })
 		if worked {
-			n.times.hear(1000)
+			n.times.Hear(1000)
 		}
-		n.leave()
-		n.leave()
+		n.rollcall.leave()
+		n.rollcall.leave()
 		if worked != (gaveUp == 1) || worked != n.Dismissed() || errors.Is(n.Halted(), ErrRemoved) == worked {
 			t.Errorf("it was at work: %v; it gives up its keys %d times, and halts for %v", worked, gaveUp, n.Halted())
 		}
 	}
 	n, _ := idle(t, nil)
-	n.times.hear(1000)
-	if n.leave(); !n.Dismissed() {
+	n.times.Hear(1000)
+	if n.rollcall.leave(); !n.Dismissed() {
 		t.Error("one without keys does not say that it was removed")
 	}
 }
@@ -561,7 +539,7 @@ func TestFatesOfForwardedBatches(t *testing.T) {
 	} {
 		n, _ := idle(t, func(cfg *Config) { cfg.Transport, cfg.Machine = c.line, trusting{&tape{}, 0} })
 		items := []*item{newItem([]byte("a"), 1), newItem([]byte("b"), 1)}
-		n.forwardGroup(&leader{peer: Peer{ID: "n1"}, ctx: t.Context()}, items)
+		n.proposer.forwardGroup(&leader{peer: Peer{ID: "n1"}, ctx: t.Context()}, items)
 		for i, item := range items {
 			if got := <-item.answer; got.code != c.want[i] || got.code == ReplyDone && got.results[0].Index != 7 {
 				t.Errorf("%s: batch %d is answered by %+v, want code %d", name, i+1, got, c.want[i])
@@ -628,7 +606,7 @@ func TestWhenKeysAreOffered(t *testing.T) {
 		{0, fsm.FeatureLevel, lost{}, 0, fsm.LevelSigned - 1}, {1, fsm.FeatureLevel, lost{}, 0, fsm.FeatureLevel}, {1, fsm.FeatureLevel, pen{}, 0, fsm.FeatureLevel},
 	} {
 		n, _ := idle(t, func(cfg *Config) { cfg.Machine, cfg.Signer = trusting{&tape{}, c.trusted}, c.signer })
-		if offered, to := n.firstKey(c.known); len(offered) != c.offers || to != c.to {
+		if offered, to := n.upkeep.firstKey(c.known); len(offered) != c.offers || to != c.to {
 			t.Errorf("from key %d on, to level %d: %d keys are offered, and it goes to level %d; want %d, %d", c.trusted, c.known, len(offered), to, c.offers, c.to)
 		}
 	}
@@ -641,7 +619,7 @@ func TestWhenKeysAreOffered(t *testing.T) {
 				cfg.Machine, cfg.Signer, cfg.Logger = trusting{&tape{}, trusted}, signer, slog.New(slog.NewTextHandler(&log, nil))
 			})
 			want := offers && signer == Signer(fifth{})
-			if n.renewKey(over); strings.Contains(log.String(), "could not be agreed on") != want {
+			if n.upkeep.renewKey(over); strings.Contains(log.String(), "could not be agreed on") != want {
 				t.Errorf("%T offers a key to a machine that trusts key %d: %v, want %v: %s", signer, trusted, !want, want, &log)
 			}
 		}
@@ -658,34 +636,6 @@ type lost struct{ pen }
 
 func (lost) NewestKey() (uint64, []byte, error) { return 9, nil, errAbstains }
 
-// What a node tells by gossip of another one is not believed, nor what nobody can read. No node takes another name.
-func TestGossipIsAboutItsSender(t *testing.T) {
-	changes := 0
-	g := &Gossip{meta: NodeMeta{ID: "a"}, nodes: map[string]NodeMeta{}, changed: func() { changes++ }}
-	for _, c := range []struct {
-		from, about string
-		known       bool
-	}{{"b", "b", true}, {"b", "c", false}, {"b", "b", true}, {"b", "", false}} {
-		meta, err := encodeMeta(NodeMeta{ID: c.about, PeerAddress: "at " + c.about})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if c.about == "" {
-			meta = []byte("noise")
-		}
-		gossipEvents{g}.NotifyUpdate(&memberlist.Node{Name: c.from, Meta: meta})
-		if at, ok := g.PeerAddress("b"); ok != c.known || ok && at != "at b" || len(g.Members()) > 1 {
-			t.Errorf("%s speaks about %q: b is at %q, %v", c.from, c.about, at, ok)
-		}
-	}
-	if changes != 4 {
-		t.Errorf("told of %d changes, want 4", changes)
-	}
-	if err := g.UpdateMeta(t.Context(), func(m *NodeMeta) { m.ID = "b" }); err != nil || g.meta.ID != "a" {
-		t.Errorf("it is called %s now: %v", g.meta.ID, err)
-	}
-}
-
 // A node learns what time it is from a leader, and from nobody else: a member whose clock is wrong, or who has just started, could
 // have credentials end early, or live on.
 func TestTimeComesFromLeaders(t *testing.T) {
@@ -700,7 +650,7 @@ func TestTimeComesFromLeaders(t *testing.T) {
 		"a leader of the last release": {Status{Leader: true, Wall: told}, 0},
 	} {
 		n, _ := idle(t, nil)
-		if n.heed(c.from); n.Now() != c.want {
+		if n.logTime.heed(c.from); n.Now() != c.want {
 			t.Errorf("%s: it is %d, want %d", name, n.Now(), c.want)
 		}
 	}
@@ -734,7 +684,7 @@ func TestEndsOfAChange(t *testing.T) {
 		"leadership is lost":      {nil, raft.ErrLeadershipLost, nil, []error{fsm.ErrUnknown}},
 		"the library has stopped": {nil, raft.ErrRaftShutdown, nil, []error{fsm.ErrUnknown}},
 		"nobody waits":            {ended, nil, nil, []error{fsm.ErrUnknown, context.Canceled}},
-		"the node ends":           {t.Context(), nil, func(n *Node) { n.end(ErrClosed) }, []error{fsm.ErrUnknown, ErrClosed}},
+		"the node ends":           {t.Context(), nil, func(n *Node) { n.life.end(ErrClosed) }, []error{fsm.ErrUnknown, ErrClosed}},
 		"it does not lead":        {t.Context(), nil, func(n *Node) { n.leadership.setOffice(n.leadership.office, false) }, []error{ErrNotLeader}},
 		"its disk is full":        {t.Context(), nil, func(n *Node) { n.cfg.Room = func(int64, bool) bool { return false } }, []error{ErrNoRoom}},
 	} {
@@ -750,7 +700,7 @@ func TestEndsOfAChange(t *testing.T) {
 		} else {
 			defer close(f.over)
 		}
-		err := n.change(c.ctx, "adding n3", 1, func(uint64) raft.IndexFuture { return f })
+		err := n.steward.change(c.ctx, "adding n3", 1, func(uint64) raft.IndexFuture { return f })
 		if (err == nil) != (c.want == nil) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -765,17 +715,17 @@ func TestEndsOfAChange(t *testing.T) {
 // A node that has ended begins nothing, and says so to everybody who asks or waits.
 func TestEndedNodesSaySo(t *testing.T) {
 	n, _ := idle(t, nil)
-	r := n.reads.join()
-	<-n.reads.wake
-	n.end(ErrClosed)
-	if n.readRounds(); !isClosed(r.done) || !errors.Is(r.err, ErrClosed) {
+	r := n.reads.rounds.join()
+	<-n.reads.rounds.wake
+	n.life.end(ErrClosed)
+	if n.reads.readRounds(); !isClosed(r.done) || !errors.Is(r.err, ErrClosed) {
 		t.Errorf("a reader waits on, or hears %v", r.err)
 	}
 	never := func() { t.Error("a goroutine has begun") }
-	if n.ask(never); n.spawn(never) {
+	if n.life.ask(never); n.life.spawn(never) {
 		t.Error("it says that a goroutine has begun")
 	}
-	if _, code := n.applyEntry(&office{}, raft.Log{}); code != ReplyNotLeader {
+	if _, code := n.proposer.applyEntry(&office{}, raft.Log{}); code != ReplyNotLeader {
 		t.Errorf("an entry that was never proposed: code %d", code)
 	}
 	h := handler{n}
@@ -802,8 +752,8 @@ func isClosed(c <-chan struct{}) bool {
 func TestOrdersWithoutAnOffice(t *testing.T) {
 	n, _ := idle(t, nil)
 	i := newItem([]byte("x"), 1)
-	n.orders.put(i)
-	go n.order()
+	n.proposer.orders.put(i)
+	go n.proposer.order()
 	if got := <-i.answer; got.code != ReplyNotLeader {
 		t.Errorf("answered by %+v", got)
 	}
@@ -816,8 +766,8 @@ func TestLeadersWaitInSilence(t *testing.T) {
 		n.leadership.setOffice(&office{}, leads)
 		soon, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 		defer cancel()
-		if err := n.WaitApplied(soon, 7); !errors.Is(err, context.DeadlineExceeded) || (len(n.reads.wake) == 0) != leads {
-			t.Errorf("it leads: %v; it asks: %v, and ends with %v", leads, len(n.reads.wake) > 0, err)
+		if err := n.WaitApplied(soon, 7); !errors.Is(err, context.DeadlineExceeded) || (len(n.reads.rounds.wake) == 0) != leads {
+			t.Errorf("it leads: %v; it asks: %v, and ends with %v", leads, len(n.reads.rounds.wake) > 0, err)
 		}
 	}
 }
@@ -832,7 +782,7 @@ func (refusing) Change(context.Context, Peer, Change) (ChangeAnswer, error) {
 // A node that has lost its data tells why no leader takes its vote.
 func TestWhyAVoteIsKept(t *testing.T) {
 	n, _ := idle(t, func(c *Config) { c.Transport = refusing{} })
-	if _, err := n.giveUpVote(Peer{ID: "n1"}); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if _, err := n.standing.giveUpVote(Peer{ID: "n1"}); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("the line was cut: %v", err)
 	}
 }
@@ -856,30 +806,12 @@ func TestOthersOnlyPeek(t *testing.T) {
 	}
 }
 
-// The log tells when this node's clock begins to be wrong, and when it is right again, and not that it was never wrong.
-func TestWhenClocksAreBlamed(t *testing.T) {
-	var log strings.Builder
-	n, _ := idle(t, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
-	for i, c := range []struct {
-		off  time.Duration
-		told string
-	}{{0, ""}, {clockTolerance, ""}, {0, ""}, {-clockTolerance - 1, "WARN"}, {clockTolerance + 1, ""}, {clockTolerance, "INFO"}, {clockTolerance + 1, "WARN"}, {0, "INFO"}} {
-		log.Reset()
-		if n.noteOffset(c.off); c.told == "" && log.Len() > 0 || !strings.Contains(log.String(), c.told) || n.ClockOffset() != c.off {
-			t.Errorf("step %d: off by %v, it tells %q, want %q", i+1, c.off, &log, c.told)
-		}
-	}
-	if walls := wallsOf([]Status{{Wall: 5}, {}, {Wall: 7}}); len(walls) != 2 {
-		t.Errorf("of two clocks and a member that tells of none, %v count", walls)
-	}
-}
-
 // Log time stands still when it is three seconds behind right after a read was confirmed: the read would have moved it on.
 func TestWhenLogTimeStandsStill(t *testing.T) {
 	for lag, want := range map[time.Duration]bool{timeStandsStill - 1: false, timeStandsStill: true} {
 		n, _ := idle(t, nil)
-		n.times.hear(fsm.LogTime(lag))
-		if n.noteTime(); n.timeStands.Load() != want {
+		n.times.Hear(fsm.LogTime(lag))
+		if n.logTime.noteTime(); n.logTime.stands.Load() != want {
 			t.Errorf("%v behind, it stands: %v", lag, !want)
 		}
 	}
@@ -905,7 +837,7 @@ func TestWhoIsLive(t *testing.T) {
 		live bool
 	}{{Member{Peer: Peer{ID: "b"}, Known: true, Contact: limit}, true}, {Member{Peer: Peer{ID: "b"}, Known: true, Contact: limit + 1}, false}, {Member{Peer: Peer{ID: "b"}}, false},
 		{Member{Peer: Peer{ID: "n0"}, Contact: limit + 1}, true}} {
-		if n.live(c.Member) != c.live {
+		if n.members.live(c.Member) != c.live {
 			t.Errorf("member %d, %+v, is live: %v", i+1, c.Member, !c.live)
 		}
 	}

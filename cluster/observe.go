@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/cluster/entries"
 )
 
 var (
@@ -34,7 +36,7 @@ var (
 // some moment after the number was given.
 type wire struct {
 	Transport
-	log     *entries
+	log     *entries.Log
 	clock   Clock
 	address func(id string) (string, bool)
 	muted   func(term uint64) bool
@@ -43,7 +45,7 @@ type wire struct {
 	forgot  func(id raft.ServerID, had, has uint64)  // id has acknowledged entries up to had, and its log ends at has
 	ctx     context.Context                          // of the node
 	numbers atomic.Uint64
-	inbox   chan raft.RPC // of Node.screen; nil: the transport's own
+	inbox   chan raft.RPC // of standing.screen; nil: the transport's own
 
 	mu       sync.Mutex
 	accepted map[raft.ServerID]acceptance
@@ -78,10 +80,10 @@ type quorumWait struct {
 
 var _ raft.WithPreVote = (*wire)(nil) // the library would do without, and say so in its log alone
 
-func newWire(n *Node) *wire {
+func newWire(ctx context.Context, cfg *Config, log *entries.Log, st *standing, lib *library) *wire {
 	return &wire{
-		Transport: n.cfg.Transport, log: n.entries, clock: n.cfg.Clock, address: n.cfg.Addresses,
-		muted: n.muted, abstain: n.abstains, feeds: n.feeds, forgot: n.expose, ctx: n.ctx,
+		Transport: cfg.Transport, log: log, clock: cfg.Clock, address: cfg.Addresses,
+		muted: st.muted, abstain: st.abstains, feeds: lib.feeds, ctx: ctx,
 		accepted: map[raft.ServerID]acceptance{}, words: map[raft.ServerID]word{}, feeding: map[raft.ServerID]feed{},
 	}
 }
@@ -158,7 +160,7 @@ func (w *wire) beyond(id raft.ServerID, term uint64) bool {
 // leaves req, too, for the library takes what is there afterwards for acknowledged; it
 // goes on with the next entry by itself.
 func (w *wire) message(req *raft.AppendEntriesRequest) (*raft.AppendEntriesRequest, error) {
-	whole, err := w.log.take(req.Entries)
+	whole, err := w.log.Take(req.Entries)
 	if err != nil {
 		return nil, err
 	}

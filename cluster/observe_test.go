@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/cluster/entries"
 )
 
 // far is a line to other nodes. What they answer is up to the test.
@@ -29,7 +31,7 @@ func (f *far) InstallSnapshot(_ raft.ServerID, _ raft.ServerAddress, _ *raft.Ins
 // newTestWire is the wire of a node that feeds nobody, so that it waits for nobody who is away.
 func newTestWire(t *testing.T, to Transport) *wire {
 	return &wire{
-		Transport: to, log: newEntries(raft.NewInmemStore()), clock: &stopwatch{}, ctx: t.Context(),
+		Transport: to, log: entries.New(raft.NewInmemStore()), clock: &stopwatch{}, ctx: t.Context(),
 		address: func(string) (string, bool) { return "", false }, muted: func(uint64) bool { return false }, abstain: func() bool { return false },
 		feeds: func(raft.ServerID, uint64) bool { return false }, forgot: func(raft.ServerID, uint64, uint64) {},
 		accepted: map[raft.ServerID]acceptance{}, words: map[raft.ServerID]word{}, feeding: map[raft.ServerID]feed{},
@@ -286,7 +288,7 @@ func TestLostEntriesAreNotSent(t *testing.T) {
 		return nil
 	}})
 	req := &raft.AppendEntriesRequest{Term: 1, Entries: []*raft.Log{{Index: 7, Term: 1, Data: onDisk}}}
-	if err := w.AppendEntries("b", "b", req, &raft.AppendEntriesResponse{}); !errors.Is(err, errNotWhole) {
+	if err := w.AppendEntries("b", "b", req, &raft.AppendEntriesResponse{}); !errors.Is(err, entries.ErrNotWhole) {
 		t.Errorf("it ends with %v", err)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/cluster/clocks"
 )
 
 // office is one term of this node's leadership, from the moment when it has
@@ -21,7 +23,7 @@ import (
 type office struct {
 	term   uint64
 	opened uint64
-	clock  *logClock
+	clock  *clocks.Office
 
 	mu        sync.Mutex
 	refusals  refusals
@@ -54,16 +56,16 @@ func (n *Node) govern(notify <-chan bool) {
 			if !leads {
 				continue
 			}
-			ctx, cancel := context.WithCancel(n.ctx)
+			ctx, cancel := context.WithCancel(n.life.ctx)
 			end = cancel
 			before, done := previous, make(chan struct{})
 			previous = done
-			n.spawn(func() {
+			n.life.spawn(func() {
 				defer close(done)
 				<-before // returns soon: its context has ended
 				n.hold(ctx)
 			})
-		case <-n.stop:
+		case <-n.life.stop:
 			end()
 			return
 		}
@@ -81,7 +83,7 @@ func (n *Node) hold(ctx context.Context) {
 	n.cfg.Logger.Info("leading", "term", o.term, "index", o.opened)
 	defer n.cfg.Logger.Info("leading no more", "term", o.term)
 	defer n.leadership.setOffice(o, false)
-	defer func() { n.times.hear(o.clock.now()) }() // whoever takes office next may be this node
+	defer func() { n.times.Hear(o.clock.Now()) }() // whoever takes office next may be this node
 	n.serveDuties(ctx, o)
 }
 
@@ -100,7 +102,7 @@ func (n *Node) open(ctx context.Context) (*office, error) {
 		// A transfer that never ended leaves its flag behind, and no later
 		// term clears it (hashicorp/raft issue 696): only a restart does.
 		if refused.stuck(n.cfg.Clock.Monotonic(), err) {
-			n.halt(fmt.Errorf("taking office: %w for %v", err, transferStuck))
+			n.life.halt(fmt.Errorf("taking office: %w for %v", err, transferStuck))
 			return nil, err
 		}
 		wait(ctx, retryPause)
@@ -114,7 +116,7 @@ func (n *Node) tryOpen(ctx context.Context) (*office, error) {
 		err    error
 	}
 	got := make(chan outcome, 1)
-	n.spawn(func() {
+	n.life.spawn(func() {
 		f := n.raft.Apply(nil, enqueueBound)
 		if err := f.Error(); err != nil {
 			got <- outcome{err: err}
@@ -128,11 +130,11 @@ func (n *Node) tryOpen(ctx context.Context) (*office, error) {
 		if x.err != nil || !ok {
 			return nil, errors.Join(errors.New("opening entry failed"), x.err)
 		}
-		start, err := n.startTime(ctx)
+		start, err := n.logTime.startTime(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("finding the log time: %w", err)
 		}
-		return &office{term: a.term, opened: x.index, clock: newLogClock(n.cfg.Clock, start, n.cfg.Machine.Time())}, nil
+		return &office{term: a.term, opened: x.index, clock: clocks.NewOffice(n.cfg.Clock, start, n.cfg.Machine.Time())}, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("opening entry: %w", context.Cause(ctx))
 	}
@@ -158,13 +160,13 @@ func (r *refusals) stuck(now time.Duration, err error) bool {
 // refused watches for entries that are refused because a leadership transfer
 // does not end. After transferStuck the node fences itself: it stops speaking as
 // the leader of this term, so that the others elect another (L6).
-func (o *office) refused(n *Node, err error) {
+func (o *office) refused(st *standing, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.refusals.stuck(n.cfg.Clock.Monotonic(), err) && !o.fenced {
+	if o.refusals.stuck(st.cfg.Clock.Monotonic(), err) && !o.fenced {
 		o.fenced = true
-		n.fence(o.term)
-		n.cfg.Logger.Warn("a leadership transfer does not end; giving up leadership, and the voters elect a leader by themselves", "term", o.term)
+		st.fence(o.term)
+		st.cfg.Logger.Warn("a leadership transfer does not end; giving up leadership, and the voters elect a leader by themselves", "term", o.term)
 	}
 }
 

@@ -17,7 +17,7 @@ func TestL6StuckTransferFencesTheTerm(t *testing.T) {
 		cfg.fillSeams()
 		ctx, cancel := context.WithCancelCause(context.Background())
 		defer cancel(nil)
-		n := &Node{cfg: cfg, ctx: ctx, disk: &disk{clock: cfg.Clock, slow: time.Second}}
+		n := &standing{cfg: &cfg, life: &life{ctx: ctx}, disk: &disk{clock: cfg.Clock, slow: time.Second}}
 		o := &office{term: 7}
 		refuse := func(d time.Duration) {
 			o.refused(n, raft.ErrLeadershipTransferInProgress)

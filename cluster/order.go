@@ -18,43 +18,43 @@ const enqueueBound = time.Second
 // order is the one goroutine that puts batches into the log: it takes all that
 // wait into one entry and keeps one entry in flight. While it is, the next
 // batches gather.
-func (n *Node) order() {
+func (pr *proposer) order() {
 	for {
 		select {
-		case <-n.orders.wake:
-		case <-n.stop:
+		case <-pr.orders.wake:
+		case <-pr.life.stop:
 			return // who waits sees the end, too
 		}
 		gather()
-		items := n.orders.take()
+		items := pr.orders.take()
 		if len(items) == 0 {
 			continue
 		}
-		o := n.leadership.now().office
+		o := pr.leadership.now().office
 		if o == nil {
 			answerAll(items, ReplyNotLeader)
 			continue
 		}
-		n.orderEntry(o, items)
+		pr.orderEntry(o, items)
 	}
 }
 
-func (n *Node) orderEntry(o *office, items []*item) {
+func (pr *proposer) orderEntry(o *office, items []*item) {
 	var b bulk
 	for _, i := range items {
 		b.add(len(i.raw))
 	}
-	if !n.hasRoom(b) {
+	if !pr.space.hasRoom(b) {
 		answerAll(items, ReplyNoRoom)
 		return
 	}
-	raws, items := n.pack(items)
+	raws, items := pr.pack(items)
 	if len(items) == 0 {
 		return
 	}
-	a, code := n.propose(o, fsm.EncodeEntry(&fsm.Entry{Time: o.clock.stamp(), Batches: raws}))
+	a, code := pr.propose(o, fsm.EncodeEntry(&fsm.Entry{Time: o.clock.Stamp(), Batches: raws}))
 	if batches := countBatches(items); code == ReplyDone && len(a.results) != batches {
-		n.halt(fmt.Errorf("machine answered %d of %d batches of an entry", len(a.results), batches))
+		pr.life.halt(fmt.Errorf("machine answered %d of %d batches of an entry", len(a.results), batches))
 		code = ReplyUnknown
 	}
 	if code != ReplyDone {
@@ -69,14 +69,14 @@ func (n *Node) orderEntry(o *office, items []*item) {
 
 // applyEntry proposes an entry and waits until the machine has applied it or its
 // fate cannot be told.
-func (n *Node) applyEntry(o *office, l raft.Log) (applied, ReplyCode) {
+func (pr *proposer) applyEntry(o *office, l raft.Log) (applied, ReplyCode) {
 	type outcome struct {
 		answer any
 		err    error
 	}
 	got := make(chan outcome, 1)
-	begun := n.spawn(func() {
-		f := n.raft.ApplyLog(l, enqueueBound)
+	begun := pr.life.spawn(func() {
+		f := pr.raft.ApplyLog(l, enqueueBound)
 		err := f.Error()
 		got <- outcome{f.Response(), err}
 	})
@@ -85,7 +85,7 @@ func (n *Node) applyEntry(o *office, l raft.Log) (applied, ReplyCode) {
 	}
 	select {
 	case x := <-got:
-		o.refused(n, x.err)
+		o.refused(pr.standing, x.err)
 		if x.err != nil {
 			return applied{}, codeOf(x.err)
 		}
@@ -94,7 +94,7 @@ func (n *Node) applyEntry(o *office, l raft.Log) (applied, ReplyCode) {
 			return applied{}, ReplyUnknown
 		}
 		return a, ReplyDone
-	case <-n.halted:
+	case <-pr.life.stop:
 		return applied{}, ReplyUnknown
 	}
 }
@@ -127,13 +127,13 @@ func (h handler) HandlePropose(ctx context.Context, batches []RawBatch) ([]Reply
 			i.answer <- outcome{code: ReplyNotLeader}
 		case err != nil:
 			i.answer <- outcome{code: ReplyMalformed}
-		case !n.orders.put(i):
+		case !n.proposer.orders.put(i):
 			i.answer <- outcome{code: ReplyOverloaded}
 		}
 	}
 	replies := make([]Reply, 0, len(batches))
 	for _, i := range items {
-		got := n.await(ctx, i)
+		got := n.proposer.await(ctx, i)
 		for k := range i.batches {
 			r := Reply{Code: got.code}
 			if got.code == ReplyDone {

@@ -65,19 +65,19 @@ func pieceOf(l *raft.Log) (p piece, ok bool, err error) {
 }
 
 // propose puts data into the log, in pieces if it is large, and waits as applyEntry does.
-func (n *Node) propose(o *office, data []byte) (applied, ReplyCode) {
-	if len(data) <= wholeBytes || n.cfg.Machine.FeatureLevel() < fsm.LevelPieces {
-		return n.applyEntry(o, raft.Log{Data: data})
+func (pr *proposer) propose(o *office, data []byte) (applied, ReplyCode) {
+	if len(data) <= wholeBytes || pr.cfg.Machine.FeatureLevel() < fsm.LevelPieces {
+		return pr.applyEntry(o, raft.Log{Data: data})
 	}
 	var name [8]byte
-	if _, err := io.ReadFull(n.cfg.Rand, name[:]); err != nil {
-		n.cfg.Logger.Error("no name for the pieces of an entry; the write is tried again; if this lasts, restart the node, because its source of randomness fails", "error", err)
+	if _, err := io.ReadFull(pr.cfg.Rand, name[:]); err != nil {
+		pr.cfg.Logger.Error("no name for the pieces of an entry; the write is tried again; if this lasts, restart the node, because its source of randomness fails", "error", err)
 		return applied{}, ReplyNotLeader
 	}
 	p := piece{entry: binary.BigEndian.Uint64(name[:]), of: uint32((len(data) + pieceBytes - 1) / pieceBytes)}
 	for ; ; p.number++ {
 		from := int(p.number) * pieceBytes
-		a, code := n.applyEntry(o, raft.Log{Data: data[from:min(from+pieceBytes, len(data))], Extensions: p.encode()})
+		a, code := pr.applyEntry(o, raft.Log{Data: data[from:min(from+pieceBytes, len(data))], Extensions: p.encode()})
 		if p.last() {
 			return a, code
 		}
@@ -107,7 +107,7 @@ func (a *applier) joined(l *raft.Log, p piece) ([]byte, error) {
 		if other.of != p.of || other.number+1 != missing {
 			return nil, errors.New("the pieces of an entry are not in order")
 		}
-		whole, err := a.log.whole(&earlier)
+		whole, err := a.log.Whole(&earlier)
 		if err != nil {
 			return nil, err
 		}

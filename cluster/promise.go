@@ -116,44 +116,44 @@ func promised(stable raft.StableStore) (uint64, error) {
 }
 
 // owes tells whether the node has not got back yet what its log lost.
-func (n *Node) owes() bool { return n.promised.Load() > n.marks.at() }
+func (st *standing) owes() bool { return st.promised.Load() > st.marks.at() }
 
 // redeem waits until the node has got back what its log lost, and removes the note.
-func (n *Node) redeem() {
-	if n.owes() {
-		n.cfg.Logger.Warn("the end of this node's log was lost; it takes no part in elections until it has it back, which it gets from the leader by itself", "until", n.promised.Load(), "applied", n.marks.at())
+func (st *standing) redeem() {
+	if st.owes() {
+		st.cfg.Logger.Warn("the end of this node's log was lost; it takes no part in elections until it has it back, which it gets from the leader by itself", "until", st.promised.Load(), "applied", st.marks.at())
 	}
-	if err := n.marks.wait(n.ctx, n.stop, n.promised.Load()); err != nil {
+	if err := st.marks.wait(st.life.ctx, st.life.stop, st.promised.Load()); err != nil {
 		return // stopped; the note stays
 	}
-	n.disk.write("removing the note of what the log had lost", func() error { return n.cfg.Stable.SetUint64(keyPromised, 0) })
-	n.cfg.Logger.Info("this node takes part in elections again", "applied", n.marks.at())
+	st.disk.write("removing the note of what the log had lost", func() error { return st.cfg.Stable.SetUint64(keyPromised, 0) })
+	st.cfg.Logger.Info("this node takes part in elections again", "applied", st.marks.at())
 }
 
 // screen passes the messages of other nodes on to the library, but refuses those
 // that ask for a vote while this node owes, and those that its disk has no room for.
-func (n *Node) screen(in <-chan raft.RPC, out chan<- raft.RPC) {
+func (st *standing) screen(in <-chan raft.RPC, out chan<- raft.RPC) {
 	for {
 		select {
 		case rpc := <-in:
-			if r := n.regaining.Load(); r != nil {
-				r.refuse(rpc, n.cfg.Transport.DecodePeer)
+			if r := st.regaining.Load(); r != nil {
+				r.refuse(rpc, st.cfg.Transport.DecodePeer)
 				continue
 			}
-			if asksForVote(rpc) && n.owes() {
+			if asksForVote(rpc) && st.owes() {
 				rpc.Respond(nil, errOwes)
 				continue
 			}
-			if !n.fits(rpc) {
+			if !st.space.fits(rpc) {
 				rpc.Respond(nil, errNoRoom)
 				continue
 			}
 			select {
-			case out <- n.watchSnapshot(rpc):
-			case <-n.stop:
+			case out <- st.arrivals.watchSnapshot(rpc):
+			case <-st.life.stop:
 				return
 			}
-		case <-n.stop:
+		case <-st.life.stop:
 			return
 		}
 	}

@@ -14,6 +14,22 @@ import (
 // again, unless the leader changes first.
 const retryPause = 20 * time.Millisecond
 
+// The proposer takes batches to the log: through its own queue when this node leads (order.go), else to the leader (forward.go).
+type proposer struct {
+	cfg        *Config
+	life       *life
+	raft       *library
+	marks      *marks
+	leadership *leadership
+	space      *space
+	standing   *standing
+
+	sessions *sessions
+	load     *load
+	orders   *queue // for the log, when this node leads
+	forwards *queue // for the leader, when another does
+}
+
 // Propose has the cluster apply b and returns the machine's answer. It fills
 // Session, Sequence and Answered itself and does not change or keep *b.
 //
@@ -23,30 +39,34 @@ const retryPause = 20 * time.Millisecond
 // Unknown: an error that is fsm.ErrUnknown. Retries happen inside, under one
 // sequence, until ctx ends.
 func (n *Node) Propose(ctx context.Context, b *fsm.Batch) (fsm.Result, error) {
+	return n.proposer.submit(ctx, b)
+}
+
+func (pr *proposer) submit(ctx context.Context, b *fsm.Batch) (fsm.Result, error) {
 	size := b.EstimatedSize()
-	if err := n.allowed(size); err != nil {
+	if err := pr.allowed(size); err != nil {
 		return fsm.Result{}, err
 	}
-	if err := n.load.admit(size); err != nil {
+	if err := pr.load.admit(size); err != nil {
 		return fsm.Result{}, err
 	}
-	defer n.load.release(size)
-	if b.Upkeep() && n.cfg.Machine.FeatureLevel() >= fsm.LevelSigned {
-		d, err := n.deliver(ctx, fsm.EncodeBatch(b), false)
+	defer pr.load.release(size)
+	if b.Upkeep() && pr.cfg.Machine.FeatureLevel() >= fsm.LevelSigned {
+		d, err := pr.deliver(ctx, fsm.EncodeBatch(b), false)
 		return d.result, err
 	}
 	for {
-		s, err := n.sessions.get(ctx)
+		s, err := pr.sessions.get(ctx)
 		if err != nil {
 			return fsm.Result{}, err
 		}
-		d, err := n.proposeIn(ctx, s, b)
+		d, err := pr.proposeIn(ctx, s, b)
 		if err != nil {
 			return fsm.Result{}, err
 		}
 		switch d.result.Code {
 		case fsm.SessionUnknown:
-			n.sessions.lost(s)
+			pr.sessions.lost(s)
 			// The answering entry did nothing. An earlier copy, sent while the
 			// session still stood, may have.
 			if d.unresolved {
@@ -61,24 +81,24 @@ func (n *Node) Propose(ctx context.Context, b *fsm.Batch) (fsm.Result, error) {
 }
 
 // allowed refuses a batch that some member could not take.
-func (n *Node) allowed(size int) error {
-	if limit := fsm.BatchLimit(n.cfg.Machine.FeatureLevel()); size > limit {
+func (pr *proposer) allowed(size int) error {
+	if limit := fsm.BatchLimit(pr.cfg.Machine.FeatureLevel()); size > limit {
 		return &fsm.TooLargeError{Bytes: size, Limit: limit}
 	}
 	return nil
 }
 
 // proposeIn sends a copy of b under one sequence of s.
-func (n *Node) proposeIn(ctx context.Context, s *session, b *fsm.Batch) (delivery, error) {
+func (pr *proposer) proposeIn(ctx context.Context, s *session, b *fsm.Batch) (delivery, error) {
 	sequence, answered, ok := s.begin()
 	if !ok {
-		return delivery{}, n.load.overloaded()
+		return delivery{}, pr.load.overloaded()
 	}
 	defer s.end(sequence)
 	c := *b
 	c.Session, c.Sequence, c.Answered = s.id, sequence, answered
 	raw := fsm.EncodeBatch(&c)
-	if err := n.allowed(len(raw)); err != nil {
+	if err := pr.allowed(len(raw)); err != nil {
 		return delivery{}, err
 	}
 	// What no machine can read would halt them all. A bug that makes such a batch must cost
@@ -86,7 +106,7 @@ func (n *Node) proposeIn(ctx context.Context, s *session, b *fsm.Batch) (deliver
 	if _, err := fsm.ValidateBatch(raw); err != nil {
 		return delivery{}, fmt.Errorf("proposing batch: %w: %w", err, fsm.ErrNotDone)
 	}
-	return n.deliver(ctx, raw, true)
+	return pr.deliver(ctx, raw, true)
 }
 
 // delivery is what became of an encoded batch. unresolved tells that before the
@@ -102,33 +122,33 @@ const maxUnsigned = 3
 
 // deliver sends raw, always the same bytes, until it is answered or ctx ends. Where the
 // machine asks for signatures, this node signs it if that is to be.
-func (n *Node) deliver(ctx context.Context, raw RawBatch, sign bool) (delivery, error) {
+func (pr *proposer) deliver(ctx context.Context, raw RawBatch, sign bool) (delivery, error) {
 	var d delivery
 	led, unsigned := false, 0
 	for {
-		l, err := n.leadership.wait(ctx, n.halted)
+		l, err := pr.leadership.wait(ctx, pr.life.stop)
 		if err != nil {
 			return d, undelivered(err, led, d.unresolved)
 		}
 		led = true
-		to := n.forwards
+		to := pr.forwards
 		if l.office != nil {
-			to = n.orders
+			to = pr.orders
 		}
 		i := newItem(raw, 1)
 		i.ours, i.span = sign, span.Of(ctx)
 		if !to.put(i) {
 			if !d.unresolved {
-				return d, n.load.overloaded()
+				return d, pr.load.overloaded()
 			}
 		} else {
-			got := n.await(ctx, i)
+			got := pr.await(ctx, i)
 			if got.code == ReplyDone {
 				d.result = got.results[0]
 				if unsigned++; !outdated(d.result) || unsigned == maxUnsigned {
 					return d, nil
 				}
-				if err := n.marks.wait(ctx, n.halted, d.result.Index); err != nil {
+				if err := pr.marks.wait(ctx, pr.life.stop, d.result.Index); err != nil {
 					return d, undelivered(err, led, d.unresolved)
 				}
 				continue
@@ -137,7 +157,7 @@ func (n *Node) deliver(ctx context.Context, raw RawBatch, sign bool) (delivery, 
 				return d, err
 			}
 		}
-		n.leadership.pause(ctx, l, retryPause)
+		pr.leadership.pause(ctx, l, retryPause)
 	}
 }
 
@@ -171,12 +191,12 @@ func (d *delivery) note(o outcome) error {
 }
 
 // await waits for the answer of an item that is queued.
-func (n *Node) await(ctx context.Context, i *item) outcome {
+func (pr *proposer) await(ctx context.Context, i *item) outcome {
 	select {
 	case o := <-i.answer:
 		return o
 	case <-ctx.Done():
-	case <-n.halted:
+	case <-pr.life.stop:
 	}
 	if i.withdraw() {
 		return outcome{code: ReplyNotLeader}

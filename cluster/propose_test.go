@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/conclave-secrets/conclave/cluster/clocks"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -184,7 +185,7 @@ func TestOnlyOwnBatchesAreSigned(t *testing.T) {
 		"a signature":      {7, pen{}, "3", "oom", 0},
 		"no ink":           {7, pen{dry: true}, "2", "oo", 1},
 	} {
-		n := &Node{cfg: Config{Machine: trusting{key: c.key}, Signer: c.signer}}
+		n := &proposer{cfg: &Config{Machine: trusting{key: c.key}, Signer: c.signer}}
 		items := []*item{newItem([]byte("a"), 1), newItem([]byte("b"), 1), newItem([]byte("c"), 1)}
 		items[1].ours = true
 		raws, waiting := n.pack(items)
@@ -244,11 +245,11 @@ func TestBatchesAreSentUntilTheyAreAnswered(t *testing.T) {
 			go func() {
 				for ; sent < len(c.answers); sent++ {
 					select {
-					case <-n.orders.wake:
+					case <-n.proposer.orders.wake:
 					case <-ctx.Done():
 						return
 					}
-					items := n.orders.take()
+					items := n.proposer.orders.take()
 					if len(items) != 1 || string(items[0].raw) != "batch" || !items[0].ours {
 						t.Errorf("%s: it is sent as %+v", c.answers, items)
 						return
@@ -266,13 +267,13 @@ func TestBatchesAreSentUntilTheyAreAnswered(t *testing.T) {
 					}
 					if sent+1 < len(c.answers) && c.answers[sent+1] == 'f' {
 						sent++
-						n.orders.limit(0)
-						time.AfterFunc(time.Second, func() { n.orders.limit(10) })
+						n.proposer.orders.limit(0)
+						time.AfterFunc(time.Second, func() { n.proposer.orders.limit(10) })
 					}
 					items[0].answer <- o
 				}
 			}()
-			d, err := n.deliver(ctx, []byte("batch"), true)
+			d, err := n.proposer.deliver(ctx, []byte("batch"), true)
 			cancel()
 			synctest.Wait()
 			if !errors.Is(err, c.end) || (err == nil) != (c.end == nil) || sent != c.sent || d.unresolved == c.clear || err == nil && d.result.Code != c.code {
@@ -295,11 +296,11 @@ func obeyed(n *Node, answer func(*item) outcome) {
 	go func() {
 		for {
 			select {
-			case <-n.orders.wake:
-			case <-n.stop:
+			case <-n.proposer.orders.wake:
+			case <-n.life.stop:
 				return
 			}
-			for _, i := range n.orders.take() {
+			for _, i := range n.proposer.orders.take() {
 				i.answer <- answer(i)
 			}
 		}
@@ -319,14 +320,14 @@ func TestBatchesWithoutAnAnswer(t *testing.T) {
 	if _, err := n.Propose(t.Context(), b); !errors.Is(err, fsm.ErrUnknown) || sent != 2 {
 		t.Errorf("after %d messages its answer is forgotten: %v", sent, err)
 	}
-	s := n.sessions.inUse()
+	s := n.proposer.sessions.inUse()
 	large := &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpPutRecord, Key: []byte("k"), Value: make([]byte, fsm.BatchLimit(0))}}}
 	var tooLarge *fsm.TooLargeError
-	if _, err := n.proposeIn(t.Context(), s, large); !errors.As(err, &tooLarge) {
+	if _, err := n.proposer.proposeIn(t.Context(), s, large); !errors.As(err, &tooLarge) {
 		t.Errorf("one that no member could take: %v", err)
 	}
-	if limit := fsm.BatchLimit(0); n.allowed(limit) != nil || n.allowed(limit+1) == nil {
-		t.Errorf("%d bytes: %v, and one more: %v", limit, n.allowed(limit), n.allowed(limit+1))
+	if limit := fsm.BatchLimit(0); n.proposer.allowed(limit) != nil || n.proposer.allowed(limit+1) == nil {
+		t.Errorf("%d bytes: %v, and one more: %v", limit, n.proposer.allowed(limit), n.proposer.allowed(limit+1))
 	}
 	for ok := true; ok; {
 		_, _, ok = s.begin()
@@ -352,7 +353,7 @@ func TestBatchesOfOtherNodes(t *testing.T) {
 		"nothing but a noise": {true, 10, []RawBatch{[]byte("noise")}, "[4]"},
 	} {
 		n, _ := idle(t, func(cfg *Config) { cfg.Machine = &tape{level: fsm.LevelSigned} })
-		n.orders.limit(c.room)
+		n.proposer.orders.limit(c.room)
 		if c.leads {
 			obeyed(n, func(i *item) outcome { return outcome{code: ReplyDone, results: make([]fsm.Result, i.batches)} })
 		}
@@ -375,7 +376,7 @@ func TestSealedNodesSendNothing(t *testing.T) {
 	if err := n.Change(t.Context(), Change{Kind: ChangeRemove, ID: "n2"}); !errors.Is(err, errAbstains) {
 		t.Errorf("a change ends with %v", err)
 	}
-	for _, send := range []func([]*item){func(i []*item) { n.orderEntry(&office{}, i) }, func(i []*item) { n.forwardGroup(n.leadership.now(), i) }} {
+	for _, send := range []func([]*item){func(i []*item) { n.proposer.orderEntry(&office{}, i) }, func(i []*item) { n.proposer.forwardGroup(n.leadership.now(), i) }} {
 		i := newItem([]byte("x"), 1)
 		i.ours = true
 		send([]*item{i})
@@ -388,16 +389,16 @@ func TestSealedNodesSendNothing(t *testing.T) {
 // Without random numbers there is neither a session nor a name for the pieces of an entry, and nothing is done.
 func TestNothingIsDoneWithoutRandomness(t *testing.T) {
 	n, _ := idle(t, func(cfg *Config) { cfg.Rand, cfg.Machine = strings.NewReader(""), &tape{level: fsm.LevelPieces} })
-	if s, err := n.sessions.get(t.Context()); s != nil || !errors.Is(err, fsm.ErrNotDone) || !errors.Is(err, io.EOF) {
+	if s, err := n.proposer.sessions.get(t.Context()); s != nil || !errors.Is(err, fsm.ErrNotDone) || !errors.Is(err, io.EOF) {
 		t.Errorf("a session: %v", err)
 	}
-	if _, code := n.propose(&office{}, make([]byte, wholeBytes+1)); code != ReplyNotLeader {
+	if _, code := n.proposer.propose(&office{}, make([]byte, wholeBytes+1)); code != ReplyNotLeader {
 		t.Errorf("a large entry: code %d", code)
 	}
 	names := strings.NewReader("12345678")
 	n.cfg.Rand = names
-	n.end(ErrClosed)
-	if n.propose(&office{}, make([]byte, wholeBytes)); names.Len() != 8 {
+	n.life.end(ErrClosed)
+	if n.proposer.propose(&office{}, make([]byte, wholeBytes)); names.Len() != 8 {
 		t.Error("an entry that stays whole has a name for its pieces")
 	}
 }
@@ -420,7 +421,7 @@ func TestWhenLeasesEnd(t *testing.T) {
 	}{{due{next: 999, there: true}, true}, {due{next: 1000, there: true}, true}, {due{next: 1001, there: true}, false}, {due{}, false}, {due{unfinished: true}, true}} {
 		c.machine.tape = &tape{}
 		n, clock := idle(t, func(cfg *Config) { cfg.Machine = c.machine })
-		if got := n.expiryDue(&office{clock: newLogClock(clock, 1000, 0)}); got != c.want {
+		if got := n.upkeep.expiryDue(&office{clock: clocks.NewOffice(clock, 1000, 0)}); got != c.want {
 			t.Errorf("case %d: at 1000 %+v is due: %v", i+1, c.machine, got)
 		}
 	}
@@ -440,7 +441,7 @@ func TestLeasesThatCannotEnd(t *testing.T) {
 				}
 				return outcome{code: code}
 			})
-			if n.expireLeases(ctx, &office{}); tried > want+1 || tried < want*9/10 {
+			if n.upkeep.expireLeases(ctx, &office{}); tried > want+1 || tried < want*9/10 {
 				t.Errorf("answered by code %d, it tries %d times in ten seconds, want %d", code, tried, want)
 			}
 		})
@@ -450,13 +451,13 @@ func TestLeasesThatCannotEnd(t *testing.T) {
 // Log time is moved on for a reader when it is a second behind. If that fails, the next one to try comes a second later.
 func TestWhenLogTimeIsMovedOn(t *testing.T) {
 	n, clock := idle(t, nil)
-	o := &office{clock: newLogClock(clock, 1, 0)}
+	o := &office{clock: clocks.NewOffice(clock, 1, 0)}
 	for _, c := range []struct {
 		passed time.Duration
 		lags   bool
 	}{{maxTimeLag - 2, false}, {1, true}, {1, true}} {
-		if clock.monotonic += c.passed; n.timeLags(o) != c.lags {
-			t.Errorf("%v behind, it lags: %v", time.Duration(o.clock.now()), !c.lags)
+		if clock.monotonic += c.passed; n.reads.timeLags(o) != c.lags {
+			t.Errorf("%v behind, it lags: %v", time.Duration(o.clock.Now()), !c.lags)
 		}
 	}
 	o.tickFailed(time.Minute)

@@ -16,7 +16,7 @@ func (c *Config) raftConfig(notify chan<- bool) *raft.Config {
 	rc.MaxAppendEntries = 1024
 	rc.SnapshotThreshold = c.SnapshotThreshold
 	rc.SnapshotInterval = c.SnapshotInterval
-	rc.TrailingLogs = 1 // entries.DeleteRange keeps more
+	rc.TrailingLogs = 1 // entries.Log.DeleteRange keeps more
 	rc.ShutdownOnRemove = false
 	rc.NotifyCh = notify
 	rc.Logger = RaftLogger(c.Logger)

@@ -12,19 +12,40 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
+// reads confirms linearizable reads, in rounds that all who wait share.
+type reads struct {
+	cfg        *Config
+	life       *life
+	raft       *library
+	wire       *wire
+	marks      *marks
+	leadership *leadership
+	space      *space
+	standing   *standing
+	logTime    *logTime
+	proposer   *proposer
+
+	rounds *rounds
+	probes sync.Map // raft.ServerID to chan struct{}: slots
+}
+
 // ReadIndex returns an index that includes everything any node acknowledged
 // before the call, once this node's machine has applied it: a read of the
 // machine made afterwards is linearizable. It needs a quorum of voters. All
 // calls that wait share one round of messages, on the leader and on followers.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
-	r, err := n.confirm(ctx)
+	return n.reads.readIndex(ctx)
+}
+
+func (rs *reads) readIndex(ctx context.Context) (uint64, error) {
+	r, err := rs.confirm(ctx)
 	if err != nil {
 		return 0, err
 	}
-	if err := n.catchUp(ctx, r.index); err != nil {
+	if err := rs.catchUp(ctx, r.index); err != nil {
 		return 0, err
 	}
-	r.applied.Do(n.noteTime)
+	r.applied.Do(rs.logTime.noteTime)
 	return r.index, nil
 }
 
@@ -32,16 +53,20 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 // the library hears up to CommitTimeout late what is committed; in a round of reads it hears it
 // at once.
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
-	for pause := firstAsk; n.marks.at() < index && n.leadership.now().office == nil && ctx.Err() == nil; pause *= 2 {
-		n.reads.join()
+	return n.reads.waitApplied(ctx, index)
+}
+
+func (rs *reads) waitApplied(ctx context.Context, index uint64) error {
+	for pause := firstAsk; rs.marks.at() < index && rs.leadership.now().office == nil && ctx.Err() == nil; pause *= 2 {
+		rs.rounds.join()
 		soon, cancel := context.WithTimeout(ctx, pause)
-		err := n.marks.wait(soon, n.halted, index)
+		err := rs.marks.wait(soon, rs.life.stop, index)
 		cancel()
 		if err == nil || errors.Is(err, ErrClosed) {
 			return err
 		}
 	}
-	return n.marks.wait(ctx, n.halted, index)
+	return rs.marks.wait(ctx, rs.life.stop, index)
 }
 
 // firstAsk is how long a follower waits for what it has asked about before it asks again. An entry
@@ -50,13 +75,13 @@ const firstAsk = 4 * time.Millisecond
 
 // confirm returns a round that whoever leads has confirmed, trying until ctx ends:
 // asking again is always safe.
-func (n *Node) confirm(ctx context.Context) (*round, error) {
+func (rs *reads) confirm(ctx context.Context) (*round, error) {
 	for {
-		l, err := n.leadership.wait(ctx, n.halted)
+		l, err := rs.leadership.wait(ctx, rs.life.stop)
 		if err != nil {
 			return nil, fmt.Errorf("confirming a read: %w: %w", ErrNoLeader, err)
 		}
-		r := n.reads.join()
+		r := rs.rounds.join()
 		select {
 		case <-r.done:
 			if r.err == nil {
@@ -64,10 +89,10 @@ func (n *Node) confirm(ctx context.Context) (*round, error) {
 			}
 		case <-ctx.Done():
 			return nil, fmt.Errorf("confirming a read: %w", context.Cause(ctx))
-		case <-n.halted:
+		case <-rs.life.stop:
 			return nil, fmt.Errorf("confirming a read: %w", ErrClosed)
 		}
-		n.leadership.pause(ctx, l, retryPause)
+		rs.leadership.pause(ctx, l, retryPause)
 	}
 }
 
@@ -79,10 +104,10 @@ func (h handler) HandleReadIndex(ctx context.Context, from string, newest uint64
 	if o == nil {
 		return 0, ErrNotLeader
 	}
-	if index, ok := n.vouchedBy(o, from, newest); ok {
+	if index, ok := n.reads.vouchedBy(o, from, newest); ok {
 		return index, nil
 	}
-	r := n.reads.join()
+	r := n.reads.rounds.join()
 	select {
 	case <-r.done:
 		return r.index, r.err
@@ -130,34 +155,34 @@ func (s *rounds) begin() *round {
 }
 
 // readRounds is the one goroutine that runs rounds, one at a time.
-func (n *Node) readRounds() {
+func (rs *reads) readRounds() {
 	for {
 		select {
-		case <-n.reads.wake:
-		case <-n.stop:
-			if r := n.reads.begin(); r != nil {
+		case <-rs.rounds.wake:
+		case <-rs.life.stop:
+			if r := rs.rounds.begin(); r != nil {
 				r.err = ErrClosed
 				close(r.done)
 			}
 			return
 		}
 		gather()
-		r := n.reads.begin() // whoever wakes has made one
-		r.index, r.err = n.readRound()
+		r := rs.rounds.begin() // whoever wakes has made one
+		r.index, r.err = rs.readRound()
 		close(r.done)
 	}
 }
 
-func (n *Node) readRound() (uint64, error) {
-	l := n.leadership.now()
-	ctx, cancel := context.WithTimeout(l.ctx, n.cfg.RPCTimeout)
+func (rs *reads) readRound() (uint64, error) {
+	l := rs.leadership.now()
+	ctx, cancel := context.WithTimeout(l.ctx, rs.cfg.RPCTimeout)
 	defer cancel()
 	switch {
 	case l.office != nil:
-		n.keepTime(ctx, l.office)
-		return n.confirmQuorum(ctx, l.office)
+		rs.keepTime(ctx, l.office)
+		return rs.confirmQuorum(ctx, l.office)
 	case l.peer.ID != "":
-		return n.cfg.Transport.ReadIndex(ctx, n.reach(l.peer), n.word())
+		return rs.cfg.Transport.ReadIndex(ctx, rs.cfg.reach(l.peer), rs.standing.word())
 	}
 	return 0, ErrNotLeader
 }
@@ -172,20 +197,20 @@ const maxTimeLag = time.Second
 // seeing what has expired since. A cluster that nobody reads writes nothing. That
 // the entry cannot be written (a full disk) is no reason to refuse reads; then
 // time stands still, and the next attempt waits for maxTimeLag.
-func (n *Node) keepTime(ctx context.Context, o *office) {
-	if !n.timeLags(o) || !o.mayTick(n.cfg.Clock.Monotonic()) {
+func (rs *reads) keepTime(ctx context.Context, o *office) {
+	if !rs.timeLags(o) || !o.mayTick(rs.cfg.Clock.Monotonic()) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.RPCTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, rs.cfg.RPCTimeout/2)
 	defer cancel()
-	if _, err := n.Propose(ctx, &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpExpireLeases}}}); err != nil {
-		o.tickFailed(n.cfg.Clock.Monotonic())
-		n.cfg.Logger.Debug("moving log time on failed", "error", err)
+	if _, err := rs.proposer.submit(ctx, &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpExpireLeases}}}); err != nil {
+		o.tickFailed(rs.cfg.Clock.Monotonic())
+		rs.cfg.Logger.Debug("moving log time on failed", "error", err)
 	}
 }
 
-func (n *Node) timeLags(o *office) bool {
-	return time.Duration(o.clock.now()-n.cfg.Machine.Time()) >= maxTimeLag
+func (rs *reads) timeLags(o *office) bool {
+	return time.Duration(o.clock.Now()-rs.cfg.Machine.Time()) >= maxTimeLag
 }
 
 // confirmQuorum is the read index of Raft (Ongaro's thesis, 6.4) made from the
@@ -193,16 +218,16 @@ func (n *Node) timeLags(o *office) bool {
 // the commit index is taken first; then only answers to what is sent later count; and they
 // count for the term in which this node opened its office, never for one read from the
 // library just now, which may already be somebody else's.
-func (n *Node) confirmQuorum(ctx context.Context, o *office) (uint64, error) {
-	if n.raft.State() != raft.Leader || n.newest.Load() > o.term {
+func (rs *reads) confirmQuorum(ctx context.Context, o *office) (uint64, error) {
+	if rs.raft.State() != raft.Leader || rs.standing.newest.Load() > o.term {
 		return 0, ErrNotLeader
 	}
-	index := n.raft.CommitIndex()
-	others, need, votes := n.otherVoters()
+	index := rs.raft.CommitIndex()
+	others, need, votes := rs.raft.otherVoters()
 	if !votes {
 		return 0, ErrNotLeader
 	}
-	if n.wire.muted(o.term) {
+	if rs.wire.muted(o.term) {
 		return 0, errMuted
 	}
 	if need <= 1 {
@@ -212,9 +237,9 @@ func (n *Node) confirmQuorum(ctx context.Context, o *office) (uint64, error) {
 	for i, s := range others {
 		ids[i] = s.ID
 	}
-	q := n.wire.expect(&quorumWait{term: o.term, voters: ids, need: need})
-	defer n.wire.forget(q)
-	n.askVoters(ctx, q, others, index)
+	q := rs.wire.expect(&quorumWait{term: o.term, voters: ids, need: need})
+	defer rs.wire.forget(q)
+	rs.askVoters(ctx, q, others, index)
 	select {
 	case <-q.done:
 		return index, nil
@@ -223,38 +248,19 @@ func (n *Node) confirmQuorum(ctx context.Context, o *office) (uint64, error) {
 	}
 }
 
-// otherVoters returns the voters beside this node, the size of a quorum, and
-// whether this node votes itself.
-func (n *Node) otherVoters() (others []raft.Server, need int, votes bool) {
-	servers := n.raft.GetConfiguration().Configuration().Servers
-	voters := 0
-	for _, s := range servers {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		voters++
-		if string(s.ID) == n.cfg.ID {
-			votes = true
-		} else {
-			others = append(others, s)
-		}
-	}
-	return others, voters/2 + 1, votes
-}
-
 // probesUnderWay bounds the questions that one voter has not answered.
 const probesUnderWay = 4
 
 // toVoter runs ask, which waits for an answer of the voter id, unless too many do: it is away then, and the
 // others must do.
-func (n *Node) toVoter(id raft.ServerID, ask func()) {
-	slots, _ := n.probes.LoadOrStore(id, make(chan struct{}, probesUnderWay))
+func (rs *reads) toVoter(id raft.ServerID, ask func()) {
+	slots, _ := rs.probes.LoadOrStore(id, make(chan struct{}, probesUnderWay))
 	select {
 	case slots.(chan struct{}) <- struct{}{}:
 	default:
 		return
 	}
-	n.spawn(func() {
+	rs.life.spawn(func() {
 		defer func() { <-slots.(chan struct{}) }()
 		ask()
 	})
@@ -268,19 +274,19 @@ func (n *Node) toVoter(id raft.ServerID, ask func()) {
 // looking at the log; that is sound here, because what agrees up to a committed
 // index agrees for ever. The probe is no lie: this node did lead in term (see
 // DESIGN.md). The answer counts in the wire.
-func (n *Node) probe(s raft.Server, term, committed uint64) {
-	n.toVoter(s.ID, func() {
-		self := n.wire.EncodePeer(raft.ServerID(n.cfg.ID), n.wire.LocalAddr())
+func (rs *reads) probe(s raft.Server, term, committed uint64) {
+	rs.toVoter(s.ID, func() {
+		self := rs.wire.EncodePeer(raft.ServerID(rs.cfg.ID), rs.wire.LocalAddr())
 		req := raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.cfg.ID), Addr: self},
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(rs.cfg.ID), Addr: self},
 			Term:      term,
 		}
-		if matched, _, ok := n.wire.progress(s.ID, term); ok {
+		if matched, _, ok := rs.wire.progress(s.ID, term); ok {
 			req.LeaderCommitIndex = min(committed, matched)
 		}
 		var resp raft.AppendEntriesResponse
-		if err := n.wire.AppendEntries(s.ID, s.Address, &req, &resp); err != nil {
-			n.cfg.Logger.Debug("probe not answered", "peer", s.ID, "error", err)
+		if err := rs.wire.AppendEntries(s.ID, s.Address, &req, &resp); err != nil {
+			rs.cfg.Logger.Debug("probe not answered", "peer", s.ID, "error", err)
 		}
 	})
 }

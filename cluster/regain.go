@@ -67,82 +67,82 @@ func (r *regaining) refuse(rpc raft.RPC, decode func([]byte) raft.ServerAddress)
 
 // regain has a leader take this node's vote, notes durably until when it owes, and lets
 // it take part again.
-func (n *Node) regain(r *regaining) {
-	n.cfg.Logger.Error("this node has been a member, and its data directory holds no log, no state and no snapshot: is a volume not mounted? It does not vote, and gets its data back from the other members")
+func (st *standing) regain(r *regaining) {
+	st.cfg.Logger.Error("this node has been a member, and its data directory holds no log, no state and no snapshot: is a volume not mounted? It does not vote, and gets its data back from the other members")
 	var said string
 	again := time.NewTicker(regainAgain)
 	defer again.Stop()
 	for {
 		select {
-		case <-n.stop:
+		case <-st.life.stop:
 			return
 		case <-again.C:
 			said = ""
-			n.cfg.Logger.Warn("this node has lost its data and waits for the leader of the others; see that most of the other voters run and can reach it")
+			st.cfg.Logger.Warn("this node has lost its data and waits for the leader of the others; see that most of the other voters run and can reach it")
 		case leader := <-r.leaders:
-			owed, err := n.giveUpVote(leader)
+			owed, err := st.giveUpVote(leader)
 			if err == nil {
-				n.disk.write("noting until when this node owes", func() error { return n.cfg.Stable.SetUint64(keyPromised, owed) })
-				n.promised.Store(owed)
-				n.regaining.Store(nil)
-				n.cfg.Logger.Info("this node takes entries again, without a vote until it has caught up", "leader", leader.ID, "until", owed)
-				n.redeem()
+				st.disk.write("noting until when this node owes", func() error { return st.cfg.Stable.SetUint64(keyPromised, owed) })
+				st.promised.Store(owed)
+				st.regaining.Store(nil)
+				st.cfg.Logger.Info("this node takes entries again, without a vote until it has caught up", "leader", leader.ID, "until", owed)
+				st.redeem()
 				return
 			}
 			if err.Error() != said {
 				said = err.Error()
-				n.cfg.Logger.Warn("the leader has not taken the vote of this node, which has lost its data; asking again; if this lasts, run 'conclave operator diagnose'", "leader", leader.ID, "error", err)
+				st.cfg.Logger.Warn("the leader has not taken the vote of this node, which has lost its data; asking again; if this lasts, run 'conclave operator diagnose'", "leader", leader.ID, "error", err)
 			}
-			wait(n.ctx, changePause)
+			wait(st.life.ctx, changePause)
 		}
 	}
 }
 
 // giveUpVote asks a leader to make this node a non-voter, and returns an index at which
 // that is committed.
-func (n *Node) giveUpVote(leader Peer) (uint64, error) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RPCTimeout)
+func (st *standing) giveUpVote(leader Peer) (uint64, error) {
+	ctx, cancel := context.WithTimeout(st.life.ctx, st.cfg.RPCTimeout)
 	defer cancel()
-	answer, err := n.cfg.Transport.Change(ctx, leader, Change{Kind: ChangeLearn, ID: n.cfg.ID})
+	answer, err := st.cfg.Transport.Change(ctx, leader, Change{Kind: ChangeLearn, ID: st.cfg.ID})
 	if err == nil {
 		err = answer.Err()
 	}
 	if err != nil {
 		return 0, err
 	}
-	return n.cfg.Transport.ReadIndex(ctx, leader, 0)
+	return st.cfg.Transport.ReadIndex(ctx, leader, 0)
 }
 
 // teach takes the vote of a member that has lost its data, and forgets what it had.
-func (n *Node) teach(ctx context.Context, id string) error {
-	m, ok := n.member(id)
+func (sw *steward) teach(ctx context.Context, id string) error {
+	m, ok := sw.members.member(id)
 	if !ok {
 		return fmt.Errorf("making %s a non-voter: %w", id, ErrUnknownMember)
 	}
 	if m.Voter {
-		if err := n.Demote(ctx, id); err != nil {
+		if err := sw.demote(ctx, id); err != nil {
 			return err
 		}
 	}
-	n.wire.unlearn(raft.ServerID(id))
+	sw.wire.unlearn(raft.ServerID(id))
 	return nil
 }
 
 // expose takes the vote of a member whose log has lost what it had acknowledged to this
 // leader: an old image of its disk came back, or the disk lies about its syncs. The member
 // itself cannot know. What it had acknowledged to earlier leaders is beyond this one, too.
-func (n *Node) expose(id raft.ServerID, had, has uint64) {
-	if _, busy := n.exposing.LoadOrStore(id, true); busy {
+func (sw *steward) expose(id raft.ServerID, had, has uint64) {
+	if _, busy := sw.exposing.LoadOrStore(id, true); busy {
 		return
 	}
-	n.spawn(func() {
-		defer n.exposing.Delete(id)
-		n.cfg.Logger.Error("a member has lost entries that it had acknowledged: was an old image of its disk put back, or does the disk lie about its syncs? It has no vote until it has caught up", "member", id, "acknowledged", had, "has", has)
-		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RPCTimeout)
+	sw.life.spawn(func() {
+		defer sw.exposing.Delete(id)
+		sw.cfg.Logger.Error("a member has lost entries that it had acknowledged: was an old image of its disk put back, or does the disk lie about its syncs? It has no vote until it has caught up", "member", id, "acknowledged", had, "has", has)
+		ctx, cancel := context.WithTimeout(sw.life.ctx, sw.cfg.RPCTimeout)
 		defer cancel()
-		if err := n.teach(ctx, string(id)); err != nil {
-			n.cfg.Logger.Warn("the member keeps its vote for now; the leader tries again by itself to take it; restart no other voter until then", "member", id, "error", err)
-			wait(n.ctx, time.Second)
+		if err := sw.teach(ctx, string(id)); err != nil {
+			sw.cfg.Logger.Warn("the member keeps its vote for now; the leader tries again by itself to take it; restart no other voter until then", "member", id, "error", err)
+			wait(sw.life.ctx, time.Second)
 		}
 	})
 }

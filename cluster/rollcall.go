@@ -4,8 +4,22 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/conclave-secrets/conclave/cluster/clocks"
 )
+
+// rollcall asks the other members how they are, and finds out from their answers that this node was removed or is a copy.
+type rollcall struct {
+	cfg     *Config
+	life    *life
+	times   *clocks.Keeper
+	members *membership
+
+	dismissed atomic.Bool // see Node.Dismissed
+	names     sync.Map    // id to what operators call the member: strings
+}
 
 // askMembers asks the other members how they are, and returns the answers that came within d. If most of them say that this node is
 // a copy of another, it halts. If most voters say that it is no member any more, it is dismissed (dismissed.go).
@@ -15,10 +29,10 @@ import (
 //
 // An answer ages while it waits for a slower one, or while this process is stopped, so askMembers adds that wait to the times in it.
 // It drops an answer that it reads after d, because nobody knows how old that is.
-func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
+func (rc *rollcall) askMembers(ctx context.Context, d time.Duration) []Status {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
-	began := n.cfg.Clock.Monotonic()
+	began := rc.cfg.Clock.Monotonic()
 	var (
 		mu              sync.Mutex
 		answers         []Status
@@ -28,8 +42,8 @@ func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
 		voters, lasting int
 		asked           sync.WaitGroup
 	)
-	for _, m := range n.Members() {
-		if m.ID == n.cfg.ID {
+	for _, m := range rc.members.all() {
+		if m.ID == rc.cfg.ID {
 			continue
 		}
 		if m.Voter {
@@ -39,8 +53,8 @@ func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
 			lasting++
 		}
 		asked.Go(func() {
-			s, err := n.cfg.Transport.Status(ctx, m.Peer)
-			at := n.cfg.Clock.Monotonic()
+			s, err := rc.cfg.Transport.Status(ctx, m.Peer)
+			at := rc.cfg.Clock.Monotonic()
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -49,20 +63,20 @@ func (n *Node) askMembers(ctx context.Context, d time.Duration) []Status {
 			case errors.Is(err, ErrRemoved) && m.Voter:
 				gone++
 			case err == nil && at-began <= d: // who is away has nothing to say
-				n.names.Store(s.ID, s.Name)
+				rc.names.Store(s.ID, s.Name)
 				answers, arrived = append(answers, s), append(arrived, at)
 			}
 		})
 	}
 	asked.Wait()
 	if len(twins) > lasting/2 {
-		n.halt(twins[0])
+		rc.life.halt(twins[0])
 	}
 	if gone > voters/2 {
-		n.leave()
+		rc.leave()
 	}
 	for i := range answers {
-		answers[i].age(n.cfg.Clock.Monotonic() - arrived[i])
+		answers[i].age(rc.cfg.Clock.Monotonic() - arrived[i])
 	}
 	return answers
 }

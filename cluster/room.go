@@ -38,20 +38,25 @@ func (b *bulk) add(piece int) {
 	b.large = b.large || piece > vitalBytes
 }
 
+// space tells what fits on the disk.
+type space struct {
+	cfg *Config
+}
+
 // hasRoom tells whether the disk can take it, in log and machine.
-func (n *Node) hasRoom(b bulk) bool {
-	return n.cfg.Room == nil || n.cfg.Room(int64(b.bytes)*2+roomBeside, !b.large)
+func (sp *space) hasRoom(b bulk) bool {
+	return sp.cfg.Room == nil || sp.cfg.Room(int64(b.bytes)*2+roomBeside, !b.large)
 }
 
 // full tells whether the disk has no room for what callers write.
-func (n *Node) full() bool { return !n.hasRoom(bulk{large: true}) }
+func (sp *space) full() bool { return !sp.hasRoom(bulk{large: true}) }
 
 // exhausted tells whether it has not even room for what is vital.
-func (n *Node) exhausted() bool { return !n.hasRoom(bulk{}) }
+func (sp *space) exhausted() bool { return !sp.hasRoom(bulk{}) }
 
 // fits tells whether this node's disk has room for what another node's message has it write.
-func (n *Node) fits(rpc raft.RPC) bool {
-	if n.cfg.Room == nil {
+func (sp *space) fits(rpc raft.RPC) bool {
+	if sp.cfg.Room == nil {
 		return true
 	}
 	switch c := rpc.Command.(type) {
@@ -60,30 +65,30 @@ func (n *Node) fits(rpc raft.RPC) bool {
 		for _, e := range c.Entries {
 			b.add(len(e.Data) + len(e.Extensions))
 		}
-		return len(c.Entries) == 0 || n.hasRoom(b)
+		return len(c.Entries) == 0 || sp.hasRoom(b)
 	case *raft.InstallSnapshotRequest:
-		return n.cfg.Room(2*c.Size+roomBeside, false) // the file, and the machine that is made of it
+		return sp.cfg.Room(2*c.Size+roomBeside, false) // the file, and the machine that is made of it
 	}
-	return !asksForVote(rpc) || !n.exhausted()
+	return !asksForVote(rpc) || !sp.exhausted()
 }
 
 // preferRoom hands leadership from a node whose disk is full to one that can still write.
 // With none, this node goes on: reads need a leader and no room.
-func (n *Node) preferRoom(ctx context.Context) {
-	if !n.full() {
+func (sw *steward) preferRoom(ctx context.Context) {
+	if !sw.space.full() {
 		return
 	}
-	for _, m := range n.Members() {
-		s, err := n.fit(ctx, m)
-		if err != nil || s.Full || n.cfg.Unsealed() && !s.Unsealed {
+	for _, m := range sw.members.all() {
+		s, err := sw.fit(ctx, m)
+		if err != nil || s.Full || sw.cfg.Unsealed() && !s.Unsealed {
 			continue
 		}
-		n.cfg.Logger.Warn("this leader's disk is full; handing leadership over; make room on its disk", "target", m.ID)
-		err = n.TransferLeadership(ctx, m.ID)
+		sw.cfg.Logger.Warn("this leader's disk is full; handing leadership over; make room on its disk", "target", m.ID)
+		err = sw.transferLeadership(ctx, m.ID)
 		if err == nil || errors.Is(err, ErrTransferRunning) || ctx.Err() != nil {
 			return
 		}
-		n.cfg.Logger.Warn("handing leadership to a voter with room failed; the leader tries again by itself", "target", m.ID, "error", err)
+		sw.cfg.Logger.Warn("handing leadership to a voter with room failed; the leader tries again by itself", "target", m.ID, "error", err)
 	}
 }
 
@@ -96,7 +101,7 @@ const timeStandsStill = 3 * maxTimeLag
 // because no entry can be written or none arrives; else 0. Without it, a token that has
 // expired would be good for as long as a disk is full, or the node cut off.
 func (n *Node) Present() fsm.LogTime {
-	if n.timeStands.Load() {
+	if n.logTime.stands.Load() {
 		return n.Now()
 	}
 	if silent := n.Silence(); silent >= timeStandsStill {
@@ -106,19 +111,19 @@ func (n *Node) Present() fsm.LogTime {
 }
 
 // noteTime finds out whether log time stands still, right after a read was confirmed.
-func (n *Node) noteTime() {
-	n.timeStands.Store(time.Duration(n.Now()-n.cfg.Machine.Time()) >= timeStandsStill)
+func (lt *logTime) noteTime() {
+	lt.stands.Store(time.Duration(lt.now()-lt.cfg.Machine.Time()) >= timeStandsStill)
 }
 
 // catchUp waits until the machine has applied a confirmed index. A node that takes no
 // entries will not get there: it says so soon, and another may be asked.
-func (n *Node) catchUp(ctx context.Context, index uint64) error {
-	if n.marks.at() >= index || !n.full() {
-		return n.WaitApplied(ctx, index)
+func (rs *reads) catchUp(ctx context.Context, index uint64) error {
+	if rs.marks.at() >= index || !rs.space.full() {
+		return rs.waitApplied(ctx, index)
 	}
-	soon, cancel := context.WithTimeout(ctx, n.cfg.HeartbeatTimeout)
+	soon, cancel := context.WithTimeout(ctx, rs.cfg.HeartbeatTimeout)
 	defer cancel()
-	if err := n.WaitApplied(soon, index); err != nil {
+	if err := rs.waitApplied(soon, index); err != nil {
 		return fmt.Errorf("reading at index %d: %w", index, errors.Join(ErrNoRoom, err))
 	}
 	return nil

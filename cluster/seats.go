@@ -58,24 +58,32 @@ func nextMove(seats []seat, least int) (promote, demote string) {
 
 // An usher gives votes, and takes them where there are zones. It belongs to one office.
 type usher struct {
-	n      *Node
+	cfg      *Config
+	members  *membership
+	rollcall *rollcall
+	steward  *steward
+
 	stable map[string]time.Duration // since when each non-voter has been live and near the end of the log
 	silent map[string]time.Duration // since when each voter has not been live
 	zones  map[string]string        // what members have told
 }
 
+func newUsher(sw *steward) *usher {
+	return &usher{cfg: sw.cfg, members: sw.members, rollcall: sw.rollcall, steward: sw}
+}
+
 // round makes the changes that are due.
 func (u *usher) round(ctx context.Context) {
-	if u.n.cfg.Zone != "" {
+	if u.cfg.Zone != "" {
 		u.askZones(ctx)
 	}
-	leave, err := u.n.seatsTurn(ctx)
+	leave, err := u.steward.seatsTurn(ctx)
 	if err != nil {
 		return // the office has ended
 	}
 	defer leave()
 	seats, known := u.look()
-	if u.n.cfg.Zone == "" {
+	if u.cfg.Zone == "" {
 		for _, s := range seats {
 			if !s.voter && s.there {
 				u.promote(ctx, s.id)
@@ -83,7 +91,7 @@ func (u *usher) round(ctx context.Context) {
 		}
 		return
 	}
-	switch promote, demote := nextMove(seats, u.n.cfg.MinQuorum); {
+	switch promote, demote := nextMove(seats, u.cfg.MinQuorum); {
 	case !known:
 	case promote != "":
 		u.promote(ctx, promote)
@@ -94,13 +102,13 @@ func (u *usher) round(ctx context.Context) {
 
 // askZones learns the zones of those who answer, and forgets those of former members.
 func (u *usher) askZones(ctx context.Context) {
-	zones := map[string]string{u.n.cfg.ID: u.n.cfg.Zone}
-	for _, p := range u.n.peers() {
+	zones := map[string]string{u.cfg.ID: u.cfg.Zone}
+	for _, p := range u.members.peers() {
 		if zone, told := u.zones[p.ID]; told {
 			zones[p.ID] = zone
 		}
 	}
-	for _, s := range u.n.askMembers(ctx, u.n.cfg.HeartbeatTimeout) {
+	for _, s := range u.rollcall.askMembers(ctx, u.cfg.HeartbeatTimeout) {
 		zones[s.ID] = s.Zone
 	}
 	u.zones = zones
@@ -108,7 +116,7 @@ func (u *usher) askZones(ctx context.Context) {
 
 // look returns the seats of all members but the readers. known is false if one is there that has not told its zone.
 func (u *usher) look() (seats []seat, known bool) {
-	now := u.n.cfg.Clock.Monotonic()
+	now := u.cfg.Clock.Monotonic()
 	stable, silent := map[string]time.Duration{}, map[string]time.Duration{}
 	lasts := func(id string, before, after map[string]time.Duration) bool {
 		since, ok := before[id]
@@ -116,19 +124,19 @@ func (u *usher) look() (seats []seat, known bool) {
 			since = now
 		}
 		after[id] = since
-		return ok && now-since >= u.n.cfg.PromoteStable
+		return ok && now-since >= u.cfg.PromoteStable
 	}
 	known = true
-	for _, m := range u.n.Members() {
+	for _, m := range u.members.all() {
 		if IsReader(m.ID) {
 			continue
 		}
 		zone, told := u.zones[m.ID]
-		s := seat{id: m.ID, zone: zone, voter: m.Voter, leader: m.ID == u.n.cfg.ID}
+		s := seat{id: m.ID, zone: zone, voter: m.Voter, leader: m.ID == u.cfg.ID}
 		if m.Voter {
-			s.there = u.n.live(m) || !lasts(m.ID, u.silent, silent)
+			s.there = u.members.live(m) || !lasts(m.ID, u.silent, silent)
 		} else {
-			s.there = u.n.live(m) && m.Lag <= u.n.cfg.PromoteLag && lasts(m.ID, u.stable, stable)
+			s.there = u.members.live(m) && m.Lag <= u.cfg.PromoteLag && lasts(m.ID, u.stable, stable)
 		}
 		known = known && (told || !s.there)
 		seats = append(seats, s)
@@ -138,27 +146,27 @@ func (u *usher) look() (seats []seat, known bool) {
 }
 
 func (u *usher) promote(ctx context.Context, id string) {
-	if err := u.n.Promote(ctx, id); err != nil {
-		u.n.cfg.Logger.Warn("promoting a stable non-voter failed; the leader tries again by itself", "member", id, "error", err)
+	if err := u.steward.promote(ctx, id); err != nil {
+		u.cfg.Logger.Warn("promoting a stable non-voter failed; the leader tries again by itself", "member", id, "error", err)
 		return
 	}
-	u.n.cfg.Logger.Info("promoted to voter", "member", id)
+	u.cfg.Logger.Info("promoted to voter", "member", id)
 }
 
 func (u *usher) demote(ctx context.Context, id string) {
-	if err := u.n.Demote(ctx, id); err != nil {
-		u.n.cfg.Logger.Warn("taking the vote of a member failed, trying again; if this lasts, run 'conclave operator diagnose'", "member", id, "error", err)
+	if err := u.steward.demote(ctx, id); err != nil {
+		u.cfg.Logger.Warn("taking the vote of a member failed, trying again; if this lasts, run 'conclave operator diagnose'", "member", id, "error", err)
 		return
 	}
-	u.n.cfg.Logger.Info("a member is a spare now, because it is silent or its zone has another voter", "member", id, "zone", u.zones[id])
+	u.cfg.Logger.Info("a member is a spare now, because it is silent or its zone has another voter", "member", id, "zone", u.zones[id])
 }
 
 // seatsTurn keeps the usher away while a member leaves: for a moment its zone has two voters, and the usher might take the vote of
 // the one that stays.
-func (n *Node) seatsTurn(ctx context.Context) (leave func(), err error) {
+func (sw *steward) seatsTurn(ctx context.Context) (leave func(), err error) {
 	select {
-	case n.seating <- struct{}{}:
-		return func() { <-n.seating }, nil
+	case sw.seating <- struct{}{}:
+		return func() { <-sw.seating }, nil
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}

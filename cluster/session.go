@@ -62,7 +62,7 @@ func (s *session) end(sequence uint64) {
 // that wait for it.
 type sessions struct {
 	rand io.Reader
-	// deliver orders an encoded batch, as Node.deliver does.
+	// deliver orders an encoded batch, as proposer.deliver does.
 	deliver func(ctx context.Context, raw RawBatch, sign bool) (delivery, error)
 	// applied is the log time that this node's machine has reached.
 	applied func() fsm.LogTime

@@ -10,10 +10,10 @@ import (
 // (fsm/bundle.go), those that this node has decided on become one signed bundle, for a
 // signature costs as much as a small write. It returns the items in the order in which they
 // will be answered, without those that could not be signed, which it answers itself.
-func (n *Node) pack(items []*item) ([]RawBatch, []*item) {
-	number := n.cfg.Machine.TrustedKey()
+func (pr *proposer) pack(items []*item) ([]RawBatch, []*item) {
+	number := pr.cfg.Machine.TrustedKey()
 	raws := make([]RawBatch, 0, len(items))
-	if number == 0 || n.cfg.Signer == nil {
+	if number == 0 || pr.cfg.Signer == nil {
 		for _, i := range items {
 			raws = append(raws, i.raw)
 		}
@@ -31,7 +31,7 @@ func (n *Node) pack(items []*item) ([]RawBatch, []*item) {
 	if len(ours) == 0 {
 		return raws, others
 	}
-	signature, err := n.cfg.Signer.Sign(number, fsm.SignedMessage(batches))
+	signature, err := pr.cfg.Signer.Sign(number, fsm.SignedMessage(batches))
 	if err != nil { // the node was sealed meanwhile
 		for _, i := range ours {
 			i.answer <- outcome{code: ReplyNotLeader, err: err}
@@ -52,11 +52,11 @@ func countBatches(items []*item) (batches int) {
 // firstKey is what the machine gets when it begins to ask for signatures, if known is the
 // level that the cluster could rise to. A sealed leader has no key to offer, and leaves that
 // step to an unsealed one.
-func (n *Node) firstKey(known uint64) ([]fsm.Operation, uint64) {
-	if known < fsm.LevelSigned || n.cfg.Signer == nil || n.cfg.Machine.TrustedKey() > 0 {
+func (up *upkeep) firstKey(known uint64) ([]fsm.Operation, uint64) {
+	if known < fsm.LevelSigned || up.cfg.Signer == nil || up.cfg.Machine.TrustedKey() > 0 {
 		return nil, known
 	}
-	trust, err := n.trustNewest()
+	trust, err := up.trustNewest()
 	if err != nil {
 		return nil, fsm.LevelSigned - 1
 	}
@@ -64,22 +64,22 @@ func (n *Node) firstKey(known uint64) ([]fsm.Operation, uint64) {
 }
 
 // renewKey has the machine trust the key that came with a rotation.
-func (n *Node) renewKey(ctx context.Context) {
-	trusted := n.cfg.Machine.TrustedKey()
-	if trusted == 0 || n.cfg.Signer == nil {
+func (up *upkeep) renewKey(ctx context.Context) {
+	trusted := up.cfg.Machine.TrustedKey()
+	if trusted == 0 || up.cfg.Signer == nil {
 		return
 	}
-	trust, err := n.trustNewest()
+	trust, err := up.trustNewest()
 	if err != nil || trust.Number <= trusted {
 		return
 	}
-	if _, err := n.Propose(ctx, &fsm.Batch{Operations: []fsm.Operation{trust}}); err != nil {
-		n.cfg.Logger.Info("the new signing key could not be agreed on yet", "error", err)
+	if _, err := up.proposer.submit(ctx, &fsm.Batch{Operations: []fsm.Operation{trust}}); err != nil {
+		up.cfg.Logger.Info("the new signing key could not be agreed on yet", "error", err)
 	}
 }
 
 // trustNewest is the operation that names this node's newest signing key.
-func (n *Node) trustNewest() (fsm.Operation, error) {
-	number, public, err := n.cfg.Signer.NewestKey()
+func (up *upkeep) trustNewest() (fsm.Operation, error) {
+	number, public, err := up.cfg.Signer.NewestKey()
 	return fsm.Operation{Kind: fsm.OpTrustKey, Number: number, Value: public}, err
 }

@@ -25,7 +25,7 @@ func newWatched(log *bytes.Buffer) (*deathWatch, *stopwatch) {
 	clock := &stopwatch{monotonic: 100 * time.Second}
 	cfg := Config{ID: "leader", Clock: clock, DutyInterval: time.Second, DeadAfter: time.Minute, Logger: slog.New(slog.NewTextHandler(log, nil))}
 	w := &wire{feeding: map[raft.ServerID]feed{"fed": {sending: true}}}
-	return newDeathWatch(&Node{cfg: cfg, wire: w}), clock
+	return newDeathWatch(&steward{cfg: &cfg, members: &membership{cfg: &cfg}, wire: w}), clock
 }
 
 // Silence counts from when a member was heard last, and only while the leader itself could hear. Whoever is heard, or is being

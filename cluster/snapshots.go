@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/entries"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -23,7 +24,7 @@ type snapshots struct {
 	machine Machine
 	roster  *roster
 	applier *applier
-	tally   *tally
+	tally   *entries.Tally
 	wire    *wire                              // the store asks for it
 	room    func(bytes int64, vital bool) bool // nil: there always is
 	leads   func() bool                        // this node does; only a leader opens a note
@@ -51,7 +52,7 @@ func (s *snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Co
 		return nil, err
 	}
 	return &notingSink{SnapshotSink: sink, finished: func() {
-		s.tally.cover()
+		s.tally.Cover()
 		s.roster.note(c, ci)
 	}}, nil
 }

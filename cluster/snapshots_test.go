@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/entries"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -67,7 +68,7 @@ func newTestSnapshots(t *testing.T, newest *raft.SnapshotMeta) (*snapshots, *tap
 	}
 	logger := slog.New(slog.DiscardHandler)
 	s := &snapshots{
-		SnapshotStore: store, machine: m, roster: &roster{logger: logger, removed: func() {}}, applier: newTestApplier(m), tally: newTally(),
+		SnapshotStore: store, machine: m, roster: &roster{logger: logger, removed: func() {}}, applier: newTestApplier(m), tally: entries.New(nil).Tally,
 		wire: newTestWire(t, nil), leads: func() bool { return true }, logger: logger,
 	}
 	s.roster.note(members("a", "b"), 4)
@@ -164,13 +165,15 @@ func TestContentsGoWhenTheyAreApplied(t *testing.T) {
 // A snapshot counts when it is finished. From then on the log need not be covered, and the node knows the membership that came with it.
 func TestFinishedSnapshotsCount(t *testing.T) {
 	s, m := newTestSnapshots(t, nil)
-	s.tally.add([]*raft.Log{{Index: 1, Data: make([]byte, 1000)}})
+	grown := entries.New(raft.NewInmemStore())
+	s.tally = grown.Tally
+	stored(t, grown, &raft.Log{Index: 1, Data: make([]byte, 1000)})
 	for _, broken := range []bool{true, false} {
 		sink, err := s.Create(raft.SnapshotVersionMax, 9, 2, members("a", "b", "c"), 8, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, since := s.roster.committed(); since != 4 || s.tally.uncovered() == 0 {
+		if _, since := s.roster.committed(); since != 4 || s.tally.Uncovered() == 0 {
 			t.Error("it counts before it is finished")
 		}
 		if broken {
@@ -181,7 +184,7 @@ func TestFinishedSnapshotsCount(t *testing.T) {
 		}
 		m.fails = nil
 		all, since := s.roster.committed()
-		if got, want := fmt.Sprint(len(all.Servers), since, s.tally.uncovered() == 0), fmt.Sprint(3, 8, true); (got == want) == broken {
+		if got, want := fmt.Sprint(len(all.Servers), since, s.tally.Uncovered() == 0), fmt.Sprint(3, 8, true); (got == want) == broken {
 			t.Errorf("broken %v: members, since when, and covered: %s", broken, got)
 		}
 	}

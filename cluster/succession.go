@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"strconv"
 	"sync"
 	"time"
 
@@ -126,61 +125,72 @@ func (s *succession) of(term uint64) map[string]told {
 
 // HandleDeparted implements Handler.
 func (h handler) HandleDeparted(p Peer) {
-	h.n.spawn(func() { h.n.lost(p.ID, "its process has ended") })
+	h.n.life.spawn(func() { h.n.elector.lost(p.ID, "its process has ended") })
+}
+
+// The elector notices that the leader is lost, tells the voters, and has this node stand for election when it is its turn.
+type elector struct {
+	cfg      *Config
+	life     *life
+	raft     *library
+	standing *standing
+	members  *membership
+
+	succession succession
 }
 
 // heedSilence takes a leader that has been silent for HeartbeatTimeout for lost. A follower
 // that was busy for so long (a slow disk) counts as one that heard nothing: its leader, which
 // got no answer, counts it so too, and gives up when there are too many.
-func (n *Node) heedSilence() {
-	for n.ctx.Err() == nil {
-		silent := time.Since(n.raft.LastContact())
-		if silent >= n.cfg.HeartbeatTimeout {
-			_, id := n.raft.LeaderWithID()
-			n.spawn(func() { n.lost(string(id), "it is silent") })
+func (el *elector) heedSilence() {
+	for el.life.ctx.Err() == nil {
+		silent := time.Since(el.raft.LastContact())
+		if silent >= el.cfg.HeartbeatTimeout {
+			_, id := el.raft.LeaderWithID()
+			el.life.spawn(func() { el.lost(string(id), "it is silent") })
 			silent = 0
 		}
-		wait(n.ctx, n.cfg.HeartbeatTimeout-silent)
+		wait(el.life.ctx, el.cfg.HeartbeatTimeout-silent)
 	}
 }
 
 // HandleDeparture implements Handler.
 func (h handler) HandleDeparture(_ context.Context, from string, d Departure) error {
-	if h.n.ctx.Err() != nil {
+	if h.n.life.ctx.Err() != nil {
 		return ErrClosed
 	}
 	if d.Voter != from {
 		return fmt.Errorf("%s speaks for %s: %w", from, d.Voter, ErrMandate)
 	}
-	if voters := h.n.votersBeside(d.Leader); voters[d.Voter] {
-		h.n.consider(d)
+	if voters := h.n.raft.votersBeside(d.Leader); voters[d.Voter] {
+		h.n.elector.consider(d)
 	}
 	return nil
 }
 
 // lost tells the voters that this node has lost its leader, and why. It does nothing if
 // the leader is another by now.
-func (n *Node) lost(leader, why string) {
-	term := n.raft.CurrentTerm()
-	_, id := n.raft.LeaderWithID()
-	voters := n.votersBeside(leader)
-	if string(id) != leader || !voters[n.cfg.ID] || n.abstains() || n.raft.State() != raft.Follower {
+func (el *elector) lost(leader, why string) {
+	term := el.raft.CurrentTerm()
+	_, id := el.raft.LeaderWithID()
+	voters := el.raft.votersBeside(leader)
+	if string(id) != leader || !voters[el.cfg.ID] || el.standing.abstains() || el.raft.State() != raft.Follower {
 		return
 	}
-	lastTerm, lastIndex := n.logEnd()
-	d := Departure{Voter: n.cfg.ID, Leader: leader, Term: term, LastTerm: lastTerm, LastIndex: lastIndex, Unsealed: n.cfg.Unsealed()}
+	lastTerm, lastIndex := el.raft.logEnd()
+	d := Departure{Voter: el.cfg.ID, Leader: leader, Term: term, LastTerm: lastTerm, LastIndex: lastIndex, Unsealed: el.cfg.Unsealed()}
 	if leader != "" {
-		n.cfg.Logger.Info("lost the leader", "reason", why, "leader", leader, "term", term)
+		el.cfg.Logger.Info("lost the leader", "reason", why, "leader", leader, "term", term)
 	}
-	n.consider(d)
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.HeartbeatTimeout)
+	el.consider(d)
+	ctx, cancel := context.WithTimeout(el.life.ctx, el.cfg.HeartbeatTimeout)
 	defer cancel()
 	var told sync.WaitGroup
-	for _, p := range n.peers() {
+	for _, p := range el.members.peers() {
 		if voters[p.ID] {
 			told.Go(func() {
 				// Who does not hear of it decides without, or leaves it to the timers.
-				_ = n.cfg.Transport.Departure(ctx, p, d)
+				_ = el.cfg.Transport.Departure(ctx, p, d)
 			})
 		}
 	}
@@ -188,26 +198,26 @@ func (n *Node) lost(leader, why string) {
 }
 
 // consider has this node stand for election when it is the one to do so.
-func (n *Node) consider(d Departure) {
-	voters := n.votersBeside(d.Leader)
+func (el *elector) consider(d Departure) {
+	voters := el.raft.votersBeside(d.Leader)
 	quorum := (len(voters)+1)/2 + 1 // the leader is a voter, too
-	heard, first := n.succession.note(d, quorum)
+	heard, first := el.succession.note(d, quorum)
 	switch {
 	case len(heard) < quorum:
 	case len(heard) == len(voters):
-		n.spawn(func() { n.succeed(d.Leader, d.Term) })
+		el.life.spawn(func() { el.succeed(d.Leader, d.Term) })
 	case first:
-		n.spawn(func() {
-			wait(n.ctx, successionPatience)
-			n.succeed(d.Leader, d.Term)
+		el.life.spawn(func() {
+			wait(el.life.ctx, successionPatience)
+			el.succeed(d.Leader, d.Term)
 		})
 	}
 }
 
 // succeed stands for election when it is this node's turn, unless somebody leads by then.
-func (n *Node) succeed(leader string, term uint64) {
-	heard := n.succession.of(term)
-	own, seen := heard[n.cfg.ID]
+func (el *elector) succeed(leader string, term uint64) {
+	heard := el.succession.of(term)
+	own, seen := heard[el.cfg.ID]
 	if !seen {
 		return
 	}
@@ -217,49 +227,24 @@ func (n *Node) succeed(leader string, term uint64) {
 			turn++
 		}
 	}
-	wait(n.ctx, time.Duration(turn)*successionTurn)
+	wait(el.life.ctx, time.Duration(turn)*successionTurn)
 	// Who stood before this one began a term each.
-	_, id := n.raft.LeaderWithID()
-	if id != "" && string(id) != leader || n.raft.CurrentTerm() > term+turn || n.raft.State() != raft.Follower || n.abstains() {
+	_, id := el.raft.LeaderWithID()
+	if id != "" && string(id) != leader || el.raft.CurrentTerm() > term+turn || el.raft.State() != raft.Follower || el.standing.abstains() {
 		return
 	}
-	if own.LastTerm, own.LastIndex = n.logEnd(); !own.electable(heard, len(n.votersBeside(leader))+1) {
+	if own.LastTerm, own.LastIndex = el.raft.logEnd(); !own.electable(heard, len(el.raft.votersBeside(leader))+1) {
 		return
 	}
-	n.ask(func() {
-		if err := n.stand(); err != nil {
-			n.cfg.Logger.Warn("standing for election at once failed; the timer is left, so an election follows by itself", "error", err)
+	el.life.ask(func() {
+		if err := el.stand(); err != nil {
+			el.cfg.Logger.Warn("standing for election at once failed; the timer is left, so an election follows by itself", "error", err)
 		}
 	})
 }
 
 // stand has the library hold an election at once. Its only door to that is a message.
-func (n *Node) stand() error {
-	now := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.cfg.ID)}}
-	return n.cfg.Transport.TimeoutNow(raft.ServerID(n.cfg.ID), n.cfg.Transport.LocalAddr(), now, &raft.TimeoutNowResponse{})
-}
-
-// votersBeside are the voters, without one.
-func (n *Node) votersBeside(leader string) map[string]bool {
-	voters := map[string]bool{}
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		if s.Suffrage == raft.Voter && string(s.ID) != leader {
-			voters[string(s.ID)] = true
-		}
-	}
-	return voters
-}
-
-// logEnd is where this node's log ends, as its votes compare it.
-func (n *Node) logEnd() (term, index uint64) {
-	s := n.raft.Stats()
-	number := func(name string) uint64 {
-		v, _ := strconv.ParseUint(s[name], 10, 64) // the library writes numbers there
-		return v
-	}
-	term, index = number("last_log_term"), number("last_log_index")
-	if i := number("last_snapshot_index"); i > index {
-		return number("last_snapshot_term"), i
-	}
-	return term, index
+func (el *elector) stand() error {
+	now := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(el.cfg.ID)}}
+	return el.cfg.Transport.TimeoutNow(raft.ServerID(el.cfg.ID), el.cfg.Transport.LocalAddr(), now, &raft.TimeoutNowResponse{})
 }

@@ -2,10 +2,10 @@ package cluster
 
 import (
 	"context"
-	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/conclave-secrets/conclave/cluster/clocks"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -20,59 +20,41 @@ import (
 // Example: n1 leads, and n2's wall clock is a month ahead. n1 dies. n2 heard n1 say "12:00:00"
 // four seconds ago, so it takes office at 12:00:04, and a lease that ends at 12:05 lives on.
 
-// timekeeper is what one node knows of the present log time.
-type timekeeper struct {
-	clock Clock
+// logTime finds the present log time, whoever leads.
+type logTime struct {
+	cfg        *Config
+	leadership *leadership
+	times      *clocks.Keeper
+	members    *membership
+	rollcall   *rollcall
 
-	mu    sync.Mutex
-	heard fsm.LogTime   // guarded by mu; 0: nothing since this process started
-	at    time.Duration // guarded by mu; monotonic, when that was so
-}
-
-// hear takes the log time that a leader shows now.
-func (k *timekeeper) hear(t fsm.LogTime) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.heard, k.at = t, k.clock.Monotonic()
-}
-
-// now is the present log time, which is never before applied, the machine's. It is 0
-// when this process has not heard a leader yet.
-func (k *timekeeper) now(applied fsm.LogTime) fsm.LogTime {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.heard == 0 {
-		return 0
-	}
-	now := k.clock.Monotonic()
-	if t := k.heard.Add(now - k.at); t >= applied {
-		return t
-	}
-	// This node's clock is slower than the leader's.
-	k.heard, k.at = applied, now
-	return applied
+	stands atomic.Bool // see Node.Present
 }
 
 // Now is the log time now, as well as this node knows it; 0: it does not.
 func (n *Node) Now() fsm.LogTime {
-	if o := n.leadership.now().office; o != nil {
-		return o.clock.now()
+	return n.logTime.now()
+}
+
+func (lt *logTime) now() fsm.LogTime {
+	if o := lt.leadership.now().office; o != nil {
+		return o.clock.Now()
 	}
-	return n.times.now(n.cfg.Machine.Time())
+	return lt.times.Now(lt.cfg.Machine.Time())
 }
 
 // startTime is the log time at which this node, which was just elected, takes office.
-func (n *Node) startTime(ctx context.Context) (fsm.LogTime, error) {
+func (lt *logTime) startTime(ctx context.Context) (fsm.LogTime, error) {
 	for {
-		if t := n.times.now(n.cfg.Machine.Time()); t != 0 {
+		if t := lt.times.Now(lt.cfg.Machine.Time()); t != 0 {
 			return t, nil
 		}
-		answers := n.askMembers(ctx, n.cfg.HeartbeatTimeout)
+		answers := lt.rollcall.askMembers(ctx, lt.cfg.HeartbeatTimeout)
 		if told := timesOf(answers); len(told) > 0 {
-			return median(told), nil
+			return clocks.Median(told), nil
 		}
-		if walls := wallsOf(answers); len(answers)+1 >= n.quorum() {
-			return median(append(walls, fsm.LogTime(n.cfg.Clock.Wall().UnixNano()))), nil
+		if walls := wallsOf(answers); len(answers)+1 >= lt.members.quorum() {
+			return clocks.Median(append(walls, fsm.LogTime(lt.cfg.Clock.Wall().UnixNano()))), nil
 		}
 		wait(ctx, retryPause)
 		if ctx.Err() != nil {
@@ -82,9 +64,9 @@ func (n *Node) startTime(ctx context.Context) (fsm.LogTime, error) {
 }
 
 // quorum is how many voters decide.
-func (n *Node) quorum() int {
+func (ms *membership) quorum() int {
 	voters := 0
-	for _, m := range n.Members() {
+	for _, m := range ms.all() {
 		if m.Voter {
 			voters++
 		}
@@ -110,47 +92,37 @@ func wallsOf(answers []Status) (walls []fsm.LogTime) {
 	return walls
 }
 
-// median is the middle of times, the earlier one of two: a lease that lives a little
-// longer does less harm than one that ends early.
-func median(times []fsm.LogTime) fsm.LogTime {
-	slices.Sort(times)
-	return times[(len(times)-1)/2]
-}
-
 const (
 	// clockRound is how often members compare their clocks, clockSoon while this node has
 	// not heard the log time yet.
 	clockRound = 10 * time.Second
 	clockSoon  = 200 * time.Millisecond
-	// clockTolerance is by how much a wall clock may differ from the others' without a
-	// word: more than any that is kept right by NTP does, less than people notice.
-	clockTolerance = 2 * time.Second
 )
 
 // watchClocks learns the log time from each leader, and notices a wall clock that is wrong.
 func (n *Node) watchClocks() {
-	for n.ctx.Err() == nil {
+	for n.life.ctx.Err() == nil {
 		l := n.leadership.now()
-		answers := n.askMembers(n.ctx, n.cfg.RPCTimeout)
+		answers := n.rollcall.askMembers(n.life.ctx, n.cfg.RPCTimeout)
 		own := n.Status()
 		all := []*Status{&own}
 		for _, s := range answers {
-			n.heed(s)
+			n.logTime.heed(s)
 			all = append(all, &s)
 		}
-		n.noteOffset(ClockOffsets(all)[0])
+		n.offset.Note(ClockOffsets(all)[0])
 		d := clockRound
 		if n.Now() == 0 {
 			d = clockSoon
 		}
-		n.leadership.pause(n.ctx, l, d)
+		n.leadership.pause(n.life.ctx, l, d)
 	}
 }
 
 // heed takes the log time from s, if a leader said it.
-func (n *Node) heed(s Status) {
-	if s.Leader && s.Time != 0 && n.leadership.now().office == nil {
-		n.times.hear(s.Time)
+func (lt *logTime) heed(s Status) {
+	if s.Leader && s.Time != 0 && lt.leadership.now().office == nil {
+		lt.times.Hear(s.Time)
 	}
 }
 
@@ -167,7 +139,7 @@ func ClockOffsets(all []*Status) []time.Duration {
 	if len(walls) == 0 {
 		return offsets
 	}
-	right := median(walls)
+	right := clocks.Median(walls)
 	for i, s := range all {
 		if s != nil && s.Wall != 0 {
 			offsets[i] = time.Duration(s.Wall - right)
@@ -176,17 +148,6 @@ func ClockOffsets(all []*Status) []time.Duration {
 	return offsets
 }
 
-// noteOffset logs when this node's clock begins or ceases to be wrong.
-func (n *Node) noteOffset(d time.Duration) {
-	was := time.Duration(n.offset.Swap(int64(d)))
-	switch wrong := d.Abs() > clockTolerance; {
-	case wrong && was.Abs() <= clockTolerance:
-		n.cfg.Logger.Warn("this node's wall clock differs from the other members'; leases do not follow it, but certificates and logs do: check its time synchronisation", "ahead_by", d.Round(time.Millisecond))
-	case !wrong && was.Abs() > clockTolerance:
-		n.cfg.Logger.Info("this node's wall clock agrees with the other members' again")
-	}
-}
-
 // ClockOffset is by how much this node's wall clock is ahead of the members' median, as
 // of the last comparison, a few seconds ago.
-func (n *Node) ClockOffset() time.Duration { return time.Duration(n.offset.Load()) }
+func (n *Node) ClockOffset() time.Duration { return n.offset.Last() }

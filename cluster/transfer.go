@@ -14,32 +14,36 @@ import (
 // a time; the target must be live, caught up and answer a call. While it runs,
 // writes wait: for transferBound and an election at most (L6).
 func (n *Node) TransferLeadership(ctx context.Context, id string) error {
-	o := n.leadership.now().office
+	return n.steward.transferLeadership(ctx, id)
+}
+
+func (sw *steward) transferLeadership(ctx context.Context, id string) error {
+	o := sw.leadership.now().office
 	if o == nil {
 		return fmt.Errorf("transferring leadership: %w", ErrNotLeader)
 	}
 	select {
-	case n.transfer <- struct{}{}:
-		defer func() { <-n.transfer }()
+	case sw.transfer <- struct{}{}:
+		defer func() { <-sw.transfer }()
 	default:
 		return ErrTransferRunning
 	}
-	m, ok := n.member(id)
+	m, ok := sw.members.member(id)
 	if !ok {
 		return fmt.Errorf("transferring leadership to %s: %w", id, ErrUnknownMember)
 	}
-	if _, err := n.fit(ctx, m); err != nil {
+	if _, err := sw.fit(ctx, m); err != nil {
 		return fmt.Errorf("transferring leadership to %s: %w", id, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferStuck)
 	defer cancel()
 	done := make(chan error, 1)
-	n.ask(func() {
-		if n.ctx.Err() != nil {
+	sw.life.ask(func() {
+		if sw.life.ctx.Err() != nil {
 			done <- ErrClosed // a future that is queued now would never be answered (L15)
 			return
 		}
-		done <- n.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(m.Address)).Error()
+		done <- sw.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(m.Address)).Error()
 	})
 	select {
 	case err := <-done:
@@ -49,24 +53,24 @@ func (n *Node) TransferLeadership(ctx context.Context, id string) error {
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("transferring leadership to %s: %w", id, context.Cause(ctx))
-	case <-n.stop:
+	case <-sw.life.stop:
 		return ErrClosed
 	}
 }
 
 // fit asks a member whether it could lead: the library itself would wait for a
 // target that does not answer while it refuses writes.
-func (n *Node) fit(ctx context.Context, m Member) (Status, error) {
-	if m.ID == n.cfg.ID || !m.Voter || !n.live(m) || m.Lag > n.cfg.PromoteLag {
+func (sw *steward) fit(ctx context.Context, m Member) (Status, error) {
+	if m.ID == sw.cfg.ID || !m.Voter || !sw.members.live(m) || m.Lag > sw.cfg.PromoteLag {
 		return Status{}, fmt.Errorf("it is no live voter near the end of the log: %w", ErrNoTarget)
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferBound)
 	defer cancel()
-	s, err := n.cfg.Transport.Status(ctx, m.Peer)
+	s, err := sw.cfg.Transport.Status(ctx, m.Peer)
 	if err != nil {
 		return Status{}, errors.Join(ErrNoTarget, err)
 	}
-	if s.Full && !n.full() {
+	if s.Full && !sw.space.full() {
 		return Status{}, fmt.Errorf("its disk is full: %w", ErrNoTarget)
 	}
 	return s, nil
@@ -75,7 +79,11 @@ func (n *Node) fit(ctx context.Context, m Member) (Status, error) {
 // StepDown hands leadership to the fittest voter: unsealed before sealed, then
 // the least behind. ErrNoTarget: there is none, and this node goes on.
 func (n *Node) StepDown(ctx context.Context) error {
-	if !n.IsLeader() {
+	return n.steward.stepDown(ctx)
+}
+
+func (sw *steward) stepDown(ctx context.Context) error {
+	if !sw.leadership.leads() {
 		return fmt.Errorf("stepping down: %w", ErrNotLeader)
 	}
 	type candidate struct {
@@ -83,8 +91,8 @@ func (n *Node) StepDown(ctx context.Context) error {
 		sealed bool
 	}
 	var all []candidate
-	for _, m := range n.Members() {
-		if s, err := n.fit(ctx, m); err == nil {
+	for _, m := range sw.members.all() {
+		if s, err := sw.fit(ctx, m); err == nil {
 			all = append(all, candidate{m, !s.Unsealed})
 		}
 	}
@@ -99,7 +107,7 @@ func (n *Node) StepDown(ctx context.Context) error {
 	})
 	failed := fmt.Errorf("stepping down: %w", ErrNoTarget)
 	for _, c := range all {
-		err := n.TransferLeadership(ctx, c.ID)
+		err := sw.transferLeadership(ctx, c.ID)
 		if err == nil {
 			return nil
 		}

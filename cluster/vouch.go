@@ -40,19 +40,19 @@ func (t *newestTerm) raise(term uint64) {
 }
 
 // word is what this node tells of its votes; 0: nothing.
-func (n *Node) word() uint64 {
-	if n.regaining.Load() != nil {
+func (st *standing) word() uint64 {
+	if st.regaining.Load() != nil {
 		return 0
 	}
-	return n.newest.Load()
+	return st.newest.Load()
 }
 
 // HandleNewestTerm implements Handler.
 func (h handler) HandleNewestTerm(context.Context) (uint64, error) {
-	if h.n.ctx.Err() != nil {
+	if h.n.life.ctx.Err() != nil {
 		return 0, ErrClosed
 	}
-	newest := h.n.word()
+	newest := h.n.standing.word()
 	if newest == 0 {
 		return 0, errRegains
 	}
@@ -63,16 +63,16 @@ func (h handler) HandleNewestTerm(context.Context) (uint64, error) {
 const askAgain = 5 * time.Millisecond
 
 // askVoters asks as many voters for their word as a quorum lacks, those first who answered last, and soon all.
-func (n *Node) askVoters(ctx context.Context, q *quorumWait, others []raft.Server, committed uint64) {
-	if n.cfg.Machine.FeatureLevel() < fsm.LevelVouch {
+func (rs *reads) askVoters(ctx context.Context, q *quorumWait, others []raft.Server, committed uint64) {
+	if rs.cfg.Machine.FeatureLevel() < fsm.LevelVouch {
 		for _, s := range others {
-			n.probe(s, q.term, committed)
+			rs.probe(s, q.term, committed)
 		}
 		return
 	}
-	n.wire.freshest(others)
+	rs.wire.freshest(others)
 	for _, s := range others[:q.need-1] {
-		n.askVoter(ctx, s)
+		rs.askVoter(ctx, s)
 	}
 	if q.need > len(others) {
 		return
@@ -84,38 +84,38 @@ func (n *Node) askVoters(ctx context.Context, q *quorumWait, others []raft.Serve
 	case <-ctx.Done():
 	case <-soon.C:
 		for _, s := range others[q.need-1:] {
-			n.askVoter(ctx, s)
+			rs.askVoter(ctx, s)
 		}
 	}
 }
 
 // askVoter has the wire count the word of s.
-func (n *Node) askVoter(ctx context.Context, s raft.Server) {
-	n.toVoter(s.ID, func() {
-		number := n.wire.numbers.Add(1)
-		newest, err := n.cfg.Transport.NewestTerm(ctx, Peer{string(s.ID), string(n.wire.at(s.ID, s.Address))})
+func (rs *reads) askVoter(ctx context.Context, s raft.Server) {
+	rs.toVoter(s.ID, func() {
+		number := rs.wire.numbers.Add(1)
+		newest, err := rs.cfg.Transport.NewestTerm(ctx, Peer{string(s.ID), string(rs.wire.at(s.ID, s.Address))})
 		if err != nil {
-			n.cfg.Logger.Debug("a voter does not tell its newest term", "peer", s.ID, "error", err)
+			rs.cfg.Logger.Debug("a voter does not tell its newest term", "peer", s.ID, "error", err)
 			return
 		}
-		n.wire.hear(s.ID, newest, number)
+		rs.wire.hear(s.ID, newest, number)
 	})
 }
 
 // vouchedBy returns an index to read at, if the word of the follower from, given after its reads began, and that
 // of this node are those of a quorum.
-func (n *Node) vouchedBy(o *office, from string, newest uint64) (index uint64, ok bool) {
-	if newest == 0 || newest > o.term || n.timeLags(o) {
+func (rs *reads) vouchedBy(o *office, from string, newest uint64) (index uint64, ok bool) {
+	if newest == 0 || newest > o.term || rs.timeLags(o) {
 		return 0, false
 	}
-	index = n.raft.CommitIndex()
-	others, need, votes := n.otherVoters()
+	index = rs.raft.CommitIndex()
+	others, need, votes := rs.raft.otherVoters()
 	at := slices.IndexFunc(others, func(s raft.Server) bool { return string(s.ID) == from })
-	if !votes || need != 2 || at < 0 || n.wire.muted(o.term) || n.newest.Load() > o.term {
+	if !votes || need != 2 || at < 0 || rs.wire.muted(o.term) || rs.standing.newest.Load() > o.term {
 		return 0, false
 	}
-	if n.wire.untold(others[at].ID, o.term, index) {
-		n.probe(others[at], o.term, index)
+	if rs.wire.untold(others[at].ID, o.term, index) {
+		rs.probe(others[at], o.term, index)
 	}
 	return index, true
 }

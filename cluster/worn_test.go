@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/cluster/entries"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -187,9 +188,9 @@ func TestNoFailureOfADiskIsLost(t *testing.T) {
 			return err
 		}},
 		"cutting the log": {note, func(s *scene) error {
-			n := &Node{cfg: Config{Snapshots: s, SnapshotThreshold: 1, SnapshotRetain: 1}, entries: newEntries(s), wire: newTestWire(t, nil)}
+			n := &cutter{cfg: &Config{Snapshots: s, SnapshotThreshold: 1, SnapshotRetain: 1}, entries: entries.New(s), wire: newTestWire(t, nil)}
 			n.wire.feeding["slow"] = feed{next: 3, sending: true}
-			n.entries.cut = n.cut
+			n.entries.Cut = n.cut
 			return n.entries.DeleteRange(2, 5)
 		}},
 		"sending the present state": {note, func(s *scene) error {
@@ -212,7 +213,7 @@ func TestNoFailureOfADiskIsLost(t *testing.T) {
 			for i := uint64(2); i <= 9; i++ { // the first one is gone
 				l := &raft.Log{Index: i, Term: 1, Data: []byte("x")}
 				if name == "putting a large entry together" { // its pieces are read when they are found, and for their data
-					l.Data = make([]byte, bulkyEntry)
+					l.Data = make([]byte, largeEntry)
 				}
 				switch i {
 				case 2:
@@ -239,9 +240,9 @@ func TestNoFailureOfADiskIsLost(t *testing.T) {
 			}
 			machine := wornMachine{m, w}
 			a := newTestApplier(m)
-			a.machine, a.log = machine, newEntries(w)
+			a.machine, a.log = machine, entries.New(w)
 			logger := slog.New(slog.DiscardHandler)
-			s := &scene{w, machine, &snapshots{SnapshotStore: w, machine: machine, roster: &roster{logger: logger, removed: func() {}}, applier: a, tally: newTally(),
+			s := &scene{w, machine, &snapshots{SnapshotStore: w, machine: machine, roster: &roster{logger: logger, removed: func() {}}, applier: a, tally: entries.New(nil).Tally,
 				wire: newTestWire(t, nil), leads: func() bool { return true }, logger: logger}, a}
 			err := c.do(s)
 			if !w.HasFailed() {

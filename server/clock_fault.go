@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/clocks"
 )
 
 // clockVariable names a file that says how wrong the clocks of this process are:
@@ -24,7 +25,7 @@ const clockLookEvery = 5 * time.Millisecond
 func systemClock() cluster.Clock {
 	path := os.Getenv(clockVariable)
 	if path == "" {
-		return cluster.SystemClock()
+		return clocks.System()
 	}
 	return theFaultClock(path)
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/gossip"
 )
 
 // keysOf are the keys of gossip that a node uses.
@@ -48,7 +49,7 @@ func (f *founded) hears(n *Node, others ...*Node) {
 // outsider tries to take part in gossip with a key.
 func (f *founded) outsider(key []byte, n *Node) error {
 	f.t.Helper()
-	g, err := cluster.StartGossip(cluster.GossipConfig{Meta: cluster.NodeMeta{ID: "outsider"}, Keys: cluster.GossipKeys{Keys: [][]byte{key}}, Bind: "127.0.0.1:0"})
+	g, err := gossip.Start(gossip.Config{Meta: gossip.Meta{ID: "outsider"}, Keys: cluster.GossipKeys{Keys: [][]byte{key}}, Bind: "127.0.0.1:0"})
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/backup/keeper"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/duties"
@@ -45,7 +46,7 @@ type member struct {
 	log       *raftlog.Store
 	transport *peer.Transport
 	node      *cluster.Node
-	gossip    *cluster.Gossip
+	gossip    *gossip.Gossip
 	gate      *core.Gate
 	opener    *selfOpener
 	byPeers   *peers.Opener
@@ -64,7 +65,7 @@ type member struct {
 	// The callbacks of rooms that open earlier look at rooms that open later;
 	// nil: not open yet.
 	nodeNow   atomic.Pointer[cluster.Node]
-	gossipNow atomic.Pointer[cluster.Gossip]
+	gossipNow atomic.Pointer[gossip.Gossip]
 	undoer    *duties.Undoer
 	backups   *keeper.Keeper
 	serving   chan struct{} // closed once undoer, rooms and byPeers are there
@@ -426,10 +427,10 @@ func (m *member) openGossip(ctx context.Context, c *certs.Credentials, l listene
 	if err := l.gossip.giveUp(); err != nil {
 		return err
 	}
-	g, err := cluster.StartGossip(cluster.GossipConfig{
+	g, err := gossip.Start(gossip.Config{
 		Keys: *m.gossipKeys.Load(), Bind: l.gossip.address, Advertise: advertise, Logger: m.logger.With("part", "gossip"),
 		Changed: m.noteOthers,
-		Meta: cluster.NodeMeta{ID: m.id.NodeID, PeerAddress: string(m.transport.LocalAddr()),
+		Meta: gossip.Meta{ID: m.id.NodeID, PeerAddress: string(m.transport.LocalAddr()),
 			APIAddress: m.cfg.API.Advertise, HTTPURL: l.httpURL,
 			GossipAddress: gossipAddress(m.cfg.Gossip, l.gossip.address), Version: Version},
 	})

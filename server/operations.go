@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/leases"
@@ -231,7 +232,7 @@ func (n *Node) showSealed(ctx context.Context, m *member, sealed bool) {
 	if barrier, err := m.gate.Barrier(); err == nil && barrier.MemoryWarning() != "" {
 		n.logger.Warn("the keys of this node are less protected than they could be; let it lock memory (LimitMEMLOCK of systemd, or 'ulimit -l'), and restart it", "why", barrier.MemoryWarning())
 	}
-	if err := m.gossip.UpdateMeta(ctx, func(meta *cluster.NodeMeta) { meta.Unsealed = !sealed }); err != nil {
+	if err := m.gossip.UpdateMeta(ctx, func(meta *gossip.Meta) { meta.Unsealed = !sealed }); err != nil {
 		n.logger.Warn("the other nodes were not told of the seal; if that comes again, check the network between the gossip addresses", "error", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/metrics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -21,7 +22,7 @@ type roll struct {
 	self      string // the id of this node
 	node      *cluster.Node
 	transport *peer.Transport
-	gossip    *cluster.Gossip
+	gossip    *gossip.Gossip
 	machine   *fsm.Machine
 }
 
@@ -36,8 +37,8 @@ func (r *roll) role(s cluster.Stats) string {
 }
 
 // heard is what gossip knows of the nodes that are alive, by id.
-func (r *roll) heard() map[string]cluster.NodeMeta {
-	all := map[string]cluster.NodeMeta{}
+func (r *roll) heard() map[string]gossip.Meta {
+	all := map[string]gossip.Meta{}
 	for _, meta := range r.gossip.Members() {
 		all[meta.ID] = meta
 	}

@@ -22,7 +22,7 @@ var mutants = []struct {
 	name, file, old, new string
 	faults               []string
 }{
-	{"reads ask nobody", "cluster/readindex.go", "r, err := n.confirm(ctx)", "r, err := &round{index: n.marks.at()}, error(nil)",
+	{"reads ask nobody", "cluster/readindex.go", "r, err := rs.confirm(ctx)", "r, err := &round{index: rs.marks.at()}, error(nil)",
 		[]string{"node cut off", "leader cut off"}},
 	{"guards are ignored", "fsm/reader.go", "return h.Current == g.Number && sameRevision, err", "return sameRevision || true, err", []string{"loss", "delay"}},
 	{"receipts are not found", "core/receipt.go", "if err != nil || record == nil {", "if err == nil || record == nil {", []string{"loss", "leader killed"}},

@@ -1,4 +1,4 @@
-package cluster_test
+package gossip_test
 
 import (
 	"context"
@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/gossip"
 )
 
 // Nodes that a network kept apart for minutes hear of one another again soon after it is whole.
@@ -15,7 +15,7 @@ func TestGossipComesTogetherAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rooms := &room{ends: map[string]*end{}}
 		ctx, stop := context.WithCancel(t.Context())
-		var all []*cluster.Gossip
+		var all []*gossip.Gossip
 		known := func() map[string]string {
 			at := map[string]string{}
 			for i, g := range all {
@@ -25,7 +25,7 @@ func TestGossipComesTogetherAgain(t *testing.T) {
 		}
 		for i := range 3 {
 			id := string(rune('a' + i))
-			all = append(all, rooms.start(t, cluster.NodeMeta{ID: id, Version: "test"}, all...))
+			all = append(all, rooms.start(t, gossip.Meta{ID: id, Version: "test"}, all...))
 		}
 		for _, g := range all {
 			go g.Reunite(ctx, known)

@@ -1,4 +1,6 @@
-package cluster
+// Package entries is the log as hashicorp/raft sees it. It keeps large entries on disk until somebody needs their data, and knows
+// how large the log is. It stands on any raft.LogStore, and knows nothing of the node or of what entries mean.
+package entries
 
 import (
 	"errors"
@@ -25,21 +27,21 @@ const entryRoom = 256
 // onDisk stands for the data of an entry that was left on disk.
 var onDisk = []byte("on disk")
 
-// errNotWhole: an entry is not in the log any more that was there a moment ago.
-var errNotWhole = errors.New("the log no longer has the entry")
+// ErrNotWhole: an entry is not in the log any more that was there a moment ago.
+var ErrNotWhole = errors.New("the log no longer has the entry")
 
-// entries is the log as the library reads it. The library counts entries and not
+// Log is the log as the library reads it. The library counts entries and not
 // bytes: it reads up to 1,024 of them at once, for a message as well as to apply them,
 // and an entry can have megabytes. So it gets a large entry without its data, which it
-// never looks at, and those who need the data (wire, applier) take as much of it as
+// never looks at, and those who send or apply the data take as much of it as
 // bulkBytes allows.
 //
 // Invariant: no entry without its data is ever stored or sent.
-type entries struct {
+type Log struct {
 	raft.LogStore
-	tally *tally
-	// cut says how much of its beginning the log may lose; see Node.cut.
-	cut func(covered, last uint64) (uint64, error)
+	Tally *Tally
+	// Cut says how much of its beginning the log may lose. Set it before the log is used.
+	Cut func(covered, last uint64) (uint64, error)
 
 	mu      sync.Mutex
 	newest  []*raft.Log         // guarded by mu; the last ones written, whole, without gaps
@@ -48,18 +50,19 @@ type entries struct {
 	changes uint64              // guarded by mu; counts what was stored and deleted
 }
 
-func newEntries(log raft.LogStore) *entries {
-	return &entries{LogStore: log, tally: newTally(), heads: map[uint64]raft.Log{}}
+// New puts a Log before a store.
+func New(log raft.LogStore) *Log {
+	return &Log{LogStore: log, Tally: newTally(), heads: map[uint64]raft.Log{}}
 }
 
 // IsMonotonic passes on what the store says (raft.MonotonicLogStore).
-func (e *entries) IsMonotonic() bool {
+func (e *Log) IsMonotonic() bool {
 	m, ok := e.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
 }
 
-// GetLog implements raft.LogStore. A large entry may come without its data; see whole.
-func (e *entries) GetLog(index uint64, l *raft.Log) error {
+// GetLog implements raft.LogStore. A large entry may come without its data; see Whole.
+func (e *Log) GetLog(index uint64, l *raft.Log) error {
 	changes, found := e.remembered(index, l)
 	if found {
 		return nil
@@ -79,7 +82,7 @@ func (e *entries) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-func (e *entries) remembered(index uint64, l *raft.Log) (changes uint64, found bool) {
+func (e *Log) remembered(index uint64, l *raft.Log) (changes uint64, found bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if n := len(e.newest); n > 0 && index >= e.newest[0].Index && index <= e.newest[n-1].Index {
@@ -100,13 +103,13 @@ func room(l *raft.Log) int { return len(l.Data) + len(l.Extensions) + entryRoom 
 // isWhole tells that l has its data.
 func isWhole(l *raft.Log) bool { return len(l.Data) != len(onDisk) || &l.Data[0] != &onDisk[0] }
 
-// take returns the first of logs with their data: as many as bulkBytes allows, and at
+// Take returns the first of logs with their data: as many as bulkBytes allows, and at
 // least one, or an error.
-func (e *entries) take(logs []*raft.Log) ([]*raft.Log, error) {
+func (e *Log) Take(logs []*raft.Log) ([]*raft.Log, error) {
 	var taken []*raft.Log
 	size := 0
 	for _, l := range logs {
-		l, err := e.whole(l)
+		l, err := e.Whole(l)
 		if err != nil && len(taken) == 0 {
 			return nil, err
 		}
@@ -119,28 +122,28 @@ func (e *entries) take(logs []*raft.Log) ([]*raft.Log, error) {
 	return taken, nil
 }
 
-// whole returns l with its data.
-func (e *entries) whole(l *raft.Log) (*raft.Log, error) {
+// Whole returns l with its data.
+func (e *Log) Whole(l *raft.Log) (*raft.Log, error) {
 	if isWhole(l) {
 		return l, nil
 	}
 	full := new(raft.Log)
 	if _, found := e.remembered(l.Index, full); !found || !isWhole(full) {
 		if err := e.LogStore.GetLog(l.Index, full); err != nil {
-			return nil, fmt.Errorf("reading entry %d: %w: %w", l.Index, errNotWhole, err)
+			return nil, fmt.Errorf("reading entry %d: %w: %w", l.Index, ErrNotWhole, err)
 		}
 	}
 	if full.Term != l.Term {
-		return nil, fmt.Errorf("reading entry %d of term %d: %w: there is one of term %d", l.Index, l.Term, errNotWhole, full.Term)
+		return nil, fmt.Errorf("reading entry %d of term %d: %w: there is one of term %d", l.Index, l.Term, ErrNotWhole, full.Term)
 	}
 	return full, nil
 }
 
 // StoreLog implements raft.LogStore.
-func (e *entries) StoreLog(l *raft.Log) error { return e.StoreLogs([]*raft.Log{l}) }
+func (e *Log) StoreLog(l *raft.Log) error { return e.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs implements raft.LogStore.
-func (e *entries) StoreLogs(logs []*raft.Log) error {
+func (e *Log) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
 		if !isWhole(l) {
 			panic(fmt.Sprintf("cluster: internal error: entry %d is to be stored without its data", l.Index))
@@ -149,7 +152,7 @@ func (e *entries) StoreLogs(logs []*raft.Log) error {
 	if err := e.LogStore.StoreLogs(logs); err != nil || len(logs) == 0 {
 		return err
 	}
-	e.tally.add(logs)
+	e.Tally.add(logs)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.changes++
@@ -177,13 +180,13 @@ func (e *entries) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore. At the end of the log it does what it is told: the
 // entries are in conflict with a leader's. At the beginning there is a choice.
-func (e *entries) DeleteRange(from, to uint64) error {
+func (e *Log) DeleteRange(from, to uint64) error {
 	last, err := e.LastIndex()
 	if err != nil {
 		return err
 	}
 	if to < last {
-		if to, err = e.cut(to, last); err != nil {
+		if to, err = e.Cut(to, last); err != nil {
 			return err
 		}
 		if to < from {
@@ -193,7 +196,7 @@ func (e *entries) DeleteRange(from, to uint64) error {
 	if err := e.LogStore.DeleteRange(from, to); err != nil {
 		return err
 	}
-	e.tally.forget(from, to)
+	e.Tally.forget(from, to)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.changes++

@@ -1,10 +1,11 @@
-package cluster
+// Package gossip lets nodes find one another and spread how they do, with hashicorp/memberlist. All that it tells is a rumour:
+// it takes no part in consensus, and knows neither Raft nor the node. Start reading at Start.
+package gossip
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"log/slog"
 	"net"
 	"slices"
@@ -17,9 +18,9 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// NodeMeta is what a node spreads about itself by gossip. It is a rumour: it
+// Meta is what a node spreads about itself by gossip. It is a rumour: it
 // finds nodes and feeds displays, and decides nothing that must be right.
-type NodeMeta struct {
+type Meta struct {
 	//lint:ignore U1000 read by the codec
 	_struct struct{} `codec:",toarray"`
 
@@ -38,12 +39,12 @@ type NodeMeta struct {
 	HTTPURL string
 }
 
-// GossipConfig is what gossip is made of. Zero means the stated default; fields
+// Config is what gossip is made of. Zero means the stated default; fields
 // without one are required.
-type GossipConfig struct {
-	Meta NodeMeta
+type Config struct {
+	Meta Meta
 	// Keys encrypt and authenticate every message. UseKeys changes them.
-	Keys GossipKeys
+	Keys Keys
 	// Bind is the address to listen at (UDP and TCP), as host:port. Unused
 	// with Transport.
 	Bind string
@@ -58,8 +59,8 @@ type GossipConfig struct {
 	Changed func()
 }
 
-// ErrGossipMeta: the node's meta does not fit in gossip's 512 bytes.
-var ErrGossipMeta = errors.New("node meta is too long for gossip")
+// ErrMeta: the node's meta does not fit in gossip's 512 bytes.
+var ErrMeta = errors.New("node meta is too long for gossip")
 
 // Gossip finds the other nodes from one that is reachable and spreads where
 // they are and how they do. It takes no part in consensus.
@@ -69,12 +70,12 @@ type Gossip struct {
 	changed func()
 
 	mu    sync.Mutex
-	meta  NodeMeta
-	nodes map[string]NodeMeta // by id; the nodes that are alive, this one too
+	meta  Meta
+	nodes map[string]Meta // by id; the nodes that are alive, this one too
 }
 
-// StartGossip begins to listen. Nobody is known until Join, or until another joins.
-func StartGossip(cfg GossipConfig) (*Gossip, error) {
+// Start begins to listen. Nobody is known until Join, or until another joins.
+func Start(cfg Config) (*Gossip, error) {
 	keys, err := keyring(cfg.Keys)
 	if err != nil {
 		return nil, fmt.Errorf("starting gossip: %w", err)
@@ -82,15 +83,16 @@ func StartGossip(cfg GossipConfig) (*Gossip, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	g := &Gossip{keys: keys, meta: cfg.Meta, nodes: map[string]NodeMeta{}, changed: cfg.Changed}
+	g := &Gossip{keys: keys, meta: cfg.Meta, nodes: map[string]Meta{}, changed: cfg.Changed}
 	if _, err := encodeMeta(cfg.Meta); err != nil {
 		return nil, fmt.Errorf("starting gossip: %w", err)
 	}
-	mc, err := gossipConfig(cfg)
+	mc, err := listConfig(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("starting gossip: %w", err)
 	}
-	mc.Keyring, mc.Delegate, mc.Events = keys, gossipMeta{g}, gossipEvents{g}
+	mc.Logger = slog.NewLogLogger(cfg.Logger.With("part", "gossip").Handler(), slog.LevelDebug)
+	mc.Keyring, mc.Delegate, mc.Events = keys, delegate{g}, events{g}
 	list, err := memberlist.Create(mc)
 	if err != nil {
 		return nil, fmt.Errorf("starting gossip: %w", err)
@@ -99,13 +101,12 @@ func StartGossip(cfg GossipConfig) (*Gossip, error) {
 	return g, nil
 }
 
-func gossipConfig(cfg GossipConfig) (*memberlist.Config, error) {
+func listConfig(cfg Config) (*memberlist.Config, error) {
 	mc := memberlist.DefaultLANConfig()
 	if cfg.Local {
 		mc = memberlist.DefaultLocalConfig()
 	}
 	mc.Name = cfg.Meta.ID
-	mc.Logger = log.New(lineWriter{func(line string) { cfg.Logger.Debug(line, "part", "gossip") }}, "", 0)
 	// A restarted node comes back under its id and may have another address.
 	mc.DeadNodeReclaimTime = time.Second
 	// The others refuse the new address until they have given up the old one, so it has to
@@ -168,14 +169,14 @@ func (g *Gossip) Join(ctx context.Context, addresses []string) error {
 }
 
 // Members lists what is known of the nodes that are alive, by id, this one too.
-func (g *Gossip) Members() []NodeMeta {
+func (g *Gossip) Members() []Meta {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	all := make([]NodeMeta, 0, len(g.nodes))
+	all := make([]Meta, 0, len(g.nodes))
 	for _, m := range g.nodes {
 		all = append(all, m)
 	}
-	slices.SortFunc(all, func(a, b NodeMeta) int {
+	slices.SortFunc(all, func(a, b Meta) int {
 		if a.ID < b.ID {
 			return -1
 		}
@@ -185,7 +186,7 @@ func (g *Gossip) Members() []NodeMeta {
 }
 
 // PeerAddress is the newest peer address of the node id, while it is alive. It
-// serves as Config.Addresses: a node that moved is found before the membership
+// serves as cluster.Config.Addresses: a node that moved is found before the membership
 // learns of it. The peer's certificate, not gossip, proves who is there.
 func (g *Gossip) PeerAddress(id string) (string, bool) {
 	g.mu.Lock()
@@ -196,7 +197,7 @@ func (g *Gossip) PeerAddress(id string) (string, bool) {
 
 // UpdateMeta changes what this node spreads. The id stays. It returns when the
 // change is on its way, or with ctx's error.
-func (g *Gossip) UpdateMeta(ctx context.Context, change func(*NodeMeta)) error {
+func (g *Gossip) UpdateMeta(ctx context.Context, change func(*Meta)) error {
 	g.mu.Lock()
 	next := g.meta
 	change(&next)
@@ -224,7 +225,7 @@ func (g *Gossip) UpdateMeta(ctx context.Context, change func(*NodeMeta)) error {
 	}
 }
 
-// Heard implements Rumours.
+// Heard implements cluster.Rumours.
 func (g *Gossip) Heard() []string {
 	var ids []string
 	for _, m := range g.Members() {
@@ -233,12 +234,12 @@ func (g *Gossip) Heard() []string {
 	return ids
 }
 
-// Disown implements Rumours.
+// Disown implements cluster.Rumours.
 func (g *Gossip) Disown(ctx context.Context, ids []string) error {
-	return g.UpdateMeta(ctx, func(m *NodeMeta) { m.Disowned = strings.Join(ids, " ") })
+	return g.UpdateMeta(ctx, func(m *Meta) { m.Disowned = strings.Join(ids, " ") })
 }
 
-// Disowned implements Rumours.
+// Disowned implements cluster.Rumours.
 func (g *Gossip) Disowned() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -264,44 +265,44 @@ func (g *Gossip) Leave() error {
 // Close stops without telling anybody, as a crash would.
 func (g *Gossip) Close() error { return g.list.Shutdown() }
 
-var gossipHandle = func() *codec.MsgpackHandle {
+var handle = func() *codec.MsgpackHandle {
 	h := &codec.MsgpackHandle{WriteExt: true}
 	h.MaxInitLen = 512
 	return h
 }()
 
-func encodeMeta(m NodeMeta) ([]byte, error) {
+func encodeMeta(m Meta) ([]byte, error) {
 	var p []byte
-	if err := codec.NewEncoderBytes(&p, gossipHandle).Encode(&m); err != nil {
+	if err := codec.NewEncoderBytes(&p, handle).Encode(&m); err != nil {
 		return nil, fmt.Errorf("encoding node meta: %w", err)
 	}
 	if len(p) > memberlist.MetaMaxSize {
-		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrGossipMeta, len(p), memberlist.MetaMaxSize)
+		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrMeta, len(p), memberlist.MetaMaxSize)
 	}
 	return p, nil
 }
 
-// gossipMeta gives memberlist this node's meta; nothing else is spread.
-type gossipMeta struct{ g *Gossip }
+// delegate gives memberlist this node's meta; nothing else is spread.
+type delegate struct{ g *Gossip }
 
-func (d gossipMeta) NodeMeta(int) []byte {
+func (d delegate) NodeMeta(int) []byte {
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
 	p, _ := encodeMeta(d.g.meta) // it was checked when it was set
 	return p
 }
-func (gossipMeta) NotifyMsg([]byte)                {}
-func (gossipMeta) GetBroadcasts(int, int) [][]byte { return nil }
-func (gossipMeta) LocalState(bool) []byte          { return nil }
-func (gossipMeta) MergeRemoteState([]byte, bool)   {}
+func (delegate) NotifyMsg([]byte)                {}
+func (delegate) GetBroadcasts(int, int) [][]byte { return nil }
+func (delegate) LocalState(bool) []byte          { return nil }
+func (delegate) MergeRemoteState([]byte, bool)   {}
 
-// gossipEvents keeps Gossip.nodes. memberlist calls it one event at a time.
-type gossipEvents struct{ g *Gossip }
+// events keeps Gossip.nodes. memberlist calls it one event at a time.
+type events struct{ g *Gossip }
 
-func (e gossipEvents) NotifyJoin(n *memberlist.Node)   { e.learn(n) }
-func (e gossipEvents) NotifyUpdate(n *memberlist.Node) { e.learn(n) }
+func (e events) NotifyJoin(n *memberlist.Node)   { e.learn(n) }
+func (e events) NotifyUpdate(n *memberlist.Node) { e.learn(n) }
 
-func (e gossipEvents) NotifyLeave(n *memberlist.Node) {
+func (e events) NotifyLeave(n *memberlist.Node) {
 	e.g.mu.Lock()
 	delete(e.g.nodes, n.Name)
 	e.g.mu.Unlock()
@@ -310,9 +311,9 @@ func (e gossipEvents) NotifyLeave(n *memberlist.Node) {
 
 // learn takes a node's meta. One that cannot be read, or claims to be of another
 // node, leaves the node unknown.
-func (e gossipEvents) learn(n *memberlist.Node) {
-	var m NodeMeta
-	err := codec.NewDecoderBytes(n.Meta, gossipHandle).Decode(&m)
+func (e events) learn(n *memberlist.Node) {
+	var m Meta
+	err := codec.NewDecoderBytes(n.Meta, handle).Decode(&m)
 	e.g.mu.Lock()
 	if err == nil && m.ID == n.Name {
 		e.g.nodes[n.Name] = m
@@ -323,7 +324,7 @@ func (e gossipEvents) learn(n *memberlist.Node) {
 	e.tell()
 }
 
-func (e gossipEvents) tell() {
+func (e events) tell() {
 	if e.g.changed != nil {
 		e.g.changed()
 	}

@@ -1,4 +1,4 @@
-package cluster_test
+package gossip_test
 
 import (
 	"bytes"
@@ -9,12 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/internal/testport"
 )
 
 // keysOf are keys that consist of these bytes. The first is sent with.
-func keysOf(numbers ...byte) (k cluster.GossipKeys) {
+func keysOf(numbers ...byte) (k gossip.Keys) {
 	for _, n := range numbers {
 		k.Keys = append(k.Keys, bytes.Repeat([]byte{n}, 32))
 	}
@@ -22,11 +22,11 @@ func keysOf(numbers ...byte) (k cluster.GossipKeys) {
 }
 
 // gossiper starts gossip on loopback and a channel that tells of changes.
-func gossiper(t *testing.T, id string, key byte) (*cluster.Gossip, chan struct{}) {
+func gossiper(t *testing.T, id string, key byte) (*gossip.Gossip, chan struct{}) {
 	t.Helper()
 	changed := make(chan struct{}, 1)
-	g, err := cluster.StartGossip(cluster.GossipConfig{
-		Meta: cluster.NodeMeta{ID: id, PeerAddress: id + ":8201", APIAddress: id + ":8210", Version: "test"},
+	g, err := gossip.Start(gossip.Config{
+		Meta: gossip.Meta{ID: id, PeerAddress: id + ":8201", APIAddress: id + ":8210", Version: "test"},
 		Keys: keysOf(key), Bind: "127.0.0.1:0", Local: true,
 		Changed: func() {
 			select {
@@ -79,7 +79,7 @@ func TestGossipFindsAllFromOne(t *testing.T) {
 	b, _ := gossiper(t, "b", 1)
 	c, changed := gossiper(t, "c", 1)
 	stranger, _ := gossiper(t, "x", 2)
-	for _, g := range []*cluster.Gossip{b, c} {
+	for _, g := range []*gossip.Gossip{b, c} {
 		if err := g.Join(within(t, 10*time.Second), []string{a.Address()}); err != nil {
 			t.Fatal(err)
 		}
@@ -88,7 +88,7 @@ func TestGossipFindsAllFromOne(t *testing.T) {
 	if at, ok := c.PeerAddress("b"); !ok || at != "b:8201" {
 		t.Errorf("c finds b at %q, %v", at, ok)
 	}
-	err := b.UpdateMeta(within(t, 10*time.Second), func(m *cluster.NodeMeta) { m.PeerAddress, m.Unsealed = "b:9201", true })
+	err := b.UpdateMeta(within(t, 10*time.Second), func(m *gossip.Meta) { m.PeerAddress, m.Unsealed = "b:9201", true })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestGossipFindsAllFromOne(t *testing.T) {
 		_, known := c.PeerAddress("b")
 		return !known
 	})
-	for _, g := range []*cluster.Gossip{a, c, stranger} {
+	for _, g := range []*gossip.Gossip{a, c, stranger} {
 		if err := g.Close(); err != nil {
 			t.Errorf("closing: %v", err)
 		}
@@ -117,11 +117,11 @@ func TestGossipFindsAllFromOne(t *testing.T) {
 func TestGossipMetaIsBounded(t *testing.T) {
 	g, _ := gossiper(t, "a", 1)
 	defer g.Close()
-	err := g.UpdateMeta(context.Background(), func(m *cluster.NodeMeta) { m.APIAddress = strings.Repeat("x", 600) })
-	if !errors.Is(err, cluster.ErrGossipMeta) {
+	err := g.UpdateMeta(context.Background(), func(m *gossip.Meta) { m.APIAddress = strings.Repeat("x", 600) })
+	if !errors.Is(err, gossip.ErrMeta) {
 		t.Errorf("long meta: %v", err)
 	}
-	if _, err := cluster.StartGossip(cluster.GossipConfig{Meta: cluster.NodeMeta{ID: "a"}, Keys: cluster.GossipKeys{Keys: [][]byte{[]byte("short")}}, Bind: "127.0.0.1:0"}); err == nil {
+	if _, err := gossip.Start(gossip.Config{Meta: gossip.Meta{ID: "a"}, Keys: gossip.Keys{Keys: [][]byte{[]byte("short")}}, Bind: "127.0.0.1:0"}); err == nil {
 		t.Error("a short key was accepted")
 	}
 }
@@ -132,7 +132,7 @@ func TestGossipTellsWhoIsDisowned(t *testing.T) {
 	a, _ := gossiper(t, "a", 1)
 	b, heardB := gossiper(t, "b", 1)
 	ab, heardAB := gossiper(t, "ab", 1)
-	for _, g := range []*cluster.Gossip{b, ab} {
+	for _, g := range []*gossip.Gossip{b, ab} {
 		if err := g.Join(within(t, 10*time.Second), []string{a.Address()}); err != nil {
 			t.Fatal(err)
 		}
@@ -155,7 +155,7 @@ func TestGossipTellsWhoIsDisowned(t *testing.T) {
 	}
 	until(t, heardAB, "it is taken back", func() bool { return !ab.Disowned() })
 	until(t, heardB, "b hears of all", func() bool { return len(b.Heard()) == 3 })
-	for _, g := range []*cluster.Gossip{a, b, ab} {
+	for _, g := range []*gossip.Gossip{a, b, ab} {
 		if err := g.Close(); err != nil {
 			t.Error(err)
 		}
@@ -166,7 +166,7 @@ func TestGossipTellsWhoIsDisowned(t *testing.T) {
 func TestGossipAtATakenAddress(t *testing.T) {
 	a, _ := gossiper(t, "a", 1)
 	defer a.Close()
-	if g, err := cluster.StartGossip(cluster.GossipConfig{Meta: cluster.NodeMeta{ID: "b"}, Keys: keysOf(1), Bind: a.Address(), Local: true}); g != nil || err == nil {
+	if g, err := gossip.Start(gossip.Config{Meta: gossip.Meta{ID: "b"}, Keys: keysOf(1), Bind: a.Address(), Local: true}); g != nil || err == nil {
 		t.Error("two nodes listen at one address")
 	}
 }
@@ -175,13 +175,13 @@ func TestGossipAtATakenAddress(t *testing.T) {
 func TestNewsThatReachNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rooms := &room{ends: map[string]*end{}}
-		a := rooms.start(t, cluster.NodeMeta{ID: "a"})
-		b := rooms.start(t, cluster.NodeMeta{ID: "b"}, a)
+		a := rooms.start(t, gossip.Meta{ID: "a"})
+		b := rooms.start(t, gossip.Meta{ID: "b"}, a)
 		<-time.After(10 * time.Second) // they know one another
 		if err := a.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if err := a.UpdateMeta(within(t, time.Minute), func(m *cluster.NodeMeta) { m.Unsealed = true }); err == nil || errors.Is(err, context.DeadlineExceeded) {
+		if err := a.UpdateMeta(within(t, time.Minute), func(m *gossip.Meta) { m.Unsealed = true }); err == nil || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a node that has stopped tells its news: %v", err)
 		}
 		if err := b.Close(); err != nil {
@@ -189,4 +189,10 @@ func TestNewsThatReachNobody(t *testing.T) {
 		}
 		<-time.After(time.Minute) // the library's last probes end
 	})
+}
+
+func within(t testing.TB, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), d)
+	t.Cleanup(cancel)
+	return ctx
 }

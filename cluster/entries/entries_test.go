@@ -1,4 +1,4 @@
-package cluster
+package entries
 
 import (
 	"bytes"
@@ -13,7 +13,7 @@ func large(index, term uint64) *raft.Log {
 	return &raft.Log{Index: index, Term: term, Data: bytes.Repeat([]byte{byte(term)}, 600<<10)}
 }
 
-func stored(t *testing.T, e *entries, logs ...*raft.Log) {
+func stored(t *testing.T, e *Log, logs ...*raft.Log) {
 	t.Helper()
 	if err := e.StoreLogs(logs); err != nil {
 		t.Fatal(err)
@@ -21,19 +21,19 @@ func stored(t *testing.T, e *entries, logs ...*raft.Log) {
 }
 
 // read is what the library has of an entry, from the disk if old, and what take makes of it.
-func read(t *testing.T, e *entries, index uint64) (*raft.Log, []*raft.Log, error) {
+func read(t *testing.T, e *Log, index uint64) (*raft.Log, []*raft.Log, error) {
 	t.Helper()
 	l := new(raft.Log)
 	if err := e.GetLog(index, l); err != nil {
 		t.Fatalf("entry %d: %v", index, err)
 	}
-	whole, err := e.take([]*raft.Log{l})
+	whole, err := e.Take([]*raft.Log{l})
 	return l, whole, err
 }
 
 // Old entries come without their data, and get it when it is needed; the newest are whole.
 func TestLargeEntriesStayOnDisk(t *testing.T) {
-	e := newEntries(raft.NewInmemStore())
+	e := New(raft.NewInmemStore())
 	for i := range uint64(30) {
 		stored(t, e, large(i+1, 1))
 	}
@@ -50,7 +50,7 @@ func TestLargeEntriesStayOnDisk(t *testing.T) {
 
 // Whoever holds an entry without its data learns that it is gone, or another's by now.
 func TestReplacedEntriesAreNotMixedUp(t *testing.T) {
-	e := newEntries(raft.NewInmemStore())
+	e := New(raft.NewInmemStore())
 	for i := range uint64(30) {
 		stored(t, e, large(i+1, 1))
 	}
@@ -61,11 +61,11 @@ func TestReplacedEntriesAreNotMixedUp(t *testing.T) {
 	if err := e.DeleteRange(5, 30); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.take([]*raft.Log{old}); !errors.Is(err, errNotWhole) {
+	if _, err := e.Take([]*raft.Log{old}); !errors.Is(err, ErrNotWhole) {
 		t.Errorf("an entry that was deleted: %v", err)
 	}
 	stored(t, e, large(5, 2))
-	if _, err := e.take([]*raft.Log{old}); !errors.Is(err, errNotWhole) {
+	if _, err := e.Take([]*raft.Log{old}); !errors.Is(err, ErrNotWhole) {
 		t.Errorf("an entry that was replaced: %v", err)
 	}
 	if l, whole, err := read(t, e, 5); err != nil || l.Term != 2 || whole[0].Data[0] != 2 {
@@ -83,7 +83,7 @@ func TestNothingIsStoredWithoutItsData(t *testing.T) {
 			t.Error("an entry without its data was stored")
 		}
 	}()
-	e := newEntries(raft.NewInmemStore())
+	e := New(raft.NewInmemStore())
 	stored(t, e, &raft.Log{Index: 1, Term: 1, Data: onDisk})
 }
 
@@ -94,8 +94,8 @@ func TestEntriesAreNeverMixedUp(t *testing.T) {
 	for seed := range uint64(150) {
 		dice := rand.New(rand.NewPCG(seed, 5))
 		store := raft.NewInmemStore()
-		e := newEntries(store)
-		e.cut = func(to, _ uint64) (uint64, error) { return to, nil }
+		e := New(store)
+		e.Cut = func(to, _ uint64) (uint64, error) { return to, nil }
 		first, last, term := uint64(1), uint64(0), uint64(1)
 		is := map[uint64]*raft.Log{}
 		var held []*raft.Log
@@ -128,8 +128,8 @@ func TestEntriesAreNeverMixedUp(t *testing.T) {
 				}
 				first = to + 1
 			case n == 10 && dice.IntN(4) == 0: // the node starts again
-				e = newEntries(store)
-				e.cut = func(to, _ uint64) (uint64, error) { return to, nil }
+				e = New(store)
+				e.Cut = func(to, _ uint64) (uint64, error) { return to, nil }
 			case n == 11 && dice.IntN(4) == 0: // a snapshot covers more than there was
 				if err := e.DeleteRange(first, last); err != nil {
 					t.Fatal(err)
@@ -151,7 +151,7 @@ func TestEntriesAreNeverMixedUp(t *testing.T) {
 				continue
 			}
 			from := dice.IntN(len(held))
-			taken, err := e.take(held[from:])
+			taken, err := e.Take(held[from:])
 			if len(taken) == 0 && err == nil {
 				t.Fatalf("seed %d: nothing was taken, and nothing is wrong", seed)
 			}
@@ -196,9 +196,9 @@ func (m *meanwhile) GetLog(index uint64, l *raft.Log) error {
 // An entry that is replaced while somebody reads it is not remembered as it was.
 func TestEntriesReplacedWhileTheyAreRead(t *testing.T) {
 	store := &meanwhile{LogStore: raft.NewInmemStore()}
-	e := newEntries(store)
+	e := New(store)
 	stored(t, e, large(1, 1), large(2, 1))
-	e = newEntries(store) // which remembers nothing
+	e = New(store) // which remembers nothing
 	store.happens = func() {
 		if err := e.DeleteRange(2, 2); err != nil {
 			t.Fatal(err)
@@ -218,7 +218,7 @@ func TestEntriesReplacedWhileTheyAreRead(t *testing.T) {
 
 // What could not be stored is not remembered, and nothing is stored when there is nothing.
 func TestEntriesThatCannotBeStored(t *testing.T) {
-	e := newEntries(&worn{LogStore: raft.NewInmemStore(), lasts: 1})
+	e := New(worn{raft.NewInmemStore()})
 	stored(t, e, &raft.Log{Index: 1, Term: 1})
 	if err := e.StoreLogs([]*raft.Log{{Index: 2, Term: 1}}); !errors.Is(err, errWorn) {
 		t.Errorf("it ends with %v", err)
@@ -227,4 +227,16 @@ func TestEntriesThatCannotBeStored(t *testing.T) {
 		t.Errorf("it is there: %v", err)
 	}
 	stored(t, e)
+}
+
+var errWorn = errors.New("input/output error")
+
+// worn is a log that stores its first entry and no other.
+type worn struct{ raft.LogStore }
+
+func (w worn) StoreLogs(logs []*raft.Log) error {
+	if len(logs) > 0 && logs[0].Index > 1 {
+		return errWorn
+	}
+	return w.LogStore.StoreLogs(logs)
 }

@@ -1,4 +1,4 @@
-package cluster_test
+package gossip_test
 
 import (
 	"bytes"
@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/gossip"
 )
 
 // A node that was killed and starts at once at another address is found there by the
@@ -21,9 +21,9 @@ import (
 func TestGossipFindsAKilledNodeAtItsNewAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rooms := &room{ends: map[string]*end{}}
-		var all []*cluster.Gossip
-		start := func(id, peer string) *cluster.Gossip {
-			all = append(all, rooms.start(t, cluster.NodeMeta{ID: id, PeerAddress: peer, Version: "test"}, all...))
+		var all []*gossip.Gossip
+		start := func(id, peer string) *gossip.Gossip {
+			all = append(all, rooms.start(t, gossip.Meta{ID: id, PeerAddress: peer, Version: "test"}, all...))
 			return all[len(all)-1]
 		}
 		a, b, c := start("a", "a:1"), start("b", "b:1"), start("c", "c:1")
@@ -35,7 +35,7 @@ func TestGossipFindsAKilledNodeAtItsNewAddress(t *testing.T) {
 			at := fmt.Sprintf("c:%d", move)
 			c = start("c", at)
 			began := time.Now()
-			for _, g := range []*cluster.Gossip{a, b} {
+			for _, g := range []*gossip.Gossip{a, b} {
 				for found := ""; found != at; found, _ = g.PeerAddress("c") {
 					if time.Since(began) > 15*time.Second {
 						t.Fatalf("after %v c is still expected at %q", time.Since(began), found)
@@ -44,7 +44,7 @@ func TestGossipFindsAKilledNodeAtItsNewAddress(t *testing.T) {
 				}
 			}
 		}
-		for _, g := range []*cluster.Gossip{a, b, c} {
+		for _, g := range []*gossip.Gossip{a, b, c} {
 			if err := g.Close(); err != nil {
 				t.Error(err)
 			}
@@ -62,9 +62,9 @@ type room struct {
 }
 
 // start starts gossip in the room, which joins that of the first of the others.
-func (r *room) start(t *testing.T, meta cluster.NodeMeta, others ...*cluster.Gossip) *cluster.Gossip {
+func (r *room) start(t *testing.T, meta gossip.Meta, others ...*gossip.Gossip) *gossip.Gossip {
 	t.Helper()
-	g, err := cluster.StartGossip(cluster.GossipConfig{Meta: meta, Keys: keysOf(1), Transport: r.enter()})
+	g, err := gossip.Start(gossip.Config{Meta: meta, Keys: keysOf(1), Transport: r.enter()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,31 @@
+package clocks
+
+import (
+	"log/slog"
+	"sync/atomic"
+	"time"
+)
+
+// tolerance is by how much a wall clock may differ from the others' without a
+// word: more than any that is kept right by NTP does, less than people notice.
+const tolerance = 2 * time.Second
+
+// An Offset is by how much a node's wall clock is ahead of the other members'. It is safe for concurrent use.
+type Offset struct {
+	Logger *slog.Logger
+	ahead  atomic.Int64
+}
+
+// Note logs when this node's clock begins or ceases to be wrong.
+func (o *Offset) Note(d time.Duration) {
+	was := time.Duration(o.ahead.Swap(int64(d)))
+	switch wrong := d.Abs() > tolerance; {
+	case wrong && was.Abs() <= tolerance:
+		o.Logger.Warn("this node's wall clock differs from the other members'; leases do not follow it, but certificates and logs do: check its time synchronisation", "ahead_by", d.Round(time.Millisecond))
+	case !wrong && was.Abs() > tolerance:
+		o.Logger.Info("this node's wall clock agrees with the other members' again")
+	}
+}
+
+// Last is the offset that was noted last.
+func (o *Offset) Last() time.Duration { return time.Duration(o.ahead.Load()) }

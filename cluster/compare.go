@@ -1,0 +1,89 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/conclave-secrets/conclave/fsm"
+)
+
+// The comparer halts a replica whose state differs from that of most members.
+type comparer struct {
+	cfg     *Config
+	life    *life
+	members *membership
+}
+
+func (cp *comparer) hashAt(index uint64) HashAnswer {
+	if at, sum := cp.cfg.Machine.StateHash(); at == index {
+		return HashAnswer{Known: true, Sum: sum}
+	}
+	sum, ok := cp.cfg.Machine.HashAt(index)
+	return HashAnswer{Known: ok, Sum: sum}
+}
+
+// compareStates compares this replica's state with the others' for as long as
+// the node runs. Each replica judges only itself, and halts only when a
+// majority of all members has the same other state: a divergence in a minority
+// stops that minority, wherever the leader is.
+func (cp *comparer) compareStates() {
+	if cp.cfg.HashInterval < 0 {
+		return
+	}
+	for {
+		wait(cp.life.ctx, cp.cfg.HashInterval)
+		if cp.life.ctx.Err() != nil {
+			return
+		}
+		latest, _ := cp.cfg.Machine.StateHash()
+		for _, index := range []uint64{latest - latest%fsm.HashInterval, latest} {
+			if index > 0 {
+				cp.compareAt(index)
+			}
+		}
+	}
+}
+
+func (cp *comparer) compareAt(index uint64) {
+	ours := cp.hashAt(index)
+	if !ours.Known {
+		return
+	}
+	ctx, cancel := context.WithTimeout(cp.life.ctx, cp.cfg.RPCTimeout)
+	defer cancel()
+	members := cp.members.peers()
+	answers := make(chan HashAnswer, len(members))
+	asked := 0
+	for _, p := range members {
+		begun := cp.life.spawn(func() {
+			a, err := cp.cfg.Transport.StateHash(ctx, p, index)
+			if err != nil {
+				a = HashAnswer{}
+			}
+			answers <- a
+		})
+		if begun {
+			asked++
+		}
+	}
+	votes := map[fsm.StateHash]int{ours.Sum: 1}
+	for range asked {
+		if a := <-answers; a.Known {
+			votes[a.Sum]++
+		}
+	}
+	cp.judge(index, ours.Sum, votes, len(members)+1)
+}
+
+// judge halts this replica when more than half of all members agree on another state.
+func (cp *comparer) judge(index uint64, ours fsm.StateHash, votes map[fsm.StateHash]int, members int) {
+	for sum, count := range votes {
+		if sum == ours {
+			continue
+		}
+		if count > members/2 {
+			cp.life.halt(&DivergedError{Index: index, Ours: ours, Theirs: sum})
+			return
+		}
+		cp.cfg.Logger.Error("another replica has another state; keep the data directories of all nodes, and report this as a bug", "index", index, "replicas", count, "of", members)
+	}
+}

@@ -1,0 +1,84 @@
+package gossip
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// Keys are what a node has of the keys that gossip is encrypted with.
+type Keys struct {
+	//lint:ignore U1000 read by the codec
+	_struct struct{} `codec:",toarray"`
+
+	// Revision is the index of the entry that wrote them; 0: the cluster's first key.
+	Revision uint64
+	// Keys are accepted, each of 32 bytes. The first is sent with.
+	Keys [][]byte
+}
+
+// Format implements fmt.Formatter: no error shows a key.
+func (k Keys) Format(s fmt.State, _ rune) {
+	_, _ = fmt.Fprintf(s, "%d gossip keys of revision %d", len(k.Keys), k.Revision) // s keeps its errors
+}
+
+// LogValue implements slog.LogValuer: neither does a log.
+func (k Keys) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(k)) }
+
+const (
+	keySize = 32
+	// keysMost is how many keys there are at once: one that is coming, or one that is going.
+	keysMost = 2
+)
+
+// Check tells what is wrong with the keys.
+func (k Keys) Check() error {
+	if len(k.Keys) == 0 || len(k.Keys) > keysMost {
+		return fmt.Errorf("%d gossip keys, want 1 to %d", len(k.Keys), keysMost)
+	}
+	for _, key := range k.Keys {
+		if len(key) != keySize {
+			return fmt.Errorf("a gossip key has %d bytes, want %d", len(key), keySize)
+		}
+	}
+	return nil
+}
+
+// UseKeys sends with the first of the keys from now on, and accepts these alone. Calls must not overlap.
+func (g *Gossip) UseKeys(k Keys) error {
+	if err := k.Check(); err != nil {
+		return err
+	}
+	if err := g.keys.AddKey(k.Keys[0]); err != nil {
+		return fmt.Errorf("taking a gossip key: %w", err)
+	}
+	if err := g.keys.UseKey(k.Keys[0]); err != nil {
+		return fmt.Errorf("sending with a gossip key: %w", err)
+	}
+	dropped := func(key []byte) bool {
+		return !slices.ContainsFunc(k.Keys, func(o []byte) bool { return bytes.Equal(o, key) })
+	}
+	// To remove a key the library moves those behind it, which others read meanwhile. So keys go
+	// from the end, and one that stays is taken again.
+	for had := g.keys.GetKeys(); slices.ContainsFunc(had, dropped); had = g.keys.GetKeys() {
+		if err := g.keys.RemoveKey(had[len(had)-1]); err != nil {
+			return fmt.Errorf("dropping a gossip key: %w", err)
+		}
+	}
+	for _, key := range k.Keys[1:] {
+		if err := g.keys.AddKey(key); err != nil {
+			return fmt.Errorf("taking a gossip key: %w", err)
+		}
+	}
+	return nil
+}
+
+func keyring(k Keys) (*memberlist.Keyring, error) {
+	if err := k.Check(); err != nil {
+		return nil, err
+	}
+	return memberlist.NewKeyring(k.Keys, k.Keys[0])
+}
