@@ -17,8 +17,8 @@ import (
 //	a node that was a member      its state, and what its log has beyond that
 //	a node that never was one     the state of a snapshot
 //
-// What lost voters had acknowledged among themselves, and this node had not received, is lost. What this node had
-// received and nobody had acknowledged becomes committed: its proposers were told nothing, or that it is unknown.
+// Writes are lost if only the lost voters had them. Entries that this node had received and nobody had
+// acknowledged become committed. That is allowed, because their proposers got no answer, or the answer "unknown".
 //
 // This is safe only if the lost voters never come back to work: they would go on as the cluster that they know.
 

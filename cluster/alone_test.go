@@ -48,8 +48,8 @@ func leadsAlone(t *testing.T, c *clustertest.Cluster, r *clustertest.Replica, af
 	}
 }
 
-// When the others are gone for good, one node goes on alone. What it had received counts, be it known to be committed or not, and it is
-// told before what that is.
+// When the others are gone for good, one node goes on alone. All entries that it had received count, also those not known to be
+// committed, and a survey lists them beforehand.
 func TestOneNodeGoesOnAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, holder, lacks, last := acknowledgedByTwo(t)
@@ -198,7 +198,7 @@ func TestSnapshotsCountAlone(t *testing.T) {
 	})
 }
 
-// Whoever goes on alone never goes back in terms: neither behind the state's, nor behind one in which the node may have voted since.
+// A node that goes on alone never lowers its term: neither below the state's, nor below one in which it may have voted since.
 func TestTermsGoOnAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 45, 1, nil)

@@ -35,7 +35,7 @@ type applier struct {
 	seen    atomic.Uint64 // the highest entry that the library handed over, or that a snapshot covers
 
 	pieces  pieces
-	earlier uint64 // what the machine had applied before this node started
+	earlier uint64 // the machine's applied index when this node started
 
 	failed error // of the applying goroutine
 }
@@ -142,7 +142,7 @@ func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.pieces.isOpen() {
 		return nil, errMoving
 	}
-	if a.full() { // what is flushed takes room, and a flush that fails may end the machine
+	if a.full() { // a flush takes room, and one that fails may end the machine
 		return nil, ErrNoRoom
 	}
 	if a.machine.FeatureLevel() >= fsm.LevelNotes {

@@ -268,7 +268,7 @@ func TestInstalledSnapshotsCount(t *testing.T) {
 	}
 }
 
-// Whoever waits for an index goes on when it is applied, and not before. Who gives up is in nobody's way.
+// A goroutine that waits for an index goes on when it is applied, and not before. One that gives up blocks no other.
 func TestWaitingForAnIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, stop := &marks{}, make(chan struct{})

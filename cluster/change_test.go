@@ -57,7 +57,8 @@ func (d deaf) Change(ctx context.Context, to cluster.Peer, c cluster.Change) (cl
 	return answer, err
 }
 
-// When the answer to a change is lost, the change is asked for again. What was carried out the first time is no failure then.
+// When the answer to a change is lost, the change is asked for again. A change that the first attempt carried out does not count as a
+// failure then.
 func TestLostAnswersToChanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		change cluster.Change
@@ -101,7 +102,8 @@ func TestLostAnswersToChanges(t *testing.T) {
 	}
 }
 
-// Who runs out of time is told that the change may have been made if the answer to any attempt was lost, and otherwise that it was not.
+// A caller that runs out of time is told that the change may have been made if the answer to any attempt was lost, and otherwise that it
+// was not.
 func TestChangesThatRunOutOfTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := 0
@@ -125,14 +127,14 @@ func TestChangesThatRunOutOfTime(t *testing.T) {
 	})
 }
 
-// The leadership goes to whoever is named, or to anybody else. What no release knows is refused, and a stranger's removal is, at
-// once.
+// The leadership goes to whoever is named, or to anybody else. An unknown kind of change and the removal of a stranger are
+// refused at once.
 func TestChangesOfLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 1, 3, nil)
 		defer c.Close()
 		for range 2 {
-			for _, r := range c.Replicas { // whoever is asked
+			for _, r := range c.Replicas { // on any node
 				leader := c.Leader()
 				if err := r.Node.Change(timeout(10*time.Second), cluster.Change{Kind: cluster.ChangeLeader, ID: leader.ID}); err != nil || !leader.Node.IsLeader() {
 					t.Errorf("%s, which leads, is to lead: %v", leader.ID, err)
@@ -182,7 +184,7 @@ func TestRemovalsThatWereMadeLongAgo(t *testing.T) {
 	})
 }
 
-// Who does not lead makes no change, and takes none for made: not even that it leads.
+// A node that does not lead makes no change and reports none as made, not even a transfer of leadership to itself.
 func TestFollowersChangeNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 3, 3, nil)

@@ -8,8 +8,8 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// Whoever passes a change on to the leader gets its refusal as if the leader had been asked directly. What has no code of its
-// own is a failure all the same.
+// A node that passes a change on to the leader gets the same refusal as a caller on the leader. An error without a code of
+// its own is still a failure.
 func TestRefusedChangesCrossTheWire(t *testing.T) {
 	named := []error{ErrNotLeader, ErrUnsafe, ErrUnknownMember, ErrMembershipMoved, ErrNoTarget, ErrTransferRunning, fsm.ErrUnknown, ErrMandate}
 	codes := map[ChangeCode]bool{}

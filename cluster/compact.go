@@ -7,9 +7,9 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/entries"
 )
 
-// The log is bounded by bytes as well as by entries, and one can have megabytes. After
-// entries.SnapshotBytes a snapshot is due, whatever Config.SnapshotThreshold says; behind it the log
-// keeps what followers may still ask for, up to keptBytes.
+// The log is bounded by bytes as well as by entries, because one entry can have megabytes. After
+// entries.SnapshotBytes a snapshot is due, whatever Config.SnapshotThreshold says. Behind it the log
+// keeps up to keptBytes, because followers may still ask for them.
 const keptBytes = 32 << 20
 
 // coverPause is between two snapshots for the sake of bytes.
@@ -63,7 +63,7 @@ func (ct *cutter) cut(covered, last uint64) (uint64, error) {
 		reserve = max(reserve, last-kept)
 	}
 	to = min(to, reserve)
-	// What follows a snapshot that somebody is being sent is worth as much as the snapshot.
+	// A member that is being sent a snapshot needs the entries after it, so they stay, up to the size of that snapshot.
 	if next, size, ok := ct.wire.wanted(); ok && next-2 < to {
 		from, err := ct.entries.Tail(max(size, keptBytes))
 		if err != nil {

@@ -41,9 +41,9 @@ type Config struct {
 	Addresses func(id string) (address string, ok bool)
 
 	// Room tells whether the disk can take so many bytes more. Where it says no, the node
-	// orders and accepts no entries, and goes on otherwise. What is vital (elections, log
-	// time) should still fit when nothing else does. It is asked before each entry and
-	// must answer at once. Zero: there is always room.
+	// orders and accepts no entries, and goes on otherwise. Vital entries (elections, log time) should
+	// still fit when nothing else does. It is asked before each entry and must answer at once. Zero:
+	// there is always room.
 	Room func(bytes int64, vital bool) bool
 
 	// Removed is called, on a goroutine of its own, when this node learns that a

@@ -47,7 +47,7 @@ func TestConfigurations(t *testing.T) {
 	}
 }
 
-// What is not configured has the value that the fields' comments promise, and what is configured stays.
+// A field that is not set gets the value that its comment promises, and one that is set stays.
 func TestDefaults(t *testing.T) {
 	want := Config{
 		FeatureLevel: fsm.FeatureLevel, HeartbeatTimeout: 400 * time.Millisecond, LeaderLease: 400 * time.Millisecond, CommitTimeout: 50 * time.Millisecond, RPCTimeout: 2 * time.Second,

@@ -46,7 +46,7 @@ func read(ctx context.Context, r *clustertest.Replica) (clustertest.Record, erro
 	return rec, nil
 }
 
-// What one node acknowledged, every node reads afterwards.
+// Every node reads a write after one node has acknowledged it.
 func TestWriteAnywhereReadEverywhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 1, 3, nil)
@@ -312,8 +312,8 @@ func TestLogTimeIgnoresWallJumps(t *testing.T) {
 	})
 }
 
-// Log time stands still while nobody writes. Who reads sees it moved on all the
-// same, from whichever node; who does not read costs nothing.
+// Log time stands still while nobody writes. A reader on any node still sees it moved on, and a
+// cluster without readers writes nothing.
 func TestReadersSeeTimePass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 7, 3, nil)

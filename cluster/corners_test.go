@@ -56,7 +56,8 @@ func TestNoNodeStartsOnAWornDisk(t *testing.T) {
 	})
 }
 
-// Who does not lead says so, whatever it is asked for, and a leader says of whom it has never heard. An address belongs to one member.
+// A follower answers every request with "not the leader", and a leader reports a member that it does not know. An address belongs to one
+// member.
 func TestWhoIsToldWhat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 72, 3, nil)
@@ -139,7 +140,7 @@ func TestL6TransfersThatNeverEnd(t *testing.T) {
 	})
 }
 
-// Who cannot hand over its leadership tells why for each of those whom it has asked. Who ends meanwhile says that.
+// A leader that cannot hand over gives the reason for each voter that it has asked. A node that ends meanwhile says so.
 func TestHandoversThatFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 75, 3, nil)
@@ -361,7 +362,7 @@ func (s slowly) Flush() error {
 	return s.Ledger.Flush()
 }
 
-// Where there is nothing to take a snapshot of, none is missing. Who does not wait for one hears so, and so does who does not wait for a node to
+// Where there is nothing to take a snapshot of, none is missing. A caller whose context ends is told so, also while it waits for a node to
 // end.
 func TestWhoDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -68,7 +68,7 @@ func (w *deathWatch) count(now time.Duration, members []Member) {
 		}
 		silent[m.ID] = w.silent[m.ID] + step
 	}
-	w.looked, w.silent = now, silent // who is no member any more is forgotten
+	w.looked, w.silent = now, silent // former members are forgotten
 }
 
 func (w *deathWatch) isDead(id string) bool {

@@ -39,7 +39,7 @@ func others(c *clustertest.Cluster, not ...*clustertest.Replica) []*clustertest.
 func TestDeadMembersAreRemoved(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			var told sync.Map // who heard of a removal
+			var told sync.Map // the nodes that heard of a removal
 			c := clustertest.New(t, 31, 5, func(cfg *cluster.Config) {
 				cfg.NoPromotion = true
 				id := cfg.ID

@@ -36,7 +36,7 @@ type write struct {
 	what   string
 	since  time.Duration
 	looked time.Duration // when the watchdog last looked
-	waited time.Duration // what it has counted since
+	waited time.Duration // the time that it has counted so far
 	watch  *time.Timer
 	over   bool // it has: a look that comes late changes nothing
 }

@@ -58,9 +58,9 @@ func (oc *outcasts) strangers() []string {
 	return ids[:min(len(ids), disownAtMost)]
 }
 
-// disown spreads who is no member for as long as ctx, an office's, lasts. Only a
-// leader in office does: it knows the newest membership, where any other node
-// might not have heard of a new member yet.
+// disown spreads the ids of strangers until ctx, which is that of an office, ends. Only a leader in
+// office does: it knows the newest membership, where any other node might not have heard of a new
+// member yet.
 func (oc *outcasts) disown(ctx context.Context) {
 	var spread []string
 	tell := func(ctx context.Context, ids []string) {
@@ -77,8 +77,8 @@ func (oc *outcasts) disown(ctx context.Context) {
 		}
 	}
 	oc.cfg.everyInterval(ctx, func(ctx context.Context) { tell(ctx, oc.strangers()) })
-	// What is spread is replaced at once; only its way to the others takes
-	// longer, and the next office does not wait for that.
+	// The node's own rumour is replaced at once. Only its way to the others takes longer, and the next
+	// office does not wait for that.
 	soon, cancel := context.WithTimeout(oc.life.ctx, takeBackWait)
 	defer cancel()
 	tell(soon, nil)
@@ -86,8 +86,8 @@ func (oc *outcasts) disown(ctx context.Context) {
 
 // heedRumours finds out that this node was removed. While members of an earlier release may be
 // among those who refuse it, one that comes back from a restart halts: it is sealed, serves
-// nobody, and its exit says why. Otherwise it only says so: whoever has the gossip key can
-// spread rumours, and the members themselves tell who was removed (dismissed.go).
+// nobody, and its exit says why. Otherwise it only logs the rumour, because anybody with the gossip
+// key can spread one, and the members themselves tell a node that it was removed (dismissed.go).
 func (oc *outcasts) heedRumours() {
 	var led bool // a leader was known since the start
 	var heard, said time.Duration

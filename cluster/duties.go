@@ -10,8 +10,8 @@ import (
 )
 
 // expireAtOnce is how many leases one batch ends; the machine bounds what
-// follows from them by itself. Whoever else waits for an entry waits for that long:
-// with 256, the p99 of others is twice as long in a storm, which ends in half of the time.
+// follows from them by itself. Other writers wait while such a batch is applied: with 256, their
+// p99 in a storm of expiries is twice as long, and the storm ends in half of the time.
 const expireAtOnce = 64
 
 // serveDuties runs what only the leader does, until ctx ends and all has returned.
@@ -76,8 +76,8 @@ func (up *upkeep) expireLeases(ctx context.Context, o *office) {
 			wait(ctx, retryPause)
 			continue
 		}
-		// What has expired is of no use to anybody already, so its end can wait for those
-		// who ask for something: it takes half of the time, or more where that is slow.
+		// An expired lease is useless already, so requests go first: the leader rests for as long as the
+		// batch took, up to rest.
 		wait(ctx, min(rest, up.cfg.Clock.Monotonic()-began))
 	}
 }

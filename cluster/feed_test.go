@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A member that is being sent a snapshot keeps the log from losing what comes after it, and so does one that takes entries. Who takes
-// nothing for long does not.
+// A member that is being sent a snapshot keeps the log from losing what comes after it, and so does one that takes entries. A member
+// that takes nothing for long loses that hold.
 func TestFedMembersKeepTheLog(t *testing.T) {
 	clock := &stopwatch{}
 	w := &wire{clock: clock, feeding: map[raft.ServerID]feed{}}

@@ -22,12 +22,12 @@ func (pr *proposer) forward() {
 		select {
 		case <-pr.forwards.wake:
 		case <-pr.life.stop:
-			return // who waits sees the end, too
+			return // waiting callers see the end, too
 		}
 		select {
 		case slots <- struct{}{}:
 		case <-pr.life.stop:
-			return // who waits sees the end, too
+			return // waiting callers see the end, too
 		}
 		gather()
 		items := pr.forwards.take()

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// What the library logs arrives whole, at its level, and in words where it has put off formatting them.
+// The library's log lines arrive whole and at their level, and its deferred formats are rendered.
 func TestWordsOfTheLibrary(t *testing.T) {
 	var out bytes.Buffer
 	l := &raftLogger{to: slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelInfo}))}

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leader is who leads, as far as this node knows. It never changes; its
-// context ends when another answer takes its place.
+// leader is the leader that this node knows of. It never changes; its context ends when another
+// answer takes its place.
 type leader struct {
 	peer   Peer    // another node; zero: none, or this one
 	office *office // this node's own, when it leads and may order

@@ -93,7 +93,7 @@ func TestLargeBatchesNeedTheLevel(t *testing.T) {
 }
 
 // A node may know of a higher level before the leader does, which then has it send its orders
-// again. What nobody can read is refused for good.
+// again. A batch that no release can read is refused for good.
 func TestOrdersAheadOfTheLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 4, 1, func(cfg *cluster.Config) { cfg.FeatureLevel = fsm.LevelFirst })

@@ -23,7 +23,7 @@ type life struct {
 }
 
 // spawn runs f as one of the node's goroutines, or not at all when the node has
-// stopped. Whoever waits for f's answer waits for n.stop as well.
+// stopped. A caller that waits for f's answer must wait for stop as well.
 func (lf *life) spawn(f func()) bool {
 	lf.spawning.Lock()
 	defer lf.spawning.Unlock()

@@ -154,7 +154,7 @@ func TestUncommittedEntriesAreGivenToNobody(t *testing.T) {
 	})
 }
 
-// A member may go, or lose its vote, as long as most of the others that vote answer. Who has no vote may always go.
+// A member may go, or lose its vote, as long as most of the others that vote answer. A member without a vote may always go.
 func TestWhoCanBeSpared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 55, 5, func(cfg *cluster.Config) { cfg.NoPromotion = true })
@@ -383,7 +383,7 @@ func TestWhoIsDisowned(t *testing.T) {
 				t.Errorf("%s says that %q are no members, want %q", r.ID, got, want)
 			}
 		}
-		// Whoever has the key can say so of anybody. A member that comes back and hears nobody else goes on.
+		// Anybody with the key can say so of any node. A member that comes back and hears nobody else goes on.
 		liar := ear{gossip, "liar"}
 		if err := liar.Disown(t.Context(), []string{"n0", "n1", "n2"}); err != nil {
 			t.Fatal(err)
@@ -616,7 +616,7 @@ func TestRefusalsThatSettle(t *testing.T) {
 	}
 }
 
-// What is left to send concerns a leader in its own term alone, and members alone.
+// A leader goes on sending only in its own term, and only to members.
 func TestWhomALeaderFeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 67, 3, nil)

@@ -239,8 +239,8 @@ func (n *Node) Halted() error {
 // Done is closed when the node was closed or has halted.
 func (n *Node) Done() <-chan struct{} { return n.life.stop }
 
-// Close stops the node. What it has acknowledged is durable; what it has not
-// answered yet gets an error. When ctx ends first, goroutines may remain.
+// Close stops the node. Acknowledged writes are durable, and calls that have no answer yet get an
+// error. When ctx ends first, goroutines may remain.
 func (n *Node) Close(ctx context.Context) error {
 	n.life.once.Do(func() { n.life.end(ErrClosed) })
 	n.cfg.Transport.Serve(nil)

@@ -156,8 +156,8 @@ func (e *early) SetUint64(key []byte, term uint64) error {
 	return e.StableStore.SetUint64(key, term)
 }
 
-// A node knows of a term in which it may vote before it writes it down, and so before it votes. What it knows never gets less, and
-// one that has lost its data says nothing.
+// A node knows of a term in which it may vote before it writes it down, and so before it votes. The term that it knows never
+// falls, and a node that has lost its data says nothing.
 func TestTermsAreKnownBeforeTheyAreWritten(t *testing.T) {
 	n, _ := idle(t, nil)
 	store := &early{StableStore: raft.NewInmemStore(), newest: &n.standing.newest}
@@ -224,8 +224,8 @@ func (b brokenStore) GetLog(index uint64, _ *raft.Log) error {
 	return b.err
 }
 
-// A node takes what its disk has room for, twice, for log and state. Heartbeats write nothing, and always fit. What is small and
-// vital fits when nothing else does, and who has not even room for that takes no part in elections.
+// A node takes what its disk has room for, twice, for log and state. Heartbeats write nothing, and always fit. Small vital
+// entries fit when nothing else does, and a node without room even for those takes no part in elections.
 func TestWhatFitsOnTheDisk(t *testing.T) {
 	entries := func(sizes ...int) *raft.AppendEntriesRequest {
 		req := &raft.AppendEntriesRequest{}
@@ -319,7 +319,7 @@ func TestGivingUpOnABatch(t *testing.T) {
 	}
 }
 
-// What a node's callers have under way is bounded by number and by size. What has ended makes room.
+// The batches that a node's callers have under way are bounded by number and by size. A batch that has ended makes room.
 func TestLoadIsBounded(t *testing.T) {
 	l := &load{maxBatches: 3, maxBytes: 100}
 	for i, c := range []struct {
@@ -400,8 +400,8 @@ func TestSessionsAreShared(t *testing.T) {
 	})
 }
 
-// Who leads is told at once, also that it is over. The end of an earlier office ends no later one, and while this node leads, the library's
-// word of another does not count.
+// Waiters learn at once of a new leader, and of its end. The end of an earlier office ends no later one, and while this node leads, the
+// library's word of another does not count.
 func TestWhoLeadsIsTold(t *testing.T) {
 	l := newLeadership(t.Context())
 	first, second := &office{term: 1}, &office{term: 2}
@@ -431,7 +431,7 @@ func TestWhoLeadsIsTold(t *testing.T) {
 	}
 }
 
-// A reader joins the round that has not begun. What was written since a round began may be missing in it.
+// A reader joins the round that has not begun. A round that has begun may miss later writes.
 func TestReadersJoinTheNextRound(t *testing.T) {
 	s := newRounds()
 	first := s.join()
@@ -524,7 +524,7 @@ type poster struct {
 
 func (p poster) Propose(context.Context, Peer, []RawBatch) ([]Reply, error) { return p.replies, p.err }
 
-// What became of forwarded batches is said only when the leader has answered each of them. Those that never left this node are not done.
+// The fate of forwarded batches is known only when the leader has answered each of them. Those that never left this node are not done.
 func TestFatesOfForwardedBatches(t *testing.T) {
 	done, full := Reply{Code: ReplyDone, Result: fsm.Result{Index: 7}}, Reply{Code: ReplyOverloaded}
 	for name, c := range map[string]struct {
@@ -668,7 +668,7 @@ func (f fated) Error() error {
 	return f.err
 }
 
-// Whoever changes the membership is told that it was done, that it was not, or that nobody knows; and is never left waiting.
+// A change of the membership ends as done, not done or unknown, and never leaves its caller waiting.
 func TestEndsOfAChange(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -190,7 +190,7 @@ func vouched(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	return &bounded
 }
 
-// endOf is the index up to which whoever accepts req has the same log as its sender.
+// endOf is the index up to which a node that accepts req has the same log as its sender.
 func endOf(req *raft.AppendEntriesRequest) uint64 {
 	if n := len(req.Entries); n > 0 {
 		return req.Entries[n-1].Index

@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/entries"
 )
 
-// far is a line to other nodes. What they answer is up to the test.
+// far is a line to other nodes. The test decides their answers.
 type far struct {
 	Transport
 	append  func(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error
@@ -48,8 +48,8 @@ func isOver(q *quorumWait) bool {
 }
 
 // A read waits for the word of a quorum. A voter counts when it has answered something that was sent after the read began, and has
-// never told of a later term. Answers may come late and in any order. What a follower holds is known from what it accepted in the
-// newest term alone.
+// never told of a later term. Answers may come late and in any order. The leader knows a follower's log only from the messages
+// that it accepted in the newest term.
 func TestWhoseAnswersCount(t *testing.T) {
 	type answer struct {
 		sent, term     uint64 // when the message was sent, and in which term it was accepted; 0: it was not
@@ -134,7 +134,7 @@ func TestWhoseAnswersCount(t *testing.T) {
 	}
 }
 
-// What was on its way when a read began proves nothing to it, whenever the answer comes. The next message does.
+// A message that was on its way when a read began proves nothing to that read, whenever the answer comes. The next message does.
 func TestAnswersToEarlierMessages(t *testing.T) {
 	line := &far{}
 	w := newTestWire(t, line)
@@ -259,7 +259,7 @@ func TestWhoMaySpeak(t *testing.T) {
 	}
 }
 
-// The voters that answered last are asked first. What a member had is forgotten when it has lost it.
+// The voters that answered last are asked first. The leader forgets the progress of a member that has lost its data.
 func TestFreshestVotersFirst(t *testing.T) {
 	w := newTestWire(t, nil)
 	voters := []raft.Server{{ID: "a"}, {ID: "b"}, {ID: "c"}, {ID: "d"}}
@@ -293,7 +293,7 @@ func TestLostEntriesAreNotSent(t *testing.T) {
 	}
 }
 
-// Who no longer waits for a quorum is forgotten, and nobody else is.
+// A wait for a quorum that was given up is forgotten, and the other waits stay.
 func TestForgottenWaits(t *testing.T) {
 	w := newTestWire(t, nil)
 	gone, stays := w.expect(&quorumWait{voters: []raft.ServerID{"b"}, need: 2}), w.expect(&quorumWait{voters: []raft.ServerID{"b"}, need: 2})

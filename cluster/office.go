@@ -43,8 +43,8 @@ func (o *office) tickFailed(now time.Duration) {
 	o.tickAfter = now + maxTimeLag
 }
 
-// governs runs the terms of office one after the other. notify tells them; the
-// library's main loop waits for the send, so nothing here may block.
+// govern runs the terms of office one after the other. notify tells them; the library's main loop
+// waits for the send, so nothing here may block.
 func (n *Node) govern(notify <-chan bool) {
 	previous := make(chan struct{})
 	close(previous)
@@ -83,7 +83,7 @@ func (n *Node) hold(ctx context.Context) {
 	n.cfg.Logger.Info("leading", "term", o.term, "index", o.opened)
 	defer n.cfg.Logger.Info("leading no more", "term", o.term)
 	defer n.leadership.setOffice(o, false)
-	defer func() { n.times.Hear(o.clock.Now()) }() // whoever takes office next may be this node
+	defer func() { n.times.Hear(o.clock.Now()) }() // this node may take the next office, too
 	n.serveDuties(ctx, o)
 }
 

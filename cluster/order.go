@@ -23,7 +23,7 @@ func (pr *proposer) order() {
 		select {
 		case <-pr.orders.wake:
 		case <-pr.life.stop:
-			return // who waits sees the end, too
+			return // waiting callers see the end, too
 		}
 		gather()
 		items := pr.orders.take()
@@ -118,7 +118,7 @@ func (h handler) HandlePropose(ctx context.Context, batches []RawBatch) ([]Reply
 	leads, level := n.leadership.now().office != nil, n.cfg.Machine.FeatureLevel()
 	items := make([]*item, len(batches))
 	for k, raw := range batches {
-		// What the machine cannot read would halt every replica at once.
+		// Refuse bytes that the machine cannot read, because they would halt every replica at once.
 		count, err := fsm.ValidateOrder(raw, level)
 		i := newItem(raw, max(count, 1))
 		items[k] = i

@@ -101,8 +101,8 @@ func (pr *proposer) proposeIn(ctx context.Context, s *session, b *fsm.Batch) (de
 	if err := pr.allowed(len(raw)); err != nil {
 		return delivery{}, err
 	}
-	// What no machine can read would halt them all. A bug that makes such a batch must cost
-	// no more than its request.
+	// A batch that no machine can read would halt them all. A bug that makes such a batch must cost no
+	// more than its request.
 	if _, err := fsm.ValidateBatch(raw); err != nil {
 		return delivery{}, fmt.Errorf("proposing batch: %w: %w", err, fsm.ErrNotDone)
 	}

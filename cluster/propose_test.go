@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// What became of a batch is said only when it is certain. Once an attempt was lost from sight, no later answer proves that nothing
+// The fate of a batch is told only when it is certain. Once an attempt was lost from sight, no later answer proves that nothing
 // was done; before that, each refusal does.
 func TestDeliveriesSayWhatIsCertain(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -60,7 +60,7 @@ func TestDeliveriesSayWhatIsCertain(t *testing.T) {
 	}
 }
 
-// What waits on a node is bounded by number and by size, and comes out in order, each item once. A single item may have any size.
+// A node's queue is bounded by number and by size, and gives out each item once, in order. A single item may have any size.
 func TestQueues(t *testing.T) {
 	data := make([]byte, entryBytes)
 	for seed := range uint64(300) {
@@ -103,7 +103,7 @@ func TestQueues(t *testing.T) {
 	}
 }
 
-// What was withdrawn is never taken, and takes no room any more once somebody has looked.
+// A withdrawn item is never taken, and frees its room at the next look.
 func TestWithdrawnItems(t *testing.T) {
 	q := newQueue(2, 100)
 	a, b, c := newItem(make([]byte, 60), 1), newItem(make([]byte, 40), 1), newItem(make([]byte, 100), 1)
@@ -337,7 +337,7 @@ func TestBatchesWithoutAnAnswer(t *testing.T) {
 	}
 }
 
-// Each batch that another node passes on has its answer, be it alone or in a bundle. What is refused was never ordered.
+// Each batch that another node passes on has its answer, be it alone or in a bundle. A refused batch was never ordered.
 func TestBatchesOfOtherNodes(t *testing.T) {
 	one := fsm.EncodeBatch(&fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpPutRecord, Key: []byte("k")}}})
 	bundle := fsm.EncodeBundle(&fsm.Bundle{Key: 1, Signature: make([]byte, 64), Batches: []RawBatch{one, one, one}})
@@ -368,8 +368,7 @@ func TestBatchesOfOtherNodes(t *testing.T) {
 	}
 }
 
-// Who is sealed sends nothing and writes nothing, not even an empty message or entry: neither the transport nor the log of this node would
-// survive a call.
+// A sealed node sends and writes nothing, not even an empty message or entry. The test would panic on any call of its transport or log.
 func TestSealedNodesSendNothing(t *testing.T) {
 	n, _ := idle(t, func(cfg *Config) { cfg.Machine, cfg.Signer = trusting{&tape{}, 7}, pen{dry: true} })
 	n.leadership.setPeer(Peer{ID: "n1"})

@@ -144,8 +144,8 @@ func (s *rounds) join() *round {
 	return s.next
 }
 
-// begin closes the next round for newcomers: who joins from now on may have
-// seen something newer than this round will find.
+// begin closes the next round for newcomers, because a later reader may have seen something newer
+// than this round will find.
 func (s *rounds) begin() *round {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,7 +167,7 @@ func (rs *reads) readRounds() {
 			return
 		}
 		gather()
-		r := rs.rounds.begin() // whoever wakes has made one
+		r := rs.rounds.begin() // join makes a round before it wakes this goroutine
 		r.index, r.err = rs.readRound()
 		close(r.done)
 	}
@@ -188,8 +188,8 @@ func (rs *reads) readRound() (uint64, error) {
 }
 
 // maxTimeLag is how old the machine's log time may be when a read is confirmed.
-// What expires without a lease of its own (a version with a TTL, a token that is
-// stored nowhere) is readable that much too long at most.
+// Things that expire without a lease of their own (a version with a TTL, a token that is stored
+// nowhere) stay readable for that much longer at most.
 const maxTimeLag = time.Second
 
 // keepTime moves log time on with an entry that does nothing else, if nothing was

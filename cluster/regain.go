@@ -42,7 +42,7 @@ func hasNothing(cfg *Config) (bool, error) {
 
 // A regaining is the wait for a leader that takes this node's vote.
 type regaining struct {
-	leaders chan Peer // capacity 1: who sent entries last
+	leaders chan Peer // capacity 1: the node that sent entries last
 }
 
 // refuse answers a message of the library and notes whether a leader sent it: that is how
@@ -130,7 +130,8 @@ func (sw *steward) teach(ctx context.Context, id string) error {
 
 // expose takes the vote of a member whose log has lost what it had acknowledged to this
 // leader: an old image of its disk came back, or the disk lies about its syncs. The member
-// itself cannot know. What it had acknowledged to earlier leaders is beyond this one, too.
+// itself cannot know. This leader cannot know either what the member had acknowledged to earlier
+// leaders.
 func (sw *steward) expose(id raft.ServerID, had, has uint64) {
 	if _, busy := sw.exposing.LoadOrStore(id, true); busy {
 		return

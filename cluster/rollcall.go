@@ -62,7 +62,7 @@ func (rc *rollcall) askMembers(ctx context.Context, d time.Duration) []Status {
 				twins = append(twins, err)
 			case errors.Is(err, ErrRemoved) && m.Voter:
 				gone++
-			case err == nil && at-began <= d: // who is away has nothing to say
+			case err == nil && at-began <= d: // other errors mean that the member is away
 				rc.names.Store(s.ID, s.Name)
 				answers, arrived = append(answers, s), append(arrived, at)
 			}

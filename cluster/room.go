@@ -12,9 +12,9 @@ import (
 )
 
 // A write of the log that fails ends the replica for good (L8), and with it the keys of an
-// unsealed node. So what would not fit is refused before it reaches the library: a leader
-// without room orders nothing, and a follower without room takes no entries. Both go on
-// answering heartbeats, so leadership and linearizable reads, which write nothing, last.
+// unsealed node. So a write that would not fit is refused before it reaches the library: a leader
+// without room orders nothing, and a follower without room takes no entries. Both go on answering
+// heartbeats, so leadership and linearizable reads, which write nothing, last.
 
 // errNoRoom is what a follower without room answers to entries and to requests for a vote.
 var errNoRoom = errors.New("this node's disk is full, so its log takes nothing new")
@@ -24,10 +24,10 @@ var errNoRoom = errors.New("this node's disk is full, so its log takes nothing n
 const roomBeside = 64 << 10
 
 // vitalBytes is more than what a leader writes of its own needs: the first entry of its
-// term, and those that move log time on. What is no larger may use the last room.
+// term, and those that move log time on. An entry up to that size may use the last room.
 const vitalBytes = 256
 
-// bulk is what somebody wants written.
+// bulk is the size of a write.
 type bulk struct {
 	bytes int
 	large bool // one piece of it is
@@ -51,7 +51,7 @@ func (sp *space) hasRoom(b bulk) bool {
 // full tells whether the disk has no room for what callers write.
 func (sp *space) full() bool { return !sp.hasRoom(bulk{large: true}) }
 
-// exhausted tells whether it has not even room for what is vital.
+// exhausted tells whether even vital entries do not fit.
 func (sp *space) exhausted() bool { return !sp.hasRoom(bulk{}) }
 
 // fits tells whether this node's disk has room for what another node's message has it write.

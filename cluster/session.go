@@ -67,7 +67,7 @@ type sessions struct {
 	// applied is the log time that this node's machine has reached.
 	applied func() fsm.LogTime
 
-	turn    chan struct{} // capacity 1: who holds it opens
+	turn    chan struct{} // capacity 1: its holder opens the session
 	mu      sync.Mutex
 	current *session
 }

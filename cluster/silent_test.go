@@ -28,8 +28,8 @@ func newWatched(log *bytes.Buffer) (*deathWatch, *stopwatch) {
 	return newDeathWatch(&steward{cfg: &cfg, members: &membership{cfg: &cfg}, wire: w}), clock
 }
 
-// Silence counts from when a member was heard last, and only while the leader itself could hear. Whoever is heard, or is being
-// sent a snapshot, begins anew.
+// Silence counts from when a member was heard last, and only while the leader itself could hear. The count begins anew for a
+// member that is heard, or is being sent a snapshot.
 func TestSilenceOfMembers(t *testing.T) {
 	w, clock := newWatched(&bytes.Buffer{})
 	heard := func(id string, ago time.Duration) Member {

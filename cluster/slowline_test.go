@@ -143,8 +143,8 @@ func TestNewcomerOverASlowLine(t *testing.T) {
 	})
 }
 
-// A large state takes a while to be measured before it is sent. What is written meanwhile
-// stays in the log, or the newcomer would need the next snapshot, for ever.
+// A large state takes a while to be measured before it is sent. Entries that are written meanwhile
+// stay in the log, or the newcomer would need one snapshot after the other.
 func TestLogIsKeptWhileASnapshotIsMeasured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, l, extra, senders := askForLargeState(t, 22)

@@ -16,9 +16,9 @@ import (
 //
 // The machine keeps its state on disk, so a snapshot of this node's own state is a note
 // without contents: what was applied up to here is durable, and the log may forget it.
-// Who needs contents, a follower that is sent them, gets those of the present. A snapshot
-// that comes from a leader has contents until the machine has taken them over. While a
-// node may go back to the first release, all snapshots have contents.
+// A follower that needs contents is sent those of the present state. A snapshot that comes from a
+// leader has contents until the machine has taken them over. While a node may go back to the first
+// release, all snapshots have contents.
 type snapshots struct {
 	raft.SnapshotStore
 	machine Machine
@@ -35,7 +35,7 @@ type snapshots struct {
 // damaged or exchanged, and the log no longer reaches back so far.
 var ErrStateLost = errors.New("the state is older than it was: its files were lost or damaged")
 
-// errMoving: the library tries again soon.
+// errMoving refuses a snapshot for the moment; the library tries again soon.
 var errMoving = errors.New("the membership changes just now, a large entry is being applied, or the log is still being replayed")
 
 func isNote(m *raft.SnapshotMeta) bool { return m.Size == 0 }

@@ -75,8 +75,8 @@ func newTestSnapshots(t *testing.T, newest *raft.SnapshotMeta) (*snapshots, *tap
 	return s, m
 }
 
-// Who is sent a snapshot gets the state of this moment, and with it the membership that belongs to it. If either changes while the
-// state is looked at, or lies beyond it, nothing is sent. What follows stays in the log until all is sent.
+// A follower is sent the state of this moment as its snapshot, with the membership that belongs to it. If either changes while the
+// state is looked at, or lies beyond it, nothing is sent. The entries after it stay in the log until all is sent.
 func TestSentSnapshotsAreOfOneMoment(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, during func(*snapshots)

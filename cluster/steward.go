@@ -11,8 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// The steward carries out what a leader decides about members: who is one, who votes, and who leads next. The usher (seats.go)
-// and the death watch (dead.go) decide through it.
+// The steward carries out a leader's decisions: it adds and removes members, gives and takes votes, and hands leadership over.
+// The usher (seats.go) and the death watch (dead.go) decide through it.
 type steward struct {
 	cfg        *Config
 	life       *life

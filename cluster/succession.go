@@ -41,8 +41,8 @@ type Departure struct {
 	//lint:ignore U1000 read by the codec
 	_struct struct{} `codec:",toarray"`
 
-	Voter     string // who tells
-	Leader    string // who is gone
+	Voter     string // the sender
+	Leader    string // the leader that it has lost
 	Term      uint64 // in which it led
 	LastTerm  uint64 // of the last entry in the voter's log
 	LastIndex uint64 // … and its index
@@ -61,8 +61,9 @@ func (a Departure) compareLog(b Departure) int {
 }
 
 // electable tells whether a's voter can have the votes of a majority, its own among them,
-// after what was heard. Who stands without that only deposes whoever is elected meanwhile:
-// a voter that stores what it had missed takes a while to vote.
+// after what was heard. A voter that stands without that chance only deposes the one that is
+// elected meanwhile, because a voter takes a while to vote while it stores entries that it had
+// missed.
 func (a Departure) electable(heard map[string]told, voters int) bool {
 	votes := 0
 	for _, other := range heard {
@@ -88,7 +89,7 @@ type told struct {
 
 // succession is what is known of the loss of one leader.
 type succession struct {
-	fresh time.Duration // what is older counts no more: two voters that blinked an hour apart are no quorum
+	fresh time.Duration // older reports do not count, because two voters that lost the leader an hour apart are no quorum
 
 	mu     sync.Mutex
 	term   uint64          // guarded by mu; the rest is about this term
@@ -189,7 +190,7 @@ func (el *elector) lost(leader, why string) {
 	for _, p := range el.members.peers() {
 		if voters[p.ID] {
 			told.Go(func() {
-				// Who does not hear of it decides without, or leaves it to the timers.
+				// A voter that misses this message decides without it, or leaves the election to the timers.
 				_ = el.cfg.Transport.Departure(ctx, p, d)
 			})
 		}
@@ -228,7 +229,7 @@ func (el *elector) succeed(leader string, term uint64) {
 		}
 	}
 	wait(el.life.ctx, time.Duration(turn)*successionTurn)
-	// Who stood before this one began a term each.
+	// Each voter that stood before this one began a term.
 	_, id := el.raft.LeaderWithID()
 	if id != "" && string(id) != leader || el.raft.CurrentTerm() > term+turn || el.raft.State() != raft.Follower || el.standing.abstains() {
 		return

@@ -26,7 +26,7 @@ func TestWhoShouldSucceed(t *testing.T) {
 	}
 }
 
-// A voter can win if its log reaches as far as those of enough others. Who has said nothing may vote for nobody.
+// A voter can win if its log reaches as far as those of enough others. A voter that has said nothing is not counted as a vote.
 func TestWhoCanWin(t *testing.T) {
 	for _, c := range []struct {
 		ends    string // of the logs, as term.index; the candidate's first
@@ -61,8 +61,8 @@ func TestWhoCanWin(t *testing.T) {
 	}
 }
 
-// What voters say of a lost leader counts for a short while, for its own term, and once for each of them. One of them finds that it is
-// a quorum, and no other.
+// A voter's report of a lost leader counts once, for a short while, and for its own term. One of them finds that it is a quorum, and
+// no other.
 func TestWordsOfALostLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const fresh = 400 * time.Millisecond
@@ -80,7 +80,7 @@ func TestWordsOfALostLeader(t *testing.T) {
 			{0, "c", 3, "", false},    // an earlier leader's end
 			{fresh, "c", 4, "a b c", true},
 			{0, "d", 4, "a b c d", false},
-			{1, "d", 4, "c d", false}, // what a and b said is old
+			{1, "d", 4, "c d", false}, // the reports of a and b are old
 			{fresh + 1, "a", 4, "a", false},
 			{0, "b", 4, "a b", false},
 			{0, "c", 4, "a b c", true}, // they have lost it once more

@@ -38,8 +38,8 @@ func passed(t *testing.T, c *clustertest.Cluster, since *time.Time, last *time.T
 	*since, *last = now, stamp
 }
 
-// Whoever leads next, and however wrong its wall clock is, log time goes on where it was:
-// a lease of thirty days lives for thirty days.
+// Log time goes on where it was under any next leader, however wrong its wall clock is: a lease of
+// thirty days lives for thirty days.
 func TestNewLeadersKeepTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all, change := clocks()

@@ -11,9 +11,9 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// A leader may answer a read if nobody has been elected after it. Whoever is elected needs the votes of a quorum,
-// and that one shares a voter with every other quorum. So the leader needs the word of a quorum that, at some
-// moment after the read began, each of them had voted in no later term.
+// A leader may answer a read if nobody has been elected after it. A new leader needs the votes of a quorum, and
+// any two quorums share a voter. So the leader needs the word of a quorum that, at some moment after the read
+// began, each of them had voted in no later term.
 //
 // The library gives that word on its main loop, which waits for each fsync. But a voter writes a new term before
 // it votes in it, and that write passes through watchedStable, which has raised newest before. So newest is never

@@ -41,7 +41,7 @@ func TestReadsAskNoMoreThanAQuorum(t *testing.T) {
 			t.Errorf("for ten reads on each of two nodes, these questions were asked: %v", asked)
 		}
 
-		// Who is asked first may be away, be it the one or the other.
+		// Either voter may be away, also the one that is asked first.
 		for _, dead := range c.Replicas {
 			if dead == l {
 				continue

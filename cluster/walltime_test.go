@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The clocks of all members are compared with the middle one, and of two with the earlier. Who tells none is left out.
+// The clocks of all members are compared with the middle one, and of two with the earlier. A member that tells no time is left out.
 func TestOffsetsOfClocks(t *testing.T) {
 	for _, c := range []struct{ walls, want string }{
 		{"", "[]"}, {"-", "[0s]"}, {"-,0", "[0s 0s]"}, {"5", "[0s]"}, {"5,9", "[0s 4ns]"}, {"9,5", "[4ns 0s]"}, {"5,100,9", "[-4ns 91ns 0s]"},

@@ -12,7 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// What a node does without an engine takes sudo where it could harm the cluster: all other rights to the path are not enough.
+// An act of the node itself takes sudo if it could harm the cluster, and all other rights to the path are not enough.
 func TestActsTakeSudo(t *testing.T) {
 	t.Parallel()
 	f := foundClusterWith(t, Config{Catalog: core.Catalog{Auth: map[string]engine.Backend{"token": sys.Tokens{}}}})

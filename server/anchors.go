@@ -73,8 +73,8 @@ func (m *member) startAnchors(p *core.Pipeline) {
 	})
 }
 
-// lookAfterAudit has the log repair itself although nobody asks this node for anything. What
-// is wrong the log tells by itself.
+// lookAfterAudit has the log repair itself although nobody asks this node for anything. The log
+// reports its own failures.
 func (a *anchoring) lookAfterAudit(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, anchorTime)
 	defer cancel()

@@ -15,8 +15,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// Whoever resets an unsealing can be found out: the node's log has the address, once, and only
-// if shares were lost by it.
+// The node's log names the address that reset an unsealing, once, and only if shares were lost by
+// it.
 func TestResetIsLogged(t *testing.T) {
 	t.Parallel()
 	var log lockedLog

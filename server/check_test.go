@@ -76,8 +76,8 @@ func TestCheckFindsWhatStartWouldMeet(t *testing.T) {
 	}
 }
 
-// What runs is checked before it is restarted, and what is for another machine where it is
-// written: neither is an error, and both are said.
+// The check accepts the configuration of a running node and one for another machine, and says what
+// it did not try.
 func TestCheckSaysWhatItCannotTry(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, Config{})

@@ -52,7 +52,7 @@ var theFaultClock = func() func(string) *faultClock {
 // the moment at which it is seen.
 type faultClock struct {
 	path string
-	text string // what is obeyed; of the one goroutine that looks
+	text string // the setting in force; of the one goroutine that looks
 
 	mu     sync.Mutex
 	offset time.Duration // guarded by mu

@@ -104,7 +104,7 @@ func (JoinToken) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte("[redacted]
 // MarshalText marshals a redacted token.
 func (JoinToken) MarshalText() ([]byte, error) { return []byte("[redacted]"), nil }
 
-// Reveal returns the text of the token. Whoever calls it must not log it.
+// Reveal returns the text of the token. The caller must not log it.
 func (t JoinToken) Reveal() string { return string(t) }
 
 // A LimitsConfig bounds what callers may ask for.
@@ -119,7 +119,7 @@ type LimitsConfig struct {
 	// MaxCallsPerConnection is how many calls there may be at once on one connection of gRPC. Zero: 1024
 	MaxCallsPerConnection int
 	// MaxGRPCBytes bounds the messages of gRPC on their way, in both directions, of all connections together.
-	// Whoever has most loses a connection. Zero: 256 MiB
+	// The address with the most connections loses one. Zero: 256 MiB
 	MaxGRPCBytes int
 	// MaxFailures is how many calls without a token, such as logins, may fail in a second
 	// from one address; fifty times as many may at once. Zero: 100

@@ -27,7 +27,7 @@ func TestDefaultsAreValid(t *testing.T) {
 	}
 }
 
-// What is set stays.
+// A value that is set stays.
 func TestDefaultsKeepWhatIsSet(t *testing.T) {
 	t.Parallel()
 	c := Config{Raft: RaftConfig{Heartbeat: 2 * time.Second}}

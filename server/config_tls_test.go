@@ -143,8 +143,8 @@ func greet(server, client *tls.Config) (shown string, who string, err error) {
 	return shown, who, err
 }
 
-// Who must show a certificate must show one that the operator's authority vouches
-// for; who may, may show none, but not a wrong one.
+// A required client certificate must be signed by the operator's authority. An optional one may be
+// missing, but not wrong.
 func TestClientCertificates(t *testing.T) {
 	t.Parallel()
 	ours, theirs := newIssuer(t, "ours"), newIssuer(t, "theirs")
@@ -264,7 +264,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	sees("second.test", app, true)
 }
 
-// The gRPC listener's certificate is replaced alike. Who joins sees the cluster's.
+// The gRPC listener's certificate is replaced alike. A joining node sees the cluster's.
 func TestGRPCCertificateIsReadAgain(t *testing.T) {
 	t.Parallel()
 	ours := newIssuer(t, "ours")
@@ -293,7 +293,7 @@ func TestGRPCCertificateIsReadAgain(t *testing.T) {
 	}
 }
 
-// What cannot work is refused by the name of its setting, at the start.
+// A setting that cannot work is refused at the start, by its name.
 func TestWrongTLSSettings(t *testing.T) {
 	t.Parallel()
 	ours := newIssuer(t, "ours")

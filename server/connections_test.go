@@ -12,8 +12,8 @@ import (
 	"github.com/conclave-secrets/conclave/transport/places"
 )
 
-// One address has as many connections as it may, to both APIs together. What it gets above that is refused, the log
-// names the setting, and other addresses are served meanwhile.
+// One address has as many connections as it may, to both APIs together. Its further connections are refused, the
+// log names the setting, and other addresses are served meanwhile.
 func TestOneAddressFillsNoNode(t *testing.T) {
 	t.Parallel()
 	var log lockedLog

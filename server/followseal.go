@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 )
 
-// sealPace is the time between two looks at the seal's configuration. What follows a rekey lies in the ledger for an hour.
+// sealPace is the time between two looks at the seal's configuration. After a rekey, the ledger keeps the way to the new keys for an hour.
 const sealPace = time.Second
 
 // followSeal has this node go over to the newest keys while it is unsealed, until the member is closed: also if nobody
@@ -25,7 +25,7 @@ func (n *Node) lookAtSeal(ctx context.Context, m *member) {
 	}
 	look := time.NewTicker(sealPace)
 	defer look.Stop()
-	told := "" // what the log has said already
+	told := "" // the last error that was logged
 	for {
 		if m.opener.look(ctx, m) {
 			n.showOpened(ctx, m)

@@ -112,7 +112,8 @@ func (n *Node) serveHTTP() {
 	s := &http.Server{Handler: n.listeners.http.api}
 	door.Harden(s)
 	s.RegisterOnShutdown(cancel)
-	// What it has to say is about connections that never became a request. Whoever reaches the port can make as many as he likes.
+	// Its errors are about connections that never became a request. They are debug lines, because anybody who reaches the port can cause any
+	// number of them.
 	s.ErrorLog = slog.NewLogLogger(logger.Handler(), slog.LevelDebug)
 	n.listeners.http.server = s
 	l := n.clients.listen(n.cfg.HTTP.Proxies.Protocol.Listen(n.listeners.http.listener))

@@ -47,7 +47,7 @@ type identity struct {
 	// when they changed last.
 	AuthorityPEM      []byte `json:"authority,omitempty"`
 	AuthorityRevision uint64 `json:"authority_revision,omitempty"`
-	GossipKey         []byte `json:"gossip_key,omitempty"` // what this node sends with
+	GossipKey         []byte `json:"gossip_key,omitempty"` // the key that this node sends with
 	// GossipAccepted are the other keys of gossip, and GossipRevision is that of all of them.
 	GossipAccepted [][]byte `json:"gossip_accepted,omitempty"`
 	GossipRevision uint64   `json:"gossip_revision,omitempty"`

@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
-// What a node tells of itself takes a right, all but its metrics take sudo, and each read is in the audit log.
+// A node's reports about itself take a right, all but its metrics take sudo, and each read is in the audit log.
 func TestInspectionsAreGuarded(t *testing.T) {
 	t.Parallel()
 	f := foundClusterWith(t, withLogins(Config{Given: Given{"log.level": "info", "unseal.pin": canary}}))

@@ -15,8 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv"
 )
 
-// What limits.max_value_bytes allows can be written, through a node that does not lead, and
-// read at another; and what it does not allow is refused for that reason.
+// A value up to limits.max_value_bytes can be written through a follower and read at another node.
+// A larger one is refused for its size.
 func TestLargestValues(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

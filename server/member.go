@@ -57,7 +57,7 @@ type member struct {
 	scrubbing *scrubbing
 	roll      *roll
 	census    *census
-	opened    []func() error // what to close, in the order in which it was opened
+	opened    []func() error // closes each room; in the order of opening
 	saving    atomic.Int32   // snapshots that are being written for callers
 
 	lastNotice func() // ends the watch for termination notices with a last look; nil: there is none
@@ -74,8 +74,8 @@ type member struct {
 	begun chan struct{}
 
 	savingMu   sync.Mutex                         // keeps two writers off the following three and the identity file, which has them
-	lastHeard  atomic.Pointer[[]otherNode]        // whoever sends a message reads it
-	gossipKeys atomic.Pointer[cluster.GossipKeys] // what gossip uses
+	lastHeard  atomic.Pointer[[]otherNode]        // read for each message, without the lock
+	gossipKeys atomic.Pointer[cluster.GossipKeys] // the keys that gossip uses
 	trusts     atomic.Pointer[trust]
 
 	follows atomic.Uint64 // the revision of trusts, once this node has done all that it asks
@@ -112,8 +112,8 @@ const (
 	refounds                 // one that goes on from the state in its data directory, without its other members
 )
 
-// openMember opens the rooms, from the disk upwards. fatal hears once of what the node
-// cannot survive.
+// openMember opens the rooms, from the disk upwards. fatal is called once with an error that the
+// node cannot survive.
 func openMember(ctx context.Context, cfg Config, dir *dataDir, id *identity, c *certs.Credentials, l listeners, logger *slog.Logger, tracer *span.Tracer, as entrance, fatal func(error)) (*member, error) {
 	m := &member{cfg: cfg, dir: dir, logger: logger, id: id, serving: make(chan struct{}), begun: make(chan struct{})}
 	if as != refounds {
@@ -203,8 +203,8 @@ func (m *member) openTransport(c *certs.Credentials, listener net.Listener, trac
 	return err
 }
 
-// allowed tells whether another node may speak to this one: a member may; and
-// while this node does not know the members yet, whoever the authority vouches for.
+// allowed tells whether another node may speak to this one: a member may. While this node does not
+// know the members yet, any node may that the authority vouches for.
 func (m *member) allowed(nodeID string) bool {
 	node := m.nodeNow.Load()
 	if node == nil {

@@ -282,7 +282,7 @@ func errorDetail(err error) *conclavev1.ErrorDetail {
 	return nil
 }
 
-// errForeignNode: who answered is not of the cluster that the token is for.
+// errForeignNode: the node that answered is not of the cluster that the token is for.
 var errForeignNode = errors.New("the node does not belong to the cluster of the join token")
 
 // pinned accepts only a server whose certificate was signed by the authority

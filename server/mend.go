@@ -12,10 +12,9 @@ import (
 )
 
 // mendLog repairs what is rotten in the part of the log that nothing else on
-// this disk holds, before Raft reads it. What no other node can supply may never
-// have been committed; the node does without it, and abstains from elections
-// until it has as much again (L11). known is the index up to which state and
-// snapshots hold everything.
+// this disk holds, before Raft reads it. An entry that no other node can supply may never have been
+// committed. The node drops it, and abstains from elections until its log is as long again (L11).
+// known is the index up to which state and snapshots hold everything.
 func (m *member) mendLog(ctx context.Context, known uint64, snapshots raft.SnapshotStore) error {
 	err := m.log.Mend(ctx, known+1)
 	var rot *raftlog.RotError

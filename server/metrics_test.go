@@ -30,7 +30,7 @@ func promtool(t *testing.T, in string, args ...string) {
 	}
 }
 
-// Who watches a node hears of its seal without a token, before there is a cluster, while it is sealed and afterwards.
+// A monitor learns the state of a node's seal without a token: before there is a cluster, while it is sealed, and afterwards.
 func TestMetricsOfSealedNodes(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -55,7 +55,7 @@ func startLogged(t *testing.T, cfg Config, logger *slog.Logger) *Node {
 // restarted is the configuration with which a node that was closed starts anew: at
 // its peers' address. While another takes effect, hashicorp/raft 1.7.3 reads it
 // without its lock (replication.go, updateLastAppended), and the race detector says
-// so. What it reads there is the id, which stays the same.
+// so. It reads the id there, which stays the same.
 func restarted(n *Node) Config {
 	return Config{DataDir: n.cfg.DataDir, Peer: ListenConfig{Address: n.listeners.peer.Addr().String()}}
 }

@@ -219,8 +219,8 @@ func (n *Node) Seal(ctx context.Context, c core.Caller) error {
 // forgetKeys closes the gate.
 func (m *member) forgetKeys() error {
 	err := m.gate.Close()
-	// What requests left on the heap goes back to the system, which hands it
-	// out zeroed; pages that are still in use keep what is on them.
+	// Free memory, with the remains of requests, goes back to the system, which hands it out zeroed.
+	// Pages that are still in use keep their contents.
 	debug.FreeOSMemory()
 	return err
 }

@@ -213,7 +213,7 @@ func TestJoinFromOneImage(t *testing.T) {
 	}
 }
 
-// Who comes with the identity of a member does not get its place.
+// A newcomer with the identity of a member does not get that member's place.
 func TestJoinAsMemberIsRefused(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)

@@ -18,13 +18,13 @@ const (
 	others      fs.FileMode = 0o077
 )
 
-// keepPrivate makes sure that the data directory is its owner's alone. What it
-// holds is sealed, but for the node's private key and the keys of gossip.
+// keepPrivate makes sure that the data directory is its owner's alone. Its contents are sealed,
+// except for the node's private key and the keys of gossip.
 //
 // One that others could write to is refused: they may have put another node's
 // files there, and to tighten it now would make that look clean. One that others
-// could only read is tightened, and the log says so: what they may have seen is
-// for the operator to judge.
+// could only read is tightened, and the log says so: the operator must judge what they may have
+// seen.
 func keepPrivate(dir string, logger *slog.Logger) error {
 	exposed, err := readableByOthers(dir)
 	if err != nil {
@@ -49,7 +49,7 @@ type exposed struct {
 
 func (e exposed) repair() string { return fmt.Sprintf("chmod %o %s", e.want, e.path) }
 
-// readableByOthers changes nothing. What others can write to is an error.
+// readableByOthers changes nothing. A path that others can write to is an error.
 func readableByOthers(dir string) (all []exposed, err error) {
 	for _, each := range []exposed{{dir, "", 0, privateDir}, {filepath.Join(dir, identityFile), identityFile + " of ", 0, privateFile}} {
 		info, err := os.Stat(each.path)

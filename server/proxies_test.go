@@ -35,8 +35,8 @@ func throughBalancer(version byte, address string) func(context.Context, string,
 	}
 }
 
-// Whoever guesses behind a load balancer uses up his own failures, and the audit log has his address. Both listeners
-// know him, whichever version of the PROXY protocol the balancer speaks.
+// A client that guesses behind a load balancer uses up only its own failures, and the audit log has its address.
+// Both listeners know him, whichever version of the PROXY protocol the balancer speaks.
 func TestGuessesBehindABalancer(t *testing.T) {
 	t.Parallel()
 	balancers, err := proxies.Parse([]string{"127.0.0.1"})

@@ -149,7 +149,7 @@ func TestReloadOfCertificates(t *testing.T) {
 	}
 }
 
-// What cannot change now is named, at each reload until the restart.
+// A setting that needs a restart is named at each reload until then.
 func TestWhatWaitsForRestart(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

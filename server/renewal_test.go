@@ -107,7 +107,7 @@ func (f *founded) joinToken() (JoinToken, error) {
 }
 
 // aged stops a node and starts it again with a certificate that it got that
-// long ago. Whose keys sign it must be open.
+// long ago. The signer must be unsealed.
 func (f *founded) aged(n, signer *Node, age time.Duration) *Node {
 	f.t.Helper()
 	rooms, err := signer.Rooms()

@@ -21,8 +21,8 @@ type scrubbing struct {
 	logger   *slog.Logger
 }
 
-// openScrub has log and state read again and again. Of what is damaged and cannot be
-// mended, fatal hears: to go on would be to answer from it.
+// openScrub has log and state read again and again. Damage that cannot be mended goes to fatal,
+// because the node would otherwise answer from damaged data.
 func (m *member) openScrub(fatal func(error)) {
 	s := &scrubbing{log: m.log, machine: m.machine, disk: m.dir.disk, logger: m.logger}
 	m.scrubbing = s
@@ -60,8 +60,8 @@ func (s *scrubbing) scrubState(rest func() error) error {
 	return nil
 }
 
-// giveBack has a store free space on the disk. That it could not is no damage: the next
-// round tries again.
+// giveBack has a store free space on the disk. A failure is no damage, and the next round tries
+// again.
 func (s *scrubbing) giveBack(free func(rest func() error, room func(bytes int64) bool) error, rest func() error) {
 	room := func(bytes int64) bool { return s.disk.HasRoom(bytes, false) }
 	if err := free(rest, room); err != nil && !errors.Is(err, context.Canceled) {

@@ -73,7 +73,7 @@ func (m *member) endBackups() error {
 	return nil
 }
 
-// considerate writes a snapshot as if others were waiting, for they are.
+// considerate writes a snapshot with pauses, so that requests do not wait for it.
 type considerate struct {
 	fsm.Snapshot
 	ctx context.Context

@@ -11,14 +11,15 @@ import (
 	"github.com/conclave-secrets/conclave/server/certs"
 )
 
-// The authority that vouches for members changes (duties/authorities.go), and a node has to follow. Whom to trust it reads in
-// its ledger, sealed or not. A certificate of the new authority it signs itself, as soon as it is unsealed (package certs).
+// The authority that vouches for members changes (duties/authorities.go), and a node has to follow. It reads the authorities
+// in its ledger, sealed or not. As soon as it is unsealed, it signs itself a certificate of the new authority (package
+// certs).
 
 // distrustAfter is for how long connections go on that were made under an authority which is trusted no more. By then all members
 // have others, and their calls on the old ones have ended.
 const distrustAfter = 10 * time.Second
 
-// trust is whom this node trusts, as its identity file has it.
+// trust holds the authorities of this node, as its identity file has them.
 type trust struct {
 	revision    fsm.Revision
 	authorities []byte // PEM; the first signs
@@ -29,7 +30,7 @@ func (i *identity) trust() *trust {
 	return &trust{i.AuthorityRevision, i.AuthorityPEM, i.CertificatePEM}
 }
 
-// A follower has one node trust whom the members trust.
+// A follower keeps the authorities of one node the same as those in the ledger.
 type follower struct {
 	m         *member
 	creds     *certs.Credentials
@@ -94,8 +95,8 @@ func (f *follower) look() error {
 	return nil
 }
 
-// take has this node trust others than before. That is durable before the node says that it follows: soon nobody may
-// believe anybody else.
+// take has this node trust other authorities. The change is durable before the node says that it follows, because
+// the members then stop trusting the old authority.
 func (f *follower) take(now custody.Trust) error {
 	authorities, err := certs.ParseAll(now.PEM())
 	if err != nil {

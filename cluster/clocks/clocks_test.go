@@ -20,8 +20,8 @@ type stopwatch struct {
 func (c *stopwatch) Monotonic() time.Duration { return c.monotonic }
 func (c *stopwatch) Wall() time.Time          { return c.wall }
 
-// A node that has heard the log time counts on by its own clock. What it has applied is never later than that, even if its clock
-// is slow.
+// A node that has heard the log time counts on by its own clock. The log time that it has applied is never later than that, even
+// if its clock is slow.
 func TestNodesCountLogTimeOn(t *testing.T) {
 	clock := &stopwatch{monotonic: time.Hour}
 	k := &Keeper{clock: clock}

@@ -48,7 +48,7 @@ func TestLargeEntriesStayOnDisk(t *testing.T) {
 	}
 }
 
-// Whoever holds an entry without its data learns that it is gone, or another's by now.
+// A reader that holds an entry without its data learns when that entry was deleted or replaced.
 func TestReplacedEntriesAreNotMixedUp(t *testing.T) {
 	e := New(raft.NewInmemStore())
 	for i := range uint64(30) {
@@ -87,8 +87,8 @@ func TestNothingIsStoredWithoutItsData(t *testing.T) {
 	stored(t, e, &raft.Log{Index: 1, Term: 1, Data: onDisk})
 }
 
-// Whatever was stored, replaced by another leader, and cut at its beginning: who reads an entry, now or from what it was handed long
-// ago, gets that very entry with its data, or learns that it is gone.
+// Entries are stored, replaced by another leader, and cut at the beginning, at random. A reader always gets the very entry that it
+// asked for, with its data, or learns that it is gone.
 func TestEntriesAreNeverMixedUp(t *testing.T) {
 	data := bytes.Repeat([]byte("0123456789"), 150<<10)
 	for seed := range uint64(150) {
@@ -216,7 +216,7 @@ func TestEntriesReplacedWhileTheyAreRead(t *testing.T) {
 	}
 }
 
-// What could not be stored is not remembered, and nothing is stored when there is nothing.
+// An entry that could not be stored is not remembered, and an empty write stores nothing.
 func TestEntriesThatCannotBeStored(t *testing.T) {
 	e := New(worn{raft.NewInmemStore()})
 	stored(t, e, &raft.Log{Index: 1, Term: 1})

@@ -106,8 +106,8 @@ func (t *Tally) before(older []step) {
 	t.steps = append(older, t.steps...)
 }
 
-// Tail returns the lowest index after which the log has no more than bytes. What was
-// stored before this node started is read once.
+// Tail returns the lowest index after which the log has no more than bytes. Entries from before
+// this node started are read once, to learn their sizes.
 func (e *Log) Tail(bytes int64) (uint64, error) {
 	index, left, exact := e.Tally.after(bytes)
 	if exact {

@@ -55,7 +55,7 @@ func until(t *testing.T, changed <-chan struct{}, what string, want func() bool)
 	}
 }
 
-// Who finds nobody, or stops looking, is told so; who has nobody to ask is alone, and well.
+// A node that finds nobody, or stops looking, gets an error. One that has nobody to ask stays alone without an error.
 func TestGossipThatFindsNobody(t *testing.T) {
 	a, _ := gossiper(t, "a", 1)
 	defer a.Close()
@@ -126,8 +126,8 @@ func TestGossipMetaIsBounded(t *testing.T) {
 	}
 }
 
-// What a leader spreads of who is no member reaches the one concerned, and
-// nobody else believes it of itself.
+// A leader's rumour that a node is no member reaches that node, and no other node takes it to be
+// about itself.
 func TestGossipTellsWhoIsDisowned(t *testing.T) {
 	a, _ := gossiper(t, "a", 1)
 	b, heardB := gossiper(t, "b", 1)
@@ -171,7 +171,7 @@ func TestGossipAtATakenAddress(t *testing.T) {
 	}
 }
 
-// Who has something new to tell, and cannot, hears so.
+// A node that cannot spread its news gets an error.
 func TestNewsThatReachNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rooms := &room{ends: map[string]*end{}}

@@ -111,7 +111,7 @@ func TestGossipTakesAnyKeys(t *testing.T) {
 	}
 }
 
-// Whoever prints or logs the keys shows none of them.
+// Printing or logging the keys shows none of them.
 func TestGossipKeysPrintAsNothing(t *testing.T) {
 	var out bytes.Buffer
 	keys := keysOf('K', 'L')

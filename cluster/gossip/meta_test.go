@@ -40,7 +40,7 @@ func TestGossipMetaOfAnotherRelease(t *testing.T) {
 	}
 }
 
-// What a node spreads has 512 bytes to the last, and starts nothing if it has more.
+// A node's meta may have exactly 512 bytes, and gossip does not start with more.
 func TestGossipMetaFitsExactly(t *testing.T) {
 	longest := 0
 	for size := 400; ; size++ {
@@ -100,7 +100,7 @@ func TestGossipWithoutAnAddress(t *testing.T) {
 	}
 }
 
-// What a node tells by gossip of another one is not believed, nor what nobody can read. No node takes another name.
+// Gossip drops a meta that is about another node than its sender, or that cannot be read. No node takes another name.
 func TestGossipIsAboutItsSender(t *testing.T) {
 	changes := 0
 	g := &Gossip{meta: Meta{ID: "a"}, nodes: map[string]Meta{}, changed: func() { changes++ }}

@@ -9,7 +9,7 @@ import (
 // and then forgets it. Two halves of a cluster that a network kept apart for longer would
 // never hear of one another again.
 
-// reunionPause is the time between two attempts to reach those who are silent.
+// reunionPause is the time between two attempts to reach silent nodes.
 const reunionPause = 10 * time.Second
 
 // Reunite speaks to the nodes that known names, by id, at their gossip addresses, as long as

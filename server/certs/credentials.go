@@ -24,10 +24,9 @@ import (
 // the cluster's own certificate even where clients are shown another one.
 const JoinServerName = "join.conclave"
 
-// Credentials is what this node proves itself with. It changes when the node
-// becomes a member, and when its certificate is renewed; connections made later
-// use what is there then. What was made before goes on: an old certificate is
-// not wrong before its end.
+// Credentials are the certificates with which this node proves itself. They change when the node
+// becomes a member, and when its certificate is renewed; each new connection uses the newest.
+// Earlier connections go on, because an old certificate is valid until its end.
 type Credentials struct {
 	custom *Files // for clients, when the operator gave a certificate; else nil
 
@@ -212,9 +211,9 @@ func (c *Credentials) Trusted() []byte {
 	return c.pem
 }
 
-// ForClients is the configuration of the public listener. Who asks for
-// JoinServerName is a node: it is shown the cluster's own certificate, and may
-// show that it is a member by its own. Nobody else is asked for a certificate.
+// ForClients is the configuration of the public listener. A caller that asks for JoinServerName is
+// a node. It is shown the cluster's own certificate, and may prove with its own that it is a
+// member. Nobody else is asked for a certificate.
 func (c *Credentials) ForClients() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,

@@ -13,14 +13,14 @@ import (
 	"github.com/conclave-secrets/conclave/internal/plain"
 )
 
-// LookEvery is how often the files of certificates are looked at while clients
-// connect: who replaces them waits no longer than that, and restarts nothing.
+// LookEvery is how often the files of certificates are looked at while clients connect. A replaced
+// file takes effect within that time, without a restart.
 const LookEvery = 2 * time.Second
 
-// Files are the certificates of an operator's own: what a listener for clients
-// shows, and whom it believes. They are read again while the node runs. What cannot be
-// read, or does not fit together, as in the middle of a change, leaves what was
-// there before at work.
+// Files are the certificates of an operator's own: the one that a listener shows, and the
+// authorities that vouch for its clients. They are read again while the node runs. If the files
+// cannot be read or do not fit together, as in the middle of a change, the earlier certificates
+// stay in use.
 type Files struct {
 	names  Names // Take changes the files, under mu
 	read   func(name string) ([]byte, error)

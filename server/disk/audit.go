@@ -51,5 +51,5 @@ func (a auditFile) Write(p []byte) (int, error) {
 // write is refused.
 func RunsShort(free vfs.SpaceChecker, dir string) bool {
 	left, total, err := free(dir)
-	return err == nil && left < total/10 // who cannot ask removes nothing
+	return err == nil && left < total/10 // remove nothing if the disk cannot be asked
 }

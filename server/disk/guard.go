@@ -14,9 +14,9 @@ import (
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
-// The room on a disk at which a node gives something up, in bytes. What the reserve
-// holds counts as room. Whatever takes no part in this list may use all of it: records
-// of the audit log, votes, and what the state store writes to free space.
+// The room on a disk at which a node gives something up, in bytes. The reserve counts as room.
+// Records of the audit log, votes, and the writes with which the state store frees space have no
+// limit here, and may use all of it.
 const (
 	// roomForWrites: below it, requests that add data are refused. Those that delete or
 	// revoke are not, for they are what makes room.
@@ -46,7 +46,7 @@ const lookEvery = time.Second
 // Guard knows how much room a disk has, and keeps some in reserve.
 type Guard struct {
 	dir     string
-	holds   string // what lies there: "data directory"
+	holds   string // its contents, for messages: "data directory"
 	free    vfs.SpaceChecker
 	reserve *vfs.Reserve
 	logger  *slog.Logger
@@ -57,7 +57,7 @@ type Guard struct {
 	room     int64 // as of the last look; what is written since may meet a full disk
 	total    int64
 	scarce   bool  // writes are refused
-	recorded int64 // what the audit log has grown by since it was opened
+	recorded int64 // bytes that the audit log has grown by since it was opened
 }
 
 // NewGuard looks at the disk on which reserve lies, the directory of what it holds

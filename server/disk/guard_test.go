@@ -10,7 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 )
 
-// smallDisk is a disk that others fill. What the guard holds in reserve is not free.
+// smallDisk is a disk that others fill. The guard's reserve does not count as free.
 type smallDisk struct {
 	total, others int64
 	guard         *Guard
@@ -145,7 +145,7 @@ func TestAuditUsesTheReserve(t *testing.T) {
 }
 
 // A node that records much has a larger reserve, for its reads write while a disk is full.
-// What is in reserve is not for requests that add data.
+// Requests that add data cannot use the reserve.
 func TestReserveGrowsWithTheLog(t *testing.T) {
 	t.Parallel()
 	disk := &smallDisk{total: 40 << 30}

@@ -89,8 +89,8 @@ func Describe() *vaulthttp.Host {
 	return host
 }
 
-// readHost takes what the kernel tells from its files (proc(5)). What is not there,
-// as on other systems, stays empty.
+// readHost takes what the kernel tells from its files (proc(5)). A field stays empty if its file is
+// missing, as on other systems.
 func readHost(proc fs.FS) *vaulthttp.Host {
 	line := func(name string) string {
 		text, _ := fs.ReadFile(proc, name)

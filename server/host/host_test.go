@@ -10,8 +10,7 @@ import (
 	vaulthttp "github.com/conclave-secrets/conclave/transport/http"
 )
 
-// What the kernel tells is taken as it is; what it does not tell is left out, and
-// not made up.
+// The kernel's answers are taken as they are, and missing ones are left out and not made up.
 func TestReadHost(t *testing.T) {
 	t.Parallel()
 	proc := fstest.MapFS{}

@@ -14,7 +14,7 @@ import (
 const (
 	repeatsFirst = 10 * time.Second
 	repeatsMost  = 10 * time.Minute
-	// repeatsKept bounds what is remembered. What comes on top is logged as it is.
+	// repeatsKept bounds what is remembered. Further messages are logged as they are.
 	repeatsKept = 256
 )
 
@@ -108,7 +108,7 @@ func (e *repeated) summary() func() {
 	}
 }
 
-// Close tells what was left out so far. What comes after it is logged as it is.
+// Close tells what was left out so far. Later messages are logged as they are.
 func (r *Repeats) Close() {
 	r.mu.Lock()
 	r.closed = true
