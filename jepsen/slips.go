@@ -51,7 +51,7 @@ The sample is random, and the same for the same seed and source. The command fai
 tests miss more than one in ten.`,
 		Example: `  jepsen slips ./rotation
   jepsen slips --number 100 --seed 7 ./backup/... ./core/leases
-  jepsen slips ./cmd/conclave/run*.go
+  jepsen slips ./cmd/conclave/internal/runcmd/*.go
   jepsen slips --number 0 --format json ./core/tokens
   jepsen slips --gaps --number 0 ./core/custody`,
 		Args: cobra.MinimumNArgs(1),

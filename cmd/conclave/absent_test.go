@@ -4,15 +4,19 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/program"
 )
 
 // On Windows the commands that need a node say that they are absent, before they touch anything.
 func TestAbsentOnWindows(t *testing.T) {
-	for _, path := range ofNodes {
-		root := newRoot(streams{out: io.Discard, err: io.Discard})
-		markAbsent(root, "windows")
+	for _, path := range []string{"server", "dev", "operator recover"} {
+		root := newRoot(cli.Streams{Out: io.Discard, Err: io.Discard})
+		program.MarkAbsent(root, "windows")
 		root.SetArgs(strings.Fields(path))
-		if err := root.Execute(); exitCode(err) != exitUsage || !strings.Contains(err.Error(), path+" is not available on Windows") {
+		if err := root.Execute(); exit.Code(err) != exit.Usage || !strings.Contains(err.Error(), path+" is not available on Windows") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

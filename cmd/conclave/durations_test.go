@@ -5,12 +5,14 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
 // Whatever is a duration can be given in days or seconds, as in the fields of a request.
 func TestFlagsTakeFieldDurations(t *testing.T) {
 	found := 0
-	leaves(newRoot(streams{}), func(cmd *cobra.Command) {
+	leaves(newRoot(cli.Streams{}), func(cmd *cobra.Command) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			if f.Value.Type() != "duration" {
 				return

@@ -16,6 +16,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/program"
 )
 
 // isOnlyGroup tells whether a command does nothing without a subcommand. "conclave scan [PATH]" does something, and has
@@ -38,7 +41,7 @@ func leaves(cmd *cobra.Command, do func(*cobra.Command)) {
 
 // Every command has an example in its help.
 func TestEveryCommandHasAnExample(t *testing.T) {
-	leaves(newRoot(streams{}), func(cmd *cobra.Command) {
+	leaves(newRoot(cli.Streams{}), func(cmd *cobra.Command) {
 		if !strings.Contains(cmd.Example, cmd.CommandPath()) {
 			t.Errorf("%s: the examples are %q", cmd.CommandPath(), cmd.Example)
 		}
@@ -79,7 +82,7 @@ func command(root *cobra.Command, words, flags string) error {
 
 // Every command that a message, a hint or a help text names exists as written.
 func TestMentionedCommandsExist(t *testing.T) {
-	root := newRoot(streams{})
+	root := newRoot(cli.Streams{})
 	found := 0
 	for _, dir := range []string{"cmd", "client", "cluster", "core", "server", "transport"} {
 		err := filepath.WalkDir(filepath.Join("..", "..", dir), func(path string, entry fs.DirEntry, err error) error {
@@ -183,7 +186,7 @@ func TestAdvice(t *testing.T) {
 		{[]string{"kv", "get", "a"}, client.Error{Reason: client.ReasonSealed, Hint: "the server's"}, "The server's."},
 		{[]string{"kv", "get", "a"}, client.Error{Reason: client.ReasonNotFound, Hint: "the server's"}, "'conclave kv list'"},
 	} {
-		root := newRoot(streams{})
+		root := newRoot(cli.Streams{})
 		cmd, rest, err := root.Find(test.args)
 		if err != nil {
 			t.Fatal(err)
@@ -191,11 +194,11 @@ func TestAdvice(t *testing.T) {
 		if err := cmd.ParseFlags(rest); err != nil {
 			t.Fatal(err)
 		}
-		advised := advise(cmd, fmt.Errorf("wrapped: %w", &test.err))
-		if got := sentence(hint(advised)); !strings.Contains(got, test.want) {
+		advised := program.Advise(cmd, fmt.Errorf("wrapped: %w", &test.err))
+		if got := exit.Sentence(exit.Hint(advised)); !strings.Contains(got, test.want) {
 			t.Errorf("%v: %+v: the hint is %q, want %q in it", test.args, test.err, got, test.want)
 		}
-		if got, want := exitCode(advised), exitCode(&test.err); got != want {
+		if got, want := exit.Code(advised), exit.Code(&test.err); got != want {
 			t.Errorf("%v: advice changed the exit code to %d from %d", test.args, got, want)
 		}
 		if client.AsError(advised) == nil {

@@ -2,23 +2,14 @@ package main
 
 import (
 	"bytes"
-	"crypto/tls"
 	"encoding/json"
-	"encoding/pem"
-	"io"
-	"net"
-	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"unicode"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -26,20 +17,17 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/clitest"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
-
-// hostile clears a screen, goes back to the start of the line, begins another one and turns
-// the direction of reading.
-const hostile = "x\x1b[2J\u009b2J\r\nforged line\u202e\t|"
 
 // hostileAnswers are the ways in which the server answers: with these as JSON where JSON is due, and with
 // errors if there is none.
 var hostileAnswers = map[string]any{
-	"names":  map[string]any{"keys": []string{hostile}},
-	"fields": map[string]any{hostile: hostile, "policy": hostile, "help": hostile, "name": hostile, "names": []string{hostile}},
-	"mounts": map[string]any{hostile: map[string]any{"type": hostile, "accessor": hostile, "description": hostile, "uuid": hostile, "options": map[string]string{hostile: hostile}}},
+	"names":  map[string]any{"keys": []string{clitest.Hostile}},
+	"fields": map[string]any{clitest.Hostile: clitest.Hostile, "policy": clitest.Hostile, "help": clitest.Hostile, "name": clitest.Hostile, "names": []string{clitest.Hostile}},
+	"mounts": map[string]any{clitest.Hostile: map[string]any{"type": clitest.Hostile, "accessor": clitest.Hostile, "description": clitest.Hostile, "uuid": clitest.Hostile, "options": map[string]string{clitest.Hostile: clitest.Hostile}}},
 	"errors": nil,
 }
 
@@ -56,8 +44,8 @@ func serveHostile(t *testing.T, data any, calls *atomic.Int64) (address, ca stri
 			return err
 		}
 		if data == nil {
-			refusal, err := status.New(codes.InvalidArgument, hostile).WithDetails(&conclavev1.ErrorDetail{Reason: conclavev1.Reason_REASON_INVALID,
-				Outcome: conclavev1.Outcome_OUTCOME_NOT_DONE, Hint: hostile})
+			refusal, err := status.New(codes.InvalidArgument, clitest.Hostile).WithDetails(&conclavev1.ErrorDetail{Reason: conclavev1.Reason_REASON_INVALID,
+				Outcome: conclavev1.Outcome_OUTCOME_NOT_DONE, Hint: clitest.Hostile})
 			if err != nil {
 				return err
 			}
@@ -72,27 +60,7 @@ func serveHostile(t *testing.T, data any, calls *atomic.Int64) (address, ca stri
 		fillHostile(m, raw, 5)
 		return stream.SendMsg(proto.Message(m))
 	}
-	return serve(t, func(*grpc.Server) {}, grpc.UnknownServiceHandler(answer))
-}
-
-// serve runs a server in the place of a node, for the length of the test. ca is the file that its clients trust.
-func serve(t *testing.T, register func(*grpc.Server), options ...grpc.ServerOption) (address, ca string) {
-	t.Helper()
-	proof := httptest.NewTLSServer(nil)
-	proof.Close()
-	ca = filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: proof.Certificate().Raw}), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := grpc.NewServer(append(options, grpc.Creds(credentials.NewTLS(&tls.Config{Certificates: proof.TLS.Certificates})))...)
-	register(s)
-	go s.Serve(l) //nolint:errcheck // it ends with Stop
-	t.Cleanup(s.Stop)
-	return l.Addr().String(), ca
+	return clitest.Serve(t, func(*grpc.Server) {}, grpc.UnknownServiceHandler(answer))
 }
 
 // fillHostile sets every field of m but the truth values, of which some mean that there is more to come.
@@ -100,7 +68,7 @@ func fillHostile(m protoreflect.Message, raw []byte, depth int) {
 	value := func(f protoreflect.FieldDescriptor, nested func() protoreflect.Value) protoreflect.Value {
 		switch f.Kind() {
 		case protoreflect.StringKind:
-			return protoreflect.ValueOfString(hostile)
+			return protoreflect.ValueOfString(clitest.Hostile)
 		case protoreflect.BytesKind:
 			return protoreflect.ValueOfBytes(raw)
 		case protoreflect.MessageKind:
@@ -143,20 +111,20 @@ func TestHostileServers(t *testing.T) {
 		var calls atomic.Int64
 		address, ca := serveHostile(t, data, &calls)
 		env := map[string]string{"CONCLAVE_ADDR": address, "CONCLAVE_CACERT": ca, "CONCLAVE_TOKEN": "t", "CONCLAVE_HOME": t.TempDir()}
-		leaves(newRoot(streams{}), func(cmd *cobra.Command) {
+		leaves(newRoot(cli.Streams{}), func(cmd *cobra.Command) {
 			for line := range strings.Lines(cmd.Example) {
 				args := strings.Fields(strings.NewReplacer(`'`, "", `"`, "").Replace(line))
 				if len(args) < 2 || args[0] != "conclave" || notAsked(line) {
 					continue
 				}
 				var out, told bytes.Buffer
-				run(append(args[1:], "--timeout", "5s"), streams{in: strings.NewReader("x\n"), out: &out, err: &told, outIsTerminal: true,
-					env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }})
+				run(append(args[1:], "--timeout", "5s"), cli.Streams{In: strings.NewReader("x\n"), Out: &out, Err: &told, OutIsTerminal: true,
+					Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }})
 				text := told.String()
 				if !strings.Contains(line, " policy read ") && !strings.Contains(line, " path-help ") {
 					text += out.String() // those print texts of several lines
 				}
-				if strings.Contains("\n"+text, "\nforged line") || !harmless(out.String()+text) {
+				if strings.Contains("\n"+text, "\nforged line") || !clitest.Harmless(out.String()+text) {
 					t.Errorf("%s, %s prints %q", name, strings.TrimSpace(line), out.String()+told.String())
 				}
 			}
@@ -165,11 +133,6 @@ func TestHostileServers(t *testing.T) {
 			t.Errorf("%s: the server was asked %d times only", name, calls.Load())
 		}
 	}
-}
-
-// harmless tells whether text has no control or format character but line ends and tabulators.
-func harmless(text string) bool {
-	return !strings.ContainsFunc(text, func(r rune) bool { return r != '\n' && r != '\t' && unicode.In(r, unicode.Cc, unicode.Cf) })
 }
 
 // notAsked tells of a command that asks no server or not this one, prints a value as it is because
@@ -181,23 +144,4 @@ func notAsked(line string) bool {
 		}
 	}
 	return false
-}
-
-// Who asks with a made-up path, or logs in under a made-up name, writes no lines of his own into what is
-// shown of the audit log.
-func TestForgedRecords(t *testing.T) {
-	inv, out, _ := world(t, "", nil)
-	forged := audit.Brief{Type: "access", Who: hostile, Operation: hostile, Path: hostile, Outcome: hostile, Reason: hostile, Remote: hostile}
-	for name, table := range map[string]func(io.Writer){
-		"query":  func(w io.Writer) { tableRecords(w, []audit.Brief{forged}) },
-		"verify": func(w io.Writer) { tableReport(w, audit.Report{Node: hostile, Cluster: hostile}) },
-	} {
-		out.Reset()
-		if err := inv.render(nil, table); err != nil {
-			t.Fatal(err)
-		}
-		if strings.Contains(out.String(), "\nforged line") || !harmless(out.String()) {
-			t.Errorf("%s prints %q", name, out)
-		}
-	}
 }

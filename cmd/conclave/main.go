@@ -1,17 +1,18 @@
 // Command conclave is the one binary of Conclave: the server, a development
 // cluster, and the verbs of operators and users.
 //
-// What lives here: flags, prompts, output, exit codes, and the child processes
-// of "conclave dev". What never does: behaviour of a node (package server) or
-// knowledge of the wire (package client).
-//
-// Start reading at newRoot in root.go, which lists the commands, one file per
-// group; exit.go says what each exit code means; dev.go tells how the
-// development cluster comes up.
+// This package holds the list of commands (root.go), and the tests that run the
+// whole program. The commands, and the kit that they share, are packages below
+// internal: DESIGN.md leads through them.
 package main
 
-import "os"
+import (
+	"os"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/program"
+)
 
 func main() {
-	os.Exit(run(os.Args[1:], processIO()))
+	os.Exit(program.Run(os.Args[1:], cli.ProcessIO(), commands))
 }

@@ -10,16 +10,19 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 	"github.com/conclave-secrets/conclave/internal/outfile"
 	"github.com/conclave-secrets/conclave/server"
 )
 
-func manCommand(inv *invocation) *cobra.Command {
+func manCommand(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:     "man DIR",
 		Short:   "Write a man page for each command",
 		Example: `  conclave man ~/.local/share/man/man1`,
-		Args:    exactArgs("DIR"),
+		Args:    cli.ExactArgs("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pages := manPages(cmd.Root())
 			err := os.MkdirAll(args[0], 0o755)
@@ -29,9 +32,9 @@ func manCommand(inv *invocation) *cobra.Command {
 				}
 			}
 			if err != nil {
-				return &failure{exitUsage, fmt.Errorf("writing man pages: %w", err), "Name a directory that you may write to."}
+				return exit.Fail(exit.Usage, fmt.Errorf("writing man pages: %w", err), "Name a directory that you may write to.")
 			}
-			return inv.render(map[string]int{"pages": len(pages)}, func(out io.Writer) { row(out, fmt.Sprintf("%d pages are in %s.", len(pages), args[0])) })
+			return inv.Render(map[string]int{"pages": len(pages)}, func(out io.Writer) { show.Row(out, fmt.Sprintf("%d pages are in %s.", len(pages), args[0])) })
 		},
 	}
 }

@@ -3,11 +3,13 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
 // Each command has a page with its flags, and no help text is taken for a request of roff.
 func TestManPages(t *testing.T) {
-	pages := manPages(newRoot(streams{}))
+	pages := manPages(newRoot(cli.Streams{}))
 	for name, want := range map[string]string{
 		"conclave":               ".BR conclave\\-operator (1)\n",
 		"conclave-operator-init": "\\fB\\-\\-shares\\fR \\fIN\\fR\nmake N shares of the root key (default 5)\n",

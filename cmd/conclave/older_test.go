@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/clitest"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -70,12 +72,12 @@ func TestCommandsWithOlderNodes(t *testing.T) {
 		"sys/auth":                {"userpass/": map[string]any{"type": "userpass"}},
 		"auth/userpass/users/bob": {"token_policies": []string{"old"}},
 	}}
-	address, ca := serve(t, func(s *grpc.Server) { conclavev1.RegisterPathsServer(s, node) })
+	address, ca := clitest.Serve(t, func(s *grpc.Server) { conclavev1.RegisterPathsServer(s, node) })
 	env := map[string]string{"CONCLAVE_ADDR": address, "CONCLAVE_CACERT": ca, "CONCLAVE_TOKEN": "t", "CONCLAVE_HOME": t.TempDir()}
 	ask := func(line string) string {
 		t.Helper()
 		var out, told bytes.Buffer
-		if code := run(strings.Fields(line), streams{in: strings.NewReader(""), out: &out, err: &told, env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}); code != 0 {
+		if code := run(strings.Fields(line), cli.Streams{In: strings.NewReader(""), Out: &out, Err: &told, Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}); code != 0 {
 			t.Fatalf("%s ends with %d: %s", line, code, told.String())
 		}
 		return out.String()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/server"
 )
 
@@ -73,9 +74,9 @@ func TestRekeyAtATerminal(t *testing.T) {
 		return nil, io.ErrUnexpectedEOF
 	}
 	home := t.TempDir()
-	code := run([]string{"operator", "rekey", "--address", node.APIAddress(), "--cacert", ca}, streams{
-		in: strings.NewReader(""), out: &out, err: &stderr, inIsTerminal: true, readHidden: hidden,
-		env: func(name string) (string, bool) { return home, name == "CONCLAVE_HOME" },
+	code := run([]string{"operator", "rekey", "--address", node.APIAddress(), "--cacert", ca}, cli.Streams{
+		In: strings.NewReader(""), Out: &out, Err: &stderr, InIsTerminal: true, ReadHidden: hidden,
+		Env: func(name string) (string, bool) { return home, name == "CONCLAVE_HOME" },
 	})
 	if code != 0 || typed != 5 || !strings.Contains(out.String(), "The new shares count now: 2 of 3 unseal a node") {
 		t.Errorf("exit code %d after %d prompts:\n%s\n%s", code, typed, out.String(), stderr.String())

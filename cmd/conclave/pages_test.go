@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"unicode"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 )
 
 // pages returns all pages of the project by their path from its top.
@@ -82,7 +84,7 @@ func TestLinksOfPages(t *testing.T) {
 
 // Every command that the manual has somebody type exists, with its flags.
 func TestCommandsOfPages(t *testing.T) {
-	root := newRoot(streams{})
+	root := newRoot(cli.Streams{})
 	found := 0
 	for path, text := range pages(t) {
 		text = strings.ReplaceAll(text, "\\\n", " ")

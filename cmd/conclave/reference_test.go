@@ -13,6 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/servercmd"
 )
 
 var update = flag.Bool("update", false, "write docs/reference.md")
@@ -20,7 +23,7 @@ var update = flag.Bool("update", false, "write docs/reference.md")
 // docs/reference.md has every command, flag, variable and setting of this binary.
 func TestReferencePage(t *testing.T) {
 	const page = "../../docs/reference.md"
-	want := referencePage(newRoot(streams{}))
+	want := referencePage(newRoot(cli.Streams{}))
 	if *update {
 		if err := os.WriteFile(page, want, 0o644); err != nil {
 			t.Fatal(err)
@@ -55,13 +58,18 @@ func TestReferenceHasAllVariables(t *testing.T) {
 	for _, v := range variables {
 		known = append(known, v.name)
 	}
-	for _, s := range settings {
-		known = append(known, s.env())
+	for _, s := range servercmd.Settings {
+		known = append(known, s.Env())
 	}
 	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
+	below, err := filepath.Glob("internal/*/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	files = append(files, below...)
 	found := map[string]bool{}
 	for _, file := range append(files, "../../client/environment.go") {
 		if strings.HasSuffix(file, "_test.go") {
@@ -161,7 +169,7 @@ func usage(p *bytes.Buffer, cmd *cobra.Command) {
 func ownFlags(cmd *cobra.Command) *pflag.FlagSet {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-		isSetting := cmd.Name() == "server" && slices.ContainsFunc(settings, func(s setting) bool { return s.flag() == f.Name })
+		isSetting := cmd.Name() == "server" && slices.ContainsFunc(servercmd.Settings, func(s servercmd.Setting) bool { return s.Flag() == f.Name })
 		if f.Name != "help" && !isSetting {
 			own.AddFlag(f)
 		}
@@ -238,10 +246,10 @@ A flag wins over a variable, a variable over the file, and the file over the def
 `)
 	block := "none"
 	for _, group := range blocks() {
-		for _, s := range settings {
-			in, key, inside := strings.Cut(s.key, ".")
+		for _, s := range servercmd.Settings {
+			in, key, inside := strings.Cut(s.Key, ".")
 			if !inside {
-				in, key = "", s.key
+				in, key = "", s.Key
 			}
 			if in != group {
 				continue
@@ -254,12 +262,12 @@ A flag wins over a variable, a variable over the file, and the file over the def
 				}
 				fmt.Fprintf(p, "\n### %s\n\n| key | flag | meaning |\n|---|---|---|\n", title)
 			}
-			if s.noFile {
+			if s.NoFile {
 				key = ""
 			} else {
 				key = "`" + key + "`"
 			}
-			fmt.Fprintf(p, "| %s | `--%s %s` | %s |\n", key, s.flag(), s.value, tableCell(s.usage))
+			fmt.Fprintf(p, "| %s | `--%s %s` | %s |\n", key, s.Flag(), s.Value, tableCell(s.Usage))
 		}
 		if group == "audit" {
 			p.WriteString("\nThe blocks `sink \"NAME\"` in this one send [copies elsewhere](audit.md#copies-elsewhere).\n")
@@ -270,8 +278,8 @@ A flag wins over a variable, a variable over the file, and the file over the def
 // blocks are those of the configuration file, in the order of the settings; "" is the file itself.
 func blocks() []string {
 	all := []string{""}
-	for _, s := range settings {
-		if block, _, inside := strings.Cut(s.key, "."); inside && !slices.Contains(all, block) {
+	for _, s := range servercmd.Settings {
+		if block, _, inside := strings.Cut(s.Key, "."); inside && !slices.Contains(all, block) {
 			all = append(all, block)
 		}
 	}

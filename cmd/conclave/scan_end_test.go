@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
 )
 
 // A scan that waits for a pipe ends when it is told to.
@@ -32,7 +34,7 @@ func TestInterruptedScan(t *testing.T) {
 		t.Fatal(err)
 	}
 	var ended *exec.ExitError
-	if err := cmd.Wait(); !errors.As(err, &ended) || ended.ExitCode() != exitServer {
-		t.Errorf("it ended with %v, want the exit code %d", err, exitServer)
+	if err := cmd.Wait(); !errors.As(err, &ended) || ended.ExitCode() != exit.Server {
+		t.Errorf("it ended with %v, want the exit code %d", err, exit.Server)
 	}
 }

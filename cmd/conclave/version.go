@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 	"github.com/conclave-secrets/conclave/internal/pattern"
 	"github.com/conclave-secrets/conclave/server"
 )
@@ -33,13 +35,13 @@ func revision(info *debug.BuildInfo) string {
 	return version
 }
 
-func versionCommand(inv *invocation) *cobra.Command {
+func versionCommand(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Show the version of this binary",
 		Example: `  conclave version
   conclave version --format json`,
-		Args: exactArgs(),
+		Args: cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			info, ok := debug.ReadBuildInfo()
 			if !ok { // not built by the Go tool
@@ -51,11 +53,11 @@ func versionCommand(inv *invocation) *cobra.Command {
 				Go       string `json:"go"`
 				Platform string `json:"platform"`
 			}{server.Version, revision(info), runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
-			return inv.render(view, func(out io.Writer) {
-				row(out, "conclave", view.Version)
-				row(out, "revision", cell(view.Revision))
-				row(out, "go", view.Go)
-				row(out, "platform", view.Platform)
+			return inv.Render(view, func(out io.Writer) {
+				show.Row(out, "conclave", view.Version)
+				show.Row(out, "revision", show.Cell(view.Revision))
+				show.Row(out, "go", view.Go)
+				show.Row(out, "platform", view.Platform)
 			})
 		},
 	}

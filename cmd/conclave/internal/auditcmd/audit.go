@@ -1,0 +1,148 @@
+// Package auditcmd holds "conclave audit".
+package auditcmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/scan/content"
+)
+
+// Command reads the audit log of a node from its files.
+func Command(inv *cli.Invocation) *cobra.Command {
+	return cli.Group("audit", "Read and verify audit logs",
+		`An unsealed node records each request in audit/audit.log in its data directory: who, what, when,
+why, and which rule decided. Values are recorded as keyed hashes. The records form a chain of hashes,
+so that changes show.
+
+'query' asks all nodes, or reads a file; 'verify' reads files.`,
+		auditVerify(inv), auditQuery(inv), auditHashCommand(inv))
+}
+
+// auditFiles are the files at the paths and those that they were rotated to.
+func auditFiles(paths ...string) (all []string, err error) {
+	var known []fs.FileInfo // audit.log* names the rotated files, and audit.log has them, too
+	for _, path := range paths {
+		files, err := audit.Files(audit.Disk, path)
+		if err == nil && len(files) == 0 {
+			err = fmt.Errorf("there is no audit log at %s", path)
+		}
+		if err != nil {
+			return nil, exit.Fail(exit.Usage, err, "Name the file that the node writes: audit/audit.log in its data directory, unless audit.file says otherwise.")
+		}
+		for _, file := range files {
+			info, err := os.Stat(file)
+			if err != nil {
+				return nil, exit.Fail(exit.Usage, err, "See whether the file can be read.")
+			}
+			if slices.ContainsFunc(known, func(k fs.FileInfo) bool { return os.SameFile(k, info) }) {
+				continue
+			}
+			known = append(known, info)
+			if all = append(all, file); isPacked(file) {
+				return nil, exit.Fail(exit.Usage, fmt.Errorf("%s is compressed", file), "Unpack it first, for example with: gunzip --keep "+file)
+			}
+		}
+	}
+	return all, nil
+}
+
+// isPacked tells whether a file is compressed, as log rotators do it.
+func isPacked(name string) bool {
+	f, err := os.Open(name)
+	if err != nil {
+		return false // whoever reads it next says why
+	}
+	defer f.Close()
+	head := make([]byte, 8)
+	n, _ := io.ReadFull(f, head)
+	return content.Packed(head[:n])
+}
+
+func auditVerify(inv *cli.Invocation) *cobra.Command {
+	var anchors []string
+	var cluster bool
+	cmd := &cobra.Command{
+		Use:   "verify FILE...",
+		Short: "Check the chain of an audit log",
+		Long: `Reads an audit log with its rotated files, and names the first place where something was edited,
+deleted, inserted or moved.
+
+To find out whether the end is missing, or whether somebody has written the whole log anew with
+valid hashes, the command needs an earlier hash of the log. The cluster stores one every few
+seconds: use --cluster, with a token that may read sys/audit/anchors. Or use --anchor with what an
+earlier run of this command has printed.
+
+If the log was moved, name the old FILE and the new one. The exit code is 5 if the log is not as
+it was written.`,
+		Example: `  conclave audit verify data/audit/audit.log
+  conclave audit verify data/audit/audit.log --cluster
+  conclave audit verify data/audit/audit.log /var/log/conclave/audit.log
+  conclave audit verify data/audit/audit.log --anchor 4711:9f86d0…`,
+		Args: cli.AtLeastOne("FILE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			files, err := auditFiles(args...)
+			if err != nil {
+				return err
+			}
+			o := audit.VerifyOptions{Files: files, Live: true}
+			for _, a := range anchors {
+				head, err := audit.ParseHead(a)
+				if err != nil {
+					return exit.UsageError("An anchor is what an earlier 'conclave audit verify' printed as the last record.", "--anchor: %v", err)
+				}
+				o.Anchors = append(o.Anchors, head)
+			}
+			if cluster {
+				heads, err := clusterAnchors(inv, files)
+				if err != nil {
+					return err
+				}
+				o.Anchors = append(o.Anchors, heads...)
+			}
+			report, err := audit.Verify(cmd.Context(), o)
+			var fault *audit.Fault
+			if err != nil && !errors.As(err, &fault) {
+				return exit.Fail(exit.Server, err, "See whether the file can be read.")
+			}
+			if rerr := inv.Render(report, func(w io.Writer) { tableReport(w, report) }); rerr != nil {
+				return rerr
+			}
+			if fault != nil {
+				return exit.Fail(exit.Conflict, fault, "Compare with the copies of other sinks, and see who could write to the file.")
+			}
+			return nil
+		},
+	}
+	cmd.Flags().StringSliceVar(&anchors, "anchor", nil, "`HEAD` that an earlier verification has printed, repeatable")
+	cmd.Flags().BoolVar(&cluster, "cluster", false, "compare with the heads that the cluster has stored, too")
+	return offer.OfferFiles(cmd)
+}
+
+func tableReport(w io.Writer, r audit.Report) {
+	show.Row(w, "Node", r.Node)
+	show.Row(w, "Cluster", r.Cluster)
+	show.Row(w, "Files", r.Files)
+	show.Row(w, "Records", r.Records)
+	show.Row(w, "First", r.First)
+	show.Row(w, "Last", r.Last)
+	show.Row(w, "Anchors met", r.Anchored)
+	for _, c := range r.Cuts {
+		show.Row(w, "Crash", fmt.Sprintf("%+v", c))
+	}
+	show.Row(w, "Faults", r.FaultCount)
+	for _, f := range r.Faults {
+		show.Row(w, "", f)
+	}
+}

@@ -1,0 +1,40 @@
+package auditcmd
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/clitest"
+)
+
+// Why a login was refused stands in the table: who logs in is not told.
+func TestAuditTableTellsWhy(t *testing.T) {
+	var out strings.Builder
+	tableRecords(&out, []audit.Brief{{Time: time.Unix(0, 0).UTC(), Type: "access", Operation: "update", Path: "auth/jwt/login", Outcome: "denied",
+		Remote: "127.0.0.1", Error: "the token has expired"}})
+	if lines := strings.Split(out.String(), "\n"); !strings.HasSuffix(lines[0], "ERROR") || !strings.HasSuffix(lines[1], "the token has expired") {
+		t.Errorf("the table is\n%s", out.String())
+	}
+}
+
+// Who asks with a made-up path, or logs in under a made-up name, writes no lines of his own into what is
+// shown of the audit log.
+func TestForgedRecords(t *testing.T) {
+	inv, out, _ := clitest.World(t, "", nil)
+	forged := audit.Brief{Type: "access", Who: clitest.Hostile, Operation: clitest.Hostile, Path: clitest.Hostile, Outcome: clitest.Hostile, Reason: clitest.Hostile, Remote: clitest.Hostile}
+	for name, table := range map[string]func(io.Writer){
+		"query":  func(w io.Writer) { tableRecords(w, []audit.Brief{forged}) },
+		"verify": func(w io.Writer) { tableReport(w, audit.Report{Node: clitest.Hostile, Cluster: clitest.Hostile}) },
+	} {
+		out.Reset()
+		if err := inv.Render(nil, table); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(out.String(), "\nforged line") || !clitest.Harmless(out.String()) {
+			t.Errorf("%s prints %q", name, out)
+		}
+	}
+}

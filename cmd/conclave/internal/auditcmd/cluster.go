@@ -1,0 +1,107 @@
+package auditcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// clusterAnchors asks the cluster for the anchors of the log in files. It must come
+// before the files are read: what is anchored is in them by then.
+func clusterAnchors(inv *cli.Invocation, files []string) (heads []audit.Head, err error) {
+	node, _, err := audit.Origin(audit.Disk, files)
+	if err != nil {
+		return nil, exit.Fail(exit.Server, err, "See whether the file can be read.")
+	}
+	if node == "" {
+		return nil, exit.Fail(exit.Conflict, fmt.Errorf("no header in %s can be read, so the node of this log is unknown", strings.Join(files, ", ")),
+			"Verify it without --cluster to see the damage.")
+	}
+	err = inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		answer, err := c.Paths.Read(ctx, "sys/audit/anchors", client.PathOptions{})
+		if err != nil {
+			return err
+		}
+		var known struct {
+			Nodes map[string][]struct {
+				Seq  uint64
+				Hash audit.Hash
+				Time time.Time
+			}
+		}
+		if err := answer.Decode(&known); err != nil {
+			return err
+		}
+		for _, a := range known.Nodes[node] {
+			heads = append(heads, audit.Head{Seq: a.Seq, Hash: a.Hash})
+		}
+		return nil
+	})
+	if err == nil && len(heads) == 0 {
+		err = exit.Fail(exit.NotFound, fmt.Errorf("the cluster has no anchor of the log of node %s", node),
+			"See whether the node is a member of this cluster: conclave operator members.")
+	}
+	return heads, err
+}
+
+// auditHashPath is where nodes hash values.
+const auditHashPath = "sys/audit-hash/"
+
+// auditHash has a node hash a value as the audit log does.
+func auditHash(inv *cli.Invocation, value string) (hash string, err error) {
+	err = inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		answer, err := c.Paths.Write(ctx, auditHashPath+"file", map[string]string{"input": value}, client.PathOptions{})
+		if err != nil {
+			return err
+		}
+		var out struct{ Hash string }
+		if err := answer.Decode(&out); err != nil {
+			return err
+		}
+		hash = out.Hash
+		return nil
+	})
+	return hash, err
+}
+
+func auditHashCommand(inv *cli.Invocation) *cobra.Command {
+	var path string
+	cmd := &cobra.Command{
+		Use:   "hash",
+		Short: "Print the hash by which audit logs show a value",
+		Long: `Reads a value from standard input or the prompt, ignores a newline at its end, and prints its keyed
+hash for 'conclave audit query --value-hash'. The key never leaves the nodes.
+
+In the records the hash of a value differs from path to path, so that nobody can try guesses. With
+--path the command prints the hash for one path, to search for it in copies of the log.`,
+		Example: `  printf %s "$LEAKED" | conclave audit hash
+  printf %s "$LEAKED" | conclave audit hash --path secret/data/app`,
+		Args: cli.ExactArgs(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			value, err := inv.Credential("value", "")
+			if err != nil {
+				return err
+			}
+			hash, err := auditHash(inv, value)
+			if err != nil {
+				return err
+			}
+			if cmd.Flags().Changed("path") {
+				hash = audit.HashAt(hash, path)
+			}
+			return inv.Render(map[string]string{"hash": hash}, func(w io.Writer) { show.Row(w, hash) })
+		},
+	}
+	cmd.Flags().StringVar(&path, "path", "", "print the hash that records of requests to this `PATH` show")
+	return cmd
+}

@@ -1,0 +1,166 @@
+package auditcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// Each node has a log of its own, and answers for that one alone: so each checks for itself who asks, and has him on record.
+
+// nodeFound is what one node says; see the route sys/audit/search.
+type nodeFound struct {
+	Records []audit.Brief `json:"records"`
+	Uses    []audit.Use   `json:"uses"`
+	Back    time.Time     `json:"back_to"`
+	More    bool          `json:"more"`
+	Damaged int           `json:"damaged"`
+}
+
+// AskAllNodes searches the logs of all nodes at once and joins what they say. What a node did not tell is among the notes.
+func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
+	found := &auditFound{}
+	err := inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		members, _, err := c.Operator.Members(ctx)
+		if errors.Is(err, client.ErrDenied) {
+			members, err = namedNodes(inv), nil
+			found.notes = append(found.notes, "only the nodes of --address were searched, because the token may not read sys/members, which lists them all")
+		}
+		if err != nil {
+			return err
+		}
+		answers, failed := make([]nodeFound, len(members)), make([]error, len(members))
+		slices.SortFunc(members, func(a, b client.Member) int { return strings.Compare(nodeName(a), nodeName(b)) })
+		var group sync.WaitGroup
+		for i, m := range members {
+			group.Go(func() { answers[i], failed[i] = askNode(ctx, inv, m, q) })
+		}
+		group.Wait()
+		for i, m := range members {
+			if failed[i] != nil {
+				found.notes = append(found.notes, fmt.Sprintf("the log of %s was not searched: %v", nodeName(m), failed[i]))
+				continue
+			}
+			found.join(nodeName(m), answers[i], q)
+		}
+		if len(found.where) == 0 {
+			return errors.Join(failed...)
+		}
+		if len(found.more) > 0 {
+			found.notes = append(found.notes, "There is more, on "+strings.Join(found.more, ", ")+": narrow the question with --since, --path or --who, or raise --limit.")
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	found.order(q.Filter)
+	return found, nil
+}
+
+// namedNodes are the nodes that the user names, as if they were all members.
+func namedNodes(inv *cli.Invocation) []client.Member {
+	var all []client.Member
+	for _, address := range inv.Nodes() {
+		all = append(all, client.Member{Name: address, APIAddress: address, Alive: true})
+	}
+	return all
+}
+
+func nodeName(m client.Member) string {
+	if m.Name != "" {
+		return m.Name
+	}
+	return m.ID
+}
+
+var (
+	errNodeDown   = errors.New("it does not answer")
+	errNodeSealed = errors.New("it is sealed; unseal it, or read its audit/audit.log there")
+)
+
+// askNode searches the log of one node.
+func askNode(ctx context.Context, inv *cli.Invocation, m client.Member, q AuditQuestion) (out nodeFound, err error) {
+	switch {
+	case !m.Alive:
+		return out, errNodeDown
+	case m.Sealed:
+		return out, errNodeSealed
+	}
+	c, err := inv.ConnectTo([]string{m.APIAddress})
+	if err != nil {
+		return out, err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	answer, err := c.Paths.Read(ctx, "sys/audit/search", client.PathOptions{Parameters: q.parameters(), Consistency: client.Local()})
+	if err != nil {
+		return out, err
+	}
+	return out, answer.Decode(&out)
+}
+
+// parameters is the question as the route takes it.
+func (q AuditQuestion) parameters() map[string][]string {
+	f, out := q.Filter, map[string][]string{}
+	limit := f.Limit
+	if limit == 0 || limit > maxNodeRecords {
+		limit = maxNodeRecords
+	}
+	for name, value := range map[string]string{"path": f.Path, "who": f.Who, "operation": f.Operation, "outcome": string(f.Outcome), "request_id": f.RequestID,
+		"value_hash": f.Value, "since": stampOf(f.Since), "until": stampOf(f.Until), "limit": strconv.Itoa(limit), "summary": strconv.FormatBool(q.Summary)} {
+		if value != "" {
+			out[name] = []string{value}
+		}
+	}
+	return out
+}
+
+// maxNodeRecords is how many records a node returns at most.
+const maxNodeRecords = 10_000
+
+func stampOf(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return t.UTC().Format(time.RFC3339Nano)
+}
+
+// join adds what a node says.
+func (f *auditFound) join(node string, n nodeFound, q AuditQuestion) {
+	for _, r := range n.Records {
+		f.add(r, q)
+	}
+	for _, u := range n.Uses {
+		if q.Filter.Value == "" || !strings.HasPrefix(u.Path, auditHashPath) {
+			f.Uses.Join(u)
+		}
+	}
+	f.where = append(f.where, node+backTo(n.Back))
+	if n.More {
+		f.more = append(f.more, node+" from before "+show.ShortStamp(n.Back))
+	}
+	if n.Damaged > 0 {
+		f.notes = append(f.notes, fmt.Sprintf("%s has %d records that cannot be read: run 'conclave audit verify' on its audit/audit.log", node, n.Damaged))
+	}
+}
+
+// order sorts the records of all nodes by time, and keeps as many of the newest as were asked for.
+func (f *auditFound) order(filter audit.Filter) {
+	slices.SortStableFunc(f.records, func(a, b audit.Brief) int { return b.Time.Compare(a.Time) })
+	if filter.Limit > 0 && len(f.records) > filter.Limit {
+		f.records = f.records[:filter.Limit]
+	}
+	if !filter.NewestFirst {
+		slices.Reverse(f.records)
+	}
+}

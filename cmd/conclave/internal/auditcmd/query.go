@@ -1,0 +1,234 @@
+package auditcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// An AuditQuestion is what somebody wants to know of audit logs.
+type AuditQuestion struct {
+	Filter  audit.Filter
+	Summary bool
+}
+
+// auditFound is what the logs say to a question.
+type auditFound struct {
+	records []audit.Brief
+	Uses    audit.Uses
+	where   []string // which logs were searched, and how far back
+	more    []string // which logs have more than was asked for
+	notes   []string // what the answer lacks, and the next step
+}
+
+// operations are what records can be searched for; write is create, update and patch.
+var operations = []string{"read", "list", "scan", "create", "update", "patch", "write", "delete", "match"}
+
+func auditQuery(inv *cli.Invocation) *cobra.Command {
+	var q AuditQuestion
+	var since, until time.Duration
+	var outcome string
+	var value bool
+	f := &q.Filter
+	cmd := &cobra.Command{
+		Use:   "query [FILE]",
+		Short: "Tell who did what, when and why",
+		Long: "Prints the records of requests that pass all of the filters. Without FILE it asks all nodes of the cluster and joins\n" +
+			"their answers; the token needs 'read' and 'sudo' on sys/audit/search and on sys/members. With FILE it reads the log\n" +
+			"of one node, which may be a copy, without a cluster.\n\n" +
+			"--summary answers who uses a secret, since when and why, in a line for each. With --value the command reads a value\n" +
+			"from standard input or the prompt, has a node hash it, and shows who sent it or was answered with it.",
+		Example: `  conclave audit query --path shop/db --summary
+  conclave audit query --who bob --since 24h
+  conclave audit query data/audit/audit.log --who 'approle*' --outcome denied --format json
+  printf %s "$LEAKED" | conclave audit query --value`,
+		Args: cli.AtMostOne,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			now := time.Now()
+			if since > 0 {
+				f.Since = now.Add(-since)
+			}
+			if until > 0 {
+				f.Until = now.Add(-until)
+			}
+			if f.Outcome = audit.Outcome(outcome); outcome != "" && !slices.Contains(audit.Outcomes(), f.Outcome) {
+				return exit.UsageError("Use ok, denied, failed or unknown.", "%q is no outcome of a request", outcome)
+			}
+			if f.Operation != "" && f.Operation != "none" && !slices.Contains(operations, f.Operation) { // none: no right is needed for it
+				return exit.UsageError("Use "+strings.Join(operations, ", ")+".", "%q is no operation", f.Operation)
+			}
+			if err := checkValueFlags(value, f.Value); err != nil {
+				return err
+			}
+			if value {
+				text, err := inv.Credential("value", "")
+				if err != nil {
+					return err
+				}
+				if f.Value, err = auditHash(inv, text); err != nil {
+					return err
+				}
+			}
+			found, err := askLogs(cmd.Context(), inv, args, q)
+			if err != nil {
+				return err
+			}
+			return showFound(inv, q, found)
+		},
+	}
+	flags := cmd.Flags()
+	q.addFlags(flags)
+	flags.StringVar(&outcome, "outcome", "", "only this `OUTCOME`: ok, denied, failed, unknown")
+	flags.BoolVar(&value, "value", false, "only requests that sent this value or were answered with it; it is read from the prompt or standard input")
+	flags.DurationVar(&since, "since", 0, "only the last `DURATION`, such as 24h")
+	flags.DurationVar(&until, "until", 0, "only what is older than `DURATION`")
+	cli.Complete(cmd, "operation", operations...)
+	cli.Complete(cmd, "outcome", "ok", "denied", "failed", "unknown")
+	return offer.OfferFiles(cmd)
+}
+
+// addFlags adds the filters that need no check.
+func (q *AuditQuestion) addFlags(flags *pflag.FlagSet) {
+	f := &q.Filter
+	flags.StringVar(&f.Path, "path", "", "only what is about this `PATTERN`: a secret as kv spells it (shop/db), or a path of the API (secret/data/shop/db); * is any characters, + one segment, and a slash at the end is all below")
+	flags.StringVar(&f.Who, "who", "", "only who has a display name of this `PATTERN`: bob finds userpass-bob; * is any characters")
+	flags.StringVar(&f.Operation, "operation", "", "only this `OPERATION`: "+strings.Join(operations, ", "))
+	flags.StringVar(&f.RequestID, "request-id", "", "only the request with this `ID`")
+	flags.StringVar(&f.Value, "value-hash", "", "the same, of a value with this `HASH` of 'conclave audit hash'")
+	flags.BoolVar(&f.NewestFirst, "newest-first", false, "the newest first")
+	flags.IntVar(&f.Limit, "limit", 1000, "at most `N` records; 0 for all")
+	flags.BoolVar(&q.Summary, "summary", false, "who did what, how often, since when and why, in place of the records")
+}
+
+// checkValueFlags refuses what cannot be searched for.
+func checkValueFlags(value bool, hash string) error {
+	switch {
+	case value && hash != "":
+		return exit.UsageError("Use one of them.", "--value and --value-hash are the same filter")
+	case hash != "" && !audit.IsHash(hash):
+		return exit.UsageError("Use what 'conclave audit hash' printed.", "--value-hash is not a hash of the audit log")
+	}
+	return nil
+}
+
+// askLogs searches the log in a file, or those of all nodes.
+func askLogs(ctx context.Context, inv *cli.Invocation, file []string, q AuditQuestion) (*auditFound, error) {
+	if len(file) == 0 {
+		return AskAllNodes(inv, q)
+	}
+	files, err := auditFiles(file...)
+	if err != nil {
+		return nil, err
+	}
+	found, err := searchFiles(ctx, files, q)
+	if err != nil {
+		return nil, exit.Fail(exit.Server, err, "See whether the file can be read.")
+	}
+	return found, nil
+}
+
+// searchFiles searches the files of one log.
+func searchFiles(ctx context.Context, files []string, q AuditQuestion) (*auditFound, error) {
+	found, damaged := &auditFound{}, 0
+	if q.Summary {
+		q.Filter.Limit = 0
+	}
+	for r, err := range audit.Query(ctx, audit.Disk, files, q.Filter) {
+		var fault *audit.Fault
+		switch {
+		case errors.As(err, &fault):
+			damaged++
+		case err != nil:
+			return nil, err
+		default:
+			found.add(r.Brief(), q)
+		}
+	}
+	began, err := audit.Began(audit.Disk, files)
+	if err != nil {
+		return nil, err
+	}
+	newest := files[len(files)-1]
+	found.where = append(found.where, newest+backTo(began))
+	if damaged > 0 {
+		found.notes = append(found.notes, fmt.Sprintf("%d records could not be read: 'conclave audit verify %s' tells more.", damaged, newest))
+	}
+	return found, nil
+}
+
+func (f *auditFound) add(b audit.Brief, q AuditQuestion) {
+	switch {
+	case q.Filter.Value != "" && strings.HasPrefix(b.Path, auditHashPath): // whoever searches for a value sends it there
+	case q.Summary:
+		f.Uses.Add(b)
+	default:
+		f.records = append(f.records, b)
+	}
+}
+
+// backTo says how far back a search came.
+func backTo(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return " back to " + show.ShortStamp(t)
+}
+
+// showFound prints what the logs say. If that is nothing, it says where it looked.
+func showFound(inv *cli.Invocation, q AuditQuestion, found *auditFound) error {
+	var view any = slices.Concat([]audit.Brief{}, found.records)
+	table := func(w io.Writer) { tableRecords(w, found.records) }
+	empty := len(found.records) == 0
+	if q.Summary {
+		uses := found.Uses.All()
+		view, empty = uses, len(uses) == 0
+		table = func(w io.Writer) { tableUses(w, uses) }
+	}
+	if err := inv.Render(view, table); err != nil {
+		return err
+	}
+	if empty {
+		show.Tell(inv.Err, "", "Nothing was found in the log of "+strings.Join(found.where, ", ")+".")
+	}
+	for _, note := range found.notes {
+		show.Tell(inv.Err, "warning", note)
+	}
+	return nil
+}
+
+func tableRecords(w io.Writer, records []audit.Brief) {
+	answered := map[string]bool{}
+	for _, r := range records {
+		answered[r.RequestID] = answered[r.RequestID] || r.Type == string(audit.TypeResponse)
+	}
+	show.Row(w, "TIME", "WHO", "OPERATION", "PATH", "OUTCOME", "REASON", "REMOTE", "ERROR")
+	for _, r := range records {
+		if r.Type == string(audit.TypeRequest) {
+			if answered[r.RequestID] {
+				continue
+			}
+			r.Outcome = "not answered"
+		}
+		show.Row(w, r.Time.Format(time.RFC3339), r.Who, r.Operation, r.Path, r.Outcome, r.Reason, r.Remote, r.Error)
+	}
+}
+
+func tableUses(w io.Writer, uses []audit.Use) {
+	show.Row(w, "WHO", "OPERATION", "PATH", "OUTCOME", "TIMES", "FIRST", "LAST", "REASONS")
+	for _, u := range uses {
+		show.Row(w, show.Cell(u.Who), u.Operation, u.Path, u.Outcome, u.Times, show.ShortStamp(u.First), show.ShortStamp(u.Last), show.Cell(strings.Join(u.Reasons, "; ")))
+	}
+}

@@ -1,0 +1,9 @@
+package childproc
+
+import "syscall"
+
+// Attributes put a node into a process group of its own, so that Ctrl-C
+// reaches us and not it, and end it when we die.
+func Attributes() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
+}

@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// A login is named by a flag, by the environment or by the project file, in this order, and the last gives way to a token that is
+// there. No credential is an argument, and no error shows one.
+func TestOwnLogins(t *testing.T) {
+	secret := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(secret, []byte("swordfish\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	good := func(role string) string { return "approle role_id=" + role + " secret_id=@" + secret }
+	for name, c := range map[string]struct {
+		own       OwnLogin
+		env       map[string]string
+		tokenFile string
+		want      string // the words, or a part of the error
+	}{
+		"nothing":                    {},
+		"the flag":                   {own: OwnLogin{Words: good("flag"), Project: good("project")}, env: map[string]string{"CONCLAVE_LOGIN": good("env"), "CONCLAVE_TOKEN": "t"}, want: "role_id=flag"},
+		"the environment":            {own: OwnLogin{Project: good("project")}, env: map[string]string{"CONCLAVE_LOGIN": good("env"), "CONCLAVE_TOKEN": "t"}, want: "role_id=env"},
+		"the project file":           {own: OwnLogin{Project: good("project")}, want: "role_id=project"},
+		"a developer is logged in":   {own: OwnLogin{Project: good("project")}, env: map[string]string{"CONCLAVE_TOKEN": "t"}},
+		"a file with the token":      {env: map[string]string{"CONCLAVE_LOGIN": good("env")}, tokenFile: secret},
+		"two that exclude another":   {own: OwnLogin{Words: good("flag")}, tokenFile: secret, want: "--login gets a token, and --token-file names one"},
+		"a secret as an argument":    {own: OwnLogin{Words: "approle role_id=r secret_id=swordfish"}, want: "names no file with the secret id"},
+		"no secret":                  {own: OwnLogin{Words: "approle role_id=r"}, want: "names no file with the secret id"},
+		"no such method":             {own: OwnLogin{Words: "kerberos"}, want: "no method to log in by"},
+		"a file that is not there":   {own: OwnLogin{Words: "jwt role=r jwt=@" + secret + ".none"}, want: "reading the JWT"},
+		"a method at another mount":  {own: OwnLogin{Words: "jwt path=ci role=r jwt=@" + secret}, want: "path=ci"},
+		"a name, as login takes one": {own: OwnLogin{Words: "userpass ann password=@" + secret}, want: "userpass ann"},
+	} {
+		c.own.Allowed = true
+		inv := &Invocation{OwnLogin: c.own, TokenFile: c.tokenFile, Streams: Streams{Env: func(name string) (string, bool) { v, ok := c.env[name]; return v, ok }}}
+		words, _, err := inv.ownWords()
+		login, wrong := inv.logsIn()
+		if wrong != nil {
+			err, words = wrong, wrong.Error()
+		}
+		if (words == "") != (c.want == "") || !strings.Contains(words, c.want) || (login == nil) != (words == "" || err != nil) || strings.Contains(words, "swordfish") {
+			t.Errorf("%s: %q, %v, want %q", name, words, err, c.want)
+		}
+	}
+	inv := &Invocation{OwnLogin: OwnLogin{Words: good("x")}, Streams: Streams{Env: func(string) (string, bool) { return "", false }}}
+	if login, err := inv.logsIn(); login != nil || err != nil {
+		t.Errorf("a command without --login: %v, %v", login, err)
+	}
+}
+
+// A copy for --offline is encrypted by what nobody can guess and what is the same at the next start: a token, or both halves of an
+// AppRole.
+func TestOfflineKeys(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "f")
+	if err := os.WriteFile(file, []byte("swordfish\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for words, want := range map[string]string{
+		"": "hvs.mine", "approle role_id=r secret_id=@" + file: "r swordfish", "approle path=ci role_id=x secret_id=@" + file: "x swordfish",
+		"userpass ann password=@" + file: "error", "jwt role=r jwt=@" + file: "error", "approle role_id=r secret_id=@" + file + ".none": "error",
+	} {
+		env := map[string]string{"CONCLAVE_TOKEN": "hvs.mine"}
+		inv := &Invocation{OwnLogin: OwnLogin{Allowed: true, Words: words}, Streams: Streams{Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}}
+		got, err := inv.OfflineKey()
+		if err != nil {
+			got = "error"
+		}
+		if got != want {
+			t.Errorf("%q: %q, %v, want %q", words, got, err, want)
+		}
+	}
+}
+
+// Whoever can get another token, by a login or because somebody may write it into a file, waits for it. A token in the environment
+// stays what it is.
+func TestReplaceableTokens(t *testing.T) {
+	token := map[string]string{"CONCLAVE_TOKEN": "hvs.mine"}
+	for name, c := range map[string]struct {
+		inv  Invocation
+		env  map[string]string
+		want bool
+	}{
+		"a file":                    {Invocation{TokenFile: "x"}, token, true},
+		"the environment":           {Invocation{}, token, false},
+		"the one of a person":       {Invocation{}, nil, true},
+		"a login":                   {Invocation{OwnLogin: OwnLogin{Allowed: true, Words: "approle"}}, token, true},
+		"a login that is not taken": {Invocation{OwnLogin: OwnLogin{Allowed: true, Project: "approle"}}, token, false},
+	} {
+		c.inv.Env = func(name string) (string, bool) { v, ok := c.env[name]; return v, ok }
+		if got := c.inv.Replaceable(); got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
+// What goes wrong again and again is said once, and again after something else.
+func TestComplaintsAreSaidOnce(t *testing.T) {
+	var said bytes.Buffer
+	log := (&Invocation{Streams: Streams{Err: &said}}).complaints()
+	for _, why := range []string{"a", "a", "b", "a"} {
+		log.Warn("The token could not be replaced.", "attempt", 3, "error", why)
+	}
+	line := func(why string) string { return "warning: The token could not be replaced: " + why + "\n" }
+	if got := said.String(); got != line("a")+line("b")+line("a") {
+		t.Errorf("it said %q", got)
+	}
+}

@@ -1,0 +1,74 @@
+package devcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"syscall"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// runcmd.Command runs the user's command in the foreground and returns its exit
+// code. While it runs, Ctrl-C is its own affair (the terminal sends it to both
+// of us, and a shell or a debugger lives on); being told to terminate is passed
+// on. A node that dies meanwhile is reported, but the command may have meant it.
+func (d *devCluster) runCommand(argv []string) error {
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Env = d.childOfUser()
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = d.inv.In, d.inv.Out, d.inv.Err
+
+	signals := make(chan os.Signal, 4)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer signal.Stop(signals)
+	if err := cmd.Start(); err != nil {
+		code := exit.CannotRun
+		if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
+			code = exit.NoCommand
+		}
+		return exit.Fail(code, fmt.Errorf("running %s: %w", argv[0], err), "Check the command after '--'.")
+	}
+	running, over := context.WithCancel(context.Background())
+	defer over()
+	for _, n := range d.nodes {
+		go func() {
+			if n.endsBefore(running) {
+				exit.Report(d.inv.Err, n.failure("ended while the command ran"), d.inv.Format == show.FormatJSON)
+			}
+		}()
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Wait() }()
+	for {
+		select {
+		case err := <-ended:
+			return commandResult(argv[0], err)
+		case s := <-signals:
+			if s == os.Interrupt {
+				continue
+			}
+			if err := cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
+				return devFailure("passing a signal on to "+argv[0], err, "")
+			}
+		}
+	}
+}
+
+// commandResult turns the end of the command into our own exit code.
+func commandResult(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	var ended *exec.ExitError
+	if !errors.As(err, &ended) {
+		return devFailure("running "+name, err, "")
+	}
+	if status, ok := ended.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return exit.With(128 + int(status.Signal()))
+	}
+	return exit.With(ended.ExitCode())
+}

@@ -1,0 +1,68 @@
+package leasecmd
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/clitest"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+)
+
+// Who waits for a revocation is told how many leases are left, and ends with a code of its
+// own when an outside system holds the rest up, or when it is interrupted.
+func TestWaitingForRevocation(t *testing.T) {
+	looks := func(all ...client.LeasesLeft) func(context.Context) (client.LeasesLeft, error) {
+		return func(context.Context) (client.LeasesLeft, error) {
+			left := all[0]
+			if len(all) > 1 {
+				all = all[1:]
+			}
+			return left, nil
+		}
+	}
+	for name, c := range map[string]struct {
+		look    func(context.Context) (client.LeasesLeft, error)
+		timeout time.Duration
+		code    int
+		told    string
+	}{
+		"all end": {looks(client.LeasesLeft{Ending: 20000, More: true}, client.LeasesLeft{Ending: 3, Waiting: 2},
+			client.LeasesLeft{Waiting: 1}, client.LeasesLeft{}), time.Hour, exit.OK,
+			"more than 20000 leases are left\n5 leases are left; for 2 of them something is to be undone outside\n" +
+				"1 lease is left; for it something is to be undone outside\n"},
+		"an outside system is down": {looks(client.LeasesLeft{Waiting: 7}), time.Nanosecond, exit.Waiting, "7 leases are left"},
+		"the cluster cannot say": {func(context.Context) (client.LeasesLeft, error) {
+			return client.LeasesLeft{}, &client.Error{Reason: client.ReasonNoLeader, Outcome: client.OutcomeNotDone}
+		}, time.Hour, exit.Sealed, ""},
+	} {
+		var told bytes.Buffer
+		inv := &cli.Invocation{Streams: cli.Streams{Err: &told}, Timeout: c.timeout}
+		if err := awaitNone(t.Context(), inv, c.look); exit.Code(err) != c.code || !strings.HasPrefix(told.String(), c.told) {
+			t.Errorf("%s: %v, with exit code %d, told %q", name, err, exit.Code(err), told.String())
+		}
+	}
+	interrupted, stop := context.WithCancel(t.Context())
+	inv := &cli.Invocation{Streams: cli.Streams{Err: new(bytes.Buffer)}, Timeout: time.Hour}
+	err := awaitNone(interrupted, inv, func(context.Context) (client.LeasesLeft, error) {
+		stop()
+		return client.LeasesLeft{Ending: 1}, nil
+	})
+	if exit.Code(err) != exit.Waiting || !strings.Contains(err.Error(), "interrupted") {
+		t.Errorf("interrupted: %v, with exit code %d", err, exit.Code(err))
+	}
+}
+
+// A life that is much shorter than asked for is told; the moments that a request takes are not.
+func TestShorterLivesAreTold(t *testing.T) {
+	for given, told := range map[time.Duration]bool{768 * time.Hour: true, 8760*time.Hour - time.Second: false, 8760 * time.Hour: false, 0: false} {
+		inv, _, said := clitest.World(t, "", nil)
+		if tellShorter(inv, "--ttl", 8760*time.Hour, given); (said.Len() > 0) != told {
+			t.Errorf("%v: it said %q", given, said)
+		}
+	}
+}

@@ -1,0 +1,192 @@
+package leasecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/answers"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/kvpath"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// A revocation is of one lease, or of all under a prefix.
+type revocation struct {
+	answers.WriteFlags
+	id                       string
+	prefix, wait, force, yes bool
+}
+
+func leaseRevoke(inv *cli.Invocation) *cobra.Command {
+	var r revocation
+	cmd := &cobra.Command{
+		Use:   "revoke ID",
+		Short: "End a lease and what it owns",
+		Long: `End a lease and what it owns; with --prefix every lease under it.
+
+The lease is invalid at once. What it stands for, such as a database user, is removed soon
+after. With --wait the command ends when all of this is done, and shows on standard error how
+many leases are left. If nothing changes for as long as --timeout says, it gives up with exit
+code 7, and the cluster continues by itself.
+
+Sometimes removal can never succeed, because the outside system is gone for good, or because
+of a mistake in revocation_statements. Then --force makes the cluster forget the leases under a
+prefix. Their database users may remain.`,
+		Example: `  conclave lease revoke jobs/nightly/dqkrexe2hnqpvvoucnjo2rp4
+  conclave lease revoke --prefix jobs/nightly
+  conclave lease revoke --prefix database/creds --wait
+  conclave lease revoke --prefix database/creds/old --force`,
+		Args: cli.ExactArgs("ID"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			r.id = args[0]
+			if r.force {
+				return forgetPrefix(inv, r)
+			}
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				if r.prefix {
+					return revokePrefix(ctx, inv, c, r)
+				}
+				return revokeLease(ctx, inv, c, r)
+			})
+		},
+	}
+	r.Add(cmd)
+	cmd.Flags().BoolVar(&r.prefix, "prefix", false, "ID is a prefix: end every lease under it")
+	cmd.Flags().BoolVar(&r.wait, "wait", false, "wait until all users and the like are removed, and show how many leases are left")
+	cmd.Flags().BoolVar(&r.force, "force", false, "with --prefix: forget the leases even if their users cannot be removed")
+	cmd.Flags().BoolVar(&r.yes, "yes", false, "with --force: do not ask")
+	return cmd
+}
+
+// forgetPrefix asks first: afterwards nobody knows of what is left outside.
+func forgetPrefix(inv *cli.Invocation, r revocation) error {
+	if !r.prefix || r.wait || r.Key != "" {
+		return exit.UsageError("Write --prefix PREFIX --force.", "--force is for a prefix, and takes neither --wait nor --idempotency-key")
+	}
+	if err := inv.Confirm(r.yes, "forgets every lease under "+show.Printable(r.id)+", and what they gave may stay"); err != nil {
+		return err
+	}
+	return answers.Ask(inv, "forgot every lease under "+show.Printable(r.id), "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+		return p.Write(ctx, "sys/leases/revoke-force/"+r.id, nil, client.PathOptions{})
+	})
+}
+
+func revokeLease(ctx context.Context, inv *cli.Invocation, c *client.Client, r revocation) error {
+	index, err := c.Leases.Revoke(ctx, r.id, r.Options())
+	if err != nil {
+		return err
+	}
+	return renderRevoked(ctx, inv, r, "revoked lease", index, func(ctx context.Context) (client.LeasesLeft, error) {
+		lease, err := c.Leases.Lookup(ctx, r.id, client.Consistency{})
+		switch {
+		case errors.Is(err, client.ErrNotFound):
+			return client.LeasesLeft{}, nil
+		case err != nil:
+			return client.LeasesLeft{}, err
+		case lease.State == "revoking":
+			return client.LeasesLeft{Waiting: 1}, nil
+		}
+		return client.LeasesLeft{Ending: 1}, nil
+	})
+}
+
+// revokePrefix looks first whether there is any lease: "all are revoked" would be a false
+// comfort to who has mistyped the prefix.
+func revokePrefix(ctx context.Context, inv *cli.Invocation, c *client.Client, r revocation) error {
+	before, unseen := c.Leases.Remaining(ctx, r.id, math.MaxUint64)
+	index, err := c.Leases.RevokePrefix(ctx, r.id, r.Options())
+	switch {
+	case err != nil:
+		return err
+	case unseen == nil && before.None() && r.Key == "": // with a key it may be the second time
+		return exit.Fail(exit.NotFound, fmt.Errorf("there is no lease under %s", show.Printable(r.id)),
+			"Check the prefix: see what there is with '"+strings.TrimRight("conclave lease list "+kvpath.ParentOf(r.id), " ")+"'. If you revoked them before, all have ended.")
+	}
+	return renderRevoked(ctx, inv, r, "revoked every lease under", index, func(ctx context.Context) (client.LeasesLeft, error) {
+		return c.Leases.Remaining(ctx, r.id, index)
+	})
+}
+
+// renderRevoked tells what was revoked, and whether what it gave is removed, too: a user of
+// a database outlives the lease while the database is down.
+func renderRevoked(ctx context.Context, inv *cli.Invocation, r revocation, done string, index uint64, look func(context.Context) (client.LeasesLeft, error)) error {
+	if r.wait {
+		if err := awaitNone(ctx, inv, look); err != nil {
+			return err
+		}
+		return answers.RenderDone(inv, done, r.id, index)
+	}
+	what := r.id
+	switch left, err := look(ctx); {
+	case err != nil:
+		inv.Warn([]string{"cannot find out whether everything is removed: " + err.Error()})
+	case !left.None():
+		what += "; what it gave is still being removed, and --wait waits for that"
+	}
+	return answers.RenderDone(inv, done, what, index)
+}
+
+// revokePace is how often a revocation under way is looked at.
+const revokePace = 300 * time.Millisecond
+
+// awaitNone looks until no lease is left, and tells how many are.
+func awaitNone(ctx context.Context, inv *cli.Invocation, look func(context.Context) (client.LeasesLeft, error)) error {
+	var last client.LeasesLeft
+	moved := time.Now()
+	for {
+		left, err := look(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return exit.Fail(exit.Waiting, errors.New("interrupted before all leases had ended"), goesOn)
+		case err != nil || left.None():
+			return err
+		case left != last:
+			last, moved = left, time.Now()
+			show.Tell(inv.Err, "", tellLeft(left))
+		case time.Since(moved) > inv.Timeout:
+			return unfinished(fmt.Sprintf("nothing has moved for %v", inv.Timeout), left)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(revokePace):
+		}
+	}
+}
+
+func tellLeft(left client.LeasesLeft) string {
+	n := left.Ending + left.Waiting
+	text := fmt.Sprintf("%d leases are left", n)
+	switch {
+	case left.More:
+		text = "more than " + text
+	case n == 1:
+		text = "1 lease is left"
+	}
+	switch {
+	case left.Waiting == 0:
+	case n == 1:
+		text += "; for it something is to be undone outside"
+	default:
+		text += fmt.Sprintf("; for %d of them something is to be undone outside", left.Waiting)
+	}
+	return text
+}
+
+const goesOn = "The cluster goes on by itself; the same command waits for it again."
+
+// unfinished is the end of a command that waits no longer for what does not move.
+func unfinished(why string, left client.LeasesLeft) error {
+	hint := goesOn
+	if left.Waiting > 0 {
+		hint = "See whether the outside system can be reached from the nodes, whose logs tell more. " + hint
+	}
+	return exit.Fail(exit.Waiting, fmt.Errorf("%s: %s", why, tellLeft(left)), hint)
+}

@@ -1,0 +1,250 @@
+// Package logincmd holds "conclave login" and "logout".
+package logincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/answers"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/home"
+)
+
+type loginFlags struct {
+	method, mount, field string
+	noStore              bool
+}
+
+func Command(inv *cli.Invocation) *cobra.Command {
+	var o loginFlags
+	cmd := &cobra.Command{
+		Use:   "login [METHOD] [NAME=VALUE...]",
+		Short: "Log in, and keep the token for later commands",
+		Long: `Log in, and store the token for later commands in $CONCLAVE_HOME/token or
+~/.config/conclave/token, which only you can read.
+
+Methods, their arguments, and what they ask for:
+  token                                            the token
+  userpass   username=NAME                         the password
+  approle    role_id=ID                            the secret id
+  jwt        role=NAME (or the mount's default)    the JWT
+
+The password, secret id, JWT or token comes from a prompt without echo, from
+standard input, or from a file: password=@FILE, secret_id=@FILE, jwt=@FILE,
+token=@FILE. It is never an argument itself.`,
+		Example: `  conclave login
+  conclave login userpass alice
+  conclave login --method userpass username=alice
+  conclave login --method approle role_id=@role-id secret_id=@secret-id
+  conclave login --method jwt --path ci role=deploy jwt=@token.jwt --no-store --field token`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !cli.Changed(cmd, "method") {
+				o.method, args = cli.MethodFirst(o.method, args)
+			}
+			return login(inv, o, cli.NameFirst(o.method, args))
+		},
+	}
+	var names []string
+	for _, m := range cli.LoginMethods {
+		names = append(names, m.Name)
+	}
+	cmd.Flags().StringVar(&o.method, "method", "token", "log in by `METHOD`: "+strings.Join(names, ", "))
+	cmd.Flags().StringVar(&o.mount, "path", "", "`MOUNT` of the method below auth/ (default: its name)")
+	cmd.Flags().StringVar(&o.field, "field", "", "print only the value of the field `NAME`, raw")
+	cmd.Flags().BoolVar(&o.noStore, "no-store", false, "print the token and do not keep it")
+	cli.Complete(cmd, "method", names...)
+	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(args) == 0 && !cli.Changed(cmd, "method") {
+			return names, cobra.ShellCompDirectiveNoFileComp
+		}
+		method := o.method
+		if !cli.Changed(cmd, "method") {
+			method, _ = cli.MethodFirst(method, args)
+		}
+		return completeFields(method)
+	}
+	return cmd
+}
+
+// completeFields offers the arguments of a method.
+func completeFields(method string) ([]string, cobra.ShellCompDirective) {
+	var out []string
+	if m, err := cli.FindMethod(method); err == nil {
+		for _, name := range append(slices.Clone(m.Fields), m.Secret) {
+			out = append(out, name+"=")
+		}
+	}
+	return out, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+}
+
+func login(inv *cli.Invocation, o loginFlags, args []string) error {
+	method, err := cli.FindMethod(o.method)
+	if err != nil {
+		return err
+	}
+	if method.Name == "token" && o.mount != "" {
+		return exit.UsageError("Tokens have one mount only.", "--path does not go with --method token")
+	}
+	fields, err := inv.LoginFields(method, args)
+	if err != nil {
+		return err
+	}
+	var token client.Token // a login needs none
+	if method.Name == "token" {
+		token = client.NewToken(strings.TrimSpace(fields["token"]))
+	}
+	return inv.With(inv.ConnectAs(token), func(ctx context.Context, c *client.Client) error {
+		answer, err := askLogin(ctx, c, method, o.mount, fields)
+		if err != nil {
+			return err
+		}
+		if method.Name == "token" {
+			if answer, err = ownAuth(answer, token); err != nil {
+				return err
+			}
+		}
+		return loggedIn(inv, o, answer)
+	})
+}
+
+// askLogin sends the credentials; those of the method token it only looks up.
+func askLogin(ctx context.Context, c *client.Client, m cli.LoginMethod, mount string, fields map[string]string) (*client.Answer, error) {
+	if m.Name == "token" {
+		return c.Paths.Read(ctx, "auth/token/lookup-self", client.PathOptions{})
+	}
+	if mount = strings.TrimPrefix(strings.Trim(mount, "/"), "auth/"); mount == "" {
+		mount = m.Name
+	}
+	answer, err := c.Paths.Write(ctx, "auth/"+mount+"/"+m.Path(fields), fields, client.PathOptions{})
+	if err == nil && answer.Auth == nil {
+		err = exit.Fail(exit.Server, errNoToken, "See with 'conclave auth list' what is mounted there.")
+	}
+	return answer, err
+}
+
+var errNoToken = errors.New("logging in: the answer holds no token")
+
+// ownAuth makes of the look-up of a token what a login would have answered.
+func ownAuth(a *client.Answer, token client.Token) (*client.Answer, error) {
+	var own struct {
+		Accessor  string            `json:"accessor"`
+		Policies  []string          `json:"policies"`
+		Meta      map[string]string `json:"meta"`
+		TTL       int64             `json:"ttl"`
+		Renewable bool              `json:"renewable"`
+		EntityID  string            `json:"entity_id"`
+		Type      string            `json:"type"`
+		Orphan    bool              `json:"orphan"`
+		NumUses   uint64            `json:"num_uses"`
+	}
+	if err := a.Decode(&own); err != nil {
+		return nil, err
+	}
+	out := *a
+	out.Data = client.Value{}
+	out.Auth = &client.Auth{Token: token, Accessor: own.Accessor, Policies: own.Policies, Metadata: own.Meta,
+		LeaseDuration: cli.DurationOf(own.TTL), Renewable: own.Renewable, EntityID: own.EntityID, Type: own.Type, Orphan: own.Orphan, NumUses: own.NumUses}
+	return &out, nil
+}
+
+// loggedIn keeps the token, or prints it.
+func loggedIn(inv *cli.Invocation, o loginFlags, a *client.Answer) error {
+	inv.Warn(a.Warnings)
+	if o.noStore || o.field != "" {
+		if !o.noStore {
+			if _, err := inv.StoreToken(a.Auth.Token); err != nil {
+				return err
+			}
+		}
+		quiet := *a
+		quiet.Warnings = nil // told already
+		return answers.Render(inv, &quiet, "", o.field)
+	}
+	path, err := inv.StoreToken(a.Auth.Token)
+	if err != nil {
+		return err
+	}
+	switch text, _ := inv.Env("CONCLAVE_TOKEN"); {
+	case inv.TokenFile != "":
+		show.Tell(inv.Err, "warning", "--token-file is given and goes before the token that is stored now.")
+	case strings.TrimSpace(text) != "":
+		show.Tell(inv.Err, "", "CONCLAVE_TOKEN is set. This login goes before it until 'conclave logout'.")
+	}
+	view := struct {
+		StoredIn string `json:"stored_in"`
+		answers.AuthView
+	}{path, *answers.ViewAuth(a.Auth)}
+	view.Token = ""
+	return inv.Render(view, func(out io.Writer) {
+		show.Row(out, "token stored in", path)
+		answers.TableAuth(out, &view.AuthView)
+	})
+}
+
+func LogoutCommand(inv *cli.Invocation) *cobra.Command {
+	revoke := true
+	cmd := &cobra.Command{
+		Use:   "logout",
+		Short: "Revoke the stored token and forget it",
+		Long: `Revoke the token that 'conclave login' stored, and remove it from this machine.
+With --revoke=false it is only removed, and no cluster is needed.`,
+		Example: `  conclave logout
+  conclave logout --revoke=false`,
+		Args: cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error { return logout(inv, revoke) },
+	}
+	cmd.Flags().BoolVar(&revoke, "revoke", true, "revoke the token at the cluster, too")
+	return cmd
+}
+
+func logout(inv *cli.Invocation, revoke bool) error {
+	path := inv.TokenPath()
+	done := "There was no stored token."
+	if _, err := os.Lstat(path); path != "" && !errors.Is(err, fs.ErrNotExist) {
+		if revoke {
+			if err := revokeStored(inv); err != nil {
+				return err
+			}
+		}
+		if err := os.Remove(path); err != nil {
+			return exit.Fail(exit.Usage, fmt.Errorf("removing the stored token: %w", err), "Remove it by hand.")
+		}
+		if err := os.Remove(home.BeforeFile(inv.Env)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return exit.Fail(exit.Usage, fmt.Errorf("removing the note of the login: %w", err), "Remove it by hand.")
+		}
+		done = "Removed " + path + "."
+	}
+	if stronger := inv.TokenSource(); stronger != "" {
+		show.Tell(inv.Err, "warning", stronger+" is set, so the next commands use that token; 'unset CONCLAVE_TOKEN' ends that.")
+	}
+	return inv.Render(map[string]string{"done": done}, func(out io.Writer) { show.Row(out, done) })
+}
+
+// revokeStored revokes the stored token; one that is known no more has ended.
+func revokeStored(inv *cli.Invocation) error {
+	token, err := inv.StoredToken()
+	if err != nil || token.IsZero() {
+		return err
+	}
+	err = inv.With(inv.ConnectAs(token), func(ctx context.Context, c *client.Client) error {
+		_, err := c.Paths.Write(ctx, "auth/token/revoke-self", nil, client.PathOptions{})
+		return err
+	})
+	if err == nil || errors.Is(err, client.ErrUnauthenticated) {
+		return nil
+	}
+	code := exit.Code(err)
+	return exit.Fail(code, err, "The token is still stored. 'conclave logout --revoke=false' removes it here; at the cluster it then lives until it expires.")
+}

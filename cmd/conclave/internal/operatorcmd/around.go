@@ -1,0 +1,29 @@
+package operatorcmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/server"
+)
+
+// aroundTime bounds the look at the other addresses.
+const aroundTime = 2 * time.Second
+
+// noClusterAround refuses to found a second cluster beside one that the other addresses
+// belong to: an empty node among members is one that lost its data, or has yet to join.
+func noClusterAround(ctx context.Context, inv *cli.Invocation) error {
+	ctx, cancel := context.WithTimeout(ctx, aroundTime)
+	defer cancel()
+	first := inv.Nodes()[0]
+	for _, address := range inv.Nodes()[1:] {
+		if cluster := server.ClusterAt(ctx, address); cluster != "" {
+			return &exit.Failure{Code: exit.Conflict, Err: fmt.Errorf("%s belongs to cluster %s: an init of %s would found a second one beside it", address, cluster, first),
+				Hint: "To add " + first + " to that cluster, start it with --join and a token of 'conclave operator join-token'. To found another all the same, name it alone with --address."}
+		}
+	}
+	return nil
+}

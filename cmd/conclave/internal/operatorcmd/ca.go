@@ -1,0 +1,60 @@
+package operatorcmd
+
+import (
+	"context"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+)
+
+func CACommand(inv *cli.Invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:   "ca",
+		Short: "Print the certificates by which this client trusts the cluster",
+		Long: `Print the certificates of --cacert, if the first node of --address proves itself
+with them. This brings ca.pem out of a container that has no other program.`,
+		Example: `  conclave ca --cacert /var/lib/conclave/ca.pem > ca.pem`,
+		Args:    cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			file := inv.CaCert
+			if file == "" {
+				file, _ = inv.Env("CONCLAVE_CACERT")
+			}
+			if file == "" {
+				return exit.UsageError("Name ca.pem of a node's data directory with --cacert or CONCLAVE_CACERT.", "no file with certificates is named")
+			}
+			return inv.WithNode(func(ctx context.Context, c *client.Client) error {
+				status, err := c.Status(ctx)
+				if err != nil {
+					return err
+				}
+				if !status.Initialized {
+					return exit.Fail(exit.Conflict, fmt.Errorf("%s belongs to no cluster yet, so its certificate will change", inv.Nodes()[0]), "Ask again after 'conclave operator init', or ask a member.")
+				}
+				text, err := os.ReadFile(file)
+				if err != nil {
+					return err
+				}
+				certificates := onlyCertificates(text)
+				return inv.Render(map[string]string{"ca_pem": certificates}, func(out io.Writer) { fmt.Fprint(out, certificates) })
+			})
+		},
+	}
+}
+
+// onlyCertificates leaves out whatever else a file of PEM has, such as a key.
+func onlyCertificates(text []byte) (all string) {
+	for one, rest := pem.Decode(text); one != nil; one, rest = pem.Decode(rest) {
+		if one.Type == "CERTIFICATE" {
+			all += string(pem.EncodeToMemory(one))
+		}
+	}
+	return all
+}

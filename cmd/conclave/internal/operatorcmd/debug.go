@@ -1,0 +1,83 @@
+package operatorcmd
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/bundle"
+	"github.com/conclave-secrets/conclave/internal/outfile"
+	"github.com/conclave-secrets/conclave/internal/survey"
+)
+
+func operatorDebug(inv *cli.Invocation) *cobra.Command {
+	var cpu time.Duration
+	cmd := &cobra.Command{
+		Use:   "debug [FILE]",
+		Short: "Write one file for a bug report, without secrets",
+		Long: `Write one file for a bug report: of each node its status, metrics, settings, last log
+lines, goroutines and profiles, and what 'conclave operator diagnose' finds. FILE is a
+gzipped tar, by default conclave-debug-TIME.tar.gz; - is the standard output.
+
+It has no secrets, tokens or shares, and no names of secrets, mounts, roles, policies
+or users. It has the names and addresses of nodes, and the paths of their files.
+
+What a node does not tell is left out, and named. For all of it the token must be
+allowed to read sys/metrics, and sys/members and sys/node/* with sudo.`,
+		Example: `  conclave operator debug
+  conclave operator debug --cpu 20s slow-writes.tar.gz`,
+		Args: cli.AtMostOne,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if cpu < 0 || cpu > 30*time.Second || cpu%time.Second != 0 {
+				return exit.UsageError("Use whole seconds up to 30s, or 0 for no such profile.", "--cpu %v is not a time that a node takes", cpu)
+			}
+			file := "conclave-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
+			if len(args) > 0 {
+				file = args[0]
+			}
+			if file == "-" && inv.OutIsTerminal {
+				return exit.UsageError("Name a file, or send the output into one.", "the report is not text, and the output is a terminal")
+			}
+			return withSurveyor(inv, cpu, func(ctx context.Context, s *survey.Surveyor) error {
+				found := s.Look(ctx)
+				if err := found.Unanswered(); err != nil {
+					return err
+				}
+				b := bundle.Collect(ctx, s, found, cpu, cmd.Root().Version)
+				if ctx.Err() != nil {
+					return context.Cause(ctx)
+				}
+				return writeBundle(inv, b, file)
+			})
+		},
+	}
+	cmd.Flags().DurationVar(&cpu, "cpu", 5*time.Second, "note for this `DURATION` where each node's time goes; 0: do not")
+	return cmd
+}
+
+func writeBundle(inv *cli.Invocation, b *bundle.Bundle, file string) error {
+	var archive bytes.Buffer
+	if err := b.Write(&archive); err != nil {
+		return fmt.Errorf("packing the report: %w", err)
+	}
+	for _, missing := range b.Missing {
+		show.Tell(inv.Err, "left out", missing)
+	}
+	if file == "-" {
+		return inv.Write(archive.Bytes())
+	}
+	if err := outfile.Write(file, archive.Bytes()); err != nil {
+		return exit.Fail(exit.Usage, fmt.Errorf("writing the report: %w", err), "Name a file in a directory that you may write to.")
+	}
+	view := map[string]any{"file": file, "bytes": archive.Len(), "missing": append([]string{}, b.Missing...)}
+	return inv.Render(view, func(out io.Writer) {
+		show.Row(out, fmt.Sprintf("Wrote %s, with %d files. It has no secrets; its README.txt says what it has.", file, len(b.Files)))
+	})
+}

@@ -1,0 +1,129 @@
+package operatorcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/servercmd"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/diagnose"
+	"github.com/conclave-secrets/conclave/internal/survey"
+)
+
+// The exit codes of "conclave operator diagnose", beside those of all commands.
+const (
+	exitWarnings = 9
+	exitCritical = 10
+)
+
+func operatorDiagnose(inv *cli.Invocation) *cobra.Command {
+	var file, dataDir string
+	cmd := &cobra.Command{
+		Use:   "diagnose",
+		Short: "Find what is wrong with the cluster, and what will be",
+		Long: `Find what is wrong with the cluster and what will be, each with the next step:
+nodes that are down or sealed, quorum, versions, clocks, disks and when they fill,
+certificates, backups, the audit log, rotations, and the limits of the system.
+
+It asks every node by itself, so it also works when there is no leader. Sealed nodes,
+and all nodes without a token, tell less; it says what it could not check. The token
+must be allowed to read sys/metrics, and sys/members with sudo.
+
+With --config or --data-dir it asks no node, and looks at this machine instead: for a
+node that does not start, or is sealed. Run it as the node's user.
+
+Exit codes: 0 nothing but notes, 9 warnings, 10 something is critical.`,
+		Example: `  conclave operator diagnose
+  conclave operator diagnose --format json
+  conclave operator diagnose --config /etc/conclave/node.hcl --data-dir /var/lib/conclave`,
+		Args: cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			if file != "" || dataDir != "" {
+				report, err := servercmd.DiagnoseMachine(inv, file, dataDir)
+				if err != nil {
+					return err
+				}
+				return renderDiagnosis(inv, report)
+			}
+			return withSurveyor(inv, 0, func(ctx context.Context, s *survey.Surveyor) error {
+				found := s.Look(ctx)
+				if ctx.Err() != nil { // the nodes are not to blame
+					return context.Cause(ctx)
+				}
+				return renderDiagnosis(inv, diagnose.Examine(found))
+			})
+		},
+	}
+	cmd.Flags().StringVar(&file, "config", "", "look at this machine and at the HCL `FILE` of its node, and ask no node")
+	cmd.Flags().StringVar(&dataDir, "data-dir", "", "the `DIR` that the node is started with, if its file does not name it")
+	return cmd
+}
+
+// withSurveyor runs what asks all nodes, until Ctrl-C. longest is what a question may take beyond the usual time.
+func withSurveyor(inv *cli.Invocation, longest time.Duration, do func(context.Context, *survey.Surveyor) error) (err error) {
+	token, err := inv.Token()
+	if err != nil {
+		return err
+	}
+	// A look asks three times, one after the other: for the status, the members and the metrics.
+	s := &survey.Surveyor{Addresses: inv.Nodes(), Patience: inv.Timeout / 3, Connect: func(address string) (*client.Client, error) {
+		return inv.ConnectBy([]string{address}, func(cfg *client.Config) {
+			cfg.Token, cfg.RetryFor, cfg.Timeout, cfg.AttemptTimeout = token, time.Nanosecond, inv.Timeout+longest, inv.Timeout+longest
+		})
+	}}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	if err := s.Prepare(); err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	return do(ctx, s)
+}
+
+func renderDiagnosis(inv *cli.Invocation, r *diagnose.Report) error {
+	err := inv.Render(r, func(out io.Writer) {
+		for _, f := range r.Findings {
+			show.Row(out, f.Severity, findingSubject(f))
+			show.Row(out, "", f.Problem)
+			show.Row(out, "", "Next: "+exit.Sentence(f.Next))
+			show.Row(out, "", "")
+		}
+		if r.Quorum != nil {
+			show.Row(out, "quorum", r.Quorum)
+		}
+		if len(r.Passed) > 0 {
+			show.Row(out, "good", strings.Join(r.Passed, ", "))
+		}
+		if len(r.Unchecked) > 0 {
+			show.Row(out, "unchecked", strings.Join(r.Unchecked, ", "))
+		}
+	})
+	switch {
+	case err != nil:
+		return err
+	case r.Count(diagnose.Critical) > 0:
+		return exit.With(exitCritical)
+	case r.Count(diagnose.Warning) > 0:
+		return exit.With(exitWarnings)
+	}
+	return nil
+}
+
+func findingSubject(f diagnose.Finding) string {
+	if len(f.Nodes) == 0 {
+		return f.Check
+	}
+	return fmt.Sprintf("%s (%s)", f.Check, strings.Join(f.Nodes, ", "))
+}

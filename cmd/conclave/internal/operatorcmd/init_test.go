@@ -1,0 +1,32 @@
+package operatorcmd
+
+import (
+	"errors"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/clitest"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+)
+
+// full is standard output on a full disk.
+type full struct{}
+
+func (full) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
+
+// Who founds a cluster and cannot see its shares hears that it can never be opened.
+func TestLostSharesAreTold(t *testing.T) {
+	inv, _, _ := clitest.World(t, "", nil)
+	inv.Out = full{}
+	cmd := operatorInit(inv)
+	cmd.PreRun(cmd, nil)
+	err := renderInit(inv, client.InitResult{Shares: []client.Share{client.NewShare("swordfish")}}, false)
+	if !errors.Is(err, syscall.ENOSPC) || exit.Code(err) != exit.Server || strings.Contains(err.Error(), "swordfish") {
+		t.Errorf("got %v, exit code %d", err, exit.Code(err))
+	}
+	if got := exit.Hint(err); !strings.Contains(got, "its shares and root token are lost") || !strings.Contains(got, "begin again") {
+		t.Errorf("the hint is %q", got)
+	}
+}

@@ -1,0 +1,63 @@
+package operatorcmd
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// leavePause is the time between two attempts to leave.
+const leavePause = time.Second
+
+func operatorLeave(inv *cli.Invocation) *cobra.Command {
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use:   "leave",
+		Short: "Have one node leave the cluster in good order, and end",
+		Long: `Have one node, the first of --address, leave the cluster. It hands over what it leads,
+a spare gets its vote, and it forgets its keys and ends with exit code 0.
+
+A voter stays while fewer than raft.min_quorum unsealed voters would be left. So this
+is the command for the hook of a tool that replaces machines: with --wait it returns
+when the successor has joined and the node is gone.`,
+		Example: `  conclave operator leave --address node2.example.org:8210
+  conclave operator leave --address 127.0.0.1:8210 --wait 10m`,
+		Args: cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			return inv.WithNode(func(ctx context.Context, c *client.Client) error {
+				id, err := leaveWithin(ctx, inv, c.Operator, wait)
+				if err != nil {
+					return err
+				}
+				return inv.Render(map[string]string{"left": id}, func(out io.Writer) { show.Row(out, id+" has left the cluster, and ends.") })
+			})
+		},
+	}
+	cmd.Flags().DurationVar(&wait, "wait", 0, "while the cluster needs the node, try again for this `DURATION`")
+	return cmd
+}
+
+func leaveWithin(ctx context.Context, inv *cli.Invocation, o client.Operator, wait time.Duration) (id string, err error) {
+	deadline := time.Now().Add(wait)
+	for told := false; ; told = true {
+		id, err = o.Leave(ctx)
+		e := client.AsError(err)
+		if e == nil || e.Reason != client.ReasonUnsafe && e.Reason != client.ReasonNoLeader || !time.Now().Before(deadline) {
+			return id, err
+		}
+		if !told {
+			show.Tell(inv.Err, "", "Waiting: "+e.Message+".")
+		}
+		select {
+		case <-time.After(leavePause):
+		case <-ctx.Done():
+			return "", err
+		}
+	}
+}

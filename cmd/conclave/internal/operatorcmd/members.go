@@ -1,0 +1,153 @@
+package operatorcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// memberView is a member in JSON and YAML.
+type memberView struct {
+	ID            string `json:"id"`
+	Role          string `json:"role"`
+	Voter         bool   `json:"voter"`
+	Sealed        bool   `json:"sealed"`
+	Alive         bool   `json:"alive"`
+	APIAddress    string `json:"api_address"`
+	PeerAddress   string `json:"peer_address"`
+	GossipAddress string `json:"gossip_address"`
+	AppliedIndex  uint64 `json:"applied_index"`
+	Lag           uint64 `json:"lag"`
+	Version       string `json:"version"`
+	Name          string `json:"name,omitempty"`
+	FeatureLevel  uint64 `json:"feature_level,omitempty"`
+	// ClockOffset is by how much the node's wall clock is ahead of the members' median.
+	ClockOffset string `json:"clock_offset,omitempty"`
+	// SnapshotArrived of SnapshotSize bytes are there of a snapshot that the node is sent.
+	SnapshotArrived uint64 `json:"snapshot_arrived_bytes,omitempty"`
+	SnapshotSize    uint64 `json:"snapshot_bytes,omitempty"`
+	// AuthorityBehind: the change of the authority waits for the node.
+	AuthorityBehind bool   `json:"authority_behind,omitempty"`
+	Zone            string `json:"zone,omitempty"`
+}
+
+func viewMember(m client.Member) memberView {
+	return memberView{m.ID, memberRole(m), m.Voter, m.Sealed, m.Alive, m.APIAddress, m.PeerAddress, m.GossipAddress, m.AppliedIndex, m.Lag, m.Version,
+		m.Name, m.FeatureLevel, clockOffset(m.ClockOffset), m.SnapshotArrived, m.SnapshotSize, m.AuthorityBehind, m.Zone}
+}
+
+// snapshotCell shows how far the snapshot is that a node is sent.
+func snapshotCell(m memberView) string {
+	if m.SnapshotSize == 0 {
+		return show.Cell("")
+	}
+	return fmt.Sprintf("%d%% of %.1f MB", 100*m.SnapshotArrived/m.SnapshotSize, float64(m.SnapshotSize)/1e6)
+}
+
+// authorityCell says what keeps a change of the authority waiting for a node.
+func authorityCell(m memberView) string {
+	switch {
+	case !m.AuthorityBehind:
+		return "followed"
+	case !m.Alive:
+		return "start or remove it"
+	case m.Sealed:
+		return "unseal it"
+	}
+	return "follows"
+}
+
+// clockOffset shows a wall clock's difference when it is one that people would notice.
+func clockOffset(d time.Duration) string {
+	if d.Abs() < time.Second {
+		return ""
+	}
+	return fmt.Sprintf("%+v", d.Round(time.Second))
+}
+
+func memberRole(m client.Member) string {
+	switch {
+	case m.Leader:
+		return "leader"
+	case m.Voter:
+		return "follower"
+	case m.Reader:
+		return "reader"
+	}
+	return "non-voter"
+}
+
+func operatorMembers(inv *cli.Invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:   "members",
+		Short: "List the nodes of the cluster",
+		Example: `  conclave operator members
+  conclave operator members --format json`,
+		Args: cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				members, index, err := c.Operator.Members(ctx)
+				if err != nil {
+					return err
+				}
+				return renderMembers(inv, members, index)
+			})
+		},
+	}
+}
+
+func renderMembers(inv *cli.Invocation, members []client.Member, index uint64) error {
+	view := struct {
+		Members []memberView `json:"members"`
+		Index   uint64       `json:"index"`
+	}{[]memberView{}, index}
+	for _, m := range members {
+		view.Members = append(view.Members, viewMember(m))
+	}
+	return inv.Render(view, func(out io.Writer) {
+		heads := []any{"NODE", "ROLE", "VOTER", "ALIVE", "SEALED", "API", "PEER", "LAG", "VERSION", "NAME", "LEVEL", "CLOCK"}
+		zoned := slices.ContainsFunc(view.Members, func(m memberView) bool { return m.Zone != "" })
+		if zoned {
+			heads = append(heads, "ZONE")
+		}
+		sending := slices.ContainsFunc(view.Members, func(m memberView) bool { return m.SnapshotSize > 0 })
+		if sending {
+			heads = append(heads, "SNAPSHOT")
+		}
+		changing := slices.ContainsFunc(view.Members, func(m memberView) bool { return m.AuthorityBehind })
+		if changing {
+			heads = append(heads, "AUTHORITY")
+		}
+		show.Row(out, heads...)
+		for _, m := range view.Members {
+			sealed, lag, level := show.YesNo(m.Sealed), strconv.FormatUint(m.Lag, 10), strconv.FormatUint(m.FeatureLevel, 10)
+			clock := m.ClockOffset
+			if clock == "" {
+				clock = "right"
+			}
+			if !m.Alive { // nobody could ask it
+				sealed, lag, level, clock = show.Cell(""), show.Cell(""), show.Cell(""), show.Cell("")
+			}
+			cells := []any{m.ID, m.Role, show.YesNo(m.Voter), show.YesNo(m.Alive), sealed, show.Cell(m.APIAddress), m.PeerAddress, lag, show.Cell(m.Version), show.Cell(m.Name), level, clock}
+			if zoned {
+				cells = append(cells, show.Cell(m.Zone))
+			}
+			if sending {
+				cells = append(cells, snapshotCell(m))
+			}
+			if changing {
+				cells = append(cells, authorityCell(m))
+			}
+			show.Row(out, cells...)
+		}
+	})
+}

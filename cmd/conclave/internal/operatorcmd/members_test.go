@@ -1,0 +1,31 @@
+package operatorcmd
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// While a node is sent a snapshot, the table of members says how much of it has arrived.
+// Otherwise it has the columns that scripts know.
+func TestMembersShowArrivingSnapshots(t *testing.T) {
+	table := func(arrived, size uint64) string {
+		var out bytes.Buffer
+		inv := &cli.Invocation{Streams: cli.Streams{Out: &out}, Format: show.FormatTable}
+		members := []client.Member{{ID: "n1", Alive: true, Voter: true}, {ID: "n2", Alive: true, SnapshotArrived: arrived, SnapshotSize: size}}
+		if err := renderMembers(inv, members, 7); err != nil {
+			t.Fatal(err)
+		}
+		return out.String()
+	}
+	if got := table(500_000_000, 2_000_000_000); !strings.Contains(got, "SNAPSHOT") || !strings.Contains(got, "25% of 2000.0 MB") {
+		t.Errorf("a snapshot is on its way, and the table is\n%s", got)
+	}
+	if got := table(0, 0); strings.Contains(got, "SNAPSHOT") {
+		t.Errorf("no snapshot is on its way, and the table is\n%s", got)
+	}
+}

@@ -1,0 +1,210 @@
+package operatorcmd
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+const peerUnsealPath = "sys/peer-unseal"
+
+func operatorPeerUnseal(inv *cli.Invocation) *cobra.Command {
+	return cli.Group("peer-unseal", "Have unsealed nodes unseal one that was restarted",
+		`Have unsealed nodes unseal one that was restarted. Then nobody types shares unless all
+nodes are down at once. Whoever steals a node's disk can get the keys in the same way,
+until the node is removed: docs/unseal.md says how to narrow that.`,
+		peerUnsealOn(inv), peerUnsealOff(inv), peerUnsealStatus(inv))
+}
+
+func peerUnsealOn(inv *cli.Invocation) *cobra.Command {
+	flags := quorumFlags{act: client.AllowPeerUnseal}
+	var asked client.PeerUnsealTerms
+	cmd := &cobra.Command{
+		Use:   "on",
+		Short: "Allow it with enough shares",
+		Long: `Allow nodes to unseal one another, for which a threshold of custodians show their
+shares. Each of them runs this command, on any machine, within an hour. It needs no
+token. The first custodian sets the terms, and the others see them. To change the
+terms later, do the same again.`,
+		Example: `  conclave operator peer-unseal on
+  conclave operator peer-unseal on --new-nodes --from 10.0.0.0/24 --within 24h`,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			var terms client.Terms
+			if slices.ContainsFunc([]string{"new-nodes", "from", "within"}, cmd.Flags().Changed) {
+				if asked.Addresses, err = auth.ParseRanges("--from", asked.Addresses); err != nil {
+					return exit.UsageError("Name addresses such as 10.0.0.1, or ranges such as 10.0.0.0/24.", "--from has something that is neither an address nor a range")
+				}
+				terms.PeerUnseal = &asked
+			}
+			return flags.run(inv, terms, renderPeerAgreement)
+		},
+	}
+	flags.add(cmd, "")
+	cmd.Flags().BoolVar(&asked.NewNodes, "new-nodes", false, "also unseal nodes that have just joined; then a join token that was made with sudo is worth as much as the shares")
+	cmd.Flags().StringSliceVar(&asked.Addresses, "from", nil, "only unseal nodes that ask from this `ADDRESS` or range; repeated or separated by commas")
+	cmd.Flags().DurationVar(&asked.Within, "within", 0, "only unseal nodes that were away for less than this `DURATION` (default 7d)")
+	return cmd
+}
+
+// samePeerTerms tells whether what a custodian asks for is what is under way. A time that was not named matches any.
+func samePeerTerms(asked, begun *client.PeerUnsealTerms) bool {
+	return begun != nil && asked.NewNodes == begun.NewNodes && (asked.Within == 0 || asked.Within == begun.Within) &&
+		slices.Equal(slices.Sorted(slices.Values(asked.Addresses)), slices.Sorted(slices.Values(begun.Addresses)))
+}
+
+// peerTermsText says whom peers unseal.
+func peerTermsText(t client.PeerUnsealTerms) string {
+	within := t.Within.String()
+	if t.Within%(24*time.Hour) == 0 {
+		within = show.Age(t.Within)
+	}
+	text := "members that were away for less than " + within
+	if t.NewNodes {
+		text += ", and new nodes"
+	}
+	if len(t.Addresses) == 0 {
+		return text + ", at any address"
+	}
+	return text + ", at " + strings.Join(auth.ShownRanges(t.Addresses), " or ")
+}
+
+// peerTermsView is the terms in JSON and YAML, as the HTTP API has them.
+type peerTermsView struct {
+	NewNodes  bool     `json:"new_nodes"`
+	Addresses []string `json:"addresses"`
+	Within    int64    `json:"within"` // seconds
+}
+
+func renderPeerAgreement(inv *cli.Invocation, r quorumRun) error {
+	view := struct {
+		quorumView
+		Terms *peerTermsView `json:"terms,omitempty"`
+	}{quorumView: r.view()}
+	if t := r.PeerUnseal; t != nil {
+		view.Terms = &peerTermsView{t.NewNodes, append([]string{}, t.Addresses...), show.Seconds(t.Within)}
+	}
+	return inv.Render(view, func(out io.Writer) {
+		switch {
+		case r.PeerUnseal == nil:
+			show.Row(out, "Nothing is under way. A custodian begins with: conclave operator peer-unseal on")
+		case r.Complete:
+			show.Row(out, "From now on, peers unseal "+peerTermsText(*r.PeerUnseal)+".")
+			show.Row(out, "A node that is sealed now needs shares once more. See which are ready: conclave operator peer-unseal status")
+		default:
+			show.Row(out, "Peers would unseal:", peerTermsText(*r.PeerUnseal))
+			show.Row(out, "Progress:", r.progress()+", until "+show.ShortStamp(r.ExpiresAt))
+			r.rows(out)
+			show.Row(out)
+			show.Row(out, "The next custodian types: conclave operator peer-unseal on")
+		}
+	})
+}
+
+func peerUnsealOff(inv *cli.Invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:     "off",
+		Short:   "Forbid it, with a token",
+		Long:    "Forbid nodes to unseal one another. That takes a token with sudo, and no shares. Unsealed\nnodes stay so.",
+		Example: "  conclave operator peer-unseal off",
+		Args:    cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				if _, err := c.Paths.Delete(ctx, peerUnsealPath, client.PathOptions{}); err != nil {
+					return err
+				}
+				return inv.Render(map[string]bool{"enabled": false}, func(out io.Writer) { show.Row(out, "Peers unseal nobody any more.") })
+			})
+		},
+	}
+}
+
+type peerStatusView struct {
+	Enabled bool           `json:"enabled"`
+	Since   time.Time      `json:"since,omitzero"`
+	Terms   *peerTermsView `json:"terms,omitempty"`
+	Tickets []ticketView   `json:"tickets"`
+	// Without are the members that need shares after a restart. It is absent if the caller may not list the members.
+	Without []string `json:"without_ticket,omitzero"`
+}
+
+type ticketView struct {
+	Node      string    `json:"node"`
+	ExpiresAt time.Time `json:"expires_at"`
+	GrantedAt time.Time `json:"granted_at,omitzero"`
+}
+
+func peerUnsealStatus(inv *cli.Invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:     "status",
+		Short:   "Show whether it is allowed, and which nodes are ready for it",
+		Example: "  conclave operator peer-unseal status",
+		Args:    cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				answer, err := c.Paths.Read(ctx, peerUnsealPath, client.PathOptions{})
+				if err != nil {
+					return err
+				}
+				var view peerStatusView
+				if err := answer.Decode(&view); err != nil {
+					return err
+				}
+				members, _, err := c.Operator.Members(ctx)
+				if err != nil && !errors.Is(err, client.ErrDenied) {
+					return err
+				}
+				view.compare(members)
+				return inv.Render(view, func(out io.Writer) { view.rows(out, members) })
+			})
+		},
+	}
+}
+
+// compare drops the tickets of former members, and notes the members that have none.
+func (v *peerStatusView) compare(members []client.Member) {
+	if members == nil {
+		return
+	}
+	var tickets []ticketView
+	v.Without = []string{}
+	for _, m := range members {
+		if i := slices.IndexFunc(v.Tickets, func(t ticketView) bool { return t.Node == m.ID }); i >= 0 {
+			tickets = append(tickets, v.Tickets[i])
+		} else {
+			v.Without = append(v.Without, m.ID)
+		}
+	}
+	v.Tickets = append([]ticketView{}, tickets...)
+}
+
+func (v *peerStatusView) rows(out io.Writer, members []client.Member) {
+	if !v.Enabled {
+		show.Row(out, "Peers unseal nobody. Custodians can allow it: conclave operator peer-unseal on")
+		return
+	}
+	names := map[string]string{}
+	for _, m := range members {
+		names[m.ID] = m.Name
+	}
+	terms := client.PeerUnsealTerms{NewNodes: v.Terms.NewNodes, Addresses: v.Terms.Addresses, Within: time.Duration(v.Terms.Within) * time.Second}
+	show.Row(out, "Since "+show.ShortStamp(v.Since)+", peers unseal "+peerTermsText(terms)+".")
+	show.Row(out)
+	show.Row(out, "NODE", "NAME", "AFTER A RESTART", "LAST TIME")
+	for _, t := range v.Tickets {
+		show.Row(out, t.Node, show.Cell(names[t.Node]), "peers unseal it until "+show.ShortStamp(t.ExpiresAt), show.ShortStamp(t.GrantedAt))
+	}
+	for _, id := range v.Without {
+		show.Row(out, id, show.Cell(names[id]), "needs shares", show.Cell(""))
+	}
+}

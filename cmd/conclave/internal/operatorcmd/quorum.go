@@ -1,0 +1,267 @@
+package operatorcmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/seal/shamir"
+)
+
+// What a quorum of custodians agrees on has one command for each act. Every custodian types the same, at whatever
+// machine, and shows his share.
+
+// quorumFlags are those that all such commands have.
+type quorumFlags struct {
+	act        client.QuorumAct
+	status     bool
+	cancel     bool
+	recipients []string
+}
+
+// add gives cmd the flags. recipient is the help of --recipient; empty: the act makes nothing that could be encrypted.
+func (f *quorumFlags) add(cmd *cobra.Command, recipient string) {
+	cmd.Flags().BoolVar(&f.status, "status", false, "only show how far it is")
+	cmd.Flags().BoolVar(&f.cancel, "cancel", false, "cancel it; if somebody has shown a share already, this needs a share or a token with sudo")
+	if recipient != "" {
+		cmd.Flags().StringArrayVar(&f.recipients, "recipient", nil, recipient)
+	}
+	cmd.MarkFlagsMutuallyExclusive("status", "cancel")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return exit.UsageError("Type it at the prompt or pipe it in. If that was a real share, clear it from your shell's history.",
+				"%s takes no share as an argument", cmd.CommandPath())
+		}
+		return nil
+	}
+}
+
+// A quorumRun is one run of such a command: what it has seen and what it was told once.
+type quorumRun struct {
+	client.Agreement
+	password client.Token // who began has it
+}
+
+// run does what the flags say, and has the result shown.
+func (f *quorumFlags) run(inv *cli.Invocation, terms client.Terms, render func(*cli.Invocation, quorumRun) error) error {
+	return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		if f.cancel {
+			return abandon(ctx, inv, c.Operator, f.act)
+		}
+		now, err := c.Operator.Agreement(ctx, f.act)
+		if err != nil {
+			return err
+		}
+		run := quorumRun{Agreement: now}
+		if f.status {
+			return render(inv, run)
+		}
+		if terms.Recipients, err = readRecipients(f.recipients); err != nil {
+			return err
+		}
+		if run.agreed() && !run.has(terms) {
+			return exit.Fail(exit.Conflict, errOtherTerms, "Leave out the flags to show your share for it, or cancel it first with --cancel. "+run.terms())
+		}
+		refused, err := run.take(ctx, inv, c.Operator, terms)
+		if len(run.Shown) == 0 && !run.Verifying && !run.Complete {
+			return cmp.Or(err, refused, errNoShareGiven())
+		}
+		// The answer is shown in any case: it may have a password that nobody is told again.
+		if shown := render(inv, run); shown != nil || err != nil {
+			return cmp.Or(shown, err)
+		}
+		if len(run.Shares) > 0 && inv.InIsTerminal && inv.Format == show.FormatTable {
+			refused, err = run.take(ctx, inv, c.Operator, terms)
+			if shown := render(inv, run); shown != nil || err != nil {
+				return cmp.Or(shown, err)
+			}
+		}
+		if run.Complete || refused != nil && client.AsError(refused).Reason == client.ReasonShareRepeated {
+			return nil
+		}
+		return refused
+	})
+}
+
+// agreed tells whether custodians have had a part in it yet.
+func (r *quorumRun) agreed() bool { return r.Started && (len(r.Shown) > 0 || r.Verifying) }
+
+var errOtherTerms = errors.New("another custodian has begun this with other settings")
+
+// has tells whether the attempt has the terms that somebody names, if he names any.
+func (r *quorumRun) has(terms client.Terms) bool {
+	for i, recipient := range terms.Recipients {
+		name, err := shamir.NameRecipient(recipient)
+		if err != nil || len(terms.Recipients) != len(r.Recipients) || name != r.Recipients[i] {
+			return false
+		}
+	}
+	if terms.PeerUnseal != nil && !samePeerTerms(terms.PeerUnseal, r.PeerUnseal) {
+		return false
+	}
+	return (terms.NewShares == 0 || terms.NewShares == r.NewShares) && (terms.NewThreshold == 0 || terms.NewThreshold == r.NewThreshold)
+}
+
+// take shows shares until they are enough for this part. The first one begins, if nobody has shown any.
+func (r *quorumRun) take(ctx context.Context, inv *cli.Invocation, o client.Operator, terms client.Terms) (refused, err error) {
+	r.Shares = nil
+	next, prompt := keyshare.Piped(inv.In), "Share (not shown): "
+	if r.Verifying {
+		prompt = "New share (not shown): "
+	}
+	if r.agreed() {
+		show.Tell(inv.Err, "", r.terms())
+	}
+	if inv.InIsTerminal {
+		next = keyshare.Prompted(ctx, inv, "Enter without a share ends this. "+prompt, 255)
+	}
+	given := false
+	return eachShare(inv, next, func(share client.Share) (enough bool, err error) {
+		if given {
+			show.Tell(inv.Err, "", r.progress())
+		}
+		var now client.Agreement
+		if !r.agreed() {
+			terms.Share = share
+			now, err = o.Begin(ctx, r.Act, terms)
+			if errors.Is(err, client.ErrConflict) { // somebody else has begun meanwhile, or the cluster cannot do it now
+				if other, oerr := o.Agreement(ctx, r.Act); oerr == nil && other.Started {
+					r.Agreement = other
+					return false, exit.Fail(exit.Conflict, errors.New("another custodian has just begun this, so your share was not used"),
+						"Look at what was begun, and then type the same again: "+r.terms())
+				}
+			}
+		} else {
+			now, err = o.Agree(ctx, r.Agreement, share)
+		}
+		if err != nil {
+			return false, err
+		}
+		r.Agreement = now
+		if !now.OneTimePassword.IsZero() {
+			r.password = now.OneTimePassword
+		}
+		given = true
+		return now.Complete || len(now.Shares) > 0, nil
+	})
+}
+
+// terms is what a custodian should know before he shows his share.
+func (r *quorumRun) terms() string {
+	text := fmt.Sprintf("Under way since %s", show.ShortStamp(r.BeganAt))
+	if r.BeganFrom != "" {
+		text += " from " + r.BeganFrom
+	}
+	if r.NewShares > 0 {
+		text += fmt.Sprintf(": new shares, of which %d of %d will unseal a node", r.NewThreshold, r.NewShares)
+	}
+	if r.PeerUnseal != nil {
+		text += ": peers unseal " + peerTermsText(*r.PeerUnseal)
+	}
+	if len(r.Recipients) > 0 {
+		text += "; encrypted to " + strings.Join(r.Recipients, ", ")
+	}
+	return text + "; " + r.progress()
+}
+
+func (r *quorumRun) progress() string {
+	var numbers []uint32
+	for _, s := range r.Shown {
+		numbers = append(numbers, s.Index)
+	}
+	if r.Verifying {
+		return "verified " + progress(numbers, r.Required)
+	}
+	return "shown " + progress(numbers, r.Required)
+}
+
+// quorumView is what all acts show, for programs.
+type quorumView struct {
+	Started    bool        `json:"started"`
+	Complete   bool        `json:"complete"`
+	Required   int         `json:"required"`
+	Shown      []shownView `json:"shown"`
+	BeganAt    string      `json:"began_at,omitempty"`
+	ExpiresAt  string      `json:"expires_at,omitempty"`
+	Recipients []string    `json:"recipients,omitempty"`
+}
+
+type shownView struct {
+	Index   uint32 `json:"index"`
+	At      string `json:"at"`
+	Address string `json:"address,omitempty"`
+}
+
+func (r *quorumRun) view() quorumView {
+	v := quorumView{Started: r.Started, Complete: r.Complete, Required: r.Required, Shown: []shownView{},
+		BeganAt: show.Stamp(r.BeganAt), ExpiresAt: show.Stamp(r.ExpiresAt), Recipients: r.Recipients}
+	for _, s := range r.Shown {
+		v.Shown = append(v.Shown, shownView{s.Index, show.Stamp(s.At), s.Address})
+	}
+	return v
+}
+
+// rows lists who has shown a share.
+func (r *quorumRun) rows(out io.Writer) {
+	for _, s := range r.Shown {
+		show.Row(out, fmt.Sprintf("Share %d:", s.Index), strings.TrimSpace(show.ShortStamp(s.At)+" "+s.Address))
+	}
+}
+
+// abandon asks for a share only if the cluster wants one.
+func abandon(ctx context.Context, inv *cli.Invocation, o client.Operator, act client.QuorumAct) error {
+	err := o.Abandon(ctx, act, client.Share{})
+	if errors.Is(err, client.ErrDenied) {
+		share, none := keyshare.Read(ctx, inv)()
+		if errors.Is(none, io.EOF) {
+			return err
+		}
+		if none != nil {
+			return none
+		}
+		err = o.Abandon(ctx, act, share)
+	}
+	if err != nil {
+		return err
+	}
+	return inv.Render(map[string]bool{"cancelled": true}, func(out io.Writer) { show.Row(out, "Nothing is under way any more.") })
+}
+
+// maxKeyFile bounds a file with a public key.
+const maxKeyFile = 256 << 10
+
+// readRecipients reads the files among recipients: keys of PGP, armored or not.
+func readRecipients(recipients []string) ([]string, error) {
+	var all []string
+	for _, r := range recipients {
+		file, isFile := strings.CutPrefix(r, "@")
+		if isFile {
+			f, err := os.Open(file)
+			var raw []byte
+			if err == nil {
+				raw, err = io.ReadAll(io.LimitReader(f, maxKeyFile))
+				err = errors.Join(err, f.Close())
+			}
+			if err != nil {
+				return nil, exit.Fail(exit.Usage, fmt.Errorf("reading a recipient's key: %w", err), "Name the file that gpg --export KEY has written as @FILE.")
+			}
+			if r = strings.TrimSpace(string(raw)); !strings.HasPrefix(r, "-----BEGIN") && !strings.HasPrefix(r, "age1") {
+				r = base64.StdEncoding.EncodeToString(raw)
+			}
+		}
+		all = append(all, r)
+	}
+	return all, nil
+}

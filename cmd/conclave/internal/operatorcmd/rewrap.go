@@ -1,0 +1,108 @@
+package operatorcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/snapshotcmd"
+)
+
+func operatorRewrap(inv *cli.Invocation) *cobra.Command {
+	var status, rotate bool
+	cmd := &cobra.Command{
+		Use:   "rewrap",
+		Short: "Encrypt all old values with the present data key",
+		Long: `Encrypt all old values with the present data key. After that, an older data key opens only old
+snapshots and disks. The leader does this in the background, and the command waits until it is
+done. If you interrupt the command, the leader continues. Batch tokens that were made with an
+older data key end at once.
+
+With --rotate it makes a new data key first.`,
+		Example: `  conclave operator rewrap --rotate
+  conclave operator rewrap --status`,
+		Args: cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				if status {
+					return awaitRewrap(ctx, inv, c, nil)
+				}
+				if rotate {
+					if _, err := c.Paths.Write(ctx, "sys/rotate", nil, client.PathOptions{}); err != nil {
+						return err
+					}
+				}
+				var wanted rewrapView
+				answer, err := c.Paths.Write(ctx, "sys/rewrap", nil, client.PathOptions{})
+				if err == nil && !answer.Data.IsZero() { // earlier releases do not tell the key
+					err = answer.Decode(&wanted)
+				}
+				if err != nil {
+					return err
+				}
+				return awaitRewrap(ctx, inv, c, &wanted.Key)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&status, "status", false, "only show how far it is")
+	cmd.Flags().BoolVar(&rotate, "rotate", false, "make a new data key first")
+	cmd.MarkFlagsMutuallyExclusive("status", "rotate")
+	return snapshotcmd.TakesLong(inv, cmd)
+}
+
+type rewrapView struct {
+	Key     uint32 `json:"key"`
+	Began   string `json:"began,omitempty"`
+	Ended   string `json:"ended,omitempty"`
+	Total   uint64 `json:"total"`
+	Done    uint64 `json:"done"`
+	Running bool   `json:"running"`
+}
+
+// rewrapPoll is how often the command asks.
+const rewrapPoll = 500 * time.Millisecond
+
+// awaitRewrap waits until all values have the given data key or a later one. nil: it only shows how far that is.
+func awaitRewrap(ctx context.Context, inv *cli.Invocation, c *client.Client, key *uint32) error {
+	for {
+		answer, err := c.Paths.Read(ctx, "sys/rewrap", client.PathOptions{})
+		if err != nil {
+			return err
+		}
+		var now rewrapView
+		if err := answer.Decode(&now); err != nil {
+			return err
+		}
+		if key == nil || !now.Running && now.Key >= *key {
+			return renderRewrap(inv, now)
+		}
+		if inv.ErrIsTerminal {
+			fmt.Fprintf(inv.Err, "\r%d of %d values ", now.Done, now.Total)
+		}
+		select {
+		case <-time.After(rewrapPoll):
+		case <-ctx.Done():
+			return exit.Fail(exit.Waiting, fmt.Errorf("interrupted after %d of %d values", now.Done, now.Total), "The leader goes on. See how far it is with 'conclave operator rewrap --status'.")
+		}
+	}
+}
+
+func renderRewrap(inv *cli.Invocation, now rewrapView) error {
+	return inv.Render(now, func(out io.Writer) {
+		switch {
+		case now.Key == 0:
+			show.Row(out, "Nobody has asked for it yet: each value has the data key of when it was written.")
+		case now.Running:
+			show.Row(out, fmt.Sprintf("%d of %d old values are sealed with data key %d.", now.Done, now.Total, now.Key))
+		default:
+			show.Row(out, fmt.Sprintf("All values are sealed with data key %d or a later one.", now.Key))
+		}
+	})
+}

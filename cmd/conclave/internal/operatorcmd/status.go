@@ -1,0 +1,218 @@
+package operatorcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// The exit codes of "conclave status", the only command with its own: 0 is
+// unsealed.
+const (
+	exitStatusError    = 1
+	exitStatusSealed   = 2
+	exitStatusHindered = 3
+)
+
+// statusView is a node's status in JSON and YAML.
+type statusView struct {
+	Initialized      bool     `json:"initialized"`
+	Sealed           bool     `json:"sealed"`
+	Shares           int      `json:"shares"`
+	Threshold        int      `json:"threshold"`
+	ShareIndexes     []uint32 `json:"share_indexes"`
+	ShareGeneration  uint32   `json:"share_generation"`
+	ClusterID        string   `json:"cluster_id,omitempty"`
+	NodeID           string   `json:"node_id"`
+	Role             string   `json:"role"`
+	LeaderID         string   `json:"leader_id,omitempty"`
+	LeaderAPIAddress string   `json:"leader_api_address,omitempty"`
+	Term             uint64   `json:"term"`
+	CommitIndex      uint64   `json:"commit_index"`
+	AppliedIndex     uint64   `json:"applied_index"`
+	StateHash        string   `json:"state_hash,omitempty"`
+	Version          string   `json:"version"`
+	NodeName         string   `json:"node_name,omitempty"`
+	FeatureLevel     uint64   `json:"feature_level,omitempty"`
+	Hindrance        string   `json:"hindrance,omitempty"`
+	DiskNearlyFull   bool     `json:"disk_nearly_full,omitempty"`
+	CopiedAt         string   `json:"copied_at,omitempty"`
+	DataKey          uint32   `json:"data_key,omitempty"`
+	DataKeySince     string   `json:"data_key_since,omitempty"`
+	AuthorityChange  string   `json:"authority_change,omitempty"`
+	// Backups are there when the cluster makes snapshots by a schedule.
+	Backups *backupsView `json:"backups,omitempty"`
+}
+
+type backupsView struct {
+	VerifiedAt string `json:"verified_at"` // empty: none was yet
+}
+
+func viewStatus(s client.NodeStatus) statusView {
+	indexes := s.ShareIndexes
+	if indexes == nil {
+		indexes = []uint32{}
+	}
+	var backups *backupsView
+	if s.Backups != nil {
+		backups = &backupsView{show.Stamp(s.Backups.VerifiedAt)}
+	}
+	return statusView{s.Initialized, s.Sealed, s.Shares, s.Threshold, indexes, s.ShareGeneration, s.ClusterID, s.NodeID,
+		s.Role, s.LeaderID, s.LeaderAPIAddress, s.Term, s.CommitIndex, s.AppliedIndex, s.StateHash, s.Version, s.NodeName, s.FeatureLevel,
+		s.Hindrance, s.DiskNearlyFull, show.Stamp(s.CopiedAt), s.DataKey, show.Stamp(s.DataKeySince), s.AuthorityChange, backups}
+}
+
+func StatusCommand(inv *cli.Invocation) *cobra.Command {
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the state of one node",
+		Long: `Show the state of one node, the first of --address. It needs no token.
+
+With --wait it first waits until the node serves: it is unsealed, knows a leader, and has
+caught up. So a loop that restarts nodes takes the next only when this one is back.
+
+Exit codes: 0 unsealed, 2 sealed or not initialised, 3 unsealed but unable to answer, 1 error.`,
+		Example: `  conclave status
+  conclave status --address node2.example.org:8210 --format json
+  conclave status --address node2.example.org:8210 --wait 2m`,
+		Args: cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			if wait < 0 {
+				return exit.UsageError("Use a duration such as 2m.", "--wait %v is negative", wait)
+			}
+			err := inv.WithNode(func(ctx context.Context, c *client.Client) error { return showStatus(ctx, inv, c, wait) })
+			var silent exit.With
+			if err == nil || errors.As(err, &silent) {
+				return err
+			}
+			return exit.Fail(exitStatusError, err, exit.Hint(err))
+		},
+	}
+	cmd.Flags().DurationVar(&wait, "wait", 0, "wait for this `DURATION` at most until the node serves")
+	return cmd
+}
+
+func showStatus(ctx context.Context, inv *cli.Invocation, c *client.Client, wait time.Duration) (err error) {
+	var s client.NodeStatus
+	var lacks string
+	if wait > 0 {
+		s, lacks, err = awaitService(ctx, c.Status, pauseUntil(ctx, time.Now().Add(wait)))
+	} else {
+		s, err = c.Status(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if err := inv.Render(viewStatus(s), func(out io.Writer) { statusTable(out, s) }); err != nil {
+		return err
+	}
+	if lacks != "" {
+		show.Tell(inv.Err, "", fmt.Sprintf("%s does not serve yet: %s.", inv.Nodes()[0], lacks))
+	}
+	if s.Hindrance != "" {
+		return exit.With(exitStatusHindered)
+	}
+	if s.Sealed || !s.Initialized {
+		return exit.With(exitStatusSealed)
+	}
+	if lacks != "" {
+		return exit.With(exitStatusHindered)
+	}
+	return nil
+}
+
+func statusTable(out io.Writer, s client.NodeStatus) {
+	show.Row(out, "node", show.Cell(s.NodeID))
+	if s.NodeName != "" {
+		show.Row(out, "name", s.NodeName)
+	}
+	show.Row(out, "version", show.Cell(s.Version))
+	show.Row(out, "initialised", show.YesNo(s.Initialized))
+	show.Row(out, "sealed", show.YesNo(s.Sealed))
+	if !s.Initialized {
+		return
+	}
+	if s.Sealed && s.Hindrance == "" {
+		show.Row(out, "unseal progress", progress(s.ShareIndexes, s.Threshold))
+	} else {
+		show.Row(out, "can answer", canAnswer(s.Hindrance))
+	}
+	if s.DiskNearlyFull {
+		show.Row(out, "disk", "nearly full: the node reads, deletes and revokes, and adds nothing until there is room")
+	}
+	if !s.CopiedAt.IsZero() {
+		show.Row(out, "copy", "since "+show.ShortStamp(s.CopiedAt)+"; it touches no system outside before 'conclave operator adopt'")
+	}
+	if s.Backups != nil {
+		show.Row(out, "last backup", lastBackup(s.Backups.VerifiedAt))
+	}
+	if s.AuthorityChange != "" {
+		show.Row(out, "authority", authorityChange(s.AuthorityChange))
+	}
+	show.Row(out, "shares", fmt.Sprintf("%d, any %d unseal (generation %d)", s.Shares, s.Threshold, s.ShareGeneration))
+	if s.DataKey > 0 {
+		show.Row(out, "data key", fmt.Sprintf("%d, since %s", s.DataKey, show.ShortStamp(s.DataKeySince)))
+	}
+	show.Row(out, "cluster", show.Cell(s.ClusterID))
+	show.Row(out, "role", show.Cell(s.Role))
+	leader := s.LeaderID
+	if s.LeaderAPIAddress != "" {
+		leader += " at " + s.LeaderAPIAddress
+	}
+	if leader == "" {
+		leader = "none"
+	}
+	show.Row(out, "leader", leader)
+	show.Row(out, "term", s.Term)
+	show.Row(out, "commit index", s.CommitIndex)
+	show.Row(out, "applied index", s.AppliedIndex)
+	show.Row(out, "state hash", show.Cell(s.StateHash))
+	show.Row(out, "feature level", s.FeatureLevel)
+}
+
+// lastBackup tells how old the newest snapshot is that a schedule has made.
+func lastBackup(verified time.Time) string {
+	if verified.IsZero() {
+		return "none yet; see 'conclave operator snapshot schedules'"
+	}
+	return show.Age(time.Since(verified)) + " ago, read back and found good"
+}
+
+// canAnswer tells whether an unsealed node does its work, and if not, what to do.
+func canAnswer(hindrance string) string {
+	switch hindrance {
+	case "":
+		return "yes"
+	case client.HindranceNoLeader:
+		return "no: it knows no leader; see with 'conclave status' on the other nodes whether a majority of them runs"
+	case client.HindranceRemoved:
+		return "no: it was removed from the cluster; see 'conclave operator members' on another node"
+	case client.HindranceAudit:
+		return "no: its audit log cannot be written; see the node's log for the reason"
+	}
+	return "no: " + hindrance
+}
+
+// progress tells how far a ceremony is: "2 of 3 shares (1, 4)".
+func progress(given []uint32, threshold int) string {
+	text := fmt.Sprintf("%d of %d shares", len(given), threshold)
+	if len(given) == 0 {
+		return text
+	}
+	var numbers []string
+	for _, n := range given {
+		numbers = append(numbers, fmt.Sprint(n))
+	}
+	return text + " (" + strings.Join(numbers, ", ") + ")"
+}

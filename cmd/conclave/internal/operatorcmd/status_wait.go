@@ -1,0 +1,60 @@
+package operatorcmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// statusPause is the time between two looks at a node that does not serve yet.
+const statusPause = 250 * time.Millisecond
+
+// awaitService asks for a node's status until the node serves, or again says no. It returns the last answer, and what the node lacks
+// in it. Errors do not end the wait: a node that starts refuses connections, and one that has yet to join has another certificate.
+func awaitService(ctx context.Context, ask func(context.Context) (client.NodeStatus, error), again func() bool) (s client.NodeStatus, lacks string, err error) {
+	var committed uint64 // when the node first knew a leader; under load it never reaches the newest index
+	for {
+		if s, err = ask(ctx); err == nil {
+			if committed == 0 && s.LeaderID != "" {
+				committed = s.CommitIndex
+			}
+			if lacks = lacking(s, committed); lacks == "" {
+				return s, "", nil
+			}
+		}
+		if !again() {
+			return s, lacks, err
+		}
+	}
+}
+
+// lacking says why a node does not serve yet, and what to do; "": it serves.
+func lacking(s client.NodeStatus, committed uint64) string {
+	switch {
+	case !s.Initialized:
+		return "it belongs to no cluster; its log says why it has not joined"
+	case s.Hindrance != "":
+		return "it cannot answer, for the reason in its status"
+	case s.Sealed:
+		return "it is sealed; give it shares with 'conclave operator unseal', or see in its log why it was not unsealed without them"
+	case s.LeaderID == "":
+		return "it knows no leader; see whether a majority of the nodes runs"
+	case s.AppliedIndex < committed:
+		return fmt.Sprintf("it has applied %d of %d entries; wait longer", s.AppliedIndex, committed)
+	}
+	return ""
+}
+
+// pauseUntil returns a function that pauses, and tells whether there is time for another attempt.
+func pauseUntil(ctx context.Context, deadline time.Time) func() bool {
+	return func() bool {
+		select {
+		case <-time.After(statusPause):
+			return time.Now().Before(deadline)
+		case <-ctx.Done():
+			return false
+		}
+	}
+}

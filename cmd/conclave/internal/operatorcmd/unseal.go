@@ -1,0 +1,165 @@
+package operatorcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+func operatorUnseal(inv *cli.Invocation) *cobra.Command {
+	var reset, all bool
+	cmd := &cobra.Command{
+		Use:   "unseal",
+		Short: "Give a share to one node",
+		Long: `Give a share to one node, the first of --address. When the node has enough shares
+from the custodians, it is unsealed.
+
+On a terminal the command asks for one share, without echo. Otherwise it reads
+shares from standard input, one per line. A share is never an argument, because
+arguments show in process lists and shell histories.
+
+With --all the share goes to every node of --address, so that each custodian types
+it only once.
+
+--reset makes the node forget the shares that it has got. Only a custodian may do
+this. So unless a share came from this machine's address, or the node runs on this
+machine, the command asks for a share, which is then the first of the new attempt.`,
+		Example: `  conclave operator unseal
+  conclave operator unseal --address node2.example.org:8210
+  conclave operator unseal --all --address node1:8210,node2:8210,node3:8210
+  age -d -i my-key.txt my-share.age | conclave operator unseal`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return exit.UsageError("Type it at the prompt or pipe it in. If that was a real share, clear it from your shell's history.",
+					"%s takes no share as an argument", cmd.CommandPath())
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if all {
+				ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+				defer stop()
+				return unsealAll(ctx, inv)
+			}
+			return inv.WithNode(func(ctx context.Context, c *client.Client) error {
+				if reset {
+					return resetUnseal(ctx, inv, c.Operator)
+				}
+				return unseal(ctx, inv, c.Operator)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&reset, "reset", false, "make the node forget the shares given so far")
+	cmd.Flags().BoolVar(&all, "all", false, "give the share to every node of --address, not only to the first")
+	cmd.MarkFlagsMutuallyExclusive("reset", "all")
+	return cmd
+}
+
+// resetUnseal asks for a share only if the node wants one, so that a custodian who has given his need not
+// give it again.
+func resetUnseal(ctx context.Context, inv *cli.Invocation, operator client.Operator) error {
+	ceremony, err := operator.ResetUnseal(ctx)
+	if errors.Is(err, client.ErrDenied) {
+		share, none := keyshare.Read(ctx, inv)()
+		if errors.Is(none, io.EOF) {
+			return err
+		}
+		if none != nil {
+			return none
+		}
+		ceremony, err = operator.RestartUnseal(ctx, share)
+	}
+	if err != nil {
+		return err
+	}
+	return renderCeremony(inv, ceremony)
+}
+
+// unseal gives shares until there is none left or the node is open, and then
+// shows the progress. Of several, all but the last report on standard error. A refused one fails the
+// command if the node stays sealed, unless the node has that share already.
+func unseal(ctx context.Context, inv *cli.Invocation, operator client.Operator) error {
+	var last *client.Ceremony
+	refused, err := eachShare(inv, keyshare.Read(ctx, inv), func(share client.Share) (open bool, err error) {
+		if last != nil {
+			show.Tell(inv.Err, "", ceremonyText(*last))
+		}
+		ceremony, err := operator.Unseal(ctx, share)
+		if err != nil {
+			return false, err
+		}
+		last = &ceremony
+		return !ceremony.Sealed, nil
+	})
+	switch {
+	case err != nil:
+		return err
+	case last == nil:
+		return cmp.Or(refused, errNoShareGiven())
+	}
+	if err := renderCeremony(inv, *last); err != nil || !last.Sealed || refused == nil || client.AsError(refused).Reason == client.ReasonShareRepeated {
+		return err
+	}
+	return refused
+}
+
+func errNoShareGiven() error {
+	return exit.Fail(exit.Usage, keyshare.ErrNoShare, "Pipe in one share per line, or run this on a terminal.")
+}
+
+// eachShare gives shares until they are enough, or there is none left. One that is refused does not keep
+// the others back: refused is the first such refusal, or one for a share that was there already if there is no other.
+func eachShare(inv *cli.Invocation, next keyshare.ShareSource, give func(client.Share) (enough bool, err error)) (refused, err error) {
+	for given := 1; ; given++ {
+		share, err := next()
+		if errors.Is(err, io.EOF) {
+			return refused, nil
+		}
+		if err != nil {
+			return refused, err
+		}
+		enough, err := give(share)
+		if errors.Is(err, client.ErrShare) {
+			show.Tell(inv.Err, "warning", fmt.Sprintf("share %d of the input was refused: %s", given, client.AsError(err).Message))
+			if refused == nil || client.AsError(refused).Reason == client.ReasonShareRepeated {
+				refused = err
+			}
+			continue
+		}
+		if err != nil || enough {
+			return refused, err
+		}
+	}
+}
+
+func ceremonyText(c client.Ceremony) string {
+	if !c.Sealed {
+		return "The node is unsealed."
+	}
+	return progress(c.ShareIndexes, c.Threshold)
+}
+
+func renderCeremony(inv *cli.Invocation, c client.Ceremony) error {
+	view := struct {
+		Sealed       bool     `json:"sealed"`
+		Threshold    int      `json:"threshold"`
+		ShareIndexes []uint32 `json:"share_indexes"`
+	}{c.Sealed, c.Threshold, c.ShareIndexes}
+	if view.ShareIndexes == nil {
+		view.ShareIndexes = []uint32{}
+	}
+	return inv.Render(view, func(out io.Writer) { show.Row(out, ceremonyText(c)) })
+}

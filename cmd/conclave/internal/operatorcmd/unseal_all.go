@@ -1,0 +1,125 @@
+package operatorcmd
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// A node is never given keys by another one: whoever had a stolen disk could ask for them, too. So it is the custodian's
+// own command that brings his share to every node.
+
+var errNotAll = errors.New("not all nodes have the share")
+
+// An unsealing is that of one node among several.
+type unsealing struct {
+	address string
+	client  *client.Client
+	last    client.Ceremony
+	err     error // the node was not reached, or takes no share
+}
+
+// unsealAll gives each share to every node of --address, and shows how far each is. It fails if none was reached, or if a
+// share was refused.
+func unsealAll(ctx context.Context, inv *cli.Invocation) (err error) {
+	var all []*unsealing
+	defer func() {
+		for _, n := range all {
+			err = errors.Join(err, n.client.Close())
+		}
+	}()
+	for _, address := range inv.Nodes() {
+		c, err := inv.ConnectTo([]string{address})
+		if err != nil {
+			return err
+		}
+		all = append(all, &unsealing{address: address, client: c})
+	}
+	next := keyshare.Read(ctx, inv)
+	given := 0
+	for ; ; given++ {
+		share, err := next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		if err := giveToAll(ctx, all, share); err != nil {
+			return err
+		}
+	}
+	if given == 0 {
+		return exit.Fail(exit.Usage, keyshare.ErrNoShare, "Pipe in one share per line, or run this on a terminal.")
+	}
+	return renderUnsealings(inv, all)
+}
+
+// giveToAll gives a share to the nodes at once. A share that one refuses is wrong for all, unless it has that one already.
+func giveToAll(ctx context.Context, all []*unsealing, share client.Share) error {
+	var group sync.WaitGroup
+	for _, n := range all {
+		group.Go(func() {
+			var now client.Ceremony
+			now, n.err = n.client.Operator.Unseal(ctx, share)
+			if e := client.AsError(n.err); e != nil && e.Reason == client.ReasonShareRepeated {
+				now, n.err = n.client.Operator.UnsealProgress(ctx)
+			}
+			if n.err == nil {
+				n.last = now
+			}
+		})
+	}
+	group.Wait()
+	for _, n := range all {
+		if errors.Is(n.err, client.ErrShare) {
+			return n.err
+		}
+	}
+	return nil
+}
+
+func renderUnsealings(inv *cli.Invocation, all []*unsealing) error {
+	type view struct {
+		Address      string   `json:"address"`
+		Sealed       bool     `json:"sealed"`
+		Threshold    int      `json:"threshold,omitempty"`
+		ShareIndexes []uint32 `json:"share_indexes,omitempty"`
+		Error        string   `json:"error,omitempty"`
+	}
+	var views []view
+	var failed error
+	reached := false
+	for _, n := range all {
+		if n.err != nil {
+			views = append(views, view{Address: n.address, Sealed: true, Error: n.err.Error()})
+			failed = n.err
+			continue
+		}
+		reached = true
+		views = append(views, view{n.address, n.last.Sealed, n.last.Threshold, n.last.ShareIndexes, ""})
+	}
+	if !reached {
+		return failed
+	}
+	err := inv.Render(views, func(out io.Writer) {
+		for i, n := range all {
+			if n.err != nil {
+				show.Row(out, n.address, "not reached: "+views[i].Error)
+			} else {
+				show.Row(out, n.address, ceremonyText(n.last))
+			}
+		}
+	})
+	if err == nil && failed != nil {
+		return exit.Fail(exit.Waiting, errNotAll, "Give it again when they answer. A node that has it already does not mind.")
+	}
+	return err
+}

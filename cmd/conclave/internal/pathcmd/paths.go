@@ -1,0 +1,213 @@
+// Package pathcmd holds the commands for any path of the API: read, list, write, patch, delete, path-help and
+// unwrap.
+package pathcmd
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/answers"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/input"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/pattern"
+)
+
+const pathsHelp = `PATH is a mount and what is in it, as in the HTTP API below /v1/: secret/data/app,
+auth/userpass/users/alice, sys/policies/acl/app.`
+
+func ReadCommand(inv *cli.Invocation) *cobra.Command {
+	var o answers.Flags
+	cmd := &cobra.Command{
+		Use:   "read PATH [NAME=VALUE...]",
+		Short: "Read what is at a path of the API",
+		Long:  "Read what is at a path of the API.\n\n" + pathsHelp,
+		Example: `  conclave read sys/internal/ui/mounts
+  conclave read secret/data/app version=2
+  conclave read cubbyhole/note --field text
+  conclave read secret/data/app --wrap-ttl 5m --field token`,
+		Args: cli.AtLeast("PATH"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			options, err := o.Options(cmd)
+			if err != nil {
+				return err
+			}
+			if options.Parameters, err = input.ParseParameters(args[1:]); err != nil {
+				return err
+			}
+			return answers.Ask(inv, "nothing is said of "+args[0], o.Field, func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+				return p.Read(ctx, args[0], options)
+			})
+		},
+	}
+	o.Add(cmd)
+	return cmd
+}
+
+func ListCommand(inv *cli.Invocation) *cobra.Command {
+	recursive := false
+	cmd := &cobra.Command{
+		Use:   "list PATH [NAME=VALUE...]",
+		Short: "List the names below a path of the API",
+		Long:  "List the names below a path of the API. A trailing slash marks a directory.\n\n" + pathsHelp,
+		Example: `  conclave list secret/metadata
+  conclave list auth/userpass/users
+  conclave list --recursive secret/metadata/app`,
+		Args: cli.AtLeast("PATH"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			parameters, err := input.ParseParameters(args[1:])
+			if err != nil {
+				return err
+			}
+			return answers.Ask(inv, "nothing is below "+args[0], "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+				list := client.Paths.List
+				if recursive {
+					list = client.Paths.Scan
+				}
+				return list(p, ctx, args[0], client.PathOptions{Parameters: parameters})
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&recursive, "recursive", false, "list all names below the path, at any depth; that needs the capability scan")
+	return cmd
+}
+
+func WriteCommand(inv *cli.Invocation) *cobra.Command {
+	cmd := sending(inv, "wrote", client.Paths.Write, &cobra.Command{
+		Use:   "write PATH [FIELD...]",
+		Short: "Write to a path of the API",
+		Long:  "Write to a path of the API, or make it do something.\n\n" + pathsHelp + "\n\n" + input.BodyHelp,
+		Example: `  conclave write cubbyhole/note text=hello
+  conclave write auth/userpass/users/alice password=@password.txt token_policies=app
+  jq . role.json | conclave write auth/jwt/role/ci -`,
+	})
+	cmd.Flags().BoolP("force", "f", false, "send no FIELD; Vault needs this flag for it, and here it changes nothing")
+	return cmd
+}
+
+func PatchCommand(inv *cli.Invocation) *cobra.Command {
+	return sending(inv, "patched", client.Paths.Patch, &cobra.Command{
+		Use:   "patch PATH FIELD...",
+		Short: "Change some fields at a path of the API",
+		Long:  "Change some fields at a path of the API with a JSON merge patch: null removes a field.\n\n" + pathsHelp + "\n\n" + input.BodyHelp,
+		Example: `  conclave patch secret/metadata/app 'custom_metadata:={"owner": "me", "old": null}'
+  conclave patch secret/data/app @change.json`,
+	})
+}
+
+// sending completes a command that sends a body.
+func sending(inv *cli.Invocation, done string, send func(client.Paths, context.Context, string, any, client.PathOptions) (*client.Answer, error), cmd *cobra.Command) *cobra.Command {
+	var o answers.Flags
+	cmd.Args = cli.AtLeast("PATH")
+	if strings.HasSuffix(cmd.Use, " FIELD...") {
+		cmd.Args = cli.AtLeast("PATH", "FIELD")
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		options, err := o.Options(cmd)
+		if err != nil {
+			return err
+		}
+		fields, err := input.ParseBody(inv.In, inv.Err, args[1:], typedAt(args[0])...)
+		if err != nil {
+			return err
+		}
+		return answers.Ask(inv, done+" "+args[0], o.Field, func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+			return send(p, ctx, args[0], fields, options)
+		})
+	}
+	o.Add(cmd)
+	return cmd
+}
+
+// userOfLogin is the path of a user of userpass, or of his password.
+var userOfLogin = pattern.New(`^/?auth/.+/users/[^/]+(/password)?$`)
+
+// typedAt are the fields at a path of which the cluster takes a line end away.
+func typedAt(path string) []string {
+	if userOfLogin.MatchString(path) {
+		return []string{"password"}
+	}
+	return nil
+}
+
+func DeleteCommand(inv *cli.Invocation) *cobra.Command {
+	var o answers.WriteFlags
+	cmd := &cobra.Command{
+		Use:   "delete PATH [NAME=VALUE...]",
+		Short: "Delete what is at a path of the API",
+		Long:  "Delete what is at a path of the API.\n\n" + pathsHelp,
+		Example: `  conclave delete cubbyhole/note
+  conclave delete auth/userpass/users/alice`,
+		Args: cli.AtLeast("PATH"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			parameters, err := input.ParseParameters(args[1:])
+			if err != nil {
+				return err
+			}
+			return answers.Ask(inv, "deleted "+args[0], "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+				return p.Delete(ctx, args[0], client.PathOptions{Parameters: parameters, WriteOptions: o.Options()})
+			})
+		},
+	}
+	o.Add(cmd)
+	return cmd
+}
+
+func PathHelpCommand(inv *cli.Invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:   "path-help PATH",
+		Short: "Describe a path of the API, or a whole mount",
+		Example: `  conclave path-help secret
+  conclave path-help auth/userpass/users/alice`,
+		Args: cli.ExactArgs("PATH"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				answer, err := c.Paths.Help(ctx, args[0])
+				if err != nil {
+					return err
+				}
+				if inv.Format != show.FormatTable {
+					return answers.Render(inv, answer, "", "")
+				}
+				var told struct {
+					Help string `json:"help"`
+				}
+				if err := answer.Decode(&told); err != nil {
+					return err
+				}
+				return answers.WriteText(inv, strings.TrimRight(told.Help, "\n")+"\n")
+			})
+		},
+	}
+}
+
+func UnwrapCommand(inv *cli.Invocation) *cobra.Command {
+	var field string
+	cmd := &cobra.Command{
+		Use:   "unwrap [@FILE|-]",
+		Short: "Open a wrapped answer, once",
+		Long: `Open a wrapped answer, which works only once. If the error says that the token is not
+valid, and you have not used it, somebody else has read the answer.
+
+The wrapping token comes from a prompt without echo, from standard input, or from a
+file. You need no other token.`,
+		Example: `  conclave unwrap
+  conclave unwrap @wrapped.txt --field secret_id
+  conclave read secret/data/app --wrap-ttl 5m --field token | conclave unwrap`,
+		Args: cli.AtMostOne,
+		RunE: func(_ *cobra.Command, args []string) error {
+			text, err := inv.Credential("wrapping token", strings.Join(args, ""))
+			if err != nil {
+				return err
+			}
+			return answers.Ask(inv, "what was wrapped is empty", field, func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+				return p.Write(ctx, "sys/wrapping/unwrap", map[string]string{"token": strings.TrimSpace(text)}, client.PathOptions{})
+			})
+		},
+	}
+	cmd.Flags().StringVar(&field, "field", "", "print only the value of the field `NAME`, raw")
+	return cli.ShowsOnce(inv, cmd, "What was wrapped is open now, and lost with this answer: have it wrapped anew.")
+}

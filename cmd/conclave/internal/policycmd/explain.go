@@ -1,0 +1,224 @@
+package policycmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/input"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/tokencmd"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+// A question is what "conclave policy explain" asks.
+type question struct {
+	target     tokencmd.TokenTarget
+	policies   []string
+	files      []string
+	capability string
+	path       string
+	parameters input.Body
+	wrapTTL    time.Duration
+	sudo       bool
+}
+
+func policyExplain(inv *cli.Invocation) *cobra.Command {
+	var q question
+	cmd := &cobra.Command{
+		Use:   "explain CAPABILITY PATH [FIELD...]",
+		Short: "Explain whether a request is allowed, and which rule decides",
+		Long: `Explain whether a request is allowed, and which rule of which policy decides: for your
+own token, for another one (--token, --accessor), or for any token with some policies
+(--policy). Rules can restrict the fields of a request: give these as FIELD. The answer shows
+rules, so the token that asks needs 'update' on sys/policies/explain.
+
+With --file the policies come from files, and no cluster is needed.
+
+Exit codes: 0 allowed, 3 refused.
+
+` + input.BodyHelp,
+		Example: `  conclave policy explain read secret/data/app
+  conclave policy explain update secret/data/app --accessor 8609694a38aeb2a0a3
+  conclave policy explain create auth/token/create ttl=1h --policy app --policy ci
+  conclave policy explain read secret/data/app --file app.hcl --reason TICKET-123`,
+		Args: cli.AtLeast("CAPABILITY", "PATH"),
+		RunE: func(cmd *cobra.Command, args []string) error { return explain(inv, cmd, &q, args) },
+	}
+	q.target.Add(cmd)
+	f := cmd.Flags()
+	f.StringSliceVar(&q.policies, "policy", nil, "any token with the policy `NAME`, repeatable")
+	cli.CompleteWith(cmd, "policy", offer.Flag(inv, offer.PolicyNames))
+	f.StringSliceVar(&q.files, "file", nil, "any token with the policy in `FILE`, repeatable; needs no cluster")
+	f.DurationVar(&q.wrapTTL, "wrap-ttl", 0, "assume that the answer is to be wrapped for `DURATION`")
+	f.BoolVar(&q.sudo, "sudo", false, "with --file: assume that the path needs sudo, which only a cluster knows")
+	cmd.ValidArgsFunction = func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return askable, cobra.ShellCompDirectiveNoFileComp
+	}
+	return cmd
+}
+
+// askable are the capabilities that a request can need.
+var askable = []string{"create", "read", "update", "patch", "delete", "list", "scan"}
+
+func explain(inv *cli.Invocation, cmd *cobra.Command, q *question, args []string) error {
+	var err error
+	q.capability, q.path = args[0], args[1]
+	if _, known := policy.ParseCapability(args[1]); known && strings.Contains(args[0], "/") {
+		q.capability, q.path = args[1], args[0]
+	}
+	q.path = strings.TrimPrefix(q.path, "/")
+	if err := cmp.Or(q.check(cmd), cli.FilledAll(cmd, "policy", q.policies, "leave --policy out, which explains for your own token")); err != nil {
+		return err
+	}
+	if q.parameters, err = input.ParseBody(inv.In, inv.Err, args[2:]); err != nil {
+		return err
+	}
+	if len(q.files) > 0 {
+		e, err := q.decideHere(inv)
+		if err != nil {
+			return err
+		}
+		return renderExplanation(inv, e)
+	}
+	request, err := q.request(inv)
+	if err != nil {
+		return err
+	}
+	return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		answer, err := c.Paths.Write(ctx, "sys/policies/explain", request, client.PathOptions{})
+		if err != nil {
+			return err
+		}
+		var e policy.Explanation
+		if err := answer.Decode(&e); err != nil {
+			return err
+		}
+		inv.Warn(answer.Warnings)
+		return renderExplanation(inv, e)
+	})
+}
+
+func (q *question) check(cmd *cobra.Command) error {
+	capability, known := policy.ParseCapability(q.capability)
+	switch {
+	case !known || capability == policy.CapabilityDeny || capability == policy.CapabilitySudo:
+		return exit.UsageError("Use one of "+strings.Join(askable, ", ")+". For somebody else's token add --accessor, or --policy with the policies that he has.", "%q is no capability that a request can need", q.capability)
+	case q.path == "":
+		return exit.UsageError("Name a path as in a policy: secret/data/app.", "the path is empty")
+	case cli.Changed(cmd, "wrap-ttl") && q.wrapTTL <= 0:
+		return exit.UsageError("", "--wrap-ttl %v is not positive", q.wrapTTL)
+	case q.sudo && len(q.files) == 0:
+		return exit.UsageError("A cluster knows which paths need it.", "--sudo goes with --file only")
+	}
+	kinds := 0
+	for _, given := range []bool{q.target != (tokencmd.TokenTarget{}), len(q.policies) > 0, len(q.files) > 0} {
+		if given {
+			kinds++
+		}
+	}
+	if kinds > 1 {
+		return exit.UsageError("Ask for one of them at a time.", "a token, --policy and --file exclude each other")
+	}
+	return nil
+}
+
+// request is the body that asks the cluster.
+func (q *question) request(inv *cli.Invocation) (map[string]any, error) {
+	_, out, err := q.target.Choose(inv, "", "", "")
+	if err != nil {
+		return nil, err
+	}
+	out["capability"], out["path"] = q.capability, q.path
+	if len(q.policies) > 0 {
+		out["policies"] = q.policies
+	}
+	if len(q.parameters) > 0 {
+		out["parameters"] = q.parameters
+	}
+	if q.wrapTTL > 0 {
+		out["wrap_ttl"] = q.wrapTTL.String()
+	}
+	if reason := inv.Why(); reason != "" {
+		out["reason"] = reason
+	}
+	return out, nil
+}
+
+// decideHere decides by policies in files.
+func (q *question) decideHere(inv *cli.Invocation) (policy.Explanation, error) {
+	var policies []*policy.Policy
+	for _, file := range q.files {
+		source, err := readPolicySource(inv, file)
+		if err != nil {
+			return policy.Explanation{}, err
+		}
+		base := filepath.Base(file)
+		p, err := source.parse(inv, strings.TrimSuffix(base, filepath.Ext(base)))
+		if err != nil {
+			return policy.Explanation{}, err
+		}
+		if p.Templated() {
+			show.Tell(inv.Err, "warning", source.file+": rules with templates are left out, because here is no identity to fill them with")
+		}
+		policies = append(policies, p)
+	}
+	parameters := map[string]any{}
+	for name, raw := range q.parameters {
+		var value any
+		if err := json.Unmarshal(raw, &value); err != nil {
+			return policy.Explanation{}, exit.UsageError("", "field %q is not JSON", name)
+		}
+		parameters[name] = value
+	}
+	capability, _ := policy.ParseCapability(q.capability) // check has looked
+	return policy.Compile(policies...).Explain(policy.Request{
+		Path: q.path, Capability: capability, Sudo: q.sudo, Parameters: maps.All(parameters),
+		Wrapped: q.wrapTTL > 0, WrapTTL: q.wrapTTL, Reason: inv.Why(),
+	}), nil
+}
+
+// renderExplanation tells the verdict, the sentence, and every rule that matched.
+// Refused is an exit code and no error: it is the answer.
+func renderExplanation(inv *cli.Invocation, e policy.Explanation) error {
+	err := inv.Render(e, func(out io.Writer) {
+		verdict, why := "refused", strings.TrimPrefix(e.Sentence, "refused: ")
+		if e.Decision.Allowed {
+			verdict, why = "allowed", strings.TrimPrefix(e.Sentence, "granted: ")
+		}
+		show.Row(out, fmt.Sprintf("%s: %s %s", verdict, e.Capability, e.Path))
+		show.Row(out, why)
+		if len(e.Rules) == 0 {
+			return
+		}
+		show.Row(out)
+		show.Row(out, "POLICY", "LINE", "PATTERN", "CAPABILITIES", "DECIDED")
+		for _, r := range e.Rules {
+			for _, s := range r.Sources {
+				show.Row(out, s.Policy, s.Line, r.Pattern, strings.Join(s.Capabilities, ", "), show.YesNo(r.Decided))
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if !e.Decision.Allowed {
+		return exit.With(exit.Denied)
+	}
+	return nil
+}

@@ -1,0 +1,202 @@
+// Package policycmd holds "conclave policy".
+package policycmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/answers"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/plain"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+func Command(inv *cli.Invocation) *cobra.Command {
+	cmd := cli.Group("policy", "Write, read, format and explain policies", "Write, read and format policies, and explain why they allow or refuse a request.",
+		policyWrite(inv), policyRead(inv), policyList(inv), policyDelete(inv), policyFmt(inv), policyExplain(inv), policyGrant(inv))
+	for _, sub := range cmd.Commands() {
+		switch sub.Name() {
+		case "read", "delete":
+			sub.ValidArgsFunction = offer.Names(inv, offer.PolicyNames)
+		case "write":
+			sub.ValidArgsFunction = offer.NamesThenFiles(inv, offer.PolicyNames)
+		case "fmt":
+			sub.ValidArgsFunction = func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+				return []string{"hcl", "json"}, cobra.ShellCompDirectiveFilterFileExt
+			}
+		}
+	}
+	return cmd
+}
+
+// policyPath is where a policy lies.
+func policyPath(name string) (string, error) {
+	if strings.Trim(name, "/") != name || name == "" {
+		return "", exit.UsageError("Use letters, digits, - and _, and slashes between them.", "the name of a policy is not empty and has no slash at its ends")
+	}
+	return offer.PoliciesPath + "/" + name, nil
+}
+
+// A policySource is a policy's text and what to call the file it is from.
+type policySource struct{ file, text string }
+
+// readPolicySource reads a policy's text from a file, or for "-" from standard input.
+func readPolicySource(inv *cli.Invocation, file string) (policySource, error) {
+	read, called := func() ([]byte, error) { return os.ReadFile(file) }, file
+	if file == "-" {
+		read, called = func() ([]byte, error) { return io.ReadAll(io.LimitReader(inv.In, policy.MaxText+1)) }, "standard input"
+	}
+	raw, err := read()
+	if name, marked := strings.CutPrefix(file, "@"); marked && errors.Is(err, fs.ErrNotExist) { // as for a field
+		called = name
+		raw, err = os.ReadFile(name)
+	}
+	if err != nil {
+		return policySource{}, exit.UsageError("Name a file with a policy, or - for standard input.", "reading the policy: %w", err)
+	}
+	text, err := plain.Decode(raw)
+	if err != nil {
+		return policySource{}, exit.UsageError("", "reading the policy from %s: %w", called, err)
+	}
+	return policySource{called, string(text)}, nil
+}
+
+// placed tells a mistake in a policy by file, line and column.
+func (s policySource) placed(err error) error {
+	var syntax *policy.SyntaxError
+	if errors.As(err, &syntax) {
+		return fmt.Errorf("%s:%d:%d: %s", s.file, syntax.Line, syntax.Column, syntax.Problem)
+	}
+	return fmt.Errorf("%s: %w", s.file, err)
+}
+
+const policyHint = "Policies use Vault's language: path \"secret/data/app/*\" { capabilities = [\"read\"] }"
+
+// parse reads the policy, and tells on standard error what is valid in it but
+// seldom meant.
+func (s policySource) parse(inv *cli.Invocation, name string) (*policy.Policy, error) {
+	p, err := policy.Parse(name, s.text)
+	if err != nil {
+		return nil, exit.Fail(exit.Usage, s.placed(err), policyHint)
+	}
+	for _, w := range p.Warnings() {
+		show.Tell(inv.Err, "warning", fmt.Sprintf("%s:%d:%d: %s", s.file, w.Line, w.Column, w.Text))
+	}
+	return p, nil
+}
+
+func policyWrite(inv *cli.Invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:   "write NAME FILE|-",
+		Short: "Write a policy",
+		Long: `Write a policy from a file, or from standard input. It replaces an existing policy of
+that name, and applies at once to every token that has it.`,
+		Example: `  conclave policy write app app.hcl
+  conclave policy fmt app.hcl | conclave policy write app -`,
+		Args: cli.ExactArgs("NAME", "FILE"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			path, err := policyPath(args[0])
+			if err != nil {
+				return err
+			}
+			source, err := readPolicySource(inv, args[1])
+			if err != nil {
+				return err
+			}
+			if _, err := source.parse(inv, args[0]); err != nil {
+				return err
+			}
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				answer, err := c.Paths.Write(ctx, path, map[string]string{"policy": source.text}, client.PathOptions{})
+				if err != nil {
+					return err
+				}
+				inv.Warn(slices.DeleteFunc(answer.Warnings, func(w string) bool { return strings.HasPrefix(w, "line ") })) // told already, by file and line
+				return answers.RenderDone(inv, "wrote policy", args[0], answer.Index)
+			})
+		},
+	}
+}
+
+func policyRead(inv *cli.Invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:   "read NAME",
+		Short: "Print a policy as it was written",
+		Example: `  conclave policy read app
+  conclave policy read app > app.hcl`,
+		Args: cli.ExactArgs("NAME"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			path, err := policyPath(args[0])
+			if err != nil {
+				return err
+			}
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				answer, err := c.Paths.Read(ctx, path, client.PathOptions{})
+				if err != nil {
+					return err
+				}
+				var view struct {
+					Name   string `json:"name"`
+					Policy string `json:"policy"`
+					Index  uint64 `json:"index"`
+				}
+				if err := answer.Decode(&view); err != nil {
+					return err
+				}
+				view.Index = answer.Index
+				if inv.Format != show.FormatTable {
+					return inv.Render(view, nil)
+				}
+				return answers.WriteText(inv, view.Policy)
+			})
+		},
+	}
+}
+
+func policyList(inv *cli.Invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List the policies",
+		Example: `  conclave policy list`,
+		Args:    cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			return answers.Ask(inv, "there are no policies", "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+				return p.List(ctx, offer.PoliciesPath, client.PathOptions{})
+			})
+		},
+	}
+}
+
+func policyDelete(inv *cli.Invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:     "delete NAME",
+		Short:   "Delete a policy; tokens that have it lose what it granted",
+		Example: `  conclave policy delete app`,
+		Args:    cli.ExactArgs("NAME"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			path, err := policyPath(args[0])
+			if err != nil {
+				return err
+			}
+			return answers.Ask(inv, "deleted policy "+args[0], "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+				// The API deletes what is not there, too. A mistyped name would leave somebody his rights.
+				if _, err := p.Read(ctx, path, client.PathOptions{}); errors.Is(err, client.ErrNotFound) {
+					show.Tell(inv.Err, "warning", "there was no policy "+args[0]+"; 'conclave policy list' shows those that there are")
+				}
+				return p.Delete(ctx, path, client.PathOptions{})
+			})
+		},
+	}
+}

@@ -1,0 +1,228 @@
+// Package rotationcmd holds "conclave rotation" and "database".
+package rotationcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/answers"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+func Command(inv *cli.Invocation) *cobra.Command {
+	return cli.Group("rotation", "Show and start rotations of credentials",
+		`Show and start rotations: of the static roles of databases, or with --mount secret of
+passwords in secrets.
+
+A rotation makes a new credential, installs it and logs in with it. Only then readers get
+it. The previous one stays valid for a grace period.`,
+		rotationStatus(inv), rotationRotate(inv))
+}
+
+// A rotationRow is what is shown of a rotation.
+type rotationRow struct {
+	Name      string    `json:"name"`
+	Step      string    `json:"step"`
+	Rotations uint64    `json:"rotations"`
+	Rotated   time.Time `json:"last_rotation,omitzero"`
+	Next      time.Time `json:"next_rotation,omitzero"`
+	Previous  time.Time `json:"previous_until,omitzero"`
+	Late      []string  `json:"late_readers"`
+	Failure   string    `json:"failure"`
+	Failing   time.Time `json:"failing_since,omitzero"`
+	// Of a rotator of a secret: who wrote it, whether he still may, and what to do if not.
+	Author      string `json:"author,omitempty"`
+	AuthorState string `json:"author_state,omitempty"`
+	Advice      string `json:"advice,omitempty"`
+}
+
+func rotationStatus(inv *cli.Invocation) *cobra.Command {
+	var mount offer.MountFlag
+	cmd := &cobra.Command{
+		Use:   "status [NAME...]",
+		Short: "Show the state of rotations, and who still has an old credential",
+		Long: `Show the state of rotations: of all static roles in a mount, or of the named ones.
+LATE lists the readers that have the previous credential and have not fetched the new one;
+a role with wait_for_readers waits for them.
+
+With --mount secret it shows the rotators of secrets. A rotator goes on even if the person
+who wrote it has left or has lost the right to the secret. Then a warning says what to do.`,
+		Example: `  conclave rotation status
+  conclave rotation status billing --format json`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(_ *cobra.Command, names []string) error {
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
+				if len(names) == 0 {
+					if names, err = mount.Names(ctx, c, "rotation"); err != nil && exit.Code(err) != exit.NotFound {
+						return err
+					}
+				}
+				rows := []rotationRow{}
+				for _, name := range names {
+					answer, err := mount.Rotation(ctx, c.Paths, name)
+					if err != nil {
+						return err
+					}
+					r := rotationRow{Name: name}
+					if err := answer.Decode(&r); err != nil {
+						return err
+					}
+					rows = append(rows, r)
+				}
+				return renderRotations(inv, rows)
+			})
+		},
+	}
+	mount.Add(cmd, "database")
+	cmd.ValidArgsFunction = mount.Completing(inv, "rotation")
+	return cmd
+}
+
+func renderRotations(inv *cli.Invocation, rows []rotationRow) error {
+	view := struct {
+		Rotations []rotationRow `json:"rotations"`
+	}{rows}
+	err := inv.Render(view, func(out io.Writer) {
+		show.Row(out, "NAME", "STEP", "LAST", "NEXT", "PREVIOUS UNTIL", "LATE", "FAILURE")
+		for _, r := range rows {
+			show.Row(out, r.Name, r.Step, show.ShortStamp(r.Rotated), show.ShortStamp(r.Next), show.ShortStamp(r.Previous), show.Cell(strings.Join(r.Late, " ")), show.Cell(r.Failure))
+		}
+	})
+	if err != nil || inv.Format != show.FormatTable { // the other forms have the advice
+		return err
+	}
+	for _, r := range rows {
+		if r.Advice != "" {
+			show.Tell(inv.Err, "warning", r.Name+": "+r.Advice)
+		}
+	}
+	return nil
+}
+
+// RotatePaths are where a rotation begins, by the type of the mount.
+var RotatePaths = map[string]string{"database": "rotate-role", "kv": "rotate"}
+
+func rotationRotate(inv *cli.Invocation) *cobra.Command {
+	var (
+		mount  offer.MountFlag
+		urgent bool
+		yes    bool
+	)
+	cmd := &cobra.Command{
+		Use:   "rotate NAME",
+		Short: "Rotate a credential now",
+		Long: "Rotate a credential now. The old one stays valid for its grace period.\n\n" +
+			"If it has leaked, use --now: the old credential ends at once, and so does the one\n" +
+			"before it. Programs that still use them are locked out until they fetch the new one.",
+		Example: `  conclave rotation rotate billing
+  conclave rotation rotate billing --now
+  conclave rotation rotate app/api --mount secret`,
+		Args: cli.ExactArgs("NAME"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			if urgent {
+				if err := inv.Confirm(yes, "locks out whoever uses the current credential of "+args[0]); err != nil {
+					return err
+				}
+			}
+			return answers.Ask(inv, "rotated "+args[0], "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+				about, err := mount.Rotation(ctx, p, args[0])
+				if err != nil {
+					return nil, err
+				}
+				return p.Write(ctx, mount.In(RotatePaths[about.MountType], args[0]), map[string]any{"now": urgent}, client.PathOptions{})
+			})
+		},
+	}
+	mount.Add(cmd, "database")
+	cmd.Flags().BoolVar(&urgent, "now", false, "end the current credential without a grace period: it has leaked")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.ValidArgsFunction = mount.Completing(inv, "rotation")
+	return cmd
+}
+
+func DatabaseCommand(inv *cli.Invocation) *cobra.Command {
+	return cli.Group("database", "Find users of databases that no lease explains", "Look after users of databases.\n\n"+
+		"Configs, roles and credentials are paths: see 'conclave path-help database/'.", databaseReconcile(inv))
+}
+
+func databaseReconcile(inv *cli.Invocation) *cobra.Command {
+	var (
+		mount               offer.MountFlag
+		remove, dryRun, yes bool
+	)
+	cmd := &cobra.Command{
+		Use:   "reconcile CONFIG",
+		Short: "Find users of a database that no lease explains",
+		Long: `Find users of a database whose names look like Conclave's, but who have no lease.
+They were made by hand, or by this cluster before it was restored from a backup.
+
+Another cluster, or Vault, on the same database makes such users, too. So check
+the list before you use --remove.`,
+		Example: `  conclave database reconcile main --dry-run
+  conclave database reconcile main --remove`,
+		Args: cli.ExactArgs("CONFIG"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			if remove && dryRun {
+				return exit.UsageError("Leave one of them out.", "--remove and --dry-run exclude each other")
+			}
+			path := mount.In("reconcile", args[0])
+			names, err := showUnexplained(inv, path)
+			if err != nil || !remove || len(names) == 0 {
+				return err
+			}
+			if err := inv.Confirm(yes, fmt.Sprintf("removes these %d users from the database", len(names))); err != nil {
+				return err
+			}
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				_, err := c.Paths.Write(ctx, path, map[string]any{"names": names}, client.PathOptions{})
+				if err == nil {
+					show.Tell(inv.Err, "", fmt.Sprintf("removed %d from the database", len(names)))
+				}
+				return err
+			})
+		},
+	}
+	mount.Add(cmd, "database")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only list them, as without --remove")
+	cmd.Flags().BoolVar(&remove, "remove", false, "remove them, after asking")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.ValidArgsFunction = mount.Completing(inv, "config")
+	return cmd
+}
+
+// showUnexplained lists the users that no lease explains.
+func showUnexplained(inv *cli.Invocation, path string) (names []string, err error) {
+	var found struct {
+		Prefix string   `json:"prefix"`
+		Names  []string `json:"unexplained"`
+	}
+	err = inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		answer, err := c.Paths.Read(ctx, path, client.PathOptions{})
+		if err != nil {
+			return err
+		}
+		return answer.Decode(&found)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return found.Names, inv.Render(found, func(out io.Writer) {
+		if len(found.Names) == 0 {
+			show.Row(out, "no user is unexplained")
+			return
+		}
+		show.Row(out, "UNEXPLAINED")
+		for _, name := range found.Names {
+			show.Row(out, name)
+		}
+	})
+}

@@ -1,0 +1,29 @@
+package rotationcmd
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/clitest"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// What to do about a rotator without its author is a warning beside the table, and a field elsewhere.
+func TestAuthorsOfRotatorsAreShown(t *testing.T) {
+	rows := []rotationRow{{Name: "billing", Step: "idle"}, {Name: "app/api", Step: "idle", Author: "userpass-ann", AuthorState: "lost", Advice: "write it again"}}
+	inv, out, stderr := clitest.World(t, "", nil)
+	if err := renderRotations(inv, rows); err != nil {
+		t.Fatal(err)
+	}
+	if got := stderr.String(); got != "warning: app/api: write it again\n" || strings.Contains(out.String(), "write it") {
+		t.Errorf("beside the table: %q", got)
+	}
+	inv, out, stderr = clitest.World(t, "", nil)
+	inv.Format = show.FormatJSON
+	if err := renderRotations(inv, rows); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(out.String(), `"author_state": "lost"`) || strings.Count(out.String(), `"author"`) != 1 || stderr.Len() != 0 {
+		t.Errorf("as JSON: %s%s", out, stderr)
+	}
+}

@@ -1,0 +1,104 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/kvpath"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/reference"
+)
+
+// changes tells of the changes of a path: the version of a secret of kv, or 0.
+func (s *secretsOfRun) changes(ctx context.Context, path string) iter.Seq2[uint64, error] {
+	return func(yield func(uint64, error) bool) {
+		if full, byPath := reference.APIPath(path); byPath {
+			s.mu.Lock()
+			known := s.found[path].index
+			s.mu.Unlock()
+			for _, err := range s.c.Paths.Watch(ctx, full, client.WatchOptions{After: known}) {
+				if !yield(0, err) {
+					return
+				}
+			}
+			return
+		}
+		path, _ = kvpath.WithoutMount(path, s.front, false)
+		for change, err := range s.c.Secrets.Watch(ctx, path, client.WatchOptions{}) {
+			if !yield(change.Version.Number, err) {
+				return
+			}
+		}
+	}
+}
+
+// follow has the command started again, or sent a signal, whenever a secret changes what it has in its
+// environment. The cluster tells of changes by itself.
+func (s *secretsOfRun) follow(ctx context.Context, path string, restarts chan<- restart) {
+	told := false
+	for ctx.Err() == nil {
+		for version, err := range s.changes(ctx, path) {
+			if err == nil {
+				told = false
+				s.changed(ctx, path, version, restarts)
+				continue
+			}
+			final := errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrInvalid)
+			if errors.Is(err, client.ErrUnauthenticated) && s.inv.Replaceable() {
+				final = false // there may be another token soon
+			}
+			if ctx.Err() == nil && !told {
+				then := "this is tried again"
+				if final {
+					then = "its changes are not noticed any more"
+				}
+				show.Tell(s.inv.Err, "warning", fmt.Sprintf("watching %s: %v; the command goes on, and %s", path, err, then))
+			}
+			if final {
+				return
+			}
+			told = true
+		}
+		wait(ctx, s.patience)
+	}
+}
+
+// changed reads a secret that is not what the command started with.
+func (s *secretsOfRun) changed(ctx context.Context, path string, version uint64, restarts chan<- restart) {
+	s.mu.Lock()
+	before, had := s.env, s.found[path].version
+	s.mu.Unlock()
+	if _, byPath := reference.APIPath(path); !byPath && version == had {
+		return
+	}
+	if _, err := s.replace(ctx, path); err != nil {
+		if ctx.Err() == nil {
+			show.Tell(s.inv.Err, "warning", fmt.Sprintf("%s has changed, and the command goes on with what it has: %v", path, err))
+		}
+		return
+	}
+	if slices.Equal(before, s.environment()) {
+		return
+	}
+	what := "the command starts again"
+	if s.onChange != 0 {
+		what = "the command is told by " + signalName(s.onChange)
+	}
+	show.Tell(s.inv.Err, "", fmt.Sprintf("conclave: %s has changed; %s", path, what))
+	select {
+	case restarts <- restart{started: func() {}, instead: s.onChange}:
+	case <-ctx.Done():
+	}
+}
+
+// followed are the paths whose changes the cluster tells. What was made for this command has a lease instead.
+func (s *secretsOfRun) followed() []string {
+	paths := slices.Compact(slices.Sorted(slices.Values(pathsOf(s.needs))))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(paths, func(path string) bool { return s.found[path].lease != "" })
+}

@@ -1,0 +1,121 @@
+package runcmd
+
+import (
+	"errors"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/windows"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+)
+
+// A child is the command. Windows lets no program take the place of another, so we stay beside it.
+//
+// It shares our console, which sends Ctrl-C to both of us. It runs in a job, which ends it and all that it has started when we
+// end, or when it is to start again. Windows has no signal that asks a program to end, so there is no grace.
+type child struct {
+	program     string
+	argv        []string
+	files       [3]uintptr
+	grace       time.Duration
+	environment func() []string // for the next start
+	restarts    <-chan restart
+}
+
+// run starts the command and returns how it ended.
+func (c *child) run() (syscall.WaitStatus, error) {
+	interrupts := make(chan os.Signal, 1)
+	signal.Notify(interrupts, os.Interrupt) // the command decides whether that ends it
+	defer signal.Stop(interrupts)
+	started := func() {}
+	for {
+		status, next, err := c.runOnce(started)
+		if next == nil {
+			return status, err
+		}
+		started = next.started
+	}
+}
+
+// runOnce runs the command until it ends, or has to start again.
+func (c *child) runOnce(started func()) (status syscall.WaitStatus, next *restart, err error) {
+	job, err := newJob()
+	if err != nil {
+		return status, nil, cannotRun(c.argv[0], err)
+	}
+	defer windows.CloseHandle(job)
+	_, handle, err := syscall.StartProcess(c.program, c.argv, &syscall.ProcAttr{Env: c.environment(), Files: c.files[:]})
+	if err != nil {
+		return status, nil, cannotRun(c.argv[0], err)
+	}
+	process := windows.Handle(handle)
+	defer windows.CloseHandle(process)
+	ended := make(chan error, 1)
+	go func() {
+		_, err := windows.WaitForSingleObject(process, windows.INFINITE)
+		ended <- err
+	}()
+	// This fails for a command that has ended already. Any other is ended by its own handle below.
+	_ = windows.AssignProcessToJobObject(job, process)
+	started()
+	select {
+	case err := <-ended:
+		return status, nil, errors.Join(err, windows.GetExitCodeProcess(process, &status.ExitCode), release(job))
+	case r := <-c.restarts:
+		_ = windows.TerminateProcess(process, 1) // it may have ended just now
+		if err := <-ended; err != nil {
+			return status, nil, err
+		}
+		return status, &r, nil
+	}
+}
+
+// newJob makes a job whose processes end when it is closed.
+func newJob() (windows.Handle, error) {
+	job, err := windows.CreateJobObject(nil, nil)
+	if err != nil {
+		return 0, err
+	}
+	if err := limitJob(job, windows.JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE); err != nil {
+		return 0, errors.Join(err, windows.CloseHandle(job))
+	}
+	return job, nil
+}
+
+// release lets live what a command that ended by itself has left in the background, as on other systems.
+func release(job windows.Handle) error { return limitJob(job, 0) }
+
+func limitJob(job windows.Handle, flags uint32) error {
+	var limits windows.JOBOBJECT_EXTENDED_LIMIT_INFORMATION
+	limits.BasicLimitInformation.LimitFlags = flags
+	_, err := windows.SetInformationJobObject(job, windows.JobObjectExtendedLimitInformation, uintptr(unsafe.Pointer(&limits)), uint32(unsafe.Sizeof(limits)))
+	return err
+}
+
+// endLike ends us with the code of the child.
+func (c *child) endLike(status syscall.WaitStatus) error {
+	if code := status.ExitStatus(); code != 0 {
+		return exit.With(code)
+	}
+	return nil
+}
+
+// become runs the command with our input and output, and ends as it has ended.
+func become(program string, argv, env []string) error {
+	c := &child{program: program, argv: argv, environment: func() []string { return env }, files: [3]uintptr{os.Stdin.Fd(), os.Stdout.Fd(), os.Stderr.Fd()}}
+	status, err := c.run()
+	if err != nil {
+		return err
+	}
+	return c.endLike(status)
+}
+
+func signalNamed(string) (syscall.Signal, error) {
+	return 0, exit.UsageError("Leave out --signal: then the command starts again.", "Windows has no signals")
+}
+
+func signalName(s syscall.Signal) string { return s.String() }

@@ -1,0 +1,339 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/kvpath"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+func EnvCommand(inv *cli.Invocation) *cobra.Command {
+	return cli.Group("env", "Check the project file", "Look after "+project.Name+", in which a repository names what its program needs.",
+		envCheck(inv),
+	)
+}
+
+func envCheck(inv *cli.Invocation) *cobra.Command {
+	var p projectFlags
+	cmd := &cobra.Command{
+		Use:   "check",
+		Short: "Find secrets of the project file that are missing, unused, or open to too many",
+		Long: `Check whether all secrets that the project file names exist, whether others are unused, and
+whether too many tokens can read them; in all environments of the file or the one of --env.
+No value is shown, and no database user is made.
+
+The file, conclave.hcl, holds no secrets, only where they are:
+
+  env {
+    API_KEY      = "{{conclave:app/api#key}}"
+    DATABASE_URL = "postgres://app:{{conclave:app/db#password}}@db.example/app"
+    LOG_LEVEL    = "info"
+    SENTRY_DSN   = { from = "{{conclave:app/sentry#dsn}}", default = "" }
+    TRACE_KEY    = { from = "{{conclave:app/trace#key}}", required = false }
+  }
+  env "staging" {                       # what differs with --env staging
+    API_KEY = "{{conclave:staging/api#key}}"
+  }
+
+A secret is open to too many if the policy default lets every token read it, or if your own
+token can do more with it than read. The first check needs the right to read policies.
+
+Exit codes: 0 everything is there, 3 something is not permitted, 4 something is missing.`,
+		Example: `  conclave env check
+  conclave env check --env staging --format json`,
+		Args: cli.ExactArgs(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			p.mountGiven = cli.Changed(cmd, "mount")
+			return checkProject(inv, &p)
+		},
+	}
+	p.add(cmd, inv)
+	return cmd
+}
+
+// States of a variable.
+const (
+	stateThere   = "there"
+	stateDefault = "default"     // something is missing, and the default counts
+	stateUnset   = "unset"       // something is missing that is not required
+	stateMissing = "missing"     // the command would not start
+	stateDenied  = "not allowed" // the same, because this token may not read it
+	stateFailed  = "failed"
+	stateUnseen  = "not checked" // the token may read it, and cannot tell whether it is there
+)
+
+type variableCheck struct {
+	Environment string   `json:"environment"` // empty: what holds in all
+	Name        string   `json:"name"`
+	Needs       []string `json:"needs"`
+	State       string   `json:"state"`
+	Why         string   `json:"why,omitempty"`
+}
+
+type openSecret struct {
+	Path string `json:"path"`
+	Why  string `json:"why"`
+}
+
+// A projectCheck holds no values.
+type projectCheck struct {
+	File      string          `json:"file"`
+	Variables []variableCheck `json:"variables"`
+	Unused    []string        `json:"unused"`   // fields of these secrets that no variable has
+	TooOpen   []openSecret    `json:"too_open"` // secrets that more can be done with than the program needs
+	worst     error
+}
+
+func checkProject(inv *cli.Invocation, p *projectFlags) error {
+	file, err := p.read(inv)
+	if err != nil {
+		return err
+	}
+	environments := append([]string{""}, file.Environments()...)
+	if p.env != "" {
+		environments = []string{p.env}
+	}
+	needs := map[string][]need{}
+	var paths []string
+	for _, env := range environments {
+		if needs[env], err = needsOf(file, env); err != nil {
+			return err
+		}
+		paths = append(paths, pathsOf(needs[env])...)
+	}
+	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
+	check := projectCheck{File: file.Path, Variables: []variableCheck{}, Unused: []string{}, TooOpen: []openSecret{}}
+	if err := inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		defer inv.LogOut(c)
+		found := look(ctx, inv, c, p.front(inv), paths)
+		for _, env := range environments {
+			for _, n := range needs[env] {
+				check.add(env, n, found)
+			}
+		}
+		check.findUnused(needs, found)
+		return check.findOpen(ctx, c, inv.Mount, p.front(inv), paths)
+	}); err != nil {
+		return err
+	}
+	if err := inv.Render(check, check.table); err != nil {
+		return err
+	}
+	if check.worst != nil {
+		return exit.With(exit.Code(check.worst))
+	}
+	return nil
+}
+
+// look reads what the command would read, but for users of a database, which would be made.
+func look(ctx context.Context, inv *cli.Invocation, c *client.Client, front string, paths []string) map[string]fetched {
+	var secrets, made []string
+	for _, path := range paths {
+		if full, byPath := reference.APIPath(path); byPath && madeByReading(full) {
+			made = append(made, path)
+		} else {
+			secrets = append(secrets, path)
+		}
+	}
+	found := fetch(ctx, c, front, secrets)
+	for _, path := range made {
+		full, _ := reference.APIPath(path)
+		found[path] = lookAtRole(ctx, c, full)
+	}
+	return found
+}
+
+// madeByReading tells that who reads a path gets something new, with a lease.
+func madeByReading(full string) bool { return strings.Contains(full, "/creds/") }
+
+// errNotLooked: the token may have a user made, and cannot find out whether there is a role for it.
+var errNotLooked = errors.New("your token may read it; whether the role exists shows only when the command starts")
+
+// lookAtRole finds out what reading database/creds/ROLE would come to. The values are empty.
+func lookAtRole(ctx context.Context, c *client.Client, full string) fetched {
+	answer, err := c.Paths.Write(ctx, "sys/capabilities-self", map[string]any{"paths": []string{full}}, client.PathOptions{})
+	var may map[string][]string
+	if err == nil {
+		err = answer.Decode(&may)
+	}
+	if err != nil {
+		return fetched{err: err}
+	}
+	if !slices.Contains(may[full], "read") && !slices.Contains(may[full], "root") {
+		return fetched{err: exit.Fail(exit.Denied, errors.New("your token may not read it"), "")}
+	}
+	role := strings.Replace(full, "/creds/", "/roles/", 1)
+	answer, err = c.Paths.Read(ctx, role, client.PathOptions{})
+	switch {
+	case errors.Is(err, client.ErrDenied) && !errors.Is(err, client.ErrUnauthenticated):
+		return fetched{err: errNotLooked}
+	case err != nil:
+		return fetched{err: err}
+	case answer.Missing:
+		return fetched{err: exit.Fail(exit.NotFound, fmt.Errorf("there is no role %s", role), "")}
+	}
+	return fetched{data: client.Data{"username": client.Text(""), "password": client.Text("")}}
+}
+
+func (k *projectCheck) add(env string, n need, found map[string]fetched) {
+	v := variableCheck{Environment: env, Name: n.name, Needs: []string{}, State: stateThere, Why: n.forgottenBraces()}
+	for _, r := range n.text.References() {
+		v.Needs = append(v.Needs, r.String())
+		_, err := fieldOf(found, r)
+		if err == nil {
+			continue
+		}
+		if errors.Is(err, errNotLooked) {
+			v.State, v.Why = stateUnseen, err.Error()
+			continue
+		}
+		var p problems
+		p.add(need{}, r.String(), err)
+		v.Why = p.lines[0]
+		switch code := exit.Code(err); {
+		case code == exit.NotFound && n.fallback != nil:
+			v.State = stateDefault
+			continue
+		case code == exit.NotFound && !n.required:
+			v.State = stateUnset
+			continue
+		case code == exit.NotFound:
+			v.State = stateMissing
+		case code == exit.Denied:
+			v.State = stateDenied
+		default:
+			v.State = stateFailed
+		}
+		k.worst = err
+		break
+	}
+	k.Variables = append(k.Variables, v)
+}
+
+func (k *projectCheck) findUnused(needs map[string][]need, found map[string]fetched) {
+	used := map[string]bool{}
+	for _, all := range needs {
+		for _, n := range all {
+			for _, r := range n.text.References() {
+				used[r.String()] = true
+			}
+		}
+	}
+	for path, f := range found {
+		if full, byPath := reference.APIPath(path); byPath && (madeByReading(full) || f.rotated) {
+			continue // nobody chooses these fields
+		}
+		for field := range f.data {
+			if r := (reference.Reference{Path: path, Field: field}).String(); !used[r] {
+				k.Unused = append(k.Unused, r)
+			}
+		}
+	}
+	slices.Sort(k.Unused)
+}
+
+// findOpen asks what this token may do beyond reading, and whether every token may read.
+func (k *projectCheck) findOpen(ctx context.Context, c *client.Client, mount, front string, paths []string) error {
+	if len(paths) == 0 {
+		return nil
+	}
+	full := make([]string, len(paths))
+	for i, path := range paths {
+		full[i] = fullPath(mount, front, path)
+	}
+	answer, err := c.Paths.Write(ctx, "sys/capabilities-self", map[string]any{"paths": full}, client.PathOptions{})
+	if err != nil {
+		return err
+	}
+	var may map[string][]string
+	if err := answer.Decode(&may); err != nil {
+		return err
+	}
+	everyone := make([]bool, len(paths))
+	var group errgroup.Group
+	group.SetLimit(fetchesAtOnce)
+	for i := range full {
+		group.Go(func() (err error) {
+			everyone[i], err = everyoneReads(ctx, c, full[i])
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	root := slices.Contains(may[full[0]], "root")
+	if root {
+		k.TooOpen = append(k.TooOpen, openSecret{"*", "your token is a root token, which can do everything; give the program one that can only read"})
+	}
+	for i, path := range paths {
+		more := slices.DeleteFunc(slices.Clone(may[full[i]]), func(s string) bool { return s == "read" || s == "deny" })
+		if len(more) > 0 && !root {
+			k.TooOpen = append(k.TooOpen, openSecret{path, "your token can do more than read it: " + strings.Join(more, ", ")})
+		}
+		if everyone[i] {
+			k.TooOpen = append(k.TooOpen, openSecret{path, "every token can read it, by the policy default"})
+		}
+	}
+	return nil
+}
+
+// fullPath is a path as policies have it.
+func fullPath(mount, front, path string) string {
+	if full, byPath := reference.APIPath(path); byPath {
+		return full
+	}
+	if front != "" {
+		path, _ = kvpath.WithoutMount(path, front, false)
+	}
+	return strings.Trim(mount, "/") + "/data/" + path
+}
+
+// everyoneReads tells whether the policy default permits to read a path. Who may not know hears no.
+func everyoneReads(ctx context.Context, c *client.Client, path string) (bool, error) {
+	answer, err := c.Paths.Write(ctx, "sys/policies/explain", map[string]any{"policies": []string{"default"}, "capability": "read", "path": path}, client.PathOptions{})
+	if errors.Is(err, client.ErrDenied) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	var e policy.Explanation
+	if err := answer.Decode(&e); err != nil {
+		return false, err
+	}
+	return e.Decision.Allowed, nil
+}
+
+func (k projectCheck) table(out io.Writer) {
+	show.Row(out, "ENVIRONMENT", "VARIABLE", "STATE", "NEEDS")
+	for _, v := range k.Variables {
+		needs := strings.Join(v.Needs, ", ")
+		if v.Why != "" {
+			needs = v.Why
+		}
+		show.Row(out, show.Cell(v.Environment), v.Name, v.State, show.Cell(needs))
+	}
+	if len(k.Unused)+len(k.TooOpen) > 0 {
+		show.Row(out)
+	}
+	for _, r := range k.Unused {
+		show.Row(out, fmt.Sprintf("unused: no variable has %s", r))
+	}
+	for _, o := range k.TooOpen {
+		show.Row(out, fmt.Sprintf("open: %s: %s", o.Path, o.Why))
+	}
+}

@@ -1,0 +1,333 @@
+package runcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/input"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/kvpath"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/reference"
+)
+
+// fetchesAtOnce bounds the calls on their way. They share one connection.
+const fetchesAtOnce = 64
+
+// A fetched secret has its fields, or the error that came in their place. A user of a database
+// comes with a lease.
+type fetched struct {
+	data     client.Data
+	err      error
+	lease    string
+	duration time.Duration
+	version  uint64 // of a secret of kv; 0: there was none
+	index    uint64 // of the state that the answer of another path reflects
+	rotated  bool   // it is the password of a user whom all readers share
+}
+
+// fields are those that become variables when none is named.
+func (f *fetched) fields() []string {
+	if f.rotated { // the others say when it was and will be rotated
+		return []string{"password", "username"}
+	}
+	return slices.Sorted(maps.Keys(f.data))
+}
+
+// fetch reads what is at the paths, side by side. The mount front may stand before a path of kv.
+func fetch(ctx context.Context, c *client.Client, front string, paths []string) map[string]fetched {
+	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
+	answers := make([]fetched, len(paths))
+	var group errgroup.Group
+	group.SetLimit(fetchesAtOnce)
+	for i, path := range paths {
+		group.Go(func() error {
+			answers[i] = fetchOne(ctx, c, front, path)
+			return nil
+		})
+	}
+	_ = group.Wait() // each answer has its own error
+	found := make(map[string]fetched, len(paths))
+	for i, path := range paths {
+		found[path] = answers[i]
+	}
+	return found
+}
+
+func fetchOne(ctx context.Context, c *client.Client, front, path string) fetched {
+	full, byPath := reference.APIPath(path)
+	if !byPath {
+		path, _ = kvpath.WithoutMount(path, front, false)
+		secret, err := c.Secrets.Get(ctx, path, client.GetOptions{})
+		return fetched{data: secret.Data, err: err, version: secret.Version.Number}
+	}
+	answer, err := c.Paths.Read(ctx, full, client.PathOptions{Lasting: true})
+	if err != nil {
+		return fetched{err: err}
+	}
+	f := fetched{lease: answer.LeaseID, duration: answer.LeaseDuration, index: answer.Index,
+		rotated: answer.MountType == "database" && strings.Contains(full, "/static-creds/")}
+	if answer.Missing {
+		f.err = exit.Fail(exit.NotFound, fmt.Errorf("reading %s: there is nothing", full), "")
+		return f
+	}
+	f.data, f.err = fieldsOf(answer)
+	return f
+}
+
+// fieldsOf makes fields of an answer. Version 2 of kv wraps them in "data", beside "metadata".
+func fieldsOf(answer *client.Answer) (client.Data, error) {
+	var members map[string]json.RawMessage
+	if err := answer.Decode(&members); err != nil {
+		return nil, err
+	}
+	if inner := members["data"]; answer.MountType == "kv" && len(members) == 2 && members["metadata"] != nil {
+		members = nil
+		if err := json.Unmarshal(inner, &members); err != nil {
+			return nil, errors.New("the secret is no JSON object")
+		}
+	}
+	return input.DataFromJSON(members)
+}
+
+// A need is a variable that a command wants, or all fields of a secret.
+type need struct {
+	name     string         // the variable's, or with all, how the names begin
+	all      string         // path of the secret whose fields all become variables
+	text     reference.Text // otherwise: what the variable holds
+	fallback *string        // when something is missing; nil: see required
+	required bool
+	where    string // in the project file; empty: on the command line
+}
+
+func (n need) paths() []string {
+	if n.all != "" {
+		return []string{n.all}
+	}
+	var paths []string
+	for _, r := range n.text.References() {
+		paths = append(paths, r.Path)
+	}
+	return paths
+}
+
+func pathsOf(needs []need) []string {
+	var paths []string
+	for _, n := range needs {
+		paths = append(paths, n.paths()...)
+	}
+	return paths
+}
+
+const howToName = "Write PATH, PATH#FIELD or NAME=PATH#FIELD."
+
+// parseNeeds reads SECRET arguments.
+func parseNeeds(args []string, prefix string) ([]need, error) {
+	var needs []need
+	for _, arg := range args {
+		n := need{name: prefix, required: true}
+		name, rest, named := strings.Cut(arg, "=")
+		if named = named && reference.IsVariable(name); named {
+			n.name, arg = name, rest
+		}
+		n.all = arg
+		if strings.Contains(arg, "#") {
+			r, err := reference.Parse(arg)
+			if err == nil && !named {
+				n.name, err = variableName(prefix, r)
+			}
+			if err != nil {
+				return nil, exit.UsageError(howToName, "%w", err)
+			}
+			n.all, n.text = "", reference.Of(r)
+		} else if arg == "" {
+			return nil, exit.UsageError(howToName, "a secret has no path")
+		}
+		needs = append(needs, n)
+	}
+	return needs, nil
+}
+
+// variableName names the variable of a field, unless that would decide what code runs.
+func variableName(prefix string, r reference.Reference) (string, error) {
+	name, err := reference.Variable(prefix, r.Field)
+	if reference.Steers(name) {
+		err = fmt.Errorf("it would become %s, which decides what code runs", name)
+	}
+	if err != nil {
+		return "", exit.UsageError("Name the variable yourself: 'NAME="+r.String()+"'.", "%s: %w", r, err)
+	}
+	return name, nil
+}
+
+// A variable is what a command finds in its environment.
+type variable struct {
+	name, from string // from names the secrets and fields
+	value      client.Value
+	secret     bool
+}
+
+// resolve makes the variables of what was found. If something is missing, the error names that
+// and nothing else.
+func resolve(needs []need, found map[string]fetched) ([]variable, error) {
+	var vars []variable
+	var p problems
+	for _, n := range needs {
+		if n.all != "" {
+			f := found[n.all]
+			p.add(n, n.all, f.err)
+			for _, field := range f.fields() {
+				r := reference.Reference{Path: n.all, Field: field}
+				name, err := variableName(n.name, r)
+				if err != nil {
+					return nil, err
+				}
+				vars = append(vars, variable{name, r.String(), f.data[field], true})
+			}
+			continue
+		}
+		v, ok := n.variable(found, &p)
+		if ok {
+			vars = append(vars, v)
+		}
+	}
+	if err := p.err(); err != nil {
+		return nil, err
+	}
+	return vars, clash(vars)
+}
+
+// variable fills the text of one variable; false: it stays unset, or there is a problem.
+func (n need) variable(found map[string]fetched, p *problems) (variable, bool) {
+	refs := n.text.References()
+	v := variable{name: n.name, secret: len(refs) > 0}
+	var from []string
+	for _, r := range refs {
+		from = append(from, r.String())
+	}
+	v.from = strings.Join(from, " and ")
+	if v.from == "" {
+		v.from = n.where
+	}
+	whole, err := n.text.Fill(func(r reference.Reference) ([]byte, error) { return fieldOf(found, r) })
+	for _, r := range refs { // what is forbidden or broken counts, also behind something that is missing
+		if _, why := fieldOf(found, r); why != nil && exit.Code(why) != exit.NotFound {
+			err = why
+		}
+	}
+	switch {
+	case err == nil:
+		v.value = input.TextOrBinary(whole)
+		return v, true
+	case exit.Code(err) != exit.NotFound: // a default is no answer to what is forbidden or broken
+	case n.fallback != nil:
+		v.value, v.secret = client.Text(*n.fallback), false
+		return v, true
+	case !n.required:
+		return v, false
+	}
+	for _, r := range refs {
+		if _, err := fieldOf(found, r); err != nil {
+			p.add(n, r.String(), err)
+		}
+	}
+	return v, false
+}
+
+func fieldOf(found map[string]fetched, r reference.Reference) ([]byte, error) {
+	f := found[r.Path]
+	if f.err != nil {
+		return nil, f.err
+	}
+	value, ok := f.data[r.Field]
+	if !ok {
+		return nil, exit.Fail(exit.NotFound, fmt.Errorf("secret %q has no field %q", r.Path, r.Field),
+			"It has: "+strings.Join(slices.Sorted(maps.Keys(f.data)), ", "))
+	}
+	return value.Reveal(), nil
+}
+
+// problems are what is missing or not permitted. The first decides the exit code.
+type problems struct {
+	first error
+	path  string // of the first
+	lines []string
+}
+
+func (p *problems) add(n need, what string, err error) {
+	if err == nil {
+		return
+	}
+	why := err.Error()
+	if e := client.AsError(err); e != nil && e.Message != "" {
+		why = e.Message
+	}
+	line := what + ": " + why
+	if n.where != "" {
+		line = n.where + ": " + n.name + " needs " + line
+	}
+	if slices.Contains(p.lines, line) {
+		return
+	}
+	p.lines = append(p.lines, line)
+	if p.first == nil {
+		p.first = err
+		p.path, _, _ = strings.Cut(what, "#")
+	}
+}
+
+// An unreadError says in its own words what is behind first.
+type unreadError struct {
+	text  string
+	first error
+}
+
+func (e *unreadError) Error() string { return e.text }
+func (e *unreadError) Unwrap() error { return e.first }
+
+func (p *problems) err() error {
+	if len(p.lines) == 0 {
+		return nil
+	}
+	e := &unreadError{p.lines[0], p.first}
+	if len(p.lines) > 1 {
+		e.text = fmt.Sprintf("%d secrets cannot be read:\n%s", len(p.lines), strings.Join(p.lines, "\n"))
+	}
+	if client.AsError(p.first) == nil || !errors.Is(p.first, client.ErrNotFound) {
+		return e
+	}
+	look := "See what is there with '" + strings.TrimRight("conclave kv list "+kvpath.ParentOf(p.path), " ") + "'."
+	last := p.path[strings.LastIndexByte(p.path, '/')+1:]
+	switch _, byPath := reference.APIPath(p.path); {
+	case byPath:
+		look = "See what is mounted with 'conclave secrets list'."
+	case input.IsFile(p.path):
+		look = "For the fields of a file, store them first: 'conclave import app/db " + show.ShellWord(p.path) + "'."
+	case strings.Contains(p.path, ","):
+		look = "Write blanks between several secrets."
+	case strings.ContainsAny(last, ".:"):
+		look += " A field is named behind a #, as in app/db#password."
+	}
+	return exit.Fail(exit.NotFound, e, look)
+}
+
+// clash refuses two values for one variable. The same field twice is none.
+func clash(vars []variable) error {
+	from := map[string]string{}
+	for _, v := range vars {
+		if other, taken := from[v.name]; taken && other != v.from {
+			return exit.UsageError("Name one of them yourself: 'OTHER_"+v.name+"="+v.from+"'.", "%s and %s both become %s", other, v.from, v.name)
+		}
+		from[v.name] = v.from
+	}
+	return nil
+}

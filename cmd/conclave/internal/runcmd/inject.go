@@ -1,0 +1,246 @@
+package runcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/outfile"
+	"github.com/conclave-secrets/conclave/internal/plain"
+	"github.com/conclave-secrets/conclave/internal/reference"
+)
+
+// An injectRequest is what the flags of "conclave inject" say.
+type injectRequest struct {
+	in, out     string
+	mode, owner string
+	escape      string
+	front       string
+}
+
+func InjectCommand(inv *cli.Invocation) *cobra.Command {
+	var r injectRequest
+	cmd := &cobra.Command{
+		Use:   "inject -i TEMPLATE -o FILE",
+		Short: "Fill secrets into a file",
+		Long: `Write a file from a template with secrets, for programs that read a configuration file, and for
+values that do not fit into an environment variable.
+
+In the template, {{conclave:app/db#password}} stands for a field of a secret. Everything else
+stays as it is, including the braces of other templates.
+
+FILE is replaced as a whole; if anything fails, it does not change. A new file belongs to you,
+and only you can read it, unless --mode and --owner say something else. An existing one keeps
+its owner and its mode, but only the owner and the group keep their rights. Database users are
+refused, because nobody would renew them: see 'conclave run --help'.
+
+` + cli.LoginManual,
+		Example: `  conclave inject -i app.yaml.tmpl -o app.yaml
+  conclave inject -i app.json.tmpl -o /etc/app/app.json --escape json --mode 0640 --owner root:app
+  conclave inject <app.env.tmpl | ssh host 'umask 077; cat >app.env'`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 && !cli.Changed(cmd, "in") {
+				return exit.UsageError("Write 'conclave inject -i "+show.ShellWord(args[0])+" -o FILE'.", "the template needs -i before its name")
+			}
+			return cli.ExactArgs()(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if !cli.Changed(cmd, "mount") {
+				r.front = inv.Mount
+			}
+			return inject(inv, r)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVarP(&r.in, "in", "i", "-", "the template `FILE`; - is standard input")
+	f.StringVarP(&r.out, "out", "o", "-", "the `FILE` to write; - is standard output")
+	f.StringVar(&r.mode, "mode", "", "permissions of the file, `OCTAL` as in chmod (default: 0600, or the present ones without those of others)")
+	f.StringVar(&r.owner, "owner", "", "`USER[:GROUP]` of the file (default: the present owner, or you)")
+	f.StringVar(&r.escape, "escape", "", "`FORMAT` is json: escape values for use inside double quotes in JSON, YAML and TOML")
+	inv.OwnLogin.Add(cmd)
+	f.StringVar(&inv.Mount, "mount", "secret", "`PATH` of the kv mount, of version 2")
+	cli.Complete(cmd, "escape", "json")
+	cmd.ValidArgsFunction = cobra.NoFileCompletions
+	return cmd
+}
+
+func inject(inv *cli.Invocation, r injectRequest) error {
+	if r.escape != "" && r.escape != "json" {
+		return exit.UsageError("Leave it out, or use --escape json.", "unknown --escape %q", r.escape)
+	}
+	target, err := r.target()
+	if err != nil {
+		return err
+	}
+	template, err := template(inv, r.in)
+	if err != nil {
+		return err
+	}
+	switch {
+	case len(template.References()) == 0:
+		show.Tell(inv.Err, "warning", "the template has no reference such as {{conclave:app/db#password}}, so nothing is filled in")
+	case sameFile(r.in, r.out):
+		show.Tell(inv.Err, "warning", r.out+" is the template, too: its references are replaced by secrets, and the next run finds none")
+	}
+	var paths []string
+	for _, ref := range template.References() {
+		if full, byPath := reference.APIPath(ref.Path); byPath && strings.Contains(full, "/creds/") {
+			return exit.UsageError("Run the program with 'conclave run', which renews it.", "%s is a user with a lease, which nobody would renew for a file", ref.Path)
+		}
+		paths = append(paths, ref.Path)
+	}
+	var filled []byte
+	if err := inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
+		defer inv.LogOut(c)
+		filled, err = r.fill(template, fetch(ctx, c, r.front, paths))
+		return err
+	}); err != nil {
+		return err
+	}
+	if r.out == "-" {
+		return inv.Write(filled)
+	}
+	if target.Holds(filled) {
+		return nil // programs that watch the file would read it again
+	}
+	if err := target.Write(filled); err != nil {
+		return exit.Fail(exit.Usage, fmt.Errorf("writing %s: %w; the file has not changed", r.out, err), "Check the folder, its free space, --mode and --owner.")
+	}
+	return nil
+}
+
+func sameFile(a, b string) bool {
+	first, err := os.Stat(a)
+	second, err2 := os.Stat(b)
+	return a != "-" && b != "-" && err == nil && err2 == nil && os.SameFile(first, second)
+}
+
+// template reads the text as editors on any system save it. Its line ends stay.
+func template(inv *cli.Invocation, name string) (t reference.Text, err error) {
+	var raw []byte
+	if name == "-" {
+		name = "standard input"
+		raw, err = io.ReadAll(inv.In)
+	} else {
+		raw, err = os.ReadFile(name)
+	}
+	if err == nil {
+		raw, err = plain.Decode(raw)
+	}
+	if err != nil {
+		return t, exit.UsageError("", "reading the template %s: %w", name, err)
+	}
+	if t, err = reference.ParseText(string(raw)); err != nil {
+		return t, exit.UsageError("", "%s:%w", name, err)
+	}
+	return t, nil
+}
+
+// fill fills everything, or names what is missing.
+func (r injectRequest) fill(template reference.Text, found map[string]fetched) ([]byte, error) {
+	var p problems
+	filled, err := template.Fill(func(ref reference.Reference) ([]byte, error) {
+		value, err := fieldOf(found, ref)
+		if err == nil && r.escape == "json" {
+			value, err = insideString(value)
+		}
+		p.add(need{}, ref.String(), err)
+		return value, nil
+	})
+	return filled, errors.Join(err, p.err())
+}
+
+var errNoText = errors.New("it is binary, and JSON holds only text")
+
+// insideString spells a value as in a string of JSON, without the quotes.
+func insideString(value []byte) ([]byte, error) {
+	if !utf8.Valid(value) {
+		return nil, exit.Fail(exit.Usage, errNoText, "Store it as base64, or leave out --escape.")
+	}
+	var b strings.Builder
+	encoder := json.NewEncoder(&b)
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(string(value)); err != nil {
+		return nil, err
+	}
+	quoted := strings.TrimSuffix(b.String(), "\n")
+	return []byte(quoted[1 : len(quoted)-1]), nil
+}
+
+// target says what the file will be, from the flags and the one that is there.
+func (r injectRequest) target() (t outfile.Target, err error) {
+	if r.out == "-" {
+		if r.mode != "" || r.owner != "" {
+			return t, exit.UsageError("Name one with -o.", "--mode and --owner are for a file")
+		}
+		return t, nil
+	}
+	if _, err := os.Stat(filepath.Dir(r.out)); errors.Is(err, fs.ErrNotExist) {
+		return t, exit.UsageError("Make it first.", "writing %s: there is no folder %s", r.out, filepath.Dir(r.out))
+	}
+	if t, err = outfile.At(r.out); err != nil {
+		return t, exit.UsageError("Name another file.", "writing %s: %w", r.out, err)
+	}
+	if !t.Ordinary() && (r.mode != "" || r.owner != "") {
+		return t, exit.UsageError("Leave them out.", "--mode and --owner are for a file, and %s is none", r.out)
+	}
+	t.Keep()
+	t.Mode &^= 0o007 // it may have been made without secrets
+	if r.mode != "" {
+		mode, err := strconv.ParseUint(r.mode, 8, 32)
+		if err != nil || mode > 0o777 {
+			return t, exit.UsageError("Write it as for chmod: --mode 0640.", "--mode %q is no permission", r.mode)
+		}
+		t.Mode = fs.FileMode(mode)
+	}
+	if r.owner != "" {
+		if t.UID, t.GID, err = lookUpOwner(r.owner, t.UID, t.GID); err != nil {
+			return t, exit.UsageError("Write USER, USER:GROUP or :GROUP, with names or numbers.", "--owner: %w", err)
+		}
+	}
+	return t, nil
+}
+
+// lookUpOwner returns the numbers of USER[:GROUP]. What it does not name stays as it is.
+func lookUpOwner(owner string, uid, gid int) (int, int, error) {
+	name, group, hasGroup := strings.Cut(owner, ":")
+	var err error
+	if name != "" {
+		id := name
+		if u, err := user.Lookup(name); err == nil {
+			id = u.Uid
+		}
+		uid, err = numberOf("user", name, id)
+	}
+	if err == nil && hasGroup {
+		id := group
+		if g, err := user.LookupGroup(group); err == nil {
+			id = g.Gid
+		}
+		gid, err = numberOf("group", group, id)
+	}
+	return uid, gid, err
+}
+
+func numberOf(what, name, id string) (int, error) {
+	n, err := strconv.Atoi(id)
+	if err != nil {
+		return 0, fmt.Errorf("there is no %s %q", what, name)
+	}
+	return n, nil
+}

@@ -1,0 +1,21 @@
+package runcmd
+
+import (
+	"os"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/program"
+)
+
+// TestMain puts a "conclave" with the commands of this package into the PATH, for tests that need a process.
+func TestMain(m *testing.M) {
+	testscript.Main(m, map[string]func(){"conclave": func() { os.Exit(program.Run(os.Args[1:], cli.ProcessIO(), ownCommands)) }})
+}
+
+func ownCommands(inv *cli.Invocation) *cobra.Command {
+	return cli.Group("conclave", "", "", Command(inv), EnvCommand(inv), InjectCommand(inv))
+}

@@ -1,0 +1,215 @@
+package runcmd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/input"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/offline"
+	"github.com/conclave-secrets/conclave/internal/outfile"
+	"github.com/conclave-secrets/conclave/internal/reference"
+)
+
+// A stash keeps the encrypted copy of the secrets of one request; see package offline. It serves
+// only while no node can answer. Invariant: whoever is refused by the cluster gets nothing from
+// the copy, and loses it.
+type stash struct {
+	token   []byte
+	request string
+	dir     string
+	lasts   time.Duration
+	now     func() time.Time
+}
+
+// A copied secret holds its fields as "kv get --format json" shows them; nil: there was none.
+type copied map[string]map[string]json.RawMessage
+
+type copyText struct {
+	MadeAt  time.Time `json:"made_at"`
+	Secrets copied    `json:"secrets"`
+}
+
+// stashFor makes the stash of a request. Which secrets it is for is part of its key.
+func stashFor(inv *cli.Invocation, paths []string, lasts time.Duration) (*stash, error) {
+	for _, path := range paths {
+		if full, byPath := reference.APIPath(path); byPath {
+			return nil, exit.UsageError("Leave out --offline, or this secret.", "%s cannot be kept for --offline: only secrets of kv can", full)
+		}
+	}
+	key, err := inv.OfflineKey()
+	if err != nil {
+		return nil, err
+	}
+	home := inv.TokenPath()
+	if key == "" || home == "" {
+		return nil, exit.UsageError("Log in, and set HOME or CONCLAVE_HOME.", "--offline needs a token, which encrypts the copy, and a folder for it")
+	}
+	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
+	request, err := json.Marshal(append([]string{inv.Mount}, paths...))
+	if err != nil {
+		return nil, err
+	}
+	return &stash{[]byte(key), string(request), filepath.Join(filepath.Dir(home), "offline"), lasts, time.Now}, nil
+}
+
+func (s *stash) path() (string, error) {
+	name, err := offline.Name(s.token, s.request)
+	return filepath.Join(s.dir, name), err
+}
+
+// keep writes the copy after an answer of the cluster, or removes it after a refusal.
+func (s *stash) keep(found map[string]fetched) error {
+	path, err := s.path()
+	if err != nil {
+		return err
+	}
+	s.sweep()
+	text := copyText{s.now(), copied{}}
+	for at, f := range found {
+		switch {
+		case errors.Is(f.err, client.ErrNotFound):
+			text.Secrets[at] = nil
+		case f.err != nil:
+			return removeIfThere(path)
+		default:
+			raw, err := json.Marshal(input.DataView(f.data))
+			if err == nil {
+				members := map[string]json.RawMessage{}
+				err = json.Unmarshal(raw, &members)
+				text.Secrets[at] = members
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	plain, err := json.Marshal(text)
+	if err != nil {
+		return err
+	}
+	file, err := offline.Seal(s.token, s.request, plain, s.now().Add(s.lasts))
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return err
+	}
+	return outfile.Write(path, file)
+}
+
+func removeIfThere(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// sweep removes copies whose time is over, of other tokens, too.
+func (s *stash) sweep() {
+	files, _ := filepath.Glob(filepath.Join(s.dir, strings.Repeat("?", 32)))
+	for _, path := range files {
+		file, err := os.ReadFile(path)
+		if until, ok := offline.Until(file); err == nil && ok && !s.now().Before(until) {
+			_ = os.Remove(path) // the next sweep tries again
+		}
+	}
+}
+
+// open reads the copy, which is at most as old as --offline permits now.
+func (s *stash) open() (found map[string]fetched, madeAt time.Time, err error) {
+	path, err := s.path()
+	if err != nil {
+		return nil, madeAt, err
+	}
+	file, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, madeAt, errors.New("there is no copy of these secrets that was made with this token")
+	}
+	if err != nil {
+		return nil, madeAt, err
+	}
+	plain, err := offline.Open(s.token, s.request, file, s.now())
+	if err != nil {
+		return nil, madeAt, err
+	}
+	var text copyText
+	if err := json.Unmarshal(plain, &text); err != nil {
+		return nil, madeAt, errors.New("it cannot be read")
+	}
+	if age := s.now().Sub(text.MadeAt); age < 0 || age >= s.lasts {
+		return nil, madeAt, offline.ErrExpired
+	}
+	found = map[string]fetched{}
+	for at, members := range text.Secrets {
+		if members == nil {
+			found[at] = fetched{err: exit.Fail(exit.NotFound, errors.New("no such secret"), "")}
+			continue
+		}
+		data := client.Data{}
+		for name, raw := range members {
+			if data[name], err = input.ValueFromJSON(raw); err != nil {
+				return nil, madeAt, fmt.Errorf("field %q: %w", name, err)
+			}
+		}
+		found[at] = fetched{data: data}
+	}
+	return found, text.MadeAt, nil
+}
+
+// orCopy keeps a copy of what was found, or puts the copy in its place if no node could tell.
+func (s *stash) orCopy(inv *cli.Invocation, found map[string]fetched) (map[string]fetched, error) {
+	var silence error
+	refused, broken := false, false
+	for _, f := range found {
+		switch {
+		case f.err == nil, errors.Is(f.err, client.ErrNotFound):
+		case errors.Is(f.err, client.ErrDenied), errors.Is(f.err, client.ErrUnauthenticated):
+			refused = true
+		case silent(f.err) != "":
+			silence = f.err
+		default: // such as a quota: neither a refusal nor a silence
+			broken = true
+		}
+	}
+	if refused || silence == nil && !broken {
+		if err := s.keep(found); err != nil {
+			show.Tell(inv.Err, "warning", fmt.Sprintf("keeping a copy for --offline: %v", err))
+		}
+		return found, nil
+	}
+	if broken {
+		return found, nil
+	}
+	kept, madeAt, err := s.open()
+	if err != nil {
+		return nil, exit.Fail(exit.Code(silence), fmt.Errorf("%s, and the copy of --offline does not serve: %w", silent(silence), err), "Check --address and 'conclave status'.")
+	}
+	show.Tell(inv.Err, "warning", fmt.Sprintf("%s; these secrets are a copy of %s, which serves until %s", silent(silence), show.ShortStamp(madeAt), show.ShortStamp(madeAt.Add(s.lasts))))
+	return kept, nil
+}
+
+// silent says why the cluster can tell neither a secret nor that it is refused; "" if it can.
+func silent(err error) string {
+	switch e := client.AsError(err); {
+	case errors.Is(err, client.ErrUnavailable):
+		return "no node can be reached"
+	case errors.Is(err, client.ErrSealed):
+		return "all nodes that can be reached are sealed"
+	case errors.Is(err, client.ErrNoLeader):
+		return "the cluster has no majority of its nodes"
+	case e != nil && slices.Contains([]client.Reason{client.ReasonEnded, client.ReasonInternal, client.ReasonOverloaded, client.ReasonIndexNotReached}, e.Reason):
+		return "no node can answer now"
+	}
+	return ""
+}

@@ -1,0 +1,63 @@
+package runcmd
+
+import (
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+)
+
+// outputs has the child write to our standard output and error, through the masker if there is
+// one. The function it returns waits for the last of it.
+func (c *child) outputs(inv *cli.Invocation, m *masker) (finish func(), err error) {
+	c.files = [3]uintptr{os.Stdin.Fd(), os.Stdout.Fd(), os.Stderr.Fd()}
+	if m == nil {
+		return func() {}, nil
+	}
+	var ends []*os.File
+	copied := make(chan struct{}, 2)
+	for i, to := range []*maskedWriter{{masker: m, to: inv.Out}, {masker: m, to: inv.Err}} {
+		r, w, err := os.Pipe()
+		if err != nil {
+			return nil, fmt.Errorf("making a pipe for the output: %w", err)
+		}
+		c.files[i+1] = w.Fd()
+		ends = append(ends, w)
+		go func() {
+			copyMasked(to, r)
+			copied <- struct{}{}
+		}()
+	}
+	return func() {
+		for _, w := range ends {
+			_ = w.Close() // nothing was written here
+		}
+		// What the command has left behind in the background may hold the pipe for ever.
+		patience := time.After(time.Second)
+		for range ends {
+			select {
+			case <-copied:
+			case <-patience:
+				return
+			}
+		}
+	}, nil
+}
+
+// copyMasked ends when the reader does, or when nobody takes the output any more: then the
+// command gets SIGPIPE, as it would without us.
+func copyMasked(to *maskedWriter, from *os.File) {
+	defer from.Close()
+	buffer := make([]byte, 32<<10)
+	for {
+		n, err := from.Read(buffer)
+		if _, lost := to.Write(buffer[:n]); lost != nil {
+			return
+		}
+		if err != nil {
+			_ = to.Close() // there is nobody left to tell
+			return
+		}
+	}
+}

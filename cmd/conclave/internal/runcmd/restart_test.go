@@ -1,0 +1,190 @@
+//go:build unix
+
+package runcmd
+
+import (
+	"bufio"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+)
+
+// A supervised command is a script, its input and output, and what came of it.
+type supervised struct {
+	t        *testing.T
+	child    *child
+	restarts chan restart
+	out      *os.File
+	says     *bufio.Reader // out
+	hears    *os.File
+	ended    chan syscall.WaitStatus
+	vanishes bool // the program does, before it starts again
+}
+
+// supervise starts a script whose variable V counts its starts.
+func supervise(t *testing.T, grace time.Duration, script string) *supervised {
+	t.Helper()
+	pipe := func() (r, w *os.File) {
+		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _, _ = r.Close(), w.Close() })
+		return r, w
+	}
+	in, hears := pipe()
+	says, out := pipe()
+	s := &supervised{t: t, restarts: make(chan restart), out: says, says: bufio.NewReader(says), hears: hears, ended: make(chan syscall.WaitStatus, 1)}
+	starts := ""
+	s.child = &child{program: "/bin/sh", argv: []string{"sh", "-c", script}, files: [3]uintptr{in.Fd(), out.Fd(), out.Fd()}, signals: make(chan os.Signal),
+		restarts: s.restarts, grace: grace, environment: func() []string {
+			starts += "I"
+			return append(os.Environ(), "V="+starts)
+		}}
+	changed := make(chan os.Signal, 1)
+	signal.Notify(changed, syscall.SIGCHLD)
+	t.Cleanup(func() { signal.Stop(changed) })
+	if err := s.child.start(); err != nil {
+		t.Fatal(err)
+	}
+	over := make(chan struct{})
+	t.Cleanup(func() {
+		select {
+		case <-over:
+		default: // the test has failed before the script ended
+			s.child.signal(syscall.SIGKILL)
+		}
+	})
+	go func() {
+		defer close(over)
+		status, err := s.child.watch(changed)
+		if (exit.Code(err) == exit.CannotRun) != s.vanishes {
+			t.Error(err)
+		}
+		s.ended <- status
+	}()
+	return s
+}
+
+// expect waits for a line of the script.
+func (s *supervised) expect(want string) {
+	s.t.Helper()
+	late := time.AfterFunc(time.Minute, func() { _ = s.out.Close() })
+	defer late.Stop()
+	line, err := s.says.ReadString('\n')
+	if got := strings.TrimSpace(line); got != want || err != nil {
+		s.t.Fatalf("it said %q, %v, want %q", got, err, want)
+	}
+}
+
+func (s *supervised) tells(line string) {
+	s.t.Helper()
+	if _, err := io.WriteString(s.hears, line+"\n"); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *supervised) ends(want int) {
+	s.t.Helper()
+	if status := <-s.ended; status.ExitStatus() != want {
+		s.t.Errorf("it ended with %d, %v, want %d", status.ExitStatus(), status.Signal(), want)
+	}
+}
+
+// A careful script says when it is asked to end, and does so when it is told to.
+const careful = `trap 'trap "" TERM; kill $! 2>/dev/null; echo asked; read x; exit 3' TERM
+trap 'echo told' USR2
+echo up $V
+while :; do sleep 60 & wait; done`
+
+// A command that is to start again may end in its own time. Then it starts once, with the environment of that time, however often
+// it was asked for, and whoever has asked hears of it.
+func TestRestart(t *testing.T) {
+	s := supervise(t, time.Hour, careful)
+	s.expect("up I")
+	started := make(chan string, 3)
+	s.restarts <- restart{started: func() { started <- "first" }}
+	s.expect("asked")
+	s.restarts <- restart{started: func() { started <- "second" }}
+	select {
+	case who := <-started:
+		t.Errorf("the %s one hears of a start before there is one", who)
+	default:
+	}
+	s.tells("end")
+	s.expect("up II")
+	if one, two := <-started, <-started; one != "first" || two != "second" || len(started) > 0 {
+		t.Errorf("%s and %s heard of it, and %d more", one, two, len(started))
+	}
+	s.restarts <- restart{instead: syscall.SIGUSR2}
+	s.expect("told")
+	s.child.signals <- syscall.SIGTERM
+	s.expect("asked")
+	s.tells("end")
+	s.ends(3)
+}
+
+// Whoever ends a command while it is starting again means that it ends. Any other signal does not.
+func TestEndInsteadOfRestart(t *testing.T) {
+	for _, c := range []struct {
+		signal syscall.Signal
+		again  bool
+	}{{syscall.SIGTERM, false}, {syscall.SIGINT, false}, {syscall.SIGQUIT, false}, {syscall.SIGUSR1, true}} {
+		s := supervise(t, time.Hour, "trap '' INT QUIT USR1\n"+careful)
+		s.expect("up I")
+		s.restarts <- restart{started: func() {}}
+		s.expect("asked")
+		s.child.signals <- c.signal
+		s.tells("end")
+		if c.again {
+			s.expect("up II")
+			s.child.signals <- syscall.SIGTERM
+			s.expect("asked")
+			s.tells("end")
+		}
+		s.ends(3)
+		if s.child.interrupted != (c.signal == syscall.SIGINT) {
+			t.Errorf("%v: interrupted: %v", c.signal, s.child.interrupted)
+		}
+	}
+}
+
+// A command whose program is gone when it is to start again is over.
+func TestProgramThatVanishes(t *testing.T) {
+	s := supervise(t, time.Hour, "echo up $V; exec cat")
+	s.expect("up I")
+	s.child.program, s.vanishes = filepath.Join(t.TempDir(), "none"), true
+	s.restarts <- restart{started: func() { t.Error("it has started again") }}
+	if err := ends(t, func() error { <-s.ended; return nil }); err != nil {
+		t.Error(err)
+	}
+}
+
+// A command that does not end when it is to start again is killed after the grace period. The next one is not.
+func TestStubbornCommandIsKilled(t *testing.T) {
+	s := supervise(t, 50*time.Millisecond, `trap '' TERM
+echo up $V
+test $V = I || { sleep 0.2; exit 5; }
+while :; do sleep 60 & wait; done`)
+	s.expect("up I")
+	s.restarts <- restart{started: func() {}}
+	s.expect("up II")
+	s.ends(5)
+}
+
+// The exit code of a command is ours, and that of one which a signal has ended is what a shell says of it.
+func TestEndLike(t *testing.T) {
+	for script, want := range map[string]int{"exit 0": 0, "exit 1": 1, "exit 255": 255, "kill -KILL $$": 137, "kill -USR1 $$": 138} {
+		s := supervise(t, time.Hour, script)
+		if err := s.child.endLike(<-s.ended); exit.Code(err) != want {
+			t.Errorf("%s: exit code %d, want %d", script, exit.Code(err), want)
+		}
+	}
+}

@@ -1,0 +1,203 @@
+// Package runcmd holds "conclave run", "env" and "inject", which bring secrets to programs.
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/kvpath"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/reference"
+)
+
+// A runRequest is what the flags and arguments of "conclave run" say.
+type runRequest struct {
+	secrets   []string // before "--"; none: those of the project file
+	command   []string // behind it
+	prefix    string
+	project   projectFlags
+	keepToken bool
+	mask      bool
+	offline   time.Duration
+	watch     bool
+	signal    string
+}
+
+const runManual = `Run a command with secrets in its environment. They are in no argument, no file and no
+other process.
+
+Each SECRET is one of
+  app/db                      all fields: password becomes PASSWORD, api-key becomes API_KEY
+  app/db#password             this field alone
+  DB_=app/db                  all fields, with this prefix: DB_PASSWORD
+  PGPASSWORD=app/db#password  this field under this name
+  database/creds/ROLE         a new database user for this command
+  database/static-creds/ROLE  the present password of a database user that is rotated
+
+Without a SECRET the variables are those of conclave.hcl, here or in a folder above.
+
+A secret replaces a variable that is set already. Two secrets for one variable are an error.
+A field never sets PATH, LD_PRELOAD or another variable that decides which code runs, unless
+you write the name of the variable yourself.
+
+The command replaces Conclave's own process, so signals, the terminal and the exit code work as
+usual. With --mask, --watch or a database user it runs as a child, and they are passed on.
+If the command cannot be found, the exit code is 127; if it cannot be run, 126.
+
+A database user is renewed while the command runs, and removed when it ends. Before the user
+reaches its maximum life, the command is ended with SIGTERM and started again with a new user.
+
+The command does not get your token: CONCLAVE_TOKEN, and any other variable with the same
+value, is removed from its environment, unless you use --keep-token.
+
+` + cli.LoginManual + `
+
+While the command runs as a child, its token is renewed. When it has ended, the command logs in
+anew, or reads the file with the token again, for as long as the child runs.`
+
+func Command(inv *cli.Invocation) *cobra.Command {
+	var r runRequest
+	cmd := &cobra.Command{
+		Use:   "run [SECRET...] -- COMMAND [ARG...]",
+		Short: "Run a command with secrets in its environment",
+		Long:  runManual,
+		Example: `  conclave run app/db -- ./server
+  conclave run app/db MAIL_=app/mail -- ./server --port 8080
+  conclave run PGPASSWORD=app/db#password -- psql -h db.example -U app
+  conclave run --env staging -- ./server`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			at := cmd.ArgsLenAtDash()
+			if at < 0 || at == len(args) {
+				return exit.UsageError("Write it after '--', as in 'conclave run app/db -- ./server'.", "%s has no command to run", cmd.CommandPath())
+			}
+			r.secrets, r.command = args[:at], args[at:]
+			r.project.mountGiven = cli.Changed(cmd, "mount")
+			return run(inv, r)
+		},
+		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+			// While the shell completes, ArgsLenAtDash tells of a dash that the library has added.
+			if slices.Contains(inv.Args[:len(inv.Args)-1], "--") {
+				return nil, cobra.ShellCompDirectiveDefault
+			}
+			name, path, named := strings.Cut(typed, "=")
+			if !named {
+				return kvpath.OfferSecrets(inv)(cmd, nil, typed)
+			}
+			paths, directive := kvpath.OfferSecrets(inv)(cmd, nil, path)
+			for i := range paths {
+				paths[i] = name + "=" + paths[i]
+			}
+			return paths, directive
+		},
+	}
+	r.project.add(cmd, inv)
+	cmd.Flags().StringVar(&r.prefix, "prefix", "", "begin the names of all variables that are made from fields with `TEXT`, such as DB_")
+	cmd.Flags().BoolVar(&r.keepToken, "keep-token", false, "leave CONCLAVE_TOKEN in the environment of the command")
+	cmd.Flags().BoolVar(&r.mask, "mask", false, "hide the values in the output of the command; its output is then not a terminal")
+	cmd.Flags().BoolVar(&r.watch, "watch", false, "restart the command when one of its secrets changes")
+	cmd.Flags().StringVar(&r.signal, "signal", "", "with --watch: send the signal `NAME`, such as HUP, instead of restarting the command; its environment does not change")
+	cli.Complete(cmd, "signal", "HUP", "USR1", "USR2", "INT", "TERM")
+	cmd.Flags().DurationVar(&r.offline, "offline", 0, "store an encrypted copy of the secrets, and use it for up to `DURATION`, such as 8h, while no node can answer; only your token opens it")
+	return cmd
+}
+
+// needs says what the command wants, from the arguments or the project file.
+func (r *runRequest) needs(inv *cli.Invocation) ([]need, error) {
+	switch {
+	case r.signal != "" && !r.watch:
+		return nil, exit.UsageError("Add --watch.", "--signal says what --watch does")
+	case r.offline < 0:
+		return nil, exit.UsageError("Use a duration such as 8h.", "--offline %v is not positive", r.offline)
+	case r.prefix != "" && !reference.IsVariable(r.prefix):
+		return nil, exit.UsageError("Use letters, digits and _, such as --prefix DB_.", "--prefix %q cannot begin the name of a variable", r.prefix)
+	case len(r.secrets) > 0 && r.project.given():
+		return nil, exit.UsageError("Leave out either the secrets or the flags.", "--env and --project use a project file, but there are also secrets on the command line")
+	case len(r.secrets) > 0:
+		return parseNeeds(r.secrets, r.prefix)
+	case r.prefix != "":
+		return nil, exit.UsageError("Leave it out, or name a secret.", "--prefix has no meaning for a project file, which names each variable")
+	}
+	file, err := r.project.read(inv)
+	if errors.Is(err, project.ErrNone) {
+		return nil, exit.UsageError("Name a secret, as in 'conclave run app/db -- "+show.ShellWord(r.command[0])+"', or write a project file: see 'conclave env check --help'.",
+			"no secret is named, and %w", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	needs, err := needsOf(file, r.project.env)
+	for _, n := range needs {
+		if why := n.forgottenBraces(); why != "" {
+			show.Tell(inv.Err, "warning", n.where+": "+n.name+": "+why)
+		}
+	}
+	return needs, err
+}
+
+// run fetches the secrets, and becomes the command or watches over it.
+func run(inv *cli.Invocation, r runRequest) (err error) {
+	program, err := findProgram(r.command[0])
+	if err != nil {
+		return err
+	}
+	needs, err := r.needs(inv)
+	if err != nil {
+		return err
+	}
+	c, err := inv.Connect()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	s := &secretsOfRun{inv: inv, c: c, needs: needs, front: r.project.front(inv), watch: r.watch, keepToken: r.keepToken, patience: leasePatience, held: map[string]string{}}
+	if r.mask {
+		s.masker = &masker{}
+	}
+	if r.signal != "" {
+		if s.onChange, err = signalNamed(r.signal); err != nil {
+			return err
+		}
+	}
+	if r.offline != 0 {
+		if s.stash, err = stashFor(inv, pathsOf(needs), r.offline); err != nil {
+			return err
+		}
+	}
+	defer func() {
+		if s.leave(); s.c != c {
+			err = errors.Join(err, s.c.Close())
+		}
+	}()
+	if err := s.fetch(ctx); err != nil {
+		return err
+	}
+	if ctx.Err() != nil {
+		return fmt.Errorf("the command was not started: %w", context.Cause(ctx))
+	}
+	if len(s.held) == 0 && !r.mask && !r.watch {
+		inv.LogOut(c)
+		return become(program, r.command, s.environment())
+	}
+	lasting, err := inv.Lasting(c)
+	if err != nil {
+		return err
+	}
+	s.c = lasting
+	return s.watchOver(program, r.command)
+}

@@ -1,0 +1,236 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+// restartGrace is how long a command that is to start again has to end.
+const restartGrace = 10 * time.Second
+
+// A restart asks for a new start, with the environment of that time.
+type restart struct {
+	started func()         // called when the command has started again
+	instead syscall.Signal // send this and let the command run; 0: none
+}
+
+// secretsOfRun are the secrets of a command, as long as it runs.
+type secretsOfRun struct {
+	inv       *cli.Invocation
+	c         *client.Client
+	needs     []need
+	front     string // the mount, if it may stand before a path
+	keepToken bool
+	watch     bool           // follow changes
+	onChange  syscall.Signal // 0: start again
+	masker    *masker        // nil: the output stays as it is
+	stash     *stash         // nil: there is no copy
+	patience  time.Duration  // between attempts that fail
+
+	mu    sync.Mutex // guards what follows
+	found map[string]fetched
+	env   []string          // of the command, as it would start now
+	held  map[string]string // path of the secret by the id of its lease. Invariant: all that we have not revoked
+}
+
+// fetch reads everything that the command starts with.
+func (s *secretsOfRun) fetch(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, s.inv.Timeout)
+	defer cancel()
+	found := fetch(ctx, s.c, s.front, pathsOf(s.needs))
+	if s.stash != nil {
+		var err error
+		if found, err = s.stash.orCopy(s.inv, found); err != nil {
+			return err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.found = found
+	for path, f := range found {
+		s.hold(path, f)
+	}
+	return s.update()
+}
+
+func (s *secretsOfRun) environment() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.env
+}
+
+func (s *secretsOfRun) hold(path string, f fetched) {
+	if f.lease != "" {
+		s.held[f.lease] = path
+	}
+}
+
+// update makes the environment of what was found, and leaves it as it was if that fails. It is
+// called with the lock.
+func (s *secretsOfRun) update() error {
+	vars, err := resolve(s.needs, s.found)
+	if err != nil {
+		return err
+	}
+	for _, v := range vars {
+		if s.masker != nil && v.secret {
+			s.masker.add(v.value)
+		}
+	}
+	if s.masker != nil {
+		for _, f := range s.found { // a part of a variable is secret by itself, too
+			for _, value := range f.data {
+				s.masker.add(value)
+			}
+		}
+	}
+	env, err := environment(s.inv, vars, s.keepToken)
+	if err == nil {
+		s.env = env
+	}
+	return err
+}
+
+// watchOver runs the command beside us until it ends.
+func (s *secretsOfRun) watchOver(program string, argv []string) error {
+	restarts := make(chan restart)
+	running := &child{program: program, argv: argv, restarts: restarts, environment: s.environment, grace: restartGrace}
+	finish, err := running.outputs(s.inv, s.masker)
+	if err != nil {
+		return err
+	}
+	ctx, over := context.WithCancel(context.Background())
+	var keepers sync.WaitGroup
+	for path, f := range maps.Clone(s.found) { // keepers change it
+		if f.lease != "" {
+			keepers.Go(func() { s.keepUp(ctx, path, f, restarts) })
+		}
+	}
+	if s.watch {
+		for _, path := range s.followed() {
+			keepers.Go(func() { s.follow(ctx, path, restarts) })
+		}
+	}
+	status, err := running.run()
+	over()
+	keepers.Wait()
+	finish()
+	if err != nil {
+		return err
+	}
+	s.leave()
+	return running.endLike(status)
+}
+
+// keepUp renews a lease, and replaces it before it ends.
+func (s *secretsOfRun) keepUp(ctx context.Context, path string, f fetched, restarts chan<- restart) {
+	var ends time.Time
+	short := false // the last one that was made ends with it
+	for {
+		if !short {
+			ends = s.keep(ctx, path, f)
+		}
+		next, err := s.replace(ctx, path)
+		for told := false; err != nil && ctx.Err() == nil; next, err = s.replace(ctx, path) {
+			if !told {
+				show.Tell(s.inv.Err, "warning", fmt.Sprintf("replacing %s before it ends: %v; the command goes on, and this is tried again", path, err))
+			}
+			told = true
+			wait(ctx, s.patience)
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		if time.Now().Add(next.duration).Before(ends.Add(time.Second)) {
+			// Without this the command would start again and again, for ever shorter times.
+			if !short {
+				show.Tell(s.inv.Err, "warning", fmt.Sprintf("%s ends in %v, with the token that it was made with; have the command log in by itself with --login, or use a token that lives longer than the command", path, next.duration))
+			}
+			if !s.inv.Replaceable() {
+				return
+			}
+			short = true
+			wait(ctx, s.patience)
+			continue
+		}
+		short = false
+		started := make(chan struct{})
+		select {
+		case restarts <- restart{started: func() { close(started) }}:
+			show.Tell(s.inv.Err, "", fmt.Sprintf("conclave: %s reaches the end of its life; the command starts again with a new one", path))
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-started:
+			s.revoke(f.lease)
+		case <-ctx.Done():
+			return
+		}
+		f = next
+	}
+}
+
+// replace reads one secret anew. If the command cannot use it, everything stays as it was.
+func (s *secretsOfRun) replace(ctx context.Context, path string) (fetched, error) {
+	next := fetchOne(ctx, s.c, s.front, path)
+	s.mu.Lock()
+	s.hold(path, next)
+	old := s.found[path]
+	s.found[path] = next
+	err := s.update()
+	if err != nil {
+		s.found[path] = old
+	}
+	s.mu.Unlock()
+	if err != nil && next.lease != "" {
+		s.revoke(next.lease)
+	}
+	return next, err
+}
+
+// leave ends all that was made for the command.
+func (s *secretsOfRun) leave() {
+	s.revokeAll()
+	s.inv.LogOut(s.c)
+}
+
+// revokeAll ends all leases that are left.
+func (s *secretsOfRun) revokeAll() {
+	s.mu.Lock()
+	var all []string
+	for id := range s.held {
+		all = append(all, id)
+	}
+	s.mu.Unlock()
+	var group sync.WaitGroup
+	for _, id := range all {
+		group.Go(func() { s.revoke(id) })
+	}
+	group.Wait()
+}
+
+func (s *secretsOfRun) revoke(id string) {
+	ctx, cancel := context.WithTimeout(context.Background(), cli.RevokeTimeout)
+	defer cancel()
+	_, err := s.c.Leases.Revoke(ctx, id, client.WriteOptions{})
+	s.mu.Lock()
+	path := s.held[id]
+	delete(s.held, id)
+	s.mu.Unlock()
+	if errors.Is(err, client.ErrDenied) && s.inv.LogsInItself() {
+		return // few programs may do that. It ends with its token, which the command revokes itself or leaves to its short life
+	}
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
+		show.Tell(s.inv.Err, "warning", fmt.Sprintf("revoking %s: %v; it ends by itself when its time is over", path, err))
+	}
+}

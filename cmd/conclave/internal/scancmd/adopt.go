@@ -1,0 +1,336 @@
+package scancmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/input"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/kvpath"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/outfile"
+	"github.com/conclave-secrets/conclave/internal/pattern"
+	"github.com/conclave-secrets/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/reference"
+	"github.com/conclave-secrets/conclave/scan"
+	"github.com/conclave-secrets/conclave/scan/adopt"
+	"github.com/conclave-secrets/conclave/scan/known"
+)
+
+// scanAdopt says that what a scan finds moves into the store.
+type scanAdopt struct {
+	asked bool
+	into  string
+	ids   []string
+	dry   bool
+	yes   bool
+	root  string // of what is scanned
+}
+
+func (a *scanAdopt) addFlags(cmd *cobra.Command, inv *cli.Invocation) {
+	f := cmd.Flags()
+	f.BoolVar(&a.asked, "adopt", false, "move what is found in files into the store, and leave references in its place")
+	f.StringVar(&a.into, "into", "", "with --adopt: the `PATH` below which the secrets go (default: the name of the folder)")
+	f.StringSliceVar(&a.ids, "id", nil, "with --adopt: only the findings whose `ID` begins like this, also those that may be no secrets")
+	f.BoolVar(&a.dry, "dry-run", false, "with --adopt: change nothing, and show what would change")
+	f.BoolVar(&a.yes, "yes", false, "with --adopt: do not ask")
+	f.StringVar(&inv.Mount, "mount", "secret", "with --adopt: `PATH` of the kv mount, of version 2")
+	kvpath.TakeMount(inv, cmd)
+	cmd.MarkFlagsMutuallyExclusive("adopt", "update-baseline")
+	for _, other := range []string{"staged", "since", "received"} {
+		cmd.MarkFlagsMutuallyExclusive("adopt", other)
+	}
+}
+
+func (a *scanAdopt) check() error {
+	if !a.asked && (a.into != "" || a.dry || a.yes || len(a.ids) > 0) {
+		return exit.UsageError("Add --adopt.", "--into, --id, --dry-run and --yes belong to --adopt")
+	}
+	return nil
+}
+
+// wants tells whether a finding should be moved: one that was named, or all that are neither guesses nor made up for tests.
+func (a *scanAdopt) wants(f *scan.Finding) bool {
+	if len(a.ids) == 0 {
+		return (f.Sure != scan.Low || adopt.IsSettings(f.Place.Path)) && !f.AmongTests() || f.Store.Known()
+	}
+	return slices.ContainsFunc(a.ids, func(id string) bool { return strings.HasPrefix(f.ID, id) })
+}
+
+// adoptFindings moves findings into the store. The store has a value before a file loses it.
+func adoptFindings(inv *cli.Invocation, r *scanRequest, result *scan.Result) error {
+	a := &r.adopt
+	root, err := filepath.Abs(a.root)
+	if err != nil {
+		return err
+	}
+	if info, err := os.Stat(root); err != nil || !info.IsDir() {
+		root = filepath.Dir(root)
+	}
+	findings := slices.DeleteFunc(slices.Clone(result.Findings), func(f *scan.Finding) bool { return !a.wants(f) })
+	plan, err := planAdoption(inv, a, root, findings)
+	if err != nil {
+		return err
+	}
+	if len(a.ids) == 0 {
+		tellDoubtful(inv, result.Findings, a)
+	}
+	for _, l := range plan.Left {
+		show.Tell(inv.Err, "", fmt.Sprintf("not moved: %s in %s: %s", l.Finding.Rule, show.Printable(placeCell(l.Finding.Place)), l.Why))
+	}
+	files, err := a.rewritten(plan, root)
+	if err != nil {
+		return err
+	}
+	if len(plan.Moves) == 0 {
+		if slices.ContainsFunc(plan.Left, func(l adopt.Left) bool { return l.Conflict }) {
+			return exit.Fail(exit.Conflict, errors.New("nothing was moved"), "See above what the project file says already.")
+		}
+		show.Tell(inv.Err, "", "There is nothing to move.")
+		return nil
+	}
+	if err := renderMoves(inv, plan); err != nil || a.dry {
+		return err
+	}
+	if err := inv.Confirm(a.yes, fmt.Sprintf("writes %s into the mount %s and changes %s", show.Count(len(plan.Moves), "value"), inv.Mount, show.Count(len(files), "file"))); err != nil {
+		return err
+	}
+	if err := inv.WithCluster(func(ctx context.Context, c *client.Client) error { return storeMoves(ctx, c.Secrets, plan) }); err != nil {
+		return err
+	}
+	for _, path := range slices.Sorted(maps.Keys(files)) {
+		if err := outfile.Rewrite(path, files[path], 0o644); err != nil {
+			return fmt.Errorf("the values are in the store, and %s still has some: %w", path, err)
+		}
+	}
+	if err := r.known.noteMoved(plan); err != nil {
+		return err
+	}
+	tellAdopted(inv, plan)
+	return nil
+}
+
+// planAdoption plans the moves. It asks the store which fields are taken, unless nothing is going to change.
+func planAdoption(inv *cli.Invocation, a *scanAdopt, root string, findings []*scan.Finding) (plan *adopt.Plan, err error) {
+	to := adopt.Place{Mount: inv.Mount, Into: cmp.Or(a.into, filepath.Base(root)), Compose: composeFiles(root, findings)}
+	if to.Project, err = os.ReadFile(filepath.Join(root, project.Name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	read := func(path string) ([]byte, error) { return os.ReadFile(filepath.Join(root, filepath.FromSlash(path))) }
+	if a.dry || len(findings) == 0 {
+		return adopt.New(findings, to, read)
+	}
+	return plan, inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		known := map[string]client.Data{}
+		var failed error
+		to.Other = func(path, field string, value []byte) bool {
+			data, asked := known[path]
+			if !asked && failed == nil {
+				secret, err := c.Secrets.Get(ctx, path, client.GetOptions{Consistency: client.Linearizable()})
+				if err != nil && !errors.Is(err, client.ErrNotFound) {
+					failed = err
+				}
+				data, known[path] = secret.Data, secret.Data
+			}
+			old, there := data[field]
+			return there && !bytes.Equal(old.Reveal(), value)
+		}
+		plan, err = adopt.New(findings, to, read)
+		return cmp.Or(failed, err)
+	})
+}
+
+// composeFiles returns the files of docker compose that may name the files of findings: those beside them and above.
+func composeFiles(root string, findings []*scan.Finding) []string {
+	var all []string
+	seen := map[string]bool{}
+	for _, f := range findings {
+		if !adopt.IsSettings(f.Place.Path) {
+			continue
+		}
+		for folder := path.Dir(f.Place.Path); !seen[folder]; folder = path.Dir(folder) {
+			seen[folder] = true
+			entries, _ := os.ReadDir(filepath.Join(root, filepath.FromSlash(folder))) // the scan has just read it
+			for _, e := range entries {
+				if e.Type().IsRegular() && composeFile.MatchString(e.Name()) {
+					all = append(all, path.Join(folder, e.Name()))
+				}
+			}
+		}
+	}
+	return all
+}
+
+var composeFile = pattern.New(`(?i)compose[^/]*\.ya?ml$`)
+
+// tellDoubtful names the findings that may be no secrets, with what it takes to move them all the same.
+func tellDoubtful(inv *cli.Invocation, findings []*scan.Finding, a *scanAdopt) {
+	const named = 10
+	doubtful := slices.DeleteFunc(slices.Clone(findings), a.wants)
+	for i, f := range doubtful {
+		if i == named {
+			show.Tell(inv.Err, "", fmt.Sprintf("not moved: %d more that may be no secrets; 'conclave scan --format json' has their ids", len(doubtful)-i))
+			return
+		}
+		show.Tell(inv.Err, "", fmt.Sprintf("not moved: %s in %s: it may be no secret; '--id %.8s' moves it", f.Rule, show.Printable(placeCell(f.Place)), f.ID))
+	}
+}
+
+// noteMoved adds what has left its files to the baseline, because the history of a repository still has it. These
+// entries stay open until the values were replaced.
+func (k *scanKnown) noteMoved(plan *adopt.Plan) error {
+	var moved []*scan.Finding
+	to := map[*scan.Finding]string{}
+	for _, m := range plan.Moves {
+		if !m.Stays {
+			moved = append(moved, m.Finding)
+			to[m.Finding] = known.Moved + m.To.String()
+		}
+	}
+	if len(moved) == 0 {
+		return nil
+	}
+	_, _, err := k.add(moved, func(f *scan.Finding) string { return to[f] })
+	return err
+}
+
+// rewritten returns the new texts of all files that change, with the project file.
+func (a *scanAdopt) rewritten(plan *adopt.Plan, root string) (map[string][]byte, error) {
+	files := map[string][]byte{}
+	for _, name := range plan.Files() {
+		path := filepath.Join(root, filepath.FromSlash(name))
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		if text = plan.Rewrite(name, text); text != nil {
+			files[path] = text
+		}
+	}
+	path := filepath.Join(root, project.Name)
+	old, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	text, err := plan.Project(old)
+	if err != nil {
+		return nil, exit.Fail(exit.Conflict, err, "Rename the variable there, or move the finding by hand.")
+	}
+	if text != nil {
+		files[path] = text
+	}
+	return files, nil
+}
+
+// storeMoves writes the values, with one version for each secret. A field with another value is never replaced.
+func storeMoves(ctx context.Context, s client.Secrets, plan *adopt.Plan) error {
+	byPath := map[string][]adopt.Move{}
+	for _, m := range plan.Moves {
+		byPath[m.To.Path] = append(byPath[m.To.Path], m)
+	}
+	for path, moves := range byPath {
+		if _, another := reference.APIPath(path); another { // which has the value already: see adopt.New
+			continue
+		}
+		now, err := s.Get(ctx, path, client.GetOptions{Consistency: client.Linearizable()})
+		if err != nil && !errors.Is(err, client.ErrNotFound) {
+			return err
+		}
+		data := now.Data
+		if data == nil {
+			data = client.Data{}
+		}
+		news := false
+		for _, m := range moves {
+			value := m.Finding.Secret.Expose()
+			if old, there := data[m.To.Field]; there {
+				if !bytes.Equal(old.Reveal(), value) {
+					return exit.Fail(exit.Conflict, fmt.Errorf("the secret %s has a field %s with another value", path, m.To.Field), "Choose another place with --into. No file was changed.")
+				}
+				continue
+			}
+			data[m.To.Field], news = input.TextOrBinary(value), true
+		}
+		if !news {
+			continue
+		}
+		if _, err := s.Put(ctx, path, data, client.PutOptions{CAS: &now.Version.Number}); err != nil {
+			return fmt.Errorf("writing %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
+type moveView struct {
+	ID       string `json:"id"`
+	Value    string `json:"value"` // masked
+	From     string `json:"from"`
+	To       string `json:"to"`
+	Variable string `json:"variable,omitempty"`
+	Change   string `json:"change"`
+}
+
+func renderMoves(inv *cli.Invocation, plan *adopt.Plan) error {
+	var views []moveView
+	for _, m := range plan.Moves {
+		change := "a reference in its place"
+		switch {
+		case m.Stays:
+			change = "the file stays: read " + m.Variable + " there"
+		case m.Variable != "":
+			change = m.Variable + " in " + project.Name
+		}
+		views = append(views, moveView{m.Finding.ID, m.Finding.Masked, placeCell(m.Finding.Place), reference.Reference(m.To).String(), m.Variable, change})
+	}
+	return inv.Render(views, func(w io.Writer) {
+		show.Row(w, "VALUE", "FROM", "TO", "CHANGE")
+		for _, v := range views {
+			show.Row(w, v.Value, v.From, v.To, v.Change)
+		}
+	})
+}
+
+func tellAdopted(inv *cli.Invocation, plan *adopt.Plan) {
+	var templates, environments []string
+	for _, m := range plan.Moves {
+		if m.Variable == "" && !slices.Contains(templates, m.Finding.Place.Path) {
+			templates = append(templates, m.Finding.Place.Path)
+		}
+	}
+	variables := map[string][]string{}
+	for _, v := range plan.Variables {
+		if variables[v.Environment] == nil {
+			environments = append(environments, v.Environment)
+		}
+		variables[v.Environment] = append(variables[v.Environment], v.Name)
+	}
+	for _, e := range environments {
+		command := "conclave run"
+		if e != "" {
+			command += " --env " + show.ShellWord(e)
+		}
+		show.Tell(inv.Err, "", "Start the program with '"+command+" -- COMMAND', which sets "+strings.Join(variables[e], ", ")+".")
+	}
+	if plan.Containers {
+		show.Tell(inv.Err, "", "Containers get them as before if docker compose is started like this: conclave run -- docker compose up")
+	}
+	for _, t := range templates {
+		show.Tell(inv.Err, "", fmt.Sprintf("%s is a template now: 'conclave inject -i %s -o FILE' fills it in.", show.Printable(t), show.ShellWord(t)))
+	}
+	show.Tell(inv.Err, "", "Whoever has seen the files, or has a copy of their history, still has the values. Replace them where they were issued; see 'conclave rotation --help' for what the cluster can replace by itself.")
+}

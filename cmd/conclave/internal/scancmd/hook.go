@@ -1,0 +1,119 @@
+package scancmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/outfile"
+	"github.com/conclave-secrets/conclave/scan/git"
+)
+
+func installHookCommand(inv *cli.Invocation) *cobra.Command {
+	var receive bool
+	cmd := &cobra.Command{
+		Use:   "install-hook",
+		Short: "Have git refuse commits that bring secrets",
+		Long: `Install a hook in the repository that you are in. It scans what each commit brings, and
+refuses the commit if that has a secret.
+
+With --pre-receive, install it in a repository on a server. There it refuses a push.`,
+		Example: `  conclave scan install-hook
+  cd /srv/git/shop.git && conclave scan install-hook --pre-receive`,
+		Args: cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error { return installHook(inv, receive) },
+	}
+	cmd.Flags().BoolVar(&receive, "pre-receive", false, "refuse pushes, in a repository on a server")
+	return cmd
+}
+
+func installHook(inv *cli.Invocation, receive bool) error {
+	name, line := "pre-commit", "scan --staged"
+	if receive {
+		name, line = "pre-receive", "scan --received"
+	}
+	repository, err := git.Find(context.Background(), ".")
+	if err != nil {
+		return err
+	}
+	if repository == nil {
+		return exit.UsageError("Go into a repository first.", "this folder is in no git repository")
+	}
+	hooks, err := repository.Hooks(context.Background())
+	if err != nil {
+		return err
+	}
+	line = show.ShellWord(ownPath()) + " " + line
+	// husky has git look in a folder that it writes anew, and starts from there what lies above it.
+	if filepath.Base(hooks) == "_" {
+		hooks = filepath.Dir(hooks)
+	}
+	path := filepath.Join(hooks, name)
+	text, err := os.ReadFile(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return err
+	case scansAlready(string(text), line[strings.LastIndex(line, " scan "):]):
+		return mendHook(inv, path)
+	default:
+		return exit.Fail(exit.Conflict, fmt.Errorf("%s exists already", path), "Add this line to it: "+line+" || exit 1")
+	}
+	if err := os.MkdirAll(hooks, 0o755); err != nil {
+		return err
+	}
+	if err := outfile.Rewrite(path, []byte("#!/bin/sh\nexec "+line+"\n"), 0o755); err != nil {
+		return err
+	}
+	show.Tell(inv.Err, "", "Installed "+path+".")
+	return nil
+}
+
+// scansAlready tells whether a hook has a command, and not only in a comment.
+func scansAlready(hook, command string) bool {
+	for line := range strings.Lines(hook) {
+		if line, _, _ = strings.Cut(line, "#"); strings.Contains(line, command) {
+			return true
+		}
+	}
+	return false
+}
+
+// mendHook makes a hook that scans executable. Git passes over one that is not.
+func mendHook(inv *cli.Invocation, path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	if info.Mode()&0o111 != 0 || runtime.GOOS == "windows" {
+		show.Tell(inv.Err, "", path+" scans already.")
+		return nil
+	}
+	show.Tell(inv.Err, "", path+" scans already. It was not executable, so git did not start it; it is now.")
+	return os.Chmod(path, info.Mode().Perm()|0o111)
+}
+
+// ownPath is how a shell starts this program: by its name if that finds it.
+func ownPath() string {
+	own, err := os.Executable()
+	if err != nil {
+		return "conclave"
+	}
+	if found, err := exec.LookPath("conclave"); err == nil {
+		if a, err := filepath.EvalSymlinks(found); err == nil && a == own {
+			return "conclave"
+		}
+	}
+	return own
+}

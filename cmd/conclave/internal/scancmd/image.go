@@ -1,0 +1,93 @@
+package scancmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"runtime"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/scan"
+	"github.com/conclave-secrets/conclave/scan/image"
+	"github.com/conclave-secrets/conclave/scan/rules"
+)
+
+const scanImageManual = `Find secrets in a container image.
+
+The image is a file or a folder, as 'docker save', 'podman save' and other tools write it, or a
+name such as registry.internal/shop:1.2, which is loaded from its registry with the login that
+'docker login' has stored. A file or folder of that name comes first.
+
+The scan reads the files of every layer. What a later layer deletes or replaces is found, too:
+everybody who has the image can still read it. It also reads the environment, labels, entry
+point and command, and the steps by which the image was built, with their arguments.`
+
+func scanImageCommand(inv *cli.Invocation, r *scanRequest) *cobra.Command {
+	var platform string
+	cmd := &cobra.Command{
+		Use:   "image REF|TAR",
+		Short: "Find secrets in all layers and the configuration of a container image",
+		Long:  scanImageManual,
+		Example: `  conclave scan image registry.internal/shop:1.2
+  conclave scan image shop.tar
+  docker save shop -o shop.tar && conclave scan image shop.tar`,
+		Args: cli.ExactArgs("REF|TAR"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			rules.ForMuch()
+			return explainImage(args[0], scanSource(inv, r, func(_ context.Context, set *rules.Set) (scan.Source, error) {
+				return openImage(args[0], platform, set.Passes)
+			}, scan.Shared))
+		},
+		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			return nil, cobra.ShellCompDirectiveDefault
+		},
+	}
+	cmd.Flags().StringVar(&platform, "platform", "linux/"+runtime.GOARCH, "`OS/ARCH` to load from a registry that has the image for several")
+	cli.Complete(cmd, "platform", "linux/amd64", "linux/arm64")
+	return cmd
+}
+
+// openImage opens a file or folder if there is one, and otherwise an image in a registry.
+func openImage(arg, platform string, passes func(string) bool) (scan.Source, error) {
+	_, err := os.Stat(arg)
+	if err == nil {
+		return image.Open(arg, passes), nil
+	}
+	if strings.HasPrefix(arg, ".") || strings.HasPrefix(arg, "/") || strings.Contains(arg, ".tar") {
+		return nil, exit.Fail(exit.Usage, err, "Name a file or folder of 'docker save', or an image in a registry.")
+	}
+	source, err := image.Pull(arg, platform, passes)
+	return source, err
+}
+
+// explainImage says what to do if a registry refuses.
+func explainImage(arg string, err error) error {
+	var wrong *image.NoImageError
+	if errors.As(err, &wrong) {
+		if _, missing := os.Stat(arg); missing == nil { // such as what 'docker export' writes
+			return exit.Fail(exit.Usage, err, fmt.Sprintf("'conclave scan %s' looks through files that are no image. Images are written by 'docker save'.", show.ShellWord(arg)))
+		}
+		return exit.Fail(exit.Usage, err, "Name a file or folder of 'docker save', or an image in a registry.")
+	}
+	var refused *image.RegistryError
+	if !errors.As(err, &refused) {
+		return err
+	}
+	switch refused.Status {
+	case http.StatusUnauthorized, http.StatusForbidden:
+		return exit.Fail(exit.Denied, err, fmt.Sprintf("Log in with 'docker login %s', or check the name of the image.", refused.Host))
+	case http.StatusNotFound:
+		return exit.Fail(exit.NotFound, err, "Check the name and the tag of the image.")
+	}
+	return exit.Fail(exit.Server, err, "Save the image with 'docker save' and scan the file, if this machine does not reach the registry.")
+}

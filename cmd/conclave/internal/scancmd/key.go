@@ -1,0 +1,43 @@
+package scancmd
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/internal/home"
+)
+
+// scanKey is the key by which findings are named. It is this user's own, so that his scans name them alike and
+// nobody else can test guesses against a report. Without a home each scan has a new one.
+func scanKey(inv *cli.Invocation) ([]byte, error) {
+	token := home.TokenFile(inv.Env)
+	if token == "" {
+		return nil, nil
+	}
+	path := filepath.Join(filepath.Dir(token), "scan-key")
+	key, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		key = []byte(rand.Text() + rand.Text())
+		if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {
+			err = os.WriteFile(path, key, 0o600)
+		}
+		if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
+			return nil, nil // a home that cannot be written, as in many pipelines
+		}
+	}
+	if err == nil && len(strings.TrimSpace(string(key))) < 26 {
+		err = fmt.Errorf("%s has too few letters to be a key", path)
+	}
+	if err != nil {
+		return nil, exit.Fail(exit.Usage, fmt.Errorf("the key that names findings: %w", err), "Remove the file, and the next scan makes a new one. Findings have other names then.")
+	}
+	return key, nil
+}

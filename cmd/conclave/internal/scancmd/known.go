@@ -1,0 +1,251 @@
+package scancmd
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/outfile"
+	"github.com/conclave-secrets/conclave/scan"
+	"github.com/conclave-secrets/conclave/scan/known"
+	"github.com/conclave-secrets/conclave/scan/rules"
+)
+
+// scanKnown is what the flags say of findings that were dealt with.
+type scanKnown struct {
+	files  []string
+	update bool
+	root   string // of what is scanned, where baselines and ignore files may be; "": nowhere
+
+	own, whole *known.Set // of what is scanned, and of the repository around it. whole is nil if that is the same.
+	below      string     // the path from there
+}
+
+func (k *scanKnown) addFlags(cmd *cobra.Command) {
+	f := cmd.PersistentFlags()
+	f.StringSliceVar(&k.files, "baseline", nil, "`FILE` with findings to leave out: a baseline, an ignore file, or a report of gitleaks or Betterleaks in JSON (default: "+known.FileName+" in the scanned folder)")
+	f.BoolVar(&k.update, "update-baseline", false, "add what is found to the baseline, and report nothing")
+}
+
+// passes leaves out the baseline itself, and what the rules pass over.
+func (k *scanKnown) passes(set *rules.Set) func(string) bool {
+	return func(path string) bool { return path == known.FileName || set.Passes(path) }
+}
+
+// folder is where the baseline of what is scanned lies.
+func (k *scanKnown) folder() string {
+	if info, err := os.Stat(k.root); err == nil && !info.IsDir() {
+		return filepath.Dir(k.root)
+	}
+	return k.root
+}
+
+// workingTree returns the top of the repository that a folder belongs to, and the path from there to the folder; "": it
+// belongs to none.
+func workingTree(folder string) (top, below string) {
+	folder, err := filepath.Abs(folder)
+	if err != nil {
+		return "", ""
+	}
+	for top = folder; ; top = filepath.Dir(top) {
+		if _, err := os.Stat(filepath.Join(top, ".git")); err == nil {
+			below, err = filepath.Rel(top, folder)
+			if err != nil {
+				return "", ""
+			}
+			return top, filepath.ToSlash(below)
+		}
+		if top == filepath.Dir(top) {
+			return "", ""
+		}
+	}
+}
+
+// ownRules returns the file in which gitleaks looks for rules; "": there is none.
+func (k *scanKnown) ownRules() string {
+	if k.root == "" {
+		return ""
+	}
+	for _, name := range []string{".gitleaks.toml", ".betterleaks.toml"} {
+		path := filepath.Join(k.folder(), name)
+		if _, err := os.Stat(path); err == nil {
+			return path
+		}
+	}
+	return ""
+}
+
+// load reads what tells whether a finding is to be left out. Of a part of a repository, the files at its top count, too.
+func loadKnown(inv *cli.Invocation, k *scanKnown) error {
+	folder := ""
+	if k.root != "" {
+		folder = k.folder()
+	}
+	var err error
+	if k.own, err = readKnown(inv, k, folder); err != nil || folder == "" {
+		return err
+	}
+	top, below := workingTree(folder)
+	if below == "" || below == "." {
+		return nil
+	}
+	k.below = below
+	k.whole, err = readKnown(inv, k, top)
+	return err
+}
+
+// has tells whether somebody has dealt with a finding.
+func (k *scanKnown) has(f *scan.Finding) bool {
+	return k.own.Has(f) || k.whole != nil && k.whole.Has(k.fromTop(f))
+}
+
+// moved tells whether the value of a finding has moved into the store and may still be valid.
+func (k *scanKnown) moved(f *scan.Finding) bool {
+	return k.own.Moved(f) || k.whole != nil && k.whole.Moved(k.fromTop(f))
+}
+
+// fromTop returns a finding as a scan of the whole repository names it.
+func (k *scanKnown) fromTop(f *scan.Finding) *scan.Finding {
+	named := *f
+	if f.Place.Path != "" {
+		named.Place.Path = k.below + "/" + f.Place.Path
+	}
+	return &named
+}
+
+// filesIn returns the files with findings to leave out that a folder has.
+func filesIn(folder string) []string {
+	var all []string
+	for _, name := range append([]string{known.FileName}, known.IgnoreFiles...) {
+		if info, err := os.Stat(filepath.Join(folder, name)); err == nil && info.Mode().IsRegular() {
+			all = append(all, filepath.Join(folder, name))
+		}
+	}
+	return all
+}
+
+// readKnown reads the files that flags name, and those of a folder; "": of none.
+func readKnown(inv *cli.Invocation, k *scanKnown, folder string) (*known.Set, error) {
+	all := known.NewSet(time.Now())
+	files := slices.Clone(k.files)
+	if folder != "" {
+		files = append(files, filesIn(folder)...)
+		all.There = func(path string) bool {
+			_, err := os.Lstat(filepath.Join(folder, filepath.FromSlash(path)))
+			return err == nil
+		}
+	}
+	for i, file := range files {
+		text, err := os.ReadFile(file)
+		if errors.Is(err, fs.ErrNotExist) && k.update {
+			continue // it is about to be made
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, exit.Fail(exit.Usage, fmt.Errorf("reading the baseline %s: %w", file, err), "Check the name, or make one with --update-baseline.")
+		}
+		all.Odd = nil
+		if err == nil {
+			err = all.Add(text)
+		}
+		// Nobody has named an ignore file that lies in the folder, so whatever stands there must not end the scan.
+		if err != nil && i >= len(k.files) && slices.Contains(known.IgnoreFiles, filepath.Base(file)) {
+			if len(all.Odd) == 0 {
+				all.Odd = []string{err.Error()}
+			}
+			err = nil
+		}
+		if len(all.Odd) > 0 && err == nil {
+			show.Tell(inv.Err, "", fmt.Sprintf("%s: %s, so it leaves nothing out.%s", show.Printable(file), all.Odd[0], more(len(all.Odd)-1, "line")))
+		}
+		if err != nil {
+			return nil, exit.Fail(exit.Usage, fmt.Errorf("reading the baseline %s: %w", file, err), "Mend the file, or remove it and make a new one with --update-baseline.")
+		}
+	}
+	return all, nil
+}
+
+// more says that there are more of what was named; "": there are none.
+func more(n int, what string) string {
+	if n == 0 {
+		return ""
+	}
+	return " So it is with " + show.Count(n, "more "+what) + "."
+}
+
+// tellKnown says what people would not expect of the files with known findings.
+func tellKnown(inv *cli.Invocation, k *scanKnown, result *scan.Result, part bool) {
+	if len(k.files) > 0 && !part && len(result.All) > 0 && k.own.Idle() && (k.whole == nil || k.whole.Idle()) {
+		show.Tell(inv.Err, "warning", strings.Join(k.files, ", ")+" leaves out nothing: none of its findings is among those of this scan. Was it made in another folder?")
+	}
+	moved := 0
+	for _, f := range result.Findings {
+		if f.Store.State != scan.Dead && k.moved(f) {
+			moved++
+		}
+	}
+	if moved > 0 {
+		show.Tell(inv.Err, "", fmt.Sprintf("In %s the value moved into the store, and whoever has a copy of the history still has it. Replace it where it was issued. 'conclave scan --store' sees that, and with --update-baseline it tells later scans.", show.Count(moved, "finding")))
+	}
+}
+
+// updateBaseline adds the findings to the first baseline, but for values that are in use as far as the store says.
+func updateBaseline(inv *cli.Invocation, r *scanRequest, result *scan.Result) error {
+	dead := slices.DeleteFunc(slices.Clone(result.All), func(f *scan.Finding) bool { return f.Store.Lives() || r.known.has(f) && !r.known.moved(f) })
+	path, open, err := r.known.add(dead, func(*scan.Finding) string { return "" })
+	if err != nil {
+		return err
+	}
+	show.Tell(inv.Err, "", fmt.Sprintf("Added %s to %s. Later scans report what is new.", show.Count(len(dead)-open, "finding"), path))
+	living := 0
+	for _, f := range result.All {
+		if f.Store.Lives() {
+			living++
+		}
+	}
+	if living > 0 {
+		show.Tell(inv.Err, "", fmt.Sprintf("Left out: %s whose value the store keeps, and which is valid. Replace it first.", show.Count(living, "finding")))
+	}
+	if open > 0 {
+		show.Tell(inv.Err, "", fmt.Sprintf("Left out: %s whose value moved into the store and may still be valid. Replace it where it was issued; with --store, this command sees that.", show.Count(open, "finding")))
+	}
+	return nil
+}
+
+// add adds findings to the first baseline, each with a note for people. It returns its path, and how many of them stay
+// open there.
+func (k *scanKnown) add(findings []*scan.Finding, note func(*scan.Finding) string) (path string, open int, err error) {
+	path = filepath.Join(k.folder(), known.FileName)
+	if len(k.files) > 0 {
+		path = k.files[0]
+	}
+	text, err := os.ReadFile(path)
+	var baseline *known.Baseline
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		baseline, err = known.New()
+	case err == nil:
+		baseline, err = known.Parse(text)
+	}
+	if err != nil {
+		return "", 0, exit.Fail(exit.Usage, fmt.Errorf("reading the baseline %s: %w", path, err), "Only files of this program can be added to. Name another one with --baseline.")
+	}
+	for _, f := range findings {
+		if !baseline.Add(f, note(f)) {
+			open++
+		}
+	}
+	if text, err = baseline.Text(); err != nil {
+		return "", 0, err
+	}
+	return path, open, outfile.Rewrite(path, text, 0o644)
+}

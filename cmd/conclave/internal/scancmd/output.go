@@ -1,0 +1,208 @@
+package scancmd
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/outfile"
+	"github.com/conclave-secrets/conclave/scan"
+	"github.com/conclave-secrets/conclave/scan/report"
+	"github.com/conclave-secrets/conclave/server"
+)
+
+// The formats that only reports have.
+const (
+	formatSARIF = "sarif"
+	formatCSV   = "csv"
+	formatHTML  = "html"
+)
+
+var scanFormats = []string{show.FormatTable, show.FormatJSON, show.FormatYAML, formatSARIF, formatCSV, formatHTML}
+
+// A scanOutput says how findings are shown.
+type scanOutput struct {
+	format string
+	file   string
+	all    bool
+}
+
+func (o *scanOutput) addFlags(cmd *cobra.Command) {
+	f := cmd.PersistentFlags()
+	f.StringVar(&o.format, "format", show.FormatTable, "output as `FORMAT` "+strings.Join(scanFormats, ", "))
+	f.StringVar(&o.file, "output", "", "write the report into `FILE`, which only you can read")
+	f.BoolVar(&o.all, "all", false, "show in the table, too, what lies among tests, in manuals and in code of others, however much it is")
+	cli.Complete(cmd, "format", scanFormats...)
+}
+
+func (o *scanOutput) check() error {
+	if !slices.Contains(scanFormats, o.format) {
+		return exit.UsageError("Use "+strings.Join(scanFormats, ", ")+".", "unknown --format %q", o.format)
+	}
+	return nil
+}
+
+// write writes the report in the format of another program.
+func (o *scanOutput) write(w io.Writer, result *scan.Result) error {
+	switch o.format {
+	case formatSARIF:
+		return report.SARIF(w, result, server.Version)
+	case formatCSV:
+		return report.CSV(w, result)
+	}
+	return report.HTML(w, result)
+}
+
+// renderScan prints the findings. What was left out goes to standard error, so that it is seen in every format.
+func renderScan(inv *cli.Invocation, r *scanRequest, result *scan.Result) error {
+	var text bytes.Buffer
+	to := *inv
+	if to.Format = r.output.format; r.output.file != "" {
+		to.Out, to.OutIsTerminal = &text, false
+	}
+	var err error
+	if slices.Contains([]string{formatSARIF, formatCSV, formatHTML}, to.Format) {
+		err = r.output.write(to.Out, result)
+	} else {
+		err = renderFindings(&to, result, r.output.all)
+	}
+	if err == nil && r.output.file != "" {
+		err = outfile.Write(r.output.file, text.Bytes())
+	}
+	if err != nil {
+		return err
+	}
+	tellScan(inv, result)
+	if r.part && r.output.format == formatSARIF {
+		show.Tell(inv.Err, "", "This report has only what is new. GitHub closes the alerts that the newest report lacks, so give it one of a whole scan.")
+	}
+	if _, left := scan.Shown(result.Findings, r.output.all); left > 0 && to.Format == show.FormatTable {
+		show.Tell(inv.Err, "", fmt.Sprintf("%s more among tests, in manuals and in code of others: --all shows them.", show.Count(left, "secret")))
+	}
+	return nil
+}
+
+func renderFindings(inv *cli.Invocation, result *scan.Result, all bool) error {
+	return inv.Render(result, func(w io.Writer) {
+		if len(result.Findings) == 0 {
+			return
+		}
+		asked := slices.ContainsFunc(result.Findings, func(f *scan.Finding) bool { return f.Store.State != scan.Unasked })
+		line := func(store any, cells ...any) {
+			if asked {
+				cells = append(cells, store)
+			}
+			show.Row(w, cells...)
+		}
+		line("IN THE STORE", "RISK", "SCORE", "WHAT", "VALUE", "WHERE", "SINCE")
+		shown, _ := scan.Shown(result.Findings, all)
+		for _, same := range shown {
+			f, where := same[0], placeCell(same[0].Place)
+			if more := len(same) - 1; more > 0 {
+				where += " and " + show.Count(more, "other file")
+			}
+			line(storeCell(f.Store), f.Risk.Word, f.Risk.Score, f.Rule, f.Masked, where, since(f.Place))
+		}
+	})
+}
+
+// tellScan says what was found in all, and what was not scanned.
+func tellScan(inv *cli.Invocation, result *scan.Result) {
+	for _, s := range result.Skipped {
+		show.Tell(inv.Err, "", fmt.Sprintf("not scanned: %s: %s", show.Printable(s.Whole()), s.Why))
+	}
+	found := "No secrets"
+	if n := len(scan.ByValue(result.Findings)) + result.Omitted; n > 0 {
+		found = show.Count(n, "secret")
+	}
+	text := fmt.Sprintf("%s in %s, after %s.", found, show.Size(result.Bytes), (time.Duration(result.Took * float64(time.Second))).Round(10*time.Millisecond))
+	if len(result.All) == 0 && result.Bytes == 0 {
+		text = "There was nothing to scan."
+	}
+	if result.Known > 0 {
+		text += fmt.Sprintf(" %s known already.", show.Count(result.Known, "finding"))
+	}
+	show.Tell(inv.Err, "", text)
+	told := map[string]bool{}
+	for _, f := range result.Findings {
+		if cure := f.Cure(); cure != "" && !told[cure] && f.Store.Replace == "" {
+			told[cure] = true
+			show.Tell(inv.Err, "", f.Rule+": "+cure+".")
+		}
+	}
+}
+
+// placeCell is where a finding is, in the form that editors and terminals open.
+func placeCell(p scan.Place) string {
+	text := p.Path
+	if p.Line > 0 {
+		text += fmt.Sprintf(":%d", p.Line)
+	}
+	if p.Path == "" {
+		text = fmt.Sprintf("object %.10s", p.Object)
+	}
+	if p.Origin != "" {
+		text += " (" + p.Origin + ")"
+	}
+	if p.Layer != "" {
+		text += " in layer " + p.Layer
+		if p.Gone {
+			text += ", deleted or replaced above it"
+		}
+	}
+	return text
+}
+
+// storeCell is what the cluster knows of a value: "current: secret/app/db#password, version 3".
+func storeCell(s scan.Stored) string {
+	switch {
+	case !s.Known():
+		return "-"
+	case s.Token != "":
+		return "lives: token of " + s.Token
+	case s.Path == "":
+		return string(s.State)
+	}
+	text := fmt.Sprintf("%s: %s#%s", s.State, s.Path, s.Field)
+	if s.Version > 0 {
+		text += fmt.Sprintf(", version %d", s.Version)
+	}
+	return text
+}
+
+func since(p scan.Place) string {
+	if p.Commit == nil {
+		return "-"
+	}
+	return fmt.Sprintf("%s %s %.10s", p.Commit.Date.UTC().Format(time.DateOnly), p.Commit.Author, p.Commit.ID)
+}
+
+// A scanLine tells on a terminal how far a scan is.
+type scanLine struct{ out io.Writer }
+
+func showScan(inv *cli.Invocation) *scanLine {
+	if !inv.ErrIsTerminal {
+		return &scanLine{}
+	}
+	return &scanLine{inv.Err}
+}
+
+func (l *scanLine) show(p scan.Progress) {
+	if l.out != nil {
+		fmt.Fprintf(l.out, "\r\x1b[K%s scanned, %s found ", show.Size(p.Bytes), show.Count(p.Findings, "secret"))
+	}
+}
+
+func (l *scanLine) end() {
+	if l.out != nil {
+		fmt.Fprint(l.out, "\r\x1b[K")
+	}
+}

@@ -1,0 +1,64 @@
+package scancmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/findingscmd"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/scan"
+)
+
+// reportFindings sends the findings to the inventory of the cluster, with those that a baseline leaves out: there, the
+// cluster's own word counts. complete tells that the whole source was looked through.
+func reportFindings(inv *cli.Invocation, result *scan.Result, began time.Time, complete bool) error {
+	var all []client.Finding
+	for _, f := range result.All {
+		all = append(all, reported(f))
+	}
+	var told client.Reported
+	inventory := &findingscmd.FindingsCommands{Invocation: inv, Mount: offer.MountFlag{Path: "findings"}}
+	if err := inventory.With(func(ctx context.Context, c *client.Client) (err error) {
+		told, err = c.Findings.Report(ctx, result.Source, all, client.ReportOptions{Complete: complete && result.Omitted == 0, Began: began})
+		return err
+	}); err != nil {
+		return err
+	}
+	parts := []string{fmt.Sprintf("Reported %s to the cluster", show.Count(len(all), "finding"))}
+	for _, n := range []struct {
+		count int
+		what  string
+	}{{len(told.New), "new"}, {len(told.Back), "back again"}, {len(told.Accepted), "accepted for now"}, {told.Gone, "gone"}} {
+		if n.count > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", n.count, n.what))
+		}
+	}
+	show.Tell(inv.Err, "", strings.Join(parts, ", ")+". 'conclave findings list' shows them.")
+	return nil
+}
+
+func reported(f *scan.Finding) client.Finding {
+	out := client.Finding{
+		ID: f.PublicID(), Rule: f.Rule, Title: f.Title, Kind: string(f.Kind), Masked: f.Masked,
+		Fingerprint: f.Store.Name, Confidence: string(f.Sure), Times: f.Times,
+		Place: client.FindingPlace{Path: f.Place.Name(), Line: f.Place.Line, Layer: f.Place.Layer, Origin: f.Place.Origin, Past: f.Place.Gone},
+		Risk:  client.FindingRisk{Score: f.Risk.Score, Word: f.Risk.Word, Why: f.Risk.Why},
+	}
+	if c := f.Place.Commit; c != nil {
+		out.Place.Commit, out.Place.Author, out.Place.Date = c.ID, c.Author, c.Date
+	}
+	switch f.Store.State {
+	case scan.Current, scan.Grace, scan.Kept:
+		out.Store = client.FindingStore{State: "current", Path: f.Store.Path}
+	case scan.Dead:
+		out.Store = client.FindingStore{State: "old", Path: f.Store.Path}
+	case scan.Unknown:
+		out.Store = client.FindingStore{State: "none"}
+	}
+	return out
+}

@@ -1,0 +1,269 @@
+// Package scancmd holds "conclave scan". The readers and the detector are in package scan.
+package scancmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/suggest"
+	"github.com/conclave-secrets/conclave/scan"
+	"github.com/conclave-secrets/conclave/scan/git"
+	"github.com/conclave-secrets/conclave/scan/known"
+	"github.com/conclave-secrets/conclave/scan/rules"
+)
+
+// A scanRequest is what the flags of "conclave scan" and its subcommands say.
+type scanRequest struct {
+	rules    string
+	exposure string
+	known    scanKnown
+	store    bool
+	report   bool
+	part     bool // only a part of the source is scanned
+	adopt    scanAdopt
+	output   scanOutput
+	exitCode int
+}
+
+const scanManual = `Find secrets that lie where they should not, and say how much harm they can do.
+
+PATH is a repository, a folder or a file; without it, the folder that you are in. URL is a
+repository to clone first. Of a repository it reads the working tree, what is staged, and all
+history with its messages, also that of stashes and of commits that no branch has any more. A folder
+with the name of a command below is ./NAME.
+
+It works without a cluster, and sends nothing to anybody. A secret is never shown: a finding
+has its first letters and a fingerprint, which is the same wherever the value lies.
+
+What you have dealt with can be left out:
+  a comment     conclave:allow (or gitleaks:allow) in the line of the secret
+  a baseline    'conclave scan --update-baseline' notes all present findings in
+                ` + known.FileName + `, which later scans of this folder read
+  other tools   .gitleaksignore, .betterleaksignore, and with --baseline their reports in JSON
+
+The exit code is 8 if secrets were found; --exit-code changes that.`
+
+func Command(inv *cli.Invocation) *cobra.Command {
+	r := &scanRequest{}
+	var c scanChanges
+	cmd := &cobra.Command{
+		Use:   "scan [PATH|URL]",
+		Short: "Find secrets that lie where they should not",
+		Long:  scanManual,
+		Example: `  conclave scan
+  conclave scan ~/src/shop --format html --output secrets.html
+  conclave scan --since origin/main`,
+		Args: onePlace,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			path := "."
+			if len(args) > 0 {
+				path = args[0]
+			}
+			err := scanPath(inv, r, &c, path)
+			if errors.Is(err, fs.ErrNotExist) {
+				if near := suggest.NearestCommands(cmd, path); len(near) > 0 {
+					return exit.Fail(exit.Usage, err, "Did you mean "+strings.Join(near, " or ")+"?")
+				}
+			}
+			return err
+		},
+		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+			return nil, cobra.ShellCompDirectiveDefault
+		},
+	}
+	r.addFlags(cmd)
+	c.addFlags(cmd)
+	r.adopt.addFlags(cmd, inv)
+	cmd.AddCommand(sourceCommands(inv, r)...)
+	cmd.AddCommand(
+		installHookCommand(inv),
+	)
+	return cmd
+}
+
+// addFlags adds the flags that all scans have. They hold for subcommands, too.
+func (r *scanRequest) addFlags(cmd *cobra.Command) {
+	f := cmd.PersistentFlags()
+	f.StringVar(&r.rules, "rules", "", "`FILE` with rules in the form of gitleaks and Betterleaks, in place of the built-in ones; it can extend those")
+	f.StringVar(&r.exposure, "exposure", "", "who can see what is scanned, for the risk: `WHO` is public, shared, private or machine (default: by the kind of source)")
+	f.IntVar(&r.exitCode, "exit-code", exit.Found, "exit `CODE` if secrets were found")
+	r.known.addFlags(cmd)
+	f.BoolVar(&r.store, "store", false, "ask the cluster which of the values it keeps; it does not learn the others")
+	f.BoolVar(&r.report, "report", false, "send the findings, without the values, to the inventory of the cluster: see 'conclave findings'")
+	r.output.addFlags(cmd)
+	var exposures []string
+	for _, e := range scan.Exposures {
+		exposures = append(exposures, string(e))
+	}
+	cli.Complete(cmd, "exposure", exposures...)
+}
+
+// scanPath scans a repository, a folder or a file, or what is new in a repository.
+func scanPath(inv *cli.Invocation, r *scanRequest, c *scanChanges, path string) (err error) {
+	if err := errors.Join(c.check(), r.adopt.check()); err != nil {
+		return err
+	}
+	if !c.Staged { // people wait for a commit, and a push can bring the history of years
+		rules.ForMuch()
+	}
+	if isURL(path) {
+		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		copied, remove, err := clone(ctx, inv, path)
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, remove()) }()
+		path = copied
+	}
+	r.known.root = path
+	if top, _ := workingTree(path); c.asked() && top != "" { // what is new in a repository is new in all of it
+		r.known.root = top
+	}
+	r.adopt.root, r.part = path, c.asked()
+	err = scanSource(inv, r, func(ctx context.Context, set *rules.Set) (scan.Source, error) {
+		return openSource(ctx, inv, c, path, r.known.passes(set), set)
+	}, scan.Private)
+	if c.Staged && exit.Code(err) == r.exitCode && r.exitCode != exit.OK {
+		show.Tell(inv.Err, "", "Take the value out of the file before you commit. If it is no secret, write conclave:allow into a comment in its line.")
+	}
+	return err
+}
+
+// scanSource looks through the source that open makes. seen is who can usually see such a source.
+func scanSource(inv *cli.Invocation, r *scanRequest, open func(context.Context, *rules.Set) (scan.Source, error), seen scan.Exposure) error {
+	if err := r.output.check(); err != nil {
+		return err
+	}
+	seen = cmp.Or(scan.Exposure(r.exposure), seen)
+	if !slices.Contains(scan.Exposures, seen) {
+		return exit.UsageError("Use public, shared, private or machine.", "unknown --exposure %q", r.exposure)
+	}
+	set, err := r.loadRules()
+	if err != nil {
+		return err
+	}
+	if err := loadKnown(inv, &r.known); err != nil {
+		return err
+	}
+	key, err := scanKey(inv)
+	if err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	source, err := open(ctx, set)
+	if err != nil {
+		return explainScan(ctx, err)
+	}
+	if file := r.known.ownRules(); file != "" && r.rules == "" && !r.part {
+		show.Tell(inv.Err, "", fmt.Sprintf("%s has rules for this folder: '--rules %s' uses them.", show.Printable(file), show.ShellWord(file)))
+	}
+	began := time.Now()
+	progress := showScan(inv)
+	s := &scan.Scanner{Rules: set, Key: key, Seen: seen, Known: r.known.has, Progress: progress.show}
+	result, err := runScan(ctx, s, source)
+	progress.end()
+	if err != nil {
+		return explainScan(ctx, err)
+	}
+	if left := set.LeftOut(); left != nil {
+		result.Skipped = append(result.Skipped, *left)
+	}
+	if r.store {
+		askStore(ctx, inv, result)
+		s.Judge(result)
+	}
+	if r.known.update {
+		return updateBaseline(inv, r, result)
+	}
+	var unreported error // the findings are shown all the same
+	if r.report {
+		unreported = reportFindings(inv, result, began, !r.part)
+	}
+	if r.adopt.asked {
+		stop() // Ctrl-C ends the question whether to go on
+		return adoptFindings(inv, r, result)
+	}
+	if err := renderScan(inv, r, result); err != nil {
+		return err
+	}
+	tellKnown(inv, &r.known, result, r.part)
+	if unreported != nil {
+		return unreported
+	}
+	if len(result.Findings) > 0 && r.exitCode != exit.OK {
+		return exit.With(r.exitCode)
+	}
+	return nil
+}
+
+// patience is how long an interrupted scan may take to end. It can wait for a pipe into which nobody writes.
+const patience = 2 * time.Second
+
+// runScan runs a scan, and leaves it behind if it does not end after an interruption.
+func runScan(ctx context.Context, s *scan.Scanner, source scan.Source) (*scan.Result, error) {
+	type ended struct {
+		result *scan.Result
+		err    error
+	}
+	end := make(chan ended, 1)
+	go func() {
+		result, err := s.Run(ctx, source)
+		end <- ended{result, err}
+	}()
+	var late <-chan time.Time // nil: nobody has interrupted it
+	for interrupted := ctx.Done(); ; {
+		select {
+		case e := <-end:
+			return e.result, e.err
+		case <-interrupted:
+			interrupted, late = nil, time.After(patience)
+		case <-late:
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+func explainScan(ctx context.Context, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		return exit.Fail(exit.Server, errors.New("the scan was interrupted"), "")
+	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission):
+		return exit.Fail(exit.Usage, err, "Name a folder or a file that you may read.")
+	case errors.Is(err, git.ErrNoCommit):
+		return exit.Fail(exit.Server, err, "Check its name, or fetch it first, such as with 'git fetch origin main'. A pipeline has only the last commit unless you set fetch-depth: 0 in GitHub Actions, or GIT_DEPTH: 0 in GitLab.")
+	case errors.Is(err, git.ErrNoGit):
+		return exit.Fail(exit.Server, err, "Install git, or scan a copy of the files without the folder .git.")
+	}
+	return err
+}
+
+func (r *scanRequest) loadRules() (*rules.Set, error) {
+	if r.rules == "" {
+		return rules.Default()
+	}
+	text, err := os.ReadFile(r.rules)
+	if err != nil {
+		return nil, exit.Fail(exit.Usage, err, "--rules names a file with rules in the form of gitleaks.")
+	}
+	set, err := rules.Parse(text)
+	if err != nil {
+		return nil, exit.Fail(exit.Usage, fmt.Errorf("%s: %w", r.rules, err), "The rules have the form of gitleaks and Betterleaks.")
+	}
+	return set, nil
+}

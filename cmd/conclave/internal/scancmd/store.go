@@ -1,0 +1,174 @@
+package scancmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/auditcmd"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/rotationcmd"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/scan"
+	"github.com/conclave-secrets/conclave/scan/match"
+)
+
+// askStore notes in findings what the cluster knows of their values. If it cannot be asked, the findings stay as they
+// are, and the reason is told: a scan is worth something without it.
+func askStore(ctx context.Context, inv *cli.Invocation, result *scan.Result) {
+	if len(result.All) == 0 {
+		return
+	}
+	values := make([]redact.Bytes, len(result.All))
+	for i, f := range result.All {
+		values[i] = f.Secret
+	}
+	c, err := inv.Connect()
+	if err == nil {
+		defer func() { _ = c.Close() }() // it has answered
+		var told *match.Result
+		told, err = match.Ask(ctx, c, values, match.Options{Progress: showMatching(inv)})
+		if told != nil {
+			inv.Warn(told.Warnings)
+			for i, a := range told.Answers {
+				result.All[i].Store = standing(a)
+				result.All[i].Store.Name = a.Name
+			}
+		}
+	}
+	if err == nil {
+		askReaders(inv, result.All)
+		tellReplacements(inv, result.All)
+	}
+	if err != nil {
+		show.Tell(inv.Err, "warning", fmt.Sprintf("the cluster did not tell which of the values it keeps: %v", err))
+		if h := exit.Hint(err); h != "" {
+			show.Tell(inv.Err, "hint", h)
+		}
+	}
+}
+
+// showMatching shows on a terminal how far the question is.
+func showMatching(inv *cli.Invocation) func(match.Progress) {
+	if !inv.ErrIsTerminal {
+		return nil
+	}
+	return func(p match.Progress) {
+		text := fmt.Sprintf("asked the cluster about %d of %d values", p.Evaluated, p.Values)
+		if p.Waiting > 0 {
+			text = fmt.Sprintf("the cluster prepares %d secrets", p.Waiting)
+		}
+		fmt.Fprintf(inv.Err, "\r\x1b[K%s ", text)
+		if p.Evaluated == p.Values {
+			fmt.Fprint(inv.Err, "\r\x1b[K")
+		}
+	}
+}
+
+// standing is what an answer says of a value: of several places the one where it counts most.
+func standing(a match.Answer) scan.Stored {
+	switch {
+	case a.Token != nil:
+		s := scan.Stored{State: scan.Current, Token: cmp.Or(a.Token.Name, "somebody")}
+		if a.Token.Accessor != "" {
+			s.Replace = "conclave token revoke " + a.Token.Accessor
+		}
+		return s
+	case !a.Asked:
+		return scan.Stored{}
+	case !a.Kept:
+		return scan.Stored{State: scan.Unknown}
+	}
+	s := scan.Stored{State: scan.Kept}
+	for _, use := range []struct {
+		use   match.Use
+		state scan.Standing
+	}{{match.Old, scan.Dead}, {match.Grace, scan.Grace}, {match.Current, scan.Current}} {
+		for _, p := range a.Places {
+			if p.Use == use.use {
+				s = scan.Stored{State: use.state, Mount: p.Mount, Path: p.Mount + p.Path, Field: p.Field, Version: p.Version, Replace: replacement(p)}
+				if p.Read != "" {
+					s.Read = p.Mount + p.Read
+				}
+			}
+		}
+	}
+	return s
+}
+
+// maxAsked is for how many secrets the audit logs are searched. Each search reads the logs of all nodes.
+const maxAsked = 20
+
+// askReaders notes who reads the living secrets among the findings, if the caller may search the audit logs.
+func askReaders(inv *cli.Invocation, findings []*scan.Finding) {
+	known := map[string][]scan.Reader{}
+	for _, f := range findings {
+		if f.Store.Path == "" || f.Store.Read == "" || f.Store.State != scan.Current && f.Store.State != scan.Grace {
+			continue
+		}
+		readers, asked := known[f.Store.Path]
+		if !asked {
+			if len(known) == maxAsked {
+				show.Tell(inv.Err, "", fmt.Sprintf("Who reads further secrets than these %d, 'conclave audit query --summary --path PATH' tells.", maxAsked))
+				return
+			}
+			found, err := auditcmd.AskAllNodes(inv, auditcmd.AuditQuestion{Summary: true, Filter: audit.Filter{Path: f.Store.Path, Operation: "read", Outcome: audit.OutcomeOK}})
+			if err != nil {
+				show.Tell(inv.Err, "", fmt.Sprintf("Who reads the secrets is not known: %v.", err))
+				return
+			}
+			readers = readersOf(found.Uses.All())
+			known[f.Store.Path] = readers
+		}
+		f.Store.Readers = readers
+	}
+}
+
+// tellReplacements tells how the cluster replaces living secrets among the findings by itself.
+func tellReplacements(inv *cli.Invocation, findings []*scan.Finding) {
+	told := map[string]bool{}
+	for _, f := range findings {
+		if s := f.Store; s.Replace != "" && !told[s.Replace] && len(told) < maxAsked {
+			told[s.Replace] = true
+			text := "The cluster can replace " + s.Path + " by itself"
+			if s.Token != "" {
+				text = "The token of " + show.Printable(s.Token) + " lives. This ends it"
+			}
+			show.Tell(inv.Err, "", text+": "+s.Replace)
+		}
+	}
+}
+
+// replacement returns the command with which the cluster replaces a value by itself; "": it cannot.
+func replacement(p match.Place) string {
+	how, name, ok := strings.Cut(p.Rotate, "/")
+	switch {
+	case !ok || p.Use != match.Current:
+		return ""
+	case slices.Contains(slices.Collect(maps.Values(rotationcmd.RotatePaths)), how):
+		return fmt.Sprintf("conclave rotation rotate %s --mount %s --now", show.ShellWord(name), show.ShellWord(strings.TrimSuffix(p.Mount, "/")))
+	}
+	return "conclave write " + show.ShellWord(p.Mount+p.Rotate)
+}
+
+func readersOf(uses []audit.Use) []scan.Reader {
+	last := map[string]time.Time{}
+	for _, u := range uses {
+		if u.Last.After(last[u.Who]) {
+			last[u.Who] = u.Last
+		}
+	}
+	var all []scan.Reader
+	for who, at := range last {
+		all = append(all, scan.Reader{Who: who, Last: at})
+	}
+	slices.SortFunc(all, func(a, b scan.Reader) int { return cmp.Or(b.Last.Compare(a.Last), strings.Compare(a.Who, b.Who)) })
+	return all
+}

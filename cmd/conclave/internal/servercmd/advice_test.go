@@ -1,0 +1,40 @@
+package servercmd
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/server"
+	"github.com/conclave-secrets/conclave/storage/raftlog"
+)
+
+// destroys finds advice after which data is gone.
+var destroys = regexp.MustCompile(`(?i)\b(empty|delete|wipe|remove|rm|begin again)\b`)
+
+// What hits all nodes at once must not make somebody destroy the data of all of them.
+func TestNodeAdviceDestroysNothing(t *testing.T) {
+	for err, want := range map[error]string{
+		syscall.EACCES:         "chown",
+		syscall.EPERM:          "chown",
+		syscall.EROFS:          "read-only",
+		syscall.ENOSPC:         "make room",
+		syscall.EDQUOT:         "make room",
+		syscall.EMFILE:         "open files",
+		syscall.EIO:            "copy it to another disk",
+		raftlog.ErrNewerFormat: "that version",
+		errors.New("anything"): "Keep the data directory",
+	} {
+		got := exit.Hint(ServerFailure("starting the node", fmt.Errorf("opening a file: %w", err)))
+		if !strings.Contains(got, want) || destroys.MatchString(got) {
+			t.Errorf("%v: %s", err, got)
+		}
+	}
+	if got := exit.Hint(ServerFailure("starting the node", &server.DataDirError{Hint: "its own"})); got != "its own" {
+		t.Errorf("an error that knows better says %q", got)
+	}
+}

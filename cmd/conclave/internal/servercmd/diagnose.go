@@ -1,0 +1,51 @@
+package servercmd
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/internal/diagnose"
+	"github.com/conclave-secrets/conclave/internal/survey"
+	"github.com/conclave-secrets/conclave/server"
+)
+
+// DiagnoseMachine finds what keeps a node from starting here, as "conclave server --check" does, and applies the rules to
+// what is known of it without a start.
+func DiagnoseMachine(inv *cli.Invocation, file, dataDir string) (*diagnose.Report, error) {
+	from := sources{file: file, env: inv.Env, flags: map[string]string{}, readFile: readFileNamed}
+	if dataDir != "" {
+		from.flags["data-dir"] = dataDir
+	}
+	here := &survey.Cluster{Time: time.Now()}
+	cfg, err := from.load()
+	if err != nil {
+		return diagnose.Examine(here, obstacles(err)...), nil
+	}
+	here.Nodes = []survey.Node{{Name: cfg.NodeName, Numbers: server.Examine(cfg)}}
+	notes, err := server.Check(cfg)
+	found := obstacles(err)
+	for _, note := range notes {
+		found = append(found, diagnose.Finding{Check: "start", Severity: diagnose.Note, Problem: note, Next: "To try everything, run this on the node's machine while the node is stopped."})
+	}
+	report := diagnose.Examine(here, found...)
+	if len(found) == 0 {
+		report.Passed = append([]string{"start"}, report.Passed...)
+	}
+	return report, nil
+}
+
+// obstacles makes a finding of each of the errors that are joined in one.
+func obstacles(err error) (all []diagnose.Finding) {
+	if many, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, e := range many.Unwrap() {
+			all = append(all, obstacles(e)...)
+		}
+		return all
+	}
+	if err == nil {
+		return nil
+	}
+	return []diagnose.Finding{{Check: "start", Severity: diagnose.Critical, Problem: err.Error(),
+		Next: cmp.Or(ServerFailure("checking", err).Hint, "Correct that, and run this again.")}}
+}

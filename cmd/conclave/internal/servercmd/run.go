@@ -1,0 +1,82 @@
+package servercmd
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/conclave-secrets/conclave/catalogue"
+	"github.com/conclave-secrets/conclave/seal"
+	"github.com/conclave-secrets/conclave/server"
+)
+
+// runServer runs a node until a signal or a fatal error. load reads its configuration again.
+func runServer(cfg server.Config, load func() (server.Config, error), log io.Writer) error {
+	level := new(slog.LevelVar)
+	level.Set(cfg.Log.Least())
+	logger := loggerAt(cfg.Log, level, log)
+	hangup := make(chan os.Signal, 1)
+	signal.Notify(hangup, syscall.SIGHUP) // before the start, which that signal would end
+	defer signal.Stop(hangup)
+	if err := seal.HardenProcess(); err != nil {
+		return ServerFailure("hardening the process", err)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	go paceCollector(ctx)
+	cfg.Catalog = catalogue.Builtin(catalogue.Limits{MaxValueBytes: cfg.Limits.MaxValueBytes, MaxPathBytes: cfg.Limits.MaxPathBytes})
+	node, err := server.Start(ctx, cfg, logger)
+	if err != nil {
+		return ServerFailure("starting the node", err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- node.Wait() }()
+	go func() {
+		for {
+			select {
+			case <-hangup:
+				node.Reload(ctx, load, level)
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	select {
+	case <-ctx.Done():
+		stop() // a second signal ends the process at once
+		if err := node.Close(); err != nil {
+			return ServerFailure("stopping the node", err)
+		}
+		return nil
+	case err := <-ended:
+		if cerr := closeFailed(node, cfg.ShutdownTimeout); cerr != nil {
+			logger.Debug("closing after a failure", "error", cerr) // mostly the same again
+		}
+		if err != nil {
+			return ServerFailure("running the node", err)
+		}
+		return nil
+	}
+}
+
+// errClose: the process ends although the node does not.
+var errClose = errors.New("the node did not stop in time")
+
+// closeFailed closes a node that has met something it cannot survive. An
+// orderly end may wait for a goroutine that hangs in the very disk that failed;
+// what was acknowledged is durable, so the process may end without it.
+func closeFailed(node *server.Node, patience time.Duration) error {
+	closed := make(chan error, 1)
+	go func() { closed <- node.Close() }()
+	select {
+	case err := <-closed:
+		return err
+	case <-time.After(patience):
+		return errClose
+	}
+}

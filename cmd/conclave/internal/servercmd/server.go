@@ -1,0 +1,159 @@
+// Package servercmd holds "conclave server" and the settings of a node: flags, environment and the file. The
+// node itself is package server.
+package servercmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/server"
+)
+
+func Command(inv *cli.Invocation) *cobra.Command {
+	var file string
+	var check bool
+	cmd := &cobra.Command{
+		Use:   "server",
+		Short: "Run a node",
+		Long: `Run a node until SIGINT or SIGTERM.
+
+Each setting is a flag (--api-address), an environment variable (CONCLAVE_API_ADDRESS)
+and a key in the file of --config (address in the block api). A flag wins over a
+variable, a variable over the file, and the file over the default.
+
+At SIGHUP the node reads the file again, and takes log.level, tracing, the sinks of
+the audit log, how its files are kept, and certificates. Its log names the settings
+that wait for a restart. A file with a mistake changes nothing.`,
+		Example: `  conclave server --config /etc/conclave/node.hcl --check
+  conclave server --data-dir /var/lib/conclave
+  CONCLAVE_JOIN_TOKEN=… conclave server --config /etc/conclave/node.hcl --join node1:8210`,
+		Args: cli.ExactArgs(),
+	}
+	cmd.Flags().StringVar(&file, "config", "", "HCL `FILE` with settings (env CONCLAVE_CONFIG)")
+	cmd.Flags().BoolVar(&check, "check", false, "check the configuration, and the ports, files and directories that it names, and exit: 0 good, 1 not")
+	for _, s := range Settings {
+		if s.list {
+			cmd.Flags().StringSlice(s.Flag(), nil, "`"+s.Value+"`: "+s.Usage)
+		} else {
+			f := cmd.Flags().VarPF(&settingText{kind: s.Value}, s.Flag(), "", s.Usage)
+			if s.truth {
+				f.NoOptDefVal = "true"
+			}
+		}
+	}
+	cli.Complete(cmd, "log-level", "debug", "info", "warn", "error")
+	cli.Complete(cmd, "log-format", "text", "json")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if file == "" {
+			file, _ = inv.Env("CONCLAVE_CONFIG")
+		}
+		from := sources{file: file, env: inv.Env, flags: givenFlags(cmd.Flags()), readFile: readFileNamed}
+		cfg, err := from.load()
+		if err != nil {
+			return exit.Fail(exit.Usage, fmt.Errorf("configuring the server: %w", err), "See 'conclave server --help' for the settings; try again with --check.")
+		}
+		if check {
+			return checkServer(inv, cfg)
+		}
+		return runServer(cfg, from.load, inv.Err)
+	}
+	return cmd
+}
+
+// checkServer tries a configuration on this machine.
+func checkServer(inv *cli.Invocation, cfg server.Config) error {
+	notes, err := server.Check(cfg)
+	if err != nil {
+		wrong := ServerFailure("checking the configuration", err)
+		wrong.Code = exit.Usage
+		return wrong
+	}
+	answer := map[string]any{"valid": true}
+	if len(notes) > 0 {
+		answer["notes"] = notes
+	}
+	return inv.Render(answer, func(out io.Writer) {
+		show.Row(out, "The configuration is valid.")
+		for _, note := range notes {
+			show.Row(out, note)
+		}
+	})
+}
+
+// settingText is the text of a setting on the command line. Its kind is what
+// the help shows for the value.
+type settingText struct{ text, kind string }
+
+func (s *settingText) String() string     { return s.text }
+func (s *settingText) Set(v string) error { s.text = v; return nil }
+func (s *settingText) Type() string       { return s.kind }
+
+// givenFlags returns the settings on the command line by flag.
+func givenFlags(flags *pflag.FlagSet) map[string]string {
+	out := map[string]string{}
+	for _, s := range Settings {
+		f := flags.Lookup(s.Flag())
+		if f == nil || !f.Changed {
+			continue
+		}
+		out[s.Flag()] = f.Value.String()
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			out[s.Flag()] = strings.Join(list.GetSlice(), ",")
+		}
+	}
+	return out
+}
+
+func NewLogger(cfg server.LogConfig, w io.Writer) *slog.Logger { return loggerAt(cfg, cfg.Least(), w) }
+
+// loggerAt is NewLogger with a level that may change.
+func loggerAt(cfg server.LogConfig, level slog.Leveler, w io.Writer) *slog.Logger {
+	options := &slog.HandlerOptions{Level: level, ReplaceAttr: plainErrors}
+	if cfg.Format == "json" {
+		return slog.New(slog.NewJSONHandler(w, options))
+	}
+	return slog.New(slog.NewTextHandler(w, options))
+}
+
+// plainErrors logs errors by their message. The text handler would print them
+// with %+v, which for those of some libraries is a stack trace.
+func plainErrors(_ []string, a slog.Attr) slog.Attr {
+	if err, ok := a.Value.Any().(error); ok {
+		a.Value = slog.StringValue(err.Error())
+	}
+	return a
+}
+
+// ServerFailure is why a node could not start or go on, with what the server
+// says to do about it.
+func ServerFailure(activity string, err error) *exit.Failure {
+	var (
+		wrong *server.SettingError
+		port  *server.PortError
+		dir   *server.DataDirError
+		join  *server.JoinError
+	)
+	out := &exit.Failure{Code: exit.Server, Err: fmt.Errorf("%s: %w", activity, err)}
+	switch {
+	case errors.As(err, &wrong):
+		out.Code, out.Hint = exit.Usage, "See 'conclave server --help' for the settings."
+	case errors.As(err, &port):
+		out.Hint = "Stop what uses the address, or set another " + port.Setting + "."
+	case errors.As(err, &dir):
+		out.Hint = dir.Hint
+	case errors.As(err, &join):
+		out.Hint = join.Hint
+	default:
+		out.Hint = adviceNode(err)
+	}
+	return out
+}

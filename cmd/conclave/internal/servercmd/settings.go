@@ -1,0 +1,310 @@
+package servercmd
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/server"
+	"github.com/conclave-secrets/conclave/transport/proxies"
+)
+
+// A Setting is one field of server.Config by the three names under which it can
+// be set. "api.address" in a file is --api-address as a flag and
+// CONCLAVE_API_ADDRESS in the environment.
+type Setting struct {
+	Key    string
+	Value  string // what the value looks like, for the help
+	Usage  string
+	set    func(*server.Config, string) error
+	NoFile bool // not in a file
+	rename string
+	list   bool
+	truth  bool // true or false; the flag alone says true
+}
+
+func (s Setting) Flag() string {
+	if s.rename != "" {
+		return s.rename
+	}
+	return strings.NewReplacer(".", "-", "_", "-").Replace(s.Key)
+}
+
+func (s Setting) Env() string {
+	return "CONCLAVE_" + strings.ToUpper(strings.ReplaceAll(s.Flag(), "-", "_"))
+}
+
+// Settings is the whole list, in the order of the help.
+var Settings = slices.Concat([]Setting{
+	{Key: "data_dir", Value: "DIR", Usage: "keep everything here (required)", set: text(func(c *server.Config) *string { return &c.DataDir })},
+	{Key: "node_name", Value: "NAME", Usage: "what operators call this node (default: its id)", set: text(func(c *server.Config) *string { return &c.NodeName })},
+	{Key: "network", Value: "RANGE", Usage: "listen at this machine's address in a range such as 10.0.0.0/24 instead of 127.0.0.1, and take the host's name as node_name, so that all nodes can have the same settings", set: setNetwork},
+	{Key: "zone", Value: "NAME", Usage: "what can fail together with this node, such as a data centre; each zone has one voter; set it on all nodes or on none", set: text(func(c *server.Config) *string { return &c.Zone })},
+	{Key: "reader", truth: true, Value: "BOOL", Usage: "join as a node that never votes, and leave the cluster at each clean stop (default false)", set: truth(func(c *server.Config) *bool { return &c.Reader })},
+	{Key: "api.address", Value: "HOST:PORT", Usage: "listen here for clients, gRPC (default 127.0.0.1:8210)", set: text(func(c *server.Config) *string { return &c.API.Address })},
+	{Key: "api.advertise", Value: "HOST:PORT", Usage: "where clients reach this node (default: api.address)", set: text(func(c *server.Config) *string { return &c.API.Advertise })},
+	{Key: "api.tls_cert_file", Value: "FILE", Usage: "certificate chain for clients (PEM), read again when it changes (default: a certificate of the cluster)", set: text(func(c *server.Config) *string { return &c.API.TLSCertFile })},
+	{Key: "api.tls_key_file", Value: "FILE", Usage: "its private key (PEM)", set: text(func(c *server.Config) *string { return &c.API.TLSKeyFile })},
+	{Key: "api.proxy_protocol_authorized_addrs", list: true, Value: "ADDRESS", Usage: proxyProtocolUsage, set: proxyList(func(c *server.Config) *proxies.List { return &c.API.Proxies.Protocol })},
+	{Key: "api.x_forwarded_for_authorized_addrs", list: true, Value: "ADDRESS", Usage: forwardedForUsage, set: proxyList(func(c *server.Config) *proxies.List { return &c.API.Proxies.ForwardedFor })},
+	{Key: "http.address", Value: "HOST:PORT", Usage: "listen here for clients of Vault, HTTP; off: do not (default 127.0.0.1:8200)", set: text(func(c *server.Config) *string { return &c.HTTP.Address })},
+	{Key: "http.tls_disable", truth: true, Value: "BOOL", Usage: "serve HTTP in plain text; on loopback only", set: truth(func(c *server.Config) *bool { return &c.HTTP.TLSDisable })},
+	{Key: "http.tls_disable_anywhere", truth: true, Value: "BOOL", Usage: "serve HTTP in plain text on any address, so that tokens and secrets cross the network in clear", set: truth(func(c *server.Config) *bool { return &c.HTTP.TLSDisableAnywhere })},
+	{Key: "http.tls_cert_file", Value: "FILE", Usage: "certificate chain for clients of Vault (PEM), read again when it changes (default: a certificate of the cluster)", set: text(func(c *server.Config) *string { return &c.HTTP.TLSCertFile })},
+	{Key: "http.tls_key_file", Value: "FILE", Usage: "its private key (PEM)", set: text(func(c *server.Config) *string { return &c.HTTP.TLSKeyFile })},
+	{Key: "http.tls_min_version", Value: "VERSION", Usage: "lowest version of TLS, 1.2 or 1.3; gRPC always has 1.3 (default 1.2)", set: text(func(c *server.Config) *string { return &c.HTTP.TLSMinVersion })},
+	{Key: "http.client_ca_file", Value: "FILE", Usage: "clients of Vault need a certificate from one of these authorities (PEM), beside their token", set: text(func(c *server.Config) *string { return &c.HTTP.ClientCAFile })},
+	{Key: "http.client_certs", Value: "WHETHER", Usage: "required; or optional, which also admits clients without a certificate (default required)", set: text(func(c *server.Config) *string { return &c.HTTP.ClientCerts })},
+	{Key: "http.proxy_protocol_authorized_addrs", list: true, Value: "ADDRESS", Usage: proxyProtocolUsage, set: proxyList(func(c *server.Config) *proxies.List { return &c.HTTP.Proxies.Protocol })},
+	{Key: "http.x_forwarded_for_authorized_addrs", list: true, Value: "ADDRESS", Usage: forwardedForUsage, set: proxyList(func(c *server.Config) *proxies.List { return &c.HTTP.Proxies.ForwardedFor })},
+	{Key: "http.reported_version", Value: "VERSION", Usage: "version that HTTP clients get, who compare it with Vault's (default 1.17.0+conclave)", set: text(func(c *server.Config) *string { return &c.HTTP.ReportedVersion })},
+	{Key: "audit.disable", truth: true, Value: "BOOL", Usage: "write no audit log", set: truth(func(c *server.Config) *bool { return &c.Audit.Disable })},
+	{Key: "audit.file", Value: "FILE", Usage: "audit log (default: audit/audit.log in the data directory); for copies elsewhere set sinks in the file of --config", set: text(func(c *server.Config) *string { return &c.Audit.File })},
+	{Key: "audit.strictness", Value: "STRICTNESS", Usage: "required: refuse requests that cannot be recorded in the file; best-effort: answer them (default required)", set: text(func(c *server.Config) *string { return &c.Audit.Strictness })},
+	{Key: "audit.deadline", Value: "DURATION", Usage: "longest time to write a record to the file (default 5s)", set: duration(func(c *server.Config) *time.Duration { return &c.Audit.Deadline })},
+	{Key: "audit.max_size_mib", Value: "N", Usage: "begin a new file at this size (default 100)", set: number(func(c *server.Config) *int { return &c.Audit.MaxSizeMiB })},
+	{Key: "audit.max_age", Value: "DURATION", Usage: "begin a new file at this age (default: never for its age)", set: duration(func(c *server.Config) *time.Duration { return &c.Audit.MaxAge })},
+	{Key: "audit.keep", Value: "N", Usage: "number of old files to keep (default: see audit.keep_days)", set: number(func(c *server.Config) *int { return &c.Audit.Keep })},
+	{Key: "audit.keep_days", Value: "N", Usage: "days to keep old files (default: 90, and longer while more than a tenth of the disk is free)", set: number(func(c *server.Config) *int { return &c.Audit.KeepDays })},
+	{Key: "peer.address", Value: "HOST:PORT", Usage: "listen here for other nodes (default 127.0.0.1:8201)", set: text(func(c *server.Config) *string { return &c.Peer.Address })},
+	{Key: "peer.advertise", Value: "HOST:PORT", Usage: "where other nodes reach this one (default: peer.address)", set: text(func(c *server.Config) *string { return &c.Peer.Advertise })},
+	{Key: "gossip.address", Value: "HOST:PORT", Usage: "listen here for discovery, TCP and UDP (default 127.0.0.1:8202)", set: text(func(c *server.Config) *string { return &c.Gossip.Address })},
+	{Key: "gossip.advertise", Value: "HOST:PORT", Usage: "where discovery reaches this node (default: gossip.address)", set: text(func(c *server.Config) *string { return &c.Gossip.Advertise })},
+	{Key: "join.addresses", rename: "join", list: true, Value: "HOST:PORT", Usage: "join the cluster of these unsealed nodes, by their API addresses; repeated or separated by commas", set: setJoinAddresses},
+	{Key: "join.token", rename: "join-token", NoFile: true, Value: "TOKEN", Usage: "the token of 'conclave operator join-token'; it shows in process lists, so prefer the environment or a file", set: func(c *server.Config, v string) error { c.Join.Token = server.JoinToken(v); return nil }},
+	{Key: "join.wait", truth: true, Value: "BOOL", Usage: "serve as an empty node until join.token_file has a token that admits this one, so that all nodes can have the same settings", set: truth(func(c *server.Config) *bool { return &c.Join.Wait })},
+	{Key: "join.token_file", Value: "FILE", Usage: "read the join token from here", set: text(func(c *server.Config) *string { return &c.Join.TokenFile })},
+	{Key: "metrics.address", Value: "HOST:PORT", Usage: "tell the node's numbers here to everybody, without a token and also while it is sealed, for Prometheus at /metrics (default: nowhere)", set: text(func(c *server.Config) *string { return &c.Metrics.Address })},
+}, tracingSettings, terminationSettings, unsealSettings, []Setting{
+	{Key: "limits.max_value_bytes", Value: "N", Usage: "refuse larger secrets (default 1048576)", set: number(func(c *server.Config) *int { return &c.Limits.MaxValueBytes })},
+	{Key: "limits.max_path_bytes", Value: "N", Usage: "refuse longer paths (default 1024)", set: number(func(c *server.Config) *int { return &c.Limits.MaxPathBytes })},
+	{Key: "limits.max_in_flight", Value: "N", Usage: "refuse more calls at a time (default 4096)", set: number(func(c *server.Config) *int { return &c.Limits.MaxInFlight })},
+	{Key: "limits.max_connections", Value: "N", Usage: "connections of clients at a time, HTTP and gRPC together (default 16384, at most half of the files that the process may open)", set: number(func(c *server.Config) *int { return &c.Limits.MaxConnections })},
+	{Key: "limits.max_connections_per_address", Value: "N", Usage: "of these, from one address (default 8192)", set: number(func(c *server.Config) *int { return &c.Limits.MaxConnectionsPerAddress })},
+	{Key: "limits.max_calls_per_connection", Value: "N", Usage: "calls at a time on one connection of gRPC; more wait at the client (default 1024)", set: number(func(c *server.Config) *int { return &c.Limits.MaxCallsPerConnection })},
+	{Key: "limits.max_grpc_bytes", Value: "N", Usage: "bytes of all incomplete gRPC messages; above it, the address with most of them loses a connection (default 268435456)", set: number(func(c *server.Config) *int { return &c.Limits.MaxGRPCBytes })},
+	{Key: "limits.max_failures", Value: "N", Usage: "logins and other calls without a token that may fail in a second, from one address; 50 times as many at once (default 100)", set: number(func(c *server.Config) *int { return &c.Limits.MaxFailures })},
+	{Key: "limits.local_reads", Value: "DURATION", Usage: "how long a node without a leader answers reads with local or bounded consistency (default 10m)", set: duration(func(c *server.Config) *time.Duration { return &c.Limits.LocalReads })},
+	{Key: "raft.heartbeat", Value: "DURATION", Usage: "how long a leader may be silent before another is elected (default 400ms)", set: duration(func(c *server.Config) *time.Duration { return &c.Raft.Heartbeat })},
+	{Key: "raft.snapshot_threshold", Value: "N", Usage: "entries between snapshots (default 8192)", set: setSnapshotThreshold},
+	{Key: "raft.snapshot_interval", Value: "DURATION", Usage: "how often to check whether a snapshot is due (default 30s)", set: duration(func(c *server.Config) *time.Duration { return &c.Raft.SnapshotInterval })},
+	{Key: "raft.promote_after", Value: "DURATION", Usage: "how long a new node must be up to date before it gets a vote (default 10s)", set: duration(func(c *server.Config) *time.Duration { return &c.Raft.PromoteAfter })},
+	{Key: "raft.cleanup_dead_servers", truth: true, Value: "BOOL", Usage: "remove members that stay silent; set alike on all nodes (default false)", set: truth(func(c *server.Config) *bool { return &c.Raft.CleanupDeadServers })},
+	{Key: "raft.dead_server_threshold", Value: "DURATION", Usage: "remove a member that is silent for this long, 0 for never (default 24h)", set: setDeadServerThreshold},
+	{Key: "raft.dead_reader_threshold", Value: "DURATION", Usage: "remove a reader that is silent for this long (default 5m)", set: duration(func(c *server.Config) *time.Duration { return &c.Raft.DeadReaderThreshold })},
+	{Key: "raft.min_quorum", Value: "N", Usage: "number of voters that the cleanup, zones and 'operator leave' never go below, at least 3 (default 3)", set: number(func(c *server.Config) *int { return &c.Raft.MinQuorum })},
+	{Key: "log.level", Value: "LEVEL", Usage: "debug, info, warn or error (default info)", set: text(func(c *server.Config) *string { return &c.Log.Level })},
+	{Key: "log.format", Value: "FORMAT", Usage: "text or json (default text)", set: text(func(c *server.Config) *string { return &c.Log.Format })},
+	{Key: "shutdown_timeout", Value: "DURATION", Usage: "longest duration of a clean stop (default 10s)", set: duration(func(c *server.Config) *time.Duration { return &c.ShutdownTimeout })},
+})
+
+const (
+	proxyProtocolUsage = "load balancers whose PROXY protocol names their client, by address or range such as 10.1.0.0/24; repeated or separated by commas"
+	forwardedForUsage  = "proxies whose X-Forwarded-For header names their client, by address or range"
+)
+
+func text[C any](field func(*C) *string) func(*C, string) error {
+	return func(c *C, v string) error { *field(c) = v; return nil }
+}
+
+func number[C any](field func(*C) *int) func(*C, string) error {
+	return func(c *C, v string) error {
+		n, err := strconv.ParseInt(v, 10, 64)
+		if err != nil || n < 1 || n > math.MaxInt32 {
+			return errors.New("must be a number from 1 on")
+		}
+		*field(c) = int(n)
+		return nil
+	}
+}
+
+func duration[C any](field func(*C) *time.Duration) func(*C, string) error {
+	return func(c *C, v string) error {
+		d, err := time.ParseDuration(v)
+		if err != nil || d <= 0 {
+			return errors.New(`must be a duration such as "500ms" or "10s"`)
+		}
+		*field(c) = d
+		return nil
+	}
+}
+
+func truth(field func(*server.Config) *bool) func(*server.Config, string) error {
+	return func(c *server.Config, v string) error {
+		switch v {
+		case "true":
+			*field(c) = true
+		case "false":
+			*field(c) = false
+		default:
+			return errors.New("must be true or false")
+		}
+		return nil
+	}
+}
+
+// setDeadServerThreshold takes 0 for never, which the zero value cannot say.
+func setDeadServerThreshold(c *server.Config, v string) error {
+	d, err := time.ParseDuration(v)
+	switch {
+	case err != nil || d < 0:
+		return errors.New(`must be a duration such as "24h", or 0 for never`)
+	case d == 0:
+		d = -1
+	}
+	c.Raft.DeadServerThreshold = d
+	return nil
+}
+
+func setSnapshotThreshold(c *server.Config, v string) error {
+	n, err := strconv.ParseUint(v, 10, 64)
+	if err != nil || n == 0 {
+		return errors.New("must be a number from 1 on")
+	}
+	c.Raft.SnapshotThreshold = n
+	return nil
+}
+
+func setNetwork(c *server.Config, v string) (err error) {
+	if c.Network, err = netip.ParsePrefix(v); err != nil {
+		return errors.New(`must be a range of addresses such as "10.0.0.0/24"`)
+	}
+	return nil
+}
+
+func setJoinAddresses(c *server.Config, v string) error {
+	c.Join.Addresses = elements(v)
+	return nil
+}
+
+func proxyList(field func(*server.Config) *proxies.List) func(*server.Config, string) error {
+	return func(c *server.Config, v string) (err error) {
+		*field(c), err = proxies.Parse(elements(v))
+		return err
+	}
+}
+
+// elements are the texts between the commas.
+func elements(list string) (all []string) {
+	for e := range strings.SplitSeq(list, ",") {
+		if e = strings.TrimSpace(e); e != "" {
+			all = append(all, e)
+		}
+	}
+	return all
+}
+
+// sources are the places that settings come from, weakest first: file,
+// environment, flags.
+type sources struct {
+	file     string // empty: none
+	env      func(string) (string, bool)
+	flags    map[string]string // by flag, only those given
+	readFile func(string) ([]byte, error)
+}
+
+// load merges all sources into one validated configuration. Every mistake is
+// reported, each with its place.
+func (s sources) load() (server.Config, error) {
+	var cfg server.Config
+	origins := map[string]string{}
+	var mistakes []error
+	cfg.Given = server.Given{}
+	take := func(s Setting, value, origin string) {
+		origins[s.Key] = origin
+		if !s.NoFile { // what must not stand in a file is secret
+			cfg.Given[s.Key] = value
+		}
+		if err := s.set(&cfg, value); err != nil {
+			mistakes = append(mistakes, &server.SettingError{Key: s.Key, Problem: err.Error(), Origin: origin})
+		}
+	}
+	if s.file != "" {
+		values, err := readConfigFile(s.file, s.readFile)
+		if err != nil {
+			return cfg, err
+		}
+		for _, v := range values {
+			take(v.setting, v.text, v.place)
+		}
+	}
+	for _, each := range Settings {
+		if v, ok := s.env(each.Env()); ok && v != "" {
+			take(each, v, "environment "+each.Env())
+		}
+		if v, ok := s.flags[each.Flag()]; ok {
+			take(each, v, "flag --"+each.Flag())
+		}
+	}
+	// A token on a stronger level replaces one of either form on a weaker.
+	if from := origins["join.token"]; from != "" && cfg.Join.TokenFile != "" && strength(from) > strength(origins["join.token_file"]) {
+		cfg.Join.TokenFile = ""
+	} else if from := origins["join.token_file"]; from != "" && cfg.Join.Token != "" && strength(from) > strength(origins["join.token"]) {
+		cfg.Join.Token = ""
+	}
+	if len(mistakes) > 0 {
+		return cfg, errors.Join(mistakes...)
+	}
+	if err := cfg.TakeNetwork(); err != nil {
+		return cfg, withOrigins(err, origins)
+	}
+	cfg.Defaults()
+	return cfg, withOrigins(cfg.Validate(), origins)
+}
+
+// strength orders origins: file, environment, flag.
+func strength(origin string) int {
+	switch {
+	case strings.HasPrefix(origin, "flag "):
+		return 2
+	case strings.HasPrefix(origin, "environment "):
+		return 1
+	}
+	return 0
+}
+
+// withOrigins tells for each wrong setting where its value came from.
+func withOrigins(err error, origins map[string]string) error {
+	if err == nil {
+		return nil
+	}
+	if many, ok := err.(interface{ Unwrap() []error }); ok {
+		var out []error
+		for _, e := range many.Unwrap() {
+			out = append(out, withOrigins(e, origins))
+		}
+		return errors.Join(out...)
+	}
+	var wrong *server.SettingError
+	if errors.As(err, &wrong) && wrong.Origin == "" {
+		placed := *wrong
+		placed.Origin = origins[wrong.Key]
+		if block, _, inside := cutLast(wrong.Key, "."); inside && placed.Origin == "" {
+			placed.Origin = origins[block] // what is missing has the place of its block
+		}
+		return &placed
+	}
+	return err
+}
+
+// readFileNamed reads a file and keeps the reason short.
+func readFileNamed(name string) ([]byte, error) {
+	b, err := os.ReadFile(name)
+	if err != nil {
+		return nil, fmt.Errorf("reading configuration: %w", err)
+	}
+	return b, nil
+}
+
+func cutLast(s, sep string) (before, after string, found bool) {
+	if i := strings.LastIndex(s, sep); i >= 0 {
+		return s[:i], s[i+len(sep):], true
+	}
+	return s, "", false
+}

@@ -1,0 +1,28 @@
+package servercmd
+
+import (
+	"errors"
+	"strconv"
+
+	"github.com/conclave-secrets/conclave/server"
+)
+
+// tracingSettings say where the traces of requests go.
+var tracingSettings = []Setting{
+	{Key: "tracing.endpoint", Value: "URL", Usage: "send traces of requests to this OpenTelemetry collector, as OTLP over HTTP, such as https://collector:4318 (default: trace nothing)", set: text(func(c *server.Config) *string { return &c.Tracing.Endpoint })},
+	{Key: "tracing.tls_ca_file", Value: "FILE", Usage: "authorities (PEM) that vouch for the collector (default: those that the machine trusts)", set: text(func(c *server.Config) *string { return &c.Tracing.TLSCAFile })},
+	{Key: "tracing.sample_ratio", Value: "RATIO", Usage: "share of requests to trace, from 0 to 1; a caller's traceparent decides for its request (default 1)", set: setSampleRatio},
+}
+
+// setSampleRatio takes 0 for none, which the zero value cannot say.
+func setSampleRatio(c *server.Config, v string) error {
+	ratio, err := strconv.ParseFloat(v, 64)
+	switch {
+	case err != nil || !(ratio >= 0 && ratio <= 1):
+		return errors.New("must be a number from 0 to 1, such as 0.05")
+	case ratio == 0:
+		ratio = -1
+	}
+	c.Tracing.SampleRatio = ratio
+	return nil
+}

@@ -1,0 +1,47 @@
+package servercmd
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/seal/auto/providers"
+	"github.com/conclave-secrets/conclave/server"
+)
+
+// unsealSettings say how a node opens itself.
+var unsealSettings = append(providerSettings(""),
+	Setting{Key: "unseal.check_interval", Value: "DURATION", Usage: "how often the node tries its providers and wraps its copies of the root key anew, 0 for never (default 10m)", set: setCheckInterval},
+	Setting{Key: "unseal.peers_only", truth: true, Value: "BOOL", Usage: "keep no copy of the root key: the provider only guards the ticket for which peers unseal the node", set: truth(func(c *server.Config) *bool { return &c.Unseal.PeersOnly })},
+)
+
+// secondSettings are those of a second provider of a kind. Only a file has them, because as flags they would double the help.
+var secondSettings = providerSettings(providers.Second)
+
+func providerSettings(prefix string) (all []Setting) {
+	for _, s := range providers.Settings() {
+		all = append(all, Setting{Key: "unseal." + prefix + s.Name, Value: s.Value, Usage: s.Usage, list: s.List,
+			set: func(c *server.Config, v string) error { c.Unseal.Set(prefix+s.Name, v); return nil }})
+	}
+	return all
+}
+
+// providerBlock is the block of a provider as a setting. It gives a place to what is missing in the block, and has an empty block
+// refused: a node without a provider would remove its copies of the root key.
+func providerBlock(key string) (s Setting, ok bool) {
+	name, ok := strings.CutPrefix(key, "unseal.")
+	return Setting{Key: key, set: func(c *server.Config, _ string) error { c.Unseal.Set(name+".", ""); return nil }}, ok && name+"." != providers.Second
+}
+
+// setCheckInterval takes 0 for never, which the zero value cannot say.
+func setCheckInterval(c *server.Config, v string) error {
+	d, err := time.ParseDuration(v)
+	switch {
+	case err != nil || d < 0:
+		return errors.New(`must be a duration such as "10m", or 0 for never`)
+	case d == 0:
+		d = -1
+	}
+	c.Unseal.CheckInterval = d
+	return nil
+}

@@ -1,0 +1,74 @@
+package servercmd
+
+import (
+	"maps"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/server"
+)
+
+func loadUnseal(file string, flags map[string]string) (server.UnsealConfig, error) {
+	cfg, err := sources{
+		file:     "node.hcl",
+		readFile: func(string) ([]byte, error) { return []byte("data_dir = \"d\"\n" + file), nil },
+		env:      func(string) (string, bool) { return "", false },
+		flags:    flags,
+	}.load()
+	return cfg.Unseal, err
+}
+
+// Providers are blocks in the block unseal, and a flag wins over one of their keys.
+func TestUnsealSettings(t *testing.T) {
+	got, err := loadUnseal(`unseal {
+		key_file       = "old"
+		check_interval = 0
+		peers_only     = true
+		tpm {
+		  device = "a"
+		  pcrs   = [0, "7"]
+		}
+		second {
+		  key_file = "new"
+		  tpm { device = "c" }
+		}
+	}`, map[string]string{"unseal-tpm-device": "b"})
+	want := map[string]string{"tpm.": "", "second.tpm.": "", "tpm.device": "b", "tpm.pcrs": "0,7", "second.key_file": "new", "second.tpm.device": "c"}
+	if err != nil || got.KeyFile != "old" || got.CheckInterval >= 0 || !got.PeersOnly || !maps.Equal(got.Providers, want) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+// A mistake is named with its place.
+func TestUnsealSettingsAreChecked(t *testing.T) {
+	for lines, want := range map[string]string{
+		`transit { key = "k" }`:                     "node.hcl:3:1: unseal.transit.address must be set",
+		"second {\ntpm { pcrs = [7] }\n}":           "node.hcl:4:1: unseal.second.tpm.device must be set",
+		"tpm {\ndevice = \"d\"\npcrs = [24]\n}":     "node.hcl:5:8: unseal.tpm.pcrs must be numbers from 0 to 23",
+		"tpm { pcrs = 7 }":                          "must be a list of numbers",
+		"tpm {}":                                    "node.hcl:3:1: unseal.tpm.device must be set",
+		"tpm { device = \"a\" }\ntpm { pcrs = [] }": "block tpm is there twice",
+		`transit { token = "hvs.secret" }`:          `"token" is not expected`,
+		`peers_only = true`:                         "unseal.peers_only needs a provider",
+		`check_interval = "1s"`:                     "unseal.check_interval must be at least 5s",
+	} {
+		if _, err := loadUnseal("unseal {\n"+lines+"\n}", nil); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hvs.") {
+			t.Errorf("%s: %v, want %q", lines, err, want)
+		}
+	}
+}
+
+func TestUnsealSettingsOfTheManual(t *testing.T) {
+	page, err := os.ReadFile("../../../../docs/unseal.md")
+	examples := regexp.MustCompile("(?s)```hcl\n(.*?)```").FindAllSubmatch(page, -1)
+	if len(examples) == 0 {
+		t.Fatal("the page has no example", err)
+	}
+	for _, example := range examples {
+		if _, err := loadUnseal(string(example[1]), nil); err != nil {
+			t.Errorf("%s: %v", example[1], err)
+		}
+	}
+}

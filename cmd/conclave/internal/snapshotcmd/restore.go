@@ -1,0 +1,191 @@
+package snapshotcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/backup"
+	"github.com/conclave-secrets/conclave/backup/contents"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/keyshare"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/core"
+)
+
+func snapshotRestore(inv *cli.Invocation) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "restore FILE",
+		Short: "Restore a snapshot, on a running cluster or a new node",
+		Long: `Restore a snapshot, on the first node of --address.
+
+If the node belongs to a cluster, the whole cluster goes back to the snapshot, which must be its own.
+Everything written since then is lost. Shares and members stay as they are, tokens that have ended since
+then stay invalid, and database users that were handed out live until their leases end. This needs the
+right to update 'sys/storage/raft/snapshot' with sudo.
+
+If the node belongs to no cluster, it starts one with the contents of the snapshot. The command asks for the
+snapshot's shares, on a terminal or from standard input, one on each line. Then the node is unsealed, and
+others can join it with 'conclave operator join-token'. This cluster is a copy: it changes nothing in
+databases and other systems, because the original may still use them. When the original is gone for good,
+run 'conclave operator adopt'.`,
+		Example: `  conclave operator snapshot restore conclave.snap
+  conclave operator snapshot restore conclave.snap --address new1.example.org:8210`,
+		Args: cli.ExactArgs("FILE"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			return withSnapshot(args[0], func(f *os.File, file contents.File) error {
+				return inv.WithNode(func(ctx context.Context, c *client.Client) error { return restore(ctx, inv, c, f, file, yes) })
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask before a cluster goes back")
+	return offer.OfferFiles(TakesLong(inv, cmd))
+}
+
+func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.File, file contents.File, yes bool) error {
+	node, err := c.Status(ctx)
+	if err != nil {
+		return err
+	}
+	var given []client.Share
+	if node.Initialized {
+		what := fmt.Sprintf("has cluster %s go back %s, to %s, and what was written since is gone", node.ClusterID, show.Age(time.Since(file.Conclave.TakenAt)), show.ShortStamp(file.Conclave.TakenAt))
+		if err := inv.Confirm(yes, what); err != nil {
+			return err
+		}
+	} else {
+		shares, err := sharesFor(ctx, inv, file.Config.Threshold())
+		if err != nil {
+			return err
+		}
+		for _, s := range shares {
+			given = append(given, client.NewShare(s))
+		}
+	}
+	shown := inv.ShowProgress("sent")
+	done, err := c.Snapshots.Restore(ctx, watchedFile{f, shown}, given)
+	shown.End()
+	if err != nil {
+		return err
+	}
+	return renderRestored(inv, done)
+}
+
+// watchedFile tells how much of it was read.
+type watchedFile struct {
+	*os.File
+	shown io.Writer
+}
+
+func (w watchedFile) Read(p []byte) (int, error) {
+	n, err := w.File.Read(p)
+	if _, werr := w.shown.Write(p[:n]); werr != nil {
+		return n, werr
+	}
+	return n, err
+}
+
+func renderRestored(inv *cli.Invocation, r client.Restored) error {
+	view := struct {
+		ClusterID   string `json:"cluster_id"`
+		Index       uint64 `json:"index"`
+		TakenAt     string `json:"taken_at"`
+		Quarantined bool   `json:"quarantined"`
+		CAPEM       string `json:"ca_pem,omitempty"`
+	}{r.ClusterID, r.Index, show.Stamp(r.TakenAt), r.Quarantined, string(r.CAPEM)}
+	return inv.Render(view, func(out io.Writer) {
+		show.Row(out, "The cluster is as it was at "+show.ShortStamp(r.TakenAt)+".")
+		if len(r.CAPEM) > 0 {
+			show.Row(out, "The node is unsealed. Its ca.pem is that of a new authority: clients must read it again.")
+		}
+		if r.Quarantined {
+			show.Row(out, show.Block("It counts as a copy, and touches no database or other system.\nIf the original is gone for good: conclave operator adopt"))
+		}
+	})
+}
+
+// sharesFor reads as many shares as are needed: typed without echo, or one on each line of standard input.
+func sharesFor(ctx context.Context, inv *cli.Invocation, need int) (shares []string, err error) {
+	if !inv.InIsTerminal {
+		next := keyshare.Piped(inv.In)
+		for {
+			share, err := next()
+			if errors.Is(err, io.EOF) {
+				break
+			}
+			if err != nil {
+				return nil, err
+			}
+			shares = append(shares, share.Reveal())
+		}
+		if len(shares) == 0 {
+			return nil, exit.Fail(exit.Usage, keyshare.ErrNoShare, fmt.Sprintf("Pipe in %d shares, one on each line, or run this on a terminal.", need))
+		}
+		return shares, nil
+	}
+	for len(shares) < need {
+		fmt.Fprintf(inv.Err, "%d of %d. ", len(shares)+1, need)
+		share, err := keyshare.Read(ctx, inv)()
+		if errors.Is(err, io.EOF) {
+			return nil, exit.Fail(exit.Usage, keyshare.ErrNoShare, fmt.Sprintf("It takes %d shares.", need))
+		}
+		if err != nil {
+			return nil, err
+		}
+		shares = append(shares, share.Reveal())
+	}
+	return shares, nil
+}
+
+// explainSnapshot gives the mistakes of files and shares their next step.
+func explainSnapshot(err error) error {
+	var bad *backup.BadFileError
+	var refused *core.Error
+	switch {
+	case errors.As(err, &bad):
+		return exit.Fail(exit.Usage, bad, exit.Sentence(bad.Hint))
+	case errors.As(err, &refused):
+		return exit.Fail(exit.Usage, refused, exit.Sentence(refused.Hint))
+	}
+	return err
+}
+
+func AdoptCommand(inv *cli.Invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:   "adopt",
+		Short: "Declare that a restored cluster replaces the original",
+		Long: `Declare that a cluster which was restored from a snapshot replaces the original. From then on it
+renews and removes users in databases and other systems, and rotates passwords there.
+
+Do this only when the original is gone for good. Otherwise the copy removes database users whose
+leases have expired in the copy, and changes passwords that programs of the original use.`,
+		Example: "  conclave operator adopt",
+		Args:    cli.ExactArgs(),
+		RunE: func(*cobra.Command, []string) error {
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				was, err := c.Snapshots.Adopt(ctx)
+				if err != nil {
+					return err
+				}
+				return inv.Render(struct {
+					WasQuarantined bool `json:"was_quarantined"`
+				}{was}, func(out io.Writer) {
+					if was {
+						show.Row(out, "The cluster owns what it names outside, and takes care of it from now on.")
+						return
+					}
+					show.Row(out, "There was nothing to do: the cluster is no copy, or was adopted before.")
+				})
+			})
+		},
+	}
+}

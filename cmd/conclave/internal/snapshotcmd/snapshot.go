@@ -1,0 +1,213 @@
+// Package snapshotcmd holds "conclave operator snapshot" and "operator adopt".
+package snapshotcmd
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/backup/contents"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+	"github.com/conclave-secrets/conclave/internal/outfile"
+)
+
+func Command(inv *cli.Invocation) *cobra.Command {
+	return cli.Group("snapshot", "Save, check and restore the state of a cluster",
+		`Save, check and restore the state of a cluster.
+
+A snapshot is a file with everything that the cluster stores. Names and values in it are encrypted.
+They open with the shares that were valid when the snapshot was taken, so keep those shares, too, but
+in another place.`,
+		snapshotSave(inv), snapshotInspect(inv), snapshotVerify(inv), snapshotRestore(inv), snapshotExtract(inv),
+		snapshotSchedule(inv), snapshotSchedules(inv), snapshotUnschedule(inv))
+}
+
+// TakesLong has a command go on for as long as it needs, unless --timeout was given.
+func TakesLong(inv *cli.Invocation, cmd *cobra.Command) *cobra.Command {
+	cmd.PreRun = func(cmd *cobra.Command, _ []string) {
+		if !cli.Changed(cmd, "timeout") {
+			inv.Timeout = 0
+		}
+	}
+	return cmd
+}
+
+func snapshotSave(inv *cli.Invocation) *cobra.Command {
+	return offer.OfferFiles(TakesLong(inv, &cobra.Command{
+		Use:   "save FILE",
+		Short: "Save the state of the cluster in a file",
+		Long: `Save the state of the cluster in FILE, or on standard output if that is -. The snapshot has
+everything that was acknowledged before. Clients can go on working.
+
+The file is checked while it arrives, and replaces an older one only when it is complete. This needs
+the right to read 'sys/storage/raft/snapshot'.`,
+		Example: `  conclave operator snapshot save conclave-$(date +%F).snap
+  conclave operator snapshot save - | ssh backup.example.org 'cat > conclave.snap'`,
+		Args: cli.ExactArgs("FILE"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				if args[0] == "-" {
+					_, err := saveSnapshot(ctx, inv, c, inv.Out)
+					return err
+				}
+				return saveSnapshotTo(ctx, inv, c, args[0])
+			})
+		},
+	}))
+}
+
+// saveSnapshotTo writes beside the file first, so that neither a broken one nor half of one ever has its name.
+func saveSnapshotTo(ctx context.Context, inv *cli.Invocation, c *client.Client, path string) error {
+	to, err := outfile.At(path)
+	var part *outfile.File
+	if err == nil {
+		part, err = to.Create()
+	}
+	if err != nil {
+		return exit.UsageError("Name a file in a folder where you may write.", "cannot write the snapshot: %v", err)
+	}
+	file, err := saveSnapshot(ctx, inv, c, part)
+	if err != nil {
+		return errors.Join(err, part.Discard())
+	}
+	if err := part.Finish(); err != nil {
+		return fmt.Errorf("writing the snapshot: %w", err)
+	}
+	return renderSnapshot(inv, path, file, 0)
+}
+
+// saveSnapshot writes a snapshot to w, and has it checked on its way.
+func saveSnapshot(ctx context.Context, inv *cli.Invocation, c *client.Client, w io.Writer) (contents.File, error) {
+	r, copied := io.Pipe()
+	type result struct {
+		file contents.File
+		err  error
+	}
+	checked := make(chan result, 1)
+	go func() {
+		file, err := contents.Read(r)
+		_ = r.CloseWithError(err) // always nil; after nil the rest, if there is any, goes nowhere
+		checked <- result{file, err}
+	}()
+	shown := inv.ShowProgress("saved")
+	_, err := c.Snapshots.Save(ctx, io.MultiWriter(w, copied, shown))
+	_ = copied.CloseWithError(err) // always nil
+	shown.End()
+	found := <-checked
+	if err == nil {
+		err = explainSnapshot(found.err)
+	}
+	return found.file, err
+}
+
+func snapshotInspect(inv *cli.Invocation) *cobra.Command {
+	return offer.OfferFiles(&cobra.Command{
+		Use:   "inspect FILE",
+		Short: "Describe a snapshot",
+		Long:  "Describe a snapshot, without keys and without a cluster: when it was taken, of which cluster, how\nmany secrets it has, and which shares open it. An incomplete file is refused.",
+		Example: `  conclave operator snapshot inspect conclave.snap
+  conclave operator snapshot inspect conclave.snap --format json`,
+		Args: cli.ExactArgs("FILE"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			return withSnapshot(args[0], func(_ *os.File, file contents.File) error { return renderSnapshot(inv, args[0], file, 0) })
+		},
+	})
+}
+
+// withSnapshot checks a snapshot and hands it on, at its start.
+func withSnapshot(path string, do func(*os.File, contents.File) error) (err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return exit.UsageError("Name the file of a snapshot.", "cannot read the snapshot: %v", err)
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	file, err := contents.Read(f)
+	if err != nil {
+		return explainSnapshot(err)
+	}
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return fmt.Errorf("reading the snapshot again: %w", err)
+	}
+	return do(f, file)
+}
+
+type snapshotView struct {
+	File         string `json:"file"`
+	TakenAt      string `json:"taken_at"`
+	ClusterID    string `json:"cluster_id"`
+	Release      string `json:"release"`
+	FeatureLevel uint64 `json:"feature_level"`
+	Index        uint64 `json:"index"`
+	Bytes        int64  `json:"bytes"`
+	Secrets      uint64 `json:"secrets"`
+	Versions     uint64 `json:"versions"`
+	Leases       uint64 `json:"leases"`
+	SecretsHash  string `json:"secrets_hash"`
+	StateHash    string `json:"state_hash"`
+	Shares       int    `json:"shares"`
+	Threshold    int    `json:"threshold"`
+	Generation   uint32 `json:"share_generation"`
+	Opened       uint64 `json:"opened_values,omitempty"`
+}
+
+func renderSnapshot(inv *cli.Invocation, path string, f contents.File, opened uint64) error {
+	o := f.Conclave
+	view := snapshotView{File: path, TakenAt: show.Stamp(o.TakenAt), ClusterID: o.ClusterID, Release: o.Release, FeatureLevel: o.FeatureLevel,
+		Index: f.Survey.Index, Bytes: f.Size, Secrets: f.Heads, Versions: f.Versions, Leases: f.Leases, SecretsHash: f.Secrets.String(), StateHash: fmt.Sprintf("%x", f.Hash),
+		Shares: f.Config.Shares, Threshold: f.Config.Threshold(), Generation: f.Config.Generation, Opened: opened}
+	return inv.Render(view, func(out io.Writer) {
+		show.Row(out, "File:", view.File)
+		show.Row(out, "Taken:", show.ShortStamp(o.TakenAt)+", "+show.Age(time.Since(o.TakenAt))+" ago, by release "+view.Release)
+		show.Row(out, "Cluster:", view.ClusterID)
+		show.Row(out, "Index:", fmt.Sprint(view.Index))
+		show.Row(out, "Size:", show.Size(view.Bytes))
+		show.Row(out, "Secrets:", fmt.Sprintf("%d with %d versions; their hash is %s", view.Secrets, view.Versions, view.SecretsHash))
+		show.Row(out, "Leases:", fmt.Sprint(view.Leases))
+		show.Row(out, "Opens with:", fmt.Sprintf("%d of the %d shares of generation %d", view.Threshold, view.Shares, view.Generation))
+		if opened > 0 {
+			show.Row(out, "Opened:", fmt.Sprintf("all its %d values", opened))
+		}
+	})
+}
+
+func snapshotVerify(inv *cli.Invocation) *cobra.Command {
+	var open bool
+	cmd := &cobra.Command{
+		Use:   "verify FILE",
+		Short: "Check whether a snapshot can be restored",
+		Long: `Check whether a snapshot can be restored, without a cluster. The command reads the whole file and
+checks each row. With --open it also asks for shares, on a terminal or from standard input, and
+decrypts every value, which proves that a restore brings everything back. It shows no value.`,
+		Example: `  conclave operator snapshot verify conclave.snap
+  conclave operator snapshot verify conclave.snap --open`,
+		Args: cli.ExactArgs("FILE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return withSnapshot(args[0], func(f *os.File, file contents.File) error {
+				if !open {
+					return renderSnapshot(inv, args[0], file, 0)
+				}
+				shares, err := sharesFor(cmd.Context(), inv, file.Config.Threshold())
+				if err != nil {
+					return err
+				}
+				opened, err := contents.Open(rand.Reader, file, f, shares)
+				if err != nil {
+					return explainSnapshot(err)
+				}
+				return renderSnapshot(inv, args[0], file, opened)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&open, "open", false, "ask for shares, and open every value")
+	return offer.OfferFiles(cmd)
+}

@@ -1,0 +1,337 @@
+// Package tokencmd holds "conclave token".
+package tokencmd
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/answers"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
+)
+
+func Command(inv *cli.Invocation) *cobra.Command {
+	return cli.Group("token", "Create, look up, renew and revoke tokens",
+		"Create, look up, renew and revoke tokens.\n\n"+
+			"Name a token by its accessor, which is not secret, or give the token in a file or on\n"+
+			"standard input. A token is never an argument itself.",
+		tokenCreate(inv), tokenLookup(inv), tokenRenew(inv), tokenRevoke(inv), tokenCapabilities(inv))
+}
+
+// A TokenTarget is the token that a command is about: the caller's own unless
+// something else is said.
+type TokenTarget struct {
+	source, accessor string
+	self             bool
+}
+
+func (o *TokenTarget) Add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&o.source, "token", "", "the token in a file (`@FILE`), or on standard input or at the prompt (-)")
+	cmd.Flags().StringVar(&o.accessor, "accessor", "", "the token with this `ACCESSOR`")
+}
+
+// argument takes an argument for --token or --accessor. What looks like a token
+// is refused.
+func (o *TokenTarget) argument(args []string) error {
+	for _, arg := range args {
+		if o.source != "" || o.accessor != "" {
+			return exit.UsageError("Name it once: ACCESSOR, @FILE or -.", "more than one token is named")
+		}
+		switch {
+		case strings.HasPrefix(arg, "@"), arg == "-":
+			o.source = arg
+		case strings.HasPrefix(arg, "hvs."), strings.HasPrefix(arg, "hvb."), strings.HasPrefix(arg, "s."), strings.HasPrefix(arg, "b."):
+			return cli.ArgvError("token")
+		default:
+			o.accessor = arg
+		}
+	}
+	return nil
+}
+
+// Choose returns the one of three paths that suits the target, and the fields
+// that name it.
+func (o *TokenTarget) Choose(inv *cli.Invocation, self, token, accessor string) (path string, body map[string]any, err error) {
+	named := 0
+	for _, given := range []bool{o.source != "", o.accessor != "", o.self} {
+		if given {
+			named++
+		}
+	}
+	switch {
+	case named > 1:
+		return "", nil, exit.UsageError("Name one token.", "--token, --accessor and --self exclude each other")
+	case o.source != "":
+		text, err := inv.Credential("token", o.source)
+		return token, map[string]any{"token": strings.TrimSpace(text)}, err
+	case o.accessor != "":
+		return accessor, map[string]any{"accessor": o.accessor}, nil
+	}
+	return self, map[string]any{}, nil
+}
+
+type createFlags struct {
+	answers.Flags
+	policies, metadata                    []string
+	ttl, period, explicitMax              time.Duration
+	uses                                  uint64
+	role, displayName, kind               string
+	orphan, noDefaultPolicy, notRenewable bool
+}
+
+func tokenCreate(inv *cli.Invocation) *cobra.Command {
+	var o createFlags
+	cmd := &cobra.Command{
+		Use:   "create",
+		Short: "Create a token",
+		Long: `Create a token. It is a child of your token and ends with it. Without --policy it has
+your policies. The token is shown only once.`,
+		Example: `  conclave token create --policy app --ttl 1h
+  conclave token create --policy app --ttl 1h --field token
+  conclave token create --orphan --period 24h --display-name backup --metadata team=db
+  conclave token create --policy app --use-limit 3 --wrap-ttl 10m`,
+		Args: cli.ExactArgs(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			options, err := o.Options(cmd)
+			if err != nil {
+				return err
+			}
+			if err := o.filled(cmd); err != nil {
+				return err
+			}
+			path, body, err := o.request()
+			if err != nil {
+				return err
+			}
+			return answers.Ask(inv, "", o.Field, func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+				return p.Write(ctx, path, body, options)
+			})
+		},
+	}
+	o.Flags.Add(cmd)
+	f := cmd.Flags()
+	f.StringSliceVar(&o.policies, "policy", nil, "with the policy `NAME`, repeatable (default: your own)")
+	f.DurationVar(&o.ttl, "ttl", 0, "it ends after `DURATION` unless it is renewed (default: the system's)")
+	f.DurationVar(&o.explicitMax, "explicit-max-ttl", 0, "no renewal can exceed `DURATION` from now")
+	f.DurationVar(&o.period, "period", 0, "each renewal gives `DURATION`, without a maximum; needs sudo")
+	f.Uint64Var(&o.uses, "use-limit", 0, "it may be used `N` times; 0: without limit")
+	f.BoolVar(&o.orphan, "orphan", false, "do not end it with your token; needs sudo, or the right to write auth/token/create-orphan")
+	f.StringVar(&o.role, "role", "", "as the token role `NAME` says")
+	f.StringVar(&o.displayName, "display-name", "", "shown in the audit log as token-`NAME`")
+	f.StringArrayVar(&o.metadata, "metadata", nil, "`NAME=VALUE` shown with the token and in the audit log, repeatable")
+	f.StringVar(&o.kind, "type", "", "`TYPE` service or batch (default: service)")
+	f.BoolVar(&o.noDefaultPolicy, "no-default-policy", false, "without the policy named default")
+	f.BoolVar(&o.notRenewable, "not-renewable", false, "it cannot be renewed")
+	cli.Complete(cmd, "type", "service", "batch")
+	cli.CompleteWith(cmd, "policy", offer.Flag(inv, offer.PolicyNames))
+	return cli.ShowsOnce(inv, cmd, "Make another token; the lost one expires by itself, or can be revoked by its accessor.")
+}
+
+// filled refuses policies and roles without a name, because the token would have all policies of its maker.
+func (o *createFlags) filled(cmd *cobra.Command) error {
+	if cli.Changed(cmd, "role") {
+		if err := cli.Filled("--role", o.role, "leave --role out"); err != nil {
+			return err
+		}
+	}
+	return cli.FilledAll(cmd, "policy", o.policies, "leave --policy out, and the token has all policies of yours")
+}
+
+// request returns the path and the body that make the token.
+func (o *createFlags) request() (string, map[string]any, error) {
+	body := map[string]any{"no_default_policy": o.noDefaultPolicy, "renewable": !o.notRenewable}
+	for name, d := range map[string]time.Duration{"ttl": o.ttl, "period": o.period, "explicit_max_ttl": o.explicitMax} {
+		switch {
+		case d < 0:
+			return "", nil, exit.UsageError("", "--%s %v is negative", strings.ReplaceAll(name, "_", "-"), d)
+		case d > 0:
+			body[name] = d.String()
+		}
+	}
+	for name, text := range map[string]string{"display_name": o.displayName, "type": o.kind} {
+		if text != "" {
+			body[name] = text
+		}
+	}
+	if len(o.policies) > 0 {
+		body["policies"] = o.policies
+	}
+	if o.uses > 0 {
+		body["num_uses"] = o.uses
+	}
+	if len(o.metadata) > 0 {
+		metadata, err := cli.Pairs("metadata", o.metadata)
+		if err != nil {
+			return "", nil, err
+		}
+		body["meta"] = metadata
+	}
+	switch {
+	case o.role != "":
+		body["no_parent"] = o.orphan
+		return "auth/token/create/" + o.role, body, nil
+	case o.orphan:
+		return "auth/token/create-orphan", body, nil
+	}
+	return "auth/token/create", body, nil
+}
+
+// aboutToken completes a command that is about one token, named by an argument
+// or a flag. do says what is asked of which path.
+func aboutToken(inv *cli.Invocation, o *TokenTarget, cmd *cobra.Command, do func() error) *cobra.Command {
+	cmd.Args = cli.AtMostOne
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		if err := o.argument(args); err != nil {
+			return err
+		}
+		return do()
+	}
+	o.Add(cmd)
+	return cmd
+}
+
+func tokenLookup(inv *cli.Invocation) *cobra.Command {
+	var o TokenTarget
+	var field string
+	cmd := aboutToken(inv, &o, &cobra.Command{
+		Use:   "lookup [ACCESSOR|@FILE|-]",
+		Short: "Describe a token, your own by default",
+		Example: `  conclave token lookup
+  conclave token lookup 8609694a38aeb2a0a3
+  conclave token lookup @token.txt --format json`,
+	}, func() error {
+		path, body, err := o.Choose(inv, "auth/token/lookup-self", "auth/token/lookup", "auth/token/lookup-accessor")
+		if err != nil {
+			return err
+		}
+		return answers.Ask(inv, "", field, func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+			ask := func() (*client.Answer, error) { return p.Write(ctx, path, body, client.PathOptions{}) }
+			if len(body) == 0 { // what the policy default grants
+				ask = func() (*client.Answer, error) { return p.Read(ctx, path, client.PathOptions{}) }
+			}
+			answer, err := ask()
+			if err == nil && inv.Format == show.FormatTable && field == "" {
+				err = withoutID(answer)
+			}
+			return answer, err
+		})
+	})
+	cmd.Flags().StringVar(&field, "field", "", "print only the value of the field `NAME`, raw")
+	return cmd
+}
+
+// withoutID leaves the token itself out of what people see on their screens.
+func withoutID(a *client.Answer) error {
+	var members map[string]json.RawMessage
+	if err := a.Decode(&members); err != nil {
+		return err
+	}
+	delete(members, "id")
+	raw, err := json.Marshal(members)
+	a.Data = client.JSON(raw)
+	return err
+}
+
+func tokenRenew(inv *cli.Invocation) *cobra.Command {
+	var o TokenTarget
+	var increment time.Duration
+	cmd := aboutToken(inv, &o, &cobra.Command{
+		Use:   "renew [ACCESSOR|@FILE|-]",
+		Short: "Renew a token, your own by default",
+		Example: `  conclave token renew
+  conclave token renew 8609694a38aeb2a0a3 --increment 2h`,
+	}, func() error {
+		if increment < 0 {
+			return exit.UsageError("", "--increment %v is negative", increment)
+		}
+		path, body, err := o.Choose(inv, "auth/token/renew-self", "auth/token/renew", "auth/token/renew-accessor")
+		if err != nil {
+			return err
+		}
+		if increment > 0 {
+			body["increment"] = increment.String()
+		}
+		return answers.Ask(inv, "", "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+			answer, err := p.Write(ctx, path, body, client.PathOptions{})
+			if err == nil && answer.Auth != nil {
+				answer.Auth.Token = client.Token{} // who renews it has it
+			}
+			return answer, err
+		})
+	})
+	cmd.Flags().DurationVar(&increment, "increment", 0, "it ends `DURATION` from now, if its maximum allows (default: what it was made with)")
+	return cmd
+}
+
+func tokenRevoke(inv *cli.Invocation) *cobra.Command {
+	var o TokenTarget
+	var mode string
+	cmd := aboutToken(inv, &o, &cobra.Command{
+		Use:   "revoke [ACCESSOR|@FILE|-]",
+		Short: "End a token, with its children and leases",
+		Long: `End a token, with its children and leases. With --mode orphan its children live
+on, as orphans.`,
+		Example: `  conclave token revoke 8609694a38aeb2a0a3
+  conclave token revoke @token.txt --mode orphan
+  conclave token revoke --self`,
+	}, func() error {
+		paths := [3]string{"auth/token/revoke-self", "auth/token/revoke", "auth/token/revoke-accessor"}
+		switch {
+		case mode != "" && mode != "orphan":
+			return exit.UsageError("Leave --mode out to end the children, too.", "unknown --mode %q", mode)
+		case mode == "orphan" && (o.self || o.accessor != ""):
+			return exit.UsageError("Name it as @FILE or -.", "--mode orphan takes a token, not an accessor or --self")
+		case mode == "orphan":
+			paths[1] = "auth/token/revoke-orphan"
+		}
+		if o == (TokenTarget{}) {
+			return exit.UsageError("Name an ACCESSOR, @FILE or -, or say --self.", "no token is named")
+		}
+		path, body, err := o.Choose(inv, paths[0], paths[1], paths[2])
+		if err != nil {
+			return err
+		}
+		return answers.Ask(inv, "revoked the token", "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
+			return p.Write(ctx, path, body, client.PathOptions{})
+		})
+	})
+	cmd.Flags().BoolVar(&o.self, "self", false, "end your own token")
+	cmd.Flags().StringVar(&mode, "mode", "", "`MODE` orphan: the children live on")
+	cli.Complete(cmd, "mode", "orphan")
+	return cmd
+}
+
+func tokenCapabilities(inv *cli.Invocation) *cobra.Command {
+	var o TokenTarget
+	cmd := &cobra.Command{
+		Use:   "capabilities PATH...",
+		Short: "Show what a token may do with paths, your own by default",
+		Example: `  conclave token capabilities secret/data/app
+  conclave token capabilities secret/data/app sys/mounts --accessor 8609694a38aeb2a0a3
+  conclave token capabilities secret/data/app --token @token.txt`,
+		Args: cli.AtLeast("PATH"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			path, body, err := o.Choose(inv, "sys/capabilities-self", "sys/capabilities", "sys/capabilities-accessor")
+			if err != nil {
+				return err
+			}
+			body["paths"] = args
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				answer, err := c.Paths.Write(ctx, path, body, client.PathOptions{})
+				if err != nil {
+					return err
+				}
+				return answers.RenderCapabilities(inv, args, answer)
+			})
+		},
+	}
+	o.Add(cmd)
+	return cmd
+}
