@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/answers"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/row"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/suggest"
 	"github.com/conclave-secrets/conclave/internal/plain"
@@ -122,25 +123,19 @@ func tableOff(w io.Writer, s switchedOff) {
 }
 
 func identityOn(inv *cli.Invocation) *cobra.Command {
-	cmd := &cobra.Command{
+	return row.Command{
 		Use:     "on NAME",
 		Short:   "Let a name log in again",
 		Long:    "Logins by the name work again, where there still are any. Tokens that were ended stay so.",
 		Example: "  conclave identity on bob",
-		Args:    cli.ExactArgs("NAME"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				if _, err := c.Paths.Delete(ctx, offPath+"/"+args[0], client.PathOptions{}); err != nil {
-					return err
-				}
-				return inv.Render(map[string]string{"name": strings.ToLower(args[0])}, func(w io.Writer) { show.Row(w, args[0]+" can log in again") })
-			})
+		Verb:    row.Delete, Path: offPath + "/{NAME}",
+		Offer: offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
+			return answers.ListNames(ctx, c, offPath)
+		}),
+		Show: func(r *row.Request, _ *client.Answer) error {
+			return inv.Render(map[string]string{"name": strings.ToLower(r.Args[0])}, func(w io.Writer) { show.Row(w, r.Args[0]+" can log in again") })
 		},
-	}
-	cmd.ValidArgsFunction = offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
-		return answers.ListNames(ctx, c, offPath)
-	})
-	return cmd
+	}.For(inv)
 }
 
 func identityList(inv *cli.Invocation) *cobra.Command {

@@ -2,10 +2,10 @@
 package mountcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/row"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 )
 
@@ -40,14 +41,6 @@ func Commands(inv *cli.Invocation) []*cobra.Command {
 	for _, k := range mountKinds {
 		cmd := cli.Group(k.command, "Enable, list, tune and disable "+k.thing+"s", "Enable, list, tune and disable "+k.thing+"s.",
 			k.enable(inv), k.list(inv), k.tune(inv), k.move(inv), k.disable(inv))
-		for _, sub := range cmd.Commands() {
-			switch sub.Name() {
-			case "enable":
-				sub.ValidArgsFunction = cobra.FixedCompletions(k.types, cobra.ShellCompDirectiveNoFileComp)
-			case "tune", "move", "disable":
-				sub.ValidArgsFunction = offer.Names(inv, k.names)
-			}
-		}
 		all = append(all, cmd)
 	}
 	return all
@@ -149,191 +142,153 @@ func joinPairs(m map[string]string) string {
 	return strings.Join(all, ",")
 }
 
-// mountFlags are how a mount is set up.
-type mountFlags struct {
-	description, visibility string
-	defaultTTL, maxTTL      time.Duration
-	options                 []string
-	version                 uint64
-}
-
-func (o *mountFlags) add(cmd *cobra.Command, k mountKind) {
-	f := cmd.Flags()
-	f.StringVar(&o.description, "description", "", "`TEXT` for people")
-	f.DurationVar(&o.defaultTTL, "default-ttl", 0, "default `DURATION` of leases and tokens; 0: the system's")
-	f.DurationVar(&o.maxTTL, "max-ttl", 0, "longest `DURATION` of leases and tokens; 0: the system's")
-	f.StringVar(&o.visibility, "listing-visibility", "", "`VISIBILITY` is unauth (also shown to users who are not logged in) or hidden")
-	f.StringArrayVar(&o.options, "option", nil, "`NAME=VALUE` of the type, repeatable")
+// settings are the flags that set a mount up.
+func (k mountKind) settings() []row.Field {
+	fields := []row.Field{
+		{Flag: "description", Default: "", Help: "`TEXT` for people"},
+		{Flag: "default-ttl", Name: "default_lease_ttl", Default: time.Duration(0), Help: "default `DURATION` of leases and tokens; 0: the system's"},
+		{Flag: "max-ttl", Name: "max_lease_ttl", Default: time.Duration(0), Help: "longest `DURATION` of leases and tokens; 0: the system's"},
+		{Flag: "listing-visibility", Default: "", Offer: []string{"unauth", "hidden"}, Help: "`VISIBILITY` is unauth (also shown to users who are not logged in) or hidden"},
+		{Flag: "option", Default: []string(nil), Help: "`NAME=VALUE` of the type, repeatable"},
+	}
 	if k.prefix == "" {
-		f.Uint64Var(&o.version, "version", 0, "of kv: `N` 1 or 2; without this flag it is 1, and 'conclave kv' needs 2, which keeps versions")
-		cli.Complete(cmd, "version", "1", "2")
+		fields = append(fields, row.Field{Flag: "version", Default: uint64(0), Offer: []string{"1", "2"},
+			Help: "of kv: `N` 1 or 2; without this flag it is 1, and 'conclave kv' needs 2, which keeps versions"})
 	}
-	cli.Complete(cmd, "listing-visibility", "unauth", "hidden")
+	return fields
 }
 
-// config is what was said of the mount, as a body has it.
-func (o *mountFlags) config(cmd *cobra.Command) (map[string]any, error) {
-	out := map[string]any{}
-	for flag, d := range map[string]time.Duration{"default-ttl": o.defaultTTL, "max-ttl": o.maxTTL} {
-		if d < 0 {
-			return nil, exit.UsageError("", "--%s %v is negative", flag, d)
-		}
-		if cli.Changed(cmd, flag) {
-			out[map[string]string{"default-ttl": "default_lease_ttl", "max-ttl": "max_lease_ttl"}[flag]] = d.String()
+// prepareSettings refuses negative times, and makes the field options of --option and --version.
+func prepareSettings(r *row.Request) error {
+	for flag, name := range map[string]string{"default-ttl": "default_lease_ttl", "max-ttl": "max_lease_ttl"} {
+		if d := row.Value[row.Duration](r, name); d < 0 {
+			return exit.UsageError("", "--%s %v is negative", flag, time.Duration(d))
 		}
 	}
-	if cli.Changed(cmd, "listing-visibility") {
-		out["listing_visibility"] = o.visibility
-	}
-	if cli.Changed(cmd, "description") {
-		out["description"] = o.description
-	}
-	options, err := cli.Pairs("option", o.options)
+	options, err := cli.Pairs("option", row.Value[[]string](r, "option"))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if o.version > 0 {
-		options["version"] = fmt.Sprint(o.version)
+	if version := row.Value[uint64](r, "version"); version > 0 {
+		options["version"] = fmt.Sprint(version)
 	}
+	delete(r.Body, "option")
+	delete(r.Body, "version")
 	if len(options) > 0 {
-		out["options"] = options
+		r.Body["options"] = options
 	}
-	return out, nil
+	return nil
 }
 
 func (k mountKind) enable(inv *cli.Invocation) *cobra.Command {
-	var o mountFlags
-	var path string
 	example := k.example
 	if k.prefix == "" {
 		example += " --version 2"
 	}
-	cmd := &cobra.Command{
+	return row.Command{
 		Use:   "enable TYPE",
 		Short: "Mount another " + k.thing,
 		Long:  fmt.Sprintf("Mount another %s. TYPE is one of %s.", k.thing, strings.Join(k.types, ", ")),
 		Example: fmt.Sprintf(`  conclave %s enable %s
   conclave %s enable %s --path team --description "of the team" --max-ttl 24h`, k.command, example, k.command, example),
-		Args: cli.ExactArgs("TYPE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if path == "" {
-				path = args[0]
-			}
-			mount, err := k.path(path)
-			if err != nil {
+		Verb: row.Write, Offer: cobra.FixedCompletions(k.types, cobra.ShellCompDirectiveNoFileComp),
+		Fields: append(k.settings(), row.Field{Flag: "path", Default: "", Help: "mount it at `PATH` (default: TYPE)"}),
+		Prepare: func(r *row.Request) error {
+			mount, err := k.path(cmp.Or(row.Value[string](r, "path"), r.Args[0]))
+			if err = cmp.Or(err, prepareSettings(r)); err != nil {
 				return err
 			}
-			config, err := o.config(cmd)
-			if err != nil {
-				return err
-			}
-			body := map[string]any{"type": args[0], "config": config}
+			config := r.Body
+			delete(config, "path")
+			r.Body = map[string]any{"type": r.Args[0], "config": config}
 			for _, name := range []string{"description", "options"} {
 				if v, given := config[name]; given {
-					body[name] = v
+					r.Body[name] = v
 					delete(config, name)
 				}
 			}
-			err = answers.Ask(inv, fmt.Sprintf("enabled %s %s at %s%s/", k.thing, args[0], k.prefix, mount), "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				return p.Write(ctx, k.route+"/"+mount, body, client.PathOptions{})
-			})
-			if err == nil && args[0] == "kv" && o.version == 0 && !slices.ContainsFunc(o.options, func(s string) bool { return strings.HasPrefix(s, "version=") }) {
+			r.Path, r.Done = k.route+"/"+mount, fmt.Sprintf("enabled %s %s at %s%s/", k.thing, r.Args[0], k.prefix, mount)
+			return nil
+		},
+		Show: func(r *row.Request, answer *client.Answer) error {
+			err := answers.Render(inv, answer, r.Done, "")
+			if _, given := row.Value[map[string]string](r, "options")["version"]; err == nil && r.Args[0] == "kv" && !given {
+				mount := strings.TrimPrefix(r.Path, k.route+"/")
 				show.Tell(inv.Err, "", "This mount has version 1 of kv, as in Vault. 'conclave kv', 'run' and 'import' need version 2: conclave secrets tune "+show.ShellWord(mount)+" --version 2")
 			}
 			return err
 		},
-	}
-	cmd.Flags().StringVar(&path, "path", "", "mount it at `PATH` (default: TYPE)")
-	o.add(cmd, k)
-	return cmd
+	}.For(inv)
 }
 
 func (k mountKind) tune(inv *cli.Invocation) *cobra.Command {
-	var o mountFlags
-	cmd := &cobra.Command{
+	return row.Command{
 		Use:   "tune PATH",
 		Short: "Change the settings of a mount, or show them",
 		Long:  "Change the settings of a mount. Without a flag the command shows them, with the system's defaults.",
 		Example: fmt.Sprintf(`  conclave %s tune team --default-ttl 1h --max-ttl 24h
   conclave %s tune team`, k.command, k.command),
-		Args: cli.ExactArgs("PATH"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			mount, err := k.path(args[0])
-			if err != nil {
-				return err
-			}
-			config, err := o.config(cmd)
-			if err != nil {
-				return err
-			}
-			return answers.Ask(inv, "tuned "+k.prefix+mount+"/", "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				if len(config) == 0 {
-					return p.Read(ctx, k.route+"/"+mount+"/tune", client.PathOptions{})
-				}
-				return p.Write(ctx, k.route+"/"+mount+"/tune", config, client.PathOptions{})
-			})
+		Fields: k.settings(), Offer: offer.Names(inv, k.names),
+		Prepare: func(r *row.Request) error {
+			mount, err := k.path(r.Args[0])
+			r.Path, r.Done = k.route+"/"+mount+"/tune", "tuned "+k.prefix+mount+"/"
+			return cmp.Or(err, prepareSettings(r))
 		},
-	}
-	o.add(cmd, k)
-	return cmd
+		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
+			if len(r.Body) == 0 {
+				return row.Read(ctx, p, r)
+			}
+			return row.Write(ctx, p, r)
+		},
+	}.For(inv)
 }
 
 func (k mountKind) move(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	return row.Command{
 		Use:     "move FROM TO",
 		Short:   "Move a mount with all its data to another path",
 		Long:    "Move a mount with all its data to another path, at once. Policies do not change: adapt the paths in them.",
 		Example: fmt.Sprintf("  conclave %s move team people", k.command),
-		Args:    cli.ExactArgs("FROM", "TO"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			from, err := k.path(args[0])
-			if err != nil {
-				return err
-			}
-			to, err := k.path(args[1])
-			if err != nil {
-				return err
-			}
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				answer, err := c.Paths.Write(ctx, "sys/remount", map[string]string{"from": k.prefix + from, "to": k.prefix + to}, client.PathOptions{})
-				if err != nil {
-					return err
-				}
-				inv.Warn(answer.Warnings)
-				return answers.RenderDone(inv, "moved", fmt.Sprintf("%s%s/ to %s%s/", k.prefix, from, k.prefix, to), answer.Index)
-			})
+		Verb:    row.Write, Path: "sys/remount", Offer: offer.Names(inv, k.names),
+		Prepare: func(r *row.Request) error {
+			from, errFrom := k.path(r.Args[0])
+			to, errTo := k.path(r.Args[1])
+			r.Body = map[string]any{"from": k.prefix + from, "to": k.prefix + to}
+			return cmp.Or(errFrom, errTo)
 		},
-	}
+		Show: func(r *row.Request, answer *client.Answer) error {
+			inv.Warn(answer.Warnings)
+			return answers.RenderDone(inv, "moved", fmt.Sprintf("%s/ to %s/", r.Body["from"], r.Body["to"]), answer.Index)
+		},
+	}.For(inv)
 }
 
 func (k mountKind) disable(inv *cli.Invocation) *cobra.Command {
 	var yes bool
-	cmd := &cobra.Command{
+	cmd := row.Command{
 		Use:   "disable PATH",
 		Short: "Remove a mount with all its data",
 		Long: "Remove a mount for good, with its data, tokens and leases. On a terminal the command\n" +
 			"asks first; elsewhere it needs --yes.",
 		Example: fmt.Sprintf(`  conclave %s disable team
   conclave %s disable team --yes`, k.command, k.command),
-		Args: cli.ExactArgs("PATH"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			mount, err := k.path(args[0])
+		Offer: offer.Names(inv, k.names),
+		Prepare: func(r *row.Request) error {
+			mount, err := k.path(r.Args[0])
 			if err != nil {
 				return err
 			}
-			if err := inv.Confirm(yes, fmt.Sprintf("removes %s%s/ with all its data, for good", k.prefix, mount)); err != nil {
-				return err
-			}
-			return answers.Ask(inv, "disabled "+k.prefix+mount+"/", "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				// To end what is not there is no mistake to the API, but here it is one
-				// of typing.
-				if _, err := p.Read(ctx, k.route+"/"+mount, client.PathOptions{}); err != nil && exit.Code(err) != exit.Denied {
-					return nil, err
-				}
-				return p.Delete(ctx, k.route+"/"+mount, client.PathOptions{})
-			})
+			r.Path, r.Done = k.route+"/"+mount, "disabled "+k.prefix+mount+"/"
+			return inv.Confirm(yes, fmt.Sprintf("removes %s%s/ with all its data, for good", k.prefix, mount))
 		},
-	}
+		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
+			// The API ends a mount that is not there without an error, but here that is a mistake of typing.
+			if _, err := row.Read(ctx, p, r); err != nil && exit.Code(err) != exit.Denied {
+				return nil, err
+			}
+			return row.Delete(ctx, p, r)
+		},
+	}.For(inv)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	return cmd
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/answers"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/input"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/row"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 	"github.com/conclave-secrets/conclave/internal/pattern"
 )
@@ -157,31 +158,27 @@ func DeleteCommand(inv *cli.Invocation) *cobra.Command {
 }
 
 func PathHelpCommand(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	return row.Command{
 		Use:   "path-help PATH",
 		Short: "Describe a path of the API, or a whole mount",
 		Example: `  conclave path-help secret
   conclave path-help auth/userpass/users/alice`,
-		Args: cli.ExactArgs("PATH"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				answer, err := c.Paths.Help(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				if inv.Format != show.FormatTable {
-					return answers.Render(inv, answer, "", "")
-				}
-				var told struct {
-					Help string `json:"help"`
-				}
-				if err := answer.Decode(&told); err != nil {
-					return err
-				}
-				return answers.WriteText(inv, strings.TrimRight(told.Help, "\n")+"\n")
-			})
+		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
+			return p.Help(ctx, r.Args[0])
 		},
-	}
+		Show: func(_ *row.Request, answer *client.Answer) error {
+			if inv.Format != show.FormatTable {
+				return answers.Render(inv, answer, "", "")
+			}
+			var told struct {
+				Help string `json:"help"`
+			}
+			if err := answer.Decode(&told); err != nil {
+				return err
+			}
+			return answers.WriteText(inv, strings.TrimRight(told.Help, "\n")+"\n")
+		},
+	}.For(inv)
 }
 
 func UnwrapCommand(inv *cli.Invocation) *cobra.Command {

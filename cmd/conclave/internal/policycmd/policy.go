@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/row"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 	"github.com/conclave-secrets/conclave/internal/plain"
 	"github.com/conclave-secrets/conclave/policy"
@@ -47,6 +48,12 @@ func policyPath(name string) (string, error) {
 		return "", exit.UsageError("Use letters, digits, - and _, and slashes between them.", "the name of a policy is not empty and has no slash at its ends")
 	}
 	return offer.PoliciesPath + "/" + name, nil
+}
+
+// atPolicy sends a request to the policy that its first argument names.
+func atPolicy(r *row.Request) (err error) {
+	r.Path, err = policyPath(r.Args[0])
+	return err
 }
 
 // A policySource is a policy's text and what to call the file it is from.
@@ -131,72 +138,51 @@ that name, and applies at once to every token that has it.`,
 }
 
 func policyRead(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	return row.Command{
 		Use:   "read NAME",
 		Short: "Print a policy as it was written",
 		Example: `  conclave policy read app
   conclave policy read app > app.hcl`,
-		Args: cli.ExactArgs("NAME"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			path, err := policyPath(args[0])
-			if err != nil {
+		Verb: row.Read, Prepare: atPolicy,
+		Show: func(_ *row.Request, answer *client.Answer) error {
+			var view struct {
+				Name   string `json:"name"`
+				Policy string `json:"policy"`
+				Index  uint64 `json:"index"`
+			}
+			if err := answer.Decode(&view); err != nil {
 				return err
 			}
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				answer, err := c.Paths.Read(ctx, path, client.PathOptions{})
-				if err != nil {
-					return err
-				}
-				var view struct {
-					Name   string `json:"name"`
-					Policy string `json:"policy"`
-					Index  uint64 `json:"index"`
-				}
-				if err := answer.Decode(&view); err != nil {
-					return err
-				}
-				view.Index = answer.Index
-				if inv.Format != show.FormatTable {
-					return inv.Render(view, nil)
-				}
-				return answers.WriteText(inv, view.Policy)
-			})
+			view.Index = answer.Index
+			if inv.Format != show.FormatTable {
+				return inv.Render(view, nil)
+			}
+			return answers.WriteText(inv, view.Policy)
 		},
-	}
+	}.For(inv)
 }
 
 func policyList(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	return row.Command{
 		Use:     "list",
 		Short:   "List the policies",
 		Example: `  conclave policy list`,
-		Args:    cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return answers.Ask(inv, "there are no policies", "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				return p.List(ctx, offer.PoliciesPath, client.PathOptions{})
-			})
-		},
-	}
+		Verb:    row.List, Path: offer.PoliciesPath, Done: "there are no policies",
+	}.For(inv)
 }
 
 func policyDelete(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	return row.Command{
 		Use:     "delete NAME",
 		Short:   "Delete a policy; tokens that have it lose what it granted",
 		Example: `  conclave policy delete app`,
-		Args:    cli.ExactArgs("NAME"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			path, err := policyPath(args[0])
-			if err != nil {
-				return err
+		Prepare: atPolicy, Done: "deleted policy {NAME}",
+		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
+			// The API deletes what is not there, too. A mistyped name would leave somebody his rights.
+			if _, err := row.Read(ctx, p, r); errors.Is(err, client.ErrNotFound) {
+				show.Tell(inv.Err, "warning", "there was no policy "+r.Args[0]+"; 'conclave policy list' shows those that there are")
 			}
-			return answers.Ask(inv, "deleted policy "+args[0], "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				// The API deletes what is not there, too. A mistyped name would leave somebody his rights.
-				if _, err := p.Read(ctx, path, client.PathOptions{}); errors.Is(err, client.ErrNotFound) {
-					show.Tell(inv.Err, "warning", "there was no policy "+args[0]+"; 'conclave policy list' shows those that there are")
-				}
-				return p.Delete(ctx, path, client.PathOptions{})
-			})
+			return row.Delete(ctx, p, r)
 		},
-	}
+	}.For(inv)
 }

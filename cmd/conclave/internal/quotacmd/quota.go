@@ -3,7 +3,6 @@ package quotacmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -17,10 +16,14 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/row"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 )
 
-const quotasPath = "sys/quotas/"
+const (
+	quotasPath = "sys/quotas/"
+	quotaPath  = quotasPath + "{KIND}/{NAME}"
+)
 
 // The kinds of quotas.
 const (
@@ -36,14 +39,7 @@ requests come in an interval. A quota applies to the whole cluster. Requests bey
 refused at once, and the error says when to try again. Root tokens are never refused.`
 
 func Command(inv *cli.Invocation) *cobra.Command {
-	cmd := cli.Group("quota", "Limit leases and requests", quotaHelp,
-		quotaList(inv), quotaRead(inv), quotaWrite(inv), quotaDelete(inv))
-	for _, sub := range cmd.Commands() {
-		if strings.Contains(sub.Use, "KIND") {
-			sub.ValidArgsFunction = offerQuotas(inv)
-		}
-	}
-	return cmd
+	return cli.Group("quota", "Limit leases and requests", quotaHelp, quotaList(inv), quotaRead(inv), quotaWrite(inv), quotaDelete(inv))
 }
 
 // offerQuotas completes a kind, and then the names of quotas of this kind.
@@ -59,15 +55,16 @@ func offerQuotas(inv *cli.Invocation) cobra.CompletionFunc {
 	}
 }
 
-// quotaPath is where a quota lies.
-func quotaPath(args []string) (string, error) {
-	if !slices.Contains(quotaKinds, args[0]) {
-		return "", exit.UsageError("Use one of "+strings.Join(quotaKinds, ", ")+".", "there are no quotas of the kind %q", args[0])
+// checkName refuses a kind and a name that no quota can have.
+func checkName(r *row.Request) error {
+	kind, name := r.Args[0], r.Args[1]
+	if !slices.Contains(quotaKinds, kind) {
+		return exit.UsageError("Use one of "+strings.Join(quotaKinds, ", ")+".", "there are no quotas of the kind %q", kind)
 	}
-	if args[1] == "" || strings.Contains(args[1], "/") {
-		return "", exit.UsageError("Use letters, digits, - and _.", "the name of a quota is not empty and has no slash")
+	if name == "" || strings.Contains(name, "/") {
+		return exit.UsageError("Use letters, digits, - and _.", "the name of a quota is not empty and has no slash")
 	}
-	return quotasPath + args[0] + "/" + args[1], nil
+	return nil
 }
 
 // quotaView is a quota in JSON and YAML.
@@ -104,101 +101,45 @@ func (q quotaView) per() string {
 	return q.GroupBy
 }
 
-func readQuota(ctx context.Context, c *client.Client, path string) (q quotaView, index uint64, err error) {
-	answer, err := c.Paths.Read(ctx, path, client.PathOptions{})
-	if err != nil {
-		return q, 0, err
-	}
-	return q, answer.Index, answer.Decode(&q)
-}
-
 func quotaList(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	return row.Table[quotaView]{
 		Use:     "list",
 		Short:   "List the quotas and their limits",
 		Example: `  conclave quota list`,
-		Args:    cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				quotas, err := allQuotas(ctx, c)
-				if err != nil {
-					return err
-				}
-				view := struct {
-					Quotas []quotaView `json:"quotas"`
-				}{quotas}
-				return inv.Render(view, func(out io.Writer) {
-					show.Row(out, "KIND", "NAME", "PATH", "LIMIT", "PER")
-					for _, q := range quotas {
-						show.Row(out, q.Type, q.Name, show.Cell(q.Path), q.limit(), q.per())
-					}
-				})
-			})
-		},
-	}
-}
-
-// allQuotas reads the quotas of both kinds. One that is deleted meanwhile is none.
-func allQuotas(ctx context.Context, c *client.Client) ([]quotaView, error) {
-	quotas := []quotaView{}
-	for _, kind := range quotaKinds {
-		names, err := answers.ListNames(ctx, c, quotasPath+kind)
-		if err != nil && !errors.Is(err, client.ErrNotFound) {
-			return nil, err
-		}
-		for _, name := range names {
-			q, _, err := readQuota(ctx, c, quotasPath+kind+"/"+name)
-			switch {
-			case errors.Is(err, client.ErrNotFound):
-			case err != nil:
-				return nil, err
-			default:
-				quotas = append(quotas, q)
-			}
-		}
-	}
-	return quotas, nil
+		Below:   []string{quotasPath + leaseCount, quotasPath + rateLimit},
+		Key:     "quotas",
+		Columns: []any{"KIND", "NAME", "PATH", "LIMIT", "PER"},
+		Cells:   func(q quotaView) []any { return []any{q.Type, q.Name, show.Cell(q.Path), q.limit(), q.per()} },
+	}.For(inv)
 }
 
 func quotaRead(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	return row.Command{
 		Use:   "read KIND NAME",
 		Short: "Show a quota, and how much of it is used",
 		Example: `  conclave quota read lease-count readers
   conclave quota read rate-limit logins --format json`,
-		Args: cli.ExactArgs("KIND", "NAME"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			path, err := quotaPath(args)
-			if err != nil {
+		Verb: row.Read, Path: quotaPath, Prepare: checkName, Offer: offerQuotas(inv),
+		Show: func(_ *row.Request, answer *client.Answer) error {
+			var q struct {
+				quotaView
+				Index uint64 `json:"index"`
+			}
+			if err := answer.Decode(&q.quotaView); err != nil {
 				return err
 			}
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				q, index, err := readQuota(ctx, c, path)
-				if err != nil {
-					return err
-				}
-				view := struct {
-					quotaView
-					Index uint64 `json:"index"`
-				}{q, index}
-				return inv.Render(view, func(out io.Writer) {
-					show.Row(out, "path", show.Cell(q.Path))
-					show.Row(out, "limit", q.limit())
-					show.Row(out, "per", q.per())
-				})
+			q.Index = answer.Index
+			return inv.Render(q, func(out io.Writer) {
+				show.Row(out, "path", show.Cell(q.Path))
+				show.Row(out, "limit", q.limit())
+				show.Row(out, "per", q.per())
 			})
 		},
-	}
+	}.For(inv)
 }
 
 func quotaWrite(inv *cli.Invocation) *cobra.Command {
-	var path, per string
-	var (
-		leases uint64
-		rate   float64
-	)
-	var interval time.Duration
-	cmd := &cobra.Command{
+	return row.Command{
 		Use:   "write KIND NAME",
 		Short: "Write a quota",
 		Long: `Write a quota. It replaces one of that name.
@@ -212,64 +153,52 @@ itself, so whoever may create tokens can get around the limit.`,
 		Example: `  conclave quota write lease-count readers --path database/creds/reader --max-leases 100
   conclave quota write lease-count each --path database --max-leases 5 --per identity
   conclave quota write rate-limit logins --path auth/approle --rate 50 --interval 1s --per address`,
-		Args: cli.ExactArgs("KIND", "NAME"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			at, err := quotaPath(args)
-			if err != nil {
-				return err
-			}
-			given := func(flag string) bool { return cmd.Flags().Changed(flag) }
-			if given("path") {
-				if err := cli.Filled("--path", path, "leave --path out"); err != nil {
-					return err
-				}
-			}
-			by, known := quotaGroups[per]
-			switch {
-			case !known:
-				return exit.UsageError("Use all, identity or address.", "unknown --per %q", per)
-			case args[0] == leaseCount && (leases == 0 || given("rate") || given("interval")):
-				return exit.UsageError("", "a quota of the kind %s takes --max-leases, above 0", leaseCount)
-			case args[0] == rateLimit && (rate == 0 || given("max-leases")):
-				return exit.UsageError("", "a quota of the kind %s takes --rate, above 0, and --interval", rateLimit)
-			}
-			body := map[string]any{"path": path, "group_by": by}
-			if args[0] == leaseCount {
-				body["max_leases"] = leases
-			} else {
-				body["rate"], body["interval"] = rate, interval.String()
-			}
-			return answers.Ask(inv, "wrote quota "+args[1], "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				return p.Write(ctx, at, body, client.PathOptions{})
-			})
+		Verb: row.Write, Path: quotaPath, Prepare: prepareQuota, Offer: offerQuotas(inv), Done: "wrote quota {NAME}",
+		Fields: []row.Field{
+			{Flag: "path", Default: "", Always: true, Help: "`PATH` to limit, with everything below it (default: the whole cluster)"},
+			{Flag: "per", Name: "group_by", Default: "all", Always: true, Offer: []string{"all", "identity", "address"},
+				Help: "count separately for each `WHOM`: all (one count for everybody), identity or address"},
+			{Flag: "max-leases", Default: uint64(0), Help: "lease-count: how many leases may be alive, `N`"},
+			{Flag: "rate", Default: 0.0, Help: "rate-limit: how many requests may come in an interval, `N`"},
+			{Flag: "interval", Default: time.Second, Always: true, Help: "rate-limit: `DURATION` of the interval, at least 1s"},
 		},
+	}.For(inv)
+}
+
+// prepareQuota refuses flags that do not fit the kind of the quota.
+func prepareQuota(r *row.Request) error {
+	if err := checkName(r); err != nil {
+		return err
 	}
-	cmd.Flags().StringVar(&path, "path", "", "`PATH` to limit, with everything below it (default: the whole cluster)")
-	cmd.Flags().StringVar(&per, "per", "all", "count separately for each `WHOM`: all (one count for everybody), identity or address")
-	cmd.Flags().Uint64Var(&leases, "max-leases", 0, "lease-count: how many leases may be alive, `N`")
-	cmd.Flags().Float64Var(&rate, "rate", 0, "rate-limit: how many requests may come in an interval, `N`")
-	cmd.Flags().DurationVar(&interval, "interval", time.Second, "rate-limit: `DURATION` of the interval, at least 1s")
-	cli.Complete(cmd, "per", "all", "identity", "address")
-	return cmd
+	if r.Given("path") {
+		if err := cli.Filled("--path", row.Value[string](r, "path"), "leave --path out"); err != nil {
+			return err
+		}
+	}
+	kind, per := r.Args[0], row.Value[string](r, "group_by")
+	by, known := quotaGroups[per]
+	switch {
+	case !known:
+		return exit.UsageError("Use all, identity or address.", "unknown --per %q", per)
+	case kind == leaseCount && (row.Value[uint64](r, "max_leases") == 0 || r.Given("rate") || r.Given("interval")):
+		return exit.UsageError("", "a quota of the kind %s takes --max-leases, above 0", leaseCount)
+	case kind == rateLimit && (row.Value[float64](r, "rate") == 0 || r.Given("max-leases")):
+		return exit.UsageError("", "a quota of the kind %s takes --rate, above 0, and --interval", rateLimit)
+	case kind == leaseCount:
+		delete(r.Body, "interval")
+	}
+	r.Body["group_by"] = by
+	return nil
 }
 
 // quotaGroups spells --per for the API.
 var quotaGroups = map[string]string{"all": "none", "identity": "entity", "address": "ip"}
 
 func quotaDelete(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	return row.Command{
 		Use:     "delete KIND NAME",
 		Short:   "Delete a quota; the leases that it counted stay",
 		Example: `  conclave quota delete lease-count readers`,
-		Args:    cli.ExactArgs("KIND", "NAME"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			path, err := quotaPath(args)
-			if err != nil {
-				return err
-			}
-			return answers.Ask(inv, "deleted quota "+args[1], "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				return p.Delete(ctx, path, client.PathOptions{})
-			})
-		},
-	}
+		Verb:    row.Delete, Path: quotaPath, Prepare: checkName, Offer: offerQuotas(inv), Done: "deleted quota {NAME}",
+	}.For(inv)
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/cmd/conclave/internal/answers"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/row"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 )
 
@@ -112,12 +112,9 @@ func renderRotations(inv *cli.Invocation, rows []rotationRow) error {
 var RotatePaths = map[string]string{"database": "rotate-role", "kv": "rotate"}
 
 func rotationRotate(inv *cli.Invocation) *cobra.Command {
-	var (
-		mount  offer.MountFlag
-		urgent bool
-		yes    bool
-	)
-	cmd := &cobra.Command{
+	var mount offer.MountFlag
+	var yes bool
+	cmd := row.Command{
 		Use:   "rotate NAME",
 		Short: "Rotate a credential now",
 		Long: "Rotate a credential now. The old one stays valid for its grace period.\n\n" +
@@ -126,26 +123,25 @@ func rotationRotate(inv *cli.Invocation) *cobra.Command {
 		Example: `  conclave rotation rotate billing
   conclave rotation rotate billing --now
   conclave rotation rotate app/api --mount secret`,
-		Args: cli.ExactArgs("NAME"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			if urgent {
-				if err := inv.Confirm(yes, "locks out whoever uses the current credential of "+args[0]); err != nil {
-					return err
-				}
+		Done: "rotated {NAME}", Offer: mount.Completing(inv, "rotation"),
+		Fields: []row.Field{{Flag: "now", Default: false, Always: true, Help: "end the current credential without a grace period: it has leaked"}},
+		Prepare: func(r *row.Request) error {
+			if !row.Value[bool](r, "now") {
+				return nil
 			}
-			return answers.Ask(inv, "rotated "+args[0], "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				about, err := mount.Rotation(ctx, p, args[0])
-				if err != nil {
-					return nil, err
-				}
-				return p.Write(ctx, mount.In(RotatePaths[about.MountType], args[0]), map[string]any{"now": urgent}, client.PathOptions{})
-			})
+			return inv.Confirm(yes, "locks out whoever uses the current credential of "+r.Args[0])
 		},
-	}
+		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
+			about, err := mount.Rotation(ctx, p, r.Args[0])
+			if err != nil {
+				return nil, err
+			}
+			r.Path = mount.In(RotatePaths[about.MountType], r.Args[0])
+			return row.Write(ctx, p, r)
+		},
+	}.For(inv)
 	mount.Add(cmd, "database")
-	cmd.Flags().BoolVar(&urgent, "now", false, "end the current credential without a grace period: it has leaked")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	cmd.ValidArgsFunction = mount.Completing(inv, "rotation")
 	return cmd
 }
 

@@ -2,9 +2,7 @@ package snapshotcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -15,38 +13,31 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/offer"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/row"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 )
 
-const snapshotAutoPath = "sys/storage/raft/snapshot-auto/"
+const (
+	snapshotAutoPath = "sys/storage/raft/snapshot-auto/"
+	schedulePath     = snapshotAutoPath + "config/{NAME}"
+)
 
-// schedulePath is where the settings of a schedule lie.
-func schedulePath(name string) (string, error) {
-	if name == "" || strings.Contains(name, "/") {
-		return "", exit.UsageError("Use letters, digits, - and _.", "the name of a schedule is not empty and has no slash")
+func checkScheduleName(r *row.Request) error {
+	if name := r.Args[0]; name == "" || strings.Contains(name, "/") {
+		return exit.UsageError("Use letters, digits, - and _.", "the name of a schedule is not empty and has no slash")
 	}
-	return snapshotAutoPath + "config/" + name, nil
+	return nil
 }
 
 // offerSchedules completes the name of a schedule.
-func offerSchedules(inv *cli.Invocation, cmd *cobra.Command) *cobra.Command {
-	cmd.ValidArgsFunction = offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
+func offerSchedules(inv *cli.Invocation) cobra.CompletionFunc {
+	return offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
 		return answers.ListNames(ctx, c, snapshotAutoPath+"config")
 	})
-	return cmd
-}
-
-// scheduleFlags are the fields of a schedule, as flags.
-type scheduleFlags struct {
-	interval                                                 time.Duration
-	retain                                                   int
-	directory, bucket, prefix, region, endpoint, key, secret string
-	pathStyle                                                bool
 }
 
 func snapshotSchedule(inv *cli.Invocation) *cobra.Command {
-	var f scheduleFlags
-	cmd := &cobra.Command{
+	cmd := row.Command{
 		Use:   "schedule NAME",
 		Short: "Let the cluster save snapshots by itself",
 		Long: `Let the cluster save snapshots by itself: one at once, and one in each interval. The leader makes
@@ -60,88 +51,59 @@ or reads it from standard input. If the schedule exists already, only the given 
   conclave operator snapshot schedule s3 --interval 1h --retain 48 --bucket backups --prefix conclave/ \
       --region eu-central-1 --access-key-id AKIA... --secret-key @secret.txt
   conclave operator snapshot schedule daily --retain 14`,
-		Args: cli.ExactArgs("NAME"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			path, err := schedulePath(args[0])
-			if err != nil {
-				return err
-			}
-			body, err := scheduleFields(inv, cmd, f)
-			if err != nil {
-				return err
-			}
-			return answers.Ask(inv, "wrote schedule "+args[0]+"; see 'conclave operator snapshot schedules' for what comes of it", "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				return p.Write(ctx, path, body, client.PathOptions{})
-			})
+		Verb: row.Write, Path: schedulePath, Offer: offerSchedules(inv),
+		Done: "wrote schedule {NAME}; see 'conclave operator snapshot schedules' for what comes of it",
+		Fields: []row.Field{
+			{Flag: "interval", Default: time.Duration(0), Help: "`DURATION` between snapshots, at least 1m"},
+			{Flag: "retain", Default: 1, Help: "keep `N` good ones"},
+			{Flag: "directory", Name: "path_prefix", Default: "", Help: "save them in `DIRECTORY` of the node that leads"},
+			{Flag: "bucket", Name: "aws_s3_bucket", Default: "", Help: "save them in `BUCKET`"},
+			{Flag: "prefix", Name: "path_prefix", Default: "", Help: "`PREFIX` of the objects in the bucket"},
+			{Flag: "region", Name: "aws_s3_region", Default: "", Help: "`REGION` of the bucket"},
+			{Flag: "endpoint", Name: "aws_s3_endpoint", Default: "", Help: "`URL` of the service, if it is not Amazon's"},
+			{Flag: "path-style", Name: "aws_s3_force_path_style", Default: false, Help: "ask for endpoint/bucket and not for bucket.endpoint"},
+			{Flag: "access-key-id", Name: "aws_access_key_id", Default: "", Help: "`ID` of the key that nodes use there"},
+			{Flag: "secret-key", Name: "aws_secret_access_key", Default: "", Help: "take the secret of that key from `@FILE`, or - for standard input"},
 		},
-	}
-	flags := cmd.Flags()
-	flags.DurationVar(&f.interval, "interval", 0, "`DURATION` between snapshots, at least 1m")
-	flags.IntVar(&f.retain, "retain", 1, "keep `N` good ones")
-	flags.StringVar(&f.directory, "directory", "", "save them in `DIRECTORY` of the node that leads")
-	flags.StringVar(&f.bucket, "bucket", "", "save them in `BUCKET`")
-	flags.StringVar(&f.prefix, "prefix", "", "`PREFIX` of the objects in the bucket")
-	flags.StringVar(&f.region, "region", "", "`REGION` of the bucket")
-	flags.StringVar(&f.endpoint, "endpoint", "", "`URL` of the service, if it is not Amazon's")
-	flags.BoolVar(&f.pathStyle, "path-style", false, "ask for endpoint/bucket and not for bucket.endpoint")
-	flags.StringVar(&f.key, "access-key-id", "", "`ID` of the key that nodes use there")
-	flags.StringVar(&f.secret, "secret-key", "", "take the secret of that key from `@FILE`, or - for standard input")
+		Prepare: func(r *row.Request) error { return prepareSchedule(inv, r) },
+	}.For(inv)
 	cmd.MarkFlagsMutuallyExclusive("directory", "bucket")
-	return offerSchedules(inv, cmd)
+	return cmd
 }
 
-// scheduleFields spells the flags that were given for the API.
-func scheduleFields(inv *cli.Invocation, cmd *cobra.Command, f scheduleFlags) (map[string]any, error) {
-	body := map[string]any{}
-	for flag, field := range map[string]struct {
-		name  string
-		value any
-	}{
-		"interval": {"interval", f.interval.String()}, "retain": {"retain", f.retain}, "directory": {"path_prefix", f.directory}, "bucket": {"aws_s3_bucket", f.bucket},
-		"prefix": {"path_prefix", f.prefix}, "region": {"aws_s3_region", f.region}, "endpoint": {"aws_s3_endpoint", f.endpoint},
-		"path-style": {"aws_s3_force_path_style", f.pathStyle}, "access-key-id": {"aws_access_key_id", f.key},
-	} {
-		if cli.Changed(cmd, flag) {
-			body[field.name] = field.value
-		}
+// prepareSchedule adds the type of storage, and reads the secret of the bucket's key.
+func prepareSchedule(inv *cli.Invocation, r *row.Request) error {
+	if err := checkScheduleName(r); err != nil {
+		return err
 	}
 	switch {
-	case cli.Changed(cmd, "directory") && cli.Changed(cmd, "prefix"):
-		return nil, exit.UsageError("Leave out --prefix.", "a directory has no --prefix")
-	case cli.Changed(cmd, "directory"):
-		body["storage_type"] = "local"
-	case cli.Changed(cmd, "bucket"):
-		body["storage_type"] = "aws-s3"
+	case r.Given("directory") && r.Given("prefix"):
+		return exit.UsageError("Leave out --prefix.", "a directory has no --prefix")
+	case r.Given("directory"):
+		r.Body["storage_type"] = "local"
+	case r.Given("bucket"):
+		r.Body["storage_type"] = "aws-s3"
 	}
-	if cli.Changed(cmd, "access-key-id") || cli.Changed(cmd, "secret-key") {
-		secret, err := inv.Credential("secret key", f.secret)
+	if r.Given("access-key-id") || r.Given("secret-key") {
+		secret, err := inv.Credential("secret key", row.Value[string](r, "aws_secret_access_key"))
 		if err != nil {
-			return nil, err
+			return err
 		}
-		body["aws_secret_access_key"] = secret
+		r.Body["aws_secret_access_key"] = secret
 	}
-	if len(body) == 0 {
-		return nil, exit.UsageError("Give --interval, and --directory or --bucket.", "the schedule has no settings")
+	if len(r.Body) == 0 {
+		return exit.UsageError("Give --interval, and --directory or --bucket.", "the schedule has no settings")
 	}
-	return body, nil
+	return nil
 }
 
 func snapshotUnschedule(inv *cli.Invocation) *cobra.Command {
-	return offerSchedules(inv, &cobra.Command{
+	return row.Command{
 		Use:     "unschedule NAME",
 		Short:   "Delete a schedule; its snapshots stay",
 		Example: `  conclave operator snapshot unschedule daily`,
-		Args:    cli.ExactArgs("NAME"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			path, err := schedulePath(args[0])
-			if err != nil {
-				return err
-			}
-			return answers.Ask(inv, "deleted schedule "+args[0], "", func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				return p.Delete(ctx, path, client.PathOptions{})
-			})
-		},
-	})
+		Verb:    row.Delete, Path: schedulePath, Prepare: checkScheduleName, Offer: offerSchedules(inv), Done: "deleted schedule {NAME}",
+	}.For(inv)
 }
 
 // scheduleView is a schedule with what came of it, in JSON and YAML.
@@ -178,57 +140,20 @@ func (s scheduleView) state() string {
 }
 
 func snapshotSchedules(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	return row.Table[scheduleView]{
 		Use:   "schedules",
 		Short: "List the schedules and their results",
 		Example: `  conclave operator snapshot schedules
   conclave operator snapshot schedules --format json`,
-		Args: cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				all, err := allSchedules(ctx, c)
-				if err != nil {
-					return err
-				}
-				view := struct {
-					Schedules []scheduleView `json:"schedules"`
-				}{all}
-				return inv.Render(view, func(out io.Writer) {
-					show.Row(out, "NAME", "EVERY", "KEPT", "LAST VERIFIED", "WHERE", "STATE")
-					for _, s := range all {
-						show.Row(out, s.Name, time.Duration(s.Interval)*time.Second, fmt.Sprintf("%d of %d", s.Kept, s.Retain), show.Cell(s.LastVerified), show.Cell(s.LastURL), s.state())
-					}
-				})
-			})
+		Below: []string{snapshotAutoPath + "config"},
+		Paths: func(name string, s *scheduleView) []string {
+			s.Name = name
+			return []string{snapshotAutoPath + "config/" + name, snapshotAutoPath + "status/" + name}
 		},
-	}
-}
-
-// allSchedules reads the schedules. One that is deleted meanwhile is none.
-func allSchedules(ctx context.Context, c *client.Client) ([]scheduleView, error) {
-	all := []scheduleView{}
-	names, err := answers.ListNames(ctx, c, snapshotAutoPath+"config")
-	if err != nil && !errors.Is(err, client.ErrNotFound) {
-		return nil, err
-	}
-	for _, name := range names {
-		s := scheduleView{Name: name}
-		for _, part := range []string{"config/", "status/"} {
-			var answer *client.Answer
-			if answer, err = c.Paths.Read(ctx, snapshotAutoPath+part+name, client.PathOptions{}); err == nil {
-				err = answer.Decode(&s)
-			}
-			if err != nil {
-				break
-			}
-		}
-		switch {
-		case errors.Is(err, client.ErrNotFound):
-		case err != nil:
-			return nil, err
-		default:
-			all = append(all, s)
-		}
-	}
-	return all, nil
+		Key:     "schedules",
+		Columns: []any{"NAME", "EVERY", "KEPT", "LAST VERIFIED", "WHERE", "STATE"},
+		Cells: func(s scheduleView) []any {
+			return []any{s.Name, time.Duration(s.Interval) * time.Second, fmt.Sprintf("%d of %d", s.Kept, s.Retain), show.Cell(s.LastVerified), show.Cell(s.LastURL), s.state()}
+		},
+	}.For(inv)
 }
