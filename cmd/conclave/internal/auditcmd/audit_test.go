@@ -20,7 +20,7 @@ func TestAuditTableTellsWhy(t *testing.T) {
 	}
 }
 
-// Who asks with a made-up path, or logs in under a made-up name, writes no lines of his own into what is
+// A caller who asks with a made-up path, or logs in under a made-up name, writes no lines of his own into what is
 // shown of the audit log.
 func TestForgedRecords(t *testing.T) {
 	inv, out, _ := clitest.World(t, "", nil)

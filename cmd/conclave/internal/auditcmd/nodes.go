@@ -27,7 +27,7 @@ type nodeFound struct {
 	Damaged int           `json:"damaged"`
 }
 
-// AskAllNodes searches the logs of all nodes at once and joins what they say. What a node did not tell is among the notes.
+// AskAllNodes searches the logs of all nodes at once and joins what they say. The notes name the parts that a node did not tell.
 func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
 	found := &auditFound{}
 	err := inv.WithCluster(func(ctx context.Context, c *client.Client) error {

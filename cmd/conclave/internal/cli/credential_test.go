@@ -107,7 +107,7 @@ func TestCredentials(t *testing.T) {
 	}
 }
 
-// What ends for good is asked about; only yes is yes, and where nobody can be
+// A command asks before it ends something for good. Only yes is yes, and where nobody can be
 // asked it must be said.
 func TestConfirm(t *testing.T) {
 	for in, want := range map[string]int{"yes\n": exit.OK, "y\n": exit.Usage, "no\n": exit.Usage, "\n": exit.Usage, "": exit.Usage} {

@@ -18,7 +18,7 @@ import (
 // from a file.
 
 // Credential reads one: "" and "-" stand for the prompt, or for standard input
-// when that is no terminal, and "@FILE" for a file. What names it in messages.
+// when that is no terminal, and "@FILE" for a file. Messages call it by the name in what.
 // Only the end of the line is cut off.
 func (inv *Invocation) Credential(what, source string) (string, error) {
 	file, isFile := strings.CutPrefix(source, "@")

@@ -192,6 +192,6 @@ func (c *complaints) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// RevokeTimeout bounds the revocation of leases when the command has ended. What is not revoked
+// RevokeTimeout bounds the revocation of leases when the command has ended. A lease that is not revoked
 // then ends by itself.
 const RevokeTimeout = 5 * time.Second

@@ -76,7 +76,7 @@ func TestOfflineKeys(t *testing.T) {
 	}
 }
 
-// Whoever can get another token, by a login or because somebody may write it into a file, waits for it. A token in the environment
+// A command that can get another token, by a login or because somebody may write it into a file, waits for it. A token in the environment
 // stays what it is.
 func TestReplaceableTokens(t *testing.T) {
 	token := map[string]string{"CONCLAVE_TOKEN": "hvs.mine"}
@@ -98,7 +98,7 @@ func TestReplaceableTokens(t *testing.T) {
 	}
 }
 
-// What goes wrong again and again is said once, and again after something else.
+// A failure that repeats is said once, and again after something else.
 func TestComplaintsAreSaidOnce(t *testing.T) {
 	var said bytes.Buffer
 	log := (&Invocation{Streams: Streams{Err: &said}}).complaints()

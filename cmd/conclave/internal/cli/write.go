@@ -20,8 +20,7 @@ import (
 func ShowsOnce(inv *Invocation, cmd *cobra.Command, lost string) *cobra.Command {
 	cmd.PreRun = func(*cobra.Command, []string) {
 		inv.lost = lost
-		// Writing to a pipe that nobody reads would end the process without a word. Whoever
-		// asks for the signal gets an error instead.
+		// Writing to a pipe that nobody reads would end the process without a word. A program that asks for the signal gets an error instead.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	}
 	return cmd

@@ -82,7 +82,7 @@ func Refuse(code codes.Code, reason conclavev1.Reason) error {
 	return s.Err()
 }
 
-// What the older readers of YAML take for something else, and what breaks documents.
+// TrickyTexts are texts that older readers of YAML take for something else, or that break documents.
 var TrickyTexts = []string{
 	"", "NO", "on", "Y", "~", "null", "Null", "12:30", "11:22:33:44:55:06", "22:22", "0o17", "017", "0x1f", "1_000", "1e5", ".5", ".inf", ".NaN", "1.2.3",
 	"2026-12-20", "=", "<<", "-", "- a", "? a", ": a", "a: b", "a #b", "#a", "&a", "*a", "!a", "%a", "@a", "`a", "[a", "{a", "'a", `"a`, "a,b", "|", ">",

@@ -155,7 +155,7 @@ func TestChildEnvironment(t *testing.T) {
 	}
 }
 
-// What is told of a node's end is what is not everyday, each thing once, and
+// The report of a node's end has the unusual messages, each once, and
 // what it was when it came last.
 func TestLastWords(t *testing.T) {
 	const at = "time=2026-01-01T00:00:00.000Z "

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/pattern"
 )
 
-// What "dev" tells of a node that ended: the last things in its log that are
+// Of a node that ended, "dev" tells the last things in its log that are
 // no everyday news, each once.
 const (
 	logTailBytes = 64 << 10

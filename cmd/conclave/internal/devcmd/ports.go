@@ -85,7 +85,7 @@ func (c claims) Close() error {
 }
 
 // claim listens on one port of each node that the node itself does not use, until the cluster ends. A node takes its
-// ports seconds after they were chosen, and leaves them while it is down. Who looks for free ports claims them first, so
+// ports seconds after they were chosen, and leaves them while it is down. A process that looks for free ports claims them first, so
 // it neither takes these nor tries them: to try a port is to have it for a moment, in which a node that starts would fail.
 func claim(layout []devPorts) (claimed claims, all bool) {
 	for _, p := range layout {

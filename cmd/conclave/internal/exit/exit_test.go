@@ -54,7 +54,7 @@ func TestUnknownOutcomeIsToldWithItsKey(t *testing.T) {
 	}
 }
 
-// What is refused for now is told with the time to wait.
+// A temporary refusal is told with the time to wait.
 func TestWaitIsTold(t *testing.T) {
 	err := &client.Error{Message: "quota exceeded", Reason: client.ReasonQuota, RetryAfter: 1500 * time.Millisecond}
 	for asJSON, want := range map[bool]string{false: "retry after: 1.5s\n", true: `"retry_after":"1.5s"`} {

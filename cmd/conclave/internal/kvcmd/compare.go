@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 )
 
-// What a write does to a secret.
+// These are the effects that a write can have on a secret.
 const (
 	resultNew       = "new"
 	resultChanged   = "changed"

@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/input"
 )
 
-// What an export writes, an import reads as it was, whatever the values are.
+// An import reads an export back unchanged, whatever the values are.
 func TestExportsCanBeImported(t *testing.T) {
 	texts := client.Data{}
 	for i, s := range clitest.TrickyTexts {

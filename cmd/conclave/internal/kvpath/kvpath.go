@@ -25,7 +25,7 @@ import (
 // apiDirectories are what the HTTP API has between a mount and the path of a secret.
 var apiDirectories = []string{"data/", "metadata/"}
 
-// WithoutMount is a path without the mount in front of it, and whether there was one. What is left
+// WithoutMount is a path without the mount in front of it, and whether there was one. The rest
 // may be empty, the root, for a directory only: a secret can have the name of the mount.
 func WithoutMount(path, mount string, directory bool) (string, bool) {
 	below, found := strings.CutPrefix(strings.TrimPrefix(path, "/")+"/", strings.Trim(mount, "/")+"/")

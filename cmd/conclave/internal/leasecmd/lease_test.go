@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/exit"
 )
 
-// Who waits for a revocation is told how many leases are left, and ends with a code of its
+// A command that waits for a revocation is told how many leases are left, and ends with a code of its
 // own when an outside system holds the rest up, or when it is interrupted.
 func TestWaitingForRevocation(t *testing.T) {
 	looks := func(all ...client.LeasesLeft) func(context.Context) (client.LeasesLeft, error) {

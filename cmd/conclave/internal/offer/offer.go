@@ -24,8 +24,7 @@ const (
 	CompletionNames = 200
 )
 
-// CompleteArguments has no command offer files where an argument is none. What
-// follows "dev --" is another program's.
+// CompleteArguments has no command offer files where an argument is none. The words after "dev --" belong to another program.
 func CompleteArguments(cmd *cobra.Command) {
 	if cmd.ValidArgsFunction == nil && cmd.Name() != "dev" {
 		cmd.ValidArgsFunction = cobra.NoFileCompletions

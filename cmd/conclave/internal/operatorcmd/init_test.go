@@ -16,7 +16,7 @@ type full struct{}
 
 func (full) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
-// Who founds a cluster and cannot see its shares hears that it can never be opened.
+// An operator who founds a cluster and cannot see its shares hears that it can never be opened.
 func TestLostSharesAreTold(t *testing.T) {
 	inv, _, _ := clitest.World(t, "", nil)
 	inv.Out = full{}

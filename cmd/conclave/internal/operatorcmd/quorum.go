@@ -20,7 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )
 
-// What a quorum of custodians agrees on has one command for each act. Every custodian types the same, at whatever
+// Each act that needs a quorum of custodians has one command. Every custodian types the same, at whatever
 // machine, and shows his share.
 
 // quorumFlags are those that all such commands have.

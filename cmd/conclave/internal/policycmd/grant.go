@@ -343,7 +343,7 @@ func grantsIn(ctx context.Context, c *client.Client, path string) (rules []grant
 	return rules, has.Version, nil
 }
 
-// joinRules adds rules. What is granted at one path becomes one rule; the newest says whether it takes a reason.
+// joinRules adds rules. All grants at one path become one rule; the newest says whether it takes a reason.
 func joinRules(rules, more []granted) []granted {
 	rules = slices.Clone(rules)
 	for _, r := range more {

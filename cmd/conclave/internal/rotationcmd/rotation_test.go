@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 )
 
-// What to do about a rotator without its author is a warning beside the table, and a field elsewhere.
+// The advice for a rotator without its author is a warning beside the table, and a field elsewhere.
 func TestAuthorsOfRotatorsAreShown(t *testing.T) {
 	rows := []rotationRow{{Name: "billing", Step: "idle"}, {Name: "app/api", Step: "idle", Author: "userpass-ann", AuthorState: "lost", Advice: "write it again"}}
 	inv, out, stderr := clitest.World(t, "", nil)

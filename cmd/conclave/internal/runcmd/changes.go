@@ -95,7 +95,7 @@ func (s *secretsOfRun) changed(ctx context.Context, path string, version uint64,
 	}
 }
 
-// followed are the paths whose changes the cluster tells. What was made for this command has a lease instead.
+// followed are the paths whose changes the cluster tells. A secret that was made for this command has a lease instead.
 func (s *secretsOfRun) followed() []string {
 	paths := slices.Compact(slices.Sorted(slices.Values(pathsOf(s.needs))))
 	s.mu.Lock()

@@ -228,7 +228,7 @@ func TestWatchOver(t *testing.T) {
 	}
 }
 
-// Who may not watch a secret hears that once, and the command goes on.
+// A user who may not watch a secret hears that once, and the command goes on.
 func TestChangesThatNobodyTells(t *testing.T) {
 	for name, reason := range map[string]conclavev1.Reason{"may not": conclavev1.Reason_REASON_DENIED, "cannot": conclavev1.Reason_REASON_INVALID} {
 		s := &shelf{watched: func() error { return clitest.Refuse(codes.PermissionDenied, reason) }}
@@ -266,7 +266,7 @@ func TestWatchesWithAnEndedToken(t *testing.T) {
 	}
 }
 
-// Secrets are watched once each. What was made for this command alone has a lease, and is renewed instead.
+// Secrets are watched once each. One that was made for this command alone has a lease, and is renewed instead.
 func TestFollowed(t *testing.T) {
 	needs, err := parseNeeds([]string{"app/db#user", "app/db#password", "app/mail", "database/creds/app", "database/static-creds/app"}, "")
 	if err != nil {

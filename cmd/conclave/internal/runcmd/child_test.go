@@ -130,7 +130,7 @@ func TestJobControl(t *testing.T) {
 	}
 }
 
-// What a command has started ends before it starts again, also what had stopped.
+// The processes of a command end before it starts again, also those that had stopped.
 func TestStoppedPartsEnd(t *testing.T) {
 	s := supervise(t, time.Hour, `test $V = I || exit 5
 exec 2>/dev/null

@@ -26,7 +26,7 @@ var stored = map[string]fetched{
 	"database/static-creds/report": {rotated: true, data: client.Data{"username": client.Text("u"), "password": client.Text("p"), "ttl": client.JSON([]byte("5"))}},
 }
 
-// Arguments name secrets, fields and variables. What is missing is an error that tells of nothing else.
+// Arguments name secrets, fields and variables. A missing one is an error that tells of nothing else.
 func TestVariables(t *testing.T) {
 	for args, want := range map[string]string{
 		"app/db":                             "API_KEY=k USER=app",
@@ -186,7 +186,7 @@ func TestPrefix(t *testing.T) {
 	}
 }
 
-// What is wrong with a variable is said of the secrets in it, or of its line if it has none.
+// A fault of a variable is said of the secrets in it, or of its line if it has none.
 func TestWhereVariablesComeFrom(t *testing.T) {
 	for text, want := range map[string]string{"{{conclave:app/db#user}}@{{conclave:app/mail#user}}": "app/db#user and app/mail#user", "{{conclave:app/db#user}}": "app/db#user", "plain": "conclave.hcl:3"} {
 		of, err := reference.ParseText(text)
@@ -199,7 +199,7 @@ func TestWhereVariablesComeFrom(t *testing.T) {
 	}
 }
 
-// Whoever misses a secret of a project file reads which line needs it, and for what.
+// A user who misses a secret of a project file reads which line needs it, and for what.
 func TestMissingSecretsOfAProject(t *testing.T) {
 	url, err := reference.ParseText("{{conclave:app/none#user}}@{{conclave:app/db#host}}")
 	if err != nil {
@@ -211,7 +211,7 @@ func TestMissingSecretsOfAProject(t *testing.T) {
 	}
 }
 
-// Whoever names a secret that is not there reads what to do about this very mistake.
+// A user who names a secret that is not there reads what to do about this very mistake.
 func TestHintsForMissingSecrets(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.WriteFile("app.env", nil, 0o600); err != nil {

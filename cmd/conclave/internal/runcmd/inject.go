@@ -216,7 +216,7 @@ func (r injectRequest) target() (t outfile.Target, err error) {
 	return t, nil
 }
 
-// lookUpOwner returns the numbers of USER[:GROUP]. What it does not name stays as it is.
+// lookUpOwner returns the numbers of USER[:GROUP]. A part that is not named stays as it is.
 func lookUpOwner(owner string, uid, gid int) (int, int, error) {
 	name, group, hasGroup := strings.Cut(owner, ":")
 	var err error

@@ -71,7 +71,7 @@ func TestInjectedFiles(t *testing.T) {
 	}
 }
 
-// What only a file can have is refused where there is none.
+// Flags that need a file are refused where there is none.
 func TestInjectedIntoNoFile(t *testing.T) {
 	for _, flags := range []string{"--owner root", "--mode 0600", "--owner root -o /dev/null", "--mode 0600 -o /dev/null"} {
 		code, out, said := typed(t, []string{"CONCLAVE_ADDR=" + nobody(t)}, map[string]string{"t": "plain"}, append([]string{"inject", "-i", "t"}, strings.Fields(flags)...)...)
@@ -81,7 +81,7 @@ func TestInjectedIntoNoFile(t *testing.T) {
 	}
 }
 
-// Who is named by --owner gets the file, and the other half of its ownership stays as it is.
+// The user or group of --owner gets the file, and the other half of its ownership stays as it is.
 func TestOwners(t *testing.T) {
 	for text, want := range map[string][2]int{"root": {0, 8}, "root:root": {0, 0}, ":root": {7, 0}, "12": {12, 8}, "12:13": {12, 13}, ":13": {7, 13}} {
 		if uid, gid, err := lookUpOwner(text, 7, 8); uid != want[0] || gid != want[1] || err != nil {
@@ -95,7 +95,7 @@ func TestOwners(t *testing.T) {
 	}
 }
 
-// A value keeps its meaning inside the quotes of JSON. What JSON cannot hold is refused.
+// A value keeps its meaning inside the quotes of JSON. A value that JSON cannot hold is refused.
 func TestInsideString(t *testing.T) {
 	for value, want := range map[string]string{"plain": "plain", `a"b\c`: `a\"b\\c`, "<&>": "<&>", "two\nlines": `two\nlines`, "": "", "ü": "ü", "\n": `\n`} {
 		if got, err := insideString([]byte(value)); string(got) != want || err != nil {

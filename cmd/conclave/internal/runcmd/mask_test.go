@@ -86,7 +86,7 @@ func TestNobodyReadsTheOutput(t *testing.T) {
 	}
 }
 
-// What cannot begin a value is not held back.
+// Output that cannot begin a value is not held back.
 func TestMaskDoesNotWait(t *testing.T) {
 	var m masker
 	m.add(client.Text("s3cret"))

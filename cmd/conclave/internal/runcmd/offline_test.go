@@ -85,7 +85,7 @@ func TestCopiesServe(t *testing.T) {
 	}
 }
 
-// Whoever is refused loses the copy. What was deleted meanwhile is gone from it.
+// A user who is refused loses the copy. A secret that was deleted meanwhile is gone from it.
 func TestRefusalsEndCopies(t *testing.T) {
 	now, dir := time.Date(2026, 5, 1, 10, 0, 0, 0, time.UTC), filepath.Join(t.TempDir(), "offline")
 	s := newStash(dir, "hvs.mine", &now)
@@ -235,7 +235,7 @@ func TestNoCopyForWhoeverIsRefused(t *testing.T) {
 	}
 }
 
-// A copy is for certain secrets of a certain mount, in whatever order they are named, and needs a token and a folder. What a cluster
+// A copy is for certain secrets of a certain mount, in whatever order they are named, and needs a token and a folder. A secret that a cluster
 // makes anew for each reader is not copied.
 func TestCopiesOfARequest(t *testing.T) {
 	home := t.TempDir()
@@ -309,7 +309,7 @@ func TestCopiesAreSealed(t *testing.T) {
 	}
 }
 
-// What the cluster says of all secrets of a request counts, and not what it says of one. Refused is who may not read one of them: then
+// The cluster's answers for all secrets of a request count together. A user is refused who may not read one of them: then
 // the copy goes. It serves whole, and only if nothing but silence keeps the secrets from being read.
 func TestCopiesForSeveralSecrets(t *testing.T) {
 	quota := &client.Error{Reason: client.ReasonQuota, Message: "too many"}

@@ -33,7 +33,7 @@ func (c *child) outputs(inv *cli.Invocation, m *masker) (finish func(), err erro
 		for _, w := range ends {
 			_ = w.Close() // nothing was written here
 		}
-		// What the command has left behind in the background may hold the pipe for ever.
+		// A process that the command has left behind in the background may hold the pipe for ever.
 		patience := time.After(time.Second)
 		for range ends {
 			select {

@@ -131,7 +131,7 @@ func TestRestart(t *testing.T) {
 	s.ends(3)
 }
 
-// Whoever ends a command while it is starting again means that it ends. Any other signal does not.
+// A user who ends a command while it is starting again means that it ends. Any other signal does not.
 func TestEndInsteadOfRestart(t *testing.T) {
 	for _, c := range []struct {
 		signal syscall.Signal

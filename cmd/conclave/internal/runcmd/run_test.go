@@ -68,7 +68,7 @@ func ends(t *testing.T, run func() error) error {
 	}
 }
 
-// However a command ends, or does not begin, no user of a database is left of it. What is wrong with the command line is told before
+// However a command ends, or does not begin, no user of a database is left of it. A mistake on the command line is told before
 // one is made.
 func TestNoUserIsLeftOfACommand(t *testing.T) {
 	script := filepath.Join(t.TempDir(), "script")

@@ -302,7 +302,7 @@ func TestWhereCommandsLogIn(t *testing.T) {
 	}
 }
 
-// A project file is used if it is one's own, and whoever has forgotten the braces around a secret reads that. Who names the file himself
+// A project file is used if it is one's own, and whoever has forgotten the braces around a secret reads that. A user who names the file himself
 // trusts it.
 func TestProjectFilesOfOthers(t *testing.T) {
 	env := []string{"CONCLAVE_ADDR=" + nobody(t)} // no secret, so no server
@@ -372,7 +372,7 @@ func TestCredentialsAreReadAnew(t *testing.T) {
 	}
 }
 
-// Whoever interrupts conclave while it reads the secrets does not want the command, also if a copy of them is there.
+// A user who interrupts conclave while it reads the secrets does not want the command, also if a copy of them is there.
 func TestInterruptedBeforeTheCommand(t *testing.T) {
 	r := &reception{}
 	env := append(r.open(t), "CONCLAVE_TOKEN=hvs.mine")
@@ -436,7 +436,7 @@ func TestSignalsArePassedOn(t *testing.T) {
 	}
 }
 
-// Conclave ends as the command that it watched over: by the same signal, where shells and service managers look at that. What the
+// Conclave ends as the command that it watched over: by the same signal, where shells and service managers look at that. A process that the
 // command leaves behind in the background does not hold it up, and a command that has stopped itself goes on if nobody is there who
 // would continue it.
 func TestEndsLikeTheCommand(t *testing.T) {

@@ -61,7 +61,7 @@ func (o *scanOutput) write(w io.Writer, result *scan.Result) error {
 	return report.HTML(w, result)
 }
 
-// renderScan prints the findings. What was left out goes to standard error, so that it is seen in every format.
+// renderScan prints the findings. Notes on skipped parts go to standard error, so that it is seen in every format.
 func renderScan(inv *cli.Invocation, r *scanRequest, result *scan.Result) error {
 	var text bytes.Buffer
 	to := *inv

@@ -16,7 +16,7 @@ import (
 // destroys finds advice after which data is gone.
 var destroys = regexp.MustCompile(`(?i)\b(empty|delete|wipe|remove|rm|begin again)\b`)
 
-// What hits all nodes at once must not make somebody destroy the data of all of them.
+// The advice for a fault that hits all nodes at once must not make somebody destroy the data of all of them.
 func TestNodeAdviceDestroysNothing(t *testing.T) {
 	for err, want := range map[error]string{
 		syscall.EACCES:         "chown",

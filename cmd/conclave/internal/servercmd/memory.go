@@ -37,7 +37,7 @@ func (c *collector) next(collections, live uint64) int {
 	return int(min(max(gcRoom*100/max(live, 1), gcUsual), gcMost))
 }
 
-// paceCollector follows the load until ctx ends. Whoever has set GOGC has decided.
+// paceCollector follows the load until ctx ends. A GOGC that the operator has set stays.
 func paceCollector(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return

@@ -57,7 +57,7 @@ func TestAuditSettings(t *testing.T) {
 	}
 }
 
-// What is wrong with a sink has a place: that of the value, or of the block that lacks it.
+// A mistake in a sink has a place: that of the value, or of the block that lacks it.
 func TestAuditSinksHavePlaces(t *testing.T) {
 	for text, want := range map[string][2]string{
 		"audit {\n  sink \"a\" {\n    type = \"stdout\"\n  }\n}":                           {"audit.sink.a.strictness", "node.hcl:3:3"},

@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/pattern"
 )
 
-// What this program shows comes from outside: names that strangers chose and the audit log has, errors of
+// The text that this program shows comes from outside: names that strangers chose and the audit log has, errors of
 // databases, whatever a server answers. On a terminal some characters move the cursor, clear the screen or turn
 // the direction of reading, and a line end begins what looks like a line of ours. So all of it goes through this
 // file: the cells of tables through row, messages through tell, JSON and YAML through SpellOut. A value that

@@ -37,7 +37,7 @@ func (o *TokenTarget) Add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.accessor, "accessor", "", "the token with this `ACCESSOR`")
 }
 
-// argument takes an argument for --token or --accessor. What looks like a token
+// argument takes an argument for --token or --accessor. An argument that looks like a token
 // is refused.
 func (o *TokenTarget) argument(args []string) error {
 	for _, arg := range args {
