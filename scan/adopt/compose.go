@@ -3,7 +3,7 @@ package adopt
 import (
 	"path"
 
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 // passedToContainers returns the files that docker compose passes to containers as a whole: those that env_file names.

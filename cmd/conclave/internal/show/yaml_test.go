@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/clitest"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
