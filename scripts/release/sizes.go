@@ -19,7 +19,7 @@ var parts = []struct{ name, prefixes string }{
 	{"scanner: Betterleaks, its tables of words, and its filters", "github.com/betterleaks/ github.com/expr-lang/ github.com/pkoukk/ github.com/dlclark/ github.com/pelletier/ github.com/rs/zerolog github.com/google/go-github github.com/go-sprout/"},
 	{"scanner: images and archives", "github.com/google/go-containerregistry github.com/docker/ github.com/mholt/ github.com/andybalholm/ github.com/nwaples/ github.com/bodgit/ github.com/ulikunitz/ github.com/pierrec/ github.com/dsnet/"},
 	{"Pebble, with its errors and compression", "github.com/cockroachdb/ github.com/gogo/ github.com/getsentry/ github.com/klauspost/ github.com/minio/minlz github.com/RaduBerinde/"},
-	{"HCL and YAML", "github.com/hashicorp/hcl github.com/zclconf/ github.com/apparentlymart/ gopkg.in/yaml go.yaml.in/"},
+	{"HCL and YAML", "github.com/hashicorp/hcl github.com/zclconf/ github.com/apparentlymart/ go.yaml.in/"},
 	{"Raft, its log, and gossip", "github.com/hashicorp/ go.etcd.io/ github.com/boltdb/ github.com/miekg/"},
 	{"gRPC and Protocol Buffers", "google.golang.org/ github.com/golang/protobuf"},
 	{"clients of PostgreSQL, MySQL and Redis", "github.com/jackc/ github.com/go-sql-driver/ github.com/gomodule/"},

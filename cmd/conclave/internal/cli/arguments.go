@@ -89,7 +89,7 @@ func Filled(name, value, all string) error {
 	return exit.UsageError("See whether a variable in the command is not set. If everything is meant, "+all+".", "%s is empty", name)
 }
 
-// FilledAll is filled for each value of a repeated flag.
+// FilledAll is Filled for each value of a repeated flag.
 func FilledAll(cmd *cobra.Command, flag string, values []string, all string) error {
 	if !Changed(cmd, flag) {
 		return nil

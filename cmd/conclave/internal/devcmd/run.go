@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/show"
 )
 
-// runcmd.Command runs the user's command in the foreground and returns its exit
+// runCommand runs the user's command in the foreground and returns its exit
 // code. While it runs, Ctrl-C is its own affair (the terminal sends it to both
 // of us, and a shell or a debugger lives on); being told to terminate is passed
 // on. A node that dies meanwhile is reported, but the command may have meant it.
