@@ -53,10 +53,10 @@ func reported(f *scan.Finding) client.Finding {
 		out.Place.Commit, out.Place.Author, out.Place.Date = c.ID, c.Author, c.Date
 	}
 	switch f.Store.State {
-	case scan.Current, scan.Grace, scan.Kept:
-		out.Store = client.FindingStore{State: "current", Path: f.Store.Path}
-	case scan.Dead:
-		out.Store = client.FindingStore{State: "old", Path: f.Store.Path}
+	case scan.Current, scan.Grace, scan.Dead: // the inventory has the same words
+		out.Store = client.FindingStore{State: string(f.Store.State), Path: f.Store.Path}
+	case scan.Kept: // the scanner may not know more, so it assumes the worst
+		out.Store = client.FindingStore{State: string(scan.Current), Path: f.Store.Path}
 	case scan.Unknown:
 		out.Store = client.FindingStore{State: "none"}
 	}
