@@ -1,5 +1,7 @@
 package transit
 
+//lint:file-ignore U1000 engine.NewRoute reads the tags of the embedded structs that refuse fields
+
 import (
 	"cmp"
 	"maps"
