@@ -184,6 +184,8 @@ type Route struct {
 //	refuse:"name" why:"…"  on a field named _: a request with this field is refused, with this reason
 //	accept:"name,name"     on a field named _: these fields are ignored without a warning, because they mean nothing here
 //
+// A field named _ without a tag has the refuse and accept of its type, so that requests can share them.
+//
 // Resp is a struct, or an Object, that becomes the answer's data; struct{} means that there is none. A Resp
 // that implements Committer is told of the commit.
 func NewRoute[Req, Resp any](r Route, handle func(*Call, *Req) (*Resp, error)) Route {

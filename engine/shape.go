@@ -62,7 +62,7 @@ func (s *shape) add(t reflect.Type, at []int) {
 		f := t.Field(i)
 		index := append(slices.Clone(at), i)
 		switch {
-		case f.Anonymous && f.Type.Kind() == reflect.Struct:
+		case f.Type.Kind() == reflect.Struct && (f.Anonymous || f.Name == "_" && f.Tag == ""):
 			s.add(f.Type, index)
 		case f.Tag.Get("body") != "":
 			if f.Type != reflect.TypeFor[Object]() || len(at) > 0 {

@@ -1,7 +1,5 @@
 package transit
 
-//lint:file-ignore U1000 engine.NewRoute reads the tags of the embedded structs that refuse fields
-
 import (
 	"bytes"
 	"encoding/json"
@@ -60,7 +58,7 @@ func (b *batch) UnmarshalJSON(p []byte) error {
 // cryptRequest is what the requests to encrypt, decrypt and rewrap have in common.
 type cryptRequest struct {
 	named
-	underived
+	_              underived
 	AssociatedData secret `json:"associated_data" secret:"true" doc:"base64 that is not encrypted, and must be the same to encrypt and to decrypt"`
 	Batch          batch  `json:"batch_input" secret:"true" doc:"up to 1000 items, in place of the fields of a single one"`
 }

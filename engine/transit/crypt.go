@@ -1,7 +1,5 @@
 package transit
 
-//lint:file-ignore U1000 engine.NewRoute reads the tags of the embedded structs that refuse fields
-
 import (
 	"cmp"
 
@@ -72,7 +70,7 @@ func rewrap(c *engine.Call, r *rewrapRequest) (*answer, error) {
 
 type dataKeyRequest struct {
 	named
-	underived
+	_              underived
 	Bits           engine.Int `json:"bits" doc:"128, 256 (the default) or 512"`
 	KeyVersion     engine.Int `json:"key_version" doc:"the version to encrypt with; 0: the latest"`
 	AssociatedData secret     `json:"associated_data" secret:"true" doc:"base64 that is not encrypted, and that decrypt must be given, too"`

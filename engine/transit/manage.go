@@ -1,7 +1,5 @@
 package transit
 
-//lint:file-ignore U1000 engine.NewRoute reads the tags of the embedded structs that refuse fields
-
 import (
 	"cmp"
 	"maps"
@@ -88,9 +86,9 @@ type unmanaged struct {
 
 type createRequest struct {
 	named
-	lackingSettings
-	unmanaged
-	underived
+	_    lackingSettings
+	_    unmanaged
+	_    underived
 	Type string   `json:"type" doc:"aes256-gcm96 (the default), aes128-gcm96 or chacha20-poly1305"`
 	_    struct{} `refuse:"derived" why:"make a key for each purpose, or bind ciphertexts with associated_data"`
 	_    struct{} `refuse:"key_size" why:"the type decides the size"`
@@ -119,7 +117,7 @@ func create(c *engine.Call, r *createRequest) (*description, error) {
 
 type rotateRequest struct {
 	named
-	unmanaged
+	_ unmanaged
 }
 
 func rotate(c *engine.Call, r *rotateRequest) (*description, error) {
@@ -135,7 +133,7 @@ func rotate(c *engine.Call, r *rotateRequest) (*description, error) {
 
 type configRequest struct {
 	named
-	lackingSettings
+	_               lackingSettings
 	MinDecryption   *engine.Int  `json:"min_decryption_version" doc:"the oldest version that may decrypt; it can be lowered again"`
 	MinEncryption   *engine.Int  `json:"min_encryption_version" doc:"the oldest version that key_version may name; 0: each that may decrypt"`
 	DeletionAllowed *engine.Bool `json:"deletion_allowed" doc:"the key may be deleted"`
