@@ -3,7 +3,6 @@ package pairs
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -140,15 +139,11 @@ func (l *life) Barrier() (*seal.Barrier, error)             { return l.p.Gate.Ba
 func (l *life) Open(cfg seal.Config, k *seal.Keyring) error { return l.p.Gate.Open(cfg, k) }
 
 func (l *life) SealConfig() (seal.Config, bool, error) {
-	view, err := l.p.Machine.View()
-	if err != nil {
-		return seal.Config{}, false, err
-	}
-	cfg, ok, err := custody.ReadSealConfig(view)
+	cfg, ok, err := custody.AppliedSealConfig(l.p.Machine.View)
 	if l.last = cfg.Generation; l.first == 0 {
 		l.first = l.last
 	}
-	return cfg, ok, errors.Join(err, view.Close())
+	return cfg, ok, err
 }
 
 // A keyService is a moodyKeeper that can also be wrong or slow in each answer.
