@@ -88,7 +88,7 @@ type rekeyStatus struct {
 	Progress             int      `json:"progress" doc:"how many shares were shown"`
 	Required             uint32   `json:"required" doc:"how many it takes"`
 	Complete             bool     `json:"complete,omitempty"`
-	Keys                 []string `json:"keys,omitempty" doc:"the new shares, in hex"`
+	Keys                 []string `json:"keys,omitempty" secret:"true" doc:"the new shares, in hex"`
 	KeysBase64           []string `json:"keys_base64,omitempty" secret:"true" doc:"the new shares, in base64"`
 	PGPFingerprints      []string `json:"pgp_fingerprints"`
 	Backup               bool     `json:"backup"`
