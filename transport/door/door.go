@@ -106,8 +106,8 @@ func (d *Door) Before(h Handler) http.HandlerFunc {
 	}
 }
 
-// Counted has requests take their place at once. Other requests take it when their body is read, so a handler needs this where
-// it reads none although the method has one.
+// Counted counts each request against MaxInFlight at once. Before counts a PUT, POST or PATCH only when its body has been read, so a
+// handler that ignores the body needs Counted.
 func (d *Door) Counted(h Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		from, held := Address(r), d.others

@@ -11,8 +11,8 @@ import (
 // answer of the first holds all keys.
 var ceremony = []string{"/v1/sys/init", "/v1/sys/unseal"}
 
-// invites lets in what a page of another site can send only after its browser has asked for leave. The node gives none, so a proxy
-// was set up to let that page in. This is safe because the API takes no cookies: a page has only the rights of a token that it knows.
+// invites accepts a request from a page of another site if the browser had to ask for permission first. The node never gives that
+// permission, so an operator's proxy did. This is safe because the API takes no cookies: a page has only the rights of a token that it knows.
 func invites(r *http.Request) bool {
 	return !slices.Contains(ceremony, strings.TrimSuffix(r.URL.Path, "/")) && !unasked(r)
 }
