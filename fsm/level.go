@@ -26,7 +26,8 @@ import "fmt"
 //	7  what must not go back with a snapshot is kept in the entry that goes back (present.go);
 //	   the seal's configuration never gets older (sealed.go); signing keys that were replaced
 //	   are no longer trusted when all values have the new data key (bundle.go);
-//	   readers get no vote (package cluster); entities and groups, and the logins that came with them (package core)
+//	   readers get no vote (package cluster); entities and groups, and the logins that came with them (package core);
+//	   a node's log may have a journal (package raftlog)
 const (
 	LevelFirst uint64 = 1
 	// FeatureLevel is the highest that this version understands.
@@ -63,6 +64,8 @@ const (
 	LevelReaders uint64 = 7
 	// LevelPeople is from when on all nodes heed entities and groups.
 	LevelPeople uint64 = 7
+	// LevelJournal is from when on no node goes back to a release that would miss the journal of its log.
+	LevelJournal uint64 = 7
 )
 
 // maxVersionName bounds the name of a version in the meta row, in bytes.

@@ -136,7 +136,7 @@ func TestNodeWithAFailingSync(t *testing.T) {
 	}()
 	err := putUntil(ctx, node, "eio", func(path, value string) {
 		if acknowledged[path] = value; len(acknowledged) == 20 {
-			must(t, m.Set(faultfs.Rule{Name: "eio", Ops: faultfs.Sync, Pattern: "raft.db", Errno: syscall.EIO}))
+			must(t, m.Set(faultfs.Rule{Name: "eio", Ops: faultfs.Sync, Pattern: "raft.db*", Errno: syscall.EIO}))
 		}
 	})
 	must(t, err)

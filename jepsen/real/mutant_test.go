@@ -33,6 +33,7 @@ var mutants = []struct {
 		[]string{"leader paused"}},
 	{"the log is not synced", "storage/raftlog/bolt.go", "Path: path,", "Path: path, NoSync: true,",
 		[]string{"all power cut"}},
+	{"the journal is not synced", "storage/raftlog/journal.go", "vfs.SyncData(j.file); err != nil", "error(nil); err != nil", []string{"all power cut"}},
 	{"users of a database are not removed", "engine/database/creds.go", "return to.Drop(ctx, m.Name, m.Revocation)", "return nil", []string{"database killed"}},
 	{"leases of users end without undoing", "fsm/lease.go", "as = LeaseRevoking\n", "as = LeaseEnding\n", []string{"database killed"}},
 	{"users are not revoked", "core/leases/lease.go", "op.Key, _, err = t.usableLease(r.Id)",

@@ -82,7 +82,7 @@ func TestInterruptedInstallation(t *testing.T) {
 func TestFormatNumber(t *testing.T) {
 	later := NewMemory()
 	s := mustNew(t, Options{Inner: later})
-	must(t, s.SetUint64([]byte(keyFormat), storeFormat+1))
+	must(t, s.SetUint64([]byte(keyFormat), journalFormat+1))
 	if _, err := New(quiet(Options{Inner: later})); !errors.Is(err, ErrNewerFormat) {
 		t.Errorf("later format: %v", err)
 	}

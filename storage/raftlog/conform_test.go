@@ -34,10 +34,12 @@ func TestStableStore(t *testing.T) {
 // disks make empty ones. A power cut is a copy of bbolt's file between two
 // writes: there are no unsynced bytes then.
 var disks = map[string]func(*testing.T) storagetest.Disk[Inner]{
-	"memory":       func(t *testing.T) storagetest.Disk[Inner] { return inMemory(NewMemory(), harden) },
-	"bolt":         func(t *testing.T) storagetest.Disk[Inner] { return inFile(t, nil, harden) },
-	"plain memory": func(t *testing.T) storagetest.Disk[Inner] { return inMemory(NewMemory(), plain) },
-	"plain bolt":   func(t *testing.T) storagetest.Disk[Inner] { return inFile(t, nil, plain) },
+	"memory":        func(t *testing.T) storagetest.Disk[Inner] { return inMemory(NewMemory(), harden) },
+	"bolt":          func(t *testing.T) storagetest.Disk[Inner] { return inFile(t, nil, harden) },
+	"journal":       func(t *testing.T) storagetest.Disk[Inner] { return inJournal(t, nil, harden) },
+	"plain journal": func(t *testing.T) storagetest.Disk[Inner] { return inJournal(t, nil, plain) },
+	"plain memory":  func(t *testing.T) storagetest.Disk[Inner] { return inMemory(NewMemory(), plain) },
+	"plain bolt":    func(t *testing.T) storagetest.Disk[Inner] { return inFile(t, nil, plain) },
 }
 
 type wrap func(*testing.T, Inner) Inner

@@ -71,10 +71,6 @@ func (s *Store) makeContiguous(logs []*raft.Log) error {
 			return fmt.Errorf("entry %d at position %d of a batch starting at %d: %w", l.Index, i, logs[0].Index, ErrHole)
 		}
 	}
-	first, err := s.inner.FirstIndex()
-	if err != nil {
-		return err
-	}
 	last, err := s.inner.LastIndex()
 	if err != nil {
 		return err
@@ -89,6 +85,10 @@ func (s *Store) makeContiguous(logs []*raft.Log) error {
 	}
 	if start <= last || start > covered+1 {
 		return fmt.Errorf("the log ends at %d, the newest snapshot at %d: %w", last, covered, ErrHole)
+	}
+	first, err := s.inner.FirstIndex()
+	if err != nil {
+		return err
 	}
 	s.logger.Info("dropping raft log entries that a snapshot covers", "from", first, "to", last, "snapshot", covered)
 	return s.inner.DeleteRange(first, last)

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 // appendForEver appends, votes, compacts and shrinks the file without end, and prints
 // each acknowledgement: "entry 17", "vote 4".
 func appendForEver(dir string) error {
-	s, err := Open(dir, Options{})
+	s, err := Open(dir, Options{Journal: always})
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func appendForEver(dir string) error {
 			fmt.Println("vote", term)
 		}
 		if step%10 == 0 {
-			if err := s.inner.(*boltFile).exchange(func() error { return nil }, 1<<30); err != nil {
+			if err := s.inner.(*journaled).boltFile.exchange(func() error { return nil }, 1<<30); err != nil {
 				return err
 			}
 			fmt.Println("entry", last)

@@ -43,7 +43,7 @@ const (
 // whether the disk has room for the copy that it makes. After an error the log is as it
 // was, or has failed.
 func (s *Store) Shrink(rest func() error, room func(bytes int64) bool) error {
-	f, ok := s.inner.(*boltFile)
+	f, ok := s.inner.(*journaled)
 	if !ok {
 		return nil
 	}

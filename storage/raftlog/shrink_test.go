@@ -139,7 +139,7 @@ func TestLogIsUsedWhileItIsCopied(t *testing.T) {
 			}
 			return nil
 		}
-		must(t, s.inner.(*boltFile).exchange(rest, 1<<30))
+		must(t, s.inner.(*journaled).boltFile.exchange(rest, 1<<30))
 		sameLog(t, s, model)
 		change()
 		sameLog(t, s, model)
@@ -189,7 +189,7 @@ func TestFailedExchange(t *testing.T) {
 	must(t, err)
 	defer func() { must(t, s.Close()) }()
 	must(t, s.StoreLogs(largeBatch(1, 1, 50)))
-	f, tired := s.inner.(*boltFile), errors.New("enough")
+	f, tired := s.inner.(*journaled).boltFile, errors.New("enough")
 	if err := f.exchange(func() error { return tired }, 1<<30); !errors.Is(err, tired) {
 		t.Errorf("got %v", err)
 	}

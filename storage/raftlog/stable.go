@@ -141,7 +141,7 @@ func (s *Store) value(key []byte) ([]byte, error) {
 func (s *Store) checkFormat() error {
 	format, err := s.GetUint64([]byte(keyFormat))
 	if err == nil {
-		if format != storeFormat {
+		if format != storeFormat && format != journalFormat {
 			return fmt.Errorf("format %d, want %d: %w", format, storeFormat, ErrNewerFormat)
 		}
 		return nil

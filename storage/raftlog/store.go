@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -53,6 +54,10 @@ type Options struct {
 	// again. It must not call the Store. Nil: the Store fails.
 	MakeRoom func() bool
 
+	// Journal tells whether small appends may go to a journal from now on (journal.go). After a crash an earlier release refuses
+	// such a log. It must not call the Store. Nil: bbolt gets each append. Only [Open] heeds it.
+	Journal func() bool
+
 	// Logger receives what an operator must see. Default slog.Default().
 	Logger *slog.Logger
 }
@@ -96,7 +101,7 @@ var (
 
 // Open opens or creates the log in dir, which must exist; o.Inner is ignored.
 func Open(dir string, o Options) (*Store, error) {
-	inner, err := OpenBolt(filepath.Join(dir, FileName))
+	inner, err := openFiles(dir, o)
 	if err != nil {
 		return nil, err
 	}
@@ -106,6 +111,22 @@ func Open(dir string, o Options) (*Store, error) {
 		return nil, errors.Join(err, inner.Close())
 	}
 	return s, nil
+}
+
+func openFiles(dir string, o Options) (Inner, error) {
+	bolt, err := OpenBolt(filepath.Join(dir, FileName))
+	if err != nil {
+		return nil, err
+	}
+	var j *journaled
+	err = guarded(func() (err error) {
+		j, err = openJournal(bolt.(*boltFile), o.Journal, cmp.Or(o.Logger, slog.Default()))
+		return err
+	})
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("opening raft log: %w", err), bolt.Close())
+	}
+	return j, nil
 }
 
 // New hardens o.Inner. On an empty inner store it writes the format number; on
@@ -162,6 +183,11 @@ func (s *Store) Close() error {
 	defer s.release()
 	if s.closed.Swap(true) {
 		return nil
+	}
+	if j, ok := s.inner.(*journaled); ok && s.failure() == nil {
+		if err := guarded(j.retire); err != nil {
+			s.logger.Warn("the log's journal was not folded; nothing is lost, but keep it with the log's file", "error", err)
+		}
 	}
 	if err := s.inner.Close(); err != nil {
 		return fmt.Errorf("closing raft log: %w", err)

@@ -1,0 +1,298 @@
+package raftlog
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/storage/vfs"
+)
+
+// An append costs bbolt two syncs and five pages, however small it is. So small appends go to a journal, with one sync, and bbolt
+// gets them together when the journal is full. That is called folding.
+//
+// Invariant: the log is what bbolt has, and behind that the entries of the journal's records, without a gap.
+//
+// The journal is a file of fixed size that is written over again and again, so a sync changes nothing in the file system's
+// tables, and a full disk does not stop it. Records of earlier rounds stay in it, and two rules keep them out of the log:
+//
+//   - A record counts only if its entries come after bbolt's last one. That holds back all that was folded.
+//   - A record counts only with the salt that bbolt has. The salt changes before entries are deleted, and after a start, when a
+//     record may be there in part.
+//
+// Each record is written to both halves of the file. With one copy, rot in the last record would look like a write that a power cut
+// has torn, and an acknowledged entry would be dropped without a word.
+//
+// Example: bbolt ends at 100, and the journal has 101 to 103. A new leader has Raft delete 103. The journal folds, bbolt gets a new
+// salt, and then loses 103. Without the new salt, the old record of 103 would follow 102 again after a restart.
+const (
+	// JournalName is the name of the journal, beside the file of bbolt. It is there while a node runs, and after a crash.
+	JournalName = FileName + ".journal"
+
+	journalHalf = 256 << 10
+	// largestRecord is from where bbolt's own cost no longer matters, so that writing the bytes twice would only lose time.
+	largestRecord = 32 << 10
+
+	keySalt = "ConclaveJournal" // empty: there is no journal
+	// journalFormat takes the place of storeFormat while there is a journal, because an earlier release would miss its entries.
+	journalFormat = 2
+)
+
+// journaled is an Inner: bbolt with a journal in front. Reads may come from any goroutine, and writes from one at a time.
+type journaled struct {
+	*boltFile
+	wanted func() bool // see Options.Journal; nil: no journal is begun
+	logger *slog.Logger
+
+	// These belong to the writer.
+	file *os.File // nil: there is no journal
+	salt []byte   // nil: the file may have records of an earlier process, and needs a new one
+	end  int64    // of the records, in each half
+
+	tailMu sync.RWMutex // guards tail against readers
+	tail   []*raft.Log  // the entries that bbolt lacks
+}
+
+// openJournal reads the journal if bbolt says that there is one. It needs no room on the disk.
+func openJournal(bolt *boltFile, wanted func() bool, logger *slog.Logger) (j *journaled, err error) {
+	j = &journaled{boltFile: bolt, wanted: wanted, logger: logger}
+	salt, err := bolt.Get([]byte(keySalt))
+	if errors.Is(err, ErrKeyNotFound) {
+		return j, nil
+	}
+	if err == nil {
+		salt, err = openValue([]byte(keySalt), salt)
+	}
+	if err != nil || len(salt) == 0 {
+		return j, err
+	}
+	file, err := os.OpenFile(j.journalPath(), os.O_RDWR, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("%s is missing, and had the newest entries: %w", j.journalPath(), ErrAmnesia)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := j.replay(file, salt); err != nil {
+		return nil, errors.Join(fmt.Errorf("reading %s: %w", j.journalPath(), err), file.Close())
+	}
+	j.file = file
+	return j, nil
+}
+
+func (j *journaled) journalPath() string { return filepath.Join(filepath.Dir(j.path), JournalName) }
+
+// replay fills tail.
+func (j *journaled) replay(file *os.File, salt []byte) error {
+	content := make([]byte, 2*journalHalf)
+	if _, err := file.ReadAt(content, 0); errors.Is(err, io.EOF) {
+		return fmt.Errorf("it was cut short: %w", ErrAmnesia)
+	} else if err != nil {
+		return err
+	}
+	last, err := j.boltFile.LastIndex()
+	if err != nil {
+		return err
+	}
+	var records [][]*raft.Log
+	for at := 0; at < len(content); at += sector {
+		if logs := decodeRecord(salt, content[at:]); logs != nil {
+			records = append(records, logs)
+		}
+	}
+	slices.SortFunc(records, func(a, b []*raft.Log) int { return cmp.Compare(a[0].Index, b[0].Index) })
+	for _, logs := range records {
+		if first := logs[0].Index; first > last+1 {
+			return fmt.Errorf("it has entry %d, but entry %d is nowhere: %w", first, last+1, ErrAmnesia)
+		} else if first == last+1 {
+			j.tail, last = append(j.tail, logs...), last+uint64(len(logs))
+		}
+	}
+	// The last process may have died between its write and its sync, and Raft will take the entries for durable.
+	return vfs.SyncData(file)
+}
+
+// LastIndex implements raft.LogStore.
+func (j *journaled) LastIndex() (uint64, error) {
+	if tail := j.unfolded(); len(tail) > 0 {
+		return tail[len(tail)-1].Index, nil
+	}
+	return j.boltFile.LastIndex()
+}
+
+// GetLog implements raft.LogStore.
+func (j *journaled) GetLog(index uint64, l *raft.Log) error {
+	if tail := j.unfolded(); len(tail) > 0 && index-tail[0].Index < uint64(len(tail)) {
+		*l = cloneEntry(*tail[index-tail[0].Index])
+		return nil
+	}
+	return j.boltFile.GetLog(index, l)
+}
+
+func (j *journaled) unfolded() []*raft.Log {
+	j.tailMu.RLock()
+	defer j.tailMu.RUnlock()
+	return j.tail
+}
+
+func (j *journaled) setTail(tail []*raft.Log) {
+	j.tailMu.Lock()
+	defer j.tailMu.Unlock()
+	j.tail = tail
+}
+
+// StoreLog implements raft.LogStore.
+func (j *journaled) StoreLog(l *raft.Log) error { return j.StoreLogs([]*raft.Log{l}) }
+
+// StoreLogs implements raft.LogStore. After a write that has met a full disk it may be called again.
+func (j *journaled) StoreLogs(logs []*raft.Log) error {
+	last, err := j.LastIndex()
+	if err != nil {
+		return err
+	}
+	size := recordSize(logs)
+	if last == 0 || !follow(last, logs) || size > largestRecord || j.end+int64(size) > journalHalf || !j.writes() {
+		return j.fold(logs)
+	}
+	if j.salt == nil {
+		if err := j.begin(); err != nil {
+			return err
+		}
+	}
+	record := encodeRecord(j.salt, logs)
+	for _, half := range []int64{0, journalHalf} {
+		if _, err := j.file.WriteAt(record, half+j.end); err != nil {
+			return err
+		}
+	}
+	if err := vfs.SyncData(j.file); err != nil {
+		return err
+	}
+	j.end += int64(size)
+	j.setTail(append(j.tail, decodeRecord(j.salt, record)...))
+	return nil
+}
+
+// follow tells whether there are logs, and they come right after last.
+func follow(last uint64, logs []*raft.Log) bool {
+	for i, l := range logs {
+		if l.Index != last+1+uint64(i) {
+			return false
+		}
+	}
+	return len(logs) > 0
+}
+
+// fold gives bbolt the journal's entries and more, in one transaction.
+func (j *journaled) fold(more []*raft.Log) error {
+	if len(j.tail)+len(more) == 0 {
+		return nil
+	}
+	if err := j.boltFile.StoreLogs(slices.Concat(j.tail, more)); err != nil {
+		return err
+	}
+	j.setTail(nil)
+	j.end = 0
+	return nil
+}
+
+// writes tells whether records are to be written, and makes the file for them. The log does without one that cannot be made.
+func (j *journaled) writes() bool {
+	if j.salt != nil {
+		return true
+	}
+	if j.wanted == nil || !j.wanted() {
+		return false
+	}
+	if j.file == nil {
+		var err error
+		if j.file, err = createJournal(j.journalPath()); err != nil {
+			j.logger.Warn("the log has no journal, so writes take longer; look at the disk of the data directory, then restart the node", "error", err)
+			j.wanted = nil
+		}
+	}
+	return j.file != nil
+}
+
+func createJournal(path string) (*os.File, error) {
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	// Page by page, because Linux may cache a large write in large units, and then sync a whole one for each record.
+	page := make([]byte, 4<<10)
+	for size := 0; size < 2*journalHalf && err == nil; size += len(page) {
+		_, err = file.Write(page)
+	}
+	if err := cmp.Or(err, file.Sync(), vfs.SyncDir(vfs.Default, filepath.Dir(path))); err != nil {
+		return nil, errors.Join(err, file.Close(), remove(path))
+	}
+	return file, nil
+}
+
+// begin empties the journal by a new salt.
+func (j *journaled) begin() error {
+	if err := j.fold(nil); err != nil {
+		return err
+	}
+	if j.salt == nil {
+		if err := j.mark(keyFormat, binary.BigEndian.AppendUint64(nil, journalFormat)); err != nil {
+			return err
+		}
+	}
+	salt := []byte(rand.Text())
+	if err := j.mark(keySalt, salt); err != nil {
+		return err
+	}
+	j.salt = salt
+	return nil
+}
+
+func (j *journaled) mark(key string, value []byte) error {
+	return j.Set([]byte(key), sealValue([]byte(key), value))
+}
+
+// DeleteRange implements raft.LogStore.
+func (j *journaled) DeleteRange(from, to uint64) error {
+	if j.file != nil {
+		if err := j.begin(); err != nil {
+			return err
+		}
+	}
+	return j.boltFile.DeleteRange(from, to)
+}
+
+// retire leaves everything in bbolt, as a release without a journal expects it.
+func (j *journaled) retire() error {
+	if j.file == nil {
+		return nil
+	}
+	if err := j.fold(nil); err != nil {
+		return err
+	}
+	if err := j.mark(keySalt, nil); err != nil {
+		return err
+	}
+	if err := j.mark(keyFormat, binary.BigEndian.AppendUint64(nil, storeFormat)); err != nil {
+		return err
+	}
+	return remove(j.journalPath())
+}
+
+// Close implements Inner. It writes nothing.
+func (j *journaled) Close() (err error) {
+	if j.file != nil {
+		err = j.file.Close()
+	}
+	return errors.Join(err, j.boltFile.Close())
+}
