@@ -35,7 +35,7 @@ func (n *Node) assembleBase(cfg *Config) {
 
 // assembleStores makes the log, the transport, the machine and the snapshots as the library sees them.
 func (n *Node) assembleStores(cfg *Config) {
-	n.entries = entries.New(&watchedLog{cfg.Log, n.disk})
+	n.entries = entries.New(&watchedLog{cfg.Log, n.disk, n.raft})
 	n.wire = newWire(n.life.ctx, cfg, n.entries, n.standing, n.raft)
 	n.entries.Cut = (&cutter{cfg: cfg, wire: n.wire, entries: n.entries}).cut
 	n.applier = &applier{machine: cfg.Machine, log: n.entries, marks: n.marks, halt: n.life.halt, members: n.roster.note, moved: make(chan struct{}, 1)}

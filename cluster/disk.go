@@ -26,9 +26,10 @@ type disk struct {
 	halt  func(error)
 
 	failed atomic.Bool
+	aside  atomic.Pointer[aside] // nil: no write runs aside
 
 	mu      sync.Mutex
-	running map[*write]struct{} // the library writes from two goroutines
+	running map[*write]struct{} // writes come from several goroutines
 }
 
 // write is one write under way. All of it is guarded by disk.mu.
@@ -100,11 +101,17 @@ func (d *disk) look(w *write) {
 	}
 }
 
-// write runs do under the watchdog. It returns only on success: otherwise it
+// write is watch, after the write that runs aside (aside.go).
+func (d *disk) write(what string, do func() error) {
+	d.settle()
+	d.watch(what, do)
+}
+
+// watch runs do under the watchdog. It returns only on success: otherwise it
 // halts the node and ends this goroutine. The library's deferred functions
 // still run, and all of them answer "no" or "leadership lost". A write that comes
 // back after the watchdog gave up may be durable; it is not acknowledged.
-func (d *disk) write(what string, do func() error) {
+func (d *disk) watch(what string, do func() error) {
 	if d.failed.Load() {
 		runtime.Goexit()
 	}
@@ -130,9 +137,15 @@ func (d *disk) fail(err error) {
 type watchedLog struct {
 	raft.LogStore
 	disk *disk
+	lib  *library
 }
 
+const appending = "appending to the log"
+
 func (l *watchedLog) GetLog(index uint64, e *raft.Log) error {
+	if a := l.disk.aside.Load(); a != nil && a.first <= index {
+		<-a.done
+	}
 	err := l.LogStore.GetLog(index, e)
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
 		return err
@@ -145,7 +158,9 @@ func (l *watchedLog) GetLog(index uint64, e *raft.Log) error {
 func (l *watchedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
 func (l *watchedLog) StoreLogs(es []*raft.Log) error {
-	l.disk.write("appending to the log", func() error { return l.LogStore.StoreLogs(es) })
+	if !l.lib.sharesCommit(es) || !l.storeAside(es) {
+		l.disk.write(appending, func() error { return l.LogStore.StoreLogs(es) })
+	}
 	return nil
 }
 

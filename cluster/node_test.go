@@ -197,7 +197,7 @@ func TestEachStoreIsWatched(t *testing.T) {
 		go func() {
 			on := false
 			defer func() { went <- on }() // Goexit runs it, too
-			do(&watchedLog{store, n.disk}, &watchedStable{store, n.disk, &n.standing.newest})
+			do(&watchedLog{store, n.disk, &library{}}, &watchedStable{store, n.disk, &n.standing.newest})
 			on = true
 		}()
 		if on := <-went; on != (name == "a missing entry") || errors.Is(n.Halted(), broken) == on {

@@ -41,9 +41,10 @@ type wire struct {
 	address func(id string) (string, bool)
 	muted   func(term uint64) bool
 	abstain func() bool
-	feeds   func(id raft.ServerID, term uint64) bool // this node leads in term, and id is a member
-	forgot  func(id raft.ServerID, had, has uint64)  // id has acknowledged entries up to had, and its log ends at has
-	ctx     context.Context                          // of the node
+	durable func(ctx context.Context, index uint64) error // see aside.go
+	feeds   func(id raft.ServerID, term uint64) bool      // this node leads in term, and id is a member
+	forgot  func(id raft.ServerID, had, has uint64)       // id has acknowledged entries up to had, and its log ends at has
+	ctx     context.Context                               // of the node
 	numbers atomic.Uint64
 	inbox   chan raft.RPC // of standing.screen; nil: the transport's own
 
@@ -83,7 +84,7 @@ var _ raft.WithPreVote = (*wire)(nil) // the library would do without, and say s
 func newWire(ctx context.Context, cfg *Config, log *entries.Log, st *standing, lib *library) *wire {
 	return &wire{
 		Transport: cfg.Transport, log: log, clock: cfg.Clock, address: cfg.Addresses,
-		muted: st.muted, abstain: st.abstains, feeds: lib.feeds, ctx: ctx,
+		muted: st.muted, abstain: st.abstains, durable: st.disk.durable, feeds: lib.feeds, ctx: ctx,
 		accepted: map[raft.ServerID]acceptance{}, words: map[raft.ServerID]word{}, feeding: map[raft.ServerID]feed{},
 	}
 }
@@ -137,7 +138,10 @@ func (w *wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.
 	if resp.Success && resp.Term == req.Term {
 		w.accept(id, message, number)
 	}
-	return nil
+	if len(message.Entries) == 0 {
+		return nil
+	}
+	return w.durable(w.ctx, endOf(message))
 }
 
 // hear notes that id told its newest term when it answered what had that number.
