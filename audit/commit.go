@@ -15,6 +15,8 @@ func (l *Log) run() {
 			for l.gather(); l.take(); l.gather() {
 				l.commit()
 			}
+		case <-l.syncDue.C:
+			l.syncLoose()
 		case c := <-l.commands:
 			c.done <- l.obey(c.run)
 		case <-l.closing:
@@ -55,8 +57,9 @@ func (l *Log) end() error {
 	for _, c := range l.copies() {
 		all = append(all, c.ended(began))
 	}
-	// Everything is synced already.
-	return errors.Join(append(all, l.file.f.Close())...)
+	all = append(all, l.file.sync(), l.file.f.Close())
+	l.publish()
+	return errors.Join(all...)
 }
 
 // take moves records from the front of the queue into the group. It returns false if there were none.
@@ -116,9 +119,9 @@ func (l *Log) write() error {
 		head := l.file.head
 		l.lines = l.lines[:0]
 		for i, p := range l.group {
-			l.lines, head = seal(l.lines, head, i == 0, p.body)
+			l.lines, head = seal(l.lines, head, i == 0 && l.file.loose.bytes == 0, p.body)
 		}
-		err = l.file.write(l.lines, head)
+		err = l.store(head)
 	}
 	if err != nil {
 		l.account.failed(n, err)
@@ -180,7 +183,7 @@ func (l *Log) finish(err error) {
 
 // publish shows others what is durable.
 func (l *Log) publish() {
-	h := l.file.head
+	h := l.file.durable()
 	l.head.Store(&h)
 	l.size.Store(l.file.size)
 }

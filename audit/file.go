@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,8 +24,9 @@ type file struct {
 	f     File
 	first uint64 // the number of its header
 	born  time.Time
-	size  int64 // everything before size is durable; nothing behind it was acknowledged
+	size  int64 // everything before size is durable or loose; nothing behind it was acknowledged
 	head  Head  // of the record that ends at size
+	loose loose
 
 	moved string    // the new name of the old file while a swap is incomplete; otherwise empty
 	fault error     // the failure of the last write, until a recovery
@@ -43,6 +45,9 @@ const retryEvery = 200 * time.Millisecond
 // The new file is durable under another name before any file is renamed, and the old file stays in use until
 // the last step. So a failure leaves the log as it was.
 func (c *file) begin(broken *Break) error {
+	if err := c.sync(); err != nil {
+		return err
+	}
 	kept, doomed, err := c.retention()
 	if err != nil {
 		return err
@@ -171,6 +176,11 @@ func (c *file) ready(n int) error {
 			return err
 		}
 	}
+	if c.loose.bytes+int64(n) > maxGroup {
+		if err := c.sync(); err != nil {
+			return err
+		}
+	}
 	if err := c.examine(); err != nil {
 		return c.fail(err)
 	}
@@ -180,25 +190,10 @@ func (c *file) ready(n int) error {
 	return nil
 }
 
-// write makes a group durable: lines, whose last record is head. On an error the
-// group counts as never written.
-func (c *file) write(lines []byte, head Head) error {
-	_, err := c.f.Write(lines)
-	if err != nil {
-		return c.fail(fmt.Errorf("writing audit file: %w", err))
-	}
-	if err := c.f.Sync(); err != nil {
-		return c.fail(fmt.Errorf("syncing audit file: %w", err))
-	}
-	c.size += int64(len(lines))
-	c.head = head
-	return nil
-}
-
 // note writes a record about the log itself.
 func (c *file) note(body []byte) error {
-	line, head := seal(nil, c.head, true, body)
-	if err := c.write(line, head); err != nil {
+	line, head := seal(nil, c.head, c.loose.bytes == 0, body)
+	if err := cmp.Or(c.put(line, head), c.sync()); err != nil {
 		return err
 	}
 	c.self = append(c.self, line...)

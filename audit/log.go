@@ -29,6 +29,8 @@ type Options struct {
 	// Requests whose records take longer fail, and those after them at once, until
 	// the disk answers again.
 	Deadline time.Duration
+	// SyncEvery above zero has Append return before the record is synced, which is done that much later at most; see loose.go.
+	SyncEvery time.Duration
 	// Queue is how many records may wait; further ones block. 0 means 8192.
 	Queue int
 
@@ -90,12 +92,13 @@ const KeptDays = 90
 // Log is an audit log that is being written. It is safe for concurrent use. The caller must not open two at one
 // path.
 type Log struct {
-	node     string
-	fs       FS
-	path     string
-	hash     Hasher
-	now      func() time.Time
-	deadline time.Duration
+	node      string
+	fs        FS
+	path      string
+	hash      Hasher
+	now       func() time.Time
+	deadline  time.Duration
+	syncEvery time.Duration
 
 	slots    chan struct{} // one for each record that waits or is being written
 	wake     chan struct{} // holds at most one: there is something in the queue
@@ -129,6 +132,8 @@ type Log struct {
 	began   time.Time // when the last group began to be written …
 	ended   time.Time // … and when it was durable
 	patient *time.Timer
+	syncAt  time.Time // of the loose records
+	syncDue *time.Timer
 }
 
 // pending is a record that waits to be written. Its state changes by compare-and-swap, so that only one party
@@ -171,7 +176,7 @@ func Open(o Options) (*Log, error) {
 		return nil, err
 	}
 	l := &Log{
-		node: o.Node, fs: o.FS, path: o.Path, hash: o.Hash, now: o.Now, deadline: o.Deadline,
+		node: o.Node, fs: o.FS, path: o.Path, hash: o.Hash, now: o.Now, deadline: o.Deadline, syncEvery: o.SyncEvery,
 		slots: make(chan struct{}, o.Queue), wake: make(chan struct{}, 1), commands: make(chan command),
 		closing: make(chan struct{}), closed: make(chan struct{}),
 		account: account{now: o.Now, notify: o.Notify, name: fileSink, strict: o.Strictness},
@@ -179,7 +184,7 @@ func Open(o Options) (*Log, error) {
 	}
 	l.unused.New = func() any { return &pending{done: make(chan result, 1)} }
 	l.watch.log = l
-	l.patient = time.NewTimer(0)
+	l.patient, l.syncDue = time.NewTimer(0), time.NewTimer(0)
 	var copiers []*copier
 	for _, s := range o.Sinks {
 		copiers = append(copiers, startCopier(s, o.Now, o.Notify))
@@ -190,8 +195,8 @@ func Open(o Options) (*Log, error) {
 	return l, nil
 }
 
-// Append records an entry. When it returns nil the record is durable in the file and delivered to every other
-// required sink; best-effort ones may not have it yet. It blocks while the queue is full, so that a node takes
+// Append records an entry. When it returns nil the record is durable in the file (with SyncEvery: written) and delivered
+// to every other required sink; best-effort ones may not have it yet. It blocks while the queue is full, so that a node takes
 // no more requests than its disk can record.
 //
 // After an error the request must not take effect, and its answer must not leave. The error is a *SinkError if
@@ -313,7 +318,7 @@ func (l *Log) excuse(err error) error {
 	return nil
 }
 
-// Head returns the newest record that is durable in the file, for use as an anchor. It is at least as new as
+// Head returns the newest record that is durable in the file, for use as an anchor. Without SyncEvery it is at least as new as
 // any record for which Append returned nil before the call.
 func (l *Log) Head() Head { return *l.head.Load() }
 

@@ -256,7 +256,7 @@ func FuzzGarbage(f *testing.F) {
 			t.Fatal(err)
 		}
 		lines, head := seal(nil, c.head, true, entry("r0").body(nil, "n1", testTime, testHasher))
-		if err := errors.Join(c.ready(len(lines)), c.write(lines, head)); err != nil {
+		if err := errors.Join(c.ready(len(lines)), c.put(lines, head), c.sync()); err != nil {
 			t.Fatal(err)
 		}
 		if got, _ := ids(t, fsys, Filter{NewestFirst: true, Limit: 1}); len(got) != 1 || got[0] != "r0" {

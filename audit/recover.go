@@ -74,6 +74,9 @@ func (c *file) recover() error {
 	if wait := c.retry.Sub(c.now()); wait > 0 && wait <= retryEvery {
 		return c.fault
 	}
+	if err := c.sync(); err != nil {
+		return err
+	}
 	cause, lost := c.fault, c.lost
 	if err := c.settle(); err != nil {
 		return c.fail(err)

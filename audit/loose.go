@@ -1,0 +1,78 @@
+package audit
+
+import (
+	"fmt"
+	"time"
+)
+
+// With Options.SyncEvery a record is answered when the operating system has it, and synced later with all that came meanwhile.
+// Such records are loose. They outlive the end of the process, but not a power cut.
+//
+// On disk they are one group: only the first says that what stands before it was synced, and together they are no larger than
+// a group may be. So a start after a power cut finds what it finds after a torn write.
+
+// loose is the end of the file that is not synced yet.
+type loose struct {
+	bytes   int64
+	records uint64 // that were acknowledged
+	after   Head   // the last durable record, if bytes is not 0
+}
+
+// durable is the last record that outlives a power cut.
+func (c *file) durable() Head {
+	if c.loose.bytes > 0 {
+		return c.loose.after
+	}
+	return c.head
+}
+
+// put writes lines, whose last record is head, and does not sync them. On an error they count as never written.
+func (c *file) put(lines []byte, head Head) error {
+	if _, err := c.f.Write(lines); err != nil {
+		if err := c.sync(); err != nil { // a full disk may still keep what it has taken
+			return err
+		}
+		return c.fail(fmt.Errorf("writing audit file: %w", err))
+	}
+	c.loose.after = c.durable()
+	c.loose.bytes += int64(len(lines))
+	c.size, c.head = c.size+int64(len(lines)), head
+	return nil
+}
+
+// sync makes the loose records durable. On an error they are lost, and the recovery record counts them.
+func (c *file) sync() error {
+	was := c.loose
+	if c.loose = (loose{}); was.bytes == 0 {
+		return nil
+	}
+	if err := c.f.Sync(); err != nil {
+		c.size, c.head, c.lost = c.size-was.bytes, was.after, c.lost+was.records
+		return c.fail(fmt.Errorf("syncing audit file: %w", err))
+	}
+	return nil
+}
+
+// store writes the group that l.lines has, and syncs it if that is due.
+func (l *Log) store(head Head) error {
+	first := l.file.loose.bytes == 0
+	if err := l.file.put(l.lines, head); err != nil {
+		return err
+	}
+	if first && l.syncEvery > 0 {
+		l.syncAt = l.began.Add(l.syncEvery)
+		l.syncDue.Reset(l.syncEvery)
+	}
+	if l.syncEvery == 0 || !time.Now().Before(l.syncAt) { // a busy writer does not come to its timer
+		return l.file.sync()
+	}
+	l.file.loose.records += uint64(len(l.group))
+	return nil
+}
+
+// syncLoose does what is due when no further record has come.
+func (l *Log) syncLoose() {
+	if l.file.loose.bytes > 0 {
+		_ = l.obey((*file).sync) // the log's status shows a failure, and the next record meets it
+	}
+}
