@@ -64,7 +64,7 @@ func (g *guardroom) user(name, more string) core.Caller {
 func (g *guardroom) settle(more ...duties.Witness) {
 	g.t.Helper()
 	ctx := g.t.Context()
-	err := errors.Join(g.pipeline.CommitUses(ctx, g.now()), duties.Fold(ctx, g.pipeline, append(more, g.lookout.See)...), g.lookout.Tend(ctx), g.duties.Freeze(ctx))
+	err := errors.Join(g.pipeline.CommitUses(ctx, g.now(), usage.InTurn), duties.Fold(ctx, g.pipeline, append(more, g.lookout.See)...), g.lookout.Tend(ctx), g.duties.Freeze(ctx))
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -342,7 +342,7 @@ func TestLookoutDoesNotBlockTheJournal(t *testing.T) {
 	cluster := &moody{Cluster: g.pipeline}
 	g.newLeader(cluster)
 	g.must(g.root, read, "secret/data/prod/aws", "")
-	if err := g.pipeline.CommitUses(t.Context(), g.now()); err != nil {
+	if err := g.pipeline.CommitUses(t.Context(), g.now(), usage.InTurn); err != nil {
 		t.Fatal(err)
 	}
 	for try, want := range []error{errMood, errMood, nil} {

@@ -72,7 +72,7 @@ func (f observed) reads(c core.Caller, name string) {
 func (f observed) count(nodes ...*core.Pipeline) {
 	f.t.Helper()
 	for _, p := range append(nodes, f.pipeline) {
-		if err := cmp.Or(p.CommitUses(f.t.Context(), f.now()), duties.Fold(f.t.Context(), f.pipeline)); err != nil {
+		if err := cmp.Or(p.CommitUses(f.t.Context(), f.now(), usage.InTurn), duties.Fold(f.t.Context(), f.pipeline)); err != nil {
 			f.t.Fatal(err)
 		}
 	}
@@ -130,7 +130,7 @@ func TestUsesAreCountedOnce(t *testing.T) {
 	if _, err := other.Serve(t.Context(), web, core.Request{Verb: engine.VerbRead, Path: "secret/data/app/db"}); err != nil || f.index() != before {
 		t.Fatalf("%v; reads have moved the index from %d to %d", err, before, f.index())
 	}
-	if err := f.pipeline.CommitUses(t.Context(), f.now()); err != nil {
+	if err := f.pipeline.CommitUses(t.Context(), f.now(), usage.InTurn); err != nil {
 		t.Fatal(err)
 	}
 	var piece *usage.Piece
@@ -161,12 +161,12 @@ func TestUsesOfAFailedCommit(t *testing.T) {
 	web := f.application("web", readApp)
 	f.reads(web, "app/db")
 	f.full = fmt.Errorf("the disk is full")
-	if f.pipeline.CommitUses(t.Context(), f.now()) == nil {
+	if f.pipeline.CommitUses(t.Context(), f.now(), usage.InTurn) == nil {
 		t.Fatal("uses are written to a full disk")
 	}
 	f.full = nil
 	f.loseAnswer(fsm.OpPutRecord)
-	if f.pipeline.CommitUses(t.Context(), f.now()) == nil {
+	if f.pipeline.CommitUses(t.Context(), f.now(), usage.InTurn) == nil {
 		t.Fatal("the answer was not lost")
 	}
 	f.count()

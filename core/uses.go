@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/policy"
@@ -131,7 +132,7 @@ func (p *Pipeline) UsesLost() uint64 {
 }
 
 // CommitUses adds what this node has gathered to the journal. now is the cluster's time. What is not committed stays for the next call.
-func (p *Pipeline) CommitUses(ctx context.Context, now time.Time) error {
+func (p *Pipeline) CommitUses(ctx context.Context, now time.Time, haste usage.Haste) error {
 	k, err := p.gate.open()
 	if err != nil {
 		return err
@@ -142,24 +143,39 @@ func (p *Pipeline) CommitUses(ctx context.Context, now time.Time) error {
 		}
 	}
 	at := usage.Moment{Cluster: now, Monotonic: p.views.clock.Monotonic()}
-	for uses := k.uses.Take(at); len(uses) > 0; now = now.Add(1) {
-		n := usage.Cut(uses)
+	news, repeats := k.uses.Take(at, haste)
+	if left, err := p.commitUses(ctx, k, news, now, usage.Cut, usage.Append); err != nil {
+		k.uses.Return(left, at, false)
+		k.uses.Return(repeats, at, true)
+		return err
+	}
+	left, err := p.commitUses(ctx, k, usage.Shelve(repeats), now, usage.CutBale, usage.AppendBale)
+	if err != nil {
+		k.uses.Return(left, at, true)
+	}
+	return err
+}
+
+// commitUses commits as many uses at a time as cut says. With an error it returns those that are left.
+func (p *Pipeline) commitUses(ctx context.Context, k *keys, uses []usage.Use, now time.Time,
+	cut func([]usage.Use) int, stage func(*txn.Tx, []usage.Use, time.Time) error) (left []usage.Use, err error) {
+	for ; len(uses) > 0; now = now.Add(1) {
+		n := cut(uses)
 		err := p.commitUnlogged(ctx, k, func(t *tx) error {
 			if t.View.FeatureLevel() < fsm.LevelPeople { // no leader would fold them
 				return nil
 			}
-			return usage.Append(&t.Tx, uses[:n], now)
+			return stage(&t.Tx, uses[:n], now)
 		})
-		if errors.Is(err, fsm.ErrUnknown) { // the piece may be there, so it is sent again without its counts
+		if errors.Is(err, fsm.ErrUnknown) { // they may be there, so they are sent again without their counts
 			for i := range n {
 				uses[i].Times = 0
 			}
 		}
 		if err != nil {
-			k.uses.Return(uses, at)
-			return err
+			return uses, err
 		}
 		uses = uses[n:]
 	}
-	return nil
+	return nil, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
 )
@@ -13,9 +14,36 @@ import (
 // away come late.
 type Witness func(context.Context, *usage.Piece) error
 
-// FoldUses folds the journal of uses into its tables.
-func (d *Duties) FoldUses(ctx context.Context, pace time.Duration, witnesses ...Witness) {
-	d.perform(ctx, pace, "uses of secrets could not be counted", func() error { return Fold(ctx, d.cluster, witnesses...) })
+// FoldUses folds the journal of uses into its tables. While urgent says so, repeats do not wait for the end of their window.
+func (d *Duties) FoldUses(ctx context.Context, pace time.Duration, urgent func(*txn.Tx) (bool, error), witnesses ...Witness) {
+	d.perform(ctx, pace, "uses of secrets could not be counted", func() error {
+		for {
+			if err := Fold(ctx, d.cluster, witnesses...); err != nil {
+				return err
+			}
+			if found, err := Unbale(ctx, d.cluster, d.now(), urgent); err != nil || !found {
+				return err
+			}
+		}
+	})
+}
+
+// Unbale turns some bales of repeats into pieces of the journal, and tells whether any were due.
+func Unbale(ctx context.Context, c upkeep.Cluster, now time.Time, urgent func(*txn.Tx) (bool, error)) (found bool, err error) {
+	err = c.Look(ctx, func(t *upkeep.Tx) error {
+		due, err := usage.RepeatsDue(t.Tx)
+		if err != nil || due.IsZero() {
+			return err
+		}
+		if found = !due.After(now); !found {
+			found, err = urgent(t.Tx)
+		}
+		return err
+	})
+	if err != nil || !found {
+		return false, err
+	}
+	return true, c.Commit(ctx, func(t *upkeep.Tx) error { return usage.Unbale(t.Tx, now) })
 }
 
 // Fold folds pieces until the journal is empty.

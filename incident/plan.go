@@ -146,6 +146,9 @@ func (p *planner) ofSecret(path string) error {
 }
 
 func (p *planner) noteSpan(b insight.Basis) {
+	if b.RepeatsWait && b.Now.Sub(p.Since) < insight.RepeatLag {
+		p.gap("Repeated reads of the last minutes are not counted yet, so programs that have ended may be missing. 'conclave audit query' knows them.")
+	}
 	if known := cmp.Or(b.UsesSince, b.Now); known.After(p.Since) {
 		p.gap("Reads are known only since %s. 'conclave audit query' may know earlier ones.", show.ShortStamp(known))
 	}

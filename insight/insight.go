@@ -87,10 +87,11 @@ func (q *Question) Path(about string) string {
 
 // Basis says what an answer rests on.
 type Basis struct {
-	Now       time.Time `json:"now"`
-	Surveyed  time.Time `json:"surveyed_at,omitzero" doc:"figures about all secrets, tokens or identities are of this time; missing: of now"`
-	Pending   bool      `json:"survey_pending,omitempty" doc:"the first survey has not ended, so such figures are missing"`
-	UsesSince time.Time `json:"uses_known_since,omitzero" doc:"nothing is known of earlier reads; missing: of none"`
+	Now         time.Time `json:"now"`
+	Surveyed    time.Time `json:"surveyed_at,omitzero" doc:"figures about all secrets, tokens or identities are of this time; missing: of now"`
+	Pending     bool      `json:"survey_pending,omitempty" doc:"the first survey has not ended, so such figures are missing"`
+	UsesSince   time.Time `json:"uses_known_since,omitzero" doc:"nothing is known of earlier reads; missing: of none"`
+	RepeatsWait bool      `json:"repeats_wait,omitempty" doc:"the cluster is busy, so reads that repeat earlier ones count up to 11 minutes late"`
 }
 
 // sheet begins the sheet of an answer.
@@ -99,7 +100,10 @@ func (b Basis) sheet(title string) *sheet.Sheet {
 	if b.UsesSince.IsZero() {
 		s.Note("No uses are known yet. Nodes commit them every 15 seconds.")
 	} else {
-		s.Note("Uses are known since %s, without those of the last 15 seconds.", show.ShortStamp(b.UsesSince))
+		s.Note("Uses are known since %s, without those of the last 20 seconds.", show.ShortStamp(b.UsesSince))
+	}
+	if b.RepeatsWait {
+		s.Note("The cluster is busy, so reads that repeat earlier ones count up to %.0f minutes late.", RepeatLag.Minutes())
 	}
 	switch {
 	case b.Pending:

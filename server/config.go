@@ -143,6 +143,8 @@ type RaftConfig struct {
 	// PromoteAfter is how long a caught-up non-voter must be stable before it
 	// becomes a voter. Zero: 10 s.
 	PromoteAfter time.Duration
+	// JournalDisable has bbolt take each append to the log by itself, which costs a second sync.
+	JournalDisable bool
 
 	// CleanupDeadServers has the leader remove members that have not answered it
 	// for DeadServerThreshold. Off by default, as in Vault: a removed node does

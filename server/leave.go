@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -46,7 +47,7 @@ func (n *Node) depart(ctx context.Context, m *member) error {
 
 // leave takes this node out of the cluster, and has it forget whatever could unseal it.
 func (m *member) leave(ctx context.Context) error {
-	commitUses(ctx, m, anchorLastTime)
+	commitUses(ctx, m, anchorLastTime, usage.Leaving)
 	m.anchoring.anchor(ctx, anchorLastTime) // a node that has left cannot anchor its audit log
 	m.leaving.Store(true)
 	if err := m.node.Leave(ctx); err != nil {

@@ -253,8 +253,10 @@ func (m *member) openNode(ctx context.Context, as entrance, fatal func(error)) e
 	}
 	m.closeLater(m.endBackups)
 	newest := newestOf(snapshots)
-	if m.log, err = raftlog.Open(dir, raftlog.Options{Fail: fatal, MakeRoom: m.dir.disk.Shrink, LastSnapshot: newest, Logger: m.logger.With("part", "log")}); err != nil {
-		return err
+	journal := func() bool { return !m.cfg.Raft.JournalDisable && m.machine.FeatureLevel() >= fsm.LevelJournal }
+	m.log, err = raftlog.Open(dir, raftlog.Options{Fail: fatal, MakeRoom: m.dir.disk.Shrink, LastSnapshot: newest, Journal: journal, Logger: m.logger.With("part", "log")})
+	if err != nil {
+		return lostLog(m.cfg.DataDir, err)
 	}
 	m.closeLater(m.log.Close)
 	m.log.SetRepair(m.fetchEntry)
@@ -344,7 +346,7 @@ func (m *member) lead(ctx context.Context) {
 	work.Go(func() { duty("rotate").RotateKeys(ctx, keyRotationPace) })
 	work.Go(func() { duty("version").NoteVersion(ctx, Version) })
 	lookout := duty("alerts").Lookout()
-	work.Go(func() { duty("usage").FoldUses(ctx, time.Second, lookout.See) })
+	work.Go(func() { duty("usage").FoldUses(ctx, time.Second, incidentIsOpen, lookout.See) })
 	work.Go(func() { lookout.Run(ctx, time.Second) })
 	work.Go(func() { duty("alerts").FreezeByRule(ctx, time.Second) })
 	work.Go(func() { duty("alerts").Courier().Run(ctx, time.Second) })
@@ -384,14 +386,15 @@ func (m *member) checkLog(ctx context.Context, snapshots raft.SnapshotStore, new
 	if err := m.mendLog(ctx, max(applied, newest), snapshots); err != nil {
 		return err
 	}
-	if err := m.log.CheckAgainst(applied, newest); err != nil {
-		if errors.Is(err, raftlog.ErrAmnesia) {
-			return &DataDirError{m.cfg.DataDir, "has lost part of its log: " + err.Error(),
-				"mount or restore what is missing; " + regain}
-		}
-		return err
+	return lostLog(m.cfg.DataDir, m.log.CheckAgainst(applied, newest))
+}
+
+// lostLog tells the operator what to do if err says that acknowledged entries are gone.
+func lostLog(dataDir string, err error) error {
+	if errors.Is(err, raftlog.ErrAmnesia) {
+		return &DataDirError{dataDir, "has lost part of its log: " + err.Error(), "mount or restore what is missing; " + regain}
 	}
-	return nil
+	return err
 }
 
 // closeNode hands leadership over if this node has it, so that writers wait for

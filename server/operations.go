@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -208,7 +209,7 @@ func (n *Node) Seal(ctx context.Context, c core.Caller) error {
 	if _, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: "sys/seal", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}); err != nil {
 		return err
 	}
-	commitUses(ctx, m, anchorLastTime)
+	commitUses(ctx, m, anchorLastTime, usage.Leaving)
 	m.anchoring.anchor(ctx, anchorLastTime) // the keys that would do it later are about to go
 	err = m.sealOnPurpose(ctx)
 	if m.gate.Sealed() {

@@ -6,6 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/incidents"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/internal/pause"
 	"github.com/conclave-secrets/conclave/seal"
@@ -22,23 +25,42 @@ func startUses(m *member) {
 		for last := time.Now(); ctx.Err() == nil; pause.For(ctx, usesLook) {
 			if time.Since(last) >= usage.Pace || m.rooms.Pipeline.UsesCrowded() {
 				last = time.Now()
-				commitUses(ctx, m, usage.Pace)
+				commitUses(ctx, m, usage.Pace, hasteOf(ctx, m))
 			}
 		}
 	})
 	m.closeLater(func() error {
 		stop()
 		loop.Wait()
-		commitUses(context.Background(), m, anchorLastTime)
+		commitUses(context.Background(), m, anchorLastTime, usage.Leaving)
 		return nil
 	})
 }
 
 // commitUses logs a failure only for those who debug. The uses stay for the next try, and other parts warn of its causes.
-func commitUses(ctx context.Context, m *member, patience time.Duration) {
+func commitUses(ctx context.Context, m *member, patience time.Duration, haste usage.Haste) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if err := m.rooms.Pipeline.CommitUses(ctx, m.now()); err != nil && !errors.Is(err, seal.ErrSealed) {
+	if err := m.rooms.Pipeline.CommitUses(ctx, m.now(), haste); err != nil && !errors.Is(err, seal.ErrSealed) {
 		m.logger.Debug("uses of secrets were not committed", "error", err)
 	}
+}
+
+// incidentIsOpen tells whether somebody may be waiting to see who has read a secret again.
+func incidentIsOpen(t *txn.Tx) (bool, error) {
+	n, err := incidents.CountOpen(t)
+	return n > 0, err
+}
+
+// hasteOf hurries in doubt.
+func hasteOf(ctx context.Context, m *member) usage.Haste {
+	open := false
+	err := m.rooms.Pipeline.Look(ctx, func(t *upkeep.Tx) (err error) {
+		open, err = incidentIsOpen(t.Tx)
+		return err
+	})
+	if open || err != nil {
+		return usage.Urgent
+	}
+	return usage.InTurn
 }

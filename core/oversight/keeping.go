@@ -149,9 +149,9 @@ type Keeper struct {
 	Logger  *slog.Logger
 }
 
-// The leader spends a fiftieth of its time on surveys, and at most a fifth while one is under way.
+// The leader spends a two-hundredth of its time on surveys, and at most a fifth while one is under way.
 const (
-	restAfter   = 50
+	restAfter   = 200
 	restBetween = 4
 	leastRest   = time.Minute
 	keeperPace  = 2 * time.Second

@@ -69,7 +69,11 @@ func beside(c *core.Call, ask func(*asking) error) error {
 		if err != nil {
 			return err
 		}
-		return ask(&asking{l, core.Remembered[memory](c), insight.Basis{Now: l.Now().UTC(), UsesSince: span.Since}})
+		due, err := usage.RepeatsDue(l.Tx)
+		if err != nil {
+			return err
+		}
+		return ask(&asking{l, core.Remembered[memory](c), insight.Basis{Now: l.Now().UTC(), UsesSince: span.Since, RepeatsWait: !due.IsZero()}})
 	})
 }
 

@@ -9,45 +9,78 @@ import (
 	"time"
 )
 
-// A Gatherer counts the requests of one node until they are committed. The zero value is ready. Safe for concurrent use.
+// A Gatherer counts the requests of one node until they are committed. It remembers acts beyond that, so that it can tell news
+// from repeats (repeats.go). The zero value is ready. Safe for concurrent use.
 type Gatherer struct {
-	mu      sync.Mutex // guards what follows
-	acts    map[Act]*tally
-	bytes   int            // about what acts take
+	mu      sync.Mutex // guards what follows, and all sources and tallies
+	sources map[Act]*source
+	tallies map[tallyKey]*tally
+	news    []*tally
+	repeats []*tally
+	round   uint64 // counts the calls of Take
+
+	bytes   int            // about what sources and tallies take
+	fresh   int            // the same, of those that were made since the last Take
 	lost    uint64         // requests for which there was no room
-	written map[string]int // by identity: acts on secrets that are no reads
+	written map[string]int // by identity: new acts on secrets that are no reads, since the last Take
+
+	forgot, repeated time.Duration // when it last forgot all acts, and when the repeats were last taken
 }
 
-// A tally has times of the node's monotonic clock.
+// A source is an act without its path. Most identities have few, however many paths they use.
+type source struct {
+	act    Act
+	bearer Bearer
+	round  uint64 // in which bearer was set
+}
+
+type tallyKey struct {
+	*source
+	path string
+}
+
+// A tally has what has happened since it was last taken, with times of the node's monotonic clock.
 type tally struct {
+	tallyKey
 	first, last time.Duration
 	times       uint64
 	address     netip.Addr
-	bearer      Bearer
-	tokens      map[Mark]time.Duration // when each came last
+
+	token     Mark // the first that came; most acts have only one
+	tokenLast time.Duration
+	tokens    map[Mark]time.Duration // the others, and when each came last
+
+	listed   bool // it is in news or repeats
+	hasToken bool
+	known    bool // it was taken before
 }
 
-// maxBytes bounds the memory of a Gatherer: about 30,000 different acts.
+// maxBytes bounds the memory of a Gatherer: about 100,000 paths, or 25,000 identities with one each.
 const maxBytes = 24 << 20
 
-// actBytes is what an act takes beside its texts, with its share of the map.
-const actBytes, tokenBytes = 600, 64
+// What each takes beside its texts, with its share of a map.
+const sourceBytes, tallyBytes, tokenBytes = 480, 190, 64
 
-// Note counts a request. It calls bearer only for an act that is new.
+// Note counts a request. It seldom calls bearer.
 func (g *Gatherer) Note(a Act, token Mark, from netip.Addr, now time.Duration, bearer func() Bearer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t := g.acts[a]
+	t := g.find(a)
 	if t == nil && g.sparesPath(&a) {
 		a.Path, a.Mount, a.Within = "", "", 0
-		t = g.acts[a]
+		t = g.find(a)
 	}
 	if t == nil {
-		a.Path = strings.Clone(a.Path) // it may be part of a request's buffer
-		if t = (&tally{first: now, bearer: bearer()}); !g.add(a, t) {
+		if t = g.add(a, bearer); t == nil {
 			g.lost++
 			return
 		}
+	}
+	if s := t.source; s.round != g.round { // a newer token may have other policies
+		s.bearer, s.round = bearer(), g.round
+	}
+	if !t.listed {
+		g.list(t, now, t.known && a.Outcome == Done)
 	}
 	t.last, t.address = max(t.last, now), from
 	t.times++
@@ -56,11 +89,52 @@ func (g *Gatherer) Note(a Act, token Mark, from netip.Addr, now time.Duration, b
 	}
 }
 
+func (g *Gatherer) find(a Act) *tally {
+	path := a.Path
+	a.Path = ""
+	return g.tallies[tallyKey{g.sources[a], path}]
+}
+
+// add returns nil if there is no room.
+func (g *Gatherer) add(a Act, bearer func() Bearer) *tally {
+	if g.bytes >= maxBytes {
+		return nil
+	}
+	if g.sources == nil {
+		g.sources, g.tallies = map[Act]*source{}, map[tallyKey]*tally{}
+	}
+	path := strings.Clone(a.Path) // it may be part of a request's buffer
+	a.Path = ""
+	s := g.sources[a]
+	if s == nil {
+		s = &source{a, bearer(), g.round}
+		g.sources[a] = s
+		g.grow(sourceBytes + textBytes(&a, &s.bearer))
+	}
+	t := &tally{tallyKey: tallyKey{s, path}}
+	g.tallies[t.tallyKey] = t
+	g.grow(tallyBytes + len(path))
+	return t
+}
+
+func (g *Gatherer) grow(bytes int) { g.bytes, g.fresh = g.bytes+bytes, g.fresh+bytes }
+
+func (g *Gatherer) list(t *tally, first time.Duration, repeat bool) {
+	if !t.listed {
+		t.listed, t.first, t.last = true, first, first
+	}
+	if repeat {
+		g.repeats = append(g.repeats, t)
+	} else {
+		g.news = append(g.news, t)
+	}
+}
+
 // sparesPath tells whether a new act is counted without its path. Guesses at paths must not crowd out real reads. And whoever writes
 // to more paths than the tables keep of an identity, as an import does, shall not pay for each.
 func (g *Gatherer) sparesPath(a *Act) bool {
 	if a.Outcome != Done {
-		return g.bytes > maxBytes/4
+		return g.crowded()
 	}
 	if a.Mount == "" || a.ofSecret() {
 		return false
@@ -73,12 +147,19 @@ func (g *Gatherer) sparesPath(a *Act) bool {
 }
 
 func (g *Gatherer) noteToken(t *tally, token Mark, at time.Duration) {
+	if !t.hasToken {
+		t.hasToken, t.token, t.tokenLast = true, token, at
+	}
+	if t.token == token {
+		t.tokenLast = max(t.tokenLast, at)
+		return
+	}
 	last, known := t.tokens[token]
 	if !known {
-		if len(t.tokens) == MaxTokens || g.bytes >= maxBytes {
+		if 1+len(t.tokens) == MaxTokens || g.bytes >= maxBytes {
 			return
 		}
-		if g.bytes += tokenBytes; t.tokens == nil {
+		if g.grow(tokenBytes); t.tokens == nil {
 			t.tokens = map[Mark]time.Duration{}
 		}
 		last = at
@@ -86,24 +167,17 @@ func (g *Gatherer) noteToken(t *tally, token Mark, at time.Duration) {
 	t.tokens[token] = max(last, at)
 }
 
-func (g *Gatherer) add(a Act, t *tally) bool {
-	if g.bytes >= maxBytes {
-		return false
-	}
-	if g.acts == nil {
-		g.acts = map[Act]*tally{}
-	}
-	g.acts[a] = t
-	g.bytes += actBytes + textBytes(&a, &t.bearer)
-	return true
-}
-
 // Crowded tells whether the uses should be committed before their time.
 func (g *Gatherer) Crowded() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.bytes > maxBytes/4
+	return g.crowded()
 }
+
+func (g *Gatherer) crowded() bool { return g.fresh > maxBytes/4 || g.full() }
+
+// full tells whether the next Take forgets all acts, to have room for new ones.
+func (g *Gatherer) full() bool { return g.bytes > maxBytes/4*3 }
 
 // Lost counts the requests for which there was no room, because the node could not commit.
 func (g *Gatherer) Lost() uint64 {
@@ -118,43 +192,99 @@ type Moment struct {
 	Monotonic time.Duration
 }
 
-// Take empties the Gatherer, and returns the uses sorted by identity.
-func (g *Gatherer) Take(now Moment) []Use {
+// Haste says how soon repeats are wanted.
+type Haste int
+
+const (
+	InTurn  Haste = iota // if they are many, they wait for repeatPace
+	Leaving              // the node ends, so they cannot wait
+	Urgent               // somebody waits for them, so they count as news
+)
+
+// Take returns what is to be committed now: uses for the journal, sorted by identity, and repeats.
+func (g *Gatherer) Take(now Moment, haste Haste) (news, repeats []Use) {
+	fresh, again := g.detach(now.Monotonic, haste)
+	news = g.uses(fresh, now)
+	sortByIdentity(news)
+	return news, g.uses(again, now)
+}
+
+func sortByIdentity(uses []Use) {
+	slices.SortFunc(uses, func(a, b Use) int { return cmp.Or(cmp.Compare(a.Who, b.Who), a.First.Compare(b.First)) })
+}
+
+func (g *Gatherer) detach(now time.Duration, haste Haste) (news, repeats []*tally) {
 	g.mu.Lock()
-	acts := g.acts
-	g.acts, g.written, g.bytes = nil, nil, 0
-	g.mu.Unlock()
+	defer g.mu.Unlock()
+	forget := g.full() || now-g.forgot > forgetPace
+	news, g.news, g.written, g.fresh = g.news, nil, nil, 0
+	g.round++
+	switch {
+	case haste == Urgent || len(g.repeats) <= fewRepeats:
+		news, g.repeats, g.repeated = append(news, g.repeats...), nil, now
+	case haste == Leaving || forget || now-g.repeated >= repeatPace:
+		repeats, g.repeats, g.repeated = g.repeats, nil, now
+	}
+	if forget {
+		g.sources, g.tallies, g.bytes, g.forgot = nil, nil, 0, now
+	}
+	return news, repeats
+}
+
+// uses empties tallies. It takes few at a time, so that no request waits long.
+func (g *Gatherer) uses(all []*tally, now Moment) []Use {
 	at := func(t time.Duration) time.Time {
 		return now.Cluster.Add(t - now.Monotonic).UTC().Truncate(time.Millisecond)
 	}
-	uses := make([]Use, 0, len(acts))
-	for a, t := range acts {
-		u := Use{Act: a, First: at(t.first), Last: at(t.last), Times: t.times, Address: t.address, Bearer: t.bearer}
-		for token, last := range t.tokens {
-			u.Tokens = append(u.Tokens, Token{Key: token.Key[:], Ends: token.Ends, Last: at(last)})
+	uses := make([]Use, 0, len(all))
+	for some := range slices.Chunk(all, 128) {
+		g.mu.Lock()
+		for _, t := range some {
+			if !t.listed { // Return has listed it a second time
+				continue
+			}
+			u := Use{Act: t.act, First: at(t.first), Last: at(t.last), Times: t.times, Address: t.address, Bearer: t.bearer}
+			if u.Path = t.path; t.hasToken {
+				u.Tokens = []Token{t.token.at(at(t.tokenLast))}
+			}
+			for token, last := range t.tokens {
+				u.Tokens = append(u.Tokens, token.at(at(last)))
+			}
+			if g.tallies[t.tallyKey] == t {
+				g.bytes -= tokenBytes * len(t.tokens)
+			}
+			uses, *t = append(uses, u), tally{tallyKey: t.tallyKey, known: true}
 		}
-		uses = append(uses, u)
+		g.mu.Unlock()
 	}
-	slices.SortFunc(uses, func(a, b Use) int { return cmp.Or(cmp.Compare(a.Who, b.Who), a.First.Compare(b.First)) })
 	return uses
 }
 
-// Return puts back uses that were not committed.
-func (g *Gatherer) Return(uses []Use, now Moment) {
+// Return puts back news or repeats that were not committed.
+func (g *Gatherer) Return(uses []Use, now Moment, repeats bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	at := func(t time.Time) time.Duration { return now.Monotonic + t.Sub(now.Cluster) }
 	for _, u := range uses {
-		t := g.acts[u.Act]
+		t := g.find(u.Act)
 		if t == nil {
-			if t = (&tally{last: at(u.Last), address: u.Address, bearer: u.Bearer}); !g.add(u.Act, t) {
+			if t = g.add(u.Act, func() Bearer { return u.Bearer }); t == nil {
 				g.lost += u.Times
 				continue
 			}
 		}
-		t.first, t.times = at(u.First), t.times+u.Times
-		for _, k := range u.Tokens {
-			g.noteToken(t, Mark{[8]byte(k.Key), k.Ends}, at(k.Last))
+		if !t.listed {
+			t.address = u.Address
 		}
+		if !t.listed || !repeats { // news stay news, also if they were repeated meanwhile
+			g.list(t, at(u.First), repeats)
+		}
+		t.first, t.last, t.times = at(u.First), max(t.last, at(u.Last)), t.times+u.Times
+		for _, k := range u.Tokens {
+			g.noteToken(t, k.mark(), at(k.Last))
+		}
+	}
+	if repeats {
+		g.repeated -= repeatPace
 	}
 }

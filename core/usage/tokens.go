@@ -24,6 +24,14 @@ func MarkOf(key fsm.Key, ends fsm.LogTime) Mark {
 	return m
 }
 
+func (m Mark) at(last time.Time) Token { return Token{Key: m.Key[:], Ends: m.Ends, Last: last} }
+
+func (k Token) mark() Mark {
+	m := Mark{Ends: k.Ends}
+	copy(m.Key[:], k.Key)
+	return m
+}
+
 // A Token has read or watched a secret.
 type Token struct {
 	Key  []byte      `json:"key"`

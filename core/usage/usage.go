@@ -4,12 +4,12 @@
 //	           a lookup in a map                 every Pace, by each node   within a second or two, by the leader
 //
 // Invariant: the tables show no use that has not happened, and count none twice. They may lack some: a node that dies loses
-// those of its last Pace. The audit log has them all.
+// those of its last Pace, or of three if it is busy (repeats.go). The audit log has them all.
 //
 // Nodes only add pieces, so they never conflict. The leader folds a piece into the tables in the batch that deletes it. If it
 // changes more than a batch takes, each batch notes in the piece how far it has got.
 //
-// Start at Gatherer, then read journal.go and tables.go.
+// Start at Gatherer, then read journal.go, tables.go and repeats.go.
 package usage
 
 import (

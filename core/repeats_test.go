@@ -1,0 +1,175 @@
+package core_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/core/usage"
+	"github.com/conclave-secrets/conclave/duties"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/insight"
+)
+
+// A crowd is a program that reads so many secrets that its repeats go into bales.
+type crowd struct {
+	observed
+	tokens []core.Caller
+	nodes  []*core.Pipeline
+	read   map[string]uint64
+}
+
+const crowdSecrets = 520
+
+func newCrowd(t *testing.T) *crowd {
+	c := &crowd{observed: newObserved(t), read: map[string]uint64{}}
+	for i := range crowdSecrets {
+		c.keep(fmt.Sprint("app/", i), "s3cret")
+	}
+	c.tokens, c.nodes = []core.Caller{c.application("web", readApp), c.logIn("web")}, []*core.Pipeline{c.pipeline, c.node()}
+	c.pass(c.now().Truncate(usage.Window).Add(usage.Window).Sub(c.now()))
+	c.readAll(c.nodes...)
+	c.count(c.nodes[1])
+	return c
+}
+
+// readAll reads each secret through each node. Every tenth is read with a second token, too.
+func (c *crowd) readAll(nodes ...*core.Pipeline) {
+	for _, node := range nodes {
+		for i := range crowdSecrets {
+			name := fmt.Sprint("app/", i)
+			for _, token := range c.tokens[:1+max(0, 1-i%10)] {
+				if _, err := node.Serve(c.t.Context(), token, core.Request{Verb: engine.VerbRead, Path: "secret/data/" + name}); err != nil {
+					c.t.Fatal(err)
+				}
+				c.read[name]++
+			}
+		}
+	}
+}
+
+// unbale does what the leader does, and returns how many uses it has folded.
+func (c *crowd) unbale(urgent bool) (folded int) {
+	c.t.Helper()
+	for found := true; found; {
+		var err error
+		found, err = duties.Unbale(c.t.Context(), c.pipeline, c.now(), func(*txn.Tx) (bool, error) { return urgent, nil })
+		if err := cmp.Or(err, duties.Fold(c.t.Context(), c.pipeline, counting(&folded))); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	return folded
+}
+
+func counting(n *int) duties.Witness {
+	return func(_ context.Context, p *usage.Piece) error { *n += len(p.Uses); return nil }
+}
+
+// lacks tells how many reads the tables lack, and fails if they have one too many.
+func (c *crowd) lacks() (n uint64) {
+	c.t.Helper()
+	err := c.pipeline.Look(c.t.Context(), func(tx *upkeep.Tx) error {
+		table, err := tx.Leases.Mounts.Table()
+		if err != nil {
+			return err
+		}
+		m, _ := table.Find("secret/")
+		for name, times := range c.read {
+			r, err := usage.ReadersOf(tx.Tx, m.ID, "data/"+name)
+			if err != nil {
+				return err
+			}
+			if len(r.List) != 1 || r.List[0].Times > times || r.List[0].Last.After(c.now()) {
+				return fmt.Errorf("%s was read %d times, and its readers are %+v", name, times, r.List)
+			}
+			n += times - r.List[0].Times
+		}
+		return nil
+	})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return n
+}
+
+func TestRepeatsAreFoldedOnceInAWindow(t *testing.T) {
+	c := newCrowd(t)
+	if n := c.lacks(); n != 0 {
+		t.Fatalf("%d first reads are missing", n)
+	}
+	for range 3 {
+		c.pass(3 * usage.Pace)
+		c.readAll(c.nodes...)
+		c.count(c.nodes[1])
+	}
+	last := c.now()
+	c.reads(c.application("other", readApp), "app/1")
+	c.count()
+	delete(c.read, "app/1")
+	c.says(asked[insight.Detail](c.observed, "secret/app/1", ""), "approle/other", "11 minutes late")
+	if c.unbale(false) != 0 || c.lacks() == 0 {
+		t.Fatal("repeats were folded before the end of their window")
+	}
+	c.pass(usage.Window)
+	if folded, lacks := c.unbale(false), c.lacks(); folded != crowdSecrets || lacks != 0 {
+		t.Errorf("%d uses were folded for %d secrets, and %d reads are missing", folded, crowdSecrets, lacks)
+	}
+	d := asked[insight.Detail](c.observed, "secret/app/10", "")
+	if r := d.Readers.Rows[0]; d.RepeatsWait || r.Tokens != 2 || r.Last.Sub(last).Abs() > time.Second {
+		t.Errorf("repeats wait: %v; the last read was at %v, and the reader is %+v", d.RepeatsWait, last, r)
+	}
+}
+
+// A node that commits at each Pace has everything in the ledger that is a minute old. An incident gets it at once.
+func TestBusyNodeLosesLessThanAMinute(t *testing.T) {
+	c := newCrowd(t)
+	c.readAll(c.nodes[1])
+	for range time.Minute/usage.Pace - 1 {
+		c.pass(usage.Pace)
+		c.count(c.nodes[1])
+	}
+	if c.unbale(true); c.lacks() != 0 {
+		t.Errorf("a node that dies now loses %d reads of 45 seconds ago", c.lacks())
+	}
+	for _, haste := range []usage.Haste{usage.Leaving, usage.Urgent} {
+		c.readAll(c.pipeline)
+		if err := c.pipeline.CommitUses(t.Context(), c.now(), haste); err != nil {
+			t.Fatal(err)
+		}
+		if c.unbale(haste == usage.Leaving); c.lacks() != 0 {
+			t.Errorf("with haste %d, %d reads are missing", haste, c.lacks())
+		}
+	}
+}
+
+// Whichever answer is lost, no read counts twice.
+func TestRepeatsOfFailedCommits(t *testing.T) {
+	c, rng := newCrowd(t), rand.New(rand.NewPCG(37, 1))
+	const rounds = 4
+	for range rounds {
+		c.pass(3 * usage.Pace)
+		c.readAll(c.pipeline)
+		c.loseAnswer(fsm.OpPutRecord)
+		if c.pipeline.CommitUses(t.Context(), c.now(), usage.InTurn) == nil {
+			t.Fatal("the answer was not lost")
+		}
+		if rng.IntN(2) == 0 {
+			c.readAll(c.pipeline)
+		}
+		c.count()
+		c.loseAnswer(fsm.OpDeleteRecord)
+		if _, err := duties.Unbale(t.Context(), c.pipeline, c.now(), func(*txn.Tx) (bool, error) { return true, nil }); err == nil {
+			t.Fatal("the leader's answer was not lost")
+		}
+	}
+	if c.unbale(true); c.lacks() != 0 {
+		t.Errorf("%d reads are missing, although each commit went through", c.lacks())
+	}
+}
