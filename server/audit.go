@@ -36,6 +36,8 @@ type AuditConfig struct {
 	Strictness string
 	// Deadline is how long a group of records may take in the file. Zero: 5 s.
 	Deadline time.Duration
+	// SyncEvery has requests answered before their records are synced, which is then done this often. Zero: they wait for it.
+	SyncEvery time.Duration
 	// MaxSizeMiB is how large a file grows before the next begins. Zero: 100.
 	MaxSizeMiB int
 	// MaxAge is how old a file grows before the next begins. Zero: any age.
@@ -185,7 +187,7 @@ func (a *auditing) previous() (string, error) {
 func (a *auditing) options(c AuditConfig, b *seal.Barrier, guard *disk.Guard) (o audit.Options, err error) {
 	logger := a.logger.With("part", "audit")
 	o = audit.Options{
-		FS: guard.AuditFiles(), Path: c.File, Node: a.id.NodeID, Cluster: a.id.Cluster, Strictness: strictness(c.Strictness), Deadline: c.Deadline,
+		FS: guard.AuditFiles(), Path: c.File, Node: a.id.NodeID, Cluster: a.id.Cluster, Strictness: strictness(c.Strictness), Deadline: c.Deadline, SyncEvery: c.SyncEvery,
 		Short: func() bool { return disk.RunsShort(vfs.FreeSpace, filepath.Dir(c.File)) },
 		Notify: func(e audit.Event) {
 			if e.Err != nil {

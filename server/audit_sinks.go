@@ -69,6 +69,9 @@ func (c *AuditConfig) validate(wrong complaint) {
 	if c.Deadline < auditDeadlineLeast || c.Deadline > auditDeadlineMost {
 		wrong("audit.deadline", "must be from %v to %v, not %v", auditDeadlineLeast, auditDeadlineMost, c.Deadline)
 	}
+	if c.SyncEvery < 0 || c.SyncEvery > time.Second {
+		wrong("audit.sync_every", "must be a second at most, not %v", c.SyncEvery)
+	}
 	if c.MaxAge != 0 && c.MaxAge < time.Minute {
 		wrong("audit.max_age", "must be a minute or more, not %v", c.MaxAge)
 	}

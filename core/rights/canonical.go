@@ -27,7 +27,10 @@ func Canonical(m *mounts.Mount, path string) string {
 	case m.Routes == nil:
 		return proper
 	}
-	return m.Path + m.Routes.Proper(rest)
+	if spelt := m.Routes.Proper(rest); spelt != rest {
+		return m.Path + spelt
+	}
+	return proper
 }
 
 // listed returns a path as rules see it. Rules for a listing end in a slash because they name a directory. So

@@ -1,6 +1,10 @@
 package grpc
 
-import "google.golang.org/grpc/metadata"
+import (
+	"context"
+
+	"google.golang.org/grpc/metadata"
+)
 
 // The metadata in which a client says why it asks. gRPC carries ASCII in the one
 // and anything in the other.
@@ -10,9 +14,9 @@ const (
 )
 
 // reasonOf is why a client asks, in its own words.
-func reasonOf(md metadata.MD) string {
+func reasonOf(ctx context.Context) string {
 	for _, key := range []string{reasonKey, reasonBinaryKey} {
-		if v := md.Get(key); len(v) > 0 {
+		if v := metadata.ValueFromIncomingContext(ctx, key); len(v) > 0 {
 			return v[0]
 		}
 	}

@@ -228,14 +228,13 @@ func limitCalls(calls, watches *places.Places) grpc.UnaryServerInterceptor {
 // caller reads the token and the reason from the metadata.
 func caller(ctx context.Context) core.Caller {
 	c := core.Caller{Holding: core.HeldRepeated} // a message has no place for a wrapping token, and commands would take one for success
-	md, _ := metadata.FromIncomingContext(ctx)
-	for _, v := range md.Get("authorization") {
+	for _, v := range metadata.ValueFromIncomingContext(ctx, "authorization") {
 		if token, ok := strings.CutPrefix(v, "Bearer "); ok {
 			c.Token = redact.New([]byte(token))
 			break
 		}
 	}
-	c.Reason = reasonOf(md)
+	c.Reason = reasonOf(ctx)
 	if p, ok := peer.FromContext(ctx); ok {
 		c.Address = address(p)
 		if info, ok := p.AuthInfo.(watchedInfo); ok {

@@ -11,30 +11,33 @@ import (
 // The garbage collector of Go runs when the heap has doubled. That suits neither a node at rest nor a busy one.
 //
 // At rest, thousands of idle watchers would cost as much memory again as they need. So the collector runs when the heap
-// has grown by a third; that is still less than once a second. A busy node with a small heap would collect all the
-// time, so it gets more room: two processors answer a twentieth more reads.
+// has grown by a third. A busy node with a small heap would collect many times a second, and each collection shrinks the
+// stacks that the next requests must grow again. So it gets room for the garbage of a few seconds.
 const (
-	gcAtRest = 33 // the percentages are those of GOGC
-	gcUsual  = 100
-	gcMost   = 250
-	// gcRoom bounds what a busy node gets beyond gcUsual, in bytes.
-	gcRoom = 128 << 20
-	// gcLook is how often the pace is set anew.
-	gcLook = 10 * time.Second
-	// A node is busy from gcMany collections in that time on, and at rest again when there is none.
-	gcMany = 10
+	gcAtRest = 33 // percent, as GOGC
+	// gcLook is how often the pace is set anew, and gcLooks for how many of these a busy node gets room.
+	gcLook, gcLooks = time.Second, 4
+	// gcRoom bounds that room, in bytes, unless the heap itself is larger.
+	gcRoom = 96 << 20
+	// leastHeap is what Go takes a smaller heap for.
+	leastHeap = 4 << 20
 )
 
 // collector is the pace of the garbage collector.
-type collector struct{ busy bool }
+type collector struct {
+	rate    uint64 // bytes for each gcLook; it falls slowly, because memory that goes back to the system is dear to get again
+	percent int
+}
 
-// next returns the percentage for the next gcLook. collections is how many there were since the last one, and live is
-// what they have left on the heap.
-func (c *collector) next(collections, live uint64) int {
-	if c.busy = collections >= gcMany || c.busy && collections > 0; !c.busy {
-		return gcAtRest
+// next sets the percentage for the next gcLook, and tells whether it has changed enough to be worth a stop of all goroutines.
+// allocated is how many bytes were since the last one, and live is what the last collection has left.
+func (c *collector) next(allocated, live uint64) (changed bool) {
+	c.rate, live = max(allocated, c.rate-c.rate/8), max(live, leastHeap)
+	percent := max(gcAtRest, int(min(c.rate*gcLooks, max(gcRoom, live))*100/live))
+	if changed = percent != c.percent && (percent == gcAtRest || percent > c.percent*9/8 || percent < c.percent*7/8); changed {
+		c.percent = percent
 	}
-	return int(min(max(gcRoom*100/max(live, 1), gcUsual), gcMost))
+	return changed
 }
 
 // paceCollector follows the load until ctx ends. A GOGC that the operator has set stays.
@@ -44,9 +47,9 @@ func paceCollector(ctx context.Context) {
 	}
 	t := time.NewTicker(gcLook)
 	defer t.Stop()
-	now := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/live:bytes"}}
+	now := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	metrics.Read(now)
-	for c, last := (collector{busy: true}), now[0].Value.Uint64(); ; {
+	for c, last := (collector{}), now[0].Value.Uint64(); ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -54,7 +57,9 @@ func paceCollector(ctx context.Context) {
 		}
 		metrics.Read(now)
 		total := now[0].Value.Uint64()
-		debug.SetGCPercent(c.next(total-last, now[1].Value.Uint64()))
+		if c.next(total-last, now[1].Value.Uint64()) {
+			debug.SetGCPercent(c.percent)
+		}
 		last = total
 	}
 }

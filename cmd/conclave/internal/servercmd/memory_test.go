@@ -2,24 +2,28 @@ package servercmd
 
 import "testing"
 
-// The pace follows the load, and does not swing: at rest the collector runs up to eight times as often for the same work.
 func TestCollector(t *testing.T) {
-	const small, large = 20 << 20, 1 << 30
+	const mib, small, large = 1 << 20, 16 << 20, 1 << 30
 	for _, c := range []struct {
-		busy              bool
-		collections, live uint64
-		want              int
+		allocated, live uint64
+		want            int
 	}{
-		{true, 0, small, gcAtRest}, {true, 1, small, gcMost}, {true, 100, 100 << 20, 128}, {true, 100, large, gcUsual},
-		{false, 0, small, gcAtRest}, {false, 9, small, gcAtRest}, {false, 10, small, gcMost}, {false, 10, large, gcUsual}, {false, 10, 0, gcMost},
+		{0, small, gcAtRest}, {mib, small, gcAtRest}, {8 * mib, small, 200}, {large, small, 600}, {large, large, 100}, {mib, large, gcAtRest}, {large, 0, 2400},
 	} {
-		now := collector{c.busy}
-		if got := now.next(c.collections, c.live); got != c.want {
-			t.Errorf("%+v: %d", c, got)
+		var now collector
+		if !now.next(c.allocated, c.live) || now.percent != c.want {
+			t.Errorf("%+v: %d", c, now.percent)
 		}
 	}
-	now := collector{busy: true}
-	if now.next(0, small); now.next(gcMost/gcAtRest, small) != gcAtRest {
-		t.Error("less than one collection when busy leads to and fro")
+	var now collector
+	now.next(8*mib, small)
+	if now.next(7*mib, small) || now.next(8*mib, small+mib) {
+		t.Error("a load that hardly changes changes the pace")
+	}
+	for range 60 {
+		now.next(0, small)
+	}
+	if now.percent != gcAtRest {
+		t.Errorf("after a minute at rest the pace is %d", now.percent)
 	}
 }
