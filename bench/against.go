@@ -33,10 +33,6 @@ func against(ctx context.Context, s settings, r *report) (err error) {
 			s.pprof += len(clusters[i].Nodes)
 		}
 	}
-	get := func(ctx context.Context, c *client.Client, n int) error {
-		_, err := c.Secrets.Get(ctx, path(n), client.GetOptions{})
-		return err
-	}
 	if s.wants("put") {
 		err = takeTurns(ctx, s, clusters, r, "put", put)
 	}

@@ -24,7 +24,7 @@ func backups(ctx context.Context, s settings, cluster *testprocess.Cluster, r *r
 		return err
 	}
 	writing := load{clients: backupWriters, length: s.length, do: func(ctx context.Context, c *client.Client, w, n int) error {
-		return put(ctx, c, (w*7919+n*31)%keys)
+		return put(ctx, c, spread(w, n)%keys)
 	}}
 	calm, err := writing.run(ctx, cluster)
 	if err != nil {

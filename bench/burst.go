@@ -96,7 +96,7 @@ func (t *tenant) arrive(ctx context.Context, logins [][]byte, over time.Duration
 // invite mounts a database and makes an AppRole for each newcomer. It returns the bodies
 // of their logins.
 func (t *tenant) invite(ctx context.Context, n int, server *testpostgres.Server) (logins [][]byte, err error) {
-	all, err := dialAll(ctx, t.addresses, httpClients)
+	all, err := t.connect(ctx, httpClients)
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"syscall"
 	"time"
@@ -18,22 +17,16 @@ type cpuTimes struct {
 	load  time.Duration
 }
 
-// clockTick is the unit of /proc/PID/stat: USER_HZ, 100 on every Linux.
-const clockTick = 10 * time.Millisecond
-
 func readCPU(cluster *testprocess.Cluster) (t cpuTimes, err error) {
-	for _, n := range cluster.Nodes {
-		raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID()))
-		if err != nil {
-			return t, err
-		}
-		// The name, in parentheses, may hold anything; fields count after it.
-		fields := strings.Fields(string(raw[strings.LastIndexByte(string(raw), ')')+1:]))
-		var user, system int64
-		if _, err := fmt.Sscan(fields[11]+" "+fields[12], &user, &system); err != nil {
-			return t, err
-		}
-		t.nodes = append(t.nodes, time.Duration(user+system)*clockTick)
+	if cluster == nil { // a peer, whose processes are not ours
+		return t, nil
+	}
+	costs, err := cluster.Costs()
+	if err != nil {
+		return t, err
+	}
+	for _, c := range costs {
+		t.nodes = append(t.nodes, c.Processor)
 	}
 	var own syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &own); err != nil {
@@ -45,7 +38,7 @@ func readCPU(cluster *testprocess.Cluster) (t cpuTimes, err error) {
 
 // since tells what n operations cost each process, in microseconds.
 func (t cpuTimes) since(before cpuTimes, n int) string {
-	if n == 0 {
+	if n == 0 || len(t.nodes) == 0 {
 		return ""
 	}
 	per := func(d time.Duration) float64 { return float64(d.Microseconds()) / float64(n) }

@@ -2,8 +2,8 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testprocess"
@@ -25,19 +24,14 @@ import (
 
 const (
 	httpClients = 32
-	httpSecrets = 1000
-	httpValue   = 100 // bytes
 	liveTokens  = 100_000
 	rounds      = 3
-	httpPolicy  = `path "secret/*" { capabilities = ["create", "update", "read"] }`
 )
 
 // A tenant is a cluster as a load of HTTP sees it.
 type tenant struct {
 	*testprocess.Cluster
-	addresses []string
-	token     string // may read and write secrets, and no more
-	login     []byte // body of an AppRole login
+	shaped
 }
 
 func overHTTP(ctx context.Context, s settings, r *report) (err error) {
@@ -67,113 +61,22 @@ func overHTTP(ctx context.Context, s settings, r *report) (err error) {
 
 // moveIn starts a cluster and makes what the loads need.
 func moveIn(ctx context.Context, s settings, name string, args ...string) (t *tenant, err error) {
-	dir := filepath.Join(s.dir, name)
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return nil, err
-	}
-	o := s.options(dir)
-	o.Args = append(args, "--http-tls-disable")
-	t = &tenant{}
-	if t.Cluster, err = testprocess.Start(ctx, o); err != nil {
+	t = &tenant{shaped: shaped{kv: "secret", approle: "approle", policy: "bench"}}
+	if t.Cluster, err = s.startCluster(ctx, name, append(args, "--http-tls-disable")...); err != nil {
 		return nil, err
 	}
 	for _, n := range t.Nodes {
 		t.addresses = append(t.addresses, n.HTTP)
 	}
-	if err := t.furnish(ctx); err != nil {
+	if err := t.furnish(ctx, t.RootToken.Reveal()); err != nil {
 		return nil, errors.Join(err, t.Stop())
 	}
 	return t, nil
 }
 
-func (t *tenant) furnish(ctx context.Context) error {
-	w, err := dial(ctx, t.addresses[0])
-	if err != nil {
-		return err
-	}
-	defer w.conn.Close()
-	root := t.RootToken.Reveal()
-	do := func(path, body string, out any) {
-		if err != nil {
-			return
-		}
-		var code int
-		var answer []byte
-		if code, answer, err = w.exchange("POST", path, root, []byte(body)); err == nil && code/100 != 2 {
-			err = fmt.Errorf("preparing %s: %d %s", path, code, answer)
-		}
-		if err == nil && out != nil {
-			err = json.Unmarshal(answer, out)
-		}
-	}
-	policy, err := json.Marshal(map[string]string{"policy": httpPolicy})
-	if err != nil {
-		return err
-	}
-	var made struct {
-		Auth struct {
-			Token string `json:"client_token"`
-		}
-	}
-	var role, secret struct {
-		Data struct {
-			RoleID   string `json:"role_id"`
-			SecretID string `json:"secret_id"`
-		}
-	}
-	do("sys/policies/acl/bench", string(policy), nil)
-	do("auth/token/create", `{"policies": ["bench"]}`, &made)
-	do("sys/auth/approle", `{"type": "approle"}`, nil)
-	do("auth/approle/role/app", `{"token_policies": "bench", "token_ttl": "1h"}`, nil)
-	do("auth/approle/role/app/secret-id", `{}`, &secret)
-	do("auth/approle/role/app/role-id", `{"role_id": "app"}`, nil)
-	role.Data.RoleID = "app"
-	for i := range httpSecrets {
-		do(httpPath(i), httpBody, nil)
-	}
-	if err != nil {
-		return err
-	}
-	t.token = made.Auth.Token
-	t.login, err = json.Marshal(map[string]string{"role_id": role.Data.RoleID, "secret_id": secret.Data.SecretID})
-	return err
-}
-
-func httpPath(n int) string { return fmt.Sprintf("secret/data/bench/s%04d", n%httpSecrets) }
-
-var httpBody = fmt.Sprintf(`{"data": {"value": %q}}`, strings.Repeat("x", httpValue))
-
-// each runs one load, whose requests do makes.
+// each runs one load on all nodes, and tells what it has cost them.
 func (t *tenant) each(ctx context.Context, s settings, clients int, do func(w *wire, worker, n int) (code int, err error)) (outcome, error) {
-	all, err := dialAll(ctx, t.addresses, clients)
-	if err != nil {
-		return outcome{}, err
-	}
-	out, err := metered(t.Cluster, func() outcome {
-		return closedLoop(ctx, clients, s.length, func(_ context.Context, w, n int) error {
-			code, err := do(all[w], w, n)
-			if err == nil && code != http.StatusOK {
-				err = fmt.Errorf("answered %d", code)
-			}
-			return err
-		})
-	})
-	return out, errors.Join(err, all.close())
-}
-
-func (t *tenant) readSecret(w *wire, worker, n int) (int, error) {
-	code, _, err := w.exchange("GET", httpPath(worker*7919+n*31), t.token, nil)
-	return code, err
-}
-
-func (t *tenant) writeSecret(w *wire, worker, n int) (int, error) {
-	code, _, err := w.exchange("POST", httpPath(worker*7919+n*31), t.token, []byte(httpBody))
-	return code, err
-}
-
-func (t *tenant) logIn(w *wire, _, _ int) (int, error) {
-	code, _, err := w.exchange("POST", "auth/approle/login", "", t.login)
-	return code, err
+	return t.drive(ctx, t.Cluster, clients, s.length, do)
 }
 
 // secretsOverHTTP loads both clusters in turns and compares.
@@ -257,26 +160,18 @@ func loginsOverHTTP(ctx context.Context, s settings, r *report, t *tenant) error
 
 // logInTimes makes n tokens.
 func (t *tenant) logInTimes(ctx context.Context, n int) (err error) {
-	all, err := dialAll(ctx, t.addresses, httpClients)
+	all, err := t.connect(ctx, httpClients)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, all.close()) }()
-	failures := make([]error, len(all))
-	var group sync.WaitGroup
-	for i, w := range all {
-		group.Go(func() {
-			for k := i; k < n && failures[i] == nil && ctx.Err() == nil; k += len(all) {
-				code, err := t.logIn(w, 0, 0)
-				if err == nil && code != http.StatusOK {
-					err = fmt.Errorf("login %d answered %d", k, code)
-				}
-				failures[i] = err
-			}
-		})
-	}
-	group.Wait()
-	return errors.Join(append(failures, ctx.Err())...)
+	return share(len(all), n, func(w, k int) error {
+		code, err := t.logIn(all[w], 0, 0)
+		if err == nil && code != http.StatusOK {
+			err = fmt.Errorf("login %d answered %d", k, code)
+		}
+		return cmp.Or(err, ctx.Err())
+	})
 }
 
 // size is what the state of one node takes on disk, in bytes, once it is at rest:
@@ -288,7 +183,7 @@ func (t *tenant) size(ctx context.Context) (size int64, err error) {
 		looks = 60
 	)
 	for same, n := 0, 0; same < calm && n < looks; n++ {
-		now, err := t.sizeNow()
+		now, err := sizeOf(filepath.Join(t.Nodes[0].DataDir, "state"))
 		if err != nil {
 			return 0, err
 		}
@@ -304,8 +199,9 @@ func (t *tenant) size(ctx context.Context) (size int64, err error) {
 	return size, nil
 }
 
-func (t *tenant) sizeNow() (total int64, err error) {
-	err = filepath.WalkDir(filepath.Join(t.Nodes[0].DataDir, "state"), func(_ string, e fs.DirEntry, err error) error {
+// sizeOf is what the files below a directory hold, in bytes.
+func sizeOf(dir string) (total int64, err error) {
+	err = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil // a table that was compacted away meanwhile
 		}
@@ -331,12 +227,12 @@ func httpCeiling(ctx context.Context, s settings, r *report) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	all, err := dialAll(ctx, []string{address}, httpClients)
+	all, err := (&shaped{addresses: []string{address}}).connect(ctx, httpClients)
 	if err != nil {
 		return err
 	}
 	out := closedLoop(ctx, httpClients, s.length/2, func(_ context.Context, w, n int) error {
-		_, _, err := all[w].exchange("GET", httpPath(n), "none", nil)
+		_, _, err := all[w].exchange("GET", "secret/data/constant", "none", nil)
 		return err
 	})
 	r.add("ceiling: HTTP constant, 32 clients", out.perSecond(), "/s", out.detail())

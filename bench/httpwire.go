@@ -3,11 +3,13 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/http/httputil"
 	"strconv"
 	"time"
 )
@@ -20,6 +22,9 @@ type wire struct {
 	in   *bufio.Reader
 	out  []byte
 	body []byte
+
+	header   string        // more lines for each request
+	patience time.Duration // for one exchange; 0: wireTimeout
 }
 
 func dial(ctx context.Context, address string) (*wire, error) {
@@ -36,9 +41,9 @@ const wireTimeout = 30 * time.Second
 // exchange sends a request and returns the answer's code and body, which is valid
 // until the next exchange.
 func (w *wire) exchange(method, path, token string, body []byte) (code int, answer []byte, err error) {
-	w.out = fmt.Appendf(w.out[:0], "%s /v1/%s HTTP/1.1\r\nHost: bench\r\nX-Vault-Token: %s\r\nX-Vault-Request: true\r\nContent-Length: %d\r\n\r\n%s",
-		method, path, token, len(body), body)
-	if err := w.conn.SetDeadline(time.Now().Add(wireTimeout)); err != nil {
+	w.out = fmt.Appendf(w.out[:0], "%s /v1/%s HTTP/1.1\r\nHost: bench\r\nX-Vault-Token: %s\r\nX-Vault-Request: true\r\n%sContent-Length: %d\r\n\r\n%s",
+		method, path, token, w.header, len(body), body)
+	if err := w.conn.SetDeadline(time.Now().Add(cmp.Or(w.patience, wireTimeout))); err != nil {
 		return 0, nil, err
 	}
 	if _, err := w.conn.Write(w.out); err != nil {
@@ -58,13 +63,18 @@ func (w *wire) answer() (code int, body []byte, err error) {
 	if code, err = strconv.Atoi(string(line[9:12])); err != nil {
 		return 0, nil, err
 	}
-	length := 0
+	length, chunked := 0, false
 	for {
 		if line, err = w.in.ReadSlice('\n'); err != nil {
 			return 0, nil, err
 		}
 		name, value, ok := bytes.Cut(bytes.TrimSpace(line), []byte(": "))
 		switch {
+		case len(name) == 0 && chunked:
+			if body, err = io.ReadAll(httputil.NewChunkedReader(w.in)); err == nil {
+				_, err = w.in.ReadSlice('\n') // the empty line after the last chunk
+			}
+			return code, body, err
 		case len(name) == 0:
 			if cap(w.body) < length {
 				w.body = make([]byte, length)
@@ -77,24 +87,13 @@ func (w *wire) answer() (code int, body []byte, err error) {
 				return 0, nil, err
 			}
 		case ok && bytes.EqualFold(name, []byte("Transfer-Encoding")):
-			return 0, nil, errors.New("the answer is chunked, which this load does not read")
+			chunked = true
 		}
 	}
 }
 
 // wires are the connections of a load, client by client, spread over the nodes.
 type wires []*wire
-
-func dialAll(ctx context.Context, addresses []string, clients int) (all wires, err error) {
-	for i := range clients {
-		w, err := dial(ctx, addresses[i%len(addresses)])
-		if err != nil {
-			return nil, errors.Join(err, all.close())
-		}
-		all = append(all, w)
-	}
-	return all, nil
-}
 
 func (all wires) close() error {
 	var errs []error

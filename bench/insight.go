@@ -16,17 +16,8 @@ import (
 // insights times the questions of "conclave insight". Each identity is an application with a policy for its own folder and one
 // that all have. It has read three secrets, one of which all read. Every hundredth secret is a copy.
 func insights(ctx context.Context, s settings, cluster *testprocess.Cluster, r *report) (err error) {
-	name := func(n int) string { return fmt.Sprintf("teams/t%05d/s%d", n%s.identities, n/s.identities) }
-	fmt.Printf("writing %d secrets and %d identities …\n", s.secrets, s.identities)
-	err = each(ctx, cluster, 256, s.secrets, func(ctx context.Context, c *client.Client, n int) error {
-		value := n
-		if n%100 == 99 {
-			value--
-		}
-		_, err := c.Secrets.Put(ctx, name(n), client.Data{"password": client.Text(passwordOf(value))}, client.PutOptions{})
-		return err
-	})
-	if err != nil {
+	name := s.secretName
+	if err := keepSecrets(ctx, s, cluster, s.secrets); err != nil {
 		return err
 	}
 	c, err := cluster.Client()
@@ -72,6 +63,27 @@ func insights(ctx context.Context, s settings, cluster *testprocess.Cluster, r *
 	}
 	r.add("insight: heap of a node", grown, "MiB", fmt.Sprintf("the most that one has grown by with the identities, their tokens and all questions: %.0f to %.0f", before, after)).atMost(64)
 	return err
+}
+
+// secretName spreads secrets over the folders of the applications.
+func (s settings) secretName(n int) string {
+	return fmt.Sprintf("teams/t%05d/s%d", n%s.identities, n/s.identities)
+}
+
+// keepSecrets writes the secrets of the applications until the cluster has that many.
+func keepSecrets(ctx context.Context, s settings, cluster *testprocess.Cluster, total int) error {
+	from := *s.kept
+	*s.kept = total
+	fmt.Printf("writing %d secrets …\n", total-from)
+	return each(ctx, cluster, 512, total-from, func(ctx context.Context, c *client.Client, n int) error {
+		n += from
+		value := n
+		if n%100 == 99 {
+			value--
+		}
+		_, err := c.Secrets.Put(ctx, s.secretName(n), client.Data{"password": client.Text(passwordOf(value))}, withoutKey)
+		return err
+	})
 }
 
 // heaps are in MiB. The looks make so much garbage that the collector runs between them.

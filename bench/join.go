@@ -49,7 +49,7 @@ func joining(ctx context.Context, s settings, r *report) (err error) {
 	defer func() { err = errors.Join(err, g.Stop(), g.network.Close()) }()
 	others := load{clients: joinClients, rate: joinRate, length: calmTime, do: func(ctx context.Context, c *client.Client, w, n int) error {
 		if n%4 == 0 {
-			return put(ctx, c, (w*7919+n*31)%joinSmall)
+			return put(ctx, c, spread(w, n)%joinSmall)
 		}
 		_, err := c.Secrets.Get(ctx, path((w*7919+n)%joinSmall), client.GetOptions{})
 		return err

@@ -48,8 +48,7 @@ func manyLeases(ctx context.Context, s settings, t *tenant, r *report) error {
 	if err != nil {
 		return err
 	}
-	until := time.Now().Add(24 * time.Hour)
-	ids, took, err := t.grant(ctx, s.leases, until)
+	ids, took, err := grant(ctx, t.Cluster, s.leases, farEnd())
 	if err != nil {
 		return err
 	}
@@ -138,9 +137,12 @@ func gauge(w *wire, token, name string) (value float64, err error) {
 	return 0, fmt.Errorf("answered %d, without %s", code, name)
 }
 
+// farEnd is after every run.
+func farEnd() time.Time { return time.Now().Add(24 * time.Hour) }
+
 // grant makes n leases that end at the same moment, in a few hundred directories.
-func (t *tenant) grant(ctx context.Context, n int, until time.Time) (ids []string, took time.Duration, err error) {
-	p, err := connect(t.Cluster, 2*len(t.Nodes))
+func grant(ctx context.Context, cluster *testprocess.Cluster, n int, until time.Time) (ids []string, took time.Duration, err error) {
+	p, err := connect(cluster, 2*len(cluster.Nodes))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -169,13 +171,13 @@ func (t *tenant) grant(ctx context.Context, n int, until time.Time) (ids []strin
 // that the machine can give.
 func storm(ctx context.Context, s settings, t *tenant, r *report) error {
 	// How long the grants take is not known; they must be over when the leases end.
-	_, took, err := t.grant(ctx, calmLeases, time.Now().Add(24*time.Hour))
+	_, took, err := grant(ctx, t.Cluster, calmLeases, farEnd())
 	if err != nil {
 		return err
 	}
 	mixed := func(ctx context.Context, c *client.Client, w, n int) error {
 		if n%4 == 0 {
-			return put(ctx, c, (w*7919+n*31)%keys)
+			return put(ctx, c, spread(w, n)%keys)
 		}
 		_, err := c.Secrets.Get(ctx, fmt.Sprintf("bench/s%04d", (w*7919+n)%httpSecrets), client.GetOptions{})
 		return err
@@ -194,7 +196,7 @@ const calmLeases = 2000
 func (t *tenant) stormOver(ctx context.Context, n int, took time.Duration, others load, name string, r *report) error {
 	const spare = 10 * time.Second
 	due := time.Now().Add(2*took + spare)
-	if _, _, err := t.grant(ctx, n, due); err != nil {
+	if _, _, err := grant(ctx, t.Cluster, n, due); err != nil {
 		return err
 	}
 	if time.Until(due) < time.Second {

@@ -26,6 +26,7 @@ type load struct {
 	clients int
 	rate    int // requests a second of all clients together; 0: as many as are answered
 	length  time.Duration
+	token   client.Token // empty: the root token
 	do      func(ctx context.Context, c *client.Client, worker, n int) error
 }
 
@@ -116,8 +117,14 @@ func (l load) run(ctx context.Context, cluster *testprocess.Cluster) (out outcom
 		return out, err
 	}
 	defer func() { err = errors.Join(err, pool.close()) }()
+	callers := slices.Clone(pool)
+	for i := 0; i < len(pool) && l.token.Reveal() != ""; i++ {
+		if callers[i], err = pool[i].WithToken(l.token); err != nil {
+			return out, err
+		}
+	}
 	return metered(cluster, func() outcome {
-		return loop(ctx, l.clients, l.rate, l.length, func(ctx context.Context, w, n int) error { return l.do(ctx, pool[w%len(pool)], w, n) })
+		return loop(ctx, l.clients, l.rate, l.length, func(ctx context.Context, w, n int) error { return l.do(ctx, callers[w%len(callers)], w, n) })
 	})
 }
 
@@ -162,6 +169,21 @@ func (p pool) close() error {
 // path spreads secrets over a few hundred directories.
 func path(n int) string { return fmt.Sprintf("bench/d%03d/s%05d", n%200, n) }
 
+// spread gives the n-th request of a worker a number, so that workers seldom meet at one secret.
+func spread(worker, n int) int { return worker*7919 + n*31 }
+
+// overKeys spreads a load over the secrets that fill has written.
+func overKeys(do func(context.Context, *client.Client, int) error) func(context.Context, *client.Client, int, int) error {
+	return func(ctx context.Context, c *client.Client, w, n int) error { return do(ctx, c, spread(w, n)%keys) }
+}
+
+var withoutKey = client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}}
+
+func get(ctx context.Context, c *client.Client, n int) error {
+	_, err := c.Secrets.Get(ctx, path(n), client.GetOptions{})
+	return err
+}
+
 func put(ctx context.Context, c *client.Client, n int) error {
 	return putWith(ctx, c, n, client.PutOptions{})
 }
@@ -173,9 +195,7 @@ func putWith(ctx context.Context, c *client.Client, n int, o client.PutOptions) 
 
 func puts(ctx context.Context, s settings, cluster *testprocess.Cluster, r *report) error {
 	for _, clients := range s.clients {
-		out, err := load{clients: clients, length: s.length, do: func(ctx context.Context, c *client.Client, w, n int) error {
-			return put(ctx, c, (w*7919+n*31)%keys)
-		}}.run(ctx, cluster)
+		out, err := load{clients: clients, length: s.length, do: overKeys(put)}.run(ctx, cluster)
 		if err != nil {
 			return err
 		}
@@ -190,9 +210,8 @@ func puts(ctx context.Context, s settings, cluster *testprocess.Cluster, r *repo
 // putsWithoutKeys shows what the idempotency key costs, which every write of
 // the SDK carries unless it is told not to.
 func putsWithoutKeys(ctx context.Context, s settings, cluster *testprocess.Cluster, r *report) error {
-	bare := client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}}
 	out, err := load{clients: 256, length: s.length, do: func(ctx context.Context, c *client.Client, w, n int) error {
-		return putWith(ctx, c, (w*7919+n*31)%keys, bare)
+		return putWith(ctx, c, spread(w, n)%keys, withoutKey)
 	}}.run(ctx, cluster)
 	if err != nil {
 		return err
@@ -206,10 +225,7 @@ func gets(ctx context.Context, s settings, cluster *testprocess.Cluster, r *repo
 		return err
 	}
 	for _, clients := range s.clients {
-		out, err := load{clients: clients, length: s.length, do: func(ctx context.Context, c *client.Client, w, n int) error {
-			_, err := c.Secrets.Get(ctx, path((w*7919+n*31)%keys), client.GetOptions{})
-			return err
-		}}.run(ctx, cluster)
+		out, err := load{clients: clients, length: s.length, do: overKeys(get)}.run(ctx, cluster)
 		if err != nil {
 			return err
 		}
@@ -233,12 +249,17 @@ func each(ctx context.Context, cluster *testprocess.Cluster, clients, n int, do 
 		return err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
+	return share(clients, n, func(w, i int) error { return do(ctx, p[w%len(p)], i) })
+}
+
+// share divides the numbers below n among workers, and returns the first error.
+func share(workers, n int, do func(worker, i int) error) error {
 	var group sync.WaitGroup
-	failures := make(chan error, clients)
-	for w := range clients {
+	failures := make(chan error, workers)
+	for w := range workers {
 		group.Go(func() {
-			for i := w; i < n; i += clients {
-				if err := do(ctx, p[w%len(p)], i); err != nil {
+			for i := w; i < n; i += workers {
+				if err := do(w, i); err != nil {
 					failures <- err
 					return
 				}

@@ -1,7 +1,6 @@
 // Command bench measures a cluster that it starts itself: three real nodes on
 // this machine, with TLS, the seal and root authentication on, as users run
-// them. It prints a table and writes it, with what the machine was, to
-// bench/results/.
+// them. It prints a table, and with -out writes it to a directory, with what the machine was.
 //
 //	go run ./bench                       everything, about three minutes
 //	go run ./bench -only put,get -for 5s
@@ -13,12 +12,15 @@
 //	go run ./bench -only pods            pods log in while the leader is replaced
 //	go run ./bench -only join            as root: the nodes have a network of their own
 //	go run ./bench -against BINARY       processor time of a put and a get, here and there
+//	go run ./bench -only curves,growth   how the rate depends on clients, nodes, secrets and more
+//	go run ./bench compare --against ADDRESS    the same work here and at Vault, OpenBao or etcd
 //
-// Figures of different machines, or of one machine at different times, do not
+// README.md has the current figures. Figures of different machines, or of one machine at different times, do not
 // compare; ratios taken in one run do.
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -46,6 +48,7 @@ type settings struct {
 	length     time.Duration
 	secrets    int
 	kills      int
+	nodes      int // 0: three
 	leases     int
 	storm      int
 	burst      int
@@ -57,6 +60,7 @@ type settings struct {
 	out        string
 	binary     string
 	against    string
+	compare    bool
 	turns      int
 	pprof      int
 	profile    string
@@ -64,24 +68,27 @@ type settings struct {
 	repository string
 	scanner    string
 	dir        string // of this run, temporary
+	kept       *int   // secrets of applications that the shared cluster has; see keepSecrets
 }
 
 // options are those of a cluster that is measured, in a directory.
 func (s settings) options(dir string) testprocess.Options {
-	o := testprocess.Options{Binary: s.binary, Dir: dir, Nodes: 3}
+	o := testprocess.Options{Binary: s.binary, Dir: dir, Nodes: cmp.Or(s.nodes, 3)}
 	if s.pprof != 0 {
 		o.Env = func(node int) []string { return []string{fmt.Sprintf("CONCLAVE_PPROF=127.0.0.1:%d", s.pprof+node)} }
 	}
 	return o
 }
 
-// startCluster starts three nodes in a new directory of that name.
-func (s settings) startCluster(ctx context.Context, name string) (*testprocess.Cluster, error) {
+// startCluster starts the nodes in a new directory of that name, with more arguments.
+func (s settings) startCluster(ctx context.Context, name string, args ...string) (*testprocess.Cluster, error) {
 	dir := filepath.Join(s.dir, name)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	return testprocess.Start(ctx, s.options(dir))
+	o := s.options(dir)
+	o.Args = args
+	return testprocess.Start(ctx, o)
 }
 
 func main() {
@@ -109,7 +116,7 @@ func main() {
 
 func parse() settings {
 	var s settings
-	only := flag.String("only", "echo,memory,put,again,get,kill,start,watch,http,login", "which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, scan, restart and join, too")
+	only := flag.String("only", "echo,memory,put,again,get,kill,start,watch,http,login", "which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, curves, growth, idle, scan, restart and join, too")
 	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs")
 	flag.IntVar(&s.secrets, "secrets", 100_000, "secrets for start-up and snapshot time")
 	flag.IntVar(&s.kills, "kills", 20, "leader kills")
@@ -121,9 +128,9 @@ func parse() settings {
 	flag.IntVar(&s.stateMB, "state", 2000, "megabytes of secrets that a node gets when it joins, of the part join")
 	flag.IntVar(&s.value, "value", 100_000, "bytes of each of these secrets")
 	flag.IntVar(&s.lineMB, "line", 20, "megabytes a second of the line over which it joins")
-	flag.StringVar(&s.out, "out", "bench/results", "directory for the results; empty: print only")
+	flag.StringVar(&s.out, "out", "", "directory for the results as JSON and text; empty: print only")
 	flag.StringVar(&s.binary, "binary", "", "conclave binary to measure; empty: build this source")
-	flag.StringVar(&s.against, "against", "", "another conclave binary: only compare what a put and a get cost it, in processor time, and how many reads over HTTP it answers")
+	flag.StringVar(&s.against, "against", "", "another conclave binary: only compare what a put and a get cost it, in processor time, and how many reads over HTTP it answers; with compare: http://HOST:PORT, https://HOST:PORT or etcd://HOST:PORT,…")
 	flag.IntVar(&s.turns, "turns", 8, "with -against and -repository: turns of each")
 	flag.StringVar(&s.repository, "repository", "", "git repository whose history the part scan looks through")
 	flag.StringVar(&s.scanner, "scanner", "", "betterleaks program that takes turns with it")
@@ -141,7 +148,15 @@ func parse() settings {
 		}
 		return nil
 	})
-	flag.Parse()
+	arguments := os.Args[1:]
+	if s.compare = len(arguments) > 0 && arguments[0] == "compare"; s.compare {
+		arguments, *only, s.length, s.turns = arguments[1:], "read,write,login,put,get", 3*time.Second, 3
+	}
+	_ = flag.CommandLine.Parse(arguments) // it ends the process after an error
+	if flag.NArg() > 0 || s.compare && s.against == "" {
+		fmt.Fprintln(os.Stderr, "usage: bench [FLAGS], or: bench compare --against ADDRESS [FLAGS]; see bench/README.md")
+		os.Exit(2)
+	}
 	for name, n := range map[string]int{"secrets": s.secrets, "kills": s.kills, "leases": s.leases, "storm": s.storm, "burst": s.burst, "pods": s.pods, "identities": s.identities,
 		"state": s.stateMB, "value": s.value, "line": s.lineMB, "turns": s.turns} {
 		if n < 1 {
@@ -175,8 +190,16 @@ type row struct {
 
 func (r *report) add(what string, value float64, unit, detail string) *row {
 	r.Rows = append(r.Rows, row{What: what, Value: value, Unit: unit, Detail: detail})
-	fmt.Printf("%-34s %12.1f %-6s %s\n", what, value, unit, detail)
+	fmt.Printf("%-44s %10s %-6s %s\n", what, figure(value), unit, detail)
 	return &r.Rows[len(r.Rows)-1]
+}
+
+// figure shows three digits at least.
+func figure(value float64) string {
+	if value < 10 {
+		return fmt.Sprintf("%.2f", value)
+	}
+	return fmt.Sprintf("%.1f", value)
 }
 
 func (r *row) atLeast(mark float64) {
@@ -201,7 +224,7 @@ func run(ctx context.Context, s settings) (err error) {
 			return err
 		}
 	}
-	s.dir = dir
+	s.dir, s.kept = dir, new(int)
 	if s.profile != "" {
 		stop, err := loadProfile(s.profile)
 		if err != nil {
@@ -210,6 +233,12 @@ func run(ctx context.Context, s settings) (err error) {
 		defer func() { err = errors.Join(err, stop()) }()
 	}
 	r := &report{When: time.Now().UTC(), Commit: commit(ctx), Machine: machine()}
+	if s.compare {
+		if err := compare(ctx, s, r); err != nil {
+			return fmt.Errorf("comparing with %s: %w", s.against, err)
+		}
+		return r.publish(s.out)
+	}
 	if s.against != "" {
 		if s.wants("put") || s.wants("get") {
 			err = against(ctx, s, r)
@@ -238,6 +267,11 @@ func run(ctx context.Context, s settings) (err error) {
 	if err := overLeases(ctx, s, r); err != nil {
 		return err
 	}
+	if s.wants("curves") {
+		if err := curves(ctx, s, r); err != nil {
+			return fmt.Errorf("curves: %w", err)
+		}
+	}
 	if s.wants("scan") {
 		if err := scans(ctx, s, r); err != nil {
 			return fmt.Errorf("scan: %w", err)
@@ -262,7 +296,7 @@ func overGRPC(ctx context.Context, s settings, r *report) (err error) {
 		name string
 		run  func(context.Context, settings, *testprocess.Cluster, *report) error
 	}
-	parts := []part{{"memory", idleMemory}, {"put", puts}, {"again", again}, {"get", gets}, {"kill", leaderKills}, {"start", startUp}, {"watch", watches}, {"backup", backups}, {"match", matches}, {"page", pages}, {"insight", insights}}
+	parts := []part{{"memory", idleMemory}, {"idle", idleCost}, {"put", puts}, {"again", again}, {"get", gets}, {"kill", leaderKills}, {"start", startUp}, {"watch", watches}, {"backup", backups}, {"match", matches}, {"page", pages}, {"growth", growth}, {"insight", insights}}
 	parts = slices.DeleteFunc(parts, func(p part) bool { return !s.wants(p.name) })
 	if len(parts) == 0 {
 		return nil
@@ -347,7 +381,7 @@ func (r *report) publish(dir string) error {
 		if row.Met != nil {
 			met = map[bool]string{true: "yes", false: "NO"}[*row.Met]
 		}
-		fmt.Fprintf(w, "%s\t%.1f\t%s\t%s\t%s\t%s\n", row.What, row.Value, row.Unit, row.Mark, met, row.Detail)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", row.What, figure(row.Value), row.Unit, row.Mark, met, row.Detail)
 	}
 	if err := w.Flush(); err != nil {
 		return err

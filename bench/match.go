@@ -83,7 +83,7 @@ func matches(ctx context.Context, s settings, cluster *testprocess.Cluster, r *r
 func firstQuestion(ctx context.Context, s settings, cluster *testprocess.Cluster, r *report, ask func() (time.Duration, error)) error {
 	others := load{clients: 32, rate: 200, length: s.length, do: func(ctx context.Context, c *client.Client, w, n int) error {
 		if n%4 == 0 {
-			return putPassword(ctx, c.Secrets, (w*7919+n*31)%s.secrets)
+			return putPassword(ctx, c.Secrets, spread(w, n)%s.secrets)
 		}
 		_, err := c.Secrets.Get(ctx, path((w*7919+n)%s.secrets), client.GetOptions{})
 		return err

@@ -1,0 +1,225 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testprocess"
+)
+
+// "bench compare" gives a peer and two clusters of ours the same work, in turns. One of ours has the defaults, and the other
+// promises no more than the peer does. A ratio is taken within a round, so what else the machine does meets all three alike.
+
+// A work is one kind of request.
+type work struct {
+	part  string // for -only
+	name  string
+	marks map[int]float64 // by the number of clients: the least ratio that is wanted at our defaults
+	// sides run it: the peer, ours at its defaults, and ours at the peer's promises.
+	sides []side
+}
+
+type side func(ctx context.Context, clients int, length time.Duration) (outcome, error)
+
+// cleanups run last in, first out, also after an interruption.
+type cleanups []func(context.Context) error
+
+func (c *cleanups) add(do func(context.Context) error) { *c = append(*c, do) }
+
+func (c *cleanups) stop(cluster *testprocess.Cluster) {
+	c.add(func(context.Context) error { return cluster.Stop() })
+}
+
+func compare(ctx context.Context, s settings, r *report) (err error) {
+	var later cleanups
+	defer func() {
+		for _, do := range slices.Backward(later) {
+			err = errors.Join(err, do(context.WithoutCancel(ctx)))
+		}
+	}()
+	name := "conclave-bench-" + strings.ToLower(rand.Text()[:8])
+	var works []work
+	switch scheme, rest, _ := strings.Cut(s.against, "://"); scheme {
+	case "etcd":
+		works, err = etcdWorks(ctx, s, &etcd{addresses: strings.Split(rest, ","), prefix: name + "/"}, &later)
+	case "http", "https":
+		works, err = vaultWorks(ctx, s, name, &later)
+	default:
+		err = errors.New("an address begins with http://, https:// or etcd://")
+	}
+	if err != nil {
+		return err
+	}
+	for _, w := range slices.DeleteFunc(works, func(w work) bool { return !s.wants(w.part) }) {
+		for _, clients := range s.clients {
+			if err := w.compare(ctx, s, clients, r); err != nil {
+				return fmt.Errorf("%s with %d clients: %w", w.name, clients, err)
+			}
+		}
+	}
+	return nil
+}
+
+// compare runs the rounds. Each begins with another side.
+func (w work) compare(ctx context.Context, s settings, clients int, r *report) error {
+	rates, last := make([][]float64, len(w.sides)), make([]outcome, len(w.sides))
+	for turn := range s.turns * len(w.sides) {
+		i := (turn + turn/len(w.sides)) % len(w.sides)
+		out, err := w.sides[i](ctx, clients, s.length)
+		if err = cmp.Or(err, ctx.Err(), out.first); err != nil {
+			return err
+		}
+		if out.done == 0 {
+			return fmt.Errorf("no request was answered in %v: give the rounds more time with -for", s.length)
+		}
+		rates[i], last[i] = append(rates[i], out.perSecond()), out
+	}
+	what := fmt.Sprintf("%s, %d clients: ", w.name, clients)
+	for i, who := range []string{"the peer", "ours", "ours, their promises"} {
+		r.addMedian(what+who, slices.Clone(rates[i]), "/s", "rounds, the last with "+last[i].detail())
+		if i == 0 {
+			continue
+		}
+		ratios := make([]float64, s.turns)
+		for round := range ratios {
+			ratios[round] = rates[i][round] / rates[0][round]
+		}
+		if row, mark := r.addMedian("  times the peer", ratios, "", "rounds"), w.marks[clients]; i == 1 && mark > 0 {
+			row.atLeast(mark)
+		}
+	}
+	return nil
+}
+
+// vaultWorks prepares the comparison with Vault or OpenBao. Only their active node writes, so all load goes to our leader, too.
+func vaultWorks(ctx context.Context, s settings, name string, later *cleanups) ([]work, error) {
+	peer, root, err := vaultAt(s.against, name)
+	if err != nil {
+		return nil, err
+	}
+	fmt.Printf("making the mounts and the policy %s at the peer; they go at the end\n", name)
+	later.add(func(ctx context.Context) error { return peer.clear(ctx, root) })
+	if err := peer.furnish(ctx, root); err != nil {
+		return nil, err
+	}
+	sites, clusters := []*shaped{peer}, []*testprocess.Cluster{nil}
+	for i, args := range [][]string{nil, {"--audit-sync-every", "10ms"}} {
+		site := &shaped{kv: name, approle: name, policy: name, header: []string{"", "X-Conclave-Consistency: 1s\r\n"}[i]}
+		if peer.trust == nil {
+			args = append(args, "--http-tls-disable")
+		}
+		cluster, err := s.startCluster(ctx, fmt.Sprint("compare", i), args...)
+		if err != nil {
+			return nil, err
+		}
+		later.stop(cluster)
+		leader, err := cluster.Leader(ctx)
+		if err == nil && peer.trust != nil {
+			site.trust, err = trustOf(leader.HTTP, cluster.CAFile())
+		}
+		if err != nil {
+			return nil, err
+		}
+		site.addresses = []string{leader.HTTP}
+		if err := site.furnish(ctx, cluster.RootToken.Reveal()); err != nil {
+			return nil, err
+		}
+		sites, clusters = append(sites, site), append(clusters, cluster)
+	}
+	sides := func(do func(*shaped, *wire, int, int) (int, error)) (all []side) {
+		for i, site := range sites {
+			all = append(all, func(ctx context.Context, clients int, length time.Duration) (outcome, error) {
+				return site.drive(ctx, clusters[i], clients, length, func(w *wire, worker, n int) (int, error) { return do(site, w, worker, n) })
+			})
+		}
+		return all
+	}
+	return []work{
+		{"read", "KV read", map[int]float64{1: 1, 32: 2.5, 256: 3.5}, sides((*shaped).readSecret)},
+		{"write", "KV write", map[int]float64{1: 2, 32: 3.5, 256: 5}, sides((*shaped).writeSecret)},
+		{"login", "AppRole login", map[int]float64{1: 4, 32: 6, 256: 8}, sides((*shaped).logIn)},
+	}, nil
+}
+
+// vaultAt takes the peer's token and authority from the environment, as its own programs do.
+func vaultAt(address, name string) (peer *shaped, root string, err error) {
+	u, err := url.Parse(address)
+	if err != nil || u.Hostname() == "" {
+		return nil, "", errors.New("the address is not like http://HOST:PORT")
+	}
+	if root = cmp.Or(os.Getenv("VAULT_TOKEN"), os.Getenv("BAO_TOKEN")); root == "" {
+		return nil, "", errors.New("set VAULT_TOKEN to a token of the peer that may make mounts, policies and tokens")
+	}
+	host := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]))
+	peer = &shaped{addresses: []string{host}, kv: name, approle: name, policy: name}
+	if u.Scheme == "https" {
+		peer.trust, err = trustOf(host, cmp.Or(os.Getenv("VAULT_CACERT"), os.Getenv("BAO_CACERT")))
+	}
+	return peer, root, err
+}
+
+// trustOf trusts the authorities in a file; "": those of the machine.
+func trustOf(address, file string) (*tls.Config, error) {
+	host, _, err := net.SplitHostPort(address)
+	trust := &tls.Config{ServerName: host}
+	if err != nil || file == "" {
+		return trust, err
+	}
+	pem, err := os.ReadFile(file)
+	if trust.RootCAs = x509.NewCertPool(); err == nil && !trust.RootCAs.AppendCertsFromPEM(pem) {
+		err = fmt.Errorf("%s has no certificate", file)
+	}
+	return trust, err
+}
+
+// etcdWorks prepares the comparison with etcd, which keeps no audit log. Ours has TLS, the seal and policies on both sides.
+func etcdWorks(ctx context.Context, s settings, peer *etcd, later *cleanups) ([]work, error) {
+	fmt.Printf("writing keys below %s at the peer; they go at the end\n", peer.prefix)
+	later.add(peer.clear)
+	if err := peer.furnish(ctx); err != nil {
+		return nil, err
+	}
+	var clusters []*testprocess.Cluster
+	for i, args := range [][]string{nil, {"--audit-disable"}} {
+		cluster, err := s.startCluster(ctx, fmt.Sprint("compare", i), args...)
+		if err != nil {
+			return nil, err
+		}
+		later.stop(cluster)
+		if err := fill(ctx, cluster, keys); err != nil {
+			return nil, err
+		}
+		clusters = append(clusters, cluster)
+	}
+	// etcd has no idempotency keys either.
+	bare := func(ctx context.Context, c *client.Client, n int) error { return putWith(ctx, c, n, withoutKey) }
+	sides := func(theirs func(context.Context, *grpc.ClientConn, int) error, ours ...func(context.Context, *client.Client, int) error) []side {
+		all := []side{func(ctx context.Context, clients int, length time.Duration) (outcome, error) {
+			return peer.drive(ctx, clients, length, theirs)
+		}}
+		for i, cluster := range clusters {
+			all = append(all, func(ctx context.Context, clients int, length time.Duration) (outcome, error) {
+				return load{clients: clients, length: length, do: overKeys(ours[i])}.run(ctx, cluster)
+			})
+		}
+		return all
+	}
+	return []work{
+		{"put", "put", map[int]float64{1: 0.8, 32: 0.9, 256: 1}, sides(peer.put, put, bare)},
+		{"get", "linearizable get", map[int]float64{1: 1, 32: 1.2, 256: 1.3}, sides(peer.get, get, get)},
+	}, nil
+}

@@ -1,0 +1,44 @@
+package core_test
+
+import (
+	"runtime"
+	"slices"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/invariant"
+)
+
+// What a request allocates, from its route to its answer, with the state machine and without transport, Raft and the audit log.
+// Each budget is a few percent above today's figure. Who needs more raises it here, and says why in the commit.
+func TestAllocationBudgets(t *testing.T) {
+	if invariant.Enabled {
+		t.Skip("the race detector and the invariants allocate, too")
+	}
+	f := newObserved(t)
+	f.keep("app/db", "s3cret")
+	web := f.application("web", readApp)
+	for _, c := range []struct {
+		name               string
+		allocations, bytes uint64
+		do                 func()
+	}{
+		{"read", 162, 13_500, func() { f.reads(web, "app/db") }},
+		{"write", 330, 27_000, func() { f.keep("app/db", "s3cret") }},
+		{"login", 445, 40_000, func() { f.logIn("web") }},
+	} {
+		// The median does not see a map that grows, or work in the background.
+		var allocations, bytes []uint64
+		var before, after runtime.MemStats
+		for range 101 {
+			runtime.ReadMemStats(&before)
+			c.do()
+			runtime.ReadMemStats(&after)
+			allocations, bytes = append(allocations, after.Mallocs-before.Mallocs), append(bytes, after.TotalAlloc-before.TotalAlloc)
+		}
+		slices.Sort(allocations)
+		slices.Sort(bytes)
+		if t.Logf("%s: %d allocations, %d bytes", c.name, allocations[50], bytes[50]); allocations[50] > c.allocations || bytes[50] > c.bytes {
+			t.Errorf("a %s has a budget of %d allocations and %d bytes", c.name, c.allocations, c.bytes)
+		}
+	}
+}
