@@ -30,7 +30,7 @@ func (f *far) InstallSnapshot(_ raft.ServerID, _ raft.ServerAddress, _ *raft.Ins
 
 // newTestWire is the wire of a node that feeds nobody, so that it waits for nobody who is away.
 func newTestWire(t *testing.T, to Transport) *wire {
-	return &wire{
+	return &wire{durable: new(disk).durable,
 		Transport: to, log: entries.New(raft.NewInmemStore()), clock: &stopwatch{}, ctx: t.Context(),
 		address: func(string) (string, bool) { return "", false }, muted: func(uint64) bool { return false }, abstain: func() bool { return false },
 		feeds: func(raft.ServerID, uint64) bool { return false }, forgot: func(raft.ServerID, uint64, uint64) {},
