@@ -8,7 +8,7 @@
 # make jepsen     ten simulated days, and 90 seconds of real processes under faults
 # make lint       gofmt, go vet, staticcheck, generated code up to date
 # make keeper     conclave-keeper with the clouds' SDKs, against stand-ins; no part of make test
-# make bench      the figures of bench/results
+# make bench      the usual measurements (bench/README.md)
 # make build      ./conclave
 # make release    all binaries and packages, in dist/; KEY=FILE signs them (docs/install.md)
 # make sizes      what each part of the binary costs
