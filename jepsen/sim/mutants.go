@@ -74,7 +74,7 @@ const (
 var readMutants = []Mutant{
 	{"reads without a read index", "reads are linearizable", notLinear, onLedger(func(l core.Ledger) core.Ledger { return localReads{l} })},
 	{"reads without a read index, by index", "reads are linearizable", wentBack, onLedger(func(l core.Ledger) core.Ledger { return localReads{l} })},
-	{"reads without a quorum on a leader", "reads are linearizable", wentBack, onLedger(func(l core.Ledger) core.Ledger { return leaderReads{l} })},
+	{"reads without a quorum on a leader", "reads are linearizable", wentBack, withLingeringLeaders(onLedger(func(l core.Ledger) core.Ledger { return leaderReads{l} }))},
 	{"VerifyLeader as the read index", "reads are linearizable", wentBack, onCounts(votes, false, lateAnswers, "leader cut off")},
 	{"non-voters counted", "a read has a quorum of voters", wentBack, onCounts(anybody, true, remoteNewcomers, "leader cut off", "new member")},
 	{"voters who forget how they voted", "reads are linearizable", wentBack, onWords(forgetful)},

@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"strings"
@@ -229,17 +231,47 @@ func (t forgetfulVoters) ReadIndex(ctx context.Context, to cluster.Peer, newest 
 	return t.Transport.ReadIndex(ctx, to, min(newest, 1))
 }
 
-// onWords plants what voters tell of their votes. Leaders are stuck in their disks meanwhile, so that they do not
+// lingering holds a leader up at the moment in which it finds that it has lost its quorum, as a log that nobody reads would.
+// So it takes itself for the leader while its successor is at work.
+type lingering struct{ slog.Handler }
+
+func (l lingering) Enabled(ctx context.Context, level slog.Level) bool {
+	return level == slog.LevelWarn || l.Handler.Enabled(ctx, level)
+}
+
+func (l lingering) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return lingering{l.Handler.WithAttrs(attrs)}
+}
+
+func (l lingering) Handle(ctx context.Context, r slog.Record) error {
+	if strings.HasPrefix(r.Message, "failed to contact quorum") {
+		<-time.After(1500 * time.Millisecond)
+	}
+	if !l.Handler.Enabled(ctx, r.Level) {
+		return nil
+	}
+	return l.Handler.Handle(ctx, r)
+}
+
+// withLingeringLeaders adds that to what is planted.
+func withLingeringLeaders(plant func(*Options)) func(*Options) {
+	return func(o *Options) {
+		plant(o)
+		o.Logger = slog.New(lingering{cmp.Or(o.Logger, slog.New(slog.DiscardHandler)).Handler()})
+	}
+}
+
+// onWords plants what voters tell of their votes. Leaders are stuck meanwhile, so that they do not
 // hear of others, and go on asking.
 func onWords(tell func(cluster.Transport) cluster.Transport) func(*Options) {
-	return func(o *Options) {
+	return withLingeringLeaders(func(o *Options) {
 		w := &dicedWeather{weather: lateAnswers, rng: dice(o.Seed, 9)}
 		o.seams.Transport = func(_ *testcluster.Process, t cluster.Transport) cluster.Transport { return tell(t) }
 		o.seams.Log = func(m *raftlog.Memory) raftlog.Inner {
 			return stuckLog{m, func() time.Duration { return w.nowAndThen(w.stuck, 1800*time.Millisecond) }}
 		}
 		o.Faults, o.Duration = []string{"leader cut off"}, 20*time.Second
-	}
+	})
 }
 
 func forgetful(t cluster.Transport) cluster.Transport { return forgetfulVoters{t} }
