@@ -42,10 +42,12 @@ func (h *shaped) connect(ctx context.Context, clients int) (all wires, err error
 			return nil, errors.Join(err, all.close())
 		}
 		if w.header = h.header; h.trust != nil {
-			w.conn = tls.Client(w.conn, h.trust)
-			w.in = bufio.NewReader(w.conn)
+			conn := tls.Client(w.conn, h.trust)
+			w.conn, w.in, err = conn, bufio.NewReader(conn), conn.HandshakeContext(ctx)
 		}
-		all = append(all, w)
+		if all = append(all, w); err != nil {
+			return nil, errors.Join(err, all.close())
+		}
 	}
 	return all, nil
 }
