@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"errors"
 	"fmt"
 	"syscall"
 	"testing"
@@ -8,7 +9,9 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/testcluster"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // others are the nodes beside r.
@@ -34,21 +37,23 @@ func TestBrokenDisk(t *testing.T) {
 					t.Fatal(err)
 				}
 				old.BreakDisk(broken)
-				if err := put(t, s, old, "k", "lost"); err == nil {
-					t.Error("a write was acknowledged by a leader whose disk is broken")
+				var refusal *core.Error
+				if err := put(t, s, old, "k", "unknown"); !errors.As(err, &refusal) || refusal.Outcome != conclavev1.Outcome_OUTCOME_UNKNOWN {
+					t.Errorf("a leader whose disk is broken says of a write that its followers may have: %v", err)
 				}
 				next := leader(t, s, others(s, old)...)
 				if err := old.Process().Node.Halted(); err == nil {
 					t.Error("the node goes on with a broken disk")
 				}
-				if got, err := get(t, s, next, "k"); err != nil || got != "acknowledged" {
-					t.Errorf("after the leader's disk broke: %q, %v", got, err)
+				value, err := get(t, s, next, "k")
+				if err != nil || value != "acknowledged" && value != "unknown" {
+					t.Errorf("after the leader's disk broke: %q, %v", value, err)
 				}
 				restart(t, old, testcluster.Killed)
 				if err := old.Unseal(within(t, time.Minute)); err != nil {
 					t.Fatal(err)
 				}
-				if got, err := get(t, s, old, "k"); err != nil || got != "acknowledged" {
+				if got, err := get(t, s, old, "k"); err != nil || got != value {
 					t.Errorf("after the return: %q, %v", got, err)
 				}
 				if err := s.Converge(within(t, time.Minute)); err != nil {

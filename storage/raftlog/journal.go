@@ -55,6 +55,7 @@ type journaled struct {
 	logger *slog.Logger
 
 	// These belong to the writer.
+	on   bool     // wanted has said yes
 	file *os.File // nil: there is no journal
 	salt []byte   // nil: the file may have records of an earlier process, and needs a new one
 	end  int64    // of the records, in each half
@@ -208,20 +209,17 @@ func (j *journaled) fold(more []*raft.Log) error {
 
 // writes tells whether records are to be written, and makes the file for them. The log does without one that cannot be made.
 func (j *journaled) writes() bool {
-	if j.salt != nil {
-		return true
-	}
-	if j.wanted == nil || !j.wanted() {
+	if j.on = j.on || j.wanted != nil && j.wanted(); !j.on {
 		return false
 	}
 	if j.file == nil {
 		var err error
 		if j.file, err = createJournal(j.journalPath()); err != nil {
 			j.logger.Warn("the log has no journal, so writes take longer; look at the disk of the data directory, then restart the node", "error", err)
-			j.wanted = nil
+			j.on, j.wanted = false, nil
 		}
 	}
-	return j.file != nil
+	return j.on
 }
 
 func createJournal(path string) (*os.File, error) {

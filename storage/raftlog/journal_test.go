@@ -171,7 +171,11 @@ func TestJournalAndEarlierReleases(t *testing.T) {
 	}
 	s, err := Open(dir, quiet(Options{})) // the journal was switched off after the crash
 	must(t, err)
-	must(t, errors.Join(s.StoreLog(entry(5, 1)), s.Close()))
+	must(t, errors.Join(s.DeleteRange(4, 4), s.StoreLog(entry(4, 2)), s.StoreLog(entry(5, 2))))
+	if tail := s.inner.(*journaled).tail; len(tail) > 0 {
+		t.Error("a journal that was switched off takes entries")
+	}
+	must(t, s.Close())
 	old, format := asBefore(dir)
 	wantSpan(t, old, 1, 5)
 	if format != storeFormat || imageOf(t, dir)[JournalName] != nil {
