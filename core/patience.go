@@ -46,9 +46,6 @@ func (l patient) ReadIndex(ctx context.Context) (uint64, error) {
 }
 
 func (l patient) WaitApplied(ctx context.Context, index uint64) error {
-	if index == 0 { // nothing is waited for
-		return l.Ledger.WaitApplied(ctx, index)
-	}
 	ctx, cancel := bound(ctx)
 	defer cancel()
 	return l.Ledger.WaitApplied(ctx, index)
