@@ -233,24 +233,40 @@ func run(ctx context.Context, s settings) (err error) {
 		defer func() { err = errors.Join(err, stop()) }()
 	}
 	r := &report{When: time.Now().UTC(), Commit: commit(ctx), Machine: machine()}
+	measure := alone
 	if s.compare {
-		if err := compare(ctx, s, r); err != nil {
-			return fmt.Errorf("comparing with %s: %w", s.against, err)
-		}
-		return r.publish(s.out)
+		measure = besidePeer
+	} else if s.against != "" {
+		measure = besideBinary
 	}
-	if s.against != "" {
-		if s.wants("put") || s.wants("get") {
-			err = against(ctx, s, r)
-		}
-		if s.wants("http") && err == nil {
-			err = againstHTTP(ctx, s, r)
-		}
-		if err != nil {
-			return fmt.Errorf("against %s: %w", s.against, err)
-		}
-		return r.publish(s.out)
+	if err := measure(ctx, s, r); err != nil {
+		return err
 	}
+	return r.publish(s.out)
+}
+
+func besidePeer(ctx context.Context, s settings, r *report) error {
+	if err := compare(ctx, s, r); err != nil {
+		return fmt.Errorf("comparing with %s: %w", s.against, err)
+	}
+	return nil
+}
+
+func besideBinary(ctx context.Context, s settings, r *report) (err error) {
+	if s.wants("put") || s.wants("get") {
+		err = against(ctx, s, r)
+	}
+	if s.wants("http") && err == nil {
+		err = againstHTTP(ctx, s, r)
+	}
+	if err != nil {
+		return fmt.Errorf("against %s: %w", s.against, err)
+	}
+	return nil
+}
+
+// alone runs the parts that need nothing to compare with.
+func alone(ctx context.Context, s settings, r *report) error {
 	if s.wants("echo") {
 		if err := echoCeiling(ctx, s, r); err != nil {
 			return fmt.Errorf("echo: %w", err)
@@ -267,27 +283,18 @@ func run(ctx context.Context, s settings) (err error) {
 	if err := overLeases(ctx, s, r); err != nil {
 		return err
 	}
-	if s.wants("curves") {
-		if err := curves(ctx, s, r); err != nil {
-			return fmt.Errorf("curves: %w", err)
+	for _, part := range []struct {
+		name string
+		run  func(context.Context, settings, *report) error
+	}{{"curves", curves}, {"scan", scans}, {"restart", restarts}, {"join", joining}} {
+		if !s.wants(part.name) {
+			continue
+		}
+		if err := part.run(ctx, s, r); err != nil {
+			return fmt.Errorf("%s: %w", part.name, err)
 		}
 	}
-	if s.wants("scan") {
-		if err := scans(ctx, s, r); err != nil {
-			return fmt.Errorf("scan: %w", err)
-		}
-	}
-	if s.wants("restart") {
-		if err := restarts(ctx, s, r); err != nil {
-			return fmt.Errorf("restart: %w", err)
-		}
-	}
-	if s.wants("join") {
-		if err := joining(ctx, s, r); err != nil {
-			return fmt.Errorf("join: %w", err)
-		}
-	}
-	return r.publish(s.out)
+	return nil
 }
 
 // overGRPC runs the parts that share one cluster, if any is wanted.

@@ -29,7 +29,7 @@ const clockTick = 10 * time.Millisecond
 // Costs returns the cost of each node so far. All must run.
 func (c *Cluster) Costs() (all []Cost, err error) {
 	for _, n := range c.Nodes {
-		cost, err := costOf(fmt.Sprint("/proc/", n.PID()))
+		cost, err := CostOf(n.PID())
 		if err != nil {
 			return nil, fmt.Errorf("counting what %s costs: %w", n.Name, err)
 		}
@@ -38,7 +38,9 @@ func (c *Cluster) Costs() (all []Cost, err error) {
 	return all, nil
 }
 
-func costOf(dir string) (c Cost, err error) {
+// CostOf returns the cost of a process so far.
+func CostOf(pid int) (c Cost, err error) {
+	dir := fmt.Sprint("/proc/", pid)
 	raw, err := os.ReadFile(filepath.Join(dir, "stat"))
 	if err != nil {
 		return c, err

@@ -342,17 +342,10 @@ func TestMigrateMany(t *testing.T) {
 }
 
 // processorTime is how much a process has used so far.
-func processorTime(t *testing.T, pid int) (sum time.Duration) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+func processorTime(t *testing.T, pid int) time.Duration {
+	cost, err := testprocess.CostOf(pid)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, ticks := range strings.Fields(string(stat))[13:15] {
-		d, err := time.ParseDuration(ticks + "0ms")
-		if err != nil {
-			t.Fatal(err)
-		}
-		sum += d
-	}
-	return sum
+	return cost.Processor
 }
