@@ -15,5 +15,6 @@
 // every write boundary and kill real processes; [Memory] stands in for the disk
 // in simulation.
 //
-// Start reading at [Store], then entry.go for the bytes.
+// Start reading at [Store], then entry.go for the bytes, and journal.go for the file
+// that takes small appends before bbolt gets them.
 package raftlog
