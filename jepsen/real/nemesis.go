@@ -200,6 +200,7 @@ func (n *nemesis) newBlow(ctx context.Context, f fault, use uint64) *blow {
 // strike does the fault and records it.
 func (b *blow) strike() {
 	began := b.run.now()
+	b.run.world.Rouse()
 	err := b.do(b)
 	b.net.liftAll()
 	if err != nil {

@@ -40,16 +40,19 @@ func (w *World) NewClient(id int, rng *rand.Rand, c Cluster) *Client {
 func (c *Client) Work(ctx context.Context) {
 	for ctx.Err() == nil {
 		c.request(c.world.draw(c.rng))
-		Pause(ctx, time.Duration(c.rng.Int64N(int64(c.world.options.Pause))))
+		pauseUnless(ctx, time.Duration(c.rng.Int64N(int64(c.world.options.Pause))), *c.world.bell.Load())
 	}
 }
 
 // Pause waits for d or until ctx ends.
-func Pause(ctx context.Context, d time.Duration) {
+func Pause(ctx context.Context, d time.Duration) { pauseUnless(ctx, d, nil) }
+
+func pauseUnless(ctx context.Context, d time.Duration, roused <-chan struct{}) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C:
+	case <-roused:
 	case <-ctx.Done():
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/redact"
@@ -208,4 +209,21 @@ func TestLookBack(t *testing.T) {
 	if s.client.LookBack(1, nil, func() bool { return false }); len(s.found) != 1 {
 		t.Errorf("a last look that was ended early: %v", s.found)
 	}
+}
+
+// A client that is roused asks at once, and then pauses again.
+func TestRousedClientsAsk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene()
+		go s.client.Work(t.Context())
+		synctest.Wait()
+		for round := 1; round <= 3; round++ {
+			before := s.Now()
+			s.Rouse()
+			synctest.Wait()
+			if s.Now() == before+1 {
+				t.Fatalf("round %d: the client has done nothing", round)
+			}
+		}
+	})
 }

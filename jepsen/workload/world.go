@@ -75,9 +75,10 @@ type World struct {
 	options   Options
 	watch     Watch
 	wait      func(time.Duration)
-	secrets   atomic.Int64 // requests, which pick the secrets
-	lists     atomic.Int64 // appends, likewise
-	transfers atomic.Int64 // likewise
+	secrets   atomic.Int64                  // requests, which pick the secrets
+	lists     atomic.Int64                  // appends, likewise
+	transfers atomic.Int64                  // likewise
+	bell      atomic.Pointer[chan struct{}] // Rouse closes and replaces it
 
 	mu     sync.Mutex
 	leases []granted // guarded by mu
@@ -86,8 +87,13 @@ type World struct {
 
 // NewWorld returns a world in which nothing was asked yet.
 func NewWorld(o Options, w Watch) *World {
-	return &World{options: o, watch: w, purse: newPurse(), wait: func(d time.Duration) { Pause(context.Background(), d) }}
+	world := &World{options: o, watch: w, purse: newPurse(), wait: func(d time.Duration) { Pause(context.Background(), d) }}
+	world.bell.Store(new(make(chan struct{})))
+	return world
 }
+
+// Rouse ends the pauses of all clients, so that a fault which is shorter than a pause meets requests, too.
+func (w *World) Rouse() { close(*w.bell.Swap(new(make(chan struct{})))) }
 
 // Valid tells whether there are workloads of these names.
 func Valid(mix []Name) error {
