@@ -2,6 +2,8 @@ package raftlog
 
 import (
 	"bytes"
+	"compress/gzip"
+	"encoding/json"
 	"errors"
 	"math/rand/v2"
 	"os"
@@ -129,6 +131,28 @@ func journalOf(t *testing.T) image {
 		t.Fatalf("the journal ends at %d", end)
 	}
 	return imageOf(t, dir)
+}
+
+// The files that a crash leaves with a journal of format 2 are read and continued for ever.
+func TestJournalMuseum(t *testing.T) {
+	const piece = "testdata/museum/v2.json.gz"
+	if *update {
+		var packed bytes.Buffer
+		w := gzip.NewWriter(&packed)
+		must(t, errors.Join(json.NewEncoder(w).Encode(journalOf(t)), w.Close(), os.WriteFile(piece, packed.Bytes(), 0o644)))
+	}
+	packed, err := os.ReadFile(piece)
+	must(t, err)
+	r, err := gzip.NewReader(bytes.NewReader(packed))
+	must(t, err)
+	var files image
+	must(t, json.NewDecoder(r).Decode(&files))
+	s := withJournal(t, files.dir(t))
+	must(t, s.StoreLog(entry(5, 1)))
+	wantSpan(t, s, 1, 5)
+	for _, l := range batch(1, 1, 5) {
+		wantEntry(t, s, l)
+	}
 }
 
 func TestJournalOutlivesRot(t *testing.T) {
