@@ -147,11 +147,11 @@ func Compile(policies ...*Policy) *ACL {
 			key := r.pattern.key()
 			m := byPattern[key]
 			if m == nil {
-				m = &mergedRule{pattern: r.pattern}
+				m = &mergedRule{}
 				byPattern[key] = m
 				a.rules = append(a.rules, m)
 			}
-			m.merge(p.name, r)
+			m.add(source{p.name, r})
 			a.factors = append(a.factors, r.factors...)
 		}
 	}

@@ -6,11 +6,15 @@ import (
 	"time"
 )
 
-// A mergedRule is what all the rules with one pattern say together. It is never
-// changed once its ACL is made. DESIGN.md has the rules of merging as a table.
+// A mergedRule is a pattern in one ACL. It is never changed once its ACL is made.
 type mergedRule struct {
+	*terms
+	rank int // by precedence among all of the ACL's rules; 0 decides first
+}
+
+// terms are what all the rules with one pattern say together. DESIGN.md has the rules of merging as a table.
+type terms struct {
 	pattern pattern
-	rank    int // by precedence among all of the ACL's rules; 0 decides first
 	sources []source
 
 	capabilities Capability
@@ -51,9 +55,33 @@ type reasonPattern struct {
 	policy     string
 }
 
+// termsOf merges rules that have one pattern.
+func termsOf(sources ...source) *terms {
+	t := &terms{pattern: sources[0].rule.pattern}
+	for _, s := range sources {
+		t.merge(s.policy, s.rule)
+	}
+	return t
+}
+
+// add takes another rule. Nearly every pattern has one rule only, and then all ACLs share its terms: thousands of them
+// have the policy "default".
+func (m *mergedRule) add(s source) {
+	switch {
+	case m.terms == nil && s.rule.alone != nil:
+		m.terms = s.rule.alone
+	case m.terms == nil:
+		m.terms = termsOf(s)
+	case m.terms == m.sources[0].rule.alone:
+		m.terms = termsOf(m.sources[0], s)
+	default:
+		m.merge(s.policy, s.rule)
+	}
+}
+
 // merge adds a rule with the same pattern. A deny, before or after, leaves
 // nothing of the rest.
-func (m *mergedRule) merge(policy string, r *rule) {
+func (m *terms) merge(policy string, r *rule) {
 	m.sources = append(m.sources, source{policy, r})
 	for i := range m.grantors {
 		if r.capabilities&(1<<i) != 0 && m.capabilities&(1<<i) == 0 {

@@ -129,6 +129,9 @@ func (r *reader) rule(name label, block *node) error {
 	if err := fields.finish(name); err != nil {
 		return err
 	}
+	if !templated {
+		made.alone = termsOf(source{r.policy.name, made})
+	}
 	r.policy.rules = append(r.policy.rules, made)
 	return nil
 }

@@ -34,8 +34,9 @@ type Cache = atomic.Pointer[accessTable]
 type accessTable struct {
 	revision fsm.Revision
 
-	mu    sync.RWMutex
-	lists map[string]accessList // by the sorted names of the policies and, with templates, by the bearer
+	mu     sync.RWMutex
+	lists  map[string]accessList     // by the sorted names of the policies and, with templates, by the bearer
+	parsed map[string]*policy.Policy // by name, so that the lists share their rules
 }
 
 // accessList is either a compiled list or a set of policies with templates, which mean something else for each
@@ -61,6 +62,26 @@ func (a *accessTable) keep(key string, list accessList) {
 	a.lists[key] = list
 }
 
+// policy returns a policy of the table's revision, which t must have.
+func (a *accessTable) policy(t *Tx, name string) (*policy.Policy, error) {
+	a.mu.RLock()
+	p := a.parsed[name]
+	a.mu.RUnlock()
+	if p != nil {
+		return p, nil
+	}
+	p, err := t.Policy(name)
+	if p != nil {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if len(a.parsed) >= maxAccessLists {
+			clear(a.parsed)
+		}
+		a.parsed[name] = p
+	}
+	return p, err
+}
+
 // maxAccessLists bounds the table. Tokens with the same policies share a list, so few combinations are in use.
 const maxAccessLists = 4096
 
@@ -73,7 +94,7 @@ func (t *Tx) acl(names []string, of bearer) (*policy.ACL, error) {
 	}
 	table := t.Lists.Load()
 	if table == nil || table.revision != revision {
-		table = &accessTable{revision: revision, lists: map[string]accessList{}}
+		table = &accessTable{revision: revision, lists: map[string]accessList{}, parsed: map[string]*policy.Policy{}}
 		// A request with an older view may store an older table here. That does no harm: each table is right
 		// for its revision, and the next request with a newer view replaces it.
 		t.Lists.Store(table)
@@ -83,7 +104,7 @@ func (t *Tx) acl(names []string, of bearer) (*policy.ACL, error) {
 	key := Joined(names)
 	list, ok := table.find(key)
 	if !ok {
-		if list, err = t.accessList(names); err != nil {
+		if list, err = t.accessList(table, names); err != nil {
 			return nil, err
 		}
 		table.keep(key, list)
@@ -113,12 +134,12 @@ func Joined(names []string) string {
 	return b.String()
 }
 
-// accessList reads and parses the policies with the given names.
-func (t *Tx) accessList(names []string) (list accessList, err error) {
+// accessList compiles the policies with the given names.
+func (t *Tx) accessList(table *accessTable, names []string) (list accessList, err error) {
 	var policies []*policy.Policy
 	templated := false
 	for _, name := range names {
-		p, err := t.Policy(name)
+		p, err := table.policy(t, name)
 		if err != nil {
 			return list, err
 		}
