@@ -31,6 +31,7 @@ type work struct {
 	marks map[int]float64 // by the number of clients: the least ratio that is wanted at our defaults
 	// sides run it: the peer, ours at its defaults, and ours at the peer's promises.
 	sides []side
+	warm  func(context.Context) error // runs before the rounds; nil: nothing does
 }
 
 type side func(ctx context.Context, clients int, length time.Duration) (outcome, error)
@@ -65,6 +66,11 @@ func compare(ctx context.Context, s settings, r *report) (err error) {
 		return err
 	}
 	for _, w := range slices.DeleteFunc(works, func(w work) bool { return !s.wants(w.part) }) {
+		if w.warm != nil {
+			if err := w.warm(ctx); err != nil {
+				return fmt.Errorf("before %s: %w", w.name, err)
+			}
+		}
 		for _, clients := range s.clients {
 			if err := w.compare(ctx, s, clients, r); err != nil {
 				return fmt.Errorf("%s with %d clients: %w", w.name, clients, err)
@@ -149,9 +155,9 @@ func vaultWorks(ctx context.Context, s settings, name string, later *cleanups) (
 		return all
 	}
 	return []work{
-		{"read", "KV read", map[int]float64{1: 1, 32: 2.5, 256: 3.5}, sides((*shaped).readSecret)},
-		{"write", "KV write", map[int]float64{1: 2, 32: 3.5, 256: 5}, sides((*shaped).writeSecret)},
-		{"login", "AppRole login", map[int]float64{1: 4, 32: 6, 256: 8}, sides((*shaped).logIn)},
+		{"read", "KV read", map[int]float64{1: 1, 32: 2.5, 256: 3.5}, sides((*shaped).readSecret), nil},
+		{"write", "KV write", map[int]float64{1: 2, 32: 3.5, 256: 5}, sides((*shaped).writeSecret), nil},
+		{"login", "AppRole login", map[int]float64{1: 4, 32: 6, 256: 8}, sides((*shaped).logIn), nil},
 	}, nil
 }
 
@@ -219,7 +225,7 @@ func etcdWorks(ctx context.Context, s settings, peer *etcd, later *cleanups) ([]
 		return all
 	}
 	return []work{
-		{"put", "put", map[int]float64{1: 0.8, 32: 0.9, 256: 1}, sides(peer.put, put, bare)},
-		{"get", "linearizable get", map[int]float64{1: 1, 32: 1.2, 256: 1.3}, sides(peer.get, get, get)},
+		{"put", "put", map[int]float64{1: 0.8, 32: 0.9, 256: 1}, sides(peer.put, put, bare), nil},
+		{"get", "linearizable get", map[int]float64{1: 1, 32: 1.2, 256: 1.3}, sides(peer.get, get, get), func(ctx context.Context) error { return readOnce(ctx, s, clusters...) }},
 	}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 )
 
@@ -269,4 +270,24 @@ func share(workers, n int, do func(worker, i int) error) error {
 	group.Wait()
 	close(failures)
 	return <-failures
+}
+
+// readOnce reads each key through each node, and waits until the clusters have noted that. A first read costs a record (insight/DESIGN.md),
+// which would else be written during later turns, also during those of others.
+func readOnce(ctx context.Context, s settings, clusters ...*testprocess.Cluster) error {
+	if s.length < time.Second { // a trial, which measures nothing
+		return nil
+	}
+	for _, cluster := range clusters {
+		for _, node := range cluster.Nodes {
+			c, err := node.Client()
+			if err != nil {
+				return err
+			}
+			if err := errors.Join(share(128, keys, func(_, n int) error { return get(ctx, c, n) }), c.Close()); err != nil {
+				return err
+			}
+		}
+	}
+	return pause(ctx, 2*insight.Lag)
 }
