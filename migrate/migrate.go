@@ -1,8 +1,8 @@
 // Package migrate copies a running Vault or OpenBao into a cluster.
 //
 // Invariant: it never writes to the source, and it changes nothing that the cluster has in another form unless
-// Options.Overwrite says so. It keeps no file: each pass decides from what both sides hold, so a run that was killed goes on
-// when it is started again.
+// Options.Overwrite says so. Each pass decides from what both sides hold, so a run that was killed goes on when it is
+// started again. The notes that it keeps only spare it reads.
 //
 // A pass visits all that the source has. The first one copies, and the second one compares. Start reading at Run.
 package migrate
@@ -40,16 +40,23 @@ type Options struct {
 	Overwrite bool
 	Only      []string // paths, such as secret/shop or auth/approle; none: everything
 	Parallel  int      // how many items are worked on at once
+	// Notes is a directory in which a copy keeps digests, so that the next one need not read all versions again; "": none.
+	Notes string
+	// Warn is told of trouble that only makes a run slower.
+	Warn func(string)
 	// Progress is called after each item with the number of those that the pass has done. Calls do not overlap.
 	Progress func(comparing bool, done int)
 }
 
 // Run migrates. It returns an error only if it cannot go on at all: the report has those of single items.
 func Run(ctx context.Context, o Options) (*Report, error) {
-	if err := distinct(ctx, o); err != nil {
+	clusterID, err := distinct(ctx, o)
+	if err != nil {
 		return nil, err
 	}
-	all, seen := &Report{Counts: map[Kind]*Count{}, Findings: []Finding{}}, newDigests()
+	seen, done := digestsFor(ctx, o, clusterID)
+	defer done()
+	all := &Report{Counts: map[Kind]*Count{}, Findings: []Finding{}}
 	for _, stage := range []stage{(*pass).visit, (*pass).visitQuotas} { // quotas would slow the copy and the comparison
 		report, err := runPass(ctx, o, seen, stage)
 		if err == nil && o.Mode == Copy {
@@ -72,16 +79,17 @@ type stage func(*pass, context.Context) error
 // ErrSameCluster says that the source is the target, where everything would be found equal.
 var ErrSameCluster = errors.New("the source is this very cluster")
 
-func distinct(ctx context.Context, o Options) error {
+// distinct returns the id of the cluster, unless that is the source.
+func distinct(ctx context.Context, o Options) (string, error) {
 	status, err := o.Target.Status(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	id, err := o.Source.clusterID(ctx)
 	if err == nil && id != "" && id == status.ClusterID {
-		return ErrSameCluster
+		return "", ErrSameCluster
 	}
-	return err
+	return status.ClusterID, err
 }
 
 // A pass is one visit of everything.

@@ -2,11 +2,7 @@ package migrate
 
 import (
 	"context"
-	"crypto/rand"
-	"crypto/sha256"
 	"encoding/json"
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -123,63 +119,4 @@ func (d document) data() client.Data {
 		}
 	}
 	return data
-}
-
-// A digest stands for a text, under a key that only this process has.
-type digest [16]byte
-
-// digests remembers what each version of the source holds. A version never changes, so the comparison need not read it
-// again, which halves the load on the source. It is safe for concurrent use.
-type digests struct {
-	key string
-
-	mu       sync.Mutex
-	versions map[digest]digest // guarded by mu
-}
-
-func newDigests() *digests { return &digests{key: rand.Text(), versions: map[digest]digest{}} }
-
-func (d *digests) sum(text []byte) digest {
-	sum := sha256.Sum256(append([]byte(d.key), text...))
-	return digest(sum[:len(digest{})])
-}
-
-// of is equal for data that a client of the HTTP API would find equal.
-func (d *digests) of(data client.Data) digest {
-	var text []byte
-	for _, name := range slices.Sorted(maps.Keys(data)) {
-		kind, value := data[name].Kind(), data[name].Reveal()
-		if kind == client.KindJSON {
-			value = canonical(value)
-		}
-		text = fmt.Appendf(text, "%d %d %d %s%s", kind, len(name), len(value), name, value)
-	}
-	return d.sum(text)
-}
-
-// canonical spells JSON in one way. What it cannot read stays as it is.
-func canonical(raw []byte) []byte {
-	var value any
-	if decodeJSON(raw, &value) == nil {
-		if spelled, err := json.Marshal(value); err == nil {
-			return spelled
-		}
-	}
-	return raw
-}
-
-func (d *digests) recall(version string) (digest, bool) {
-	key := d.sum([]byte(version))
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	known, there := d.versions[key]
-	return known, there
-}
-
-func (d *digests) remember(version string, data client.Data) digest {
-	key, sum := d.sum([]byte(version)), d.of(data)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.versions[key] = sum
-	return sum
 }

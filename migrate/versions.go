@@ -82,7 +82,7 @@ func (w *walk) versioned(ctx context.Context, path string) (bool, error) {
 		return false, err
 	}
 	state := fmt.Sprint(t.mount, t.path, " ", t.from)
-	if _, compared := t.digests.recall(state); compared { // the first pass has found it equal, and the source has not changed it
+	if t.digests.wasEqual(state) { // the first pass has found it equal, and the source has not changed it
 		return false, nil
 	}
 	var err error
@@ -100,7 +100,7 @@ func (w *walk) versioned(ctx context.Context, path string) (bool, error) {
 	case !related:
 		return t.settle("versions", func() error { return t.replace(ctx) })
 	case t.exists && t.to.CurrentVersion == t.from.Current && len(fillers) == 0 && t.sameSettings():
-		t.digests.remember(state, nil)
+		t.digests.foundEqual(state)
 		return false, nil
 	}
 	differs := ""
@@ -159,7 +159,7 @@ func (t *transfer) compare(ctx context.Context) (fillers []uint64, related bool,
 		_, kept := t.from.Versions[v.Number]
 		switch {
 		case t.alive(v.Number):
-			if want, err := t.digestOf(ctx, v.Number); err != nil || want != t.digests.of(has.data()) {
+			if equal, err := t.holds(ctx, v.Number, has); err != nil || !equal {
 				return nil, false, err
 			}
 			matched = true
@@ -194,12 +194,14 @@ func (t *transfer) name(n uint64) string {
 	return fmt.Sprint(n, " ", t.from.Versions[n].Created, " ", t.mount, t.path)
 }
 
-func (t *transfer) digestOf(ctx context.Context, n uint64) (digest, error) {
-	if known, there := t.digests.recall(t.name(n)); there {
-		return known, nil
+// holds tells whether a version of the source has these data. Only the source itself can say no.
+func (t *transfer) holds(ctx context.Context, n uint64, d document) (bool, error) {
+	has := t.digests.of(d.data())
+	if known, there := t.digests.recall(t.name(n)); there && known == has {
+		return true, nil
 	}
 	_, sum, err := t.read(ctx, n)
-	return sum, err
+	return sum == has, err
 }
 
 func (t *transfer) read(ctx context.Context, n uint64) (document, digest, error) {

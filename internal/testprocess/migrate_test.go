@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -140,7 +141,7 @@ func TestMigrate(t *testing.T) {
 	old := startOldServer(t)
 	old.furnish()
 	c := startCluster(t, testprocess.Options{Nodes: 1})
-	root := shellOf(t, c.Nodes[0], c.RootToken).with("VAULT_ADDR="+old.address, "VAULT_TOKEN="+oldToken, "HOME="+t.TempDir())
+	root := shellOf(t, c.Nodes[0], c.RootToken).with("VAULT_ADDR="+old.address, "VAULT_TOKEN="+oldToken, "HOME="+t.TempDir(), "CONCLAVE_HOME="+t.TempDir())
 
 	part := root.with(fmt.Sprint("VAULT_TOKEN=", old.do(`PUT auth/token/create {"policies":["shop"]}`).Auth["client_token"]))
 	if r := part.migration(3, "--dry-run"); !slices.Contains(paths(r, migrate.Denied), "secret/") {
@@ -261,7 +262,8 @@ func TestMigrateKilled(t *testing.T) {
 	root.run("migrate", "--from", "vault").wants(t, 2, "--source-cacert")
 	root = root.with("VAULT_CACERT=" + authority)
 	root.run("migrate", "--from", "vault").wants(t, 2, "--source-namespace")
-	root = root.with("VAULT_NAMESPACE=team")
+	home := t.TempDir()
+	root = root.with("VAULT_NAMESPACE=team", "CONCLAVE_HOME="+home)
 
 	first := root.command("migrate", "--from", "vault", "--parallel", "8")
 	background(t, first)
@@ -282,6 +284,35 @@ func TestMigrateKilled(t *testing.T) {
 	root.shows("delete sys/quotas/rate-limit/slow")
 	root.shows("kv get "+numbered(secrets/2)+" --version 5 --field password", fmt.Sprintf("%032d-5", secrets/2))
 	root.run("kv", "get", numbered(secrets-1), "--version", "1").wants(t, 4, "destroyed")
+
+	// The notes spare the next run all versions. They never make it err: what does not match them is read.
+	const versions = 5*secrets - 1
+	readsOf := func(what string, s shell, want int64, args ...string) {
+		t.Helper()
+		before := reads.Load()
+		if got := s.migration(0, args...).Counts[migrate.Secrets]; got.Equal != secrets || got.Copied != 0 || reads.Load()-before != want {
+			t.Errorf("%s: %+v after %d reads of versions, want all equal after %d", what, got, reads.Load()-before, want)
+		}
+	}
+	readsOf("with notes", root, 0)
+	readsOf("--compare", root, versions, "--compare")
+	readsOf("--no-notes", root, versions, "--no-notes")
+	files, err := filepath.Glob(filepath.Join(home, "migrate", "*"))
+	if err != nil || len(files) != 1 {
+		t.Fatalf("the notes are %v, want one file: %v", files, err)
+	}
+	notes, err := os.ReadFile(files[0])
+	for i := 63; i < len(notes); i += 32 {
+		notes[i]++
+	}
+	if err := errors.Join(err, os.WriteFile(files[0], notes, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	readsOf("with rotten notes", root, versions, "--overwrite")
+	readsOf("with another token", root.with("CONCLAVE_TOKEN="+root.shows("write auth/token/create policies=root --field token")), versions)
+	root.with("CONCLAVE_HOME="+files[0]).run("migrate", "--from", "vault").wants(t, 0, "no notes are kept")
+	root.shows("write secret/destroy/" + numbered(0) + " versions=5")
+	root.migration(5)
 }
 
 // Many secrets with five versions each reach three nodes within five minutes, with a kill half-way:
@@ -298,7 +329,7 @@ func TestMigrateMany(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, reader := shellOf(t, leader, c.RootToken).with("VAULT_ADDR="+old.address, "VAULT_TOKEN="+oldToken), clientOf(t, c)
+	root, reader := shellOf(t, leader, c.RootToken).with("VAULT_ADDR="+old.address, "VAULT_TOKEN="+oldToken, "CONCLAVE_HOME="+t.TempDir()), clientOf(t, c)
 	began, sourceBefore := time.Now(), processorTime(t, old.pid)
 	first := root.command("migrate", "--from", "vault")
 	background(t, first)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
@@ -20,9 +21,12 @@ const manual = `Copy a running Vault or OpenBao into this cluster: mounts, secre
 and metadata, policies, roles of logins and databases, entities and groups. At the end it
 compares both sides, and lists what could not come along and what to do about it.
 
-It only reads from the source. It keeps no file: after an interruption, run the same command
-again. That also copies what the source has got since. If the cluster has something in another
-form, it stays as it is and is reported, unless you use --overwrite.
+It only reads from the source. After an interruption, run the same command again. That also
+copies what the source has got since. If the cluster has something in another form, it stays as
+it is and is reported, unless you use --overwrite.
+
+A copy notes a keyed digest of each version in ~/.config/conclave/migrate, so that the next one
+need not read it again. The key lies in the cubbyhole of the cluster's token, and ends with it.
 
 The source is found as its own command line finds it: VAULT_ADDR, VAULT_TOKEN or ~/.vault-token,
 VAULT_NAMESPACE, VAULT_CACERT, VAULT_CLIENT_CERT, VAULT_CLIENT_KEY and VAULT_TLS_SERVER_NAME.
@@ -37,6 +41,7 @@ type request struct {
 	source                     sourceFlags
 	only                       []string
 	dryRun, compare, overwrite bool
+	noNotes                    bool
 	parallel                   int
 }
 
@@ -65,6 +70,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	f.BoolVar(&r.dryRun, "dry-run", false, "write nothing, and tell what would be copied")
 	f.BoolVar(&r.compare, "compare", false, "write nothing, and report all that the cluster lacks as a difference")
 	f.BoolVar(&r.overwrite, "overwrite", false, "replace what the cluster has in another form; a secret loses all versions that it has here")
+	f.BoolVar(&r.noNotes, "no-notes", false, "use and keep no file of digests: read each version from the source")
 	f.IntVar(&r.parallel, "parallel", 256, "work on `N` items at once; the source gets at most 32 connections")
 	return cmd
 }
@@ -80,6 +86,9 @@ func (r *request) options(inv *cli.Invocation) (o migrate.Options, err error) {
 		o.Mode = migrate.Compare
 	case r.dryRun:
 		o.Mode = migrate.DryRun
+	}
+	if token := inv.TokenPath(); token != "" && !r.noNotes {
+		o.Notes, o.Warn = filepath.Join(filepath.Dir(token), "migrate"), func(w string) { inv.Warn([]string{w}) }
 	}
 	builtin := catalogue.Builtin(catalogue.Limits{})
 	o.Backends = builtin.Engines
