@@ -175,6 +175,29 @@ func TestUsesOfAFailedCommit(t *testing.T) {
 	}
 }
 
+// Who reads the metadata of many secrets, as an export does, costs no record for each.
+func TestMetadataHasNoReaders(t *testing.T) {
+	f := newObserved(t)
+	f.keep("app/db", "s3cret-1")
+	web := f.application("web", `path "secret/*" { capabilities = ["read"] }`)
+	f.reads(web, "app/db")
+	if _, err := f.pipeline.Serve(t.Context(), web, core.Request{Verb: engine.VerbRead, Path: "secret/metadata/app/db"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.pipeline.CommitUses(t.Context(), f.now(), usage.InTurn); err != nil {
+		t.Fatal(err)
+	}
+	var piece *usage.Piece
+	if err := f.pipeline.Look(t.Context(), func(tx *upkeep.Tx) (err error) { piece, err = usage.Oldest(tx.Tx); return err }); err != nil {
+		t.Fatal(err)
+	}
+	if given := slices.DeleteFunc(piece.Uses, func(u usage.Use) bool { return !u.Gave() }); len(given) != 1 || given[0].Path != "secret/data/app/db" {
+		t.Errorf("these count as reads of secrets: %+v", given)
+	}
+	f.count()
+	f.says(asked[insight.Identity](f, "identity/web", ""), "secret/metadata/app/db")
+}
+
 func TestWhatBreaks(t *testing.T) {
 	f := newObserved(t)
 	f.keep("app/db", "s3cret-1")

@@ -22,12 +22,7 @@ type appended struct {
 }
 
 // itemAt returns the name of the secret that a path gives out; "": none.
-func itemAt(m *mounts.Mount, path string) string {
-	if inventory, ok := m.Backend.(engine.Inventory); ok {
-		return inventory.ItemAt(m.Options, strings.TrimPrefix(path, m.Path))
-	}
-	return ""
-}
+func itemAt(m *mounts.Mount, path string) string { return m.ItemAt(strings.TrimPrefix(path, m.Path)) }
 
 // serveByRules runs a handler, unless a rule refuses the read. Then it judges the versions that the handler has staged.
 func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match, in any, q *Request) (engine.Answer, error) {

@@ -58,6 +58,7 @@ func (d *deed) place(act *usage.Act) {
 			path = rights.Canonical(m, path)
 		}
 		act.Mount, act.Within = m.ID, min(len(m.Path), len(path))
+		act.Beside = act.Operation == usage.Read && m.ItemAt(path[act.Within:]) == ""
 	}
 	if act.Path = path; act.Outcome != usage.Done && len(path) > maxUsedPath || len(path) > fsm.MaxKeySize {
 		act.Path, act.Mount, act.Within = "", "", 0

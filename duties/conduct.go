@@ -12,7 +12,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
-	"github.com/conclave-secrets/conclave/engine"
 )
 
 // This file translates between the journal of uses, the detector and alerts.
@@ -69,9 +68,7 @@ func conductOf(t *upkeep.Tx, p *usage.Piece) (all []*conduct, reports []alerts.R
 func useOf(table *mounts.Table, u *usage.Use) (use anomaly.Use, item string) {
 	use = anomaly.Use{Path: u.Path, Network: u.Network, Address: u.Address, First: u.First, Last: u.Last, Times: u.Times}
 	if m := table.ByID[u.Mount]; m != nil && u.Within <= len(u.Path) && slices.Contains([]string{usage.Read, usage.Watch, tokens.AfterLeaving}, u.Operation) {
-		if inventory, ok := m.Backend.(engine.Inventory); ok {
-			item = inventory.ItemAt(m.Options, u.Path[u.Within:])
-		}
+		item = m.ItemAt(u.Path[u.Within:])
 	}
 	if item != "" {
 		use.Path = u.Path[:u.Within] + item

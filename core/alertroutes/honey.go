@@ -40,7 +40,7 @@ type HoneyList struct {
 // readPath is the path in a mount that gives out the item with a name; "": no item can have the name.
 func readPath(m *mounts.Mount, name string) string {
 	if inventory, ok := m.Backend.(engine.Inventory); ok {
-		if path := inventory.ReadPath(m.Options, name); inventory.ItemAt(m.Options, path) == name {
+		if path := inventory.ReadPath(m.Options, name); m.ItemAt(path) == name {
 			return path
 		}
 	}
@@ -90,7 +90,7 @@ func (p honeyPath) item(table *mounts.Table) (*mounts.Mount, string, error) {
 	if _, err := engine.ParsePath(name, 0); err != nil {
 		return nil, "", err
 	}
-	if name = cmp.Or(m.Backend.(engine.Inventory).ItemAt(m.Options, name), name); readPath(m, name) == "" {
+	if name = cmp.Or(m.ItemAt(name), name); readPath(m, name) == "" {
 		return nil, "", invalid("this mount gives no secret out at that path")
 	}
 	return m, name, nil

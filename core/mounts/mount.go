@@ -64,6 +64,14 @@ func (m *Mount) KeepsItems() bool {
 	return is
 }
 
+// ItemAt returns the secret or role that a read of a path in the mount gives out; "": none.
+func (m *Mount) ItemAt(path string) string {
+	if inventory, is := m.Backend.(engine.Inventory); is {
+		return inventory.ItemAt(m.Options, path)
+	}
+	return ""
+}
+
 // Table returns the mount table, and guards it.
 func (t *Tx) Table() (*Table, error) {
 	r, err := t.Row(TableKey)

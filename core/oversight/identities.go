@@ -66,8 +66,8 @@ func answerIdentity(a *asking, q *identityRequest) (*insight.Identity, error) {
 
 // givenOut returns the secret that an operation has given out; "": none.
 func givenOut(table *mounts.Table, p usage.Path) string {
-	if m, rest := table.Find(p.Path); m != nil && m.KeepsItems() && p.Operation == usage.Read && !p.Failed {
-		if name := (place{mount: m}).inventory().ItemAt(m.Options, rest); name != "" {
+	if m, rest := table.Find(p.Path); m != nil && p.Operation == usage.Read && !p.Failed {
+		if name := m.ItemAt(rest); name != "" {
 			return m.Path + name
 		}
 	}

@@ -208,7 +208,7 @@ func doubtsOf(l look, r *rule.Rule) (doubts []string, err error) {
 		if len(dirs) == 0 {
 			doubts = append(doubts, fmt.Sprintf("the path %s of the rule %s lies in no mount that keeps secrets: begin it with the mount, such as secret/", p, r.Name))
 		} else if m, rest := table.Find(string(p)); m != nil && m.KeepsItems() {
-			if name := (place{mount: m}).inventory().ItemAt(m.Options, rest); name != "" && name != rest {
+			if name := m.ItemAt(rest); name != "" && name != rest {
 				doubts = append(doubts, fmt.Sprintf("the rule %s names secrets, and not paths of the API: for %s you probably mean %s", r.Name, p, m.Path+name))
 			}
 		}

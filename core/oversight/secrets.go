@@ -64,7 +64,7 @@ func (l look) find(path string) (place, *engine.Item, error) {
 		return p, nil, err
 	}
 	item, err := l.item(p)
-	if name := p.inventory().ItemAt(p.mount.Options, p.name); item == nil && err == nil && name != "" {
+	if name := p.mount.ItemAt(p.name); item == nil && err == nil && name != "" {
 		p.name = name
 		item, err = l.item(p)
 	}

@@ -48,6 +48,7 @@ type Act struct {
 	Path    string       `json:"path,omitempty"`
 	Mount   string       `json:"mount,omitempty"`  // the id of a mount that keeps secrets; "": the path lies in none
 	Within  int          `json:"within,omitempty"` // Path[Within:] is the path in that mount
+	Beside  bool         `json:"beside,omitempty"` // it reads something beside a secret, such as its metadata
 	Outcome Outcome      `json:"outcome,omitempty"`
 	Policy  string       `json:"policy,omitempty"`  // of the rule that has decided
 	Pattern string       `json:"pattern,omitempty"` // of that rule
@@ -81,8 +82,10 @@ func textBytes(a *Act, b *Bearer) (n int) {
 	return n + len(a.Who) + len(a.Path) + len(a.Policy) + len(a.Pattern) + len(b.Name) + len(b.Role)
 }
 
-// Gave tells whether a secret engine has answered a read.
-func (a *Act) Gave() bool { return a.Mount != "" && a.Operation == Read && a.Outcome == Done }
+// Gave tells whether a secret was given out.
+func (a *Act) Gave() bool {
+	return a.Mount != "" && a.Operation == Read && a.Outcome == Done && !a.Beside
+}
 
 // NetworkOf is the /24 or /48 of an address. The pods of a deployment come and go, and their network stays.
 func NetworkOf(a netip.Addr) netip.Prefix {
