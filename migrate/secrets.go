@@ -28,7 +28,7 @@ func (p *pass) secrets(ctx context.Context, m mount) {
 	}
 	for _, start := range p.starts(m.path) {
 		if start != "" {
-			w.secret(ctx, start)
+			w.secret(ctx, start, false)
 			start += "/"
 		}
 		w.directory(ctx, start)
@@ -59,13 +59,14 @@ type walk struct {
 	mount  string
 	listed string // where directories are listed
 	keeps  uint64 // the cluster's limit of versions in this mount; 0: the default
-	copy   func(ctx context.Context, path string) (changed bool, err error)
+	copy   func(ctx context.Context, path string, unlisted bool) (changed bool, err error)
 	group  sync.WaitGroup
 	convoy convoy
 }
 
-func (w *walk) secret(ctx context.Context, path string) {
-	changed, err := w.copy(ctx, path)
+// secret copies one secret. unlisted says that the cluster's directory lacked it a while ago.
+func (w *walk) secret(ctx context.Context, path string, unlisted bool) {
+	changed, err := w.copy(ctx, path, unlisted)
 	w.note(ctx, Secrets, w.mount+path, changed, err)
 }
 
@@ -74,6 +75,7 @@ func (w *walk) directory(ctx context.Context, dir string) {
 	if err != nil {
 		w.note(ctx, Secrets, w.mount+dir, false, err)
 	}
+	unlisted := w.unlisted(ctx, dir, listed.Keys)
 	for _, name := range listed.Keys {
 		switch segment := strings.TrimSuffix(name, "/"); {
 		case ctx.Err() != nil:
@@ -83,13 +85,32 @@ func (w *walk) directory(ctx context.Context, dir string) {
 		case segment != name:
 			w.spawn(&w.group, func() { w.directory(ctx, dir+name) })
 		default:
-			w.spawn(&w.group, func() { w.secret(ctx, dir+name) })
+			w.spawn(&w.group, func() { w.secret(ctx, dir+name, unlisted[name]) })
 		}
 	}
 }
 
-// plain copies a secret of version 1.
-func (w *walk) plain(ctx context.Context, path string) (bool, error) {
+// unlisted returns those of the names that the cluster's directory lacks. One listing then spares a question about each.
+func (w *walk) unlisted(ctx context.Context, dir string, names []string) map[string]bool {
+	if w.Mode != Copy || w.listed == w.mount || len(names) < 2 {
+		return nil
+	}
+	here, err := w.target.list(ctx, w.listed+dir)
+	if err != nil { // the token need not have this right, and other trouble shows at each secret
+		return nil
+	}
+	lacks := make(map[string]bool, len(names))
+	for _, name := range names {
+		lacks[name] = true
+	}
+	for _, name := range here.Keys {
+		delete(lacks, name)
+	}
+	return lacks
+}
+
+// plain copies a secret of version 1. It always looks first, because there is no check-and-set.
+func (w *walk) plain(ctx context.Context, path string, _ bool) (bool, error) {
 	var from, to document
 	if err := w.Source.read(ctx, w.mount+path, &from); err != nil {
 		return false, err

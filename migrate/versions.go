@@ -76,7 +76,7 @@ func (t *transfer) kept() uint64 {
 }
 
 // versioned copies a secret of version 2.
-func (w *walk) versioned(ctx context.Context, path string) (bool, error) {
+func (w *walk) versioned(ctx context.Context, path string, unlisted bool) (bool, error) {
 	t := &transfer{walk: w, path: path, secrets: w.Target.Secrets.At(w.mount), began: time.Now()}
 	if err := t.describe(ctx); err != nil {
 		return false, err
@@ -84,6 +84,11 @@ func (w *walk) versioned(ctx context.Context, path string) (bool, error) {
 	state := fmt.Sprint(t.mount, t.path, " ", t.from)
 	if t.digests.wasEqual(state) { // the first pass has found it equal, and the source has not changed it
 		return false, nil
+	}
+	if unlisted && t.from.Current > 0 && !t.needsLimit() { // the first write is then one that fails if the secret has come since
+		if err := t.extend(ctx, nil); client.AsError(err) == nil || client.AsError(err).Reason != client.ReasonCASMismatch {
+			return true, err
+		}
 	}
 	var err error
 	t.convoy.join()
@@ -107,14 +112,17 @@ func (w *walk) versioned(ctx context.Context, path string) (bool, error) {
 	if !t.sameSettings() && !t.settingsUnwritten() {
 		differs = "metadata"
 	}
-	return t.settle(differs, func() error {
-		data, err := t.fetch(ctx, t.to.CurrentVersion)
-		if err != nil {
-			return err
-		}
-		t.convoy.join()
-		return t.append(ctx, data, fillers)
-	})
+	return t.settle(differs, func() error { return t.extend(ctx, fillers) })
+}
+
+// extend reads what the cluster lacks, and appends it.
+func (t *transfer) extend(ctx context.Context, fillers []uint64) error {
+	data, err := t.fetch(ctx, t.to.CurrentVersion)
+	if err != nil {
+		return err
+	}
+	t.convoy.join()
+	return t.append(ctx, data, fillers)
 }
 
 // describe reads the source's metadata.
@@ -244,11 +252,20 @@ func (t *transfer) replace(ctx context.Context) error {
 	return t.append(ctx, data, nil)
 }
 
+// limit is how many versions the cluster keeps of the secret.
+func (t *transfer) limit() uint64 { return cmp.Or(t.to.MaxVersions, t.keeps, defaultKeeps) }
+
+// needsLimit tells whether the secret needs another limit while it is written: one that prunes the fillers below the source's
+// oldest version, and none that the source still has.
+func (t *transfer) needsLimit() bool {
+	kept := t.kept()
+	return t.to.CurrentVersion < t.from.Current && kept > 0 && (kept > t.limit() || kept < min(t.limit(), t.from.Current) && t.settingsUnwritten())
+}
+
 // append writes the versions that the cluster lacks, destroys all fillers, and writes the settings.
 func (t *transfer) append(ctx context.Context, data map[uint64]document, fillers []uint64) error {
-	// The limit prunes the fillers below the source's oldest version, and none that the source still has.
-	kept, limit := t.kept(), cmp.Or(t.to.MaxVersions, t.keeps, defaultKeeps)
-	if t.to.CurrentVersion < t.from.Current && kept > 0 && (kept > limit || kept < min(limit, t.from.Current) && t.settingsUnwritten()) {
+	kept, limit := t.kept(), t.limit()
+	if t.needsLimit() {
 		if _, err := patiently(ctx, func() (uint64, error) {
 			return t.secrets.PutMetadata(ctx, t.path, client.MetadataChange{MaxVersions: &kept})
 		}); err != nil {
