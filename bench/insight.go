@@ -86,7 +86,7 @@ func keepSecrets(ctx context.Context, s settings, cluster *testprocess.Cluster, 
 	})
 }
 
-// heaps are in MiB. The looks make so much garbage that the collector runs between them.
+// heaps are in MiB.
 func heaps(ctx context.Context, cluster *testprocess.Cluster, c *client.Client) (all []float64, err error) {
 	trust, err := c.TLS()
 	if err != nil {
@@ -97,7 +97,7 @@ func heaps(ctx context.Context, cluster *testprocess.Cluster, c *client.Client) 
 		if err != nil {
 			return nil, err
 		}
-		heap, err := leastHeap(ctx, &wire{conn: conn, in: bufio.NewReader(conn)}, cluster.RootToken, 1000, 0)
+		heap, err := leastHeap(ctx, &wire{conn: conn, in: bufio.NewReader(conn)}, cluster.RootToken)
 		if err != nil {
 			return nil, err
 		}

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"path/filepath"
 	"strings"
@@ -99,27 +101,24 @@ func (t *tenant) restart(ctx context.Context, n *testprocess.Node) (heap float64
 	if err != nil {
 		return 0, 0, err
 	}
-	heap, err = leastHeap(ctx, w, t.RootToken, 20, 200*time.Millisecond)
+	heap, err = leastHeap(ctx, w, t.RootToken)
 	return heap, took, err
 }
 
-// leastHeap is the least that a node has on its heap while nobody asks it for anything else:
-// between two collections, what is garbage counts, too. It closes the wire.
-func leastHeap(ctx context.Context, w *wire, token client.Token, looks int, pace time.Duration) (least float64, err error) {
+// leastHeap is the least that a node has on its heap while nobody asks it for anything else. Between two collections garbage
+// counts, too, so it looks until there were three; the looks make enough garbage for that. It closes the wire.
+func leastHeap(ctx context.Context, w *wire, token client.Token) (least float64, err error) {
 	defer func() { err = errors.Join(err, w.conn.Close()) }()
-	for range looks {
-		now, err := gauge(w, token.Reveal(), "heap_bytes")
-		if err != nil {
-			return 0, err
-		}
-		if least == 0 || now < least {
-			least = now
-		}
-		if err := pause(ctx, pace); err != nil {
-			return 0, err
+	first, err := gauge(w, token.Reveal(), "gc_cycles_total")
+	least = math.Inf(1)
+	for cycles := first; err == nil && cycles < first+3; err = cmp.Or(err, ctx.Err()) {
+		var now float64
+		if now, err = gauge(w, token.Reveal(), "heap_bytes"); err == nil {
+			least = min(least, now)
+			cycles, err = gauge(w, token.Reveal(), "gc_cycles_total")
 		}
 	}
-	return least, nil
+	return least, err
 }
 
 // gauge reads one number of sys/metrics.
