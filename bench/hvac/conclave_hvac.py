@@ -7,7 +7,7 @@ file gives them a new cluster of "conclave dev" instead:
     PYTHONPATH=.:CONCLAVE/bench/hvac CONCLAVE=/path/to/conclave NODES=3 \\
         python3 -m pytest -o addopts= -p conclave_hvac tests/integration_tests/api/system_backend …
 
-With three nodes each request goes to the next one, but for those that concern one node.
+The tests of LDAP need slapd; see ldap_test.py. With three nodes each request goes to the next one, but for those that concern one node.
 """
 
 import itertools

@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -75,4 +77,29 @@ func TestKubernetesAgent(t *testing.T) {
 	pod.do(http.MethodPost, "auth/token/renew-self", `{}`).is(200)
 	k.Must(t, http.MethodDelete, "/api/v1/namespaces/shop/pods/web-1", "")
 	pod.do(http.MethodPost, "auth/token/renew-self", `{}`).says(400, "the pod that the token was given to does not exist")
+}
+
+// The provider of External Secrets Operator reads by the SecretStore of the manual, again and again, and leaves no token behind.
+func TestExternalSecretsProvider(t *testing.T) {
+	program := installed(t, "external-secrets-provider", "see testdata/external-secrets")
+	k, w, name := testkubernetes.Start(t), newWire(t), unique(t)
+	authority, err := os.ReadFile(cluster.CAFile())
+	done(t, err)
+	k.Must(t, http.MethodPost, "/api/v1/namespaces", `{"metadata":{"name":"shop"}}`)
+	k.Must(t, http.MethodPost, "/api/v1/namespaces/shop/configmaps", fmt.Sprintf(`{"metadata":{"name":"conclave"},"data":{"ca.pem":%q}}`, authority))
+	k.Account(t, "shop", "web")
+	at := w.mountLogin("kubernetes")
+	w.post("auth/"+at+"/config", map[string]any{"kubernetes_host": k.Address(), "kubernetes_ca_cert": string(k.Authority), "token_reviewer_jwt": k.Password})
+	w.post("auth/"+at+"/role/web-copies", map[string]any{"bound_service_account_names": "web", "bound_service_account_namespaces": "shop", "audience": "conclave", "policies": name})
+	w.post("sys/policy/"+name, map[string]any{"policy": `path "secret/data/` + name + `" { capabilities = ["read"] }`})
+	w.post("secret/data/"+name, map[string]any{"data": map[string]any{"password": "swordfish"}})
+
+	manual, err := os.ReadFile("../../docs/kubernetes.md")
+	done(t, err)
+	store := regexp.MustCompile(`(?s)apiVersion: external-secrets.*?\n---`).Find(manual)
+	own := strings.NewReplacer("vault.example.org:8200", cluster.Nodes[1].HTTP, "mountPath: kubernetes", "mountPath: "+at, "\n---", "\n").Replace(string(store))
+	for range 5 {
+		newShell(t, "KUBECONFIG="+k.Config).says("password=swordfish", own, program, name)
+	}
+	w.do("LIST", "sys/leases/lookup/auth/"+at+"/login", "").is(404)
 }

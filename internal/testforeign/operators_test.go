@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -175,4 +177,21 @@ func TestSecretsOperator(t *testing.T) {
 	if n, err := renewed.at("auth", "lease_duration").(json.Number).Int64(); err != nil || n > 3600 || !strings.Contains(string(renewed.body), "max_ttl") {
 		t.Errorf("renewed for too long: %s", renewed.body)
 	}
+}
+
+// The program itself renders from both versions of kv, and lists.
+func TestConsulTemplateItself(t *testing.T) {
+	program := installed(t, "consul-template", "go install github.com/hashicorp/consul-template@latest")
+	w, name, file := newWire(t), unique(t), filepath.Join(t.TempDir(), "template")
+	w.post("sys/mounts/"+name, map[string]any{"type": "kv", "options": map[string]any{"version": "1"}})
+	w.post(name+"/mail", map[string]any{"host": "mx"})
+	for _, password := range []string{"old", "new"} {
+		w.post("secret/data/"+name+"/db", map[string]any{"data": map[string]any{"password": password}})
+	}
+	w.post("sys/policy/"+name, map[string]any{"policy": fmt.Sprintf(`path "secret/+/%s/*" { capabilities = ["read", "list"] }
+		path "%[1]s/*" { capabilities = ["read"] }`, name)})
+	token := w.post("auth/token/create", map[string]any{"policies": name, "ttl": "1h"}).text("auth", "client_token")
+	done(t, os.WriteFile(file, []byte(strings.ReplaceAll(`{{ with secret "secret/NAME/db" }}{{ .Data.data.password }}{{ end }} `+
+		`{{ with secret "secret/NAME/db?version=1" }}{{ .Data.data.password }}{{ end }} {{ with secret "NAME/mail" }}{{ .Data.host }}{{ end }} {{ secrets "secret/NAME/" }}`, "NAME", name)), 0o600))
+	newShell(t, "VAULT_TOKEN="+token).says("new old mx [db]", "", program, "-once", "-dry", "-vault-retry=false", "-template", file)
 }
