@@ -142,7 +142,7 @@ func (j *judge) verdict(h holder) (v insight.Holder, err error) {
 	case h.barred || names == nil:
 		return v, nil
 	case template != "" && h.alias != nil:
-		return j.decide(&storev1.Token{Policies: names, Alias: h.alias})
+		return j.decide(&storev1.Token{Policies: names, Alias: h.alias()})
 	}
 	key := rights.Joined(names)
 	v, known := j.verdicts[key]

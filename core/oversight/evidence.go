@@ -78,7 +78,8 @@ func holdings(a *asking) (all []insight.Holding, err error) {
 		holders, err = a.withTerms(holders)
 	}
 	groups, failure := a.tokenGroups()
-	has := map[string][]string{}
+	has := make(map[string][]string, len(holders))
+	all = make([]insight.Holding, 0, len(holders))
 	for _, h := range holders {
 		if h.terms != nil {
 			h.policies = []string{(&partners.Partner{Name: strings.TrimPrefix(h.kind, "partner ")}).PolicyName()}

@@ -126,11 +126,11 @@ type account struct {
 // A holder has policies.
 type holder struct {
 	who, kind string
-	policies  []string       // with those of its entity and groups
-	alias     *storev1.Alias // fills templates; nil: many may be behind it
-	barred    bool           // it is switched off or disabled
-	written   time.Time      // of an account; otherwise zero
-	given     string         // the policy that it has until then
+	policies  []string              // with those of its entity and groups
+	alias     func() *storev1.Alias // fills templates; nil: many may be behind it
+	barred    bool                  // it is switched off or disabled
+	written   time.Time             // of an account; otherwise zero
+	given     string                // the policy that it has until then
 	until     time.Time
 	terms     *policy.ACL // of a partner, in the place of policies
 	tokens    bool        // what their templates allow is said of their account
@@ -234,9 +234,11 @@ func (d *directory) appendAccount(all []holder, m *mounts.Mount, dir engine.Acco
 		h.written = r.written
 	}
 	if dir.Named {
-		h.alias, h.barred = &storev1.Alias{MountAccessor: m.Accessor, Name: cmp.Or(a.RoleID, a.name), Apart: true}, d.off[a.name]
-		h.alias.Metadata = map[string]string{dir.NameKey: a.name}
-		if e := d.byAlias[[2]string{m.Accessor, h.alias.Name}]; e != nil {
+		accessor, name, nameKey := m.Accessor, cmp.Or(a.RoleID, a.name), dir.NameKey
+		h.barred, h.alias = d.off[a.name], func() *storev1.Alias { // it is seldom needed, and takes more memory than the rest
+			return &storev1.Alias{MountAccessor: accessor, Name: name, Apart: true, Metadata: map[string]string{nameKey: a.name}}
+		}
+		if e := d.byAlias[[2]string{accessor, name}]; e != nil {
 			d.seen[e]++
 			h.policies, h.barred = rights.Together(h.policies, d.policiesOf(e)), h.barred || d.bars(e)
 		}
