@@ -210,6 +210,22 @@ func advicePath(cmd *cobra.Command, e *client.Error) string {
 	if onPaths(cmd) && reason == client.ReasonNotFound {
 		return "See the mounts with 'conclave secrets list' and 'conclave auth list', and names in them with 'conclave list PATH'. In kv version 2 secrets are below MOUNT/data/."
 	}
+	if reason == client.ReasonNotFound && e.Hint == "" {
+		return adviceList(cmd)
+	}
+	return ""
+}
+
+// adviceList names the command beside this one that lists what there is.
+func adviceList(cmd *cobra.Command) string {
+	if suggest.GroupOf(cmd) == cmd.Name() || !cmd.HasParent() {
+		return ""
+	}
+	for _, other := range cmd.Parent().Commands() {
+		if other != cmd && other.Use == "list" {
+			return "See which there are with '" + other.CommandPath() + "'."
+		}
+	}
 	return ""
 }
 
