@@ -274,10 +274,7 @@ func share(workers, n int, do func(worker, i int) error) error {
 
 // readOnce reads each key through each node, and waits until the clusters have noted that. A first read costs a record (insight/DESIGN.md),
 // which would else be written during later turns, also during those of others.
-func readOnce(ctx context.Context, s settings, clusters ...*testprocess.Cluster) error {
-	if s.length < time.Second { // a trial, which measures nothing
-		return nil
-	}
+func readOnce(ctx context.Context, clusters ...*testprocess.Cluster) error {
 	for _, cluster := range clusters {
 		for _, node := range cluster.Nodes {
 			c, err := node.Client()
