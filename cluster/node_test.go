@@ -811,8 +811,34 @@ func TestWhenLogTimeStandsStill(t *testing.T) {
 	for lag, want := range map[time.Duration]bool{timeStandsStill - 1: false, timeStandsStill: true} {
 		n, _ := idle(t, nil)
 		n.times.Hear(fsm.LogTime(lag))
-		if n.logTime.noteTime(); n.logTime.stands.Load() != want {
+		if n.logTime.noteTime(); n.logTime.standsStill() != want {
 			t.Errorf("%v behind, it stands: %v", lag, !want)
+		}
+	}
+}
+
+// timed is a machine whose log time a test sets.
+type timed struct {
+	tape
+	at fsm.LogTime
+}
+
+func (m *timed) Time() fsm.LogTime { return m.at }
+
+// Readers count from log time again as soon as an entry has moved it on. One who went on counting from the present until the
+// next confirmed read would find a lease ended that the readers of other nodes still find alive.
+func TestLogTimeCountsAgainWhenItMoves(t *testing.T) {
+	m := &timed{}
+	n, _ := idle(t, func(c *Config) { c.Machine = m })
+	present := fsm.LogTime(timeStandsStill + time.Second)
+	n.times.Hear(present)
+	n.logTime.noteTime()
+	for _, c := range []struct {
+		at     time.Duration
+		stands bool
+	}{{0, true}, {time.Second, true}, {time.Second + 1, false}} {
+		if m.at = fsm.LogTime(c.at); n.logTime.standsStill() != c.stands {
+			t.Errorf("with log time at %v of %v it stands: %v", c.at, time.Duration(present), !c.stands)
 		}
 	}
 }

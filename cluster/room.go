@@ -101,7 +101,7 @@ const timeStandsStill = 3 * maxTimeLag
 // because no entry can be written or none arrives; else 0. Without it, a token that has
 // expired would be good for as long as a disk is full, or the node cut off.
 func (n *Node) Present() fsm.LogTime {
-	if n.logTime.stands.Load() {
+	if n.logTime.standsStill() {
 		return n.Now()
 	}
 	if silent := n.Silence(); silent >= timeStandsStill {
@@ -111,8 +111,13 @@ func (n *Node) Present() fsm.LogTime {
 }
 
 // noteTime finds out whether log time stands still, right after a read was confirmed.
-func (lt *logTime) noteTime() {
-	lt.stands.Store(time.Duration(lt.now()-lt.cfg.Machine.Time()) >= timeStandsStill)
+func (lt *logTime) noteTime() { lt.stands.Store(lt.farBehind()) }
+
+// standsStill tells whether the last confirmed read has found so, and no entry has moved log time on since.
+func (lt *logTime) standsStill() bool { return lt.stands.Load() && lt.farBehind() }
+
+func (lt *logTime) farBehind() bool {
+	return time.Duration(lt.now()-lt.cfg.Machine.Time()) >= timeStandsStill
 }
 
 // catchUp waits until the machine has applied a confirmed index. A node that takes no
