@@ -23,7 +23,7 @@ type digests struct {
 	mu       sync.Mutex        // guards what follows
 	versions map[digest]digest // of the data, by that of the version's name
 	notes    *notes            // gets what is new in versions; nil: it is only in memory
-	equal    map[digest]bool   // states of secrets that this run has found equal in the cluster
+	equal    map[digest]bool   // paths of secrets that this run has found equal in the cluster
 }
 
 func newDigests() *digests {
@@ -78,15 +78,15 @@ func (d *digests) remember(version string, data client.Data) digest {
 	return sum
 }
 
-func (d *digests) wasEqual(state string) bool {
-	key := d.sum([]byte(state))
+func (d *digests) wasEqual(path string) bool {
+	key := d.sum([]byte(path))
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.equal[key]
 }
 
-func (d *digests) foundEqual(state string) {
-	key := d.sum([]byte(state))
+func (d *digests) foundEqual(path string) {
+	key := d.sum([]byte(path))
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.equal[key] = true

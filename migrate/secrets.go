@@ -25,10 +25,11 @@ func (p *pass) secrets(ctx context.Context, m mount) {
 			limit.MaxVersions = 1 // unknown: each secret sets its own while it is copied
 		}
 		w.listed, w.copy, w.keeps = m.path+"metadata/", w.versioned, limit.MaxVersions
+		w.details = &details{source: p.Source, mount: m.path}
 	}
 	for _, start := range p.starts(m.path) {
 		if start != "" {
-			w.secret(ctx, start, false)
+			w.secret(ctx, start, hearsay{})
 			start += "/"
 		}
 		w.directory(ctx, start)
@@ -56,17 +57,24 @@ func (p *pass) starts(mount string) (starts []string) {
 // A walk visits the secrets of one mount. Paths in it are below the mount.
 type walk struct {
 	*pass
-	mount  string
-	listed string // where directories are listed
-	keeps  uint64 // the cluster's limit of versions in this mount; 0: the default
-	copy   func(ctx context.Context, path string, unlisted bool) (changed bool, err error)
-	group  sync.WaitGroup
-	convoy convoy
+	mount   string
+	listed  string   // where directories are listed
+	keeps   uint64   // the cluster's limit of versions in this mount; 0: the default
+	details *details // nil: the mount has no metadata
+	copy    func(ctx context.Context, path string, said hearsay) (changed bool, err error)
+	group   sync.WaitGroup
+	convoy  convoy
 }
 
-// secret copies one secret. unlisted says that the cluster's directory lacked it a while ago.
-func (w *walk) secret(ctx context.Context, path string, unlisted bool) {
-	changed, err := w.copy(ctx, path, unlisted)
+// hearsay is what listings have said of a secret a while ago.
+type hearsay struct {
+	unlisted bool     // the cluster's directory lacked it
+	history  *history // at the source; nil: not known
+}
+
+// secret copies one secret.
+func (w *walk) secret(ctx context.Context, path string, said hearsay) {
+	changed, err := w.copy(ctx, path, said)
 	w.note(ctx, Secrets, w.mount+path, changed, err)
 }
 
@@ -75,7 +83,14 @@ func (w *walk) directory(ctx context.Context, dir string) {
 	if err != nil {
 		w.note(ctx, Secrets, w.mount+dir, false, err)
 	}
-	unlisted := w.unlisted(ctx, dir, listed.Keys)
+	var unlisted map[string]bool
+	var histories map[string]*history
+	if w.details != nil {
+		var release func()
+		unlisted = w.unlisted(ctx, dir, listed.Keys)
+		histories, release = w.details.of(ctx, dir, len(listed.Keys))
+		defer release()
+	}
 	for _, name := range listed.Keys {
 		switch segment := strings.TrimSuffix(name, "/"); {
 		case ctx.Err() != nil:
@@ -85,14 +100,14 @@ func (w *walk) directory(ctx context.Context, dir string) {
 		case segment != name:
 			w.spawn(&w.group, func() { w.directory(ctx, dir+name) })
 		default:
-			w.spawn(&w.group, func() { w.secret(ctx, dir+name, unlisted[name]) })
+			w.spawn(&w.group, func() { w.secret(ctx, dir+name, hearsay{unlisted[name], histories[name]}) })
 		}
 	}
 }
 
 // unlisted returns those of the names that the cluster's directory lacks. One listing then spares a question about each.
 func (w *walk) unlisted(ctx context.Context, dir string, names []string) map[string]bool {
-	if w.Mode != Copy || w.listed == w.mount || len(names) < 2 {
+	if w.Mode != Copy || len(names) < 2 {
 		return nil
 	}
 	here, err := w.target.list(ctx, w.listed+dir)
@@ -110,7 +125,7 @@ func (w *walk) unlisted(ctx context.Context, dir string, names []string) map[str
 }
 
 // plain copies a secret of version 1. It always looks first, because there is no check-and-set.
-func (w *walk) plain(ctx context.Context, path string, _ bool) (bool, error) {
+func (w *walk) plain(ctx context.Context, path string, _ hearsay) (bool, error) {
 	var from, to document
 	if err := w.Source.read(ctx, w.mount+path, &from); err != nil {
 		return false, err

@@ -25,6 +25,7 @@ const (
 
 // A history is the metadata of a secret at the source.
 type history struct {
+	Created     string             `json:"created_time"`
 	Current     uint64             `json:"current_version"`
 	Versions    map[uint64]version `json:"versions"`
 	MaxVersions uint64             `json:"max_versions"`
@@ -76,16 +77,23 @@ func (t *transfer) kept() uint64 {
 }
 
 // versioned copies a secret of version 2.
-func (w *walk) versioned(ctx context.Context, path string, unlisted bool) (bool, error) {
-	t := &transfer{walk: w, path: path, secrets: w.Target.Secrets.At(w.mount), began: time.Now()}
-	if err := t.describe(ctx); err != nil {
-		return false, err
-	}
-	state := fmt.Sprint(t.mount, t.path, " ", t.from)
-	if t.digests.wasEqual(state) { // the first pass has found it equal, and the source has not changed it
+func (w *walk) versioned(ctx context.Context, path string, said hearsay) (bool, error) {
+	if w.digests.wasEqual(w.mount + path) { // the first pass has compared it
 		return false, nil
 	}
-	if unlisted && t.from.Current > 0 && !t.needsLimit() { // the first write is then one that fails if the secret has come since
+	changed, err := w.transfer(ctx, path, said)
+	if said.history != nil && errors.Is(err, errVersionGone) { // the source has changed since it was listed, and nothing is written yet
+		return w.transfer(ctx, path, hearsay{})
+	}
+	return changed, err
+}
+
+func (w *walk) transfer(ctx context.Context, path string, said hearsay) (bool, error) {
+	t := &transfer{walk: w, path: path, secrets: w.Target.Secrets.At(w.mount), began: time.Now()}
+	if err := t.describe(ctx, said.history); err != nil {
+		return false, err
+	}
+	if said.unlisted && t.from.Current > 0 && !t.needsLimit() { // the first write is then one that fails if the secret has come since
 		if err := t.extend(ctx, nil); client.AsError(err) == nil || client.AsError(err).Reason != client.ReasonCASMismatch {
 			return true, err
 		}
@@ -105,7 +113,9 @@ func (w *walk) versioned(ctx context.Context, path string, unlisted bool) (bool,
 	case !related:
 		return t.settle("versions", func() error { return t.replace(ctx) })
 	case t.exists && t.to.CurrentVersion == t.from.Current && len(fillers) == 0 && t.sameSettings():
-		t.digests.foundEqual(state)
+		if !t.hasDeleted() { // the report of the second pass must name these
+			t.digests.foundEqual(t.mount + path)
+		}
 		return false, nil
 	}
 	differs := ""
@@ -125,9 +135,11 @@ func (t *transfer) extend(ctx context.Context, fillers []uint64) error {
 	return t.append(ctx, data, fillers)
 }
 
-// describe reads the source's metadata.
-func (t *transfer) describe(ctx context.Context) (err error) {
-	if err := t.Source.read(ctx, t.listed+t.path, &t.from); err != nil {
+// describe reads the source's metadata, unless a listing has had them.
+func (t *transfer) describe(ctx context.Context, listed *history) (err error) {
+	if listed != nil {
+		t.from = *listed
+	} else if err := t.Source.read(ctx, t.listed+t.path, &t.from); err != nil {
 		return err
 	}
 	if t.deleteAfter, err = time.ParseDuration(cmp.Or(t.from.DeleteAfter, "0s")); err != nil {
@@ -136,14 +148,21 @@ func (t *transfer) describe(ctx context.Context) (err error) {
 	if t.from.Current > maxNumber {
 		return refusal(fmt.Sprintf("its version has a number above %d", maxNumber))
 	}
-	for n, v := range t.from.Versions {
-		if !v.Destroyed && !t.alive(n) {
-			t.leave(t.mount+t.path, "the source does not give out deleted versions, so they are destroyed ones here",
-				"If you need one, undelete it at the source, and run the migration with --overwrite and --only.")
-			break
-		}
+	if t.hasDeleted() {
+		t.leave(t.mount+t.path, "the source does not give out deleted versions, so they are destroyed ones here",
+			"If you need one, undelete it at the source, and run the migration with --overwrite and --only.")
 	}
 	return nil
+}
+
+// hasDeleted tells whether the source has a version that it keeps and does not give out.
+func (t *transfer) hasDeleted() bool {
+	for n, v := range t.from.Versions {
+		if !v.Destroyed && !t.alive(n) {
+			return true
+		}
+	}
+	return false
 }
 
 // compare tells whether the cluster has the beginning of the source's history, and which fillers are not destroyed yet.
@@ -212,11 +231,13 @@ func (t *transfer) holds(ctx context.Context, n uint64, d document) (bool, error
 	return sum == has, err
 }
 
+var errVersionGone = &Finding{State: Failed, Why: "a version went away at the source while it was read", Next: "Run the migration again."}
+
 func (t *transfer) read(ctx context.Context, n uint64) (document, digest, error) {
 	var got struct{ Data document }
 	err := t.Source.get(ctx, t.mount+"data/"+t.path, "version="+strconv.FormatUint(n, 10), &got)
 	if errors.Is(err, errAbsent) {
-		err = &Finding{State: Failed, Why: "a version went away at the source while it was read", Next: "Run the migration again."}
+		err = errVersionGone
 	}
 	if err != nil {
 		return nil, digest{}, err

@@ -15,6 +15,7 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -77,7 +78,6 @@ func (s *oldServer) furnish() {
 		PUT sys/auth/jwt {"type":"jwt"}
 		PUT sys/auth/ldap {"type":"ldap"}
 		PUT sys/auth/cert {"type":"cert"}
-		PUT sys/auth/aws {"type":"aws"}
 		PUT sys/auth/kubernetes {"type":"kubernetes"}`)
 	s.await("team/a/config")
 	accessor := s.do("GET sys/auth").Data["people/"].(map[string]any)["accessor"]
@@ -109,7 +109,6 @@ func (s *oldServer) furnish() {
 		PUT auth/kubernetes/role/web {"bound_service_account_names":"web","bound_service_account_namespaces":"shop","audience":"vault","token_policies":"shop"}
 		PUT auth/jwt/role/people {"user_claim":"email","allowed_redirect_uris":"http://localhost:8250/oidc/callback","groups_claim":"groups"}
 		PUT auth/ldap/config {"url":"ldaps://127.0.0.1:1","binddn":"cn=reader","bindpass":"s3cret","userdn":"ou=people","groupdn":"ou=groups"}
-		PUT auth/aws/role/vm {"auth_type":"ec2","bound_account_id":"123456789012"}
 		PUT auth/ldap/groups/ops {"policies":"shop"}
 		PUT auth/ldap/users/ann {"groups":"ops"}
 		PUT auth/cert/certs/web {"certificate":%[2]s,"allowed_common_names":"web","token_policies":"shop"}
@@ -140,6 +139,11 @@ func TestMigrate(t *testing.T) {
 	t.Parallel()
 	old := startOldServer(t)
 	old.furnish()
+	hasAWS := strings.Contains(fmt.Sprint(old.do("GET sys/plugins/catalog/auth?list=true").Data["keys"]), "aws") // OpenBao has not
+	if hasAWS {
+		old.do(`PUT sys/auth/aws {"type":"aws"}
+			PUT auth/aws/role/vm {"auth_type":"ec2","bound_account_id":"123456789012"}`)
+	}
 	c := startCluster(t, testprocess.Options{Nodes: 1})
 	root := shellOf(t, c.Nodes[0], c.RootToken).with("VAULT_ADDR="+old.address, "VAULT_TOKEN="+oldToken, "HOME="+t.TempDir(), "CONCLAVE_HOME="+t.TempDir())
 
@@ -172,8 +176,10 @@ func TestMigrate(t *testing.T) {
 	root.shows("kv get --mount team/a long --version 1 --field v", "s3cret")
 	root.shows("read secret/metadata/brief --format json", `"deletion_time": "2`)
 	root.run("kv", "get", "shop/a b%c?").wants(t, 0, "odd")
-	root.shows("read auth/aws/config/identity --field ec2_alias", "role_id") // so the aliases of the source's entities go on to count
-	root.shows("read auth/aws/role/vm --field role_id", fmt.Sprint(old.do("GET auth/aws/role/vm").Data["role_id"]))
+	if hasAWS {
+		root.shows("read auth/aws/config/identity --field ec2_alias", "role_id") // so the aliases of the source's entities go on to count
+		root.shows("read auth/aws/role/vm --field role_id", fmt.Sprint(old.do("GET auth/aws/role/vm").Data["role_id"]))
+	}
 	root.shows("read sys/auth/people/tune", "user_lockout_threshold")
 	root.shows("write auth/approle/login role_id=id-of-web", "shop")
 	root.input("swordfish").shows("write auth/people/users/bob/password password=-")
@@ -226,7 +232,7 @@ func TestMigrateKilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var requests, reads atomic.Int64
+	var requests, reads, descriptions atomic.Int64
 	var killed atomic.Bool
 	halfway, pass := make(chan struct{}), httputil.NewSingleHostReverseProxy(behind)
 	pass.ErrorLog = log.New(io.Discard, "", 0)
@@ -246,6 +252,9 @@ func TestMigrateKilled(t *testing.T) {
 		case reads.Load() > secrets*5/2 && !killed.Load():
 			<-r.Context().Done()
 		default:
+			if strings.Contains(r.URL.Path, "/metadata/") && r.URL.RawQuery == "" {
+				descriptions.Add(1)
+			}
 			r.Header.Del("X-Vault-Namespace")
 			pass.ServeHTTP(w, r)
 		}
@@ -294,7 +303,10 @@ func TestMigrateKilled(t *testing.T) {
 			t.Errorf("%s: %+v after %d reads of versions, want all equal after %d", what, got, reads.Load()-before, want)
 		}
 	}
-	readsOf("with notes", root, 0)
+	descriptions.Store(0)
+	if readsOf("with notes", root, 0); descriptions.Load() > secrets {
+		t.Errorf("a run that finds %d secrets equal reads metadata %d times, want at most once for each", secrets, descriptions.Load())
+	}
 	readsOf("--compare", root, versions, "--compare")
 	readsOf("--no-notes", root, versions, "--no-notes")
 	files, err := filepath.Glob(filepath.Join(home, "migrate", "*"))
@@ -313,6 +325,42 @@ func TestMigrateKilled(t *testing.T) {
 	root.with("CONCLAVE_HOME="+files[0]).run("migrate", "--from", "vault").wants(t, 0, "no notes are kept")
 	root.shows("write secret/destroy/" + numbered(0) + " versions=5")
 	root.migration(5)
+}
+
+// A listing with metadata spares their reads. If a version has gone since, the secret's metadata are read after all.
+func TestMigrateOutdatedListing(t *testing.T) {
+	t.Parallel()
+	old := startOldServer(t)
+	old.fill(2)
+	listed := map[string]any{}
+	for i := range 2 {
+		listed[path.Base(numbered(i))] = old.do("GET secret/metadata/" + numbered(i)).Data
+	}
+	old.do("PUT secret/destroy/" + numbered(1) + ` {"versions":[3]}`)
+	behind, err := url.Parse(old.address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var listings, descriptions atomic.Int64
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case strings.Contains(r.URL.Path, "/detailed-metadata/") && listings.Add(1) == 1:
+			if err := json.NewEncoder(w).Encode(map[string]any{"data": map[string]any{"key_info": listed}}); err != nil {
+				t.Error(err)
+			}
+			return
+		case strings.Contains(r.URL.Path, "/metadata/") && r.URL.RawQuery == "" && listings.Load() == 1:
+			descriptions.Add(1)
+		}
+		httputil.NewSingleHostReverseProxy(behind).ServeHTTP(w, r)
+	}))
+	t.Cleanup(front.Close)
+	c := startCluster(t, testprocess.Options{Nodes: 1})
+	root := shellOf(t, c.Nodes[0], c.RootToken).with("VAULT_ADDR="+front.URL, "VAULT_TOKEN="+oldToken)
+	if got := root.migration(0, "--no-notes").Counts[migrate.Secrets]; got.Copied != 2 || got.Equal != 2 || descriptions.Load() != 1 {
+		t.Errorf("%+v after %d reads of metadata in the copy, want both copied after one", got, descriptions.Load())
+	}
+	root.run("kv", "get", numbered(1), "--version", "3").wants(t, 4, "destroyed")
 }
 
 // Many secrets with five versions each reach three nodes within five minutes, with a kill half-way:

@@ -8,7 +8,9 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
@@ -73,7 +75,11 @@ func startOldServer(t *testing.T) *oldServer {
 		t.Fatal(err)
 	}
 	listen := ports[1]
-	cmd := exec.Command(vaultProgram(t), "server", "-dev", "-dev-no-store-token", "-dev-listen-address", listen, "-log-level", "error")
+	config := filepath.Join(t.TempDir(), "server.hcl") // OpenBao would copy all that it has in memory for each transaction
+	if err := os.WriteFile(config, []byte(`storage "inmem" { disable_transactions = "true" }`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command(vaultProgram(t), "server", "-config", config, "-dev", "-dev-no-store-token", "-dev-listen-address", listen, "-log-level", "error")
 	cmd.Env = []string{"GOGC=400", "HOME=" + t.TempDir(), "VAULT_DEV_ROOT_TOKEN_ID=" + oldToken, "BAO_DEV_ROOT_TOKEN_ID=" + oldToken}
 	cmd.Stderr = t.Output()
 	background(t, cmd)

@@ -1,0 +1,49 @@
+package migrate
+
+import (
+	"context"
+	"sync/atomic"
+)
+
+// OpenBao lists a directory together with the metadata of its secrets, which spares a request for each. Vault does not.
+
+// Limits on these listings. They are not read in pages, because OpenBao decrypts all names of a directory for each page.
+const (
+	detailedNames = 10_000  // in one directory
+	detailsHeld   = 100_000 // of all directories that are being copied
+)
+
+// details reads such listings in one mount. It is safe for concurrent use.
+type details struct {
+	source *Source
+	mount  string
+
+	refused atomic.Bool
+	held    atomic.Int64
+}
+
+// of returns the metadata in a directory with so many names, and what to call when they are no longer needed. It may lack any
+// of them: the caller reads those singly, and meets any trouble there.
+func (d *details) of(ctx context.Context, dir string, names int) (all map[string]*history, release func()) {
+	if names < 2 || names > detailedNames || d.refused.Load() {
+		return nil, func() {}
+	}
+	release = func() { d.held.Add(-int64(names)) }
+	if d.held.Add(int64(names)) > detailsHeld {
+		release()
+		return nil, func() {}
+	}
+	var got struct {
+		Info map[string]*history `json:"key_info"`
+	}
+	if d.source.get(ctx, d.mount+"detailed-metadata/"+dir, "list=true", &got) != nil {
+		d.refused.Store(true)
+		return nil, release
+	}
+	for name, h := range got.Info {
+		if h == nil || h.Created == "" { // a directory, or a secret that was removed a moment ago
+			delete(got.Info, name)
+		}
+	}
+	return got.Info, release
+}
