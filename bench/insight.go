@@ -16,17 +16,21 @@ import (
 // insights times the questions of "conclave insight". Each identity is an application with a policy for its own folder and one
 // that all have. It has read three secrets, one of which all read. Every hundredth secret is a copy.
 func insights(ctx context.Context, s settings, cluster *testprocess.Cluster, r *report) (err error) {
-	name := s.secretName
 	if err := keepSecrets(ctx, s, cluster, s.secrets); err != nil {
 		return err
 	}
-	c, err := cluster.Client()
+	p, err := connect(cluster, 2*len(cluster.Nodes))
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.Close()) }()
+	defer func() { err = errors.Join(err, p.close()) }()
+	c := p[0]
 	before, err := heaps(ctx, cluster, c)
-	if err := errors.Join(err, employ(ctx, s, cluster, c, name)); err != nil {
+	if err != nil {
+		return err
+	}
+	applications, err := employ(ctx, s, cluster, p)
+	if err != nil {
 		return err
 	}
 	if err := pause(ctx, insight.Lag); err != nil {
@@ -39,7 +43,7 @@ func insights(ctx context.Context, s settings, cluster *testprocess.Cluster, r *
 	r.add("insight: a survey", took.Seconds(), "s", fmt.Sprintf("%d secrets, %d identities", s.secrets, s.identities))
 	for _, q := range insight.Questions {
 		ask := func(ctx context.Context, _, n int) error {
-			about := map[string]string{"PATH": name(n % 2 * n % s.secrets), "WHO": fmt.Sprint("insight/t", n%s.identities)}[q.About] // half are about the one that all read
+			about := map[string]string{"PATH": s.secretName(n % 2 * n % s.secrets), "WHO": fmt.Sprint("insight/t", n%s.identities)}[q.About] // half are about the one that all read
 			answer, err := c.Paths.Read(ctx, q.Path(about), client.PathOptions{})
 			if err != nil {
 				return err
@@ -62,7 +66,15 @@ func insights(ctx context.Context, s settings, cluster *testprocess.Cluster, r *
 		grown = max(grown, after[i]-before[i])
 	}
 	r.add("insight: heap of a node", grown, "MiB", fmt.Sprintf("the most that one has grown by with the identities, their tokens and all questions: %.0f to %.0f", before, after)).atMost(64)
-	return err
+	if err != nil {
+		return err
+	}
+	return counting(ctx, s, cluster, p, applications, r)
+}
+
+// readBy are the secrets that an application reads.
+func (s settings) readBy(n int) []string {
+	return []string{s.secretName(0), s.secretName(n), s.secretName(n + s.identities)}
 }
 
 // secretName spreads secrets over the folders of the applications.
@@ -106,8 +118,9 @@ func heaps(ctx context.Context, cluster *testprocess.Cluster, c *client.Client) 
 	return all, nil
 }
 
-// employ makes the identities, and has each log in and read.
-func employ(ctx context.Context, s settings, cluster *testprocess.Cluster, root *client.Client, name func(int) string) error {
+// employ makes the identities, and has each log in and read. It returns their clients, which use the connections of p.
+func employ(ctx context.Context, s settings, cluster *testprocess.Cluster, p pool) ([]*client.Client, error) {
+	root := p[0]
 	type object = map[string]any
 	write := func(ctx context.Context, c *client.Client, path string, body object) error {
 		_, err := c.Paths.Write(ctx, path, body, client.PathOptions{})
@@ -116,7 +129,7 @@ func employ(ctx context.Context, s settings, cluster *testprocess.Cluster, root 
 	reads := func(path string) object {
 		return object{"policy": `path "secret/data/` + path + `" { capabilities = ["read"] }`}
 	}
-	err := errors.Join(write(ctx, root, "sys/auth/insight", object{"type": "approle"}), write(ctx, root, "sys/policies/acl/all", reads(name(0))))
+	err := errors.Join(write(ctx, root, "sys/auth/insight", object{"type": "approle"}), write(ctx, root, "sys/policies/acl/all", reads(s.secretName(0))))
 	if err == nil {
 		err = each(ctx, cluster, 64, s.identities, func(ctx context.Context, c *client.Client, n int) error {
 			role := fmt.Sprint("t", n)
@@ -125,19 +138,20 @@ func employ(ctx context.Context, s settings, cluster *testprocess.Cluster, root 
 		})
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return each(ctx, cluster, 16, s.identities, func(ctx context.Context, c *client.Client, n int) error {
+	applications := make([]*client.Client, s.identities)
+	return applications, share(16, s.identities, func(_, n int) error {
+		c := p[n%len(p)]
 		in, err := c.Paths.Write(ctx, "auth/insight/login", object{"role_id": fmt.Sprint("t", n)}, client.PathOptions{})
 		if err != nil {
 			return err
 		}
-		own, err := c.WithToken(in.Auth.Token)
-		if err != nil {
+		if applications[n], err = c.WithToken(in.Auth.Token); err != nil {
 			return err
 		}
-		for _, secret := range []int{0, n, n + s.identities} {
-			if _, err := own.Secrets.Get(ctx, name(secret), client.GetOptions{}); err != nil {
+		for _, secret := range s.readBy(n) {
+			if _, err := applications[n].Secrets.Get(ctx, secret, client.GetOptions{}); err != nil {
 				return err
 			}
 		}

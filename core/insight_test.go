@@ -134,7 +134,7 @@ func TestUsesAreCountedOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	var piece *usage.Piece
-	err := f.pipeline.Look(t.Context(), func(tx *upkeep.Tx) (err error) { piece, err = usage.Oldest(tx.Tx); return err })
+	err := f.pipeline.Look(t.Context(), func(tx *upkeep.Tx) (err error) { piece, err = usage.Oldest(tx.Tx, nil); return err })
 	f.count()
 	// A leader that was replaced folds the same piece again.
 	if err := cmp.Or(err, other.Commit(t.Context(), func(tx *upkeep.Tx) error { return usage.Fold(tx.Tx, piece) })); err != nil {
@@ -188,7 +188,7 @@ func TestMetadataHasNoReaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	var piece *usage.Piece
-	if err := f.pipeline.Look(t.Context(), func(tx *upkeep.Tx) (err error) { piece, err = usage.Oldest(tx.Tx); return err }); err != nil {
+	if err := f.pipeline.Look(t.Context(), func(tx *upkeep.Tx) (err error) { piece, err = usage.Oldest(tx.Tx, nil); return err }); err != nil {
 		t.Fatal(err)
 	}
 	if given := slices.DeleteFunc(piece.Uses, func(u usage.Use) bool { return !u.Gave() }); len(given) != 1 || given[0].Path != "secret/data/app/db" {
@@ -399,4 +399,16 @@ func TestLargeRecordsDoNotBlockTheJournal(t *testing.T) {
 	if err != nil || slices.Max(slices.Collect(maps.Values(seen))) != 1 {
 		t.Errorf("%v; the pieces were seen so often: %v", err, seen)
 	}
+}
+
+// A node remembers what it calls the bearer of a token, but not beyond a move of its login.
+func TestBearersFollowTheirLogin(t *testing.T) {
+	f := newObserved(t)
+	f.keep("app/db", "s3cret")
+	web := f.application("web", readApp)
+	f.reads(web, "app/db")
+	f.set("sys/remount", `{"from": "auth/approle", "to": "auth/machines"}`)
+	f.reads(web, "app/db")
+	f.count()
+	f.says(asked[insight.Detail](f, "secret/app/db", ""), "approle/web", "machines/web")
 }

@@ -3,8 +3,10 @@ package core_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -172,4 +174,48 @@ func TestRepeatsOfFailedCommits(t *testing.T) {
 	if c.unbale(true); c.lacks() != 0 {
 		t.Errorf("%d reads are missing, although each commit went through", c.lacks())
 	}
+}
+
+// A piece takes several batches. Each use counts once, although two leaders take turns, and an older piece comes in between.
+func TestLeadersTakeTurnsAtAPiece(t *testing.T) {
+	f := newObserved(t)
+	commit := func(stage func(*txn.Tx) error) {
+		t.Helper()
+		if err := f.pipeline.Commit(t.Context(), func(tx *upkeep.Tx) error { return stage(tx.Tx) }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.count()
+	var uses []usage.Use
+	for i := range usage.PieceIdentities {
+		for _, path := range []string{"all", fmt.Sprint(i), fmt.Sprint(i, "b")} {
+			uses = append(uses, usage.Use{Act: usage.Act{Who: fmt.Sprint("approle/", i), Operation: usage.Read, Mount: "m", Path: path}, Last: f.now(), Times: 1})
+		}
+	}
+	commit(func(tx *txn.Tx) error { return usage.Append(tx, uses, f.now()) })
+	var leaders [2]*usage.Piece
+	for i := range leaders {
+		commit(func(tx *txn.Tx) (err error) { leaders[i], err = usage.Oldest(tx, nil); return err })
+	}
+	for turn := range 3 {
+		commit(func(tx *txn.Tx) error { return usage.Fold(tx, leaders[turn%2]) })
+	}
+	commit(func(tx *txn.Tx) error { return usage.Append(tx, uses, f.now().Add(-time.Hour)) })
+	seen := 0
+	if err := duties.Fold(t.Context(), f.pipeline, counting(&seen)); err != nil || seen != len(uses) {
+		t.Fatalf("witnesses have seen %d uses, want the %d of the piece that was not begun: %v", seen, len(uses), err)
+	}
+	commit(func(tx *txn.Tx) error { return usage.Fold(tx, leaders[0]) })
+	commit(func(tx *txn.Tx) error {
+		for _, u := range uses {
+			r, err := usage.ReadersOf(tx, "m", u.Path)
+			if err != nil {
+				return err
+			}
+			if i := slices.IndexFunc(r.List, func(r usage.Reader) bool { return r.Who == u.Who }); i < 0 || r.List[i].Times != 2 {
+				return fmt.Errorf("%s has read %s twice, and its readers are %+v", u.Who, u.Path, r.List)
+			}
+		}
+		return txn.Each(tx.View, fsm.Records, fsm.Key{byte(txn.SpaceUse), 6}, func(fsm.Key) error { return errors.New("a note of progress is left") })
+	})
 }

@@ -48,7 +48,7 @@ const (
 	maxWatched   = 19 << 20  // bytes; about 10,500 identities
 
 	maxTries   = 3
-	maxWaiting = 1000
+	maxWaiting = 200 + 2*usage.PieceIdentities // an identity has two at most in a piece
 )
 
 // Lookout returns one for a term.
@@ -145,14 +145,18 @@ func (l *Lookout) makeRoom(ctx context.Context) error {
 	if l.bytes <= maxWatched {
 		return nil
 	}
-	idle := slices.SortedFunc(maps.Keys(l.watched), func(a, b string) int { return cmp.Compare(l.watched[a].used, l.watched[b].used) })
-	idle = idle[:min(len(idle), storeAtOnce)]
-	if err := l.store(ctx, idle); err != nil {
-		return err
-	}
-	for _, who := range idle {
-		delete(l.watched, who)
-		l.bytes -= watchedBytes + len(who)
+	all := slices.SortedFunc(maps.Keys(l.watched), func(a, b string) int { return cmp.Compare(l.watched[a].used, l.watched[b].used) })
+	for idle := range slices.Chunk(all, storeAtOnce) {
+		if err := l.store(ctx, idle); err != nil {
+			return err
+		}
+		for _, who := range idle {
+			delete(l.watched, who)
+			l.bytes -= watchedBytes + len(who)
+		}
+		if l.bytes <= maxWatched {
+			break
+		}
 	}
 	return nil
 }

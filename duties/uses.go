@@ -48,17 +48,17 @@ func Unbale(ctx context.Context, c upkeep.Cluster, now time.Time, urgent func(*t
 
 // Fold folds pieces until the journal is empty.
 func Fold(ctx context.Context, c upkeep.Cluster, witnesses ...Witness) error {
+	var p *usage.Piece
 	for {
-		var p *usage.Piece
 		err := c.Look(ctx, func(t *upkeep.Tx) (err error) {
-			p, err = usage.Oldest(t.Tx)
+			p, err = usage.Oldest(t.Tx, p)
 			return err
 		})
 		if err != nil || p == nil {
 			return err
 		}
 		for _, see := range witnesses {
-			if p.Folded > 0 { // they saw it before its first batch
+			if p.Begun { // they saw it before its first batch
 				break
 			}
 			if err := see(ctx, p); err != nil {

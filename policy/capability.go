@@ -1,8 +1,10 @@
 package policy
 
 import (
+	"cmp"
 	"math/bits"
 	"slices"
+	"strings"
 )
 
 // A Capability is one thing that a rule can grant on a path, or, within this
@@ -50,15 +52,10 @@ func ParseCapability(name string) (Capability, bool) {
 // String returns the capability's name in a policy, or "none", or for a set the
 // names with a comma between them.
 func (c Capability) String() string {
-	names := c.names()
-	if len(names) == 0 {
-		return "none"
+	if i := bits.TrailingZeros16(uint16(c)); i < len(capabilityNames) && c == 1<<i { // that of a request
+		return capabilityNames[i]
 	}
-	text := names[0]
-	for _, name := range names[1:] {
-		text += "," + name
-	}
-	return text
+	return cmp.Or(strings.Join(c.names(), ","), "none")
 }
 
 // names lists a set in the order of the bits.

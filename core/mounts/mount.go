@@ -47,6 +47,9 @@ type Table struct {
 	ByID     map[string]*Mount
 }
 
+// Revision is the same for two tables only if they have the same mounts.
+func (m *Table) Revision() fsm.Revision { return m.revision }
+
 type Mount struct {
 	engine.Mount
 	Row     *storev1.Mount

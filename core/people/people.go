@@ -16,7 +16,6 @@ import (
 	"encoding/hex"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/conclave-secrets/conclave/core/partners"
@@ -24,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/memo"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -44,8 +44,7 @@ type Cache struct {
 
 type knownEntities struct {
 	revision fsm.Revision
-	mu       sync.RWMutex
-	byAlias  map[[2]string]*Entity // by accessor and name; never changed, because requests share them
+	byAlias  memo.Map[[2]string, *Entity] // by accessor and name; never changed, because requests share them
 }
 
 // maxKnown bounds how many entities are remembered. When there are more, all are forgotten.
@@ -97,26 +96,18 @@ func (t *Tx) Of(a *storev1.Alias) (*Person, error) {
 func (t *Tx) remembered(revision fsm.Revision, a *storev1.Alias) (*Entity, error) {
 	known := t.Cache.entities.Load()
 	if known == nil || known.revision != revision {
-		known = &knownEntities{revision: revision, byAlias: map[[2]string]*Entity{}}
+		known = &knownEntities{revision: revision}
 		t.Cache.entities.Store(known)
 	}
 	key := [2]string{a.MountAccessor, a.Name}
-	known.mu.RLock()
-	e := known.byAlias[key]
-	known.mu.RUnlock()
-	if e != nil {
+	if e, there := known.byAlias.Find(key); there {
 		return e, nil
 	}
 	e, err := t.ByAlias(a.MountAccessor, a.Name)
 	if err != nil {
 		return nil, err
 	}
-	known.mu.Lock()
-	defer known.mu.Unlock()
-	if len(known.byAlias) >= maxKnown {
-		clear(known.byAlias)
-	}
-	known.byAlias[key] = e
+	known.byAlias.Keep(key, e, maxKnown)
 	return e, nil
 }
 

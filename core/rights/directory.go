@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/memo"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -33,10 +33,8 @@ type Cache = atomic.Pointer[accessTable]
 // accessTable holds compiled access lists. They belong to one revision of the policies.
 type accessTable struct {
 	revision fsm.Revision
-
-	mu     sync.RWMutex
-	lists  map[string]accessList     // by the sorted names of the policies and, with templates, by the bearer
-	parsed map[string]*policy.Policy // by name, so that the lists share their rules
+	lists    memo.Map[string, accessList]     // by the sorted names of the policies and, with templates, by the bearer
+	parsed   memo.Map[string, *policy.Policy] // by name, so that the lists share their rules
 }
 
 // accessList is either a compiled list or a set of policies with templates, which mean something else for each
@@ -46,38 +44,14 @@ type accessList struct {
 	templated []*policy.Policy // set where acl is nil
 }
 
-func (a *accessTable) find(key string) (accessList, bool) {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	list, ok := a.lists[key]
-	return list, ok
-}
-
-func (a *accessTable) keep(key string, list accessList) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.lists) >= maxAccessLists {
-		clear(a.lists)
-	}
-	a.lists[key] = list
-}
-
 // policy returns a policy of the table's revision, which t must have.
 func (a *accessTable) policy(t *Tx, name string) (*policy.Policy, error) {
-	a.mu.RLock()
-	p := a.parsed[name]
-	a.mu.RUnlock()
-	if p != nil {
+	if p, known := a.parsed.Find(name); known {
 		return p, nil
 	}
 	p, err := t.Policy(name)
 	if p != nil {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		if len(a.parsed) >= maxAccessLists {
-			clear(a.parsed)
-		}
-		a.parsed[name] = p
+		a.parsed.Keep(name, p, maxAccessLists)
 	}
 	return p, err
 }
@@ -94,7 +68,7 @@ func (t *Tx) acl(names []string, of bearer) (*policy.ACL, error) {
 	}
 	table := t.Lists.Load()
 	if table == nil || table.revision != revision {
-		table = &accessTable{revision: revision, lists: map[string]accessList{}, parsed: map[string]*policy.Policy{}}
+		table = &accessTable{revision: revision}
 		// A request with an older view may store an older table here. That does no harm: each table is right
 		// for its revision, and the next request with a newer view replaces it.
 		t.Lists.Store(table)
@@ -102,12 +76,12 @@ func (t *Tx) acl(names []string, of bearer) (*policy.ACL, error) {
 	names = slices.Clone(names)
 	slices.Sort(names)
 	key := Joined(names)
-	list, ok := table.find(key)
+	list, ok := table.lists.Find(key)
 	if !ok {
 		if list, err = t.accessList(table, names); err != nil {
 			return nil, err
 		}
-		table.keep(key, list)
+		table.lists.Keep(key, list, maxAccessLists)
 	}
 	if list.acl != nil {
 		return list.acl, nil
@@ -117,10 +91,10 @@ func (t *Tx) acl(names []string, of bearer) (*policy.ACL, error) {
 		return nil, fmt.Errorf("naming an access list: %w", err)
 	}
 	key += "\x00" + of.person.Mark() + string(whose) // Joined never contains a NUL right after a name
-	own, ok := table.find(key)
+	own, ok := table.lists.Find(key)
 	if !ok {
 		own.acl = expand(list.templated, of)
-		table.keep(key, own)
+		table.lists.Keep(key, own, maxAccessLists)
 	}
 	return own.acl, nil
 }

@@ -103,6 +103,7 @@ func (t *Tx) identityAt(key fsm.Key, keep bool) (*Identity, error) {
 			return nil, err
 		}
 		if keep {
+			known.token.bearer = &known.bearer
 			t.Known.keep(key, known)
 		}
 	}

@@ -1,11 +1,12 @@
 package tokens
 
 import (
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/memo"
 )
 
 // Known remembers the tokens that were used last, so that a request need not open and decode their records again.
@@ -14,15 +15,15 @@ import (
 // Invariant: what is remembered never decides whether a token is valid. Each request reads the token's row, which is
 // gone once the token has ended, and what is remembered counts only for the revision of that row.
 type Known struct {
-	mu  sync.RWMutex
-	all map[string]*knownToken // by key
+	all memo.Map[string, *knownToken] // by key
 }
 
 type knownToken struct {
 	revision fsm.Revision
 	token    Token // never changed, because requests share it
 	// made has the auth mounts that created the token and its ancestors.
-	made []gift
+	made   []gift
+	bearer atomic.Pointer[bearerName]
 }
 
 // A gift is a token that a mount gave at a time.
@@ -35,22 +36,13 @@ type gift struct {
 const maxKnown = 8 << 10
 
 func (k *Known) find(key fsm.Key, revision fsm.Revision) *knownToken {
-	k.mu.RLock()
-	defer k.mu.RUnlock()
-	if one := k.all[string(key)]; one != nil && one.revision == revision {
+	if one, there := k.all.Find(string(key)); there && one.revision == revision {
 		return one
 	}
 	return nil
 }
 
-func (k *Known) keep(key fsm.Key, one *knownToken) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.all == nil || len(k.all) >= maxKnown {
-		k.all = map[string]*knownToken{}
-	}
-	k.all[string(key)] = one
-}
+func (k *Known) keep(key fsm.Key, one *knownToken) { k.all.Keep(string(key), one, maxKnown) }
 
 // mounted tells whether all mounts of the token are still there. If not, the token may still be valid, because an
 // ancestor may have let go of it.

@@ -18,7 +18,7 @@ func TestKnownTokens(t *testing.T) {
 			t.Errorf("revision %d of the first token is known: %v, want %v", revision, got, known)
 		}
 	}
-	if k.keep(fsm.Key("new"), &knownToken{}); len(k.all) != 1 || k.find(fsm.Key("new"), 0) == nil {
-		t.Errorf("after one more, %d are known, want it alone", len(k.all))
+	if k.keep(fsm.Key("new"), &knownToken{}); k.find(fsm.Key("0"), 7) != nil || k.find(fsm.Key("new"), 0) == nil {
+		t.Error("after one more, the first is still known, or the new one is not")
 	}
 }

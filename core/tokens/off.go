@@ -169,6 +169,24 @@ func (t *Token) LogName() string {
 // Bearer is what insight and alerts call the bearer: the mount of its login and its name there, such as userpass/ann or
 // approle/web. A token that no login has given counts under its display name, such as token/root.
 func (t *Token) Bearer(table *mounts.Table) string {
+	if t.bearer == nil {
+		return t.spellBearer(table)
+	}
+	known := t.bearer.Load()
+	if known == nil || known.table != table.Revision() {
+		known = &bearerName{table.Revision(), t.spellBearer(table)}
+		t.bearer.Store(known)
+	}
+	return known.name
+}
+
+// A bearerName holds for one revision of the table of mounts, because a login may move.
+type bearerName struct {
+	table fsm.Revision
+	name  string
+}
+
+func (t *Token) spellBearer(table *mounts.Table) string {
 	if t.Alias != nil {
 		if m := table.ByAccessor(t.Alias.MountAccessor); m != nil {
 			return strings.TrimPrefix(m.Path, mounts.AuthPrefix) + personOf(t.Alias)

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -147,6 +148,8 @@ type Token struct {
 	Key      fsm.Key
 	LeaseKey fsm.Key     // nil: of a batch token
 	Expires  fsm.LogTime // of a batch token
+
+	bearer *atomic.Pointer[bearerName] // shared by the requests of a token that the node remembers; nil for any other
 }
 
 // Type is "service" or "batch", as clients call it.

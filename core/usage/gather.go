@@ -2,6 +2,7 @@ package usage
 
 import (
 	"cmp"
+	"hash/maphash"
 	"net/netip"
 	"slices"
 	"strings"
@@ -14,10 +15,11 @@ import (
 type Gatherer struct {
 	mu      sync.Mutex // guards what follows, and all sources and tallies
 	sources map[Act]*source
-	tallies map[tallyKey]*tally
+	tallies map[actKey]*tally
 	news    []*tally
 	repeats []*tally
 	round   uint64 // counts the calls of Take
+	since   uint64 // the round in which it last forgot all acts
 
 	bytes   int            // about what sources and tallies take
 	fresh   int            // the same, of those that were made since the last Take
@@ -32,16 +34,23 @@ type source struct {
 	act    Act
 	bearer Bearer
 	round  uint64 // in which bearer was set
+	made   uint64 // the round in which it was made
 }
 
-type tallyKey struct {
-	*source
-	path string
+// An actKey stands for an act. To compare the acts themselves would cost each request a dozen fetches from memory. Nobody knows
+// the seeds, so two acts have the same key with a chance of one in 2¹²⁸.
+type actKey [2]uint64
+
+var seeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
+
+func keyOf(a *Act) actKey {
+	return actKey{maphash.Comparable(seeds[0], *a), maphash.Comparable(seeds[1], *a)}
 }
 
 // A tally has what has happened since it was last taken, with times of the node's monotonic clock.
 type tally struct {
-	tallyKey
+	*source
+	path        string
 	first, last time.Duration
 	times       uint64
 	address     netip.Addr
@@ -63,12 +72,13 @@ const sourceBytes, tallyBytes, tokenBytes = 480, 190, 64
 
 // Note counts a request. It seldom calls bearer.
 func (g *Gatherer) Note(a Act, token Mark, from netip.Addr, now time.Duration, bearer func() Bearer) {
+	key := keyOf(&a)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t := g.find(a)
+	t := g.tallies[key]
 	if t == nil && g.sparesPath(&a) {
 		a.Path, a.Mount, a.Within = "", "", 0
-		t = g.find(a)
+		t = g.tallies[keyOf(&a)]
 	}
 	if t == nil {
 		if t = g.add(a, bearer); t == nil {
@@ -76,10 +86,10 @@ func (g *Gatherer) Note(a Act, token Mark, from netip.Addr, now time.Duration, b
 			return
 		}
 	}
-	if s := t.source; s.round != g.round { // a newer token may have other policies
-		s.bearer, s.round = bearer(), g.round
-	}
 	if !t.listed {
+		if s := t.source; s.round != g.round { // a newer token may have other policies
+			s.bearer, s.round = bearer(), g.round
+		}
 		g.list(t, now, t.known && a.Outcome == Done)
 	}
 	t.last, t.address = max(t.last, now), from
@@ -89,30 +99,24 @@ func (g *Gatherer) Note(a Act, token Mark, from netip.Addr, now time.Duration, b
 	}
 }
 
-func (g *Gatherer) find(a Act) *tally {
-	path := a.Path
-	a.Path = ""
-	return g.tallies[tallyKey{g.sources[a], path}]
-}
-
 // add returns nil if there is no room.
 func (g *Gatherer) add(a Act, bearer func() Bearer) *tally {
 	if g.bytes >= maxBytes {
 		return nil
 	}
 	if g.sources == nil {
-		g.sources, g.tallies = map[Act]*source{}, map[tallyKey]*tally{}
+		g.sources, g.tallies = map[Act]*source{}, map[actKey]*tally{}
 	}
-	path := strings.Clone(a.Path) // it may be part of a request's buffer
+	key, path := keyOf(&a), strings.Clone(a.Path) // it may be part of a request's buffer
 	a.Path = ""
 	s := g.sources[a]
 	if s == nil {
-		s = &source{a, bearer(), g.round}
+		s = &source{a, bearer(), g.round, g.round}
 		g.sources[a] = s
 		g.grow(sourceBytes + textBytes(&a, &s.bearer))
 	}
-	t := &tally{tallyKey: tallyKey{s, path}}
-	g.tallies[t.tallyKey] = t
+	t := &tally{source: s, path: path}
+	g.tallies[key] = t
 	g.grow(tallyBytes + len(path))
 	return t
 }
@@ -226,7 +230,7 @@ func (g *Gatherer) detach(now time.Duration, haste Haste) (news, repeats []*tall
 		repeats, g.repeats, g.repeated = g.repeats, nil, now
 	}
 	if forget {
-		g.sources, g.tallies, g.bytes, g.forgot = nil, nil, 0, now
+		g.sources, g.tallies, g.bytes, g.forgot, g.since = nil, nil, 0, now, g.round
 	}
 	return news, repeats
 }
@@ -244,16 +248,16 @@ func (g *Gatherer) uses(all []*tally, now Moment) []Use {
 				continue
 			}
 			u := Use{Act: t.act, First: at(t.first), Last: at(t.last), Times: t.times, Address: t.address, Bearer: t.bearer}
-			if u.Path = t.path; t.hasToken {
+			if u.Path = strings.ToValidUTF8(t.path, "\uFFFD"); t.hasToken { // as the tables will have it
 				u.Tokens = []Token{t.token.at(at(t.tokenLast))}
 			}
 			for token, last := range t.tokens {
 				u.Tokens = append(u.Tokens, token.at(at(last)))
 			}
-			if g.tallies[t.tallyKey] == t {
+			if t.made >= g.since { // it is not forgotten
 				g.bytes -= tokenBytes * len(t.tokens)
 			}
-			uses, *t = append(uses, u), tally{tallyKey: t.tallyKey, known: true}
+			uses, *t = append(uses, u), tally{source: t.source, path: t.path, known: true}
 		}
 		g.mu.Unlock()
 	}
@@ -266,7 +270,7 @@ func (g *Gatherer) Return(uses []Use, now Moment, repeats bool) {
 	defer g.mu.Unlock()
 	at := func(t time.Time) time.Duration { return now.Monotonic + t.Sub(now.Cluster) }
 	for _, u := range uses {
-		t := g.find(u.Act)
+		t := g.tallies[keyOf(&u.Act)]
 		if t == nil {
 			if t = g.add(u.Act, func() Bearer { return u.Bearer }); t == nil {
 				g.lost += u.Times

@@ -1,9 +1,9 @@
 package usage
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -13,42 +13,43 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// A Piece has uses that are folded into the tables together, as a rule by one batch.
+// A Piece has uses that are folded into the tables together.
 type Piece struct {
-	ID   string `json:"-"` // the same if a piece is seen twice
-	Uses []Use  `json:"uses"`
-	// Folded counts the records of the tables that have its uses already.
-	Folded int `json:"folded,omitempty"`
+	ID    string // the same if a piece is seen twice
+	Uses  []Use
+	Begun bool // a batch has folded a part of it
 
-	key      fsm.Key
-	revision fsm.Revision
+	key     fsm.Key
+	changes []change // nil until Fold needs them
 }
 
-// The bounds of a piece. A batch has room for a record of each identity and each secret in it, and for two more.
+// The bounds of a piece. It is large, because a secret that all read has a large record, which each piece writes once.
 const (
-	PieceIdentities = 50
-	pieceSecrets    = 200
+	PieceIdentities = 400
 	pieceUses       = 2000
 	pieceTokens     = 10_000
-	pieceBytes      = 1 << 20 // of texts, which JSON may make six times as long
+	pieceBytes      = 1 << 20 // of texts
 )
 
-// A batch takes no further record once it has foldBytes. With one of recordBytes and the piece it stays below fsm.MaxBatchSize.
+// batchRecords is how many records of the tables a batch changes. It has room for a few more operations.
+const batchRecords = 250
+
+// A batch takes no further record once it has foldBytes. With one of recordBytes it stays below fsm.MaxBatchSize.
 const foldBytes, recordBytes = 4 << 20, 4 << 20
 
 // The keys of the journal begin with the time of their commit, so that the leader folds the oldest piece first.
-var journal = txn.Table[Piece]{Space: txn.SpaceUse, Kind: 1}
+var journal = txn.Table[packed]{Space: txn.SpaceUse, Kind: 1}
+
+// progress has, by the id of a piece that takes several batches, how many of its changes are done.
+var progress = txn.Table[int]{Space: txn.SpaceUse, Kind: 6}
 
 // Cut returns how many of the uses, from the first on, make a piece.
 func Cut(uses []Use) int {
-	identities, secrets := map[string]bool{}, map[string]bool{}
-	tokens, bytes := 0, 0
+	identities, tokens, bytes := map[string]bool{}, 0, 0
 	for i := range uses {
 		u := &uses[i]
-		if identities[u.Who] = true; u.ofSecret() {
-			secrets[u.secret()] = true
-		}
-		if tokens += len(u.Tokens); tokens > pieceTokens || i == pieceUses || len(identities) > PieceIdentities || len(secrets) > pieceSecrets {
+		identities[u.Who] = true
+		if tokens += len(u.Tokens); tokens > pieceTokens || i == pieceUses || len(identities) > PieceIdentities {
 			return i
 		}
 		if bytes += textBytes(&u.Act, &u.Bearer); bytes > pieceBytes && i > 0 {
@@ -64,68 +65,80 @@ func Append(t *txn.Tx, uses []Use, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	return put(t, append(binary.BigEndian.AppendUint64(journal.Prefix(), uint64(now.UnixNano())), random[1:]...), Piece{Uses: uses})
+	return put(t, append(binary.BigEndian.AppendUint64(journal.Prefix(), uint64(now.UnixNano())), random[1:]...), uses)
 }
 
-func put(t *txn.Tx, key fsm.Key, p Piece) error {
-	value, err := engine.EncodeJSON(p)
+func put(t *txn.Tx, key fsm.Key, uses []Use) error {
+	value, err := engine.EncodeJSON(packed{pack(uses)})
 	if err != nil {
 		return err
 	}
 	return t.Put(key, value, nil)
 }
 
-var errFound = errors.New("found")
-
-// Oldest returns the piece to fold next; nil: the journal is empty.
-func Oldest(t *txn.Tx) (p *Piece, err error) {
-	err = txn.Each(t.View, fsm.Records, journal.Prefix(), func(key fsm.Key) (err error) {
-		if p, err = journal.At(t, key); err != nil || p == nil {
+// Oldest returns the piece to fold next; nil: the journal is empty. If that is still last, it is not read again.
+func Oldest(t *txn.Tx, last *Piece) (p *Piece, err error) {
+	_, err = txn.Slice(t.View, fsm.Records, journal.Prefix(), nil, 1, func(key fsm.Key) error {
+		if last != nil && slices.Equal(key, last.key) {
+			p = last
+			return nil
+		}
+		stored, err := journal.At(t, key)
+		if err != nil || stored == nil {
 			return err
 		}
-		r, err := t.View.Record(key)
-		if err != nil {
-			return err
-		}
-		p.key, p.revision, p.ID = key, r.Revision, hex.EncodeToString(key[2:])
-		return errFound
+		p = &Piece{ID: hex.EncodeToString(key[2:]), key: key}
+		return unpack(stored.Uses, func(u *Use) { p.Uses = append(p.Uses, *u) })
 	})
-	if errors.Is(err, errFound) {
-		return p, nil
+	if err != nil || p == nil {
+		return nil, err
 	}
-	return nil, err
+	done, err := progress.Peek(t, p.ID)
+	p.Begun = done != nil
+	return p, err
 }
 
 // Fold stages that a piece goes into the tables and out of the journal, or as much of it as a batch takes. It stages nothing
 // if another leader has done that.
 func Fold(t *txn.Tx, p *Piece) error {
-	if r, err := t.Row(p.key); err != nil || r == nil || r.Revision != p.revision {
+	if r, err := t.Row(p.key); err != nil || r == nil {
 		return err
 	}
-	known, err := spans.Get(t, "") // this guard covers the tables, because whoever changes them changes this record
+	if err := extendSpan(t, p.Uses); err != nil {
+		return err
+	}
+	done, err := progress.Peek(t, p.ID)
 	if err != nil {
 		return err
 	}
-	if known == nil {
-		known = &Span{}
+	if p.changes == nil {
+		p.changes = changesOf(p.Uses)
 	}
-	for _, u := range p.Uses {
-		known.Since, known.Until = earlier(known.Since, u.First), later(known.Until, u.Last)
-	}
-	if err := spans.Put(t, "", known); err != nil {
-		return err
-	}
-	changes := changesOf(p.Uses)
-	for i := p.Folded; i < len(changes); i++ {
-		if stagedBytes(t) >= foldBytes {
-			return put(t, p.key, Piece{Uses: p.Uses, Folded: i})
+	for i := *cmp.Or(done, new(int)); i < len(p.changes); i++ {
+		if len(t.Batch.Operations) > batchRecords || stagedBytes(t) >= foldBytes {
+			return progress.Put(t, p.ID, &i)
 		}
-		if err := changes[i].fold(t, changes[i].uses); err != nil {
+		if err := p.changes[i].fold(t, p.changes[i].uses); err != nil {
 			return err
 		}
 	}
-	t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: p.key})
-	return nil
+	if t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: p.key}); done == nil {
+		return nil
+	}
+	return progress.Delete(t, p.ID)
+}
+
+// extendSpan also guards the tables and the progress, because whoever changes them changes this record.
+func extendSpan(t *txn.Tx, uses []Use) error {
+	known, err := spans.Get(t, "")
+	if err != nil {
+		return err
+	}
+	known = cmp.Or(known, &Span{})
+	for i := range uses {
+		known.Since, known.Until = earlier(known.Since, uses[i].First), later(known.Until, uses[i].Last)
+	}
+	return spans.Put(t, "", known)
 }
 
 // A change is what a piece does to one record.

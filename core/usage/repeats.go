@@ -1,16 +1,14 @@
 package usage
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"hash/fnv"
-	"net/netip"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -30,41 +28,37 @@ const (
 	// forgetPace is how long a node remembers acts.
 	forgetPace = 6 * time.Hour
 
-	// shelves divide a window's bales by their paths, so that the leader need not have all in memory.
-	shelves = 16
+	// shelves divide a window's bales, so that the leader need not have all in memory.
+	shelves, shelvedTogether = 16, 64
 	// One batch opens bales until it has so many, or their uses take so many bytes.
 	openedBales, openedBytes = 100, 3 << 19
-	useBytes, useTokenBytes  = 300, 80 // in a piece, beside texts
+	useBytes, useTokenBytes  = 300, 80 // in memory, beside texts
 )
 
 // A bale has repeats of one node. Its key is the end of its window, its shelf, and random bytes.
-type bale struct {
-	Runs []run `json:"runs"`
-}
-
-var bales = txn.Table[bale]{Space: txn.SpaceUse, Kind: 5}
+var bales = txn.Table[packed]{Space: txn.SpaceUse, Kind: 5}
 
 const shelfKey = 2 + 8 + 1 // bytes that the keys of a shelf have in common
 
-// A run is uses that differ only in path, times and count. Without Paths it is its Use alone.
-type run struct {
-	Use
-	Paths   []string `json:"paths,omitempty"`
-	Figures []int64  `json:"figures,omitempty"` // three for each path: First and Last in milliseconds after those of Use, and Times
-}
-
-func shelfOf(u *Use) byte {
-	h := fnv.New32a()
-	h.Write([]byte(cmp.Or(u.Path, u.Who))) // a hash never fails
-	return byte(h.Sum32() >> 8 % shelves)
-}
-
-// Shelve sorts repeats by their shelves, as CutBale expects them.
+// Shelve sorts repeats by their shelves, as CutBale expects them. Those of an identity stay together unless they are many,
+// so that they pack well and its record is folded once.
 func Shelve(uses []Use) []Use {
-	var by [shelves][]int
+	of := map[string][]int{}
 	for i := range uses {
-		shelf := shelfOf(&uses[i])
-		by[shelf] = append(by[shelf], i)
+		of[uses[i].Who] = append(of[uses[i].Who], i)
+	}
+	var by [shelves][]int
+	for _, who := range slices.Sorted(maps.Keys(of)) {
+		for _, i := range of[who] {
+			u, name := &uses[i], who
+			if len(of[who]) > shelvedTogether {
+				name += u.Path
+			}
+			h := fnv.New32a()
+			h.Write([]byte(name)) // a hash never fails
+			u.shelf = byte(h.Sum32() >> 8 % shelves)
+			by[u.shelf] = append(by[u.shelf], i)
+		}
 	}
 	sorted := make([]Use, 0, len(uses))
 	for _, i := range slices.Concat(by[:]...) {
@@ -75,16 +69,16 @@ func Shelve(uses []Use) []Use {
 
 // CutBale returns how many of the uses, from the first on, make a bale.
 func CutBale(uses []Use) int {
-	shelf, bytes := shelfOf(&uses[0]), 0
+	bytes := 0
 	for i := range uses {
-		if bytes += uses[i].bytes(); i > 0 && (bytes > pieceBytes || shelfOf(&uses[i]) != shelf) {
+		if bytes += uses[i].bytes(); i > 0 && (bytes > pieceBytes || uses[i].shelf != uses[0].shelf) {
 			return i
 		}
 	}
 	return len(uses)
 }
 
-// bytes is about what a use takes in a piece.
+// bytes is about what a use takes in memory, which is more than it takes packed.
 func (u *Use) bytes() int {
 	return useBytes + textBytes(&u.Act, &u.Bearer) + useTokenBytes*len(u.Tokens)
 }
@@ -95,58 +89,8 @@ func AppendBale(t *txn.Tx, uses []Use, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	value, err := engine.EncodeJSON(pack(uses))
-	if err != nil {
-		return err
-	}
 	key := binary.BigEndian.AppendUint64(bales.Prefix(), uint64(now.Truncate(Window).Add(Window).Unix()))
-	return t.Put(append(append(key, shelfOf(&uses[0])), random[1:]...), value, nil)
-}
-
-func pack(uses []Use) (b bale) {
-	type alike struct {
-		Act
-		address netip.Addr
-		token   Mark
-	}
-	places := map[alike]int{}
-	for _, u := range uses {
-		if len(u.Tokens) > 1 || len(u.Tokens) == 1 && !u.Tokens[0].Last.Equal(u.Last) {
-			b.Runs = append(b.Runs, run{Use: u})
-			continue
-		}
-		like := alike{Act: u.Act, address: u.Address}
-		if like.Path = ""; len(u.Tokens) == 1 {
-			like.token = u.Tokens[0].mark()
-		}
-		i, known := places[like]
-		if !known {
-			i, places[like], b.Runs = len(b.Runs), len(b.Runs), append(b.Runs, run{Use: u})
-		}
-		r := &b.Runs[i]
-		r.Paths = append(r.Paths, u.Path)
-		r.Figures = append(r.Figures, u.First.Sub(r.First).Milliseconds(), u.Last.Sub(r.Last).Milliseconds(), int64(u.Times))
-	}
-	return b
-}
-
-// each visits the uses of a bale. Their tokens are good only during the visit.
-func (b *bale) each(visit func(*Use)) {
-	for _, r := range b.Runs {
-		if len(r.Paths) == 0 {
-			visit(&r.Use)
-		}
-		u := r.Use
-		for i := 0; i < len(r.Paths) && 3*i+2 < len(r.Figures); i++ {
-			f := r.Figures[3*i:]
-			u.Path, u.Times = r.Paths[i], uint64(f[2])
-			u.First, u.Last = r.First.Add(time.Duration(f[0])*time.Millisecond), r.Last.Add(time.Duration(f[1])*time.Millisecond)
-			for k := range u.Tokens {
-				u.Tokens[k].Last = u.Last
-			}
-			visit(&u)
-		}
-	}
+	return put(t, append(append(key, uses[0].shelf), random[1:]...), uses)
 }
 
 // A sum adds up equal acts.
@@ -160,7 +104,6 @@ func (s *sum) add(u *Use) {
 	i, known := s.places[u.Act]
 	if !known {
 		s.places[u.Act], s.uses, s.bytes = len(s.uses), append(s.uses, *u), s.bytes+u.bytes()
-		s.uses[len(s.uses)-1].Tokens = slices.Clone(u.Tokens)
 		return
 	}
 	own := &s.uses[i]
@@ -189,6 +132,8 @@ func RepeatsDue(t *txn.Tx) (due time.Time, err error) {
 	return due, err
 }
 
+var errEnough = errors.New("the batch has enough bales")
+
 // Unbale stages that bales of the oldest shelf become pieces of the journal. The batch that adds the pieces deletes the bales,
 // so nothing counts twice.
 func Unbale(t *txn.Tx, now time.Time) error {
@@ -199,18 +144,20 @@ func Unbale(t *txn.Tx, now time.Time) error {
 			shelf = key[:shelfKey]
 		}
 		if !slices.Equal(shelf, key[:shelfKey]) || all.bytes > openedBytes {
-			return errFound
+			return errEnough
 		}
 		b, err := bales.At(t, key)
 		if err != nil || b == nil {
 			return err
 		}
-		b.each(all.add)
+		if err := unpack(b.Uses, all.add); err != nil {
+			return err
+		}
 		t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: key})
 		_, err = t.Row(key) // a guard
 		return err
 	})
-	if err != nil && !errors.Is(err, errFound) {
+	if err != nil && !errors.Is(err, errEnough) {
 		return err
 	}
 	sortByIdentity(all.uses)

@@ -257,7 +257,7 @@ const Memory = 400 * 24 * time.Hour
 // Forget looks at the records that come after a key, and stages the removal of those that are older than Memory. It returns
 // the key to go on after; nil: it has seen all.
 func Forget(t *txn.Tx, after fsm.Key, now time.Time) (next fsm.Key, err error) {
-	return txn.Slice(t.View, fsm.Records, fsm.Key{byte(txn.SpaceUse)}, after, pieceSecrets, func(key fsm.Key) error {
+	return txn.Slice(t.View, fsm.Records, fsm.Key{byte(txn.SpaceUse)}, after, batchRecords, func(key fsm.Key) error {
 		if key[1] != secrets.Kind && key[1] != identities.Kind {
 			return nil
 		}

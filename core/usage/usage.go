@@ -7,9 +7,9 @@
 // those of its last Pace, or of three if it is busy (repeats.go). The audit log has them all.
 //
 // Nodes only add pieces, so they never conflict. The leader folds a piece into the tables in the batch that deletes it. If it
-// changes more than a batch takes, each batch notes in the piece how far it has got.
+// changes more than a batch takes, each batch notes how far it has got.
 //
-// Start at Gatherer, then read journal.go, tables.go and repeats.go.
+// Start at Gatherer, then read journal.go, tables.go, repeats.go and packed.go.
 package usage
 
 import (
@@ -41,29 +41,31 @@ const Read = "read"
 // An Act is what equal requests have in common.
 type Act struct {
 	// Who is the login's mount and the name there, such as userpass/ann or approle/web; see tokens.Token.Bearer.
-	Who       string `json:"who"`
-	Operation string `json:"op"` // a capability, Login or Watch
+	Who       string
+	Operation string // a capability, Login or Watch
 	// Path is that of the request, with its mount. Outside of the mounts that keep secrets it is that of the route, such as sys/policy/{name}.
 	// It is "" if the node had no room for another path that was refused, has failed, or was written.
-	Path    string       `json:"path,omitempty"`
-	Mount   string       `json:"mount,omitempty"`  // the id of a mount that keeps secrets; "": the path lies in none
-	Within  int          `json:"within,omitempty"` // Path[Within:] is the path in that mount
-	Beside  bool         `json:"beside,omitempty"` // it reads something beside a secret, such as its metadata
-	Outcome Outcome      `json:"outcome,omitempty"`
-	Policy  string       `json:"policy,omitempty"`  // of the rule that has decided
-	Pattern string       `json:"pattern,omitempty"` // of that rule
-	Network netip.Prefix `json:"network,omitzero"`  // see NetworkOf
+	Path    string
+	Mount   string // the id of a mount that keeps secrets; "": the path lies in none
+	Within  int    // Path[Within:] is the path in that mount
+	Beside  bool   // it reads something beside a secret, such as its metadata
+	Outcome Outcome
+	Policy  string       // of the rule that has decided
+	Pattern string       // of that rule
+	Network netip.Prefix // see NetworkOf
 }
 
 // A Use is an act that has happened once or more.
 type Use struct {
 	Act
-	First   time.Time  `json:"first"` // by the cluster's time, whatever the node's clock says
-	Last    time.Time  `json:"last"`
-	Times   uint64     `json:"times"`            // at least
-	Address netip.Addr `json:"address,omitzero"` // of the last time
+	First   time.Time // by the cluster's time, whatever the node's clock says
+	Last    time.Time
+	Times   uint64     // at least
+	Address netip.Addr // of the last time
 	Bearer
-	Tokens []Token `json:"tokens,omitempty"` // that have read or watched a secret
+	Tokens []Token // that have read or watched a secret
+
+	shelf byte // see Shelve
 }
 
 // A Bearer is what a token says of its identity, beside Act.Who.
