@@ -113,7 +113,7 @@ func (n *Node) Present() fsm.LogTime {
 // noteTime finds out whether log time stands still, right after a read was confirmed.
 func (lt *logTime) noteTime() { lt.stands.Store(lt.farBehind()) }
 
-// standsStill tells whether the last confirmed read has found so, and no entry has moved log time on since.
+// standsStill tells whether log time was far behind after the last confirmed read, and still is.
 func (lt *logTime) standsStill() bool { return lt.stands.Load() && lt.farBehind() }
 
 func (lt *logTime) farBehind() bool {

@@ -107,7 +107,7 @@ func (g *Gatherer) add(a Act, bearer func() Bearer) *tally {
 	if g.sources == nil {
 		g.sources, g.tallies = map[Act]*source{}, map[actKey]*tally{}
 	}
-	key, path := keyOf(&a), strings.Clone(a.Path) // it may be part of a request's buffer
+	key, path := keyOf(&a), strings.Clone(a.Path) // the path may be part of a request's buffer
 	a.Path = ""
 	s := g.sources[a]
 	if s == nil {
@@ -248,7 +248,7 @@ func (g *Gatherer) uses(all []*tally, now Moment) []Use {
 				continue
 			}
 			u := Use{Act: t.act, First: at(t.first), Last: at(t.last), Times: t.times, Address: t.address, Bearer: t.bearer}
-			if u.Path = strings.ToValidUTF8(t.path, "\uFFFD"); t.hasToken { // as the tables will have it
+			if u.Path = strings.ToValidUTF8(t.path, "\uFFFD"); t.hasToken { // the tables are JSON, which takes only UTF-8
 				u.Tokens = []Token{t.token.at(at(t.tokenLast))}
 			}
 			for token, last := range t.tokens {

@@ -29,7 +29,9 @@ const (
 	forgetPace = 6 * time.Hour
 
 	// shelves divide a window's bales, so that the leader need not have all in memory.
-	shelves, shelvedTogether = 16, 64
+	shelves = 16
+	// The repeats of an identity share one shelf if there are at most shelvedTogether of them.
+	shelvedTogether = 64
 	// One batch opens bales until it has so many, or their uses take so many bytes.
 	openedBales, openedBytes = 100, 3 << 19
 	useBytes, useTokenBytes  = 300, 80 // in memory, beside texts
