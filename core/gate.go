@@ -56,6 +56,7 @@ type keys struct {
 	kept      *kept.Memory
 	rules     ruling.Cache
 	uses      *usage.Gatherer
+	baler     usage.Baler
 	memories  sync.Map // by type; see Remembered
 	recorder  Recorder // nil: there is no audit log
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/span"
@@ -173,10 +174,14 @@ func (p *Pipeline) do(ctx context.Context, r *request) (any, error) {
 		refusal = r.explain(err)
 	}
 	r.try.end(refusal)
+	var use usage.Sight
+	counts := p.sight(&use, r, value, refusal)
 	if err := account.answer(ctx, value, refusal); err != nil {
 		return nil, r.explain(err)
 	}
-	p.noteUse(keys, r, value, refusal)
+	if counts {
+		p.noteUse(keys, r, &use)
+	}
 	if refusal != nil {
 		return nil, refusal
 	}

@@ -74,8 +74,8 @@ func counting(n *int) duties.Witness {
 	return func(_ context.Context, p *usage.Piece) error { *n += len(p.Uses); return nil }
 }
 
-// lacks tells how many reads the tables lack, and fails if they have one too many.
-func (c *crowd) lacks() (n uint64) {
+// readerOf returns the one reader of a secret.
+func (c *crowd) readerOf(name string) (one usage.Reader) {
 	c.t.Helper()
 	err := c.pipeline.Look(c.t.Context(), func(tx *upkeep.Tx) error {
 		table, err := tx.Leases.Mounts.Table()
@@ -83,20 +83,28 @@ func (c *crowd) lacks() (n uint64) {
 			return err
 		}
 		m, _ := table.Find("secret/")
-		for name, times := range c.read {
-			r, err := usage.ReadersOf(tx.Tx, m.ID, "data/"+name)
-			if err != nil {
-				return err
-			}
-			if len(r.List) != 1 || r.List[0].Times > times || r.List[0].Last.After(c.now()) {
-				return fmt.Errorf("%s was read %d times, and its readers are %+v", name, times, r.List)
-			}
-			n += times - r.List[0].Times
+		r, err := usage.ReadersOf(tx.Tx, m.ID, "data/"+name)
+		if err != nil || len(r.List) != 1 {
+			return cmp.Or(err, fmt.Errorf("the readers of %s are %+v", name, r))
 		}
+		one = r.List[0]
 		return nil
 	})
 	if err != nil {
 		c.t.Fatal(err)
+	}
+	return one
+}
+
+// lacks tells how many reads the tables lack, and fails if they have one too many.
+func (c *crowd) lacks() (n uint64) {
+	c.t.Helper()
+	for name, times := range c.read {
+		r := c.readerOf(name)
+		if r.Times > times || r.Last.After(c.now()) {
+			c.t.Fatalf("%s was read %d times, and its reader is %+v", name, times, r)
+		}
+		n += times - r.Times
 	}
 	return n
 }
@@ -115,7 +123,7 @@ func TestRepeatsAreFoldedOnceInAWindow(t *testing.T) {
 	c.reads(c.application("other", readApp), "app/1")
 	c.count()
 	delete(c.read, "app/1")
-	c.says(asked[insight.Detail](c.observed, "secret/app/1", ""), "approle/other", "11 minutes late")
+	c.says(asked[insight.Detail](c.observed, "secret/app/1", ""), "approle/other", "16 minutes late")
 	if c.unbale(false) != 0 || c.lacks() == 0 {
 		t.Fatal("repeats were folded before the end of their window")
 	}
@@ -126,6 +134,102 @@ func TestRepeatsAreFoldedOnceInAWindow(t *testing.T) {
 	d := asked[insight.Detail](c.observed, "secret/app/10", "")
 	if r := d.Readers.Rows[0]; d.RepeatsWait || r.Tokens != 2 || r.Last.Sub(last).Abs() > time.Second {
 		t.Errorf("repeats wait: %v; the last read was at %v, and the reader is %+v", d.RepeatsWait, last, r)
+	}
+}
+
+// stored counts the records of a kind in the space of uses.
+func (c *crowd) stored(kind byte) (n int) {
+	c.t.Helper()
+	err := c.pipeline.Look(c.t.Context(), func(tx *upkeep.Tx) error {
+		return txn.Each(tx.View, fsm.Records, fsm.Key{byte(txn.SpaceUse), kind}, func(fsm.Key) error { n++; return nil })
+	})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return n
+}
+
+const baleKind, recountKind = 5, 7
+
+// again has the first node read everything once more, with one token, and commit that.
+func (c *crowd) again(token core.Caller) {
+	c.t.Helper()
+	c.pass(3 * usage.Pace)
+	for i := range crowdSecrets {
+		c.reads(token, fmt.Sprint("app/", i))
+		c.read[fmt.Sprint("app/", i)]++
+	}
+	if err := c.pipeline.CommitUses(c.t.Context(), c.now(), usage.InTurn); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// A recount has only counts and times. So a repeat with another address or token is spelt out again.
+func TestRepeatsAreSpeltOutOnceInAWindow(t *testing.T) {
+	c := newCrowd(t)
+	c.again(c.tokens[0])
+	first := c.stored(baleKind)
+	c.again(c.tokens[0])
+	c.again(c.tokens[0])
+	if bales, recounts := c.stored(baleKind), c.stored(recountKind); first == 0 || bales != first || recounts != first {
+		t.Fatalf("there were %d bales, and now there are %d with %d recounts", first, bales, recounts)
+	}
+	old := c.now()
+	c.again(c.tokens[1])
+	moved := c.tokens[1]
+	moved.Address = moved.Address.Next()
+	c.again(moved)
+	c.again(moved)
+	if c.unbale(true); c.lacks() != 0 || c.stored(baleKind)+c.stored(recountKind) != 0 {
+		t.Fatalf("%d reads are missing; %d bales and %d recounts are left", c.lacks(), c.stored(baleKind), c.stored(recountKind))
+	}
+	r := c.readerOf("app/7")
+	if len(r.Tokens) != 2 || r.Address != moved.Address || r.Last.Sub(c.now()).Abs() > time.Second ||
+		!r.Tokens[0].Last.Equal(r.Last) || r.Tokens[1].Last.Sub(old).Abs() > time.Second {
+		t.Errorf("one token has read until %v, and one until %v from %v; the reader is %+v", old, c.now(), moved.Address, r)
+	}
+}
+
+// The leader opens a bale before its node adds to the recount, while it does, and the other way round. Each read counts once.
+func TestLeaderOpensABaleThatIsRecounted(t *testing.T) {
+	c := newCrowd(t)
+	// meanwhile runs other between the view and the commit of the next batch with an operation of a kind.
+	meanwhile := func(kind fsm.OperationKind, other func()) (ran *bool) {
+		ran = new(bool)
+		c.ledger.refuse = func(b *fsm.Batch) error {
+			if !*ran && slices.ContainsFunc(b.Operations, func(o fsm.Operation) bool { return o.Kind == kind && o.Key[0] == byte(txn.SpaceUse) }) {
+				*ran = true
+				other()
+			}
+			return nil
+		}
+		return ran
+	}
+	repeat, open := func() { c.again(c.tokens[0]) }, func() { c.unbale(true) }
+	check := func(when string, ran bool) {
+		t.Helper()
+		if open(); !ran || c.lacks() != 0 || c.stored(recountKind) != 0 {
+			t.Fatalf("%s (it ran: %v): %d reads are missing, and %d recounts are left", when, ran, c.lacks(), c.stored(recountKind))
+		}
+	}
+	repeat()
+	open()
+	repeat()
+	check("before the recount", true)
+	for recounts := range 2 { // the first recount makes the record, and the second changes it
+		for range 1 + recounts {
+			repeat()
+		}
+		ran := meanwhile(fsm.OpPutRecord, open)
+		repeat()
+		check("during the recount", *ran)
+		for range 1 + recounts {
+			repeat()
+		}
+		ran = meanwhile(fsm.OpDeleteRecord, repeat)
+		open()
+		check("a recount during the opening", *ran)
+		c.pass(c.now().Truncate(usage.Window).Add(usage.Window).Sub(c.now()))
 	}
 }
 

@@ -3,7 +3,6 @@ package core
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"strings"
 	"time"
 
@@ -38,10 +37,11 @@ func (d *deed) noteLeft(t *tokens.Tx) {
 // maxUsedPath bounds a path that was refused, which the caller has chosen freely.
 const maxUsedPath = 512
 
-// place sets where the request went. All spellings of a secret's path count as one, or a slash at its end would hide a read.
+// Place sets where the request went. All spellings of a secret's path count as one, or a slash at its end would hide a read.
 // Below sys/ and auth/ a path may have a token or a password in it, so only the route is kept.
-func (d *deed) place(act *usage.Act) {
+func (d *deed) Place(act usage.Act) usage.Act {
 	path, m := d.plan.access.Path, d.plan.mount
+	act.Mount = ""
 	if m == nil { // no route answers
 		m, _ = d.table.Find(path)
 	}
@@ -61,30 +61,36 @@ func (d *deed) place(act *usage.Act) {
 		act.Beside = act.Operation == usage.Read && m.ItemAt(path[act.Within:]) == ""
 	}
 	if act.Path = path; act.Outcome != usage.Done && len(path) > maxUsedPath || len(path) > fsm.MaxKeySize {
-		act.Path, act.Mount, act.Within = "", "", 0
+		act.Path, act.Mount, act.Within, act.Beside = "", "", 0, false
 	}
+	return act
 }
 
-// noteUse counts a request of somebody who is known, or a login, unless the cluster has failed to carry it out.
-func (p *Pipeline) noteUse(k *keys, r *request, value any, refusal *Error) {
-	d, end := &r.deed, endingOf(refusal)
-	if d.plan == nil || end == endedFailed {
-		return
+// sight fills in what the gatherer is to know of a request. It tells whether that counts: one of somebody who is known does, and so
+// does a login, unless the cluster has failed to carry it out. It comes before the wait for the audit log, because after that wait
+// the processor would have to fetch all of the request from memory again.
+func (p *Pipeline) sight(s *usage.Sight, r *request, value any, refusal *Error) (counts bool) {
+	d, act, end := &r.deed, &s.Act, endingOf(refusal)
+	if d.plan == nil || d.table == nil || end == endedFailed {
+		return false
 	}
-	act := usage.Act{Operation: d.plan.access.Capability.String(),
-		Policy: d.decision.Policy, Pattern: d.decision.Pattern, Network: usage.NetworkOf(r.caller.Address)}
+	act.Operation, act.Path = d.plan.access.Capability.String(), d.plan.access.Path
+	act.Policy, act.Pattern, act.Network = d.decision.Policy, d.decision.Pattern, usage.NetworkOf(r.caller.Address)
+	if d.plan.match.Route != nil && d.plan.mount != nil {
+		act.Mount = d.plan.mount.ID
+	}
 	reply, _ := value.(*Reply)
 	left := d.left != "" && refusal != nil
 	switch {
 	case left:
-		act.Operation = tokens.AfterLeaving
+		d.token, act.Operation = nil, tokens.AfterLeaving
 	case r.watch:
 		act.Operation = usage.Watch
 	case d.token == nil && reply != nil && reply.Auth != nil:
 		d.token, act.Operation = reply.Auth.Token, usage.Login
 	}
-	if d.token == nil && !left || d.table == nil {
-		return
+	if d.token == nil && !left {
+		return false
 	}
 	switch {
 	case reply != nil && reply.Waits, refusal != nil && refusal.NeedsApproval:
@@ -94,29 +100,49 @@ func (p *Pipeline) noteUse(k *keys, r *request, value any, refusal *Error) {
 	case end == endedRefused, reply != nil && reply.Missing:
 		act.Outcome = usage.Failed
 	}
-	d.place(&act)
 	if left {
 		act.Who, act.Outcome = d.left, usage.Refused
-		k.uses.Note(act, usage.Mark{}, r.caller.Address, p.views.clock.Monotonic(), func() usage.Bearer { return usage.Bearer{} })
-		return
+	} else {
+		act.Who, s.Token = d.token.Bearer(d.table), usage.MarkOf(d.token.Key, d.token.Expires)
 	}
-	act.Who = d.token.Bearer(d.table)
-	mark, from := usage.MarkOf(d.token.Key, d.token.Expires), r.caller.Address
-	k.uses.Note(act, mark, from, p.views.clock.Monotonic(), func() usage.Bearer { return bearerOf(d.token) })
-	if r.watch {
-		r.told = p.noting(k, act, mark, from, bearerOf(d.token))
+	s.From, s.At = r.caller.Address, p.views.clock.Monotonic()
+	s.Ready()
+	return true
+}
+
+// noteUse counts a request that was answered.
+func (p *Pipeline) noteUse(k *keys, r *request, s *usage.Sight) {
+	if k.uses.Note(s, &r.deed); r.watch {
+		r.told = p.noting(k, *s, &r.deed)
 	}
 }
 
-// bearerOf names only the policies that count for good, because insight writes a narrower policy from them.
-func bearerOf(t *tokens.Token) usage.Bearer {
-	return usage.Bearer{Name: t.LogName(), Role: t.LoginRole(), Entity: t.EntityID, Policies: t.LastingPolicies()}
+// Bearer names only the policies that count for good, because insight writes a narrower policy from them.
+func (d *deed) Bearer() (b usage.Bearer) {
+	if t := d.token; t != nil {
+		b = usage.Bearer{Name: t.LogName(), Role: t.LoginRole(), Entity: t.EntityID, Policies: t.LastingPolicies()}
+	}
+	return b
 }
 
 // noting returns a function that counts an act again. It keeps nothing else of the request, because a watch keeps it for days.
-func (p *Pipeline) noting(k *keys, act usage.Act, mark usage.Mark, from netip.Addr, b usage.Bearer) func() {
-	return func() { k.uses.Note(act, mark, from, p.views.clock.Monotonic(), func() usage.Bearer { return b }) }
+func (p *Pipeline) noting(k *keys, first usage.Sight, d *deed) func() {
+	w := &watchDeed{d.Place(first.Act), d.Bearer()}
+	return func() {
+		s := first
+		s.At = p.views.clock.Monotonic()
+		k.uses.Note(&s, w)
+	}
 }
+
+// A watchDeed is what a watch keeps of its deed.
+type watchDeed struct {
+	act    usage.Act
+	bearer usage.Bearer
+}
+
+func (w *watchDeed) Place(usage.Act) usage.Act { return w.act }
+func (w *watchDeed) Bearer() usage.Bearer      { return w.bearer }
 
 // UsesCrowded tells whether CommitUses should be called before its time.
 func (p *Pipeline) UsesCrowded() bool {
@@ -145,38 +171,37 @@ func (p *Pipeline) CommitUses(ctx context.Context, now time.Time, haste usage.Ha
 	}
 	at := usage.Moment{Cluster: now, Monotonic: p.views.clock.Monotonic()}
 	news, repeats := k.uses.Take(at, haste)
-	if left, err := p.commitUses(ctx, k, news, now, usage.Cut, usage.Append); err != nil {
-		k.uses.Return(left, at, false)
-		k.uses.Return(repeats, at, true)
-		return err
+	for n := 0; len(news) > 0; news, now = news[n:], now.Add(1) {
+		n = usage.Cut(news)
+		if err := p.commitUses(ctx, k, news[:n], func(t *txn.Tx) error { return usage.Append(t, news[:n], now) }); err != nil {
+			k.uses.Return(news, at, false)
+			k.uses.Return(repeats, at, true)
+			return err
+		}
 	}
-	left, err := p.commitUses(ctx, k, usage.Shelve(repeats), now, usage.CutBale, usage.AppendBale)
-	if err != nil {
-		k.uses.Return(left, at, true)
+	for _, load := range k.baler.Loads(repeats, now) {
+		if err == nil {
+			err = p.commitUses(ctx, k, load.Uses, func(t *txn.Tx) error { return k.baler.Stage(t, load) })
+		}
+		if err != nil {
+			k.uses.Return(load.Uses, at, true)
+		}
 	}
 	return err
 }
 
-// commitUses commits as many uses at a time as cut says. With an error it returns those that are left.
-func (p *Pipeline) commitUses(ctx context.Context, k *keys, uses []usage.Use, now time.Time,
-	cut func([]usage.Use) int, stage func(*txn.Tx, []usage.Use, time.Time) error) (left []usage.Use, err error) {
-	for ; len(uses) > 0; now = now.Add(1) {
-		n := cut(uses)
-		err := p.commitUnlogged(ctx, k, func(t *tx) error {
-			if t.View.FeatureLevel() < fsm.LevelPeople { // no leader would fold them
-				return nil
-			}
-			return stage(&t.Tx, uses[:n], now)
-		})
-		if errors.Is(err, fsm.ErrUnknown) { // they may be there, so they are sent again without their counts
-			for i := range n {
-				uses[i].Times = 0
-			}
+// commitUses commits the batch that stores uses. If nobody knows whether it has, it clears their counts, because they are sent again.
+func (p *Pipeline) commitUses(ctx context.Context, k *keys, uses []usage.Use, stage func(*txn.Tx) error) error {
+	err := p.commitUnlogged(ctx, k, func(t *tx) error {
+		if t.View.FeatureLevel() < fsm.LevelPeople { // no leader would fold them
+			return nil
 		}
-		if err != nil {
-			return uses, err
+		return stage(&t.Tx)
+	})
+	if errors.Is(err, fsm.ErrUnknown) {
+		for i := range uses {
+			uses[i].Times = 0
 		}
-		uses = uses[n:]
 	}
-	return nil, nil
+	return err
 }

@@ -35,6 +35,10 @@ func conductOf(t *upkeep.Tx, p *usage.Piece) (all []*conduct, reports []alerts.R
 	if err != nil {
 		return nil, nil, err
 	}
+	honeyAt, err := alerts.HoneyFinder(t.Tx, len(p.Uses))
+	if err != nil {
+		return nil, nil, err
+	}
 	byName := map[string]*conduct{}
 	for i := range p.Uses {
 		u := &p.Uses[i]
@@ -48,7 +52,7 @@ func conductOf(t *upkeep.Tx, p *usage.Piece) (all []*conduct, reports []alerts.R
 		if c.uses = append(c.uses, use); item == "" {
 			continue
 		}
-		mark, err := alerts.HoneyAt(t.Tx, u.Mount, item)
+		mark, err := honeyAt(u.Mount, item)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -29,6 +29,7 @@ type Lookout struct {
 	judged  bool            // its uses are in the profiles
 	tries   int             // how often it has failed
 	waiting []alerts.Report // not raised yet
+	looked  time.Time       // when it last found no profile to store; zero: one is due
 	swept   time.Time
 	sweepAt fsm.Key
 }
@@ -100,7 +101,7 @@ func (l *Lookout) judge(ctx context.Context, p *usage.Piece) error {
 				reports = append(reports, reportOf(c.who.Name, f, p.ID))
 			}
 			if w.due = cmp.Or(w.due, now+int64(storeAfter/time.Second)); isNew && !w.profile.Empty() || f != nil && f.Lesson != nil {
-				w.due = now
+				w.due, l.looked = now, time.Time{}
 			}
 		}
 		l.judged, l.waiting = true, append(l.waiting, reports...)
@@ -195,14 +196,26 @@ func (l *Lookout) Tend(ctx context.Context) error {
 		l.watched, l.bytes, l.piece, l.waiting = map[string]*watched{}, 0, "", nil
 		return err
 	}
-	var due []string
 	now := l.d.now()
+	return errors.Join(err, l.raise(ctx), l.store(ctx, l.due(now)), l.sweep(ctx, now))
+}
+
+// due returns some profiles that are to be stored. When it has found none, it looks again only after a minute.
+func (l *Lookout) due(now time.Time) (names []string) {
+	if now.Sub(l.looked).Abs() < time.Minute {
+		return nil
+	}
 	for who, w := range l.watched {
-		if w.due != 0 && w.due <= now.Unix() && len(due) < storeAtOnce {
-			due = append(due, who)
+		if w.due != 0 && w.due <= now.Unix() {
+			if names = append(names, who); len(names) == storeAtOnce {
+				break
+			}
 		}
 	}
-	return errors.Join(err, l.raise(ctx), l.store(ctx, due), l.sweep(ctx, now))
+	if names == nil {
+		l.looked = now
+	}
+	return names
 }
 
 func (l *Lookout) learn(ctx context.Context) error {

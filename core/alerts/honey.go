@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // A Honey marks a secret that nobody has a reason to read. The mark lies apart from the secret, and no request for the secret
@@ -25,6 +26,22 @@ func honeyName(mountID, name string) string { return mountID + "/" + name }
 // HoneyAt returns the mark of an item; nil: it has none.
 func HoneyAt(t *txn.Tx, mountID, name string) (*Honey, error) {
 	return honey.Peek(t, honeyName(mountID, name))
+}
+
+// HoneyFinder returns HoneyAt for somebody who will ask about so many items. If there are fewer marks, it reads them all at once.
+func HoneyFinder(t *txn.Tx, items int) (func(mountID, name string) (*Honey, error), error) {
+	all := map[[2]string]*Honey{}
+	more, err := txn.Slice(t.View, fsm.Records, honey.Prefix(), nil, 1+items/2, func(key fsm.Key) error {
+		mark, err := honey.At(t, key)
+		if err == nil && mark != nil {
+			all[[2]string{mark.Mount, mark.Name}] = mark
+		}
+		return err
+	})
+	if more != nil {
+		return func(mountID, name string) (*Honey, error) { return HoneyAt(t, mountID, name) }, err
+	}
+	return func(mountID, name string) (*Honey, error) { return all[[2]string{mountID, name}], nil }, err
 }
 
 // AllHoney returns the marks, in no order.

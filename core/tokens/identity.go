@@ -102,10 +102,12 @@ func (t *Tx) identityAt(key fsm.Key, keep bool) (*Identity, error) {
 		if known, err = t.readToken(key, r, table); err != nil || known == nil {
 			return nil, err
 		}
-		if keep {
-			known.token.bearer = &known.bearer
-			t.Known.keep(key, known)
-		}
+	}
+	if keep && !known.token.bearer.holdsFor(table) {
+		named := *known
+		named.token.bearer = bearerName{table.Revision(), named.token.spellBearer(table)}
+		known = &named
+		t.Known.keep(key, known)
 	}
 	token := known.token
 	return &Identity{Key: key, Lease: r.Lease, Owner: r.Lease, Token: &token}, t.meet(&token)

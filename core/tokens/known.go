@@ -1,7 +1,6 @@
 package tokens
 
 import (
-	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
@@ -22,8 +21,7 @@ type knownToken struct {
 	revision fsm.Revision
 	token    Token // never changed, because requests share it
 	// made has the auth mounts that created the token and its ancestors.
-	made   []gift
-	bearer atomic.Pointer[bearerName]
+	made []gift
 }
 
 // A gift is a token that a mount gave at a time.

@@ -169,21 +169,20 @@ func (t *Token) LogName() string {
 // Bearer is what insight and alerts call the bearer: the mount of its login and its name there, such as userpass/ann or
 // approle/web. A token that no login has given counts under its display name, such as token/root.
 func (t *Token) Bearer(table *mounts.Table) string {
-	if t.bearer == nil {
-		return t.spellBearer(table)
+	if t.bearer.holdsFor(table) {
+		return t.bearer.name
 	}
-	known := t.bearer.Load()
-	if known == nil || known.table != table.Revision() {
-		known = &bearerName{table.Revision(), t.spellBearer(table)}
-		t.bearer.Store(known)
-	}
-	return known.name
+	return t.spellBearer(table)
 }
 
 // A bearerName holds for one revision of the table of mounts, because a login may move.
 type bearerName struct {
 	table fsm.Revision
 	name  string
+}
+
+func (b bearerName) holdsFor(table *mounts.Table) bool {
+	return b.name != "" && b.table == table.Revision()
 }
 
 func (t *Token) spellBearer(table *mounts.Table) string {

@@ -12,7 +12,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -149,7 +148,7 @@ type Token struct {
 	LeaseKey fsm.Key     // nil: of a batch token
 	Expires  fsm.LogTime // of a batch token
 
-	bearer *atomic.Pointer[bearerName] // shared by the requests of a token that the node remembers; nil for any other
+	bearer bearerName // set if the node remembers the token
 }
 
 // Type is "service" or "batch", as clients call it.

@@ -8,11 +8,35 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// A Table has records of one type, in JSON. A key holds a keyed hash of the record's name, so a record that is to be listed
-// must contain its name.
+// A Table has records of one type, in JSON unless that type is a Packer. A key holds a keyed hash of the record's name, so a
+// record that is to be listed must contain its name.
 type Table[R any] struct {
 	Space fsm.Space
 	Kind  byte // tells the tables of a space apart; part of the format
+}
+
+// A Packer is a record that is written so often that it has a shorter form than JSON. A table still reads it from JSON.
+type Packer interface {
+	Pack(to []byte) []byte // appends
+	Unpack([]byte) error
+}
+
+// formatPacked is the first byte of what a Packer writes. That of JSON is 1.
+const formatPacked = 2
+
+// Encode returns what a table stores of a record, before it is sealed.
+func Encode(row any) ([]byte, error) {
+	if p, packs := row.(Packer); packs {
+		return p.Pack([]byte{formatPacked}), nil
+	}
+	return engine.EncodeJSON(row)
+}
+
+func decode(value []byte, row any) error {
+	if p, packs := row.(Packer); packs && len(value) > 0 && value[0] == formatPacked {
+		return p.Unpack(value[1:])
+	}
+	return engine.DecodeJSON(value, row)
 }
 
 // Prefix begins the keys of all its records.
@@ -64,7 +88,7 @@ func (b Table[R]) open(t *Tx, key fsm.Key, r *fsm.Record) (*R, error) {
 		return nil, err
 	}
 	row := new(R)
-	return row, engine.DecodeJSON(value, row)
+	return row, decode(value, row)
 }
 
 // Each visits all records in the order of their keys, without guards. Tx.GuardSpace covers them all.
@@ -99,7 +123,7 @@ func (b Table[R]) PutFor(t *Tx, name string, row *R, ttl time.Duration) error {
 	if err != nil {
 		return err
 	}
-	value, err := engine.EncodeJSON(row)
+	value, err := Encode(row)
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package usage
 
 import (
 	"cmp"
-	"hash/maphash"
 	"net/netip"
 	"slices"
 	"strings"
@@ -15,7 +14,7 @@ import (
 type Gatherer struct {
 	mu      sync.Mutex // guards what follows, and all sources and tallies
 	sources map[Act]*source
-	tallies map[actKey]*tally
+	tallies index
 	news    []*tally
 	repeats []*tally
 	round   uint64 // counts the calls of Take
@@ -37,19 +36,10 @@ type source struct {
 	made   uint64 // the round in which it was made
 }
 
-// An actKey stands for an act. To compare the acts themselves would cost each request a dozen fetches from memory. Nobody knows
-// the seeds, so two acts have the same key with a chance of one in 2¹²⁸.
-type actKey [2]uint64
-
-var seeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
-
-func keyOf(a *Act) actKey {
-	return actKey{maphash.Comparable(seeds[0], *a), maphash.Comparable(seeds[1], *a)}
-}
-
 // A tally has what has happened since it was last taken, with times of the node's monotonic clock.
 type tally struct {
 	*source
+	key         actKey
 	path        string
 	first, last time.Duration
 	times       uint64
@@ -61,6 +51,7 @@ type tally struct {
 
 	listed   bool // it is in news or repeats
 	hasToken bool
+	ofSecret bool
 	known    bool // it was taken before
 }
 
@@ -68,46 +59,75 @@ type tally struct {
 const maxBytes = 24 << 20
 
 // What each takes beside its texts, with its share of a map.
-const sourceBytes, tallyBytes, tokenBytes = 480, 190, 64
+const sourceBytes, tallyBytes, tokenBytes = 480, 220, 64
 
-// Note counts a request. It seldom calls bearer.
-func (g *Gatherer) Note(a Act, token Mark, from netip.Addr, now time.Duration, bearer func() Bearer) {
-	key := keyOf(&a)
+// A Sight is one request. Whoever has filled it in calls Ready.
+type Sight struct {
+	Act   Act // it may be rough; see Request
+	Token Mark
+	From  netip.Addr
+	At    time.Duration // on the node's monotonic clock
+
+	key actKey
+}
+
+// Ready reads the texts of the act, so that Note need not do that again for an act that it knows.
+func (s *Sight) Ready() { s.key = keyOf(&s.Act) }
+
+// A Request tells what costs too much to work out each time.
+type Request interface {
+	// Place corrects where a rough act went: its Path, Mount, Within and Beside. It is not called if the act equals one that
+	// Place has returned before in all but the last two.
+	Place(Act) Act
+	Bearer() Bearer
+}
+
+// Note counts a request.
+func (g *Gatherer) Note(s *Sight, r Request) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t := g.tallies[key]
-	if t == nil && g.sparesPath(&a) {
-		a.Path, a.Mount, a.Within = "", "", 0
-		t = g.tallies[keyOf(&a)]
-	}
+	t := g.tallies.find(s.key)
 	if t == nil {
-		if t = g.add(a, bearer); t == nil {
+		if t = g.meet(r.Place(s.Act), r); t == nil {
 			g.lost++
 			return
 		}
 	}
 	if !t.listed {
-		if s := t.source; s.round != g.round { // a newer token may have other policies
-			s.bearer, s.round = bearer(), g.round
+		// A newer token may have other policies, and so may the same one after a while.
+		if other := !t.known || t.token != s.Token; t.round != g.round && (other || g.round-t.round > bearerRounds) {
+			t.bearer, t.round = r.Bearer(), g.round
 		}
-		g.list(t, now, t.known && a.Outcome == Done)
+		g.list(t, s.At, t.known && s.Act.Outcome == Done)
 	}
-	t.last, t.address = max(t.last, now), from
-	t.times++
-	if a.ofSecret() {
-		g.noteToken(t, token, now)
+	t.first, t.last, t.address = min(t.first, s.At), max(t.last, s.At), s.From
+	if t.times++; t.ofSecret {
+		g.noteToken(t, s.Token, s.At)
 	}
 }
 
-// add returns nil if there is no room.
-func (g *Gatherer) add(a Act, bearer func() Bearer) *tally {
-	if g.bytes >= maxBytes {
-		return nil
+// bearerRounds is how long a Gatherer believes what a token has said of its bearer.
+const bearerRounds = uint64(Window / Pace)
+
+// meet returns the tally of an act that is new, or was spelt in another way; nil: there is no room.
+func (g *Gatherer) meet(a Act, r Request) *tally {
+	key := keyOf(&a)
+	if g.tallies.find(key) == nil && g.sparesPath(&a) {
+		a.Path, a.Mount, a.Within, a.Beside = "", "", 0, false
+		key = keyOf(&a)
+	}
+	return g.tallyOf(&a, key, r.Bearer)
+}
+
+// tallyOf finds or adds the tally of an act. It returns nil if there is no room.
+func (g *Gatherer) tallyOf(act *Act, key actKey, bearer func() Bearer) *tally {
+	if t := g.tallies.find(key); t != nil || g.bytes >= maxBytes {
+		return t
 	}
 	if g.sources == nil {
-		g.sources, g.tallies = map[Act]*source{}, map[actKey]*tally{}
+		g.sources = map[Act]*source{}
 	}
-	key, path := keyOf(&a), strings.Clone(a.Path) // the path may be part of a request's buffer
+	a, path := *act, strings.Clone(strings.ToValidUTF8(act.Path, "\uFFFD")) // it may be part of a request's buffer, and answers are UTF-8
 	a.Path = ""
 	s := g.sources[a]
 	if s == nil {
@@ -115,8 +135,8 @@ func (g *Gatherer) add(a Act, bearer func() Bearer) *tally {
 		g.sources[a] = s
 		g.grow(sourceBytes + textBytes(&a, &s.bearer))
 	}
-	t := &tally{source: s, path: path}
-	g.tallies[key] = t
+	t := &tally{source: s, key: key, path: path, ofSecret: act.ofSecret()}
+	g.tallies.add(t)
 	g.grow(tallyBytes + len(path))
 	return t
 }
@@ -230,16 +250,15 @@ func (g *Gatherer) detach(now time.Duration, haste Haste) (news, repeats []*tall
 		repeats, g.repeats, g.repeated = g.repeats, nil, now
 	}
 	if forget {
-		g.sources, g.tallies, g.bytes, g.forgot, g.since = nil, nil, 0, now, g.round
+		g.sources, g.tallies, g.bytes, g.forgot, g.since = nil, index{}, 0, now, g.round
 	}
 	return news, repeats
 }
 
 // uses empties tallies. It takes few at a time, so that no request waits long.
 func (g *Gatherer) uses(all []*tally, now Moment) []Use {
-	at := func(t time.Duration) time.Time {
-		return now.Cluster.Add(t - now.Monotonic).UTC().Truncate(time.Millisecond)
-	}
+	zero := now.Cluster.UnixNano() - int64(now.Monotonic)
+	at := func(t time.Duration) time.Time { return time.UnixMilli((zero + int64(t)) / 1e6).UTC() }
 	uses := make([]Use, 0, len(all))
 	for some := range slices.Chunk(all, 128) {
 		g.mu.Lock()
@@ -247,8 +266,8 @@ func (g *Gatherer) uses(all []*tally, now Moment) []Use {
 			if !t.listed { // Return has listed it a second time
 				continue
 			}
-			u := Use{Act: t.act, First: at(t.first), Last: at(t.last), Times: t.times, Address: t.address, Bearer: t.bearer}
-			if u.Path = strings.ToValidUTF8(t.path, "\uFFFD"); t.hasToken { // the tables are JSON, which takes only UTF-8
+			u := Use{Act: t.act, First: at(t.first), Last: at(t.last), Times: t.times, Address: t.address, Bearer: t.bearer, key: t.key}
+			if u.Path = t.path; t.hasToken {
 				u.Tokens = []Token{t.token.at(at(t.tokenLast))}
 			}
 			for token, last := range t.tokens {
@@ -257,7 +276,8 @@ func (g *Gatherer) uses(all []*tally, now Moment) []Use {
 			if t.made >= g.since { // it is not forgotten
 				g.bytes -= tokenBytes * len(t.tokens)
 			}
-			uses, *t = append(uses, u), tally{source: t.source, path: t.path, known: true}
+			uses = append(uses, u)
+			t.times, t.tokens, t.listed, t.hasToken, t.known = 0, nil, false, false, true
 		}
 		g.mu.Unlock()
 	}
@@ -270,12 +290,10 @@ func (g *Gatherer) Return(uses []Use, now Moment, repeats bool) {
 	defer g.mu.Unlock()
 	at := func(t time.Time) time.Duration { return now.Monotonic + t.Sub(now.Cluster) }
 	for _, u := range uses {
-		t := g.tallies[keyOf(&u.Act)]
+		t := g.tallyOf(&u.Act, u.key, func() Bearer { return u.Bearer })
 		if t == nil {
-			if t = g.add(u.Act, func() Bearer { return u.Bearer }); t == nil {
-				g.lost += u.Times
-				continue
-			}
+			g.lost += u.Times
+			continue
 		}
 		if !t.listed {
 			t.address = u.Address
@@ -289,6 +307,6 @@ func (g *Gatherer) Return(uses []Use, now Moment, repeats bool) {
 		}
 	}
 	if repeats {
-		g.repeated -= repeatPace
+		g.repeated = now.Monotonic - repeatPace
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -69,7 +68,7 @@ func Append(t *txn.Tx, uses []Use, now time.Time) error {
 }
 
 func put(t *txn.Tx, key fsm.Key, uses []Use) error {
-	value, err := engine.EncodeJSON(packed{pack(uses)})
+	value, err := txn.Encode(&packed{pack(uses)})
 	if err != nil {
 		return err
 	}

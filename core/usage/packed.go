@@ -1,29 +1,28 @@
 package usage
 
 import (
-	"encoding/binary"
-	"errors"
-	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// Every node writes, hashes and replicates each byte of the journal and of the bales. So uses are stored packed: each field
-// only has how it differs from that of the use before. A repeat then takes about a tenth of what it would in JSON.
-//
-// A number is the signed varint of its difference. A text is 0 if it is the same. Otherwise it is 1 + the number of bytes
-// that it has in common with the earlier one, the length of the rest, and the rest. coder.use has the order of the fields.
+// Every node writes, hashes and replicates each byte of the journal, of the bales and of the tables. So they are stored packed: each
+// field only has how it differs from that of the item before. This file has the order of the fields, and coder.go their forms.
 
 // packed is a piece or a bale, as it is stored.
 type packed struct {
 	Uses []byte `json:"packed"`
 }
 
-var errDamaged = errors.New("reading uses of secrets: their record is damaged")
+func (p *packed) Pack(to []byte) []byte { return append(to, p.Uses...) }
 
-// pack keeps times to the millisecond. It does not keep Network, which is that of Address.
+func (p *packed) Unpack(data []byte) error {
+	p.Uses = data
+	return nil
+}
+
+// pack does not keep Network, which is that of Address.
 func pack(uses []Use) []byte {
 	var c coder
 	before := &Use{}
@@ -47,12 +46,27 @@ func unpack(data []byte, visit func(*Use)) error {
 	return nil
 }
 
-// A coder writes or reads, so that one list of the fields serves both. Each method takes a value and the one before it.
-// It writes the value and returns it, or ignores it and returns what it has read.
-type coder struct {
-	reads   bool
-	data    []byte // what was written, or what is left to read
-	damaged bool
+func (r *recount) Pack(to []byte) []byte {
+	c := coder{data: to}
+	c.recount(*r)
+	return c.data
+}
+
+func (r *recount) Unpack(data []byte) error {
+	c := coder{reads: true, data: data}
+	*r = c.recount(nil)
+	return c.end()
+}
+
+func (c *coder) recount(r recount) recount {
+	var latest int64
+	return list(c, r, nil, func(n, _ count) (got count) {
+		if c.flag(n.last != 0) {
+			latest = c.number(n.last, latest)
+			got = count{uint64(c.number(int64(n.times), 0)), latest}
+		}
+		return got
+	})
 }
 
 func (c *coder) use(u, before *Use) (got Use) {
@@ -67,109 +81,91 @@ func (c *coder) use(u, before *Use) (got Use) {
 	got.Last = c.time(u.Last, before.Last)
 	got.First = c.time(u.First, got.Last)
 	got.Times = uint64(c.number(int64(u.Times), 0))
-	got.Name, got.Role, got.Entity = c.text(u.Name, before.Name), c.text(u.Role, before.Role), c.text(u.Entity, before.Entity)
-	if got.Policies = before.Policies; c.flag(!slices.Equal(u.Policies, before.Policies)) {
-		got.Policies = list(c, u.Policies, before.Policies, c.text)
+	got.Bearer = c.bearer(&u.Bearer, &before.Bearer)
+	got.Tokens = list(c, u.Tokens, before.Tokens, func(k, before Token) Token { return c.token(k, before, got.Last) })
+	return got
+}
+
+func (c *coder) bearer(b, before *Bearer) (got Bearer) {
+	got.Name, got.Role, got.Entity = c.text(b.Name, before.Name), c.text(b.Role, before.Role), c.text(b.Entity, before.Entity)
+	if got.Policies = before.Policies; c.flag(!slices.Equal(b.Policies, before.Policies)) {
+		got.Policies = list(c, b.Policies, before.Policies, c.text)
 	}
-	got.Tokens = list(c, u.Tokens, before.Tokens, func(k, before Token) Token {
-		m, earlier := k.mark(), before.mark()
-		m.Key, m.Ends = c.word(m.Key, earlier.Key), fsm.LogTime(c.number(int64(m.Ends), int64(earlier.Ends)))
-		return m.at(c.time(k.Last, got.Last))
+	return got
+}
+
+// token leaves out Told. last is a time near that of its last read.
+func (c *coder) token(k, before Token, last time.Time) Token {
+	m, earlier := k.mark(), before.mark()
+	m.Key, m.Ends = c.word(m.Key, earlier.Key), fsm.LogTime(c.number(int64(m.Ends), int64(earlier.Ends)))
+	if k.Last = c.time(k.Last, last); c.reads {
+		return m.at(k.Last)
+	}
+	return k
+}
+
+// Pack and Unpack make Readers a txn.Packer.
+func (r *Readers) Pack(to []byte) []byte {
+	c := coder{data: to}
+	c.readers(r)
+	return c.data
+}
+
+// Unpack reads what Pack has written.
+func (r *Readers) Unpack(data []byte) error {
+	c := coder{reads: true, data: data}
+	*r = c.readers(&Readers{})
+	return c.end()
+}
+
+func (c *coder) readers(r *Readers) Readers {
+	return Readers{List: series(c, r.List, c.reader), More: c.flag(r.More)}
+}
+
+func (c *coder) reader(r, before Reader) (got Reader) {
+	got.Who, got.Name, got.Role = c.text(r.Who, before.Who), c.text(r.Name, before.Name), c.text(r.Role, before.Role)
+	got.Last = c.time(r.Last, before.Last)
+	got.First, got.Watched = c.time(r.First, got.Last), c.time(r.Watched, before.Watched)
+	got.Times = uint64(c.number(int64(r.Times), 0))
+	got.Policy, got.Pattern = c.text(r.Policy, before.Policy), c.text(r.Pattern, before.Pattern)
+	got.Address = c.address(r.Address, before.Address)
+	got.Networks = list(c, r.Networks, before.Networks, c.network)
+	got.Tokens = series(c, r.Tokens, func(k, before Token) Token {
+		token := c.token(k, before, got.Last)
+		token.Told = c.time(k.Told, got.Watched)
+		return token
 	})
 	return got
 }
 
-// list compares each item with the one in the same place before.
-func list[T any](c *coder, items, before []T, item func(v, before T) T) (got []T) {
-	at := func(items []T, i int) (v T) {
-		if i < len(items) {
-			v = items[i]
-		}
-		return v
-	}
-	for i := range c.count(len(items), len(c.data)) { // an item takes a byte at least
-		if v := item(at(items, i), at(before, i)); c.reads {
-			got = append(got, v)
-		}
-	}
-	return got
+// Pack and Unpack make Identity a txn.Packer.
+func (i *Identity) Pack(to []byte) []byte {
+	c := coder{data: to}
+	c.identity(i)
+	return c.data
 }
 
-func (c *coder) number(v, before int64) int64 {
-	if !c.reads {
-		c.data = binary.AppendVarint(c.data, v-before)
-		return v
-	}
-	difference, size := binary.Varint(c.data)
-	if size <= 0 {
-		c.damaged = true
-		return 0
-	}
-	c.data = c.data[size:]
-	return before + difference
+// Unpack reads what Pack has written.
+func (i *Identity) Unpack(data []byte) error {
+	c := coder{reads: true, data: data}
+	*i = c.identity(&Identity{})
+	return c.end()
 }
 
-// count is a number that a reader takes only from 0 to most.
-func (c *coder) count(v, most int) int {
-	n := c.number(int64(v), 0)
-	if c.reads && (n < 0 || n > int64(most)) {
-		c.damaged = true
-		return 0
-	}
-	return int(n)
-}
-
-func (c *coder) flag(v bool) bool {
-	if v {
-		return c.count(1, 1) == 1
-	}
-	return c.count(0, 1) == 1
-}
-
-func (c *coder) text(v, before string) string {
-	if c.reads {
-		common := c.count(0, 1+len(before)) - 1
-		if common < 0 {
-			return before
-		}
-		size := c.count(0, len(c.data))
-		if size > len(c.data) { // its own bytes are gone by now
-			c.damaged = true
-			return ""
-		}
-		v, c.data = before[:common]+string(c.data[:size]), c.data[size:]
-		return v
-	}
-	if v == before {
-		c.count(0, 0)
-		return v
-	}
-	common := 0
-	for common < min(len(v), len(before)) && v[common] == before[common] {
-		common++
-	}
-	c.count(1+common, 0)
-	c.count(len(v)-common, 0)
-	c.data = append(c.data, v[common:]...)
-	return v
-}
-
-func (c *coder) time(v, before time.Time) time.Time {
-	return time.UnixMilli(c.number(v.UnixMilli(), before.UnixMilli())).UTC()
-}
-
-func (c *coder) word(v, before [8]byte) (got [8]byte) {
-	binary.BigEndian.PutUint64(got[:], uint64(c.number(int64(binary.BigEndian.Uint64(v[:])), int64(binary.BigEndian.Uint64(before[:])))))
-	return got
-}
-
-func (c *coder) address(v, before netip.Addr) (got netip.Addr) {
-	if !c.flag(v != before) {
-		return before
-	}
-	raw, _ := v.MarshalBinary() // it never fails
-	if got.UnmarshalBinary([]byte(c.text(string(raw), ""))) != nil {
-		c.damaged = true
-	}
+func (c *coder) identity(i *Identity) (got Identity) {
+	got.Who, got.Bearer = c.text(i.Who, ""), c.bearer(&i.Bearer, &Bearer{})
+	got.Last = c.time(i.Last, time.UnixMilli(0))
+	got.First = c.time(i.First, got.Last)
+	got.Networks = series(c, i.Networks, func(n, before Network) Network {
+		return Network{Network: c.network(n.Network, before.Network), Last: c.time(n.Last, got.Last)}
+	})
+	got.Rules = series(c, i.Rules, func(r, before Rule) Rule {
+		return Rule{Policy: c.text(r.Policy, before.Policy), Pattern: c.text(r.Pattern, before.Pattern),
+			Last: c.time(r.Last, got.Last), Elsewhere: c.time(r.Elsewhere, before.Elsewhere)}
+	})
+	got.Paths = series(c, i.Paths, func(p, before Path) Path {
+		return Path{Path: c.text(p.Path, before.Path), Operation: c.text(p.Operation, before.Operation), Failed: c.flag(p.Failed), Last: c.time(p.Last, got.Last)}
+	})
+	got.More = c.flag(i.More)
 	return got
 }

@@ -8,27 +8,78 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// someUses are made of few parts, so that neighbours have much, little or nothing in common.
-func someUses(rng *rand.Rand, n int) (uses []Use) {
-	text := func() string { return []string{"", "a", "ab", "abc", "b", "äö", "äü", "\x00"}[rng.IntN(8)] }
-	at := func() time.Time { return []time.Time{{}, time.UnixMilli(rng.Int64N(1 << 42)).UTC()}[rng.IntN(2)] }
-	addresses := []netip.Addr{{}, netip.MustParseAddr("10.1.2.3"), netip.MustParseAddr("::ffff:10.1.2.3"), netip.MustParseAddr("fe80::1%eth0")}
+// parts are few, so that neighbours have much, little or nothing in common.
+type parts struct{ *rand.Rand }
+
+func seeded(seed uint64) parts { return parts{rand.New(rand.NewPCG(seed, 37))} }
+
+func (p parts) text() string {
+	return []string{"", "a", "ab", "abc", "b", "äö", "äü", "\x00"}[p.IntN(8)]
+}
+
+func (p parts) time() time.Time {
+	return []time.Time{{}, time.UnixMilli(p.Int64N(1 << 42)).UTC()}[p.IntN(2)]
+}
+
+func (p parts) flag() bool     { return p.IntN(2) == 0 }
+func (p parts) number() uint64 { return p.Uint64() >> p.IntN(64) }
+
+func (p parts) address() netip.Addr {
+	return []netip.Addr{{}, netip.MustParseAddr("10.1.2.3"), netip.MustParseAddr("::ffff:10.1.2.3"), netip.MustParseAddr("fe80::1%eth0")}[p.IntN(4)]
+}
+
+func (p parts) network() netip.Prefix { return NetworkOf(p.address()) }
+
+func (p parts) token() Token {
+	return Mark{Key: [8]byte{byte(p.IntN(256)), 7: byte(p.IntN(2))}, Ends: fsm.LogTime(p.Int64() * p.Int64N(2))}.at(p.time())
+}
+
+func (p parts) bearer() Bearer {
+	return Bearer{Name: p.text(), Role: p.text(), Entity: p.text(), Policies: some(p, p.text)}
+}
+
+func some[T any](p parts, one func() T) (all []T) {
+	for range p.IntN(4) {
+		all = append(all, one())
+	}
+	return all
+}
+
+func (p parts) uses(n int) (uses []Use) {
 	for range n {
-		u := Use{Act: Act{Who: text(), Operation: text(), Path: text(), Mount: text(), Beside: rng.IntN(2) == 0, Outcome: Outcome(text()), Policy: text(), Pattern: text()},
-			First: at(), Last: at(), Times: rng.Uint64() >> rng.IntN(64), Address: addresses[rng.IntN(4)], Bearer: Bearer{Name: text(), Role: text(), Entity: text()}}
-		u.Within, u.Network = rng.IntN(1+len(u.Path)), NetworkOf(u.Address)
-		for range rng.IntN(3) {
-			u.Policies = append(u.Policies, text())
-		}
-		for range rng.IntN(3) {
-			u.Tokens = append(u.Tokens, Mark{Key: [8]byte{byte(rng.IntN(256)), 7: byte(rng.IntN(2))}, Ends: fsm.LogTime(rng.Int64() * rng.Int64N(2))}.at(at()))
-		}
+		u := Use{Act: Act{Who: p.text(), Operation: p.text(), Path: p.text(), Mount: p.text(), Beside: p.flag(), Outcome: Outcome(p.text()), Policy: p.text(), Pattern: p.text()},
+			First: p.time(), Last: p.time(), Times: p.number(), Address: p.address(), Bearer: p.bearer(), Tokens: some(p, p.token)}
+		u.Within, u.Network = p.IntN(1+len(u.Path)), NetworkOf(u.Address)
 		uses = append(uses, u)
 	}
 	return uses
+}
+
+// records returns one of each kind but pieces and bales.
+func (p parts) records() []txn.Packer {
+	readers := Readers{More: p.flag(), List: some(p, func() Reader {
+		return Reader{Who: p.text(), Name: p.text(), Role: p.text(), First: p.time(), Last: p.time(), Times: p.number(), Watched: p.time(), Policy: p.text(),
+			Pattern: p.text(), Address: p.address(), Networks: some(p, p.network), Tokens: some(p, func() Token {
+				k := p.token()
+				k.Told = p.time()
+				return k
+			})}
+	})}
+	identity := Identity{Who: p.text(), Bearer: p.bearer(), First: p.time(), Last: p.time(), More: p.flag(),
+		Networks: some(p, func() Network { return Network{p.network(), p.time()} }),
+		Rules:    some(p, func() Rule { return Rule{p.text(), p.text(), p.time(), p.time()} }),
+		Paths:    some(p, func() Path { return Path{p.text(), p.text(), p.flag(), p.time()} })}
+	counts := recount(some(p, func() count { return []count{{}, {p.number(), 1 + p.Int64N(1<<42)}}[p.IntN(2)] }))
+	return []txn.Packer{&readers, &identity, &counts}
+}
+
+// empty returns a new record of the same kind.
+func empty(r txn.Packer) txn.Packer {
+	return reflect.New(reflect.TypeOf(r).Elem()).Interface().(txn.Packer)
 }
 
 func unpacked(data []byte) (uses []Use, err error) {
@@ -38,23 +89,52 @@ func unpacked(data []byte) (uses []Use, err error) {
 
 func TestPackingLosesNothing(t *testing.T) {
 	for seed := range uint64(300) {
-		want := someUses(rand.New(rand.NewPCG(seed, 37)), 1+int(seed%20))
+		want := seeded(seed).uses(1 + int(seed%20))
 		if got, err := unpacked(pack(want)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("seed %d: got %+v, %v\nwant %+v", seed, got, err, want)
+		}
+		for _, want := range seeded(seed).records() {
+			data, got := want.Pack(nil), empty(want)
+			if err := got.Unpack(data); err != nil || !reflect.DeepEqual(got, want) {
+				t.Fatalf("seed %d: got %+v, %v\nwant %+v", seed, got, err, want)
+			}
+			if got.Unpack(data[:len(data)-1]) == nil || got.Unpack(append(data, 0)) == nil {
+				t.Fatalf("seed %d: a %T with a byte less or more was read", seed, want)
+			}
 		}
 	}
 }
 
-// The test above says nothing of a field that someUses leaves empty. So a new field fails here until it is packed, too.
+// The test above says nothing of a field that parts leave empty. So a new field fails here until it is packed, too.
 func TestEveryFieldIsPacked(t *testing.T) {
-	uses := someUses(rand.New(rand.NewPCG(1, 37)), 100)
-	for _, field := range reflect.VisibleFields(reflect.TypeFor[Use]()) {
-		set := !field.IsExported()
-		for _, u := range uses {
-			set = set || !reflect.ValueOf(u).FieldByIndex(field.Index).IsZero()
+	set := map[string]bool{}
+	var look func(reflect.Value)
+	look = func(v reflect.Value) {
+		switch v = reflect.Indirect(v); {
+		case v.Kind() == reflect.Slice:
+			for i := range v.Len() {
+				look(v.Index(i))
+			}
+		case v.Kind() == reflect.Struct && v.Type().PkgPath() == reflect.TypeFor[Use]().PkgPath():
+			for field, value := range v.Fields() {
+				name := v.Type().Name() + "." + field.Name
+				set[name] = set[name] || !value.IsZero()
+				look(value)
+			}
 		}
-		if !set {
-			t.Errorf("no use has a %s", field.Name)
+	}
+	for seed := range uint64(100) {
+		look(reflect.ValueOf(seeded(seed).uses(1)))
+		for _, r := range seeded(seed).records() {
+			look(reflect.ValueOf(r))
+		}
+	}
+	if delete(set, "Use.key"); !set["Token.Told"] { // a key means something only in its own process
+		t.Fatalf("the search has not reached all fields: %v", set)
+	}
+	for name, is := range set {
+		if !is {
+			t.Errorf("%s is never set", name)
 		}
 	}
 }
@@ -68,14 +148,19 @@ func TestRepeatsPackSmall(t *testing.T) {
 			Policy: app, Pattern: "secret/data/teams/" + app + "/*"}, First: last.Add(-time.Second), Last: last, Times: 5, Address: netip.MustParseAddr("10.1.2.3"),
 			Bearer: Bearer{Name: "approle-" + app, Role: app, Policies: []string{"default", app}}, Tokens: []Token{Mark{Key: [8]byte{byte(i / 3)}}.at(last)}})
 	}
-	if each := len(pack(Shelve(uses))) / len(uses); each > 50 {
-		t.Errorf("a repeat takes %d bytes, want 50 at most", each)
+	var counts recount
+	for i := range uses {
+		counts.add(i, &uses[i])
+	}
+	loads := new(Baler).Loads(uses, now)
+	if spelt, counted := len(pack(loads[0].Uses))/len(uses), len(counts.Pack(nil))/len(uses); len(loads) != 1 || spelt > 50 || counted > 5 {
+		t.Errorf("%d batches; a repeat takes %d bytes in a bale and %d in a recount, want 50 and 5 at most", len(loads), spelt, counted)
 	}
 }
 
 // Whatever is read can be packed again, and none of it points outside of its path.
 func FuzzUnpack(f *testing.F) {
-	whole := pack(someUses(rand.New(rand.NewPCG(1, 37)), 3))
+	whole := pack(seeded(1).uses(3))
 	for cut := range len(whole) + 1 {
 		f.Add(whole[:cut])
 	}
@@ -89,6 +174,25 @@ func FuzzUnpack(f *testing.F) {
 		}
 		if again, err := unpacked(pack(uses)); err != nil || !reflect.DeepEqual(again, uses) {
 			t.Errorf("got %+v, %v\nwant %+v", again, err, uses)
+		}
+	})
+}
+
+// Whatever is read as a record of the tables or as a recount can be packed again.
+func FuzzUnpackRecords(f *testing.F) {
+	for seed := range uint64(10) {
+		for _, r := range seeded(seed).records() {
+			f.Add(r.Pack(nil))
+		}
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		for _, r := range []txn.Packer{&Readers{}, &Identity{}, &recount{}} {
+			if r.Unpack(data) != nil {
+				continue
+			}
+			if again := empty(r); again.Unpack(r.Pack(nil)) != nil || !reflect.DeepEqual(again, r) {
+				t.Errorf("got %+v\nwant %+v", again, r)
+			}
 		}
 	})
 }

@@ -3,8 +3,6 @@ package usage
 import (
 	"encoding/binary"
 	"errors"
-	"hash/fnv"
-	"maps"
 	"slices"
 	"time"
 
@@ -17,10 +15,11 @@ import (
 // opens the bales of all nodes together once in a Window, and adds up what is equal. So each act is folded once in that time.
 //
 // Example: 10,000 secrets are read all the time through three nodes. Their first reads are news, and are folded within seconds.
-// After that the nodes write bales every 45 seconds, and the leader folds 10,000 uses in ten minutes instead of 1,200,000.
+// After that each node spells its 10,000 repeats out in bales once in 15 minutes, and adds to their recounts every 45 seconds.
+// The leader folds 10,000 uses in these 15 minutes instead of 1,800,000.
 const (
 	// Window is how long repeats wait in bales at most.
-	Window = 10 * time.Minute
+	Window = 15 * time.Minute
 	// repeatPace has repeats committed at every third Pace, so a node that dies loses less than a minute of them.
 	repeatPace = 3*Pace - Pace/3
 	// fewRepeats cost so little that they are folded with the news.
@@ -30,8 +29,6 @@ const (
 
 	// shelves divide a window's bales, so that the leader need not have all in memory.
 	shelves = 16
-	// The repeats of an identity share one shelf if there are at most shelvedTogether of them.
-	shelvedTogether = 64
 	// One batch opens bales until it has so many, or their uses take so many bytes.
 	openedBales, openedBytes = 100, 3 << 19
 	useBytes, useTokenBytes  = 300, 80 // in memory, beside texts
@@ -42,57 +39,52 @@ var bales = txn.Table[packed]{Space: txn.SpaceUse, Kind: 5}
 
 const shelfKey = 2 + 8 + 1 // bytes that the keys of a shelf have in common
 
-// Shelve sorts repeats by their shelves, as CutBale expects them. Those of an identity stay together unless they are many,
-// so that they pack well and its record is folded once.
-func Shelve(uses []Use) []Use {
-	of := map[string][]int{}
-	for i := range uses {
-		of[uses[i].Who] = append(of[uses[i].Who], i)
-	}
-	var by [shelves][]int
-	for _, who := range slices.Sorted(maps.Keys(of)) {
-		for _, i := range of[who] {
-			u, name := &uses[i], who
-			if len(of[who]) > shelvedTogether {
-				name += u.Path
-			}
-			h := fnv.New32a()
-			h.Write([]byte(name)) // a hash never fails
-			u.shelf = byte(h.Sum32() >> 8 % shelves)
-			by[u.shelf] = append(by[u.shelf], i)
-		}
-	}
-	sorted := make([]Use, 0, len(uses))
-	for _, i := range slices.Concat(by[:]...) {
-		sorted = append(sorted, uses[i])
-	}
-	return sorted
+// A recount has what has happened to the uses of a bale since it was stored, in their order. It takes about five bytes for each.
+// Its key is that of the bale, but for the kind.
+type recount []count
+
+type count struct {
+	times uint64
+	last  int64 // milliseconds since 1970; 0: nothing has happened
 }
 
-// CutBale returns how many of the uses, from the first on, make a bale.
-func CutBale(uses []Use) int {
-	bytes := 0
-	for i := range uses {
-		if bytes += uses[i].bytes(); i > 0 && (bytes > pieceBytes || uses[i].shelf != uses[0].shelf) {
-			return i
-		}
+var recounts = txn.Table[recount]{Space: txn.SpaceUse, Kind: 7}
+
+// recountOf reads and guards the recount of a bale, which is empty if there is none.
+func recountOf(t *txn.Tx, bale fsm.Key) (fsm.Key, recount, error) {
+	key := append(recounts.Prefix(), bale[2:]...)
+	if r, err := t.Row(key); err != nil || r == nil {
+		return key, nil, err
 	}
-	return len(uses)
+	counts, err := recounts.At(t, key)
+	if err != nil {
+		return nil, nil, err
+	}
+	return key, *counts, nil
+}
+
+func (r *recount) add(place int, u *Use) {
+	for len(*r) <= place {
+		*r = append(*r, count{})
+	}
+	c := &(*r)[place]
+	c.times, c.last = c.times+u.Times, max(c.last, u.Last.UnixMilli())
+}
+
+// addTo adds a count to its use, which has one token at most.
+func (c count) addTo(u *Use) {
+	if c.last == 0 {
+		return
+	}
+	u.Times, u.Last = u.Times+c.times, later(u.Last, time.UnixMilli(c.last).UTC())
+	for i := range u.Tokens {
+		u.Tokens[i].Last = u.Last
+	}
 }
 
 // bytes is about what a use takes in memory, which is more than it takes packed.
 func (u *Use) bytes() int {
 	return useBytes + textBytes(&u.Act, &u.Bearer) + useTokenBytes*len(u.Tokens)
-}
-
-// AppendBale stages a bale.
-func AppendBale(t *txn.Tx, uses []Use, now time.Time) error {
-	random, err := t.RandomKey(txn.SpaceUse)
-	if err != nil {
-		return err
-	}
-	key := binary.BigEndian.AppendUint64(bales.Prefix(), uint64(now.Truncate(Window).Add(Window).Unix()))
-	return put(t, append(append(key, uses[0].shelf), random[1:]...), uses)
 }
 
 // A sum adds up equal acts.
@@ -148,16 +140,7 @@ func Unbale(t *txn.Tx, now time.Time) error {
 		if !slices.Equal(shelf, key[:shelfKey]) || all.bytes > openedBytes {
 			return errEnough
 		}
-		b, err := bales.At(t, key)
-		if err != nil || b == nil {
-			return err
-		}
-		if err := unpack(b.Uses, all.add); err != nil {
-			return err
-		}
-		t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: key})
-		_, err = t.Row(key) // a guard
-		return err
+		return open(t, key, all.add)
 	})
 	if err != nil && !errors.Is(err, errEnough) {
 		return err
@@ -171,4 +154,28 @@ func Unbale(t *txn.Tx, now time.Time) error {
 		uses = uses[n:]
 	}
 	return nil
+}
+
+// open visits the uses of a bale with its recount added, and stages the removal of both.
+func open(t *txn.Tx, bale fsm.Key, visit func(*Use)) error {
+	if r, err := t.Row(bale); err != nil || r == nil {
+		return err
+	}
+	b, err := bales.At(t, bale)
+	if err != nil {
+		return err
+	}
+	key, counts, err := recountOf(t, bale)
+	if err != nil {
+		return err
+	}
+	if t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: bale}); counts != nil {
+		t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: key})
+	}
+	place := 0
+	return unpack(b.Uses, func(u *Use) {
+		at(counts, place).addTo(u)
+		place++
+		visit(u)
+	})
 }

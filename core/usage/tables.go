@@ -5,10 +5,10 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -76,18 +76,18 @@ func secretName(mount, path string) string { return mount + "/" + path }
 
 // ReadersOf returns who has read a path in a mount. It never returns nil without an error.
 func ReadersOf(t *txn.Tx, mountID, path string) (*Readers, error) {
-	r, err := secrets.Peek(t, secretName(mountID, path))
-	return cmp.Or(r, &Readers{}), err
+	_, r, err := load(t, secrets, secretName(mountID, path))
+	return r, err
 }
 
 // foldSecret stages the uses of one secret.
 func foldSecret(t *txn.Tx, uses []*Use) error {
-	r, err := ReadersOf(t, uses[0].Mount, uses[0].Path[uses[0].Within:])
+	key, r, err := load(t, secrets, uses[0].secret())
 	if err != nil {
 		return err
 	}
 	for _, u := range uses {
-		place(&r.List, Reader{Who: u.Who}, func(r Reader) bool { return r.Who == u.Who }).add(u)
+		place(&r.List, Reader{Who: u.Who}, func(r *Reader) bool { return r.Who == u.Who }).add(u)
 	}
 	r.More = keepLatest(&r.List, MaxReaders, (*Reader).Latest) || r.More
 	if err := r.pruneTokens(t); err != nil {
@@ -97,17 +97,26 @@ func foldSecret(t *txn.Tx, uses []*Use) error {
 		r.List, r.More = r.List[:len(r.List)/2], true
 		return len(r.List) > 0
 	})
-	key, failure := secrets.Key(t, uses[0].secret())
-	if err := cmp.Or(err, failure); err != nil {
+	if err != nil {
 		return err
 	}
 	return t.Put(key, value, nil)
 }
 
+// load returns a record with its key. The record is empty if there is none.
+func load[R any](t *txn.Tx, table txn.Table[R], name string) (fsm.Key, *R, error) {
+	key, err := table.Key(t, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	r, err := table.At(t, key)
+	return key, cmp.Or(r, new(R)), err
+}
+
 // encodeWithin encodes a record, and has halve cut its lists until it fits into recordBytes. halve tells whether it could go on.
 func encodeWithin(record any, halve func() bool) ([]byte, error) {
 	for more := true; ; more = halve() {
-		value, err := engine.EncodeJSON(record)
+		value, err := txn.Encode(record)
 		if err != nil || len(value) <= recordBytes || !more {
 			return value, err
 		}
@@ -172,16 +181,15 @@ func Identities() txn.Table[Identity] { return identities }
 
 // foldIdentity stages the uses of one identity, if they are news.
 func foldIdentity(t *txn.Tx, uses []*Use) error {
-	who := uses[0].Who
-	i, err := IdentityOf(t, who)
+	key, i, err := load(t, identities, uses[0].Who)
 	if err != nil {
 		return err
 	}
-	i = cmp.Or(i, &Identity{Who: who})
-	before, err := engine.EncodeJSON(i)
+	before, err := txn.Encode(i)
 	if err != nil {
 		return err
 	}
+	i.Who = uses[0].Who
 	for _, u := range uses {
 		i.add(u)
 	}
@@ -192,8 +200,7 @@ func foldIdentity(t *txn.Tx, uses []*Use) error {
 		i.Rules, i.Paths, i.More = i.Rules[:len(i.Rules)/2], i.Paths[:len(i.Paths)/2], true
 		return len(i.Rules)+len(i.Paths) > 0
 	})
-	key, failure := identities.Key(t, who)
-	if err := cmp.Or(err, failure); err != nil || bytes.Equal(before, after) {
+	if err != nil || bytes.Equal(before, after) {
 		return err
 	}
 	return t.Put(key, after, nil)
@@ -206,17 +213,17 @@ func (i *Identity) add(u *Use) {
 	}
 	i.First, i.Last = earlier(i.First, u.First.Truncate(time.Hour)), later(i.Last, hour)
 	if u.Pattern != "" {
-		r := place(&i.Rules, Rule{Policy: u.Policy, Pattern: u.Pattern}, func(r Rule) bool { return r.Pattern == u.Pattern && r.Policy == u.Policy })
+		r := place(&i.Rules, Rule{Policy: u.Policy, Pattern: u.Pattern}, func(r *Rule) bool { return r.Pattern == u.Pattern && r.Policy == u.Policy })
 		if r.Last = later(r.Last, hour); u.Mount == "" {
 			r.Elsewhere = later(r.Elsewhere, hour)
 		}
 	}
 	if u.Network.IsValid() {
-		n := place(&i.Networks, Network{Network: u.Network}, func(n Network) bool { return n.Network == u.Network })
+		n := place(&i.Networks, Network{Network: u.Network}, func(n *Network) bool { return n.Network == u.Network })
 		n.Last = later(n.Last, hour)
 	}
 	if u.Mount != "" {
-		p := place(&i.Paths, Path{Path: u.Path, Operation: u.Operation, Failed: true}, func(p Path) bool { return p.Path == u.Path && p.Operation == u.Operation })
+		p := place(&i.Paths, Path{Path: u.Path, Operation: u.Operation, Failed: true}, func(p *Path) bool { return p.Path == u.Path && p.Operation == u.Operation })
 		p.Last, p.Failed = later(p.Last, hour), p.Failed && u.Outcome == Failed
 	}
 }
@@ -234,17 +241,21 @@ func grouped(uses []Use, wanted func(*Act) bool, name func(*Act) string) map[str
 }
 
 // place returns the item of a list that is the same, and adds fresh if there is none.
-func place[T any](list *[]T, fresh T, same func(T) bool) *T {
-	i := slices.IndexFunc(*list, same)
-	if i < 0 {
-		i, *list = len(*list), append(*list, fresh)
+func place[T any](list *[]T, fresh T, same func(*T) bool) *T {
+	for i := range *list {
+		if same(&(*list)[i]) {
+			return &(*list)[i]
+		}
 	}
-	return &(*list)[i]
+	*list = append(*list, fresh)
+	return &(*list)[len(*list)-1]
 }
 
 // keepLatest sorts a list, the latest first, and tells whether it had to cut it.
 func keepLatest[T any](list *[]T, most int, at func(*T) time.Time) (cut bool) {
-	slices.SortStableFunc(*list, func(a, b T) int { return at(&b).Compare(at(&a)) })
+	if all := *list; len(all) > 1 { // slices.SortStableFunc would copy both items to the heap for each comparison
+		sort.SliceStable(all, func(i, j int) bool { return at(&all[i]).After(at(&all[j])) })
+	}
 	cut = len(*list) > most
 	*list = (*list)[:min(len(*list), most)]
 	return cut

@@ -1,7 +1,7 @@
 // Package usage knows who has used what, although a read writes nothing. It judges nothing and knows no tokens.
 //
 //	request ─► Gatherer, in the node's memory ─► a Piece in the journal ─► the tables: by secret, and by identity
-//	           a lookup in a map                 every Pace, by each node   within a second or two, by the leader
+//	           a lookup by a hash                every Pace, by each node   within a second or two, by the leader
 //
 // Invariant: the tables show no use that has not happened, and count none twice. They may lack some: a node that dies loses
 // those of its last Pace, or of three if it is busy (repeats.go). The audit log has them all.
@@ -9,7 +9,7 @@
 // Nodes only add pieces, so they never conflict. The leader folds a piece into the tables in the batch that deletes it. If it
 // changes more than a batch takes, each batch notes how far it has got.
 //
-// Start at Gatherer, then read journal.go, tables.go, repeats.go and packed.go.
+// Start at Gatherer, then read journal.go, tables.go, repeats.go, baler.go and packed.go.
 package usage
 
 import (
@@ -65,7 +65,7 @@ type Use struct {
 	Bearer
 	Tokens []Token // that have read or watched a secret
 
-	shelf byte // see Shelve
+	key actKey // only as Gatherer.Take returns it
 }
 
 // A Bearer is what a token says of its identity, beside Act.Who.
