@@ -122,6 +122,40 @@ func TestScalingIsOrdinary(t *testing.T) {
 	l.quiet(l.does(10, 12, address(192, 0, 9), Read, 5000, "a", "b"))
 }
 
+// A thousand pods have started in the first week. One that reads as much as they did stands out all the same.
+func TestABurstHidesNoLoop(t *testing.T) {
+	l := newLife(t, true, 3)
+	l.quiet(l.does(3, 12, office, Login, 1000, ""))
+	l.quiet(l.does(3, 12, office, Read, 5000, "a", "b"))
+	for day := 4; day < 10; day++ {
+		l.quiet(l.does(day, 12, office, Read, 10, "a", "b"))
+	}
+	l.quiet(l.does(10, 12, office, Login, 1000, ""))
+	l.quiet(l.does(10, 12, office, Read, 5000, "a", "b"))
+	l.quiet(l.does(11, 12, office, Read, 10, "a", "b"))
+	if f := l.does(12, 12, office, Read, 5000, "a"); f == nil || f.Kind != Volume {
+		t.Errorf("got %+v", f)
+	}
+}
+
+// A service that has moved is told of once, and its network is usual a week later.
+func TestAMoveIsToldOnce(t *testing.T) {
+	l := newLife(t, true, 10)
+	if l.does(10, 12, outside, Read, 10, "a", "b") == nil {
+		t.Fatal("the move was not told")
+	}
+	for day := 11; day < 30; day++ {
+		l.quiet(l.does(day, 12, outside, Read, 10, "a", "b"))
+		if usual := len(l.Habits().Networks) == 2; usual != (day > 10+suspectFor) {
+			t.Errorf("on day %d the usual networks are %v", day, l.Habits().Networks)
+		}
+	}
+
+	l = newLife(t, true, 10)
+	l.does(10, 12, outside, Read, 10, "a", "b")
+	l.quiet(l.does(14, 12, outside, Read, 10, "a", "b")) // it runs only now and then
+}
+
 // A node that was away brings the requests of a day as one use, and brings them late.
 func TestLateUses(t *testing.T) {
 	l := newLife(t, false, 10)

@@ -153,7 +153,7 @@ func (k attack) plant(d dice, team []*actor) bool {
 }
 
 var (
-	firstSeed = flag.Uint64("seed", 2000, "the first simulated month; the thresholds were chosen with the months below 2000")
+	firstSeed = flag.Uint64("seed", 3000, "the first simulated month; the rules were chosen with the months below 3000")
 	months    = flag.Uint64("months", 3, "how many months to simulate")
 	explain   = flag.Bool("explain", false, "show each false alarm")
 )

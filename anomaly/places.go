@@ -42,7 +42,7 @@ func (n network) near(other network) bool {
 // A place is a network that an identity has come from.
 type place struct {
 	Network network
-	Days    int8  // that have taught it, up to usualAfter; below 0 after a finding
+	Days    int8  // that have taught it, up to usualAfter; after a finding, minus the days that are still needed
 	Seen    int32 // the last day
 	// New and Old count the secrets that were read from there while it was foreign: for the first time, and again.
 	New, Old uint8
@@ -51,8 +51,15 @@ type place struct {
 const (
 	maxPlaces  = 16
 	usualAfter = 2 // days on which a network or an hour must be seen
-	suspectFor = 5 // further days, for a network that a finding has named
+	suspectFor = 7 // the same, for a network that a finding has named
 )
+
+// teach counts a day. A network that a finding has named stays suspect until it is usual, or it would be news again in between.
+func (p *place) teach() {
+	if p.Days++; p.Days == 0 || p.Days > usualAfter {
+		p.Days = usualAfter
+	}
+}
 
 func (p place) worth() int8 {
 	if p.Days < 0 {
@@ -86,9 +93,16 @@ func (all *places) distance(n network) distance {
 	return d
 }
 
-// suspect tells whether a finding has named a network, or one near it, and it is in use since.
+// suspect tells whether a finding has named a network, or one near it, and it is in use since. A pause does not count if the
+// identity was at no usual network either.
 func (all *places) suspect(n network, day int32) bool {
-	return slices.ContainsFunc(all[:], func(p place) bool { return p.Days < 0 && p.Network.near(n) && p.Seen >= day-1 })
+	var back int32 // the last day at a usual network
+	for _, p := range all {
+		if p.Days >= usualAfter {
+			back = max(back, p.Seen)
+		}
+	}
+	return slices.ContainsFunc(all[:], func(p place) bool { return p.Days < 0 && p.Network.near(n) && (p.Seen >= day-1 || p.Seen > back) })
 }
 
 // visit returns the place of a network. A new one replaces the place that matters least, so a crowd of strange networks pushes

@@ -250,14 +250,18 @@ func (s *state) learnDay() {
 	}
 	for i := range s.Places {
 		if p := &s.Places[i]; p.Seen == s.Day {
-			p.Days = min(p.Days+1, usualAfter)
+			p.teach()
 		}
 	}
 	if s.Days == 0 { // on the first day every secret is new
 		t.Figures[secretsNew] = 0
 	}
-	most := s.most()
-	for i, value := range t.Figures {
+	most, taught := s.most(), t.Figures
+	if logins := taught[hourLogins]; logins >= burstLogins && logins/burstFactor > s.Yesterday {
+		// The usual volume grows with the logins anyway. If a burst taught it, one pod could read as much as a thousand.
+		taught[hourReads], taught[hourLogins] = 0, 0
+	}
+	for i, value := range taught {
 		if !s.learning() {
 			value = min(value, plus(most[i], uint64(max(most[i], leastStep[i]))))
 		}
@@ -268,6 +272,9 @@ func (s *state) learnDay() {
 		s.Known, s.Most = [2]filter{1: s.Known[0]}, [2]figures{1: s.Most[0]}
 	}
 }
+
+// A burst has so many logins in an hour, and so many times those of the last active day.
+const burstLogins, burstFactor = 100, 10
 
 // leastStep is by how much a day may raise a figure that is small.
 var leastStep = figures{secretsRead: 5, secretsNew: 2, pathsRefused: 2, hourRefusals: 20, hourReads: 50, hourLogins: 10, hoursSilent: 7 * 24}
