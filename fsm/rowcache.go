@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"hash/maphash"
+	"maps"
 	"sync"
 )
 
@@ -28,6 +29,8 @@ type cacheShard struct {
 	rows  map[string]cachedRow
 	bytes int
 	floor uint64 // the highest since of what was evicted
+
+	evictions int // how often it was full
 }
 
 type cachedRow struct {
@@ -147,8 +150,14 @@ func (s *cacheShard) put(key, value []byte, since uint64, limit int) {
 		s.bytes -= size([]byte(k), row.value)
 		delete(s.rows, k)
 		if s.bytes <= limit/8*7 {
-			return
+			break
 		}
+	}
+	// A map keeps the room of deleted keys, and grows for new ones all the same. maps.Clone would copy that room.
+	if s.evictions++; s.evictions%8 == 0 {
+		rows := make(map[string]cachedRow, len(s.rows))
+		maps.Copy(rows, s.rows)
+		s.rows = rows
 	}
 }
 

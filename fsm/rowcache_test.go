@@ -2,8 +2,10 @@ package fsm
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"testing"
 )
@@ -95,4 +97,22 @@ func TestRowCacheKeepsOldRowsOut(t *testing.T) {
 	if _, hit := c.get(key, 9); hit {
 		t.Error("an older row came back after one that is too large to keep")
 	}
+}
+
+// Each survey of a million secrets sends that many rows through the cache. The memory that it takes stays near its limit.
+func TestCacheKeepsItsLimitWhileRowsComeAndGo(t *testing.T) {
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	before, c := heap(), newRowCache(0, cacheBytes)
+	for n := range uint64(2_000_000) {
+		c.found(binary.BigEndian.AppendUint64(append([]byte{tableHead}, make([]byte, 39)...), n), make([]byte, 48), 0)
+	}
+	if took := heap() - before; took > cacheBytes*3/2 {
+		t.Errorf("it takes %d KiB, and its limit is %d KiB", took>>10, cacheBytes>>10)
+	}
+	runtime.KeepAlive(c)
 }
