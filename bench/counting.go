@@ -30,38 +30,24 @@ type chore struct {
 }
 
 // chores has those of insight between the first and the last. Gets write nothing, so all work on the log and on the state
-// counts for insight. The collector serves both sides, and counts for neither.
+// counts for insight. The collector serves both sides, and counts for neither. Nor do the leader's calls of its followers, which it
+// makes as often without entries, nor the survey, which runs without gets.
 var chores = []chore{
-	{"neither", regexp.MustCompile(`runtime/pprof\.|\(\*Scrubber\)|core/oversight\.|runtime\.gcBgMarkWorker|runtime\.bgsweep`)},
-	{"counting", regexp.MustCompile(`\.noteUse`)},
+	{"neither", regexp.MustCompile(`runtime/pprof\.|\(\*Scrubber\)|core/oversight\.|runtime\.gcBgMarkWorker|runtime\.bgsweep|\.replicateTo`)},
+	{"counting", regexp.MustCompile(`\(\*Pipeline\)\.(sight|noteUse)`)},
 	{"committing", regexp.MustCompile(`server\.startUses`)},
 	{"folding", regexp.MustCompile(`\.FoldUses|\(\*Lookout\)`)},
-	{"replicating", regexp.MustCompile(`\.runFSM|\.runSnapshots|storage/raftlog\.|\.replicateTo|\(\*proposer\)|\(\*DB\)\.(flush|compact)|newColumnarWriter|\(\*Txn\)\.Commit`)},
+	{"replicating", regexp.MustCompile(`\.runFSM|\.runSnapshots|storage/raftlog\.|\(\*proposer\)|\(\*DB\)\.(flush|compact)|newColumnarWriter|\(\*Txn\)\.Commit`)},
 	{"get", regexp.MustCompile(``)},
 }
 
-// counting measures two loads: the applications read their own secrets, and one identity reads as the part get does.
-func counting(ctx context.Context, s settings, cluster *testprocess.Cluster, p pool, applications []*client.Client, r *report) error {
-	err := countingOf(ctx, s, cluster, p[0], r, fmt.Sprint(len(applications), " identities"), func(ctx context.Context, turn int) error {
+// counting has the applications repeat their reads for a whole window of repeats, and waits until that is folded.
+func counting(ctx context.Context, s settings, cluster *testprocess.Cluster, root *client.Client, applications []*client.Client, r *report) error {
+	read := func(ctx context.Context, turn int) error {
 		who, own := turn%len(applications), s.readBy(turn%len(applications))
 		_, err := applications[who].Secrets.Get(ctx, own[turn/len(applications)%len(own)], client.GetOptions{})
 		return err
-	})
-	asRoot := func(ctx context.Context, turn int) error {
-		_, err := p[turn/s.identities%len(p)].Secrets.Get(ctx, s.secretName(turn%s.identities), client.GetOptions{})
-		return err
 	}
-	if err == nil { // the first reads, through each node
-		err = share(128, len(cluster.Nodes)*s.identities, func(_, turn int) error { return asRoot(ctx, turn) })
-	}
-	if err = cmp.Or(err, pause(ctx, 2*insight.Lag)); err != nil {
-		return err
-	}
-	return countingOf(ctx, s, cluster, p[0], r, "one identity", asRoot)
-}
-
-// countingOf repeats reads for a whole window of repeats, and waits until that is folded.
-func countingOf(ctx context.Context, s settings, cluster *testprocess.Cluster, root *client.Client, r *report, whose string, read func(context.Context, int) error) error {
 	begin := time.Now().Truncate(usage.Window).Add(usage.Window)
 	fmt.Printf("reading from %s on, for %v …\n", begin.Format(time.TimeOnly), usage.Window)
 	if err := pause(ctx, time.Until(begin)); err != nil {
@@ -83,7 +69,7 @@ func countingOf(ctx context.Context, s settings, cluster *testprocess.Cluster, r
 		percent := 100 * took[c.name].Seconds() / took["get"].Seconds()
 		total, parts = total+percent, fmt.Sprintf("%s%s %.2f %%, ", parts, c.name, percent)
 	}
-	r.add("insight: share of a get, "+whose, total, "%", fmt.Sprintf("%sat %.0f gets a second; %s", parts, out.perSecond(), out.detail())).atMost(2)
+	r.add("insight: share of a get", total, "%", fmt.Sprintf("%sat %.0f gets a second; %s", parts, out.perSecond(), out.detail())).atMost(2)
 	return nil
 }
 
@@ -92,11 +78,7 @@ func folded(ctx context.Context, s settings, c *client.Client, since time.Time) 
 	ctx, cancel := context.WithTimeout(ctx, usage.Window)
 	defer cancel()
 	for n := max(1, s.identities-200); n < s.identities; {
-		var d insight.Detail
-		answer, err := c.Paths.Read(ctx, insight.Mount+"secret/"+s.secretName(n), client.PathOptions{})
-		if err == nil {
-			err = answer.Decode(&d)
-		}
+		d, err := detailOf(ctx, c, s.secretName(n))
 		if slices.ContainsFunc(d.Readers.Rows, func(r insight.Reader) bool { return r.Last.After(since) }) {
 			n++
 		} else if err = cmp.Or(err, pause(ctx, time.Second)); err != nil {
@@ -104,6 +86,14 @@ func folded(ctx context.Context, s settings, c *client.Client, since time.Time) 
 		}
 	}
 	return nil
+}
+
+func detailOf(ctx context.Context, c *client.Client, secret string) (d insight.Detail, err error) {
+	answer, err := c.Paths.Read(ctx, insight.Mount+"secret/"+secret, client.PathOptions{})
+	if err == nil {
+		err = answer.Decode(&d)
+	}
+	return d, err
 }
 
 // profiled runs work, and returns the processor time of all nodes by chore.

@@ -69,7 +69,7 @@ func insights(ctx context.Context, s settings, cluster *testprocess.Cluster, r *
 	if err != nil {
 		return err
 	}
-	return counting(ctx, s, cluster, p, applications, r)
+	return counting(ctx, s, cluster, c, applications, r)
 }
 
 // readBy are the secrets that an application reads.

@@ -116,7 +116,7 @@ func main() {
 
 func parse() settings {
 	var s settings
-	only := flag.String("only", "echo,memory,put,again,get,kill,start,watch,http,login", "which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, curves, growth, idle, scan, restart and join, too")
+	only := flag.String("only", "echo,memory,put,again,get,kill,start,watch,http,login", "which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, uses, curves, growth, idle, scan, restart and join, too")
 	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs")
 	flag.IntVar(&s.secrets, "secrets", 100_000, "secrets for start-up and snapshot time")
 	flag.IntVar(&s.kills, "kills", 20, "leader kills")
@@ -303,7 +303,7 @@ func overGRPC(ctx context.Context, s settings, r *report) (err error) {
 		name string
 		run  func(context.Context, settings, *testprocess.Cluster, *report) error
 	}
-	parts := []part{{"memory", idleMemory}, {"idle", idleCost}, {"put", puts}, {"again", again}, {"get", gets}, {"kill", leaderKills}, {"start", startUp}, {"watch", watches}, {"backup", backups}, {"match", matches}, {"page", pages}, {"growth", growth}, {"insight", insights}}
+	parts := []part{{"memory", idleMemory}, {"idle", idleCost}, {"put", puts}, {"again", again}, {"get", gets}, {"kill", leaderKills}, {"start", startUp}, {"watch", watches}, {"backup", backups}, {"match", matches}, {"page", pages}, {"growth", growth}, {"insight", insights}, {"uses", lostUses}}
 	parts = slices.DeleteFunc(parts, func(p part) bool { return !s.wants(p.name) })
 	if len(parts) == 0 {
 		return nil
