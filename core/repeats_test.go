@@ -123,7 +123,7 @@ func TestRepeatsAreFoldedOnceInAWindow(t *testing.T) {
 	c.reads(c.application("other", readApp), "app/1")
 	c.count()
 	delete(c.read, "app/1")
-	c.says(asked[insight.Detail](c.observed, "secret/app/1", ""), "approle/other", "16 minutes late")
+	c.says(asked[insight.Detail](c.observed, "secret/app/1", ""), "approle/other", "31 minutes late")
 	if c.unbale(false) != 0 || c.lacks() == 0 {
 		t.Fatal("repeats were folded before the end of their window")
 	}

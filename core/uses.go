@@ -173,35 +173,42 @@ func (p *Pipeline) CommitUses(ctx context.Context, now time.Time, haste usage.Ha
 	news, repeats := k.uses.Take(at, haste)
 	for n := 0; len(news) > 0; news, now = news[n:], now.Add(1) {
 		n = usage.Cut(news)
-		if err := p.commitUses(ctx, k, news[:n], func(t *txn.Tx) error { return usage.Append(t, news[:n], now) }); err != nil {
+		if err := p.commitUses(ctx, k, func(t *txn.Tx) error { return usage.Append(t, news[:n], now) }); err != nil {
+			uncount(news[:n], err)
 			k.uses.Return(news, at, false)
 			k.uses.Return(repeats, at, true)
 			return err
 		}
 	}
-	for _, load := range k.baler.Loads(repeats, now) {
-		if err == nil {
-			err = p.commitUses(ctx, k, load.Uses, func(t *txn.Tx) error { return k.baler.Stage(t, load) })
-		}
-		if err != nil {
-			k.uses.Return(load.Uses, at, true)
+	loads := k.baler.Loads(repeats, now)
+	for i, load := range loads {
+		if err := p.commitUses(ctx, k, func(t *txn.Tx) error { return k.baler.Stage(t, load) }); err != nil {
+			left := load.Uses()
+			uncount(left, err)
+			for _, untried := range loads[i+1:] {
+				left = append(left, untried.Uses()...)
+			}
+			k.uses.Return(left, at, true)
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
-// commitUses commits the batch that stores uses. If nobody knows whether it has, it clears their counts, because they are sent again.
-func (p *Pipeline) commitUses(ctx context.Context, k *keys, uses []usage.Use, stage func(*txn.Tx) error) error {
-	err := p.commitUnlogged(ctx, k, func(t *tx) error {
+func (p *Pipeline) commitUses(ctx context.Context, k *keys, stage func(*txn.Tx) error) error {
+	return p.commitUnlogged(ctx, k, func(t *tx) error {
 		if t.View.FeatureLevel() < fsm.LevelPeople { // no leader would fold them
 			return nil
 		}
 		return stage(&t.Tx)
 	})
-	if errors.Is(err, fsm.ErrUnknown) {
+}
+
+// uncount clears the counts of uses if nobody knows whether their batch has committed, because they are sent again.
+func uncount(uses []usage.Use, failure error) {
+	if errors.Is(failure, fsm.ErrUnknown) {
 		for i := range uses {
 			uses[i].Times = 0
 		}
 	}
-	return err
 }

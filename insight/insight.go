@@ -91,7 +91,7 @@ type Basis struct {
 	Surveyed    time.Time `json:"surveyed_at,omitzero" doc:"figures about all secrets, tokens or identities are of this time; missing: of now"`
 	Pending     bool      `json:"survey_pending,omitempty" doc:"the first survey has not ended, so such figures are missing"`
 	UsesSince   time.Time `json:"uses_known_since,omitzero" doc:"nothing is known of earlier reads; missing: of none"`
-	RepeatsWait bool      `json:"repeats_wait,omitempty" doc:"the cluster is busy, so reads that repeat earlier ones count up to 16 minutes late"`
+	RepeatsWait bool      `json:"repeats_wait,omitempty" doc:"the cluster is busy, so reads that repeat earlier ones count up to 31 minutes late"`
 }
 
 // sheet begins the sheet of an answer.

@@ -44,17 +44,32 @@ const (
 
 // A Load has the repeats that one batch stores.
 type Load struct {
-	Uses  []Use
-	parts []part // they divide Uses
+	parts []part
 	due   time.Time
+}
+
+// Uses returns a copy of the repeats.
+func (l Load) Uses() (uses []Use) {
+	for _, p := range l.parts {
+		uses = p.appendUses(uses)
+	}
+	return uses
 }
 
 // A part becomes a bale or a recount.
 type part struct {
-	size   int
+	uses   []*Use
 	shelf  byte
 	bale   fsm.Key // nil: the uses are in none yet
 	places []int32 // in that bale
+}
+
+func (p *part) appendUses(to []Use) []Use {
+	to = slices.Grow(to, len(p.uses))
+	for _, u := range p.uses {
+		to = append(to, *u)
+	}
+	return to
 }
 
 // spotOf returns a spot with what a recount cannot tell of a use. A use with several tokens has none, because each has its own time.
@@ -84,27 +99,26 @@ func (b *Baler) Loads(repeats []Use, now time.Time) (loads []Load) {
 		}
 	}
 
-	sorted, bytes := make([]Use, 0, len(repeats)), 0
-	add := func(uses []*Use, p part) {
+	bytes := 0
+	add := func(p part) {
 		if len(loads) == 0 || len(loads[len(loads)-1].parts) == loadParts || bytes >= foldBytes {
-			loads, sorted, bytes = append(loads, Load{due: b.due}), sorted[len(sorted):], 0
+			loads, bytes = append(loads, Load{due: b.due}), 0
 		}
-		for _, u := range uses {
-			sorted, bytes = append(sorted, *u), bytes+u.bytes()
+		for _, u := range p.uses {
+			bytes += u.bytes()
 		}
 		last := &loads[len(loads)-1]
-		p.size = len(uses)
-		last.Uses, last.parts = sorted, append(last.parts, p)
+		last.parts = append(last.parts, p)
 	}
 	for i, uses := range again {
 		if len(uses) > 0 {
-			add(uses, part{shelf: b.bales[i][shelfKey-1], bale: b.bales[i], places: places[i]})
+			add(part{uses: uses, shelf: b.bales[i][shelfKey-1], bale: b.bales[i], places: places[i]})
 		}
 	}
 	for shelf, uses := range b.shelve(fresh) {
 		for n := 0; len(uses) > 0; uses = uses[n:] {
 			n = cutBale(uses)
-			add(uses[:n], part{shelf: byte(shelf)})
+			add(part{uses: uses[:n], shelf: byte(shelf)})
 		}
 	}
 	return loads
@@ -145,13 +159,10 @@ func cutBale(uses []*Use) int {
 
 // Stage stages a load.
 func (b *Baler) Stage(t *txn.Tx, l Load) error {
-	rest := l.Uses
 	for _, p := range l.parts {
-		uses := rest[:p.size]
-		rest = rest[p.size:]
-		counted, err := p.recount(t, uses)
+		counted, err := p.recount(t)
 		if err == nil && !counted {
-			err = b.bale(t, uses, p.shelf, l.due)
+			err = b.bale(t, p.appendUses(nil), p.shelf, l.due)
 		}
 		if err != nil {
 			return err
@@ -160,8 +171,8 @@ func (b *Baler) Stage(t *txn.Tx, l Load) error {
 	return nil
 }
 
-// recount stages that uses are added to the recount of their bale, and tells whether there is that bale.
-func (p *part) recount(t *txn.Tx, uses []Use) (bool, error) {
+// recount stages that the uses are added to the recount of their bale, and tells whether there is that bale.
+func (p *part) recount(t *txn.Tx) (bool, error) {
 	if p.bale == nil {
 		return false, nil
 	}
@@ -173,7 +184,7 @@ func (p *part) recount(t *txn.Tx, uses []Use) (bool, error) {
 		return false, err
 	}
 	for i, place := range p.places {
-		counts.add(int(place), &uses[i])
+		counts.add(int(place), p.uses[i])
 	}
 	value, err := txn.Encode(&counts)
 	if err != nil {

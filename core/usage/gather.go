@@ -107,7 +107,7 @@ func (g *Gatherer) Note(s *Sight, r Request) {
 }
 
 // bearerRounds is how long a Gatherer believes what a token has said of its bearer.
-const bearerRounds = uint64(Window / Pace)
+const bearerRounds = uint64(15 * time.Minute / Pace)
 
 // meet returns the tally of an act that is new, or was spelt in another way; nil: there is no room.
 func (g *Gatherer) meet(a Act, r Request) *tally {
@@ -261,14 +261,19 @@ func (g *Gatherer) uses(all []*tally, now Moment) []Use {
 	at := func(t time.Duration) time.Time { return time.UnixMilli((zero + int64(t)) / 1e6).UTC() }
 	uses := make([]Use, 0, len(all))
 	for some := range slices.Chunk(all, 128) {
+		marks, tokens := make([]Mark, len(some)), make([]Token, len(some)) // two allocations instead of two for each
 		g.mu.Lock()
-		for _, t := range some {
+		for i, t := range some {
 			if !t.listed { // Return has listed it a second time
 				continue
 			}
-			u := Use{Act: t.act, First: at(t.first), Last: at(t.last), Times: t.times, Address: t.address, Bearer: t.bearer, key: t.key}
+			uses = uses[:len(uses)+1]
+			u := &uses[len(uses)-1]
+			u.Act, u.Bearer, u.Address, u.key = t.act, t.bearer, t.address, t.key
+			u.First, u.Last, u.Times = at(t.first), at(t.last), t.times
 			if u.Path = t.path; t.hasToken {
-				u.Tokens = []Token{t.token.at(at(t.tokenLast))}
+				marks[i] = t.token
+				tokens[i], u.Tokens = marks[i].at(at(t.tokenLast)), tokens[i:i+1:i+1]
 			}
 			for token, last := range t.tokens {
 				u.Tokens = append(u.Tokens, token.at(at(last)))
@@ -276,7 +281,6 @@ func (g *Gatherer) uses(all []*tally, now Moment) []Use {
 			if t.made >= g.since { // it is not forgotten
 				g.bytes -= tokenBytes * len(t.tokens)
 			}
-			uses = append(uses, u)
 			t.times, t.tokens, t.listed, t.hasToken, t.known = 0, nil, false, false, true
 		}
 		g.mu.Unlock()

@@ -35,7 +35,7 @@ func (p parts) address() netip.Addr {
 func (p parts) network() netip.Prefix { return NetworkOf(p.address()) }
 
 func (p parts) token() Token {
-	return Mark{Key: [8]byte{byte(p.IntN(256)), 7: byte(p.IntN(2))}, Ends: fsm.LogTime(p.Int64() * p.Int64N(2))}.at(p.time())
+	return (&Mark{Key: [8]byte{byte(p.IntN(256)), 7: byte(p.IntN(2))}, Ends: fsm.LogTime(p.Int64() * p.Int64N(2))}).at(p.time())
 }
 
 func (p parts) bearer() Bearer {
@@ -146,14 +146,14 @@ func TestRepeatsPackSmall(t *testing.T) {
 		app, last := fmt.Sprint("app", i/3), now.Add(time.Duration(rng.Int64N(int64(repeatPace))))
 		uses = append(uses, Use{Act: Act{Who: "approle/" + app, Operation: Read, Path: fmt.Sprint("secret/data/teams/", app, "/s", i%3), Mount: "mount", Within: 7,
 			Policy: app, Pattern: "secret/data/teams/" + app + "/*"}, First: last.Add(-time.Second), Last: last, Times: 5, Address: netip.MustParseAddr("10.1.2.3"),
-			Bearer: Bearer{Name: "approle-" + app, Role: app, Policies: []string{"default", app}}, Tokens: []Token{Mark{Key: [8]byte{byte(i / 3)}}.at(last)}})
+			Bearer: Bearer{Name: "approle-" + app, Role: app, Policies: []string{"default", app}}, Tokens: []Token{(&Mark{Key: [8]byte{byte(i / 3)}}).at(last)}})
 	}
 	var counts recount
 	for i := range uses {
 		counts.add(i, &uses[i])
 	}
 	loads := new(Baler).Loads(uses, now)
-	if spelt, counted := len(pack(loads[0].Uses))/len(uses), len(counts.Pack(nil))/len(uses); len(loads) != 1 || spelt > 50 || counted > 5 {
+	if spelt, counted := len(pack(loads[0].Uses()))/len(uses), len(counts.Pack(nil))/len(uses); len(loads) != 1 || spelt > 50 || counted > 5 {
 		t.Errorf("%d batches; a repeat takes %d bytes in a bale and %d in a recount, want 50 and 5 at most", len(loads), spelt, counted)
 	}
 }

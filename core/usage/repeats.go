@@ -15,11 +15,11 @@ import (
 // opens the bales of all nodes together once in a Window, and adds up what is equal. So each act is folded once in that time.
 //
 // Example: 10,000 secrets are read all the time through three nodes. Their first reads are news, and are folded within seconds.
-// After that each node spells its 10,000 repeats out in bales once in 15 minutes, and adds to their recounts every 45 seconds.
-// The leader folds 10,000 uses in these 15 minutes instead of 1,800,000.
+// After that each node spells its 10,000 repeats out in bales once in 30 minutes, and adds to their recounts every 45 seconds.
+// The leader folds 10,000 uses in these 30 minutes instead of 3,600,000.
 const (
 	// Window is how long repeats wait in bales at most.
-	Window = 15 * time.Minute
+	Window = 30 * time.Minute
 	// repeatPace has repeats committed at every third Pace, so a node that dies loses less than a minute of them.
 	repeatPace = 3*Pace - Pace/3
 	// fewRepeats cost so little that they are folded with the news.

@@ -24,7 +24,7 @@ func MarkOf(key fsm.Key, ends fsm.LogTime) Mark {
 	return m
 }
 
-func (m Mark) at(last time.Time) Token { return Token{Key: m.Key[:], Ends: m.Ends, Last: last} }
+func (m *Mark) at(last time.Time) Token { return Token{Key: m.Key[:], Ends: m.Ends, Last: last} }
 
 func (k Token) mark() Mark {
 	m := Mark{Ends: k.Ends}
