@@ -262,6 +262,33 @@ func TestWhoCanRead(t *testing.T) {
 	wants(t, err, conclavev1.Reason_REASON_DENIED)
 }
 
+// Pages of any size make the same list, and the rows of one name stay together.
+func TestHoldersComeInPages(t *testing.T) {
+	f := newObserved(t)
+	for _, name := range []string{"e", "b", "d", "a", "c"} {
+		f.application(name, readApp)
+	}
+	f.set("auth/approle/role/b", `{"token_policies": "e,default,a"}`) // its token keeps the old policy
+	f.set("identity/group/name/all", `{"policies": "d"}`)
+	want := []string{"all group [d]", "approle/a application [a default]", "approle/b 1 token [b default]", "approle/b application [a default e]",
+		"approle/c application [c default]", "approle/d application [d default]", "approle/e application [default e]", "token/root 1 token [root]"}
+	for limit := 1; limit <= len(want); limit++ {
+		var got []string
+		for page := (&insight.Holders{}); got == nil || page.Next != ""; {
+			page = asked[insight.Holders](f, "holders", fmt.Sprintf(`{"limit": %d, "after": %q}`, limit, page.Next))
+			if left := len(want) - len(got); page.Holders.Total != left {
+				t.Fatalf("pages of %d: %d rows are left, and it says %d: %v", limit, left, page.Holders.Total, page.Holders.Rows)
+			}
+			for _, h := range page.Holders.Rows {
+				got = append(got, fmt.Sprint(h.Who, " ", h.Kind, " ", h.Policies))
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("pages of %d: %q", limit, got)
+		}
+	}
+}
+
 func (f observed) accessorOf(login string) string {
 	raw, err := engine.MarshalJSON(f.must(f.root, engine.VerbRead, "sys/auth/"+login, "").Data)
 	var mount struct{ Accessor string }

@@ -44,7 +44,7 @@ func answerAccess(a *asking, q *accessRequest) (*insight.Access, error) {
 	if err := errors.Join(err, failure); err != nil {
 		return nil, err
 	}
-	read, can := lastReads(readers), map[string]bool{}
+	read, can := lastReads(readers), make(map[string]bool, len(holders))
 	found := top[insight.Holder]{order: func(a, b insight.Holder) int {
 		return cmp.Or(b.LastRead.Compare(a.LastRead), cmp.Compare(a.Who, b.Who), cmp.Compare(a.Kind, b.Kind))
 	}}
@@ -106,10 +106,11 @@ type judge struct {
 	matters   map[string]bool         // by policy
 	templates map[string]policy.Grant // by policy: a rule with a template that may match
 	verdicts  map[string]insight.Holder
+	names     []string // room for verdict
 }
 
 func (a *asking) judgeOf(path string) (*judge, error) {
-	j := &judge{a.look, path, map[string]bool{"root": true}, map[string]policy.Grant{}, map[string]insight.Holder{}}
+	j := &judge{a.look, path, map[string]bool{"root": true}, map[string]policy.Grant{}, map[string]insight.Holder{}, nil}
 	policies, err := a.policiesIn(a.look)
 	for name, p := range policies {
 		for _, g := range p.value.grants {
@@ -126,30 +127,31 @@ func (a *asking) judgeOf(path string) (*judge, error) {
 
 // verdict fills in how a holder can read, and by which rule. Can is "" if it cannot.
 func (j *judge) verdict(h holder) (v insight.Holder, err error) {
-	var names []string
-	template := ""
+	names, template := j.names[:0], ""
 	for _, name := range h.policies {
-		if j.matters[name] {
-			names = append(names, name)
+		if !j.matters[name] {
+			continue
 		}
+		names = append(names, name)
 		if _, has := j.templates[name]; has {
 			template = name
 		}
 	}
+	j.names = names
 	switch {
 	case h.terms != nil && !h.barred:
 		return j.under(h.terms), nil
-	case h.barred || names == nil:
+	case h.barred || len(names) == 0:
 		return v, nil
 	case template != "" && h.alias != nil:
-		return j.decide(&storev1.Token{Policies: names, Alias: h.alias()})
+		return j.decide(&storev1.Token{Policies: slices.Clone(names), Alias: h.alias()})
 	}
 	key := rights.Joined(names)
 	v, known := j.verdicts[key]
 	if known {
 		return v, nil
 	}
-	v, err = j.decide(&storev1.Token{Policies: names, Root: slices.Contains(names, "root")})
+	v, err = j.decide(&storev1.Token{Policies: slices.Clone(names), Root: slices.Contains(names, "root")})
 	if g := j.templates[template]; v.Can == "" && g.Capabilities&policy.CapabilityRead != 0 {
 		v = insight.Holder{Can: perhaps, Policy: template, Pattern: g.Pattern}
 	}

@@ -32,19 +32,18 @@ func answerHolders(a *asking, q *holdersRequest) (*insight.Holders, error) {
 	if err != nil {
 		return nil, err
 	}
-	policies, err := grantsByName(a)
+	grantsOf, err := grantsByName(a)
 	all, failure := holdings(a)
 	if err := errors.Join(err, failure); err != nil {
 		return nil, err
 	}
-	slices.SortFunc(all, func(a, b insight.Holding) int {
-		return cmp.Or(cmp.Compare(a.Who, b.Who), cmp.Compare(a.Kind, b.Kind), slices.Compare(a.Policies, b.Policies))
-	})
+	slices.SortStableFunc(all, func(a, b insight.Holding) int { return strings.Compare(a.Who, b.Who) }) // most are in order
 	all = slices.DeleteFunc(all, func(h insight.Holding) bool { return q.After != "" && h.Who <= q.After })
 	n := min(q.rows(), len(all))
 	for n < len(all) && all[n].Who == all[n-1].Who { // the next page begins with another name
 		n++
 	}
+	tidy(all[:n])
 	out := &insight.Holders{Basis: a.Basis, Holders: insight.List[insight.Holding]{Rows: all}.First(n), Policies: []insight.PolicyRules{}}
 	if n < len(all) {
 		out.Next = all[n-1].Who
@@ -56,7 +55,7 @@ func answerHolders(a *asking, q *holdersRequest) (*insight.Holders, error) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		grants, known := policies[name]
+		grants, known := grantsOf(name)
 		p := insight.PolicyRules{Name: name, Missing: !known && name != "root"}
 		if name == "root" {
 			p.Rules.Rows = []insight.PolicyRule{{Pattern: "*", Capabilities: "all", Secrets: true}}
@@ -71,7 +70,18 @@ func answerHolders(a *asking, q *holdersRequest) (*insight.Holders, error) {
 	return out, nil
 }
 
-// holdings returns all holders, and the tokens whose policies no holder of their name accounts for.
+// tidy gives each row of a page its own list of policies, and sorts the rows.
+func tidy(page []insight.Holding) {
+	for i := range page {
+		page[i].Policies = distinct(page[i].Policies)
+	}
+	slices.SortFunc(page, func(a, b insight.Holding) int {
+		return cmp.Or(cmp.Compare(a.Who, b.Who), cmp.Compare(a.Kind, b.Kind), slices.Compare(a.Policies, b.Policies))
+	})
+}
+
+// holdings returns all holders, and the tokens whose policies no holder of their name accounts for. The rows share their lists of
+// policies with the node's memory.
 func holdings(a *asking) (all []insight.Holding, err error) {
 	holders, err := a.holdersIn(a.look)
 	if err == nil {
@@ -87,36 +97,42 @@ func holdings(a *asking) (all []insight.Holding, err error) {
 		if !h.until.IsZero() {
 			h.kind += ", until " + show.ShortStamp(h.until)
 		}
-		has[h.who] = append(has[h.who], h.policies...)
-		all = append(all, insight.Holding{Who: h.who, Kind: h.kind, Policies: distinct(h.policies), Barred: h.barred})
+		if earlier, known := has[h.who]; known {
+			has[h.who] = slices.Concat(earlier, h.policies)
+		} else {
+			has[h.who] = h.policies
+		}
+		all = append(all, insight.Holding{Who: h.who, Kind: h.kind, Policies: h.policies, Barred: h.barred})
 	}
 	for _, g := range groups {
-		more := func(name string) bool {
-			return !slices.Contains(has[g.Who], name) && !slices.Contains(has[g.Role], name)
-		}
+		byName := has[g.Who]
+		more := func(name string) bool { return !slices.Contains(byName, name) && !slices.Contains(has[g.Role], name) }
 		if g.Own || slices.ContainsFunc(g.Policies, more) {
-			all = append(all, insight.Holding{Who: g.Who, Kind: show.Count(g.Count, "token"), Policies: distinct(g.Policies)})
+			all = append(all, insight.Holding{Who: g.Who, Kind: show.Count(g.Count, "token"), Policies: g.Policies})
 		}
 	}
 	return all, errors.Join(err, failure)
 }
 
-// grantsByName returns the rules of all policies, and the terms of partners under the names that decisions give them.
-func grantsByName(a *asking) (map[string][]policy.Grant, error) {
+// grantsByName returns a function that finds the rules of a policy, or the terms of a partner under the name that decisions give them.
+func grantsByName(a *asking) (func(name string) ([]policy.Grant, bool), error) {
 	policies, err := a.policiesIn(a.look)
 	guests, failure := partners.All(a.Tx)
-	all := make(map[string][]policy.Grant, len(policies))
-	for name, p := range policies {
-		all[name] = p.value.grants
-	}
+	ofGuests := map[string][]policy.Grant{}
 	for _, p := range guests {
 		terms, err := p.Policy()
 		if err != nil {
 			return nil, err
 		}
-		all[p.PolicyName()] = terms.Grants()
+		ofGuests[p.PolicyName()] = terms.Grants()
 	}
-	return all, errors.Join(err, failure)
+	return func(name string) ([]policy.Grant, bool) {
+		grants, known := ofGuests[name]
+		if p := policies[name]; !known && p != nil {
+			return p.value.grants, true
+		}
+		return grants, known
+	}, errors.Join(err, failure)
 }
 
 func distinct(names []string) []string {

@@ -145,7 +145,7 @@ type directory struct {
 	off     map[string]bool
 }
 
-// holdersIn returns all users, roles, entities and groups. Callers change nothing in it.
+// holdersIn returns all users, roles, entities and groups, in the order of their names. Callers change nothing in it.
 func (m *memory) holdersIn(l look) ([]holder, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -186,6 +186,7 @@ func (m *memory) readHolders(l look) (all []holder, err error) {
 	for _, g := range d.groups.All {
 		all = append(all, holder{who: g.Name, kind: "group", policies: policiesOfAll(d.groups.WithParents([]*people.Group{g}))})
 	}
+	slices.SortStableFunc(all, func(a, b holder) int { return strings.Compare(a.who, b.who) })
 	return all, nil
 }
 

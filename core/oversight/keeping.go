@@ -76,8 +76,9 @@ func (a *asking) survey() (*Survey, error) {
 	return s, err
 }
 
+// storedSurvey asks the head whether there is a new one, because that is stored with each survey and is far smaller.
 func (m *memory) storedSurvey(l look) (*Survey, error) {
-	key, err := surveys.Key(l.Tx, "")
+	key, err := heads.Key(l.Tx, "")
 	if err != nil {
 		return &Survey{}, err
 	}
@@ -88,11 +89,11 @@ func (m *memory) storedSurvey(l look) (*Survey, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stored.revision != r.Revision {
-		s, err := surveys.At(l.Tx, key)
+		s, err := surveys.Peek(l.Tx, "")
 		if err != nil {
 			return &Survey{}, err
 		}
-		m.stored.revision, m.stored.survey = r.Revision, s
+		m.stored.revision, m.stored.survey = r.Revision, cmp.Or(s, &Survey{})
 	}
 	return m.stored.survey, nil
 }

@@ -5,7 +5,7 @@ package rights
 import (
 	"fmt"
 	"slices"
-	"strings"
+	"strconv"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
@@ -101,11 +101,11 @@ func (t *Tx) acl(names []string, of bearer) (*policy.ACL, error) {
 
 // Joined encodes a list of names so that no two lists have the same text.
 func Joined(names []string) string {
-	var b strings.Builder
+	b := make([]byte, 0, 128)
 	for _, name := range names {
-		fmt.Fprintf(&b, "%d:%s", len(name), name)
+		b = append(append(strconv.AppendInt(b, int64(len(name)), 10), ':'), name...)
 	}
-	return b.String()
+	return string(b)
 }
 
 // accessList compiles the policies with the given names.
