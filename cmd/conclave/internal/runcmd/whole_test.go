@@ -436,12 +436,15 @@ func TestSignalsArePassedOn(t *testing.T) {
 	}
 }
 
+// ignoresHangup holds below nohup, where no program can end by that signal. Go forgets this once a test has listened for it.
+var ignoresHangup = signal.Ignored(syscall.SIGHUP)
+
 // Conclave ends as the command that it watched over: by the same signal, where shells and service managers look at that. A process that the
 // command leaves behind in the background does not hold it up, and a command that has stopped itself goes on if nobody is there who
 // would continue it.
 func TestEndsLikeTheCommand(t *testing.T) {
 	hangup := "signal: hangup"
-	if signal.Ignored(syscall.SIGHUP) { // as below nohup, where no program can end by it
+	if ignoresHangup {
 		hangup = "exit status 129"
 	}
 	var all sync.WaitGroup
