@@ -3,6 +3,7 @@ package core_test
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -137,6 +138,31 @@ func TestRepeatsAreFoldedOnceInAWindow(t *testing.T) {
 	}
 }
 
+// Earlier builds stored the tables of uses in JSON. Such a row is read, and later reads are added to it.
+func TestReadersInJSONGoOn(t *testing.T) {
+	c := &crowd{observed: newObserved(t)}
+	c.keep("app/old", "s3cret")
+	web := c.application("web", readApp)
+	err := c.pipeline.Commit(t.Context(), func(tx *upkeep.Tx) error {
+		table, err := tx.Leases.Mounts.Table()
+		if err != nil {
+			return err
+		}
+		m, _ := table.Find("secret/")
+		row := json.RawMessage(`{"list": [{"who": "approle/web", "first": "2001-02-03T04:05:06.007Z", "last": "2001-02-04T00:00:00Z", "times": 41}]}`)
+		return txn.Table[json.RawMessage]{Space: txn.SpaceUse, Kind: readersKind}.Put(tx.Tx, m.ID+"/data/app/old", &row)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := c.readerOf("app/old")
+	c.reads(web, "app/old")
+	c.count()
+	if after := c.readerOf("app/old"); before.Times != 41 || after.Times != 42 || after.First.Format(time.RFC3339Nano) != "2001-02-03T04:05:06.007Z" {
+		t.Errorf("the reader was %+v, and one read later it is %+v", before, after)
+	}
+}
+
 // stored counts the records of a kind in the space of uses.
 func (c *crowd) stored(kind byte) (n int) {
 	c.t.Helper()
@@ -149,7 +175,7 @@ func (c *crowd) stored(kind byte) (n int) {
 	return n
 }
 
-const baleKind, recountKind = 5, 7
+const readersKind, baleKind, recountKind = 3, 5, 7
 
 // again has the first node read everything once more, with one token, and commit that.
 func (c *crowd) again(token core.Caller) {
