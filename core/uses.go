@@ -66,9 +66,9 @@ func (d *deed) Place(act usage.Act) usage.Act {
 	return act
 }
 
-// sight fills in what the gatherer is to know of a request. It tells whether that counts: one of somebody who is known does, and so
-// does a login, unless the cluster has failed to carry it out. It comes before the wait for the audit log, because after that wait
-// the processor would have to fetch all of the request from memory again.
+// sight fills in what the gatherer is to know of a request. Logins count, and so do requests of known callers, unless the
+// cluster has failed to carry them out. sight runs before the wait for the audit log, because after that wait the processor
+// would have to fetch the request from memory again.
 func (p *Pipeline) sight(s *usage.Sight, r *request, value any, refusal *Error) (counts bool) {
 	d, act, end := &r.deed, &s.Act, endingOf(refusal)
 	if d.plan == nil || d.table == nil || end == endedFailed {
@@ -117,7 +117,7 @@ func (p *Pipeline) noteUse(k *keys, r *request, s *usage.Sight) {
 	}
 }
 
-// Bearer names only the policies that count for good, because insight writes a narrower policy from them.
+// Bearer leaves out policies that were given for a time, because insight writes a narrower policy from the others.
 func (d *deed) Bearer() (b usage.Bearer) {
 	if t := d.token; t != nil {
 		b = usage.Bearer{Name: t.LogName(), Role: t.LoginRole(), Entity: t.EntityID, Policies: t.LastingPolicies()}

@@ -106,7 +106,7 @@ type judge struct {
 	matters   map[string]bool         // by policy
 	templates map[string]policy.Grant // by policy: a rule with a template that may match
 	verdicts  map[string]insight.Holder
-	names     []string // room for verdict
+	names     []string // verdict reuses it for each holder
 }
 
 func (a *asking) judgeOf(path string) (*judge, error) {

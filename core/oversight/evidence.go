@@ -37,7 +37,7 @@ func answerHolders(a *asking, q *holdersRequest) (*insight.Holders, error) {
 	if err := errors.Join(err, failure); err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(all, func(a, b insight.Holding) int { return strings.Compare(a.Who, b.Who) }) // most are in order
+	slices.SortStableFunc(all, func(a, b insight.Holding) int { return strings.Compare(a.Who, b.Who) }) // this is quick, because the holders come sorted
 	all = slices.DeleteFunc(all, func(h insight.Holding) bool { return q.After != "" && h.Who <= q.After })
 	n := min(q.rows(), len(all))
 	for n < len(all) && all[n].Who == all[n-1].Who { // the next page begins with another name

@@ -63,7 +63,7 @@ const sourceBytes, tallyBytes, tokenBytes = 480, 220, 64
 
 // A Sight is one request. Whoever has filled it in calls Ready.
 type Sight struct {
-	Act   Act // it may be rough; see Request
+	Act   Act // its path is spelt as the caller spelt it; Request.Place corrects that
 	Token Mark
 	From  netip.Addr
 	At    time.Duration // on the node's monotonic clock
@@ -71,13 +71,13 @@ type Sight struct {
 	key actKey
 }
 
-// Ready reads the texts of the act, so that Note need not do that again for an act that it knows.
+// Ready hashes the act, so that Note finds a known act without reading its texts.
 func (s *Sight) Ready() { s.key = keyOf(&s.Act) }
 
 // A Request tells what costs too much to work out each time.
 type Request interface {
-	// Place corrects where a rough act went: its Path, Mount, Within and Beside. It is not called if the act equals one that
-	// Place has returned before in all but the last two.
+	// Place returns the act with its exact Path, Mount, Within and Beside. Note does not call it for an act that it knows
+	// by this Path and Mount.
 	Place(Act) Act
 	Bearer() Bearer
 }
@@ -109,7 +109,7 @@ func (g *Gatherer) Note(s *Sight, r Request) {
 // bearerRounds is how long a Gatherer believes what a token has said of its bearer.
 const bearerRounds = uint64(15 * time.Minute / Pace)
 
-// meet returns the tally of an act that is new, or was spelt in another way; nil: there is no room.
+// meet returns the tally of an act that is new, or was spelt in another way. It returns nil if there is no room.
 func (g *Gatherer) meet(a Act, r Request) *tally {
 	key := keyOf(&a)
 	if g.tallies.find(key) == nil && g.sparesPath(&a) {
@@ -261,7 +261,7 @@ func (g *Gatherer) uses(all []*tally, now Moment) []Use {
 	at := func(t time.Duration) time.Time { return time.UnixMilli((zero + int64(t)) / 1e6).UTC() }
 	uses := make([]Use, 0, len(all))
 	for some := range slices.Chunk(all, 128) {
-		marks, tokens := make([]Mark, len(some)), make([]Token, len(some)) // two allocations instead of two for each
+		marks, tokens := make([]Mark, len(some)), make([]Token, len(some)) // the uses of a chunk share these, which saves allocations
 		g.mu.Lock()
 		for i, t := range some {
 			if !t.listed { // Return has listed it a second time

@@ -436,7 +436,8 @@ func TestSignalsArePassedOn(t *testing.T) {
 	}
 }
 
-// ignoresHangup holds below nohup, where no program can end by that signal. Go forgets this once a test has listened for it.
+// ignoresHangup is true under nohup, where no program can end by SIGHUP. It is set at the start, because signal.Ignored
+// says false once a test has listened for that signal.
 var ignoresHangup = signal.Ignored(syscall.SIGHUP)
 
 // Conclave ends as the command that it watched over: by the same signal, where shells and service managers look at that. A process that the
