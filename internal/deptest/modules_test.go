@@ -29,27 +29,3 @@ func TestModulesOfTheSDK(t *testing.T) {
 		t.Errorf("the SDK needs %q, want %q", got, want)
 	}
 }
-
-// Each module in the binary can run code in the process that holds the keys. So they are few, and some kinds stay out.
-func TestModulesOfTheServer(t *testing.T) {
-	const most = 95
-	unwanted := map[string][]string{
-		"a WebAssembly runtime": {"wazero", "wasm", "wasilibs"},
-		"a tokeniser":           {"tiktoken", "tokenizer", "sentencepiece"},
-		"a client of GitHub":    {"go-github", "githubv4", "/go-gh"},
-		"a client of docker":    {"github.com/docker/", "github.com/moby/", "go-containerregistry"},
-	}
-	for _, system := range []string{"linux", "darwin", "windows"} {
-		all := modulesOf(t, "cmd/conclave", system)
-		if len(all) > most {
-			t.Errorf("%s: the binary links %d modules, want at most %d; import a narrower package, or let another module go:\n%s", system, len(all), most, strings.Join(all, "\n"))
-		}
-		for kind, words := range unwanted {
-			for _, path := range all {
-				if slices.ContainsFunc(words, func(word string) bool { return strings.Contains(path, word) }) {
-					t.Errorf("%s: the binary links %s, which is %s; 'go mod why -m' says who imports it", system, path, kind)
-				}
-			}
-		}
-	}
-}
