@@ -9,17 +9,6 @@ import (
 	"strings"
 )
 
-// border is the light margin that readers need, in squares.
-const border = 4
-
-// Size is the width with the border, in squares.
-func (c Code) Size() int { return len(c) + 2*border }
-
-func (c Code) at(x, y int) bool {
-	x, y = x-border, y-border
-	return min(x, y) >= 0 && max(x, y) < len(c) && c[y][x]
-}
-
 // PNG draws the code about as wide as asked, with at least two pixels for a square.
 func (c Code) PNG(pixels int) ([]byte, error) {
 	scale := max(2, pixels/c.Size())

@@ -6,33 +6,39 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
-// ZBar reads the shortest and the longest text of each version.
+// ZBar decodes texts at the capacity of several versions, and one byte beyond it.
 func TestAReaderReadsIt(t *testing.T) {
-	if _, err := exec.LookPath("zbarimg"); err != nil {
-		t.Skip("zbarimg is not installed: apt-get install zbar-tools")
-	}
-	text, shortest := strings.Repeat("otpauth://totp/a%20b?secret=MZXW6", 20), 1
-	for _, v := range versions {
-		longest := v.blocks*v.data - 3
-		for _, n := range []int{shortest, longest} {
-			code, err := Encode(text[:n])
-			if err != nil || len(code) != 17+4*v.number {
-				t.Fatalf("%d bytes have %d rows: %v", n, len(code), err)
-			}
-			picture, err := code.PNG(300)
-			file := filepath.Join(t.TempDir(), "code.png")
-			if err != nil || os.WriteFile(file, picture, 0o600) != nil {
-				t.Fatal("the picture was not written: ", err)
-			}
-			if got, err := exec.Command("zbarimg", "--quiet", "--raw", "--nodbus", file).Output(); string(got) != text[:n]+"\n" {
-				t.Errorf("version %d with %d bytes reads as %q: %v", v.number, n, got, err)
-			}
+	zbarimg := testenv.Program(t, "zbarimg")
+	text := strings.Repeat("otpauth://totp/a%20b?secret=MZXW6", 20)
+	for _, n := range []int{1, 106, 107, 134, 135, 154, 155, 192, 193, 230, 231, 321, 322, maxBytes} {
+		code, err := Encode(text[:n])
+		if err != nil {
+			t.Fatal(err)
 		}
-		shortest = longest + 1
+		picture, err := code.PNG(300)
+		file := filepath.Join(t.TempDir(), "code.png")
+		if err != nil || os.WriteFile(file, picture, 0o600) != nil {
+			t.Fatal("the picture was not written: ", err)
+		}
+		if got, err := exec.Command(zbarimg, "--quiet", "--raw", "--nodbus", file).Output(); string(got) != text[:n]+"\n" {
+			t.Errorf("%d bytes decode as %q: %v", n, got, err)
+		}
 	}
-	if _, err := Encode(text[:shortest]); err == nil {
-		t.Error("a text that is too long is cut")
+}
+
+func TestEveryCodeFitsATerminal(t *testing.T) {
+	code, err := Encode(strings.Repeat("a", maxBytes))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if code.Size() > 80 {
+		t.Errorf("the largest code has %d columns", code.Size())
+	}
+	if _, err := Encode(strings.Repeat("a", maxBytes+1)); err == nil {
+		t.Error("a longer text is accepted")
 	}
 }
