@@ -86,7 +86,7 @@ type configRequest struct {
 	Deref           *engine.Text     `json:"dereference_aliases" doc:"never, the default, searching, finding or always"`
 	ConnectWithin   *engine.Duration `json:"connection_timeout" doc:"time to connect to the last server; the default is 30s, and others get at most 2s"`
 	AnswerWithin    *engine.Duration `json:"request_timeout" doc:"time for all answers of one server; the default is 90s"`
-	PageSize        *engine.Int      `json:"max_page_size" doc:"shown as it was sent, without effect"`
+	PageSize        *engine.Int      `json:"max_page_size" doc:"entries in each page of a group search; with 0, the default, pages are used only if the server truncates the result"`
 	DenyNullBind    *engine.Bool     `json:"deny_null_bind" doc:"shown as it was sent: empty passwords are always refused"`
 	CaseSensitive   *engine.Bool     `json:"case_sensitive_names" doc:"must be false"`
 	TokenGroups     *engine.Bool     `json:"use_token_groups" doc:"must be false; use nested_groups"`

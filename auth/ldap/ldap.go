@@ -13,7 +13,7 @@
 // No password of a user is kept. So a renewal asks as binddn, or else anonymously, and is refused if that does not show the
 // same entry.
 //
-// Start reading at login, then visit. Package wire has the protocol.
+// Start reading at login, then visit. Package wire adapts go-ldap.
 package ldap
 
 import (

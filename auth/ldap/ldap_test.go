@@ -38,8 +38,10 @@ type office struct {
 // direct has users bind without a search.
 var direct = fields{"binddn": "", "bindpass": ""}
 
-func open(t *testing.T, changes ...fields) office {
-	o := office{T: t, server: testldap.Start(t), backend: ldap.New(time.Now)}
+func open(t *testing.T, changes ...fields) office { return openAt(t, testldap.Start(t), changes...) }
+
+func openAt(t *testing.T, server *testldap.Server, changes ...fields) office {
+	o := office{T: t, server: server, backend: ldap.New(time.Now)}
 	o.Mount = authtest.NewMount(t, o.backend, nil)
 	o.configure(changes...)
 	o.must(write("groups/Developers", fields{"policies": "dev"}), write("groups/staff", fields{"policies": "staff"}))
@@ -140,6 +142,36 @@ func TestManyGroupsCountAllOrNotAtAll(t *testing.T) {
 	add(500, 998)
 	o.configure()
 	o.unavailable("more entries match")
+	o.configure(fields{"max_page_size": 100})
+	o.unavailable("more entries match")
+}
+
+func TestPagingBeyondTheServersSizeLimit(t *testing.T) {
+	var ldif strings.Builder
+	for i := range 33 {
+		ldif.WriteString(testldap.Group(fmt.Sprint("g", i), "uid=alice,"+testldap.People))
+	}
+	for _, c := range []struct {
+		limits   string
+		pageSize int
+		failure  string
+	}{
+		{"size=10 size.prtotal=unlimited", 0, ""},
+		{"size=10 size.pr=4 size.prtotal=unlimited", 4, ""},
+		{"size=10 size.pr=4 size.prtotal=unlimited", 0, "check max_page_size"},
+		{"size=10 size.prtotal=20", 0, "more entries match"},
+		{"size=100 size.prtotal=disabled", 0, ""},
+	} {
+		t.Run(fmt.Sprint(c.limits, ",", c.pageSize), func(t *testing.T) {
+			o := openAt(t, testldap.Start(t, "limits users "+c.limits), direct, fields{"max_page_size": c.pageSize})
+			o.server.Change(t, ldif.String())
+			if c.failure != "" {
+				o.unavailable(c.failure)
+			} else if groups := o.alice().Groups; len(groups) != 35 {
+				t.Errorf("got %d groups, want 35", len(groups))
+			}
+		})
+	}
 }
 
 // CVE-2025-6013 and CVE-2025-6004 of Vault: another spelling was another person, with failures of its own.

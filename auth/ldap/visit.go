@@ -197,7 +197,7 @@ func (v visit) groupsOf(name, dn string) (names []string, _ error) {
 func (v visit) groupsBy(filters []string) (all []wire.Entry, _ error) {
 	for some := range slices.Chunk(filters, 50) {
 		found, err := v.search(wire.Search{Base: string(v.GroupDN), Filter: "(|" + strings.Join(some, "") + ")",
-			Attributes: []string{string(v.GroupAttr)}, Limit: maxGroups})
+			Attributes: []string{string(v.GroupAttr)}, Limit: maxGroups, PageSize: int(v.PageSize)})
 		if err != nil {
 			return nil, during("search in groupdn", err)
 		}

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testport"
 	"github.com/conclave-secrets/conclave/internal/testserver"
 )
@@ -56,16 +57,14 @@ rootpw %s
 index objectClass,member,uniqueMember,memberUid,uid eq
 access to attrs=userPassword by anonymous auth
 access to * by users read by anonymous auth
+%s
 overlay memberof
 `
 
-// Start starts a server for a test, or skips the test.
-func Start(t testing.TB) *Server {
+// Start starts a server for a test, or skips the test. directives are further lines of slapd.conf for the database.
+func Start(t testing.TB, directives ...string) *Server {
 	t.Helper()
-	slapd, err := testserver.Program("slapd", "/usr/sbin/slapd")
-	testserver.Need(t, err)
-	modify, err := testserver.Program("ldapmodify")
-	testserver.Need(t, err)
+	slapd, modify := testenv.Program(t, "slapd"), testenv.Program(t, "ldapmodify")
 	made, err := testserver.New("OpenLDAP")
 	testserver.Need(t, err)
 	t.Cleanup(func() {
@@ -77,7 +76,7 @@ func Start(t testing.TB) *Server {
 	testserver.Need(t, err)
 	s := &Server{made, "ldaps://" + secure[0], modify}
 	// The cleartext password of a server that lives for one test is in its folder, which only it can read.
-	testserver.Need(t, s.Write("slapd.conf", fmt.Appendf(nil, config, Base, Reader, s.Password)))
+	testserver.Need(t, s.Write("slapd.conf", fmt.Appendf(nil, config, Base, Reader, s.Password, strings.Join(directives, "\n"))))
 	testserver.Need(t, s.Write("password", []byte(s.Password)))
 	testserver.Need(t, s.Server.Start(func(context.Context) error { return s.change(os.DevNull) },
 		slapd, "-d", "stats", "-f", s.Path("slapd.conf"), "-h", s.URL()+" "+s.SecureURL))

@@ -1,31 +1,21 @@
-// Package wire speaks as much LDAP (RFC 4511) as a login needs: StartTLS, simple binds and searches, one request at a time.
-// It follows no referral, because that would send a password to a server that nobody has configured.
+// Package wire adapts go-ldap to logins: StartTLS, simple binds and paged searches, one request at a time. It adds limits
+// on responses, and errors that quote nothing from the server. It follows no referral, because that would send a password
+// to a server that nobody has configured.
+//
+// Start at Conn.
 package wire
 
 import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strings"
-)
 
-// The operations, by their tags.
-const (
-	bindRequest      = 0x60
-	bindResponse     = 0x61
-	searchRequest    = 0x63
-	searchEntry      = 0x64
-	searchDone       = 0x65
-	searchReference  = 0x73
-	extendedRequest  = 0x77
-	extendedResponse = 0x78
+	"github.com/go-ldap/ldap/v3"
 )
-
-// maxBytes bounds all that a server may send on one connection.
-const maxBytes = 8 << 20
 
 // A Result is the code with which a server refuses. The server's own words are left out, because they may quote the request.
 type Result int
@@ -48,6 +38,8 @@ func (r Result) Error() string {
 	switch r {
 	case SizeLimitExceeded:
 		return "more entries match than it, or a login, allows"
+	case ldap.LDAPResultAdminLimitExceeded:
+		return "the search exceeds an administrative limit: check max_page_size and the server's size limits"
 	case StrongerAuthRequired, ConfidentialityRequired:
 		return "it demands TLS: use ldaps:// or starttls"
 	case NoSuchObject:
@@ -58,28 +50,57 @@ func (r Result) Error() string {
 	return fmt.Sprintf("it answers with LDAP result %d", int(r))
 }
 
-// A Conn is a connection to a server. The caller sets deadlines on the net.Conn that it was made of, and closes that.
+// A Conn is a connection to a server. The caller sets deadlines on the underlying net.Conn and closes it, which also
+// cancels a request and ends go-ldap's goroutines.
 type Conn struct {
-	conn net.Conn
-	in   *bufio.Reader
-	id   int // of the last request
-	left int // bytes that the server may still send
+	conn    net.Conn
+	checked *checkedConn
+	client  *ldap.Conn // nil until a request needs it, because it would read the bytes of a TLS handshake
 }
 
 // New speaks LDAP on conn.
-func New(conn net.Conn) *Conn { return &Conn{conn: conn, in: bufio.NewReader(conn), left: maxBytes} }
+func New(conn net.Conn) *Conn { return &Conn{conn: conn} }
 
-// Secure goes over to TLS at once, as for ldaps://. It drops what was read before, which nobody has signed.
+func (c *Conn) started() *ldap.Conn {
+	if c.client == nil {
+		c.checked = &checkedConn{Conn: c.conn, in: bufio.NewReader(c.conn), remaining: maxBytes}
+		c.client = ldap.NewConn(c.checked, false)
+		c.client.Start()
+	}
+	return c.client
+}
+
+// translate turns an error of go-ldap into a Result, an error of the connection, or ErrMalformed.
+func (c *Conn) translate(err error) error {
+	var result *ldap.Error
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ldap.ErrSizeLimitExceeded):
+		return SizeLimitExceeded
+	case errors.As(err, &result) && (result.ResultCode < ldap.ErrorNetwork || result.ResultCode > ldap.ErrorEmptyPassword):
+		return Result(result.ResultCode)
+	}
+	return c.checked.fail(ErrMalformed)
+}
+
+// Secure starts TLS before the first request, as for ldaps://.
 func (c *Conn) Secure(ctx context.Context, cfg *tls.Config) error {
+	if c.client != nil {
+		return errors.New("the connection is already in use: call StartTLS")
+	}
 	secure := tls.Client(c.conn, cfg)
-	c.conn, c.in = secure, bufio.NewReader(secure)
+	c.conn = secure
 	return secure.HandshakeContext(ctx)
 }
 
-// StartTLS asks for TLS, and goes over to it.
+// StartTLS upgrades the connection, and discards any plaintext that it has buffered. go-ldap's StartTLS would hide the
+// messages from checkedConn, and the type of a certificate error from the caller.
 func (c *Conn) StartTLS(ctx context.Context, cfg *tls.Config) error {
-	if err := c.ask(element(extendedRequest, text(0x80, "1.3.6.1.4.1.1466.20037")), extendedResponse); err != nil {
-		return err
+	_, err := c.started().Extended(ldap.NewExtendedRequest("1.3.6.1.4.1.1466.20037", nil))
+	c.client = nil // it closes itself, because checkedConn reports EOF after this response
+	if err != nil {
+		return c.translate(err)
 	}
 	return c.Secure(ctx, cfg)
 }
@@ -90,15 +111,11 @@ func (c *Conn) Bind(dn, password string) error {
 	if dn == "" || password == "" || strings.Contains(password, "\x00") {
 		return InvalidCredentials
 	}
-	return c.bind(dn, password)
+	return c.translate(c.started().Bind(dn, password))
 }
 
 // Anonymous gives up the rights of earlier binds.
-func (c *Conn) Anonymous() error { return c.bind("", "") }
-
-func (c *Conn) bind(dn, password string) error {
-	return c.ask(element(bindRequest, number(tagInteger, 3), text(tagText, dn), text(0x80, password)), bindResponse)
-}
+func (c *Conn) Anonymous() error { return c.translate(c.started().UnauthenticatedBind("")) }
 
 // A Search asks for entries.
 type Search struct {
@@ -108,6 +125,7 @@ type Search struct {
 	Filter     string
 	Attributes []string
 	Limit      int // with more entries, the search fails with SizeLimitExceeded
+	PageSize   int // entries in each page (RFC 2696); 0: pages are used only if the server truncates the result
 }
 
 // An Entry is what a search has found.
@@ -121,102 +139,45 @@ func (e Entry) Values(attribute string) []string { return e.values[strings.ToLow
 
 // Search returns all entries that match, or an error: never a part of them.
 func (c *Conn) Search(s Search) (found []Entry, _ error) {
-	filter, err := Filter(s.Filter)
+	filter, _, err := compile(s.Filter)
 	if err != nil {
 		return nil, err
 	}
-	scope, wanted := 2, []byte(nil)
+	request := &ldap.SearchRequest{BaseDN: s.Base, Scope: ldap.ScopeWholeSubtree, DerefAliases: s.Deref, Filter: filter,
+		Attributes: s.Attributes, SizeLimit: s.Limit + 1, EnforceSizeLimit: true}
 	if s.Alone {
-		scope = 0
+		request.Scope = ldap.ScopeBaseObject
 	}
-	for _, a := range s.Attributes {
-		wanted = append(wanted, text(tagText, a)...)
-	}
-	if err := c.send(element(searchRequest, text(tagText, s.Base), number(tagEnumerated, scope), number(tagEnumerated, s.Deref),
-		number(tagInteger, s.Limit+1), number(tagInteger, 0), number(tagBoolean, 0), filter, element(tagSequence, wanted))); err != nil {
-		return nil, err
-	}
-	for {
-		tag, body, err := c.receive()
-		switch {
-		case err != nil:
-			return nil, err
-		case len(found) > s.Limit:
-			return nil, SizeLimitExceeded
-		case tag == searchDone:
-			if err := result(body); err != nil {
-				return nil, err
-			}
-			return found, nil
-		case tag == searchEntry:
-			found = append(found, entry(body))
-		}
-		if *body.broken || tag != searchEntry && tag != searchReference {
-			return nil, ErrMalformed
-		}
-	}
-}
-
-func entry(body *cursor) Entry {
-	e := Entry{DN: body.text(), values: map[string][]string{}}
-	for all := body.enter(tagSequence); all.more(); {
-		one := all.enter(tagSequence)
-		name := strings.ToLower(one.text())
-		for values := one.enter(tagSet); values.more(); {
-			e.values[name] = append(e.values[name], values.text())
-		}
-	}
-	return e
-}
-
-func result(body *cursor) error {
-	switch code := body.number(tagEnumerated); {
-	case *body.broken:
-		return ErrMalformed
-	case code != 0:
-		return Result(code)
-	}
-	return nil
-}
-
-// ask sends a request that has one answer.
-func (c *Conn) ask(request []byte, answer byte) error {
-	if err := c.send(request); err != nil {
-		return err
-	}
-	tag, body, err := c.receive()
+	result, err := c.search(request, min(s.PageSize, request.SizeLimit))
 	if err != nil {
-		return err
+		return nil, c.translate(err)
 	}
-	if tag != answer {
-		return ErrMalformed
+	if len(result.Entries) > s.Limit {
+		return nil, SizeLimitExceeded
 	}
-	return result(body)
+	for _, e := range result.Entries {
+		found = append(found, newEntry(e))
+	}
+	return found, nil
 }
 
-func (c *Conn) send(request []byte) error {
-	c.id++
-	_, err := c.conn.Write(element(tagSequence, number(tagInteger, c.id), request))
-	return err
+// search does not page by default, because OpenLDAP can be configured to reject every paged search.
+func (c *Conn) search(request *ldap.SearchRequest, pageSize int) (*ldap.SearchResult, error) {
+	if pageSize <= 0 {
+		result, err := c.started().Search(request)
+		if !ldap.IsErrorWithCode(err, ldap.LDAPResultSizeLimitExceeded) || len(result.Entries) == 0 || len(result.Entries) >= request.SizeLimit {
+			return result, err
+		}
+		pageSize = len(result.Entries) // the server's limit
+	}
+	return c.started().SearchWithPaging(request, uint32(pageSize))
 }
 
-// receive reads the next answer to the last request.
-func (c *Conn) receive() (operation byte, body *cursor, err error) {
-	tag, n, err := header(c.in, c.left)
-	if err != nil {
-		return 0, nil, err
+func newEntry(e *ldap.Entry) Entry {
+	values := map[string][]string{}
+	for _, a := range e.Attributes {
+		name := strings.ToLower(a.Name)
+		values[name] = append(values[name], a.Values...)
 	}
-	if tag != tagSequence {
-		return 0, nil, ErrMalformed
-	}
-	c.left -= n
-	message := &cursor{make([]byte, n), new(bool)}
-	if _, err := io.ReadFull(c.in, message.rest); err != nil {
-		return 0, nil, err
-	}
-	id := message.number(tagInteger)
-	if operation, body = message.next(); *message.broken || id != c.id {
-		return 0, nil, ErrMalformed
-	}
-	return operation, body, nil
+	return Entry{e.DN, values}
 }
