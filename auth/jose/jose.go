@@ -1,8 +1,8 @@
 // Package jose verifies signed tokens (JWT, RFC 7519) for the logins that rest on them.
 //
-// Keys are public, so each node fetches them for itself and keeps them in memory only. This package reads JWS
-// and JWK with the standard library, and of RFC 7515 and 7517 only compact tokens under asymmetric signatures.
-// It signs nothing and knows no roles: a login checks the times (Claims.Timely), the audience and the rest by itself.
+// Keys are public, so each node fetches them for itself and keeps them in memory only. go-jose decodes keys and
+// verifies signatures. Of RFC 7515 and 7517, only compact tokens with asymmetric signatures are accepted.
+// This package signs nothing and knows no roles: a login checks the times (Claims.Timely), the audience and the rest by itself.
 //
 // Start reading at Verifier.Verify, then parseJWS and source.
 package jose

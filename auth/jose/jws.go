@@ -2,11 +2,15 @@ package jose
 
 import (
 	"bytes"
+	"crypto"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"io"
+	"slices"
 	"strings"
+
+	gojose "github.com/go-jose/go-jose/v4"
 )
 
 // maxTokenBytes limits a token. Lists of groups make tokens long.
@@ -22,7 +26,8 @@ type token struct {
 
 var errMalformed = errors.New("the token is malformed")
 
-// parseJWS parses a compact token (RFC 7515, section 7.1).
+// parseJWS parses a compact token (RFC 7515, section 7.1). It is stricter than go-jose, which accepts any size, several
+// encodings of one token, and "crit".
 func parseJWS(text string) (*token, error) {
 	parts := strings.Split(text, ".")
 	if len(text) > maxTokenBytes || len(parts) != 3 {
@@ -83,14 +88,26 @@ func object(p []byte) (map[string]any, error) {
 
 // verifies tells whether one of the keys made the signature.
 func (t *token) verifies(keys []Key) bool {
-	a, ok := algorithms[t.alg]
-	if !ok {
+	if !Supported(t.alg) || len(keys) == 0 {
 		return false
 	}
-	for _, k := range keys {
-		if (k.alg == "" || k.alg == t.alg) && a.signedBy(k.key, t.signed, t.signature) {
-			return true
-		}
+	signedBy := t.verifier()
+	return slices.ContainsFunc(keys, func(k Key) bool { return (k.alg == "" || k.alg == t.alg) && signedBy(k.key) })
+}
+
+// verifier returns the signature check for a token. That is go-jose's, except where it would change which tokens are valid:
+//   - It does not know the algorithm name Ed25519.
+//   - It rejects a token for header members that we ignore, such as an x5c that crypto/x509 cannot parse.
+//   - It obeys "b64" without "crit".
+//   - It accepts a PSS salt of any length, against RFC 7518, section 3.5.
+func (t *token) verifier() func(crypto.PublicKey) bool {
+	compact := string(t.signed) + "." + base64.RawURLEncoding.EncodeToString(t.signature)
+	jws, err := gojose.ParseSignedCompact(compact, []gojose.SignatureAlgorithm{gojose.SignatureAlgorithm(t.alg)})
+	if err != nil || jws.Signatures[0].Header.ExtraHeaders["b64"] != nil || strings.HasPrefix(t.alg, "PS") {
+		return func(key crypto.PublicKey) bool { return algorithms[t.alg].signedBy(key, t.signed, t.signature) }
 	}
-	return false
+	return func(key crypto.PublicKey) bool {
+		_, err := jws.Verify(key)
+		return err == nil
+	}
 }

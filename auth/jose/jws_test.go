@@ -1,6 +1,7 @@
 package jose
 
 import (
+	"crypto"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/rsa"
@@ -141,7 +142,10 @@ func TestKeysThatAreNotTaken(t *testing.T) {
 		"weak": josetest.JWK("k", weak.Public()), "encryption": with("use", "enc"), "signing only": with("key_ops", []string{"sign"}),
 		"another curve": with("crv", "P-384"), "off the curve": with("y", josetest.Encode(make([]byte, 32))), "short": with("x", "AA"),
 		"a symmetric key": {"kty": "oct", "k": "AAAA"}, "no type": with("kty", ""), "huge": {"kty": "RSA", "e": "AQAB", "n": josetest.Encode(make([]byte, 5000))},
-		"an even exponent": {"kty": "RSA", "e": "Ag", "n": josetest.Encode(josetest.KeyFor("RS256").(*rsa.PrivateKey).N.Bytes())}, "a number for a text": with("x", 7),
+		"an exponent of 2^64+65537": {"kty": "RSA", "e": "AQAAAAAAAQAB", "n": josetest.NewSigner("RS256", "").JWK()["n"]},
+		"a short Ed25519 key":       {"kty": "OKP", "crv": "Ed25519", "x": "AQID"},
+		"an exponent of 4":          {"kty": "RSA", "e": "BA", "n": josetest.NewSigner("RS256", "").JWK()["n"]},
+		"an even exponent":          {"kty": "RSA", "e": "Ag", "n": josetest.Encode(josetest.KeyFor("RS256").(*rsa.PrivateKey).N.Bytes())}, "a number for a text": with("x", 7),
 	} {
 		keys, err := parseJWKS(josetest.Set(k, good()))
 		if err != nil || len(keys) != 1 {
@@ -151,6 +155,57 @@ func TestKeysThatAreNotTaken(t *testing.T) {
 	for _, bad := range []string{``, `[]`, `{}`, `{"keys":7}`, `{"keys":null}`, string(josetest.Set(manyKeys(MaxKeys + 1)...))} {
 		if keys, err := parseJWKS([]byte(bad)); err == nil {
 			t.Errorf("%.40s: read as %d keys", bad, len(keys))
+		}
+	}
+}
+
+// Header members that go-jose would reject or obey do not change which key verifies a token.
+func TestUnusedHeaderMembersAreIgnored(t *testing.T) {
+	for name, value := range map[string]any{"x5c": []string{"AAAA"}, "jwk": map[string]any{"kty": "new"}, "nonce": 7, "b64": false} {
+		for alg := range algorithms {
+			token := must(parseJWS(josetest.NewSigner(alg, "").Sign(t, map[string]any{"alg": alg, name: value}, []byte("{}"))))
+			own := josetest.KeyFor(alg).Public()
+			for of := range algorithms {
+				key := josetest.KeyFor(of).Public()
+				if got, want := token.verifies([]Key{{key: key}}), josetest.PEM(key) == josetest.PEM(own); got != want {
+					t.Errorf("%s with %s, under the key of %s: got %v, want %v", alg, name, of, got, want)
+				}
+			}
+			if token.signature[9] ^= 1; token.verifies([]Key{{key: own}}) {
+				t.Errorf("%s with %s: a changed signature is accepted", alg, name)
+			}
+		}
+	}
+}
+
+func TestEd25519IsANameForEdDSA(t *testing.T) {
+	signer := josetest.NewSigner("Ed25519", "")
+	if !must(parseJWS(signer.Token(t, map[string]any{}))).verifies([]Key{{alg: "EdDSA", key: signer.Key.Public()}}) {
+		t.Error("the token is rejected")
+	}
+}
+
+func TestKeysWithHarmlessDefectsAreUsed(t *testing.T) {
+	signer := josetest.NewSigner("RS256", "k")
+	token := must(parseJWS(signer.Token(t, map[string]any{})))
+	padded := josetest.Encode(append([]byte{0}, signer.Key.(*rsa.PrivateKey).N.Bytes()...))
+	for name, value := range map[string]any{"x5c": []string{"AAAA"}, "x5t": "a+b=", "x5u": ":", "d": "AA", "x": "?", "n": padded, "e": "AAEAAQ"} {
+		key := signer.JWK()
+		key[name] = value
+		if !token.verifies(must(parseJWKS(josetest.Set(key)))) {
+			t.Errorf("a key with %s=%v is not used", name, value)
+		}
+	}
+}
+
+func TestPSSSaltHasTheLengthOfTheHash(t *testing.T) {
+	signer := josetest.NewSigner("PS256", "")
+	token := must(parseJWS(signer.Token(t, map[string]any{})))
+	digest := sha256.Sum256(token.signed)
+	for length, want := range map[int]bool{20: false, 32: true} {
+		token.signature = must(signer.Key.Sign(rand.Reader, digest[:], &rsa.PSSOptions{SaltLength: length, Hash: crypto.SHA256}))
+		if got := token.verifies([]Key{{key: signer.Key.Public()}}); got != want {
+			t.Errorf("a salt of %d bytes: got %v, want %v", length, got, want)
 		}
 	}
 }

@@ -11,8 +11,10 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"errors"
-	"math/big"
+	"math"
 	"slices"
+
+	gojose "github.com/go-jose/go-jose/v4"
 
 	"github.com/conclave-secrets/conclave/internal/plain"
 )
@@ -126,49 +128,20 @@ func parseJWKS(p []byte) ([]Key, error) {
 	return keys, nil
 }
 
-// public returns the key, nil if it is none that is known.
+// public returns the key, or nil if it is invalid or of an unknown type. go-jose gets only the public parameters, because
+// it would reject a usable key for a defect in x5c, x5t or x5u.
 func (k *jwk) public() crypto.PublicKey {
-	switch k.Kty {
-	case "RSA":
-		return k.rsa()
-	case "EC":
-		return k.ecdsa()
-	case "OKP":
-		if x, err := decode(k.X); err == nil && k.Crv == "Ed25519" && len(x) == ed25519.PublicKeySize {
-			return ed25519.PublicKey(x)
-		}
-	}
-	return nil
-}
-
-func (k *jwk) rsa() crypto.PublicKey {
-	n, nErr := decode(k.N)
-	e, eErr := decode(k.E)
-	if nErr != nil || eErr != nil || len(n) > 1024+1 || len(e) == 0 || len(e) > 4 {
+	members := map[string]map[string]string{"RSA": {"n": k.N, "e": k.E}, "EC": {"x": k.X, "y": k.Y}, "OKP": {"x": k.X}}[k.Kty]
+	if members == nil {
 		return nil
 	}
-	exponent := new(big.Int).SetBytes(e)
-	if exponent.BitLen() > 31 || exponent.Bit(0) == 0 {
+	members["kty"], members["crv"] = k.Kty, k.Crv
+	var parsed gojose.JSONWebKey
+	if text, err := json.Marshal(members); err != nil || parsed.UnmarshalJSON(text) != nil {
 		return nil
 	}
-	return &rsa.PublicKey{N: new(big.Int).SetBytes(n), E: int(exponent.Int64())}
-}
-
-func (k *jwk) ecdsa() crypto.PublicKey {
-	curve := map[string]elliptic.Curve{"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521()}[k.Crv]
-	if curve == nil {
+	if key, ok := parsed.Key.(*rsa.PublicKey); ok && (key.E%2 == 0 || key.E > math.MaxInt32) {
 		return nil
 	}
-	size := (curve.Params().BitSize + 7) / 8
-	x, xErr := decode(k.X)
-	y, yErr := decode(k.Y)
-	if xErr != nil || yErr != nil || len(x) != size || len(y) != size {
-		return nil
-	}
-	// This also checks that the point is on the curve.
-	key, err := ecdsa.ParseUncompressedPublicKey(curve, slices.Concat([]byte{4}, x, y))
-	if err != nil {
-		return nil
-	}
-	return key
+	return parsed.Key
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 	"github.com/conclave-secrets/conclave/internal/plain"
 )
 
@@ -90,7 +91,8 @@ func (s *sources[T]) open(p place, parse func([]byte) (T, error)) (*source[T], e
 	if s.at == nil || len(s.at) >= maxSources { // rare, and fetching again is cheap
 		s.at = map[[sha256.Size]byte]*source[T]{}
 	}
-	s.at[id] = &source[T]{place: p, parse: parse, client: reach.Public(trust, fetchTimeout), now: s.now}
+	client := httpclient.New(httpclient.Options{TLS: trust, Timeout: fetchTimeout, MaxBody: MaxDocumentBytes})
+	s.at[id] = &source[T]{place: p, parse: parse, client: client, now: s.now}
 	return s.at[id], nil
 }
 
@@ -207,8 +209,8 @@ func (s *source[T]) get() ([]byte, error) {
 		}
 		return nil, errors.New(why)
 	}
-	body, err := io.ReadAll(io.LimitReader(response.Body, MaxDocumentBytes+1))
-	if len(body) > MaxDocumentBytes {
+	body, err := io.ReadAll(response.Body)
+	if errors.As(err, new(*httpclient.TooLargeError)) {
 		return nil, &documentError{"the answer is larger than 1 MiB"}
 	}
 	return body, err
