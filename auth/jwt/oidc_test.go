@@ -55,6 +55,8 @@ func newProvider(t *testing.T) *provider {
 			fmt.Fprintf(w, "%s", josetest.Set(issuedByUs.JWK()))
 		case r.URL.Path == "/userinfo" && p.userinfo != nil:
 			p.userinfo(w, r)
+		case id != "" && r.PostForm.Has("client_id"):
+			t.Errorf("%s: client_id is sent in addition to Basic authentication", r.URL.Path)
 		case id != "conclave" || secret != url.QueryEscape(clientSecret):
 			http.Error(w, `{"error":"invalid_client"}`, http.StatusUnauthorized)
 		case r.URL.Path == "/device":

@@ -4,18 +4,18 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 )
 
 // This file talks to an OpenID provider. All of it runs in engine.Work.
@@ -59,7 +59,7 @@ func (b *Backend) askDeviceCode(ctx context.Context, q deviceRequest) (code devi
 	if p.Device == "" {
 		return code, invalid("the provider offers no device codes: log in with a browser")
 	}
-	if err := q.config.post(ctx, p, p.Device, url.Values{"scope": {q.scope}}, &code); err != nil {
+	if code, err = q.config.authorizeDevice(ctx, p, q.scope); err != nil {
 		return code, err
 	}
 	if code.Device == "" || len(code.Device) > maxStateBytes/2 || code.User == "" || len(code.User) > 64 || jose.BadURL(code.address()) != "" {
@@ -78,20 +78,18 @@ func (b *Backend) redeem(ctx context.Context, q redemption) (said assertion, _ e
 	if err != nil {
 		return said, err
 	}
-	var tokens struct {
-		ID     engine.Secret `json:"id_token"`
-		Access engine.Secret `json:"access_token"`
-	}
-	if err := q.config.post(ctx, p, p.Token, form, &tokens); err != nil {
+	tokens, err := q.config.exchange(ctx, p, form)
+	if err != nil {
 		return said, err
 	}
-	if tokens.ID == "" {
+	idToken, ok := tokens.Extra("id_token").(string)
+	if !ok || idToken == "" {
 		return said, jose.Denied("the provider has sent no ID token")
 	}
-	if said.token, err = b.verifier.VerifyWaiting(ctx, q.config.trust(), string(tokens.ID)); err != nil || p.UserInfo == "" || tokens.Access == "" {
+	if said.token, err = b.verifier.VerifyWaiting(ctx, q.config.trust(), idToken); err != nil || p.UserInfo == "" {
 		return said, err
 	}
-	said.info, err = b.userInfo(ctx, q.config, p, tokens.Access)
+	said.info, err = b.userInfo(ctx, q.config, p, engine.Secret(tokens.AccessToken))
 	return said, err
 }
 
@@ -117,38 +115,6 @@ func (b *Backend) userInfo(ctx context.Context, f *config, p *jose.Provider, acc
 	return info, nil
 }
 
-// post sends a form as the client, and decodes the answer.
-func (f *config) post(ctx context.Context, p *jose.Provider, address string, form url.Values, out any) error {
-	if address == "" {
-		return invalid("the provider names no token endpoint, so nobody can log in there with a browser")
-	}
-	form.Set("client_id", f.ClientID)
-	basic := f.ClientSecret != "" && (len(p.ClientAuth) == 0 || slices.Contains(p.ClientAuth, "client_secret_basic"))
-	if f.ClientSecret != "" && !basic {
-		form.Set("client_secret", string(f.ClientSecret))
-	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, address, strings.NewReader(form.Encode()))
-	if err != nil {
-		return err
-	}
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	if basic {
-		r.SetBasicAuth(url.QueryEscape(f.ClientID), url.QueryEscape(string(f.ClientSecret))) // RFC 6749, section 2.3.1
-	}
-	status, body, err := f.send(r)
-	if err != nil {
-		return err
-	}
-	var refusal struct{ Error string }
-	if json.Unmarshal(body, &refusal) == nil && refusal.Error != "" {
-		return refusedByProvider(refusal.Error)
-	}
-	if status != http.StatusOK || json.Unmarshal(body, out) != nil {
-		return unavailable(fmt.Sprintf("its answer has status %d and cannot be read", status), nil)
-	}
-	return nil
-}
-
 // send follows no redirect. It returns an error for an answer that says nothing about the request.
 func (f *config) send(r *http.Request) (status int, body []byte, _ error) {
 	secure, err := jose.TLS(f.DiscoveryCA)
@@ -156,16 +122,16 @@ func (f *config) send(r *http.Request) (status int, body []byte, _ error) {
 		return 0, nil, err
 	}
 	r.Header.Set("Accept", "application/json")
-	response, err := reach.Public(secure, providerTimeout).Do(r)
+	response, err := httpclient.New(httpclient.Options{TLS: secure, Timeout: providerTimeout, MaxBody: jose.MaxDocumentBytes}).Do(r)
 	if err == nil {
 		defer response.Body.Close()
-		body, err = io.ReadAll(io.LimitReader(response.Body, jose.MaxDocumentBytes+1))
+		body, err = io.ReadAll(response.Body)
 	}
 	switch {
+	case errors.As(err, new(*httpclient.TooLargeError)):
+		return 0, nil, unavailable("its answer is larger than 1 MiB", nil)
 	case err != nil:
 		return 0, nil, unavailable(reach.Why(r.Context(), err), err)
-	case len(body) > jose.MaxDocumentBytes:
-		return 0, nil, unavailable("its answer is larger than 1 MiB", nil)
 	case response.StatusCode >= http.StatusInternalServerError, response.StatusCode == http.StatusTooManyRequests:
 		return 0, nil, unavailable(fmt.Sprintf("its answer has status %d", response.StatusCode), nil)
 	}

@@ -1,4 +1,4 @@
-// Runs the package oidc-provider with one client. Its own pages load fonts from the internet, so these take their place.
+// Runs the package oidc-provider with a client for each authentication method. Its own pages load fonts from the internet, so these take their place.
 import { generateKeyPairSync } from "node:crypto";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
@@ -27,11 +27,15 @@ server.listen(0, "127.0.0.1", () => {
   const issuer = `http://localhost:${server.address().port}`;
   const groups = ["developers", ...Array.from({ length: 499 }, (_, i) => `group-${i}`)];
   provider = new Provider(issuer, {
-    clients: [{
-      client_id: "conclave", client_secret: process.env.SECRET, application_type: "native",
+    clients: [
+      { client_id: "conclave", client_secret: process.env.SECRET },
+      { client_id: "post", client_secret: process.env.SECRET, token_endpoint_auth_method: "client_secret_post" },
+      { client_id: "public", token_endpoint_auth_method: "none" },
+    ].map((client) => ({
+      ...client, application_type: "native",
       grant_types: ["authorization_code", "urn:ietf:params:oauth:grant-type:device_code"],
       redirect_uris: ["http://localhost/oidc/callback", "http://127.0.0.1/ui/sign-in/oidc"],
-    }],
+    })),
     jwks: { keys: [generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" })] },
     cookies: { keys: [process.env.SECRET] },
     pkce: { required: () => true },

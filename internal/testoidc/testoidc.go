@@ -19,6 +19,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testserver"
 )
 
@@ -31,10 +32,8 @@ type Provider struct{ Issuer, secret string }
 // Start starts a provider for a test, or skips the test.
 func Start(t testing.TB) Provider {
 	t.Helper()
-	node, err := testserver.Program("node")
-	testserver.Need(t, err)
-	library, err := testserver.Program("oidc-provider", filepath.Join(os.Getenv("CONCLAVE_TEST_TOOLS"), "oidc/node_modules/oidc-provider/lib/index.js"))
-	testserver.Need(t, err)
+	node := testenv.Program(t, "node")
+	library := testenv.Program(t, "oidc-provider", filepath.Join(os.Getenv("CONCLAVE_TEST_TOOLS"), "oidc/node_modules/oidc-provider/lib/index.js"))
 	p, complaints := Provider{secret: rand.Text()}, &strings.Builder{}
 	cmd := exec.Command(node, "--input-type=module", "--eval", script)
 	cmd.Env, cmd.Stderr = []string{"PROVIDER=" + library, "SECRET=" + p.secret}, complaints
@@ -60,6 +59,7 @@ func Start(t testing.TB) Provider {
 }
 
 // Config returns what auth/oidc/config needs for this provider. The default role is people.
+// The provider also has the clients "post", with the same secret, and "public".
 func (p Provider) Config() map[string]any {
 	return map[string]any{"oidc_discovery_url": p.Issuer, "oidc_client_id": "conclave", "oidc_client_secret": p.secret, "default_role": "people"}
 }
