@@ -1,34 +1,40 @@
-// Package registry loads manifests and blobs from one repository of a registry of images, by the OCI's distribution protocol and with
-// the login that docker or podman has stored. A complete client would link six modules, docker's own among them, into the binary
-// that also holds the keys.
+// Package registry pulls manifests and blobs from one repository of an OCI registry, with the credentials that docker or
+// podman has stored. oras-go implements the protocol, authentication, retries and credential helpers. It links two small
+// OCI modules, where go-containerregistry would add docker's CLI and logrus to the binary that holds the keys.
 //
-// What never lives here: pushing, and what a manifest or a layer means. Start reading at Connect.
+// The credential lookup is ours, because neither library matches a namespace, and go-containerregistry ignores podman's
+// files if docker has one. Pushing, and the meaning of a manifest or a layer, do not belong here. Start at Connect.
 package registry
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"strings"
-	"time"
+
+	"oras.land/oras-go/v2/registry"
+	"oras.land/oras-go/v2/registry/remote"
+	"oras.land/oras-go/v2/registry/remote/auth"
+	"oras.land/oras-go/v2/registry/remote/errcode"
 
 	"github.com/conclave-secrets/conclave/internal/pattern"
 )
 
 // A Client reads one repository. One goroutine uses it.
 type Client struct {
-	ref           Reference
-	root          url.URL // the scheme and the host
-	http          *http.Client
-	login         login
-	authorization string // the header for the registry; "": none
+	ref        Reference
+	root       url.URL // the scheme and the host
+	credential auth.Credential
+	http       *http.Client // sends no credentials
+	auth       *auth.Client
+	repository *remote.Repository
 }
 
 // A Refusal is an answer that says no.
@@ -44,138 +50,112 @@ func (e *Refusal) Error() string {
 	return fmt.Sprintf("it answers with status %d, %s", e.Status, e.code)
 }
 
-const (
-	maxText      = 16 << 20 // bytes of an answer that is read into memory
-	maxRedirects = 10
-	tries        = 3 // how often a request is sent in all
-)
+// maxText limits what is read into memory, in bytes.
+const maxText = 16 << 20
 
-// firstWait is the time before the second try. The third waits three times as long.
-var firstWait = time.Second
-
-// Connect asks a registry how to log in, and does so. It speaks TLS, unless a registry on this machine or at a private address has none.
+// Connect logs in to a registry. It uses TLS, unless a registry on this machine or at a private address has none.
 func Connect(ctx context.Context, ref Reference) (*Client, error) {
-	login, err := findLogin(ctx, ref)
+	credential, err := findLogin(ctx, ref)
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{ref: ref, root: url.URL{Scheme: "https", Host: ref.Host}, login: login, authorization: login.basic()}
-	c.http = &http.Client{CheckRedirect: c.redirect}
-	answer, err := c.send(ctx, http.MethodGet, c.root.String()+"/v2/", nil, "")
+	c := &Client{ref: ref, root: url.URL{Scheme: "https", Host: ref.Host}, credential: credential}
+	c.http = c.newHTTPClient()
+	c.auth = &auth.Client{
+		Client: c.http, Cache: auth.NewCache(), ClientID: "conclave",
+		Credential:           func(context.Context, string) (auth.Credential, error) { return c.credential, nil },
+		BlockedRealmPrefixes: []netip.Prefix{}, // mayGo checks every request
+	}
+	name := registry.Reference{Registry: ref.Host, Repository: ref.Repository}
+	if err := c.ping(auth.AppendRepositoryScope(ctx, name, auth.ActionPull)); err != nil {
+		return nil, err
+	}
+	c.repository = &remote.Repository{Client: requestFunc(c.fetch), Reference: name, PlainHTTP: c.root.Scheme == "http", MaxMetadataBytes: maxText}
+	return c, nil
+}
+
+// ping chooses the scheme, and logs in if the registry requires it.
+func (c *Client) ping(ctx context.Context) error {
+	response, err := get(ctx, c.http.Do, c.root.String()+"/v2/")
 	if err != nil && near(c.root.Hostname()) && !errors.As(err, new(*tls.CertificateVerificationError)) {
 		c.root.Scheme = "http"
-		answer, err = c.send(ctx, http.MethodGet, c.root.String()+"/v2/", nil, "")
+		response, err = get(ctx, c.http.Do, c.root.String()+"/v2/")
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer answer.Body.Close()
-	switch answer.StatusCode {
-	case http.StatusOK:
-		return c, nil
-	case http.StatusUnauthorized:
-		return c, c.answer(ctx, answer.Header)
+	defer response.Body.Close()
+	if response.StatusCode == http.StatusOK {
+		return nil
 	}
-	return nil, refusal(answer)
+	if response.StatusCode != http.StatusUnauthorized {
+		return refusal(response)
+	}
+	// This request fills the token cache. Its status does not matter: the repository may be readable although /v2/ is not.
+	if response, err = get(ctx, c.authenticated, c.root.String()+"/v2/"); err != nil {
+		return err
+	}
+	return response.Body.Close()
 }
 
-// mayGo tells why the client does not go where a registry sends it; nil: it does. A registry of strangers must not lead the scan into
-// the network in which it runs. Only the name is judged: behind a proxy, this machine does not learn the address.
-func (c *Client) mayGo(to *url.URL) error {
-	if to.Hostname() != c.root.Hostname() && inward(to.Hostname()) {
-		return fmt.Errorf("it points to %q, which is another host than its own, and not on the internet", to.Hostname())
+// authenticated sends a request, and responds to an authentication challenge.
+func (c *Client) authenticated(r *http.Request) (*http.Response, error) {
+	response, err := c.auth.Do(r)
+	rejected, byTokenService := errors.AsType[*errcode.ErrorResponse](err)
+	switch {
+	case errors.Is(err, auth.ErrBasicCredentialNotFound):
+		return c.http.Do(r) // oras-go has discarded the 401 response
+	case !byTokenService:
+		return response, err
+	case rejected.StatusCode == http.StatusNotFound && c.credential.RefreshToken != "": // not every token service supports OAuth
+		c.credential.RefreshToken = ""
+		return c.authenticated(r)
 	}
-	return nil
+	return nil, fmt.Errorf("logging in: %w", newRefusal(rejected.StatusCode, rejected.Errors))
 }
 
-// named reads a URL that the registry has named. It must have TLS if the registry has.
-func (c *Client) named(text string) (*url.URL, error) {
-	to, err := url.Parse(text)
-	if err != nil || to.Scheme != "https" && to.Scheme != c.root.Scheme {
-		return nil, errors.New("it points to something that is no URL with TLS")
-	}
-	return to, c.mayGo(to)
-}
-
-// redirect lets a request follow an answer. The login stays with the host for which it was meant.
-func (c *Client) redirect(next *http.Request, before []*http.Request) error {
-	if len(before) == maxRedirects {
-		return errors.New("it redirects too often")
-	}
-	if first := before[0].URL; next.URL.Host != first.Host || next.URL.Scheme != first.Scheme {
-		next.Header.Del("Authorization")
-	}
-	return c.mayGo(next.URL)
-}
-
-// send sends a request, and again if the service is busy or has dropped the connection. The caller closes the body of the answer.
-func (c *Client) send(ctx context.Context, method, to string, header http.Header, body string) (*http.Response, error) {
-	for try, wait := 1, firstWait; ; try, wait = try+1, 3*wait {
-		request, err := http.NewRequestWithContext(ctx, method, to, strings.NewReader(body))
-		var answer *http.Response
-		if err == nil {
-			maps.Copy(request.Header, header)
-			request.Header.Set("User-Agent", "conclave")
-			answer, err = c.http.Do(request)
-		}
-		if failed, ok := errors.AsType[*url.Error](err); ok {
-			err = failed.Err // without the URL, which may have a signature in it
-		}
-		if try == tries || !passing(answer, err) {
-			return answer, err
-		}
-		if err == nil {
-			answer.Body.Close()
-		}
-		select {
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		case <-time.After(wait):
-		}
-	}
-}
-
-// passing tells whether the same request may succeed a moment later.
-func passing(answer *http.Response, err error) bool {
+// fetch sends the requests of c.repository, whose own errors would quote response bodies and presigned URLs.
+func (c *Client) fetch(r *http.Request) (*http.Response, error) {
+	response, err := successful(c.authenticated(r))
 	if err != nil {
-		broken, ok := errors.AsType[*net.OpError](err)
-		return ok && (broken.Op == "read" || broken.Op == "write") || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+		return nil, withoutURL(err)
 	}
-	status := answer.StatusCode
-	return status == http.StatusRequestTimeout || status == http.StatusTooManyRequests || status >= 500 && status != http.StatusNotImplemented
-}
-
-// get asks for something in the repository. It logs in once more if it is refused, because a token ends after some minutes.
-func (c *Client) get(ctx context.Context, path, accept string) (*http.Response, error) {
-	for renewed := false; ; renewed = true {
-		header := http.Header{"Accept": {accept}, "Accept-Encoding": {"identity"}} // a digest is that of the bytes as they are stored
-		if c.authorization != "" {
-			header.Set("Authorization", c.authorization)
-		}
-		answer, err := c.send(ctx, http.MethodGet, c.root.String()+"/v2/"+c.ref.Repository+path, header, "")
-		if err != nil || answer.StatusCode == http.StatusOK {
-			return answer, err
-		}
-		refused := refusal(answer)
-		answer.Body.Close()
-		// A host to which the registry has redirected must not say where the login goes.
-		if renewed || answer.StatusCode != http.StatusUnauthorized || answer.Request.URL.Host != c.root.Host {
-			return nil, refused
-		}
-		if err := c.answer(ctx, answer.Header); err != nil {
+	response.Request = r // not the target of a redirect
+	if response.ContentLength < 0 && strings.HasPrefix(r.URL.Path, "/v2/"+c.ref.Repository+"/manifests/") {
+		// oras-go would ask for the length with HEAD, and fail behind a proxy that never sends one.
+		defer response.Body.Close()
+		manifest, err := whole(response.Body)
+		if err != nil {
 			return nil, err
 		}
+		response.Body, response.ContentLength = io.NopCloser(bytes.NewReader(manifest)), int64(len(manifest))
 	}
+	return response, nil
+}
+
+// successful turns a response whose status is not 200 into a Refusal.
+func successful(response *http.Response, err error) (*http.Response, error) {
+	if err != nil || response.StatusCode == http.StatusOK {
+		return response, err
+	}
+	defer response.Body.Close()
+	return nil, refusal(response)
+}
+
+func refusal(response *http.Response) error {
+	var body struct{ Errors errcode.Errors }
+	if json.NewDecoder(io.LimitReader(response.Body, maxText)).Decode(&body) != nil {
+		return &Refusal{Status: response.StatusCode}
+	}
+	return newRefusal(response.StatusCode, body.Errors)
 }
 
 var codes = pattern.New(`^[A-Z_]{1,64}$`)
 
-// refusal takes only the code out of an answer: its other words may repeat the login.
-func refusal(answer *http.Response) error {
-	var said struct{ Errors []struct{ Code string } }
-	refused := &Refusal{Status: answer.StatusCode}
-	if json.NewDecoder(io.LimitReader(answer.Body, maxText)).Decode(&said) == nil && len(said.Errors) > 0 && codes.MatchString(said.Errors[0].Code) {
-		refused.code = said.Errors[0].Code
+// newRefusal keeps only the error code, because a message may repeat the credentials.
+func newRefusal(status int, reported errcode.Errors) error {
+	if len(reported) > 0 && codes.MatchString(reported[0].Code) {
+		return &Refusal{status, reported[0].Code}
 	}
-	return refused
+	return &Refusal{Status: status}
 }

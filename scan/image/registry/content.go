@@ -3,14 +3,14 @@ package registry
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"crypto/sha512"
+	_ "crypto/sha256" // for package digest
+	_ "crypto/sha512" // for package digest
 	"errors"
 	"fmt"
-	"hash"
 	"io"
-	"net/http"
-	"strings"
+
+	"github.com/opencontainers/go-digest"
+	oci "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
 // A Blob is a file that a manifest names.
@@ -20,9 +20,6 @@ type Blob struct {
 	Data   []byte   `json:"data"` // nil: the manifest does not have the file itself
 	URLs   []string `json:"urls"` // where it is if the registry may not hand it out, as with layers of Windows
 }
-
-const manifests = "application/vnd.oci.image.index.v1+json,application/vnd.oci.image.manifest.v1+json," +
-	"application/vnd.docker.distribution.manifest.list.v2+json,application/vnd.docker.distribution.manifest.v2+json"
 
 var (
 	errDigest  = errors.New("a manifest has a digest of an unknown kind")
@@ -35,15 +32,15 @@ func (c *Client) Manifest(ctx context.Context, version string) ([]byte, error) {
 	if !pinned && version != c.ref.Version {
 		return nil, errDigest
 	}
-	answer, err := c.get(ctx, "/manifests/"+version, manifests)
+	_, content, err := c.repository.FetchReference(ctx, version)
 	if err != nil {
 		return nil, err
 	}
-	defer answer.Body.Close()
+	defer content.Close()
 	if pinned {
-		return whole(checked(answer.Body, version, maxText))
+		return whole(checked(content, version, maxText))
 	}
-	return whole(answer.Body)
+	return whole(content)
 }
 
 // Read returns a small blob.
@@ -73,50 +70,43 @@ func (c *Client) Open(ctx context.Context, b Blob) (io.ReadCloser, error) {
 		return checked(io.NopCloser(bytes.NewReader(b.Data)), b.Digest, b.Size), nil
 	}
 	const maxURLs = 5
-	answer, err := c.get(ctx, "/blobs/"+b.Digest, "*/*")
+	content, err := c.repository.Blobs().Fetch(ctx, oci.Descriptor{Digest: digest.Digest(b.Digest), Size: b.Size})
 	for i := 0; err != nil && i < min(len(b.URLs), maxURLs); i++ {
-		answer, err = c.elsewhere(ctx, b.URLs[i])
+		content, err = c.elsewhere(ctx, b.URLs[i])
 	}
 	if err != nil {
 		return nil, err
 	}
-	return checked(answer.Body, b.Digest, b.Size), nil
+	return checked(content, b.Digest, b.Size), nil
 }
 
 // elsewhere asks for a blob at a URL, without the login.
-func (c *Client) elsewhere(ctx context.Context, at string) (*http.Response, error) {
+func (c *Client) elsewhere(ctx context.Context, at string) (io.ReadCloser, error) {
 	to, err := c.named(at)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := c.send(ctx, http.MethodGet, to.String(), http.Header{"Accept-Encoding": {"identity"}}, "")
-	if err != nil || answer.StatusCode == http.StatusOK {
-		return answer, err
+	response, err := successful(get(ctx, c.http.Do, to.String()))
+	if err != nil {
+		return nil, err
 	}
-	defer answer.Body.Close()
-	return nil, refusal(answer)
+	return response.Body, nil
 }
 
-// A checker compares a stream with its digest at its end, and ends it if it is longer than it should be.
+// A checker fails a stream that is too long, or does not match its digest at EOF. Fetch checks only the response headers.
 type checker struct {
 	io.ReadCloser
-	hash hash.Hash
-	want string // in hex
-	left int64
+	verifier digest.Verifier
+	left     int64
 }
 
-func checked(content io.ReadCloser, digest string, most int64) io.ReadCloser {
-	kind, want, _ := strings.Cut(digest, ":")
-	if kind == "sha512" {
-		return &checker{content, sha512.New(), want, most}
-	}
-	return &checker{content, sha256.New(), want, most}
+func checked(content io.ReadCloser, want string, most int64) io.ReadCloser {
+	return &checker{content, digest.Digest(want).Verifier(), most}
 }
 
 func (c *checker) Read(p []byte) (int, error) {
-	n, err := c.ReadCloser.Read(p)
-	c.hash.Write(p[:n])
-	if c.left -= int64(n); c.left < 0 || err == io.EOF && fmt.Sprintf("%x", c.hash.Sum(nil)) != c.want {
+	n, err := io.TeeReader(c.ReadCloser, c.verifier).Read(p)
+	if c.left -= int64(n); c.left < 0 || err == io.EOF && !c.verifier.Verified() {
 		return n, errChanged
 	}
 	return n, err

@@ -4,89 +4,115 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
+	"oras.land/oras-go/v2/registry/remote/auth"
+	"oras.land/oras-go/v2/registry/remote/credentials"
+	"oras.land/oras-go/v2/registry/remote/credentials/trace"
+
 	"github.com/conclave-secrets/conclave/internal/pattern"
-	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/internal/plain"
 )
 
-// A login is what docker keeps for a registry. The zero value is that of anybody.
-type login struct {
-	Auth                         string // the user and the password, in base64
-	Username, Password           string
-	IdentityToken, RegistryToken string // the first buys tokens, the second is one
-}
-
-// Format keeps a login out of messages.
-func (login) Format(f fmt.State, _ rune) { fmt.Fprint(f, redact.Text) }
-
-// basic returns the header with the password; "": there is none.
-func (l login) basic() string {
-	switch {
-	case l.Auth != "":
-		return "Basic " + l.Auth
-	case l.Username != "" && l.Password != "":
-		return "Basic " + base64.StdEncoding.EncodeToString([]byte(l.Username+":"+l.Password))
-	}
-	return ""
-}
-
-// settings are the parts of docker's config.json and podman's auth.json that lead to logins.
+// settings are the parts of docker's config.json and podman's auth.json that lead to credentials.
 type settings struct {
-	Auths       map[string]login
+	Auths       map[string]json.RawMessage
 	CredsStore  string
 	CredHelpers map[string]string
 }
 
-// hubKey is the name under which docker keeps the login for its own registry.
-const hubKey = "https://index.docker.io/v1/"
+// The keys under which docker and podman store the credentials for Docker Hub.
+const (
+	hubKey       = "https://index.docker.io/v1/"
+	podmanHubKey = "docker.io"
+)
 
-// findLogin returns the login for a repository, or else for its registry. The variable DOCKER_AUTH_CONFIG comes before the files.
-func findLogin(ctx context.Context, ref Reference) (login, error) {
-	var variable settings
-	if text := os.Getenv("DOCKER_AUTH_CONFIG"); text != "" && json.Unmarshal([]byte(text), &variable) != nil {
-		return login{}, errors.New("the variable DOCKER_AUTH_CONFIG is not like docker's config.json: mend or unset it")
+// errSettings replaces decoding errors, which can quote credentials.
+var errSettings = errors.New("is not in the format of docker's config.json")
+
+// findLogin returns the credentials from the first source that has any for ref: DOCKER_AUTH_CONFIG, then settingsFiles.
+func findLogin(ctx context.Context, ref Reference) (found auth.Credential, _ error) {
+	variable, err := parseSettings([]byte(os.Getenv("DOCKER_AUTH_CONFIG")))
+	if err == nil {
+		found, err = variable.inline(ctx, ref)
 	}
-	if found := variable.written(ref); found != (login{}) {
-		return found, nil
-	}
-	stored, err := readSettings()
 	if err != nil {
-		return login{}, err
+		return found, fmt.Errorf("the variable DOCKER_AUTH_CONFIG %w: fix or unset it", err)
+	}
+	for _, name := range settingsFiles() {
+		if err != nil || found != auth.EmptyCredential {
+			break
+		}
+		if found, err = findInFile(ctx, name, ref); errors.Is(err, errSettings) {
+			err = fmt.Errorf("%s %w: fix it, or log in again", name, err)
+		}
+	}
+	return found, err
+}
+
+func findInFile(ctx context.Context, name string, ref Reference) (auth.Credential, error) {
+	s, err := readSettings(name)
+	if err != nil {
+		return auth.EmptyCredential, err
 	}
 	key := ref.Host
 	if key == hub {
-		key = hubKey
-	}
-	if helper := cmp.Or(stored.CredHelpers[key], stored.CredsStore); helper != "" {
-		return askHelper(ctx, helper, key)
-	}
-	return stored.written(ref), nil
-}
-
-// written returns the login that the settings have themselves. Its key is a repository, a host, or a URL on that.
-func (s settings) written(ref Reference) login {
-	found := cmp.Or(s.Auths[ref.Host+"/"+ref.Repository], s.Auths[ref.Host])
-	for _, key := range slices.Sorted(maps.Keys(s.Auths)) {
-		_, rest, isURL := strings.Cut(key, "://")
-		if host, _, _ := strings.Cut(rest, "/"); isURL && host == ref.Host || key == "docker.io" && ref.Host == hub {
-			found = cmp.Or(found, s.Auths[key])
+		if key = hubKey; cmp.Or(s.CredHelpers[hubKey], s.CredsStore) == "" {
+			key = podmanHubKey
 		}
 	}
-	return found
+	if helper := cmp.Or(s.CredHelpers[key], s.CredsStore); helper != "" {
+		return askHelper(ctx, name, helper, key)
+	}
+	return s.inline(ctx, ref)
 }
 
-// settingsFiles returns where logins may be, docker's first.
+// inline returns the most specific credentials in s.Auths.
+func (s settings) inline(ctx context.Context, ref Reference) (auth.Credential, error) {
+	for _, key := range s.keys(ref) {
+		if s.Auths[key] == nil {
+			continue
+		}
+		// oras-go decodes one entry at a time, because it would use one namespace's credentials for the whole host.
+		store, err := credentials.NewMemoryStoreFromDockerConfig(fmt.Appendf(nil, `{"auths": {"entry": %s}}`, s.Auths[key]))
+		if err != nil {
+			return auth.EmptyCredential, errSettings
+		}
+		if found, err := store.Get(ctx, "entry"); err != nil || found != auth.EmptyCredential {
+			return found, err
+		}
+	}
+	return auth.EmptyCredential, nil
+}
+
+// keys returns the keys of s.Auths that would apply to ref: its repository, each namespace above it, its host, and URLs on that.
+func (s settings) keys(ref Reference) (keys []string) {
+	segments := strings.Split("/"+ref.Repository, "/")
+	for n := len(segments); n > 0; n-- {
+		scope := strings.Join(segments[:n], "/")
+		if keys = append(keys, ref.Host+scope); ref.Host == hub {
+			keys = append(keys, podmanHubKey+scope)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(s.Auths)) {
+		_, rest, isURL := strings.Cut(key, "://")
+		if host, _, _ := strings.Cut(rest, "/"); isURL && host == ref.Host {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// settingsFiles returns where credentials may be, docker's file first.
 func settingsFiles() (files []string) {
 	under := func(folder string, names ...string) string {
 		if folder == "" {
@@ -98,56 +124,57 @@ func settingsFiles() (files []string) {
 	if err != nil { // a job in CI may have none, and names its files then
 		home = ""
 	}
+	podman := under(os.Getenv("XDG_RUNTIME_DIR"), "containers", "auth.json")
+	if podman == "" && runtime.GOOS == "linux" {
+		podman = fmt.Sprintf("/run/containers/%d/auth.json", os.Getuid())
+	}
 	return []string{
 		under(cmp.Or(os.Getenv("DOCKER_CONFIG"), under(home, ".docker")), "config.json"),
 		os.Getenv("REGISTRY_AUTH_FILE"),
-		under(os.Getenv("XDG_RUNTIME_DIR"), "containers", "auth.json"),
+		podman,
 		under(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), under(home, ".config")), "containers", "auth.json"),
 	}
 }
 
-// readSettings reads the first of the files that is there.
-func readSettings() (s settings, err error) {
-	for _, name := range settingsFiles() {
-		if info, err := os.Stat(name); err != nil || info.IsDir() { // docker and podman pass over those, too
-			continue
-		}
-		file, err := os.Open(name)
-		if err != nil {
-			return s, fmt.Errorf("reading the stored logins: %w", err)
-		}
+// readSettings treats a missing file as empty.
+func readSettings(name string) (settings, error) {
+	if info, err := os.Stat(name); err != nil || info.IsDir() { // docker and podman skip those, too
+		return settings{}, nil
+	}
+	var text []byte
+	file, err := os.Open(name)
+	if err == nil {
 		defer file.Close()
-		if err := json.NewDecoder(io.LimitReader(file, maxText)).Decode(&s); err != nil && err != io.EOF { // its message can quote the file
-			return s, fmt.Errorf("%s is not like docker's config.json: mend it, or log in again", name)
-		}
-		break
+		text, err = io.ReadAll(io.LimitReader(file, maxText))
+	}
+	if err != nil {
+		return settings{}, fmt.Errorf("reading registry credentials: %w", err)
+	}
+	return parseSettings(text)
+}
+
+func parseSettings(text []byte) (s settings, err error) {
+	if text, err = plain.Decode(text); err == nil {
+		err = json.NewDecoder(bytes.NewReader(text)).Decode(&s)
+	}
+	if err != nil && err != io.EOF {
+		return s, errSettings
 	}
 	return s, nil
 }
 
 var helperNames = pattern.New(`^[\w.-]{1,64}$`)
 
-// askHelper asks a program of the kind that keeps logins for docker.
-func askHelper(ctx context.Context, name, key string) (login, error) {
-	if !helperNames.MatchString(name) {
-		return login{}, errors.New("credsStore or credHelpers in docker's config.json is no name of a program: mend it")
+// askHelper runs the credential helper that a file names.
+func askHelper(ctx context.Context, file, helper, key string) (auth.Credential, error) {
+	if !helperNames.MatchString(helper) {
+		return auth.EmptyCredential, fmt.Errorf("%s: credsStore or credHelpers is not a program name: fix it", file)
 	}
-	program := "docker-credential-" + name
-	ask := exec.CommandContext(ctx, program, "get")
-	ask.Stdin, ask.Stderr = strings.NewReader(key), os.Stderr // it may tell the user how to unlock it
-	text, err := ask.Output()
-	if err != nil && bytes.Contains(text, []byte("credentials not found")) {
-		return login{}, nil
+	cause := errors.New("its output is malformed") // the error of Get would be the output itself
+	ctx = trace.WithExecutableTrace(ctx, &trace.ExecutableTrace{ExecuteDone: func(_, _ string, err error) { cause = cmp.Or(err, cause) }})
+	found, err := credentials.NewNativeStore(helper).Get(ctx, key)
+	if err != nil && !strings.Contains(err.Error(), "credentials not found") { // the protocol has only this text, and helpers vary the rest
+		return found, fmt.Errorf("%s: running docker-credential-%s: %w", file, helper, cause)
 	}
-	if err != nil {
-		return login{}, fmt.Errorf("asking %s, which docker's config.json names, for the login: %w", program, err)
-	}
-	var said struct{ Username, Secret string }
-	if json.Unmarshal(text, &said) != nil {
-		return login{}, fmt.Errorf("%s, which docker's config.json names, answers with no login", program)
-	}
-	if said.Username == "<token>" {
-		return login{IdentityToken: said.Secret}, nil
-	}
-	return login{Username: said.Username, Password: said.Secret}, nil
+	return found, nil
 }

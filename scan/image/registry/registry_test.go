@@ -96,6 +96,8 @@ func TestTokens(t *testing.T) {
 		switch {
 		case r.FormValue("scope") != "repository:shop:pull" || r.FormValue("service") != `the "one", here`:
 			t.Errorf("a token is asked for with %v", r.Form)
+		case r.PostFormValue("refresh_token") == "unsupported":
+			http.NotFound(w, r)
 		case secret == "canary":
 			fmt.Fprintf(w, `{"token": "t%d"}`, valid.Load())
 		case r.PostFormValue("refresh_token") == "identity":
@@ -109,10 +111,11 @@ func TestTokens(t *testing.T) {
 			fmt.Fprint(w, content)
 			return
 		}
-		w.Header().Set("Www-Authenticate", `Bearer realm="`+tokens+`",service="the \"one\", here"`)
+		w.Header().Add("Www-Authenticate", "Negotiate")
+		w.Header().Add("Www-Authenticate", `Bearer realm="`+tokens+`",service="the \"one\", here"`)
 		w.WriteHeader(http.StatusUnauthorized)
 	})
-	for _, login := range []string{password, `"auth": "bWU6Y2FuYXJ5"`, `"identitytoken": "identity"`, `"registrytoken": "lasting"`} {
+	for _, login := range []string{password, `"auth": "bWU6Y2FuYXJ5"`, `"identitytoken": "identity"`, `"registrytoken": "lasting"`, password + `, "identitytoken": "unsupported"`} {
 		c, err := connect(t, url, login)
 		if err != nil {
 			t.Fatalf("%s: %v", login, err)
@@ -150,7 +153,10 @@ func TestElsewhere(t *testing.T) {
 				b.URLs = []string{to}
 			}
 			got, err := read(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
-				if r.URL.Path != "/v2/" {
+				if r.Header.Get("Authorization") == "" {
+					w.Header().Set("Www-Authenticate", "Basic")
+					w.WriteHeader(http.StatusUnauthorized)
+				} else if r.URL.Path != "/v2/" {
 					registry(w, r, to)
 				}
 			}), password, b)
@@ -187,7 +193,10 @@ func TestTLS(t *testing.T) {
 func TestContent(t *testing.T) {
 	for answer, want := range map[string]error{content: nil, "a liar!": errChanged, content + " and more": errChanged, "": errChanged} {
 		var asked atomic.Int32
-		c, err := connect(t, serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		c, err := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/octet-stream")
+			w.Header().Set("Docker-Content-Digest", blob.Digest)
+			w.Header().Set("Transfer-Encoding", "chunked") // so that only the body is wrong
 			if asked.Add(1)%tries != 0 {
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}
@@ -205,6 +214,14 @@ func TestContent(t *testing.T) {
 		if _, err := c.Read(t.Context(), Blob{Digest: "../other"}); err != errDigest {
 			t.Errorf("got %v, want %v", err, errDigest)
 		}
+	}
+}
+
+func TestAWrongSizeDoesNotRevealAPresignedURL(t *testing.T) {
+	storage := serve(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, content, content) })
+	_, err := read(t, serve(t, http.RedirectHandler(storage+"/?signature=canary", http.StatusFound).ServeHTTP), "", blob)
+	if text := fmt.Sprint(err); !strings.Contains(text, "Content-Length") || strings.Contains(text, "canary") {
+		t.Errorf("got %v, want an error about the length, without the URL", err)
 	}
 }
 
@@ -229,13 +246,21 @@ esac`
 		{image: "registry.internal/shop", podman: fmt.Sprintf(one, "registry.internal/other", "a")},
 		{image: "registry.internal/shop", docker: `{"credsStore": "test"}`, variable: fmt.Sprintf(one, "registry.internal", "a"), want: "a"},
 		{image: "registry.internal/shop", docker: `{"credsStore": "absent", "credHelpers": {"registry.internal": "test"}}`, want: "of-helper"},
+		{image: "registry.internal/team/a/shop", podman: `{"auths": {"registry.internal": {"password": "a"}, "registry.internal/team": {"password": "b"}}}`, want: "b"},
+		{image: "registry.internal/teams/shop", podman: fmt.Sprintf(one, "registry.internal/team", "a")},
+		{image: "registry.internal/../other.internal", podman: fmt.Sprintf(one, "other.internal", "a")},
+		{image: "team/shop", podman: fmt.Sprintf(one, "docker.io/team", "a"), want: "a"},
+		{image: "registry.internal/shop", podman: `{"credHelpers": {"registry.internal": "test"}}`, want: "of-helper"},
+		{image: "other.internal/shop", docker: `{"credsStore": "test"}`, podman: fmt.Sprintf(one, "other.internal", "b"), want: "b"},
+		{image: "debian", docker: "\ufeff" + fmt.Sprintf(one, hubKey, "a") + "\r\n", want: "a"},
+		{image: "debian", variable: `{"auths": {"docker.io": {"auth": "Y2FuYXJ5"}}}`, want: "the variable DOCKER_AUTH_CONFIG is not in the format of docker's config.json: fix or unset it"},
 		{image: "other.internal/shop", docker: `{"credsStore": "test"}`},
 		{image: "debian", docker: `{"credsStore": "test"}`, want: "of-hub"},
 		{image: "debian", docker: fmt.Sprintf(one, hubKey, "a"), want: "a"},
 		{image: "debian", podman: fmt.Sprintf(one, "docker.io", "a"), want: "a"},
-		{image: "broken.internal/shop", docker: `{"credsStore": "test"}`, want: "asking docker-credential-test, which docker's config.json names, for the login: exit status 1"},
-		{image: "debian", docker: `{"credsStore": "../test"}`, want: "credsStore or credHelpers in docker's config.json is no name of a program: mend it"},
-		{image: "debian", docker: `{canary`, want: "/config.json is not like docker's config.json: mend it, or log in again"},
+		{image: "broken.internal/shop", docker: `{"credsStore": "test"}`, want: "/config.json: running docker-credential-test: exit status 1"},
+		{image: "debian", docker: `{"credsStore": "../test"}`, want: "/config.json: credsStore or credHelpers is not a program name: fix it"},
+		{image: "debian", docker: `{canary`, want: "/config.json is not in the format of docker's config.json: fix it, or log in again"},
 	} {
 		folder := store(t, test.docker)
 		t.Setenv("DOCKER_AUTH_CONFIG", test.variable)
@@ -243,7 +268,7 @@ esac`
 		write(t, filepath.Join(folder, "containers", "auth.json"), test.podman)
 		ref, _ := Parse(test.image)
 		found, err := findLogin(t.Context(), ref)
-		got := found.Password + found.IdentityToken
+		got := found.Password + found.RefreshToken
 		if err != nil {
 			got = strings.TrimPrefix(err.Error(), folder)
 		}
