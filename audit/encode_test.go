@@ -15,7 +15,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/conclave-secrets/conclave/internal/invariant"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 var testTime = time.Date(2026, 3, 1, 12, 0, 0, 123456789, time.UTC)
@@ -307,7 +307,7 @@ func TestHashValue(t *testing.T) {
 
 // Encoding a record allocates nothing once the buffer is warm.
 func TestEncodeAllocations(t *testing.T) {
-	if invariant.Enabled {
+	if testenv.Race {
 		t.Skip("the race detector empties pools at random")
 	}
 	e := entry("r1")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testapp"
+	"github.com/conclave-secrets/conclave/internal/testserver"
 )
 
 // The examples run against a cluster of one node, which their environment names.
@@ -33,6 +34,13 @@ func run(m *testing.M) (code int, err error) {
 	}
 	defer os.RemoveAll(dir)
 	c, err := testapp.Start(context.Background(), dir, 1, time.Minute)
+	if testserver.Missing(err) {
+		if err := flag.Set("test.skip", "^Example"); err != nil {
+			return 0, err
+		}
+		examplesErr = err
+		return m.Run(), nil
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -45,3 +53,9 @@ func run(m *testing.M) (code int, err error) {
 	code = m.Run()
 	return code, c.Stop()
 }
+
+// examplesErr is why the examples do not run.
+var examplesErr error
+
+// An example cannot skip itself, so this test reports that they were left out.
+func TestExamplesRun(t *testing.T) { testserver.Need(t, examplesErr) }

@@ -258,6 +258,7 @@ const teamPolicy = `{"policy": "path \"secret/data/team/*\" { capabilities = [\"
 // A decision is part of the write that rests on it: what takes the right away
 // before the order makes the write fail, whichever input of the decision it was.
 func TestRightsAreGuarded(t *testing.T) {
+	t.Parallel()
 	for name, take := range map[string]func(o *office, a *core.Auth){
 		"the token is revoked": func(o *office, a *core.Auth) {
 			o.must(o.root, engine.VerbWrite, "auth/token/revoke-accessor", `{"accessor": "`+a.Token.Accessor+`"}`)
@@ -297,6 +298,7 @@ func contains(raw json.RawMessage, part string) bool {
 
 // Without its record a request has no effect, and its answer does not leave.
 func TestAuditComesFirst(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "secret/data/x", `{"data": {"k": "1"}}`)
 	o.log.fail = audit.TypeRequest
@@ -321,6 +323,7 @@ func TestAuditComesFirst(t *testing.T) {
 // A node that is sealed while a request is under way says so, and not that its log
 // failed; of what may be done already it says that this is not known.
 func TestSealedUnderRequests(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.log.with = audit.ErrClosed
 	write := func() error {
@@ -344,6 +347,7 @@ func TestSealedUnderRequests(t *testing.T) {
 // A node that has stopped is no error inside: a read can be asked of another, and so
 // can a write whose refusal nobody is left to confirm.
 func TestStoppedNodesReadNothing(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.ledger.unread = fmt.Errorf("confirming a read: %w", fsm.ErrStopped)
 	_, err := o.do(o.root, engine.VerbRead, "secret/config", "")
@@ -354,6 +358,7 @@ func TestStoppedNodesReadNothing(t *testing.T) {
 
 // A caller who leaves does not take the record of its answer along.
 func TestRecordsOutliveCallers(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	ctx, leave := context.WithCancel(t.Context())
 	o.ledger.before = leave
@@ -368,6 +373,7 @@ func TestRecordsOutliveCallers(t *testing.T) {
 
 // A refusal says which rule decided in the log, and nothing of it to the caller.
 func TestRefusalsAreExplainedToTheLogAlone(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/policies/acl/team", `{"policy": "path \"secret/data/team/*\" { capabilities = [\"read\"]\n required_reason = true }"}`)
 	member, _ := o.token(`{"policies": ["team"]}`)
@@ -393,6 +399,7 @@ func TestRefusalsAreExplainedToTheLogAlone(t *testing.T) {
 
 // When a token ends, so do its children and what is in its cubbyhole.
 func TestTokenTree(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	parent, _ := o.token(`{"policies": ["root"]}`)
 	made := o.must(parent, engine.VerbWrite, "auth/token/create", `{"policies": ["default"]}`).Auth
@@ -410,6 +417,7 @@ func TestTokenTree(t *testing.T) {
 
 // No caller makes more of itself than it is.
 func TestNobodyRises(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/policies/acl/maker", `{"policy": "path \"auth/token/create\" { capabilities = [\"update\"] }"}`)
 	maker, _ := o.token(`{"policies": ["maker"]}`)
@@ -442,6 +450,7 @@ func TestNobodyRises(t *testing.T) {
 
 // Nobody gets around a rule by another spelling of the same name.
 func TestNamesHaveOneRule(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "auth/token/roles/deploy", `{"allowed_policies": "web"}`)
 	o.must(o.root, engine.VerbWrite, "auth/token/roles/other", `{"allowed_policies": "web"}`)
@@ -469,6 +478,7 @@ path "sys/leases/revoke-prefix/*" { capabilities = ["deny"] }`)
 
 // A reason that the log would not show as it was sent is refused.
 func TestReasonsAreOneLine(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.root
 	for _, c.Reason = range []string{"TICKET-123 (restore)", "größer", strings.Repeat("x", 512)} {
@@ -486,6 +496,7 @@ func TestReasonsAreOneLine(t *testing.T) {
 // Who may not write keeps nobody waiting who may: the quorum that confirms the
 // refusal is asked outside of the lane.
 func TestRefusalsHoldNobodyUp(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	asked, answer, done := make(chan struct{}), make(chan struct{}), make(chan error)
 	o.ledger.confirm = func() {
@@ -504,6 +515,7 @@ func TestRefusalsHoldNobodyUp(t *testing.T) {
 
 // A request that fails costs a use as one that succeeds does.
 func TestFailuresCostUses(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("some", `path "secret/*" { capabilities = ["read", "create"] }`)
 	limited, made := o.token(`{"policies": ["some"], "num_uses": 4}`)
@@ -524,6 +536,7 @@ func TestFailuresCostUses(t *testing.T) {
 
 // Typed calls meet the rules that the same acts meet by path.
 func TestTypedCallsMeetTheSameRules(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("rules", `path "sys/leases/*" { capabilities = ["update", "list", "sudo"] }
 path "sys/leases/revoke-prefix/*" { capabilities = ["deny"] }
@@ -551,6 +564,7 @@ path "secret/data/*" { capabilities = ["create", "update", "delete"] denied_para
 // Who holds a lease looks it up and renews it with no policy but the default one, which
 // tells nobody of the leases of others.
 func TestHoldersOfLeases(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	holder, _ := o.token(`{"policies": ["default"]}`)
 	granted, err := core.Send[*conclavev1.GrantLeaseResponse](t.Context(), o.pipeline, o.root, &conclavev1.GrantLeaseRequest{Prefix: "jobs/a", Ttl: durationpb.New(time.Hour)})
@@ -574,6 +588,7 @@ func TestHoldersOfLeases(t *testing.T) {
 
 // What was written is answered as it was written, wrapped or not.
 func TestValuesStayAsWritten(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "secret/data/x", `{"data": {"k": "<a href='x'>&", "n": 12345678901234567890.10}}`)
 	wrapped, err := o.pipeline.Serve(t.Context(), o.root, core.Request{Verb: engine.VerbRead, Path: "secret/data/x", WrapTTL: time.Minute})

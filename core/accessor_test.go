@@ -11,6 +11,7 @@ import (
 
 // Each mask has one spelling, and each spelling at most one mask.
 func TestAccessorsSpellMasks(t *testing.T) {
+	t.Parallel()
 	dice := rand.NewChaCha8([32]byte([]byte("the dice of accessors' spelling.")))
 	masks := [][seal.MaskSize]byte{{}, {15: 1}, {0: 0xff}, [seal.MaskSize]byte([]byte(strings.Repeat("\xff", 16)))}
 	for range 10_000 {

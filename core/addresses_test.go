@@ -8,6 +8,7 @@ import (
 
 // A token role narrows the addresses of who makes a token by it, and never replaces them.
 func TestTokenRolesKeepAddresses(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ caller, role, want string }{
 		{"192.0.2.0/24", "192.0.0.0/16", "192.0.2.0/24"}, {"192.0.0.0/16", "192.0.2.0/24", "192.0.2.0/24"}, {"192.0.2.0/24", "", "192.0.2.0/24"},
 		{"", "192.0.2.0/24", "192.0.2.0/24"}, {"192.0.2.0/24", "10.0.0.0/8", "none"},
@@ -31,6 +32,7 @@ func TestTokenRolesKeepAddresses(t *testing.T) {
 
 // A token that is bound to its login serves the address that logged in, and no other one.
 func TestTokensBoundToTheirLogin(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/userpass", `{"type": "userpass"}`)
 	o.must(o.root, write, "auth/userpass/users/ann", `{"password": "p", "token_strictly_bind_ip": true}`)
@@ -47,6 +49,7 @@ func TestTokensBoundToTheirLogin(t *testing.T) {
 
 // What others know and this store does not is refused where leaving it out would give more.
 func TestRefusedFields(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/userpass", `{"type": "userpass"}`)
 	for path, body := range map[string]string{

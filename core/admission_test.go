@@ -81,6 +81,7 @@ func says(t *testing.T, err error, words ...string) {
 // Who shows a token that has ended hears what its end was; who shows one that
 // never was learns nothing.
 func TestEndedJoinToken(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	used, late, early := d.token(time.Hour), d.token(time.Minute), d.token(30*24*time.Hour)
 	for _, token := range []string{used, early} {
@@ -123,6 +124,7 @@ func TestEndedJoinToken(t *testing.T) {
 // A token is used up where its memory says so, and nowhere else: the memory of a
 // token admits nobody.
 func TestMemoryAdmitsNobody(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	token := d.token(time.Minute)
 	d.h.ledger.advance(2 * time.Minute)
@@ -135,6 +137,7 @@ func TestMemoryAdmitsNobody(t *testing.T) {
 // A good token that is refused for another reason is not spent; a bad one does
 // not get as far as to be asked about.
 func TestRefusedTokenIsKept(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	token := d.token(time.Minute)
 	request := &conclavev1.JoinRequest{Token: token, NodeId: "n1", CsrPem: d.csr}
@@ -172,6 +175,7 @@ func parseCertificate(t *testing.T, text []byte) *x509.Certificate {
 // A renewed certificate has the node, the key and the hosts of the old one and
 // another time, and its authority vouches for it. The old one stays valid.
 func TestRenewCertificate(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	joined, err := d.join(d.token(time.Minute), "n1")
 	if err != nil {
@@ -251,6 +255,7 @@ func TestRenewCertificate(t *testing.T) {
 
 // A certificate names one node or counts for none.
 func TestCertifiedNode(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		names []string
 		want  string
@@ -269,6 +274,7 @@ func TestCertifiedNode(t *testing.T) {
 
 // A certificate says for a day that its node is a member, whoever gets it and however. An hour later it is time for another.
 func TestCertificatesVouchForMembers(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	joined, err := d.join(d.token(time.Minute), "n1")
 	if err != nil {
@@ -300,6 +306,7 @@ func TestCertificatesVouchForMembers(t *testing.T) {
 
 // A node gets a new certificate for an old one that names a node, whoever has signed that, and for no other.
 func TestOnlyNodesAreCertifiedAnew(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	joined, err := d.join(d.token(time.Minute), "n2")
 	if err != nil {

@@ -18,6 +18,7 @@ func (d *door) tokenFor(uses uint32) (string, error) {
 
 // A token admits as many nodes as it was made for, also if more show it at once.
 func TestJoinTokenForSeveralNodes(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	token, err := d.tokenFor(3)
 	if err != nil {
@@ -47,6 +48,7 @@ func TestJoinTokenForSeveralNodes(t *testing.T) {
 
 // Tokens that were revoked admit nobody, and say so. Later ones do.
 func TestJoinTokensAreRevoked(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	many, err := d.tokenFor(5)
 	if err == nil {

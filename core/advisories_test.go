@@ -51,6 +51,7 @@ func (o *office) overHTTP(c core.Caller, method, target, kind, body string) (cod
 
 // One path, two spellings: none of them gets past a rule.
 func TestOnePathTwoSpellings(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "secret/data/top/pin", `{"data": {"pin": "cAnArY"}}`)
 	o.policy("most", `path "*" { capabilities = ["read", "list"] }
@@ -78,6 +79,7 @@ path "secret/+/top/*" { capabilities = ["deny"] }`)
 
 // Secret ids end when their time is over, and not when somebody tidies up.
 func TestSecretIDsEndByThemselves(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/approle", `{"type": "approle"}`)
 	o.must(o.root, write, "auth/approle/role/ci", `{"token_policies": "default", "secret_id_ttl": "10m"}`)
@@ -97,6 +99,7 @@ func TestSecretIDsEndByThemselves(t *testing.T) {
 
 // Login bodies as forms count as those in JSON do: for who may log in, and for limits.
 func TestLoginsAsForms(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t, nil)
 	form := func(password string) string { return url.Values{"password": {password}}.Encode() }
 	if code, answer := w.overHTTP(core.Caller{}, http.MethodPost, "/v1/auth/userpass/login/ann", asForm, form("cAnArY-password")); code != http.StatusOK {
@@ -121,6 +124,7 @@ func TestLoginsAsForms(t *testing.T) {
 
 // No answer is given although the audit log failed, whatever was asked and whichever record it was.
 func TestNoAnswerWithoutARecord(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t, nil)
 	w.must(w.root, write, "secret/data/x", `{"data": {"k": "cAnArY"}}`)
 	asks := [][3]string{{"GET", "secret/data/x", ""}, {"LIST", "secret/metadata/", ""}, {"GET", "sys/mounts", ""}, {"GET", "sys/policies/acl/root", ""}, {"GET", "auth/token/lookup-self", ""},
@@ -149,6 +153,7 @@ func TestNoAnswerWithoutARecord(t *testing.T) {
 
 // Values in clear never come into the audit log, however they were sent.
 func TestNoValuesInTheLog(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
 	w := newWhole(t, func(b *seal.Barrier) (core.Recorder, error) {
 		hash, err := core.AuditHasher(b)
@@ -190,6 +195,7 @@ func TestNoValuesInTheLog(t *testing.T) {
 
 // Limits and switches hold on every node, and not only on the one that leads or was asked first.
 func TestLimitsHoldOnEveryNode(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	nodes := []*core.Pipeline{o.pipeline, o.node()}
 	on := func(i int, c core.Caller, verb engine.Verb, path string) error {
@@ -218,6 +224,7 @@ func TestLimitsHoldOnEveryNode(t *testing.T) {
 
 // Case of names: one person is one person, whose failures add up.
 func TestCaseOfNames(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t, nil)
 	in := func(name, password string) (*core.Reply, error) {
 		return w.do(core.Caller{}, write, "auth/userpass/login/"+name, fmt.Sprintf(`{"password": %q}`, password))
@@ -242,6 +249,7 @@ func TestCaseOfNames(t *testing.T) {
 
 // A deny with a template is not dropped without a word because of what somebody is called.
 func TestDeniesWithTemplates(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	accessor := data(t, o.must(o.root, read, "sys/auth/door", ""))["accessor"].(string)
@@ -256,6 +264,7 @@ path "secret/data/audits/{{identity.entity.aliases.ACC.name}}" { capabilities = 
 
 // Nobody renews the token of an account that is gone.
 func TestRenewalsAfterTheAccountIsGone(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t, nil)
 	for name, account := range map[string]string{"userpass": "auth/userpass/users/ann", "approle": "auth/approle/role/ci", "jwt": "auth/jwt/role/dev"} {
 		login := w.logins()[name]
@@ -270,6 +279,7 @@ func TestRenewalsAfterTheAccountIsGone(t *testing.T) {
 
 // A configuration does not show its keys.
 func TestConfigurationsShowNoKeys(t *testing.T) {
+	t.Parallel()
 	o, _, _ := newSite(t)
 	code, answer := o.overHTTP(o.root, http.MethodGet, "/v1/db/config/hook", "", "")
 	if code != http.StatusOK || !strings.Contains(answer, `"username":"root"`) || strings.Contains(answer, `"first"`) {

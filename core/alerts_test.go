@@ -108,6 +108,7 @@ func reportAbout(who string, s alerts.Severity) alerts.Report {
 
 // Each read of a honey secret alarms, with who, where from and when, and neither its reader nor the audit log can tell.
 func TestHoneyAlarms(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	ann, bob := g.user("ann", ""), g.user("bob", `, "token_policies": "default"`)
 	g.must(ann, read, "secret/data/prod/db", "")
@@ -158,6 +159,7 @@ func TestHoneyAlarms(t *testing.T) {
 
 // A piece that comes twice, also to another leader, counts once. One that comes after a mark tells of no earlier read.
 func TestHoneyCountsOnce(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	ann := g.user("ann", "")
 	g.must(ann, read, "secret/data/prod/aws", "")
@@ -182,6 +184,7 @@ func TestHoneyCountsOnce(t *testing.T) {
 
 // Tokens and passwords of somebody who has left alarm. A wrong password does not, nor an administrator who asks about a token.
 func TestUseAfterLeavingAlarms(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	ann, bob := g.user("ann", ""), g.user("bob", `, "token_type": "batch"`)
 	g.user("eve", "")
@@ -221,6 +224,7 @@ func (g *guardroom) fails(c core.Caller, verb engine.Verb, path, body string) er
 
 // What is usual outlasts leaders, and so does what a person has called fine.
 func TestAnomaliesOutlastLeaders(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	g.must(g.root, write, "sys/auth/approle", `{"type": "approle"}`)
 	g.must(g.root, write, "auth/approle/role/web", `{"policies": "prod", "bind_secret_id": false, "secret_id_bound_cidrs": "0.0.0.0/0"}`)
@@ -259,6 +263,7 @@ func TestAnomaliesOutlastLeaders(t *testing.T) {
 
 // The rule freezes as an audited step. It spares root tokens, exempt identities and their namesakes, and stops at its limit.
 func TestFreezing(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	g.must(g.root, write, "sys/auth/other", `{"type": "userpass"}`)
 	g.must(g.root, write, "sys/alerts/freeze", `{"on": "honey", "exempt": "userpass/boss*,other/twin", "limit": 2}`)
@@ -322,6 +327,7 @@ func (m *moody) Commit(ctx context.Context, stage func(*upkeep.Tx) error) error 
 
 // The next leader ends the tokens if the last one has died after it switched the name off.
 func TestFreezingOutlastsLeaders(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	g.must(g.root, write, "sys/alerts/freeze", `{"on": "honey"}`)
 	ann := g.user("ann", "")
@@ -338,6 +344,7 @@ func TestFreezingOutlastsLeaders(t *testing.T) {
 
 // A lookout that cannot commit lets the journal go on after some tries, and raises the alert later.
 func TestLookoutDoesNotBlockTheJournal(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	cluster := &moody{Cluster: g.pipeline}
 	g.newLeader(cluster)
@@ -357,6 +364,7 @@ func TestLookoutDoesNotBlockTheJournal(t *testing.T) {
 
 // A storm makes few alerts, and their number is bounded: an old critical one outlasts newer ones that matter less.
 func TestAlertsAreBounded(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	var reports []alerts.Report
 	for i := range 500 {
@@ -380,6 +388,7 @@ func TestAlertsAreBounded(t *testing.T) {
 
 // Whoever restores a snapshot wipes neither alerts nor marks.
 func TestAlertsSurviveARestore(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	image := g.image()
 	g.must(g.root, write, "sys/alerts/honey", `{"secret_path": "secret/prod/db"}`)
@@ -495,6 +504,7 @@ func (g *guardroom) delivers(in *inbox, want string) {
 
 // A channel groups, keeps to its severity, and lets only critical alerts through its quiet hours.
 func TestChannelsGroupAndKeepQuiet(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	g.pass(g.now().Truncate(24 * time.Hour).Add(36 * time.Hour).Sub(g.now())) // 21:00 in Tokyo
 	g.report(reportAbout("before", alerts.High))
@@ -518,6 +528,7 @@ func TestChannelsGroupAndKeepQuiet(t *testing.T) {
 
 // An alert goes until its arrival is noted, and a failure shows. More alerts than a message takes go in several.
 func TestChannelsDeliverAtLeastOnce(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	in := g.channel("pager", `, "every": 0`)
 	in.status = http.StatusBadGateway
@@ -549,6 +560,7 @@ func TestChannelsDeliverAtLeastOnce(t *testing.T) {
 }
 
 func TestAHangingChannelHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	slow, quick, arrived := g.channel("a-slow", ""), g.channel("b-quick", ""), make(chan struct{})
 	quick.each = func() { close(arrived) }
@@ -561,6 +573,7 @@ func TestAHangingChannelHoldsUpNoOther(t *testing.T) {
 }
 
 func TestACopySendsNoAlerts(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	in := g.channel("pager", "")
 	g.must(g.root, write, "sys/alerts/channels/pager/test", "")
@@ -573,6 +586,7 @@ func TestACopySendsNoAlerts(t *testing.T) {
 }
 
 func TestAlertRoutesRefuseBadInput(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	g.must(g.root, write, "sys/alerts/channels/mail", `{"url": "smtp://127.0.0.1:1", "from": "a@example.com", "to": "b@example.com", "username": "u", "password": "cAnArY"}`)
 	for _, c := range [][3]string{
@@ -601,6 +615,7 @@ func TestAlertRoutesRefuseBadInput(t *testing.T) {
 
 // A path is found with a slash at its end, too.
 func TestHoneyAlarmsUnderEachSpelling(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	g.must(g.user("ann", ""), read, "secret/data/prod/aws/", "")
 	g.settle()
@@ -609,6 +624,7 @@ func TestHoneyAlarmsUnderEachSpelling(t *testing.T) {
 
 // Alerts quote uses and leave the cluster, and a path that no route answers may have a token or a password in it.
 func TestUsesKeepNoStrayPaths(t *testing.T) {
+	t.Parallel()
 	g := newGuardroom(t)
 	ann := g.user("ann", "")
 	for _, path := range []string{"auth/token/revoke/canary", "auth/userpas/login/canary", "sys/wrapping/unwrap/canary"} {

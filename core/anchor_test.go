@@ -120,6 +120,7 @@ func (a *archive) known() []audit.Anchor {
 // The head of the log goes into the ledger when it is a new one, and only then; the
 // API shows what is there, and there is never too much of it.
 func TestAnchors(t *testing.T) {
+	t.Parallel()
 	a := newArchive(t)
 	a.note()
 	first, index := a.head(), a.index()
@@ -188,6 +189,7 @@ func (a *archive) values() func(func(string) bool) {
 // A sealed node anchors nothing; when it opens its log again, the anchor is known and
 // the log is the one that it left.
 func TestAnchorsAcrossSeal(t *testing.T) {
+	t.Parallel()
 	a := newArchive(t)
 	a.must(a.root, engine.VerbRead, "sys/audit", "")
 	a.note()
@@ -225,6 +227,7 @@ func TestAnchorsAcrossSeal(t *testing.T) {
 // A log that is behind its own anchor is not anchored: the older anchor is what shows
 // that records are gone.
 func TestAnchorsNeverGoBack(t *testing.T) {
+	t.Parallel()
 	a := newArchive(t)
 	for range 5 {
 		a.must(a.root, engine.VerbRead, "sys/audit", "")
@@ -259,6 +262,7 @@ func TestAnchorsNeverGoBack(t *testing.T) {
 
 // Another proposal that wins the race for the row costs another try, and no error.
 func TestAnchorConflict(t *testing.T) {
+	t.Parallel()
 	a := newArchive(t)
 	a.must(a.root, engine.VerbRead, "sys/audit", "")
 	second := a.anchorsOf(a.gate, a.pipeline)
@@ -276,6 +280,7 @@ func TestAnchorConflict(t *testing.T) {
 // A typed call leaves the same in the log as the same call by path: names in clear,
 // values as hashes that can be searched for.
 func TestTypedCallsAreRecorded(t *testing.T) {
+	t.Parallel()
 	a := newArchive(t)
 	_, err := core.Send[*conclavev1.PutSecretResponse](t.Context(), a.pipeline, a.root, &conclavev1.PutSecretRequest{
 		Path: "app/db", Data: map[string]*conclavev1.Field{
@@ -321,6 +326,7 @@ func TestTypedCallsAreRecorded(t *testing.T) {
 
 // The sinks are shown to who has sudo, and cannot be changed; no sink, no hash.
 func TestAuditRoutes(t *testing.T) {
+	t.Parallel()
 	a := newArchive(t)
 	for _, verb := range []engine.Verb{engine.VerbRead, engine.VerbList} {
 		raw := string(a.must(a.root, verb, "sys/audit", "").Data.(json.RawMessage))

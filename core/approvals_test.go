@@ -107,6 +107,7 @@ func mentions(t *testing.T, got string, want ...string) {
 }
 
 func TestApprovalsOpenOneRequestOnce(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	b.ann.Reason = "INC-7"
 	id, wrapping := b.holds(b.ann, read, "secret/data/a", "")
@@ -143,6 +144,7 @@ func TestApprovalsOpenOneRequestOnce(t *testing.T) {
 }
 
 func TestNobodyApprovesHisOwnRequest(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	b.admin("sys/auth/other", `{"type": "provider"}`)
 	b.admin("identity/entity-alias", `{"canonical_id": "ann", "mount_accessor": "other", "name": "anna"}`)
@@ -160,6 +162,7 @@ func TestNobodyApprovesHisOwnRequest(t *testing.T) {
 
 // What was enough when it was given is judged again when it is used, also if it changes on the way to the commit.
 func TestApprovalsAreJudgedWhenTheyAreUsed(t *testing.T) {
+	t.Parallel()
 	type change struct {
 		verb       engine.Verb
 		path, body string
@@ -198,6 +201,7 @@ func TestApprovalsAreJudgedWhenTheyAreUsed(t *testing.T) {
 }
 
 func TestApprovalsEnd(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	for name, end := range map[string]func(id string, wrapping core.Caller){
 		"refused": func(id string, _ core.Caller) {
@@ -245,6 +249,7 @@ func TestApprovalsEnd(t *testing.T) {
 }
 
 func TestHeldWriteIsDoneOnceAsItWasSent(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	id, wrapping := b.holds(b.ann, write, "secret/data/a", `{"data": {"k": "hunter2"}, "options": {"cas": 1}}`)
 	mentions(t, spelled(t, b.must(b.bob, read, "sys/control-group/requests", "")), `"cas":1`, `"data":"(hidden)"`, "!hunter2")
@@ -262,6 +267,7 @@ func TestHeldWriteIsDoneOnceAsItWasSent(t *testing.T) {
 
 // A request that takes several commits uses its approvals up with the first, and goes on.
 func TestHeldRequestOfSeveralCommits(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	b.policy("guarded", `path "sys/*" { capabilities = ["read", "update", "sudo"] `+twoJudges+` }`)
 	eve := b.enters("sso", "eve")
@@ -274,6 +280,7 @@ func TestHeldRequestOfSeveralCommits(t *testing.T) {
 }
 
 func TestRepeatedRequestFindsItsApprovals(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	get := func(c core.Caller, version uint64) error {
 		_, err := core.Send[*conclavev1.GetSecretResponse](t.Context(), b.pipeline, repeating(c), &conclavev1.GetSecretRequest{Path: "a", Version: version})
@@ -321,6 +328,7 @@ func TestRepeatedRequestFindsItsApprovals(t *testing.T) {
 }
 
 func TestNothingLeadsAroundAControl(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	b.admin("secret/data/dir/inner/x", `{"data": {"k": "v"}}`)
 	b.policy("guarded", `path "secret/data/*" { capabilities = ["read"] required_reason = true `+twoJudges+` }
@@ -344,6 +352,7 @@ func TestNothingLeadsAroundAControl(t *testing.T) {
 }
 
 func TestOpenRequestsAreBounded(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	for range 50 {
 		b.holds(b.ann, read, "secret/data/a", "")
@@ -368,6 +377,7 @@ func (b board) readsB(c core.Caller, want bool, when string) {
 }
 
 func TestPolicyForATime(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	b.admin("sys/control-group/offers/b", `{"approvers": "judges", "longest": "3d"}`)
 	end := b.now().Add(48 * time.Hour).Truncate(time.Second)
@@ -393,6 +403,7 @@ func TestPolicyForATime(t *testing.T) {
 }
 
 func TestPolicyForATimeEndsByACommand(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	b.admin("sys/control-group/offers/b", `{"approvers": "judges"}`)
 	before := b.image()
@@ -412,6 +423,7 @@ func TestPolicyForATimeEndsByACommand(t *testing.T) {
 }
 
 func TestPolicyIsGivenOnlyAsOffered(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	for _, offer := range []string{`{"approvers": "judges", "approvals": 0}`, `{}`, `{"approvers": "nobody"}`} {
 		b.refused(b.root, write, "sys/control-group/offers/b", offer)
@@ -438,6 +450,7 @@ func TestPolicyIsGivenOnlyAsOffered(t *testing.T) {
 
 // Over HTTP a request is held back as Vault's clients expect it.
 func TestApprovalsOverHTTP(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	var held struct {
 		Wrap struct{ Token, Accessor string } `json:"wrap_info"`
@@ -458,6 +471,7 @@ func TestApprovalsOverHTTP(t *testing.T) {
 
 // Nobody sheds a control with the policy or the entity that brings it.
 func TestNewTokensKeepControls(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	b.policy("wide", `path "secret/+/*" { capabilities = ["read"] } path "auth/token/create*" { capabilities = ["update"] }`)
 	b.policy("same", `path "secret/data/a" { capabilities = ["read"] }`)
@@ -480,6 +494,7 @@ func TestNewTokensKeepControls(t *testing.T) {
 
 // The narrower policy is for good, so it has nothing of one that was given for a time.
 func TestNarrowerPolicyLacksWhatWasForATime(t *testing.T) {
+	t.Parallel()
 	b := newBoard(t)
 	b.admin("sys/control-group/offers/b", `{"approvers": "judges"}`)
 	b.approve(b.asks("1h"), b.bob, b.cat)

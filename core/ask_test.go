@@ -113,6 +113,7 @@ func newOracle(t *testing.T) (*office, *oracle) {
 // What is decided with an answer is decided on what is there after it. What was asked about
 // something that has changed is asked again, and nothing is asked twice because of a conflict.
 func TestDecisionsAfterAnswers(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		during, before string // written during the question, and just before the commit
 		want           string
@@ -156,6 +157,7 @@ func TestDecisionsAfterAnswers(t *testing.T) {
 // However many questions are under way, none of them keeps a view open: that would keep old
 // data on disk.
 func TestQuestionsKeepNoView(t *testing.T) {
+	t.Parallel()
 	o, b := newOracle(t)
 	const questions = 20
 	var under, group sync.WaitGroup
@@ -192,6 +194,7 @@ func ended(c *engine.Call) (closed bool) {
 // A question to a system outside is on record before it is put; work on the node itself need
 // not be.
 func TestQuestionsAreOnRecord(t *testing.T) {
+	t.Parallel()
 	for path, want := range map[string]audit.Type{"oracle/answer": audit.TypeRequest, "oracle/work": audit.TypeResponse} {
 		o, b := newOracle(t)
 		var last audit.Entry
@@ -205,6 +208,7 @@ func TestQuestionsAreOnRecord(t *testing.T) {
 
 // Who gives up ends his question, and nothing is done.
 func TestWhoGivesUpEndsTheQuestion(t *testing.T) {
+	t.Parallel()
 	o, b := newOracle(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	b.reply = func(ctx context.Context, _ *engine.Call) error {
@@ -223,6 +227,7 @@ func TestWhoGivesUpEndsTheQuestion(t *testing.T) {
 
 // A failure of the system outside is told as such, unless the question has become needless.
 func TestFailedQuestions(t *testing.T) {
+	t.Parallel()
 	o, b := newOracle(t)
 	b.reply = func(context.Context, *engine.Call) error {
 		return &engine.OutsideError{System: "the oracle", Why: "it sleeps", Cause: errors.New("hidden")}
@@ -236,6 +241,7 @@ func TestFailedQuestions(t *testing.T) {
 
 // What changes with every question is not asked about for ever.
 func TestQuestionsAreBounded(t *testing.T) {
+	t.Parallel()
 	o, b := newOracle(t)
 	n := 0
 	b.reply = func(context.Context, *engine.Call) error {
@@ -252,6 +258,7 @@ func TestQuestionsAreBounded(t *testing.T) {
 
 // A copy of a cluster asks no system outside. It may work for itself.
 func TestCopiesAskNobody(t *testing.T) {
+	t.Parallel()
 	o, b := newOracle(t)
 	o.copied()
 	_, err := o.do(o.root, engine.VerbWrite, "oracle/answer", "")

@@ -123,6 +123,7 @@ func (w *whole) logins() map[string][2]string {
 // A login is ordered only if everything that it rests on is still so: else it fails,
 // or says what is true by then.
 func TestAttackLoginRaces(t *testing.T) {
+	t.Parallel()
 	type change struct {
 		method, what string
 		do           func(w *whole)
@@ -215,6 +216,7 @@ func TestAttackLoginRaces(t *testing.T) {
 // A secret id with a number of uses opens so often, whoever comes at once, and on
 // whatever view.
 func TestAttackSecretIDs(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t, nil)
 	var (
 		wait sync.WaitGroup
@@ -244,6 +246,7 @@ func TestAttackSecretIDs(t *testing.T) {
 
 // A role that is narrowed narrows what its secret ids give.
 func TestAttackWideSecretIDs(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t, nil)
 	made := data(t, w.must(w.root, write, "auth/approle/role/ci/secret-id", `{"token_bound_cidrs": "10.0.0.0/8"}`))
 	w.must(w.root, write, "auth/approle/role/ci/token-bound-cidrs", `{"token_bound_cidrs": "10.1.0.0/16,192.0.2.0/24"}`)
@@ -262,6 +265,7 @@ func TestAttackWideSecretIDs(t *testing.T) {
 
 // A lock holds for a name in every spelling, and for no other name or mount.
 func TestAttackLockout(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t, nil)
 	w.must(w.root, write, "auth/userpass/users/bob", `{"password": "b"}`)
 	w.must(w.root, write, "sys/auth/second", `{"type": "userpass"}`)
@@ -284,6 +288,7 @@ func TestAttackLockout(t *testing.T) {
 // Who may do nothing learns nothing: each path that rules forbid answers alike, whether
 // or not there is something, and whatever is wrong with the request.
 func TestAttackWhatIsThere(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long sweep of requests, one at a time")
 	}
@@ -352,6 +357,7 @@ const canary = "cAnArY"
 // The log names who asked for what, and shows no value, whatever is asked, whoever
 // asks, and however it ends.
 func TestAttackCanariesInTheLog(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
 	var log *audit.Log
 	w := newWhole(t, func(b *seal.Barrier) (_ core.Recorder, err error) {
@@ -487,6 +493,7 @@ func TestAttackCanariesInTheLog(t *testing.T) {
 
 // What a caller chooses ends up in one record, in one line, and in its own field.
 func TestAttackForgedRecords(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "audit.log")
 	var log *audit.Log
 	w := newWhole(t, func(b *seal.Barrier) (_ core.Recorder, err error) {
@@ -548,6 +555,7 @@ func TestAttackForgedRecords(t *testing.T) {
 // A node that was told of the seal before a rotation opens after it: whoever may rotate
 // and seal cannot lock a node for good.
 func TestAttackRotationAndSeal(t *testing.T) {
+	t.Parallel()
 	var log *audit.Log
 	w := newWhole(t, func(b *seal.Barrier) (_ core.Recorder, err error) {
 		hash, err := core.AuditHasher(b)
@@ -588,6 +596,7 @@ func TestAttackRotationAndSeal(t *testing.T) {
 // A batch token is handed out on what is true now, though nothing is ordered for it:
 // however old a view the caller would put up with, and whatever the node knows yet.
 func TestAttackStaleBatchLogin(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t, nil)
 	w.must(w.root, write, "sys/auth/approle/tune", `{"token_type": "batch"}`)
 	w.must(w.root, write, "auth/approle/role/ci/secret-id-num-uses", `{"secret_id_num_uses": 0}`)
@@ -628,6 +637,7 @@ func TestAttackStaleBatchLogin(t *testing.T) {
 
 // Names that are folded are folded for rules, too, in whatever script they are spelled.
 func TestAttackSpellings(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t, nil)
 	w.must(w.root, write, "auth/token/roles/kim", `{"allowed_policies": "web"}`)
 	w.must(w.root, write, "auth/userpass/users/kin", `{"password": "x"}`)
@@ -652,6 +662,7 @@ path "sys/rotate/keyring" { capabilities = ["deny"] }`)
 
 // A token that is revoked while it makes another has made none.
 func TestAttackMakingTokensTooLate(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("maker", `path "auth/token/*" { capabilities = ["update", "read"] }`)
 	for _, body := range []string{`{}`, `{"type": "batch"}`} {

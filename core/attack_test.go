@@ -50,6 +50,7 @@ func (o *office) refused(c core.Caller, verb engine.Verb, path, body string) {
 
 // Compiled access lists are shared by name. No list of names passes for another.
 func TestAttackAccessListsOfOthers(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("maker", `path "auth/token/create/*" { capabilities = ["update"] }`)
 	o.policy("prod-admin", `path "secret/*" { capabilities = ["read"] }`)
@@ -76,6 +77,7 @@ func TestAttackAccessListsOfOthers(t *testing.T) {
 
 // The administration answers under its own path alone, where rules speak of it.
 func TestAttackShadowMounts(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("team", `path "sys/mounts/team-x" { capabilities = ["update"] }
 path "sys/auth/*" { capabilities = ["update", "sudo"] }
@@ -105,6 +107,7 @@ path "team-x/*" { capabilities = ["create", "update", "read"] }`)
 // When a mount is disabled its tokens are worth nothing at once, however many, and
 // those that they made, stored or not.
 func TestAttackTokensOfADisabledMount(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	o.policy("maker", `path "auth/token/*" { capabilities = ["update", "read"] }`)
@@ -140,6 +143,7 @@ func TestAttackTokensOfADisabledMount(t *testing.T) {
 // What is listed is a directory: rules that end in a slash speak of it, however the
 // request spells it.
 func TestAttackListings(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "secret/data/team/x", `{"data": {"k": "v"}}`)
 	for policy, may := range map[string]bool{
@@ -169,6 +173,7 @@ func TestAttackListings(t *testing.T) {
 
 // A token with a number of uses makes no others: they would have none.
 func TestAttackUses(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("maker", `path "auth/token/*" { capabilities = ["create", "update", "read", "sudo"] }
 path "cubbyhole/*" { capabilities = ["create", "read"] }`)
@@ -216,6 +221,7 @@ path "cubbyhole/*" { capabilities = ["create", "read"] }`)
 
 // A root token that ends makes none that does not.
 func TestAttackRootForEver(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	temporary, _ := o.token(`{"policies": "root", "ttl": "1h"}`)
 	for _, path := range []string{"create", "create-orphan"} {
@@ -229,6 +235,7 @@ func TestAttackRootForEver(t *testing.T) {
 
 // An expiring root token makes none that can be renewed for ever.
 func TestAttackPeriodicRoot(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	temporary, _ := o.token(`{"policies": "root", "ttl": "1h"}`)
 	o.refused(temporary, write, "auth/token/create", `{"policies": "root", "period": "24h", "no_parent": true}`)
@@ -236,6 +243,7 @@ func TestAttackPeriodicRoot(t *testing.T) {
 
 // What a rule requires or denies cannot be got around by how it is written.
 func TestAttackParameters(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("must", `path "auth/token/create" { capabilities = ["update", "sudo"] required_parameters = ["ttl"] }`)
 	must, _ := o.token(`{"policies": ["must"]}`)
@@ -251,6 +259,7 @@ func TestAttackParameters(t *testing.T) {
 
 // A node that says that it is reached under the name of another gets no certificate for it.
 func TestAttackNodeNames(t *testing.T) {
+	t.Parallel()
 	f, err := core.Found(cryptorand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -268,6 +277,7 @@ func TestAttackNodeNames(t *testing.T) {
 
 // Who may log in and make tokens from some addresses makes none for others.
 func TestAttackAddresses(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("maker", `path "auth/token/*" { capabilities = ["update", "read"] }`)
 	o.must(o.root, write, "auth/token/roles/bound", `{"token_bound_cidrs": "10.0.0.0/8", "allowed_policies": "maker"}`)
@@ -298,6 +308,7 @@ func TestAttackAddresses(t *testing.T) {
 
 // A batch token is what this cluster sealed as one, in one spelling.
 func TestAttackBatchTokens(t *testing.T) {
+	t.Parallel()
 	o, other := newOffice(t), newOffice(t)
 	o.policy("maker", `path "auth/token/*" { capabilities = ["update", "read"] }`)
 	a := o.must(o.root, write, "auth/token/create-orphan", `{"policies": "maker", "type": "batch"}`).Auth
@@ -374,6 +385,7 @@ func TestAttackBatchTokens(t *testing.T) {
 // Wrapping tokens and tokens are no use in each other's place, and what one opens
 // once stays opened.
 func TestAttackWrapping(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	wrapped := func(c core.Caller, verb engine.Verb, path, body string) *wrapped.WrapInfo {
 		t.Helper()
@@ -455,6 +467,7 @@ func TestAttackWrapping(t *testing.T) {
 // A cubbyhole is one token's: not its parent's, its child's, root's, nor that of a
 // later token with the same text.
 func TestAttackCubbyholes(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	parent, _ := o.token(`{"policies": "root", "id": "chosen"}`)
 	child := callerOf(o.must(parent, write, "auth/token/create", `{"policies": "root"}`).Auth)
@@ -487,6 +500,7 @@ func TestAttackCubbyholes(t *testing.T) {
 
 // An accessor is no capability: it takes the right to the path that it is sent to.
 func TestAttackAccessors(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	root := o.must(o.root, read, "auth/token/lookup-self", "")
 	accessor := data(t, root)["accessor"].(string)
@@ -574,6 +588,7 @@ type roleRow struct {
 
 // Whatever a caller asks for, no token has more than the caller, or the role, allows.
 func TestAttackTokenCreation(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long sweep of requests, one at a time")
 	}
@@ -733,6 +748,7 @@ func judge(own []string, sudo, mayOrphan bool, path string, w wish, role *roleRo
 
 // However often it is renewed, a token does not outlive its maximum, nor its parent.
 func TestAttackRenewals(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("maker", `path "auth/token/*" { capabilities = ["update", "read"] }`)
 	o.must(o.root, write, "sys/auth/token/tune", `{"max_lease_ttl": "10h"}`)

@@ -64,6 +64,7 @@ func (a *depot) handle(written, reading func(name string) error) {
 // A node stops, or leads no longer, while it makes a snapshot. The next leader finds the attempt. If its file is whole, it counts. If
 // there is none, the attempt has failed, and another one follows. One that is damaged does not count, and is left for people to see.
 func TestAttemptsOfDeadNodes(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		dies func(a *depot, end func(), dir string)
 		good bool
@@ -109,6 +110,7 @@ func TestAttemptsOfDeadNodes(t *testing.T) {
 
 // The leader makes what is due by itself.
 func TestLeaderMakesWhatIsDue(t *testing.T) {
+	t.Parallel()
 	a := newDepot(t)
 	dir := a.hourly()
 	ctx, end := context.WithCancel(t.Context())
@@ -128,6 +130,7 @@ func (stuck) Remove(context.Context, string) error { return errors.New("it is wr
 
 // A snapshot is good though older ones cannot be removed. That is told, and they stay in the ledger.
 func TestOldSnapshotsThatStay(t *testing.T) {
+	t.Parallel()
 	a := newDepot(t)
 	a.hourly()
 	for range 2 {
@@ -144,6 +147,7 @@ func TestOldSnapshotsThatStay(t *testing.T) {
 
 // What the ledger says of a good snapshot is what lies in the file.
 func TestWhatIsSaidOfASnapshot(t *testing.T) {
+	t.Parallel()
 	a := newDepot(t)
 	dir := a.hourly()
 	last := a.round(t.Context(), 0, time.Hour).Runs.GetLast()
@@ -159,6 +163,7 @@ func TestWhatIsSaidOfASnapshot(t *testing.T) {
 // A snapshot that is not what was written does not count, though it may be a good one of this cluster. It is removed, and the good ones
 // before it stay.
 func TestReadBackIsCompared(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		spoil func(path, older string) error
 		want  string
@@ -200,6 +205,7 @@ func TestReadBackIsCompared(t *testing.T) {
 
 // Two nodes take themselves for the leader and find the same schedule due. One of them makes the snapshot.
 func TestTwoLeadersMakeOneSnapshot(t *testing.T) {
+	t.Parallel()
 	a := newDepot(t)
 	dir := a.hourly()
 	a.now = a.now.Add(time.Hour)
@@ -223,6 +229,7 @@ func TestTwoLeadersMakeOneSnapshot(t *testing.T) {
 
 // The result of an attempt is noted once, and only for as long as that attempt is the newest of a schedule that exists.
 func TestLateResults(t *testing.T) {
+	t.Parallel()
 	a := newDepot(t)
 	dir := a.hourly()
 	s := a.round(t.Context(), 0, time.Hour)
@@ -253,6 +260,7 @@ func TestLateResults(t *testing.T) {
 
 // A schedule is due when an interval is over, to the instant, and is not begun for a schedule that has changed since it was seen.
 func TestBeginOfAnAttempt(t *testing.T) {
+	t.Parallel()
 	a := newDepot(t)
 	a.hourly()
 	a.round(t.Context(), 0, 0)

@@ -14,6 +14,7 @@ import (
 // A node tells who may know it what its audit log says, without the hashes of values; a question that makes no sense
 // is refused with its field.
 func TestSearchAudit(t *testing.T) {
+	t.Parallel()
 	a := newArchive(t)
 	ask := func(c core.Caller, query string) (string, error) {
 		values, err := url.ParseQuery(query)

@@ -37,6 +37,7 @@ const (
 // A rotator goes on without whoever wrote it, and tells when he is gone or has lost the right to the secret. What is
 // taken from him otherwise is no matter.
 func TestRotatorsTellOfTheirAuthor(t *testing.T) {
+	t.Parallel()
 	login := func(o *office) core.Caller {
 		o.must(o.root, write, "sys/auth/userpass", `{"type": "userpass"}`)
 		o.must(o.root, write, "auth/userpass/users/ann", `{"password": "x", "token_policies": "a,b,c"}`)
@@ -104,6 +105,7 @@ func TestRotatorsTellOfTheirAuthor(t *testing.T) {
 // Whoever may only say when a rotator works does not answer for what it sends. A right that a token has beyond the
 // login of its bearer is judged by the token's policies.
 func TestWhoIsTheAuthor(t *testing.T) {
+	t.Parallel()
 	o, _, rotator := newVendor(t)
 	o.policy("b", secretRules)
 	owner := o.with("owner", rotatorRules+`path "secret/data/app/*" { capabilities = ["read", "update"] }`)
@@ -153,6 +155,7 @@ func accessorOf(o *office, path string) string {
 
 // A rotator reads its secret and writes it. Its author answers for both, so he has lost the right to it as soon as he lacks one of them.
 func TestAuthorsNeedEachRight(t *testing.T) {
+	t.Parallel()
 	o, _, rotator := newVendor(t)
 	with := func(capabilities string) string {
 		return rotatorRules + `path "secret/data/app/*" { capabilities = [` + capabilities + `] }`

@@ -171,6 +171,7 @@ func (b *believers) understood(when string) {
 // The authority changes in steps, each by another leader. One waits for a member that is down, the next for one that is sealed. In the end
 // the old authority vouches for nobody, and got nobody a certificate of the new one.
 func TestAuthorityChanges(t *testing.T) {
+	t.Parallel()
 	b := newBelievers(t, fsm.LevelAuthorities, "n2", "n3")
 	first, old := b.members["n1"].trusts[0], b.members["n2"].shows
 	want(t, func() error {
@@ -225,6 +226,7 @@ func TestAuthorityChanges(t *testing.T) {
 
 // A member of an earlier release would trust the first authority alone.
 func TestAuthorityStaysInAMixedCluster(t *testing.T) {
+	t.Parallel()
 	b := newBelievers(t, fsm.LevelAuthorities-1)
 	_, err := Send[*conclavev1.RotateAuthorityResponse](t.Context(), b.h.pipeline, b.h.root, &conclavev1.RotateAuthorityRequest{Finish: false})
 	want(t, err, conclavev1.Reason_REASON_UNSAFE)
@@ -232,6 +234,7 @@ func TestAuthorityStaysInAMixedCluster(t *testing.T) {
 
 // A node that was admitted before the change, and becomes a member in the middle of it, is waited for.
 func TestAuthorityWaitsForNewcomers(t *testing.T) {
+	t.Parallel()
 	b := newBelievers(t, fsm.LevelAuthorities)
 	first := b.members["n1"].trusts[0]
 	late := b.admit("n2")
@@ -251,6 +254,7 @@ func TestAuthorityWaitsForNewcomers(t *testing.T) {
 
 // Two nodes that both take themselves for the leader take a step once.
 func TestAuthorityStepIsTakenOnce(t *testing.T) {
+	t.Parallel()
 	b := newBelievers(t, fsm.LevelAuthorities)
 	b.rotate(false)
 	b.rotate(true)
@@ -266,6 +270,7 @@ func TestAuthorityStepIsTakenOnce(t *testing.T) {
 
 // Whom members trust is not sealed, and does not keep old values from being sealed anew.
 func TestRewrapWithAnotherAuthority(t *testing.T) {
+	t.Parallel()
 	b := newBelievers(t, fsm.LevelAuthorities)
 	b.rotate(false)
 	for _, change := range []func(*tx) error{func(t *tx) error { return t.Custody.RotateKey() }, func(t *tx) error { _, err := t.Upkeep.StartRewrap(); return err }} {
@@ -285,6 +290,7 @@ func TestRewrapWithAnotherAuthority(t *testing.T) {
 
 // Only who may, may.
 func TestAuthorityNeedsTheRight(t *testing.T) {
+	t.Parallel()
 	b := newBelievers(t, fsm.LevelAuthorities)
 	for _, finish := range []bool{false, true} {
 		_, err := Send[*conclavev1.RotateAuthorityResponse](t.Context(), b.h.pipeline, Caller{}, &conclavev1.RotateAuthorityRequest{Finish: finish})
@@ -294,6 +300,7 @@ func TestAuthorityNeedsTheRight(t *testing.T) {
 
 // A cluster that begins with a snapshot, taken in the middle of a change, trusts its own authority alone.
 func TestCopyTrustsItsOwnAuthority(t *testing.T) {
+	t.Parallel()
 	b := newBelievers(t, fsm.LevelAuthorities)
 	b.rotate(false)
 	f, err := Refound(b.h.pipeline.rand, b.time(), b.h.founding.Config)
@@ -315,6 +322,7 @@ var authoritiesFlag = flag.Int("authorities", 10, "with how many seeds the autho
 
 // Whatever happens to members and leaders, no two members stop to believe each other.
 func TestAuthoritySplitsNobody(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long sweep of requests, one at a time")
 	}
@@ -372,6 +380,7 @@ func TestAuthoritySplitsNobody(t *testing.T) {
 
 // While a change waits, the log names now and then who holds it up, since only an operator can help.
 func TestTheLogNamesWhoHoldsUpAChange(t *testing.T) {
+	t.Parallel()
 	b := newBelievers(t, fsm.FeatureLevel, "n2", "n3")
 	var log bytes.Buffer
 	b.keeper = duties.New(b.h.pipeline, b.time, slog.New(slog.NewTextHandler(&log, nil)))

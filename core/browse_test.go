@@ -53,6 +53,7 @@ func (o *office) browsed(c core.Caller, verb engine.Verb, route, asked string) s
 
 // A caller sees what he may list or read, from the top on, and nothing else.
 func TestBrowsing(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for _, path := range []string{"shop/db", "shop/mail", "shop/prod/db", "hr/db", "hr/pay", "empty/x", "top"} {
 		o.must(o.root, write, "secret/data/"+path, `{"data": {"user": "canary", "Pass": "canary"}}`)
@@ -101,6 +102,7 @@ func TestBrowsing(t *testing.T) {
 
 // The search of version 1 shows a caller what he may list or read, and nothing else. No name of a secret is taken for a route.
 func TestSearchInVersion1(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/mounts/flat", `{"type": "kv", "options": {"version": "1"}}`)
 	for _, path := range []string{"shop/db", "shop/mail", "shop/prod/db", "hr/db", "data/hr/db", "browse"} {

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/invariant"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // What a request allocates, from its route to its answer, with the state machine and without transport, Raft and the audit log.
 // Each budget is a few percent above today's figure. Who needs more raises it here, and says why in the commit.
 func TestAllocationBudgets(t *testing.T) {
-	if invariant.Enabled {
-		t.Skip("the race detector and the invariants allocate, too")
+	if testenv.Race {
+		t.Skip("the race detector allocates, too")
 	}
 	f := newObserved(t)
 	f.keep("app/db", "s3cret")

@@ -136,6 +136,7 @@ func decoded(t *testing.T, encoded, otp string) string {
 // Two custodians, each at another node, make a root token. Only who has the one-time password can read it, and the
 // ledger has nothing of the ceremony afterwards.
 func TestRootTokenCeremony(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	began := c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rootToken, Share: c.shares[0]})
 	if len(began.Otp) != 28 || began.Required != 2 || len(began.Shown) != 1 || began.Shown[0].Index != 1 || began.Shown[0].Address != "192.0.2.7" {
@@ -162,6 +163,7 @@ func TestRootTokenCeremony(t *testing.T) {
 
 // A root token can leave for one recipient alone.
 func TestRootTokenForRecipient(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -185,6 +187,7 @@ func TestRootTokenForRecipient(t *testing.T) {
 
 // A share that does not count is refused by its cause, and changes nothing.
 func TestCeremonyRefusesShares(t *testing.T) {
+	t.Parallel()
 	c, foreign := newCouncil(t), newCouncil(t)
 	began := c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rootToken, Share: c.shares[0]})
 	for _, bad := range []struct {
@@ -213,6 +216,7 @@ func TestCeremonyRefusesShares(t *testing.T) {
 // Who has neither a share nor a right can begin, and replace what nobody has agreed to, once in a while. From
 // the first share on he can neither replace nor cancel.
 func TestCeremonyStranger(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	stranger := func(what string, wanted conclavev1.Reason, call func() (*conclavev1.CeremonyStatus, error)) *conclavev1.CeremonyStatus {
 		t.Helper()
@@ -269,6 +273,7 @@ func TestCeremonyStranger(t *testing.T) {
 
 // It takes time to check keys, so a stranger can name few.
 func TestCeremonyRecipientsAreBounded(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	for _, share := range []string{"", c.shares[0]} {
 		most := custody.StrangersRecipients
@@ -284,6 +289,7 @@ func TestCeremonyRecipientsAreBounded(t *testing.T) {
 
 // A ceremony ends by log time, and a token that is good no more does no harm.
 func TestCeremonyExpires(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	began := c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rootToken, Share: c.shares[0]})
 	c.ledger.advance(custody.CeremonyTime + time.Second)
@@ -300,6 +306,7 @@ func TestCeremonyExpires(t *testing.T) {
 
 // Of custodians who show the last shares at once, at two nodes, one gets the token.
 func TestCeremonyRace(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	began := c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rootToken, Share: c.shares[0]})
 	var group sync.WaitGroup

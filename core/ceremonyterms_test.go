@@ -12,6 +12,7 @@ import (
 
 // Strangers wait a second between two beginnings, and no longer. Who has a token or a share does not wait.
 func TestOnlyStrangersWait(t *testing.T) {
+	t.Parallel()
 	stranger := Caller{Address: netip.MustParseAddr("192.0.2.1")}
 	for name, c := range map[string]struct {
 		who   Caller
@@ -53,6 +54,7 @@ func TestOnlyStrangersWait(t *testing.T) {
 
 // Who brings a one-time password gets the root token encoded with it, as clients of Vault do.
 func TestOwnOneTimePassword(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	password := strings.Repeat("x", 28)
 	for _, bad := range []string{password[1:], password + "x"} {
@@ -68,6 +70,7 @@ func TestOwnOneTimePassword(t *testing.T) {
 
 // A ceremony lasts for its time, to the last moment.
 func TestLastMomentOfACeremony(t *testing.T) {
+	t.Parallel()
 	for late, good := range map[time.Duration]bool{-1: true, 0: false} {
 		c := newCouncil(t)
 		began := c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rootToken, Share: c.shares[0]})
@@ -80,6 +83,7 @@ func TestLastMomentOfACeremony(t *testing.T) {
 
 // New shares are as many as now unless somebody says otherwise.
 func TestNumbersOfNewShares(t *testing.T) {
+	t.Parallel()
 	for _, n := range []struct{ shares, threshold, made, required uint32 }{{0, 0, 3, 2}, {5, 0, 5, 2}, {0, 3, 3, 3}, {1, 1, 1, 1}} {
 		c := newCouncil(t)
 		made := c.rekeyed(&conclavev1.BeginCeremonyRequest{NewShares: n.shares, NewThreshold: n.threshold})
@@ -97,6 +101,7 @@ func TestNumbersOfNewShares(t *testing.T) {
 // After a time in which nobody wrote, a ceremony and its shares have the time of now: custodians see from it whether they mean
 // this one.
 func TestCeremoniesAfterSilence(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	silence := func() {
 		old := c.staleView() // its time is that of the last write

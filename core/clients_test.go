@@ -12,6 +12,7 @@ import (
 
 // Small services that clients of other stores ask for.
 func TestTools(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	ask := func(path, body, field string) string {
 		t.Helper()
@@ -48,6 +49,7 @@ func TestTools(t *testing.T) {
 
 // What can be mounted is listed as plug-ins, as clients know them.
 func TestPluginCatalog(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	all := data(t, o.must(o.root, read, "sys/plugins/catalog", ""))
 	if got := fmt.Sprint(all["auth"], all["secret"], all["database"]); got != "[approle door jwt userpass] [kv] []" {
@@ -66,6 +68,7 @@ func TestPluginCatalog(t *testing.T) {
 
 // Quotas are read back as they were written, and hold as they were meant.
 func TestQuotasAreReadBack(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for _, c := range []struct{ body, want string }{
 		{`{"rate": 2.5, "path": "secret/"}`, "2.5 1 secret/"}, {`{"rate": 0.1, "interval": "10s", "path": "/secret"}`, "0.1 10 /secret"},
@@ -105,6 +108,7 @@ func TestQuotasAreReadBack(t *testing.T) {
 // A field that is mistyped creates nothing: with it left out, a token that was to live for an hour
 // would live for ever. What is not known at all is ignored with a warning, as clients expect.
 func TestMistypedFieldsAreRefused(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for _, c := range []struct{ path, body, want string }{
 		{"auth/token/create", `{"tll": "1h"}`, `there is no field "tll"; did you mean "ttl"?`},

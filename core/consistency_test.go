@@ -31,6 +31,7 @@ func (l *behind) WaitApplied(ctx context.Context, _ uint64) error {
 // A node that is behind waits a little for an index that a caller demands, and then
 // says that it has not got it, so that the caller can ask another node.
 func TestIndexNotReached(t *testing.T) {
+	t.Parallel()
 	ledger := newSingle(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := &behind{ledger, make(chan struct{})}
@@ -79,6 +80,7 @@ func (l *cutOff) Silence() time.Duration { return l.silent }
 
 // A node that is cut off answers from what it has for the stated time, and then says why not.
 func TestLocalReadsEnd(t *testing.T) {
+	t.Parallel()
 	l := &cutOff{single: newSingle(t)}
 	v := &views{ledger: l, clock: &handClock{}, alone: 10 * time.Minute}
 	for _, o := range []*conclavev1.ReadOptions{
@@ -105,6 +107,7 @@ func TestLocalReadsEnd(t *testing.T) {
 // A bounded read rests on what the quorum confirmed once. On a node that is cut off it goes on for no longer than a local
 // read, however old an answer the caller takes: what was revoked since is not known there.
 func TestBoundedReadsEndWithLocalOnes(t *testing.T) {
+	t.Parallel()
 	l := &cutOff{single: newSingle(t)}
 	clock := &handClock{}
 	v := &views{ledger: l, clock: clock, alone: 10 * time.Minute}
@@ -152,6 +155,7 @@ func (l *slowQuorum) ReadIndex(ctx context.Context) (uint64, error) {
 
 // An answer that was on its way for three seconds is three seconds old when it comes.
 func TestAgeCountsFromTheQuestion(t *testing.T) {
+	t.Parallel()
 	clock := &handClock{}
 	l := &slowQuorum{single: newSingle(t), clock: clock, takes: 3 * time.Second}
 	v := &views{ledger: l, clock: clock}
@@ -174,6 +178,7 @@ func TestAgeCountsFromTheQuestion(t *testing.T) {
 
 // What one node vouches for, all nodes of the cluster know again, and nobody else's.
 func TestVouch(t *testing.T) {
+	t.Parallel()
 	h, other := newHouse(t), newHouse(t)
 	if err := h.gate.Close(); err != nil {
 		t.Fatal(err)
@@ -215,6 +220,7 @@ func (l *asked) ReadIndex(context.Context) (uint64, error) {
 
 // A bounded read asks the quorum only if what is known is older than the caller takes, by however little.
 func TestAgeOfBoundedReads(t *testing.T) {
+	t.Parallel()
 	l, clock := &asked{single: newSingle(t), answer: func() (uint64, error) { return 1, nil }}, &handClock{}
 	v := &views{ledger: l, clock: clock}
 	open := func(age time.Duration) error {
@@ -241,6 +247,7 @@ func TestAgeOfBoundedReads(t *testing.T) {
 
 // Two questions overlap, and the answer to the older one comes last. It makes nothing that is known older, nor take it back.
 func TestLateAnswersOfTheQuorum(t *testing.T) {
+	t.Parallel()
 	l, clock := &asked{single: newSingle(t)}, &handClock{}
 	v := &views{ledger: l, clock: clock}
 	l.answer = func() (uint64, error) {
@@ -264,6 +271,7 @@ func TestLateAnswersOfTheQuorum(t *testing.T) {
 
 // Who names an index that this node has gets an answer without a leader, also if the entry is still on its way.
 func TestNamedIndexWithoutALeader(t *testing.T) {
+	t.Parallel()
 	l := &asked{single: newSingle(t), answer: func() (uint64, error) { return 0, errors.New("there is no leader") }}
 	v := &views{ledger: l, clock: &handClock{}}
 	for index, times := range map[uint64]int{1: 0, 2: 1} { // it has applied one entry

@@ -36,6 +36,7 @@ func (o *office) copied() {
 
 // A copy undoes, makes and renews nothing outside, however long it runs, until it is adopted.
 func TestCopiesTouchNothing(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o, w := newAgency(t)
 		ends := o.must(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "ends"}`).LeaseID
@@ -61,6 +62,7 @@ func TestCopiesTouchNothing(t *testing.T) {
 
 // A mount that is disabled in a copy keeps its configuration, so that what it has made outside is undone once the copy is adopted.
 func TestDisabledMountsOfCopiesAreKept(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o, w := newAgency(t)
 		o.must(o.root, write, "acct/creds/pg", `{"name": "a"}`)

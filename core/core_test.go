@@ -224,6 +224,7 @@ func want(t *testing.T, err error, r conclavev1.Reason) {
 
 // A secret goes in and comes out, and its versions count up.
 func TestPutGet(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	for i := range 3 {
 		r, err := h.put(&conclavev1.PutSecretRequest{Path: "a/b", Data: text(fmt.Sprint(i))})
@@ -242,6 +243,7 @@ func TestPutGet(t *testing.T) {
 // Check-and-set lets exactly one of many writers win, and the refused learn the
 // version that is current.
 func TestCheckAndSet(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	zero := uint64(0)
 	var wins sync.Map
@@ -270,6 +272,7 @@ func TestCheckAndSet(t *testing.T) {
 // The same request under the same key is done once and answered alike; the key
 // with another request is refused; and the receipt ends with its lease.
 func TestIdempotency(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	r := &conclavev1.PutSecretRequest{Path: "x", Data: text("v"), Write: &conclavev1.WriteOptions{IdempotencyKey: "k1"}}
 	first, err := h.put(r)
@@ -305,6 +308,7 @@ func TestIdempotency(t *testing.T) {
 
 // A write whose outcome is unknown says so, and the same key resolves it.
 func TestUnknownOutcome(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	r := &conclavev1.PutSecretRequest{Path: "x", Data: text("v"), Write: &conclavev1.WriteOptions{IdempotencyKey: "k"}}
 	if _, err := h.put(&conclavev1.PutSecretRequest{Path: "warm", Data: text("v"), Write: &conclavev1.WriteOptions{IdempotencyKey: "w"}}); err != nil {
@@ -331,6 +335,7 @@ func TestUnknownOutcome(t *testing.T) {
 
 // A refusal that rests on an old view is not believed: the write runs again.
 func TestStaleRefusalIsChecked(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	old, err := h.ledger.machine.View()
 	if err != nil {
@@ -350,6 +355,7 @@ func TestStaleRefusalIsChecked(t *testing.T) {
 // Who writes a secret again is decided on a view that has his last write, and who writes another
 // one waits for nothing.
 func TestWritesFollowTheLastOfTheirLane(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	first, err := h.put(&conclavev1.PutSecretRequest{Path: "x", Data: text("v")})
 	if err != nil {
@@ -370,6 +376,7 @@ func TestWritesFollowTheLastOfTheirLane(t *testing.T) {
 
 // A token that is revoked while a write is under way makes the write fail.
 func TestRevokedTokenLosesTheRace(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	b, err := h.gate.Barrier()
 	if err != nil {
@@ -390,6 +397,7 @@ func TestRevokedTokenLosesTheRace(t *testing.T) {
 
 // Without a token, with a wrong one, and while sealed nothing is answered.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	for _, c := range []Caller{{}, {Token: redact.New([]byte("hvs.wrong"))}, {Token: redact.New(make([]byte, 10_000))}} {
 		_, err := Send[*conclavev1.GetSecretResponse](t.Context(), h.pipeline, c, &conclavev1.GetSecretRequest{Path: "x", Mount: "kv"})
@@ -418,6 +426,7 @@ func TestRefusals(t *testing.T) {
 
 // Versions are deleted, brought back, destroyed, rolled back and listed.
 func TestVersions(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	for i := range 3 {
 		if _, err := h.put(&conclavev1.PutSecretRequest{Path: "d/x", Data: text(fmt.Sprint(i))}); err != nil {
@@ -459,6 +468,7 @@ func TestVersions(t *testing.T) {
 
 // A listing shows names and directories once, sorted, page by page.
 func TestList(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	for _, p := range []string{"b", "a", "a/x", "a/y/z", "c/1", "c/2"} {
 		if _, err := h.put(&conclavev1.PutSecretRequest{Path: p, Data: text("v")}); err != nil {
@@ -489,6 +499,7 @@ func TestList(t *testing.T) {
 
 // Bounded reads are served without the quorum while they are fresh enough.
 func TestBoundedRead(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	if _, err := h.put(&conclavev1.PutSecretRequest{Path: "x", Data: text("v")}); err != nil {
 		t.Fatal(err)
@@ -530,6 +541,7 @@ func (c *countingLedger) ReadIndex(ctx context.Context) (uint64, error) {
 
 // A lease lives, is renewed within its maximum, owns others, and ends on log time.
 func TestLeases(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	grant := func(r *conclavev1.GrantLeaseRequest) *conclavev1.Lease {
 		t.Helper()
@@ -573,6 +585,7 @@ func TestLeases(t *testing.T) {
 
 // A join token admits one node, once, and only in its own cluster.
 func TestJoinToken(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	a := NewAdmission(h.pipeline, func() time.Time { return time.Unix(1_767_225_600, 0) })
 	make1 := func(h *house, a *Admission) string {

@@ -45,6 +45,7 @@ func (h *house) with(rules string) Caller {
 // What custodians have agreed on is stopped by a share of theirs, or by a token that has sudo on this very ceremony. That holds
 // from the first share on, and also while new shares wait that nobody has shown yet: whoever stopped that would make them worthless.
 func TestWhoStopsCustodians(t *testing.T) {
+	t.Parallel()
 	const all = `"read", "update", "delete"`
 	foreign := newCouncil(t).shares[0]
 	for name, c := range map[string]struct {
@@ -92,6 +93,7 @@ func TestWhoStopsCustodians(t *testing.T) {
 
 // Where custodians have shown their shares is nobody's business but of those who may cancel the ceremony.
 func TestWhoSeesWhereCustodiansAre(t *testing.T) {
+	t.Parallel()
 	for rules, sees := range map[string]bool{
 		`path "sys/rekey/init" { capabilities = ["read"] }`:                   false,
 		`path "sys/rekey/init" { capabilities = ["update", "sudo"] }`:         false,
@@ -113,6 +115,7 @@ func TestWhoSeesWhereCustodiansAre(t *testing.T) {
 // Whoever lets the verification of new shares begin anew may cancel the rekey as well. Shares that were shown before count no
 // more, and a custodian who has not heard of it is told so.
 func TestVerificationBeginsAnew(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	restart := func(who Caller) error {
 		_, err := c.nodes[1].Serve(t.Context(), who, Request{Verb: engine.VerbDelete, Path: "sys/rekey/verify"})
@@ -147,6 +150,7 @@ func TestVerificationBeginsAnew(t *testing.T) {
 // Each new share is encrypted to one custodian, in the order in which they were named, so that nobody else can read it. There
 // are as many of them as shares.
 func TestEachCustodianGetsAShare(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	var custodians []*age.X25519Identity
 	var names []string
@@ -187,6 +191,7 @@ func TestEachCustodianGetsAShare(t *testing.T) {
 
 // The bound for keys of recipients is for all of them together. Who has a token is trusted with as much as a custodian.
 func TestRecipientsAreBoundedTogether(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	for _, who := range []struct {
 		caller Caller
@@ -202,6 +207,7 @@ func TestRecipientsAreBoundedTogether(t *testing.T) {
 
 // A data key may be replaced while custodians are still showing their old shares. The new shares open that one, too.
 func TestDataKeyIsReplacedDuringARekey(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	began := c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rekey, Share: c.shares[0], SkipVerification: true})
 	if _, err := c.nodes[1].Serve(t.Context(), c.root, Request{Verb: engine.VerbWrite, Path: "sys/rotate"}); err != nil {
@@ -224,6 +230,7 @@ func TestDataKeyIsReplacedDuringARekey(t *testing.T) {
 
 // A node that was cut off hears of new shares for an hour, to the last moment. Then it can replace data keys like all others.
 func TestLastMomentToFollowARekey(t *testing.T) {
+	t.Parallel()
 	for late, good := range map[time.Duration]bool{-1: true, 0: false} {
 		c := newCouncil(t)
 		c.rekeyed(&conclavev1.BeginCeremonyRequest{SkipVerification: true}) // at node 1
@@ -237,6 +244,7 @@ func TestLastMomentToFollowARekey(t *testing.T) {
 // Somebody has shown an old share to a sealed node when a rekey ends. It is worth nothing any more, and the new ones open the
 // node all the same.
 func TestSealedNodeForgetsSharesAfterARekey(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	if err := c.gates[0].Close(); err != nil {
 		t.Fatal(err)
@@ -262,6 +270,7 @@ func TestSealedNodeForgetsSharesAfterARekey(t *testing.T) {
 // Sealing a node takes its keys from everybody, also from a request that has begun before. It forgets shares, too, if the node
 // was not open yet.
 func TestSealingForgetsEverything(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	before, err := h.gate.Barrier()
 	if err != nil {
@@ -288,6 +297,7 @@ func TestSealingForgetsEverything(t *testing.T) {
 
 // A node whose audit log cannot be opened stays sealed. It opens with the same shares once that is mended.
 func TestNodeWithoutItsLogStaysSealed(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	broken := errors.New("the disk is gone")
 	var given *seal.Barrier

@@ -19,6 +19,7 @@ import (
 
 // What is damaged although its seal is whole counts for nothing, and no error quotes it.
 func TestDamagedContents(t *testing.T) {
+	t.Parallel()
 	const damaged = "swordfish"
 	h := newHouse(t)
 	var whole storev1.Authority

@@ -138,6 +138,7 @@ func (b *bank) refusedFor(reason conclavev1.Reason, words string, verb engine.Ve
 // A credential logs in, lasts longer when it is renewed, and is gone with its lease; its
 // password is in no log.
 func TestDatabaseCredential(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	made := b.must(b.office.root, engine.VerbRead, "db/creds/"+b.mark, "")
 	c := userOf(t, made)
@@ -168,6 +169,7 @@ func TestDatabaseCredential(t *testing.T) {
 
 // Passwords are made by the policy that the config names, whatever characters it has.
 func TestDatabasePasswordPolicy(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	b.must(b.office.root, engine.VerbWrite, "sys/policies/password/odd", b.body(map[string]any{"policy": `length = 30
 rule "charset" {
@@ -195,6 +197,7 @@ rule "charset" {
 
 // What has expired cannot log in.
 func TestDatabaseExpiry(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	c := b.make()
 	b.undo()
@@ -206,6 +209,7 @@ func TestDatabaseExpiry(t *testing.T) {
 // Nobody wrote for an hour, or the node was cut off for one: a user who is made or renewed
 // after it lasts as long as the lease all the same.
 func TestDatabaseAfterSilence(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	silence := func() {
 		old, err := b.single().View()
@@ -237,6 +241,7 @@ func TestDatabaseAfterSilence(t *testing.T) {
 
 // Statements that do not parse or fail half way leave nothing, and no lease.
 func TestDatabaseFailures(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	b.undo()
 	for statements, words := range map[string]string{
@@ -258,6 +263,7 @@ func TestDatabaseFailures(t *testing.T) {
 
 // What cannot work is refused when it is written, and says why.
 func TestDatabaseRefusals(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -306,6 +312,7 @@ func TestDatabaseRefusals(t *testing.T) {
 
 // A user that somebody dropped by hand is no obstacle to its lease's end.
 func TestDatabaseDroppedByHand(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	c := b.make()
 	b.server.Exec(t, `DROP ROLE "`+c.name+`"`)
@@ -319,6 +326,7 @@ func TestDatabaseDroppedByHand(t *testing.T) {
 
 // Two mounts know nothing of each other.
 func TestDatabaseMounts(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	b.must(b.office.root, engine.VerbWrite, "sys/mounts/db2", `{"type": "database"}`)
 	b.must(b.office.root, engine.VerbWrite, "db2/config/pg", b.config(nil))
@@ -337,6 +345,7 @@ func TestDatabaseMounts(t *testing.T) {
 // Users outlive changes and the removal of their role and config, and are still removed:
 // with what their role said when they were made, and with how to log in now.
 func TestDatabaseChanges(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	before := b.rows()
 	b.must(b.office.root, engine.VerbWrite, "db/roles/"+b.mark, b.role(map[string]any{"revocation_statements": []string{`DROP ROLE "{{name}}"`}}))
@@ -376,6 +385,7 @@ func (b *bank) rootLogin() bool {
 // A rotation replaces the password, which is nobody's then but ours. It is one use of a
 // token.
 func TestDatabaseRotation(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	once, _ := b.token(`{"policies": ["root"], "num_uses": 1}`)
 	if err := b.rotate(once); err != nil {
@@ -397,6 +407,7 @@ func TestDatabaseRotation(t *testing.T) {
 // Wherever a rotation ends early, users can be made and removed, on a node that has open
 // connections and on one that has none, and the next rotation is whole.
 func TestDatabaseRotationCutShort(t *testing.T) {
+	t.Parallel()
 	puts := func(n int) func(*fsm.Batch) error { // the nth commit of a rotation fails
 		return func(batch *fsm.Batch) error {
 			if batch.Operations[0].Kind == fsm.OpPutRecord {
@@ -466,6 +477,7 @@ LI3k7yDOOb56AiEAo/lXwQl57843wLLabjTDqnb670jfvodgCQSTts9kKq0=
 
 // A user that no lease explains is found, and removed if asked; others are safe.
 func TestDatabaseReconcile(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	live, stranger := b.make(), "v-stranger-"+b.mark
 	b.server.Exec(t, "SET ROLE "+b.root+`; CREATE ROLE "`+stranger+`" LOGIN`)
@@ -485,6 +497,7 @@ func TestDatabaseReconcile(t *testing.T) {
 // Whom a config logs in as is no stranger, whatever the user's name begins with: also if the
 // config was deleted, for its users are removed with it.
 func TestDatabaseReconcileSparesLogins(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	b.make()
 	second := b.root + "-second"

@@ -28,6 +28,7 @@ func denied(err error) bool {
 }
 
 func TestRotatorsNeedTheRightToTheirSecret(t *testing.T) {
+	t.Parallel()
 	o, v, rotator := newVendor(t)
 	const rotators = `path "secret/rotators/*" { capabilities = ["create", "read", "update"] } path "secret/rotate/*" { capabilities = ["update"] }`
 	for name, rules := range map[string]string{
@@ -72,6 +73,7 @@ func rotatorURL(rotator string) string {
 }
 
 func TestConfigsKeepTheirPasswordFromOtherPlaces(t *testing.T) {
+	t.Parallel()
 	o, s, _ := newSite(t)
 	const configs = `path "db/config/*" { capabilities = ["read", "update"] }`
 	admin := o.with("admin", configs)

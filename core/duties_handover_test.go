@@ -32,6 +32,7 @@ func (c *council) handsOver() bool {
 // After a rekey the root key lies in the ledger for the nodes that follow. If the data key is replaced right then, they have ten seconds.
 // After that it goes, and is not sealed anew: who has not followed by then could not open it.
 func TestRootKeysWaitForThoseWhoFollow(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCouncil(t)
 		made := c.rekeyed(&conclavev1.BeginCeremonyRequest{})
@@ -67,6 +68,7 @@ func TestRootKeysWaitForThoseWhoFollow(t *testing.T) {
 // If the data key was replaced before the rekey, the root key is sealed with the new one already. Then it stays where it is, for nodes
 // that are cut off for longer.
 func TestRootKeysOutliveEarlierRotations(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCouncil(t)
 		for _, change := range []func(*upkeep.Tx) error{
@@ -92,6 +94,7 @@ func TestRootKeysOutliveEarlierRotations(t *testing.T) {
 // A cluster that an earlier release has founded keeps no account of nodes that are joining. Until it does, the authority stays: somebody
 // could be left behind.
 func TestAuthorityWaitsForTheAccountOfNewcomers(t *testing.T) {
+	t.Parallel()
 	b := newBelievers(t, fsm.LevelAuthorities, "n2")
 	first := b.members["n1"].trusts[0]
 	b.rotate(false)

@@ -22,6 +22,7 @@ import (
 
 // Operators see how far old values are sealed anew. The next leader counts on where the last one was, and in the end all are done.
 func TestProgressOfSealingAnew(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
 		o.raise()
@@ -80,6 +81,7 @@ func TestProgressOfSealingAnew(t *testing.T) {
 
 // An operator replaces an old data key at the same moment as the leader. There is one new key, and not a second one that nobody needs.
 func TestDataKeysRotateOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
 		o.must(o.root, write, "sys/rotate/config", `{"enabled": true, "interval": "48h"}`)
@@ -107,6 +109,7 @@ func TestDataKeysRotateOnce(t *testing.T) {
 
 // A snapshot with old values is restored at the very moment when all are sealed anew. What it has brought back is not taken for done.
 func TestRestoreBesideTheEndOfSealingAnew(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	o.must(o.root, write, "secret/data/x", `{"data": {"k": "old"}}`)

@@ -33,6 +33,7 @@ func texts(n int) string {
 
 // Each limit of the administration lets through what just fits it, and refuses the next thing. What is refused changes nothing.
 func TestEdges(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	o.policy("reader", `path "*" { capabilities = ["read", "update"] }`)
@@ -132,6 +133,7 @@ func TestEdges(t *testing.T) {
 
 // Who asks twice for a new authority gets the one that is on its way, and not a second one.
 func TestOneAuthorityAtATime(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	begin := func() *conclavev1.RotateAuthorityResponse {

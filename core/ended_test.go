@@ -31,6 +31,7 @@ func loginsOffice(t *testing.T) (o *office, in func(mount string) core.Caller) {
 // Batch tokens that ended with a name stay ended when the name is on again, however often that happens, and also when the
 // cluster goes back to a time at which they lived.
 func TestBatchTokensStayEndedWithTheirName(t *testing.T) {
+	t.Parallel()
 	o, in := loginsOffice(t)
 	off := func() { o.must(o.root, write, "sys/identity/off/bob", "") }
 	on := func() { o.must(o.root, engine.VerbDelete, "sys/identity/off/bob", "") }
@@ -61,6 +62,7 @@ func TestBatchTokensStayEndedWithTheirName(t *testing.T) {
 
 // A login method that comes back with a snapshot brings none of its tokens back, in whatever order snapshots are restored.
 func TestTokensStayEndedWithTheirMount(t *testing.T) {
+	t.Parallel()
 	for _, mount := range []string{"batch", "service"} {
 		t.Run(mount, func(t *testing.T) {
 			o, in := loginsOffice(t)
@@ -96,6 +98,7 @@ func TestTokensStayEndedWithTheirMount(t *testing.T) {
 // What hung on a token with a chosen text does not hang on the next token with that text, and the first of them does not
 // come back in place of the second.
 func TestChosenTextsComeBackWithoutTheirPast(t *testing.T) {
+	t.Parallel()
 	o, _ := loginsOffice(t)
 	o.policy("makes", `path "auth/token/create" { capabilities = ["update"] }`)
 	chosen := func(policies string) core.Caller {

@@ -14,6 +14,7 @@ import (
 
 // The settings of a login have one rule, by whichever of their paths: to change them takes sudo.
 func TestTuningALoginTakesSudo(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		rules string
 		may   bool
@@ -40,6 +41,7 @@ func TestTuningALoginTakesSudo(t *testing.T) {
 
 // Whatever a mount exempts from hashing, the audit log shows no credential in clear.
 func TestCredentialsAreAlwaysHashed(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/userpass", `{"type": "userpass"}`)
 	o.must(o.root, write, "sys/auth/userpass/tune", `{"audit_non_hmac_request_keys": "username,password", "audit_non_hmac_response_keys": "client_token,accessor"}`)
@@ -55,6 +57,7 @@ func TestCredentialsAreAlwaysHashed(t *testing.T) {
 
 // In kv version 1 every field is somebody's secret, whatever it is called.
 func TestOwnFieldsAreAlwaysHashed(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/mounts/old", `{"type": "kv", "options": {"version": "1"}, "config": {"audit_non_hmac_request_keys": "pin", "audit_non_hmac_response_keys": "pin"}}`)
 	o.must(o.root, write, "old/x", `{"pin": "1234"}`)
@@ -77,6 +80,7 @@ var harmless = regexp.MustCompile(`^(token_.+|(old_)?secret_id_(ttl|num_uses|acc
 // What a route of this release takes or answers with, and sounds like a credential, has the
 // tag secret.
 func TestAllCredentialsAreKnown(t *testing.T) {
+	t.Parallel()
 	suspicious := regexp.MustCompile(`password|secret|token|jwt|key|pem_|plaintext$|^otp$|^value$|^id$|^data$|^next$|^previous$`)
 	var table *engine.Routes
 	check := func(where, name string) {

@@ -19,6 +19,7 @@ func (l leaky) Exposure(*engine.Call) (engine.Exposure, error) { return l.knows,
 // The leaked secrets of all mounts count together, and the oldest of them all is the oldest. Where nothing looks for them, nobody
 // says that there are none.
 func TestExposureOfAllMounts(t *testing.T) {
+	t.Parallel()
 	day := func(n int) time.Time { return time.Date(2026, 3, n, 0, 0, 0, 0, time.UTC) }
 	o := newOfficeWith(t, map[string]engine.Backend{
 		"some":  leaky{knows: engine.Exposure{Risks: map[string]int{"high": 2, "low": 1}, Oldest: day(7)}},

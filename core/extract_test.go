@@ -35,6 +35,7 @@ func (a *depot) extract(mount, below string) (string, error) {
 // Of a snapshot come the secrets that could be read when it was taken, in their newest version: nothing that was deleted,
 // destroyed, or had ended by itself, and nothing of other places.
 func TestExtract(t *testing.T) {
+	t.Parallel()
 	a := newDepot(t)
 	a.must(a.root, engine.VerbDelete, "secret/metadata/a", "")
 	put := func(path, value string) {

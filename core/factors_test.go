@@ -83,6 +83,7 @@ func sending(c core.Caller, code string) core.Caller {
 }
 
 func TestLoginWithASecondFactor(t *testing.T) {
+	t.Parallel()
 	f := guardedFirm(t, "")
 	f.validates(f.waits(), "12345678", "no second factor yet")
 	f.refused(from("192.0.2.7"), write, "identity/mfa/method/totp/self-enroll", `{"mfa_request_id": "`+f.waits()+`", "mfa_method_id": "app"}`)
@@ -113,6 +114,7 @@ func TestLoginWithASecondFactor(t *testing.T) {
 
 // A new password shuts out whoever has got as far as the second factor with the old one.
 func TestANewPasswordEndsLoginsThatWait(t *testing.T) {
+	t.Parallel()
 	f := guardedFirm(t, `, "enable_self_enrollment": true`)
 	id := f.waits()
 	f.admin("auth/userpass/users/ann/password", `{"password": "p"}`)
@@ -125,6 +127,7 @@ func TestANewPasswordEndsLoginsThatWait(t *testing.T) {
 }
 
 func TestAChangeOfPasswordTakesTheSecondFactor(t *testing.T) {
+	t.Parallel()
 	f := guardedFirm(t, "")
 	const path, change = "auth/userpass/password/ann", `{"password": "p", "new_password": "long enough"}`
 	f.must(from("192.0.2.7"), write, path, change) // she has none yet
@@ -146,6 +149,7 @@ func TestAChangeOfPasswordTakesTheSecondFactor(t *testing.T) {
 }
 
 func TestACodeCountsOnceOnAllNodes(t *testing.T) {
+	t.Parallel()
 	f := guardedFirm(t, "")
 	ann, first, second := f.enrol("userpass/ann"), f.waits(), f.waits()
 	f.elsewhere(write, "sys/mfa/validate", validation(first, ann.code(0)))
@@ -154,6 +158,7 @@ func TestACodeCountsOnceOnAllNodes(t *testing.T) {
 
 // Neither a new login nor another node begins the count anew.
 func TestGuessesAtCodesAreCounted(t *testing.T) {
+	t.Parallel()
 	f := guardedFirm(t, `, "max_validation_attempts": 3`)
 	ann := f.enrol("userpass/ann")
 	f.refused(sending(from("192.0.2.7"), "00000000"), write, "auth/userpass/login/ann", `{"password": "p"}`)
@@ -167,6 +172,7 @@ func TestGuessesAtCodesAreCounted(t *testing.T) {
 }
 
 func TestSelfEnrolment(t *testing.T) {
+	t.Parallel()
 	f := guardedFirm(t, `, "enable_self_enrollment": true`)
 	enrol := func(id string) (*core.Reply, error) {
 		return f.do(from("192.0.2.7"), write, "identity/mfa/method/totp/self-enroll", `{"mfa_request_id": "`+id+`", "mfa_method_id": "app"}`)
@@ -197,6 +203,7 @@ func TestSelfEnrolment(t *testing.T) {
 }
 
 func TestPathsThatTakeASecondFactor(t *testing.T) {
+	t.Parallel()
 	f := guardedFirm(t, "")
 	f.policy("careful", `path "secret/data/a" { capabilities = ["read"]  mfa_methods = ["APP"] }
 		path "sys/*" { capabilities = ["read", "update"]  mfa_methods = ["app"] }
@@ -218,6 +225,7 @@ func TestPathsThatTakeASecondFactor(t *testing.T) {
 }
 
 func TestTheLogNamesWhoShowsAFactor(t *testing.T) {
+	t.Parallel()
 	f := guardedFirm(t, "")
 	ann, id := f.enrol("userpass/ann"), f.waits()
 	f.validates(id, "00000000", "the code is wrong")
@@ -234,6 +242,7 @@ func TestTheLogNamesWhoShowsAFactor(t *testing.T) {
 }
 
 func TestAReceiptDoesNotStandInForAFactor(t *testing.T) {
+	t.Parallel()
 	f := guardedFirm(t, "")
 	ann := f.enrol("userpass/ann")
 	for i, c := range []core.Caller{sending(from("192.0.2.7"), ann.code(0)), sending(from("192.0.2.7"), ann.code(0)), from("192.0.2.7")} {
@@ -245,6 +254,7 @@ func TestAReceiptDoesNotStandInForAFactor(t *testing.T) {
 
 // A thief may have had a secret offered while there was no factor to ask him for.
 func TestAnOfferEndsWithAnEnrolment(t *testing.T) {
+	t.Parallel()
 	public, _, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -268,6 +278,7 @@ func TestAnOfferEndsWithAnEnrolment(t *testing.T) {
 
 // The entity of a login that nobody has written to ends when its alias joins another one.
 func TestAnEnforcementKeepsItsEntity(t *testing.T) {
+	t.Parallel()
 	f := guardedFirm(t, "")
 	id := f.in("sso", "bob", `{}`).Token.EntityID
 	f.admin("identity/mfa/login-enforcement/bob", `{"mfa_method_ids": "app", "identity_entity_ids": "sso/bob"}`)

@@ -10,6 +10,7 @@ import (
 
 // A value is found wherever it is the current one, at whatever depth, and only where the caller may read.
 func TestFindValue(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for path, data := range map[string]string{
 		"app/db": `{"password": "hunter2", "user": "app"}`, "app/file": `{"pem": "hunter2\r\n"}`, "app/deep": `{"o": {"list": ["x", "hunter2"]}}`,

@@ -18,6 +18,7 @@ import (
 
 // Only somebody who has a share resets the unsealing: others could keep a node sealed for ever.
 func TestWhoResetsTheUnsealing(t *testing.T) {
+	t.Parallel()
 	made, err := seal.Init(rand.Reader, seal.ClusterID{1}, 3, 3)
 	if err != nil {
 		t.Fatal(err)
@@ -88,6 +89,7 @@ func (broken) Routes(map[string]string) ([]engine.Route, error) { return nil, er
 
 // A cluster is founded whole or not at all: not without shares that its custodians can read, nor with half of its first policy.
 func TestFoundingsThatFail(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		catalog    core.Catalog
 		shares     int
@@ -106,6 +108,7 @@ func TestFoundingsThatFail(t *testing.T) {
 
 // Custodians may show their shares at the same moment. The node opens once: whoever comes too late changes nothing.
 func TestNodesOpenOnce(t *testing.T) {
+	t.Parallel()
 	made, err := seal.Init(rand.Reader, seal.ClusterID{1}, 1, 1)
 	if err != nil {
 		t.Fatal(err)

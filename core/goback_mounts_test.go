@@ -43,6 +43,7 @@ func (o *office) mounts() string {
 // After going back there are the mounts of the snapshot. Newer ones are gone, but for those that have accounts outside, which nobody
 // could remove without them. Where the snapshot has a mount already, such a one moves aside.
 func TestMountsAfterGoingBack(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct{ then, since, want string }{
 		"nothing has changed":         {"keep=kv", "", "acct/=agency keep/=kv secret/=kv"},
 		"a newer one of secrets":      {"", "new=kv", "acct/=agency secret/=kv"},
@@ -82,6 +83,7 @@ func TestMountsAfterGoingBack(t *testing.T) {
 // An auth method that was removed since comes back without its tokens, also when the cluster goes back once more. Those of one that
 // was there all the time live on.
 func TestTokensOfReturnedMethods(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	login := func(method string) core.Caller {
@@ -112,6 +114,7 @@ func TestTokensOfReturnedMethods(t *testing.T) {
 // A config of a database stays as it is now when the cluster goes back, and one that was removed since comes back. So the users of
 // both are still removed, where they are.
 func TestDatabasesAfterGoingBack(t *testing.T) {
+	t.Parallel()
 	for name, since := range map[string]func(*office){
 		"nothing has changed": func(*office) {},
 		"it has moved":        func(o *office) { o.moveTo("b") },
@@ -172,6 +175,7 @@ func (chest) WakeFailed(*engine.Call, string, string) error { return nil }
 
 // Each mount in which something comes back that was deleted since is woken, and no other: what came back may not be true any more.
 func TestMountsLookAfterWhatComesBack(t *testing.T) {
+	t.Parallel()
 	b := chest{make(chan string, 10)}
 	o := newOfficeWith(t, map[string]engine.Backend{"chest": b})
 	o.raise()
@@ -205,6 +209,7 @@ func TestMountsLookAfterWhatComesBack(t *testing.T) {
 
 // A node may not know the type of a mount, because it runs another release. There it answers as if nothing was mounted.
 func TestMountsOfUnknownTypes(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	view, err := o.ledger.View()
 	if err != nil {

@@ -80,6 +80,7 @@ func (o *office) opens(c core.Caller) bool {
 // A cluster that goes back to a snapshot brings back what was stored, and nothing that has ended since: no token, no wrapped
 // answer that somebody has opened, no name that was switched off. What has not ended goes on.
 func TestGoingBackRevivesNothing(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	o.must(o.root, write, "secret/data/a", `{"data": {"v": "old"}}`)
@@ -132,6 +133,7 @@ func TestGoingBackRevivesNothing(t *testing.T) {
 // What exists outside does not go back with the cluster: each account lives as long as its lease does now, also if its owner
 // is newer than the snapshot. Nothing that was removed is removed again, and what waits to be removed still is.
 func TestGoingBackKeepsWhatIsOutside(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.raise()
 	make := func(c core.Caller, system, name string) (id string) {
@@ -194,6 +196,7 @@ func (o *office) logsIn(name string) bool {
 // A static role that was deleted comes back with a snapshot. Its users have other passwords by now, so it is rotated at once, and not
 // when its next rotation is due.
 func TestRolesThatComeBackAreRotated(t *testing.T) {
+	t.Parallel()
 	o, s := couple(t, "")
 	o.raise()
 	image := o.image()

@@ -112,6 +112,7 @@ func (g *gossipers) expect(when string, before held, keys int, same bool) held {
 // When a member is gone, a new key replaces the one that it had. No step is taken before all
 // members have what the last one brought.
 func TestGossipKeyChangesWhenANodeIsRemoved(t *testing.T) {
+	t.Parallel()
 	g := newGossipers(t, fsm.LevelGossipKeys)
 	first := g.newest()
 	g.admit("n2")
@@ -149,6 +150,7 @@ func TestGossipKeyChangesWhenANodeIsRemoved(t *testing.T) {
 // The key changes after its time; when a node that was admitted never became a member; and when a
 // member is there whom an earlier release admitted, for that kept no account.
 func TestGossipKeyChangesForOtherReasons(t *testing.T) {
+	t.Parallel()
 	for name, happens := range map[string]func(*gossipers){
 		"it is old":                func(g *gossipers) { g.ledger.advance(custody.GossipKeyLife) },
 		"a node never came":        func(g *gossipers) { g.admit("n2"); delete(g.has, "n2"); g.ledger.advance(custody.JoiningTime) },
@@ -166,6 +168,7 @@ func TestGossipKeyChangesForOtherReasons(t *testing.T) {
 
 // As long as an earlier release may be among the members, all keep the key that it knows.
 func TestGossipKeyStaysInAMixedCluster(t *testing.T) {
+	t.Parallel()
 	g := newGossipers(t, fsm.LevelGossipKeys-1)
 	first := g.newest()
 	if !bytes.Equal(first.keys[0], g.founding.Authority.GossipKey) {
@@ -184,6 +187,7 @@ func TestGossipKeyStaysInAMixedCluster(t *testing.T) {
 // A cluster that an earlier release has founded has no record of the keys. New nodes get the
 // authority's, and the first change replaces it.
 func TestGossipKeyOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
 	g := newGossipers(t, fsm.LevelGossipKeys-1)
 	if _, err := g.ledger.Propose(t.Context(), &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpDeleteRecord, Key: custody.GossipKeysKey}}}); err != nil {
 		t.Fatal(err)
@@ -203,6 +207,7 @@ func TestGossipKeyOfAnEarlierRelease(t *testing.T) {
 
 // Two nodes that both take themselves for the leader draw one key.
 func TestGossipKeyIsDrawnOnce(t *testing.T) {
+	t.Parallel()
 	g := newGossipers(t, fsm.LevelGossipKeys)
 	seen := g.newest()
 	draw := func() held {
@@ -220,6 +225,7 @@ func TestGossipKeyIsDrawnOnce(t *testing.T) {
 // A member that is down holds a step up for a while, one that answers and lacks the keys for
 // ever, even if an answer of it is lost now and then.
 func TestGossipKeyWaitsForMembers(t *testing.T) {
+	t.Parallel()
 	g := newGossipers(t, fsm.LevelGossipKeys)
 	first := g.newest()
 	g.admit("down")
@@ -249,6 +255,7 @@ func TestGossipKeyWaitsForMembers(t *testing.T) {
 
 // A node that was given the old key and is about to become a member is waited for.
 func TestGossipKeyWaitsForNewcomers(t *testing.T) {
+	t.Parallel()
 	g := newGossipers(t, fsm.LevelGossipKeys)
 	first := g.newest()
 	g.ledger.advance(custody.GossipKeyLife)
@@ -270,6 +277,7 @@ func TestGossipKeyWaitsForNewcomers(t *testing.T) {
 // Whatever happens to members, two that are up accept what either sends. A node that was given the
 // keys may take a while to become a member, and one that the leader does not hear asks another in time.
 func TestGossipKeySplitsNobody(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long sweep of requests, one at a time")
 	}

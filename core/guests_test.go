@@ -22,6 +22,7 @@ import (
 
 // Whoever guesses from one address is slowed down, whatever he guesses at. What fails without his fault costs him nothing.
 func TestWhichFailuresCount(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	made, err := seal.Init(c.pipeline.rand, c.config().Cluster, 3, 2)
 	if err != nil {
@@ -82,6 +83,7 @@ func TestWhichFailuresCount(t *testing.T) {
 // A request that is refused costs a use of a token that has a number of them, and does nothing else: nothing of what its handler
 // had prepared is stored, or done outside.
 func TestRefusedRequestsOnlyCostAUse(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	body := engine.Object{"num_uses": []byte("3"), "policies": []byte(`["root"]`)}
 	made, err := h.pipeline.Serve(t.Context(), h.root, Request{Verb: engine.VerbWrite, Path: "auth/token/create", Input: engine.Input{Body: body}})
@@ -112,6 +114,7 @@ func TestRefusedRequestsOnlyCostAUse(t *testing.T) {
 
 // A node gets a certificate for the key that it has, and for an id that can be a name. What is refused leaves the join token as it was.
 func TestWhoMayBeANode(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	token := d.token(time.Hour)
 	block, _ := pem.Decode(d.csr)
@@ -141,6 +144,7 @@ func TestWhoMayBeANode(t *testing.T) {
 
 // Custodians have an hour for the old shares, and another one for the new ones.
 func TestTimeToVerifyNewShares(t *testing.T) {
+	t.Parallel()
 	for late, good := range map[time.Duration]bool{-1: true, 0: false} {
 		c := newCouncil(t)
 		began := c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rekey, Share: c.shares[0]})
@@ -157,6 +161,7 @@ func TestTimeToVerifyNewShares(t *testing.T) {
 
 // Whoever asks twice for a step of a change of the authority changes nothing by that, so members have nothing new to follow.
 func TestStepsOfAnAuthorityAreAskedForOnce(t *testing.T) {
+	t.Parallel()
 	b := newBelievers(t, fsm.FeatureLevel)
 	b.rotate(false)
 	for _, finish := range []bool{false, true} {
@@ -172,6 +177,7 @@ func TestStepsOfAnAuthorityAreAskedForOnce(t *testing.T) {
 
 // A node that joins once more, because its first answer was lost, is noted once, and has its time to become a member again.
 func TestNodeThatJoinsAgain(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	for range 3 {
 		if _, err := d.join(d.token(time.Hour), "n2"); err != nil {
@@ -193,6 +199,7 @@ func TestNodeThatJoinsAgain(t *testing.T) {
 
 // A node that has not heard of a new data key yet signs with the key that came with it all the same, and any node can check that.
 func TestSigningWithANewKey(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	sign := func(node int) Signer { return Signer{Gate: c.gates[node], View: c.ledger.View} }
 	for range 2 {
@@ -226,6 +233,7 @@ func TestSigningWithANewKey(t *testing.T) {
 
 // A node may be refused for several reasons. Each of them is asked about, and any of them keeps it out.
 func TestAnyReasonKeepsANodeOut(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	r := &conclavev1.JoinRequest{Token: d.token(time.Hour), NodeId: "n1", CsrPem: d.csr}
 	yes := func() error { return nil }

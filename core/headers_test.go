@@ -16,6 +16,7 @@ import (
 // The audit log shows the headers that an administrator has named, in clear or hashed, for each request that leads to a mount, also
 // for one that is refused. It never has a credential in clear.
 func TestAuditedHeaders(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	const path = "sys/config/auditing/request-headers"
 	o.must(o.root, write, path+"/X-Request-Id", `{}`)

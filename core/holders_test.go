@@ -26,6 +26,7 @@ import (
 // Two who open wrapped answers may share an address, and a program that sets the same idempotency key each time. Each gets his
 // own answer, and gets it again.
 func TestOneKeyOpensNoAnswerOfOthers(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	var holders []core.Caller
 	for _, secret := range []string{"first", "second"} {
@@ -49,6 +50,7 @@ func TestOneKeyOpensNoAnswerOfOthers(t *testing.T) {
 
 // A token with a number of uses can end itself, also with its last use, and then it is gone.
 func TestTokensWithUsesEndThemselves(t *testing.T) {
+	t.Parallel()
 	for _, path := range []string{"auth/token/revoke-self", "auth/token/revoke-orphan", "auth/token/revoke"} {
 		for uses := 1; uses <= 3; uses++ {
 			for _, key := range []string{"", "k"} {
@@ -75,6 +77,7 @@ func TestTokensWithUsesEndThemselves(t *testing.T) {
 // A token may revoke without a policy what it owns, also through its children, and through batch tokens that it made. It never may
 // do so with what its parent, a sibling or somebody else was given.
 func TestWhoOwnsALease(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	o.policy("acct", `path "acct/creds/*" { capabilities = ["update"] }
 path "auth/token/create" { capabilities = ["update"] }`)
@@ -105,6 +108,7 @@ path "auth/token/create" { capabilities = ["update"] }`)
 // Whoever cleans up may hang on what he removes: his own token, its parent and all before it end together with the request, and
 // not before it is done.
 func TestCleaningUpOnesOwnParents(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("all", `path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }`)
 	line := []core.Caller{o.root}
@@ -124,6 +128,7 @@ func TestCleaningUpOnesOwnParents(t *testing.T) {
 
 // What is left of a revoked prefix is counted up to an index: a lease that was granted at it counts, and one that is newer does not.
 func TestRemainingLeasesUpToAnIndex(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	var granted []uint64
 	for range 3 {
@@ -146,6 +151,7 @@ func TestRemainingLeasesUpToAnIndex(t *testing.T) {
 
 // Who logs in at the very moment at which his name is switched off keeps no batch token of it when the name is on again.
 func TestBatchTokensOfTheMomentOfTheEnd(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/staff", `{"type": "userpass"}`)
 	o.must(o.root, write, "auth/staff/users/bob", `{"password": "p", "token_type": "batch"}`)
@@ -163,6 +169,7 @@ func TestBatchTokensOfTheMomentOfTheEnd(t *testing.T) {
 
 // A credential lasts no longer than the engine, the mount and the token allow, whichever is least, and however often it is renewed.
 func TestCredentialsKeepToAllLimits(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		mount, token string
 		first, most  time.Duration
@@ -199,6 +206,7 @@ func TestCredentialsKeepToAllLimits(t *testing.T) {
 
 // Nothing new hangs on a lease that is ending, even while its effect outside still waits to be undone.
 func TestEndingLeasesOwnNothingNew(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	id := o.must(o.root, write, "acct/creds/pg", "").LeaseID
 	if _, err := o.grant(&conclavev1.GrantLeaseRequest{Ttl: durationpb.New(time.Hour), Owner: id}); err != nil {
@@ -219,6 +227,7 @@ func TestEndingLeasesOwnNothingNew(t *testing.T) {
 
 // A renewal is a use of a token that has a number of them, also if its bearer is known by something else since.
 func TestRenewalsAreUses(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/approle", `{"type": "approle"}`)
 	o.must(o.root, write, "auth/approle/role/web", `{"role_id": "web", "bind_secret_id": false, "secret_id_bound_cidrs": "192.0.2.0/24", "token_num_uses": 3, "token_period": "1h"}`)
@@ -234,6 +243,7 @@ func TestRenewalsAreUses(t *testing.T) {
 
 // Renewals wait for a crowded system like any other request: while as many as it takes are at work there, the next one stays away.
 func TestRenewalsWaitForCrowdedSystems(t *testing.T) {
+	t.Parallel()
 	const room = 32 // of engine.Intent
 	o, w := newAgency(t)
 	var ids []string
@@ -272,6 +282,7 @@ func TestRenewalsWaitForCrowdedSystems(t *testing.T) {
 
 // A root token without an end is not renewed, because that would give it one.
 func TestEndlessTokensAreNotRenewed(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c, made := o.token(`{"policies": ["root"]}`)
 	if made.Renewable || made.TTL != 0 {
@@ -288,6 +299,7 @@ func TestEndlessTokensAreNotRenewed(t *testing.T) {
 
 // All applications of a mount have one display name, so the audit log names their role, too.
 func TestTheLogNamesApplications(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/apps", `{"type": "approle"}`)
 	for _, name := range []string{"web", "db"} {
@@ -303,6 +315,7 @@ func TestTheLogNamesApplications(t *testing.T) {
 // Between the renewal of a credential outside and the commit of its lease, time may pass. The credential may end a little before its
 // lease, as engines know and make up for, and never by more than that.
 func TestLateRenewalsActAgain(t *testing.T) {
+	t.Parallel()
 	const slack = 20 * time.Second // see engine.Effects
 	for _, late := range []time.Duration{0, slack - 1, slack, slack + time.Second, 30 * time.Minute} {
 		o, w := newAgency(t)
@@ -320,6 +333,7 @@ func TestLateRenewalsActAgain(t *testing.T) {
 
 // Two renew a lease at the same time. The second one is decided on what the first has made of it, and is told so.
 func TestRenewalsAtTheSameTime(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	l, err := o.grant(&conclavev1.GrantLeaseRequest{Ttl: durationpb.New(time.Hour)})
 	if err != nil {
@@ -340,6 +354,7 @@ func TestRenewalsAtTheSameTime(t *testing.T) {
 
 // By force, all leases below a prefix are forgotten, whether something outside belongs to them or not, and no others.
 func TestForgettingLeasesOfAllKinds(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	grant := func(prefix string) {
 		t.Helper()
@@ -359,6 +374,7 @@ func TestForgettingLeasesOfAllKinds(t *testing.T) {
 // The path of some logins does not say who logs in. To end one of them by such a path is refused, so that nobody believes that it
 // has ended.
 func TestLoginsWithoutANameInTheirPath(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/apps", `{"type": "approle"}`)
 	o.must(o.root, write, "auth/apps/role/web", `{"role_id": "web", "bind_secret_id": false, "secret_id_bound_cidrs": "192.0.2.0/24"}`)
@@ -376,6 +392,7 @@ func TestLoginsWithoutANameInTheirPath(t *testing.T) {
 
 // Nothing shows who was given a batch token. What it was given ends all the same when its login method is disabled.
 func TestCredentialsOfBatchTokensEndWithTheirLogin(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.undo()
 	o.policy("acct", `path "acct/creds/*" { capabilities = ["update"] }`)
@@ -391,6 +408,7 @@ func TestCredentialsOfBatchTokensEndWithTheirLogin(t *testing.T) {
 
 // Whoever is told to slow down has lost nothing by it: no use of his token, and no time, since no quorum has to confirm it.
 func TestRatesCostNoUses(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("reader", `path "secret/*" { capabilities = ["read", "create", "update"] }`)
 	c, _ := o.token(`{"policies": ["reader"], "num_uses": 2}`)
@@ -415,6 +433,7 @@ func TestRatesCostNoUses(t *testing.T) {
 
 // Who gives no reason, or one that does not fit, is told that the path asks for one. Who has no right at all is not.
 func TestWhoIsAskedForAReason(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.with("asks", `path "secret/data/any" { capabilities = ["read"] required_reason = true }
 path "secret/data/ticket" { capabilities = ["read"] required_reason = true required_reason_pattern = "^T-[0-9]+$" }`)
@@ -437,6 +456,7 @@ path "secret/data/ticket" { capabilities = ["read"] required_reason = true requi
 // A request for a credential comes again, at another node, while the first node is about to hand one out. Its caller keeps what he
 // got, and whoever asked again gets the same.
 func TestRepetitionTakesNothingBack(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.undo()
 	if _, err := o.once("warm", o.root, write, "secret/data/x", `{"data": {}}`); err != nil { // grants the lease of receipts
@@ -479,6 +499,7 @@ func TestRepetitionTakesNothingBack(t *testing.T) {
 
 // Somebody whose token has ended hears that and nothing else, whatever he sent before under the same key.
 func TestEndedTokensHearNothingOfTheirPast(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c, made := o.token(`{"policies": ["root"]}`)
 	if _, err := o.once("k", c, write, "secret/data/x", `{"data": {}}`); err != nil {
@@ -493,6 +514,7 @@ func TestEndedTokensHearNothingOfTheirPast(t *testing.T) {
 
 // The audit log may leave out some of many strangers who fail. It has each login whose credential was checked, by whomever it was.
 func TestCheckedLoginsAreAllRecorded(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/people", `{"type": "userpass"}`)
 	o.must(o.root, write, "auth/people/users/ann", `{"password": "p"}`)
@@ -512,6 +534,7 @@ func TestCheckedLoginsAreAllRecorded(t *testing.T) {
 // A system fails while it makes an account, without a word of whether there is one. It is removed at once, and again at the
 // deadline: what was sent may have been on its way for long.
 func TestAccountsThatAppearAfterAFailure(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.undo()
 	w.acted = onceFailing()
@@ -529,6 +552,7 @@ func TestAccountsThatAppearAfterAFailure(t *testing.T) {
 
 // Whoever goes on with a watch is told first of what he has missed, also if the secret is gone since, and of nothing else.
 func TestWatchesTellWhatWasMissed(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	put := func() uint64 { return o.must(o.root, write, "secret/data/x", `{"data": {"k": "v"}}`).Index }
 	first := put()
@@ -582,6 +606,7 @@ func (a alarm) WakeFailed(*engine.Call, string, string) error { return nil }
 
 // What was to happen in a mount later does not happen once the mount is disabled, though it is kept until its accounts are removed.
 func TestDisabledMountsAreNotWoken(t *testing.T) {
+	t.Parallel()
 	for _, disabled := range []bool{false, true} {
 		var rung atomic.Int32
 		w := newWorld()

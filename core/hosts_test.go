@@ -8,6 +8,7 @@ import (
 
 // A node remembers the failures of so many addresses and no more. Who is known does not push others out.
 func TestFailuresOfManyHosts(t *testing.T) {
+	t.Parallel()
 	s := newStrangers(&handClock{}, 1)
 	for i := range maxHosts {
 		if err := s.enter(fmt.Sprint("host", i)); err != nil {
@@ -24,6 +25,7 @@ func TestFailuresOfManyHosts(t *testing.T) {
 
 // A host that fails all the time may fail so often at once, and then once for each share of a second; another one is not in its way.
 func TestPaceOfFailures(t *testing.T) {
+	t.Parallel()
 	clock := &handClock{}
 	s := newStrangers(clock, 10)
 	failures := 0

@@ -13,6 +13,7 @@ import (
 // Somebody leaves: whatever he holds ends at once, at every mount, with what descends from it, and he cannot log in
 // again, until his name is switched on.
 func TestIdentityOff(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	write, remove := engine.VerbWrite, engine.VerbDelete
 	o.policy("makes", `path "auth/token/create*" { capabilities = ["update", "sudo"] }`)
@@ -83,6 +84,7 @@ func TestIdentityOff(t *testing.T) {
 
 // Whoever removes a user hears of the tokens that live on.
 func TestRemovedUserLeavesTokens(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/auth/userpass", `{"type": "userpass"}`)
 	for _, c := range []struct {
@@ -106,6 +108,7 @@ func TestRemovedUserLeavesTokens(t *testing.T) {
 // Whoever logs in at the moment at which his name is switched off is refused, or his token ends with the others. From then on
 // nobody makes a token for him either.
 func TestIdentityOffMeetsALogin(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/auth/userpass", `{"type": "userpass"}`)
 	o.must(o.root, engine.VerbWrite, "auth/userpass/users/bob", `{"password": "p"}`)
@@ -124,6 +127,7 @@ func TestIdentityOffMeetsALogin(t *testing.T) {
 
 // An application may have more tokens than one batch can end, and the answer counts all of them.
 func TestIdentityOffEndsManyTokens(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/auth/approle", `{"type": "approle"}`)
 	o.must(o.root, engine.VerbWrite, "auth/approle/role/web", `{"bind_secret_id": false, "secret_id_bound_cidrs": "192.0.2.0/24"}`)

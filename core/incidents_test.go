@@ -113,6 +113,7 @@ func (r *responder) wantKeys(n int) {
 
 // The thief loses his token before the key is rotated, and the old key ends only when each instance has the new one.
 func TestIncidentOfAToken(t *testing.T) {
+	t.Parallel()
 	r := newResponder(t)
 	r.keep("app/db", "s3cret-1")
 	r.keep("other/db", "s3cret-1")
@@ -145,6 +146,7 @@ func TestIncidentOfAToken(t *testing.T) {
 
 // What the thief reads while somebody looks at the plan is replaced, too.
 func TestIncidentLooksAgain(t *testing.T) {
+	t.Parallel()
 	r := newResponder(t)
 	thief := r.application("web", readApp)
 	before, i := r.version(), r.open(incident.Wish{Identity: "approle/web", Now: true})
@@ -161,6 +163,7 @@ func TestIncidentLooksAgain(t *testing.T) {
 
 // Wherever the machine that runs the steps dies, another one ends them, and the key is rotated once.
 func TestIncidentSurvivesItsRunner(t *testing.T) {
+	t.Parallel()
 	for cut := 1; ; cut++ {
 		r := newResponder(t)
 		web := r.application("web", readApp)
@@ -187,6 +190,7 @@ func TestIncidentSurvivesItsRunner(t *testing.T) {
 
 // Two incidents share a secret and a name. Neither takes the old key from a reader, nor lets in whom the other wants out.
 func TestTwoIncidents(t *testing.T) {
+	t.Parallel()
 	r := newResponder(t)
 	web, thief := r.application("web", readApp), r.application("thief", readApp)
 	r.reads(web, "app/api")
@@ -217,6 +221,7 @@ func TestTwoIncidents(t *testing.T) {
 }
 
 func TestIncidentNeedsRightsAndAnotherToken(t *testing.T) {
+	t.Parallel()
 	r := newResponder(t)
 	web := r.application("web", readApp)
 	r.reads(web, "app/api")
@@ -253,6 +258,7 @@ func TestIncidentNeedsRightsAndAnotherToken(t *testing.T) {
 
 // Whoever may write incidents adds a step while an operator runs those that he has seen.
 func TestIncidentRunsOnlyWhatWasConfirmed(t *testing.T) {
+	t.Parallel()
 	r := newResponder(t)
 	r.keep("app/db", "s3cret-1")
 	thief := r.application("web", readApp)
@@ -271,6 +277,7 @@ func TestIncidentRunsOnlyWhatWasConfirmed(t *testing.T) {
 
 // An open incident whose steps were taken or undone does not pass for the answer to another leak.
 func TestIncidentCoversOnlyWhatIsLeft(t *testing.T) {
+	t.Parallel()
 	r := newResponder(t)
 	r.application("web", readApp)
 	wish := incident.Wish{Identity: "approle/web", Since: r.now()}
@@ -286,6 +293,7 @@ func TestIncidentCoversOnlyWhatIsLeft(t *testing.T) {
 
 // To undo an incident lets nobody in who is off for another reason.
 func TestUndoLeavesOffWhoHasLeft(t *testing.T) {
+	t.Parallel()
 	r := newResponder(t)
 	web := r.application("web", readApp)
 	wish := incident.Wish{Identity: "approle/web"}

@@ -118,6 +118,7 @@ const readApp = `path "secret/data/app/*" { capabilities = ["read"] }`
 
 // Reads write nothing, and are counted once each, whichever node has answered and whatever becomes of a commit.
 func TestUsesAreCountedOnce(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	f.keep("app/db", "s3cret-1")
 	f.keep("other", "s3cret-2")
@@ -156,6 +157,7 @@ func TestUsesAreCountedOnce(t *testing.T) {
 
 // A node that cannot commit keeps its uses, and one that does not know whether it has counts none twice.
 func TestUsesOfAFailedCommit(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	f.keep("app/db", "s3cret-1")
 	web := f.application("web", readApp)
@@ -177,6 +179,7 @@ func TestUsesOfAFailedCommit(t *testing.T) {
 
 // Who reads the metadata of many secrets, as an export does, costs no record for each.
 func TestMetadataHasNoReaders(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	f.keep("app/db", "s3cret-1")
 	web := f.application("web", `path "secret/*" { capabilities = ["read"] }`)
@@ -199,6 +202,7 @@ func TestMetadataHasNoReaders(t *testing.T) {
 }
 
 func TestWhatBreaks(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	f.keep("app/db", "s3cret-1")
 	f.keep("old/db", "s3cret-1")
@@ -227,6 +231,7 @@ func TestWhatBreaks(t *testing.T) {
 
 // Who is said to be able to read can read, and nobody else can.
 func TestWhoCanRead(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	f.keep("app/web", "s3cret-1")
 	accessor := f.accessorOf("approle/")
@@ -264,6 +269,7 @@ func TestWhoCanRead(t *testing.T) {
 
 // Pages of any size make the same list, and the rows of one name stay together.
 func TestHoldersComeInPages(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	for _, name := range []string{"e", "b", "d", "a", "c"} {
 		f.application(name, readApp)
@@ -299,6 +305,7 @@ func (f observed) accessorOf(login string) string {
 }
 
 func TestUnusedAndBroad(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	for i := range 12 {
 		f.keep(fmt.Sprint("app/", i), fmt.Sprint("s3cret-", i))
@@ -338,6 +345,7 @@ func TestUnusedAndBroad(t *testing.T) {
 
 // A large cluster answers from the leader's survey, and an identity with many paths takes bounded room.
 func TestLargeClusterIsSurveyed(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	web := f.application("web", readApp)
 	for i := range 2100 {
@@ -369,6 +377,7 @@ func TestLargeClusterIsSurveyed(t *testing.T) {
 
 // Partners and policies for a time show until their end, and the policies of a partner's role never do.
 func TestWhoCanReadForATime(t *testing.T) {
+	t.Parallel()
 	f := newTrade(t)
 	f.application("acme", `path "secret/*" { capabilities = ["read"] }`)
 	f.partner("acme", `, "identity": "approle/acme"`)
@@ -389,6 +398,7 @@ func TestWhoCanReadForATime(t *testing.T) {
 
 // The journal goes on when a piece changes more than a batch takes. It counts once, and witnesses see it once.
 func TestLargeRecordsDoNotBlockTheJournal(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	const identities = 24 // of a MiB each
 	seen := map[string]int{}
@@ -430,6 +440,7 @@ func TestLargeRecordsDoNotBlockTheJournal(t *testing.T) {
 
 // A node remembers what it calls the bearer of a token, but not beyond a move of its login.
 func TestBearersFollowTheirLogin(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	f.keep("app/db", "s3cret")
 	web := f.application("web", readApp)

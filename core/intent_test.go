@@ -251,6 +251,7 @@ func (o *office) awaitLeases(want uint64) {
 
 // A credential comes with a lease, and goes with it.
 func TestEffectsGoWithTheirLease(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	made := o.must(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
 	if !strings.HasPrefix(made.LeaseID, "acct/creds/pg/") || made.LeaseDuration != time.Hour || !made.Renewable {
@@ -269,6 +270,7 @@ func TestEffectsGoWithTheirLease(t *testing.T) {
 
 // A renewal acts outside before it commits, and does not commit if that fails.
 func TestRenewalsActFirst(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	made := o.must(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
 	renew := func(id string) error {
@@ -294,6 +296,7 @@ func TestRenewalsActFirst(t *testing.T) {
 // A lease may end while its renewal acts outside, which then finds nothing to renew. The
 // caller is told what is behind that.
 func TestRenewalOfWhatEndsMeanwhile(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	made := o.must(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
 	w.renewing = func() error {
@@ -307,6 +310,7 @@ func TestRenewalOfWhatEndsMeanwhile(t *testing.T) {
 // A system that hangs keeps no renewals at others waiting, also when all leases are named
 // in the body of one path.
 func TestRenewalsWaitForNoOtherSystem(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	hung := o.must(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
 	well := o.must(o.root, engine.VerbWrite, "acct/creds/redis", `{"name": "b"}`)
@@ -351,6 +355,7 @@ func (o *office) ends(id string) time.Time {
 
 // Whatever becomes of a renewal, the account lasts as long as its lease.
 func TestRenewalsNeverEndAccountsEarly(t *testing.T) {
+	t.Parallel()
 	for name, renew := range map[string]func(o *office, renew func(key string, ttl time.Duration) error){
 		"a shorter one that fails": func(o *office, renew func(string, time.Duration) error) {
 			o.ledger.refuse = refuseKind(fsm.OpRenewLease, fsm.ErrNotDone)
@@ -396,6 +401,7 @@ func TestRenewalsNeverEndAccountsEarly(t *testing.T) {
 
 // The maximum of a lease counts from when its credential is there, and no longer.
 func TestMaximumOfRenewals(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	w.acted = func() error { o.pass(5 * time.Second); return nil }
 	made := o.must(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
@@ -413,6 +419,7 @@ func TestMaximumOfRenewals(t *testing.T) {
 
 // If nobody knows whether the lease of a credential was committed, nothing was made: the caller hears that, and asks again.
 func TestUnknownIntentsMakeNothing(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.ledger.refuse = refuseKind(fsm.OpGrantLease, fsm.ErrUnknown)
 	_, err := o.do(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
@@ -424,6 +431,7 @@ func TestUnknownIntentsMakeNothing(t *testing.T) {
 
 // An engine may give credentials to whoever asks. They last as long as the engine says.
 func TestCredentialsWithoutAToken(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	made := o.must(core.Caller{}, engine.VerbWrite, "acct/open/pg", `{"name": "a"}`)
 	if w.await(t, "pg/a"); made.LeaseDuration != time.Hour {
@@ -436,6 +444,7 @@ func TestCredentialsWithoutAToken(t *testing.T) {
 
 // What a token is given ends with it, and the answer says so.
 func TestCredentialsOfShortTokens(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	for ttl, want := range map[string]time.Duration{"1m": time.Minute, "3h": time.Hour} {
 		c, _ := o.token(`{"policies": ["root"], "ttl": "` + ttl + `"}`)
@@ -447,6 +456,7 @@ func TestCredentialsOfShortTokens(t *testing.T) {
 
 // Renewals wait for a place at their system like new credentials: a crowd of them is no easier for it.
 func TestCrowdsOfRenewalsWait(t *testing.T) {
+	t.Parallel()
 	const room = 32 // of engine.Intent
 	o, w := newAgency(t)
 	acting, goOn, answers := make(chan struct{}), make(chan struct{}), make(chan error)
@@ -478,6 +488,7 @@ func TestCrowdsOfRenewalsWait(t *testing.T) {
 
 // A token on its last use would take with it what it is given.
 func TestLastUsesGetNoCredentials(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	once, _ := o.token(`{"policies": ["root"], "num_uses": 1}`)
 	_, err := o.do(once, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
@@ -490,6 +501,7 @@ func TestLastUsesGetNoCredentials(t *testing.T) {
 // Whatever fails once the intent is committed, the caller gets an error and nothing
 // stays behind.
 func TestFailedIntentsLeaveNothing(t *testing.T) {
+	t.Parallel()
 	for name, fail := range map[string]func(o *office, w *world){
 		"the system is down": func(_ *office, w *world) { w.setDown("pg", true) },
 		"it is refused": func(_ *office, w *world) {
@@ -521,6 +533,7 @@ func TestFailedIntentsLeaveNothing(t *testing.T) {
 
 // Whom a system has no time for waits without a lease, and is decided on anew when it has.
 func TestCrowdsWaitWithoutLeases(t *testing.T) {
+	t.Parallel()
 	const room = 32 // of engine.Intent
 	o, w := newAgency(t)
 	someone := o.someone()
@@ -559,6 +572,7 @@ func TestCrowdsWaitWithoutLeases(t *testing.T) {
 // A process that dies between the act and the confirmation leaves the lease as the
 // only trace: its deadline has the effect undone.
 func TestDeadlinesUndo(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.ledger.refuse = func(b *fsm.Batch) error {
 		if k := b.Operations[0].Kind; k == fsm.OpConfirmLease || k == fsm.OpRevokeLease {
@@ -580,6 +594,7 @@ func TestDeadlinesUndo(t *testing.T) {
 // What a token was given goes with it; if that happens in the middle, the caller gets
 // nothing.
 func TestEffectsGoWithTheirToken(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	c, auth := o.token(`{"policies": ["root"]}`)
 	revoke := func() {
@@ -600,6 +615,7 @@ func TestEffectsGoWithTheirToken(t *testing.T) {
 // An account may appear after its lease was revoked, because whoever makes it was slow, or
 // what was sent took its time. It goes all the same.
 func TestLateEffectsAreUndone(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.undo()
 	w.acting = func() {
@@ -617,6 +633,7 @@ func TestLateEffectsAreUndone(t *testing.T) {
 // What a token was given ends when the token does alone, without its children, and what a
 // batch token was given with the token that made it, or in its time.
 func TestEffectsOfTokensWithoutLeases(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		batch bool
 		end   string
@@ -648,6 +665,7 @@ func TestEffectsOfTokensWithoutLeases(t *testing.T) {
 
 // A wrapped answer comes with its lease.
 func TestWrappedLeases(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	q := core.Request{Verb: engine.VerbWrite, Path: "acct/creds/pg", WrapTTL: time.Hour}
 	q.Input.Body = engine.Object{"name": json.RawMessage(`"a"`)}
@@ -675,6 +693,7 @@ func newSleeper(t *testing.T) (*office, *world) {
 
 // What was made in a sleep goes, though its lease has gone before.
 func TestSleepersLeaveNothing(t *testing.T) {
+	t.Parallel()
 	o, w := newSleeper(t)
 	if made, err := o.do(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`); err == nil {
 		t.Errorf("answered %+v for a lease that has ended", made)
@@ -686,6 +705,7 @@ func TestSleepersLeaveNothing(t *testing.T) {
 
 // The same, and nobody leads when it wakes: only this node knows of the account.
 func TestSleepersWithoutLeaderLeaveNothing(t *testing.T) {
+	t.Parallel()
 	o, w := newSleeper(t)
 	var mu sync.Mutex
 	refusals := 4
@@ -709,6 +729,7 @@ func TestSleepersWithoutLeaderLeaveNothing(t *testing.T) {
 
 // The same, and the data key is replaced while it notes the account anew.
 func TestSleepersDuringARotationLeaveNothing(t *testing.T) {
+	t.Parallel()
 	o, w := newSleeper(t)
 	var rotated atomic.Bool
 	w.acted = func() error {
@@ -732,6 +753,7 @@ func TestSleepersDuringARotationLeaveNothing(t *testing.T) {
 // Of two renewals at once, one that fails after it has acted shortens nothing, whichever
 // way it came.
 func TestFailedRenewalsBesideOthers(t *testing.T) {
+	t.Parallel()
 	for name, other := range map[string]func(o *office, id string) error{
 		"by path": func(o *office, id string) error {
 			_, err := o.do(o.root, engine.VerbWrite, "sys/leases/renew", `{"lease_id": "`+id+`", "increment": "10m"}`)
@@ -781,6 +803,7 @@ func TestFailedRenewalsBesideOthers(t *testing.T) {
 
 // The undoer may get on with other leases below the prefix meanwhile.
 func TestForgettingBesideTheUndoer(t *testing.T) {
+	t.Parallel()
 	for range 3 {
 		o, _ := newAgency(t)
 		for i := range 300 {
@@ -796,6 +819,7 @@ func TestForgettingBesideTheUndoer(t *testing.T) {
 
 // What can never be undone is forgotten by force, and only below the prefix.
 func TestForgottenLeases(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	w.setStuck(&engine.OutsideError{System: "pg", Why: "DORP is no statement", Refused: true})
 	const many = 300 // more than one commit forgets
@@ -819,6 +843,7 @@ func TestForgottenLeases(t *testing.T) {
 // Accounts that cannot be removed keep no others of their system waiting, be it refused
 // one by one or without a word of why.
 func TestStuckEffectsKeepNobodyWaiting(t *testing.T) {
+	t.Parallel()
 	for name, stuck := range map[string]error{
 		"refused":   &engine.OutsideError{System: "pg", Why: "it owns something", Refused: true},
 		"no reason": errors.New("it broke"),
@@ -844,6 +869,7 @@ func TestStuckEffectsKeepNobodyWaiting(t *testing.T) {
 
 // A system that is down is tried again until it is back; another is not kept waiting.
 func TestSystemsAreUndoneApart(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	for i := range 30 {
 		o.must(o.root, engine.VerbWrite, "acct/creds/pg", fmt.Sprintf(`{"name": "a%d"}`, i))
@@ -883,6 +909,7 @@ func TestSystemsAreUndoneApart(t *testing.T) {
 // A mount that is disabled is gone at once, and keeps what undoing needs until all is
 // undone; the path is free for another one meanwhile.
 func TestDisabledMountsUndoFirst(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	before := o.rows()
 	o.must(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
@@ -905,6 +932,7 @@ func TestDisabledMountsUndoFirst(t *testing.T) {
 // A lease that somebody was granted below the path of a mount ends with the mount, and keeps
 // nothing of it.
 func TestGrantsEndWithTheirMount(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	before := o.rows()
 	w.setDown("pg", true)
@@ -926,6 +954,7 @@ func TestGrantsEndWithTheirMount(t *testing.T) {
 // What happens outside before a commit must succeed, and is done again by whoever finds
 // it half done.
 func TestRequestsOfTwoCommits(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	move := func(c core.Caller, name string) (*core.Reply, error) {
 		return o.do(c, engine.VerbWrite, "acct/moves/pg", `{"name": "`+name+`"}`)
@@ -964,6 +993,7 @@ func TestRequestsOfTwoCommits(t *testing.T) {
 // What is made outside has its time, and never more than its lease waits for it: if the commit came late, or the machine slept, there
 // is less left, and in the end none.
 func TestEffectsHaveTheirTime(t *testing.T) {
+	t.Parallel()
 	for late, want := range map[time.Duration]time.Duration{0: 20 * time.Second, 5 * time.Second: 20 * time.Second, 6 * time.Second: 19 * time.Second, 24 * time.Second: time.Second, 25 * time.Second: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			var left time.Duration
@@ -985,6 +1015,7 @@ func TestEffectsHaveTheirTime(t *testing.T) {
 
 // A lease that was never confirmed waits for as long as its effect may still appear outside, and is undone then.
 func TestUnconfirmedLeasesWait(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.ledger.refuse = func(b *fsm.Batch) error {
 		if hasKind(b, fsm.OpConfirmLease) || hasKind(b, fsm.OpRevokeLease) {
@@ -1019,6 +1050,7 @@ func TestUnconfirmedLeasesWait(t *testing.T) {
 
 // A system that was down for hours is tried in long pauses. Once it has worked again, the next failure is forgotten soon.
 func TestPausesBeginAnew(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o, w := newAgency(t)
 		for _, name := range []string{"a", "b"} {
@@ -1058,6 +1090,7 @@ func TestPausesBeginAnew(t *testing.T) {
 
 // While something is made outside for one caller, others who write to the same place go on.
 func TestOutsideWorkHoldsNobodyUp(t *testing.T) {
+	t.Parallel()
 	entered, goOn := make(chan struct{}, 2), make(chan struct{})
 	intent := engine.Intent{System: "pg", Undo: []byte("pg/a"), Within: time.Minute, TTL: time.Hour, Act: func(context.Context) error {
 		entered <- struct{}{}
@@ -1088,6 +1121,7 @@ func TestOutsideWorkHoldsNobodyUp(t *testing.T) {
 
 // The same, and the token of whoever asked has ended in the sleep, too.
 func TestSleepersOfEndedTokensLeaveNothing(t *testing.T) {
+	t.Parallel()
 	o, w := newSleeper(t)
 	c, _ := o.token(`{"policies": ["root"], "ttl": "90s"}`)
 	if made, err := o.do(c, write, "acct/creds/pg", `{"name": "a"}`); err == nil {
@@ -1100,6 +1134,7 @@ func TestSleepersOfEndedTokensLeaveNothing(t *testing.T) {
 
 // A system that fails counts as failing until nothing waits for it any more, also if that was forgotten by force.
 func TestForgottenSystemsFailNoMore(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.must(o.root, write, "acct/creds/pg", `{"name": "a"}`)
 	w.setDown("pg", true)

@@ -35,6 +35,7 @@ func (s *steps) take() error {
 // A node can be sealed, its disk fail, or its random numbers run out, between any two steps of a request. Then the request fails
 // with just that: no answer, refusal or write rests on what could not be opened, read or drawn.
 func TestInterruptedRequests(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long sweep of requests, one at a time")
 	}
@@ -87,6 +88,7 @@ func TestInterruptedRequests(t *testing.T) {
 
 // Without random numbers there is no new cluster, and none whose keys somebody could know.
 func TestInterruptedFounding(t *testing.T) {
+	t.Parallel()
 	found := func(fails int) (*steps, error) {
 		s := &steps{fails: fails}
 		draws := &dice{}

@@ -43,6 +43,7 @@ func known(s *storev1.SnapshotSchedule, dir string) (paths []string) {
 // A snapshot that is no more what it was when it was proven does not count: as many good ones as wanted are kept beside it.
 // It is left alone, for somebody may still want to see it.
 func TestChangedSnapshotsDoNotCount(t *testing.T) {
+	t.Parallel()
 	for name, spoil := range map[string]func(path string, size int64) error{
 		"cut off by a byte": func(path string, size int64) error { return os.Truncate(path, size-1) },
 		"empty":             func(path string, _ int64) error { return os.Truncate(path, 0) },
@@ -81,6 +82,7 @@ func TestChangedSnapshotsDoNotCount(t *testing.T) {
 // Each node has a directory of its own, and keeps as many snapshots there as are wanted, whoever leads in between. None stays
 // for ever.
 func TestEachNodeKeepsItsOwn(t *testing.T) {
+	t.Parallel()
 	for retain := 1; retain <= 2; retain++ {
 		a, dirs := newDepot(t), [2]string{t.TempDir(), t.TempDir()}
 		a.daily(dirs[0], retain)
@@ -120,6 +122,7 @@ func TestEachNodeKeepsItsOwn(t *testing.T) {
 
 // A node forgets what is gone from its own directory, and nothing of another node's, which it cannot see.
 func TestLostSnapshotsAreForgotten(t *testing.T) {
+	t.Parallel()
 	a, dir := newDepot(t), t.TempDir()
 	a.daily(dir, 5)
 	for node := range 2 {
@@ -138,6 +141,7 @@ func TestLostSnapshotsAreForgotten(t *testing.T) {
 
 // A bucket is the same for all nodes, so each forgets what is gone from it, whoever has made it.
 func TestLostObjectsAreForgotten(t *testing.T) {
+	t.Parallel()
 	service := tests3.New(t)
 	a := newDepot(t)
 	a.must(a.root, write, autoConfig+"s3", fmt.Sprintf(`{"interval": "24h", "retain": 5, "storage_type": "aws-s3", "path_prefix": "x", "aws_s3_bucket": %q, "aws_s3_region": "us-east-1",

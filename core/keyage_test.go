@@ -18,6 +18,7 @@ import (
 
 // A data key that is too old gets a successor, once, and only where somebody has asked for that.
 func TestDataKeysRotateByAge(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
 		var ahead atomic.Int64 // of log time, which stands still here
@@ -79,6 +80,7 @@ func TestDataKeysRotateByAge(t *testing.T) {
 
 // A data key is too old at its age, and not a moment before. A day is the shortest that can be asked for.
 func TestAgeOfDataKeys(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	_, err := o.do(o.root, write, "sys/rotate/config", `{"enabled": true, "interval": "86399s"}`)
 	wants(t, err, conclavev1.Reason_REASON_INVALID)

@@ -48,6 +48,7 @@ func (h *house) stage(change func(*tx) error) {
 
 // What has expired is gone for everybody at once, though its rows stay for some entries more.
 func TestWhatHasExpiredIsGoneAtOnce(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	grant := func(ttl time.Duration, owner string) string {
 		t.Helper()
@@ -97,6 +98,7 @@ func TestWhatHasExpiredIsGoneAtOnce(t *testing.T) {
 
 // Who asks for some tokens gets no more than that, though there are others.
 func TestSomeTokensOfMany(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	for range 3 {
 		h.stage(func(t *tx) error {
@@ -121,6 +123,7 @@ func TestSomeTokensOfMany(t *testing.T) {
 
 // Of more leases than one look reads, each is counted and listed once, in parts. A whole mount has its count at once.
 func TestMoreLeasesThanOneLookReads(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long sweep of requests, one at a time")
 	}
@@ -184,6 +187,7 @@ func TestMoreLeasesThanOneLookReads(t *testing.T) {
 
 // A lease that ends goes when all that it owned has gone. Whoever forgets the leases below its prefix need not end it once more.
 func TestEndingLeasesAreForgottenAlready(t *testing.T) {
+	t.Parallel()
 	for name, kind := range map[string]fsm.OperationKind{"revoked": fsm.OpRevokeLease, "released": fsm.OpReleaseLease} {
 		h := newHouse(t)
 		barrier, err := h.gate.Barrier()

@@ -11,6 +11,7 @@ import (
 
 // A lease tells when it really ends: with its token, if that ends earlier, and later once the token is renewed.
 func TestLeaseTellsTheEarlierEnd(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	c, _ := o.token(`{"policies": ["root"], "ttl": "1m"}`)
 	made := o.must(c, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
@@ -45,6 +46,7 @@ func TestLeaseTellsTheEarlierEnd(t *testing.T) {
 
 // A renewal after a time without writes tells how long the token really lives.
 func TestRenewalAfterSilence(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	c, _ := o.token(`{"policies": ["root"], "ttl": "1m", "explicit_max_ttl": "1m"}`)
 	old, err := o.single().View()

@@ -34,6 +34,7 @@ func (o *office) listLeases(how, prefix string, limit uint32) *conclavev1.ListLe
 // In whatever order leases are listed, they are those below the prefix that live. Those that wait until an outside system has undone
 // their effect are among them, but for those that end soon, as they have ended. What is gone, by itself or with its owner, is not.
 func TestWhichLeasesAreListed(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	grant := func(prefix, owner string, ttl time.Duration) string {
 		t.Helper()
@@ -73,6 +74,7 @@ func TestWhichLeasesAreListed(t *testing.T) {
 
 // A page has as many leases as were asked for, and says that there is more only if there is.
 func TestSizesOfLeasePages(t *testing.T) {
+	t.Parallel()
 	for prefix, make := range map[string]func(o *office) error{
 		"jobs": func(o *office) error {
 			_, err := o.grant(&conclavev1.GrantLeaseRequest{Ttl: durationpb.New(time.Hour)})

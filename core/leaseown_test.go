@@ -9,6 +9,7 @@ import (
 
 // A token revokes what it has made without a policy for that, and nothing of others, whose leases it learns nothing of.
 func TestTokensRevokeTheirOwn(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.undo()
 	o.policy("acct", `path "acct/creds/*" { capabilities = ["update"] }`)

@@ -17,6 +17,7 @@ import (
 // Pages that go on from a cursor show every lease below the prefix once, and no other;
 // those of leases that end soon, the next to end first.
 func TestLeasePages(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	var all, soon []string
 	for i := range 40 {
@@ -91,6 +92,7 @@ func TestLeasePages(t *testing.T) {
 // Who revokes a prefix can see what is left of it: also what waits for an outside system,
 // and not what was granted later.
 func TestRemainingLeases(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	for _, name := range []string{"a", "b", "c"} {
 		o.must(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "`+name+`"}`)

@@ -42,6 +42,7 @@ func (o *office) look(id string) *conclavev1.Lease {
 
 // A lease lives as long as it was granted for, and the last time that is allowed is allowed.
 func TestTermsOfLeases(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for _, c := range []struct {
 		ttl, most time.Duration
@@ -68,6 +69,7 @@ func TestTermsOfLeases(t *testing.T) {
 
 // A renewal tells what a look afterwards tells, too. What has ended is not renewed.
 func TestRenewalsTellTheTruth(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	l, err := o.grant(&conclavev1.GrantLeaseRequest{Ttl: durationpb.New(time.Hour), MaxTtl: durationpb.New(4 * time.Hour)})
 	if err != nil {
@@ -97,6 +99,7 @@ func TestRenewalsTellTheTruth(t *testing.T) {
 
 // Two renew a lease at once, at two nodes. Each hears what has come of his renewal.
 func TestRenewalsAtOnceTellTheTruth(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	l, err := o.grant(&conclavev1.GrantLeaseRequest{Ttl: durationpb.New(time.Hour)})
 	if err != nil {
@@ -117,6 +120,7 @@ func TestRenewalsAtOnceTellTheTruth(t *testing.T) {
 
 // A lease carries 64 KiB at most, with its id.
 func TestLargestLease(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	data := func(size int) map[string]*conclavev1.Field {
 		return map[string]*conclavev1.Field{"v": {Kind: &conclavev1.Field_Text{Text: strings.Repeat("x", size)}}}
@@ -139,6 +143,7 @@ func TestLargestLease(t *testing.T) {
 
 // Leases own leases, as deep as the machine follows them, and end with their owner.
 func TestOwnersOfLeases(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	hour := durationpb.New(time.Hour)
 	_, err := o.grant(&conclavev1.GrantLeaseRequest{Ttl: hour, Owner: "jobs/none"})
@@ -180,6 +185,7 @@ func (s sloppy) Routes(map[string]string) ([]engine.Route, error) {
 
 // An engine that does not say how its effect is undone, where it is, or how long it takes, gets no effect and leaves no lease.
 func TestIntentsMustBeWhole(t *testing.T) {
+	t.Parallel()
 	whole := func() engine.Intent {
 		return engine.Intent{System: "pg", Undo: []byte("pg/a"), Within: time.Minute, TTL: time.Hour, Act: func(context.Context) error { return nil }}
 	}
@@ -209,6 +215,7 @@ func TestIntentsMustBeWhole(t *testing.T) {
 
 // What is no path is no id of a lease either, whatever is to be done with it, and leases of others are not meant by it.
 func TestIdsOfLeases(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	l, err := o.grant(&conclavev1.GrantLeaseRequest{Ttl: durationpb.New(time.Hour)})
 	if err != nil {
@@ -252,6 +259,7 @@ func (sloppy) Renew(*engine.Call, []byte, time.Time) (func(context.Context) erro
 
 // A credential that lasts outside until it is removed has its lease renewed, too.
 func TestRenewalsWithNothingToDo(t *testing.T) {
+	t.Parallel()
 	intent := engine.Intent{System: "pg", Undo: []byte("pg/a"), Within: time.Minute, TTL: time.Hour, Renewable: true, Act: func(context.Context) error { return nil }}
 	o := newOfficeWith(t, map[string]engine.Backend{"sloppy": sloppy{agency{newWorld()}, &intent}})
 	o.must(o.root, write, "sys/mounts/s", `{"type": "sloppy"}`)
@@ -264,6 +272,7 @@ func TestRenewalsWithNothingToDo(t *testing.T) {
 
 // What cannot be encoded, or is too large, is no data of a lease, and leaves none.
 func TestDataOfLeases(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for name, data := range map[string]string{"no text": "\xff", "too large": strings.Repeat("x", 1<<20)} {
 		l, err := o.grant(&conclavev1.GrantLeaseRequest{Ttl: durationpb.New(time.Hour), Data: map[string]*conclavev1.Field{"k": {Kind: &conclavev1.Field_Text{Text: data}}}})

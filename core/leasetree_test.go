@@ -16,6 +16,7 @@ import (
 
 // A tree shows what ends with its root, and nothing else; one's own needs no sudo.
 func TestLeaseTree(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	parent, auth := o.token(`{"policies": ["root"], "display_name": "parent"}`)
 	made := o.must(parent, engine.VerbWrite, "auth/token/create", `{"display_name": "child", "policies": ["root"]}`).Auth
@@ -66,6 +67,7 @@ func TestLeaseTree(t *testing.T) {
 
 // A tree that is too large says so.
 func TestLargeLeaseTree(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c, _ := o.token(`{"policies": ["root"]}`)
 	for range 1010 {

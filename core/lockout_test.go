@@ -7,6 +7,7 @@ import (
 
 // Who tunes the lock-out as other stores have it gets it, and hears it where there is none.
 func TestLockoutIsTuned(t *testing.T) {
+	t.Parallel()
 	o, _ := logins(t)
 	o.must(o.root, write, "sys/auth/userpass/tune", `{"user_lockout_config": {"lockout_threshold": "2", "lockout_duration": "10m"}}`)
 	shown := data(t, o.must(o.root, read, "sys/auth/userpass/tune", ""))

@@ -160,6 +160,7 @@ const readsAll = `path "secret/data/*" { capabilities = ["read"] } path "old/*" 
 
 // A value is found in every version and form in which it is kept, until it is gone; a new one at once, on every node.
 func TestMatchesAreFound(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/mounts/old", `{"type": "kv", "options": {"version": "1"}}`)
 	s := o.scanner(readsAll)
@@ -228,6 +229,7 @@ func TestMatchesAreFound(t *testing.T) {
 
 // A version that expires is matched until then.
 func TestExpiredVersionsAreNotMatched(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	s := o.scanner(readsAll)
 	o.must(o.root, write, "secret/metadata/x", `{"delete_version_after": "1h"}`)
@@ -250,6 +252,7 @@ func TestExpiredVersionsAreNotMatched(t *testing.T) {
 // What is told of a place depends on the right to read or list it; that the value is kept, everybody hears who may
 // ask. The audit log has a record of each place in any case.
 func TestMatchesKeepToRights(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "secret/data/app/db", `{"data": {"password": "correct-horse"}}`)
 	o.must(o.root, write, "secret/data/high-up", `{"data": {"password": "correct-horse"}}`)
@@ -292,6 +295,7 @@ func TestMatchesKeepToRights(t *testing.T) {
 
 // A mount that takes no part is not matched, from the moment on in which it is switched off.
 func TestMatchingIsSwitchedOff(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	s := o.scanner(readsAll)
 	o.must(o.root, write, "secret/data/x", `{"data": {"k": "correct-horse"}}`)
@@ -312,6 +316,7 @@ func TestMatchingIsSwitchedOff(t *testing.T) {
 // What goes over the line has no value of either side, no hash of one, and no HMAC under a key that is known. The
 // index is of no use without an evaluation: nothing that can be computed from a value and from what was sent is in it.
 func TestTheLineHidesValues(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	kept, asked := []string{"correct-horse-1", "correct-horse-2"}, []string{"correct-horse-1", "candidate-of-the-scanner"}
 	for i, v := range kept {
@@ -366,6 +371,7 @@ func TestTheLineHidesValues(t *testing.T) {
 
 // Each evaluation may be a guess, so their number is limited, over all nodes and over all tokens of somebody.
 func TestEvaluationsAreLimited(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long sweep of requests, one at a time")
 	}
@@ -427,6 +433,7 @@ func TestEvaluationsAreLimited(t *testing.T) {
 
 // A sealed node tells nothing, and forgets what it knew.
 func TestSealedNodesMatchNothing(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	s := o.scanner(readsAll)
 	o.must(o.root, write, "secret/data/x", `{"data": {"k": "correct-horse"}}`)
@@ -444,6 +451,7 @@ func TestSealedNodesMatchNothing(t *testing.T) {
 
 // A password that a rotation has replaced is told apart from one that has ended.
 func TestMatchesInTheirGracePeriod(t *testing.T) {
+	t.Parallel()
 	o, v, rotator := newVendor(t)
 	v.passwords = []string{"first-password"}
 	o.must(o.root, write, "secret/data/app/api", `{"data": {"user": "billing", "key": "first-password"}}`)
@@ -467,6 +475,7 @@ func TestMatchesInTheirGracePeriod(t *testing.T) {
 
 // A node that has too many values to remember leaves out old ones first, and says so.
 func TestTooManyValuesToMatch(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	s := o.scanner(readsAll)
 	warnings := func() string { return strings.Join(o.must(s.who, read, "sys/match/index", "").Warnings, " ") }
@@ -498,6 +507,7 @@ func TestTooManyValuesToMatch(t *testing.T) {
 
 // A node that needs long to compare says how much is left, and tells nothing before it has finished.
 func TestMatchingTakesSeveralRequests(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	s := o.scanner(readsAll)
 	for i := range 3 {
@@ -525,6 +535,7 @@ func TestMatchingTakesSeveralRequests(t *testing.T) {
 // Many scanners may be one person to the cluster, such as all pipelines of a team. If they ask at the same time, none
 // of their requests has to run again because of the others.
 func TestManyScannersOfOnePerson(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	s := o.scanner("")
 	element, err := oprf.SuiteRistretto255.Group().Generator().MarshalBinaryCompress()
@@ -553,6 +564,7 @@ func TestManyScannersOfOnePerson(t *testing.T) {
 
 // Who has found a token hears whether it lives, and with the right to look tokens up how to end it. Nobody shows the token.
 func TestLeakedTokensAreFound(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	_, living := o.token(`{"policies": ["team"], "display_name": "ci"}`)
 	ended, gone := o.token(`{"policies": ["team"]}`)

@@ -12,6 +12,7 @@ import (
 
 // A request costs its sender once, also if others get in its way and it has to run again.
 func TestLostRoundsAreNotCharged(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.someone()
 	o.must(o.root, write, "sys/quotas/rate-limit/slow", `{"path": "secret", "rate": 2, "interval": "1m", "group_by": "none"}`)
@@ -38,6 +39,7 @@ func TestLostRoundsAreNotCharged(t *testing.T) {
 
 // What a node has drawn of a rate and not used is void after the interval: it must not let more pass than the rate says.
 func TestDrawnRequestsExpire(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.someone()
 	o.must(o.root, write, "sys/quotas/rate-limit/r", `{"rate": 100, "interval": "10s", "group_by": "none"}`)
@@ -52,6 +54,7 @@ func TestDrawnRequestsExpire(t *testing.T) {
 
 // While a disk is nearly full, nothing is written for rates, and a tenth of each passes.
 func TestRatesOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.someone()
 	o.must(o.root, write, "sys/quotas/rate-limit/r", `{"rate": 30, "interval": 60, "group_by": "none"}`)
@@ -64,6 +67,7 @@ func TestRatesOnAFullDisk(t *testing.T) {
 
 // What a node does by itself is metered like any request, but for what must always be possible.
 func TestActsAreMetered(t *testing.T) {
+	t.Parallel()
 	for _, unmetered := range []bool{false, true} {
 		o := newOffice(t)
 		c := o.someone()
@@ -79,6 +83,7 @@ func TestActsAreMetered(t *testing.T) {
 
 // Somebody was given the right to seal nodes a moment ago, and the node has not heard of that. He is not turned away.
 func TestActsByANewRight(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.with("sealing", `path "sys/seal" { capabilities = ["read"] }`)
 	old, err := o.single().View()

@@ -29,6 +29,7 @@ func (s sixfold) Routes(options map[string]string) ([]engine.Route, error) {
 // All mounts lie in one record. Who changes them at the same time on one node does so one after
 // the other, so that nobody's work is in vain.
 func TestMountsAreMadeInTurn(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, read, "sys/mounts", "") // from then on the node knows its routes before a request runs
 	var proposed atomic.Int64
@@ -45,6 +46,7 @@ func TestMountsAreMadeInTurn(t *testing.T) {
 
 // An option that kv does not know is kept, for programs that send it, and a warning says that it does nothing.
 func TestUnknownOptionOfAMount(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for _, c := range []struct {
 		path, body string
@@ -62,6 +64,7 @@ func TestUnknownOptionOfAMount(t *testing.T) {
 
 // Mounts of one type with the same options share their routes, and no others do.
 func TestMountsShareRoutes(t *testing.T) {
+	t.Parallel()
 	made := &atomic.Int64{}
 	o := newOfficeWith(t, map[string]engine.Backend{"sixfold": sixfold{made}})
 	for i := range 6 {
@@ -81,6 +84,7 @@ func TestMountsShareRoutes(t *testing.T) {
 // Who is not logged in is shown the mounts that are meant for him, and no more about them than he
 // needs to log in.
 func TestMountsForStrangers(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/front", `{"type": "userpass", "description": "for people", "config": {"listing_visibility": "unauth"}}`)
 	o.must(o.root, write, "sys/auth/back", `{"type": "userpass"}`)
@@ -104,6 +108,7 @@ func TestMountsForStrangers(t *testing.T) {
 // A node that lags has not heard yet that a mount was made anew. It refuses no write for that; reads
 // wait until it has.
 func TestLaggingNodeFindsNewMounts(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for path, body := range map[string]string{"again/data/x": `{"data": {"k": "v"}}`, "sys/mounts/again/tune": `{"description": "d"}`} {
 		o.must(o.root, engine.VerbDelete, "sys/mounts/again", "")

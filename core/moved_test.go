@@ -135,6 +135,7 @@ func (o *office) revokeUser(u user) {
 // A config moves to another server, and back, or is deleted and written anew for another one. Users are removed where
 // they were made, whenever that was.
 func TestUsersAreRemovedWhereTheyWereMade(t *testing.T) {
+	t.Parallel()
 	for name, move := range map[string]func(*office, string){
 		"written": func(o *office, to string) { o.moveTo(to) },
 		"deleted and written": func(o *office, to string) {
@@ -169,6 +170,7 @@ func TestUsersAreRemovedWhereTheyWereMade(t *testing.T) {
 
 // A database was copied to another server with all its users. They are removed from both, and renewed on both.
 func TestCopiedUsersAreRemovedEverywhere(t *testing.T) {
+	t.Parallel()
 	o, all := newTowns(t)
 	u := o.newUser()
 	all.mu.Lock()
@@ -190,6 +192,7 @@ func TestCopiedUsersAreRemovedEverywhere(t *testing.T) {
 // The server that a config has left is gone for good. Its leases wait, and an operator sees how many and where. They hold
 // up nobody on the new server, and end when he says that the old one is gone.
 func TestFormerServerIsGone(t *testing.T) {
+	t.Parallel()
 	o, all := newTowns(t)
 	old := o.newUser()
 	if moved := o.moveTo("b"); len(moved.Warnings) != 1 || !strings.Contains(moved.Warnings[0], "forget_former_servers") {
@@ -217,6 +220,7 @@ func TestFormerServerIsGone(t *testing.T) {
 
 // How to log in to a server is kept for as long as it has users, and no longer than until the next change of the config.
 func TestFormerServersAreForgotten(t *testing.T) {
+	t.Parallel()
 	o, _ := newTowns(t)
 	old := o.newUser()
 	o.moveTo("b")

@@ -11,6 +11,7 @@ import (
 // Names for the certificates of all nodes are hosts and addresses, and never one by which nodes know one another: a certificate with
 // such a name would speak for another node, or for none.
 func TestNamesOfCertificates(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/config/names", `{"names": "Vault.Example.org., *.apps.example.org,10.1.2.3,FD00::1, vault.example.org"}`)
 	if got := fmt.Sprintf("%s", o.must(o.root, read, "sys/config/names", "").Data); got != `{"names":["*.apps.example.org","10.1.2.3","fd00::1","vault.example.org"]}` {

@@ -14,6 +14,7 @@ import (
 
 // Whoever sends no token may nothing, has no policies, and answers for nothing that goes on later.
 func TestNobodyMayNothing(t *testing.T) {
+	t.Parallel()
 	newHouse(t).see(func(tx *tx) error {
 		who := asker{tx}
 		for what, may := range map[string]bool{
@@ -38,6 +39,7 @@ func TestNobodyMayNothing(t *testing.T) {
 // A node of an earlier release may lead that has no engine for an effect, or for what is to happen later. Then that waits for another
 // leader, and is not forgotten.
 func TestEffectsOfUnknownEngines(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	for _, mount := range []string{"none", "cubbyhole", "token"} {
 		h.see(func(tx *tx) error {

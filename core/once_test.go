@@ -75,6 +75,7 @@ func (o *office) loseAnswer(kind fsm.OperationKind) {
 // A request by path whose answer was lost is answered when it is sent again, through
 // another node: it makes one version, one token, one policy, and opens a wrapped answer.
 func TestLostAnswersAreGivenAgain(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	o.must(o.root, write, "secret/metadata/timed", `{"delete_version_after": "30m"}`)
@@ -149,6 +150,7 @@ func TestLostAnswersAreGivenAgain(t *testing.T) {
 
 // The answer that is given again is the one that was given first, to the letter.
 func TestRepetitionsAreAnsweredAlike(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "secret/metadata/timed", `{"delete_version_after": "30m"}`)
 	for path, body := range map[string]string{"secret/data/timed": `{"data": {"k": "v"}}`, "auth/token/create": `{"policies": ["default"]}`} {
@@ -173,6 +175,7 @@ func TestRepetitionsAreAnsweredAlike(t *testing.T) {
 
 // Of all who send one request at once, to several nodes, one has it carried out.
 func TestRepetitionsAtOnce(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	nodes := []*core.Pipeline{o.pipeline, o.node(), o.node()}
 	var group sync.WaitGroup
@@ -199,6 +202,7 @@ func TestRepetitionsAtOnce(t *testing.T) {
 // A request may be refused when it comes again, because it was carried out: it is answered
 // all the same.
 func TestWhatWasDoneIsNotRefused(t *testing.T) {
+	t.Parallel()
 	const put = `{"data": {"k": "v"}}`
 	for name, test := range map[string]struct {
 		token, verb string
@@ -240,6 +244,7 @@ func TestWhatWasDoneIsNotRefused(t *testing.T) {
 
 // Who has lost the right to a request does not get its answer again either.
 func TestRepetitionsNeedTheRight(t *testing.T) {
+	t.Parallel()
 	for path, body := range map[string]string{"secret/data/x": `{"data": {"k": "v"}}`, "auth/token/create": `{}`} {
 		o := newOffice(t)
 		c := o.with("some", fmt.Sprintf(`path %q { capabilities = ["create", "update"] }`, path))
@@ -254,6 +259,7 @@ func TestRepetitionsNeedTheRight(t *testing.T) {
 
 // An answer that is too large to be kept is given all the same to who only reads.
 func TestLargeAnswersUnderAKey(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long sweep of requests, one at a time")
 	}
@@ -272,6 +278,7 @@ func TestLargeAnswersUnderAKey(t *testing.T) {
 // A token that somebody else has ended is worth nothing, whatever it did before, and neither
 // is one that comes from where it may not be used.
 func TestRepetitionsWithoutAValidToken(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "secret/data/there", `{"data": {"k": "v"}}`)
 	revoked, made := o.token(`{"policies": ["root"]}`)
@@ -299,6 +306,7 @@ func TestRepetitionsWithoutAValidToken(t *testing.T) {
 
 // A login is known by all that it says: who does not know the credentials meets nothing.
 func TestLoginsAreTheirOwn(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	login := func(address, body string) string {
@@ -320,6 +328,7 @@ func TestLoginsAreTheirOwn(t *testing.T) {
 // However often a request for a credential is sent, and wherever it was when its answer was
 // lost, one account stays, and it is the one that the caller knows.
 func TestOneCredentialForOneKey(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(o *office, w *world){
 		"nothing is lost":                      func(*office, *world) {},
 		"the answer to the grant is lost":      func(o *office, _ *world) { o.loseAnswer(fsm.OpGrantLease) },
@@ -398,6 +407,7 @@ func (o *office) asksAgainMeanwhile(*world) func() error {
 // What is asked for again when its credential has ended is a new request: nobody has use for
 // a user that is gone.
 func TestKeysOfEndedCredentials(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	o.undo()
 	first, err := o.once("k", o.root, write, "acct/creds/pg", `{}`)
@@ -414,6 +424,7 @@ func TestKeysOfEndedCredentials(t *testing.T) {
 
 // A write to a mount that this node has not heard of yet is not refused: it looks again.
 func TestNewMountsAreFound(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	old, err := o.single().View()
 	if err != nil {

@@ -45,6 +45,7 @@ func asJSON(t *testing.T, v any) map[string]any {
 
 // The document keeps the rules of OpenAPI 3.0 and has every route of every mount.
 func TestOpenAPI(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/mounts/old", `{"type":"kv"}`)
 	o.must(o.root, engine.VerbWrite, "sys/mounts/second", `{"type":"kv","options":{"version":"2"}}`)
@@ -83,6 +84,7 @@ func TestOpenAPI(t *testing.T) {
 
 // A caller sees the mounts that it may use, and no other.
 func TestOpenAPIShowsWhatMayBeUsed(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/mounts/hidden", `{"type":"kv"}`)
 	o.must(o.root, engine.VerbWrite, "sys/policies/acl/team", teamPolicy)
@@ -105,6 +107,7 @@ func TestOpenAPIShowsWhatMayBeUsed(t *testing.T) {
 
 // Help is for who may do anything in the mount, and is asked of any path in it.
 func TestHelp(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/mounts/hidden", `{"type":"kv"}`)
 	o.must(o.root, engine.VerbWrite, "sys/policies/acl/team", teamPolicy)
@@ -152,6 +155,7 @@ func TestHelp(t *testing.T) {
 
 // Counts are of what there is.
 func TestCounts(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	count := func(path, query string) map[string]any {
 		t.Helper()

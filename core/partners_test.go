@@ -64,6 +64,7 @@ func (f trade) change(name, body string) {
 }
 
 func TestPartnerTermsCountInPlaceOfPolicies(t *testing.T) {
+	t.Parallel()
 	f := newTrade(t)
 	before := f.application("acme", `path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }`)
 	f.partner("acme", `, "identity": "approle/Acme", "networks": "10.1.0.0/16"`)
@@ -89,6 +90,7 @@ func TestPartnerTermsCountInPlaceOfPolicies(t *testing.T) {
 }
 
 func TestNoSecondLoginLeadsAroundTheTerms(t *testing.T) {
+	t.Parallel()
 	f := newTrade(t)
 	f.policy("all", `path "secret/*" { capabilities = ["read"] }`)
 	f.set("identity/entity/name/eve", `{"policies": "all"}`)
@@ -103,6 +105,7 @@ func TestNoSecondLoginLeadsAroundTheTerms(t *testing.T) {
 }
 
 func TestPartnerRateHoldsOverNodes(t *testing.T) {
+	t.Parallel()
 	f := newTrade(t)
 	acme, other := f.partner("acme", `, "rate": 3, "interval": "1m"`), f.partner("other", `, "rate": 3, "interval": "1m"`)
 	for range 3 {
@@ -118,6 +121,7 @@ func TestPartnerRateHoldsOverNodes(t *testing.T) {
 }
 
 func TestPartnerEndsWithTokensAndLeases(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(trade, string){
 		"by a command": func(f trade, name string) { f.set("sys/partners/"+name+"/end", "") },
 		"at its date":  func(f trade, _ string) { f.pass(10*time.Minute + time.Second) },
@@ -162,6 +166,7 @@ func TestPartnerEndsWithTokensAndLeases(t *testing.T) {
 }
 
 func TestPartnerGoesOn(t *testing.T) {
+	t.Parallel()
 	f := newTrade(t)
 	image := f.image()
 	first := f.partner("acme", `, "review": "20m"`)
@@ -190,6 +195,7 @@ func TestPartnerGoesOn(t *testing.T) {
 }
 
 func TestPartnerReportIsItsOwn(t *testing.T) {
+	t.Parallel()
 	f := newTrade(t)
 	f.keep("acme/earlier", "three")
 	f.reads(f.partner("acme", ""), "acme/earlier")
@@ -208,6 +214,7 @@ func TestPartnerReportIsItsOwn(t *testing.T) {
 }
 
 func TestPartnerTermsAreChecked(t *testing.T) {
+	t.Parallel()
 	f := newTrade(t)
 	f.application("acme", `path "x" { capabilities = ["read"] }`)
 	for name, warning := range map[string]string{"acme": "!no login", "acem": "no login approle/acem"} {
@@ -226,6 +233,7 @@ func TestPartnerTermsAreChecked(t *testing.T) {
 
 // What a policy for a time gives ends with it, and an approved read counts as a use of its path.
 func TestApprovalsWithLeasesAndUses(t *testing.T) {
+	t.Parallel()
 	f := newTrade(t)
 	b := board{firm: firm{office: f.office}}
 	b.policy("guarded", `path "secret/data/ours" { capabilities = ["read"] `+strings.Replace(twoJudges, "= 2", "= 1", 1)+` }`)

@@ -43,6 +43,7 @@ func (l *timed) WaitApplied(ctx context.Context, index uint64) error {
 // Who does not say how long he waits hears what is known before he gives up and, perhaps,
 // sends the request again. Who does say so is not answered sooner than that.
 func TestRequestsWithoutADeadlineAreAnswered(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	ledger := &timed{Ledger: o.ledger.Ledger}
 	o.ledger.Ledger = ledger

@@ -93,6 +93,7 @@ func (f firm) field(path, name string) string {
 }
 
 func TestPoliciesFollowEntitiesAndGroups(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	ann, batch := f.ann(), f.in("sso", "ann@example.com", `{"token_type": "batch"}`)
 	id := ann.Token.EntityID
@@ -132,6 +133,7 @@ func TestPoliciesFollowEntitiesAndGroups(t *testing.T) {
 
 // Any one of her names ends all logins of a person who leaves.
 func TestOffCoversTheEntity(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"ann", "Ann Smith", "a.smith@example.com"} {
 		f := newFirm(t)
 		f.admin("identity/entity/name/Ann Smith", `{}`)
@@ -150,6 +152,7 @@ func TestOffCoversTheEntity(t *testing.T) {
 }
 
 func TestExternalGroups(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	ops := f.admin("identity/group/name/ops", `{"type": "external", "policies": "a"}`)
 	alias := f.admin("identity/group-alias", `{"canonical_id": %q, "mount_accessor": "sso", "name": "cn=ops"}`, ops)
@@ -177,6 +180,7 @@ func TestExternalGroups(t *testing.T) {
 }
 
 func TestTemplatesKnowEntitiesAndGroups(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	ann := f.in("sso", "ann", `{"token_policies": "own"}`)
 	for template, change := range map[string][2]string{
@@ -195,6 +199,7 @@ func TestTemplatesKnowEntitiesAndGroups(t *testing.T) {
 
 // Whoever logs in by an alias that has left its entity is somebody new, although the entity's id is the hash of that alias.
 func TestAnIDNeverPassesOn(t *testing.T) {
+	t.Parallel()
 	for _, how := range []string{"alias deleted", "alias renamed", "entity deleted", "dropped by a merge"} {
 		f := newFirm(t)
 		first := f.ann().Token
@@ -222,6 +227,7 @@ func TestAnIDNeverPassesOn(t *testing.T) {
 }
 
 func TestMerge(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	one, two := f.ann(), f.in("sso", "ann@example.com", `{}`)
 	f.admin("identity/entity/id/"+two.Token.EntityID, `{"name": "gone", "policies": "a", "disabled": true}`)
@@ -241,6 +247,7 @@ func TestMerge(t *testing.T) {
 
 // An entity that only has tokens goes with them, and nothing of it stays.
 func TestLoginsLeaveNoEntities(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	job := f.in("sso", "job-1", `{}`)
 	lookUp := fmt.Sprintf(`{"alias_name": "job-1", "alias_mount_accessor": %q}`, job.Token.Alias.MountAccessor)
@@ -256,6 +263,7 @@ func TestLoginsLeaveNoEntities(t *testing.T) {
 
 // Earlier releases let people mount an engine at identity/, and would ignore entities.
 func TestIdentityAndEarlierReleases(t *testing.T) {
+	t.Parallel()
 	o := newOfficeWith(t, map[string]engine.Backend{"identity": identity.Backend{}})
 	if _, err := o.do(o.root, write, "identity/entity/name/ann", `{}`); err == nil || !strings.Contains(err.Error(), "upgrade all nodes") {
 		t.Errorf("before all nodes are upgraded: %v", err)
@@ -273,6 +281,7 @@ func TestIdentityAndEarlierReleases(t *testing.T) {
 }
 
 func TestEqualLoginsShareAToken(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	const role = `{"shared": "pod", "token_ttl": "1h", "token_max_ttl": "2h"}`
 	first := f.in("sso", "web", role)
@@ -314,6 +323,7 @@ func TestEqualLoginsShareAToken(t *testing.T) {
 
 // A client that revokes its token takes it from nobody who got it, too.
 func TestTheLastHolderEndsASharedToken(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	const role = `{"shared": "pod"}`
 	token := callerOf(f.in("sso", "web", role))
@@ -337,6 +347,7 @@ func TestTheLastHolderEndsASharedToken(t *testing.T) {
 
 // To tidy up after somebody who has left must not let her in again.
 func TestOffOutlastsChangesOfTheEntity(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	id := f.admin("identity/entity/name/Ann Smith", `{}`)
 	f.admin("identity/entity-alias", `{"canonical_id": "ann smith", "mount_accessor": "userpass", "name": "ann"}`)
@@ -358,6 +369,7 @@ func TestOffOutlastsChangesOfTheEntity(t *testing.T) {
 
 // Applications are switched off by this key of their metadata, and people may have it, too.
 func TestOffCoversAPersonWithARoleName(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	const role = `{"alias_metadata": {"role_name": "staff"}}`
 	bob := f.in("sso", "bob", role)

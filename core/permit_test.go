@@ -14,6 +14,7 @@ import (
 // A node can be sealed and looked at while nobody leads. Who asks is let in by what this node knows, and refused only once a
 // quorum has confirmed that, or nobody can: the token may be one that another node has made a moment ago.
 func TestActsWithoutAQuorum(t *testing.T) {
+	t.Parallel()
 	const sealing = `path "sys/seal" { capabilities = ["update", "sudo"] }`
 	for name, c := range map[string]struct {
 		behind, alone, quorum bool // the node lacks the last entries; there is no leader; the act needs a quorum

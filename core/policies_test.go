@@ -14,6 +14,7 @@ import (
 // Two policies are always there: root, which nobody changes, and default, which says what
 // operators want all tokens to be able to do.
 func TestPoliciesThatStay(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("default", `path "secret/data/all" { capabilities = ["read"] }`)
 	for _, prefix := range []string{"sys/policies/acl/", "sys/policy/"} {
@@ -31,6 +32,7 @@ func TestPoliciesThatStay(t *testing.T) {
 
 // A new cluster lets each token look after itself, and no more.
 func TestDefaultPolicy(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	want, err := os.ReadFile("testdata/default.hcl")
 	if err != nil {
@@ -47,6 +49,7 @@ func TestDefaultPolicy(t *testing.T) {
 
 // Older clients look for some answers beside "data", and for a few without an envelope.
 func TestForms(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for path, want := range map[string]engine.Form{
 		"sys/mounts": engine.AtTop, "sys/mounts/secret/tune": engine.AtTop, "sys/auth": engine.AtTop, "sys/policy": engine.AtTop, "sys/policy/default": engine.AtTop,
@@ -63,6 +66,7 @@ func TestForms(t *testing.T) {
 // A rule that no request can meet is told when it is written: most people who write one mean the secrets of a mount of
 // version 2, which lie below data/.
 func TestIdleRulesAreTold(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for path, want := range map[string]string{
 		"secret/shop/*":                        `secrets of secret/ are read and written at "secret/data/shop/*", and listed at "secret/metadata/shop/*"`,
@@ -91,6 +95,7 @@ func TestIdleRulesAreTold(t *testing.T) {
 
 // Whoever asks about a secret as the command line spells it learns the path that policies are about.
 func TestExplanationOfAPathWithoutMount(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for path, want := range map[string]string{
 		"shop/db":             `the secret of this name in secret/ is read and written at "secret/data/shop/db"`,
@@ -116,6 +121,7 @@ func (o *office) elsewhere(verb engine.Verb, path, body string) {
 // Two who add a rule to one policy at the same time both have their rule in it, because the slower one hears that the policy
 // has changed. A policy that was deleted meanwhile does not come back.
 func TestPoliciesByCheckAndSet(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	const path = "sys/policies/acl/shared"
 	put := func(cas string) error {
@@ -165,6 +171,7 @@ func TestPoliciesByCheckAndSet(t *testing.T) {
 // Who adds a policy to a user or a role does not undo what somebody else changes at the same time, nor bring back whom
 // somebody has removed.
 func TestHoldersKeepTheirPolicies(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for kind, path := range map[string]string{"userpass": "auth/userpass/users/bob", "approle": "auth/approle/role/bob", "jwt": "auth/jwt/role/bob"} {
 		o.must(o.root, write, "sys/auth/"+kind, `{"type": "`+kind+`"}`)

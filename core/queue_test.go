@@ -48,6 +48,7 @@ func crowd(t *testing.T, qs *queues, system string, n int, each time.Duration) (
 }
 
 func TestQueuesServeInTimeOrRefuse(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		qs := newQueues()
 		if served, _ := crowd(t, qs, "pg", 800, 100*time.Millisecond); served != 800 {
@@ -66,6 +67,7 @@ func TestQueuesServeInTimeOrRefuse(t *testing.T) {
 
 // A system that hangs costs those who come later no time, and others nothing at all.
 func TestHungSystemsRefuseAtOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		qs := newQueues()
 		done := make(chan int)
@@ -89,6 +91,7 @@ func TestHungSystemsRefuseAtOnce(t *testing.T) {
 
 // However many come to a system that hangs, a node has room for others.
 func TestQueuesAreBounded(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := &Pipeline{queues: newQueues()}
 		done := make(chan int)
@@ -108,6 +111,7 @@ func TestQueuesAreBounded(t *testing.T) {
 
 // Who has little time is told before it is over.
 func TestQueuesKeepDeadlines(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		qs := newQueues()
 		if _, err := (&place{queues: qs}).at(t.Context(), "pg", 1); err != nil {
@@ -124,6 +128,7 @@ func TestQueuesKeepDeadlines(t *testing.T) {
 
 // Who gives up leaves no hole, whoever is let in at that moment.
 func TestQueuesWithoutTheImpatient(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		qs := newQueues()
 		first := &place{queues: qs}
@@ -156,6 +161,7 @@ func TestQueuesWithoutTheImpatient(t *testing.T) {
 
 // Who is let in at the very moment in which he gives up has his place all the same, and the next one follows when he leaves.
 func TestQueuesLetInTheLastMoment(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		qs := newQueues()
 		for range 50 { // it is a race, which one side wins nearly always

@@ -40,6 +40,7 @@ func (o *office) someone() core.Caller {
 // However many ask on two nodes at once, as many get a lease as the quota allows: of a
 // whole mount, and of one role.
 func TestQuotaOfLeasesIsExact(t *testing.T) {
+	t.Parallel()
 	for _, path := range []string{"acct", "acct/creds/pg", "acct/cre*"} {
 		t.Run(path, func(t *testing.T) {
 			o, w := newAgency(t)
@@ -87,6 +88,7 @@ func TestQuotaOfLeasesIsExact(t *testing.T) {
 
 // A quota can hold for each identity, and what a token has taken ends with the token.
 func TestQuotaOfLeasesForEach(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	o.undo()
 	o.must(o.root, engine.VerbWrite, "sys/quotas/lease-count/each", `{"path": "acct/", "max_leases": 1, "group_by": "entity"}`)
@@ -106,6 +108,7 @@ func TestQuotaOfLeasesForEach(t *testing.T) {
 // Tokens of logins take places, which go with them: also when a token ends without its
 // children.
 func TestQuotaOfTokens(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.someone()
 	o.must(o.root, engine.VerbWrite, "sys/quotas/lease-count/tokens", `{"path": "auth/token", "max_leases": 2}`)
@@ -124,6 +127,7 @@ func TestQuotaOfTokens(t *testing.T) {
 
 // A lease cannot slip past a quota that is written while it is on its way.
 func TestQuotaHoldsFromItsCommit(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	c := o.someone()
 	o.must(o.root, engine.VerbWrite, "acct/creds/pg", `{"name": "old"}`)
@@ -153,6 +157,7 @@ func rated(t *testing.T, c core.Caller, n int, nodes ...*core.Pipeline) (admitte
 
 // A rate holds for the nodes together: what was used is earned again with time.
 func TestRateHoldsAcrossNodes(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.someone()
 	nodes := []*core.Pipeline{o.pipeline, o.node(), o.node()}
@@ -187,6 +192,7 @@ func TestRateHoldsAcrossNodes(t *testing.T) {
 // Whoever exceeds a rate that blocks is refused for that long by every node, and then has the whole
 // rate again; once the quota no longer blocks, he need not wait.
 func TestRateThatBlocks(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.someone()
 	nodes := []*core.Pipeline{o.pipeline, o.node()}
@@ -209,6 +215,7 @@ func TestRateThatBlocks(t *testing.T) {
 
 // A node draws a part of a larger rate at once, and no more is admitted than there is.
 func TestRateIsDrawnInParts(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.someone()
 	o.must(o.root, engine.VerbWrite, "sys/quotas/rate-limit/r", `{"rate": 200, "group_by": "none"}`)
@@ -225,6 +232,7 @@ const drawn = 10 // parts of a rate
 
 // Each address has a rate of its own, before anybody knows who asks from there.
 func TestRateForEachAddress(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/quotas/rate-limit/r", `{"rate": 2, "interval": 60}`)
 	ask := func(address string) error {
@@ -242,6 +250,7 @@ func TestRateForEachAddress(t *testing.T) {
 
 // Without a quorum nothing can be drawn: then a node lets a part of the rate pass by itself.
 func TestRateWithoutQuorum(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.someone()
 	o.must(o.root, engine.VerbWrite, "sys/quotas/rate-limit/r", `{"rate": 30, "interval": 60, "group_by": "none"}`)
@@ -256,6 +265,7 @@ func TestRateWithoutQuorum(t *testing.T) {
 
 // A draw that waits for a quorum in vain lets as many pass afterwards as one that fails at once.
 func TestRateWhileNobodyLeads(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	c := o.someone()
 	o.must(o.root, engine.VerbWrite, "sys/quotas/rate-limit/r", `{"rate": 1000, "group_by": "none"}`)
@@ -272,6 +282,7 @@ func TestRateWhileNobodyLeads(t *testing.T) {
 
 // Who uses up a rate of his own does not use up that of all.
 func TestRatesForEachComeFirst(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/quotas/rate-limit/all", `{"rate": 50, "interval": 60, "group_by": "none"}`)
 	o.must(o.root, engine.VerbWrite, "sys/quotas/rate-limit/each", `{"rate": 2, "interval": 60, "group_by": "ip"}`)
@@ -287,6 +298,7 @@ func TestRatesForEachComeFirst(t *testing.T) {
 
 // Of two quotas on one mount no race gets around either.
 func TestQuotasOfOneMountAllHold(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	c := o.someone()
 	o.must(o.root, engine.VerbWrite, "sys/quotas/lease-count/a", `{"path": "acct", "max_leases": 100}`)
@@ -298,6 +310,7 @@ func TestQuotasOfOneMountAllHold(t *testing.T) {
 
 // A quota holds however its path and that of the request are written.
 func TestQuotaSpellings(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/quotas/rate-limit/r", `{"path": "auth/token/roles/Build", "rate": 1, "interval": "1h", "group_by": "none"}`)
 	c := o.someone()
@@ -308,6 +321,7 @@ func TestQuotaSpellings(t *testing.T) {
 
 // What makes no sense is refused, with what would.
 func TestQuotaRefusals(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for body, why := range map[string]string{
 		`lease-count/a {"path": "secret"}`:                                    "max_leases",

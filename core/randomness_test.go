@@ -28,6 +28,7 @@ func (s *scarce) Read(p []byte) (int, error) {
 
 // What needs random bytes, for an id, a token or a nonce, fails if there are too few, at whichever of them. It never goes on with zeros.
 func TestNothingWithoutRandomness(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	o.raise()
 	begin := func(p *core.Pipeline, kind conclavev1.CeremonyKind, share string) error {

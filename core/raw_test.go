@@ -27,6 +27,7 @@ func (tap) Routes(map[string]string) ([]engine.Route, error) {
 
 // A stream holds no view. No receipt keeps it, so a repetition gets the stream again and not an empty answer.
 func TestStreamsKeepNoViewAndNoReceipt(t *testing.T) {
+	t.Parallel()
 	o := newOfficeWith(t, map[string]engine.Backend{"tap": tap{}})
 	o.must(o.root, engine.VerbWrite, "sys/mounts/tap", `{"type": "tap"}`)
 	counted, _ := o.token(`{"num_uses": 5}`) // so that the read commits something

@@ -26,6 +26,7 @@ func (h *house) keyed(key string) (*conclavev1.PutSecretResponse, error) {
 // All receipts of ten minutes share a lease, also those of requests that come at once. Each is there for an hour at least, and
 // then it goes.
 func TestReceiptsShareALease(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	var mu sync.Mutex
 	leases := 0
@@ -69,6 +70,7 @@ func TestReceiptsShareALease(t *testing.T) {
 
 // A node whose lease of receipts has ended early, because its own clock was slow, grants another one, and the write goes on.
 func TestReceiptsSurviveTheirLease(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	if _, err := h.keyed("a"); err != nil {
 		t.Fatal(err)
@@ -85,6 +87,7 @@ func TestReceiptsSurviveTheirLease(t *testing.T) {
 
 // Who waits for another request to grant the lease waits no longer than his own time. If there can be no lease, nothing was done.
 func TestWaitingForTheLeaseOfReceipts(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	r := h.pipeline.receipts
 	r.turn <- struct{}{} // somebody is at it
@@ -112,6 +115,7 @@ func TestWaitingForTheLeaseOfReceipts(t *testing.T) {
 
 // A key may be as long as it says, and no longer.
 func TestLengthOfIdempotencyKeys(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	if _, err := h.keyed(strings.Repeat("k", maxIdempotencyKey)); err != nil {
 		t.Error(err)
@@ -123,6 +127,7 @@ func TestLengthOfIdempotencyKeys(t *testing.T) {
 // Two epochs never share a lease, even if the dice fall twice the same way: the second one would end with the receipts of the first.
 // Who hears late that an older lease has ended takes the present one from nobody.
 func TestLeasesOfReceiptsAreNew(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	r := h.pipeline.receipts
 	r.rand = bytes.NewReader(make([]byte, 1024))
@@ -141,6 +146,7 @@ func TestLeasesOfReceiptsAreNew(t *testing.T) {
 
 // A write whose answer is too large to be kept is refused, or it might be done twice. A read is answered all the same.
 func TestAnswersThatAreTooLargeToKeep(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	lease, err := h.pipeline.receipts.current(t.Context())
 	if err != nil {
@@ -171,6 +177,7 @@ func TestAnswersThatAreTooLargeToKeep(t *testing.T) {
 // The last use of a token was for a write that was carried out. If its answer cannot be read when it is sent again, the caller hears of
 // an error, and not that his token is unknown: he would believe that nothing was done.
 func TestDamagedReceiptOfALastUse(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	var once Caller
 	h.stage(func(t *tx) error {

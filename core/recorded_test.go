@@ -18,6 +18,7 @@ import (
 // The audit log may leave out records of strangers, for there can be any number of them. It keeps all of somebody who is known, of
 // the cluster itself, and of what may have had an effect. Each says how the request ended.
 func TestRecordsThatAreNeverLeftOut(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		ask      func(o *office) error
 		stranger bool
@@ -59,6 +60,7 @@ func TestRecordsThatAreNeverLeftOut(t *testing.T) {
 // Somebody has found a token and asks where it comes from. The log has each token where it was given out, as a value that is
 // hashed.
 func TestTokensAreFoundInTheLog(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	for path, c := range map[string]core.Caller{"auth/token/create": o.root, "auth/door/login/ann": {}} {
@@ -75,6 +77,7 @@ func TestTokensAreFoundInTheLog(t *testing.T) {
 
 // A copy of a cluster changes nothing outside, also where a request needs no lease for that.
 func TestCopiesChangeNothingOutside(t *testing.T) {
+	t.Parallel()
 	o, w := newAgency(t)
 	core.MarkCopied(t, o.pipeline)
 	for range 2 {
@@ -88,6 +91,7 @@ func TestCopiesChangeNothingOutside(t *testing.T) {
 
 // Sudo lifts limits on what somebody may do at a path. Where he may do nothing, it lifts none.
 func TestSudoAloneIsNoRight(t *testing.T) {
+	t.Parallel()
 	for capabilities, may := range map[string]bool{`"sudo"`: false, `"read", "sudo"`: false, `"update"`: false, `"deny", "update", "sudo"`: false, `"update", "sudo"`: true} {
 		o := newOffice(t)
 		c := o.with("maker", fmt.Sprintf(`path "auth/token/create-orphan" { capabilities = ["update"] }
@@ -102,6 +106,7 @@ path "auth/token/create" { capabilities = [%s] }`, capabilities))
 
 // A request may have more records than its own, such as one for each secret that it has told of. Without all of them there is no answer.
 func TestAllRecordsOfARequest(t *testing.T) {
+	t.Parallel()
 	for fail, good := range map[string]bool{"": true, "first": false, "second": false, "third": false} {
 		log := &list{}
 		err := core.AnswerWithRecords(t.Context(), picky{log, fail}, "r1", "first", "second", "third")
@@ -138,6 +143,7 @@ func (p picky) Append(ctx context.Context, e *audit.Entry) error {
 
 // The audit log tells from where a request came, and nothing if that is not known.
 func TestRecordsTellTheAddress(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for address, want := range map[netip.Addr]string{{}: "", from("192.0.2.7").Address: "192.0.2.7", from("2001:db8::7").Address: "2001:db8::7"} {
 		o.must(core.Caller{Token: o.root.Token, Address: address}, read, "sys/mounts", "")

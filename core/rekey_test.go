@@ -23,6 +23,7 @@ func (c *council) rekeyed(r *conclavev1.BeginCeremonyRequest) *conclavev1.Ceremo
 // New shares count once a threshold of them was shown, and not before. Unsealed nodes go on, and afterwards every node
 // opens with the new shares only.
 func TestRekeyCeremony(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	made := c.rekeyed(&conclavev1.BeginCeremonyRequest{NewShares: 5, NewThreshold: 3})
 	if made.Complete || !made.Verifying || made.Required != 3 || len(made.Shares) != 5 || len(made.Shown) != 0 {
@@ -60,6 +61,7 @@ func TestRekeyCeremony(t *testing.T) {
 // The data key does not rotate while new shares wait, since they would not open it; afterwards it does, at every
 // node, and its age is that of the key and not of the shares.
 func TestRekeyAndRotation(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	c.ledger.advance(time.Hour)
 	rotate := func(node int) error {
@@ -107,6 +109,7 @@ func TestRekeyAndRotation(t *testing.T) {
 
 // A rekey that is cancelled, or whose new shares nobody shows in time, leaves the old ones as they were.
 func TestRekeyCancelled(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*council, *conclavev1.CeremonyStatus){
 		"with an old share": func(c *council, _ *conclavev1.CeremonyStatus) { c.cancel(c.shares[2]) },
 		"with a new share":  func(c *council, made *conclavev1.CeremonyStatus) { c.cancel(made.Shares[0]) },
@@ -147,6 +150,7 @@ func (c *council) cancel(share string) {
 
 // A node that was cut off while the root key was handed over goes on with the keys that it has, and makes no shares.
 func TestRekeyMissed(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	made := c.rekeyed(&conclavev1.BeginCeremonyRequest{SkipVerification: true})
 	if err := c.nodes[0].FollowSeal(t.Context()); err != nil {
@@ -168,6 +172,7 @@ func TestRekeyMissed(t *testing.T) {
 // New shares that wait are void when there is a data key that they do not open, whoever has made it: a restored snapshot can
 // bring back a rekey that was cancelled.
 func TestRekeyOfOldKeys(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	made := c.rekeyed(&conclavev1.BeginCeremonyRequest{})
 	barrier, err := c.gates[0].Barrier()
@@ -192,6 +197,7 @@ func TestRekeyOfOldKeys(t *testing.T) {
 
 // What was agreed on with shares that a rekey has replaced is void.
 func TestRekeyEndsOtherCeremonies(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	token := c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rootToken, Share: c.shares[0]})
 	c.rekeyed(&conclavev1.BeginCeremonyRequest{SkipVerification: true})
@@ -204,6 +210,7 @@ func TestRekeyEndsOtherCeremonies(t *testing.T) {
 
 // While a member runs a release that could not follow, there is no rekey.
 func TestRekeyNeedsLevel(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	_, err := Send[*conclavev1.CeremonyStatus](t.Context(), h.pipeline, custodian, &conclavev1.BeginCeremonyRequest{Kind: rekey, Share: h.founding.Shares[0]})
 	want(t, err, conclavev1.Reason_REASON_CONFLICT)
@@ -212,6 +219,7 @@ func TestRekeyNeedsLevel(t *testing.T) {
 // Who shows a share of the wrong generation hears which one is wanted: the new ones while they are being verified, and otherwise
 // those of the last rekey.
 func TestWhichSharesAreWanted(t *testing.T) {
+	t.Parallel()
 	c := newCouncil(t)
 	made := c.rekeyed(&conclavev1.BeginCeremonyRequest{})
 	hint := func(of *conclavev1.CeremonyStatus, share string) string {

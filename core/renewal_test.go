@@ -48,6 +48,7 @@ var gates = []gate{
 // A renewal asks the login again: a token lives on only as long as the name that it was given
 // to would still get one with as many rights.
 func TestRenewalsAskTheLogin(t *testing.T) {
+	t.Parallel()
 	for _, g := range gates {
 		for _, c := range []struct {
 			what   string
@@ -81,6 +82,7 @@ func TestRenewalsAskTheLogin(t *testing.T) {
 
 // A token that is bound to addresses is renewed while a login would allow all of them, and not only some or others.
 func TestRenewalsCompareAddresses(t *testing.T) {
+	t.Parallel()
 	for _, g := range gates {
 		for now, renewed := range map[string]bool{
 			"192.0.2.0/24":                  true,
@@ -108,6 +110,7 @@ func TestRenewalsCompareAddresses(t *testing.T) {
 
 // Somebody new of the same name does not take over what the one before has left.
 func TestRenewalsKnowNamesakes(t *testing.T) {
+	t.Parallel()
 	for _, g := range gates[:2] {
 		o := newOffice(t)
 		a := g.enter(o)
@@ -122,6 +125,7 @@ func TestRenewalsKnowNamesakes(t *testing.T) {
 
 // What a login says of times holds for renewals, as it is now; so does the mount.
 func TestRenewalsKeepToTheTimesOfNow(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		first, path, now string
 		want             time.Duration // 0: no renewal
@@ -156,6 +160,7 @@ func TestRenewalsKeepToTheTimesOfNow(t *testing.T) {
 
 // A renewal brings the time that was asked for, or the one that the token had at first. A period is always brought as a whole.
 func TestHowLongRenewalsLast(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		made, asked string
 		want        time.Duration
@@ -183,6 +188,7 @@ func TestHowLongRenewalsLast(t *testing.T) {
 // To delete a name can end its tokens, and all that they own, at once; without a word of it
 // they live until they expire.
 func TestDeletingANameEndsItsTokens(t *testing.T) {
+	t.Parallel()
 	for _, g := range gates {
 		o := newOffice(t)
 		o.policy("a", `path "auth/token/create" { capabilities = ["update"] }`)
@@ -203,6 +209,7 @@ func TestDeletingANameEndsItsTokens(t *testing.T) {
 
 // Credentials of a role that is gone, or may not make such any more, are not renewed either.
 func TestRenewalsAskTheRoleOfADatabase(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		verb       engine.Verb
 		path, body string

@@ -111,6 +111,7 @@ func (c *crowd) lacks() (n uint64) {
 }
 
 func TestRepeatsAreFoldedOnceInAWindow(t *testing.T) {
+	t.Parallel()
 	c := newCrowd(t)
 	if n := c.lacks(); n != 0 {
 		t.Fatalf("%d first reads are missing", n)
@@ -140,6 +141,7 @@ func TestRepeatsAreFoldedOnceInAWindow(t *testing.T) {
 
 // Earlier builds stored the tables of uses in JSON. Such a row is read, and later reads are added to it.
 func TestReadersInJSONGoOn(t *testing.T) {
+	t.Parallel()
 	c := &crowd{observed: newObserved(t)}
 	c.keep("app/old", "s3cret")
 	web := c.application("web", readApp)
@@ -192,6 +194,7 @@ func (c *crowd) again(token core.Caller) {
 
 // A recount has only counts and times. So a repeat with another address or token is spelt out again.
 func TestRepeatsAreSpeltOutOnceInAWindow(t *testing.T) {
+	t.Parallel()
 	c := newCrowd(t)
 	c.again(c.tokens[0])
 	first := c.stored(baleKind)
@@ -218,6 +221,7 @@ func TestRepeatsAreSpeltOutOnceInAWindow(t *testing.T) {
 
 // The leader opens a bale before its node adds to the recount, while it does, and the other way round. Each read counts once.
 func TestLeaderOpensABaleThatIsRecounted(t *testing.T) {
+	t.Parallel()
 	c := newCrowd(t)
 	// meanwhile runs other between the view and the commit of the next batch with an operation of a kind.
 	meanwhile := func(kind fsm.OperationKind, other func()) (ran *bool) {
@@ -261,6 +265,7 @@ func TestLeaderOpensABaleThatIsRecounted(t *testing.T) {
 
 // A node that commits at each Pace has everything in the ledger that is a minute old. An incident gets it at once.
 func TestBusyNodeLosesLessThanAMinute(t *testing.T) {
+	t.Parallel()
 	c := newCrowd(t)
 	c.readAll(c.nodes[1])
 	for range time.Minute/usage.Pace - 1 {
@@ -283,6 +288,7 @@ func TestBusyNodeLosesLessThanAMinute(t *testing.T) {
 
 // Whichever answer is lost, no read counts twice.
 func TestRepeatsOfFailedCommits(t *testing.T) {
+	t.Parallel()
 	c, rng := newCrowd(t), rand.New(rand.NewPCG(37, 1))
 	const rounds = 4
 	for range rounds {
@@ -308,6 +314,7 @@ func TestRepeatsOfFailedCommits(t *testing.T) {
 
 // A piece takes several batches. Each use counts once, although two leaders take turns, and an older piece comes in between.
 func TestLeadersTakeTurnsAtAPiece(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	commit := func(stage func(*txn.Tx) error) {
 		t.Helper()

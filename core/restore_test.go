@@ -59,6 +59,7 @@ func (o *office) worksOutside() bool {
 // A restore that fails half way, for whatever reason, has changed nothing and says so. The cluster works outside as before, and
 // can go back at once.
 func TestFailedRestoresChangeNothing(t *testing.T) {
+	t.Parallel()
 	for name, fail := range map[string]func(*office, core.Caller, *fsm.Batch) error{
 		"there is no leader": func(_ *office, _ core.Caller, b *fsm.Batch) error {
 			if hasPiece(b) {
@@ -117,6 +118,7 @@ func TestFailedRestoresChangeNothing(t *testing.T) {
 // While a restore is under way nobody begins another one, and the cluster touches nothing outside. If its node dies, this is over
 // after two minutes.
 func TestOneRestoreAtATime(t *testing.T) {
+	t.Parallel()
 	o, old := newPast(t)
 	tried := false
 	o.ledger.refuse = func(b *fsm.Batch) error {
@@ -159,6 +161,7 @@ func TestOneRestoreAtATime(t *testing.T) {
 
 // It takes sudo to have the cluster go back, and every member must know how.
 func TestWhoMayRestore(t *testing.T) {
+	t.Parallel()
 	o, _ := newAgency(t)
 	old := o.image()
 	wants(t, o.goBackAs(o.root, old), conclavev1.Reason_REASON_UNSAFE)
@@ -177,6 +180,7 @@ func TestWhoMayRestore(t *testing.T) {
 
 // A copy of another cluster stays one when it goes back.
 func TestCopiesStayCopies(t *testing.T) {
+	t.Parallel()
 	o, old := newPast(t)
 	core.MarkCopied(t, o.pipeline)
 	o.goBack(old)
@@ -191,6 +195,7 @@ func TestCopiesStayCopies(t *testing.T) {
 
 // A large snapshot may need longer than the lease of its restore lasts.
 func TestLongRestoresGoOn(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o, _ := newPast(t)
 		value := make([]byte, 200<<10)

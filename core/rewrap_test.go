@@ -79,6 +79,7 @@ func (o *office) rewrapping() string {
 // An operator rotates and rewraps through a node that is behind: it has not heard of its own rotation yet. All values
 // get the new key all the same, whether or not they were sealed anew before.
 func TestRewrapThroughANodeThatIsBehind(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	for key := uint32(2); key <= 3; key++ {
@@ -105,6 +106,7 @@ func TestRewrapThroughANodeThatIsBehind(t *testing.T) {
 // A write waits at a node that is cut off, until all values are sealed with a new key. It was sealed with the old one,
 // so it is not stored as it is.
 func TestNothingIsStoredUnderAReplacedKey(t *testing.T) {
+	t.Parallel()
 	for name, request := range map[string]struct{ path, body string }{
 		"a secret":      {"secret/data/late", `{"data": {"k": "v"}}`},
 		"a policy":      {"sys/policies/acl/late", `{"policy": "path \"x\" { capabilities = [\"read\"] }"}`},
@@ -150,6 +152,7 @@ func TestNothingIsStoredUnderAReplacedKey(t *testing.T) {
 
 // While values are sealed with one key, somebody asks for a newer one. What ends is not what he has asked for.
 func TestRewrapEndsForItsOwnKey(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	o.must(o.root, write, "secret/data/x", `{"data": {"k": "v"}}`)
@@ -183,6 +186,7 @@ func TestRewrapEndsForItsOwnKey(t *testing.T) {
 // The lease of a credential went while its machine slept, and the data key was replaced. What undoes the credential is
 // stored under the new one.
 func TestLeasesOfSleepersHaveTheNewKey(t *testing.T) {
+	t.Parallel()
 	o, w := newSleeper(t)
 	o.raise()
 	sleep := w.acting
@@ -205,6 +209,7 @@ func TestLeasesOfSleepersHaveTheNewKey(t *testing.T) {
 // Whoever has a data key can make batch tokens. So those of a key that was replaced for all values end; a rotation alone
 // ends none.
 func TestBatchTokensEndWithTheirKey(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	batch := func() core.Caller {
@@ -228,6 +233,7 @@ func TestBatchTokensEndWithTheirKey(t *testing.T) {
 
 // A snapshot from before the data key was replaced brings back values with the old one. They are sealed anew, too.
 func TestRestoredValuesAreSealedAnew(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	o.must(o.root, write, "secret/data/x", `{"data": {"k": "old"}}`)
@@ -245,6 +251,7 @@ func TestRestoredValuesAreSealedAnew(t *testing.T) {
 
 // A data key that is made while a snapshot is being restored is not lost: it seals what is written afterwards.
 func TestRestoreLosesNoDataKey(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	snapshot := o.image()
@@ -267,6 +274,7 @@ func TestRestoreLosesNoDataKey(t *testing.T) {
 // Many values, many versions and large ones are sealed anew in entries that stay small, while others go on writing. In the end
 // all have the new key, and each is what was written last.
 func TestManyValuesAreSealedAnew(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.raise()
 	o.must(o.root, write, "secret/metadata/versions", `{"max_versions": 150}`)
@@ -318,6 +326,7 @@ func TestManyValuesAreSealedAnew(t *testing.T) {
 
 // Whoever seals values anew pauses for as long as he works. If his node leads no more, he ends at once, and the next leader goes on.
 func TestSealingAnewLeavesRoomForOthers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
 		o.raise()

@@ -22,6 +22,7 @@ var carried = catalogue.Entries(catalogue.Limits{})
 
 // The right that each route demands stands in rights.txt of its backend's folder, so that a change of rights shows in review.
 func TestRights(t *testing.T) {
+	t.Parallel()
 	byFolder := map[string][]string{}
 	for _, m := range carried {
 		routes, err := m.Backend.Routes(m.Options)
@@ -92,6 +93,7 @@ func rightsOf(r engine.Route) string {
 
 // What Vault protects as root's takes sudo here, too.
 func TestRootProtected(t *testing.T) {
+	t.Parallel()
 	sudo := map[string]bool{}
 	for _, m := range carried {
 		routes, err := m.Backend.Routes(m.Options)

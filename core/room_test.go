@@ -14,6 +14,7 @@ import (
 // While a disk is nearly full, whatever makes room goes on, and so does whatever adds
 // nothing; the rest is refused before it does anything.
 func TestNearlyFullDisk(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/policies/acl/team", teamPolicy)
 	for _, key := range []string{"a", "b", "c", "d", "e"} {
@@ -67,6 +68,7 @@ func TestNearlyFullDisk(t *testing.T) {
 // When all disks are full to the last byte, nobody leads. A write then names the disk, also if it has an idempotency key, for which
 // the node needs a lease first.
 func TestFullDisksAreNamedBeforeTheMissingLeader(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.ledger.refuse = func(*fsm.Batch) error { return fsm.ErrNotDone }
 	for full, want := range map[error]conclavev1.Reason{nil: conclavev1.Reason_REASON_NO_LEADER, fsm.ErrNoRoom: conclavev1.Reason_REASON_DISK_FULL} {

@@ -279,6 +279,7 @@ func inquiry(t *testing.T) (*office, []question) {
 // When a row on the disk has rotted, a request that needs it fails and says so. It is never answered as if the row was missing,
 // empty or another one: a policy that cannot be read permits nothing, and forbids nothing for ever.
 func TestRotIsNoAnswer(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long sweep of requests, one at a time")
 	}

@@ -86,6 +86,7 @@ func (o *office) key() string {
 // A password in a secret is replaced on time, by the service, and what readers get is
 // valid all the while; the old one ends after its grace period.
 func TestRotatorsReplacePasswords(t *testing.T) {
+	t.Parallel()
 	o, v, rotator := newVendor(t)
 	o.must(o.root, engine.VerbWrite, "secret/rotators/app/api", rotator)
 	if shown := fmt.Sprintf("%s", o.must(o.root, engine.VerbRead, "secret/rotators/app/api", "").Data); strings.Contains(shown, "Hook0") {
@@ -139,6 +140,7 @@ func TestRotatorsReplacePasswords(t *testing.T) {
 // The grace period begins when readers can have the new password, however long it took to
 // prove it.
 func TestGraceBeginsWithPromotion(t *testing.T) {
+	t.Parallel()
 	o, v, rotator := newVendor(t)
 	o.must(o.root, engine.VerbWrite, "secret/rotators/app/api", rotator)
 	v.verified = func() { o.single().Advance(10 * time.Minute) }
@@ -175,6 +177,7 @@ func (v *vendor) awaitValid(t *testing.T, what string, good func([]string) bool)
 
 // A password that was installed and forgotten is installed once more.
 func TestForgottenPasswordsAreInstalledAgain(t *testing.T) {
+	t.Parallel()
 	o, v := newRotation(t)
 	v.forgets = 1
 	_, err := o.do(o.root, engine.VerbWrite, "secret/rotate/app/api", "")
@@ -187,6 +190,7 @@ func TestForgottenPasswordsAreInstalledAgain(t *testing.T) {
 // What is valid beside the secret's password ends with the rotator, and on time if the
 // secret is gone.
 func TestRotatorsOfDeletedSecrets(t *testing.T) {
+	t.Parallel()
 	for name, gone := range map[string]func(*office){
 		"the rotator is deleted": func(o *office) { o.must(o.root, engine.VerbDelete, "secret/rotators/app/api", "") },
 		"the grace period ends": func(o *office) {
@@ -208,6 +212,7 @@ func TestRotatorsOfDeletedSecrets(t *testing.T) {
 // A password that has leaked is replaced also when the process dies after it has ended the
 // one before it.
 func TestUrgentRotationsGoOn(t *testing.T) {
+	t.Parallel()
 	o, v := newRotation(t)
 	o.must(o.root, engine.VerbWrite, "secret/rotate/app/api", "")
 	leaked := o.key()
@@ -232,6 +237,7 @@ func TestUrgentRotationsGoOn(t *testing.T) {
 
 // A rotation that cannot go on keeps nobody from deleting the rotator.
 func TestRotatorsCanBeDeletedInTheMiddle(t *testing.T) {
+	t.Parallel()
 	o, v := newRotation(t)
 	v.down = true
 	_, err := o.do(o.root, engine.VerbWrite, "secret/rotate/app/api", "")
@@ -243,6 +249,7 @@ func TestRotatorsCanBeDeletedInTheMiddle(t *testing.T) {
 
 // Somebody may put the old password back into the secret: then it is in use, and stays.
 func TestPasswordsInUseAreNotRevoked(t *testing.T) {
+	t.Parallel()
 	o, v := newRotation(t)
 	o.must(o.root, engine.VerbWrite, "secret/rotate/app/api", "")
 	o.must(o.root, engine.VerbWrite, "secret/data/app/api", `{"data": {"user": "billing", "key": "first"}}`)
@@ -260,6 +267,7 @@ func TestPasswordsInUseAreNotRevoked(t *testing.T) {
 
 // What makes no sense is refused, and so is a service that refuses, with nothing changed.
 func TestRotatorBadInput(t *testing.T) {
+	t.Parallel()
 	o, v, good := newVendor(t)
 	for words, change := range map[string][2]string{
 		"https://":         {`"url": "http://127`, `"url": "http://10`},

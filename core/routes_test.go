@@ -17,6 +17,7 @@ func (alone) ReadIndex(context.Context) (uint64, error) { return 0, fsm.ErrNotDo
 // Who may look at a node is known from what the node has. That somebody may not is
 // believed only if a quorum says so, or there is none to ask.
 func TestPermit(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	lag := func() { // to the node, nothing has happened yet
 		t.Helper()

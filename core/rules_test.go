@@ -89,6 +89,7 @@ func typedPut(f observed, path, password string) (*conclavev1.PutSecretResponse,
 
 // No way to a version passes a rule that refuses, and each brings the warning of one that warns.
 func TestRulesJudgeEveryWrite(t *testing.T) {
+	t.Parallel()
 	for _, action := range []string{"refuse", "warn"} {
 		f := newObserved(t)
 		f.set("sys/mounts/old", `{"type": "kv", "options": {"version": "1"}}`)
@@ -136,6 +137,7 @@ func TestRulesJudgeEveryWrite(t *testing.T) {
 
 // A write that was judged before a rule came, or by an exception that has ended since, does not commit.
 func TestRulesMeetWrites(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	f.elsewhere(write, "sys/rules", ruleBody("long", "secret/app/*", refusesShort))
 	f.fails(f.root, write, "secret/data/app/db", shortData, tooShort)
@@ -163,6 +165,7 @@ func TestRulesMeetWrites(t *testing.T) {
 
 // What a secret has had before keeps nobody from replacing a value, and refusals do not let a writer guess it.
 func TestRulesRefuseOnlyWhatCanBeMended(t *testing.T) {
+	t.Parallel()
 	o, _, rotator := newVendor(t)
 	f := observed{o}
 	f.raise()
@@ -189,6 +192,7 @@ func TestRulesRefuseOnlyWhatCanBeMended(t *testing.T) {
 
 // Reads from other networks are found, or refused by their address. The rule can be mended from anywhere.
 func TestRulesOfNetworks(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	f.keep("app/db", "s3cret-1")
 	web := f.application("web", readApp)
@@ -234,6 +238,7 @@ func TestRulesOfNetworks(t *testing.T) {
 
 // The survey finds what time and other secrets do to a secret, and an exception ends by itself.
 func TestRulesAreJudgedContinuously(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	f.keep("app/db", "s3cret-1")
 	f.keep("app/idle", "s3cret-2")
@@ -280,6 +285,7 @@ func TestRulesAreJudgedContinuously(t *testing.T) {
 
 // In a large cluster the lists are bounded, the counts are whole, and answers say what they have not seen.
 func TestRulesInALargeCluster(t *testing.T) {
+	t.Parallel()
 	f := newObserved(t)
 	for i := range 2300 {
 		f.keep(fmt.Sprint("app/", i), fmt.Sprint("s3cret-", i))
@@ -309,6 +315,7 @@ func TestRulesInALargeCluster(t *testing.T) {
 
 // A report says what it lacks, and names stay text in each of its forms.
 func TestEvidence(t *testing.T) {
+	t.Parallel()
 	const name = `=HYPERLINK("x")<img src=x onerror='y'>`
 	f := newObserved(t)
 	f.keep("app/"+name, "s3cret")
@@ -357,6 +364,7 @@ func TestEvidence(t *testing.T) {
 
 // A role of a database is a secret, too, and a read that a rule refuses makes no user.
 func TestRulesForRoles(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	f := observed{b.office}
 	f.raise()

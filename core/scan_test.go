@@ -16,6 +16,7 @@ const scan = engine.VerbScan
 // A scan goes into a directory only if the caller may scan that one, too, whichever door it
 // comes through. The right to list is no right to scan.
 func TestAttackScans(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for _, path := range []string{"top", "app/db", "app/in/x", "team/x", "team/deep/y"} {
 		o.must(o.root, write, "secret/data/"+path, `{"data": {"k": "v"}}`)
@@ -63,6 +64,7 @@ func found(names []string, withheld bool) string {
 
 // What a directory's rule asks of a listing, the scan that goes into it must meet: here to be wrapped.
 func TestScanMeetsTheRulesOfEachDirectory(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "secret/data/team/x", `{"data": {"k": "v"}}`)
 	c := o.with("p", "path \"secret/metadata/*\" { capabilities = [\"scan\"] }\npath \"secret/metadata/team/*\" {\n capabilities = [\"scan\"]\n max_wrapping_ttl = \"1m\"\n}")

@@ -121,6 +121,7 @@ func (a *depot) proven(to *storev1.SnapshotTarget, f *storev1.KeptSnapshot) erro
 
 // A schedule makes one snapshot at once and one in each interval, keeps so many good ones, and touches nothing else.
 func TestSchedule(t *testing.T) {
+	t.Parallel()
 	a, dir := newDepot(t), t.TempDir()
 	foreign := filepath.Join(dir, "conclave-snapshot-1.snap")
 	if err := os.WriteFile(foreign, []byte("somebody else's"), 0o600); err != nil {
@@ -168,6 +169,7 @@ func TestSchedule(t *testing.T) {
 
 // A schedule says nothing of credentials, is changed by what is sent, and has its place for itself.
 func TestScheduleSettings(t *testing.T) {
+	t.Parallel()
 	a := newDepot(t)
 	const bucket = `"storage_type": "aws-s3", "aws_s3_bucket": "backups", "aws_s3_region": "us-east-1", "aws_access_key_id": "cAnArY-id", "aws_secret_access_key": "cAnArY-secret"`
 	a.must(a.root, write, autoConfig+"s3", `{"interval": 3600, "retain": 7, "path_prefix": "x/", `+bucket+`}`)
@@ -198,6 +200,7 @@ func TestScheduleSettings(t *testing.T) {
 
 // A copy of a cluster has the schedules of the original, and leaves its places alone.
 func TestCopiesMakeNoBackups(t *testing.T) {
+	t.Parallel()
 	a, dir := newDepot(t), t.TempDir()
 	a.must(a.root, write, autoConfig+"daily", fmt.Sprintf(`{"interval": "24h", "storage_type": "local", "path_prefix": %q}`, dir))
 	core.MarkCopied(t, a.pipeline)
@@ -222,6 +225,7 @@ type fault struct {
 // Two hundred snapshots are made while disks are full, streams are cut, services hang or lie, and leaders change. Each is
 // proven or reported as failed, what is called good is good, and the last good one is never removed.
 func TestSnapshotsUnderFaults(t *testing.T) {
+	t.Parallel()
 	rounds := 100 // for each kind of target
 	if testing.Short() {
 		rounds = 20

@@ -8,6 +8,7 @@ import (
 
 // Several versions commit together or not at all, are pruned as single ones are, and are read only where a single one could be.
 func TestSeriesOfVersions(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	const path = "secret/data/a" // it has one version
 	wants := func(query, want string) {
@@ -38,6 +39,7 @@ func TestSeriesOfVersions(t *testing.T) {
 
 // A rule about the values of version or data holds for each version of a series.
 func TestSeriesObeysRulesForParameters(t *testing.T) {
+	t.Parallel()
 	f := newFirm(t)
 	const path = "secret/data/a"
 	f.admin(path, `{"data":{"n":2},"later":[{"n":3},{"n":4}]}`)

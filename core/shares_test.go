@@ -52,6 +52,7 @@ func sharedSnapshot(t *testing.T) (file []byte, shares []string) {
 
 // A snapshot opens with as many shares of its cluster as it takes, and with no others. Who has too few hears how many are missing.
 func TestSharesOfASnapshot(t *testing.T) {
+	t.Parallel()
 	file, own := sharedSnapshot(t)
 	_, foreign := sharedSnapshot(t)
 	f, err := contents.Read(bytes.NewReader(file))
@@ -103,6 +104,7 @@ func (a again) WriteTo(w io.Writer) (int64, error) {
 
 // A snapshot that somebody has altered does not open, although whoever did it has written sums that fit.
 func TestAlteredSnapshotsDoNotOpen(t *testing.T) {
+	t.Parallel()
 	file, shares := sharedSnapshot(t)
 	f, err := contents.Read(bytes.NewReader(file))
 	if err != nil {

@@ -100,6 +100,7 @@ func newSite(t *testing.T) (o *office, s *site, config string) {
 // Who writes a config anew, with the password that was good a moment ago, while it is
 // replaced, locks nobody out.
 func TestConfigIsWrittenDuringItsRotation(t *testing.T) {
+	t.Parallel()
 	o, s, config := newSite(t)
 	s.rotating = func() { o.must(o.root, engine.VerbWrite, "db/config/hook", config) }
 	o.must(o.root, engine.VerbWrite, "db/rotate-root/hook", "")
@@ -112,6 +113,7 @@ func TestConfigIsWrittenDuringItsRotation(t *testing.T) {
 // A system may refuse the passwords that a policy makes. When the policy is mended, what
 // had begun goes on with others.
 func TestRotationsGoOnWithAnotherPolicy(t *testing.T) {
+	t.Parallel()
 	o, s, _ := newSite(t)
 	s.mu.Lock()
 	s.wants = "!"

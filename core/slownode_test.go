@@ -11,6 +11,7 @@ import (
 // One request to any node ends all that was acknowledged before it. That holds for whatever finds by a search what it
 // ends, also if the node is behind, and also if the request would commit something without having found anything.
 func TestSlowNodesEndEverything(t *testing.T) {
+	t.Parallel()
 	for _, key := range []string{"", "k"} {
 		for _, c := range []struct {
 			path, body string // %s: the accessor of the token
@@ -54,6 +55,7 @@ func TestSlowNodesEndEverything(t *testing.T) {
 // What a request does outside of its batch is recorded before it is done, also if the request stages nothing. Where that is
 // impossible, it does nothing.
 func TestActsBeforeTheCommitAreRecordedFirst(t *testing.T) {
+	t.Parallel()
 	for _, key := range []string{"", "k"} {
 		for _, path := range []string{"sys/leases/revoke-prefix/auth/token/create", "sys/leases/revoke-force/auth/token/create", "sys/identity/off/bob"} {
 			o := newOffice(t)

@@ -12,6 +12,7 @@ import (
 
 // Who sends a request for a credential again gets the first one while it is good, and a new one when it has ended.
 func TestRepetitionsBringGoodCredentials(t *testing.T) {
+	t.Parallel()
 	const login = "auth/people/login/bob"
 	for name, c := range map[string]struct {
 		path, body string
@@ -89,6 +90,7 @@ func fieldOf(r *core.Reply, field string) string {
 // What the caller has chosen is not made again after its end: a request that is on its way for long must not bring back what
 // was revoked meanwhile.
 func TestRepetitionsReviveNothing(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	ask := func() core.Caller {
 		r, err := o.once("k", o.root, write, "auth/token/create", `{"id": "chosen", "ttl": "1h"}`)
@@ -107,6 +109,7 @@ func TestRepetitionsReviveNothing(t *testing.T) {
 // If somebody else has opened a wrapped answer, its receiver gets the opened wrapping token again, and notices. If nobody has,
 // and the token in it has ended, a new one is made.
 func TestRepetitionsShowWhoOpenedAnAnswer(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	ask := func() core.Caller {
 		r, err := o.onceAt(o.pipeline, "k", time.Minute, o.root, write, "auth/token/create", `{"ttl": "1h"}`)

@@ -28,6 +28,7 @@ func (d directoryDoor) Standing(c *engine.Call, b engine.Bearer) (*engine.Login,
 
 // A renewal asks the system that the login rests on, once, and obeys its answer.
 func TestRenewalsAskOutside(t *testing.T) {
+	t.Parallel()
 	var asked []string
 	known, trouble := true, error(nil)
 	o := newOfficeWith(t, map[string]engine.Backend{"directory": directoryDoor{knows: func(name string) (bool, error) {
@@ -66,6 +67,7 @@ func (slowReader) Routes(map[string]string) ([]engine.Route, error) {
 
 // A read that waits for an answer, such as a search of the audit log, cannot be watched, and says so.
 func TestWatchOfAReadThatAsks(t *testing.T) {
+	t.Parallel()
 	o := newOfficeWith(t, map[string]engine.Backend{"slow": slowReader{}})
 	o.must(o.root, write, "sys/mounts/slow", `{"type": "slow"}`)
 	err := o.watch(o.root, "slow/x", 0).ended()

@@ -76,6 +76,7 @@ func (b *bank) awaitStep(step string, rotations int) (status string) {
 // Two users take turns: who reads has a password that works, before, during and after a
 // rotation, and what the cluster did not hand out works for nobody.
 func TestStaticRolesTakeTurns(t *testing.T) {
+	t.Parallel()
 	b := turns(t, nil)
 	b.undo()
 	first := b.read()
@@ -103,6 +104,7 @@ func TestStaticRolesTakeTurns(t *testing.T) {
 // By hand a rotation is over when it is answered. One for a password that has leaked has
 // no grace period, nor leaves it to the one before.
 func TestStaticRotationByHand(t *testing.T) {
+	t.Parallel()
 	b := turns(t, nil)
 	first := b.read()
 	b.must(b.office.root, engine.VerbWrite, "db/rotate-role/app", "")
@@ -124,6 +126,7 @@ func TestStaticRotationByHand(t *testing.T) {
 // A rotation goes on wherever a process has ended: before each of its commits, and after
 // each. What readers get works all the while.
 func TestStaticRotationsSurvive(t *testing.T) {
+	t.Parallel()
 	for _, urgent := range []bool{false, true} {
 		for died := 1; ; died++ {
 			b := turns(t, nil)
@@ -156,6 +159,7 @@ func TestStaticRotationsSurvive(t *testing.T) {
 // A password that has leaked is replaced also when the process dies after it has ended the
 // one before it, and somebody writes the role then.
 func TestStaticLeaksAreNotForgotten(t *testing.T) {
+	t.Parallel()
 	o, s, _ := newSite(t)
 	s.change(func() { s.users["other"] = "x" })
 	const role = `{"db_name": "hook", "username": "app", "second_username": "other", "rotation_period": "720h"}`
@@ -184,6 +188,7 @@ func TestStaticLeaksAreNotForgotten(t *testing.T) {
 
 // A config that a static role uses stays, also when the role is made while it is deleted.
 func TestConfigsOfStaticRolesStay(t *testing.T) {
+	t.Parallel()
 	o, _, _ := newSite(t)
 	o.elsewhere(engine.VerbWrite, "db/static-roles/s", `{"db_name": "hook", "username": "app", "rotation_period": "24h"}`)
 	for range 2 {
@@ -198,6 +203,7 @@ func TestConfigsOfStaticRolesStay(t *testing.T) {
 
 // A user has one static role, also when two nodes make one at once, until that is deleted.
 func TestStaticUsersHaveOneRole(t *testing.T) {
+	t.Parallel()
 	o, s, _ := newSite(t)
 	s.change(func() { s.users["other"] = "x" })
 	const role = `{"db_name": "hook", "username": "other", "second_username": "app", "rotation_period": "24h"}`
@@ -213,6 +219,7 @@ func TestStaticUsersHaveOneRole(t *testing.T) {
 // A database that is down keeps a rotation waiting, with the reason in its status, and not
 // readers. It ends when the database is back.
 func TestStaticRotationsWait(t *testing.T) {
+	t.Parallel()
 	b := turns(t, nil)
 	first := b.read()
 	b.must(b.office.root, engine.VerbWrite, "db/config/pg", `{"verify_connection": false, "password": "wrong"}`)
@@ -235,6 +242,7 @@ func TestStaticRotationsWait(t *testing.T) {
 // Who has not fetched the new password keeps the old one alive, until a deadline, unless
 // its token has ended.
 func TestStaticReadersAreWaitedFor(t *testing.T) {
+	t.Parallel()
 	b := turns(t, map[string]any{"wait_for_readers": "2h"})
 	b.undo()
 	reader, _ := b.token(`{"policies": ["root"], "display_name": "slow"}`)
@@ -268,6 +276,7 @@ func TestStaticReadersAreWaitedFor(t *testing.T) {
 
 // In place there is one password at a time, and the answer says so.
 func TestStaticInPlace(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	b.server.Exec(t, fmt.Sprintf("CREATE ROLE %s_one LOGIN PASSWORD 'known'; GRANT %s_one TO %s WITH ADMIN OPTION", b.mark, b.mark, b.root))
 	made := b.must(b.office.root, engine.VerbWrite, "db/static-roles/app", `{"db_name": "pg", "username": "`+b.mark+`_one", "rotation_schedule": "0 3 * * *", "password": "known", "skip_import_rotation": true}`)
@@ -288,6 +297,7 @@ func TestStaticInPlace(t *testing.T) {
 
 // Who makes a role in place is warned at once, though that takes several commits.
 func TestStaticInPlaceWarnsFirst(t *testing.T) {
+	t.Parallel()
 	o, _, _ := newSite(t)
 	made := o.must(o.root, engine.VerbWrite, "db/static-roles/s", `{"db_name": "hook", "username": "app", "rotation_period": "24h"}`)
 	if len(made.Warnings) != 1 || !strings.Contains(made.Warnings[0], "in place") {
@@ -297,6 +307,7 @@ func TestStaticInPlaceWarnsFirst(t *testing.T) {
 
 // Nobody wrote for a day, and then a role is changed: its rotation is due when it says.
 func TestStaticSchedulesAfterSilence(t *testing.T) {
+	t.Parallel()
 	b := turns(t, nil)
 	old, err := b.single().View()
 	if err != nil {
@@ -323,6 +334,7 @@ func TestStaticSchedulesAfterSilence(t *testing.T) {
 
 // The status tells why a rotation by hand has failed as soon as its caller knows.
 func TestStaticFailuresByHandAreKept(t *testing.T) {
+	t.Parallel()
 	o, s, _ := newSite(t)
 	o.must(o.root, engine.VerbWrite, "db/static-roles/s", `{"db_name": "hook", "username": "app", "rotation_period": "24h"}`)
 	s.change(func() { s.wants = "!" })
@@ -336,6 +348,7 @@ func TestStaticFailuresByHandAreKept(t *testing.T) {
 
 // A role whose first rotation fails is kept, says so, and works once the database lets it.
 func TestStaticFirstRotationIsTriedOn(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	b.server.Exec(t, fmt.Sprintf("CREATE ROLE %s_one LOGIN SUPERUSER", b.mark)) // nobody but another one may change it
 	b.refusedFor(conclavev1.Reason_REASON_OUTSIDE, "the role is kept", engine.VerbWrite, "db/static-roles/app", `{"db_name": "pg", "username": "`+b.mark+`_one", "rotation_period": "24h"}`)
@@ -349,6 +362,7 @@ func TestStaticFirstRotationIsTriedOn(t *testing.T) {
 
 // What makes no sense is refused before anything changes, and says what to do.
 func TestStaticBadInput(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	b.server.Exec(t, fmt.Sprintf("CREATE ROLE %s_a LOGIN", b.mark))
 	good := map[string]any{"db_name": "pg", "username": b.mark + "_a", "rotation_period": "24h"}
@@ -389,6 +403,7 @@ func TestStaticBadInput(t *testing.T) {
 // No password of a rotation's last hundred comes back; when a policy has no other, the
 // rotation says so and the current one stays.
 func TestStaticPasswordsAreNew(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	few := "length = 4\nrule \"charset\" {\n  charset = \"ab\"\n}"
 	_, err := b.do(b.office.root, engine.VerbWrite, "sys/policies/password/few", fmt.Sprintf(`{"policy": %q}`, few))
@@ -414,6 +429,7 @@ func TestStaticPasswordsAreNew(t *testing.T) {
 
 // A request that looks at all static roles must not guard each: no machine reads such a batch.
 func TestConfigsBesideManyStaticRoles(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it makes many roles")
 	}
@@ -441,6 +457,7 @@ func TestConfigsBesideManyStaticRoles(t *testing.T) {
 
 // A role whose first rotation failed, and that is mended, does not wait for its schedule.
 func TestMendedStaticRolesGetAPassword(t *testing.T) {
+	t.Parallel()
 	b := newBank(t)
 	for _, letter := range "ab" {
 		b.server.Exec(t, fmt.Sprintf("CREATE ROLE %s_%c LOGIN PASSWORD 'known'; GRANT %s_%c TO %s WITH ADMIN OPTION", b.mark, letter, b.mark, letter, b.root))
@@ -463,6 +480,7 @@ func TestMendedStaticRolesGetAPassword(t *testing.T) {
 
 // A leaked password of a database is found, and the answer says what replaces it.
 func TestPasswordsOfDatabasesAreMatched(t *testing.T) {
+	t.Parallel()
 	b := turns(t, nil)
 	first := b.read()
 	b.must(b.office.root, engine.VerbWrite, "db/rotate-role/app", "")
@@ -489,6 +507,7 @@ func TestPasswordsOfDatabasesAreMatched(t *testing.T) {
 
 // A program that watches its password hears of each rotation, and of nothing that only counts down.
 func TestStaticPasswordsAreWatched(t *testing.T) {
+	t.Parallel()
 	b := turns(t, map[string]any{"wait_for_readers": "2h"})
 	l := b.watch(b.office.root, "db/static-creds/app", 0)
 	l.hears()

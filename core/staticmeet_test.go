@@ -40,6 +40,7 @@ func (o *office) credential(c core.Caller) (now struct{ Username, Password strin
 // A password leaks while the rotation that should replace it is stuck. An urgent one goes on
 // with that, and ends what has leaked at once.
 func TestUrgentAfterAStuckRotation(t *testing.T) {
+	t.Parallel()
 	o, s := couple(t, "")
 	leaked := o.credential(o.root)
 	s.mu.Lock()
@@ -66,6 +67,7 @@ func TestUrgentAfterAStuckRotation(t *testing.T) {
 
 // Nobody is waited for when a password has leaked.
 func TestUrgentDespiteReaders(t *testing.T) {
+	t.Parallel()
 	o, s := couple(t, `, "wait_for_readers": "10h"`)
 	reader := o.with("reader", `path "db/static-creds/two" { capabilities = ["read"] }`)
 	first := o.credential(reader)
@@ -89,6 +91,7 @@ func TestUrgentDespiteReaders(t *testing.T) {
 // A reader who never comes back is waited for once. After that nothing that he has is valid, and
 // the next rotations go on without him.
 func TestReadersAreWaitedForOnce(t *testing.T) {
+	t.Parallel()
 	o, _ := couple(t, `, "wait_for_readers": "10h"`)
 	o.undo()
 	// rests waits until the rotation has nothing left to do, after so many.
@@ -115,6 +118,7 @@ func TestReadersAreWaitedForOnce(t *testing.T) {
 // A role that is deleted and made anew counts its rotations from the start, and waits for a
 // reader who has seen more of the one before.
 func TestReadersOfARoleMadeAnew(t *testing.T) {
+	t.Parallel()
 	o, _ := couple(t, `, "wait_for_readers": "10h"`)
 	role := o.must(o.root, read, "db/static-roles/two", "").Data.(json.RawMessage)
 	reader, _ := o.token(`{"policies": ["root"], "display_name": "reader"}`)
@@ -131,6 +135,7 @@ func TestReadersOfARoleMadeAnew(t *testing.T) {
 
 // With the role the password ends that was good for a grace period: nobody would know of it.
 func TestStaticRolesDeletedInTheirGracePeriod(t *testing.T) {
+	t.Parallel()
 	o, s := couple(t, "")
 	first := o.credential(o.root)
 	o.must(o.root, write, "db/rotate-role/two", "")
@@ -149,6 +154,7 @@ func TestStaticRolesDeletedInTheirGracePeriod(t *testing.T) {
 
 // Both users of a static role are explained, whichever has its turn.
 func TestReconcileKnowsBothUsers(t *testing.T) {
+	t.Parallel()
 	o, s := couple(t, "")
 	s.mu.Lock()
 	s.users["v-stranger"] = "x"

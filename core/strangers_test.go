@@ -18,6 +18,7 @@ func from(address string) core.Caller { return core.Caller{Address: netip.MustPa
 // What nobody who is known has sent, and what came to nothing, leaves no body in the audit log. What a right
 // credential came with is there, so that it can be found by its hash.
 func TestStrangersLeaveNoBodies(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, engine.VerbWrite, "sys/auth/door", `{"type": "door"}`)
 	const many = `"a field": 1, "another": 2, `
@@ -48,6 +49,7 @@ func TestStrangersLeaveNoBodies(t *testing.T) {
 // An address that fails too often is told to come back later, and no other one. A thousand that log in at
 // once from one address are let in, however low the bound.
 func TestFailuresOfStrangersAreBounded(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.failures = 30
 	o.pipeline = o.node()

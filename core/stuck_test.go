@@ -37,6 +37,7 @@ func (l *looked) Look(ctx context.Context, read func(*upkeep.Tx) error) error {
 // Thousands of accounts cannot be removed, each for a reason of its own. While they wait, their system does not count as one that fails,
 // because it works.
 func TestSystemsWithThousandsOfStuckAccounts(t *testing.T) {
+	t.Parallel()
 	const stuck = 4097 // more than one look passes over
 	o, w := newAgency(t)
 	w.setStuck(&engine.OutsideError{System: "pg", Why: "it owns a table", Refused: true})

@@ -31,6 +31,7 @@ func (d diary) Routes(map[string]string) ([]engine.Route, error) {
 // Log time stands still while nobody writes, and a quorum that confirms a view moves it on. A handler that stores the
 // time gets the present one if it says so.
 func TestTimely(t *testing.T) {
+	t.Parallel()
 	for _, timely := range []bool{true, false} {
 		o := newOfficeWith(t, map[string]engine.Backend{"diary": diary{timely}})
 		o.must(o.root, engine.VerbWrite, "sys/mounts/diary", `{"type":"diary"}`)

@@ -13,6 +13,7 @@ import (
 // A token works until the moment that was told, and not at that moment, of whatever kind it is. A write that is ordered then has
 // no effect.
 func TestTokensEndOnTime(t *testing.T) {
+	t.Parallel()
 	for name, body := range map[string]string{
 		"service":          `{"policies": ["team"], "ttl": "1h"}`,
 		"batch":            `{"policies": ["team"], "ttl": "1h", "type": "batch"}`,
@@ -52,6 +53,7 @@ func TestTokensEndOnTime(t *testing.T) {
 // Tokens descend from one another as deep as the machine follows them, and all end with the first. Whoever is that deep can still
 // make a token that stands on its own.
 func TestDescentOfTokens(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	var chain []core.Caller
 	for last := o.root; ; {

@@ -28,6 +28,7 @@ func logins(t *testing.T) (o *office, in func(name string) core.Caller) {
 // A login that has leaked is ended by the prefix of its leases, forced or not; a prefix without
 // tokens is refused, for whoever reads of a success believes it.
 func TestRevokeLoginsByPrefix(t *testing.T) {
+	t.Parallel()
 	ways := []string{"sys/leases/revoke-prefix/", "sys/leases/revoke-force/", "sys/revoke-prefix/"}
 	if testing.Short() {
 		ways = ways[:1]
@@ -58,6 +59,7 @@ func TestRevokeLoginsByPrefix(t *testing.T) {
 // Tokens that tokens have made end by their prefix, too: the caller's own last, and none that has
 // no end.
 func TestRevokeMadeTokensByPrefix(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("all", `path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }`)
 	make := func(by core.Caller, path, body string) core.Caller {
@@ -73,6 +75,7 @@ func TestRevokeMadeTokensByPrefix(t *testing.T) {
 
 // Tokens are listed, looked up and revoked as the leases that they are.
 func TestTokensAreLeases(t *testing.T) {
+	t.Parallel()
 	o, in := logins(t)
 	ann, bob := in("ann"), in("bob")
 	list := func(prefix string) string {
@@ -107,6 +110,7 @@ func TestTokensAreLeases(t *testing.T) {
 
 // Pages of them show each once, in the order that was asked for.
 func TestTokenLeasePages(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for i := range 20 {
 		o.must(o.root, write, "auth/token/create", fmt.Sprintf(`{"ttl": "%dm", "display_name": "t"}`, 40-i))
@@ -147,6 +151,7 @@ func TestTokenLeasePages(t *testing.T) {
 
 // A token that was left behind by its parent ends tokens by their prefix like any other.
 func TestLeftTokensRevokeByPrefix(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("all", `path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }`)
 	parent, auth := o.token(`{"policies": "all", "ttl": "1h"}`)
@@ -164,6 +169,7 @@ func TestLeftTokensRevokeByPrefix(t *testing.T) {
 
 // Of tokens that end soon, one that ends at the last moment is listed.
 func TestTokensThatEndSoon(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.token(`{"ttl": "1h"}`)
 	for within, want := range map[time.Duration]int{time.Hour - 1: 0, time.Hour: 1} {

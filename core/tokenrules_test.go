@@ -15,6 +15,7 @@ import (
 
 // Whoever cleans up finds every token by its accessor, and none that has ended.
 func TestAccessorsAreListed(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	accessor := func(c core.Caller) string {
 		t.Helper()
@@ -40,6 +41,7 @@ func TestAccessorsAreListed(t *testing.T) {
 
 // A batch token is stored nowhere, so it can have nothing that somebody would have to store.
 func TestLimitsOfBatchTokens(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	for _, more := range []string{`"num_uses": 2`, `"period": "1h"`, `"id": "chosen-by-somebody"`, `"policies": ["root"]`} {
 		_, err := o.do(o.root, write, "auth/token/create", `{"type": "batch", "ttl": "1h", `+more+`}`)
@@ -56,6 +58,7 @@ func TestLimitsOfBatchTokens(t *testing.T) {
 
 // Logins below a path end with it, also when their leases are forgotten by force, and those of others stay.
 func TestForcedEndOfLogins(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	logins := map[string]core.Caller{}
 	for _, name := range []string{"people/ann", "people/bob", "others/ann"} {
@@ -86,6 +89,7 @@ func TestForcedEndOfLogins(t *testing.T) {
 
 // A batch token has 4096 characters at most, and one that just fits is worth as much as any other.
 func TestLongestBatchToken(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("any", `path "auth/token/lookup-self" { capabilities = ["read"] }`)
 	long, longest := strings.Repeat("x", 512), 0
@@ -105,6 +109,7 @@ func TestLongestBatchToken(t *testing.T) {
 
 // A token that only the address may use that logs in needs one. Without it there is no token, and not one for everybody.
 func TestTokensBoundToAnUnknownAddress(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/people", `{"type": "userpass"}`)
 	o.must(o.root, write, "auth/people/users/ann", `{"password": "x", "token_strictly_bind_ip": true}`)
@@ -121,6 +126,7 @@ func TestTokensBoundToAnUnknownAddress(t *testing.T) {
 
 // An auth method that has no opinion on renewals leaves them to the limits of its mount.
 func TestRenewalsWithoutAnOpinion(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	c := callerOf(o.must(core.Caller{}, write, "auth/door/login/ann", `{"policies": "default", "ttl": "1h"}`).Auth)

@@ -71,6 +71,7 @@ func (o *office) single() *core.Single { return o.ledger.Ledger.(*core.Single) }
 
 // A write is done once under its idempotency key, also for a token with a number of uses.
 func TestUsesAndIdempotency(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("some", `path "secret/*" { capabilities = ["read", "create", "update"] }`)
 	c, _ := o.token(`{"policies": ["some"], "num_uses": 9}`)
@@ -86,6 +87,7 @@ func TestUsesAndIdempotency(t *testing.T) {
 // A batch token works like any other for as long as it lives, and there is no
 // trace of it in the ledger.
 func TestBatchTokens(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	o.policy("team", `path "secret/*" { capabilities = ["create", "update", "read"] } path "auth/token/*" { capabilities = ["create", "update", "read", "sudo"] }`)
@@ -128,6 +130,7 @@ func TestBatchTokens(t *testing.T) {
 // An accessor is the key of its token in other clothes: it takes no row, leads to
 // this token alone, and to none once that has ended.
 func TestAccessors(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	_, first := o.token(`{"policies": ["default"], "display_name": "first"}`)
 	before := o.rows()
@@ -158,6 +161,7 @@ func TestAccessors(t *testing.T) {
 
 // A batch token ends with the token that made it, and with its mount.
 func TestBatchTokensEnd(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door", "config": {"token_type": "batch"}}`)
 	parent, made := o.token(`{"policies": ["root"], "ttl": "1h"}`)
@@ -184,6 +188,7 @@ func TestBatchTokensEnd(t *testing.T) {
 
 // Which type a login's token has is decided between mount and role.
 func TestTypeOfLogins(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ mount, role, want string }{
 		{"", "", "service"}, {"", "default", "service"}, {"", "batch", "batch"}, {"default-batch", "", "batch"}, {"default-batch", "default", "batch"},
 		{"default-batch", "service", "service"}, {"batch", "service", "batch"}, {"service", "batch", "service"}, {"default-service", "batch", "batch"},
@@ -200,6 +205,7 @@ func TestTypeOfLogins(t *testing.T) {
 
 // To revoke a token as an orphan's parent ends it alone.
 func TestRevokeOrphan(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	parent, made := o.token(`{"policies": ["root"]}`)
 	child := callerOf(o.must(parent, write, "auth/token/create", `{"policies": ["root"], "ttl": "1h"}`).Auth)
@@ -238,6 +244,7 @@ func TestRevokeOrphan(t *testing.T) {
 
 // A role makes tokens within what it says, for whoever may use it.
 func TestTokenRoles(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("maker", `path "auth/token/create/*" { capabilities = ["update"] }`)
 	maker, _ := o.token(`{"policies": ["maker", "own"]}`)
@@ -310,6 +317,7 @@ func TestTokenRoles(t *testing.T) {
 
 // Templates say something else of each bearer, and children are whom their parents are.
 func TestTemplates(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	accessor := data(t, o.must(o.root, read, "sys/auth/door", ""))["accessor"].(string)
@@ -365,6 +373,7 @@ path "auth/token/create-orphan" { capabilities = ["update"] }`, "ACC", accessor)
 
 // An explanation decides as a request would, and names the rule.
 func TestExplain(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.policy("team", `path "secret/data/team/*" { capabilities = ["read"] }
 path "secret/data/team/hidden" { capabilities = ["deny"] }
@@ -407,6 +416,7 @@ path "secret/data/{{identity.entity.aliases.x.metadata.team}}/*" { capabilities 
 
 // After a rotation everything old opens, and what is new is sealed anew.
 func TestRotation(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "secret/data/old", `{"data": {"k": "1"}}`)
 	for term := 1; term < 4; term++ {
@@ -427,6 +437,7 @@ func TestRotation(t *testing.T) {
 
 // What lay in a mount that is gone is removed, and nothing else.
 func TestDisabledMountsAreEmptied(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/mounts/a", `{"type": "kv", "options": {"version": "2"}}`)
 	o.must(o.root, write, "sys/mounts/b", `{"type": "kv"}`)
@@ -450,6 +461,7 @@ func TestDisabledMountsAreEmptied(t *testing.T) {
 
 // A write that turns out to change nothing is no older than a read.
 func TestWritesThatChangeNothingAreCurrent(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	old, err := o.single().View()
@@ -465,6 +477,7 @@ func TestWritesThatChangeNothingAreCurrent(t *testing.T) {
 
 // A login that cannot be read is a bad request, whoever sends it.
 func TestBadLoginsAreBadRequests(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	_, err := o.do(core.Caller{}, write, "auth/door/login/ann", `{"uses": "many"}`)
@@ -473,6 +486,7 @@ func TestBadLoginsAreBadRequests(t *testing.T) {
 
 // Typed requests for secrets work on each kv mount with versions, and on no other.
 func TestTypedSecretsOfMounts(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/mounts/team/a", `{"type": "kv", "options": {"version": "2"}}`)
 	o.must(o.root, write, "sys/mounts/old", `{"type": "kv"}`)

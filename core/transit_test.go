@@ -28,6 +28,7 @@ func (o *office) encrypt(mount, key string) string {
 // Programs keep their ciphertexts when the cluster goes back to a snapshot, so no key and no version is taken away.
 // A key that was deleted comes back, and a version that was retired stays so.
 func TestKeysAfterGoingBack(t *testing.T) {
+	t.Parallel()
 	o := newTransit(t)
 	o.must(o.root, write, "transit/keys/deleted", "")
 	o.must(o.root, write, "sys/mounts/replaced", `{"type": "kv"}`)
@@ -75,6 +76,7 @@ func TestKeysAfterGoingBack(t *testing.T) {
 
 // Using a key commits nothing, also under an idempotency key, so no plaintext is stored in a receipt.
 func TestUsingAKeyCommitsNothing(t *testing.T) {
+	t.Parallel()
 	o := newTransit(t)
 	sealed := o.encrypt("transit", "k")
 	before := o.must(o.root, read, "transit/keys/k", "").Index
@@ -94,6 +96,7 @@ func TestUsingAKeyCommitsNothing(t *testing.T) {
 
 // No mount can have the audit log show plaintexts or data keys.
 func TestPlaintextsAreAlwaysHashed(t *testing.T) {
+	t.Parallel()
 	o := newTransit(t)
 	o.must(o.root, write, "sys/mounts/transit/tune",
 		`{"audit_non_hmac_request_keys": "plaintext,batch_input,key_version", "audit_non_hmac_response_keys": "plaintext,batch_results,key_version"}`)

@@ -17,6 +17,7 @@ import (
 // The transactions of core keep the contract of engine.Tx: sealed, guarded and
 // ordered by a real machine they do what the reference does.
 func TestTxContract(t *testing.T) {
+	t.Parallel()
 	enginetest.TestTx(t, func(t *testing.T) enginetest.Harness {
 		h := newHouse(t)
 		raise := &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpSetFeatureLevel, Number: fsm.FeatureLevel}}}

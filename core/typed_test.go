@@ -15,6 +15,7 @@ import (
 
 // A request names its mount as a list of mounts shows it, or is about secret/.
 func TestMountOfTypedRequests(t *testing.T) {
+	t.Parallel()
 	for sent, want := range map[string]string{"": "secret/", "secret": "secret/", "secret/": "secret/", "team/a/": "team/a/",
 		"/": "", "a//b": "", "../secret": "", "a\x00b": "", "/a": ""} {
 		q, err := typedRequest(&conclavev1.GetSecretRequest{Mount: sent, Path: "x"})
@@ -27,6 +28,7 @@ func TestMountOfTypedRequests(t *testing.T) {
 // Releases find one another's receipts: what a receipt calls a typed request, how it knows the request again, and how
 // it keeps the answer are the same for ever.
 func TestTypedReceiptsStayAsTheyAre(t *testing.T) {
+	t.Parallel()
 	q, err := typedRequest(&conclavev1.PutSecretRequest{Path: "a/b", Cas: new(uint64(7)), Data: map[string]*conclavev1.Field{
 		"n": {Kind: &conclavev1.Field_Json{Json: "1"}}, "k": {Kind: &conclavev1.Field_Text{Text: "v"}}}, Write: &conclavev1.WriteOptions{IdempotencyKey: "key"}})
 	if err != nil {
@@ -49,6 +51,7 @@ func TestTypedReceiptsStayAsTheyAre(t *testing.T) {
 
 // A write that was carried out is answered when it comes again, though its mount has gone since.
 func TestTypedReceiptOfAMountThatIsGone(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	do := func(verb engine.Verb, body string) {
 		t.Helper()
@@ -83,6 +86,7 @@ func TestTypedReceiptOfAMountThatIsGone(t *testing.T) {
 // The answer to a join token tells until when it admits a node, which only the commit knows. Under an idempotency key
 // there is one token, however often it is asked for.
 func TestJoinTokenIsMadeOnce(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	r := &conclavev1.CreateJoinTokenRequest{Write: &conclavev1.WriteOptions{IdempotencyKey: "key"}}
 	made, err := Send[*conclavev1.CreateJoinTokenResponse](t.Context(), h.pipeline, h.root, r)
@@ -105,6 +109,7 @@ func TestJoinTokenIsMadeOnce(t *testing.T) {
 
 // A message that no mount answers is refused, and so is a name that is none of a method.
 func TestMessagesThatNobodyAnswers(t *testing.T) {
+	t.Parallel()
 	if q, err := typedRequest(&conclavev1.JoinRequest{}); err == nil {
 		t.Errorf("to join is a request to %s", q.Path)
 	}
@@ -117,6 +122,7 @@ func TestMessagesThatNobodyAnswers(t *testing.T) {
 
 // Who sends a message gets one, and nothing that it has no place for, such as a token or a credential with a lease.
 func TestMessagesAreAnsweredWithMessages(t *testing.T) {
+	t.Parallel()
 	whole, match := &conclavev1.GetSecretResponse{}, engine.Match{Route: &engine.Route{Path: "x"}}
 	for name, c := range map[string]struct {
 		answer engine.Answer
@@ -133,6 +139,7 @@ func TestMessagesAreAnsweredWithMessages(t *testing.T) {
 
 // Rules judge each field of a request once: that of the body before one of the query, and the first of several in the query.
 func TestWhatRulesJudge(t *testing.T) {
+	t.Parallel()
 	q := &Request{Input: engine.Input{Body: engine.Object{"both": []byte(`"body"`), "number": []byte(`7`), "broken": []byte(`{`)},
 		Query: map[string][]string{"both": {"query"}, "many": {"first", "second"}, "none": {}}}}
 	got := map[string]any{}
@@ -154,6 +161,7 @@ func TestWhatRulesJudge(t *testing.T) {
 
 // A message whose text is none cannot be shown to the rules. So a rule that allows only some fields refuses it.
 func TestRulesRefuseWhatTheyCannotSee(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	c := h.with(`path "secret/data/a" { capabilities = ["create", "update"] allowed_parameters = { "data" = [] } }`)
 	for sent, good := range map[string]bool{"whole": true, "\xff": false} {

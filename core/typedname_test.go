@@ -10,6 +10,7 @@ import (
 // People type their password where their name belongs. The audit log shows who tries to log in
 // only if there is somebody of that name.
 func TestNamesThatNobodyHasAreLeftOut(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/userpass", `{"type": "userpass", "config": {"options": {}}}`)
 	o.must(o.root, write, "auth/userpass/users/ann", `{"password": "x"}`)

@@ -16,6 +16,7 @@ import (
 
 // Each version that leads the cluster is noted once, with when that was first.
 func TestVersionHistory(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	versions := duties.New(o.pipeline, func() time.Time { return now }, slog.New(slog.DiscardHandler))
@@ -58,6 +59,7 @@ func TestVersionHistory(t *testing.T) {
 
 // Who leads no more notes nothing.
 func TestVersionOfAFormerLeader(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	versions := duties.New(o.pipeline, time.Now, slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -70,6 +72,7 @@ func TestVersionOfAFormerLeader(t *testing.T) {
 
 // A version that is brought back ends as its secret says, as soon as all members know that it can.
 func TestRestoredVersionsEnd(t *testing.T) {
+	t.Parallel()
 	for level, ends := range map[uint64]bool{fsm.LevelRestoreFor - 1: false, fsm.LevelRestoreFor: true} {
 		o := newOffice(t)
 		if r, err := o.ledger.Propose(t.Context(), &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpSetFeatureLevel, Number: level}}}); err != nil || r.Code != fsm.Applied {

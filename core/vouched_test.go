@@ -12,6 +12,7 @@ import (
 // Who draws secret ids writes metadata for people. Templates of policies know the bearer by what
 // the owner of the role has fixed, and by nothing else.
 func TestTemplatesTrustTheOwnerOfARole(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/approle", `{"type": "approle"}`)
 	o.policy("own", strings.ReplaceAll(`path "secret/data/{{identity.entity.aliases.ACC.metadata.team}}" { capabilities = ["read"] }

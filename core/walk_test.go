@@ -293,6 +293,7 @@ func (w *walker) read(field string, value any) {
 // Somebody has rights at random, none of which is in testdata/beyond.txt, and does at random
 // what they allow. He never gets at what he may not read, by whatever sequence.
 func TestWalks(t *testing.T) {
+	t.Parallel()
 	routes, gives := walkedRoutes(t), beyond(t)
 	var plain []engine.Route
 	for _, r := range routes {
@@ -392,6 +393,7 @@ var approleIDs = []string{"auth/approle/role/{role_name}/role-id", "auth/approle
 // Every line of testdata/beyond.txt is true: who has that right, and what the line names beside
 // it, finds his way to the treasure by trying. So the walks of TestWalks would have found it.
 func TestBeyond(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long sweep of requests, one at a time")
 	}

@@ -77,6 +77,7 @@ func version(t *testing.T, c core.Change) string {
 
 // A watch tells of the present state, and then of each change of the secret and of no other.
 func TestWatch(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	l := o.watch(o.root, "secret/data/app/db", 0)
 	if c := l.hears(); !c.Gone {
@@ -118,6 +119,7 @@ func TestWatch(t *testing.T) {
 // Only what can be read again and again without doing anything is watched: no write, no answer that is wrapped, no path that makes
 // a user with each read, and not with a token that each read wears out.
 func TestWhatCannotBeWatched(t *testing.T) {
+	t.Parallel()
 	bank := newBank(t)
 	o := bank.office
 	o.must(o.root, write, "secret/data/a", `{"data": {"k": "1"}}`)
@@ -145,6 +147,7 @@ func TestWhatCannotBeWatched(t *testing.T) {
 
 // Who loses the right, or the token, hears of nothing that comes afterwards.
 func TestWatchesEndWithTheRight(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		take func(o *office, a *core.Auth)
 		want conclavev1.Reason
@@ -173,6 +176,7 @@ func TestWatchesEndWithTheRight(t *testing.T) {
 
 // Somebody who was cut off goes on from the last index that he knows.
 func TestWatchesGoOn(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "secret/data/app/db", `{"data": {"k": "1"}}`)
 	known := o.index()
@@ -189,6 +193,7 @@ func TestWatchesGoOn(t *testing.T) {
 
 // What a read would use up, make or give away cannot be watched.
 func TestUnwatchable(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "secret/data/app/db", `{"data": {"k": "1"}}`)
 	few, _ := o.token(`{"policies": ["root"], "num_uses": 5}`)
@@ -200,6 +205,7 @@ func TestUnwatchable(t *testing.T) {
 
 // However many write while however many watch, each hears of the last change.
 func TestWatchesMissNothing(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	var all []*listener
 	for i := range 20 {
@@ -222,6 +228,7 @@ func TestWatchesMissNothing(t *testing.T) {
 
 // Some changes come with time, or concern one watch alone. A look at everything finds them, and wakes nobody else.
 func TestWatchesNoticeTime(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		token  string
 		happen func(o *office, a *core.Auth)
@@ -274,6 +281,7 @@ func seals(o *office) {
 
 // What a message reads is watched like any other answer.
 func TestWatchesOfMessages(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	l := o.listen(func(ctx context.Context, l core.Listener) error {
 		return o.pipeline.WatchMessage(ctx, o.root, &conclavev1.GetSecretRequest{Path: "a"}, 0, l)
@@ -291,6 +299,7 @@ func TestWatchesOfMessages(t *testing.T) {
 
 // A list is watched, too: who watches it hears of a new name, and of one that has gone, with the next look at everything.
 func TestWatchesOfLists(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	watch := func(after uint64) *listener {
 		return o.listen(func(ctx context.Context, l core.Listener) error {

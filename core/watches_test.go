@@ -22,6 +22,7 @@ func (l *brokenWait) WaitApplied(context.Context, uint64) error {
 
 // Watches on a node whose ledger fails look again every few seconds, and do not keep it busy.
 func TestWatchesOfABrokenLedger(t *testing.T) {
+	t.Parallel()
 	ledger := newSingle(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := &brokenWait{single: ledger}

@@ -10,6 +10,7 @@ import (
 // A wrapped answer waits for its reader as long as was asked for, and then it is gone. Who
 // wraps it anew has it wait for as long once more.
 func TestWrappedAnswersEnd(t *testing.T) {
+	t.Parallel()
 	o := newOffice(t)
 	o.must(o.root, write, "secret/data/x", `{"data": {"k": "v"}}`)
 	r, err := o.onceAt(o.pipeline, "", time.Minute, o.root, read, "secret/data/x", "")

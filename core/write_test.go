@@ -44,6 +44,7 @@ var touched = fsm.Key{byte(txn.SpaceAuthority), 'w'}
 // Each step of a write leads where it should: what one round comes to, by what the handler did
 // and what happened beside it.
 func TestRoundsOfAWrite(t *testing.T) {
+	t.Parallel()
 	put := func(t *tx) (reply, error) {
 		if _, err := t.Row(touched); err != nil {
 			return reply{}, err
@@ -170,6 +171,7 @@ func (h *house) request(handle func(*tx) (reply, error)) *request {
 // Who always loses against others is told so in the end. A request that gets on in between
 // has as many rounds again.
 func TestLostRoundsAreCounted(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	rounds, commits := 0, 0
 	h.ledger.hold = func(*fsm.Batch) error {
@@ -201,6 +203,7 @@ func TestLostRoundsAreCounted(t *testing.T) {
 
 // What a node commits by itself is tried again if others were quicker, and not if the machine refuses it.
 func TestRefusedBatchesAreNotTriedAgain(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	keys, err := h.gate.open()
 	if err != nil {
@@ -219,6 +222,7 @@ func TestRefusedBatchesAreNotTriedAgain(t *testing.T) {
 
 // A node remembers what it has drawn for a bounded number of callers, however many there are.
 func TestMetersAreBounded(t *testing.T) {
+	t.Parallel()
 	m := &meters{clock: &handClock{}, byKey: map[string]*meter{}}
 	for i := range maxMeters + 1 {
 		m.of(fsm.Key(strconv.Itoa(i)))
@@ -234,6 +238,7 @@ func TestMetersAreBounded(t *testing.T) {
 // The same holds for addresses whose calls fail. One that is remembered already pushes out nobody, and one whose calls succeed is not
 // remembered at all.
 func TestStrangersAreBounded(t *testing.T) {
+	t.Parallel()
 	s := newStrangers(&handClock{}, 1)
 	for i := range maxHosts {
 		if err := s.enter(strconv.Itoa(i)); err != nil {
@@ -255,6 +260,7 @@ func TestStrangersAreBounded(t *testing.T) {
 
 // Writers of one secret follow one another, and when all have written or given up, nothing remembers their lane.
 func TestLanesAreForgotten(t *testing.T) {
+	t.Parallel()
 	l := newLanes()
 	first, err := l.enter(t.Context(), "a")
 	if err != nil {
@@ -277,6 +283,7 @@ func TestLanesAreForgotten(t *testing.T) {
 
 // A snapshot goes through the log in pieces, none of which is empty, and some in each entry.
 func TestPiecesOfASnapshot(t *testing.T) {
+	t.Parallel()
 	h := newHouse(t)
 	entries := 0
 	for size, want := range map[int]struct {

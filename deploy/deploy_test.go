@@ -7,14 +7,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // systemd finds nothing wrong in the unit.
 func TestUnit(t *testing.T) {
-	tool, err := exec.LookPath("systemd-analyze")
-	if err != nil {
-		t.Skip("SKIPPED, and nothing is proved: systemd is not installed")
-	}
+	tool := testenv.Program(t, "systemd-analyze")
 	unit, err := os.ReadFile("systemd/conclave.service")
 	if err != nil {
 		t.Fatal(err)

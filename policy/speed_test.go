@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // rules200 is one large team's access: 200 rules of every shape, many of which
@@ -54,7 +56,7 @@ func TestDecideDoesNotAllocate(t *testing.T) {
 			if got := acl.Decide(c.req); got.Why != c.want {
 				t.Fatalf("got %v, want %v", got.Why, c.want)
 			}
-			if raceEnabled {
+			if testenv.Race {
 				t.Skip("the race detector allocates")
 			}
 			if n := testing.AllocsPerRun(1000, func() { acl.Decide(c.req) }); n != 0 {
@@ -67,7 +69,7 @@ func TestDecideDoesNotAllocate(t *testing.T) {
 // TestDecideTakesLessThanTwoMicroseconds takes the best of many short rounds, so
 // that a busy machine does not matter.
 func TestDecideTakesLessThanTwoMicroseconds(t *testing.T) {
-	if raceEnabled {
+	if testenv.Race {
 		t.Skip("the race detector slows everything")
 	}
 	acl := rules200(t)
@@ -128,7 +130,7 @@ func TestDecideIsBoundedForHostilePatterns(t *testing.T) {
 		acl.Decide(Request{Path: path + "/c", Capability: CapabilityRead})
 		best = min(best, time.Since(start))
 	}
-	if best > 5*time.Millisecond && !raceEnabled {
+	if best > 5*time.Millisecond && !testenv.Race {
 		t.Errorf("a decision takes %v", best)
 	}
 }

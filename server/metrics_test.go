@@ -10,23 +10,20 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testport"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// promtool runs Prometheus' own tool, if it is installed.
+// promtool runs Prometheus' own checker, in a subtest, so that the caller goes on where it is not installed.
 func promtool(t *testing.T, in string, args ...string) {
-	t.Helper()
-	tool, err := exec.LookPath("promtool")
-	if err != nil {
-		t.Log("NOT PROVED: promtool is not installed (on Debian: sudo apt-get install --no-install-recommends prometheus)")
-		return
-	}
-	cmd := exec.CommandContext(t.Context(), tool, args...)
-	cmd.Stdin = strings.NewReader(in)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
+	t.Run("promtool", func(t *testing.T) {
+		cmd := exec.CommandContext(t.Context(), testenv.Program(t, "promtool"), args...)
+		cmd.Stdin = strings.NewReader(in)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
+	})
 }
 
 // A monitor learns the state of a node's seal without a token: before there is a cluster, while it is sealed, and afterwards.

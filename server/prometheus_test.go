@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testport"
 )
 
@@ -137,10 +138,7 @@ func TestWithPrometheus(t *testing.T) {
 	if testing.Short() {
 		t.Skip("Prometheus takes five seconds to find its targets")
 	}
-	program, err := exec.LookPath("prometheus")
-	if err != nil {
-		t.Skip("SKIPPED, and nothing is proved: prometheus is not installed (on Debian: sudo apt-get install --no-install-recommends prometheus)")
-	}
+	program := testenv.Program(t, "prometheus")
 	t.Parallel()
 	serving, sealed, removed, gone := testport.One(t), testport.One(t), testport.One(t), testport.One(t)
 	f := foundClusterWith(t, withLogins(Config{Metrics: MetricsConfig{Address: serving}}))

@@ -3,18 +3,22 @@ package main
 import (
 	"errors"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){"conclave": main})
+	testscript.Main(m, map[string]func(){"conclave": main, "serverpid": serverPID})
 }
 
 // The command line tells mistakes apart and explains them, without a server.
@@ -27,6 +31,7 @@ func TestEndToEnd(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/e2e", Cmds: scriptCommands,
 		Setup: func(env *testscript.Env) error {
+			env.Values[testKey{}] = env.T()
 			// Temporary directories of "conclave dev" are made, and must be
 			// gone again, here.
 			tmp := filepath.Join(env.WorkDir, "tmp")
@@ -40,7 +45,18 @@ var scriptCommands = map[string]func(*testscript.TestScript, bool, []string){
 	"exits":      exits,
 	"emptydir":   emptyDir,
 	"allstopped": allStopped,
+	"needs":      needs,
 	"webhook":    startWebhook,
+}
+
+type testKey struct{}
+
+// needs declares a program that an end-to-end script uses beyond git and the POSIX tools: needs PROGRAM.
+func needs(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 1 {
+		ts.Fatalf("usage: needs PROGRAM")
+	}
+	testenv.Program(ts.Value(testKey{}).(testing.TB), args[0])
 }
 
 // exits runs a command and demands its exit code: exits CODE COMMAND ARG...
@@ -80,17 +96,45 @@ func allStopped(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 0 {
 		ts.Fatalf("usage: allstopped")
 	}
-	lines, err := filepath.Glob("/proc/[0-9]*/cmdline")
+	pids, err := servers(ts.Getenv("WORK"))
 	ts.Check(err)
-	work := ts.Getenv("WORK")
-	for _, file := range lines {
-		cmdline, err := os.ReadFile(file)
-		if err != nil {
-			continue // it ended meanwhile
-		}
-		if shown := strings.ReplaceAll(string(cmdline), "\x00", " "); strings.Contains(shown, "server --data-dir "+work) {
-			ts.Fatalf("still running: %s", shown)
-		}
+	if len(pids) > 0 {
+		ts.Fatalf("still running: processes %v", pids)
 	}
 	fmt.Fprintln(ts.Stdout(), "all stopped")
+}
+
+// serverPID is a program for shell scripts. It prints the process id of a node: serverpid DATA_DIR.
+func serverPID() {
+	pids, err := servers(os.Args[1])
+	if err != nil || len(pids) != 1 {
+		log.Fatalf("servers in %s: %v, %v; want one", os.Args[1], pids, err)
+	}
+	fmt.Println(pids[0])
+}
+
+// servers returns the process ids of the nodes whose data directory is dir or below it.
+func servers(dir string) (pids []string, err error) {
+	lines, err := processes()
+	for _, line := range lines {
+		if _, rest, found := strings.Cut(line+" ", "server --data-dir "+dir); found && strings.ContainsAny(rest[:1], "/ ") {
+			pids = append(pids, strings.Fields(line)[0])
+		}
+	}
+	return pids, err
+}
+
+// processes lists the id and the arguments of each process. macOS has no /proc, and a minimal Linux has no ps.
+func processes() (lines []string, err error) {
+	if runtime.GOOS != "linux" {
+		out, err := exec.Command("ps", "-Aww", "-o", "pid=,args=").Output()
+		return strings.Split(string(out), "\n"), err
+	}
+	dirs, err := filepath.Glob("/proc/[0-9]*")
+	for _, dir := range dirs {
+		if args, err := os.ReadFile(dir + "/cmdline"); err == nil { // or it has just exited
+			lines = append(lines, filepath.Base(dir)+" "+strings.ReplaceAll(string(args), "\x00", " "))
+		}
+	}
+	return lines, err
 }

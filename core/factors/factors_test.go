@@ -14,13 +14,12 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // oathtool makes the same codes, also after 2038.
 func TestCodesOfAnotherProgram(t *testing.T) {
-	if _, err := exec.LookPath("oathtool"); err != nil {
-		t.Skip("oathtool is not installed")
-	}
+	testenv.Program(t, "oathtool")
 	secret := []byte("no secret, but a test")
 	for algorithm := range Algorithms {
 		for i, at := range []int64{59, 1_111_111_109, 1_800_000_000, 20_000_000_000} {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/dotenv"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // A tool reads files. Its command takes them as a JSON list, and answers with a list of objects.
@@ -30,19 +31,20 @@ var tools = []tool{
 	},
 	{
 		"python-dotenv",
-		[]string{"python3", "-c", `
+		[]string{"/usr/bin/python3", "-c", `
 import dotenv, io, json, logging, sys
 logging.disable()
 print(json.dumps([dotenv.dotenv_values(stream=io.StringIO(f, newline="")) for f in json.loads(sys.stdin.read())]))`},
-		[]string{"python3", "-c", "import dotenv"},
+		[]string{"/usr/bin/python3", "-c", "import dotenv"},
 	},
 }
 
 // read gives the files to a tool. It skips the test where the tool is not installed.
 func (u tool) read(t *testing.T, files []string) []map[string]string {
 	t.Helper()
+	testenv.Extended(t)
 	if err := exec.Command(u.present[0], u.present[1:]...).Run(); err != nil {
-		t.Skipf("%s is not installed", u.name)
+		testenv.Missing(t, u.name)
 	}
 	in, err := json.Marshal(files)
 	if err != nil {

@@ -1,10 +1,12 @@
 package invariant_test
 
 import (
+	"os"
 	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/invariant"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // A broken invariant panics with its numbers exactly in the builds that check.
@@ -20,4 +22,11 @@ func TestCheck(t *testing.T) {
 		}
 	}()
 	invariant.Check(false, "applied index %d went back", 7)
+}
+
+// The linker ignores a -X flag that names no variable, so a rename could turn the checks off unnoticed.
+func TestEnabledByMakeTest(t *testing.T) {
+	if os.Getenv(testenv.BasicVariable) != "" && !invariant.Enabled {
+		t.Error("make test runs without invariant checks")
+	}
 }

@@ -2,5 +2,4 @@
 
 package invariant
 
-// Enabled tells whether this build checks invariants.
-const Enabled = false
+const tagged = false

@@ -51,20 +51,20 @@ func Start(ctx context.Context, dir string, nodes int, ttl time.Duration) (c *Cl
 			c = nil
 		}
 	}()
+	if c.database, err = testpostgres.Start(); err != nil {
+		return c, err
+	}
 	if c.Binary, err = testprocess.Build(ctx, dir); err != nil {
-		return nil, err
+		return c, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience) // the compiler may take as long as it needs
 	defer cancel()
 	if c.Cluster, err = testprocess.Start(ctx, testprocess.Options{Binary: c.Binary, Dir: dir, Nodes: nodes}); err != nil {
-		return nil, err
-	}
-	if c.database, err = testpostgres.Start(); err != nil {
-		return nil, err
+		return c, err
 	}
 	root, err := c.Client()
 	if err != nil {
-		return nil, err
+		return c, err
 	}
 	defer func() { err = errors.Join(err, root.Close()) }()
 	return c, c.setUp(ctx, root, dir, ttl.String())

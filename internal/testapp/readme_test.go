@@ -19,6 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testport"
 )
 
@@ -109,9 +110,7 @@ func TestProgramsOfTheReadme(t *testing.T) {
 	} {
 		t.Run(c.from, func(t *testing.T) {
 			for _, tool := range append(c.command, map[string][]string{"shell": {"curl", "jq"}, "pipeline": {"jq"}}[c.from]...) {
-				if _, err := exec.LookPath(tool); err != nil {
-					t.Skip(tool, "is not on this machine")
-				}
+				testenv.Program(t, tool)
 			}
 			cmd := exec.CommandContext(t.Context(), c.command[0], append(c.command[1:], c.file(t))...)
 			cmd.Env = append(os.Environ(), shared.Env...)

@@ -63,9 +63,12 @@ func Start(dir string) (*Browser, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command(program, "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--remote-debugging-pipe", "--user-data-dir="+dir,
+	cmd := exec.Command(program, "--headless", "--disable-gpu", "--no-first-run", "--remote-debugging-pipe", "--user-data-dir="+dir,
 		"--disable-background-networking", "--disable-component-update", "--disable-extensions", "--no-proxy-server", "--hide-scrollbars",
 		"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost", "--ignore-certificate-errors", "about:blank")
+	if os.Geteuid() == 0 { // Chromium does not start its sandbox as root
+		cmd.Args = append(cmd.Args, "--no-sandbox")
+	}
 	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{theirIn, theirOut}, &syscall.SysProcAttr{Setpgid: true}
 	if err := errors.Join(cmd.Start(), theirIn.Close(), theirOut.Close()); err != nil {
 		return nil, err

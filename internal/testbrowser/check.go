@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // The widths at which each view is looked at, in pixels.
@@ -32,7 +34,7 @@ func (tab *Tab) look(width int, scheme string) {
 func (tab *Tab) Check(view string) {
 	tab.t.Helper()
 	if axe() == nil {
-		tab.t.Log("axe-core is not installed, so only the width is checked")
+		tab.t.Attr(testenv.AttrMissing, "axe-core") // the width is still checked
 	} else {
 		tab.Call("Runtime.evaluate", object{"expression": string(axe())}, nil)
 	}

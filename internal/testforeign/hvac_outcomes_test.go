@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // python is Debian's, which finds Debian's packages.
@@ -17,7 +19,7 @@ const python = "/usr/bin/python3"
 // unless that has a key; then it is done once.
 func TestHvacUnknownOutcomes(t *testing.T) {
 	if err := exec.CommandContext(t.Context(), python, "-c", "import hvac").Run(); err != nil {
-		t.Skipf("hvac is not installed (Debian: python3-hvac): %v", err)
+		testenv.Missing(t, "hvac")
 	}
 	doubtful(t, func(path string) (unknown bool) {
 		said := hvacPut(t, path)

@@ -1,21 +1,21 @@
 package testforeign
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testpostgres"
 )
 
-// Terraform makes what the files of testdata/terraform describe, changes it, and removes it. After each step it finds no
+// OpenTofu, with the Vault provider, makes what the files of testdata/terraform describe, changes it, and removes it. After each step it finds no
 // difference, because each field comes back as it was sent.
 func TestTerraform(t *testing.T) {
-	terraform := installed(t, "terraform", "see developer.hashicorp.com/terraform/install")
-	provider := installed(t, "terraform-provider-vault", "go install github.com/hashicorp/terraform-provider-vault@latest")
+	terraform := testenv.Program(t, "tofu")
+	provider := testenv.Program(t, "terraform-provider-vault")
 	s := testpostgres.Get(t)
 	dir, own := t.TempDir(), "own-"+unique(t)
 	s.Exec(t, `CREATE ROLE "`+own+`" LOGIN`)
@@ -40,15 +40,4 @@ func TestTerraform(t *testing.T) {
 		run(later, "plan", "-detailed-exitcode") // which fails when there is a difference
 	}
 	run(true, "destroy", "-auto-approve")
-}
-
-// installed returns the path of a program of others. Without it the test is skipped.
-func installed(t *testing.T, program, how string) string {
-	t.Helper()
-	path, err := exec.LookPath(program)
-	if errors.Is(err, exec.ErrNotFound) {
-		t.Skipf("SKIPPED, and nothing is proved: %s is not installed: %s", program, how)
-	}
-	done(t, err)
-	return path
 }

@@ -46,14 +46,12 @@ func Own(t testing.TB) *Server {
 	return mariaDB.Own(t)
 }
 
-const mysqld = "CONCLAVE_TEST_MYSQLD"
+// mysqld is the name under which scripts/test-deps installs MySQL, because MariaDB has a "mysqld" too.
+const mysqld = "mysql-server"
 
 // MySQL returns one of MySQL.
 func MySQL(t testing.TB) *Server {
 	t.Helper()
-	if os.Getenv(mysqld) == "" {
-		t.Skip("SKIPPED, and nothing is proved of MySQL:", mysqld, "does not name its mysqld")
-	}
 	return mySQL.Get(t)
 }
 
@@ -65,7 +63,7 @@ func startMariaDB() (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	program, err := testserver.Program("mariadbd", "/usr/sbin/mariadbd")
+	program, err := testserver.Program("mariadbd")
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +73,10 @@ func startMariaDB() (*Server, error) {
 }
 
 func startMySQL() (*Server, error) {
-	program := os.Getenv(mysqld)
+	program, err := testserver.Program(mysqld, os.Getenv("CONCLAVE_TEST_MYSQLD"))
+	if err != nil {
+		return nil, err
+	}
 	return start("MySQL", program, func(s *Server, args []string) error {
 		return s.Run(program, append(args, "--initialize-insecure")...)
 	})

@@ -420,7 +420,7 @@ func TestFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	const size = "size=200m" // a little more than what a node wants to keep free
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, size); err != nil {
-		t.Skipf("NOT TESTED, a small file system cannot be mounted here (it takes root): %v", err)
+		t.Skipf("a small file system cannot be mounted here (it takes root): %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 )
 
@@ -128,16 +129,16 @@ func (b budget) checkSyncs(ctx context.Context, t *testing.T, c *testprocess.Clu
 // traceSyncs has strace list the syncs of a node, with the names of the files, until end is called.
 func traceSyncs(t *testing.T, n *testprocess.Node) (end func() string) {
 	list := filepath.Join(t.TempDir(), "syncs")
-	cmd := exec.CommandContext(t.Context(), "strace", "-f", "-y", "-e", "trace=fsync,fdatasync", "-e", "signal=none", "-o", list, "-p", fmt.Sprint(n.PID()))
+	cmd := exec.CommandContext(t.Context(), testenv.Program(t, "strace"), "-f", "-y", "-e", "trace=fsync,fdatasync", "-e", "signal=none", "-o", list, "-p", fmt.Sprint(n.PID()))
 	said, err := cmd.StderrPipe()
 	if err == nil {
 		err = cmd.Start()
 	}
 	if err != nil {
-		t.Skipf("SKIPPED, NO SYNCS WERE COUNTED: %v", err)
+		t.Fatal(err)
 	}
 	if line, _ := bufio.NewReader(said).ReadString('\n'); !strings.Contains(line, " attached") {
-		t.Skipf("SKIPPED, NO SYNCS WERE COUNTED, because only root may watch a node: %s (%v)", line, cmd.Wait())
+		t.Skipf("only root may watch a node: %s (%v)", line, cmd.Wait())
 	}
 	return func() string {
 		err := cmd.Process.Signal(syscall.SIGINT)

@@ -93,24 +93,6 @@ type Node struct {
 	exited  chan struct{} // guarded by mu; closed when process has ended
 }
 
-// Tags are the build tags of the Makefile. A build that adds one repeats these, or it compiles most libraries again.
-const Tags = "pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace"
-
-// noSymbols leaves out what only debuggers read, which is most of the time that linking takes.
-const noSymbols = "-ldflags=-s -w"
-
-// Build compiles the conclave binary into dir and returns its path. Extra
-// arguments go to go build.
-func Build(ctx context.Context, dir string, args ...string) (string, error) {
-	path := filepath.Join(dir, "conclave")
-	args = append(append([]string{"build", noSymbols, "-o", path}, args...), "github.com/conclave-secrets/conclave/cmd/conclave")
-	out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("building conclave: %w\n%s", err, out)
-	}
-	return path, nil
-}
-
 // Start founds a cluster, joins and unseals all its nodes, and returns when all
 // of them vote.
 func Start(ctx context.Context, o Options) (c *Cluster, err error) {

@@ -82,7 +82,7 @@ func searchMemory(t *testing.T, n *testprocess.Node, c *testprocess.Canaries) (c
 		}
 	})
 	if errors.Is(err, fs.ErrPermission) {
-		t.Skip("NOT TESTED, it takes root to read the memory of a node, which keeps it to itself")
+		t.Skip("it takes root to read the memory of a node, which keeps it to itself")
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -23,11 +23,12 @@ import (
 	"testing"
 	"time"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkubernetes"
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testserver"
-	"go.yaml.in/yaml/v3"
 )
 
 var vaultAction = flag.String("vault-action", "", "run this dist/index.js of hashicorp/vault-action on the workflow of docs/github.md; needs node")
@@ -304,7 +305,7 @@ func TestGitHubPage(t *testing.T) {
 
 	t.Run("vault-action", func(t *testing.T) {
 		if *vaultAction == "" {
-			t.Skip("SKIPPED: -vault-action names no program; no package of Debian has it")
+			t.Skip("-vault-action names no program; no package of Debian has it")
 		}
 		authority, err := os.ReadFile(c.CAFile())
 		if err != nil {

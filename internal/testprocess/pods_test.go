@@ -109,7 +109,7 @@ func newKubelet(t *testing.T, manifests string) *kubelet {
 	t.Helper()
 	network, err := fabric.New(fabric.Options{Hosts: 16})
 	if errors.Is(err, fabric.ErrUnavailable) {
-		t.Skip("SKIPPED, and nothing is proved:", err)
+		t.Skip(err)
 	}
 	must(t, err)
 	k := &kubelet{t: t, network: network, used: 1, files: map[string]map[string]string{}, pods: map[string]*pod{}}

@@ -84,7 +84,7 @@ func TestProxiesPage(t *testing.T) {
 	}
 
 	t.Run("HAProxy", func(t *testing.T) {
-		program, err := testserver.Program("haproxy", "/usr/sbin/haproxy")
+		program, err := testserver.Program("haproxy")
 		testserver.Need(t, err)
 		overHTTP, overGRPC := portOn(t, ofHAProxy), portOn(t, ofHAProxy)
 		pairs := []string{"bind :8200", "bind " + overHTTP, "bind :8210", "bind " + overGRPC, "/etc/haproxy/conclave-ca.pem", c.CAFile()}
@@ -107,7 +107,7 @@ func TestProxiesPage(t *testing.T) {
 	})
 
 	t.Run("nginx", func(t *testing.T) {
-		program, err := testserver.Program("nginx", "/usr/sbin/nginx")
+		program, err := testserver.Program("nginx")
 		testserver.Need(t, err)
 		address := portOn(t, ofNginx)
 		certificate, key := certify(t, p, front)

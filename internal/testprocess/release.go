@@ -14,6 +14,12 @@ import (
 // understands.
 const FirstRelease = "d59486f"
 
+// LastRelease is the commit of the newest release, and LastLevel is its feature level.
+const (
+	LastRelease = "a57c83e2"
+	LastLevel   = 7
+)
+
 // ErrNoHistory: the checkout does not reach back to the wanted commit.
 var ErrNoHistory = errors.New("the history of this checkout does not have the commit")
 
@@ -25,13 +31,8 @@ func BuildRelease(ctx context.Context, dir, commit string) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, "conclave-"+commit)
-	// Not all of Tags: earlier releases need what the others leave out. No -trimpath, or Go would compile all libraries once more.
-	build := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-tags=pebblegozstd", noSymbols, "-o", path, "./cmd/conclave")
-	build.Dir = source
-	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building %s: %w\n%s", commit, err, out)
-	}
-	return path, nil
+	// Not all of Tags: the first release needs what the others leave out.
+	return path, buildOnce(ctx, source, path, []string{"-buildvcs=false", "-tags=pebblegozstd", noSymbols})
 }
 
 // ReleaseSource returns a folder with the source of a commit, which the caller must not change. It lies in the user's cache,

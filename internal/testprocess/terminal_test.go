@@ -136,7 +136,7 @@ func openTerminal(t *testing.T) (*terminal, *os.File) {
 	t.Helper()
 	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		t.Skipf("NOT TESTED, there are no pseudo-terminals here: %v", err)
+		t.Skipf("there are no pseudo-terminals here: %v", err)
 	}
 	master := os.NewFile(uintptr(fd), "ptmx")
 	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testserver"
 )
@@ -18,7 +19,7 @@ import (
 // logrotate, configured as docs/audit.md says, takes the log away from a node that runs, and no record is lost.
 func TestLogrotate(t *testing.T) {
 	t.Parallel()
-	program, err := testserver.Program("logrotate", "/usr/sbin/logrotate")
+	program, err := testserver.Program("logrotate")
 	testserver.Need(t, err)
 	c := startCluster(t, testprocess.Options{Nodes: 1})
 	log := filepath.Join(c.Nodes[0].DataDir, "audit", "audit.log")
@@ -48,9 +49,7 @@ func TestLogrotate(t *testing.T) {
 // curl hears of a change by the command of docs/watch.md, in the form that the page shows.
 func TestWatchWithCurl(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("SKIPPED: curl is not installed (scripts/test-deps installs it)")
-	}
+	testenv.Program(t, "curl")
 	c := startCluster(t, testprocess.Options{Nodes: 1})
 	root := shellOf(t, c.Nodes[0], c.RootToken)
 	root.run("kv", "put", "app/db", "v=1")

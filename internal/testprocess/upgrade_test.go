@@ -14,11 +14,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 )
 
-// firstRelease builds the binary of the first release, or skips the test where the
+// release builds the binary of a release, or skips the test where the
 // checkout has no history.
-func firstRelease(t *testing.T) string {
+func release(t *testing.T, commit string) string {
 	t.Helper()
-	old, err := testprocess.BuildRelease(t.Context(), t.TempDir(), testprocess.FirstRelease)
+	old, err := testprocess.BuildRelease(t.Context(), t.TempDir(), commit)
 	if errors.Is(err, testprocess.ErrNoHistory) {
 		t.Skip(err)
 	}
@@ -28,12 +28,17 @@ func firstRelease(t *testing.T) string {
 	return old
 }
 
-// A cluster of the first release is upgraded node by node, under load, and one node goes
+// A cluster of an earlier release is upgraded node by node, under load, and one node goes
 // back on the way. What is new begins when the last node knows it; from then on the old
 // binary refuses the data and leaves it whole.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	old := firstRelease(t)
+	for commit, level := range map[string]uint64{testprocess.FirstRelease: fsm.LevelFirst, testprocess.LastRelease: testprocess.LastLevel} {
+		t.Run(commit, func(t *testing.T) { rollingUpgrade(t, release(t, commit), level) })
+	}
+}
+
+func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 	c := startCluster(t, testprocess.Options{Binary: old, Nodes: 3, Args: []string{"--raft-snapshot-threshold", "256", "--raft-snapshot-interval", "500ms"}})
 	l := startLoad(t, c)
 	step := func(n *testprocess.Node, binary, what string) {
@@ -63,12 +68,12 @@ func TestRollingUpgrade(t *testing.T) {
 	step(c.Nodes[0], binary, "first up")
 	step(c.Nodes[1], binary, "second up")
 	step(c.Nodes[0], old, "first back")
-	if got := level(c.Nodes[1]); got != fsm.LevelFirst {
-		t.Errorf("with two nodes of the first release the feature level is %d", got)
+	if got := level(c.Nodes[1]); got != oldLevel {
+		t.Errorf("with two old nodes the feature level is %d", got)
 	}
 	step(c.Nodes[0], binary, "first up again")
 	for _, n := range c.Nodes {
-		if identityOf(t, n)["gossip_key"] != gossipKey {
+		if oldLevel == fsm.LevelFirst && identityOf(t, n)["gossip_key"] != gossipKey {
 			t.Errorf("%s has another key of gossip while a node of the first release is a member", n.Name)
 		}
 	}
@@ -79,31 +84,39 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return nil
 	})
-	awaitGossipKey(t, gossipKey, c.Nodes...)
+	if oldLevel == fsm.LevelFirst {
+		awaitGossipKey(t, gossipKey, c.Nodes...)
+	}
 	awaitWrites(t, l, l.acks.count()+50)
 
-	last := c.Nodes[2]
-	if err := last.Terminate(); err != nil {
-		t.Fatal(err)
+	if oldLevel < fsm.FeatureLevel {
+		rejectsDowngrade(t, c.Nodes[2], old)
+		step(c.Nodes[2], binary, "third up again")
 	}
-	last.Binary = old
-	before := logOf(t, last)
-	if err := last.Start(); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case <-last.Exited():
-	case <-time.After(patience):
-		t.Error("the first release goes on with data of a level that it does not know")
-	}
-	t.Logf("the first release said:\n%s", logOf(t, last)[len(before):])
-	step(last, binary, "third up again")
 
 	if err := l.stop(); err != nil {
 		t.Error(err)
 	}
 	awaitAgreement(t, c, 1)
 	l.acks.verify(t, c)
+}
+
+// rejectsDowngrade restarts a node with an old binary, which must exit.
+func rejectsDowngrade(t *testing.T, n *testprocess.Node, old string) {
+	if err := n.Terminate(); err != nil {
+		t.Fatal(err)
+	}
+	n.Binary = old
+	before := logOf(t, n)
+	if err := n.Start(); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-n.Exited():
+	case <-time.After(patience):
+		t.Error("the old release goes on with data of a level that it does not know")
+	}
+	t.Logf("the old release said:\n%s", logOf(t, n)[len(before):])
 }
 
 func logOf(t *testing.T, n *testprocess.Node) string {

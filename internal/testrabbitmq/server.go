@@ -9,12 +9,12 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"syscall"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testport"
 	"github.com/conclave-secrets/conclave/internal/testserver"
 )
@@ -42,13 +42,9 @@ var shared = testserver.Share(start)
 func Main(m *testing.M) int { return testserver.Main(m, shared.Stop) }
 
 // Get returns the server of this process. Tests share it, and must not disturb each other.
-// Debian's package brings Erlang with it, too much for scripts/test-deps to install each
-// time: without it the test is skipped.
 func Get(t testing.TB) *Server {
 	t.Helper()
-	if _, err := os.Stat(program); err != nil {
-		t.Skip("SKIPPED, and nothing is proved: RabbitMQ is not installed (on Debian: sudo apt-get install --no-install-recommends rabbitmq-server)")
-	}
+	testenv.Program(t, program)
 	return shared.Get(t)
 }
 

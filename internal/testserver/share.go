@@ -4,11 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
 	"sync"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // A Shared is the server of a process, which starts when a test first asks for it.
@@ -56,8 +55,8 @@ func (s *Shared[S]) Own(t testing.TB) S {
 // skipped.
 func Need(t testing.TB, err error) {
 	t.Helper()
-	if Missing(err) {
-		t.Skip("SKIPPED, and nothing is proved:", err)
+	if missing, ok := errors.AsType[*missingError](err); ok {
+		testenv.Missing(t, missing.program)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -100,20 +99,11 @@ func (e *missingError) Error() string {
 	return e.program + " is not installed (scripts/test-deps installs it)"
 }
 
-// Program finds a program: the last in order of those like the patterns, or else that of
-// the PATH.
+// Program is testenv.Program for code that has no test at hand; pass its error to Need. During "make test" it finds
+// nothing, so that no result depends on what the machine has installed.
 func Program(name string, patterns ...string) (string, error) {
-	for _, pattern := range patterns {
-		found, err := filepath.Glob(pattern)
-		if err != nil {
-			return "", err
-		}
-		if len(found) > 0 {
-			return slices.Max(found), nil
-		}
-	}
-	path, err := exec.LookPath(name)
-	if err != nil {
+	path, found := testenv.Find(name, patterns...)
+	if !found || os.Getenv(testenv.BasicVariable) != "" {
 		return "", &missingError{name}
 	}
 	return path, nil

@@ -26,7 +26,7 @@ func build(t *testing.T, hosts int) *fabric.Fabric {
 	t.Helper()
 	f, err := fabric.New(fabric.Options{Hosts: hosts, Seed: 7, Ports: map[uint16]fabric.Class{port: fabric.Peer, otherPort: fabric.Gossip}})
 	if errors.Is(err, fabric.ErrUnavailable) {
-		t.Skipf("SKIPPED, NOTHING WAS TESTED: %v", err)
+		t.Skip(err)
 	}
 	if err != nil {
 		t.Fatal(err)

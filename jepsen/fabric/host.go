@@ -6,8 +6,14 @@ import (
 	"net"
 	"net/netip"
 	"os/exec"
-	"syscall"
 )
+
+// mtu of the devices, in bytes: larger than Ethernet's, because each packet
+// costs two system calls here.
+const mtu = 9000
+
+// device is what the TUN is called in each namespace.
+const device = "fabric0"
 
 // A Host is one end of the network.
 type Host struct {
@@ -28,11 +34,7 @@ func newHost(index int) (*Host, error) {
 // else; its files and its user are those of this process. It is killed when the
 // fabric is closed or this process ends.
 func (h *Host) Start(cmd *exec.Cmd) error {
-	if cmd.SysProcAttr == nil {
-		cmd.SysProcAttr = &syscall.SysProcAttr{}
-	}
-	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
-	if err := h.namespace.do(cmd.Start); err != nil {
+	if err := h.namespace.start(cmd); err != nil {
 		return fmt.Errorf("starting a process at %v: %w", h.Address, err)
 	}
 	return nil

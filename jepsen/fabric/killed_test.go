@@ -24,7 +24,7 @@ func TestKilledHarnessLeavesNothing(t *testing.T) {
 		return
 	}
 	if err := fabric.Available(); err != nil {
-		t.Skipf("SKIPPED, NOTHING WAS TESTED: %v", err)
+		t.Skip(err)
 	}
 	child := exec.Command(os.Args[0], "-test.run=^TestKilledHarnessLeavesNothing$")
 	child.Env = append(os.Environ(), asChild+"=1")

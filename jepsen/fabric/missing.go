@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 )
 
@@ -13,6 +14,9 @@ var ErrUnavailable = errors.New("no network of its own")
 // Available returns nil when a Fabric can be made here; otherwise an error that
 // wraps ErrUnavailable and names all that is missing and what to do.
 func Available() error {
+	if runtime.GOOS != "linux" {
+		return fmt.Errorf("%w: network namespaces need Linux", ErrUnavailable)
+	}
 	var missing []string
 	if os.Geteuid() != 0 {
 		missing = append(missing, "network namespaces need root: run it as root, or in a container with --cap-add NET_ADMIN --cap-add SYS_ADMIN")

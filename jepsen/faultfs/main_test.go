@@ -37,7 +37,7 @@ type mounted struct {
 func needFUSE(t *testing.T) {
 	t.Helper()
 	if err := faultfs.Usable(); err != nil {
-		t.Skipf("\n*** NOT TESTED: %v ***", err)
+		t.Skip(err)
 	}
 }
 

@@ -15,7 +15,7 @@ func TestDisks(t *testing.T) {
 	for name, fuse := range map[string]bool{"plain": false, "FUSE": true} {
 		t.Run(name, func(t *testing.T) {
 			if err := faultfs.Usable(); err != nil && fuse {
-				t.Skipf("\n*** NOT TESTED: %v ***", err)
+				t.Skip(err)
 			}
 			dir := t.TempDir()
 			d := &disk{backing: filepath.Join(dir, "node1"), at: filepath.Join(dir, "node1")}

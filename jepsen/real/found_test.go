@@ -20,7 +20,7 @@ import (
 // audit log that was cut, an answer that no audit log tells of.
 func TestPlantedFaultsAreFound(t *testing.T) {
 	if err := fabric.Available(); err != nil {
-		t.Skipf("SKIPPED, NOTHING WAS TESTED: %v", err)
+		t.Skip(err)
 	}
 	binary, err := testprocess.Build(t.Context(), t.TempDir())
 	if err != nil {

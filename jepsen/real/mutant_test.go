@@ -59,10 +59,10 @@ func TestMutantsFollowTheSource(t *testing.T) {
 // A binary that does not keep its promises fails, whatever else a run says.
 func TestMutantsAreCaught(t *testing.T) {
 	if !*mutantsFlag {
-		t.Skip("SKIPPED: run with -mutants")
+		t.Skip("run with -mutants")
 	}
 	if err := fabric.Available(); err != nil {
-		t.Skipf("SKIPPED, NOTHING WAS TESTED: %v", err)
+		t.Skip(err)
 	}
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {

@@ -27,7 +27,7 @@ func TestSmoke(t *testing.T) {
 		t.Skip("`make jepsen` runs the same for longer")
 	}
 	if err := fabric.Available(); err != nil {
-		t.Skipf("SKIPPED, NOTHING WAS TESTED: %v", err)
+		t.Skip(err)
 	}
 	dir := t.TempDir()
 	binary, err := testprocess.Build(t.Context(), dir, "-tags", real.BuildTag+","+testprocess.Tags)
@@ -64,7 +64,7 @@ func TestSmoke(t *testing.T) {
 
 func TestBadOptions(t *testing.T) {
 	if err := fabric.Available(); err != nil {
-		t.Skipf("SKIPPED, NOTHING WAS TESTED: %v", err)
+		t.Skip(err)
 	}
 	for name, o := range map[string]real.Options{
 		"no binary":     {Dir: t.TempDir()},

@@ -34,7 +34,7 @@ const (
 // deleted leaves the disk without a restart, and all that is stored is read again and again.
 func TestUpkeep(t *testing.T) {
 	if testing.Short() {
-		t.Skip("SKIPPED: two rounds of the scrub take minutes")
+		t.Skip("two rounds of the scrub take minutes")
 	}
 	binary, err := testprocess.Build(t.Context(), t.TempDir())
 	if err != nil {
@@ -50,7 +50,7 @@ func TestUpkeep(t *testing.T) {
 // Each of these is one change of a source file, and what it must be caught by.
 func TestUpkeepMutantsAreCaught(t *testing.T) {
 	if !*mutantsFlag {
-		t.Skip("SKIPPED: run with -mutants")
+		t.Skip("run with -mutants")
 	}
 	for _, m := range []struct{ name, file, old, new, by string }{
 		{"deleted rows stay on the disk", "fsm/machine.go", "if !room(2 * outlinePart) {", "if true {", "on disk"},

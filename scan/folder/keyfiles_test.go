@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // keysIn lists the files of a folder in which a private key is found, once for each finding.
@@ -65,9 +67,7 @@ func TestKeyStores(t *testing.T) {
 			"keytool -storepass changeit -exportcert -keystore a.jks -file c.der && " + store + "-importcert -file c.der -storetype JKS -keystore trust.jks", "a.jks b.jceks"},
 	} {
 		t.Run(tool, func(t *testing.T) {
-			if _, err := exec.LookPath(tool); err != nil {
-				t.Skipf("SKIPPED, and nothing is proved: %s is not installed", tool)
-			}
+			testenv.Program(t, tool)
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", test.script)
 			cmd.Dir = t.TempDir()
 			if out, err := cmd.CombinedOutput(); err != nil {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 )
 
@@ -38,9 +39,7 @@ func packed(t *testing.T) *release {
 
 func tool(t *testing.T, dir, input, name string, args ...string) (string, error) {
 	t.Helper()
-	if _, err := exec.LookPath(name); err != nil {
-		t.Skip("SKIPPED, and nothing is proved:", name, "is not installed")
-	}
+	testenv.Program(t, name)
 	cmd := exec.CommandContext(t.Context(), name, args...)
 	cmd.Dir, cmd.Stdin = dir, strings.NewReader(input)
 	out, err := cmd.CombinedOutput()

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testbrowser"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 	"github.com/conclave-secrets/conclave/ui/relay"
 )
@@ -30,7 +31,7 @@ var (
 
 func TestMain(m *testing.M) {
 	if err := runAll(m); errors.Is(err, testbrowser.ErrMissing) {
-		fmt.Println("skipped:", err)
+		m.Run() // each test reports that it is skipped
 	} else if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -68,11 +69,15 @@ type world struct {
 	origin  string // leads to the nodes in turn
 }
 
-func newWorld(t *testing.T) *world { return worldOf(t, common) }
+func newWorld(t *testing.T) *world {
+	testenv.Program(t, "chromium")
+	return worldOf(t, common)
+}
 
 // ownWorld is for a test that needs a cluster of its own, because it changes its keys, or counts all that is in it.
 func ownWorld(t *testing.T, nodes int) *world {
 	t.Helper()
+	testenv.Program(t, "chromium")
 	cluster, err := testprocess.Start(t.Context(), testprocess.Options{Binary: binary, Dir: t.TempDir(), Nodes: nodes})
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 // connection of the server.
 func pooled(t *testing.T, s *testpostgres.Server) database.Settings {
 	t.Helper()
-	program, err := testserver.Program("pgbouncer", "/usr/sbin/pgbouncer")
+	program, err := testserver.Program("pgbouncer")
 	testserver.Need(t, err)
 	pooler, err := testserver.New("PgBouncer", "postgres")
 	testserver.Need(t, err)

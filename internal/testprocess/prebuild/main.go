@@ -1,11 +1,11 @@
-// Command prebuild compiles what the tests of real processes start: this version, as it is and
-// with clocks that can be set wrong, and the first release. Go keeps what it has compiled, so
-// no test's time has to be enough for a compiler on a slow machine.
+// Command prebuild compiles the binaries that tests start, so that no test's timeout has to cover the compiler: this
+// version, with and without an adjustable clock, and with -releases the first and the last release.
 package main
 
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/signal"
@@ -13,7 +13,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 )
 
+var releases = flag.Bool("releases", false, "also build earlier releases")
+
 func main() {
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	if err := build(ctx); err != nil {
@@ -33,10 +36,14 @@ func build(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	_, err = testprocess.BuildRelease(ctx, dir, testprocess.FirstRelease)
-	if errors.Is(err, testprocess.ErrNoHistory) { // its tests are skipped, too
-		fmt.Fprintln(os.Stderr, "prebuild:", err)
+	if !*releases {
 		return nil
 	}
-	return err
+	for _, commit := range []string{testprocess.FirstRelease, testprocess.LastRelease} {
+		// Without history, the tests that need a release report that they are skipped.
+		if _, err := testprocess.BuildRelease(ctx, dir, commit); err != nil && !errors.Is(err, testprocess.ErrNoHistory) {
+			return err
+		}
+	}
+	return nil
 }

@@ -6,9 +6,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testserver"
 )
 
@@ -54,8 +54,10 @@ func (h *HSM) NewKey(t *testing.T) Key {
 // BuildKeeper compiles conclave-keeper with build tags, and returns a PATH that has it.
 func BuildKeeper(t testing.TB, tags string) (path string) {
 	t.Helper()
-	_, here, _, _ := runtime.Caller(0)
-	source := filepath.Join(filepath.Dir(here), "../../../cmd/conclave-keeper")
+	testenv.Program(t, "gcc")
+	goMod, err := exec.Command("go", "env", "GOMOD").Output()
+	Must(t, err)
+	source := filepath.Join(filepath.Dir(string(goMod)), "cmd/conclave-keeper")
 	// The cache of tests knows only the files that a test has looked at.
 	Must(t, filepath.WalkDir(source, func(name string, _ fs.DirEntry, err error) error {
 		if err == nil {

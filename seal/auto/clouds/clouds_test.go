@@ -51,7 +51,7 @@ func TestWrongSettings(t *testing.T) {
 // services' references: they prove what is sent and how answers are read, and not that a cloud agrees.
 func TestAgainstStandIns(t *testing.T) {
 	if !*withSDKs {
-		t.Skip("SKIPPED, and nothing is proved: scripts/test-keeper runs this test")
+		t.Skip("scripts/test-keeper runs this test")
 	}
 	path := autotest.BuildKeeper(t, "")
 	s := &standIn{keys: map[string][]redact.Bytes{}}

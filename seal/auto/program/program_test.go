@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/testserver"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
 
@@ -24,8 +24,7 @@ func script(t *testing.T, text string) string {
 // The program that the manual shows keeps the contract.
 func TestTheExampleOfTheManual(t *testing.T) {
 	for _, needed := range []string{"bash", "jq", "age", "age-keygen"} {
-		_, err := testserver.Program(needed)
-		testserver.Need(t, err)
+		testenv.Program(t, needed)
 	}
 	page, err := os.ReadFile("../../../docs/unseal.md")
 	autotest.Must(t, err)

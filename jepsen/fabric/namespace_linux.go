@@ -5,14 +5,12 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"runtime"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
-
-// mtu of the devices, in bytes: larger than Ethernet's, because each packet
-// costs two system calls here.
-const mtu = 9000
 
 // A namespace is a network namespace with its device up, kept by file
 // descriptors and one thread.
@@ -68,9 +66,6 @@ func (n *namespace) make(address netip.Prefix) (err error) {
 	return errors.Join(raise(fd, "lo"), addressed(fd, address), raise(fd, device))
 }
 
-// device is what the TUN is called in each namespace.
-const device = "fabric0"
-
 func openTUN() (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -119,10 +114,14 @@ func ioctl(fd int, what string, request uint, name string, fill func(*unix.Ifreq
 	return nil
 }
 
-// do runs f on the namespace's own thread.
-func (n *namespace) do(f func() error) error {
+// start starts a command from the namespace's own thread, with which it dies.
+func (n *namespace) start(cmd *exec.Cmd) error {
+	if cmd.SysProcAttr == nil {
+		cmd.SysProcAttr = &syscall.SysProcAttr{}
+	}
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	done := make(chan error, 1)
-	n.jobs <- func() { done <- f() }
+	n.jobs <- func() { done <- cmd.Start() }
 	return <-done
 }
 

@@ -1,0 +1,68 @@
+package testprocess
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/conclave-secrets/conclave/storage/vfs"
+)
+
+// Tags are the build tags of a release. A build that adds one repeats these, or it compiles most libraries again.
+const Tags = "pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace"
+
+// noSymbols leaves out what only debuggers read, which is most of the time that linking takes.
+const noSymbols = "-ldflags=-s -w"
+
+// checkInvariants is a linker flag; see internal/invariant.
+const checkInvariants = " -X github.com/conclave-secrets/conclave/internal/invariant.mode=on"
+
+// binariesVariable names a directory in which the packages of one test run share their binaries. The Makefile empties it.
+const binariesVariable = "CONCLAVE_TEST_BINARIES"
+
+// Build puts the conclave binary into dir and returns its path. Extra arguments go to go build.
+func Build(ctx context.Context, dir string, args ...string) (string, error) {
+	path := filepath.Join(dir, "conclave")
+	return path, buildOnce(ctx, "", path, append([]string{noSymbols + checkInvariants}, args...))
+}
+
+// buildOnce builds the checkout in source ("": this one) into path, unless this test run has done the same build before.
+func buildOnce(ctx context.Context, source, path string, args []string) (err error) {
+	shared := os.Getenv(binariesVariable)
+	if shared == "" {
+		return build(ctx, source, path, args)
+	}
+	shared = filepath.Join(shared, fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, source, args))))
+	lock, err := os.Create(shared + ".lock")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	if err := vfs.Lock(lock); err != nil {
+		return err
+	}
+	if _, err = os.Stat(shared); errors.Is(err, fs.ErrNotExist) {
+		err = build(ctx, source, shared, args)
+	}
+	if err != nil || os.Link(shared, path) == nil {
+		return err
+	}
+	// path is on another file system. Another process copies, because a child forked while this one had the file
+	// open for writing would make executing it fail with ETXTBSY.
+	return exec.CommandContext(ctx, "cp", shared, path).Run()
+}
+
+func build(ctx context.Context, source, path string, args []string) error {
+	args = append(append([]string{"build", "-o", path}, args...), "github.com/conclave-secrets/conclave/cmd/conclave")
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Dir = source
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("building %s: %w\n%s", filepath.Join(source, "cmd/conclave"), err, out)
+	}
+	return nil
+}
