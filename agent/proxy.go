@@ -20,6 +20,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 	"github.com/conclave-secrets/conclave/internal/offline"
 	"github.com/conclave-secrets/conclave/transport/door"
 )
@@ -46,9 +47,12 @@ func (a *agent) newProxy() (*proxy, error) {
 		return nil, err
 	}
 	config.Certificates, config.GetClientCertificate = nil, nil // or each caller could log in with the agent's certificate
-	p := &proxy{agent: a, transport: &http.Transport{TLSClientConfig: config, DisableCompression: true, ForceAttemptHTTP2: true,
-		DialContext: (&net.Dialer{Timeout: client.DefaultDialTimeout}).DialContext, TLSHandshakeTimeout: client.DefaultAttemptTimeout,
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second}, ResponseHeaderTimeout: answerTime, IdleConnTimeout: time.Minute}}
+	transport := httpclient.Transport(httpclient.Options{TLS: config, NoProxy: true, MaxConns: httpclient.Unlimited,
+		Dial: (&net.Dialer{Timeout: client.DefaultDialTimeout}).DialContext})
+	// A dead node must be noticed quickly, also during a watch, so that the next one is tried.
+	transport.TLSHandshakeTimeout, transport.ResponseHeaderTimeout = client.DefaultAttemptTimeout, answerTime
+	transport.ForceAttemptHTTP2, transport.HTTP2 = true, &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second}
+	p := &proxy{agent: a, transport: transport}
 	p.pass = &httputil.ReverseProxy{Rewrite: func(*httputil.ProxyRequest) {}, Transport: p, ErrorHandler: p.fail, BufferPool: &buffers{}, ErrorLog: log.New(io.Discard, "", 0)}
 	return p, nil
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 )
 
 // Limits of what a source may do.
@@ -46,7 +47,7 @@ type Source struct {
 // NewTransport makes a Source.Transport with a few connections. It speaks HTTP/1.1, which costs both sides less.
 func NewTransport(config *tls.Config) http.RoundTripper {
 	const connections = 32
-	return &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxConnsPerHost: connections, MaxIdleConnsPerHost: connections, DisableCompression: true}
+	return httpclient.New(httpclient.Options{TLS: config, MaxConns: connections, MaxBody: httpclient.Unlimited}).Transport // Source has the limits
 }
 
 // A SourceError says that the source as a whole cannot be read.

@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 )
 
 // leastKey is the least length of a signing key, in bytes.
@@ -43,8 +44,7 @@ func (t *target) post(ctx context.Context, m Message) error {
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("Conclave-Timestamp", stamp)
 	request.Header.Set("Conclave-Signature", fmt.Sprintf("sha256=%x", mac.Sum(nil)))
-	request.Close = true
-	response, err := reach.Direct(t.secure, Patience, 1).Do(request)
+	response, err := httpclient.New(httpclient.Options{TLS: t.secure, Timeout: Patience}).Do(request)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 )
 
 // Limits on asking. Anybody may try to log in, so connections bounds what strangers can make a node send to the platform.
@@ -64,15 +65,13 @@ func (c *Client) Ask(ctx context.Context, q Request) (status int, body []byte, e
 	answer, err := client.Do(r)
 	if err == nil {
 		defer answer.Body.Close()
-		body, err = io.ReadAll(io.LimitReader(answer.Body, maxAnswerBytes+1))
+		body, err = io.ReadAll(answer.Body)
 	}
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return 0, nil, Unavailable(q.System, "its certificate is not trusted; if it was set up anew, an administrator must configure the login again")
 	case err != nil:
 		return 0, nil, Unavailable(q.System, reach.Why(ctx, err))
-	case len(body) > maxAnswerBytes:
-		return 0, nil, Unavailable(q.System, "its answer is larger than 1 MiB")
 	case answer.StatusCode >= http.StatusInternalServerError, answer.StatusCode == http.StatusTooManyRequests, answer.StatusCode/100 == 3:
 		return 0, nil, Unavailable(q.System, fmt.Sprintf("it answers with status %d", answer.StatusCode))
 	}
@@ -92,6 +91,6 @@ func (c *Client) trusting(ca string) (*http.Client, error) {
 	if c.byCA == nil || len(c.byCA) >= maxClients { // idle connections of the old ones end by themselves
 		c.byCA = map[string]*http.Client{}
 	}
-	c.byCA[ca] = reach.Direct(trust, timeout, connections)
+	c.byCA[ca] = httpclient.New(httpclient.Options{TLS: trust, Timeout: timeout, MaxBody: maxAnswerBytes, MaxConns: connections})
 	return c.byCA[ca], nil
 }

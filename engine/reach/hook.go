@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
@@ -48,6 +49,8 @@ var ErrLogin = errors.New("the login is refused")
 const (
 	// maxAnswer limits an answer, in bytes.
 	maxAnswer = 1 << 20
+	// maxServiceResponse limits a response of any service, such as a list of all its users.
+	maxServiceResponse = 64 << 20
 	// hookTimeout limits a request that nobody waits for any more.
 	hookTimeout = 30 * time.Second
 )
@@ -82,8 +85,8 @@ func (s HookSettings) Client() (*http.Client, error) {
 	if err := s.TLS.Secure(secure, to.Hostname()); err != nil {
 		return nil, err
 	}
-	pool := &http.Transport{MaxConnsPerHost: cmp.Or(s.MaxOpen, 4), MaxIdleConnsPerHost: cmp.Or(s.MaxIdle, 4), IdleConnTimeout: cmp.Or(s.Idle, time.Minute)}
-	return direct(pool, secure, hookTimeout), nil
+	return httpclient.New(httpclient.Options{TLS: secure, Timeout: hookTimeout, MaxBody: maxServiceResponse,
+		MaxConns: cmp.Or(s.MaxOpen, 4), MaxIdleConns: cmp.Or(s.MaxIdle, 4), IdleTimeout: s.Idle}), nil
 }
 
 // Loopback tells whether a host is the node's own machine, where no TLS is needed.

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 	"github.com/conclave-secrets/conclave/internal/plain"
 	"github.com/conclave-secrets/conclave/internal/redact"
 )
@@ -96,8 +97,14 @@ func Why(ctx context.Context, err error) string {
 		certificate *tls.CertificateVerificationError
 		plain       tls.RecordHeaderError
 		name        *net.DNSError
+		proxy       *httpclient.ProxyError
+		tooLarge    *httpclient.TooLargeError
 	)
 	switch {
+	case errors.As(err, &proxy):
+		return proxy.Error()
+	case errors.As(err, &tooLarge):
+		return tooLarge.Error()
 	case errors.As(err, &certificate) && errors.As(certificate.Err, new(x509.HostnameError)):
 		return "its certificate has another name than its host, or than tls_server_name"
 	case errors.As(err, &certificate):

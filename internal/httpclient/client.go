@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/tcpdial"
 )
 
-// Unlimited turns off Options.Timeout or Options.MaxBody.
+// Unlimited turns off Options.Timeout, Options.MaxBody or Options.MaxConns.
 const Unlimited = -1
 
 const (
@@ -73,8 +73,8 @@ func Transport(o Options) *http.Transport {
 		MaxResponseHeaderBytes: maxHeaderBytes,
 		DisableCompression:     true, // snapshots and image layers must arrive byte for byte
 		DisableKeepAlives:      o.MaxConns == 0,
-		MaxConnsPerHost:        o.MaxConns,
-		MaxIdleConnsPerHost:    cmp.Or(o.MaxIdleConns, o.MaxConns),
+		MaxConnsPerHost:        max(o.MaxConns, 0),
+		MaxIdleConnsPerHost:    cmp.Or(o.MaxIdleConns, max(o.MaxConns, 0)),
 		IdleConnTimeout:        cmp.Or(o.IdleTimeout, time.Minute),
 	}
 	if !o.NoProxy {

@@ -9,20 +9,18 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 )
 
 // MetadataAddress is where machines of all three clouds reach their metadata service.
 const MetadataAddress = "169.254.169.254:80"
 
-// maxAnswer bounds the header and the body of an answer. The largest is Azure's list of events for a whole scale set.
+// maxAnswer bounds a response body. The largest is Azure's list of events for a whole scale set.
 const maxAnswer = 256 << 10
 
 // metadataClient uses no proxy and follows no redirect, because only the machine's own service can speak for it.
-var metadataClient = &http.Client{
-	Transport:     &http.Transport{DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: maxAnswer},
-	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	Timeout:       5 * time.Second,
-}
+var metadataClient = httpclient.New(httpclient.Options{NoProxy: true, Timeout: 5 * time.Second, MaxBody: maxAnswer})
 
 var errAbsent = errors.New("status 404")
 
@@ -45,7 +43,7 @@ func (m metadata) ask(ctx context.Context, method, path string) (body string, er
 	if err != nil {
 		return "", errors.Unwrap(err) // without the URL, which would repeat the path
 	}
-	raw, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer+1))
+	raw, err := io.ReadAll(answer.Body)
 	switch err = errors.Join(err, answer.Body.Close()); {
 	case err != nil:
 		return "", err
@@ -53,8 +51,6 @@ func (m metadata) ask(ctx context.Context, method, path string) (body string, er
 		return "", errAbsent
 	case answer.StatusCode != http.StatusOK:
 		return "", fmt.Errorf("status %d", answer.StatusCode)
-	case len(raw) > maxAnswer:
-		return "", fmt.Errorf("the answer has more than %d bytes", maxAnswer)
 	}
 	return strings.TrimSpace(string(raw)), nil
 }

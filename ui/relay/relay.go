@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 	"github.com/conclave-secrets/conclave/transport/door"
 )
 
@@ -41,7 +42,7 @@ func New(nodes []string, caFile string) (*http.Server, error) {
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "https", nodes[0], r.In.Host
 		},
-		Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}},
+		Transport: httpclient.Transport(httpclient.Options{TLS: &tls.Config{RootCAs: roots}, NoProxy: true, Dial: dial}),
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			http.Error(w, "No node has answered: "+err.Error(), http.StatusBadGateway)
 		},

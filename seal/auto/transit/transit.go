@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -20,6 +19,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 	"github.com/conclave-secrets/conclave/internal/plain"
 	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/seal/auto"
@@ -171,14 +171,13 @@ func (k *keeper) advice(status int, path string) string {
 
 // send makes a connection for one request, because calls are rare and the file of authorities may change.
 func (k *keeper) send(ctx context.Context, method, at, token string, fields map[string]string) (status int, body []byte, err error) {
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12},
-		DialContext: (&net.Dialer{Timeout: auto.Patience}).DialContext, TLSHandshakeTimeout: auto.Patience}
+	trust := &tls.Config{MinVersion: tls.VersionTLS12}
 	if k.caFile != "" {
 		pem, err := auto.ReadFile(k.caFile, 4<<20)
 		if err != nil {
 			return 0, nil, fmt.Errorf("reading the authorities: %w", err)
 		}
-		if transport.TLSClientConfig.RootCAs = plain.Authorities(pem); transport.TLSClientConfig.RootCAs == nil {
+		if trust.RootCAs = plain.Authorities(pem); trust.RootCAs == nil {
 			return 0, nil, fmt.Errorf("%s has no certificate in PEM", k.caFile)
 		}
 	}
@@ -198,7 +197,8 @@ func (k *keeper) send(ctx context.Context, method, at, token string, fields map[
 	if k.namespace != "" {
 		request.Header.Set("X-Vault-Namespace", k.namespace)
 	}
-	response, err := transport.RoundTrip(request)
+	response, err := httpclient.New(httpclient.Options{TLS: trust}).Do(request)
+	err = errors.Unwrap(err) // without the URL, which the messages name
 	if unknown := new(tls.CertificateVerificationError); errors.As(err, &unknown) {
 		return 0, nil, fmt.Errorf("calling %s: %w: name its authority in ca_file, and use a name that its certificate has", at, err)
 	}
@@ -206,7 +206,7 @@ func (k *keeper) send(ctx context.Context, method, at, token string, fields map[
 		return 0, nil, fmt.Errorf("calling %s: %w", at, err)
 	}
 	defer response.Body.Close()
-	if body, err = io.ReadAll(io.LimitReader(response.Body, 1<<20)); err != nil {
+	if body, err = io.ReadAll(response.Body); err != nil {
 		return 0, nil, fmt.Errorf("calling %s: %w", at, err)
 	}
 	return response.StatusCode, body, nil
