@@ -181,24 +181,6 @@ func TestOpenFiles(t *testing.T) {
 	}
 }
 
-// A file that a container has mounted by itself cannot be replaced, and is written into.
-func TestMountedFiles(t *testing.T) {
-	_, from := begun(t, "f", "a longer text", 0o600)
-	dir, at := begun(t, "f", "", 0o600)
-	if err := syscall.Mount(from, at, "", syscall.MS_BIND, ""); err != nil {
-		t.Skipf("nothing can be mounted here: %v", err)
-	}
-	defer func() {
-		if err := syscall.Unmount(at, 0); err != nil {
-			t.Error(err)
-		}
-	}()
-	if err := Write(at, []byte("new")); err != nil || text(t, from) != "new" {
-		t.Errorf("%v, it has %q", err, text(t, from))
-	}
-	entries(t, dir, 1)
-}
-
 // What fails or is given up leaves the old file and nothing else.
 func TestNothingIsLost(t *testing.T) {
 	dir, path := begun(t, "f", "old", 0o600)

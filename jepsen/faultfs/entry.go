@@ -104,7 +104,7 @@ func (f *FS) remove(dir *object, name string, isDir bool) error {
 	if err != nil {
 		return err
 	}
-	if !isDir && st.Nlink-uint64(f.buried[st.Ino]) == 0 {
+	if !isDir && uint64(st.Nlink)-uint64(f.buried[st.Ino]) == 0 {
 		f.rules.giveBack(st.Size)
 	}
 	e := &entry{dirs: []*object{dir}, grave: grave, undo: func() error { return f.exhume(grave, dir, name) }}
@@ -138,7 +138,7 @@ func (f *FS) rename(from *object, name string, to *object, toName string, flags 
 	case errors.Is(err, syscall.ENOENT):
 	case err != nil:
 		return err
-	case flags&unix.RENAME_NOREPLACE != 0:
+	case flags&renameNoReplace != 0:
 		f.release(over)
 		return syscall.EEXIST
 	case over == moved:

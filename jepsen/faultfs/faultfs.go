@@ -7,6 +7,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -55,6 +56,9 @@ var ErrBusy = errors.New("a process still uses the file system")
 
 // Usable returns nil, or ErrNoFUSE with the reason.
 func Usable() error {
+	if runtime.GOOS != "linux" {
+		return fmt.Errorf("%w: it needs Linux", ErrNoFUSE)
+	}
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("%w: mounting needs root", ErrNoFUSE)
 	}
@@ -133,12 +137,12 @@ func (f *FS) prepare() (*node, error) {
 	if err := os.Mkdir(f.graveyard(), 0o700); err != nil {
 		return nil, fmt.Errorf("making the place for removed files: %w", err)
 	}
-	f.grave, err = unix.Open(f.graveyard(), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	f.grave, err = unix.Open(f.graveyard(), oPath|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	return root, err
 }
 
 func (f *FS) openRoot() (*node, error) {
-	fd, err := unix.Open(f.backing, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open(f.backing, oPath|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +181,7 @@ func (f *FS) Close() error {
 	err := f.unmount()
 	if errors.Is(err, ErrBusy) {
 		f.server = nil
-		if err = unix.Unmount(f.at, unix.MNT_DETACH); err != nil {
+		if err = unix.Unmount(f.at, mntDetach); err != nil {
 			err = fmt.Errorf("detaching %s: %w", f.at, err)
 		}
 	}

@@ -93,7 +93,7 @@ func (n *node) Write(ctx context.Context, _ fs.FileHandle, p []byte, off int64) 
 
 // Allocate lengthens a file, or reserves room past its end.
 func (n *node) Allocate(ctx context.Context, _ fs.FileHandle, off, size uint64, mode uint32) syscall.Errno {
-	if mode&^uint32(unix.FALLOC_FL_KEEP_SIZE) != 0 {
+	if mode&^uint32(fallocKeepSize) != 0 {
 		return syscall.EOPNOTSUPP
 	}
 	if _, no := n.f.gate(ctx, Write, n.name()); no != 0 {
@@ -111,7 +111,7 @@ func (n *node) Allocate(ctx context.Context, _ fs.FileHandle, off, size uint64, 
 	if err != nil {
 		return errno(err)
 	}
-	return errno(unix.Fallocate(n.o.data, unix.FALLOC_FL_KEEP_SIZE, int64(off), int64(size)))
+	return errno(fallocate(n.o.data, fallocKeepSize, int64(off), int64(size)))
 }
 
 // Fsync is fsync and fdatasync of a file or a directory. The backing store itself

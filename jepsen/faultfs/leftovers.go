@@ -63,7 +63,7 @@ func Leftovers(dir string) ([]string, error) {
 		if !m.dead() {
 			continue
 		}
-		if err := unix.Unmount(m.at, unix.MNT_DETACH); err != nil {
+		if err := unix.Unmount(m.at, mntDetach); err != nil {
 			errs = append(errs, fmt.Errorf("unmounting %s: %w", m.at, err))
 			continue
 		}

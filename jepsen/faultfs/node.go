@@ -53,7 +53,7 @@ func (n *node) child(ctx context.Context, name string, out *fuse.EntryOut) (*fs.
 	fresh := &node{f: n.f, o: o}
 	o.nodes = append(o.nodes, fresh)
 	// Inode numbers are used again; with a generation nodes never are.
-	return n.NewInode(ctx, fresh, fs.StableAttr{Mode: st.Mode, Ino: st.Ino, Gen: o.generation}), nil
+	return n.NewInode(ctx, fresh, fs.StableAttr{Mode: uint32(st.Mode), Ino: st.Ino, Gen: o.generation}), nil
 }
 
 func (f *FS) attr(out *fuse.Attr, st *syscall.Stat_t) {
@@ -141,7 +141,7 @@ func (n *node) setModes(in *fuse.SetAttrIn) error {
 			}
 			return int(v)
 		}
-		if err := unix.Fchownat(n.o.path, "", id(uid, hasUID), id(gid, hasGID), unix.AT_EMPTY_PATH); err != nil {
+		if err := unix.Fchownat(n.o.path, "", id(uid, hasUID), id(gid, hasGID), atEmptyPath); err != nil {
 			return err
 		}
 	}
@@ -152,7 +152,7 @@ func (n *node) setModes(in *fuse.SetAttrIn) error {
 	}
 	at := func(t time.Time, ok bool) unix.Timespec {
 		if !ok {
-			return unix.Timespec{Nsec: unix.UTIME_OMIT}
+			return unix.Timespec{Nsec: utimeOmit}
 		}
 		return unix.NsecToTimespec(t.UnixNano())
 	}

@@ -94,7 +94,7 @@ func (f *FS) sweep() {
 // object returns the object that a name in a directory stands for. The caller
 // holds f.mu and releases what it does not keep.
 func (f *FS) object(dir *object, name string) (*object, *syscall.Stat_t, error) {
-	fd, err := unix.Openat(dir.path, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	fd, err := unix.Openat(dir.path, name, oPath|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -91,7 +91,7 @@ func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.En
 
 // Mknod makes a special file, such as a socket.
 func (n *node) Mknod(ctx context.Context, name string, mode, dev uint32, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
-	return n.add(ctx, name, out, func(dir int) error { return unix.Mknodat(dir, name, mode, int(dev)) })
+	return n.add(ctx, name, out, func(dir int) error { return mknodat(dir, name, mode, int(dev)) })
 }
 
 // Symlink makes a symbolic link.
@@ -136,7 +136,7 @@ func (n *node) Rename(ctx context.Context, name string, to fs.InodeEmbedder, toN
 	if !ok {
 		return syscall.EXDEV
 	}
-	if flags&^uint32(unix.RENAME_NOREPLACE) != 0 {
+	if flags&^uint32(renameNoReplace) != 0 {
 		return syscall.EINVAL
 	}
 	if _, no := n.f.gate(ctx, Rename, dir.sub(toName)); no != 0 {

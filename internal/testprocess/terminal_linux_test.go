@@ -208,3 +208,60 @@ func (x *terminal) echoes(t *testing.T) bool {
 	}
 	return mode.Lflag&unix.ECHO != 0
 }
+
+// At a terminal a token is asked for without echo, Ctrl-C leaves nothing behind,
+// and what ends for good is asked about.
+func TestHandsAtATerminal(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, testprocess.Options{Nodes: 1})
+	h := handOf(t, c.Nodes[0])
+	root := c.RootToken.Reveal()
+	ask := func(x *terminal, prompt string) {
+		t.Helper()
+		x.await(t, prompt)
+		eventually(t, "the echo is off", func(contextOf) error {
+			if x.echoes(t) {
+				return errors.New("it echoes")
+			}
+			return nil
+		})
+	}
+
+	x, slave := openTerminal(t)
+	cmd := h.on(slave, "login")
+	ask(x, "Token (not shown): ")
+	x.typed(t, "\x03")
+	if err := cmd.Wait(); err == nil || !x.echoes(t) {
+		t.Errorf("after Ctrl-C: %v, echo %v", err, x.echoes(t))
+	}
+	noTrace(t, "the terminal", x.text())
+	if _, err := os.Stat(h.home); !os.IsNotExist(err) {
+		t.Errorf("Ctrl-C stored something: %v", err)
+	}
+
+	x, slave = openTerminal(t)
+	cmd = h.on(slave, "login")
+	ask(x, "Token (not shown): ")
+	x.typed(t, root+"\n")
+	x.await(t, "token stored in")
+	if err := cmd.Wait(); err != nil || !x.echoes(t) || strings.Contains(x.text(), root) {
+		t.Errorf("logging in: %v, echo %v\n%s", err, x.echoes(t), x.text())
+	}
+
+	h.does("secrets", "enable", "kv", "--path", "team")
+	for typed, gone := range map[string]bool{"no\n": false, "yes\n": true} {
+		x, slave = openTerminal(t)
+		cmd = h.on(slave, "secrets", "disable", "team")
+		x.await(t, "Type yes to go on: ")
+		x.typed(t, typed)
+		if err := cmd.Wait(); (err == nil) != gone {
+			t.Errorf("%q: %v\n%s", typed, err, x.text())
+		}
+		if !gone {
+			h.does("secrets", "tune", "team")
+			continue
+		}
+		h.run("secrets", "tune", "team").wants(t, 1, "No secret engine")
+		h.does("secrets", "enable", "kv", "--path", "team")
+	}
+}
