@@ -8,6 +8,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/conclave-secrets/conclave/internal/version"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/server/disk"
 	"github.com/conclave-secrets/conclave/server/logs"
@@ -15,8 +16,14 @@ import (
 	"github.com/conclave-secrets/conclave/transport/grpc"
 )
 
-// Version is the version of this build. The linker may set it.
-var Version = "0.1.0-dev"
+// Version is the semantic version of this build. The linker may set it.
+var Version string
+
+func init() {
+	if Version == "" {
+		Version = version.Current()
+	}
+}
 
 // Node is a running node. It serves its API from the start; what it can answer
 // depends on its life: an empty node can be initialised, a sealed one unsealed.

@@ -10,7 +10,7 @@ metadata:
   labels:
     app.kubernetes.io/name: conclave
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -29,7 +29,7 @@ metadata:
   labels:
     app.kubernetes.io/name: conclave
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.4.0"
 automountServiceAccountToken: false
 
 ---
@@ -42,7 +42,7 @@ metadata:
   labels:
     app.kubernetes.io/name: conclave
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.4.0"
 data:
   node.hcl: |
     # Further settings of the nodes. The arguments of the pods win over these.
@@ -58,7 +58,7 @@ metadata:
   labels:
     app.kubernetes.io/name: conclave
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   type: ClusterIP
   selector:
@@ -78,7 +78,7 @@ metadata:
   labels:
     app.kubernetes.io/name: conclave
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -101,7 +101,7 @@ metadata:
   labels:
     app.kubernetes.io/name: conclave
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   replicas: 3
   serviceName: conclave-nodes
@@ -119,7 +119,7 @@ spec:
       labels:
         app.kubernetes.io/name: conclave
         app.kubernetes.io/instance: "conclave"
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.4.0"
       annotations:
         kubectl.kubernetes.io/default-container: conclave
         checksum/config: "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
@@ -156,7 +156,7 @@ spec:
               app.kubernetes.io/instance: "conclave"
       containers:
         - name: conclave
-          image: "registry.example.org/conclave:0.1.0"
+          image: "registry.example.org/conclave:0.4.0"
           imagePullPolicy: IfNotPresent
           args:
             - server

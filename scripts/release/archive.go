@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"archive/zip"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"errors"
 	"io/fs"
@@ -14,20 +15,18 @@ import (
 	"time"
 )
 
-// A tree has files by their paths.
+// A tree has files by their paths. A path that ends in a slash is an empty folder.
 type tree map[string]file
 
 type file struct {
-	content    []byte
-	executable bool
+	content []byte
+	perm    int64 // 0: readable by all
+	owner   int   // user and group; 0: root
 }
 
-func (f file) mode() fs.FileMode {
-	if f.executable {
-		return 0o755
-	}
-	return 0o644
-}
+const executable = 0o755
+
+func (f file) mode() int64 { return cmp.Or(f.perm, 0o644) }
 
 // paths lists files and folders, each folder before what is in it. Those of folders end in a slash.
 func (t tree) paths() []string {
@@ -41,15 +40,28 @@ func (t tree) paths() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// tarGz packs a tree below a folder. All files belong to root.
+// tarGz packs and compresses a tree below a folder.
 func (t tree) tarGz(folder string, at time.Time) ([]byte, error) {
+	packed, err := t.tar(folder+"/", at)
+	return compress(packed), err
+}
+
+func (t tree) tar(prefix string, at time.Time) ([]byte, error) {
 	var packed bytes.Buffer
 	w := tar.NewWriter(&packed)
-	for _, name := range append([]string{""}, t.paths()...) {
-		header := &tar.Header{Name: folder + "/" + name, Typeflag: tar.TypeDir, Mode: 0o755, ModTime: at, Uname: "root", Gname: "root", Format: tar.FormatGNU}
-		f, isFile := t[name]
-		if isFile {
-			header.Typeflag, header.Mode, header.Size = tar.TypeReg, int64(f.mode()), int64(len(f.content))
+	names := t.paths()
+	if prefix != "" {
+		names = slices.Insert(names, 0, "")
+	}
+	for _, name := range names {
+		f := t[name]
+		header := &tar.Header{Name: prefix + name, Typeflag: tar.TypeReg, Mode: f.mode(), Size: int64(len(f.content)), ModTime: at,
+			Uid: f.owner, Gid: f.owner, Format: tar.FormatGNU}
+		if strings.HasSuffix(header.Name, "/") {
+			header.Typeflag, header.Mode = tar.TypeDir, cmp.Or(f.perm, executable)
+		}
+		if f.owner == 0 {
+			header.Uname, header.Gname = "root", "root"
 		}
 		if err := w.WriteHeader(header); err != nil {
 			return nil, err
@@ -59,7 +71,7 @@ func (t tree) tarGz(folder string, at time.Time) ([]byte, error) {
 		}
 	}
 	err := w.Close()
-	return compress(packed.Bytes()), err
+	return packed.Bytes(), err
 }
 
 func (t tree) zip(folder string, at time.Time) ([]byte, error) {
@@ -70,7 +82,7 @@ func (t tree) zip(folder string, at time.Time) ([]byte, error) {
 			continue
 		}
 		header := &zip.FileHeader{Name: folder + "/" + name, Method: zip.Deflate, Modified: at}
-		header.SetMode(t[name].mode())
+		header.SetMode(fs.FileMode(t[name].mode()))
 		into, err := w.CreateHeader(header)
 		if err != nil {
 			return nil, err

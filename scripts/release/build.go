@@ -15,23 +15,7 @@ const (
 
 	// tags are those of the Makefile, which says what each does. So the tests run the code that is released.
 	tags = "pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace"
-
-	// maxSize bounds the binary of each platform, in bytes.
-	maxSize = 60_000_000
 )
-
-// inlined are the packages that handle each byte or each row. All others are compiled without inlining, which makes the binary
-// some megabytes smaller.
-var inlined = []string{
-	"std", "golang.org/x/crypto/...", "golang.org/x/net/...", "golang.org/x/sys/...", "google.golang.org/protobuf/...",
-	// storage
-	"github.com/cockroachdb/pebble/...", "github.com/cockroachdb/crlib/...", "github.com/cockroachdb/swiss/...", "go.etcd.io/bbolt/...",
-	"github.com/klauspost/...", "github.com/golang/snappy/...", "github.com/cespare/...", module + "/storage/...", module + "/fsm/...",
-	// keys
-	"github.com/cloudflare/circl/...", "github.com/bwesterb/...", module + "/seal/...", module + "/audit/...",
-	// the scanner
-	"github.com/ulikunitz/...", module + "/scan/...",
-}
 
 // A platform is what Go calls GOOS and GOARCH.
 type platform struct{ system, processor string }
@@ -58,37 +42,17 @@ type program struct {
 	path string
 }
 
-// Whether a binary has the names of its symbols. Stack traces need none of them.
-const (
-	stripped    = "-s -w"
-	withSymbols = "-w"
-)
+// stripped leaves out the symbols for debuggers. Stack traces need none of them.
+const stripped = "-s -w"
 
 func (r *release) conclave(p platform) (program, error) {
 	built := program{p, "conclave", "cmd/conclave", filepath.Join(r.work, "conclave-"+p.system+"-"+p.processor)}
-	if err := r.compile(p, built.path, stripped); err != nil {
-		return built, err
-	}
-	info, err := os.Stat(built.path)
-	if err != nil {
-		return built, err
-	}
-	fmt.Fprintf(os.Stderr, "release: conclave for %s/%s has %.1f MB\n", p.system, p.processor, float64(info.Size())/1e6)
-	if info.Size() > maxSize {
-		return built, fmt.Errorf("that is more than %d MB: 'make sizes' says what each part costs", maxSize/1_000_000)
-	}
-	return built, nil
+	return built, r.compile(p, built.path)
 }
 
 // compile builds conclave without cgo, so that it needs no library.
-func (r *release) compile(p platform, to, symbols string) error {
-	args := []string{"-tags=" + tags, "-gcflags=all=-l -dwarf=false"}
-	for _, pattern := range inlined {
-		args = append(args, "-gcflags="+pattern+"=-dwarf=false") // the last one that matches counts
-	}
-	// Functions begin at a multiple of 16 bytes, as they do on arm64, and not of 32.
-	args = append(args, "-ldflags="+symbols+" -funcalign=16 -X "+module+"/server.Version="+r.version)
-	return goBuild(p, "cmd/conclave", to, "CGO_ENABLED=0", args...)
+func (r *release) compile(p platform, to string) error {
+	return goBuild(p, "cmd/conclave", to, "CGO_ENABLED=0", "-ldflags="+stripped+" -X "+module+"/server.Version="+r.version)
 }
 
 // keeper builds conclave-keeper. It loads libraries of PKCS#11, so it needs cgo, and is built for this machine alone.
@@ -98,11 +62,12 @@ func (r *release) keeper(p platform) (program, error) {
 }
 
 func goBuild(p platform, dir, to, cgo string, args ...string) error {
+	fmt.Fprintf(os.Stderr, "release: building %s for %s/%s\n", dir, p.system, p.processor)
 	to, err := filepath.Abs(to)
 	if err != nil {
 		return err
 	}
-	cmd := goCommand(dir, append(append([]string{"build", "-trimpath", "-buildvcs=true", "-o", to}, args...), ".")...)
+	cmd := goCommand(dir, append(append([]string{"build", "-trimpath", "-tags=" + tags, "-gcflags=all=-dwarf=false", "-buildvcs=true", "-o", to}, args...), ".")...)
 	cmd.Env = append(cmd.Env, cgo, "GOOS="+p.system, "GOARCH="+p.processor)
 	_, err = output(cmd)
 	return err

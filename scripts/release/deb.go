@@ -25,7 +25,10 @@ func (r *release) deb(p program, usr tree) error {
 	}
 	for name, f := range given {
 		if name, ok := strings.CutPrefix(name, "DEBIAN/"); ok {
-			control[name] = file{f.content, bytes.HasPrefix(f.content, []byte("#!"))}
+			if bytes.HasPrefix(f.content, []byte("#!")) {
+				f.perm = executable
+			}
+			control[name] = f
 		} else {
 			data[name] = f
 		}

@@ -1,5 +1,5 @@
-// Command release makes the files of a release: binaries, archives, Debian packages, the Helm chart, lists of components,
-// checksums and their signature. Run it with "make release" at the top of a clean checkout.
+// Command release makes the files of a release: binaries, archives, Debian packages, container images, the Helm chart,
+// SBOMs, checksums and their signature. Run it with "make release" at the top of a clean checkout.
 //
 // Invariant: the files depend on the commit, the version of Go and the flags alone: not on the time, the user or the
 // directory. The program with cgo, conclave-keeper, also depends on the C compiler.
@@ -32,23 +32,20 @@ type release struct {
 func main() {
 	var (
 		out        = flag.String("out", "dist", "write into this `directory`, which must be new or have an earlier release")
-		version    = flag.String("version", "", "the `version`, such as 1.2.0 (default: of the tag, or of the commit)")
+		version    = flag.String("version", "", "the `version`, such as 1.2.0 (default: the commit's tag, or that in internal/version)")
 		platforms  = flag.String("platforms", "linux/amd64 linux/arm64 darwin/arm64 darwin/amd64 windows/amd64", "build for these")
 		key        = flag.String("key", "", "sign the checksums with the SSH key in this `file`")
 		maintainer = flag.String("maintainer", "The Conclave project <conclave@example.org>", "whom the Debian packages name")
 		only       = flag.String("binary", "", "only build the binary of the first platform, into this `file`")
-		sizes      = flag.Bool("sizes", false, "only say what the parts of the binary for linux/amd64 cost")
 	)
 	flag.Parse()
-	err := with(*version, *only == "" && !*sizes, func(r *release) error {
+	err := with(*version, *only == "", func(r *release) error {
 		all, err := parsePlatforms(*platforms)
 		switch {
 		case err != nil:
 			return err
-		case *sizes:
-			return r.sizes(os.Stdout)
 		case *only != "":
-			return r.compile(all[0], *only, stripped)
+			return r.compile(all[0], *only)
 		}
 		r.maintainer = *maintainer
 		return r.run(all, *out, *key)

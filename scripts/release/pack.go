@@ -54,7 +54,7 @@ func readTree(dir string) (tree, error) {
 	})
 }
 
-// pack makes the archive of a program, the list of its components, and for Linux its Debian package.
+// pack makes the archive of a program, the list of its components, and for Linux its Debian package and image.
 func (r *release) pack(p program, help tree) error {
 	binary, err := os.ReadFile(p.path)
 	if err != nil {
@@ -73,13 +73,18 @@ func (r *release) pack(p program, help tree) error {
 		return err
 	}
 	if p.system == "windows" {
-		r.files[base+".zip"], err = tree{p.name + ".exe": {binary, true}, "LICENSES.txt": {content: licences}}.zip(base, r.time)
+		r.files[base+".zip"], err = tree{p.name + ".exe": {content: binary, perm: executable}, "LICENSES.txt": {content: licences}}.zip(base, r.time)
 		return err
 	}
-	all := tree{"bin/" + p.name: {binary, true}, "share/doc/" + p.name + "/LICENSES": {content: licences}}
+	all := tree{"bin/" + p.name: {content: binary, perm: executable}, "share/doc/" + p.name + "/LICENSES": {content: licences}}
 	maps.Copy(all, help)
 	if r.files[base+".tar.gz"], err = all.tarGz(base, r.time); err != nil || p.system != "linux" {
 		return err
+	}
+	if p.dir != keeperDir {
+		if r.files[base+".oci.tar"], err = r.image(p.platform, binary, licences); err != nil {
+			return err
+		}
 	}
 	return r.deb(p, all)
 }

@@ -24,7 +24,7 @@ func packed(t *testing.T) *release {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &release{source: source{"1.2.0-rc.1", time.Unix(1_800_000_000, 0).UTC()}, maintainer: "A <a@example.org>", files: map[string][]byte{}}
+	r := &release{source: source{"1.2.0-rc.1", time.Unix(1_800_000_000, 0).UTC()}, maintainer: "A <a@example.org>", work: t.TempDir(), files: map[string][]byte{}}
 	help := tree{"share/man/man1/conclave.1.gz": {content: compress([]byte("page"))}, "share/" + completions["bash"]: {content: []byte("odd")}}
 	for _, p := range []platform{{"linux", "arm64"}, {"windows", "amd64"}} {
 		if err := r.pack(program{p, "conclave", ".", own}, help); err != nil {

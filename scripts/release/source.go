@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/version"
 )
 
 // A source is the commit that is released.
@@ -18,14 +20,13 @@ type source struct {
 
 var semantic = regexp.MustCompile(`^\d+\.\d+\.\d+(-[0-9A-Za-z.]+)?$`)
 
-func readSource(version string, mustBeClean bool) (source, error) {
-	said, err := output(exec.Command("git", "log", "-1", "--no-show-signature", "--format=%ct %H"))
+func readSource(given string, mustBeClean bool) (source, error) {
+	said, err := output(exec.Command("git", "log", "-1", "--no-show-signature", "--format=%ct"))
 	if err != nil {
 		return source{}, fmt.Errorf("a release is made in a checkout of git: %w", err)
 	}
 	var seconds int64
-	var commit string
-	if _, err := fmt.Sscan(said, &seconds, &commit); err != nil {
+	if _, err := fmt.Sscan(said, &seconds); err != nil {
 		return source{}, fmt.Errorf("reading the commit: %w", err)
 	}
 	changes, err := output(exec.Command("git", "status", "--porcelain"))
@@ -38,11 +39,13 @@ func readSource(version string, mustBeClean bool) (source, error) {
 	if own, err := os.Stat(".git"); mustBeClean && (err != nil || !own.IsDir()) {
 		return source{}, errors.New("make a release at the top of a clone: in a linked worktree, Go does not write the commit into the binary")
 	}
-	s := source{version: strings.TrimPrefix(version, "v"), time: time.Unix(seconds, 0).UTC()}
+	s := source{version: strings.TrimPrefix(given, "v"), time: time.Unix(seconds, 0).UTC()}
 	if s.version == "" {
-		s.version = fmt.Sprintf("0.0.0-%s.g%.12s", s.time.Format("20060102150405"), commit)
+		s.version = version.Source
 		if tag, err := output(exec.Command("git", "describe", "--tags", "--exact-match", "--match", "v[0-9]*")); err == nil { // else it has none
 			s.version = strings.TrimSpace(tag)[1:]
+		} else if mustBeClean && exec.Command("git", "rev-parse", "--verify", "refs/tags/v"+s.version).Run() == nil {
+			return s, fmt.Errorf("another commit is tagged v%s: raise the version in internal/version, or tag this commit", s.version)
 		}
 	}
 	if !semantic.MatchString(s.version) {

@@ -1,0 +1,30 @@
+// Package version has the semantic version of Conclave.
+package version
+
+import (
+	"runtime/debug"
+	"strings"
+
+	"golang.org/x/mod/module"
+	"golang.org/x/mod/semver"
+)
+
+// Source is the version of this source tree. It is in the source so that every kind of build reports it, also one
+// without git. Raise it in the first change after a release.
+const Source = "0.4.0"
+
+// Current returns the version of the running program, without a "v".
+func Current() string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		return of(info.Main)
+	}
+	return Source
+}
+
+// of prefers the tag that the Go tool has built from, as in "go install …@v0.5.0-rc.1".
+func of(main debug.Module) string {
+	if main.Path != "github.com/conclave-secrets/conclave" || !semver.IsValid(main.Version) || module.IsPseudoVersion(main.Version) {
+		return Source
+	}
+	return strings.TrimPrefix(main.Version, "v")
+}
