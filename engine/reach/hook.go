@@ -49,8 +49,8 @@ var ErrLogin = errors.New("the login is refused")
 const (
 	// maxAnswer limits an answer, in bytes.
 	maxAnswer = 1 << 20
-	// maxServiceResponse limits a response of any service, such as a list of all its users.
-	maxServiceResponse = 64 << 20
+	// maxServiceResponse limits a response of any service, in bytes. RabbitMQ's list of 100,000 users fits.
+	maxServiceResponse = 16 << 20
 	// hookTimeout limits a request that nobody waits for any more.
 	hookTimeout = 30 * time.Second
 )

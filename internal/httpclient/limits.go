@@ -13,7 +13,7 @@ import (
 type TooLargeError struct{ Limit int64 }
 
 func (e *TooLargeError) Error() string {
-	return fmt.Sprintf("the response has more than %d bytes", e.Limit)
+	return fmt.Sprintf("the response is larger than %d bytes", e.Limit)
 }
 
 // limitedBody replaces the error of an http.MaxBytesReader, which our own server would report as an oversized request.

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -26,9 +25,6 @@ type connection struct {
 	password redact.Bytes
 	client   *http.Client
 }
-
-// maxAnswer limits an answer, in bytes: the names of some 100,000 users.
-const maxAnswer = 16 << 20
 
 // Close implements database.Connection.
 func (c *connection) Close() { c.client.CloseIdleConnections() }
@@ -54,7 +50,7 @@ func (c *connection) ask(ctx context.Context, what, method, path string, body, a
 		return unreachable(ctx, err)
 	}
 	defer response.Body.Close()
-	said := json.NewDecoder(io.LimitReader(response.Body, maxAnswer))
+	said := json.NewDecoder(response.Body)
 	if response.StatusCode < 200 || response.StatusCode > 299 {
 		return refused(what, response.StatusCode, said)
 	}
