@@ -1,96 +1,120 @@
-# make test       everything CI runs: linters, layering, tests, the race detector, the simulation
-# make check      the packages that differ from main: format, vet, layers and their short tests
-# make test-deps  installs what the tests need beyond Go, where it may
-# make race       what is concurrent, under the race detector
-# make unit       all other packages, and in full what the race detector has in short
-# make prebuild   compiles what tests start: this version and the first release
-# make process    real processes, of this version and earlier ones, and clients of others
+# make test       format, vet, layering, in-process tests, compatibility, command scripts, a leader kill; needs only Go
+# make test-all   make test, then make test-rest: everything that CI runs
+# make test-rest  test-deps, lint, extended, race, process and jepsen, and a summary of what was skipped
+# make check      only the packages that differ from main: format, vet, layering and short tests
+#
+# make test-deps  installs databases, the browser and third-party clients
+# make lint       gofmt, go vet, staticcheck, generated code
+# make extended   the tests that the last make test left out or shortened
+# make race       concurrent packages under the race detector
+# make process    real processes: upgrades, the browser, third-party clients, packaging
 # make jepsen     ten simulated days, and 90 seconds of real processes under faults
-# make lint       gofmt, go vet, staticcheck, generated code up to date
-# make keeper     conclave-keeper with the clouds' SDKs, against stand-ins; no part of make test
-# make bench      the usual measurements (bench/README.md)
+# make keeper     conclave-keeper with the clouds' KMS SDKs, against mocks; not part of test-all
+#
 # make build      ./conclave
-# make release    all binaries and packages, in dist/; KEY=FILE signs them (docs/install.md)
-# make sizes      what each part of the binary costs
+# make vuln       govulncheck; VULNDB=DIR or VULNDB=module uses a local database
+# make release    make vuln, then binaries, packages and the image in dist/; KEY=FILE signs them (docs/install.md)
+# make bench      the benchmarks (bench/README.md)
 # make generate   the code of the .proto files, docs/reference.md, and the manifests of the Helm chart
 
 SHELL := /bin/bash
 GO ?= go
-VERSION ?= $(shell git describe --always --dirty 2>/dev/null || echo unknown)
-LDFLAGS := -s -w -X github.com/conclave-secrets/conclave/server.Version=$(VERSION)
+MODULE := github.com/conclave-secrets/conclave
 
 # pebblegozstd: Pebble's compression in C takes a minute to compile, and the state store compresses nothing.
-# The other two leave out megabytes that nothing uses: pgx's table of Go's types, and gRPC's pages for debugging.
-# scripts/release and internal/testprocess have the same tags.
+# The other two leave out unused code: pgx's table of Go's types, and gRPC's debug pages.
 TAGS := pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=$(TAGS)
 
-# For tests the compiler writes nothing for debuggers, and Go's tools collect garbage less often. That saves a third of
-# their time. The tests themselves run without GOGC: see TEST.
-TESTING := test check lint prebuild unit race process jepsen
-$(TESTING): GOFLAGS := $(GOFLAGS) -gcflags=all=-dwarf=false
+# Tests compile with the flags of a release (scripts/release), so both run the same code and share the build cache.
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -tags=$(TAGS) -gcflags=all=-dwarf=false
+export CGO_ENABLED := 0
+
+# The compiler is faster with less garbage collection. Tests run without this setting: see TEST.
+TESTING := test test-rest check vet lint extended race process jepsen
 $(TESTING): export GOGC := 400
 
-# Where scripts/test-deps puts programs that Debian lacks. Those of the machine come first.
+# Results of the test stages, and the binaries that their packages share.
+OUT := $(CURDIR)/.test
+$(filter-out check,$(TESTING)): export CONCLAVE_TEST_BINARIES := $(OUT)/bin
+
+# Where scripts/test-deps puts what Debian lacks. The machine's own programs come first.
 export CONCLAVE_TEST_TOOLS ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/conclave-test-tools
 export PATH := $(PATH):$(CONCLAVE_TEST_TOOLS)/bin
+export NODE_PATH := $(CONCLAVE_TEST_TOOLS)/dotenv/node_modules
 
-# What is concurrent: these run under the race detector alone, in their short form. It also
-# turns on the checks of internal/invariant. The state machine applies on one goroutine; what
-# readers share with it is a test apart. What takes longest comes first, or one processor
-# would wait for it at the end.
+# Concurrent packages. The slowest come first, or one processor would wait for them at the end.
 RACE := ./core/... ./server/... ./cluster/... ./audit ./auth/... ./storage/state ./storage/raftlog ./seal ./seal/auto ./transport/... ./client/...
 
-# These build the binary, and run it.
-PROCESS := ./internal/testprocess ./internal/testforeign ./internal/museum ./internal/surface ./ui/flows ./deploy ./jepsen/faultfs ./jepsen/real
+# Packages whose tests need real processes, other programs or root. Their long forms are run by hand.
+PROCESS := ./internal/testprocess ./internal/testforeign ./ui/flows ./internal/testapp ./deploy ./scripts/release \
+	./jepsen/faultfs ./jepsen/real ./jepsen/fabric
 
-# Tests are linked without symbols, and vetted by lint already: that is minutes on two cores.
-# Those that wait for nodes do so four at a time.
-TEST := -exec='env -u GOGC' -vet=off -ldflags='-s -w' -timeout 20m -parallel 4
+# These examine the whole tree, whose changes Go's test cache would not notice.
+TREE := ./internal/museum ./internal/surface ./internal/deptest
 
-.PHONY: test check test-deps lint race unit prebuild process jepsen build bench generate release sizes keeper
+# Tests are linked without symbols and with invariant checks, and are vetted once, by "vet". CI uses no cached result.
+TEST := -exec='env -u GOGC' -vet=off -ldflags='-s -w -X $(MODULE)/internal/invariant.mode=on' -timeout 20m -parallel 4 \
+	$(if $(CI),-count=1) $(TESTFLAGS)
+STAGE := $(GO) run ./scripts/test '$(OUT)'
 
-test: test-deps lint prebuild unit race process jepsen
+.PHONY: $(TESTING) test-all test-deps binaries build bench generate vuln release keeper
+.NOTPARALLEL:
+
+test: export CONCLAVE_TEST_BASIC := 1
+test: binaries vet
+	@rm -f '$(OUT)'/*.json
+	@$(STAGE) run unit $(TEST) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(PROCESS) $(TREE))")
+	@$(STAGE) run compatibility $(TEST) -count=1 $(TREE)
+	@$(STAGE) run failover $(TEST) -count=1 -short -run '^TestLeaderKills$$' ./internal/testprocess
+	@$(STAGE) summary
+
+test-all: test test-rest
+
+# A failed stage does not hide the results of the others.
+test-rest:
+	@$(MAKE) --no-print-directory --keep-going test-deps lint extended race process jepsen; code=$$?; $(STAGE) summary && exit $$code
 
 check:
-	@scripts/check $(TEST)
+	@CONCLAVE_TEST_BASIC=1 scripts/check $(TEST)
 
 test-deps:
 	@scripts/test-deps
 
-lint:
-	@test -z "$$(gofmt -l . | tee -a /dev/stderr)" || { echo "gofmt: the files above are not formatted"; exit 1; }
-	$(GO) vet ./...
-	$(GO) tool staticcheck ./...
-	$(GO) run ./proto/protogen -check
-	$(GO) test $(TEST) -count=1 ./internal/deptest # uncached: it looks at every package
-
-# No test's time must cover the compiler.
-prebuild:
+binaries:
+	@rm -rf '$(OUT)/bin' && mkdir -p '$(OUT)/bin'
 	$(GO) run ./internal/testprocess/prebuild
 
-unit:
-	$(GO) test $(TEST) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(RACE) $(PROCESS))")
-	scripts/long-tests $(TEST) -- $(RACE)
+vet:
+	@files=$$("$$($(GO) env GOROOT)/bin/gofmt" -l .) && test -z "$$files" || { echo "run gofmt -w on:" $$files; exit 1; }
+	$(GO) vet ./...
 
-race:
-	CGO_ENABLED=1 $(GO) test $(TEST) -race -short $(RACE)
-	CGO_ENABLED=1 $(GO) test $(TEST) -race -short -run 'RowCache|ExactlyOnce|Cascade|Snapshot' ./fsm
+lint: vet
+	$(GO) tool staticcheck ./...
+	$(GO) run ./proto/protogen -check
 
-process: prebuild # uncached: the cache of tests does not see that the binary changed
-	$(GO) test $(TEST) -short -count=1 $(PROCESS)
+extended: binaries
+	@$(STAGE) extended $(TEST) -count=1
 
-jepsen:
+# The state machine applies on one goroutine; only the named tests of fsm have concurrent readers.
+race: binaries
+	@CGO_ENABLED=1 $(STAGE) run race $(TEST) -race -tags=$(TAGS),faultclock -short $(RACE)
+	@CGO_ENABLED=1 $(STAGE) run race-fsm $(TEST) -race -short -run 'RowCache|ExactlyOnce|Cascade|Snapshot' ./fsm
+
+process: binaries
+	$(GO) run ./internal/testprocess/prebuild -releases
+	@$(STAGE) run process $(TEST) -short -count=1 $(PROCESS)
+
+jepsen: binaries
 	@scripts/jepsen
 
 build:
-	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o conclave ./cmd/conclave
+	$(GO) build -ldflags '-s -w $(if $(VERSION),-X $(MODULE)/server.Version=$(VERSION))' -o conclave ./cmd/conclave
 
-release:
+vuln:
+	@scripts/vuln $(if $(VULNDB),'$(VULNDB)')
+
+release: vuln
 	$(GO) run ./scripts/release $(if $(KEY),-key '$(KEY)') $(if $(PLATFORMS),-platforms '$(PLATFORMS)') $(if $(MAINTAINER),-maintainer '$(MAINTAINER)')
-
-sizes:
-	@$(GO) run ./scripts/release -sizes
 
 keeper:
 	@scripts/test-keeper

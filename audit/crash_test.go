@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // A run of a log on a disk that misbehaves, and what it acknowledged.
@@ -86,7 +88,7 @@ func TestPowerCut(t *testing.T) {
 		t.Fatal(err)
 	}
 	rounds := 6
-	if testing.Short() {
+	if testenv.Short(t) {
 		rounds = 1
 	}
 	cuts, cut := 0, 0
@@ -242,7 +244,7 @@ func TestDiskErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	widths, stride := []int{1, 2, 5, 12}, 1
-	if testing.Short() {
+	if testenv.Short(t) {
 		widths, stride = []int{1, 12}, 3
 	}
 	refused, recovered := 0, 0

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // sample makes a log of several files and returns it with the anchors taken on the
@@ -81,7 +83,7 @@ func TestVerifyUntouched(t *testing.T) {
 // in thousands of random logs.
 func TestVerifyFindsAnyChange(t *testing.T) {
 	seeds := uint64(6000)
-	if testing.Short() {
+	if testenv.Short(t) {
 		seeds = 500
 	}
 	type built struct {

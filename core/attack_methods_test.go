@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -289,7 +290,7 @@ func TestAttackLockout(t *testing.T) {
 // or not there is something, and whatever is wrong with the request.
 func TestAttackWhatIsThere(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("a long sweep of requests, one at a time")
 	}
 	w := newWhole(t, nil)

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -522,7 +523,7 @@ func TestAttackBodies(t *testing.T) {
 	o := newOffice(t)
 	o.must(o.root, write, "sys/auth/door", `{"type": "door"}`)
 	size := 8 << 20
-	if testing.Short() {
+	if testenv.Short(t) {
 		size = 1 << 20
 	}
 	var fields strings.Builder
@@ -589,7 +590,7 @@ type roleRow struct {
 // Whatever a caller asks for, no token has more than the caller, or the role, allows.
 func TestAttackTokenCreation(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("a long sweep of requests, one at a time")
 	}
 	o := newOffice(t)

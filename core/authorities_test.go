@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -323,7 +324,7 @@ var authoritiesFlag = flag.Int("authorities", 10, "with how many seeds the autho
 // Whatever happens to members and leaders, no two members stop to believe each other.
 func TestAuthoritySplitsNobody(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("a long sweep of requests, one at a time")
 	}
 	for seed := range uint64(*authoritiesFlag) {

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // gossipers are the members of a cluster, and what each has of the keys.
@@ -278,7 +279,7 @@ func TestGossipKeyWaitsForNewcomers(t *testing.T) {
 // keys may take a while to become a member, and one that the leader does not hear asks another in time.
 func TestGossipKeySplitsNobody(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("a long sweep of requests, one at a time")
 	}
 	const asks = 20 // rounds after which a member that hears no leader has asked another one

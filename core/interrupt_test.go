@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // errStep is why a step fails.
@@ -36,7 +37,7 @@ func (s *steps) take() error {
 // with just that: no answer, refusal or write rests on what could not be opened, read or drawn.
 func TestInterruptedRequests(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("a long sweep of requests, one at a time")
 	}
 	o, questions := inquiry(t)

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -124,7 +125,7 @@ func TestSomeTokensOfMany(t *testing.T) {
 // Of more leases than one look reads, each is counted and listed once, in parts. A whole mount has its count at once.
 func TestMoreLeasesThanOneLookReads(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("a long sweep of requests, one at a time")
 	}
 	const atOnce = 20_000

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -372,7 +373,7 @@ func TestTheLineHidesValues(t *testing.T) {
 // Each evaluation may be a guess, so their number is limited, over all nodes and over all tokens of somebody.
 func TestEvaluationsAreLimited(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("a long sweep of requests, one at a time")
 	}
 	o := newOffice(t)

@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -280,7 +281,7 @@ func inquiry(t *testing.T) (*office, []question) {
 // empty or another one: a policy that cannot be read permits nothing, and forbids nothing for ever.
 func TestRotIsNoAnswer(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("a long sweep of requests, one at a time")
 	}
 	o, questions := inquiry(t)

@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/tests3"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -227,7 +228,7 @@ type fault struct {
 func TestSnapshotsUnderFaults(t *testing.T) {
 	t.Parallel()
 	rounds := 100 // for each kind of target
-	if testing.Short() {
+	if testenv.Short(t) {
 		rounds = 20
 	}
 	t.Run("bucket", func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -430,7 +431,7 @@ func TestStaticPasswordsAreNew(t *testing.T) {
 // A request that looks at all static roles must not guard each: no machine reads such a batch.
 func TestConfigsBesideManyStaticRoles(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("it makes many roles")
 	}
 	b := newBank(t)

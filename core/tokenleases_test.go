@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -30,7 +31,7 @@ func logins(t *testing.T) (o *office, in func(name string) core.Caller) {
 func TestRevokeLoginsByPrefix(t *testing.T) {
 	t.Parallel()
 	ways := []string{"sys/leases/revoke-prefix/", "sys/leases/revoke-force/", "sys/revoke-prefix/"}
-	if testing.Short() {
+	if testenv.Short(t) {
 		ways = ways[:1]
 	}
 	for prefix, ended := range map[string]string{

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/redact"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 var (
@@ -304,7 +305,7 @@ func TestWalks(t *testing.T) {
 	open := slices.DeleteFunc(slices.Clone(routes), func(r engine.Route) bool { return !r.Open })
 	var w *whole
 	did, walks := 0, *walks
-	if testing.Short() {
+	if testenv.Short(t) {
 		walks /= 4
 	}
 	for i := range walks {
@@ -394,7 +395,7 @@ var approleIDs = []string{"auth/approle/role/{role_name}/role-id", "auth/approle
 // it, finds his way to the treasure by trying. So the walks of TestWalks would have found it.
 func TestBeyond(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("a long sweep of requests, one at a time")
 	}
 	routes, gives := walkedRoutes(t), beyond(t)

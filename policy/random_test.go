@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // A generator makes small policies and requests that often meet: few segments
@@ -151,7 +153,7 @@ func (g generator) request() Request {
 func TestAgainstSlowEvaluator(t *testing.T) {
 	const seed = 20261101
 	sets, perSet := 25_000, 5
-	if testing.Short() || raceEnabled {
+	if testenv.Short(t) || testenv.Race {
 		sets = 2_000
 	}
 	g := generator{rand.New(rand.NewPCG(seed, 1))}

@@ -13,13 +13,14 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // A value up to limits.max_value_bytes can be written through a follower and read at another node.
 // A larger one is refused for its size.
 func TestLargestValues(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("the race detector, under which the short tests run, takes a minute to encode such values")
 	}
 	large := Config{

@@ -135,7 +135,7 @@ func (p prometheus) fires(alarms ...string) {
 // A real Prometheus scrapes a node that serves, a sealed one, a removed one and one that is gone. Each panel of the dashboard
 // has something to show, and the alarms fire whose troubles can be made here within seconds.
 func TestWithPrometheus(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("Prometheus takes five seconds to find its targets")
 	}
 	program := testenv.Program(t, "prometheus")

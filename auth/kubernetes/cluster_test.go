@@ -13,13 +13,14 @@ import (
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/auth/jose/josetest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkubernetes"
 	"github.com/conclave-secrets/conclave/internal/testserver"
 )
 
 // Logins and renewals at a real API server, with each kind of reviewer.
 func TestCluster(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("it starts an API server")
 	}
 	k := testkubernetes.Start(t)

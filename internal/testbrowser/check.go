@@ -19,7 +19,7 @@ const (
 
 // axe is the source of axe-core, which scripts/test-deps fetches; nil: it is not there.
 var axe = sync.OnceValue(func() []byte {
-	source, _ := os.ReadFile(filepath.Join(os.Getenv("CONCLAVE_TEST_TOOLS"), "axe.min.js"))
+	source, _ := os.ReadFile(filepath.Join(os.Getenv("CONCLAVE_TEST_TOOLS"), "axe/node_modules/axe-core/axe.min.js"))
 	return source
 })
 

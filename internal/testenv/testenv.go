@@ -21,6 +21,9 @@ const (
 	AttrMissing  = "missing"  // the value is a program that scripts/test-deps installs, and that was not found
 )
 
+// ExtendedReason is the message with which Extended skips a test.
+const ExtendedReason = "runs in make test-all"
+
 // Basic reports whether "make test" is running. If so, it marks the test to be run again by "make test-all".
 func Basic(t testing.TB) bool {
 	if os.Getenv(BasicVariable) == "" {
@@ -30,11 +33,14 @@ func Basic(t testing.TB) bool {
 	return true
 }
 
+// Short reports whether a test should take its short form: under -short, and in "make test".
+func Short(t testing.TB) bool { return Basic(t) || testing.Short() }
+
 // Extended leaves a test to "make test-all", because it is slow or needs more than Go.
 func Extended(t testing.TB) {
 	t.Helper()
 	if Basic(t) {
-		t.Skip("runs in make test-all")
+		t.Skip(ExtendedReason)
 	}
 }
 

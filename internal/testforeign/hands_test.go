@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testpostgres"
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 )
@@ -132,4 +133,14 @@ func caFile(n *testprocess.Node) string { return filepath.Join(n.DataDir, "ca.pe
 func rootToken(t *testing.T) string {
 	t.Helper()
 	return cluster.RootToken.Reveal()
+}
+
+// optional returns the path of a program that neither Debian nor conda-forge has. Without it the test is skipped.
+func optional(t *testing.T, program, how string) string {
+	t.Helper()
+	path, found := testenv.Find(program)
+	if !found {
+		t.Skipf("%s is optional and not installed: %s", program, how)
+	}
+	return path
 }

@@ -81,7 +81,7 @@ func TestKubernetesAgent(t *testing.T) {
 
 // The provider of External Secrets Operator reads by the SecretStore of the manual, again and again, and leaves no token behind.
 func TestExternalSecretsProvider(t *testing.T) {
-	program := installed(t, "external-secrets-provider", "see testdata/external-secrets")
+	program := optional(t, "external-secrets-provider", "see testdata/external-secrets")
 	k, w, name := testkubernetes.Start(t), newWire(t), unique(t)
 	authority, err := os.ReadFile(cluster.CAFile())
 	done(t, err)

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/testldap"
 	"github.com/conclave-secrets/conclave/internal/testoidc"
 	"github.com/conclave-secrets/conclave/internal/testport"
@@ -65,9 +66,8 @@ func (s shell) fails(words string, args ...string) {
 
 // byTheirCommands runs a test with each of the two foreign command lines that is installed.
 func byTheirCommands(t *testing.T, test func(t *testing.T, program string)) {
-	for _, name := range []string{"vault", "bao"} {
-		t.Run(name, func(t *testing.T) { test(t, installed(t, name, "see the pages of its project")) })
-	}
+	t.Run("vault", func(t *testing.T) { test(t, testenv.Program(t, "vault")) })
+	t.Run("bao", func(t *testing.T) { test(t, optional(t, "bao", "see openbao.org")) })
 }
 
 func (w *wire) post(path string, body map[string]any) *said {

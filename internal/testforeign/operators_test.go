@@ -181,7 +181,7 @@ func TestSecretsOperator(t *testing.T) {
 
 // The program itself renders from both versions of kv, and lists.
 func TestConsulTemplateItself(t *testing.T) {
-	program := installed(t, "consul-template", "go install github.com/hashicorp/consul-template@latest")
+	program := optional(t, "consul-template", "go install github.com/hashicorp/consul-template@latest")
 	w, name, file := newWire(t), unique(t), filepath.Join(t.TempDir(), "template")
 	w.post("sys/mounts/"+name, map[string]any{"type": "kv", "options": map[string]any{"version": "1"}})
 	w.post(name+"/mail", map[string]any{"host": "mx"})

@@ -1,7 +1,5 @@
 // Package testmariadb is a MariaDB server for tests, with TLS, which logs every statement.
-// Where CONCLAVE_TEST_MYSQLD names the mysqld of MySQL 8 or later, which Debian's stable
-// releases lack, there is a server of that too. Start at Main and Get; internal/testserver
-// runs them.
+// MySQL starts a server of MySQL 8 or later instead. Start at Main and Get; internal/testserver runs them.
 package testmariadb
 
 import (
@@ -9,7 +7,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -73,7 +70,7 @@ func startMariaDB() (*Server, error) {
 }
 
 func startMySQL() (*Server, error) {
-	program, err := testserver.Program(mysqld, os.Getenv("CONCLAVE_TEST_MYSQLD"))
+	program, err := testserver.Program(mysqld)
 	if err != nil {
 		return nil, err
 	}
@@ -86,12 +83,12 @@ func startMySQL() (*Server, error) {
 // machine fails it can make again, so nothing waits for a disk; what was committed lies
 // with the kernel, though, and outlives a kill -9.
 func start(name, program string, install func(*Server, []string) error) (*Server, error) {
-	made, err := testserver.New(name, "mysql")
+	made, err := testserver.New(name, "root") // another user may not reach the program
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{made}
-	args := []string{"--no-defaults", "--datadir=" + s.Path("data"), "--skip-log-bin", "--secure-file-priv=" + s.Path(""),
+	args := []string{"--no-defaults", "--user=root", "--datadir=" + s.Path("data"), "--skip-log-bin", "--secure-file-priv=" + s.Path(""),
 		"--innodb-buffer-pool-size=8M", "--innodb-flush-method=nosync", "--innodb-flush-log-at-trx-commit=2", "--innodb-doublewrite=0"}
 	if err := errors.Join(s.Write("init", []byte(s.first())), install(s, args)); err != nil {
 		return nil, errors.Join(err, s.Stop())

@@ -5,11 +5,13 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // An ordinary program has virtual time in a bubble.
 func TestBubble(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("builds a program")
 	}
 	program := t.TempDir() + "/main.go"

@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/jepsen/bubble"
 )
 
 // The weather in which a wrong count of acceptances shows does no harm to a right one:
 // what is caught is the count.
 func TestCountsOfVotersAreSound(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short(t) {
 		t.Skip("simulates many seeds")
 	}
 	for name, plant := range map[string]func(*Options){

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // childDir, when set, makes the test binary the process that is killed.
@@ -97,7 +99,7 @@ func voteFor(s *Store, term uint64) error {
 // the kernel's promise and outside what a test on one machine can show.
 func TestKill(t *testing.T) {
 	kills := 30
-	if testing.Short() {
+	if testenv.Short(t) {
 		kills = 10
 	}
 	dir := t.TempDir()

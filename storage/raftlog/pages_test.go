@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // A file that is cut off anywhere, or in which bits of any page rotted, is refused
@@ -24,7 +26,7 @@ func TestDamagedPages(t *testing.T) {
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	tries := 600
-	if testing.Short() {
+	if testenv.Short(t) {
 		tries = 150
 	}
 	refused, served := 0, 0

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
@@ -77,7 +78,7 @@ func TestDeletedEntriesLeaveTheFile(t *testing.T) {
 // was acknowledged by then.
 func TestLogIsUsedWhileItIsCopied(t *testing.T) {
 	seeds := uint64(6)
-	if testing.Short() {
+	if testenv.Short(t) {
 		seeds = 2
 	}
 	for seed := range seeds {

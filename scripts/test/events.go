@@ -1,0 +1,62 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// A testID names a test, or a package if Test is empty.
+type testID struct{ Package, Test string }
+
+func (id testID) String() string {
+	return strings.TrimPrefix(id.Package, "github.com/conclave-secrets/conclave/") + " " + id.Test
+}
+
+// An event is a line of "go test -json"; see "go doc test2json".
+type event struct {
+	testID
+	Action, Output string
+	Key, Value     string // of an attribute
+}
+
+func readEvents(r io.Reader, handle func(event)) error {
+	for decoder := json.NewDecoder(r); ; {
+		var e event
+		if err := decoder.Decode(&e); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		handle(e)
+	}
+}
+
+// A printer prints one line for each package that passes, and the output of tests that fail or do not finish.
+type printer struct {
+	out     io.Writer
+	pending map[string][]event // output by package
+}
+
+func newPrinter(out io.Writer) printer { return printer{out, map[string][]event{}} }
+
+func (p printer) add(e event) {
+	output := p.pending[e.Package]
+	switch {
+	case e.Action == "build-output":
+		fmt.Fprint(p.out, e.Output)
+	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
+		p.pending[e.Package] = append(output, e)
+	case e.Test != "" && (e.Action == "pass" || e.Action == "skip"):
+		p.pending[e.Package] = slices.DeleteFunc(output, func(line event) bool { return line.Test == e.Test })
+	case e.Test == "" && e.Action == "pass" && len(output) > 0:
+		fmt.Fprint(p.out, output[len(output)-1].Output)
+	case e.Test == "" && e.Action == "fail":
+		for _, line := range output {
+			fmt.Fprint(p.out, line.Output)
+		}
+	}
+}

@@ -1,0 +1,22 @@
+package sample
+
+import (
+	"os"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
+)
+
+func TestPlain(t *testing.T) {
+	if os.Getenv("SAMPLE_FAIL") != "" {
+		t.Error("got 1, want 2")
+	}
+}
+
+func TestTable(t *testing.T) {
+	t.Log("noise")
+	t.Run("fast", func(*testing.T) {})
+	t.Run("slow (a|b)", func(t *testing.T) { testenv.Extended(t) })
+}
+
+func TestExternal(t *testing.T) { testenv.Program(t, "no-such-database") }
