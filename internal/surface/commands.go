@@ -5,44 +5,54 @@ import (
 	"fmt"
 	"os/exec"
 	"regexp"
+	"runtime"
+	"slices"
 	"strings"
+
+	"golang.org/x/sync/errgroup"
 )
 
 var (
-	flagLine    = regexp.MustCompile(`^ +(?:-(\w), )?(?: +)?--([\w-]+)(\[=true\])?(?: (\S+))?(?:   .*)?$`)
+	flagLine    = regexp.MustCompile(`^ +(?:-(\w), )?(?: +)?--([\w-]+)(\[=true(?:\|false)?\])?(?: (\S+))?(?:   .*)?$`)
 	defaultText = regexp.MustCompile(`\(default (.*?)\)$`)
 	exitCode    = regexp.MustCompile(`\b(\d) (\w[^,.]*)`)
 	commandLine = regexp.MustCompile(`^  ([a-z][\w-]*) +\S`)
 )
 
-// commands lists commands, flags and exit codes, as the binary's own help tells them.
-func commands(ctx context.Context, binary string) (lines []string, err error) {
-	queue := [][]string{nil}
-	for len(queue) > 0 {
-		path := queue[0]
-		queue = queue[1:]
-		out, err := exec.CommandContext(ctx, binary, append(append([]string{}, path...), "--help")...).Output()
-		if err != nil {
-			return nil, fmt.Errorf("asking for the help of %q: %w", path, err)
-		}
-		name := strings.Join(append([]string{"conclave"}, path...), " ")
-		h := readHelp(string(out))
-		lines = append(lines, "command "+name)
-		for _, f := range h.flags {
-			lines = append(lines, "flag "+name+" "+f)
-		}
-		if len(path) == 0 {
-			for _, code := range exitCode.FindAllStringSubmatch(h.exitCodes, -1) {
-				lines = append(lines, "exit "+code[1]+" "+strings.Join(strings.Fields(code[2]), " "))
-			}
-		}
-		for _, c := range h.commands {
-			if c != "help" {
-				queue = append(queue, append(append([]string{}, path...), c))
-			}
+// commands lists the flags and subcommands of the command at path, and the exit codes, from the binary's help.
+func commands(ctx context.Context, binary string, path ...string) ([]string, error) {
+	out, err := exec.CommandContext(ctx, binary, append(slices.Clone(path), "--help")...).Output()
+	if err != nil {
+		return nil, fmt.Errorf("reading the help of %q: %w", path, err)
+	}
+	h := readHelp(string(out))
+	below := make([][]string, len(h.commands))
+	var group errgroup.Group
+	group.SetLimit(2)
+	for i, c := range h.commands {
+		if c != "help" {
+			group.Go(func() (err error) {
+				below[i], err = commands(ctx, binary, append(slices.Clone(path), c)...)
+				return err
+			})
 		}
 	}
-	return lines, nil
+	err = group.Wait()
+	return append(h.lines(path), slices.Concat(below...)...), err
+}
+
+func (h help) lines(path []string) []string {
+	name := strings.Join(append([]string{"conclave"}, path...), " ")
+	lines := []string{"command " + name}
+	for _, f := range h.flags {
+		lines = append(lines, "flag "+name+" "+f)
+	}
+	if len(path) == 0 {
+		for _, code := range exitCode.FindAllStringSubmatch(h.exitCodes, -1) {
+			lines = append(lines, "exit "+code[1]+" "+strings.Join(strings.Fields(code[2]), " "))
+		}
+	}
+	return lines
 }
 
 type help struct {
@@ -93,7 +103,7 @@ func flagPromise(m []string, line string) string {
 		promise += " VALUE"
 	}
 	if d := defaultText.FindStringSubmatch(line); d != nil {
-		promise += " default " + d[1]
+		promise += " default " + strings.Replace(d[1], "/"+runtime.GOARCH, "/ARCH", 1)
 	}
 	return promise
 }

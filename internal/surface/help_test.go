@@ -23,11 +23,12 @@ Flags:
       --api-address HOST:PORT   listen here (default 127.0.0.1:8210)
   -f, --force                   do it all the same
       --off BOOL[=true]         do not do it
+  -y, --yes[=true|false]        do not ask
 
 Global Flags:
       --format FORMAT   how
 `)
-	flags := []string{"--api-address VALUE default 127.0.0.1:8210", "--force -f", "--off VALUE"}
+	flags := []string{"--api-address VALUE default 127.0.0.1:8210", "--force -f", "--off VALUE", "--yes -y"}
 	if !slices.Equal(got.flags, flags) || !slices.Equal(got.commands, []string{"get", "help"}) {
 		t.Errorf("got %q, %q", got.flags, got.commands)
 	}

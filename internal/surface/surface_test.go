@@ -3,9 +3,7 @@ package surface
 import (
 	"bytes"
 	_ "embed"
-	"os/exec"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testprocess"
@@ -25,28 +23,23 @@ func TestProgramsKeepWorking(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	top, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--show-toplevel").Output()
+	now, err := Of(t.Context(), "../..", binary)
 	if err != nil {
 		t.Fatal(err)
 	}
-	now, err := Of(t.Context(), strings.TrimSpace(string(top)), binary)
-	if err != nil {
-		t.Fatal(err)
-	}
-	excused := read(t, accepted)
-	promises := read(t, released)
-	for _, line := range promises {
-		if !slices.Contains(now, line) && !slices.Contains(excused, line) {
-			t.Errorf("a release promised, and it is gone: %s", line)
-		}
-	}
-	for _, line := range excused {
-		if !slices.Contains(promises, line) || slices.Contains(now, line) {
-			t.Errorf("accepted.txt excuses what is not missing: %s", line)
+	missing, exceptions := now.Missing(read(t, released)), read(t, accepted)
+	for _, line := range missing {
+		if !slices.Contains(exceptions, line) {
+			t.Errorf("released, and now removed or changed: %s", line)
 		}
 	}
 	if t.Failed() {
-		t.Log("bring it back. If it was a wrong result, or cannot be relied on, add the line to accepted.txt, with the reason")
+		t.Log("Restore it (a Go name in its package's deprecated.go). If that is impossible, add the line to accepted.txt, with the reason.")
+	}
+	for _, line := range exceptions {
+		if !slices.Contains(missing, line) {
+			t.Errorf("accepted.txt lists what is not missing: %s", line)
+		}
 	}
 }
 
