@@ -156,7 +156,12 @@ func Metrics(d *door.Door, logger *slog.Logger, numbers func(context.Context) me
 
 // expose answers with numbers in the text format of Prometheus.
 func (r refuser) expose(w http.ResponseWriter, asked *http.Request, all metrics.Samples) {
-	r.sendRaw(w, asked, http.StatusOK, &engine.Raw{ContentType: "text/plain; version=0.0.4; charset=utf-8", Body: all.Text()}, nil)
+	text, err := appendRuntimeMetrics(all.Text())
+	if err != nil {
+		r.refuse(w, err)
+		return
+	}
+	r.sendRaw(w, asked, http.StatusOK, &engine.Raw{ContentType: "text/plain; version=0.0.4; charset=utf-8", Body: text}, nil)
 }
 
 // metricsAnswer is the same as JSON, in the shape that clients of Vault know. Its counters count since the start. Some clients,

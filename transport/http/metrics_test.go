@@ -4,8 +4,12 @@ import (
 	"encoding/json"
 	"log/slog"
 	"net/http/httptest"
+	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
@@ -53,6 +57,11 @@ func TestMetrics(t *testing.T) {
 		if !strings.Contains(text, want) {
 			t.Errorf("the text lacks %q:\n%s", want, text)
 		}
+	}
+	parser := expfmt.NewTextParser(model.LegacyValidation) // it rejects a duplicate name
+	families, err := parser.TextToMetricFamilies(strings.NewReader(text))
+	if err != nil || families["go_goroutines"] == nil || families["process_cpu_seconds_total"] == nil || !strings.Contains(families["go_info"].String(), runtime.Version()) {
+		t.Errorf("the runtime metrics are missing or invalid: %v\n%s", err, text)
 	}
 	// Telegraf and others read nothing but whole numbers here.
 	var body struct {
