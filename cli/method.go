@@ -50,11 +50,11 @@ var LoginMethods = []LoginMethod{
 	{Name: "kubernetes", Fields: []string{"role", "token_path"}, needs: []string{"role"}, Path: loginPath, Prove: proveKubernetes,
 		Help: "role=NAME; reads the pod's token, or the one in token_path=FILE"},
 	{Name: "aws", Fields: []string{"role", "header_value", "region"}, needs: []string{"role"}, Path: loginPath, Prove: proveAWS,
-		Help: "role=NAME, and header_value=ID or region=REGION if need be; signs with the machine's credentials"},
+		Help: "role=NAME, and header_value=ID or region=REGION if need be; signs with the default AWS credentials"},
 	{Name: "gcp", Fields: []string{"role"}, needs: []string{"role"}, Path: loginPath, Prove: proveGCP,
-		Help: "role=NAME; fetches the machine's token"},
+		Help: "role=NAME; uses Application Default Credentials"},
 	{Name: "azure", Fields: []string{"role", "resource", "client_id"}, needs: []string{"role"}, Path: loginPath, Prove: proveAzure,
-		Help: "role=NAME, and resource=URL or client_id=ID if need be; fetches the machine's token"},
+		Help: "role=NAME, and resource=URL or client_id=ID if need be; uses the workload or managed identity"},
 }
 
 // Arguments are the names that may stand before "=".

@@ -1,14 +1,56 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
+
+type texts = map[string]string
+
+// machine sets the process's environment, which the SDKs read. It hides the developer's credentials, and points every metadata
+// service that env does not name at a closed port on loopback.
+func machine(t *testing.T, env texts) *Invocation {
+	cloud := regexp.MustCompile(`^(AWS|AZURE|GOOGLE|IDENTITY|IMDS|MSI)_`)
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); cloud.MatchString(name) {
+			t.Setenv(name, "")
+		}
+	}
+	const closed = "127.0.0.1:1"
+	home := cmp.Or(env["HOME"], t.TempDir())
+	all := texts{"HOME": home, "USERPROFILE": home, "APPDATA": filepath.Join(home, ".config"),
+		"AWS_CONFIG_FILE": filepath.Join(home, "none"), "AWS_SHARED_CREDENTIALS_FILE": filepath.Join(home, "none"),
+		"AWS_EC2_METADATA_DISABLED": "true", "AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://" + closed,
+		"AWS_ENDPOINT_URL_STS": "http://" + closed, "AWS_ENDPOINT_URL_SSO": "http://" + closed, "AWS_ENDPOINT_URL_SSO_OIDC": "http://" + closed,
+		"GCE_METADATA_HOST": closed, "AZURE_POD_IDENTITY_AUTHORITY_HOST": "http://" + closed, "AZURE_AUTHORITY_HOST": "https://" + closed}
+	maps.Copy(all, env)
+	for name, value := range all {
+		t.Setenv(name, value)
+	}
+	return &Invocation{Streams: Streams{Env: os.LookupEnv}}
+}
+
+// dirWith returns a new directory with one file.
+func dirWith(t *testing.T, name, content string) string {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, fstest.MapFS{name: {Data: []byte(content)}}); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+func fileWith(t *testing.T, content string) string {
+	return filepath.Join(dirWith(t, "file", content), "file")
+}
 
 // proofOf returns what a method sends, or its error.
 func proofOf(t *testing.T, method string, env, fields map[string]string) string {
@@ -17,8 +59,7 @@ func proofOf(t *testing.T, method string, env, fields map[string]string) string 
 	if err != nil {
 		t.Fatal(err)
 	}
-	inv := &Invocation{Streams: Streams{Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}}
-	_, body, err := m.Request(t.Context(), inv, fields)
+	_, body, err := m.Request(t.Context(), machine(t, env), fields)
 	if err != nil {
 		return err.Error()
 	}
@@ -32,19 +73,15 @@ func TestProofsOfMachines(t *testing.T) {
 		case "Google /computeMetadata/v1/instance/service-accounts/default/identity?audience=http%3A%2F%2Fvault%2Fweb&format=full":
 			fmt.Fprintln(w, "of-google")
 		case "true /metadata/identity/oauth2/token?api-version=2018-02-01&resource=https%3A%2F%2Fmanagement.azure.com%2F":
-			fmt.Fprint(w, `{"access_token":"of-a-machine"}`)
+			fmt.Fprint(w, `{"access_token":"of-a-machine","expires_in":"3600"}`)
 		case "h /msi?api-version=2019-08-01&client_id=c&resource=r":
-			fmt.Fprint(w, `{"access_token":"of-an-app"}`)
+			fmt.Fprint(w, `{"access_token":"of-an-app","expires_on":"99999999999"}`)
 		default:
 			http.Error(w, "swordfish", http.StatusBadRequest)
 		}
 	}))
 	defer service.Close()
-	file := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(file, []byte("of-a-pod\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	type texts = map[string]string
+	file := fileWith(t, "of-a-pod\n")
 	env := texts{"GCE_METADATA_HOST": service.Listener.Addr().String(), "AZURE_POD_IDENTITY_AUTHORITY_HOST": service.URL}
 	app := texts{"IDENTITY_ENDPOINT": service.URL + "/msi", "IDENTITY_HEADER": "h", "AZURE_POD_IDENTITY_AUTHORITY_HOST": service.URL}
 	for _, c := range []struct {

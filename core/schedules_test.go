@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/tests3"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -197,6 +198,34 @@ func TestScheduleSettings(t *testing.T) {
 	if _, err := a.do(a.root, read, autoStatus+"s3", ""); err == nil {
 		t.Error("it is there after it was deleted")
 	}
+}
+
+// A schedule uses the IAM role only on request, and only once all nodes support that. Its key is deleted then.
+func TestScheduleWithIAMRole(t *testing.T) {
+	t.Parallel()
+	a := newDepot(t)
+	raise := func(level uint64) {
+		if r, err := a.ledger.Propose(t.Context(), &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpSetFeatureLevel, Number: level}}}); err != nil || r.Code != fsm.Applied {
+			t.Fatal(r, err)
+		}
+	}
+	rejects := func(body, want string) {
+		if _, err := a.do(a.root, write, autoConfig+"s3", body); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", body, err, want)
+		}
+	}
+	const key = `"aws_access_key_id": "id", "aws_secret_access_key": "secret"`
+	a.must(a.root, write, autoConfig+"s3", `{"interval": "1h", "storage_type": "aws-s3", "aws_s3_bucket": "backups", "aws_s3_region": "us-east-1", `+key+`}`)
+	raise(fsm.LevelIAMRole - 1)
+	rejects(`{"aws_use_iam_role": true}`, "upgrade all nodes first")
+	raise(fsm.LevelIAMRole)
+	rejects(`{"aws_use_iam_role": true, `+key+`}`, "excludes an access key")
+	a.must(a.root, write, autoConfig+"s3", `{"aws_use_iam_role": true}`)
+	if shown := data(t, a.must(a.root, read, autoConfig+"s3", "")); shown["aws_use_iam_role"] != true {
+		t.Errorf("got %v", shown)
+	}
+	rejects(`{"aws_use_iam_role": false}`, "is missing")
+	a.must(a.root, write, autoConfig+"s3", `{"aws_use_iam_role": false, `+key+`}`)
 }
 
 // A copy of a cluster has the schedules of the original, and leaves its places alone.

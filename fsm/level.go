@@ -28,10 +28,11 @@ import "fmt"
 //	   are no longer trusted when all values have the new data key (bundle.go);
 //	   readers get no vote (package cluster); entities and groups, and the logins that came with them (package core);
 //	   a node's log may have a journal (package raftlog)
+//	8  a snapshot schedule may use the node's IAM role (package core/sys)
 const (
 	LevelFirst uint64 = 1
 	// FeatureLevel is the highest that this version understands.
-	FeatureLevel uint64 = 7
+	FeatureLevel uint64 = 8
 
 	levelLargeValues uint64 = 2
 	// LevelPieces is from when on a large entry may lie in the log in pieces.
@@ -66,6 +67,8 @@ const (
 	LevelPeople uint64 = 7
 	// LevelJournal is from when on no node goes back to a release that would miss the journal of its log.
 	LevelJournal uint64 = 7
+	// LevelIAMRole is the first level at which a snapshot schedule may have no access key.
+	LevelIAMRole uint64 = 8
 )
 
 // maxVersionName bounds the name of a version in the meta row, in bytes.

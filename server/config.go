@@ -44,6 +44,7 @@ type Config struct {
 	Raft    RaftConfig
 	Log     LogConfig
 
+	Snapshots   SnapshotsConfig
 	Termination TerminationConfig
 	// ShutdownTimeout bounds a clean stop; after it, calls in progress are cut.
 	// Zero: 10 s.
@@ -247,6 +248,7 @@ func (c *Config) Validate() error {
 	c.validateJoin(wrong)
 	c.validateNumbers(wrong)
 	c.Tracing.validate(wrong)
+	c.Snapshots.validate(wrong)
 	c.Audit.validate(wrong)
 	c.Unseal.validate(wrong)
 	c.Termination.validate(wrong)

@@ -99,7 +99,7 @@ func (d *dataDir) broken(store string) func(error) {
 
 // openTarget opens where snapshots go. A directory within the node's own data is none: its files are the node's alone, and would
 // be lost together with the snapshots.
-func (d *dataDir) openTarget(s *storev1.SnapshotTarget) (target.Target, error) {
+func (d *dataDir) openTarget(s *storev1.SnapshotTarget, cfg SnapshotsConfig) (target.Target, error) {
 	if s.StorageType == target.Local {
 		own, err := filepath.Abs(d.path)
 		if err == nil {
@@ -114,7 +114,7 @@ func (d *dataDir) openTarget(s *storev1.SnapshotTarget) (target.Target, error) {
 			}
 		}
 	}
-	return target.New(s)
+	return target.NewWithIAMRole(s, cfg.IAMRoleBuckets)
 }
 
 // trendsOf watches the disks that a node of this configuration writes to.

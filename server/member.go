@@ -555,7 +555,7 @@ func (m *member) openRooms() {
 		Admission: core.NewAdmission(p, m.now),
 	}
 	m.undoer = duties.NewUndoer(p, m.now, m.logger.With("part", "undo"), duties.Pace{})
-	m.backups = &keeper.Keeper{Schedules: keeper.NewSchedules(p, m.now), NodeID: m.id.NodeID, Save: m.writeSnapshot, Open: m.dir.openTarget, Logger: m.logger.With("part", "backup")}
+	m.backups = &keeper.Keeper{Schedules: keeper.NewSchedules(p, m.now), NodeID: m.id.NodeID, Save: m.writeSnapshot, Open: m.openTarget, Logger: m.logger.With("part", "backup")}
 	m.roll = &roll{self: m.id.NodeID, node: m.node, transport: m.transport, gossip: m.gossip, machine: m.machine}
 	m.census = &census{machine: m.machine, pipeline: p, undoer: m.undoer, schedules: m.backups.Schedules, now: m.now,
 		surveys: oversight.Keeper{Cluster: p, Now: m.now, Logger: m.logger.With("part", "insight")}}

@@ -24,7 +24,7 @@ func TestTargetsOutsideOfTheData(t *testing.T) {
 	}
 	m := &dataDir{path: data}
 	for path, good := range map[string]bool{data: false, data + "/state": false, link + "/state": false, beside: true, dir: true, dir + "/gone": true} {
-		_, err := m.openTarget(&storev1.SnapshotTarget{StorageType: target.Local, PathPrefix: path, FilePrefix: "x"})
+		_, err := m.openTarget(&storev1.SnapshotTarget{StorageType: target.Local, PathPrefix: path, FilePrefix: "x"}, SnapshotsConfig{})
 		if good != (err == nil) {
 			t.Errorf("%s: %v", path, err)
 		}

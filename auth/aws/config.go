@@ -8,7 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/sigv4"
+	"github.com/conclave-secrets/conclave/internal/awssts"
 )
 
 // config says how STS is asked. A mount without one asks Amazon's global endpoint.
@@ -65,5 +65,5 @@ func (f *config) endpoint(signedFor string) string {
 	if f.Endpoint != "" {
 		return strings.TrimRight(f.Endpoint, "/") + "/"
 	}
-	return sigv4.STS(region)
+	return awssts.URL(region)
 }

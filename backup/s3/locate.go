@@ -11,10 +11,8 @@ import (
 const Amazon = "s3.amazonaws.com"
 
 var (
-	// regional finds Amazon's ordinary hosts, which Locate replaces with that of the region.
-	regional = pattern.New(`^s3(?:(?:\.dualstack\.|[.-])(?:[a-z]{2}(?:-[a-z]+)+-[0-9]+|external-1))?\.amazonaws\.com(?:\.cn)?(?::443)?$`)
-	// virtual finds other hosts that want the bucket in their name: Amazon's for FIPS and PrivateLink, Google's and Alibaba's.
-	virtual = pattern.New(`^(?:s3[.-].+\.amazonaws\.com|.+\.vpce\.amazonaws\.com|storage\.googleapis\.com|.*aliyuncs\.com)$`)
+	// virtual matches hosts that prefer virtual-hosted-style requests: Amazon's, Google's and Alibaba's.
+	virtual = pattern.New(`^(?:s3[.-].+\.amazonaws\.com(?:\.cn)?|.+\.vpce\.amazonaws\.com|storage\.googleapis\.com|.*aliyuncs\.com)$`)
 	outpost = pattern.New(`\.s3-outposts\.[a-z0-9-]+\.amazonaws\.com$`)
 
 	bucketName  = pattern.New(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
@@ -27,11 +25,11 @@ func IsBucket(name string) bool {
 }
 
 // Locate returns the URL of a bucket at a service, with a slash at its end. The bucket is a part of the host where the service
-// is known to want that, unless pathStyle is set.
+// is known to want that, unless pathStyle is set. No host but Amazon is replaced.
 func Locate(service url.URL, bucket, region string, pathStyle bool) *url.URL {
 	at := &url.URL{Scheme: service.Scheme, Host: service.Host, Path: "/"}
 	inHost := virtual.MatchString(at.Hostname())
-	if regional.MatchString(at.Host) {
+	if strings.TrimSuffix(at.Host, ":443") == Amazon {
 		at.Host, inHost = hostOf(region), true
 	}
 	// Services compute the signature without a usual port.

@@ -2,29 +2,28 @@ package s3
 
 import (
 	"context"
-	"encoding/xml"
 	"io"
 	"iter"
-	"net/http"
 	"net/url"
-	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 )
 
 // Get opens an object. An answer that is cut off ends with an error.
 func (c *Client) Get(ctx context.Context, name string) (body io.ReadCloser, err error) {
-	err = again(ctx, func() error {
-		answer, err := c.send(ctx, request{method: http.MethodGet, name: name})
-		if err == nil {
-			body = answer.Body
-		}
-		return err
-	})
-	return body, err
+	object, err := c.sdk().GetObject(ctx, &awss3.GetObjectInput{Bucket: anyBucket, Key: &name})
+	if err != nil {
+		return nil, translateObject(err)
+	}
+	return object.Body, nil
 }
 
 // Delete deletes an object, which may be gone already.
 func (c *Client) Delete(ctx context.Context, name string) error {
-	if _, err := c.ask(ctx, request{method: http.MethodDelete, name: name}, nil); !Is(err, NoSuchKey) {
+	_, err := c.sdk().DeleteObject(ctx, &awss3.DeleteObjectInput{Bucket: anyBucket, Key: &name})
+	if err := translateObject(err); !Is(err, NoSuchKey) {
 		return err
 	}
 	return nil
@@ -42,7 +41,7 @@ const maxPages = 10_000
 // List yields the objects whose names begin with a prefix and have no slash behind it. An error is the last that it yields.
 func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
-		query := url.Values{"list-type": {"2"}, "prefix": {prefix}, "delimiter": {"/"}, "encoding-type": {"url"}}
+		query := &awss3.ListObjectsV2Input{Bucket: anyBucket, Prefix: &prefix, Delimiter: aws.String("/"), EncodingType: types.EncodingTypeUrl}
 		for range maxPages {
 			objects, next, err := c.page(ctx, query)
 			if err != nil {
@@ -57,35 +56,34 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Object, erro
 			if next == "" {
 				return
 			}
-			query.Set("continuation-token", next)
+			query.ContinuationToken = &next
 		}
 		yield(Object{}, ErrStrange)
 	}
 }
 
 // page returns a page of a listing, and the token of the next one; "": it is the last.
-func (c *Client) page(ctx context.Context, query url.Values) (objects []Object, next string, err error) {
-	var page struct {
-		XMLName                             xml.Name // so that no other XML counts as an empty bucket
-		Contents                            []Object
-		IsTruncated                         bool
-		NextContinuationToken, EncodingType string
+func (c *Client) page(ctx context.Context, query *awss3.ListObjectsV2Input) (objects []Object, next string, err error) {
+	page, err := c.sdk().ListObjectsV2(ctx, query)
+	if err != nil {
+		return nil, "", translate(err)
 	}
-	if _, err := c.ask(ctx, request{method: http.MethodGet, query: query}, &page); err != nil {
-		return nil, "", err
-	}
-	if page.IsTruncated {
-		next = page.NextContinuationToken
-	}
-	if !strings.HasPrefix(page.XMLName.Local, "List") || page.IsTruncated && (next == "" || next == query.Get("continuation-token")) {
+	if page.IsTruncated == nil && page.Name == nil && page.Contents == nil { // the SDK takes any XML for an empty listing
 		return nil, "", ErrStrange
 	}
-	if page.EncodingType == "url" { // some services ignore the wish
-		for i, o := range page.Contents {
-			if page.Contents[i].Name, err = url.QueryUnescape(o.Name); err != nil {
+	if aws.ToBool(page.IsTruncated) {
+		if next = aws.ToString(page.NextContinuationToken); next == "" || next == aws.ToString(query.ContinuationToken) {
+			return nil, "", ErrStrange
+		}
+	}
+	for _, o := range page.Contents {
+		name := aws.ToString(o.Key)
+		if page.EncodingType == types.EncodingTypeUrl { // some services ignore the parameter
+			if name, err = url.QueryUnescape(name); err != nil {
 				return nil, "", ErrStrange
 			}
 		}
+		objects = append(objects, Object{name, aws.ToInt64(o.Size)})
 	}
-	return page.Contents, next, nil
+	return objects, next, nil
 }

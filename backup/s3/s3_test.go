@@ -2,13 +2,12 @@ package s3
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -16,9 +15,8 @@ import (
 	"testing/iotest"
 	"time"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
-	"github.com/minio/minio-go/v7/pkg/signer"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/internal/tests3"
@@ -33,10 +31,14 @@ func clientOf(t *testing.T, service *tests3.Service) *Client {
 		Key: Key{ID: "id", Secret: redact.New([]byte("secret")), Session: redact.New([]byte("session"))}}
 }
 
-// Each request, as it arrives, has the signature that MinIO's client gives it, also with names that need escapes.
-func TestSignatures(t *testing.T) {
+// Requests use nothing that an S3-compatible store may lack. The test needs TLS, because only there the SDK defaults to trailers and
+// unsigned bodies. target.TestSeaweedFS verifies the signatures.
+func TestRequestsArePortable(t *testing.T) {
 	service := tests3.New(t)
+	secure := httptest.NewTLSServer(service)
+	defer secure.Close()
 	c := clientOf(t, service)
+	c.Bucket.Scheme, c.Bucket.Host, c.Transport = "https", secure.Listener.Addr().String(), secure.Client().Transport
 	var compared atomic.Int32
 	service.Break(func(_ http.ResponseWriter, r *http.Request, _ http.Handler) bool {
 		body, err := io.ReadAll(r.Body)
@@ -44,17 +46,14 @@ func TestSignatures(t *testing.T) {
 			t.Errorf("%s %s: the body has another hash, %v", r.Method, r.URL, err)
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		theirs := r.Clone(r.Context())
-		for _, unsigned := range []string{"Authorization", "Accept-Encoding", "Content-Length", "User-Agent"} {
-			theirs.Header.Del(unsigned)
+		sent := strings.ToLower(fmt.Sprint(r.URL, r.Header))
+		for _, extra := range []string{"checksum", "trailer", "aws-chunked", "100-continue", "x-id", "accept-encoding;"} {
+			if strings.Contains(sent, extra) {
+				t.Errorf("%s is in %s", extra, sent)
+			}
 		}
-		ours := theirs.Clone(r.Context())
-		ours.URL.Host = r.Host
-		theirs = signer.SignV4(*theirs, "id", "secret", "session", "eu-west-1") // it takes the time itself, so ours is made again for that
-		when, err := time.Parse("20060102T150405Z", theirs.Header.Get("X-Amz-Date"))
-		c.sign(ours, body, when)
-		if got, want := ours.Header.Get("Authorization"), theirs.Header.Get("Authorization"); err != nil || got != want {
-			t.Errorf("%s %s: got %s, want %s, %v", r.Method, r.URL, got, want, err)
+		if r.Method == http.MethodPost && r.URL.Query().Has("uploads") && r.Header.Get("Content-Type") != "a/b;  c" {
+			t.Errorf("the content type is missing in %s", sent)
 		}
 		compared.Add(1)
 		return false
@@ -74,35 +73,73 @@ func TestSignatures(t *testing.T) {
 	}
 }
 
-// A bucket is where MinIO's client looks for it. Nobody is asked: that client only writes the URL.
-func TestLocate(t *testing.T) {
-	for host, region := range map[string]string{
-		Amazon: "eu-central-1", Amazon + ":443": "cn-north-1", "s3-external-1.amazonaws.com": "us-iso-east-1", "s3.us-west-2.amazonaws.com": "us-isob-east-1",
-		"s3-eu-west-1.amazonaws.com": "eu-west-1", "s3.dualstack.us-gov-west-1.amazonaws.com": "us-gov-west-1", "s3.cn-north-1.amazonaws.com.cn": "cn-north-1",
-		"s3-fips.us-east-2.amazonaws.com": "us-east-2", "bucket.vpce-1a.s3.us-east-1.vpce.amazonaws.com": "us-east-1",
-		"a.op-1.s3-outposts.us-east-1.amazonaws.com": "us-east-1", "a.elb.us-east-1.amazonaws.com": "us-east-1",
-		"storage.googleapis.com": "auto", "oss-cn-hangzhou.aliyuncs.com": "oss", "s3.example:443": "a", "s3.example:9000": "a", "[::1]:443": "a",
-	} {
+// The deprecated signer still passes get-vanilla of Amazon's test suite for Signature Version 4.
+func TestSign(t *testing.T) {
+	r := httptest.NewRequest(http.MethodGet, "https://example.amazonaws.com/", nil)
+	Key{ID: "AKIDEXAMPLE", Secret: redact.New([]byte("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"))}.
+		Sign(r, fmt.Sprintf("%x", sha256.Sum256(nil)), "us-east-1", "service", time.Date(2015, 8, 30, 12, 36, 0, 0, time.UTC))
+	if got, want := r.Header.Get("Authorization"), "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31"; !strings.HasSuffix(got, want) {
+		t.Errorf("got %s, want the signature %s", got, want)
+	}
+}
+
+// Without an endpoint, a bucket is where the SDK's endpoint rules put it.
+func TestLocateAtAmazon(t *testing.T) {
+	for region, dualStack := range map[string]bool{"eu-central-1": true, "cn-north-1": true, "us-gov-west-1": true, "us-iso-east-1": false, "us-isob-east-1": false} {
 		for _, bucket := range []string{"backups", "backups.shop"} {
-			for lookup, pathStyle := range map[minio.BucketLookupType]bool{minio.BucketLookupAuto: false, minio.BucketLookupPath: true} {
-				theirs, err := minio.New(host, &minio.Options{Creds: credentials.NewStaticV4("id", "secret", ""), Secure: true, Region: region, BucketLookup: lookup,
-					Transport: &http.Transport{DialContext: noDial}})
-				if err != nil {
-					t.Fatal(err)
-				}
-				want, err := theirs.PresignedGetObject(t.Context(), bucket, "a", time.Minute, nil)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if got := Locate(url.URL{Scheme: "https", Host: host}, bucket, region, pathStyle); got.Host != want.Host || got.Path+"a" != want.Path {
-					t.Errorf("%s at %s, path style %v: got %v, want %s%s", bucket, host, pathStyle, got, want.Host, want.Path)
+			for _, pathStyle := range []bool{false, true} {
+				want, err := awss3.NewDefaultEndpointResolverV2().ResolveEndpoint(t.Context(),
+					awss3.EndpointParameters{Bucket: &bucket, Region: &region, UseDualStack: &dualStack, ForcePathStyle: &pathStyle})
+				if got := Locate(url.URL{Scheme: "https", Host: Amazon}, bucket, region, pathStyle); err != nil || got.String() != want.URI.String()+"/" {
+					t.Errorf("got %v, want %v/; %v", got, &want.URI, err)
 				}
 			}
 		}
 	}
 }
 
-func noDial(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
+// recorder is a transport that sends nothing.
+type recorder struct{ url string }
+
+func (r *recorder) RoundTrip(q *http.Request) (*http.Response, error) {
+	r.url = q.URL.String()
+	return &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody}, nil
+}
+
+// Requests go to the configured host, with the bucket as a subdomain where the service prefers that.
+func TestConfiguredEndpoint(t *testing.T) {
+	for host, virtual := range map[string]bool{
+		"s3.us-west-2.amazonaws.com": true, "s3-eu-west-1.amazonaws.com": true, "s3.dualstack.us-gov-west-1.amazonaws.com": true, "s3.cn-north-1.amazonaws.com.cn": true,
+		"s3-fips.us-east-2.amazonaws.com": true, "bucket.vpce-1a.s3.us-east-1.vpce.amazonaws.com": true, "storage.googleapis.com": true, "oss-cn-hangzhou.aliyuncs.com": true,
+		"a.op-1.s3-outposts.us-east-1.amazonaws.com": false, "a.elb.us-east-1.amazonaws.com": false, "s3.example:443": false, "s3.example:9000": false, "[::1]:443": false,
+	} {
+		for _, pathStyle := range []bool{false, true} {
+			got, want := &recorder{}, "https://"+strings.TrimSuffix(host, ":443")+"/backups/bucket/a"
+			if virtual && !pathStyle {
+				want = "https://backups." + host + "/bucket/a"
+			}
+			c := Client{Bucket: Locate(url.URL{Scheme: "https", Host: host}, "backups", "auto", pathStyle), Region: "auto", Transport: got}
+			if _, err := c.Get(t.Context(), "bucket/a"); !Is(err, NoSuchKey) || got.url != want {
+				t.Errorf("got %s, %v; want %s and NoSuchKey", got.url, err, want)
+			}
+		}
+	}
+}
+
+// A listing is not read beyond the limit, even if it is valid.
+func TestOversizedListing(t *testing.T) {
+	service := tests3.New(t)
+	service.Break(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) bool {
+		fmt.Fprint(w, "<ListBucketResult><Name>", strings.Repeat("a", maxXMLBytes), "</Name></ListBucketResult>")
+		return true
+	})
+	var last error
+	for _, last = range clientOf(t, service).List(t.Context(), "") {
+	}
+	if !errors.Is(last, ErrStrange) {
+		t.Errorf("got %v, want %v", last, ErrStrange)
+	}
+}
 
 func TestNamesOfBuckets(t *testing.T) {
 	for name, want := range map[string]bool{"a-1.b": true, "ab": false, "Abc": false, "a..b": false, "a-.b": false, "a/b": false, "1.2.3.4": false, strings.Repeat("a", 64): false} {
@@ -166,9 +203,16 @@ func TestNoPartsAreLeft(t *testing.T) {
 	}
 	expect := func(want string) {
 		t.Helper()
-		var left struct{ Upload []struct{ Key string } }
-		if _, err := c.ask(t.Context(), request{method: http.MethodGet, query: url.Values{"uploads": {""}}}, &left); err != nil || fmt.Sprint(left.Upload) != want {
-			t.Errorf("%v are left, %v; want %s", left.Upload, err, want)
+		page, err := c.sdk().ListMultipartUploads(t.Context(), &awss3.ListMultipartUploadsInput{Bucket: anyBucket})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var left []string
+		for _, u := range page.Uploads {
+			left = append(left, aws.ToString(u.Key))
+		}
+		if fmt.Sprint(left) != want {
+			t.Errorf("%v are left, want %s", left, want)
 		}
 	}
 	fail("a")
@@ -179,9 +223,9 @@ func TestNoPartsAreLeft(t *testing.T) {
 	fail("a")
 	fail("ab")
 	service.Break(nil)
-	expect("[{a} {ab}]")
+	expect("[a ab]")
 	if err := c.Abandon(t.Context(), "a"); err != nil {
 		t.Error(err)
 	}
-	expect("[{ab}]")
+	expect("[ab]")
 }

@@ -5,12 +5,14 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/base64"
-	"encoding/xml"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
-	"strconv"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 )
 
 const (
@@ -26,17 +28,20 @@ var ErrTooLarge = fmt.Errorf("an object cannot have more than %d parts", maxPart
 // Put makes an object of all that a reader has, with headers such as Content-Type. The service shows the object only when it has
 // all parts. If Put fails, it asks the service to drop them; Abandon asks again.
 func (c *Client) Put(ctx context.Context, name string, header http.Header, content io.Reader) error {
-	var begun struct {
-		ID string `xml:"UploadId"`
+	client := c.sdk()
+	begun, err := client.CreateMultipartUpload(ctx, &awss3.CreateMultipartUploadInput{Bucket: anyBucket, Key: &name}, func(o *awss3.Options) {
+		for field := range header {
+			o.APIOptions = append(o.APIOptions, smithyhttp.SetHeaderValue(field, header.Get(field)))
+		}
+	})
+	if err != nil {
+		return translate(err)
 	}
-	if _, err := c.ask(ctx, request{method: http.MethodPost, name: name, query: url.Values{"uploads": {""}}, header: header}, &begun); err != nil {
-		return err
-	}
-	if begun.ID == "" {
+	if aws.ToString(begun.UploadId) == "" {
 		return ErrStrange
 	}
-	u := &upload{client: c, name: name, id: begun.ID}
-	err := u.fill(ctx, content)
+	u := &upload{client: client, name: &name, id: begun.UploadId}
+	err = u.fill(ctx, content)
 	if err == nil {
 		err = u.complete(ctx)
 	}
@@ -50,18 +55,9 @@ func (c *Client) Put(ctx context.Context, name string, header http.Header, conte
 
 // An upload is an object that the service does not show yet.
 type upload struct {
-	client   *Client
-	name, id string
-	parts    []part
-}
-
-type part struct {
-	PartNumber int
-	ETag       string
-}
-
-func (u *upload) request(method string, body []byte) request {
-	return request{method: method, name: u.name, query: url.Values{"uploadId": {u.id}}, header: http.Header{}, body: body}
+	client   *awss3.Client
+	name, id *string
+	parts    []types.CompletedPart
 }
 
 // fill sends the parts. An empty object has one, too.
@@ -85,39 +81,28 @@ func (u *upload) fill(ctx context.Context, content io.Reader) error {
 }
 
 func (u *upload) add(ctx context.Context, content []byte) error {
-	r, number, sum := u.request(http.MethodPut, content), len(u.parts)+1, md5.Sum(content)
-	r.query.Set("partNumber", strconv.Itoa(number))
-	r.header.Set("Content-MD5", base64.StdEncoding.EncodeToString(sum[:])) // a bucket with Object Lock takes nothing without it
-	header, err := u.client.ask(ctx, r, nil)
+	number, sum := int32(len(u.parts)+1), md5.Sum(content) // a bucket with Object Lock requires Content-MD5
+	part, err := u.client.UploadPart(ctx, &awss3.UploadPartInput{Bucket: anyBucket, Key: u.name, UploadId: u.id, PartNumber: &number,
+		Body: bytes.NewReader(content), ContentMD5: aws.String(base64.StdEncoding.EncodeToString(sum[:]))})
 	if err != nil {
-		return err
+		return translate(err)
 	}
-	u.parts = append(u.parts, part{number, header.Get("ETag")})
+	u.parts = append(u.parts, types.CompletedPart{PartNumber: &number, ETag: part.ETag})
 	return nil
 }
 
 func (u *upload) complete(ctx context.Context) error {
-	list, err := xml.Marshal(struct {
-		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CompleteMultipartUpload"`
-		Part    []part
-	}{Part: u.parts})
-	if err != nil {
-		return err
-	}
-	var done struct{ ETag, Key string }
-	r := u.request(http.MethodPost, list)
-	r.header.Set("Content-Type", "application/xml")
-	if _, err := u.client.ask(ctx, r, &done); err != nil {
-		return err
-	}
-	if done.ETag == "" && done.Key == "" {
+	done, err := u.client.CompleteMultipartUpload(ctx, &awss3.CompleteMultipartUploadInput{Bucket: anyBucket, Key: u.name, UploadId: u.id,
+		MultipartUpload: &types.CompletedMultipartUpload{Parts: u.parts}})
+	if err == nil && aws.ToString(done.ETag) == "" && aws.ToString(done.Key) == "" {
 		return ErrStrange
 	}
-	return nil
+	return translate(err)
 }
 
 func (u *upload) abort(ctx context.Context) error {
-	if _, err := u.client.ask(ctx, u.request(http.MethodDelete, nil), nil); !Is(err, noSuchUpload) {
+	_, err := u.client.AbortMultipartUpload(ctx, &awss3.AbortMultipartUploadInput{Bucket: anyBucket, Key: u.name, UploadId: u.id})
+	if err := translate(err); !Is(err, noSuchUpload) {
 		return err
 	}
 	return nil
@@ -125,31 +110,24 @@ func (u *upload) abort(ctx context.Context) error {
 
 // Abandon has the service drop the parts of all uploads of an object that were never completed.
 func (c *Client) Abandon(ctx context.Context, name string) error {
-	query := url.Values{"uploads": {""}, "prefix": {name}}
+	client, query := c.sdk(), &awss3.ListMultipartUploadsInput{Bucket: anyBucket, Prefix: &name}
 	for range maxPages {
-		var page struct {
-			Upload []struct {
-				Key string
-				ID  string `xml:"UploadId"`
-			}
-			IsTruncated   bool
-			NextKeyMarker string
-			NextIDMarker  string `xml:"NextUploadIdMarker"`
-		}
-		_, err := c.ask(ctx, request{method: http.MethodGet, query: query}, &page)
-		if Is(err, noSuchUpload) { // some services say so in place of an empty list
+		page, err := client.ListMultipartUploads(ctx, query)
+		if err = translate(err); Is(err, noSuchUpload) { // some services say so in place of an empty list
 			return nil
 		}
-		for _, left := range page.Upload {
-			if err == nil && left.Key == name {
-				err = (&upload{client: c, name: name, id: left.ID}).abort(ctx)
-			}
-		}
-		if err != nil || !page.IsTruncated {
+		if err != nil {
 			return err
 		}
-		query.Set("key-marker", page.NextKeyMarker)
-		query.Set("upload-id-marker", page.NextIDMarker)
+		for _, left := range page.Uploads {
+			if err == nil && aws.ToString(left.Key) == name {
+				err = (&upload{client: client, name: &name, id: left.UploadId}).abort(ctx)
+			}
+		}
+		if err != nil || !aws.ToBool(page.IsTruncated) {
+			return err
+		}
+		query.KeyMarker, query.UploadIdMarker = page.NextKeyMarker, page.NextUploadIdMarker
 	}
 	return ErrStrange
 }

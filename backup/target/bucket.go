@@ -6,33 +6,36 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/backup/s3"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/awsconfig"
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 	"github.com/conclave-secrets/conclave/internal/pattern"
 	"github.com/conclave-secrets/conclave/internal/redact"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
-// A bucket lies at a service that speaks S3. The client goes to its endpoint and nowhere else: neither where an
-// answer points, nor by a proxy of the node's surroundings.
+// A bucket is at a service with the S3 API. Requests go to its endpoint only: no redirect is followed.
 type bucket struct {
 	client               *s3.Client
 	name, prefix, folder string      // folder ends in a slash, or is empty
 	header               http.Header // of each new object
+	iamRole              bool
 }
 
-// patience is for how long a service may take no byte and send none.
-var patience = time.Minute
+// stallTimeout is how long a connection may transfer nothing.
+var stallTimeout = time.Minute
 
 var regions = pattern.New(`^[a-z0-9-]{1,64}$`)
 
-func newBucket(s *storev1.SnapshotTarget) (Target, error) {
+func newBucket(s *storev1.SnapshotTarget, allowed IAMRoleBuckets) (Target, error) {
 	switch {
 	case s.LocalMaxSpace != 0:
 		return nil, invalid("local_max_space is for storage_type local: bound the bucket by retain")
@@ -40,8 +43,10 @@ func newBucket(s *storev1.SnapshotTarget) (Target, error) {
 		return nil, invalid("aws_s3_bucket is missing, or is no name of a bucket")
 	case !regions.MatchString(s.AwsS3Region):
 		return nil, invalid("aws_s3_region is missing, or is no name of a region; services other than Amazon's mostly take us-east-1")
-	case s.AwsAccessKeyId == "" || s.AwsSecretAccessKey == "":
-		return nil, invalid("aws_access_key_id or aws_secret_access_key is missing: nodes take no credentials from their surroundings")
+	case s.AwsUseIamRole && s.AwsAccessKeyId+s.AwsSecretAccessKey+s.AwsSessionToken != "":
+		return nil, invalid("aws_use_iam_role excludes an access key: leave out the key, or set aws_use_iam_role=false")
+	case !s.AwsUseIamRole && (s.AwsAccessKeyId == "" || s.AwsSecretAccessKey == ""):
+		return nil, invalid("aws_access_key_id or aws_secret_access_key is missing: nodes take no credentials from their environment unless aws_use_iam_role is set")
 	case s.AwsS3EnableKms && s.AwsS3ServerSideEncryption:
 		return nil, invalid("aws_s3_enable_kms and aws_s3_server_side_encryption exclude each other")
 	case s.AwsS3KmsKey != "" && !s.AwsS3EnableKms:
@@ -51,7 +56,10 @@ func newBucket(s *storev1.SnapshotTarget) (Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &bucket{client: client, name: s.AwsS3Bucket, prefix: s.FilePrefix, header: headerOf(s)}
+	if s.AwsUseIamRole {
+		client.Credentials = allowed.credentials(s)
+	}
+	b := &bucket{client: client, name: s.AwsS3Bucket, prefix: s.FilePrefix, header: headerOf(s), iamRole: s.AwsUseIamRole}
 	if folder := strings.Trim(s.PathPrefix, "/"); folder != "" {
 		b.folder = folder + "/"
 	}
@@ -80,9 +88,8 @@ func clientOf(s *storev1.SnapshotTarget) (*s3.Client, error) {
 	}
 	return &s3.Client{
 		Bucket: s3.Locate(*service, s.AwsS3Bucket, s.AwsS3Region, s.AwsS3ForcePathStyle), Region: s.AwsS3Region,
-		Key: s3.Key{ID: s.AwsAccessKeyId, Secret: redact.New([]byte(s.AwsSecretAccessKey)), Session: redact.New([]byte(s.AwsSessionToken))},
-		Transport: &http.Transport{DialContext: dial, TLSClientConfig: &tls.Config{}, MaxResponseHeaderBytes: 1 << 20, MaxConnsPerHost: 4,
-			TLSHandshakeTimeout: patience, DisableCompression: true},
+		Key:       s3.Key{ID: s.AwsAccessKeyId, Secret: redact.New([]byte(s.AwsSecretAccessKey)), Session: redact.New([]byte(s.AwsSessionToken))},
+		Transport: lazyTransport(sync.OnceValues(newTransport)),
 	}, nil
 }
 
@@ -116,35 +123,26 @@ func endpoint(s *storev1.SnapshotTarget) (*url.URL, error) {
 	return to, nil
 }
 
-// dial makes a connection that ends when nothing moves on it.
-func dial(ctx context.Context, network, address string) (net.Conn, error) {
-	c, err := reach.Dialer().DialContext(ctx, network, address)
+// newTransport has no limits on time and size, because a snapshot can be large. Package s3 limits all other responses.
+func newTransport() (http.RoundTripper, error) {
+	trust, err := awsconfig.TLS()
+	if err != nil {
+		return nil, &Error{err.Error(), "correct AWS_CA_BUNDLE in the node's environment", err}
+	}
+	return httpclient.New(httpclient.Options{TLS: trust, Timeout: httpclient.Unlimited, StallTimeout: stallTimeout,
+		MaxBody: httpclient.Unlimited, MaxConns: 4}).Transport, nil
+}
+
+// A lazyTransport is built at the first request, so that validating a schedule does not depend on a node's files.
+type lazyTransport func() (http.RoundTripper, error)
+
+// RoundTrip implements http.RoundTripper.
+func (build lazyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	transport, err := build()
 	if err != nil {
 		return nil, err
 	}
-	return &impatient{c, patience}, nil
-}
-
-// impatient ends a connection on which nothing has moved for a while, in either direction.
-type impatient struct {
-	net.Conn
-	patience time.Duration
-}
-
-// Read implements net.Conn.
-func (c *impatient) Read(p []byte) (int, error) {
-	if err := c.SetDeadline(time.Now().Add(c.patience)); err != nil {
-		return 0, err
-	}
-	return c.Conn.Read(p)
-}
-
-// Write implements net.Conn.
-func (c *impatient) Write(p []byte) (int, error) {
-	if err := c.SetDeadline(time.Now().Add(c.patience)); err != nil {
-		return 0, err
-	}
-	return c.Conn.Write(p)
+	return transport.RoundTrip(r)
 }
 
 // errNotTaken ends the writing of what the service does not take any more.
@@ -241,6 +239,9 @@ var codes = map[string]*Error{
 	"QuotaExceeded":                {"is full", "make room, or lower retain", nil},
 }
 
+// credentialCodes are those codes whose advice is about a static key.
+var credentialCodes = []string{s3.AccessDenied, "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken"}
+
 var codeWords = pattern.New(`^[A-Za-z0-9]{1,64}$`)
 
 // explain puts an error of the service into words; nil stays nil. What the service has written is not quoted, but for its code.
@@ -248,9 +249,18 @@ func (b *bucket) explain(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
+	if own, ok := errors.AsType[*Error](err); ok {
+		return own
+	}
 	it := "the bucket " + b.name
+	if proxy, ok := errors.AsType[*httpclient.ProxyError](err); ok {
+		return &Error{it + " was not reached", proxy.Error(), err}
+	}
 	said := &s3.Error{}
 	errors.As(err, &said) // which leaves it empty if the service has not refused
+	if b.iamRole && slices.Contains(credentialCodes, said.Code) {
+		return &Error{it + " rejects the node's IAM role with " + said.Code, "allow the role to put, get, list and delete objects there", err}
+	}
 	if known := codes[said.Code]; known != nil {
 		return &Error{it + " " + known.Problem, known.Next, err}
 	}
@@ -267,7 +277,7 @@ func (b *bucket) explain(ctx context.Context, err error) error {
 	case errors.Is(err, s3.ErrTooLarge):
 		return &Error{it + " takes no backup of more than 160 GB", "use storage_type local", err}
 	case errors.As(err, &untrusted):
-		return &Error{it + " has a certificate that this node does not trust", "have an authority sign it that the node's system knows", err}
+		return &Error{it + " has a certificate that this node does not trust", "add its CA to the node's system, or to the file in AWS_CA_BUNDLE", err}
 	}
 	return &Error{it + " fails: " + reach.Why(ctx, err), "see whether the service runs, and whether the node reaches it", err}
 }

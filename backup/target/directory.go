@@ -29,6 +29,8 @@ func newDirectory(s *storev1.SnapshotTarget) (Target, error) {
 		return nil, invalid("path_prefix is no absolute path of a directory, as /var/backups/conclave is")
 	case s.LocalMaxSpace < 0:
 		return nil, invalid("local_max_space is below 0")
+	case s.AwsUseIamRole:
+		return nil, invalid("aws_use_iam_role is for storage_type aws-s3")
 	case s.AwsS3Bucket != "":
 		return nil, invalid("aws_s3_bucket is there, and storage_type is local: write aws-s3")
 	}

@@ -59,7 +59,11 @@ var filePrefixes = pattern.New(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,99}$`)
 func invalid(why string) error { return &engine.InvalidError{Why: why} }
 
 // New makes a target, and reaches out to nothing. Settings that cannot work are engine.InvalidErrors.
-func New(s *storev1.SnapshotTarget) (Target, error) {
+// The target never uses the node's IAM role.
+func New(s *storev1.SnapshotTarget) (Target, error) { return NewWithIAMRole(s, nil) }
+
+// NewWithIAMRole is New for a node that allows its IAM role for some buckets.
+func NewWithIAMRole(s *storev1.SnapshotTarget, allowed IAMRoleBuckets) (Target, error) {
 	if !filePrefixes.MatchString(s.FilePrefix) {
 		return nil, invalid("file_prefix has up to 100 letters, digits, dots, dashes and underscores, and begins with a letter or digit")
 	}
@@ -70,7 +74,7 @@ func New(s *storev1.SnapshotTarget) (Target, error) {
 	case Local:
 		return newDirectory(s)
 	case S3:
-		return newBucket(s)
+		return newBucket(s, allowed)
 	case "":
 		return nil, invalid("storage_type is missing: it is local or aws-s3")
 	case "azure-blob", "google-gcs":

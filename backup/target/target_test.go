@@ -47,50 +47,51 @@ func TestTargets(t *testing.T) {
 		"directory": {StorageType: Local, PathPrefix: t.TempDir(), FilePrefix: "snap"},
 		"bucket":    settings(tests3.New(t).URL),
 	} {
-		t.Run(kind, func(t *testing.T) {
-			to := made(t, s)
-			ctx := t.Context()
-			expect := func(when string, names ...string) {
-				t.Helper()
-				has, err := to.Sizes(ctx)
-				if got := slices.Sorted(maps.Keys(has)); err != nil || !slices.Equal(got, names) {
-					t.Errorf("%s: %q %v, want %q", when, got, err, names)
-				}
-			}
-			expect("at first")
-			if _, err := to.Read(ctx, "snap-1"); !errors.Is(err, ErrMissing) {
-				t.Errorf("reading what is not there: %v", err)
-			}
-			large := strings.Repeat("0123456789abcdef", 2<<20+1) // more than one part
-			for name, content := range map[string]string{"snap-1": "one", "snap-2": large, "other": "somebody else's"} {
-				if err := to.Write(ctx, name, text(content)); err != nil {
-					t.Fatal(err)
-				}
-				r, err := to.Read(ctx, name)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if got, err := io.ReadAll(r); err != nil || string(got) != content || r.Close() != nil {
-					t.Errorf("%s: %d bytes came back, %v; want %d", name, len(got), err, len(content))
-				}
-			}
-			expect("after writing", "snap-1", "snap-2")
-			cut := errors.New("the snapshot ends early")
-			for _, before := range []string{"", "a bit", large} {
-				err := to.Write(ctx, "snap-3", func(w io.Writer) error { return errors.Join(text(before)(w), cut) })
-				if !errors.Is(err, cut) {
-					t.Errorf("cut after %d bytes: %v", len(before), err)
-				}
-			}
-			expect("after cuts", "snap-1", "snap-2")
-			for range 2 { // the second time it is gone
-				if err := to.Remove(ctx, "snap-1"); err != nil {
-					t.Error(err)
-				}
-			}
-			expect("after removing", "snap-2")
-		})
+		t.Run(kind, func(t *testing.T) { checkContract(t, made(t, s)) })
 	}
+}
+
+func checkContract(t *testing.T, to Target) {
+	ctx := t.Context()
+	expect := func(when string, names ...string) {
+		t.Helper()
+		has, err := to.Sizes(ctx)
+		if got := slices.Sorted(maps.Keys(has)); err != nil || !slices.Equal(got, names) {
+			t.Errorf("%s: %q %v, want %q", when, got, err, names)
+		}
+	}
+	expect("at first")
+	if _, err := to.Read(ctx, "snap-1"); !errors.Is(err, ErrMissing) {
+		t.Errorf("reading what is not there: %v", err)
+	}
+	large := strings.Repeat("0123456789abcdef", 2<<20+1) // more than one part
+	for name, content := range map[string]string{"snap-1": "one", "snap-2": large, "other": "somebody else's"} {
+		if err := to.Write(ctx, name, text(content)); err != nil {
+			t.Fatal(err)
+		}
+		r, err := to.Read(ctx, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := io.ReadAll(r); err != nil || string(got) != content || r.Close() != nil {
+			t.Errorf("%s: %d bytes came back, %v; want %d", name, len(got), err, len(content))
+		}
+	}
+	expect("after writing", "snap-1", "snap-2")
+	cut := errors.New("the snapshot ends early")
+	for _, before := range []string{"", "a bit", large} {
+		err := to.Write(ctx, "snap-3", func(w io.Writer) error { return errors.Join(text(before)(w), cut) })
+		if !errors.Is(err, cut) {
+			t.Errorf("cut after %d bytes: %v", len(before), err)
+		}
+	}
+	expect("after cuts", "snap-1", "snap-2")
+	for range 2 { // the second time it is gone
+		if err := to.Remove(ctx, "snap-1"); err != nil {
+			t.Error(err)
+		}
+	}
+	expect("after removing", "snap-2")
 }
 
 // A bucket with Object Lock takes nothing without a checksum, and a key that has only the rights of the manual may not list unfinished uploads.
@@ -173,8 +174,8 @@ func TestBadDirectories(t *testing.T) {
 
 // What is wrong with a service is said with what to do, and without what it has written, or a credential.
 func TestBadServices(t *testing.T) {
-	defer func(was time.Duration) { patience = was }(patience)
-	patience = 50 * time.Millisecond
+	defer func(was time.Duration) { stallTimeout = was }(stallTimeout)
+	stallTimeout = 50 * time.Millisecond
 	for words, fault := range map[string]tests3.Fault{
 		"does not answer in time":             tests3.Hang,
 		"correct aws_s3_region":               tests3.Refuse(http.StatusBadRequest, "AuthorizationHeaderMalformed"),

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -41,6 +42,7 @@ type writeSchedule struct {
 	AccessKey    *engine.Text     `json:"aws_access_key_id" secret:"true" doc:"who the nodes are there; never shown"`
 	Secret       *engine.Text     `json:"aws_secret_access_key" secret:"true" doc:"its secret; never shown"`
 	SessionToken *engine.Text     `json:"aws_session_token" secret:"true" doc:"of a key that ends by itself; never shown"`
+	IAMRole      *engine.Bool     `json:"aws_use_iam_role" doc:"use the leader's IAM role, and delete the stored key; each node must list the bucket in snapshots.iam_role_buckets"`
 	Encrypt      *engine.Bool     `json:"aws_s3_server_side_encryption" doc:"have the service encrypt objects with its own key"`
 	KMS          *engine.Bool     `json:"aws_s3_enable_kms" doc:"have it encrypt them with a key of its key service"`
 	KMSKey       *engine.Text     `json:"aws_s3_kms_key" doc:"which key"`
@@ -50,6 +52,9 @@ type writeSchedule struct {
 // apply changes the target of a schedule.
 func (w *writeSchedule) apply(s *storev1.SnapshotSchedule) {
 	t := s.Target
+	if w.IAMRole != nil && *w.IAMRole {
+		t.AwsAccessKeyId, t.AwsSecretAccessKey, t.AwsSessionToken = "", "", ""
+	}
 	for to, from := range map[*string]*engine.Text{
 		&t.StorageType: w.StorageType, &t.PathPrefix: w.PathPrefix, &t.FilePrefix: w.FilePrefix, &t.AwsS3Bucket: w.Bucket, &t.AwsS3Region: w.Region, &t.AwsS3Endpoint: w.Endpoint,
 		&t.AwsAccessKeyId: w.AccessKey, &t.AwsSecretAccessKey: w.Secret, &t.AwsSessionToken: w.SessionToken, &t.AwsS3KmsKey: w.KMSKey,
@@ -60,6 +65,7 @@ func (w *writeSchedule) apply(s *storev1.SnapshotSchedule) {
 	}
 	for to, from := range map[*bool]*engine.Bool{
 		&t.AwsS3DisableTls: w.DisableTLS, &t.AwsS3ForcePathStyle: w.PathStyle, &t.AwsS3ServerSideEncryption: w.Encrypt, &t.AwsS3EnableKms: w.KMS,
+		&t.AwsUseIamRole: w.IAMRole,
 	} {
 		if from != nil {
 			*to = bool(*from)
@@ -90,6 +96,7 @@ type bucketData struct {
 	Encrypt    bool   `json:"aws_s3_server_side_encryption"`
 	KMS        bool   `json:"aws_s3_enable_kms"`
 	KMSKey     string `json:"aws_s3_kms_key"`
+	IAMRole    bool   `json:"aws_use_iam_role"`
 }
 
 // scheduleStatus has the results of a schedule. The first six names are those of Vault.
@@ -154,6 +161,9 @@ func putSchedule(c *core.Call, r *writeSchedule) (*none, error) {
 	}
 	before := proto.CloneOf(s.Target)
 	r.apply(s)
+	if s.Target.AwsUseIamRole && c.Upkeep.View.FeatureLevel() < fsm.LevelIAMRole {
+		return nil, &engine.InvalidError{Why: "a node of an earlier release does not support aws_use_iam_role: upgrade all nodes first"}
+	}
 	if r.Interval != nil {
 		s.Interval = durationpb.New(time.Duration(*r.Interval))
 	}
@@ -217,7 +227,7 @@ func readSchedule(c *core.Call, r *scheduleName) (*scheduleData, error) {
 	if t.StorageType == target.Local {
 		out.MaxSpace = &t.LocalMaxSpace
 	} else {
-		out.bucketData = &bucketData{t.AwsS3Bucket, t.AwsS3Region, t.AwsS3Endpoint, t.AwsS3DisableTls, t.AwsS3ForcePathStyle, t.AwsS3ServerSideEncryption, t.AwsS3EnableKms, t.AwsS3KmsKey}
+		out.bucketData = &bucketData{t.AwsS3Bucket, t.AwsS3Region, t.AwsS3Endpoint, t.AwsS3DisableTls, t.AwsS3ForcePathStyle, t.AwsS3ServerSideEncryption, t.AwsS3EnableKms, t.AwsS3KmsKey, t.AwsUseIamRole}
 	}
 	return out, nil
 }

@@ -19,6 +19,7 @@ const Bucket = "backups"
 // A Service keeps objects in memory.
 type Service struct {
 	URL   string
+	whole http.Handler
 	fault atomic.Pointer[Fault]
 }
 
@@ -32,15 +33,18 @@ func New(t testing.TB) *Service {
 	if err := kept.CreateBucket(Bucket); err != nil {
 		t.Fatal(err)
 	}
-	s, whole := &Service{}, gofakes3.New(kept).Server()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if f := s.fault.Load(); f == nil || !(*f)(w, r, whole) {
-			whole.ServeHTTP(w, r)
-		}
-	}))
+	s := &Service{whole: gofakes3.New(kept).Server()}
+	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
 	s.URL = server.URL
 	return s
+}
+
+// ServeHTTP implements http.Handler, for tests that need another listener.
+func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if f := s.fault.Load(); f == nil || !(*f)(w, r, s.whole) {
+		s.whole.ServeHTTP(w, r)
+	}
 }
 
 // Break has requests go through a fault from now on; nil: nothing goes wrong any more.

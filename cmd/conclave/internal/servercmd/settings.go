@@ -86,6 +86,7 @@ var Settings = slices.Concat([]Setting{
 	{Key: "join.token_file", Value: "FILE", Usage: "read the join token from here", set: text(func(c *server.Config) *string { return &c.Join.TokenFile })},
 	{Key: "metrics.address", Value: "HOST:PORT", Usage: "tell the node's numbers here to everybody, without a token and also while it is sealed, for Prometheus at /metrics (default: nowhere)", set: text(func(c *server.Config) *string { return &c.Metrics.Address })},
 }, tracingSettings, terminationSettings, unsealSettings, []Setting{
+	{Key: "snapshots.iam_role_buckets", list: true, Value: "BUCKET", Usage: "buckets for which snapshot schedules may use this node's AWS credentials: NAME, or https://HOST/NAME for a schedule with an endpoint (default: none)", set: func(c *server.Config, v string) error { c.Snapshots.IAMRoleBuckets = elements(v); return nil }},
 	{Key: "limits.max_value_bytes", Value: "N", Usage: "refuse larger secrets (default 1048576)", set: number(func(c *server.Config) *int { return &c.Limits.MaxValueBytes })},
 	{Key: "limits.max_path_bytes", Value: "N", Usage: "refuse longer paths (default 1024)", set: number(func(c *server.Config) *int { return &c.Limits.MaxPathBytes })},
 	{Key: "limits.max_in_flight", Value: "N", Usage: "refuse more calls at a time (default 4096)", set: number(func(c *server.Config) *int { return &c.Limits.MaxInFlight })},

@@ -46,7 +46,10 @@ the oldest good one beyond --retain is removed.
 
 They are stored in a directory, which must exist on every node and should be a shared mount, or in a
 bucket of a service with the S3 API. The command asks for the secret of the bucket's key, without echo,
-or reads it from standard input. If the schedule exists already, only the given settings change.`,
+or reads it from standard input. If the schedule exists already, only the given settings change.
+
+With --iam-role no key is stored, and the leader uses its own AWS credentials. Each node must allow
+that for the bucket, in its setting snapshots.iam_role_buckets.`,
 		Example: `  conclave operator snapshot schedule daily --interval 24h --retain 7 --directory /mnt/backups
   conclave operator snapshot schedule s3 --interval 1h --retain 48 --bucket backups --prefix conclave/ \
       --region eu-central-1 --access-key-id AKIA... --secret-key @secret.txt
@@ -64,6 +67,7 @@ or reads it from standard input. If the schedule exists already, only the given 
 			{Flag: "path-style", Name: "aws_s3_force_path_style", Default: false, Help: "ask for endpoint/bucket and not for bucket.endpoint"},
 			{Flag: "access-key-id", Name: "aws_access_key_id", Default: "", Help: "`ID` of the key that nodes use there"},
 			{Flag: "secret-key", Name: "aws_secret_access_key", Default: "", Help: "take the secret of that key from `@FILE`, or - for standard input"},
+			{Flag: "iam-role", Name: "aws_use_iam_role", Default: false, Help: "use the nodes' IAM role in place of a key"},
 		},
 		Prepare: func(r *row.Request) error { return prepareSchedule(inv, r) },
 	}.For(inv)
@@ -85,6 +89,9 @@ func prepareSchedule(inv *cli.Invocation, r *row.Request) error {
 		r.Body["storage_type"] = "aws-s3"
 	}
 	if r.Given("access-key-id") || r.Given("secret-key") {
+		if row.Value[bool](r, "aws_use_iam_role") {
+			return exit.UsageError("Leave out one of them.", "--iam-role excludes an access key")
+		}
 		secret, err := inv.Credential("secret key", row.Value[string](r, "aws_secret_access_key"))
 		if err != nil {
 			return err
@@ -114,6 +121,7 @@ type scheduleView struct {
 	StorageType  string `json:"storage_type"`
 	PathPrefix   string `json:"path_prefix"`
 	Bucket       string `json:"aws_s3_bucket,omitempty"`
+	IAMRole      bool   `json:"aws_use_iam_role,omitempty"`
 	LastVerified string `json:"last_snapshot_verified"`
 	LastURL      string `json:"last_snapshot_url"`
 	LastSize     int64  `json:"last_snapshot_size"`

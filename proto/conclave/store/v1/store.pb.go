@@ -2244,6 +2244,7 @@ type SnapshotTarget struct {
 	AwsS3ServerSideEncryption bool                   `protobuf:"varint,13,opt,name=aws_s3_server_side_encryption,json=awsS3ServerSideEncryption,proto3" json:"aws_s3_server_side_encryption,omitempty"`
 	AwsS3EnableKms            bool                   `protobuf:"varint,14,opt,name=aws_s3_enable_kms,json=awsS3EnableKms,proto3" json:"aws_s3_enable_kms,omitempty"`
 	AwsS3KmsKey               string                 `protobuf:"bytes,15,opt,name=aws_s3_kms_key,json=awsS3KmsKey,proto3" json:"aws_s3_kms_key,omitempty"`
+	AwsUseIamRole             bool                   `protobuf:"varint,16,opt,name=aws_use_iam_role,json=awsUseIamRole,proto3" json:"aws_use_iam_role,omitempty"` // the leader's own credentials replace the key; from feature level 8
 	unknownFields             protoimpl.UnknownFields
 	sizeCache                 protoimpl.SizeCache
 }
@@ -2381,6 +2382,13 @@ func (x *SnapshotTarget) GetAwsS3KmsKey() string {
 		return x.AwsS3KmsKey
 	}
 	return ""
+}
+
+func (x *SnapshotTarget) GetAwsUseIamRole() bool {
+	if x != nil {
+		return x.AwsUseIamRole
+	}
+	return false
 }
 
 // SnapshotRuns is what came of a schedule. All times are log time.
@@ -2814,7 +2822,7 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\binterval\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\binterval\x12\x16\n" +
 	"\x06retain\x18\x03 \x01(\rR\x06retain\x129\n" +
 	"\x06target\x18\x04 \x01(\v2!.conclave.store.v1.SnapshotTargetR\x06target\x123\n" +
-	"\x04runs\x18\x05 \x01(\v2\x1f.conclave.store.v1.SnapshotRunsR\x04runs\"\x8c\x05\n" +
+	"\x04runs\x18\x05 \x01(\v2\x1f.conclave.store.v1.SnapshotRunsR\x04runs\"\xb5\x05\n" +
 	"\x0eSnapshotTarget\x12!\n" +
 	"\fstorage_type\x18\x01 \x01(\tR\vstorageType\x12\x1f\n" +
 	"\vpath_prefix\x18\x02 \x01(\tR\n" +
@@ -2833,7 +2841,8 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x11aws_session_token\x18\f \x01(\tR\x0fawsSessionToken\x12@\n" +
 	"\x1daws_s3_server_side_encryption\x18\r \x01(\bR\x19awsS3ServerSideEncryption\x12)\n" +
 	"\x11aws_s3_enable_kms\x18\x0e \x01(\bR\x0eawsS3EnableKms\x12#\n" +
-	"\x0eaws_s3_kms_key\x18\x0f \x01(\tR\vawsS3KmsKey\"\xa0\x03\n" +
+	"\x0eaws_s3_kms_key\x18\x0f \x01(\tR\vawsS3KmsKey\x12'\n" +
+	"\x10aws_use_iam_role\x18\x10 \x01(\bR\rawsUseIamRole\"\xa0\x03\n" +
 	"\fSnapshotRuns\x129\n" +
 	"\n" +
 	"started_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x125\n" +

@@ -1,0 +1,22 @@
+package server
+
+import (
+	"github.com/conclave-secrets/conclave/backup/target"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+// A SnapshotsConfig says what snapshot schedules may do on this node.
+type SnapshotsConfig struct {
+	// IAMRoleBuckets are the buckets for which a schedule may use the node's AWS credentials; see target.IAMRoleBuckets. Empty: none.
+	IAMRoleBuckets []string
+}
+
+func (c SnapshotsConfig) validate(wrong complaint) {
+	if err := target.IAMRoleBuckets(c.IAMRoleBuckets).Validate(); err != nil {
+		wrong("snapshots.iam_role_buckets", "%v", err)
+	}
+}
+
+func (m *member) openTarget(s *storev1.SnapshotTarget) (target.Target, error) {
+	return m.dir.openTarget(s, m.cfg.Snapshots)
+}
