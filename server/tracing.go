@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/go-logr/logr"
+	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
 	"go.opentelemetry.io/otel/sdk/resource"
@@ -74,7 +76,7 @@ type traces struct {
 // prepare returns what use takes. It connects to nothing.
 func (t *traces) prepare(cfg Config, nodeID string) (*sdktrace.TracerProvider, error) {
 	c := cfg.Tracing
-	if c.Endpoint == "" {
+	if c.Endpoint == "" || strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") {
 		return nil, nil
 	}
 	to, err := url.Parse(c.Endpoint)
@@ -88,19 +90,26 @@ func (t *traces) prepare(cfg Config, nodeID string) (*sdktrace.TracerProvider, e
 			return nil, err
 		}
 	}
-	sender, ignored := otlp.New(to.String(), secure, os.Getenv)
-	for _, name := range ignored {
-		t.logger.Warn("a variable for traces has a wrong value, or a wrong part, which is ignored; write it as OpenTelemetry defines it", "variable", name)
+	// OpenTelemetry reports invalid variables to a process-wide logger, which by default ignores log.format.
+	otel.SetLogger(logr.FromSlogHandler(t.logger.Handler()))
+	sender, err := otlp.New(to.String(), secure)
+	if err != nil {
+		return nil, fmt.Errorf("preparing to send traces: %w", err)
 	}
 	exporter, err := otlptrace.New(context.Background(), sender)
 	if err != nil {
 		return nil, fmt.Errorf("preparing to send traces: %w", err)
 	}
-	return sdktrace.NewTracerProvider(
-		sdktrace.WithBatcher(&collector{SpanExporter: exporter, of: t}),
-		sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(cmp.Or(c.SampleRatio, 1)))),
-		sdktrace.WithResource(resource.NewSchemaless(attribute.String("service.name", "conclave"), attribute.String("service.version", Version),
-			attribute.String("service.instance.id", cmp.Or(cfg.NodeName, nodeID))))), nil
+	node, err := resource.New(context.Background(), resource.WithAttributes(attribute.String("service.name", "conclave"),
+		attribute.String("service.version", Version), attribute.String("service.instance.id", cmp.Or(cfg.NodeName, nodeID))), resource.WithFromEnv())
+	if err != nil {
+		t.logger.Warn("a part of OTEL_RESOURCE_ATTRIBUTES is ignored; write it as key=value,key=value")
+	}
+	options := []sdktrace.TracerProviderOption{sdktrace.WithBatcher(&collector{SpanExporter: exporter, of: t}), sdktrace.WithResource(node)}
+	if c.SampleRatio != 0 { // otherwise OTEL_TRACES_SAMPLER applies, whose default is a ratio of 1
+		options = append(options, sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(c.SampleRatio))))
+	}
+	return sdktrace.NewTracerProvider(options...), nil
 }
 
 // use has requests traced by p from now on; nil: by nobody.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -195,5 +196,28 @@ func TestTracingSettings(t *testing.T) {
 		if err := cfg.Validate(); !errors.As(err, &wrong) || !strings.HasPrefix(wrong.Key, "tracing.") || strings.Contains(err.Error(), canary) {
 			t.Errorf("%+v: %v", c, err)
 		}
+	}
+}
+
+// OpenTelemetry's variables name the service and choose the sampler, but sample_ratio takes precedence.
+func TestTracingVariables(t *testing.T) {
+	t.Setenv("OTEL_SERVICE_NAME", "secrets")
+	t.Setenv("OTEL_TRACES_SAMPLER", "always_off")
+	got := &receiver{t: t}
+	collector := httptest.NewServer(got)
+	defer collector.Close()
+	for name, ratio := range map[string]float64{"variable": 0, "setting": 1} {
+		provider, err := (&traces{logger: slog.New(slog.DiscardHandler)}).prepare(Config{Tracing: TracingConfig{Endpoint: collector.URL, SampleRatio: ratio}}, "n1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, span := provider.Tracer("").Start(t.Context(), name)
+		span.End()
+		if err := provider.Shutdown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(got.spans) != 1 || got.spans[0].Name != "setting" || !strings.Contains(got.nodes[0], `"secrets"`) {
+		t.Errorf("got %v from %v, want the span setting from the service secrets", got.spans, got.nodes)
 	}
 }

@@ -1,168 +1,91 @@
-// Package otlp sends spans to a collector by OTLP over HTTP. OpenTelemetry's own client for that links four more modules, among
-// them a gateway for gRPC, to make this one request.
+// Package otlp runs OpenTelemetry's OTLP/HTTP exporter over our HTTP client. It removes the collector's messages from errors, because
+// they may repeat a header that holds a credential.
 //
-// What never lives here: batches, sampling and the shape of a span, which are OpenTelemetry's, and retries. Start reading at New.
+// What never lives here: batches, sampling and the shape of a span. Start reading at New.
 package otlp
 
 import (
-	"bytes"
-	"compress/gzip"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
-	"strconv"
-	"strings"
+	"reflect"
+	"sync/atomic"
 	"time"
 
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	tracev1 "go.opentelemetry.io/proto/otlp/trace/v1"
-	"golang.org/x/net/http/httpguts"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/internal/httpclient"
 )
 
-// A Client implements otlptrace.Client. It is safe for concurrent use.
-type Client struct {
-	url      string
-	header   http.Header
-	compress bool
-	http     *http.Client
-}
+const maxResponseBytes = 64 << 10
 
-const (
-	usualTimeout = 10 * time.Second
-	maxAnswer    = 64 << 10
-	protobuf     = "application/x-protobuf"
-)
-
-// New returns the client for the collector at a URL, and connects to nothing. Of OpenTelemetry's variables it reads
-// OTEL_EXPORTER_OTLP_HEADERS, _TIMEOUT and _COMPRESSION, each also with TRACES_ before the last word. As OpenTelemetry asks, a
-// wrong value is ignored; ignored names the variables that have one.
-func New(url string, secure *tls.Config, getenv func(string) string) (c *Client, ignored []string) {
-	c = &Client{url: url, header: http.Header{}, http: &http.Client{Timeout: usualTimeout, Transport: &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure, ForceAttemptHTTP2: true, IdleConnTimeout: time.Minute}}}
-	for _, v := range []struct {
-		name string
-		set  func(string) bool
-	}{{"HEADERS", c.setHeaders}, {"TIMEOUT", c.setTimeout}, {"COMPRESSION", c.setCompression}} {
-		name := "OTEL_EXPORTER_OTLP_TRACES_" + v.name
-		if strings.TrimSpace(getenv(name)) == "" {
-			name = "OTEL_EXPORTER_OTLP_" + v.name
-		}
-		if value := strings.TrimSpace(getenv(name)); value != "" && !v.set(value) {
-			ignored = append(ignored, name)
-		}
+// New returns the client for the collector at a URL, and connects to nothing. secure is nil without TLS. The OTEL_EXPORTER_OTLP_*
+// variables apply, but override neither argument. The client sends one batch at a time.
+func New(endpoint string, secure *tls.Config) (otlptrace.Client, error) {
+	secure, err := withCertificates(secure)
+	if err != nil {
+		return nil, err
 	}
-	return c, ignored
+	c := &client{timeout: timeout()}
+	sender := httpclient.New(httpclient.Options{TLS: secure, Timeout: httpclient.Unlimited, MaxBody: maxResponseBytes, MaxConns: 1})
+	c.transport, sender.Transport = sender.Transport, c
+	c.Client = otlptracehttp.NewClient(otlptracehttp.WithEndpointURL(endpoint), otlptracehttp.WithHTTPClient(sender),
+		otlptracehttp.WithTLSClientConfig(nil), // or a certificate variable would make an http:// endpoint an error
+		otlptracehttp.WithRetry(otlptracehttp.RetryConfig{Enabled: true, InitialInterval: 250 * time.Millisecond, MaxInterval: 2 * time.Second, MaxElapsedTime: c.timeout}))
+	return c, nil
 }
 
-// setHeaders takes the right ones of a list such as "a=1,b=x%20y", and tells whether all were right.
-func (c *Client) setHeaders(list string) (right bool) {
-	right = true
-	for pair := range strings.SplitSeq(list, ",") {
-		name, escaped, both := strings.Cut(pair, "=")
-		value, err := url.PathUnescape(escaped)
-		name, value = strings.TrimSpace(name), strings.TrimSpace(value)
-		if !both || err != nil || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
-			right = false
-			continue
-		}
-		c.header.Set(name, value)
-	}
-	return right
+type client struct {
+	otlptrace.Client
+	timeout   time.Duration // for a batch, including retries; 0: none
+	transport http.RoundTripper
+	status    atomic.Int32 // of the last response for the current batch; the exporter's errors have it only as text
 }
 
-func (c *Client) setTimeout(milliseconds string) bool {
-	n, err := strconv.ParseUint(milliseconds, 10, 32)
+// RoundTrip implements http.RoundTripper.
+func (c *client) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := c.transport.RoundTrip(r)
 	if err == nil {
-		c.http.Timeout = time.Duration(n) * time.Millisecond
+		c.status.Store(int32(response.StatusCode))
 	}
-	return err == nil
+	return response, err
 }
 
-func (c *Client) setCompression(name string) bool {
-	c.compress = name == "gzip"
-	return c.compress || name == "none"
-}
-
-// Start has nothing to do.
-func (c *Client) Start(context.Context) error { return nil }
-
-// Stop closes the connections.
-func (c *Client) Stop(context.Context) error {
-	c.http.CloseIdleConnections()
-	return nil
-}
-
-// UploadTraces sends spans once. An error quotes nothing that the collector has written, which may repeat a header.
-func (c *Client) UploadTraces(ctx context.Context, spans []*tracev1.ResourceSpans) error {
-	request, err := c.request(ctx, spans)
-	if err != nil {
-		return fmt.Errorf("encoding spans: %w", err)
+// UploadTraces implements otlptrace.Client.
+func (c *client) UploadTraces(ctx context.Context, spans []*tracev1.ResourceSpans) error {
+	if c.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+		defer cancel()
 	}
-	answer, err := c.http.Do(request)
-	if err != nil {
+	c.status.Store(0)
+	err := c.Client.UploadTraces(ctx, spans)
+	status := c.status.Load()
+	switch count, partial := rejectedSpans(err); {
+	case err == nil, partial && count == 0: // the latter is only a warning
+		return nil
+	case partial:
+		return fmt.Errorf("the collector has rejected %d spans", count)
+	case status == 0, errors.As(err, new(*url.Error)):
 		return err
+	case status/100 == 2:
+		return errors.New("the collector's response is not valid OTLP")
 	}
-	defer answer.Body.Close()
-	said, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
-	switch {
-	case answer.StatusCode/100 != 2:
-		return fmt.Errorf("the collector answers with status %d", answer.StatusCode)
-	case err != nil:
-		return fmt.Errorf("reading the collector's answer: %w", err)
-	case answer.Header.Get("Content-Type") == protobuf && rejected(said) > 0:
-		return fmt.Errorf("the collector has rejected %d spans", rejected(said))
-	}
-	return nil
+	return fmt.Errorf("the collector answers with status %d", status)
 }
 
-func (c *Client) request(ctx context.Context, spans []*tracev1.ResourceSpans) (*http.Request, error) {
-	// OTLP gives TracesData the same bytes as ExportTraceServiceRequest, whose package has the gateway.
-	body, err := proto.Marshal(&tracev1.TracesData{ResourceSpans: spans})
-	if err != nil {
-		return nil, err
-	}
-	header := c.header.Clone()
-	header.Set("Content-Type", protobuf)
-	if c.compress {
-		var packed bytes.Buffer
-		w := gzip.NewWriter(&packed)
-		_, err := w.Write(body)
-		if err := errors.Join(err, w.Close()); err != nil {
-			return nil, err
+// rejectedSpans reads the exporter's error for a partial success, whose type cannot be imported.
+func rejectedSpans(err error) (count int64, partial bool) {
+	var typed interface{ ErrorType() string }
+	if errors.As(err, &typed) && reflect.TypeOf(typed).Kind() == reflect.Struct {
+		if field := reflect.ValueOf(typed).FieldByName("RejectedItems"); field.CanInt() {
+			return field.Int(), true
 		}
-		body = packed.Bytes()
-		header.Set("Content-Encoding", "gzip")
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	request.Header = header
-	return request, nil
-}
-
-// rejected reads partial_success.rejected_spans of an ExportTraceServiceResponse. Each is the first field of its message.
-func rejected(answer []byte) uint64 {
-	partial, _ := protowire.ConsumeBytes(first(answer, protowire.BytesType))
-	count, _ := protowire.ConsumeVarint(first(partial, protowire.VarintType))
-	return count
-}
-
-// first returns a message from the value of its field 1 on; nil: it has none of that type.
-func first(message []byte, want protowire.Type) []byte {
-	for {
-		number, kind, length := protowire.ConsumeField(message)
-		if length < 0 {
-			return nil
-		}
-		if number == 1 && kind == want {
-			return message[protowire.SizeTag(number):]
-		}
-		message = message[length:]
-	}
+	return 0, false
 }

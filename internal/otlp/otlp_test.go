@@ -2,13 +2,19 @@ package otlp
 
 import (
 	"compress/gzip"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"slices"
+	"os"
+	"path/filepath"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	tracev1 "go.opentelemetry.io/proto/otlp/trace/v1"
@@ -17,11 +23,29 @@ import (
 
 var spans = []*tracev1.ResourceSpans{{ScopeSpans: []*tracev1.ScopeSpans{{Spans: []*tracev1.Span{{Name: "write"}}}}}}
 
+const protobuf = "application/x-protobuf"
+
+func upload(t *testing.T, url string, secure *tls.Config) error {
+	c, err := New(url, secure)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return errors.Join(c.Start(t.Context()), c.UploadTraces(t.Context(), spans), c.Stop(t.Context()))
+}
+
+func pemFile(t *testing.T, kind string, der []byte) string {
+	name := filepath.Join(t.TempDir(), "file.pem")
+	if err := os.WriteFile(name, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return name
+}
+
 // A collector gets the request that OTLP defines, as OpenTelemetry's variables want it.
 func TestRequest(t *testing.T) {
 	var got collector.ExportTraceServiceRequest
 	var header http.Header
-	server := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		header = r.Header
 		plain, err := gzip.NewReader(r.Body)
 		if err != nil {
@@ -32,18 +56,28 @@ func TestRequest(t *testing.T) {
 			t.Errorf("the body is %q, %v", body, err)
 		}
 	}))
+	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
+	server.StartTLS()
 	defer server.Close()
+	key, err := x509.MarshalPKCS8PrivateKey(server.TLS.Certificates[0].PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	certificate := pemFile(t, "CERTIFICATE", server.Certificate().Raw)
 	env := map[string]string{
-		"OTEL_EXPORTER_OTLP_HEADERS":        "authorization=Basic%20a+b== , no name=x,team=ops",
-		"OTEL_EXPORTER_OTLP_COMPRESSION":    "gzip",
-		"OTEL_EXPORTER_OTLP_TIMEOUT":        "soon",
-		"OTEL_EXPORTER_OTLP_TRACES_TIMEOUT": "60000",
+		"OTEL_EXPORTER_OTLP_ENDPOINT":           "http://127.0.0.1:1",
+		"OTEL_EXPORTER_OTLP_CERTIFICATE":        certificate,
+		"OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE": certificate,
+		"OTEL_EXPORTER_OTLP_CLIENT_KEY":         pemFile(t, "PRIVATE KEY", key),
+		"OTEL_EXPORTER_OTLP_HEADERS":            "authorization=Basic%20a+b== , no name=x,team=ops",
+		"OTEL_EXPORTER_OTLP_COMPRESSION":        "gzip",
+		"OTEL_EXPORTER_OTLP_TIMEOUT":            "soon",
+		"OTEL_EXPORTER_OTLP_TRACES_TIMEOUT":     "60000",
 	}
-	c, ignored := New(server.URL, server.Client().Transport.(*http.Transport).TLSClientConfig, func(name string) string { return env[name] })
-	if want := []string{"OTEL_EXPORTER_OTLP_HEADERS"}; !slices.Equal(ignored, want) || c.http.Timeout != time.Minute {
-		t.Errorf("%q are ignored, and the timeout is %v; want %q and a minute", ignored, c.http.Timeout, want)
+	for name, value := range env {
+		t.Setenv(name, value)
 	}
-	if err := c.UploadTraces(t.Context(), spans); err != nil {
+	if err := upload(t, server.URL, &tls.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	if want := (&collector.ExportTraceServiceRequest{ResourceSpans: spans}); !proto.Equal(&got, want) {
@@ -78,10 +112,32 @@ func TestAnswers(t *testing.T) {
 				t.Error(err)
 			}
 		}))
-		c, _ := New(server.URL, nil, func(string) string { return "" })
-		if got := fmt.Sprint(c.UploadTraces(t.Context(), spans)); got != test.want {
+		if got := fmt.Sprint(upload(t, server.URL, nil)); got != test.want {
 			t.Errorf("got %q, want %q", got, test.want)
 		}
 		server.Close()
+	}
+}
+
+// A batch is retried after a transient failure, and given up at the timeout.
+func TestRetryAndTimeout(t *testing.T) {
+	var requests atomic.Int32
+	release := make(chan struct{})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		switch requests.Add(1) {
+		case 1:
+			w.WriteHeader(http.StatusServiceUnavailable)
+		case 3:
+			<-release
+		}
+	}))
+	defer server.Close()
+	defer close(release)
+	if err := upload(t, server.URL, nil); err != nil || requests.Load() != 2 {
+		t.Errorf("got %v after %d requests, want success after 2", err, requests.Load())
+	}
+	t.Setenv("OTEL_EXPORTER_OTLP_TIMEOUT", "20")
+	if err := upload(t, server.URL, nil); !errors.Is(err, context.DeadlineExceeded) || timeout().Milliseconds() != 20 {
+		t.Errorf("got %v after %v, want a timeout after 20ms", err, timeout())
 	}
 }
