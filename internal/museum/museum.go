@@ -1,16 +1,21 @@
-// Package museum keeps data directories as earlier releases wrote them, and lists what
-// was in them. Its test has every build open them: that is the promise that data opens,
-// whole, in every later release.
+// Package museum has the compatibility fixtures: data that earlier releases wrote, with requests and the responses
+// that they must get. Its tests open each fixture with the current source and use the records in it.
 //
-// A piece is a directory below pieces, named by its release, with two files:
+// A fixture is a directory below pieces, named after its release, and is never regenerated:
 //
-//	nodes.tar.gz   the data directories node1, node2 and node3, after a clean stop
-//	contents.json  Contents: how to open them, and what they answered then
-//	snapshot       a snapshot of the cluster in the end; the oldest pieces have none
+//	nodes.tar.gz   the data directories node1, node2 and node3. From a57c83e2 on, two of the nodes were killed, so
+//	               their Raft logs have a journal
+//	contents.json  Contents
+//	snapshot       a snapshot of the final state; the oldest fixtures have none
 //
-// A release that writes something new gets a piece of its own, which needs PostgreSQL:
+// Certificates and leases in a fixture expire, so the tests set the nodes' clocks to Contents.At.
 //
-//	go run ./internal/museum/collect --binary conclave-of-that-release --release NAME
+// A release that stores something new gets a fixture. Add the new records to package collect, whose coverage.go lists
+// the record types. It needs PostgreSQL and about three minutes. Then check the fixture against the release itself,
+// at once, because a release's clock cannot be set:
+//
+//	go run ./internal/museum/collect --binary FILE --release NAME
+//	go test ./internal/museum -run /NAME -binary FILE
 package museum
 
 import (
@@ -39,25 +44,34 @@ type Contents struct {
 	Shares   []string          `json:"shares"` // any two of them open it
 	Tokens   map[string]string `json:"tokens"` // by name; "root" has all rights
 	Exhibits []Exhibit         `json:"exhibits"`
+
+	// Fixtures before a57c83e2 lack the following.
+
+	Steps        []Exhibit         `json:"steps,omitempty"`        // requests that change the state; sent once, in order, after the Exhibits
+	Key          []byte            `json:"key,omitempty"`          // PKCS #1; signs JWTs, certificates, EC2 documents and passkey assertions
+	Certificates map[string][]byte `json:"certificates,omitempty"` // client certificates for Key, by name
+	Values       map[string]string `json:"values,omitempty"`       // generated values that tests need, such as a TOTP URL
 }
 
 // An Exhibit is a question that a piece answered in its time.
 type Exhibit struct {
-	Path    string              `json:"path"`
-	Options map[string][]string `json:"options,omitempty"`
-	List    bool                `json:"list,omitempty"`
-	Body    map[string]any      `json:"body,omitzero"`     // it is sent to the path, as for a login
-	Once    bool                `json:"once,omitempty"`    // the answer uses up what was asked for
-	Node    string              `json:"node,omitempty"`    // only this node knows; empty: all do
-	As      string              `json:"as"`                // the name of a token
-	Refused string              `json:"refused,omitempty"` // the reason; then there is no answer
-	Answer  json.RawMessage     `json:"answer,omitempty"`  // what of it does not change with time
+	Path           string              `json:"path"`
+	Options        map[string][]string `json:"options,omitempty"`
+	List           bool                `json:"list,omitempty"`
+	Body           map[string]any      `json:"body,omitzero"`  // it is sent to the path, as for a login
+	Once           bool                `json:"once,omitempty"` // the answer uses up what was asked for
+	IdempotencyKey string              `json:"idempotency_key,omitempty"`
+	Await          bool                `json:"await,omitempty"`   // the response depends on a background job, so a step polls for it
+	Node           string              `json:"node,omitempty"`    // only this node knows; empty: all do
+	As             string              `json:"as"`                // the name of a token
+	Refused        string              `json:"refused,omitempty"` // the reason; then there is no answer
+	Answer         json.RawMessage     `json:"answer,omitempty"`  // what of it does not change with time
 }
 
 // Ask asks the exhibit's question. An answer that was refused is one, too.
 func (e Exhibit) Ask(ctx context.Context, c *client.Client) (answer json.RawMessage, refused string, err error) {
 	got, err := e.send(ctx, c)
-	if failed := client.AsError(err); failed != nil && (failed.Reason == client.ReasonDenied || e.Body != nil) {
+	if failed := client.AsError(err); failed != nil && (failed.Reason == client.ReasonDenied || e.Body != nil || e.Refused != "") {
 		return nil, string(failed.Reason), nil
 	}
 	if err != nil {
@@ -68,13 +82,13 @@ func (e Exhibit) Ask(ctx context.Context, c *client.Client) (answer json.RawMess
 		return answer, "", err
 	}
 	if got.Data.IsZero() {
-		return nil, "", fmt.Errorf("%s has no data", e.Path)
+		return json.RawMessage("{}"), "", nil
 	}
 	return json.RawMessage(got.Data.Reveal()), "", nil
 }
 
 func (e Exhibit) send(ctx context.Context, c *client.Client) (*client.Answer, error) {
-	o := client.PathOptions{Parameters: e.Options}
+	o := client.PathOptions{Parameters: e.Options, WriteOptions: client.WriteOptions{IdempotencyKey: e.IdempotencyKey}}
 	switch {
 	case e.Body != nil:
 		return c.Paths.Write(ctx, e.Path, e.Body, o)

@@ -1,12 +1,14 @@
-// Command collect adds a piece to the museum: it runs a cluster of an earlier release's
-// binary, fills it, and keeps its data directories with what they answer. See package
-// museum.
+// Command collect adds a compatibility fixture: it runs a cluster of a release's binary, creates records of every
+// type, and saves the data directories and a snapshot. See package museum.
 package main
 
 import (
 	"archive/tar"
 	"compress/gzip"
 	"context"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -16,7 +18,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/museum"
 	"github.com/conclave-secrets/conclave/internal/testprocess"
 )
@@ -24,7 +25,7 @@ import (
 func main() {
 	binary := flag.String("binary", "", "the conclave binary of the release")
 	release := flag.String("release", "", "the release's name")
-	into := flag.String("into", "internal/museum/pieces", "the museum")
+	into := flag.String("into", "internal/museum/pieces", "the directory of all fixtures")
 	flag.Parse()
 	log.SetFlags(0)
 	if *binary == "" || *release == "" {
@@ -45,41 +46,39 @@ func collect(ctx context.Context, binary, release, into string) (err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	cluster, err := testprocess.Start(ctx, testprocess.Options{Binary: binary, Dir: dir, Nodes: museum.Nodes, Host: museum.Host,
 		// Snapshots, and entries after the last of them.
-		Args: []string{"--raft-snapshot-threshold", "64", "--raft-snapshot-interval", "1s"}})
+		Args: []string{"--raft-snapshot-threshold", "64", "--raft-snapshot-interval", "1s", "--raft-heartbeat", "2s"}})
 	if err != nil {
 		return err
 	}
-	c := &collector{ctx: ctx, cluster: cluster, contents: museum.Contents{Release: release, Tokens: map[string]string{"root": cluster.RootToken.Reveal()}}}
-	for _, share := range cluster.Shares {
-		c.contents.Shares = append(c.contents.Shares, share.Reveal())
-	}
-	if err = os.MkdirAll(into, 0o755); err == nil {
-		err = c.fill()
-	}
-	if err == nil {
-		err = c.ask()
-	}
-	if err == nil {
-		c.contents.At = time.Now().UTC().Truncate(time.Second)
-		err = c.save(filepath.Join(into, "snapshot"))
-	}
-	if c.scheduled != "" {
-		err = errors.Join(err, os.RemoveAll(c.scheduled))
-	}
-	for _, n := range cluster.Nodes { // the leader last, or it would hand over each time
-		err = errors.Join(err, n.Terminate())
-	}
+	defer func() { err = errors.Join(err, cluster.Stop()) }()
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		return err
 	}
-	raw, err := json.MarshalIndent(c.contents, "", "  ")
+	contents := &museum.Contents{Release: release, Tokens: map[string]string{"root": cluster.RootToken.Reveal()},
+		Key: x509.MarshalPKCS1PrivateKey(key), Certificates: map[string][]byte{}, Values: map[string]string{}}
+	provider, err := museum.StartProvider(contents.Key)
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(into, "contents.json"), append(raw, '\n'), 0o644); err != nil {
+	defer provider.Close()
+	c := &collector{Session: museum.NewSession(ctx, contents, cluster, cluster.Nodes[0], nil), ctx: ctx, cluster: cluster, key: key}
+	c.fill()
+	if err := c.Close(); err != nil {
 		return err
 	}
-	return pack(dir, cluster, filepath.Join(into, "nodes.tar.gz"))
+	contents.At = time.Now().UTC().Truncate(time.Second)
+	raw, err := json.MarshalIndent(contents, "", "  ")
+	if err != nil {
+		return err
+	}
+	if err := os.Mkdir(into, 0o755); err != nil {
+		return err
+	}
+	return errors.Join(
+		os.WriteFile(filepath.Join(into, "contents.json"), append(raw, '\n'), 0o644),
+		os.WriteFile(filepath.Join(into, "snapshot"), c.snapshot, 0o644),
+		pack(dir, cluster, filepath.Join(into, "nodes.tar.gz")))
 }
 
 // pack keeps the data directories.
@@ -99,6 +98,9 @@ func pack(dir string, cluster *testprocess.Cluster, path string) (err error) {
 		err = errors.Join(err, fs.WalkDir(root, n.Name, func(name string, entry fs.DirEntry, err error) error {
 			if err != nil {
 				return err
+			}
+			if entry.Name() == "reserve" { // reserved disk space, which a node creates again
+				return fs.SkipDir
 			}
 			info, err := entry.Info()
 			if err != nil {
@@ -120,33 +122,4 @@ func pack(dir string, cluster *testprocess.Cluster, path string) (err error) {
 		}))
 	}
 	return errors.Join(err, out.Close(), packed.Close())
-}
-
-type collector struct {
-	ctx      context.Context
-	cluster  *testprocess.Cluster
-	contents museum.Contents
-	// also are questions that depend on what the cluster has answered.
-	also []museum.Exhibit
-	// scheduled is where the schedule puts its snapshot, which goes when all is done.
-	scheduled string
-}
-
-// as returns a client with the token of that name.
-func (c *collector) as(name string) (*client.Client, error) {
-	return client.New(client.Config{Addresses: c.cluster.Addresses(), CAFile: c.cluster.CAFile(), Token: client.NewToken(c.contents.Tokens[name])})
-}
-
-// save keeps a snapshot of the cluster.
-func (c *collector) save(path string) error {
-	root, err := c.as("root")
-	if err != nil {
-		return err
-	}
-	f, err := os.Create(path)
-	if err != nil {
-		return errors.Join(err, root.Close())
-	}
-	_, err = root.Snapshots.Save(c.ctx, f)
-	return errors.Join(err, f.Close(), root.Close())
 }
