@@ -1,0 +1,4 @@
+package txn
+
+// Deprecated: Use [RewrapKey].
+const RecordRewrap = recordRewrap

@@ -1,0 +1,10 @@
+package findings
+
+import (
+	"github.com/conclave-secrets/conclave/internal/held"
+)
+
+// Held is the type of [Fact.Store].
+//
+// Deprecated: Kept for programs that were written for earlier releases.
+type Held = held.Note

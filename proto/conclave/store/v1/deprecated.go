@@ -1,0 +1,4 @@
+package storev1
+
+// Deprecated: Use [Alias.GetApart].
+func (x *Alias) GetInherited() bool { return x.GetApart() }
