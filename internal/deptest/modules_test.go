@@ -3,9 +3,12 @@ package deptest
 import (
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/mod/modfile"
 )
 
 // modulesOf returns the modules that a package is linked from on a system, sorted. Ours is among them.
@@ -27,5 +30,63 @@ func TestModulesOfTheSDK(t *testing.T) {
 	want := []string{module, "golang.org/x/net", "golang.org/x/sys", "golang.org/x/text", "google.golang.org/genproto/googleapis/rpc", "google.golang.org/grpc", "google.golang.org/protobuf"}
 	if got := modulesOf(t, "client", "linux"); !slices.Equal(got, want) {
 		t.Errorf("the SDK needs %q, want %q", got, want)
+	}
+}
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// docs/dependencies.md gives a reason for each direct dependency, and lists no module that is gone.
+func TestDependenciesAreDocumented(t *testing.T) {
+	used := map[string]bool{}
+	for _, m := range regexp.MustCompile("(?:\\||,) `(\\w+\\.\\S+)`").FindAllStringSubmatch(read(t, "../../docs/dependencies.md"), -1) {
+		used[m[1]] = false
+	}
+	for _, path := range []string{"../../go.mod", "../../cmd/conclave-keeper/go.mod"} {
+		file, err := modfile.Parse(path, []byte(read(t, path)), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range file.Require {
+			documented := false
+			for prefix := range used {
+				if strings.HasPrefix(r.Mod.Path+"/", prefix+"/") {
+					used[prefix], documented = true, true
+				}
+			}
+			if !documented && !r.Indirect {
+				t.Errorf("add %s to docs/dependencies.md, with its reason", r.Mod.Path)
+			}
+		}
+	}
+	for prefix, required := range used {
+		if !required {
+			t.Errorf("remove %s from docs/dependencies.md", prefix)
+		}
+	}
+}
+
+// Only internal/httpclient builds an HTTP transport, so the rules of docs/outbound.md hold for every request.
+func TestOneHTTPTransport(t *testing.T) {
+	const files = `{{if and .Module .Module.Main}}{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{end}}`
+	out, err := exec.Command("go", "list", "-deps", "-f", files, module+"/cmd/conclave").Output()
+	if err != nil {
+		t.Fatalf("listing files: %v", err)
+	}
+	transport := regexp.MustCompile(`\bhttp\.(Transport\{|DefaultTransport|DefaultClient|(Get|Head|Post|PostForm)\()`)
+	var found []string
+	for line := range strings.Lines(string(out)) {
+		if path := strings.TrimSpace(line); transport.MatchString(read(t, path)) {
+			found = append(found, path)
+		}
+	}
+	if len(found) != 1 || !strings.HasSuffix(found[0], "internal/httpclient/client.go") {
+		t.Errorf("HTTP transports are built in %q, want only internal/httpclient", found)
 	}
 }
