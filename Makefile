@@ -49,6 +49,10 @@ RACE := ./core/... ./server/... ./cluster/... ./audit ./auth/... ./storage/state
 PROCESS := ./internal/testprocess ./internal/testforeign ./ui/flows ./internal/testapp ./deploy ./scripts/release \
 	./jepsen/faultfs ./jepsen/real ./jepsen/fabric
 
+# The slowest packages of make test, which start first. They often wait for nodes, so more run at once than there are cores.
+FIRST := ./cmd/conclave ./server ./core ./cluster ./fsm
+OVERLAP := -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
+
 # These examine the whole tree, whose changes Go's test cache would not notice.
 TREE := ./internal/museum ./internal/surface ./internal/deptest
 
@@ -63,8 +67,8 @@ STAGE := $(GO) run ./scripts/test '$(OUT)'
 test: export CONCLAVE_TEST_BASIC := 1
 test: binaries vet
 	@rm -f '$(OUT)'/*.json
-	@$(STAGE) run unit $(TEST) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(PROCESS) $(TREE))")
-	@$(STAGE) run compatibility $(TEST) -count=1 $(TREE)
+	@$(STAGE) run unit $(TEST) $(OVERLAP) $(FIRST) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(PROCESS) $(TREE))")
+	@$(STAGE) run compatibility $(TEST) $(OVERLAP) -count=1 $(TREE)
 	@$(STAGE) run failover $(TEST) -count=1 -short -run '^TestLeaderKills$$' ./internal/testprocess
 	@$(STAGE) summary
 

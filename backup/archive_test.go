@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/iotest"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 type text string
@@ -78,8 +80,9 @@ func TestEveryFlippedBitIsNoticed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	bits := testenv.Rounds(t, 8)
 	for i := range file {
-		for bit := range 8 {
+		for bit := range bits {
 			file[i] ^= 1 << bit
 			m, s, got, err := read(bytes.NewReader(file))
 			file[i] ^= 1 << bit

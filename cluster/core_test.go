@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 func put(key, value string) *fsm.Batch {
@@ -315,6 +316,7 @@ func TestLogTimeIgnoresWallJumps(t *testing.T) {
 // Log time stands still while nobody writes. A reader on any node still sees it moved on, and a
 // cluster without readers writes nothing.
 func TestReadersSeeTimePass(t *testing.T) {
+	testenv.Extended(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 7, 3, nil)
 		defer c.Close()

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/storage/state"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -33,7 +34,7 @@ func TestKilledLeaderCostsUnderATenth(t *testing.T) {
 func gapsAre(t *testing.T, voters int, atMost time.Duration, end func(*clustertest.Network, string)) {
 	t.Helper()
 	var gaps []time.Duration
-	for seed := range uint64(150) {
+	for seed := range testenv.Rounds(t, uint64(150)) {
 		synctest.Test(t, func(t *testing.T) {
 			c := clustertest.New(t, seed, voters, nil)
 			defer c.Close()

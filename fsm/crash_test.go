@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/storage/state"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -170,6 +171,7 @@ func TestCrashAtEveryWriteBoundary(t *testing.T) {
 // answered is right, an error stays, and what is on disk is the state after some
 // entry.
 func TestInjectedErrorAtEveryWrite(t *testing.T) {
+	testenv.Extended(t)
 	s := newScript(t)
 	failures, fatal := 0, 0
 	for _, forever := range []bool{false, true} {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 var (
@@ -18,7 +20,7 @@ var (
 // calls of Apply, wherever the machine restarts from its disk, and wherever it
 // is carried to another disk as a snapshot.
 func TestMetamorphic(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+uint64(*histories) && !t.Failed(); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+uint64(testenv.Rounds(t, *histories)) && !t.Failed(); seed++ {
 		h := newHistorian(t, seed)
 		want := h.write(80)
 		dice := rand.New(rand.NewPCG(seed, 3))

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // A model says what the machine should hold, in plain maps and without any
@@ -431,7 +433,7 @@ func (m *model) purge(prefix string) {
 
 // The machine holds and answers, entry by entry, what the model does.
 func TestModel(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+uint64(*histories) && !t.Failed(); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+uint64(testenv.Rounds(t, *histories)) && !t.Failed(); seed++ {
 		h := newHistorian(t, seed)
 		h.plain = true
 		h.write(0)

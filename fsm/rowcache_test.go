@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // Whatever is written, evicted and read at the same time, a view reads through
@@ -27,6 +29,7 @@ func TestRowCacheAgreesWithTheStore(t *testing.T) {
 				case <-done:
 					return
 				default:
+					runtime.Gosched() // or the writer waits for a preemption at each step
 				}
 				if err := compareOnce(r.machine, rng, keys); err != nil {
 					t.Error(err)
@@ -101,6 +104,7 @@ func TestRowCacheKeepsOldRowsOut(t *testing.T) {
 
 // Each survey of a million secrets sends that many rows through the cache. The memory that it takes stays near its limit.
 func TestCacheKeepsItsLimitWhileRowsComeAndGo(t *testing.T) {
+	testenv.Extended(t)
 	heap := func() int {
 		var m runtime.MemStats
 		runtime.GC()

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 var seeds = flag.String("seeds", "200", "how many seeds the simulation runs")
@@ -55,6 +57,7 @@ func call(t *testing.T, args ...string) (code int, stdout, stderr string) {
 // The simulation over many seeds finds nothing, and enough went wrong in it for that
 // to mean something.
 func TestSimulation(t *testing.T) {
+	testenv.Extended(t)
 	code, out, complaints := call(t, "sim", "--seeds", *seeds, "--format", "json")
 	if code != 0 {
 		t.Fatalf("exit code %d: %s%s", code, out, complaints)
@@ -111,6 +114,7 @@ func TestFindings(t *testing.T) {
 
 // Every mutant is caught, by the checker that is meant for it.
 func TestMutantsAreCaught(t *testing.T) {
+	testenv.Extended(t)
 	code, out, complaints := call(t, "mutants", "--format", "json")
 	var catches []catch
 	if err := json.Unmarshal([]byte(out), &catches); err != nil {

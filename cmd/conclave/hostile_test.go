@@ -19,6 +19,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/clitest"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -106,6 +107,7 @@ func fillHostile(m protoreflect.Message, raw []byte, depth int) {
 // Whatever a server answers, no command writes what moves a cursor or hides text to a terminal, and
 // none begins a line with words of the server's. The commands are those of the examples in the help.
 func TestHostileServers(t *testing.T) {
+	testenv.Extended(t)
 	t.Chdir(t.TempDir()) // some commands write files
 	for name, data := range hostileAnswers {
 		var calls atomic.Int64

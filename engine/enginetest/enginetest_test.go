@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // The reference keeps its own contract.
@@ -60,6 +61,7 @@ func TestMutant(t *testing.T) {
 
 // Each suite fails over whatever breaks one promise: a test of the tests.
 func TestSuitesCatch(t *testing.T) {
+	testenv.Extended(t)
 	catch := func(name string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

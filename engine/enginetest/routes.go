@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -249,6 +250,7 @@ func (d *desk) do(a Ask) (s served) {
 // The asks must include a successful one for every route and for every gRPC method that it answers, on a store
 // as Prepare leaves it. Some should be refused there.
 func TestRoutes(t *testing.T, b engine.Backend, o RouteOptions, asks ...Ask) {
+	short := testenv.Short(t)
 	d := newDesk(t, b, o)
 	t.Run("declaration", func(t *testing.T) { declaredWell(t, d) })
 	t.Run("coverage", func(t *testing.T) { covered(t, d, asks) })
@@ -259,7 +261,7 @@ func TestRoutes(t *testing.T, b engine.Backend, o RouteOptions, asks ...Ask) {
 			s.errors()
 			s.commits()
 			s.atOnce()
-			s.hostile()
+			s.hostile(short)
 		})
 	}
 }

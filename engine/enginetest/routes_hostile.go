@@ -146,8 +146,8 @@ func spellObject(o engine.Object) string {
 }
 
 // hostile: whatever an ask contains, nothing panics, a read stages nothing, what is staged can be committed,
-// and no error or warning repeats the ask.
-func (s *routeSuite) hostile() {
+// and no error or warning repeats the ask. The short form tries a sample of the requests.
+func (s *routeSuite) hostile(short bool) {
 	o := s.run(&Probe{}, s.ask)
 	if o.route == nil {
 		return
@@ -160,7 +160,11 @@ func (s *routeSuite) hostile() {
 		}
 		return
 	}
+	n := 0
 	for a := range hostileAsks(s.ask, o.route.Parameters(), o.route.TakesBody()) {
+		if n++; short && n%11 != 0 {
+			continue
+		}
 		s.survives(a)
 		if s.Failed() {
 			return

@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // likeReference runs the same random transactions on the harness and the reference, some of them at the same
 // time, and expects the same answers.
 func likeReference(t *testing.T, open func(*testing.T) Harness) {
 	seeds := uint64(200)
-	if testing.Short() {
+	if testenv.Short(t) {
 		seeds = 20
 	}
 	ends := map[string]int{}

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/internal/held"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -194,7 +195,7 @@ func TestSearchPages(t *testing.T) {
 
 // However reports are divided, and however findings lie in pages, what is there is what the last reports said.
 func TestReportsAgainstModel(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range testenv.Rounds(t, uint64(8)) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		d := newDesk(t, Backend{PageFindings: 1 + random.IntN(9), PageBytes: 2000 + random.IntN(9000), CommitBytes: 1 + random.IntN(5000)})
 		there, known := map[string]bool{}, map[string]bool{}

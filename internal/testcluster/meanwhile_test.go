@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testcluster"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // meanwhile has the cluster go back to a snapshot, and does something else while that is being sent.
@@ -70,6 +71,7 @@ func reopen(t *testing.T, s *testcluster.Sim, shares []string) {
 // While a snapshot is being restored, somebody makes a new data key. What is acknowledged afterwards is sealed with it, and opens
 // after all nodes have restarted.
 func TestKeysOutliveARestore(t *testing.T) {
+	testenv.Extended(t)
 	synctest.Test(t, func(t *testing.T) {
 		s, done := start(t, testcluster.Options{Seed: 1})
 		defer done()
@@ -97,6 +99,7 @@ func TestKeysOutliveARestore(t *testing.T) {
 
 // While a snapshot is being restored, custodians verify new shares and destroy the old ones. The new ones open the cluster.
 func TestSharesOutliveARestore(t *testing.T) {
+	testenv.Extended(t)
 	synctest.Test(t, func(t *testing.T) {
 		s, done := start(t, testcluster.Options{Seed: 2})
 		defer done()

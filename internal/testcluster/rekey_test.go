@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testcluster"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -21,7 +22,7 @@ var rekeysFlag = flag.Int("rekeys", 20, "how many rekeys under faults are simula
 // new ones do, somebody has them.
 func TestRekeysUnderFaults(t *testing.T) {
 	ended := map[uint32]int{}
-	for seed := range uint64(*rekeysFlag) {
+	for seed := range uint64(testenv.Rounds(t, *rekeysFlag)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { ended[rekeyUnderFaults(t, seed)]++ })
 		})

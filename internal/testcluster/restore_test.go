@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testcluster"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/storage/state"
 	"github.com/conclave-secrets/conclave/storage/vfs"
@@ -63,7 +64,8 @@ func goBack(t *testing.T, s *testcluster.Sim, through *testcluster.Process, snap
 // nothing has; all nodes hold the same; and no write is lost that was acknowledged afterwards.
 func TestRestoresUnderFaults(t *testing.T) {
 	went := 0
-	for seed := range uint64(*restoresFlag) {
+	seeds := testenv.Rounds(t, *restoresFlag)
+	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				if restoreUnderFaults(t, seed) {
@@ -72,8 +74,8 @@ func TestRestoresUnderFaults(t *testing.T) {
 			})
 		})
 	}
-	t.Logf("%d of %d clusters went back", went, *restoresFlag)
-	if *restoresFlag >= 10 && (went == 0 || went == *restoresFlag) {
+	t.Logf("%d of %d clusters went back", went, seeds)
+	if seeds >= 10 && (went == 0 || went == seeds) {
 		t.Error("the faults come always too late, or always too early")
 	}
 }

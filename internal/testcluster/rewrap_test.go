@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testcluster"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -24,7 +25,7 @@ var rewrapsFlag = flag.Int("rewraps", 20, "in how many clusters old values are s
 // All old values are sealed anew while others write, and the leader dies in the middle of it. Nobody loses a write, and at the
 // end nothing has an older key.
 func TestOldValuesAreSealedAnew(t *testing.T) {
-	for seed := range uint64(*rewrapsFlag) {
+	for seed := range uint64(testenv.Rounds(t, *rewrapsFlag)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { rewrapUnderFaults(t, seed) })
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/redact"
 	"github.com/conclave-secrets/conclave/internal/testcluster"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -24,7 +25,7 @@ var rootsFlag = flag.Int("root-tokens", 20, "how many root tokens are made under
 // there are no tokens that no ceremony made.
 func TestRootTokensUnderFaults(t *testing.T) {
 	handed, unanswered := 0, 0
-	for seed := range uint64(*rootsFlag) {
+	for seed := range uint64(testenv.Rounds(t, *rootsFlag)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				made := rootTokenUnderFaults(t, seed)

@@ -36,6 +36,14 @@ func Basic(t testing.TB) bool {
 // Short reports whether a test should take its short form: under -short, and in "make test".
 func Short(t testing.TB) bool { return Basic(t) || testing.Short() }
 
+// Rounds returns how many seeds or rounds a test runs: full, or a tenth of it in its short form.
+func Rounds[N ~int | ~int64 | ~uint64](t testing.TB, full N) N {
+	if Short(t) {
+		return (full + 9) / 10
+	}
+	return full
+}
+
 // Extended leaves a test to "make test-all", because it is slow or needs more than Go.
 func Extended(t testing.TB) {
 	t.Helper()

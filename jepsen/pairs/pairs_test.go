@@ -4,6 +4,7 @@ import (
 	"flag"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/jepsen/bubble"
 )
 
@@ -15,7 +16,8 @@ var (
 // Whatever two things operators do at once: who holds the newest shares opens every value, and what was ended stays ended.
 func TestPairs(t *testing.T) {
 	met := 0
-	for seed := *firstFlag; seed < *firstFlag+*seedsFlag; seed++ {
+	seeds := testenv.Rounds(t, *seedsFlag)
+	for seed := *firstFlag; seed < *firstFlag+seeds; seed++ {
 		r, err := Run(func(seed uint64, f func()) { bubble.Run(t, seed, f) }, Options{Seed: seed})
 		if err != nil {
 			t.Fatal(err)
@@ -28,7 +30,7 @@ func TestPairs(t *testing.T) {
 			t.Errorf("seed %d, %q and %q: %s", seed, r.Pair[0], r.Pair[1], found)
 		}
 	}
-	if met < int(*seedsFlag)/2 {
-		t.Errorf("of %d pairs only %d met", *seedsFlag, met)
+	if met < int(seeds)/2 {
+		t.Errorf("of %d pairs only %d met", seeds, met)
 	}
 }

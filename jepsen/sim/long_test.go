@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/jepsen/history"
 	"github.com/conclave-secrets/conclave/jepsen/sim"
 )
@@ -12,6 +13,7 @@ import (
 // Hours of virtual time are as sound as seconds: leases of hours expire, receipts and
 // their leases go, and the rest is judged as ever.
 func TestLongRuns(t *testing.T) {
+	testenv.Extended(t)
 	var sum sim.Counts
 	began, before := time.Now(), processorTime(t)
 	for seed := range uint64(4) {

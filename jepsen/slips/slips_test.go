@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/jepsen/slips"
 )
 
@@ -109,6 +110,7 @@ var noticed = map[string]string{
 
 // Mistakes are noticed by the tests that see them, and the others are told. The source stays as it is.
 func TestRun(t *testing.T) {
+	testenv.Extended(t)
 	root := t.TempDir()
 	for name, text := range room {
 		if err := os.WriteFile(filepath.Join(root, name), []byte(text), 0o600); err != nil {

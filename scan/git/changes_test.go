@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/scan/git"
 )
 
@@ -32,6 +33,7 @@ func (r *repository) head(name string) string {
 // A secret counts as new whichever of several versions the scanner meets it in. Processors meet them in any order, so
 // this looks many times.
 func TestNewInSomeVersion(t *testing.T) {
+	testenv.Extended(t)
 	for name, test := range map[string]struct {
 		do   func(r *repository)
 		want string

@@ -22,6 +22,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/custody"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/internal/vouched"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
@@ -65,6 +66,7 @@ func sealedError(*x509.Certificate, []string) ([]byte, error) {
 // Over a year certificates follow each other every hour, and at no moment is one shown that expires soon, or that clients
 // would doubt.
 func TestRenewalOverAYear(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f, err := core.Found(rand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)

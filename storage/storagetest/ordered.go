@@ -7,6 +7,8 @@ import (
 	"io"
 	"slices"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // OrderedStore is the ordered map of bytes that the state machine keeps its tables
@@ -89,7 +91,7 @@ func TestOrderedStore(t *testing.T, disk func(*testing.T) Disk[OrderedStore]) {
 	t.Run("closed", func(t *testing.T) { orderedClosed(t, disk(t)) })
 	t.Run("random", func(t *testing.T) {
 		seeds := uint64(4)
-		if testing.Short() {
+		if testenv.Short(t) {
 			seeds = 1
 		}
 		for seed := range seeds {

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // A commit is durable with the next Flush, and not lost by a clean end. A power
@@ -26,7 +28,7 @@ func orderedDurability(l *ordered) {
 		commit(l, changes)
 	}
 	flushed, commits := 0, 80
-	if testing.Short() {
+	if testenv.Short(t) {
 		commits = 30
 	}
 	for n := 1; n <= commits; n++ {
