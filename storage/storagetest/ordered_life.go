@@ -10,8 +10,6 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
-
-	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
 // A commit is durable with the next Flush, and not lost by a clean end. A power
@@ -28,7 +26,7 @@ func orderedDurability(l *ordered) {
 		commit(l, changes)
 	}
 	flushed, commits := 0, 80
-	if testenv.Short(t) {
+	if testing.Short() {
 		commits = 30
 	}
 	for n := 1; n <= commits; n++ {
