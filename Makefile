@@ -29,7 +29,7 @@ TAGS := pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -tags=$(TAGS) -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
 
-# The compiler is faster with less garbage collection. Tests run without this setting: see TEST.
+# The compiler and in-process tests are faster with less garbage collection. Real nodes tune their own: see "process".
 TESTING := test test-rest check vet lint extended race process jepsen
 $(TESTING): export GOGC := 400
 
@@ -57,7 +57,7 @@ OVERLAP := -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
 TREE := ./internal/museum ./internal/surface ./internal/deptest
 
 # Tests are linked without symbols and with invariant checks, and are vetted once, by "vet". CI uses no cached result.
-TEST := -exec='env -u GOGC' -vet=off -ldflags='-s -w -X $(MODULE)/internal/invariant.mode=on' -timeout 20m -parallel 4 \
+TEST := -vet=off -ldflags='-s -w -X $(MODULE)/internal/invariant.mode=on' -timeout 20m -parallel 4 \
 	$(if $(CI),-count=1) $(TESTFLAGS)
 STAGE := $(GO) run ./scripts/test '$(OUT)'
 
@@ -106,7 +106,7 @@ race: binaries
 
 process: binaries
 	$(GO) run ./internal/testprocess/prebuild -releases
-	@$(STAGE) run process $(TEST) -short -count=1 $(PROCESS)
+	@$(STAGE) run process $(TEST) -exec='env -u GOGC' -short -count=1 $(PROCESS)
 
 jepsen: binaries
 	@scripts/jepsen

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/evidence"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -285,6 +286,7 @@ func TestRulesAreJudgedContinuously(t *testing.T) {
 
 // In a large cluster the lists are bounded, the counts are whole, and answers say what they have not seen.
 func TestRulesInALargeCluster(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	f := newObserved(t)
 	for i := range 2300 {

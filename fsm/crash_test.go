@@ -136,7 +136,7 @@ func TestCrashAtEveryWriteBoundary(t *testing.T) {
 		durable uint64
 		op      string
 	}
-	for _, percent := range []int{0, 50, 100} {
+	for _, percent := range []int{50, 0, 100}[:testenv.Rounds(t, 3)] {
 		var mu sync.Mutex
 		var cuts []cut
 		var durable atomic.Uint64

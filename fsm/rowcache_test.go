@@ -39,7 +39,7 @@ func TestRowCacheAgreesWithTheStore(t *testing.T) {
 		})
 	}
 	rng := rand.New(rand.NewPCG(2, 0))
-	for i := range 2000 {
+	for i := range testenv.Rounds(t, 2000) {
 		if i%10 == 0 {
 			if err := r.machine.forget(); err != nil {
 				t.Fatal(err)

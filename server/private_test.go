@@ -48,6 +48,7 @@ func TestDataDirPermissions(t *testing.T) {
 			if err := os.Chmod(dir, test.dir); err != nil {
 				t.Fatal(err)
 			}
+			t.Cleanup(func() { _ = os.Chmod(dir, 0o700) }) // TempDir reports if it cannot remove the directory
 			var log bytes.Buffer
 			err := keepPrivate(dir, slog.New(slog.NewTextHandler(&log, nil)))
 			var wrong *DataDirError

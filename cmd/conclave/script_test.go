@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 
 // The command line tells mistakes apart and explains them, without a server.
 func TestScripts(t *testing.T) {
-	testscript.Run(t, testscript.Params{Dir: "testdata/script", Cmds: scriptCommands})
+	testscript.Run(t, testscript.Params{Dir: "testdata/script", Cmds: scriptCommands, Setup: setUp})
 }
 
 // The commands work against real clusters of child processes.
@@ -31,12 +31,11 @@ func TestEndToEnd(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/e2e", Cmds: scriptCommands,
 		Setup: func(env *testscript.Env) error {
-			env.Values[testKey{}] = env.T()
 			// Temporary directories of "conclave dev" are made, and must be
 			// gone again, here.
 			tmp := filepath.Join(env.WorkDir, "tmp")
 			env.Setenv("TMPDIR", tmp)
-			return os.MkdirAll(tmp, 0o700)
+			return errors.Join(setUp(env), os.MkdirAll(tmp, 0o700))
 		},
 	})
 }
@@ -51,7 +50,14 @@ var scriptCommands = map[string]func(*testscript.TestScript, bool, []string){
 
 type testKey struct{}
 
-// needs declares a program that an end-to-end script uses beyond git and the POSIX tools: needs PROGRAM.
+// setUp gives a script its own home directory, outside the files that it scans.
+func setUp(env *testscript.Env) error {
+	env.Values[testKey{}] = env.T()
+	env.Setenv("HOME", env.T().(testing.TB).TempDir())
+	return nil
+}
+
+// needs declares a program that a script uses beyond git and the POSIX tools: needs PROGRAM.
 func needs(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: needs PROGRAM")

@@ -73,7 +73,7 @@ func TestClouds(t *testing.T) {
 		{"google", pages{preemptedPath: "canary"}, "neither TRUE nor FALSE"},
 		{"google", nil, "status 404"},
 		{"google", pages{preemptedPath: "/other", "/other": "TRUE"}, "status 302"},
-		{"google", pages{preemptedPath: "TRUE" + strings.Repeat(" ", maxAnswer)}, "more than 262144 bytes"},
+		{"google", pages{preemptedPath: "TRUE" + strings.Repeat(" ", maxAnswer)}, "larger than 262144 bytes"},
 		{"azure", pages{eventsPath: `{"Events": []}`}, ""},
 		{"azure", event("Terminate", "SET_1", ""), "end 08:22;"},
 		{"azure", event("Terminate", "set_10", ""), ""},

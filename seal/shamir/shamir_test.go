@@ -18,6 +18,7 @@ import (
 	pgparmor "github.com/ProtonMail/go-crypto/openpgp/armor"
 	"pgregory.net/rapid"
 
+	"github.com/conclave-secrets/conclave/internal/testenv"
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )
 
@@ -45,6 +46,7 @@ func TestAnyThresholdRecovers(t *testing.T) {
 
 // The extremes work: one of one, and 255 of 255.
 func TestExtremes(t *testing.T) {
+	testenv.Extended(t)
 	for _, n := range []int{1, shamir.MaxShares} {
 		root, shares, c, err := shamir.Split(rand.Reader, n, n)
 		if err != nil {

@@ -30,10 +30,10 @@ func frameOf(kind, flags byte, stream uint32, payload []byte) []byte {
 	return slices.Concat([]byte{byte(n >> 16), byte(n >> 8), byte(n), kind, flags}, binary.BigEndian.AppendUint32(nil, stream), payload)
 }
 
-// headersOf a call, POST and https, and two without compression, RFC 7541, section 6.2.2.
+// headersOf encodes the headers of a call in HPACK (RFC 7541): POST, https, an authority, the path and the content type.
 func headersOf(path string) []byte {
 	const kind = "application/grpc"
-	return slices.Concat([]byte{0x83, 0x87, 0x04, byte(len(path))}, []byte(path), []byte{0x0f, 0x10, byte(len(kind))}, []byte(kind))
+	return slices.Concat([]byte{0x83, 0x87, 0x01, 1, 'n', 0x04, byte(len(path))}, []byte(path), []byte{0x0f, 0x10, byte(len(kind))}, []byte(kind))
 }
 
 // What the server keeps for calls is bounded: who has it keep more loses his connection, and others go on.
