@@ -13,7 +13,8 @@
 #
 # make build      ./conclave
 # make vuln       govulncheck; VULNDB=DIR or VULNDB=module uses a local database
-# make release    make vuln, then binaries, packages and the image in dist/; KEY=FILE signs them (docs/install.md)
+# make release    make vuln, then make dist
+# make dist       binaries, packages and the image in dist/; KEY=FILE signs them (docs/install.md)
 # make bench      the benchmarks (bench/README.md)
 # make generate   the code of the .proto files, docs/reference.md, and the manifests of the Helm chart
 
@@ -61,7 +62,7 @@ TEST := -vet=off -ldflags='-s -w -X $(MODULE)/internal/invariant.mode=on' -timeo
 	$(if $(CI),-count=1) $(TESTFLAGS)
 STAGE := $(GO) run ./scripts/test '$(OUT)'
 
-.PHONY: $(TESTING) test-all test-deps binaries build bench generate vuln release keeper
+.PHONY: $(TESTING) test-all test-deps binaries build bench generate vuln dist release keeper
 .NOTPARALLEL:
 
 test: export CONCLAVE_TEST_BASIC := 1
@@ -117,7 +118,9 @@ build:
 vuln:
 	@scripts/vuln $(if $(VULNDB),'$(VULNDB)')
 
-release: vuln
+release: vuln dist
+
+dist:
 	$(GO) run ./scripts/release $(if $(KEY),-key '$(KEY)') $(if $(PLATFORMS),-platforms '$(PLATFORMS)') $(if $(MAINTAINER),-maintainer '$(MAINTAINER)')
 
 keeper:
