@@ -37,6 +37,10 @@ func buildOnce(ctx context.Context, source, path string, args []string) (err err
 	if shared == "" {
 		return build(ctx, source, path, args)
 	}
+	// An earlier binary at path may be a link to a shared one, which must not be overwritten.
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
 	shared = filepath.Join(shared, fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, source, args))))
 	lock, err := os.Create(shared + ".lock")
 	if err != nil {
