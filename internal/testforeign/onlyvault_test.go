@@ -75,3 +75,39 @@ func TestVaultOnlyReadsItsWrites(t *testing.T) {
 		t.Error("the refusal repeats the mark")
 	}
 }
+
+// Vault's client has variants of common calls: with request objects, raw responses, optional fields or a nonce.
+func TestVaultOnlyVariants(t *testing.T) {
+	h, ctx, mount := newVaultHand(t), t.Context(), unique(t)
+	done(t, h.sys().Mount(mount, &vault.MountInput{Type: "kv-v2", Description: "kept"}))
+	done(t, did(t, h.sys().TuneMountAllowNil)(mount, vault.TuneMountConfigInput{MaxLeaseTTL: new("1h")}))
+	if m := need[*vault.MountOutput](t)(h.sys().GetMount(mount)); m.Description != "kept" || m.Config.MaxLeaseTTL != 3600 {
+		t.Errorf("tuned %+v", m)
+	}
+
+	l, path := h.logical(), mount+"/data/a"
+	want := func(data string) {
+		t.Helper()
+		got := "none"
+		if s := need[*vault.Secret](t)(did(t, l.ReadWithRequest)(ctx, vault.NewLogicalReadRequest(path, nil, nil))); s != nil {
+			got = fmt.Sprint(s.Data["data"])
+		}
+		if got != data {
+			t.Errorf("read %s, want %s", got, data)
+		}
+	}
+	need[*vault.Secret](t)(did(t, l.WriteWithRequest)(ctx, vault.NewLogicalWriteRequest(path, map[string]any{"data": map[string]any{"a": "1"}}, nil)))
+	want("map[a:1]")
+	done(t, need[*vault.Response](t)(did(t, l.DeleteRaw)(path)).Body.Close())
+	want("<nil>")
+	_, err := did(t, l.DeleteWithRequest)(ctx, vault.NewDeleteRequest(mount+"/metadata/a", nil, nil))
+	done(t, err)
+	want("none")
+	done(t, h.sys().Unmount(mount))
+
+	rekey := need[*vault.RekeyStatusResponse](t)(h.sys().RekeyInit(&vault.RekeyInitRequest{SecretShares: 3, SecretThreshold: 2}))
+	done(t, did(t, h.sys().RekeyCancelWithNonce)(rekey.Nonce))
+	if need[*vault.RekeyStatusResponse](t)(h.sys().RekeyStatus()).Started {
+		t.Error("the rekey was not cancelled")
+	}
+}

@@ -1,6 +1,7 @@
 package testforeign
 
 import (
+	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +21,12 @@ func TestTerraform(t *testing.T) {
 	dir, own := t.TempDir(), "own-"+unique(t)
 	s.Exec(t, `CREATE ROLE "`+own+`" LOGIN`)
 	done(t, os.CopyFS(dir, os.DirFS("testdata/terraform")))
+	// Provider 5.9, which conda-forge has, predates this resource.
+	code, err := os.ReadFile(provider)
+	done(t, err)
+	if !bytes.Contains(code, []byte("_userpass_auth_backend_user")) {
+		done(t, os.Remove(filepath.Join(dir, "userpass-user.tf")))
+	}
 	// This file has Terraform take the provider that is installed here, and ask no registry for one.
 	settings := filepath.Join(t.TempDir(), "terraform.rc")
 	done(t, os.WriteFile(settings, []byte(`provider_installation { dev_overrides { "hashicorp/vault" = "`+filepath.Dir(provider)+`" } }`), 0o600))
