@@ -2,6 +2,7 @@ package httpclient
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -102,5 +103,20 @@ func TestProxyErrors(t *testing.T) {
 			t.Errorf("got %v, want a ProxyError with %q", err, want)
 		}
 		proxy.Close()
+	}
+}
+
+// A typing mistake in the proxy's URL fails the request instead of sending it directly. Exempt hosts are unaffected.
+func TestMalformedProxy(t *testing.T) {
+	for value, valid := range map[string]bool{"proxy.test:3128": true, "http://a:s3cret%zz@proxy.test": false, "http://a:s3cret#@proxy.test": false, "proxy.test:abc": false} {
+		setProxy(t, value)
+		proxyFor := Transport(Options{}).Proxy
+		proxy, err := proxyFor(httptest.NewRequest(http.MethodGet, "https://bucket.test", nil))
+		if (proxy != nil) != valid || errors.As(err, new(*ProxyError)) == valid || strings.Contains(fmt.Sprint(err), "s3cret") {
+			t.Errorf("%s: got %v, %v", value, proxy, err)
+		}
+		if proxy, err := proxyFor(httptest.NewRequest(http.MethodGet, "https://hooks.corp.test", nil)); proxy != nil || err != nil {
+			t.Errorf("%s, host in NO_PROXY: got %v, %v", value, proxy, err)
+		}
 	}
 }

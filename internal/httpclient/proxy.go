@@ -16,13 +16,33 @@ import (
 // proxyFromEnvironment implements the proxy rule: HTTPS_PROXY, HTTP_PROXY and NO_PROXY apply to every host except
 // loopback and the clouds' metadata services. A proxy would reach its own instance of those.
 func proxyFromEnvironment() func(*http.Request) (*url.URL, error) {
-	proxyFor := httpproxy.FromEnvironment().ProxyFunc()
+	// The library ignores a URL that it cannot parse, and the request would bypass the proxy.
+	const malformed = "malformed.invalid"
+	config := httpproxy.FromEnvironment()
+	for _, value := range []*string{&config.HTTPProxy, &config.HTTPSProxy} {
+		if *value != "" && !isProxyURL(*value) {
+			*value = malformed
+		}
+	}
+	proxyFor := config.ProxyFunc()
 	return func(r *http.Request) (*url.URL, error) {
 		if isMetadataService(r.URL.Hostname()) {
 			return nil, nil
 		}
-		return proxyFor(r.URL)
+		proxy, err := proxyFor(r.URL)
+		if proxy != nil && proxy.Host == malformed {
+			return nil, &ProxyError{problem: "has a malformed URL (special characters in a password need percent-encoding)"}
+		}
+		return proxy, err
 	}
+}
+
+func isProxyURL(text string) bool {
+	if !strings.Contains(text, "://") {
+		text = "http://" + text
+	}
+	u, err := url.Parse(text)
+	return err == nil && u.Host != ""
 }
 
 // The metadata services' IPv6 addresses are not link-local.
@@ -42,23 +62,19 @@ func isMetadataService(host string) bool {
 // A ProxyError reports that a request failed at the proxy and did not reach the server. Its text is safe to show to
 // any client: it has neither the proxy's URL, which may contain a password, nor its response.
 type ProxyError struct {
-	status int   // the proxy's response to CONNECT; 0: there was none
-	cause  error // why there was none
+	problem string
+	cause   error
 }
 
 func (e *ProxyError) Error() string {
-	what := "is unreachable"
-	if e.status != 0 {
-		what = fmt.Sprintf("rejected the connection with status %d", e.status)
-	}
-	return "the HTTP proxy " + what + ": check HTTPS_PROXY, or add the host to NO_PROXY"
+	return "the HTTP proxy " + e.problem + ": check HTTPS_PROXY, or add the host to NO_PROXY"
 }
 
 func (e *ProxyError) Unwrap() error { return e.cause }
 
 func checkTunnel(_ context.Context, _ *url.URL, _ *http.Request, response *http.Response) error {
 	if response.StatusCode != http.StatusOK {
-		return &ProxyError{status: response.StatusCode}
+		return &ProxyError{problem: fmt.Sprintf("rejected the connection with status %d", response.StatusCode)}
 	}
 	return nil
 }
@@ -66,7 +82,7 @@ func checkTunnel(_ context.Context, _ *url.URL, _ *http.Request, response *http.
 // asProxyError wraps a failure to connect to the proxy, and returns other errors unchanged.
 func asProxyError(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "proxyconnect" {
-		return &ProxyError{cause: err}
+		return &ProxyError{"is unreachable", err}
 	}
 	return err
 }
