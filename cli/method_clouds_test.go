@@ -52,7 +52,7 @@ func TestGoogleDefaultCredentials(t *testing.T) {
 		t.Fatal(err)
 	}
 	signed := func(assertion string) bool {
-		token, err := jose.ParseSigned(assertion, []jose.SignatureAlgorithm{jose.RS256})
+		token, err := jose.ParseSignedCompact(assertion, []jose.SignatureAlgorithm{jose.RS256})
 		if err != nil {
 			return false
 		}

@@ -13,6 +13,8 @@ import (
 	bao "github.com/openbao/openbao/api/v2"
 )
 
+//lint:file-ignore SA1019 applications still call the deprecated methods
+
 // Engines are mounted, tuned, moved with what lies in them, and ended. Who tunes one
 // of two times to live sends the other as empty text, which changes nothing.
 func TestOpenBaoMounts(t *testing.T) {

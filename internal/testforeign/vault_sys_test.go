@@ -11,6 +11,8 @@ import (
 	vault "github.com/hashicorp/vault/api"
 )
 
+//lint:file-ignore SA1019 applications still call the deprecated methods
+
 // Engines are mounted, tuned, moved with what lies in them, and ended. Who tunes one
 // of two times to live sends the other as empty text, which changes nothing.
 func TestVaultMounts(t *testing.T) {

@@ -103,7 +103,6 @@ func New(o Options) *Server {
 		grpc.NumStreamWorkers(streamWorkers), // their stacks have grown already
 		grpc.MaxHeaderListSize(16<<10),
 		grpc.ReadBufferSize(4<<10), // below it is a whole record of TLS
-		grpc.SharedWriteBuffer(true),
 		grpc.ConnectionTimeout(10*time.Second),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
