@@ -259,7 +259,7 @@ func (b *bucket) explain(ctx context.Context, err error) error {
 	said := &s3.Error{}
 	errors.As(err, &said) // which leaves it empty if the service has not refused
 	if b.iamRole && slices.Contains(credentialCodes, said.Code) {
-		return &Error{it + " rejects the node's IAM role with " + said.Code, "allow the role to put, get, list and delete objects there", err}
+		return &Error{it + " rejects the node's IAM role with " + said.Code, "check the node's AWS credentials, and allow the role to put, get, list and delete objects there", err}
 	}
 	if known := codes[said.Code]; known != nil {
 		return &Error{it + " " + known.Problem, known.Next, err}
