@@ -28,7 +28,8 @@ import "fmt"
 //	   are no longer trusted when all values have the new data key (bundle.go);
 //	   readers get no vote (package cluster); entities and groups, and the logins that came with them (package core);
 //	   a node's log may have a journal (package raftlog)
-//	8  a snapshot schedule may use the node's IAM role (package core/sys)
+//	8  a snapshot schedule may use the node's IAM role (package core/sys); issuers of credentials, fingerprints of fields,
+//	   usage by ids and incidents that the leader runs (package core)
 const (
 	LevelFirst uint64 = 1
 	// FeatureLevel is the highest that this version understands.
@@ -69,6 +70,8 @@ const (
 	LevelJournal uint64 = 7
 	// LevelIAMRole is the first level at which a snapshot schedule may have no access key.
 	LevelIAMRole uint64 = 8
+	// LevelRevocation is the first level at which credentials record their issuer, and secrets the fingerprints of their fields.
+	LevelRevocation uint64 = 8
 )
 
 // maxVersionName bounds the name of a version in the meta row, in bytes.

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"testing"
 )
 
@@ -42,6 +43,19 @@ func Rounds[N ~int | ~int64 | ~uint64](t testing.TB, full N) N {
 		return (full + 9) / 10
 	}
 	return full
+}
+
+// Seeds returns how many seeds a model test runs: CONCLAVE_TEST_SEEDS if it is set, or else Rounds of usual.
+func Seeds(t testing.TB, usual int) int {
+	text := os.Getenv("CONCLAVE_TEST_SEEDS")
+	if text == "" {
+		return Rounds(t, usual)
+	}
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 {
+		t.Fatalf("CONCLAVE_TEST_SEEDS is %q, want a positive number", text)
+	}
+	return n
 }
 
 // Extended leaves a test to "make test-all", because it is slow or needs more than Go.
