@@ -44,7 +44,7 @@ func Own(t testing.TB) *Server {
 }
 
 // mysqld is the name under which scripts/test-deps installs MySQL, because MariaDB has a "mysqld" too.
-const mysqld = "mysql-server"
+const mysqld = "mysqld-lts"
 
 // MySQL returns one of MySQL.
 func MySQL(t testing.TB) *Server {
