@@ -104,7 +104,7 @@ func (pr *proposer) proposeIn(ctx context.Context, s *session, b *fsm.Batch) (de
 	// A batch that no machine can read would halt them all. A bug that makes such a batch must cost no
 	// more than its request.
 	if _, err := fsm.ValidateBatch(raw); err != nil {
-		return delivery{}, fmt.Errorf("proposing batch: %w: %w", err, fsm.ErrNotDone)
+		return delivery{}, &fsm.BatchError{Guards: len(b.Guards), Operations: len(b.Operations), Cause: err}
 	}
 	return pr.deliver(ctx, raw, true)
 }

@@ -33,6 +33,26 @@ func ValidateBatch(p []byte) (*Batch, error) {
 	return b, nil
 }
 
+// A BatchError reports a batch that ValidateBatch has rejected, so that a retry is useless. It is ErrNotDone.
+type BatchError struct {
+	Guards, Operations int
+	Cause              error
+}
+
+// Oversized reports whether the batch has too many guards or operations.
+func (e *BatchError) Oversized() bool { return e.Guards > MaxGuards || e.Operations > MaxOperations }
+
+func (e *BatchError) Error() string {
+	if e.Oversized() {
+		return fmt.Sprintf("the request is too large for one transaction: it reads %d records and writes %d, and the limits are %d and %d",
+			e.Guards, e.Operations, MaxGuards, MaxOperations)
+	}
+	return "the request results in an invalid transaction: " + e.Cause.Error()
+}
+
+// Unwrap returns the cause and ErrNotDone.
+func (e *BatchError) Unwrap() []error { return []error{e.Cause, ErrNotDone} }
+
 // ErrLevel says that what was sent cannot be ordered before the cluster's feature level
 // has risen.
 var ErrLevel = errors.New("the cluster's feature level does not allow this yet")

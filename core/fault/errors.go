@@ -147,7 +147,12 @@ func Sealed() *Error {
 func explainLedger(err error, writes bool) *Error {
 	var again retryable
 	var large *fsm.TooLargeError
+	var batch *fsm.BatchError
 	switch {
+	case errors.As(err, &batch) && batch.Oversized():
+		return Refuse(conclavev1.Reason_REASON_TOO_LARGE, batch.Error(), "split it into smaller requests")
+	case errors.As(err, &batch):
+		return Refuse(conclavev1.Reason_REASON_INVALID, batch.Error(), "")
 	case errors.As(err, &large) && large.Growing():
 		return Refuse(conclavev1.Reason_REASON_TOO_LARGE, large.Error(), "split it, or upgrade every node: nodes of an earlier version take no more")
 	case errors.As(err, &large):

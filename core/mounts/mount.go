@@ -45,6 +45,7 @@ type Table struct {
 	rows     *storev1.MountTable
 	ByPath   []*Mount // longest path first
 	ByID     map[string]*Mount
+	renamed  []*Mount // those of ByPath whose usage id is not their path
 }
 
 // Revision is the same for two tables only if they have the same mounts.
@@ -121,6 +122,9 @@ func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTabl
 		table.ByID[row.Id] = m
 		if !row.Ending {
 			table.ByPath = append(table.ByPath, m)
+			if usageID(row) != row.Path {
+				table.renamed = append(table.renamed, m)
+			}
 		}
 	}
 	slices.SortFunc(table.ByPath, func(a, b *Mount) int { return cmp.Compare(len(b.Path), len(a.Path)) })
@@ -263,6 +267,7 @@ func (t *Tx) Enable(row *storev1.Mount) (conflict string, err error) {
 	if err := t.Christen(row, t.Now()); err != nil {
 		return "", err
 	}
+	table.assignUsageID(row)
 	return "", t.PutMounts(&storev1.MountTable{Mounts: append(slices.Clone(table.rows.Mounts), row)})
 }
 
@@ -340,6 +345,9 @@ func (t *Tx) Move(from, to string) (id, conflict string, err error) {
 		return "", conflict, err
 	}
 	err = t.Change(from, func(row *storev1.Mount) error {
+		if t.View.FeatureLevel() >= fsm.LevelRevocation {
+			row.UsageId = usageID(row)
+		}
 		row.Path, id = to, row.Id
 		return nil
 	})

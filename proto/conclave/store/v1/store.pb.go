@@ -609,6 +609,7 @@ type Mount struct {
 	SealWrap                  bool             `protobuf:"varint,19,opt,name=seal_wrap,json=sealWrap,proto3" json:"seal_wrap,omitempty"`
 	ForceNoCache              bool             `protobuf:"varint,20,opt,name=force_no_cache,json=forceNoCache,proto3" json:"force_no_cache,omitempty"`
 	AuditedHeaders            []*AuditedHeader `protobuf:"bytes,21,rep,name=audited_headers,json=auditedHeaders,proto3" json:"audited_headers,omitempty"` // of all requests; only the mount of the system has them
+	UsageId                   string           `protobuf:"bytes,22,opt,name=usage_id,json=usageId,proto3" json:"usage_id,omitempty"`                      // replaces the path in usage records; empty: it equals the path. From feature level 8
 	unknownFields             protoimpl.UnknownFields
 	sizeCache                 protoimpl.SizeCache
 }
@@ -788,6 +789,13 @@ func (x *Mount) GetAuditedHeaders() []*AuditedHeader {
 		return x.AuditedHeaders
 	}
 	return nil
+}
+
+func (x *Mount) GetUsageId() string {
+	if x != nil {
+		return x.UsageId
+	}
+	return ""
 }
 
 // AuditedHeader is a header of HTTP that the audit log shows.
@@ -2664,7 +2672,7 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x06parent\x18\x03 \x01(\fR\x06parent\">\n" +
 	"\n" +
 	"MountTable\x120\n" +
-	"\x06mounts\x18\x01 \x03(\v2\x18.conclave.store.v1.MountR\x06mounts\"\xe1\a\n" +
+	"\x06mounts\x18\x01 \x03(\v2\x18.conclave.store.v1.MountR\x06mounts\"\xfc\a\n" +
 	"\x05Mount\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -2690,7 +2698,8 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x05local\x18\x12 \x01(\bR\x05local\x12\x1b\n" +
 	"\tseal_wrap\x18\x13 \x01(\bR\bsealWrap\x12$\n" +
 	"\x0eforce_no_cache\x18\x14 \x01(\bR\fforceNoCache\x12I\n" +
-	"\x0faudited_headers\x18\x15 \x03(\v2 .conclave.store.v1.AuditedHeaderR\x0eauditedHeaders\x1a:\n" +
+	"\x0faudited_headers\x18\x15 \x03(\v2 .conclave.store.v1.AuditedHeaderR\x0eauditedHeaders\x12\x19\n" +
+	"\busage_id\x18\x16 \x01(\tR\ausageId\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +
