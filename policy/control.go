@@ -63,36 +63,56 @@ func (a *ACL) Awaits(req Request) bool {
 	return m != nil && m.judgeControls(&req).why != Granted
 }
 
-// Controls tells whether any rule demands approvals.
+// Controls tells whether any rule requires approvals, MFA or a reason.
 func (a *ACL) Controls() bool {
-	return slices.ContainsFunc(a.rules, func(m *mergedRule) bool { return len(m.controls) > 0 })
+	return slices.ContainsFunc(a.rules, func(m *mergedRule) bool { return m.controlled() })
 }
 
-// ShedBy tells whether a part of a's policies would do without approvals that a demands. That is so if the part lacks a
-// control, and has a rule that would allow the same in its place.
+func (m *terms) controlled() bool { return len(m.controls)+len(m.factors) > 0 || m.needsReason }
+
+// ShedBy tells whether a subset of a's policies would allow a request without the approvals, MFA or reason that a requires. That is
+// so if the subset lacks such a requirement, and has a rule that would allow the same in its place.
 func (a *ACL) ShedBy(part *ACL) bool {
 	kept := map[string]*mergedRule{}
 	for _, m := range part.rules {
 		kept[m.pattern.key()] = m
 	}
 	for rank, m := range a.rules {
-		for _, c := range m.controls {
-			same := func(d control) bool { return c.Same(d.Control) && c.capabilities == d.capabilities }
-			for _, lower := range a.rules[rank:] {
-				heir := kept[lower.pattern.key()]
-				if heir == nil || !mayOverlap(m.pattern.text, heir.pattern.text) {
-					continue
-				}
-				if heir.capabilities&CapabilityDeny == 0 && heir.capabilities&cmp.Or(c.capabilities, m.capabilities) != 0 && !slices.ContainsFunc(heir.controls, same) {
-					return true
-				}
-				if lower == m { // it decides all that it did before
-					break
-				}
+		if !m.controlled() {
+			continue
+		}
+		for _, lower := range a.rules[rank:] {
+			heir := kept[lower.pattern.key()]
+			if heir == nil || !mayOverlap(m.pattern.text, heir.pattern.text) {
+				continue
+			}
+			if heir.capabilities&CapabilityDeny == 0 && heir.requiresLess(m.terms) {
+				return true
+			}
+			if lower == m { // it decides all that it did before
+				break
 			}
 		}
 	}
 	return false
+}
+
+// requiresLess tells whether m grants one of other's capabilities without a requirement that other has for it.
+func (m *terms) requiresLess(other *terms) bool {
+	for _, c := range other.controls {
+		same := func(d control) bool { return c.Same(d.Control) && c.capabilities == d.capabilities }
+		if m.capabilities&cmp.Or(c.capabilities, other.capabilities) != 0 && !slices.ContainsFunc(m.controls, same) {
+			return true
+		}
+	}
+	lacksFactor := func(f requiredParameter) bool {
+		return !slices.ContainsFunc(m.factors, func(g requiredParameter) bool { return f.name == g.name })
+	}
+	lacksPattern := func(p reasonPattern) bool {
+		return !slices.ContainsFunc(m.reasons, func(q reasonPattern) bool { return p.expression.String() == q.expression.String() })
+	}
+	return m.capabilities&other.capabilities != 0 &&
+		(other.needsReason && !m.needsReason || slices.ContainsFunc(other.factors, lacksFactor) || slices.ContainsFunc(other.reasons, lacksPattern))
 }
 
 // mayOverlap is false only for two patterns that match no path in common. A directory is listed with and without its slash.

@@ -184,20 +184,23 @@ func (r *createToken) make(c *core.Call, s tokens.TokenSpec, orphan bool) (*core
 	return core.AuthOf(made), nil
 }
 
-// keepsControls refuses a token that has a part of the caller's rights, and could do without approvals what the caller cannot.
-// Other policies than the caller's are given by sudo or by a role, and so by an administrator's choice.
+// keepsControls rejects a token that could use the caller's permissions without the approvals, MFA or reason that the caller needs.
+// What other policies grant is an administrator's choice, because only sudo or a role gives them.
 func keepsControls(c *core.Call, parent *tokens.Token, s tokens.TokenSpec) error {
 	own := c.Tokens.Who.ACL
-	foreign := func(name string) bool { return name != "default" && !slices.Contains(parent.Policies, name) }
-	if !own.Controls() || c.SudoAt(createPath) || slices.ContainsFunc(s.Policies, foreign) {
+	if !own.Controls() || c.SudoAt(createPath) {
 		return nil
 	}
-	part, err := c.Rights.AccessOf(&storev1.Token{Policies: s.Policies, Alias: s.Alias})
-	if err != nil || !own.ShedBy(part) {
-		return err
+	held := parent.AllPolicies()
+	inherited := slices.DeleteFunc(slices.Clone(s.Policies), func(name string) bool { return name != "default" && !slices.Contains(held, name) })
+	for _, policies := range [][]string{inherited, s.Policies} { // one of the others may have the same requirement
+		part, err := c.Rights.AccessOf(&storev1.Token{Policies: policies, Alias: s.Alias})
+		if err != nil || !own.ShedBy(part) {
+			return err
+		}
 	}
-	return &engine.DeniedError{Why: "permission denied: the new token could do without approvals what you cannot: " +
-		"make it your child, and give it your policies that demand them, too"}
+	return &engine.DeniedError{Why: "permission denied: the new token could do without approvals, MFA or a reason what you cannot: " +
+		"create it as your child, and include your policies that have control_group, mfa_methods or required_reason"}
 }
 
 // warnShorter tells of a life that is shorter than the caller wanted, in Vault's words. Otherwise nobody expects the end.
