@@ -128,6 +128,9 @@ func (t *tx) keepPresent(w *state.Writer, meta metaRow) error {
 	for _, s := range t.restoring.stay {
 		p.records(s)
 	}
+	if meta.Level >= LevelRevocation {
+		p.relink()
+	}
 	for i := 0; i < len(t.restoring.changes) && p.ok(); i++ {
 		_, err := p.then.do(&t.restoring.changes[i]) // a lease may exist already: then it need not be granted
 		p.then.note(err)
@@ -239,6 +242,20 @@ func (p *presence) add(id Key, now *Lease) {
 	if l.Tally != nil {
 		t.leases.tally(tallyKey(l.Tally), 1)
 	}
+}
+
+// relink gives leases their owners back. Leases are added in key order, so a child token may come before its parent, and
+// would then survive the parent's revocation.
+func (p *presence) relink() {
+	p.each(p.ofSnapshot, tableLease, nil, func(id Key) {
+		then := p.then.lease(id)
+		if !then.exists() || then.State == LeaseRevoking || then.Owner != nil {
+			return
+		}
+		if now := p.now.lease(id); now.exists() && now.Owner != nil && p.then.lease(now.Owner).exists() {
+			p.replace(id, then, now)
+		}
+	})
 }
 
 // ownRecord has the record under a lease's own key be as it is now. It may count uses.

@@ -53,6 +53,7 @@ const (
 	SpaceApproval fsm.Space = 0x30 // requests that wait for approvals, and access that was given for a time
 	SpacePartner  fsm.Space = 0x31 // partners
 	SpaceIncident fsm.Space = 0x32 // incidents, with their evidence
+	SpaceSpent    fsm.Space = 0x36 // MFA codes and passkey challenges that were used, by keyed hash
 )
 
 // The compiler refuses this table if two spaces have the same number.
@@ -62,6 +63,7 @@ var _ = map[fsm.Space]bool{
 	SpaceAnchor: true, SpacePlace: true, SpaceRate: true, SpaceBackup: true, SpaceCeremony: true, SpaceRestore: true, SpaceSchedule: true,
 	SpaceOff: true, SpaceEnded: true, SpaceEntity: true, SpaceGroup: true, SpaceShared: true, SpaceFactor: true,
 	SpaceUse: true, SpaceInsight: true, SpaceRule: true, SpaceAlert: true, SpaceApproval: true, SpacePartner: true, SpaceIncident: true,
+	SpaceSpent: true,
 }
 
 // The records of SpaceAuthority have fixed keys. The numbers are part of the format on disk, so a new one comes

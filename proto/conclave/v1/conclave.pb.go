@@ -7717,7 +7717,10 @@ type RestoreSnapshotRequest struct {
 	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	// Shares that open the snapshot, as many as its threshold. A node that belongs to no cluster needs them: it
 	// begins one with what the snapshot holds.
-	Shares        []string `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"`
+	Shares []string `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"`
+	// Earlier releases ignore the next two fields and restore everything. Check first that the cluster has feature level 8.
+	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`             // change nothing, and return access_changes
+	KeepAccess    bool `protobuf:"varint,4,opt,name=keep_access,json=keepAccess,proto3" json:"keep_access,omitempty"` // keep today's auth methods, users, tokens and permissions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7766,21 +7769,97 @@ func (x *RestoreSnapshotRequest) GetShares() []string {
 	return nil
 }
 
+func (x *RestoreSnapshotRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *RestoreSnapshotRequest) GetKeepAccess() bool {
+	if x != nil {
+		return x.KeepAccess
+	}
+	return false
+}
+
+// AccessChange is one way in which a restore may give access back.
+type AccessChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // such as user, password, entity, group, policy or mfa-factor
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AccessChange) Reset() {
+	*x = AccessChange{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccessChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccessChange) ProtoMessage() {}
+
+func (x *AccessChange) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
+func (*AccessChange) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *AccessChange) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *AccessChange) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AccessChange) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 type RestoreSnapshotResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Index     uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // after the restore
 	TakenAt   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=taken_at,json=takenAt,proto3" json:"taken_at,omitempty"`
 	// The cluster is a copy, and touches no system outside until it is adopted.
-	Quarantined   bool   `protobuf:"varint,4,opt,name=quarantined,proto3" json:"quarantined,omitempty"`
-	CaPem         []byte `protobuf:"bytes,5,opt,name=ca_pem,json=caPem,proto3" json:"ca_pem,omitempty"` // of a cluster that was begun
+	Quarantined   bool            `protobuf:"varint,4,opt,name=quarantined,proto3" json:"quarantined,omitempty"`
+	CaPem         []byte          `protobuf:"bytes,5,opt,name=ca_pem,json=caPem,proto3" json:"ca_pem,omitempty"`                         // of a cluster that was begun
+	AccessChanges []*AccessChange `protobuf:"bytes,6,rep,name=access_changes,json=accessChanges,proto3" json:"access_changes,omitempty"` // of a running cluster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7792,7 +7871,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7805,7 +7884,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{99}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RestoreSnapshotResponse) GetClusterId() string {
@@ -7843,6 +7922,13 @@ func (x *RestoreSnapshotResponse) GetCaPem() []byte {
 	return nil
 }
 
+func (x *RestoreSnapshotResponse) GetAccessChanges() []*AccessChange {
+	if x != nil {
+		return x.AccessChanges
+	}
+	return nil
+}
+
 type AdoptRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Write         *WriteOptions          `protobuf:"bytes,1,opt,name=write,proto3" json:"write,omitempty"`
@@ -7852,7 +7938,7 @@ type AdoptRequest struct {
 
 func (x *AdoptRequest) Reset() {
 	*x = AdoptRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7864,7 +7950,7 @@ func (x *AdoptRequest) String() string {
 func (*AdoptRequest) ProtoMessage() {}
 
 func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7877,7 +7963,7 @@ func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptRequest.ProtoReflect.Descriptor instead.
 func (*AdoptRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{100}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AdoptRequest) GetWrite() *WriteOptions {
@@ -7896,7 +7982,7 @@ type AdoptResponse struct {
 
 func (x *AdoptResponse) Reset() {
 	*x = AdoptResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7908,7 +7994,7 @@ func (x *AdoptResponse) String() string {
 func (*AdoptResponse) ProtoMessage() {}
 
 func (x *AdoptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7921,7 +8007,7 @@ func (x *AdoptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptResponse.ProtoReflect.Descriptor instead.
 func (*AdoptResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{101}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AdoptResponse) GetWasQuarantined() bool {
@@ -7939,7 +8025,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7951,7 +8037,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7964,7 +8050,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{102}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{103}
 }
 
 type GetStatusResponse struct {
@@ -8004,7 +8090,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8016,7 +8102,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8029,7 +8115,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{103}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GetStatusResponse) GetInitialized() bool {
@@ -8238,7 +8324,7 @@ type ScheduledBackups struct {
 
 func (x *ScheduledBackups) Reset() {
 	*x = ScheduledBackups{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8250,7 +8336,7 @@ func (x *ScheduledBackups) String() string {
 func (*ScheduledBackups) ProtoMessage() {}
 
 func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8263,7 +8349,7 @@ func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledBackups.ProtoReflect.Descriptor instead.
 func (*ScheduledBackups) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{104}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ScheduledBackups) GetVerifiedAt() *timestamppb.Timestamp {
@@ -8294,7 +8380,7 @@ type DatabaseConfig_Connection struct {
 
 func (x *DatabaseConfig_Connection) Reset() {
 	*x = DatabaseConfig_Connection{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8306,7 +8392,7 @@ func (x *DatabaseConfig_Connection) String() string {
 func (*DatabaseConfig_Connection) ProtoMessage() {}
 
 func (x *DatabaseConfig_Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8424,7 +8510,7 @@ type DatabaseConfig_FormerServer struct {
 
 func (x *DatabaseConfig_FormerServer) Reset() {
 	*x = DatabaseConfig_FormerServer{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8436,7 +8522,7 @@ func (x *DatabaseConfig_FormerServer) String() string {
 func (*DatabaseConfig_FormerServer) ProtoMessage() {}
 
 func (x *DatabaseConfig_FormerServer) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8477,7 +8563,7 @@ type StaticCredential_Previous struct {
 
 func (x *StaticCredential_Previous) Reset() {
 	*x = StaticCredential_Previous{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8489,7 +8575,7 @@ func (x *StaticCredential_Previous) String() string {
 func (*StaticCredential_Previous) ProtoMessage() {}
 
 func (x *StaticCredential_Previous) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9228,17 +9314,25 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\"\x15\n" +
 	"\x13SaveSnapshotRequest\"#\n" +
 	"\rSnapshotPiece\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"D\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"~\n" +
 	"\x16RestoreSnapshotRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
-	"\x06shares\x18\x02 \x03(\tR\x06shares\"\xbe\x01\n" +
+	"\x06shares\x18\x02 \x03(\tR\x06shares\x12\x17\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x1f\n" +
+	"\vkeep_access\x18\x04 \x01(\bR\n" +
+	"keepAccess\"N\n" +
+	"\fAccessChange\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\"\x80\x02\n" +
 	"\x17RestoreSnapshotResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x125\n" +
 	"\btaken_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\atakenAt\x12 \n" +
 	"\vquarantined\x18\x04 \x01(\bR\vquarantined\x12\x15\n" +
-	"\x06ca_pem\x18\x05 \x01(\fR\x05caPem\"?\n" +
+	"\x06ca_pem\x18\x05 \x01(\fR\x05caPem\x12@\n" +
+	"\x0eaccess_changes\x18\x06 \x03(\v2\x19.conclave.v1.AccessChangeR\raccessChanges\"?\n" +
 	"\fAdoptRequest\x12/\n" +
 	"\x05write\x18\x01 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"8\n" +
 	"\rAdoptResponse\x12'\n" +
@@ -9432,7 +9526,7 @@ func file_conclave_v1_conclave_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_conclave_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
+var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
 var file_conclave_v1_conclave_proto_goTypes = []any{
 	(Consistency)(0),                    // 0: conclave.v1.Consistency
 	(Outcome)(0),                        // 1: conclave.v1.Outcome
@@ -9540,41 +9634,42 @@ var file_conclave_v1_conclave_proto_goTypes = []any{
 	(*SaveSnapshotRequest)(nil),         // 103: conclave.v1.SaveSnapshotRequest
 	(*SnapshotPiece)(nil),               // 104: conclave.v1.SnapshotPiece
 	(*RestoreSnapshotRequest)(nil),      // 105: conclave.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotResponse)(nil),     // 106: conclave.v1.RestoreSnapshotResponse
-	(*AdoptRequest)(nil),                // 107: conclave.v1.AdoptRequest
-	(*AdoptResponse)(nil),               // 108: conclave.v1.AdoptResponse
-	(*GetStatusRequest)(nil),            // 109: conclave.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),           // 110: conclave.v1.GetStatusResponse
-	(*ScheduledBackups)(nil),            // 111: conclave.v1.ScheduledBackups
-	nil,                                 // 112: conclave.v1.Secret.DataEntry
-	nil,                                 // 113: conclave.v1.Secret.CustomMetadataEntry
-	nil,                                 // 114: conclave.v1.PutSecretRequest.DataEntry
-	nil,                                 // 115: conclave.v1.SecretMetadata.CustomMetadataEntry
-	nil,                                 // 116: conclave.v1.PutMetadataRequest.CustomMetadataEntry
-	nil,                                 // 117: conclave.v1.Lease.DataEntry
-	nil,                                 // 118: conclave.v1.GrantLeaseRequest.DataEntry
-	nil,                                 // 119: conclave.v1.CallPathRequest.ParametersEntry
-	nil,                                 // 120: conclave.v1.PathAuth.MetadataEntry
-	nil,                                 // 121: conclave.v1.WatchPathRequest.ParametersEntry
-	(*DatabaseConfig_Connection)(nil),   // 122: conclave.v1.DatabaseConfig.Connection
-	(*DatabaseConfig_FormerServer)(nil), // 123: conclave.v1.DatabaseConfig.FormerServer
-	(*StaticCredential_Previous)(nil),   // 124: conclave.v1.StaticCredential.Previous
-	(*durationpb.Duration)(nil),         // 125: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 126: google.protobuf.Timestamp
+	(*AccessChange)(nil),                // 106: conclave.v1.AccessChange
+	(*RestoreSnapshotResponse)(nil),     // 107: conclave.v1.RestoreSnapshotResponse
+	(*AdoptRequest)(nil),                // 108: conclave.v1.AdoptRequest
+	(*AdoptResponse)(nil),               // 109: conclave.v1.AdoptResponse
+	(*GetStatusRequest)(nil),            // 110: conclave.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),           // 111: conclave.v1.GetStatusResponse
+	(*ScheduledBackups)(nil),            // 112: conclave.v1.ScheduledBackups
+	nil,                                 // 113: conclave.v1.Secret.DataEntry
+	nil,                                 // 114: conclave.v1.Secret.CustomMetadataEntry
+	nil,                                 // 115: conclave.v1.PutSecretRequest.DataEntry
+	nil,                                 // 116: conclave.v1.SecretMetadata.CustomMetadataEntry
+	nil,                                 // 117: conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	nil,                                 // 118: conclave.v1.Lease.DataEntry
+	nil,                                 // 119: conclave.v1.GrantLeaseRequest.DataEntry
+	nil,                                 // 120: conclave.v1.CallPathRequest.ParametersEntry
+	nil,                                 // 121: conclave.v1.PathAuth.MetadataEntry
+	nil,                                 // 122: conclave.v1.WatchPathRequest.ParametersEntry
+	(*DatabaseConfig_Connection)(nil),   // 123: conclave.v1.DatabaseConfig.Connection
+	(*DatabaseConfig_FormerServer)(nil), // 124: conclave.v1.DatabaseConfig.FormerServer
+	(*StaticCredential_Previous)(nil),   // 125: conclave.v1.StaticCredential.Previous
+	(*durationpb.Duration)(nil),         // 126: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 127: google.protobuf.Timestamp
 }
 var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	0,   // 0: conclave.v1.ReadOptions.consistency:type_name -> conclave.v1.Consistency
-	125, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
+	126, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
 	2,   // 2: conclave.v1.ErrorDetail.reason:type_name -> conclave.v1.Reason
 	1,   // 3: conclave.v1.ErrorDetail.outcome:type_name -> conclave.v1.Outcome
-	125, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
-	126, // 5: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
-	126, // 6: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
-	112, // 7: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
+	126, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
+	127, // 5: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
+	127, // 6: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
+	113, // 7: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
 	11,  // 8: conclave.v1.Secret.version:type_name -> conclave.v1.VersionInfo
-	113, // 9: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
-	114, // 10: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
-	125, // 11: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
+	114, // 9: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
+	115, // 10: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
+	126, // 11: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 12: conclave.v1.PutSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	11,  // 13: conclave.v1.PutSecretResponse.version:type_name -> conclave.v1.VersionInfo
 	7,   // 14: conclave.v1.GetSecretRequest.read:type_name -> conclave.v1.ReadOptions
@@ -9587,87 +9682,87 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	8,   // 21: conclave.v1.DestroySecretRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 22: conclave.v1.RollbackSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	11,  // 23: conclave.v1.RollbackSecretResponse.version:type_name -> conclave.v1.VersionInfo
-	125, // 24: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
-	115, // 25: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
-	126, // 26: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
-	126, // 27: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
+	126, // 24: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
+	116, // 25: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
+	127, // 26: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
+	127, // 27: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
 	11,  // 28: conclave.v1.SecretMetadata.versions:type_name -> conclave.v1.VersionInfo
 	7,   // 29: conclave.v1.GetMetadataRequest.read:type_name -> conclave.v1.ReadOptions
 	31,  // 30: conclave.v1.GetMetadataResponse.metadata:type_name -> conclave.v1.SecretMetadata
-	125, // 31: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
-	116, // 32: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	126, // 31: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
+	117, // 32: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
 	8,   // 33: conclave.v1.PutMetadataRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 34: conclave.v1.DeleteMetadataRequest.write:type_name -> conclave.v1.WriteOptions
-	126, // 35: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
-	126, // 36: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
-	126, // 37: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
-	117, // 38: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
-	125, // 39: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	125, // 40: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
-	125, // 41: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	125, // 42: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
-	118, // 43: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
+	127, // 35: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
+	127, // 36: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
+	127, // 37: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
+	118, // 38: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
+	126, // 39: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	126, // 40: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
+	126, // 41: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	126, // 42: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
+	119, // 43: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
 	8,   // 44: conclave.v1.GrantLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	38,  // 45: conclave.v1.GrantLeaseResponse.lease:type_name -> conclave.v1.Lease
-	125, // 46: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	126, // 46: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 47: conclave.v1.RenewLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	38,  // 48: conclave.v1.RenewLeaseResponse.lease:type_name -> conclave.v1.Lease
 	8,   // 49: conclave.v1.RevokeLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	7,   // 50: conclave.v1.LookupLeaseRequest.read:type_name -> conclave.v1.ReadOptions
 	38,  // 51: conclave.v1.LookupLeaseResponse.lease:type_name -> conclave.v1.Lease
 	7,   // 52: conclave.v1.ListLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	125, // 53: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
+	126, // 53: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
 	38,  // 54: conclave.v1.ListLeasesResponse.leases:type_name -> conclave.v1.Lease
 	7,   // 55: conclave.v1.TreeLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	126, // 56: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
+	127, // 56: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
 	50,  // 57: conclave.v1.TreeLeasesResponse.nodes:type_name -> conclave.v1.LeaseNode
 	7,   // 58: conclave.v1.RemainingLeasesRequest.read:type_name -> conclave.v1.ReadOptions
 	3,   // 59: conclave.v1.CallPathRequest.verb:type_name -> conclave.v1.Verb
-	119, // 60: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
-	125, // 61: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
+	120, // 60: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
+	126, // 61: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
 	7,   // 62: conclave.v1.CallPathRequest.read:type_name -> conclave.v1.ReadOptions
 	8,   // 63: conclave.v1.CallPathRequest.write:type_name -> conclave.v1.WriteOptions
-	120, // 64: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
-	125, // 65: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
-	125, // 66: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
-	126, // 67: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
-	125, // 68: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
+	121, // 64: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
+	126, // 65: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
+	126, // 66: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
+	127, // 67: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
+	126, // 68: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
 	56,  // 69: conclave.v1.CallPathResponse.auth:type_name -> conclave.v1.PathAuth
 	57,  // 70: conclave.v1.CallPathResponse.wrap_info:type_name -> conclave.v1.PathWrapInfo
 	59,  // 71: conclave.v1.CallPathResponse.raw:type_name -> conclave.v1.PathRaw
 	3,   // 72: conclave.v1.WatchPathRequest.verb:type_name -> conclave.v1.Verb
-	121, // 73: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
+	122, // 73: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
 	7,   // 74: conclave.v1.DatabaseTarget.read:type_name -> conclave.v1.ReadOptions
 	8,   // 75: conclave.v1.DatabaseTarget.write:type_name -> conclave.v1.WriteOptions
 	8,   // 76: conclave.v1.PutDatabaseConfigRequest.write:type_name -> conclave.v1.WriteOptions
-	122, // 77: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
-	123, // 78: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
+	123, // 77: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
+	124, // 78: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
 	8,   // 79: conclave.v1.PutDatabaseRoleRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 80: conclave.v1.PutStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	126, // 81: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	125, // 82: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
-	126, // 83: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	126, // 84: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
-	124, // 85: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
+	127, // 81: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	126, // 82: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
+	127, // 83: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	127, // 84: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
+	125, // 85: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
 	8,   // 86: conclave.v1.RotateStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	126, // 87: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
-	126, // 88: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
-	126, // 89: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
-	126, // 90: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
-	125, // 91: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	127, // 87: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
+	127, // 88: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
+	127, // 89: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
+	127, // 90: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
+	126, // 91: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 92: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
-	126, // 93: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
-	125, // 94: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
+	127, // 93: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
+	126, // 94: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
 	85,  // 95: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
 	85,  // 96: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
 	8,   // 97: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
 	4,   // 98: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
-	125, // 99: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
-	126, // 100: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
+	126, // 99: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
+	127, // 100: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
 	5,   // 101: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
 	97,  // 102: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
-	126, // 103: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
-	126, // 104: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
+	127, // 103: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
+	127, // 104: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
 	96,  // 105: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
 	5,   // 106: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
 	8,   // 107: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
@@ -9677,143 +9772,144 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	5,   // 111: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
 	8,   // 112: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
 	5,   // 113: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	126, // 114: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
-	8,   // 115: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
-	6,   // 116: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
-	126, // 117: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
-	126, // 118: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
-	4,   // 119: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
-	111, // 120: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
-	126, // 121: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
-	10,  // 122: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 123: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 124: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 125: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
-	54,  // 126: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	54,  // 127: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	13,  // 128: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
-	15,  // 129: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
-	19,  // 130: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
-	21,  // 131: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
-	23,  // 132: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
-	25,  // 133: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
-	27,  // 134: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
-	29,  // 135: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
-	32,  // 136: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
-	34,  // 137: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
-	36,  // 138: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
-	17,  // 139: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
-	52,  // 140: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
-	49,  // 141: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
-	39,  // 142: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
-	41,  // 143: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
-	43,  // 144: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
-	45,  // 145: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
-	47,  // 146: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
-	55,  // 147: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
-	55,  // 148: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
-	55,  // 149: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
-	60,  // 150: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
-	65,  // 151: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
-	62,  // 152: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
-	62,  // 153: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
-	62,  // 154: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
-	62,  // 155: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
-	62,  // 156: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
-	67,  // 157: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
-	62,  // 158: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 159: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
-	62,  // 160: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 161: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
-	69,  // 162: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
-	62,  // 163: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 164: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
-	62,  // 165: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 166: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
-	73,  // 167: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	62,  // 168: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	75,  // 169: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	77,  // 170: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	79,  // 171: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	81,  // 172: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	83,  // 173: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	86,  // 174: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	90,  // 175: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	88,  // 176: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
-	92,  // 177: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	93,  // 178: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	99,  // 179: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	100, // 180: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	101, // 181: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	102, // 182: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	103, // 183: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	105, // 184: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	107, // 185: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	109, // 186: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	14,  // 187: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	16,  // 188: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	20,  // 189: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	22,  // 190: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	24,  // 191: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	26,  // 192: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	28,  // 193: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	30,  // 194: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	33,  // 195: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	35,  // 196: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	37,  // 197: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	18,  // 198: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	53,  // 199: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	51,  // 200: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	40,  // 201: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	42,  // 202: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	44,  // 203: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	46,  // 204: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	48,  // 205: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	58,  // 206: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	58,  // 207: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	58,  // 208: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
-	61,  // 209: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	64,  // 210: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	66,  // 211: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	63,  // 212: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	64,  // 213: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	64,  // 214: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	64,  // 215: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	64,  // 216: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	68,  // 217: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	63,  // 218: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	64,  // 219: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	71,  // 220: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	64,  // 221: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	70,  // 222: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	63,  // 223: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	64,  // 224: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	72,  // 225: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	64,  // 226: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	74,  // 227: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	76,  // 228: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	78,  // 229: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	80,  // 230: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	82,  // 231: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	84,  // 232: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	87,  // 233: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	91,  // 234: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	89,  // 235: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
-	95,  // 236: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	94,  // 237: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	98,  // 238: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	98,  // 239: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	98,  // 240: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	98,  // 241: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	104, // 242: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	106, // 243: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	108, // 244: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	110, // 245: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	187, // [187:246] is the sub-list for method output_type
-	128, // [128:187] is the sub-list for method input_type
-	128, // [128:128] is the sub-list for extension type_name
-	128, // [128:128] is the sub-list for extension extendee
-	0,   // [0:128] is the sub-list for field type_name
+	127, // 114: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
+	106, // 115: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
+	8,   // 116: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
+	6,   // 117: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
+	127, // 118: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
+	127, // 119: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
+	4,   // 120: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
+	112, // 121: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
+	127, // 122: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
+	10,  // 123: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 124: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 125: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 126: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
+	54,  // 127: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	54,  // 128: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	13,  // 129: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
+	15,  // 130: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
+	19,  // 131: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
+	21,  // 132: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
+	23,  // 133: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
+	25,  // 134: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
+	27,  // 135: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
+	29,  // 136: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
+	32,  // 137: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
+	34,  // 138: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
+	36,  // 139: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
+	17,  // 140: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
+	52,  // 141: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
+	49,  // 142: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
+	39,  // 143: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
+	41,  // 144: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
+	43,  // 145: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
+	45,  // 146: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
+	47,  // 147: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
+	55,  // 148: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
+	55,  // 149: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
+	55,  // 150: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
+	60,  // 151: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
+	65,  // 152: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
+	62,  // 153: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
+	62,  // 154: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
+	62,  // 155: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
+	62,  // 156: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
+	62,  // 157: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
+	67,  // 158: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
+	62,  // 159: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 160: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
+	62,  // 161: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 162: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
+	69,  // 163: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
+	62,  // 164: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 165: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
+	62,  // 166: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 167: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
+	73,  // 168: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
+	62,  // 169: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	75,  // 170: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	77,  // 171: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	79,  // 172: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	81,  // 173: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	83,  // 174: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	86,  // 175: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	90,  // 176: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	88,  // 177: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	92,  // 178: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	93,  // 179: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	99,  // 180: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	100, // 181: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	101, // 182: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	102, // 183: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	103, // 184: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	105, // 185: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	108, // 186: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	110, // 187: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	14,  // 188: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	16,  // 189: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	20,  // 190: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	22,  // 191: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	24,  // 192: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	26,  // 193: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	28,  // 194: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	30,  // 195: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	33,  // 196: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	35,  // 197: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	37,  // 198: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	18,  // 199: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	53,  // 200: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	51,  // 201: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	40,  // 202: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	42,  // 203: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	44,  // 204: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	46,  // 205: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	48,  // 206: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	58,  // 207: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	58,  // 208: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	58,  // 209: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
+	61,  // 210: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	64,  // 211: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	66,  // 212: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	63,  // 213: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	64,  // 214: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	64,  // 215: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	64,  // 216: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	64,  // 217: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	68,  // 218: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	63,  // 219: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	64,  // 220: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	71,  // 221: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	64,  // 222: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	70,  // 223: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	63,  // 224: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	64,  // 225: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	72,  // 226: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	64,  // 227: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	74,  // 228: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	76,  // 229: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	78,  // 230: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	80,  // 231: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	82,  // 232: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	84,  // 233: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	87,  // 234: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	91,  // 235: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	89,  // 236: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	95,  // 237: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	94,  // 238: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	98,  // 239: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	98,  // 240: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	98,  // 241: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	98,  // 242: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	104, // 243: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	107, // 244: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	109, // 245: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	111, // 246: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	188, // [188:247] is the sub-list for method output_type
+	129, // [129:188] is the sub-list for method input_type
+	129, // [129:129] is the sub-list for extension type_name
+	129, // [129:129] is the sub-list for extension extendee
+	0,   // [0:129] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_conclave_proto_init() }
@@ -9838,7 +9934,7 @@ func file_conclave_v1_conclave_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_conclave_proto_rawDesc), len(file_conclave_v1_conclave_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   118,
+			NumMessages:   119,
 			NumExtensions: 0,
 			NumServices:   7,
 		},
