@@ -19,6 +19,8 @@ type Command struct {
 	// Danger has the command ask first: "deletes the key {name} for good". Done is printed if the answer is empty.
 	// In both, a variable of the path stands for its argument.
 	Danger, Done string
+	// Set are boolean fields that the command always sends as true. They get no flags.
+	Set []string
 }
 
 // RecordCommands are list, read, write and delete for the records below a path, such as those of Records. One of them is

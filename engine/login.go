@@ -19,6 +19,10 @@ type Login struct {
 	// Shared, if set, has logins that ask for the same in all fields get one token, so that leases do not pile up. Put into it
 	// whatever else must keep two callers apart.
 	Shared string `json:",omitempty"`
+	// Email is the address that an identity provider reports. It finds and suspends the user, and grants nothing.
+	Email string `json:",omitempty"`
+	// Issuers says who issued the credential of the login, if the cluster did. It is opaque to the auth method.
+	Issuers []byte `json:",omitempty"`
 }
 
 // A Folder is an auth method for which names have several spellings, as in capitals. Aliases that administrators write for its users

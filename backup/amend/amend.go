@@ -45,7 +45,7 @@ type Plan struct {
 // state, and guards its mounts.
 func Present(now *mounts.Tx, then *fsm.Machine) (*Plan, error) {
 	p := &Plan{}
-	for _, space := range []fsm.Space{txn.SpaceAuthority, txn.SpaceAnchor, txn.SpaceCeremony, txn.SpaceOff, txn.SpaceEnded,
+	for _, space := range []fsm.Space{txn.SpaceAuthority, txn.SpaceAnchor, txn.SpaceCeremony, txn.SpaceOff, txn.SpaceEnded, txn.SpaceRevoked,
 		txn.SpaceUse, txn.SpaceIncident,
 		txn.SpaceApproval, txn.SpacePartner,
 		txn.SpaceAlert,

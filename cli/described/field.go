@@ -107,7 +107,7 @@ func (c *command) addFields(cmd *cobra.Command, route engine.Route) {
 		c.wrong("users choose the names of its fields, so they cannot be flags")
 	}
 	for _, p := range route.Parameters() {
-		if p.InPath || c.row.Flags != nil && !slices.Contains(c.row.Flags, p.Name) {
+		if p.InPath || slices.Contains(c.row.Set, p.Name) || c.row.Flags != nil && !slices.Contains(c.row.Flags, p.Name) {
 			continue
 		}
 		f := &field{param: p, flag: strings.ReplaceAll(p.Name, "_", "-"), kind: kindOf(p.Type)}
@@ -127,6 +127,9 @@ func (c *command) addFields(cmd *cobra.Command, route engine.Route) {
 // body has the fields whose flags were given.
 func (c *command) body() (map[string]any, error) {
 	body, fromInput := map[string]any{}, 0
+	for _, name := range c.row.Set {
+		body[name] = true
+	}
 	for _, f := range c.fields {
 		for _, value := range f.given {
 			if value == "-" && !(f.param.Secret && c.inv.InIsTerminal) {

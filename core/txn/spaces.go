@@ -54,6 +54,7 @@ const (
 	SpacePartner  fsm.Space = 0x31 // partners
 	SpaceIncident fsm.Space = 0x32 // incidents, with their evidence
 	SpaceSpent    fsm.Space = 0x36 // MFA codes and passkey challenges that were used, by keyed hash
+	SpaceRevoked  fsm.Space = 0x34 // periods in which what an identity or token issued is revoked
 )
 
 // The compiler refuses this table if two spaces have the same number.
@@ -63,7 +64,8 @@ var _ = map[fsm.Space]bool{
 	SpaceAnchor: true, SpacePlace: true, SpaceRate: true, SpaceBackup: true, SpaceCeremony: true, SpaceRestore: true, SpaceSchedule: true,
 	SpaceOff: true, SpaceEnded: true, SpaceEntity: true, SpaceGroup: true, SpaceShared: true, SpaceFactor: true,
 	SpaceUse: true, SpaceInsight: true, SpaceRule: true, SpaceAlert: true, SpaceApproval: true, SpacePartner: true, SpaceIncident: true,
-	SpaceSpent: true,
+	SpaceSpent:   true,
+	SpaceRevoked: true,
 }
 
 // The records of SpaceAuthority have fixed keys. The numbers are part of the format on disk, so a new one comes

@@ -140,10 +140,11 @@ type LeaseData struct {
 	Owner string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
 	Data  map[string]*v1.Field   `protobuf:"bytes,3,rep,name=data,proto3" json:"data,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Of a lease with an effect on an outside system:
-	Mount         string `protobuf:"bytes,4,opt,name=mount,proto3" json:"mount,omitempty"`  // id of the mount that undoes it
-	Undo          []byte `protobuf:"bytes,5,opt,name=undo,proto3" json:"undo,omitempty"`    // what that mount needs for it
-	Fixed         bool   `protobuf:"varint,6,opt,name=fixed,proto3" json:"fixed,omitempty"` // it cannot be renewed
-	Wake          string `protobuf:"bytes,7,opt,name=wake,proto3" json:"wake,omitempty"`    // what that mount is woken for when the lease ends; then there is no undo
+	Mount         string    `protobuf:"bytes,4,opt,name=mount,proto3" json:"mount,omitempty"`     // id of the mount that undoes it
+	Undo          []byte    `protobuf:"bytes,5,opt,name=undo,proto3" json:"undo,omitempty"`       // what that mount needs for it
+	Fixed         bool      `protobuf:"varint,6,opt,name=fixed,proto3" json:"fixed,omitempty"`    // it cannot be renewed
+	Wake          string    `protobuf:"bytes,7,opt,name=wake,proto3" json:"wake,omitempty"`       // what that mount is woken for when the lease ends; then there is no undo
+	Issuers       []*Issuer `protobuf:"bytes,8,rep,name=issuers,proto3" json:"issuers,omitempty"` // from feature level 8
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,6 +228,13 @@ func (x *LeaseData) GetWake() string {
 	return ""
 }
 
+func (x *LeaseData) GetIssuers() []*Issuer {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
+}
+
 // Token is a credential, stored under the keyed hash of its text and owned by a
 // lease, which has its times.
 type Token struct {
@@ -248,8 +256,12 @@ type Token struct {
 	Mount          string                 `protobuf:"bytes,16,opt,name=mount,proto3" json:"mount,omitempty"`   // id of the auth mount that made it
 	Alias          *Alias                 `protobuf:"bytes,18,opt,name=alias,proto3" json:"alias,omitempty"`   // the name under which its bearer is known; absent: nobody is
 	Digest         []byte                 `protobuf:"bytes,19,opt,name=digest,proto3" json:"digest,omitempty"` // finds the token when its text has leaked; absent: a release before this field made it, or its text was chosen
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// From feature level 8:
+	LoginBy       string    `protobuf:"bytes,40,opt,name=login_by,json=loginBy,proto3" json:"login_by,omitempty"` // the user or role of its login
+	Email         string    `protobuf:"bytes,41,opt,name=email,proto3" json:"email,omitempty"`                    // as the identity provider reported it at the login
+	Issuers       []*Issuer `protobuf:"bytes,42,rep,name=issuers,proto3" json:"issuers,omitempty"`                // who caused it, the earliest first
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Token) Reset() {
@@ -401,6 +413,181 @@ func (x *Token) GetDigest() []byte {
 	return nil
 }
 
+func (x *Token) GetLoginBy() string {
+	if x != nil {
+		return x.LoginBy
+	}
+	return ""
+}
+
+func (x *Token) GetEmail() string {
+	if x != nil {
+		return x.Email
+	}
+	return ""
+}
+
+func (x *Token) GetIssuers() []*Issuer {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
+}
+
+// Issuer is a token that has caused a credential, directly or through other credentials.
+type Issuer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`                                // the key of the token
+	DisplayName   string                 `protobuf:"bytes,2,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"` // only of a token without an alias
+	MountAccessor string                 `protobuf:"bytes,3,opt,name=mount_accessor,json=mountAccessor,proto3" json:"mount_accessor,omitempty"`
+	Alias         string                 `protobuf:"bytes,4,opt,name=alias,proto3" json:"alias,omitempty"`
+	AppRole       string                 `protobuf:"bytes,5,opt,name=app_role,json=appRole,proto3" json:"app_role,omitempty"` // the name of an AppRole, whose alias is its role id
+	LoginBy       string                 `protobuf:"bytes,6,opt,name=login_by,json=loginBy,proto3" json:"login_by,omitempty"`
+	Email         string                 `protobuf:"bytes,7,opt,name=email,proto3" json:"email,omitempty"`
+	At            int64                  `protobuf:"varint,8,opt,name=at,proto3" json:"at,omitempty"`           // log time
+	Service       bool                   `protobuf:"varint,9,opt,name=service,proto3" json:"service,omitempty"` // it issued a service credential, which outlives its suspension
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Issuer) Reset() {
+	*x = Issuer{}
+	mi := &file_conclave_store_v1_store_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Issuer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Issuer) ProtoMessage() {}
+
+func (x *Issuer) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_store_v1_store_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
+func (*Issuer) Descriptor() ([]byte, []int) {
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Issuer) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *Issuer) GetDisplayName() string {
+	if x != nil {
+		return x.DisplayName
+	}
+	return ""
+}
+
+func (x *Issuer) GetMountAccessor() string {
+	if x != nil {
+		return x.MountAccessor
+	}
+	return ""
+}
+
+func (x *Issuer) GetAlias() string {
+	if x != nil {
+		return x.Alias
+	}
+	return ""
+}
+
+func (x *Issuer) GetAppRole() string {
+	if x != nil {
+		return x.AppRole
+	}
+	return ""
+}
+
+func (x *Issuer) GetLoginBy() string {
+	if x != nil {
+		return x.LoginBy
+	}
+	return ""
+}
+
+func (x *Issuer) GetEmail() string {
+	if x != nil {
+		return x.Email
+	}
+	return ""
+}
+
+func (x *Issuer) GetAt() int64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Issuer) GetService() bool {
+	if x != nil {
+		return x.Service
+	}
+	return false
+}
+
+// Issuers is how auth methods store them.
+type Issuers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Issuers       []*Issuer              `protobuf:"bytes,1,rep,name=issuers,proto3" json:"issuers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Issuers) Reset() {
+	*x = Issuers{}
+	mi := &file_conclave_store_v1_store_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Issuers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Issuers) ProtoMessage() {}
+
+func (x *Issuers) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_store_v1_store_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Issuers.ProtoReflect.Descriptor instead.
+func (*Issuers) Descriptor() ([]byte, []int) {
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Issuers) GetIssuers() []*Issuer {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
+}
+
 // Alias is the name under which an auth method knows somebody.
 type Alias struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -415,7 +602,7 @@ type Alias struct {
 
 func (x *Alias) Reset() {
 	*x = Alias{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[4]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +614,7 @@ func (x *Alias) String() string {
 func (*Alias) ProtoMessage() {}
 
 func (x *Alias) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[4]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +627,7 @@ func (x *Alias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alias.ProtoReflect.Descriptor instead.
 func (*Alias) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{4}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Alias) GetMountAccessor() string {
@@ -490,7 +677,7 @@ type BatchToken struct {
 
 func (x *BatchToken) Reset() {
 	*x = BatchToken{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[5]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -502,7 +689,7 @@ func (x *BatchToken) String() string {
 func (*BatchToken) ProtoMessage() {}
 
 func (x *BatchToken) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[5]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -515,7 +702,7 @@ func (x *BatchToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchToken.ProtoReflect.Descriptor instead.
 func (*BatchToken) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{5}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BatchToken) GetToken() *Token {
@@ -549,7 +736,7 @@ type MountTable struct {
 
 func (x *MountTable) Reset() {
 	*x = MountTable{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[6]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -561,7 +748,7 @@ func (x *MountTable) String() string {
 func (*MountTable) ProtoMessage() {}
 
 func (x *MountTable) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[6]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -574,7 +761,7 @@ func (x *MountTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MountTable.ProtoReflect.Descriptor instead.
 func (*MountTable) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{6}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MountTable) GetMounts() []*Mount {
@@ -616,7 +803,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[7]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -628,7 +815,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[7]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -641,7 +828,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{7}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Mount) GetId() string {
@@ -809,7 +996,7 @@ type AuditedHeader struct {
 
 func (x *AuditedHeader) Reset() {
 	*x = AuditedHeader{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[8]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +1008,7 @@ func (x *AuditedHeader) String() string {
 func (*AuditedHeader) ProtoMessage() {}
 
 func (x *AuditedHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[8]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +1021,7 @@ func (x *AuditedHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditedHeader.ProtoReflect.Descriptor instead.
 func (*AuditedHeader) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{8}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AuditedHeader) GetName() string {
@@ -862,7 +1049,7 @@ type Policy struct {
 
 func (x *Policy) Reset() {
 	*x = Policy{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[9]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -874,7 +1061,7 @@ func (x *Policy) String() string {
 func (*Policy) ProtoMessage() {}
 
 func (x *Policy) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[9]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -887,7 +1074,7 @@ func (x *Policy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policy.ProtoReflect.Descriptor instead.
 func (*Policy) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{9}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Policy) GetName() string {
@@ -925,7 +1112,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[10]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1124,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[10]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1137,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{10}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Quota) GetName() string {
@@ -1032,13 +1219,14 @@ type Wrapped struct {
 	Ttl             *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Accessor        string                 `protobuf:"bytes,5,opt,name=accessor,proto3" json:"accessor,omitempty"`
 	WrappedAccessor string                 `protobuf:"bytes,6,opt,name=wrapped_accessor,json=wrappedAccessor,proto3" json:"wrapped_accessor,omitempty"`
+	Issuers         []*Issuer              `protobuf:"bytes,7,rep,name=issuers,proto3" json:"issuers,omitempty"` // from feature level 8
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Wrapped) Reset() {
 	*x = Wrapped{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[11]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1238,7 @@ func (x *Wrapped) String() string {
 func (*Wrapped) ProtoMessage() {}
 
 func (x *Wrapped) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[11]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1251,7 @@ func (x *Wrapped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wrapped.ProtoReflect.Descriptor instead.
 func (*Wrapped) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{11}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Wrapped) GetBody() []byte {
@@ -1108,6 +1296,13 @@ func (x *Wrapped) GetWrappedAccessor() string {
 	return ""
 }
 
+func (x *Wrapped) GetIssuers() []*Issuer {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
+}
+
 // Receipt answers a write that is sent again under its idempotency key.
 type Receipt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1130,7 +1325,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[12]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1337,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[12]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1350,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{12}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Receipt) GetMethod() string {
@@ -1220,7 +1415,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[13]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1427,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[13]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1440,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{13}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *JoinToken) GetExpiresAt() *timestamppb.Timestamp {
@@ -1289,7 +1484,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[14]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1301,7 +1496,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[14]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1314,7 +1509,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{14}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Authority) GetCertificateDer() []byte {
@@ -1359,7 +1554,7 @@ type Authorities struct {
 
 func (x *Authorities) Reset() {
 	*x = Authorities{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[15]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1566,7 @@ func (x *Authorities) String() string {
 func (*Authorities) ProtoMessage() {}
 
 func (x *Authorities) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[15]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1579,7 @@ func (x *Authorities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authorities.ProtoReflect.Descriptor instead.
 func (*Authorities) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{15}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Authorities) GetCurrent() []byte {
@@ -1429,7 +1624,7 @@ type GossipKeys struct {
 
 func (x *GossipKeys) Reset() {
 	*x = GossipKeys{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[16]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1441,7 +1636,7 @@ func (x *GossipKeys) String() string {
 func (*GossipKeys) ProtoMessage() {}
 
 func (x *GossipKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[16]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1454,7 +1649,7 @@ func (x *GossipKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeys.ProtoReflect.Descriptor instead.
 func (*GossipKeys) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{16}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GossipKeys) GetCurrent() *GossipKey {
@@ -1495,7 +1690,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[17]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1507,7 +1702,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[17]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1520,7 +1715,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{17}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GossipKey) GetKey() []byte {
@@ -1547,7 +1742,7 @@ type GossipHolder struct {
 
 func (x *GossipHolder) Reset() {
 	*x = GossipHolder{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[18]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1754,7 @@ func (x *GossipHolder) String() string {
 func (*GossipHolder) ProtoMessage() {}
 
 func (x *GossipHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[18]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1767,7 @@ func (x *GossipHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipHolder.ProtoReflect.Descriptor instead.
 func (*GossipHolder) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{18}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GossipHolder) GetNodeId() string {
@@ -1606,7 +1801,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[19]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1618,7 +1813,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[19]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1631,7 +1826,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{19}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Ceremony) GetStatus() *v1.CeremonyStatus {
@@ -1695,7 +1890,7 @@ type RootHandover struct {
 
 func (x *RootHandover) Reset() {
 	*x = RootHandover{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[20]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1707,7 +1902,7 @@ func (x *RootHandover) String() string {
 func (*RootHandover) ProtoMessage() {}
 
 func (x *RootHandover) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[20]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1720,7 +1915,7 @@ func (x *RootHandover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootHandover.ProtoReflect.Descriptor instead.
 func (*RootHandover) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{20}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RootHandover) GetGeneration() uint32 {
@@ -1749,7 +1944,7 @@ type DataKeyAge struct {
 
 func (x *DataKeyAge) Reset() {
 	*x = DataKeyAge{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[21]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1761,7 +1956,7 @@ func (x *DataKeyAge) String() string {
 func (*DataKeyAge) ProtoMessage() {}
 
 func (x *DataKeyAge) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[21]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1774,7 +1969,7 @@ func (x *DataKeyAge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKeyAge.ProtoReflect.Descriptor instead.
 func (*DataKeyAge) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{21}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DataKeyAge) GetVersion() uint32 {
@@ -1803,7 +1998,7 @@ type PeerUnseal struct {
 
 func (x *PeerUnseal) Reset() {
 	*x = PeerUnseal{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +2010,7 @@ func (x *PeerUnseal) String() string {
 func (*PeerUnseal) ProtoMessage() {}
 
 func (x *PeerUnseal) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[22]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +2023,7 @@ func (x *PeerUnseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerUnseal.ProtoReflect.Descriptor instead.
 func (*PeerUnseal) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{22}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PeerUnseal) GetTerms() *v1.PeerUnsealTerms {
@@ -1865,7 +2060,7 @@ type Ticket struct {
 
 func (x *Ticket) Reset() {
 	*x = Ticket{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +2072,7 @@ func (x *Ticket) String() string {
 func (*Ticket) ProtoMessage() {}
 
 func (x *Ticket) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[23]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +2085,7 @@ func (x *Ticket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ticket.ProtoReflect.Descriptor instead.
 func (*Ticket) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{23}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Ticket) GetPublicKey() []byte {
@@ -1932,7 +2127,7 @@ type KeyRequest struct {
 
 func (x *KeyRequest) Reset() {
 	*x = KeyRequest{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1944,7 +2139,7 @@ func (x *KeyRequest) String() string {
 func (*KeyRequest) ProtoMessage() {}
 
 func (x *KeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[24]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1957,7 +2152,7 @@ func (x *KeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRequest.ProtoReflect.Descriptor instead.
 func (*KeyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{24}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *KeyRequest) GetSessionKey() []byte {
@@ -1986,7 +2181,7 @@ type KeyGrant struct {
 
 func (x *KeyGrant) Reset() {
 	*x = KeyGrant{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2193,7 @@ func (x *KeyGrant) String() string {
 func (*KeyGrant) ProtoMessage() {}
 
 func (x *KeyGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[25]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2206,7 @@ func (x *KeyGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyGrant.ProtoReflect.Descriptor instead.
 func (*KeyGrant) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{25}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *KeyGrant) GetRefusal() string {
@@ -2045,7 +2240,7 @@ type Names struct {
 
 func (x *Names) Reset() {
 	*x = Names{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[26]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2057,7 +2252,7 @@ func (x *Names) String() string {
 func (*Names) ProtoMessage() {}
 
 func (x *Names) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[26]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2070,7 +2265,7 @@ func (x *Names) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Names.ProtoReflect.Descriptor instead.
 func (*Names) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{26}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Names) GetNames() []string {
@@ -2094,7 +2289,7 @@ type Rewrap struct {
 
 func (x *Rewrap) Reset() {
 	*x = Rewrap{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[27]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +2301,7 @@ func (x *Rewrap) String() string {
 func (*Rewrap) ProtoMessage() {}
 
 func (x *Rewrap) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[27]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +2314,7 @@ func (x *Rewrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rewrap.ProtoReflect.Descriptor instead.
 func (*Rewrap) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{27}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Rewrap) GetKey() uint32 {
@@ -2171,7 +2366,7 @@ type SnapshotSchedule struct {
 
 func (x *SnapshotSchedule) Reset() {
 	*x = SnapshotSchedule{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[28]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2378,7 @@ func (x *SnapshotSchedule) String() string {
 func (*SnapshotSchedule) ProtoMessage() {}
 
 func (x *SnapshotSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[28]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2391,7 @@ func (x *SnapshotSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSchedule.ProtoReflect.Descriptor instead.
 func (*SnapshotSchedule) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{28}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SnapshotSchedule) GetName() string {
@@ -2259,7 +2454,7 @@ type SnapshotTarget struct {
 
 func (x *SnapshotTarget) Reset() {
 	*x = SnapshotTarget{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[29]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2271,7 +2466,7 @@ func (x *SnapshotTarget) String() string {
 func (*SnapshotTarget) ProtoMessage() {}
 
 func (x *SnapshotTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[29]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2284,7 +2479,7 @@ func (x *SnapshotTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTarget.ProtoReflect.Descriptor instead.
 func (*SnapshotTarget) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{29}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SnapshotTarget) GetStorageType() string {
@@ -2418,7 +2613,7 @@ type SnapshotRuns struct {
 
 func (x *SnapshotRuns) Reset() {
 	*x = SnapshotRuns{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[30]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2430,7 +2625,7 @@ func (x *SnapshotRuns) String() string {
 func (*SnapshotRuns) ProtoMessage() {}
 
 func (x *SnapshotRuns) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[30]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2443,7 +2638,7 @@ func (x *SnapshotRuns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRuns.ProtoReflect.Descriptor instead.
 func (*SnapshotRuns) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{30}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SnapshotRuns) GetStartedAt() *timestamppb.Timestamp {
@@ -2532,7 +2727,7 @@ type KeptSnapshot struct {
 
 func (x *KeptSnapshot) Reset() {
 	*x = KeptSnapshot{}
-	mi := &file_conclave_store_v1_store_proto_msgTypes[31]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2544,7 +2739,7 @@ func (x *KeptSnapshot) String() string {
 func (*KeptSnapshot) ProtoMessage() {}
 
 func (x *KeptSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_store_v1_store_proto_msgTypes[31]
+	mi := &file_conclave_store_v1_store_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2557,7 +2752,7 @@ func (x *KeptSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptSnapshot.ProtoReflect.Descriptor instead.
 func (*KeptSnapshot) Descriptor() ([]byte, []int) {
-	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{31}
+	return file_conclave_store_v1_store_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *KeptSnapshot) GetFile() string {
@@ -2619,7 +2814,7 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x0fcustom_metadata\x18\x03 \x03(\v25.conclave.store.v1.SecretSettings.CustomMetadataEntryR\x0ecustomMetadata\x1aA\n" +
 	"\x13CustomMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x02\n" +
 	"\tLeaseData\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12:\n" +
@@ -2627,10 +2822,11 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x05mount\x18\x04 \x01(\tR\x05mount\x12\x12\n" +
 	"\x04undo\x18\x05 \x01(\fR\x04undo\x12\x14\n" +
 	"\x05fixed\x18\x06 \x01(\bR\x05fixed\x12\x12\n" +
-	"\x04wake\x18\a \x01(\tR\x04wake\x1aK\n" +
+	"\x04wake\x18\a \x01(\tR\x04wake\x123\n" +
+	"\aissuers\x18\b \x03(\v2\x19.conclave.store.v1.IssuerR\aissuers\x1aK\n" +
 	"\tDataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12(\n" +
-	"\x05value\x18\x02 \x01(\v2\x12.conclave.v1.FieldR\x05value:\x028\x01\"\xc3\x05\n" +
+	"\x05value\x18\x02 \x01(\v2\x12.conclave.v1.FieldR\x05value:\x028\x01\"\xa9\x06\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\bR\x04root\x129\n" +
@@ -2651,10 +2847,25 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"boundCidrs\x12\x14\n" +
 	"\x05mount\x18\x10 \x01(\tR\x05mount\x12.\n" +
 	"\x05alias\x18\x12 \x01(\v2\x18.conclave.store.v1.AliasR\x05alias\x12\x16\n" +
-	"\x06digest\x18\x13 \x01(\fR\x06digest\x1a;\n" +
+	"\x06digest\x18\x13 \x01(\fR\x06digest\x12\x19\n" +
+	"\blogin_by\x18( \x01(\tR\aloginBy\x12\x14\n" +
+	"\x05email\x18) \x01(\tR\x05email\x123\n" +
+	"\aissuers\x18* \x03(\v2\x19.conclave.store.v1.IssuerR\aissuers\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x04\x10\x05J\x04\b\x11\x10\x12\"\xf1\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x04\x10\x05J\x04\b\x11\x10\x12\"\xf4\x01\n" +
+	"\x06Issuer\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\fR\x05token\x12!\n" +
+	"\fdisplay_name\x18\x02 \x01(\tR\vdisplayName\x12%\n" +
+	"\x0emount_accessor\x18\x03 \x01(\tR\rmountAccessor\x12\x14\n" +
+	"\x05alias\x18\x04 \x01(\tR\x05alias\x12\x19\n" +
+	"\bapp_role\x18\x05 \x01(\tR\aappRole\x12\x19\n" +
+	"\blogin_by\x18\x06 \x01(\tR\aloginBy\x12\x14\n" +
+	"\x05email\x18\a \x01(\tR\x05email\x12\x0e\n" +
+	"\x02at\x18\b \x01(\x03R\x02at\x12\x18\n" +
+	"\aservice\x18\t \x01(\bR\aservice\">\n" +
+	"\aIssuers\x123\n" +
+	"\aissuers\x18\x01 \x03(\v2\x19.conclave.store.v1.IssuerR\aissuers\"\xf1\x01\n" +
 	"\x05Alias\x12%\n" +
 	"\x0emount_accessor\x18\x01 \x01(\tR\rmountAccessor\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2721,7 +2932,7 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\fwritten_rate\x18\b \x01(\x01R\vwrittenRate\x12D\n" +
 	"\x10written_interval\x18\t \x01(\v2\x19.google.protobuf.DurationR\x0fwrittenInterval\x12@\n" +
 	"\x0eblock_interval\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationR\rblockInterval\"\xf1\x01\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\rblockInterval\"\xa6\x02\n" +
 	"\aWrapped\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12#\n" +
 	"\rcreation_path\x18\x02 \x01(\tR\fcreationPath\x129\n" +
@@ -2729,7 +2940,8 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"created_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12+\n" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x1a\n" +
 	"\baccessor\x18\x05 \x01(\tR\baccessor\x12)\n" +
-	"\x10wrapped_accessor\x18\x06 \x01(\tR\x0fwrappedAccessor\"\xcf\x01\n" +
+	"\x10wrapped_accessor\x18\x06 \x01(\tR\x0fwrappedAccessor\x123\n" +
+	"\aissuers\x18\a \x03(\v2\x19.conclave.store.v1.IssuerR\aissuers\"\xcf\x01\n" +
 	"\aReceipt\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12%\n" +
 	"\x0erequest_digest\x18\x02 \x01(\fR\rrequestDigest\x12\x1a\n" +
@@ -2886,112 +3098,118 @@ func file_conclave_store_v1_store_proto_rawDescGZIP() []byte {
 	return file_conclave_store_v1_store_proto_rawDescData
 }
 
-var file_conclave_store_v1_store_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_conclave_store_v1_store_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_conclave_store_v1_store_proto_goTypes = []any{
 	(*SecretData)(nil),            // 0: conclave.store.v1.SecretData
 	(*SecretSettings)(nil),        // 1: conclave.store.v1.SecretSettings
 	(*LeaseData)(nil),             // 2: conclave.store.v1.LeaseData
 	(*Token)(nil),                 // 3: conclave.store.v1.Token
-	(*Alias)(nil),                 // 4: conclave.store.v1.Alias
-	(*BatchToken)(nil),            // 5: conclave.store.v1.BatchToken
-	(*MountTable)(nil),            // 6: conclave.store.v1.MountTable
-	(*Mount)(nil),                 // 7: conclave.store.v1.Mount
-	(*AuditedHeader)(nil),         // 8: conclave.store.v1.AuditedHeader
-	(*Policy)(nil),                // 9: conclave.store.v1.Policy
-	(*Quota)(nil),                 // 10: conclave.store.v1.Quota
-	(*Wrapped)(nil),               // 11: conclave.store.v1.Wrapped
-	(*Receipt)(nil),               // 12: conclave.store.v1.Receipt
-	(*JoinToken)(nil),             // 13: conclave.store.v1.JoinToken
-	(*Authority)(nil),             // 14: conclave.store.v1.Authority
-	(*Authorities)(nil),           // 15: conclave.store.v1.Authorities
-	(*GossipKeys)(nil),            // 16: conclave.store.v1.GossipKeys
-	(*GossipKey)(nil),             // 17: conclave.store.v1.GossipKey
-	(*GossipHolder)(nil),          // 18: conclave.store.v1.GossipHolder
-	(*Ceremony)(nil),              // 19: conclave.store.v1.Ceremony
-	(*RootHandover)(nil),          // 20: conclave.store.v1.RootHandover
-	(*DataKeyAge)(nil),            // 21: conclave.store.v1.DataKeyAge
-	(*PeerUnseal)(nil),            // 22: conclave.store.v1.PeerUnseal
-	(*Ticket)(nil),                // 23: conclave.store.v1.Ticket
-	(*KeyRequest)(nil),            // 24: conclave.store.v1.KeyRequest
-	(*KeyGrant)(nil),              // 25: conclave.store.v1.KeyGrant
-	(*Names)(nil),                 // 26: conclave.store.v1.Names
-	(*Rewrap)(nil),                // 27: conclave.store.v1.Rewrap
-	(*SnapshotSchedule)(nil),      // 28: conclave.store.v1.SnapshotSchedule
-	(*SnapshotTarget)(nil),        // 29: conclave.store.v1.SnapshotTarget
-	(*SnapshotRuns)(nil),          // 30: conclave.store.v1.SnapshotRuns
-	(*KeptSnapshot)(nil),          // 31: conclave.store.v1.KeptSnapshot
-	nil,                           // 32: conclave.store.v1.SecretData.DataEntry
-	nil,                           // 33: conclave.store.v1.SecretSettings.CustomMetadataEntry
-	nil,                           // 34: conclave.store.v1.LeaseData.DataEntry
-	nil,                           // 35: conclave.store.v1.Token.MetadataEntry
-	nil,                           // 36: conclave.store.v1.Alias.MetadataEntry
-	nil,                           // 37: conclave.store.v1.Mount.OptionsEntry
-	nil,                           // 38: conclave.store.v1.PeerUnseal.TicketsEntry
-	(*durationpb.Duration)(nil),   // 39: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 40: google.protobuf.Timestamp
-	(*v1.CeremonyStatus)(nil),     // 41: conclave.v1.CeremonyStatus
-	(*v1.PeerUnsealTerms)(nil),    // 42: conclave.v1.PeerUnsealTerms
-	(*v1.Field)(nil),              // 43: conclave.v1.Field
+	(*Issuer)(nil),                // 4: conclave.store.v1.Issuer
+	(*Issuers)(nil),               // 5: conclave.store.v1.Issuers
+	(*Alias)(nil),                 // 6: conclave.store.v1.Alias
+	(*BatchToken)(nil),            // 7: conclave.store.v1.BatchToken
+	(*MountTable)(nil),            // 8: conclave.store.v1.MountTable
+	(*Mount)(nil),                 // 9: conclave.store.v1.Mount
+	(*AuditedHeader)(nil),         // 10: conclave.store.v1.AuditedHeader
+	(*Policy)(nil),                // 11: conclave.store.v1.Policy
+	(*Quota)(nil),                 // 12: conclave.store.v1.Quota
+	(*Wrapped)(nil),               // 13: conclave.store.v1.Wrapped
+	(*Receipt)(nil),               // 14: conclave.store.v1.Receipt
+	(*JoinToken)(nil),             // 15: conclave.store.v1.JoinToken
+	(*Authority)(nil),             // 16: conclave.store.v1.Authority
+	(*Authorities)(nil),           // 17: conclave.store.v1.Authorities
+	(*GossipKeys)(nil),            // 18: conclave.store.v1.GossipKeys
+	(*GossipKey)(nil),             // 19: conclave.store.v1.GossipKey
+	(*GossipHolder)(nil),          // 20: conclave.store.v1.GossipHolder
+	(*Ceremony)(nil),              // 21: conclave.store.v1.Ceremony
+	(*RootHandover)(nil),          // 22: conclave.store.v1.RootHandover
+	(*DataKeyAge)(nil),            // 23: conclave.store.v1.DataKeyAge
+	(*PeerUnseal)(nil),            // 24: conclave.store.v1.PeerUnseal
+	(*Ticket)(nil),                // 25: conclave.store.v1.Ticket
+	(*KeyRequest)(nil),            // 26: conclave.store.v1.KeyRequest
+	(*KeyGrant)(nil),              // 27: conclave.store.v1.KeyGrant
+	(*Names)(nil),                 // 28: conclave.store.v1.Names
+	(*Rewrap)(nil),                // 29: conclave.store.v1.Rewrap
+	(*SnapshotSchedule)(nil),      // 30: conclave.store.v1.SnapshotSchedule
+	(*SnapshotTarget)(nil),        // 31: conclave.store.v1.SnapshotTarget
+	(*SnapshotRuns)(nil),          // 32: conclave.store.v1.SnapshotRuns
+	(*KeptSnapshot)(nil),          // 33: conclave.store.v1.KeptSnapshot
+	nil,                           // 34: conclave.store.v1.SecretData.DataEntry
+	nil,                           // 35: conclave.store.v1.SecretSettings.CustomMetadataEntry
+	nil,                           // 36: conclave.store.v1.LeaseData.DataEntry
+	nil,                           // 37: conclave.store.v1.Token.MetadataEntry
+	nil,                           // 38: conclave.store.v1.Alias.MetadataEntry
+	nil,                           // 39: conclave.store.v1.Mount.OptionsEntry
+	nil,                           // 40: conclave.store.v1.PeerUnseal.TicketsEntry
+	(*durationpb.Duration)(nil),   // 41: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 42: google.protobuf.Timestamp
+	(*v1.CeremonyStatus)(nil),     // 43: conclave.v1.CeremonyStatus
+	(*v1.PeerUnsealTerms)(nil),    // 44: conclave.v1.PeerUnsealTerms
+	(*v1.Field)(nil),              // 45: conclave.v1.Field
 }
 var file_conclave_store_v1_store_proto_depIdxs = []int32{
-	32, // 0: conclave.store.v1.SecretData.data:type_name -> conclave.store.v1.SecretData.DataEntry
-	39, // 1: conclave.store.v1.SecretSettings.delete_version_after:type_name -> google.protobuf.Duration
-	33, // 2: conclave.store.v1.SecretSettings.custom_metadata:type_name -> conclave.store.v1.SecretSettings.CustomMetadataEntry
-	34, // 3: conclave.store.v1.LeaseData.data:type_name -> conclave.store.v1.LeaseData.DataEntry
-	40, // 4: conclave.store.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	35, // 5: conclave.store.v1.Token.metadata:type_name -> conclave.store.v1.Token.MetadataEntry
-	39, // 6: conclave.store.v1.Token.period:type_name -> google.protobuf.Duration
-	39, // 7: conclave.store.v1.Token.explicit_max_ttl:type_name -> google.protobuf.Duration
-	39, // 8: conclave.store.v1.Token.creation_ttl:type_name -> google.protobuf.Duration
-	4,  // 9: conclave.store.v1.Token.alias:type_name -> conclave.store.v1.Alias
-	36, // 10: conclave.store.v1.Alias.metadata:type_name -> conclave.store.v1.Alias.MetadataEntry
-	3,  // 11: conclave.store.v1.BatchToken.token:type_name -> conclave.store.v1.Token
-	7,  // 12: conclave.store.v1.MountTable.mounts:type_name -> conclave.store.v1.Mount
-	37, // 13: conclave.store.v1.Mount.options:type_name -> conclave.store.v1.Mount.OptionsEntry
-	39, // 14: conclave.store.v1.Mount.default_ttl:type_name -> google.protobuf.Duration
-	39, // 15: conclave.store.v1.Mount.max_ttl:type_name -> google.protobuf.Duration
-	40, // 16: conclave.store.v1.Mount.created_at:type_name -> google.protobuf.Timestamp
-	40, // 17: conclave.store.v1.Mount.tokens_ended_at:type_name -> google.protobuf.Timestamp
-	8,  // 18: conclave.store.v1.Mount.audited_headers:type_name -> conclave.store.v1.AuditedHeader
-	39, // 19: conclave.store.v1.Quota.interval:type_name -> google.protobuf.Duration
-	39, // 20: conclave.store.v1.Quota.written_interval:type_name -> google.protobuf.Duration
-	39, // 21: conclave.store.v1.Quota.block_interval:type_name -> google.protobuf.Duration
-	40, // 22: conclave.store.v1.Wrapped.created_at:type_name -> google.protobuf.Timestamp
-	39, // 23: conclave.store.v1.Wrapped.ttl:type_name -> google.protobuf.Duration
-	40, // 24: conclave.store.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
-	14, // 25: conclave.store.v1.Authority.next:type_name -> conclave.store.v1.Authority
-	17, // 26: conclave.store.v1.GossipKeys.current:type_name -> conclave.store.v1.GossipKey
-	17, // 27: conclave.store.v1.GossipKeys.next:type_name -> conclave.store.v1.GossipKey
-	17, // 28: conclave.store.v1.GossipKeys.last:type_name -> conclave.store.v1.GossipKey
-	18, // 29: conclave.store.v1.GossipKeys.holders:type_name -> conclave.store.v1.GossipHolder
-	40, // 30: conclave.store.v1.GossipKey.made_at:type_name -> google.protobuf.Timestamp
-	40, // 31: conclave.store.v1.GossipHolder.since:type_name -> google.protobuf.Timestamp
-	41, // 32: conclave.store.v1.Ceremony.status:type_name -> conclave.v1.CeremonyStatus
-	40, // 33: conclave.store.v1.DataKeyAge.since:type_name -> google.protobuf.Timestamp
-	42, // 34: conclave.store.v1.PeerUnseal.terms:type_name -> conclave.v1.PeerUnsealTerms
-	40, // 35: conclave.store.v1.PeerUnseal.since:type_name -> google.protobuf.Timestamp
-	38, // 36: conclave.store.v1.PeerUnseal.tickets:type_name -> conclave.store.v1.PeerUnseal.TicketsEntry
-	40, // 37: conclave.store.v1.Ticket.issued_at:type_name -> google.protobuf.Timestamp
-	40, // 38: conclave.store.v1.Ticket.granted_at:type_name -> google.protobuf.Timestamp
-	40, // 39: conclave.store.v1.Ticket.earned_at:type_name -> google.protobuf.Timestamp
-	40, // 40: conclave.store.v1.Rewrap.began_at:type_name -> google.protobuf.Timestamp
-	40, // 41: conclave.store.v1.Rewrap.ended_at:type_name -> google.protobuf.Timestamp
-	39, // 42: conclave.store.v1.SnapshotSchedule.interval:type_name -> google.protobuf.Duration
-	29, // 43: conclave.store.v1.SnapshotSchedule.target:type_name -> conclave.store.v1.SnapshotTarget
-	30, // 44: conclave.store.v1.SnapshotSchedule.runs:type_name -> conclave.store.v1.SnapshotRuns
-	40, // 45: conclave.store.v1.SnapshotRuns.started_at:type_name -> google.protobuf.Timestamp
-	40, // 46: conclave.store.v1.SnapshotRuns.ended_at:type_name -> google.protobuf.Timestamp
-	31, // 47: conclave.store.v1.SnapshotRuns.last:type_name -> conclave.store.v1.KeptSnapshot
-	40, // 48: conclave.store.v1.SnapshotRuns.verified_at:type_name -> google.protobuf.Timestamp
-	31, // 49: conclave.store.v1.SnapshotRuns.kept:type_name -> conclave.store.v1.KeptSnapshot
-	43, // 50: conclave.store.v1.SecretData.DataEntry.value:type_name -> conclave.v1.Field
-	43, // 51: conclave.store.v1.LeaseData.DataEntry.value:type_name -> conclave.v1.Field
-	23, // 52: conclave.store.v1.PeerUnseal.TicketsEntry.value:type_name -> conclave.store.v1.Ticket
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	34, // 0: conclave.store.v1.SecretData.data:type_name -> conclave.store.v1.SecretData.DataEntry
+	41, // 1: conclave.store.v1.SecretSettings.delete_version_after:type_name -> google.protobuf.Duration
+	35, // 2: conclave.store.v1.SecretSettings.custom_metadata:type_name -> conclave.store.v1.SecretSettings.CustomMetadataEntry
+	36, // 3: conclave.store.v1.LeaseData.data:type_name -> conclave.store.v1.LeaseData.DataEntry
+	4,  // 4: conclave.store.v1.LeaseData.issuers:type_name -> conclave.store.v1.Issuer
+	42, // 5: conclave.store.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	37, // 6: conclave.store.v1.Token.metadata:type_name -> conclave.store.v1.Token.MetadataEntry
+	41, // 7: conclave.store.v1.Token.period:type_name -> google.protobuf.Duration
+	41, // 8: conclave.store.v1.Token.explicit_max_ttl:type_name -> google.protobuf.Duration
+	41, // 9: conclave.store.v1.Token.creation_ttl:type_name -> google.protobuf.Duration
+	6,  // 10: conclave.store.v1.Token.alias:type_name -> conclave.store.v1.Alias
+	4,  // 11: conclave.store.v1.Token.issuers:type_name -> conclave.store.v1.Issuer
+	4,  // 12: conclave.store.v1.Issuers.issuers:type_name -> conclave.store.v1.Issuer
+	38, // 13: conclave.store.v1.Alias.metadata:type_name -> conclave.store.v1.Alias.MetadataEntry
+	3,  // 14: conclave.store.v1.BatchToken.token:type_name -> conclave.store.v1.Token
+	9,  // 15: conclave.store.v1.MountTable.mounts:type_name -> conclave.store.v1.Mount
+	39, // 16: conclave.store.v1.Mount.options:type_name -> conclave.store.v1.Mount.OptionsEntry
+	41, // 17: conclave.store.v1.Mount.default_ttl:type_name -> google.protobuf.Duration
+	41, // 18: conclave.store.v1.Mount.max_ttl:type_name -> google.protobuf.Duration
+	42, // 19: conclave.store.v1.Mount.created_at:type_name -> google.protobuf.Timestamp
+	42, // 20: conclave.store.v1.Mount.tokens_ended_at:type_name -> google.protobuf.Timestamp
+	10, // 21: conclave.store.v1.Mount.audited_headers:type_name -> conclave.store.v1.AuditedHeader
+	41, // 22: conclave.store.v1.Quota.interval:type_name -> google.protobuf.Duration
+	41, // 23: conclave.store.v1.Quota.written_interval:type_name -> google.protobuf.Duration
+	41, // 24: conclave.store.v1.Quota.block_interval:type_name -> google.protobuf.Duration
+	42, // 25: conclave.store.v1.Wrapped.created_at:type_name -> google.protobuf.Timestamp
+	41, // 26: conclave.store.v1.Wrapped.ttl:type_name -> google.protobuf.Duration
+	4,  // 27: conclave.store.v1.Wrapped.issuers:type_name -> conclave.store.v1.Issuer
+	42, // 28: conclave.store.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
+	16, // 29: conclave.store.v1.Authority.next:type_name -> conclave.store.v1.Authority
+	19, // 30: conclave.store.v1.GossipKeys.current:type_name -> conclave.store.v1.GossipKey
+	19, // 31: conclave.store.v1.GossipKeys.next:type_name -> conclave.store.v1.GossipKey
+	19, // 32: conclave.store.v1.GossipKeys.last:type_name -> conclave.store.v1.GossipKey
+	20, // 33: conclave.store.v1.GossipKeys.holders:type_name -> conclave.store.v1.GossipHolder
+	42, // 34: conclave.store.v1.GossipKey.made_at:type_name -> google.protobuf.Timestamp
+	42, // 35: conclave.store.v1.GossipHolder.since:type_name -> google.protobuf.Timestamp
+	43, // 36: conclave.store.v1.Ceremony.status:type_name -> conclave.v1.CeremonyStatus
+	42, // 37: conclave.store.v1.DataKeyAge.since:type_name -> google.protobuf.Timestamp
+	44, // 38: conclave.store.v1.PeerUnseal.terms:type_name -> conclave.v1.PeerUnsealTerms
+	42, // 39: conclave.store.v1.PeerUnseal.since:type_name -> google.protobuf.Timestamp
+	40, // 40: conclave.store.v1.PeerUnseal.tickets:type_name -> conclave.store.v1.PeerUnseal.TicketsEntry
+	42, // 41: conclave.store.v1.Ticket.issued_at:type_name -> google.protobuf.Timestamp
+	42, // 42: conclave.store.v1.Ticket.granted_at:type_name -> google.protobuf.Timestamp
+	42, // 43: conclave.store.v1.Ticket.earned_at:type_name -> google.protobuf.Timestamp
+	42, // 44: conclave.store.v1.Rewrap.began_at:type_name -> google.protobuf.Timestamp
+	42, // 45: conclave.store.v1.Rewrap.ended_at:type_name -> google.protobuf.Timestamp
+	41, // 46: conclave.store.v1.SnapshotSchedule.interval:type_name -> google.protobuf.Duration
+	31, // 47: conclave.store.v1.SnapshotSchedule.target:type_name -> conclave.store.v1.SnapshotTarget
+	32, // 48: conclave.store.v1.SnapshotSchedule.runs:type_name -> conclave.store.v1.SnapshotRuns
+	42, // 49: conclave.store.v1.SnapshotRuns.started_at:type_name -> google.protobuf.Timestamp
+	42, // 50: conclave.store.v1.SnapshotRuns.ended_at:type_name -> google.protobuf.Timestamp
+	33, // 51: conclave.store.v1.SnapshotRuns.last:type_name -> conclave.store.v1.KeptSnapshot
+	42, // 52: conclave.store.v1.SnapshotRuns.verified_at:type_name -> google.protobuf.Timestamp
+	33, // 53: conclave.store.v1.SnapshotRuns.kept:type_name -> conclave.store.v1.KeptSnapshot
+	45, // 54: conclave.store.v1.SecretData.DataEntry.value:type_name -> conclave.v1.Field
+	45, // 55: conclave.store.v1.LeaseData.DataEntry.value:type_name -> conclave.v1.Field
+	25, // 56: conclave.store.v1.PeerUnseal.TicketsEntry.value:type_name -> conclave.store.v1.Ticket
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_conclave_store_v1_store_proto_init() }
@@ -3005,7 +3223,7 @@ func file_conclave_store_v1_store_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_store_v1_store_proto_rawDesc), len(file_conclave_store_v1_store_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   39,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

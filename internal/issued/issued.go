@@ -1,0 +1,73 @@
+// Package issued lets auth methods and engines record who issued a credential, so that a suspension or an incident can
+// follow it. Package core/internal/issuer has the rules.
+package issued
+
+import "github.com/conclave-secrets/conclave/engine"
+
+// A Chain names the caller and whoever caused the caller's token. It is opaque, and empty if the issuer is unknown.
+type Chain = []byte
+
+// A Purpose decides what a suspension of the issuer does to a credential.
+type Purpose bool
+
+const (
+	Personal Purpose = false // it is revoked
+	Service  Purpose = true  // it is listed, and revoked only on request
+)
+
+// Tracker is implemented by transactions that know their caller.
+type Tracker interface {
+	Issuers(Purpose) (Chain, error)
+	Revoked(Chain) (bool, error)
+	// CallerIs reports whether the caller has logged in at this mount with an alias.
+	CallerIs(alias string) bool
+}
+
+// By returns the chain to store with a credential that the caller issues.
+func By(c *engine.Call, p Purpose) (Chain, error) {
+	if t, ok := c.Tx.(Tracker); ok {
+		return t.Issuers(p)
+	}
+	return nil, nil
+}
+
+// Revoked reports whether a credential was revoked through one of its issuers. Check it at each use, because a restore
+// can bring the credential's record back.
+func Revoked(c *engine.Call, chain Chain) (bool, error) {
+	if t, ok := c.Tx.(Tracker); ok && len(chain) > 0 {
+		return t.Revoked(chain)
+	}
+	return false, nil
+}
+
+// A Kind is a type of credential, as users see it.
+type Kind string
+
+const (
+	Token      Kind = "token"
+	Orphan     Kind = "orphan token"
+	SecretID   Kind = "secret id"
+	Link       Kind = "share link"
+	Invitation Kind = "invitation"
+	Lease      Kind = "lease"
+	Password   Kind = "password"
+	Rotator    Kind = "rotator"
+)
+
+// A Credential is something in a mount that somebody issued.
+type Credential struct {
+	Kind Kind
+	Path string // of the route that manages it, within the mount
+	ID   string // its accessor, if it has one
+	// Either Issuers or Author says who issued it.
+	Issuers Chain
+	Author  *engine.Author
+	Records []engine.Path // deleted when it is revoked
+	// Manual says what to do about something that is never revoked automatically.
+	Manual string
+}
+
+// A Lister is a backend that stores credentials.
+type Lister interface {
+	EachIssued(c *engine.Call, visit func(Credential) error) error
+}
