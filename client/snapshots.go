@@ -83,6 +83,38 @@ type Restored struct {
 	// Quarantined: the cluster touches no system outside until it is adopted.
 	Quarantined bool
 	CAPEM       []byte // what clients of the cluster must trust now; empty: as before
+	// AccessChanges lists who may regain access in a running cluster. A node of an earlier release lists nothing.
+	AccessChanges []AccessChange
+}
+
+// An AccessChange is one way in which a restore may give access back.
+type AccessChange struct {
+	Kind   string `json:"kind"` // such as user, password, entity, member, policy or mfa-factor
+	Name   string `json:"name"`
+	Detail string `json:"detail"`
+}
+
+// RestoreOptions change what a restore of a running cluster does.
+type RestoreOptions struct {
+	DryRun     bool // change nothing, and return Restored.AccessChanges
+	KeepAccess bool // keep today's auth methods, users, tokens and permissions
+}
+
+// restoreOptionsLevel is the feature level from which no node ignores RestoreOptions.
+const restoreOptionsLevel = 8
+
+// RestoreWith is Restore for a running cluster, with options. They need feature level 8.
+func (s Snapshots) RestoreWith(ctx context.Context, file io.ReadSeeker, o RestoreOptions) (Restored, error) {
+	if o != (RestoreOptions{}) {
+		node, err := s.c.Status(ctx)
+		if err != nil {
+			return Restored{}, err
+		}
+		if node.Initialized && node.FeatureLevel < restoreOptionsLevel {
+			return Restored{}, errors.New("restoring a snapshot: a node of an earlier release would ignore the options and restore everything: upgrade all nodes first")
+		}
+	}
+	return s.restore(ctx, file, &conclavev1.RestoreSnapshotRequest{DryRun: o.DryRun, KeepAccess: o.KeepAccess})
 }
 
 // Restore has a node take in a snapshot that Save has written. A node that belongs to no cluster begins one with it; for
@@ -92,6 +124,10 @@ func (s Snapshots) Restore(ctx context.Context, file io.ReadSeeker, shares []Sha
 	for _, share := range shares {
 		first.Shares = append(first.Shares, share.Reveal())
 	}
+	return s.restore(ctx, file, first)
+}
+
+func (s Snapshots) restore(ctx context.Context, file io.ReadSeeker, first *conclavev1.RestoreSnapshotRequest) (Restored, error) {
 	k := call{client: s.c, activity: "restoring a snapshot", effect: bareWrite}
 	var answer *conclavev1.RestoreSnapshotResponse
 	err := k.run(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
@@ -104,7 +140,11 @@ func (s Snapshots) Restore(ctx context.Context, file io.ReadSeeker, shares []Sha
 	if err != nil {
 		return Restored{}, err
 	}
-	return Restored{answer.GetClusterId(), answer.GetIndex(), timeFromProto(answer.GetTakenAt()), answer.GetQuarantined(), answer.GetCaPem()}, nil
+	var changes []AccessChange
+	for _, c := range answer.GetAccessChanges() {
+		changes = append(changes, AccessChange{c.GetKind(), c.GetName(), c.GetDetail()})
+	}
+	return Restored{answer.GetClusterId(), answer.GetIndex(), timeFromProto(answer.GetTakenAt()), answer.GetQuarantined(), answer.GetCaPem(), changes}, nil
 }
 
 // restorePiece is how much of a snapshot one message has, in bytes.

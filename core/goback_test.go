@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/redact"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/storage/state"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -42,6 +43,12 @@ func (o *office) goBack(image []byte) {
 // goBackAs has a caller ask for it.
 func (o *office) goBackAs(c core.Caller, image []byte) error {
 	o.t.Helper()
+	_, err := o.restoreAs(c, image, core.RestoreOptions{})
+	return err
+}
+
+func (o *office) restoreAs(c core.Caller, image []byte, options core.RestoreOptions) ([]*conclavev1.AccessChange, error) {
+	o.t.Helper()
 	store, err := state.Open("aside", vfs.NewMem(), state.Options{})
 	if err != nil {
 		o.t.Fatal(err)
@@ -53,11 +60,11 @@ func (o *office) goBackAs(c core.Caller, image []byte) error {
 	if err = aside.Restore(bytes.NewReader(image)); err != nil {
 		o.t.Fatal(err)
 	}
-	_, err = o.pipeline.Restore(o.t.Context(), c, aside)
+	_, changes, err := o.pipeline.RestoreWith(o.t.Context(), c, aside, options)
 	if cerr := errors.Join(aside.Close(), store.Close()); cerr != nil {
 		o.t.Fatal(cerr)
 	}
-	return err
+	return changes, err
 }
 
 // wrap has a secret wrapped, and returns who can open it.

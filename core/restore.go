@@ -8,7 +8,13 @@ import (
 
 	"github.com/conclave-secrets/conclave/backup/amend"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/regain"
 	"github.com/conclave-secrets/conclave/core/leases"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/core/quotas"
+	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -41,7 +47,37 @@ const (
 // Restore replaces the contents of this cluster by those of old, and returns the index from which on they
 // apply. old is a machine that belongs to no cluster, with a snapshot that was sealed with this cluster's keys.
 func (p *Pipeline) Restore(ctx context.Context, c Caller, old *fsm.Machine) (index uint64, err error) {
-	r := &restoring{p: p, caller: c}
+	index, _, err = p.RestoreWith(ctx, c, old, RestoreOptions{})
+	return index, err
+}
+
+// RestoreOptions change what a restore of a running cluster does.
+type RestoreOptions struct {
+	DryRun     bool // change nothing
+	KeepAccess bool // keep today's auth methods, users, tokens and permissions
+}
+
+// RestoreWith is Restore with options. It also lists who may regain access.
+func (p *Pipeline) RestoreWith(ctx context.Context, c Caller, old *fsm.Machine, o RestoreOptions) (index uint64, changes []*conclavev1.AccessChange, err error) {
+	r := &restoring{p: p, caller: c, options: o}
+	if o.DryRun {
+		index, err = r.step(ctx, "dry run of restore", func(t *tx) error {
+			err := r.checkLevel(t)
+			if err == nil {
+				_, err = r.plan(t, old)
+			}
+			return err
+		})
+	} else {
+		index, err = r.run(ctx, old)
+	}
+	if err != nil {
+		return 0, nil, err
+	}
+	return index, r.changes, nil
+}
+
+func (r *restoring) run(ctx context.Context, old *fsm.Machine) (index uint64, err error) {
 	err = r.begin(ctx)
 	var told *Error
 	if errors.As(err, &told) && told.Outcome == conclavev1.Outcome_OUTCOME_UNKNOWN { // a lease may exist, but the contents are unchanged
@@ -52,7 +88,7 @@ func (p *Pipeline) Restore(ctx context.Context, c Caller, old *fsm.Machine) (ind
 	}
 	defer func() {
 		if err != nil {
-			_, aerr := p.ledger.Propose(context.WithoutCancel(ctx), &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpRevokeLease, Key: r.under}}})
+			_, aerr := r.p.ledger.Propose(context.WithoutCancel(ctx), &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpRevokeLease, Key: r.under}}})
 			err = errors.Join(err, aerr)
 		}
 	}()
@@ -63,7 +99,39 @@ func (p *Pipeline) Restore(ctx context.Context, c Caller, old *fsm.Machine) (ind
 	case err != nil:
 		return 0, fault.Explain(err, false)
 	}
-	return r.step(ctx, "restore", func(t *tx) error { return t.goBack(r.under, count, old) })
+	return r.step(ctx, "restore", func(t *tx) error {
+		plan, err := r.plan(t, old)
+		if err != nil {
+			return err
+		}
+		return t.goBack(r.under, count, plan)
+	})
+}
+
+// plan decides what stays as it is today, and sets r.changes.
+func (r *restoring) plan(t *tx, old *fsm.Machine) (plan *amend.Plan, err error) {
+	if plan, err = amend.Present(&t.Mounts, old); err != nil {
+		return nil, err
+	}
+	view, err := old.View()
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, view.Close()) }()
+	// Caches go by revision, which does not tell a snapshot's records from the present ones.
+	then := newTx(view, &keys{barrier: t.Barrier, directory: &mounts.Directory{Catalog: t.keys.directory.Catalog},
+		people: new(people.Cache), lists: new(rights.Cache), bounds: new(quotas.Cache), tokens: new(tokens.Known)}, t.Rand, false)
+	if r.options.KeepAccess {
+		err = plan.KeepAccess(&t.Mounts)
+	} else {
+		err = plan.KeepUsed(&t.Mounts, &then.Mounts)
+	}
+	if err != nil {
+		return nil, err
+	}
+	now := newTx(t.View, t.keys, t.Rand, false) // it reads more records than a batch can guard
+	r.changes, err = regain.Compare(&now.Tokens, &then.Tokens, plan, r.options.KeepAccess)
+	return plan, err
 }
 
 // errUnanswered is what a caller hears if a step before the last one was not answered.
@@ -71,12 +139,8 @@ func errUnanswered() error {
 	return fault.Refuse(conclavev1.Reason_REASON_NO_LEADER, "nothing has changed: the cluster did not answer in time", "try again in two minutes, when what was begun has ended by itself")
 }
 
-// goBack stages the entry that makes the pieces under a key, which are those of old, the contents of the cluster.
-func (t *tx) goBack(under fsm.Key, count uint64, old *fsm.Machine) error {
-	plan, err := amend.Present(&t.Mounts, old)
-	if err != nil {
-		return err
-	}
+// goBack stages the entry that makes the pieces under a key the contents of the cluster.
+func (t *tx) goBack(under fsm.Key, count uint64, plan *amend.Plan) error {
 	t.Stage(fsm.Operation{Kind: fsm.OpRestore, Key: under, Number: count, Value: fsm.EncodeStaying(plan.Stay)})
 	// What follows changes the contents that have come back.
 	if err := t.Mounts.PutMounts(plan.Mounts); err != nil {
@@ -98,6 +162,9 @@ type restoring struct {
 	p      *Pipeline
 	caller Caller
 	under  fsm.Key // the lease that owns what is written
+
+	options RestoreOptions
+	changes []*conclavev1.AccessChange // of the last plan
 }
 
 // step commits a step as a request of the caller.
@@ -112,11 +179,22 @@ func (r *restoring) step(ctx context.Context, name string, change func(*tx) erro
 	return answer.(*Reply).Index, nil
 }
 
+func (r *restoring) checkLevel(t *tx) error {
+	const hint = "upgrade all nodes first: conclave operator members"
+	switch level := t.View.FeatureLevel(); {
+	case level < fsm.LevelPresent:
+		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE, "a member runs an earlier release, which cannot go back to a snapshot without undoing what happens meanwhile", hint)
+	case level < fsm.LevelRevocation && r.options.KeepAccess:
+		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE, "a member runs an earlier release, which cannot keep today's users and permissions", hint)
+	}
+	return nil
+}
+
 // begin grants the lease.
 func (r *restoring) begin(ctx context.Context) error {
 	_, err := r.step(ctx, "prepare restore", func(t *tx) error {
-		if t.View.FeatureLevel() < fsm.LevelPresent {
-			return fault.Refuse(conclavev1.Reason_REASON_UNSAFE, "a member runs an earlier release, which cannot go back to a snapshot without undoing what happens meanwhile", "upgrade all nodes first: conclave operator members")
+		if err := r.checkLevel(t); err != nil {
+			return err
 		}
 		err := txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceRestore)}, func(fsm.Key) error {
 			return fault.Refuse(conclavev1.Reason_REASON_CONFLICT, "another restore is under way", "wait for its end; if its node has died, for two minutes")

@@ -24,12 +24,19 @@ import (
 // RestoreSnapshot implements grpc.Node. A node that belongs to no cluster begins one with the snapshot. A member has its
 // cluster go back to it.
 func (n *Node) RestoreSnapshot(ctx context.Context, c core.Caller, shares []string, r io.Reader, permitted func()) (answer *conclavev1.RestoreSnapshotResponse, err error) {
+	return n.RestoreSnapshotWith(ctx, c, shares, core.RestoreOptions{}, r, permitted)
+}
+
+// RestoreSnapshotWith is RestoreSnapshot with options, which only a member accepts. See transport.Restore.
+func (n *Node) RestoreSnapshotWith(ctx context.Context, c core.Caller, shares []string, o core.RestoreOptions, r io.Reader, permitted func()) (answer *conclavev1.RestoreSnapshotResponse, err error) {
 	if !n.changing.TryLock() {
 		return nil, refuse(conclavev1.Reason_REASON_CONFLICT, "this node is busy with another restore, or is being made a member", "try again when that is done")
 	}
 	defer n.changing.Unlock()
 	if _, m := n.current(); m != nil {
-		answer, err = n.goBack(ctx, m, c, r, permitted)
+		answer, err = n.goBack(ctx, m, c, o, r, permitted)
+	} else if o != (core.RestoreOptions{}) {
+		err = refuse(conclavev1.Reason_REASON_INVALID, "this node belongs to no cluster, so it has no users and permissions to keep or compare", "restore without options, or ask a node of the running cluster")
 	} else {
 		permitted() // as Init is: it holds nothing yet
 		answer, err = n.refound(ctx, c, shares, r)
@@ -148,7 +155,7 @@ func (n *Node) Adopt(ctx context.Context, c core.Caller, r *conclavev1.AdoptRequ
 const asideDir = "restoring"
 
 // goBack has the cluster go back to one of its snapshots. Nothing changes before the whole file was found to be good.
-func (n *Node) goBack(ctx context.Context, m *member, c core.Caller, r io.Reader, permitted func()) (answer *conclavev1.RestoreSnapshotResponse, err error) {
+func (n *Node) goBack(ctx context.Context, m *member, c core.Caller, o core.RestoreOptions, r io.Reader, permitted func()) (answer *conclavev1.RestoreSnapshotResponse, err error) {
 	if _, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: core.SnapshotPath, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
 		return nil, err
 	}
@@ -171,12 +178,15 @@ func (n *Node) goBack(ctx context.Context, m *member, c core.Caller, r io.Reader
 			return refuse(conclavev1.Reason_REASON_INVALID, "the snapshot was sealed by another cluster, "+taken.about.Conclave.ClusterID+", or was altered",
 				"restore it on a node with an empty data directory, with its own shares")
 		}
-		index, err := m.rooms.Pipeline.Restore(ctx, c, old)
+		index, changes, err := m.rooms.Pipeline.RestoreWith(ctx, c, old, o)
 		if err != nil {
 			return err
 		}
-		n.logger.Warn("the cluster went back to a snapshot; write again what is still needed of the later changes, which the audit log lists", "taken", taken.about.Conclave.TakenAt, "index", index)
-		answer = &conclavev1.RestoreSnapshotResponse{ClusterId: taken.about.Conclave.ClusterID, Index: index, TakenAt: timestamppb.New(taken.about.Conclave.TakenAt)}
+		if !o.DryRun {
+			n.logger.Warn("the cluster went back to a snapshot; write again what is still needed of the later changes, which the audit log lists", "taken", taken.about.Conclave.TakenAt, "index", index,
+				"keep_access", o.KeepAccess, "access_changes", len(changes))
+		}
+		answer = &conclavev1.RestoreSnapshotResponse{ClusterId: taken.about.Conclave.ClusterID, Index: index, TakenAt: timestamppb.New(taken.about.Conclave.TakenAt), AccessChanges: changes}
 		return nil
 	})
 	return answer, err

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/fault"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -50,4 +51,18 @@ type Snapshots interface {
 	SaveSnapshot(ctx context.Context, c core.Caller, w io.Writer) error
 	// RestoreSnapshot calls permitted when it knows that the caller may restore, and then reads on.
 	RestoreSnapshot(ctx context.Context, c core.Caller, shares []string, r io.Reader, permitted func()) (*conclavev1.RestoreSnapshotResponse, error)
+}
+
+// Restore has a node restore a snapshot. Options need a further method, which is not in Snapshots because that interface is released.
+func Restore(ctx context.Context, node Snapshots, c core.Caller, shares []string, o core.RestoreOptions, r io.Reader, permitted func()) (*conclavev1.RestoreSnapshotResponse, error) {
+	if o == (core.RestoreOptions{}) {
+		return node.RestoreSnapshot(ctx, c, shares, r, permitted)
+	}
+	with, ok := node.(interface {
+		RestoreSnapshotWith(context.Context, core.Caller, []string, core.RestoreOptions, io.Reader, func()) (*conclavev1.RestoreSnapshotResponse, error)
+	})
+	if !ok {
+		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "this node supports no options for a restore", "ask another node")
+	}
+	return with.RestoreSnapshotWith(ctx, c, shares, o, r, permitted)
 }

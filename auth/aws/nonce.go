@@ -74,3 +74,8 @@ func remember(c *engine.Call, who *machine, name string, r *role, sent *engine.T
 	}
 	return drawn, instances.Put(c, who.name, now)
 }
+
+// Outward implements engine.Outward: if a restore forgot an instance's first login, a copy of its document would be valid again.
+func (*Backend) Outward() []engine.Staying {
+	return []engine.Staying{{Dir: engine.Path{instances.Dir}, Deleted: true}}
+}

@@ -7,6 +7,7 @@
 //	incidents                                      a restore may be one of their steps
 //	approvals and partners                         what was used, refused or ended must not hold again
 //	alerts, honey secrets, channels                or a restore would wipe the traces of an attack
+//	invitations, secret ids, MFA codes             what works once must not work twice (KeepUsed)
 //	credentials of outside systems                 they are what those systems have
 //	mounts with users in outside systems           without their configuration nobody could remove the users
 //	keys with which programs encrypt               the programs still have the ciphertexts
@@ -16,7 +17,7 @@
 // Example: somebody deleted a mount at noon, and the snapshot of 11:00 has it. A database was configured at 11:30, and
 // its root password rotated. After the restore both are there, and the password is the one that the database has.
 //
-// Start at Present.
+// Start at Present. KeepAccess extends a plan to all users and permissions.
 package amend
 
 import (
@@ -48,7 +49,7 @@ func Present(now *mounts.Tx, then *fsm.Machine) (*Plan, error) {
 	for _, space := range []fsm.Space{txn.SpaceAuthority, txn.SpaceAnchor, txn.SpaceCeremony, txn.SpaceOff, txn.SpaceEnded, txn.SpaceRevoked,
 		txn.SpaceUse, txn.SpaceIncident,
 		txn.SpaceApproval, txn.SpacePartner,
-		txn.SpaceAlert,
+		txn.SpaceAlert, txn.SpaceSpent,
 	} {
 		p.Stay = append(p.Stay, fsm.Staying{Prefix: fsm.Key{byte(space)}})
 	}
@@ -94,7 +95,7 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 			}
 			dirs = []engine.Staying{{}}
 			row := txn.CloneMessage(m.Row)
-			row.Path = free(row.Path, p.Mounts.Mounts)
+			row.Path = free(row.Path, "newer", p.Mounts.Mounts)
 			p.Mounts.Mounts = append(p.Mounts.Mounts, row)
 		}
 		returns, err := p.keep(now, old, id, dirs)
@@ -133,7 +134,7 @@ func (p *Plan) keep(now *mounts.Tx, old *fsm.View, id string, dirs []engine.Stay
 
 // free returns path, or one like it if a mount of the snapshot is there, above it or below it. Below another mount nothing
 // is free, so then the path of that one gets the number: team/db/ moves to team-newer1/db/ if there is team/.
-func free(path string, mounts []*storev1.Mount) string {
+func free(path, suffix string, mounts []*storev1.Mount) string {
 	aside := path
 	for _, m := range mounts {
 		if !m.Ending && strings.HasPrefix(path, m.Path) {
@@ -147,7 +148,7 @@ func free(path string, mounts []*storev1.Mount) string {
 	}
 	name := path
 	for n := 1; taken(name); n++ {
-		name = fmt.Sprintf("%s-newer%d/%s", strings.TrimSuffix(aside, "/"), n, path[len(aside):])
+		name = fmt.Sprintf("%s-%s%d/%s", strings.TrimSuffix(aside, "/"), suffix, n, path[len(aside):])
 	}
 	return name
 }

@@ -1,6 +1,7 @@
 package factors
 
 import (
+	"cmp"
 	"encoding/base64"
 	"fmt"
 	"io"
@@ -45,6 +46,24 @@ func (t *Tx) Enrolment(m *Method, entity string) (*Enrolment, error) {
 	_, err = t.get(e.key, e)
 	return e, err
 }
+
+// Enrolments reads all enrolments in a method, by Enrolment.ID. It is for transactions that write nothing.
+func (t *Tx) Enrolments(m *Method) (map[string]*Enrolment, error) {
+	prefix, err := t.enrolments(m)
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]*Enrolment{}
+	return all, txn.Each(t.View, fsm.Records, prefix, func(key fsm.Key) error {
+		e := &Enrolment{Method: m, key: slices.Clone(key)}
+		all[e.ID()] = e
+		_, err := t.get(key, e)
+		return err
+	})
+}
+
+// ID is equal for the enrolments of one entity in one method. It does not reveal the entity.
+func (e *Enrolment) ID() string { return string(e.key) }
 
 // enrolments is what the keys of all enrolments in a method begin with.
 func (t *Tx) enrolments(m *Method) (fsm.Key, error) {
@@ -120,7 +139,11 @@ func (t *Tx) OfferOf(e *Enrolment, occasion fsm.Key) (o Offer, err error) {
 }
 
 func (t *Tx) challenge(e *Enrolment, occasion fsm.Key) (string, error) {
-	hash, err := t.Barrier.ID("challenge", fmt.Appendf(nil, "%x %x %d", e.key, occasion, e.Round))
+	round, err := t.round(e)
+	if err != nil {
+		return "", err
+	}
+	hash, err := t.Barrier.ID("challenge", fmt.Appendf(nil, "%x %x %d", e.key, occasion, round))
 	return base64.RawURLEncoding.EncodeToString(hash), err
 }
 
@@ -151,8 +174,8 @@ func (t *Tx) Check(e *Enrolment, shown string, occasion fsm.Key) error {
 		return err
 	}
 	if why == "" {
-		e.Round, e.Failures, e.Locked = e.Round+1, 0, time.Time{}
-		return t.Save(e)
+		e.Failures, e.Locked = 0, time.Time{}
+		return cmp.Or(t.spendRound(e), t.Save(e))
 	}
 	if e.Failures++; e.Failures >= int(e.Method.MaxAttempts) {
 		e.Locked = now.Add(min(time.Minute<<min(e.Failures-int(e.Method.MaxAttempts), 16), maxLock))
@@ -169,17 +192,19 @@ func (t *Tx) judge(e *Enrolment, shown string, occasion fsm.Key, now time.Time) 
 		return e.Method.assert(e.Passkeys, shown, challenge), err
 	}
 	shown = strings.TrimPrefix(shown, "passcode=") // as Vault's clients may send it
-	if step := e.Method.stepOf(e.Offered, shown, now); step > 0 {
-		e.Secret, e.Offered, e.Step = e.Offered, nil, step
-		return "", nil
+	const used = "this code was used already: wait for the next"
+	secret, offered, step := e.Offered, []byte(nil), e.Method.stepOf(e.Offered, shown, now)
+	if step == 0 {
+		secret, offered, step = e.Secret, e.Offered, e.Method.stepOf(e.Secret, shown, now)
+		if step == 0 {
+			return "the code is wrong, or the clock of your device is", nil
+		} else if step <= e.Step {
+			return used, nil
+		}
 	}
-	switch step := e.Method.stepOf(e.Secret, shown, now); {
-	case step == 0:
-		return "the code is wrong, or the clock of your device is", nil
-	case step <= e.Step:
-		return "this code was used already: wait for the next", nil
-	default:
-		e.Step = step
-		return "", nil
+	if fresh, err := t.spendStep(e.Method, secret, step); err != nil || !fresh {
+		return used, err
 	}
+	e.Secret, e.Offered, e.Step = secret, offered, step
+	return "", nil
 }

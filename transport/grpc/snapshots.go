@@ -7,7 +7,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 
+	"github.com/conclave-secrets/conclave/core"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/transport"
 )
 
 type snapshots struct {
@@ -27,7 +29,8 @@ func (s snapshots) Restore(from grpc.ClientStreamingServer[conclavev1.RestoreSna
 	if err != nil && err != io.EOF {
 		return err
 	}
-	answer, err := s.node.RestoreSnapshot(from.Context(), caller(from.Context()), first.GetShares(), &sent{from: from, rest: first.GetData()},
+	o := core.RestoreOptions{DryRun: first.GetDryRun(), KeepAccess: first.GetKeepAccess()}
+	answer, err := transport.Restore(from.Context(), s.node, caller(from.Context()), first.GetShares(), o, &sent{from: from, rest: first.GetData()},
 		func() { letIn(from.Context()) })
 	if err != nil {
 		return err

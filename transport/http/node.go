@@ -32,6 +32,7 @@ func (h *handler) ofNode() map[string]map[string]http.HandlerFunc {
 		"sys/step-down":   {put: h.counted(h.stepDown)},
 
 		"sys/storage/raft/snapshot":                {get: h.saveSnapshot, put: h.restoreSnapshot},
+		"sys/storage/raft/snapshot-dry-run":        {put: h.previewRestore},
 		"sys/storage/raft/snapshot-force":          {put: h.restoreSnapshot},
 		"sys/storage/raft/configuration":           {get: h.raftConfiguration},
 		"sys/storage/raft/remove-peer":             {put: h.removePeer},

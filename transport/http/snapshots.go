@@ -5,9 +5,14 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/engine"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/transport"
 	"github.com/conclave-secrets/conclave/transport/door"
 )
 
@@ -25,8 +30,24 @@ func (h *handler) saveSnapshot(w http.ResponseWriter, r *http.Request) {
 
 // restoreSnapshot has the cluster go back to the snapshot in the body. With force or without, it must be one of this cluster.
 func (h *handler) restoreSnapshot(w http.ResponseWriter, r *http.Request) {
+	h.restore(w, r, core.RestoreOptions{})
+}
+
+// previewRestore is the dry run. It has its own path, because an earlier release would ignore a parameter and restore.
+func (h *handler) previewRestore(w http.ResponseWriter, r *http.Request) {
+	h.restore(w, r, core.RestoreOptions{DryRun: true})
+}
+
+func (h *handler) restore(w http.ResponseWriter, r *http.Request, o core.RestoreOptions) {
 	var failure error
-	_, err := h.node.RestoreSnapshot(r.Context(), caller(r), nil, r.Body, func() {
+	for name, values := range r.URL.Query() { // a mistyped option must not restore more than was meant
+		if o.KeepAccess, failure = strconv.ParseBool(values[0]); failure != nil || name != "keep_access" || len(values) > 1 {
+			h.refuse(w, fault.Refuse(conclavev1.Reason_REASON_INVALID, "the only parameter of a restore is keep_access, which is true or false",
+				"for a dry run, use sys/storage/raft/snapshot-dry-run"))
+			return
+		}
+	}
+	done, err := transport.Restore(r.Context(), h.node, caller(r), nil, o, r.Body, func() {
 		rc := http.NewResponseController(w)
 		failure = errors.Join(door.Stream(w, r), rc.SetWriteDeadline(time.Time{}))
 	})
@@ -34,5 +55,10 @@ func (h *handler) restoreSnapshot(w http.ResponseWriter, r *http.Request) {
 		h.refuse(w, err)
 		return
 	}
-	w.WriteHeader(http.StatusNoContent)
+	changes := append([]*conclavev1.AccessChange{}, done.GetAccessChanges()...)
+	if len(changes) == 0 && !o.DryRun {
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	write(w, http.StatusOK, envelope{Data: map[string]any{"dry_run": o.DryRun, "access_changes": changes}})
 }

@@ -23,6 +23,7 @@ import (
 
 func snapshotRestore(inv *cli.Invocation) *cobra.Command {
 	var yes bool
+	var o client.RestoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Restore a snapshot, on a running cluster or a new node",
@@ -33,25 +34,31 @@ Everything written since then is lost. Shares and members stay as they are, toke
 then stay invalid, and database users that were handed out live until their leases end. This needs the
 right to update 'sys/storage/raft/snapshot' with sudo.
 
+Use --keep-access unless users or permissions are what you need back. Without it, deleted users, old
+passwords, removed group members and reset MFA factors return. --dry-run and the result list them.
+
 If the node belongs to no cluster, it starts one with the contents of the snapshot. The command asks for the
 snapshot's shares, on a terminal or from standard input, one on each line. Then the node is unsealed, and
 others can join it with 'conclave operator join-token'. This cluster is a copy: it changes nothing in
 databases and other systems, because the original may still use them. When the original is gone for good,
 run 'conclave operator adopt'.`,
-		Example: `  conclave operator snapshot restore conclave.snap
+		Example: `  conclave operator snapshot restore conclave.snap --keep-access
+  conclave operator snapshot restore conclave.snap --dry-run
   conclave operator snapshot restore conclave.snap --address new1.example.org:8210`,
 		Args: cli.ExactArgs("FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return withSnapshot(args[0], func(f *os.File, file contents.File) error {
-				return inv.WithNode(func(ctx context.Context, c *client.Client) error { return restore(ctx, inv, c, f, file, yes) })
+				return inv.WithNode(func(ctx context.Context, c *client.Client) error { return restore(ctx, inv, c, f, file, o, yes) })
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask before a cluster goes back")
+	cmd.Flags().BoolVar(&o.KeepAccess, "keep-access", false, "restore secrets, and keep today's users, tokens and permissions (recommended)")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list who would regain access")
 	return offer.OfferFiles(TakesLong(inv, cmd))
 }
 
-func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.File, file contents.File, yes bool) error {
+func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.File, file contents.File, o client.RestoreOptions, yes bool) error {
 	node, err := c.Status(ctx)
 	if err != nil {
 		return err
@@ -59,9 +66,16 @@ func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.F
 	var given []client.Share
 	if node.Initialized {
 		what := fmt.Sprintf("has cluster %s go back %s, to %s, and what was written since is gone", node.ClusterID, show.Age(time.Since(file.Conclave.TakenAt)), show.ShortStamp(file.Conclave.TakenAt))
-		if err := inv.Confirm(yes, what); err != nil {
+		if o.KeepAccess {
+			what += ", except users and permissions"
+		} else {
+			what += ", including changes to users and permissions (see --dry-run and --keep-access)"
+		}
+		if err := inv.Confirm(yes || o.DryRun, what); err != nil {
 			return err
 		}
+	} else if o != (client.RestoreOptions{}) {
+		return exit.UsageError("Leave them out, or name a node of the running cluster with --address.", "--dry-run and --keep-access need a running cluster, and this node belongs to none")
 	} else {
 		shares, err := sharesFor(ctx, inv, file.Config.Threshold())
 		if err != nil {
@@ -72,12 +86,17 @@ func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.F
 		}
 	}
 	shown := inv.ShowProgress("sent")
-	done, err := c.Snapshots.Restore(ctx, watchedFile{f, shown}, given)
+	var done client.Restored
+	if node.Initialized {
+		done, err = c.Snapshots.RestoreWith(ctx, watchedFile{f, shown}, o)
+	} else {
+		done, err = c.Snapshots.Restore(ctx, watchedFile{f, shown}, given)
+	}
 	shown.End()
 	if err != nil {
 		return err
 	}
-	return renderRestored(inv, done)
+	return renderRestored(inv, done, o)
 }
 
 // watchedFile tells how much of it was read.
@@ -94,23 +113,55 @@ func (w watchedFile) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func renderRestored(inv *cli.Invocation, r client.Restored) error {
+func renderRestored(inv *cli.Invocation, r client.Restored, o client.RestoreOptions) error {
 	view := struct {
 		ClusterID   string `json:"cluster_id"`
 		Index       uint64 `json:"index"`
 		TakenAt     string `json:"taken_at"`
 		Quarantined bool   `json:"quarantined"`
 		CAPEM       string `json:"ca_pem,omitempty"`
-	}{r.ClusterID, r.Index, show.Stamp(r.TakenAt), r.Quarantined, string(r.CAPEM)}
+
+		DryRun        bool                  `json:"dry_run"`
+		KeepAccess    bool                  `json:"keep_access"`
+		AccessChanges []client.AccessChange `json:"access_changes"`
+	}{r.ClusterID, r.Index, show.Stamp(r.TakenAt), r.Quarantined, string(r.CAPEM), o.DryRun, o.KeepAccess, append([]client.AccessChange{}, r.AccessChanges...)}
 	return inv.Render(view, func(out io.Writer) {
-		show.Row(out, "The cluster is as it was at "+show.ShortStamp(r.TakenAt)+".")
+		switch taken := show.ShortStamp(r.TakenAt); {
+		case o.DryRun:
+			show.Row(out, "Dry run with the snapshot of "+taken+": nothing has changed.")
+		case o.KeepAccess:
+			show.Row(out, "Secrets are as they were at "+taken+". Users and permissions are unchanged.")
+		default:
+			show.Row(out, "The cluster is as it was at "+taken+".")
+		}
+		tableAccessChanges(out, r.AccessChanges, o)
 		if len(r.CAPEM) > 0 {
 			show.Row(out, "The node is unsealed. Its ca.pem is that of a new authority: clients must read it again.")
+			show.Row(out, "Revocations after the snapshot are unknown here: its tokens, passwords and invitations work again.")
 		}
 		if r.Quarantined {
 			show.Row(out, show.Block("It counts as a copy, and touches no database or other system.\nIf the original is gone for good: conclave operator adopt"))
 		}
 	})
+}
+
+func tableAccessChanges(out io.Writer, changes []client.AccessChange, o client.RestoreOptions) {
+	if len(changes) == 0 {
+		if o.DryRun {
+			show.Row(out, "Nobody would regain access.")
+		}
+		return
+	}
+	show.Row(out, "These changes can give access back:")
+	show.Row(out, "KIND", "NAME", "CHANGE")
+	for _, c := range changes {
+		show.Row(out, c.Kind, c.Name, c.Detail)
+	}
+	if !o.DryRun {
+		show.Row(out, "Review each one, and revoke again what must stay revoked.")
+	} else if !o.KeepAccess {
+		show.Row(out, "To restore secrets without these changes, add --keep-access.")
+	}
 }
 
 // sharesFor reads as many shares as are needed: typed without echo, or one on each line of standard input.

@@ -1,0 +1,30 @@
+package approle
+
+import (
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// SingleUse returns the records of a snapshot's secret ids that have a limited number of uses. When a restore brings a disabled mount
+// back, nobody knows how many are left.
+func (Backend) SingleUse(snapshot engine.Tx, _ time.Time) (records []engine.Path, _ error) {
+	for uid, err := range engine.RecordsIn(snapshot, engine.Path{"live"}) {
+		if err != nil {
+			return nil, err
+		}
+		for hash, err := range engine.RecordsIn(snapshot, secretsOf(uid)) {
+			var s *secret
+			if err == nil {
+				s, err = secretAt(snapshot, uid, hash)
+			}
+			if err != nil {
+				return nil, err
+			}
+			if s != nil && s.Uses > 0 {
+				records = append(records, under(secretsOf(uid), hash), under(accessorsOf(uid), s.Accessor))
+			}
+		}
+	}
+	return records, nil
+}
