@@ -137,6 +137,7 @@ func TestIncidentOfAToken(t *testing.T) {
 	r.says(r.run(i.ID), "for 1 token of approle/web")
 	r.wantKeys(2)
 	r.reads(second, "app/api")
+	r.reads(second, "app/db")
 	r.count()
 	if r.run(i.ID).Left() > 0 {
 		t.Fatalf("steps are left: %+v", r.run(i.ID).Steps)

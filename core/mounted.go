@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/credential"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -29,6 +30,7 @@ var _ interface {
 	engine.Rights
 	engine.Authors
 	auth.Factors
+	credential.Gate
 } = (*mounted)(nil)
 
 func (t *mounted) PasswordPolicyText(name string) (text string, ok bool, err error) {
@@ -85,6 +87,8 @@ func (t *mounted) Hash(value string) (string, error) {
 	hash, err := t.Barrier.ID("engine/"+t.id, []byte(value))
 	return hex.EncodeToString(hash), err
 }
+
+func (t *mounted) StoresFingerprints() bool { return t.View.FeatureLevel() >= fsm.LevelRevocation }
 
 func (t *mounted) DeleteRecord(p engine.Path) error {
 	return t.stage(p, fsm.Operation{Kind: fsm.OpDeleteRecord})

@@ -357,7 +357,7 @@ func (t *tx) meet(r *request) (*plan, error) {
 			return plan, err
 		}
 	} else {
-		if t.Tokens.Who, unknown = t.Tokens.Identify(t.Caller); unknown == nil {
+		if t.Tokens.Who, unknown = t.identify(r); unknown == nil {
 			t.account.identified(t.Tokens.Who)
 			r.deed.token = t.Tokens.Who.Token
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -38,7 +39,8 @@ type Request struct {
 	// Raw is the body as it was sent. The audit log shows hashes of its values.
 	Raw []byte
 
-	form engine.Form // see Reply
+	form     engine.Form                         // see Reply
+	identify func(*tx) (*tokens.Identity, error) // replaces the caller's token; see ServeAs
 }
 
 // ErrNoRoute: the path has a mount, and nothing in it answers.

@@ -1,8 +1,8 @@
 // Package incident plans and carries out the answer to a leak: it freezes, revokes and rotates, waits for the readers, and writes
 // a report. The command line and the page both use it. Package core/incidents stores the incidents.
 //
-// Invariant: an incident has no rights of its own. Each step is a request with the token of whoever runs it, which policies judge
-// and the audit log records. A stored step has a kind and a target, and never a request, so whoever may write incidents cannot
+// Invariant: an incident has no rights of its own. Each step is a request with the permissions of whoever confirmed it, which
+// policies judge and the audit log records. A stored step has a kind and a target, and never a request, so whoever may write incidents cannot
 // have the next operator send what they like.
 //
 // Invariant: each step can be run again. Its state is in the cluster, so anybody can go on after a crash or a change of leaders.
@@ -50,6 +50,10 @@ type Incident struct {
 	Opened   Stamp     `json:"opened,omitzero"`
 	Closed   Stamp     `json:"closed,omitzero"`
 	Evidence *Evidence `json:"evidence,omitempty"`
+
+	// The cluster sets these in responses about an open incident, from feature level 8 on.
+	Tracked   bool  `json:"tracked,omitempty" doc:"the cluster evaluates it by fingerprints, and the leader can continue it"`
+	Confirmed Stamp `json:"confirmed,omitzero" doc:"with whose permissions the leader continues it; the note says why it cannot"`
 }
 
 // A Stamp is set by the cluster.
@@ -113,6 +117,9 @@ type Step struct {
 	// Of is the secret whose value the target has a copy of. Its grace period does not end before the copy is replaced.
 	Of string `json:"copy_of,omitempty"`
 	Progress
+
+	ByValue bool   `json:"by_value,omitempty" doc:"the cluster has fingerprints of the leaked values, and checks the step against them"`
+	Leaked  string `json:"leaked_fields,omitempty" doc:"the fields that still have a leaked value"`
 }
 
 // Progress is the part of a step that changes.
@@ -216,7 +223,7 @@ func (i *Incident) has(s Step) bool {
 
 func (i *Incident) add(s Step) {
 	if !i.has(s) {
-		s.Progress = Progress{State: Planned}
+		s.Progress, s.ByValue, s.Leaked = Progress{State: Planned}, false, ""
 		i.Steps = append(i.Steps, s)
 	}
 }

@@ -169,7 +169,7 @@ func (p *planner) addSecret(d *insight.Detail) {
 	s := d.Secret
 	p.Scope.Secrets = append(p.Scope.Secrets, s)
 	for _, r := range d.Readers.Rows {
-		if (r.Tokens > 0 || !r.Last.Before(p.Since)) && len(p.Scope.Readers) < MaxReaders {
+		if (r.Tokens > 0 || !r.Person && s.Kind != engine.KindDynamic || !r.Last.Before(p.Since)) && len(p.Scope.Readers) < MaxReaders {
 			p.Scope.Readers = append(p.Scope.Readers, Reader{Secret: s.Path, Reader: r})
 		}
 	}
@@ -185,6 +185,15 @@ func (p *planner) addSecret(d *insight.Detail) {
 		p.add(Step{Kind: EndGrace, Target: s.Path})
 	}
 	p.add(Step{Kind: Await, Target: s.Path})
+	var manual []string
+	for _, c := range d.Credentials {
+		if s.Rotate != "" && !c.Rotated {
+			manual = append(manual, c.Field)
+		}
+	}
+	if manual != nil {
+		p.gap("The rotator of %s does not replace %s. Replace that manually.", s.Path, someOf(manual))
+	}
 	for _, c := range d.Copies.Rows {
 		if len(p.Steps) < MaxSteps-3*(MaxSecrets-len(p.Scope.Secrets))-100 {
 			p.add(Step{Kind: Replace, Target: c.Path, Of: s.Path})

@@ -95,7 +95,10 @@ func (e *Evidence) tidy() {
 
 // Sheet shows who and what is affected, and the steps.
 func (i *Incident) Sheet() *sheet.Sheet {
-	s := &sheet.Sheet{Title: i.Title(), Notes: slices.Clone(i.Scope.Gaps)}
+	s := &sheet.Sheet{Title: i.Title(), Notes: slices.Concat(i.Scope.Gaps, i.Warnings())}
+	if i.Tracked && i.Open() && i.Left() > 0 {
+		s.Notes = append(s.Notes, i.Continuation())
+	}
 	t := s.Add("", "")
 	t.Row("leaked", i.Target.String())
 	if i.Scope.Who != "" && i.Target.Kind != OfIdentity {
@@ -111,7 +114,7 @@ func (i *Incident) Sheet() *sheet.Sheet {
 	for _, stamp := range []struct {
 		name string
 		Stamp
-	}{{"opened", i.Opened}, {"closed", i.Closed}} {
+	}{{"opened", i.Opened}, {"confirmed", i.Confirmed}, {"closed", i.Closed}} {
 		if !stamp.At.IsZero() {
 			t.Row(stamp.name, strings.TrimSuffix(fmt.Sprintf("%s by %s: %s", show.ShortStamp(stamp.At), stamp.By, stamp.Note), ": "))
 		}

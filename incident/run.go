@@ -1,15 +1,14 @@
 package incident
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
 )
@@ -39,23 +38,48 @@ func (r Runner) Load(ctx context.Context, id string) (*Incident, error) {
 // Run takes all steps that can be taken, and waits for readers while there is time. A step that fails holds up only those that
 // depend on it. The error says why progress could not be stored: look at the steps for the rest.
 func (r Runner) Run(ctx context.Context, i *Incident) error {
-	for first := true; ; first = false {
-		soon := false
-		for n := range i.Steps {
-			s := &i.Steps[n]
-			if s.Settled() || s.State == Failed && !first {
-				continue
-			}
-			again, err := r.try(ctx, i, n)
-			if err != nil && !r.API.Passing(err) {
-				return err
-			}
-			soon = soon || again || err != nil
+	return r.run(ctx, i, func() error { return nil })
+}
+
+// run calls before ahead of each pass and each step.
+func (r Runner) run(ctx context.Context, i *Incident, before func() error) error {
+	for retry := true; ; {
+		soon, err := r.pass(ctx, i, retry, before)
+		if err != nil && !r.API.Passing(err) {
+			return err
 		}
-		if !soon || r.Pause == nil || !r.Pause(ctx) {
-			return ctx.Err()
+		if retry = retry && err != nil; !soon && err == nil || r.Pause == nil || !r.Pause(ctx) {
+			return cmp.Or(ctx.Err(), err)
 		}
 	}
+}
+
+// pass tries each step once, and failed ones only with retry. soon says that another pass may get further.
+func (r Runner) pass(ctx context.Context, i *Incident, retry bool, before func() error) (soon bool, err error) {
+	if err := before(); err != nil {
+		return false, err
+	}
+	if err := r.evaluate(ctx, i); err != nil || i.Left() == 0 {
+		return false, err
+	}
+	for n := range i.Steps {
+		if s := i.Steps[n]; s.Settled() || s.manual() || s.State == Failed && !retry {
+			continue
+		}
+		if err := before(); err != nil {
+			return false, err
+		}
+		again, err := r.try(ctx, i, n)
+		if err != nil {
+			return false, err
+		}
+		soon = soon || again || i.Steps[n].State == Planned
+	}
+	if i.Left() > 0 {
+		return soon, nil
+	}
+	err = r.evaluate(ctx, i)
+	return i.Left() > 0, err
 }
 
 // try takes one step. again says that it may succeed soon by itself.
@@ -76,18 +100,22 @@ func (r Runner) try(ctx context.Context, i *Incident, n int) (again bool, err er
 	return x.again, r.Set(ctx, i, n, state, note)
 }
 
-// blocker returns an earlier step that must be settled first, or -1.
+// blocker returns a step that must be settled first, or -1.
 func (i *Incident) blocker(n int) int {
 	s := i.Steps[n]
-	return slices.IndexFunc(i.Steps[:n], func(before Step) bool {
+	earlier := slices.IndexFunc(i.Steps[:n], func(before Step) bool {
 		switch {
 		case before.Settled() || i.Drill || s.Kind == Freeze || s.Kind == RevokeToken:
 			return false
 		case before.Kind == Freeze || before.Kind == RevokeToken: // or the thief would get the new value
 			return true
 		}
-		return before.Target == s.Target || before.Of == s.Target && s.Kind == EndGrace
+		return before.Target == s.Target
 	})
+	if earlier >= 0 || s.Kind != EndGrace || i.Drill {
+		return earlier
+	}
+	return slices.IndexFunc(i.Steps, func(other Step) bool { return other.Of == s.Target && !other.Settled() })
 }
 
 // Set stores the state of a step, if that is news.
@@ -179,6 +207,9 @@ func (s Step) switchedOff(b *Bearer) bool {
 
 // Close ends an incident with its evidence.
 func (r Runner) Close(ctx context.Context, i *Incident, note string) error {
+	if err := r.evaluate(ctx, i); err != nil && !errors.Is(err, errAdded) { // the cluster demands a note for added steps
+		return err
+	}
 	if err := r.Gather(ctx, i); err != nil {
 		return err
 	}
@@ -204,6 +235,7 @@ type attempt struct {
 	n        int
 	step     *Step
 	again    bool
+	result   string // the note of the step if it is done
 }
 
 // write changes something. In a drill it asks whether the caller could.
@@ -251,7 +283,7 @@ func (x *attempt) do() (state State, note string, err error) {
 	default:
 		var d *insight.Detail
 		if d, err = detailOf(x.ctx, x.API, s.Target); x.API.Missing(err) {
-			return Done, "it is deleted", nil
+			return Done, NoteDeleted, nil
 		} else if err == nil {
 			note, err = x.onSecret(d)
 		}
@@ -265,7 +297,7 @@ func (x *attempt) do() (state State, note string, err error) {
 	case note != "":
 		return Waiting, note, err
 	}
-	return Done, "", err
+	return Done, x.result, err
 }
 
 func (x *attempt) freeze() error {
@@ -314,7 +346,7 @@ func (x *attempt) recheck() (waits string, err error) {
 	}
 	// Only the steps that were found here are taken over. Nobody has confirmed what others have stored meanwhile.
 	added := stored.Steps[min(len(i.Steps), len(stored.Steps)):]
-	if slices.ContainsFunc(added, func(s Step) bool { return !more.has(s) }) {
+	if slices.ContainsFunc(added, func(s Step) bool { return !more.has(s) && !s.passive() }) {
 		return "", errAdded
 	}
 	i.Scope, i.Steps, x.again = stored.Scope, append(i.Steps, added...), true
@@ -337,11 +369,11 @@ func (x *attempt) onSecret(d *insight.Detail) (waits string, err error) {
 		}
 	}
 	switch {
-	case kind == Replace:
+	case kind == Replace: // in a drill, or without fingerprints
 		return "for a person: change the value where it is valid, and write it with 'conclave kv put'", nil
 	case s.Rotate == "":
 		return "", fmt.Errorf("%s is not rotated any more: replace it by hand, and skip this step", s.Path)
-	case kind == EndGrace && !x.incident.Drill && s.Version > x.incident.rotatedTo(s.Path): // the grace period is a later rotation's
+	case kind == EndGrace && !x.incident.Drill && x.step.Leaked == "" && s.Version > x.incident.rotatedTo(s.Path): // the grace period is a later rotation's
 		return "", nil
 	case kind == RotateNow:
 		return "", x.write(s.Rotate, map[string]any{"now": true})
@@ -369,31 +401,6 @@ func (i *Incident) rotatedTo(secret string) uint64 {
 		}
 	}
 	return math.MaxUint64
-}
-
-// lateReaders names the programs that lack the present value. People are not waited for.
-func (x *attempt) lateReaders(d *insight.Detail) string {
-	var late []string
-	for _, r := range d.Readers.Rows {
-		n := r.Late
-		if x.incident.Drill && r.Learns != insight.Watches { // all would be late
-			n = r.Tokens
-		}
-		if n > 0 && !r.Person {
-			late = append(late, show.Count(n, "token")+" of "+r.Who)
-		}
-	}
-	// A program that has read the old value a moment ago is not counted yet.
-	if x.again = true; late == nil && !x.incident.Drill && d.Now.Sub(d.Secret.Changed) < insight.Lag {
-		return forNodes
-	}
-	if x.again = late != nil; late == nil {
-		return ""
-	}
-	if len(late) > 5 {
-		late = append(late[:5], "others")
-	}
-	return "for " + strings.Join(late, ", ")
 }
 
 // Within returns a Pause that gives a run so much time.

@@ -106,9 +106,9 @@ type Changes struct {
 
 func (a *Changes) Sheet() *sheet.Sheet {
 	s := a.sheet("Changed or rotated since " + show.ShortStamp(a.Since))
-	a.Secrets.fill(s.Add("", "No secret has changed since "+show.ShortStamp(a.Since)+".", "secret", "kind", "version", "last change", "next rotation", "owner"), func(x Secret) []any {
-		return []any{sheet.Secret(x.Path), string(x.Kind), x.Version, x.Changed, x.rotation(), x.Owner}
+	a.Secrets.fill(s.Add("", "No secret has changed since "+show.ShortStamp(a.Since)+".", "secret", "kind", "version", "last change", "next rotation", "owner", "oldest credential", "its age"), func(x Secret) []any {
+		return []any{sheet.Secret(x.Path), string(x.Kind), x.Version, x.LastChange, x.rotation(), x.Owner, x.OldestField, a.ageOf(x.Changed, x.AgeUnknown)}
 	})
-	s.Note("Of each secret only the last change is listed, and of a deleted one none. A new version may have the old value.")
+	s.Note("Of each secret only the last change is listed, and of a deleted one none. In a secret with credentials only a new credential counts, and none of unknown age.")
 	return s
 }

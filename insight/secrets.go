@@ -19,7 +19,7 @@ type Secret struct {
 	Kind         engine.ItemKind `json:"kind" doc:"stored, rotated or dynamic"`
 	Read         string          `json:"read_path"`
 	Version      uint64          `json:"version,omitempty"`
-	Changed      time.Time       `json:"changed,omitzero"`
+	Changed      time.Time       `json:"changed,omitzero" doc:"when its oldest credential was written; without credentials, its current version"`
 	Ends         time.Time       `json:"ends,omitzero"`
 	Owner        string          `json:"owner,omitempty"`
 	Rotate       string          `json:"rotate_path,omitempty"`
@@ -30,6 +30,26 @@ type Secret struct {
 	LastRead     time.Time       `json:"last_read,omitzero"`
 	LastReader   string          `json:"last_reader,omitempty"`
 	Readers      int             `json:"readers"`
+
+	Written     time.Time `json:"written,omitzero" doc:"when its current version was written"`
+	LastChange  time.Time `json:"last_change,omitzero" doc:"when its newest credential was written; absent if that is unknown"`
+	OldestField string    `json:"oldest_field,omitempty" doc:"the name of its oldest credential"`
+	AgeUnknown  bool      `json:"age_unknown,omitempty" doc:"a credential may be older than changed says"`
+}
+
+// A Credential is a password or key in a secret.
+type Credential struct {
+	Field      string    `json:"field"`
+	Changed    time.Time `json:"changed" doc:"since when the secret has had this value"`
+	AgeUnknown bool      `json:"age_unknown,omitempty" doc:"it may be older"`
+	Rotated    bool      `json:"rotated,omitempty" doc:"a rotator replaces it"`
+}
+
+func (b Basis) ageOf(changed time.Time, unknown bool) string {
+	if unknown {
+		return "unknown, at least " + b.age(changed)
+	}
+	return b.age(changed)
 }
 
 func (s Secret) rotation() string {
@@ -113,7 +133,7 @@ func (a *Secrets) Sheet() *sheet.Sheet {
 func (b Basis) secrets(t *sheet.Section, l List[Secret]) {
 	t.Columns = []string{"secret", "age", "rotation", "owner", "last read", "by"}
 	l.fill(t, func(s Secret) []any {
-		return []any{sheet.Secret(s.Path), b.age(s.Changed), s.rotation(), s.Owner, b.ago(s.LastRead), sheet.Identity(s.LastReader)}
+		return []any{sheet.Secret(s.Path), b.ageOf(s.Changed, s.AgeUnknown), s.rotation(), s.Owner, b.ago(s.LastRead), sheet.Identity(s.LastReader)}
 	})
 }
 
@@ -152,7 +172,8 @@ type Detail struct {
 	Copies  List[Field]   `json:"copies" doc:"other secrets that have one of its values"`
 	Leaks   []engine.Leak `json:"findings"`
 
-	Violations []rule.Verdict `json:"violations" doc:"of rules for secrets, with or without an exception"`
+	Violations  []rule.Verdict `json:"violations" doc:"of rules for secrets, with or without an exception"`
+	Credentials []Credential   `json:"credential_fields,omitempty" doc:"of a kv secret, the oldest first"`
 }
 
 // A Reader has read or watched a secret.
@@ -171,6 +192,8 @@ type Reader struct {
 	Late     int            `json:"late_tokens" doc:"those of them that have not read it since it changed"`
 	Learns   Learning       `json:"learns" doc:"of a change: watch, poll, start (only when it reads again, as at a start), or gone (no read for a month)"`
 	Every    int64          `json:"reads_every,omitempty" doc:"with poll: seconds between two reads, of all its instances together"`
+
+	Unconfirmed bool `json:"unconfirmed,omitempty" doc:"it has no valid token and has not read the current version, so it may still use an old value"`
 }
 
 // Learning is how a reader learns of a change.
@@ -228,10 +251,16 @@ func (a *Detail) Sheet() *sheet.Sheet {
 	x := a.Secret
 	s := a.sheet(x.Path)
 	t := s.Add("", "")
-	for _, row := range [][2]any{{"secret", x.Path}, {"kind", string(x.Kind)}, {"version", x.Version}, {"changed", x.Changed}, {"age", a.age(x.Changed)}, {"ends", x.Ends},
+	for _, row := range [][2]any{{"secret", x.Path}, {"kind", string(x.Kind)}, {"version", x.Version}, {"changed", x.Changed}, {"age", a.ageOf(x.Changed, x.AgeUnknown)}, {"ends", x.Ends},
 		{"owner", cmp.Or(x.Owner, "nobody")}, {"rotation", x.rotation()}, {"failure", x.Failure}, {"system", x.System}, {"last read", x.LastRead}, {"by", x.LastReader}} {
 		if at, is := row[1].(time.Time); row[1] != "" && row[1] != uint64(0) && !(is && at.IsZero()) {
 			t.Row(row[:]...)
+		}
+	}
+	if len(a.Credentials) > 0 {
+		t = s.Add("Credentials", "", "field", "age")
+		for _, c := range a.Credentials {
+			t.Row(c.Field, a.ageOf(c.Changed, c.AgeUnknown))
 		}
 	}
 	if len(a.Violations) > 0 {

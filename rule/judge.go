@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/credential"
 )
 
 // A Secret is what is known of one.
@@ -25,7 +26,7 @@ type Secret struct {
 
 // Life is what the cluster knows of a secret beside its values.
 type Life struct {
-	Changed   time.Time // zero for a dynamic secret
+	Changed   time.Time // of its oldest credential; zero for a dynamic secret
 	Scheduled bool      // its next rotation has a time
 	Failing   bool      // its rotation is stuck
 	Owner     string
@@ -34,6 +35,9 @@ type Life struct {
 	Visits    []Visit
 	// MoreVisits tells that some readers or networks were not kept.
 	MoreVisits bool
+
+	OldestField string // the credential that Changed refers to; "": the secret as a whole
+	AgeUnknown  bool   // a credential may be older than Changed
 }
 
 // A Visit says that somebody has lately read a secret from a network.
@@ -117,7 +121,7 @@ func (r *Rule) judge(c Check, s *Secret, now time.Time) []Verdict {
 	case s.Life == nil:
 		return say(Unknown, "only a secret in the cluster can be judged by this")
 	case c == MaxAge:
-		return r.judgeAge(s.Life.Changed, now)
+		return r.judgeAge(s.Life, now)
 	case c == MustRotate:
 		return judgeRotation(s)
 	case c == MaxUnread:
@@ -133,8 +137,8 @@ func (r *Rule) judge(c Check, s *Secret, now time.Time) []Verdict {
 func (r *Rule) judgePasswords(s *Secret, flaw string, has func(string) bool) (broken []Verdict) {
 	all := r.passwords(s.Values)
 	for _, p := range all {
-		if (len(broken) == 0 || broken[len(broken)-1].Field != p.field) && has(p.text) {
-			broken = append(broken, Verdict{Field: p.field, Outcome: Broken, Why: fmt.Sprintf("the field %s is %s", shortened(p.name), flaw)})
+		if (len(broken) == 0 || broken[len(broken)-1].Field != p.Field) && has(p.Text) {
+			broken = append(broken, Verdict{Field: p.Field, Outcome: Broken, Why: fmt.Sprintf("the field %s is %s", shortened(p.Name), flaw)})
 		}
 	}
 	switch {
@@ -147,7 +151,7 @@ func (r *Rule) judgePasswords(s *Secret, flaw string, has func(string) bool) (br
 }
 
 func shortened(name string) string {
-	return strings.ToValidUTF8(name[:min(len(name), maxFieldName)], "")
+	return strings.ToValidUTF8(name[:min(len(name), credential.MaxName)], "")
 }
 
 func judgeCopies(copies map[string]int) (broken []Verdict) {
@@ -164,10 +168,15 @@ func judgeCopies(copies map[string]int) (broken []Verdict) {
 	return say(Kept, "no other secret has one of its credentials")
 }
 
-func (r *Rule) judgeAge(changed, now time.Time) []Verdict {
+func (r *Rule) judgeAge(l *Life, now time.Time) []Verdict {
+	changed := l.Changed
 	switch age := now.Sub(changed); {
 	case changed.IsZero():
 		return say(Unknown, "it has no value yet")
+	case age <= r.MaxAge && l.AgeUnknown:
+		return say(Unknown, "its age is unknown: it is at least %s old, and its earlier versions have no fingerprints", show.Age(age))
+	case age > r.MaxAge && l.OldestField != "":
+		return say(Broken, "it is %s old, and may be %s (field %s)", show.Age(age), show.Age(r.MaxAge), l.OldestField)
 	case age > r.MaxAge:
 		return say(Broken, "it is %s old, and may be %s", show.Age(age), show.Age(r.MaxAge))
 	}

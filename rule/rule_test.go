@@ -116,7 +116,7 @@ func TestPatterns(t *testing.T) {
 
 // What people make up is weak, and what is drawn at random is not.
 func TestStrength(t *testing.T) {
-	for _, weak := range []string{"", "P@ssw0rd2026!", "Summer2026Summer2026Summer2026", strings.Repeat("a", 64), "abcdefghijklmnopqrstuvwxyz", "qwertyuiop1234567890", "correcthorsebatterystaple", strings.Repeat("x7#Q", 20)} {
+	for _, weak := range []string{"", "MichaelJordan23", "J3nnif3rL0pez1969", "ManchesterUnited99", "thecatandthedog", "P@ssw0rd2026!", "Summer2026Summer2026Summer2026", strings.Repeat("a", 64), "abcdefghijklmnopqrstuvwxyz", "qwertyuiop1234567890", "correcthorsebatterystaple", strings.Repeat("x7#Q", 20)} {
 		if bits := Strength(weak, 256); bits >= 50 {
 			t.Errorf("%s has %d bits", weak, bits)
 		}

@@ -2,40 +2,54 @@ package rule
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"unicode"
 )
 
-// Strength estimates in bits how hard a password is to guess, and stops counting at enough. A character costs what the kinds of
-// characters in the password allow. What guessers try first costs little: common words, years, runs such as abc or qwerty, and
-// repetitions. It knows few words, so it overrates a password that is made of others.
+// Strength estimates in bits how hard a password is to guess, up to enough. It finds the cheapest way to compose the password of
+// words from zxcvbn's dictionaries, years, runs such as abc or qwerty, repetitions, and single characters. A character costs
+// what the character classes in the password allow.
 func Strength(password string, enough int) int {
-	text := []rune(password)
-	text = text[:min(len(text), maxEstimated)]
-	each := math.Log2(alphabet(text))
-	for i, c := range text {
-		text[i] = unicode.ToLower(c)
-	}
-	bits := 0.0
-	for i := 0; i < len(text) && bits < float64(enough); {
-		n, cost := 1, each
+	original := []rune(password)
+	original = original[:min(len(original), maxEstimated)]
+	each, text := math.Log2(alphabet(original)), []rune(strings.Map(unicode.ToLower, string(original)))
+	best := slices.Repeat([]float64{float64(enough)}, len(text)+1) // by length of the prefix
+	best[0] = 0
+	for i := range text {
+		if best[i] >= float64(enough) {
+			continue
+		}
+		offer := func(n int, bits float64) { best[i+n] = min(best[i+n], best[i]+bits) }
+		offer(1, each)
+		loadDictionary().match("", text[i:], 0, func(rest int, bits float64) {
+			word := original[i : len(text)-rest]
+			offer(len(word), bits+caseBits(word))
+		})
 		for _, cheap := range []struct {
 			n    int
-			cost float64
-		}{{wordAt(text[i:]), wordBits}, {yearAt(text[i:]), yearBits}, {runAt(text[i:]), each + 2}, {repeatAt(text, i), math.Log2(float64(i+1)) + 2}} {
-			if cheap.n >= shortestCheap && cheap.n > n {
-				n, cost = cheap.n, cheap.cost
+			bits float64
+		}{{yearAt(text[i:]), yearBits}, {runAt(text[i:]), each + 2}, {repeatAt(text, i), math.Log2(float64(i+1)) + 2}} {
+			if cheap.n >= shortestCheap {
+				offer(cheap.n, cheap.bits)
 			}
 		}
-		i, bits = i+n, bits+cost
 	}
-	return min(int(bits), enough)
+	return int(best[len(text)])
+}
+
+// caseBits is the cost of mixed case after a word's first letter, which is usual for words that random values contain by chance.
+func caseBits(word []rune) float64 {
+	if slices.ContainsFunc(word[1:], unicode.IsUpper) && slices.ContainsFunc(word, unicode.IsLower) {
+		return float64(len(word))
+	}
+	return 0
 }
 
 const (
 	maxEstimated  = 512 // characters
 	shortestCheap = 4   // random passwords have shorter runs by chance
-	wordBits      = 9
+	shortestWord  = 3
 	yearBits      = 7
 )
 
@@ -60,29 +74,6 @@ func alphabet(text []rune) float64 {
 		return 16
 	}
 	return max(lower+upper+digits+others, 1)
-}
-
-var commonWords = strings.Fields(`password passwort passwd pass secret changeme change admin administrator root user guest test
-	testing default welcome letmein login master dragon monkey hunter shadow sunshine princess football baseball superman batman
-	iloveyou trustno hello love summer winter spring autumn january february march april june july august september october november
-	december postgres postgresql mysql oracle redis mongo rabbit database server production prod staging develop development example
-	demo sample dummy company token access private super secure security strong correct horse battery staple vault conclave docker`)
-
-// disguises are what people write in the place of a letter.
-var disguises = [128]string{'a': "@4", 'e': "3", 'i': "1!", 'l': "1", 'o': "0", 's': "$5", 't': "7"}
-
-// wordAt returns the length of the longest common word with which a text begins.
-func wordAt(text []rune) (longest int) {
-	for _, word := range commonWords {
-		n := 0
-		for n < len(word) && n < len(text) && (text[n] == rune(word[n]) || strings.ContainsRune(disguises[word[n]], text[n])) {
-			n++
-		}
-		if n == len(word) {
-			longest = max(longest, n)
-		}
-	}
-	return longest
 }
 
 func yearAt(text []rune) int {

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/incidents"
 	"github.com/conclave-secrets/conclave/core/inquiry"
 	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/core/peers"
@@ -351,6 +352,7 @@ func (m *member) lead(ctx context.Context) {
 	work.Go(func() { duty("alerts").FreezeByRule(ctx, time.Second) })
 	work.Go(func() { duty("alerts").Courier().Run(ctx, time.Second) })
 	work.Go(func() { m.census.surveys.Run(ctx) })
+	work.Go(func() { incidents.NewDriver(m.rooms.Pipeline, m.now).Run(ctx, m.logger.With("part", "incidents")) })
 	work.Go(func() { m.backups.Run(ctx) })
 	work.Wait()
 }

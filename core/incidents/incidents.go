@@ -1,7 +1,8 @@
-// Package incidents stores what package incident plans and does. It carries out no step.
+// Package incidents stores what package incident plans and does, evaluates open incidents against the stored values
+// (evaluate.go), and has the leader continue confirmed ones (driver.go).
 //
-// Invariant: the target and the steps never change once an incident is opened, though further secrets may be added. The cluster says
-// who has changed the state of a step, and when. An open incident never goes.
+// Invariant: the target and the steps never change once an incident is opened, though further secrets may be added, and paths follow
+// a moved mount. The cluster says who has changed the state of a step, and when. An open incident never goes.
 //
 // Start at Routes.
 package incidents
@@ -26,6 +27,10 @@ var (
 	plans     = txn.Table[incident.Incident]{Space: txn.SpaceIncident, Kind: 2}
 	progress  = txn.Table[[]incident.Progress]{Space: txn.SpaceIncident, Kind: 3}
 	evidences = txn.Table[incident.Evidence]{Space: txn.SpaceIncident, Kind: 4}
+
+	// These exist from fsm.LevelRevocation on, while the incident is open.
+	trackings     = txn.Table[tracking]{Space: txn.SpaceIncident, Kind: 5}
+	confirmations = txn.Table[confirmation]{Space: txn.SpaceIncident, Kind: 6}
 )
 
 type list struct {
@@ -82,9 +87,11 @@ func Routes() []engine.Route {
 		core.NewRoute(write("", "Open an incident with a plan. If one with its target is open, answer with that."), open),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "incidents/bearer", Summary: "Tell whose a token is, and what would end with it or with an identity."}, tellBearer),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "incidents/{id}", Summary: "Read an incident, with its steps and evidence."},
-			func(c *core.Call, q *byID) (*incident.Incident, error) { return load(c.Tokens.Tx, q.ID) }),
+			func(c *core.Call, q *byID) (*incident.Incident, error) { return load(c, q.ID) }),
 		core.NewRoute(write("/{id}/steps/{step}", "Note how far a step is."), noteStep),
 		core.NewRoute(write("/{id}/more", "Add further secrets to an incident, with their steps."), extend),
+		core.NewRoute(write("/{id}/evaluate", "Check the steps against the stored values, and search for copies of leaked values."), evaluateIncident),
+		core.NewRoute(write("/{id}/confirm", "Have the leader continue an incident with the caller's permissions."), confirm),
 		core.NewRoute(write("/{id}/evidence", "Keep records of the audit log with an incident."), keepEvidence),
 		core.NewRoute(write("/{id}/close", "Close an incident. The audit log is no longer kept for it."), closeIncident),
 		core.NewRoute(remove, removeIncident),
@@ -144,7 +151,7 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 	}
 	for _, line := range l.Lines {
 		if line.Target == i.Target && line.Closed.At.IsZero() && !line.Drill && !i.Drill {
-			return load(t, strconv.Itoa(line.ID))
+			return load(c, strconv.Itoa(line.ID))
 		}
 	}
 	if err := makeRoom(t, l); err != nil {
@@ -152,11 +159,19 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 	}
 	l.Last++
 	i.ID, i.Opened, i.Closed, i.Evidence = l.Last, stamp(c, ""), incident.Stamp{}, nil
-	for n := range i.Steps {
-		i.Steps[n].Progress = incident.Progress{State: incident.Planned}
+	i.Tracked, i.Confirmed = false, incident.Stamp{}
+	for n, s := range i.Steps {
+		i.Steps[n] = incident.Step{Kind: s.Kind, Target: s.Target, Of: s.Of, Progress: incident.Progress{State: incident.Planned}}
+	}
+	e, err := newEvaluation(c.Context, &c.Mounts, i)
+	if err != nil {
+		return nil, err
 	}
 	l.Lines = slices.Insert(l.Lines, 0, lineOf(i))
-	return i, cmp.Or(plans.Put(t, strconv.Itoa(i.ID), i), lists.Put(t, "", l))
+	if err := cmp.Or(e.track(visibleTo(c), time.Time{}), e.saveRecords(), lists.Put(t, "", l)); err != nil {
+		return nil, err
+	}
+	return e.response()
 }
 
 // makeRoom drops the oldest drill, or else the oldest closed incident. Nobody shall have to tidy up at night.
@@ -188,13 +203,19 @@ func lineOf(i *incident.Incident) incident.Line {
 	return l
 }
 
-func load(t *txn.Tx, id string) (*incident.Incident, error) {
-	i, err := loadSteps(t, id)
+// load returns an incident with its steps checked against the current values. It stores nothing.
+func load(c *core.Call, id string) (*incident.Incident, error) {
+	e, err := loadEvaluation(c.Context, &c.Mounts, id)
 	if err != nil {
 		return nil, err
 	}
-	i.Evidence, err = evidences.Get(t, id)
-	return i, err
+	if e.Evidence, err = evidences.Get(c.Tokens.Tx, id); err != nil {
+		return nil, err
+	}
+	if err := e.checkSteps(); err != nil {
+		return nil, err
+	}
+	return e.response()
 }
 
 func loadSteps(t *txn.Tx, id string) (*incident.Incident, error) {
@@ -218,7 +239,7 @@ func relist(t *txn.Tx, i *incident.Incident) error {
 		return err
 	}
 	l.Lines[slices.IndexFunc(l.Lines, func(l incident.Line) bool { return l.ID == i.ID })] = lineOf(i)
-	return lists.Put(t, "", l)
+	return update(t, lists, "", l)
 }
 
 var errClosed = invalid("the incident is closed")
@@ -232,8 +253,8 @@ type stepRequest struct {
 }
 
 func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
-	t, state := c.Tokens.Tx, incident.State(q.State)
-	i, err := loadSteps(t, q.ID)
+	state := incident.State(q.State)
+	i, err := loadEvaluation(c.Context, &c.Mounts, q.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -245,15 +266,15 @@ func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
 		return nil, errClosed
 	}
 	p := &i.Steps[n-1].Progress
+	before := p.State
 	p.State, p.Stamp, p.Version = state, stamp(c, string(q.Note)), cmp.Or(p.Version, uint64(q.Version))
 	if state == incident.Planned && i.Steps[n-1].Kind != incident.Freeze { // a freeze must remember how it found the name
 		p.Version = 0
 	}
-	all := make([]incident.Progress, len(i.Steps))
-	for n, s := range i.Steps {
-		all[n] = s.Progress
+	if err := i.stepChanged(n-1, before); err != nil {
+		return nil, err
 	}
-	return p, cmp.Or(progress.Put(t, q.ID, &all), relist(t, i))
+	return p, cmp.Or(i.save(), withdraw(c, q.ID, state == incident.Undone))
 }
 
 type moreRequest struct {
@@ -263,7 +284,7 @@ type moreRequest struct {
 
 func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 	more := &incident.Incident{}
-	i, err := loadSteps(c.Tokens.Tx, q.ID)
+	i, err := loadEvaluation(c.Context, &c.Mounts, q.ID)
 	switch err := cmp.Or(err, decode("incident", q.Incident, more)); {
 	case err != nil:
 		return nil, err
@@ -273,7 +294,11 @@ func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 		return nil, invalid("only steps that replace secrets can be added")
 	}
 	i.Extend(more)
-	return i, cmp.Or(check(i), plans.Put(c.Tokens.Tx, q.ID, i), relist(c.Tokens.Tx, i))
+	if err := check(i.Incident); err != nil {
+		return nil, err
+	}
+	c.Timely()
+	return i.Incident, cmp.Or(i.track(visibleTo(c), time.Time{}), i.save(), withdraw(c, q.ID, false))
 }
 
 type evidenceRequest struct {
@@ -300,7 +325,10 @@ type closeRequest struct {
 }
 
 func closeIncident(c *core.Call, q *closeRequest) (*incident.Stamp, error) {
-	i, err := loadSteps(c.Tokens.Tx, q.ID)
+	i, err := loadEvaluation(c.Context, &c.Mounts, q.ID)
+	if err == nil {
+		_, err = i.evaluate(nil)
+	}
 	switch {
 	case err != nil:
 		return nil, err
@@ -308,9 +336,11 @@ func closeIncident(c *core.Call, q *closeRequest) (*incident.Stamp, error) {
 		return &i.Closed, nil
 	case i.Left() > 0 && q.Note == "" && !i.Drill:
 		return nil, invalid("steps are left: run them, or say in a note why not")
+	case i.Leaks() && q.Note == "":
+		return nil, invalid("skipped steps have left leaked values: replace them, or say in a note why not")
 	}
 	i.Closed = stamp(c, string(q.Note))
-	return &i.Closed, cmp.Or(plans.Put(c.Tokens.Tx, q.ID, i), relist(c.Tokens.Tx, i))
+	return &i.Closed, cmp.Or(i.save(), withdraw(c, q.ID, true))
 }
 
 func removeIncident(c *core.Call, q *byID) (*struct{}, error) {

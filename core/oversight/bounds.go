@@ -55,7 +55,7 @@ func (t *trial) judge(l look, d defendant) (_ []rule.Verdict, err error) {
 		t.unruled++
 		return nil, nil
 	}
-	s := &rule.Secret{Path: d.Path, Kind: d.Kind, Values: d.item.Values, Life: &rule.Life{Changed: d.Changed, Scheduled: !d.NextRotation.IsZero(),
+	s := &rule.Secret{Path: d.Path, Kind: d.Kind, Values: d.item.Values, Life: &rule.Life{Changed: d.Changed, OldestField: d.OldestField, AgeUnknown: d.AgeUnknown, Scheduled: !d.NextRotation.IsZero(),
 		Failing: d.Failure != "", Owner: d.Owner, UsesSince: t.usesSince, LastRead: d.LastRead}}
 	for _, r := range d.readers.List { // a program that watches reads only when the secret changes
 		s.Life.LastRead = latest(s.Life.LastRead, r.Watched)
@@ -178,7 +178,7 @@ func (s *Survey) knownCopies() func(insight.Secret) map[string]int {
 	}
 	return func(x insight.Secret) map[string]int {
 		switch {
-		case s.Began.IsZero() || x.Changed.After(s.Began):
+		case s.Began.IsZero() || x.Written.After(s.Began):
 			return nil
 		case all[x.Path] == nil && !cut:
 			return map[string]int{}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
-	"github.com/conclave-secrets/conclave/rule"
+	"github.com/conclave-secrets/conclave/internal/credential"
 )
 
 // prints find equal values by 8 bytes of a hash. Its key is drawn for one survey, and neither leaves the node's memory.
@@ -31,13 +31,9 @@ func newPrints() prints {
 // of returns the fields of an item by their print.
 func (p *prints) of(item *engine.Item) map[uint64]string {
 	fields := map[uint64]string{}
-	for name, value := range item.Values {
-		if !rule.IsCredential(name, value) {
-			continue
-		}
-		if print := maphash.Bytes(p.seed, value); fields[print] == "" || name < fields[print] {
-			fields[print] = name
-		}
+	for _, v := range credential.Find(item.Values) {
+		print := maphash.String(p.seed, v.Text)
+		fields[print] = cmp.Or(fields[print], v.Field)
 	}
 	return fields
 }

@@ -169,9 +169,9 @@ type changedWithin struct {
 func answerChanged(a *asking, q *changedWithin) (*insight.Changes, error) {
 	s, err := a.survey()
 	since := a.Basis.Now.Add(-cmp.Or(time.Duration(q.Within), insight.Quarter))
-	return &insight.Changes{Basis: a.Basis, Since: since, Secrets: s.Newest.Where(func(x insight.Secret) bool { return !x.Changed.Before(since) }).First(q.rows())}, err
+	return &insight.Changes{Basis: a.Basis, Since: since, Secrets: s.Newest.Where(func(x insight.Secret) bool { return !x.LastChange.Before(since) }).First(q.rows())}, err
 }
 
 func byLastChange(a, b insight.Secret) int {
-	return cmp.Or(b.Changed.Compare(a.Changed), cmp.Compare(a.Path, b.Path))
+	return cmp.Or(b.LastChange.Compare(a.LastChange), cmp.Compare(a.Path, b.Path))
 }

@@ -94,6 +94,11 @@ func (m *memory) storedSurvey(l look) (*Survey, error) {
 			return &Survey{}, err
 		}
 		m.stored.revision, m.stored.survey = r.Revision, cmp.Or(s, &Survey{})
+		for i, x := range m.stored.survey.Newest.Rows {
+			if row := &m.stored.survey.Newest.Rows[i]; x.Written.IsZero() { // an earlier release has taken the survey
+				row.LastChange, row.AgeUnknown = x.Changed, true
+			}
+		}
 	}
 	return m.stored.survey, nil
 }

@@ -123,6 +123,7 @@ func (l look) describe(p place, item *engine.Item, known owners) (insight.Secret
 			s.LastRead, s.LastReader = r.Last, r.Who
 		}
 	}
+	err = cmp.Or(err, l.setAge(&s, p, item))
 	return s, readers, err
 }
 
@@ -173,14 +174,16 @@ func answerSecret(a *asking, q *secretPath) (*insight.Detail, error) {
 	for _, r := range readers.List {
 		one := insight.Reader{Who: r.Who, Name: r.Name, Role: r.Role, First: r.First, Last: r.Last, Times: r.Times, Policy: r.Policy, Pattern: r.Pattern, Networks: r.Networks}
 		one.Judge(r.Watched, a.Basis.Now)
-		err = cmp.Or(err, a.countTokens(&one, r.Tokens, secret.Changed))
+		err = cmp.Or(err, a.countTokens(&one, r.Tokens, secret.Written), a.checkConfirmed(&one, secret.Written))
 		out.Readers.Rows = append(out.Readers.Rows, one)
 	}
 	out.Readers.More = readers.More
 	out.Readers = out.Readers.First(maxRows)
 	var unjudged error
 	out.Violations, unjudged = violationsOf(a, p, item, s)
-	return out, errors.Join(err, failure, unjudged)
+	credentials, undated := a.credentials(p, item)
+	out.Credentials = credentials[:min(len(credentials), maxRows)]
+	return out, errors.Join(err, failure, unjudged, undated)
 }
 
 // The time of a read is a node's estimate, and that of a change lies before its commit. So a read counts as one of the new value only
@@ -214,4 +217,24 @@ func (a *asking) countTokens(r *insight.Reader, all []usage.Token, changed time.
 		}
 	}
 	return nil
+}
+
+// checkConfirmed marks a reader without a valid token that has not read the current version. It may still run with an old value,
+// as under 'conclave run --login', which revokes its token at the start. A suspended reader cannot confirm, and is not marked.
+func (a *asking) checkConfirmed(r *insight.Reader, written time.Time) error {
+	margin := readMargin
+	if r.Learns == insight.Watches {
+		margin = watchMargin
+	}
+	if r.Tokens > 0 || written.IsZero() || r.Last.IsZero() || !r.Last.Before(written.Add(margin)) {
+		return nil
+	}
+	table, err := a.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	_, name := table.Find(mounts.AuthPrefix + r.Who)
+	suspended, err := a.Tokens.Off.Since(name)
+	r.Unconfirmed = suspended.IsZero()
+	return err
 }

@@ -54,6 +54,11 @@ func (t *Tx) Identify(c txn.Caller) (*Identity, error) {
 	if who == nil {
 		return nil, cmp.Or[error](noteFormer(t, c.Token), errBadToken())
 	}
+	return t.admit(who, c)
+}
+
+// admit checks the restrictions of a token that was found, and compiles its access list.
+func (t *Tx) admit(who *Identity, c txn.Caller) (_ *Identity, err error) {
 	if !auth.Admits(who.Token.BoundCidrs, c.Address) {
 		return nil, errBadToken()
 	}

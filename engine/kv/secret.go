@@ -54,6 +54,13 @@ func (e *Engine) append(tx engine.Tx, path string, cas *uint64, ttl time.Duratio
 		return nil, err
 	}
 	out := &appended{ttl: expiry(ttl, s, c), settings: s}
+	last := value
+	if len(later) > 0 {
+		last = later[len(later)-1]
+	}
+	if err := recordFingerprints(tx, p, last, out.ttl == 0 && len(later) == 0); err != nil {
+		return nil, err
+	}
 	out.number, err = tx.AppendVersion(p, value, out.ttl)
 	for i := 0; err == nil && i < len(later); i++ {
 		out.number, err = tx.AppendVersion(p, later[i], out.ttl)
@@ -176,6 +183,9 @@ func (e *Engine) change(tx engine.Tx, path string, change engine.Change, numbers
 	if change == engine.Undelete {
 		return restore(tx, p, fit)
 	}
+	if err := preserveFingerprints(tx, p, head.Current); err != nil {
+		return err
+	}
 	return tx.ChangeVersions(p, change, fit)
 }
 
@@ -223,6 +233,11 @@ func purge(tx engine.Tx, p engine.Path) error {
 	}
 	if err := forgetLimit(tx, p, c); err != nil {
 		return err
+	}
+	if storesFingerprints(tx) {
+		if err := tx.DeleteRecord(fingerprintPath(p)); err != nil {
+			return err
+		}
 	}
 	return tx.DeleteRecord(p)
 }

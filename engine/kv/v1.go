@@ -100,6 +100,9 @@ func (k v1) write(c *engine.Call, r *v1Write) (*struct{}, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := recordFingerprints(c, p, value, true); err != nil {
+		return nil, err
+	}
 	_, err = c.AppendVersion(p, value, 0)
 	return nil, err
 }

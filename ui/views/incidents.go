@@ -102,7 +102,7 @@ func openIncident(v *ui.Visit) error {
 }
 
 func advanceIncident(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
-	err := r.Run(v.Context(), i)
+	err := r.Confirm(v.Context(), i)
 	if err == nil && i.Drill {
 		err = r.Close(v.Context(), i, "")
 	} else if err == nil && i.Left() == 0 {

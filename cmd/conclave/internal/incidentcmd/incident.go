@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -29,8 +30,8 @@ import (
 // Command is "conclave incident".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("incident", "Answer a leak: see who is affected, then freeze, revoke and rotate",
-		"'conclave incident open' does it all, after one confirmation. Its steps are requests with your own token. The cluster\n"+
-			"keeps their state, so anybody can go on with 'conclave incident run'.",
+		"'conclave incident open' does it all, after one confirmation. Its steps are requests with your permissions. When the\n"+
+			"command ends, the leader continues them. 'conclave incident run' takes an incident over.",
 		open(inv), run(inv), list(inv), showOne(inv), report(inv), undo(inv), closeOne(inv), remove(inv))
 }
 
@@ -108,8 +109,14 @@ func (f *running) confirm(inv *cli.Invocation, i *incident.Incident) error {
 func (f *running) carryOut(ctx context.Context, inv *cli.Invocation, r incident.Runner, i *incident.Incident) error {
 	r.Pause = incident.Within(f.wait)
 	next := fmt.Sprintf("'conclave incident run %d' goes on, and 'conclave incident show %d' tells what is left.", i.ID, i.ID)
-	if err := r.Run(ctx, i); err != nil {
+	before := slices.Clone(i.Steps)
+	if err := r.Confirm(ctx, i); err != nil {
 		return exit.Fail(exit.Waiting, err, next)
+	}
+	for n, s := range before { // the runner reports only changes
+		if !s.Settled() && s.State == i.Steps[n].State && s.Stamp.Note == i.Steps[n].Stamp.Note {
+			r.Tell(n, i.Steps[n])
+		}
 	}
 	finish := r.Gather
 	if i.Drill {
@@ -122,6 +129,7 @@ func (f *running) carryOut(ctx context.Context, inv *cli.Invocation, r incident.
 	if err == nil && inv.Format != show.FormatTable {
 		err = inv.Render(i, nil)
 	}
+	inv.Warn(i.Warnings())
 	switch {
 	case err != nil:
 		return err
@@ -130,7 +138,10 @@ func (f *running) carryOut(ctx context.Context, inv *cli.Invocation, r incident.
 	case i.Drill:
 		show.Tell(inv.Err, "", fmt.Sprintf("The drill has changed nothing. Its report: conclave incident report %d", i.ID))
 	case i.Left() > 0:
-		return exit.Fail(exit.Waiting, fmt.Errorf("incident %d has %s left", i.ID, show.Count(i.Left(), "step")), next)
+		return exit.Fail(exit.Waiting, fmt.Errorf("incident %d has %s left", i.ID, show.Count(i.Left(), "step")),
+			fmt.Sprintf("%s 'conclave incident show %d' tells what is left.", i.Continuation(), i.ID))
+	case i.Leaks():
+		show.Tell(inv.Err, "", fmt.Sprintf("No step is left, but leaked values remain. Replace them, or say why not: conclave incident close %d --note TEXT", i.ID))
 	default:
 		show.Tell(inv.Err, "", fmt.Sprintf("All steps are done. Read 'conclave incident report %d', then end it with 'conclave incident close %d'.", i.ID, i.ID))
 	}

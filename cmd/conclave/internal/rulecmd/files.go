@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/input"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/credential"
 	"github.com/conclave-secrets/conclave/internal/dotenv"
 	"github.com/conclave-secrets/conclave/internal/plain"
 	"github.com/conclave-secrets/conclave/rule"
@@ -113,21 +114,18 @@ func (all secretLines) add(name string, n *fields.Node) {
 func countCopies(secrets []*fileSecret) {
 	holders := map[string]map[*fileSecret]bool{}
 	for _, s := range secrets {
-		for field, value := range s.Values {
-			if !rule.IsCredential(field, value) {
-				continue
+		for _, v := range credential.Find(s.Values) {
+			if holders[v.Text] == nil {
+				holders[v.Text] = map[*fileSecret]bool{}
 			}
-			if holders[string(value)] == nil {
-				holders[string(value)] = map[*fileSecret]bool{}
-			}
-			holders[string(value)][s] = true
+			holders[v.Text][s] = true
 		}
 	}
 	for _, s := range secrets {
 		s.Copies = map[string]int{}
-		for field, value := range s.Values {
-			if n := len(holders[string(value)]); n > 1 && rule.IsCredential(field, value) {
-				s.Copies[field] = n - 1
+		for _, v := range credential.Find(s.Values) {
+			if n := len(holders[v.Text]); n > 1 {
+				s.Copies[v.Field] = n - 1
 			}
 		}
 	}

@@ -1,0 +1,98 @@
+package core
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/txn"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+// A Delegation lets the cluster send requests for a user. It contains no credential, and no transport accepts one.
+//
+// Invariant: it never has a policy that the user's token lacked. After that token it lasts only while the user could log in again.
+type Delegation struct {
+	Key     []byte     `json:"key"`   // the keyed hash of the token
+	Token   []byte     `json:"token"` // its record
+	Address netip.Addr `json:"address,omitzero"`
+	Reason  string     `json:"reason,omitempty"`
+	Proved  []string   `json:"proved,omitempty"` // the MFA methods that the user had passed
+}
+
+// Delegation returns one for the caller, or nil if the caller's token has a limited number of uses.
+func (c *Call) Delegation() (*Delegation, error) {
+	who := c.Tokens.Who
+	if who.Token.UsesLeft > 0 {
+		return nil, nil
+	}
+	record, err := proto.MarshalOptions{Deterministic: true}.Marshal(who.Token.Token)
+	if err != nil {
+		return nil, fmt.Errorf("encoding a delegation: %w", err)
+	}
+	return &Delegation{who.Key, record, c.tx.Caller.Address, c.tx.Caller.Reason, who.Proved}, nil
+}
+
+// ServeAs is Serve for a delegation. valid runs in the request's transaction, and fails if the delegation was withdrawn.
+func (p *Pipeline) ServeAs(ctx context.Context, d *Delegation, valid func(*txn.Tx) error, q Request) (*Reply, error) {
+	was := &storev1.Token{}
+	if proto.Unmarshal(d.Token, was) != nil {
+		return nil, errors.New("reading a delegation: the record is damaged")
+	}
+	q.identify = func(t *tx) (*tokens.Identity, error) {
+		if err := valid(&t.Tx); err != nil {
+			return nil, err
+		}
+		who, err := t.Tokens.IdentifyDelegate(d.Key, was, func() (*storev1.Token, error) { return asker{t}.successor(ctx, was) })
+		if err == nil {
+			who.Proved = d.Proved
+		}
+		return who, err
+	}
+	return p.Serve(ctx, Caller{Address: d.Address, Reason: d.Reason}, q)
+}
+
+func (t *tx) identify(r *request) (*tokens.Identity, error) {
+	if q := r.asking.q; q != nil && q.identify != nil {
+		return q.identify(t)
+	}
+	return t.Tokens.Identify(t.Caller)
+}
+
+// successor returns a token with the permissions of was, if a new login would still grant them. It does not drop a policy that
+// the user has lost, because that policy may deny something.
+func (t asker) successor(ctx context.Context, was *storev1.Token) (*storev1.Token, error) {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	m := table.ByAccessor(was.Alias.GetMountAccessor())
+	if m == nil || m.Type == "token" || was.Root || !table.Vouches(m.ID, was.CreatedAt.AsTime()) {
+		return nil, fault.Denied("the token has expired or was revoked")
+	}
+	login, next := txn.CloneMessage(was), txn.CloneMessage(was)
+	if m.ID != was.Mount { // a child of the login's token
+		login.Mount, login.Role, login.Metadata = m.ID, "", rights.AliasMetadata(was)
+	}
+	now, lost, err := t.authorNow(ctx, login)
+	if err != nil || lost != "" {
+		return nil, cmp.Or[error](err, fault.Denied("the user "+lost))
+	}
+	for _, name := range was.Policies {
+		if !slices.Contains(now.Policies, name) {
+			return nil, fault.Denied("the user's login no longer grants the policy " + name)
+		}
+	}
+	if now.Alias != nil {
+		next.Alias.Groups = now.Alias.Groups
+	}
+	return next, nil
+}

@@ -1,0 +1,217 @@
+package incidents
+
+import (
+	"cmp"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/incident"
+)
+
+// Invariant: after an evaluation, each secret that it has seen with a leaked value has a step that is open or was skipped.
+
+type evaluateRequest struct {
+	byID
+	After string `json:"after" doc:"next_after of the previous response"`
+}
+
+func evaluateIncident(c *core.Call, q *evaluateRequest) (*incident.Evaluation, error) {
+	after, err := hex.DecodeString(q.After)
+	if err != nil || len(after) > 0 && after[0] != byte(txn.SpaceSecret) {
+		return nil, invalid("after is not the next_after of a response")
+	}
+	if len(after) == 0 {
+		after = nil
+	}
+	e, err := loadEvaluation(c.Context, &c.Mounts, q.ID)
+	if err != nil {
+		return nil, err
+	}
+	c.Timely()
+	next, err := e.evaluate(after)
+	if err := cmp.Or(err, e.save()); err != nil {
+		return nil, err
+	}
+	i, err := e.response()
+	return &incident.Evaluation{Incident: i, Next: hex.EncodeToString(next)}, err
+}
+
+// searchPage is how many secrets one evaluation searches for copies.
+const searchPage = 1000
+
+// evaluate checks all steps, and searches the page of secrets after a key. next is nil after the last page.
+func (e *evaluation) evaluate(after fsm.Key) (next fsm.Key, err error) {
+	if len(e.Prints) == 0 {
+		return nil, e.checkSteps()
+	}
+	for n, at := range e.Locations {
+		if rotates(e.Steps[n]) {
+			if err := e.addStepsFor(at); err != nil {
+				return nil, err
+			}
+		}
+	}
+	next, err = txn.Slice(e.tx.View, fsm.Secrets, fsm.Key{byte(txn.SpaceSecret)}, after, searchPage, func(key fsm.Key) error {
+		segments, err := e.tx.Barrier.Unblind(txn.SpaceSecret, key)
+		if err != nil {
+			return err
+		}
+		return e.addStepsFor(location{segments[0], strings.Join(segments[1:], "/")})
+	})
+	return next, cmp.Or(err, e.checkSteps())
+}
+
+// find returns the first step at a location that matches, or -1.
+func (e *evaluation) find(at location, match func(incident.Step) bool) int {
+	for n, other := range e.Locations {
+		if other == at && match(e.Steps[n]) {
+			return n
+		}
+	}
+	return -1
+}
+
+// addStepsFor adds steps if a secret has leaked values that no step replaces.
+func (e *evaluation) addStepsFor(at location) error {
+	s, err := e.read(at)
+	if err != nil || s == nil {
+		return err
+	}
+	leaks, err := e.leaksIn(s, s.Values)
+	if err != nil || leaks == nil {
+		return err
+	}
+	rotated := e.find(at, rotates) >= 0
+	first := slices.IndexFunc(leaks, func(l leak) bool { return !rotated || !s.rotates(l.Value) })
+	if first < 0 || e.find(at, func(s incident.Step) bool { return s.Kind == incident.Replace }) >= 0 {
+		return nil
+	}
+	path := e.table.ByID[at.Mount].Path + at.Name
+	step := incident.Step{Kind: incident.Replace, Target: path, ByValue: true, Progress: incident.Progress{State: incident.Planned}}
+	if !rotated {
+		step.Of = e.Steps[leaks[first].source].Target
+	}
+	if len(e.Steps)+2 > incident.MaxSteps { // reuse the step of a copy that is done, so that the incident stays unfinished
+		if n := slices.IndexFunc(e.Steps, func(s incident.Step) bool { return s.Kind == incident.Replace && s.State == incident.Done }); n >= 0 {
+			e.Steps[n], e.Locations[n] = step, at
+		}
+		return nil
+	}
+	e.Steps, e.Locations = append(e.Steps, step), append(e.Locations, at)
+	if rotated {
+		e.Steps, e.Locations = append(e.Steps, incident.Step{Kind: incident.Await, Target: path, Progress: step.Progress}), append(e.Locations, at)
+	}
+	return nil
+}
+
+func (e *evaluation) checkSteps() error {
+	for n := range e.Locations {
+		if err := e.checkStep(n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkStep completes or reopens a step according to the values of its secret.
+func (e *evaluation) checkStep(n int) error {
+	step := &e.Steps[n]
+	s, err := e.read(e.Locations[n])
+	if err == nil {
+		step.Leaked, err = e.leakedFields(*step, s)
+	}
+	if err != nil || step.State == incident.Skipped || step.State == incident.Undone {
+		return err
+	}
+	if step.State == incident.Done && (step.Leaked != "" || s != nil && step.Stamp.Note == incident.NoteDeleted) {
+		e.reopen(n)
+	}
+	switch {
+	case step.Kind != incident.Replace:
+	case step.Leaked != "":
+		e.set(n, incident.Waiting, "for a person: rotate "+step.Leaked+" at the provider, and write the new value with 'conclave kv patch'")
+	case step.ByValue && s == nil:
+		e.set(n, incident.Done, incident.NoteDeleted)
+	case step.ByValue && step.State != incident.Done:
+		e.set(n, incident.Done, "")
+	}
+	return nil
+}
+
+// leakedFields names the fields with a leaked value that a step must replace or revoke.
+func (e *evaluation) leakedFields(step incident.Step, s *secret) (string, error) {
+	if s == nil || !replaces(step) && step.Kind != incident.EndGrace {
+		return "", nil
+	}
+	values := s.Values
+	if step.Kind == incident.EndGrace {
+		values = map[string][]byte{}
+		for field, previous := range s.rotated {
+			values[field] = []byte(previous)
+		}
+	}
+	leaks, err := e.leaksIn(s, values)
+	rotated := leaks != nil && e.find(s.location, rotates) >= 0
+	var names []string
+	for _, l := range leaks {
+		if automatic := rotated && s.rotates(l.Value); automatic != (step.Kind == incident.Replace) {
+			names = append(names, l.Name)
+		}
+	}
+	return listOf(slices.Compact(names)), err
+}
+
+// listOf joins as many names as fit into a note.
+func listOf(names []string) string {
+	for n, size := 0, 0; n < len(names); n++ {
+		if size += len(names[n]) + 2; n > 0 && size > 200 {
+			return fmt.Sprintf("%s and %d more", strings.Join(names[:n], ", "), len(names)-n)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// reopen plans a step again, with the later ones for the same secret.
+func (e *evaluation) reopen(first int) {
+	for n := first; n < len(e.Steps); n++ {
+		if e.Locations[n] == e.Locations[first] && e.Steps[n].State == incident.Done {
+			e.Steps[n].Version = 0
+			e.set(n, incident.Planned, "the secret has changed since this step was done")
+		}
+	}
+}
+
+func (e *evaluation) set(n int, state incident.State, note string) {
+	if s := &e.Steps[n]; s.State != state || s.Stamp.Note != note {
+		s.State, s.Stamp = state, incident.Stamp{At: e.tx.Now().UTC(), By: incident.ByCluster, Note: note}
+	}
+}
+
+// stepChanged follows a caller's change of a step's state. Values that were written before the attacker was locked out have leaked
+// too, and so have those of a secret whose step is repeated.
+func (e *evaluation) stepChanged(n int, before incident.State) error {
+	if !e.enabled {
+		return nil
+	}
+	locks := func(s incident.Step) bool { return s.Kind == incident.Freeze || s.Kind == incident.RevokeToken }
+	step := e.Steps[n]
+	lockedOut := locks(step) && step.State == incident.Done && before != incident.Done
+	repeated := step.State == incident.Planned && before == incident.Done
+	for other, s := range e.Steps {
+		if s.ByValue && (lockedOut || repeated && other == n) && e.isSource(s) {
+			if _, err := e.capture(other, time.Time{}); err != nil {
+				return err
+			}
+		}
+	}
+	if lockedOut {
+		return e.checkSteps()
+	}
+	return e.checkStep(n)
+}

@@ -1,0 +1,225 @@
+package incidents
+
+import (
+	"encoding/hex"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/credential"
+)
+
+// A tracking says which values of an incident have leaked. No response contains it, and a restore keeps it.
+type tracking struct {
+	Locations []location     `json:"locations"` // by step; zero for a step that concerns no secret
+	Prints    map[string]int `json:"prints"`    // by keyed fingerprint, the step of the secret from which the value leaked
+}
+
+// A location identifies a secret wherever its mount is.
+type location struct {
+	Mount string `json:"mount,omitempty"` // its id
+	Name  string `json:"name,omitempty"`
+}
+
+const (
+	maxPrints   = 50_000
+	maxVersions = 20 // of one secret
+	// minCopy is the length from which a leaked value counts in a field that is no credential. If the password was "postgres",
+	// the user name need not change.
+	minCopy = 9
+)
+
+// unguarded stops guarding reads until the result is called. An evaluation reads more than a batch can guard, and the next
+// one sees what has changed meanwhile.
+func (e *evaluation) unguarded() (restore func()) {
+	writes := e.tx.Writes
+	e.tx.Writes = false
+	return func() { e.tx.Writes = writes }
+}
+
+// A secret is the current state at a location.
+type secret struct {
+	location
+	*engine.Item
+	rotated map[string]string // see credential.History
+}
+
+// read returns nil if the secret or its mount is deleted.
+func (e *evaluation) read(at location) (*secret, error) {
+	defer e.unguarded()()
+	m := e.table.ByID[at.Mount]
+	if m == nil || m.Row.Ending || !m.KeepsItems() {
+		return nil, nil
+	}
+	c := e.tx.Call(e.ctx, m)
+	item, err := m.Backend.(engine.Inventory).Item(c, at.Name)
+	if err != nil || item == nil {
+		return nil, err
+	}
+	s := &secret{at, item, map[string]string{}}
+	if history, ok := m.Backend.(credential.History); !ok {
+		for field := range item.Values {
+			s.rotated[field] = ""
+		}
+	} else if item.Rotate != "" {
+		s.rotated, err = history.RotatedFields(c, at.Name)
+	}
+	return s, err
+}
+
+func (s *secret) rotates(v credential.Value) bool {
+	_, is := s.rotated[v.Field]
+	return is
+}
+
+func (s *secret) isCredential(v credential.Value) bool {
+	return v.IsCredential() || s.rotates(v) && v.Text != ""
+}
+
+// scope restricts a fingerprint to one field of one secret.
+func (s *secret) scope(v credential.Value) string { return s.Mount + "/" + s.Name + "#" + v.Name }
+
+func (e *evaluation) fingerprint(scope, text string) (string, error) {
+	id, err := e.tx.Barrier.ID("incident", []byte(scope+"\x00"+text))
+	if err != nil {
+		return "", err
+	}
+	return hex.EncodeToString(id[:10]), nil
+}
+
+// A leak is a leaked value that is still in use.
+type leak struct {
+	credential.Value
+	source int // see tracking.Prints
+}
+
+// leaksIn returns the leaked ones among values of a secret.
+func (e *evaluation) leaksIn(s *secret, values map[string][]byte) (all []leak, err error) {
+	for _, v := range credential.Split(values) {
+		scopes := []string{s.scope(v)}
+		if s.isCredential(v) || len(v.Text) >= minCopy {
+			scopes = append(scopes, "")
+		}
+		for _, scope := range scopes {
+			print, err := e.fingerprint(scope, v.Text)
+			if err != nil {
+				return nil, err
+			}
+			if source, is := e.Prints[print]; is {
+				all = append(all, leak{v, source})
+				break
+			}
+		}
+	}
+	return all, nil
+}
+
+// visibleTo reports whether the caller may learn a secret's field names and duplicates, which an evaluation reveals.
+func visibleTo(c *core.Call) func(path string) bool {
+	return func(path string) bool { return c.MayAt(insight.Find("secret").Path(path), engine.VerbRead) }
+}
+
+func rotates(s incident.Step) bool  { return s.Kind == incident.Rotate || s.Kind == incident.RotateNow }
+func replaces(s incident.Step) bool { return s.Kind == incident.Replace || rotates(s) }
+
+// isSource reports whether a step replaces a secret that has leaked as a whole, and not only a copy of one value.
+func (e *evaluation) isSource(s incident.Step) bool {
+	return replaces(s) && (s.Of == "" || slices.ContainsFunc(e.Scope.Secrets, func(x insight.Secret) bool { return x.Path == s.Target }))
+}
+
+// track locates the steps that are new, and fingerprints the values that their secrets had until a time; zero: until now.
+func (e *evaluation) track(visible func(path string) bool, until time.Time) (err error) {
+	if !e.enabled {
+		return nil
+	}
+	from, known := len(e.Locations), map[string]bool{}
+	for _, s := range e.Steps[from:] {
+		var at location
+		m, name := e.table.Find(s.Target)
+		if (s.OnSecret() || s.Kind == incident.RevokeLeases) && m != nil && !slices.Contains(strings.Split(name, "/"), "") && visible(s.Target) {
+			at = location{m.ID, name}
+		}
+		e.Locations = append(e.Locations, at)
+	}
+	for n := range e.Steps {
+		// An earlier step for a copy counts too, if its secret now turns out to have leaked itself.
+		s := &e.Steps[n]
+		if e.isSource(*s) && slices.Contains(e.Locations[from:], e.Locations[n]) {
+			if s.ByValue, err = e.capture(n, until); err != nil {
+				return err
+			}
+		}
+		known[s.Target] = known[s.Target] || s.ByValue
+	}
+	for n := from; n < len(e.Steps); n++ {
+		if s := &e.Steps[n]; s.Kind == incident.Replace && !e.isSource(*s) {
+			s.ByValue = known[s.Of] && e.Locations[n].Mount != ""
+		}
+	}
+	return nil
+}
+
+// capture marks the credentials of a step's secret as leaked, and reports whether it could. If no field is recognized as a
+// credential, any might be one, so all are marked, but only within this secret.
+func (e *evaluation) capture(n int, until time.Time) (complete bool, err error) {
+	s, err := e.read(e.Locations[n])
+	if err != nil || s == nil {
+		return false, err
+	}
+	versions, err := e.exposed(s, until)
+	if err != nil || versions == nil {
+		return false, err
+	}
+	recognized := slices.ContainsFunc(credential.Split(versions[0]), s.isCredential)
+	for _, values := range versions {
+		for _, v := range credential.Split(values) {
+			scope := ""
+			if !s.isCredential(v) {
+				if scope = s.scope(v); recognized || v.Text == "" {
+					continue
+				}
+			}
+			print, err := e.fingerprint(scope, v.Text)
+			if err != nil || len(e.Prints) >= maxPrints {
+				return false, err
+			}
+			if _, has := e.Prints[print]; !has {
+				e.Prints[print] = n
+			}
+		}
+	}
+	return true, nil
+}
+
+// exposed returns the readable versions that were current between the start of the leak and until, the newest first. It returns
+// nil if the newest of them cannot be read.
+func (e *evaluation) exposed(s *secret, until time.Time) (versions []map[string][]byte, err error) {
+	defer e.unguarded()()
+	if until.IsZero() || !s.Changed.After(until) {
+		versions = append(versions, s.Values)
+	}
+	m := e.table.ByID[s.Mount]
+	keeper, versioned := m.Backend.(engine.Keeper)
+	for n, replaced := s.Version-1, s.Changed; versioned && n > 0 && s.Version-n < maxVersions && replaced.After(e.Since); n-- {
+		v, err := e.tx.Call(e.ctx, m).Version(strings.Split(s.Name, "/"), n)
+		if err != nil || v == nil {
+			return versions, err
+		}
+		if replaced = v.Created; versions == nil && v.Created.After(until) {
+			continue
+		}
+		if versions == nil && v.Value == nil {
+			return nil, nil
+		}
+		values := map[string][]byte{}
+		if err := keeper.Values(v.Value, func(field string, value []byte) { values[field] = value }); err != nil {
+			return nil, err
+		}
+		versions = append(versions, values)
+	}
+	return versions, nil
+}

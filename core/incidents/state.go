@@ -1,0 +1,118 @@
+package incidents
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/incident"
+)
+
+// An evaluation is an incident and its fingerprints within one transaction.
+type evaluation struct {
+	*incident.Incident
+	tracking
+	ctx     context.Context
+	tx      *mounts.Tx
+	table   *mounts.Table
+	enabled bool // false for a drill, a closed incident, and below fsm.LevelRevocation; tracking is then empty
+}
+
+func newEvaluation(ctx context.Context, t *mounts.Tx, i *incident.Incident) (*evaluation, error) {
+	table, err := t.Table()
+	return &evaluation{i, tracking{Prints: map[string]int{}}, ctx, t, table, i.Open() && !i.Drill && t.View.FeatureLevel() >= fsm.LevelRevocation}, err
+}
+
+func loadEvaluation(ctx context.Context, t *mounts.Tx, id string) (*evaluation, error) {
+	i, err := loadSteps(t.Tx, id)
+	if err != nil {
+		return nil, err
+	}
+	e, err := newEvaluation(ctx, t, i)
+	if err != nil || !e.enabled {
+		return e, err
+	}
+	stored, err := trackings.Get(t.Tx, id)
+	if err != nil {
+		return nil, err
+	}
+	if stored == nil { // opened before the upgrade, so the leaked values are derived from the versions
+		return e, e.track(func(string) bool { return true }, i.Opened.At)
+	}
+	e.tracking = *stored
+	e.followMounts()
+	return e, nil
+}
+
+// followMounts rewrites the paths of secrets whose mount has moved.
+func (e *evaluation) followMounts() {
+	moved := map[string]string{}
+	for n, at := range e.Locations {
+		if m, s := e.table.ByID[at.Mount], &e.Steps[n]; m != nil && !m.Row.Ending && s.Target != m.Path+at.Name {
+			moved[s.Target] = m.Path + at.Name
+			s.Target = m.Path + at.Name
+		}
+	}
+	follow := func(path *string) { *path = cmp.Or(moved[*path], *path) }
+	if e.Target.Kind == incident.OfSecret {
+		follow(&e.Target.Name)
+	}
+	for n := range e.Steps {
+		follow(&e.Steps[n].Of)
+	}
+	for n := range e.Scope.Secrets {
+		follow(&e.Scope.Secrets[n].Path)
+	}
+	for n := range e.Scope.Readers {
+		follow(&e.Scope.Readers[n].Secret)
+	}
+}
+
+// response adds what is not stored with the plan.
+func (e *evaluation) response() (*incident.Incident, error) {
+	c, err := confirmations.Get(e.tx.Tx, strconv.Itoa(e.ID))
+	if e.Tracked = e.enabled; c != nil {
+		e.Confirmed = c.Stamp
+	}
+	return e.Incident, err
+}
+
+// save stages the records that have changed.
+func (e *evaluation) save() error { return cmp.Or(e.saveRecords(), relist(e.tx.Tx, e.Incident)) }
+
+func (e *evaluation) saveRecords() error {
+	t, id, plan := e.tx.Tx, strconv.Itoa(e.ID), *e.Incident
+	plan.Steps = slices.Clone(plan.Steps)
+	states := make([]incident.Progress, len(plan.Steps))
+	for n, s := range e.Steps {
+		states[n], plan.Steps[n].Progress = s.Progress, incident.Progress{State: incident.Planned}
+	}
+	switch err := cmp.Or(update(t, plans, id, &plan), update(t, progress, id, &states)); {
+	case err != nil || !e.enabled:
+		return err
+	case !e.Open():
+		return trackings.Delete(t, id)
+	}
+	return update(t, trackings, id, &e.tracking)
+}
+
+// update stages a record unless it is stored already.
+func update[R any](t *txn.Tx, table txn.Table[R], name string, row *R) error {
+	key, err := table.Key(t, name)
+	if err != nil {
+		return err
+	}
+	_, stored, err := t.Read(key)
+	if err != nil {
+		return err
+	}
+	if value, err := txn.Encode(row); err != nil || bytes.Equal(value, stored) {
+		return err
+	}
+	return table.Put(t, name, row)
+}

@@ -1,0 +1,32 @@
+package tokens
+
+import (
+	"cmp"
+
+	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/fsm"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+// IdentifyDelegate is Identify for a request that the cluster sends for the user of a token, of which was is a copy. If that token
+// is no longer stored, successor returns what replaces it. A suspension ends the delegation for good, as it ends a batch token.
+func (t *Tx) IdentifyDelegate(key fsm.Key, was *storev1.Token, successor func() (*storev1.Token, error)) (*Identity, error) {
+	who, err := t.IdentityAt(key)
+	if err != nil {
+		return nil, err
+	}
+	if who == nil || !who.Token.CreatedAt.AsTime().Equal(was.CreatedAt.AsTime()) { // a token's text can be chosen again
+		token, err := successor()
+		if err != nil {
+			return nil, err
+		}
+		who = &Identity{Key: key, Token: &Token{Token: token, Key: key}}
+		if err := t.meet(who.Token); err != nil {
+			return nil, err
+		}
+	}
+	if ended, err := t.Off.ended(who.Token); err != nil || ended {
+		return nil, cmp.Or[error](err, fault.Denied("the user was suspended"))
+	}
+	return t.admit(who, t.Caller)
+}

@@ -1,0 +1,61 @@
+package incident
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/insight"
+)
+
+// lateReaders names the applications that have not confirmed the current value by reading it. Users are named in the step's
+// result, but not waited for.
+func (x *attempt) lateReaders(d *insight.Detail) string {
+	var late, users []string
+	for _, r := range d.Readers.Rows {
+		if x.incident.Drill { // after a change, all but watching tokens would be late
+			if r.Unconfirmed = r.Tokens == 0; r.Learns != insight.Watches {
+				r.Late = r.Tokens
+			}
+		}
+		switch {
+		case r.Late == 0 && (!r.Unconfirmed || x.incident.locksOut(r.Who)):
+		case r.Person:
+			users = append(users, r.Who)
+		case r.Late > 0:
+			late = append(late, show.Count(r.Late, "token")+" of "+r.Who)
+		default:
+			late = append(late, r.Who+" (no valid token, but it may still run: restart it)")
+		}
+	}
+	if users != nil {
+		x.result = "users who may have the old value: " + someOf(users)
+	}
+	// An application that has read the old value a moment ago is not counted yet.
+	if x.again = true; late == nil && !x.incident.Drill && d.Now.Sub(cmp.Or(d.Secret.Written, d.Secret.Changed)) < insight.Lag {
+		return forNodes
+	}
+	if x.again = late != nil; late == nil {
+		return ""
+	}
+	slices.Sort(late)
+	return "for " + someOf(late)
+}
+
+// locksOut reports whether the incident leaves an identity no way to read again.
+func (i *Incident) locksOut(who string) bool {
+	return who == i.Scope.Who && strings.HasPrefix(who, "token/") ||
+		slices.ContainsFunc(i.Steps, func(s Step) bool {
+			return s.Kind == Freeze && s.Target == who && s.State != Skipped && s.State != Undone
+		})
+}
+
+func someOf(names []string) string {
+	const shown = 8
+	if len(names) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+	}
+	return strings.Join(names, ", ")
+}

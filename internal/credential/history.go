@@ -1,0 +1,28 @@
+package credential
+
+import (
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// An Age says since when a secret has had a credential.
+type Age struct {
+	Field, Name string // as in Value
+	Since       time.Time
+	Unknown     bool // it may be older than Since
+}
+
+// History is implemented by engines in which a new version can keep old credentials.
+type History interface {
+	// CredentialAges returns the age of each credential of an item that the same call has read.
+	CredentialAges(c *engine.Call, name string, item *engine.Item) ([]Age, error)
+	// RotatedFields returns the fields that a secret's rotator replaces, each with the previous value if that is still valid.
+	RotatedFields(c *engine.Call, name string) (map[string]string, error)
+}
+
+// Gate is implemented by transactions that know the cluster's feature level.
+type Gate interface {
+	// StoresFingerprints reports whether every node maintains fingerprints when it writes a secret.
+	StoresFingerprints() bool
+}
