@@ -75,6 +75,18 @@ func (t *Tx) Save(e *Enrolment) error { return t.put(e.key, e, 0) }
 
 func (t *Tx) Forget(e *Enrolment) { t.remove(e.key) }
 
+// Transfer stages that one entity's enrolment replaces another's, with its counters and its lock.
+func (t *Tx) Transfer(m *Method, from, to string) error {
+	e, errFrom := t.Enrolment(m, from)
+	next, errTo := t.Enrolment(m, to)
+	if err := cmp.Or(errFrom, errTo); err != nil {
+		return err
+	}
+	t.Forget(e)
+	e.key = next.key
+	return t.Save(e)
+}
+
 // ForgetAll stages the removal of all enrolments in a method.
 func (t *Tx) ForgetAll(m *Method) error {
 	prefix, err := t.enrolments(m)

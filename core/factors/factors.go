@@ -69,6 +69,9 @@ type Enforcement struct {
 	Types     engine.Strings `json:"auth_method_types"`
 	Groups    engine.Strings `json:"identity_group_ids"`
 	Entities  engine.Strings `json:"identity_entity_ids"`
+	// Deleted has those ids of the lists whose auth method or group was deleted, by "auth/PATH/" or "group NAME". The next one that
+	// gets this path or name replaces the id.
+	Deleted map[string]string `json:"deleted_targets,omitempty"`
 }
 
 func (e *Enforcement) covers(m *mounts.Mount, p *people.Person) bool {

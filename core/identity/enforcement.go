@@ -1,12 +1,15 @@
 package identity
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/factors"
+	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
@@ -19,6 +22,8 @@ type enforcementRequest struct {
 	Types     *engine.Strings `json:"auth_method_types" doc:"and those of these types, such as userpass"`
 	Groups    *engine.Strings `json:"identity_group_ids" doc:"and those of the members of these groups, by id or name"`
 	Entities  *engine.Strings `json:"identity_entity_ids" doc:"and those of these entities, by id or name"`
+	Add       engine.Bool     `json:"add" doc:"add to the lists instead of replacing them"`
+	Remove    engine.Bool     `json:"remove" doc:"remove from the lists instead of replacing them"`
 }
 
 type shownEnforcement struct {
@@ -96,21 +101,52 @@ func writeEnforcement(c *core.Call, q *enforcementRequest) (*struct{}, error) {
 		if list.sent == nil {
 			continue
 		}
-		if *list.to = nil; len(*list.sent) > 1000 {
-			return nil, invalid("a list of an enforcement can have 1000 elements at most: name a group")
+		if *list.to, err = q.edit(e, *list.to, *list.sent, list.idOf); err != nil {
+			return nil, err
 		}
-		for _, text := range *list.sent {
-			id, err := list.idOf(text)
-			if err != nil {
-				return nil, err
-			}
-			*list.to = append(*list.to, id)
-		}
+	}
+	maps.DeleteFunc(e.Deleted, func(_, id string) bool { return !slices.Contains(e.Accessors, id) && !slices.Contains(e.Groups, id) })
+	if q.Remove && len(e.Accessors)+len(e.Types)+len(e.Groups)+len(e.Entities) == 0 {
+		return nil, invalid("the enforcement would cover nobody: delete it instead, with 'conclave mfa off'")
 	}
 	if len(e.Methods) == 0 || len(e.Accessors)+len(e.Types)+len(e.Groups)+len(e.Entities) == 0 {
 		return nil, invalid("send mfa_method_ids, and one of auth_method_accessors, auth_method_types, identity_group_ids and identity_entity_ids")
 	}
 	return nil, c.Factors.PutRules(rules)
+}
+
+// edit returns one list of an enforcement as the request leaves it. An element may name something that was deleted, if the list has it.
+func (q *enforcementRequest) edit(e *factors.Enforcement, old, sent []string, idOf func(string) (string, error)) (ids []string, err error) {
+	const most = 1000
+	tooLong := invalid("a list of an enforcement can have 1000 elements at most: name a group")
+	switch {
+	case len(sent) > most:
+		return nil, tooLong
+	case bool(q.Add && q.Remove):
+		return nil, invalid("send add or remove, not both")
+	case bool(q.Add || q.Remove):
+		ids = slices.Clone(old)
+	}
+	for _, text := range sent {
+		id := cmp.Or(controls.DeletedTarget(e, old, text), text)
+		if !slices.Contains(old, id) {
+			if id, err = idOf(text); err != nil {
+				return nil, err
+			}
+		}
+		switch {
+		case bool(q.Remove) && !slices.Contains(old, id):
+			return nil, invalid("the enforcement does not list something that is to be removed: read it to see what it covers")
+		case bool(q.Remove):
+			ids = slices.DeleteFunc(ids, func(have string) bool { return have == id })
+		case !slices.Contains(ids, id):
+			ids = append(ids, id)
+		}
+	}
+	if len(ids) > most {
+		return nil, tooLong
+	}
+	return ids, nil
 }
 
 // idsOf turns the names in a request into what an enforcement stores.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -106,7 +107,7 @@ func save(c *core.Call, keep []*people.Entity, remove ...*people.Entity) error {
 			}
 		}
 	}
-	return c.People.Save(keep, remove...)
+	return cmp.Or(c.People.Save(keep, remove...), controls.Apply(c, controls.SaveEntities(keep, remove)))
 }
 
 type shownEntity struct {
@@ -221,7 +222,7 @@ type mergeRequest struct {
 	From  engine.Strings `json:"from_entity_ids" doc:"the entities that end"`
 	To    engine.Text    `json:"to_entity_id" doc:"the entity that stays, with its name and its metadata"`
 	Keep  engine.Strings `json:"conflicting_alias_ids_to_keep" doc:"where several have an alias at one mount: the ids of those that stay"`
-	Force engine.Bool    `json:"force" doc:"without effect: second factors of the entities that end are never taken over"`
+	Force engine.Bool    `json:"force" doc:"without effect: the entity that stays keeps its MFA factor, or gets that of another if it has none"`
 }
 
 func merge(c *core.Call, q *mergeRequest) (*struct{}, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/factors"
+	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -108,7 +109,11 @@ func (q methodFields) write(c *core.Call, id string) (*madeMethod, error) {
 		if other := rules.Method(name); other != nil && other != m {
 			return nil, invalid("another method has this name already")
 		}
-		if m.Name, err = auth.FoldName("method", name); err != nil {
+		former := m.PolicyName()
+		if m.Name, err = auth.FoldName("method", name); err == nil && id != "" && m.Name != former {
+			err = controls.Apply(c, controls.DeleteMethod(former))
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -184,7 +189,7 @@ func removeMethod(c *core.Call, q *byID) (*struct{}, error) {
 		}
 	}
 	rules.Methods = slices.DeleteFunc(rules.Methods, func(other *factors.Method) bool { return other == m })
-	return nil, cmp.Or(c.Factors.ForgetAll(m), c.Factors.PutRules(rules))
+	return nil, cmp.Or(c.Factors.ForgetAll(m), c.Factors.PutRules(rules), controls.Apply(c, controls.DeleteMethod(m.PolicyName())))
 }
 
 type ownEnrolment struct {

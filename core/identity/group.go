@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -90,7 +91,7 @@ func (q groupFields) write(c *core.Call, k key, name string) (*made, error) {
 	if err := cmp.Or(q.apply(c, "group", &g.About, name), q.setEntities(c, g), q.setGroups(groups, g)); err != nil {
 		return nil, err
 	}
-	if err := c.People.SaveGroup(g); err != nil || old != nil {
+	if err := cmp.Or(c.People.SaveGroup(g), controls.Apply(c, controls.ChangeGroup(old, g))); err != nil || old != nil {
 		return nil, err
 	}
 	return &made{ID: g.ID, Name: g.Name}, nil
@@ -208,5 +209,6 @@ func removeGroup(c *core.Call, k key) error {
 	if err != nil || groupAt(groups, k) == nil {
 		return err
 	}
-	return c.People.RemoveGroup(groupAt(groups, k))
+	g := groupAt(groups, k)
+	return cmp.Or(c.People.RemoveGroup(g), controls.Apply(c, controls.ChangeGroup(g, nil)))
 }

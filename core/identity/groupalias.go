@@ -1,10 +1,12 @@
 package identity
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -71,6 +73,9 @@ func (q aliasFields) writeOfGroup(c *core.Call, id string) (*made, error) {
 	if changed[0].Alias = &alias; from != nil && from != to {
 		changed = append(changed, from.Copy())
 		changed[1].Alias = nil
+		if err := controls.Apply(c, controls.ChangeGroup(from, changed[1])); err != nil {
+			return nil, err
+		}
 	}
 	return &made{ID: alias.ID, Canonical: to.ID}, c.People.SaveGroup(changed...)
 }
@@ -94,7 +99,7 @@ func removeGroupAlias(c *core.Call, q *byID) (*struct{}, error) {
 	}
 	g := groupOfAlias(groups, q.ID).Copy()
 	g.Alias = nil
-	return nil, c.People.SaveGroup(g)
+	return nil, cmp.Or(c.People.SaveGroup(g), controls.Apply(c, controls.ChangeGroup(groups.ByID(g.ID), g)))
 }
 
 func listGroupAliases(c *core.Call, _ *struct{}) (*listing, error) {

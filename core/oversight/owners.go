@@ -2,6 +2,7 @@ package oversight
 
 import (
 	"cmp"
+	"maps"
 	"strings"
 	"unicode"
 
@@ -89,5 +90,22 @@ func setOwner(c *core.Call, path, name string) error {
 	default:
 		o[path] = name
 	}
+	return ownerRecord.Put(c.Tokens.Tx, "", &o)
+}
+
+// MoveOwners stages that the owners of a mount's paths follow it. from and to end in a slash.
+func MoveOwners(c *core.Call, from, to string) error {
+	o, err := ownersIn(c.Tokens.Tx)
+	moved := owners{}
+	for path, name := range o {
+		if rest, inside := strings.CutPrefix(path+"/", from); inside {
+			moved[strings.TrimSuffix(to+rest, "/")] = name
+			delete(o, path)
+		}
+	}
+	if err != nil || len(moved) == 0 {
+		return err
+	}
+	maps.Copy(o, moved)
 	return ownerRecord.Put(c.Tokens.Tx, "", &o)
 }

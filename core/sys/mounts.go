@@ -1,6 +1,7 @@
 package sys
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,7 +15,9 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/engine"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -367,8 +370,13 @@ func (h half) tune(c *core.Call, r *tuneMount) (*none, error) {
 		return nil, err
 	}
 	warnOfOptions(c, row.Type, r.Options)
-	return nil, c.Mounts.Change(row.Path, r.apply)
+	if err := c.Mounts.Change(row.Path, r.apply); err != nil || !isKV1(row) || r.Options["version"] != "2" {
+		return nil, err
+	}
+	return nil, controls.Apply(c, controls.ConvertKV(row))
 }
+
+func isKV1(row *storev1.Mount) bool { return row.Type == "kv" && row.Options["version"] != "2" }
 
 // warnOfOptions tells of options that a kv mount does not know. They are stored all the same, because programs may send
 // options that are of use elsewhere. Other engines may have options of their own.
@@ -413,8 +421,10 @@ func (h half) enable(c *core.Call, r *enableMount) (*none, error) {
 		return nil, inUse(strings.TrimPrefix(conflict, h.prefix))
 	case errors.Is(err, mounts.ErrUnknownType):
 		return nil, &engine.InvalidError{Why: "plugin not found in the catalog: " + strconv.QuoteToASCII(r.Type)}
+	case err != nil || h.prefix == "":
+		return nil, err
 	}
-	return nil, err
+	return nil, controls.Apply(c, controls.CreateMount(row))
 }
 
 func inUse(path string) error {
@@ -438,10 +448,16 @@ func (h half) disable(c *core.Call, r *mountPath) (*none, error) {
 	if fixed[path] {
 		return nil, &engine.InvalidError{Why: fmt.Sprintf("%s cannot be unmounted", path)}
 	}
-	if err := c.Mounts.Disable(path); err != nil && !errors.Is(err, fault.ErrNoMount) {
+	if err := c.Mounts.Disable(path); errors.Is(err, fault.ErrNoMount) {
+		return nil, nil
+	} else if err != nil {
 		return nil, err
 	}
-	return nil, nil
+	row, err := h.find(c, r.Path)
+	if err != nil {
+		return nil, err
+	}
+	return nil, controls.Apply(c, controls.DeleteMount(row))
 }
 
 type remountRequest struct {
@@ -477,8 +493,14 @@ func remount(c *core.Call, r *remountRequest) (*remountAnswer, error) {
 		return nil, inUse(conflict)
 	case errors.Is(err, fault.ErrNoMount):
 		return nil, &engine.InvalidError{Why: fmt.Sprintf("no matching mount at %q", from)}
+	case err != nil:
+		return nil, err
 	}
-	return &remountAnswer{MigrationID: id}, err
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	return &remountAnswer{MigrationID: id}, cmp.Or(controls.Apply(c, controls.MoveMount(table.ByID[id].Row, path)), oversight.MoveOwners(c, from, path))
 }
 
 type remountID struct {

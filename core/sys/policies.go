@@ -1,6 +1,7 @@
 package sys
 
 import (
+	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -277,5 +279,5 @@ func deletePolicy(c *core.Call, r *removePolicy) (*none, error) {
 	if err := r.expected(c, name); err != nil {
 		return nil, err
 	}
-	return nil, c.Rights.DeletePolicy(name)
+	return nil, cmp.Or(c.Rights.DeletePolicy(name), controls.Apply(c, controls.DeletePolicy(name)))
 }

@@ -31,6 +31,7 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 		oversight.Routes(), incidents.Routes(),
 		approvalroutes.Routes(), partnerroutes.Routes(),
 		alertroutes.Routes(),
+		controlRoutes(),
 	} {
 		all = append(all, table...)
 	}

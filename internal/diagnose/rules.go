@@ -26,6 +26,7 @@ const (
 	nextReplace = "Replace the files of tls_cert_file and tls_key_file; the node reads them again by itself."
 	nextFiles   = "Allow more: LimitNOFILE=65536 in the unit of systemd, or 'ulimit -n'. Then restart the node."
 	nextBackups = "Read why in 'conclave operator snapshot schedules', and save one now with 'conclave operator snapshot save FILE'."
+	nextTLS     = "Use sslmode=verify-full (PostgreSQL), tls=true (MySQL), rediss:// or https:// in connection_url, and tls_ca for a private CA."
 	nextSink    = "Read the reason in the node's log, and look at the disk or the collector. To do without a copy, take it out of the configuration and send SIGHUP."
 )
 
@@ -144,6 +145,10 @@ var rules = []rule{
 	{"outside", Warning, ledgers(func(_ time.Time, s *client.NodeStatus) string {
 		return when(!s.CopiedAt.IsZero(), "The cluster is a restored copy, so it removes no users and rotates no passwords.")
 	}), "If it replaces the original: 'conclave operator adopt'."},
+
+	{"controls", Warning, danglingControls, "Point it at what it should protect, or remove it."},
+	{"database-tls", Warning, unverified(false), nextTLS},
+	{"database-tls", Note, unverified(true), nextTLS},
 
 	{"open-files", Warning, number(metrics.OpenFilesLimit, func(most float64, _ metrics.Samples) string {
 		return when(most < 4096, "The process may open only %.0f files, so it takes no more than %.0f connections.", most, most/2)

@@ -26,6 +26,9 @@ type Cluster struct {
 	Unlisted error
 	// Single: only one node was asked, so the others may know better.
 	Single bool
+	// Controls is nil if they were not checked. ControlsFailure is set if that was permitted, and failed.
+	Controls        *Controls
+	ControlsFailure error
 }
 
 // Single is the survey of somebody who can ask only one node. It returns that node, too. members is nil if they are not known.

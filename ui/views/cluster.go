@@ -52,7 +52,7 @@ type clusterPage struct {
 	Findings []clusterFinding
 	UnderWay []*ceremony
 
-	MayList, MayMeasure, MayMeasureAll, MaySeal, MayStepDown bool
+	MayList, MayMeasure, MayMeasureAll, MaySeal, MayStepDown, mayCheckControls bool
 }
 
 type clusterFinding struct {
@@ -87,7 +87,8 @@ func (p *clusterPage) readRights(v *ui.Visit) error {
 	if !v.SignedIn() {
 		return nil
 	}
-	rights, err := v.Rights("sys/members", "sys/metrics", "sys/metrics/others", "sys/seal", "sys/members/transfer")
+	rights, err := v.Rights("sys/members", "sys/metrics", "sys/metrics/others", "sys/seal", "sys/members/transfer", survey.ControlsPath)
+	p.mayCheckControls = rights.Has(survey.ControlsPath, "sudo")
 	p.MayList, p.MayMeasure = rights.Has("sys/members", "sudo"), rights.Has("sys/metrics", "read")
 	p.MayMeasureAll = p.MayList && p.MayMeasure && rights.Has("sys/metrics/others", "read")
 	p.MaySeal, p.MayStepDown = rights.Has("sys/seal", "sudo"), rights.Has("sys/members/transfer", "sudo")
@@ -118,6 +119,11 @@ func (p *clusterPage) look(v *ui.Visit) {
 	for _, n := range all.Nodes {
 		if n.Member != nil && n.Member.ID == p.Node.LeaderID || n.Status != nil && n.Status.NodeID == p.Node.LeaderID {
 			p.Leader = n.Name
+		}
+	}
+	if p.mayCheckControls && p.Node.Hindrance == "" {
+		if err := v.Read(survey.ControlsPath, &all.Controls); !ui.Denied(err) {
+			all.ControlsFailure = err
 		}
 	}
 	if p.MayMeasureAll {

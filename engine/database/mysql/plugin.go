@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"net"
+	"net/url"
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
@@ -226,4 +227,15 @@ func loginAs(ctx context.Context, all ...database.Settings) (*connection, error)
 		}
 	}
 	return nil, refused(database.ErrLogin)
+}
+
+// UnverifiedHosts implements database.TLSChecker.
+func (Plugin) UnverifiedHosts(s database.Settings) (hosts []string, _ error) {
+	all, err := parse(s)
+	for _, cfg := range all {
+		if cfg.Net != "unix" && (cfg.AllowFallbackToPlaintext || !database.Verifies(cfg.TLS)) {
+			hosts = append(hosts, (&url.URL{Host: cfg.Addr}).Hostname())
+		}
+	}
+	return hosts, err
 }

@@ -204,3 +204,17 @@ func loginAs(ctx context.Context, all ...database.Settings) (c *pgx.Conn, err er
 
 // hangUp closes a connection whose work is done, so an error of closing does not matter.
 func hangUp(ctx context.Context, c *pgx.Conn) { _ = c.Close(ctx) }
+
+// UnverifiedHosts implements database.TLSChecker.
+func (Plugin) UnverifiedHosts(s database.Settings) (hosts []string, _ error) {
+	cfg, err := parse(s)
+	if err != nil {
+		return nil, err
+	}
+	for _, to := range append(cfg.Fallbacks, &pgconn.FallbackConfig{Host: cfg.Host, TLSConfig: cfg.TLSConfig}) {
+		if network, _ := pgconn.NetworkAddress(to.Host, to.Port); network != "unix" && !database.Verifies(to.TLSConfig) {
+			hosts = append(hosts, to.Host)
+		}
+	}
+	return hosts, nil
+}

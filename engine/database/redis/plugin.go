@@ -162,3 +162,12 @@ func (p Plugin) as(ctx context.Context, s database.Settings, f func(*connection)
 	defer opened.Close()
 	return f(opened.(*connection))
 }
+
+// UnverifiedHosts implements database.TLSChecker.
+func (Plugin) UnverifiedHosts(s database.Settings) (hosts []string, _ error) {
+	to, err := parse(s)
+	if err != nil || database.Verifies(to.tls) {
+		return nil, err
+	}
+	return []string{(&url.URL{Host: to.address}).Hostname()}, nil
+}

@@ -50,7 +50,8 @@ func enable(inv *cli.Invocation) *cobra.Command {
 		Use:   "on",
 		Short: "Make a method for a second factor, and demand it of logins",
 		Long: `Make a method for a second factor. With --for or --group, logins must show it from now
-on. Without them, only rules with mfa_methods ask for it.
+on, in addition to those that already must. Without them, only rules with mfa_methods
+ask for it.
 
 People set up their app at their next login. Until then their password is all that
 protects them. With --self-enroll=false, 'conclave mfa enroll NAME' must come first.`,
@@ -73,15 +74,9 @@ protects them. With --self-enroll=false, 'conclave mfa enroll NAME' must come fi
 			if _, err := write(ctx, c, methods, method); err != nil {
 				return err
 			}
-			rule := map[string]any{"mfa_method_ids": name}
-			for field, list := range map[string][]string{"auth_method_accessors": logins, "identity_group_ids": groups} {
-				if list != nil {
-					rule[field] = list
-				}
-			}
 			told := fmt.Sprintf("A rule of a policy asks for it with mfa_methods = [%q].", name)
-			if len(rule) > 1 {
-				if _, err := write(ctx, c, "identity/mfa/login-enforcement/"+name, rule); err != nil {
+			if len(logins)+len(groups) > 0 {
+				if err := enforce(ctx, c, name, logins, groups); err != nil {
 					return err
 				}
 				told = "Logins of " + strings.Join(slices.Concat(logins, groups), ", ") + " take it from now on. Tokens that exist stay valid."
@@ -97,17 +92,73 @@ protects them. With --self-enroll=false, 'conclave mfa enroll NAME' must come fi
 	return methodFlag(cmd, &name)
 }
 
+const (
+	enforcements = "identity/mfa/login-enforcement/"
+	// editLevel is the feature level from which all nodes know the fields add and remove of an enforcement. Others replace its lists.
+	editLevel = 8
+)
+
+// enforce adds auth methods and groups to an enforcement.
+func enforce(ctx context.Context, c *client.Client, name string, logins, groups []string) error {
+	node, err := c.Status(ctx)
+	if err != nil {
+		return err
+	}
+	var old struct {
+		Methods []string `json:"mfa_method_ids"`
+		Logins  []string `json:"auth_method_accessors"`
+		Groups  []string `json:"identity_group_ids"`
+	}
+	if node.FeatureLevel < editLevel {
+		answer, err := c.Paths.Read(ctx, enforcements+name, client.PathOptions{})
+		if err == nil {
+			err = answer.Decode(&old)
+		}
+		if err != nil && !errors.Is(err, client.ErrNotFound) {
+			return err
+		}
+	}
+	_, err = write(ctx, c, enforcements+name, map[string]any{"add": true, "mfa_method_ids": append(old.Methods, name),
+		"auth_method_accessors": append(old.Logins, logins...), "identity_group_ids": append(old.Groups, groups...)})
+	return err
+}
+
+// exempt removes auth methods and groups from an enforcement.
+func exempt(ctx context.Context, inv *cli.Invocation, c *client.Client, name string, logins, groups []string) error {
+	if len(logins)+len(groups) == 0 {
+		return exit.UsageError("Leave both out to stop requiring MFA of all logins.", "--for and --group name nothing")
+	}
+	node, err := c.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if node.FeatureLevel < editLevel {
+		return exit.Fail(exit.Conflict, errors.New("--for and --group need feature level 8"), "Upgrade all nodes first.")
+	}
+	_, err = write(ctx, c, enforcements+name, map[string]any{"remove": true, "auth_method_accessors": logins, "identity_group_ids": groups})
+	if err == nil {
+		show.Tell(inv.Err, "", "Removed "+strings.Join(slices.Concat(logins, groups), ", ")+" from the enforcement "+name+".")
+	}
+	return err
+}
+
 func disable(inv *cli.Invocation) *cobra.Command {
-	var name string
-	return methodFlag(&cobra.Command{
+	var (
+		name           string
+		logins, groups []string
+	)
+	cmd := &cobra.Command{
 		Use:     "off",
 		Short:   "Stop demanding a second factor of logins",
 		Long:    "Stop demanding a second factor of logins. People keep their factors, and rules with mfa_methods still ask for them.",
-		Example: "  conclave mfa off",
+		Example: "  conclave mfa off\n  conclave mfa off --for ldap",
 		Args:    cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				path := "identity/mfa/login-enforcement/" + name
+				if cli.Changed(cmd, "for") || cli.Changed(cmd, "group") {
+					return exempt(ctx, inv, c, name, logins, groups)
+				}
+				path := enforcements + name
 				_, err := c.Paths.Read(ctx, path, client.PathOptions{}) // a mistyped name must not pass for done
 				if err == nil {
 					_, err = c.Paths.Delete(ctx, path, client.PathOptions{})
@@ -118,7 +169,10 @@ func disable(inv *cli.Invocation) *cobra.Command {
 				return err
 			})
 		},
-	}, &name)
+	}
+	cmd.Flags().StringSliceVar(&logins, "for", nil, "only at these `MOUNTS` below auth/")
+	cmd.Flags().StringSliceVar(&groups, "group", nil, "only of these `GROUPS`")
+	return methodFlag(cmd, &name)
 }
 
 func enroll(inv *cli.Invocation) *cobra.Command {

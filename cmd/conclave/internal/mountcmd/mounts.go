@@ -40,8 +40,12 @@ var mountKinds = []mountKind{
 func Commands(inv *cli.Invocation) []*cobra.Command {
 	var all []*cobra.Command
 	for _, k := range mountKinds {
+		tune := k.tune(inv)
+		if k.prefix == "" {
+			tune = k.withDryRun(inv, tune, "convert")
+		}
 		cmd := cli.Group(k.command, "Enable, list, tune and disable "+k.thing+"s", "Enable, list, tune and disable "+k.thing+"s.",
-			k.enable(inv), k.list(inv), k.tune(inv), k.move(inv), k.disable(inv))
+			k.enable(inv), k.list(inv), tune, k.withDryRun(inv, k.move(inv), "move"), k.withDryRun(inv, k.disable(inv), "delete"))
 		if k.prefix != "" {
 			cmd.AddCommand(k.why(inv))
 			for _, s := range services {
@@ -252,9 +256,10 @@ func (k mountKind) tune(inv *cli.Invocation) *cobra.Command {
 
 func (k mountKind) move(inv *cli.Invocation) *cobra.Command {
 	return row.Command{
-		Use:     "move FROM TO",
-		Short:   "Move a mount with all its data to another path",
-		Long:    "Move a mount with all its data to another path, at once. Policies do not change: adapt the paths in them.",
+		Use:   "move FROM TO",
+		Short: "Move a mount with all its data to another path",
+		Long: "Move a mount with all its data to another path, at once. Restrictions in policies, compliance\n" +
+			"rules and quotas follow it. Grants do not: the command names the policies to adapt.",
 		Example: fmt.Sprintf("  conclave %s move team people", k.command),
 		Verb:    row.Write, Path: "sys/remount", Offer: offer.Names(inv, k.names),
 		Prepare: func(r *row.Request) error {

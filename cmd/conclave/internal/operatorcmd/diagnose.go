@@ -59,6 +59,7 @@ Exit codes: 0 nothing but notes, 9 warnings, 10 something is critical.`,
 			}
 			return withSurveyor(inv, 0, func(ctx context.Context, s *survey.Surveyor) error {
 				found := s.Look(ctx)
+				s.CheckControls(ctx, found)
 				if ctx.Err() != nil { // the nodes are not to blame
 					return context.Cause(ctx)
 				}

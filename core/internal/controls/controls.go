@@ -1,0 +1,175 @@
+// Package controls finds the controls that depend on something that is about to be moved, converted, renamed or deleted: policy rules
+// that deny or set conditions, MFA enforcements and factors, compliance rules, quotas, and so on.
+//
+// Invariant: a dependent control is carried along in the batch of the change, or the response names it.
+//
+// Invariant: a carried policy rule grants a secret only under the conditions that it had before the change.
+//
+// Rejecting such changes instead would break Vault's clients, which have no way to confirm one, and would delay disabling a
+// compromised auth method. Start at Apply. Dangling finds what earlier changes have left behind.
+package controls
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+// A Finding is a control, and what happens to it.
+type Finding struct {
+	Kind    string `json:"kind" doc:"such as policy, rule, quota or MFA enforcement"`
+	Name    string `json:"name"`
+	Detail  string `json:"detail"`
+	Carried bool   `json:"carried" doc:"the change keeps it in effect; otherwise somebody must review it"`
+}
+
+func (f Finding) String() string { return f.Kind + " " + f.Name + ": " + f.Detail }
+
+// A Change finds what depends on it. It reads the state before the change, whatever the request has staged.
+type Change func(*check) error
+
+// A check collects findings, and the writes that carry controls along.
+type check struct {
+	c      *core.Call
+	table  *mounts.Table
+	found  []Finding
+	writes []func() error
+}
+
+const (
+	maxWrites   = fsm.MaxOperations - 32 // leaves room in the batch for the change itself
+	maxWarnings = 100
+)
+
+func run(c *core.Call, change Change) (k *check, err error) {
+	k = &check{c: c, found: []Finding{}}
+	if k.table, err = c.Mounts.Table(); err == nil {
+		err = change(k)
+	}
+	return k, err
+}
+
+// Preview returns what Apply would do, and stages nothing.
+func Preview(c *core.Call, change Change) ([]Finding, error) {
+	k, err := run(c, change)
+	return k.found, err
+}
+
+// Apply stages what keeps the dependent controls in effect, and adds a warning for each. The caller stages the change itself.
+func Apply(c *core.Call, change Change) error {
+	k, err := run(c, change)
+	if err != nil {
+		return err
+	}
+	if len(k.writes) > maxWrites {
+		return &engine.InvalidError{Why: fmt.Sprintf("%d controls depend on this, and one request can update %d: "+
+			"list them with --dry-run, and add the new paths to some of them first", len(k.writes), maxWrites)}
+	}
+	for _, write := range k.writes {
+		if err := write(); err != nil {
+			return err
+		}
+	}
+	for _, f := range k.found[:min(len(k.found), maxWarnings)] {
+		c.Warn("%s", f)
+	}
+	if len(k.found) > maxWarnings {
+		var rest []string
+		for _, f := range k.found[maxWarnings:] {
+			rest = append(rest, f.Kind+" "+f.Name)
+		}
+		c.Warn("also review: %s", strings.Join(slices.Compact(rest), ", "))
+	}
+	return nil
+}
+
+// name reports a control that is not carried along.
+func (k *check) name(kind, name, format string, args ...any) {
+	k.found = append(k.found, Finding{kind, name, fmt.Sprintf(format, args...), false})
+}
+
+// carry reports a control that stays in effect through write. write is nil if another one covers it.
+func (k *check) carry(write func() error, kind, name, format string, args ...any) {
+	if k.found = append(k.found, Finding{kind, name, fmt.Sprintf(format, args...), true}); write != nil {
+		k.writes = append(k.writes, write)
+	}
+}
+
+func errNotCarried(kind, name string, err error) error {
+	return &engine.InvalidError{Why: fmt.Sprintf("the %s %s depends on this mount and cannot be extended to its new paths (%v): split it first", kind, name, err)}
+}
+
+type storedPolicy struct {
+	name, text string
+	blocks     []policy.Block
+}
+
+// policies reads and guards all policies.
+func (k *check) policies() ([]storedPolicy, error) {
+	names, err := k.c.Rights.Policies()
+	if err != nil {
+		return nil, err
+	}
+	all := make([]storedPolicy, len(names))
+	for i, name := range names {
+		if all[i], err = k.policy(name); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// policy has no blocks if it does not exist.
+func (k *check) policy(name string) (storedPolicy, error) {
+	text, exists, err := k.c.Rights.PolicyText(name)
+	if err != nil || !exists {
+		return storedPolicy{}, err
+	}
+	blocks, err := policy.Blocks(text)
+	return storedPolicy{name, text, blocks}, err
+}
+
+// namePolicies reports each policy with restricting blocks that depend on something. format has one %s, for the blocks.
+func (k *check) namePolicies(format string, depends func(policy.Block) bool) error {
+	all, err := k.policies()
+	for _, p := range all {
+		k.nameBlocks(p, format, depends)
+	}
+	return err
+}
+
+func (k *check) nameBlocks(p storedPolicy, format string, depends func(policy.Block) bool) {
+	if blocks := where(p.blocks, func(b policy.Block) bool { return restricts(b) && depends(b) }); len(blocks) > 0 {
+		k.name("policy", p.name, format, describe(blocks))
+	}
+}
+
+func restricts(b policy.Block) bool { return len(b.Restrictions) > 0 }
+
+func denies(b policy.Block) bool { return slices.Contains(b.Restrictions, "deny") }
+
+// describe lists the first few blocks, such as "kv/prod/* (deny)".
+func describe(blocks []policy.Block) string {
+	const most = 5
+	var texts []string
+	for _, b := range blocks[:min(len(blocks), most)] {
+		if restricts(b) {
+			b.Pattern += " (" + strings.Join(b.Restrictions, ", ") + ")"
+		}
+		texts = append(texts, b.Pattern)
+	}
+	if len(blocks) > most {
+		texts = append(texts, fmt.Sprintf("and %d more", len(blocks)-most))
+	}
+	return strings.Join(texts, ", ")
+}
+
+func where[T any](all []T, wanted func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(one T) bool { return !wanted(one) })
+}

@@ -1,0 +1,156 @@
+package controls
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/approvals"
+	"github.com/conclave-secrets/conclave/core/factors"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/partners"
+	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/core/quotas"
+	"github.com/conclave-secrets/conclave/core/ruling"
+	"github.com/conclave-secrets/conclave/policy"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+	"github.com/conclave-secrets/conclave/rule"
+)
+
+// Dangling lists the controls that refer to a path, auth method, group, entity or MFA method that does not exist.
+func Dangling(c *core.Call) ([]Finding, error) {
+	return Preview(c, func(k *check) error {
+		mfa, errMFA := c.Factors.Rules()
+		groups, err := c.People.Groups()
+		if err := cmp.Or(errMFA, err); err != nil {
+			return err
+		}
+		return cmp.Or(k.danglingPolicies(mfa, groups), k.danglingEnforcements(mfa, groups), k.danglingRules(), k.danglingTerms(groups),
+			k.eachQuota(func(_ quotas.QuotaKind, q *storev1.Quota) {
+				if !k.served(quotaPattern(q)) {
+					k.name("quota", q.Name, "no mount serves %s", q.Path)
+				}
+			}))
+	})
+}
+
+// served tells whether a request can match a pattern. Of kv 2 it also checks the route, which is what a conversion changes.
+func (k *check) served(pattern string) bool {
+	return slices.ContainsFunc(k.table.ByPath, func(m *mounts.Mount) bool {
+		if _, matches := below(pattern, trimmed(m.Path)); !matches || m.Type != "kv" || m.Options["version"] != "2" {
+			return matches
+		}
+		r := converted(m.Path)
+		for _, route := range []string{"config", "find", "browse", "rotators", "rotation", "rotate"} {
+			r.to = append(r.to, r.from+"/"+route)
+		}
+		return r.reaches(pattern)
+	})
+}
+
+var templateReference = regexp.MustCompile(`identity\.(entity\.aliases|groups\.ids|groups\.names)\.([^}]+?)\.(?:id|name|(?:custom_)?metadata\.[^}]*)\s*\}\}`)
+
+func (k *check) danglingPolicies(mfa *factors.Rules, groups *people.Groups) error {
+	noName := func(name string) bool { return groups.ByName(name) == nil }
+	noID := func(id string) bool { return groups.ByID(id) == nil }
+	missing := map[string]func(string) bool{"groups.names": noName, "groups.ids": noID,
+		"entity.aliases": func(accessor string) bool { return k.table.ByAccessor(accessor) == nil }}
+	all, err := k.policies()
+	for _, p := range all {
+		carried := map[string]bool{}
+		for _, b := range p.blocks {
+			carried[b.CopyOf] = true
+		}
+		k.nameBlocks(p, "no mount serves %s", func(b policy.Block) bool { return !carried[b.Pattern] && !k.served(b.Pattern) })
+		k.nameBlocks(p, "%s requires an MFA method that does not exist", func(b policy.Block) bool {
+			return slices.ContainsFunc(b.Factors, func(name string) bool { m := mfa.Method(name); return m == nil || m.PolicyName() != name })
+		})
+		k.nameBlocks(p, "%s names approvers whose group does not exist", func(b policy.Block) bool {
+			return slices.ContainsFunc(b.Controls, func(c policy.Control) bool {
+				return slices.ContainsFunc(c.GroupNames, noName) || slices.ContainsFunc(c.GroupIDs, noID)
+			})
+		})
+		k.nameBlocks(p, "the template in %s names a group or auth method that does not exist", func(b policy.Block) bool {
+			return slices.ContainsFunc(templateReference.FindAllStringSubmatch(b.Pattern, -1), func(m []string) bool { return missing[m[1]](m[2]) })
+		})
+	}
+	return err
+}
+
+func (k *check) danglingEnforcements(mfa *factors.Rules, groups *people.Groups) error {
+	if len(mfa.Enforcements) == 0 {
+		return nil
+	}
+	entities, err := k.c.People.Entities()
+	if err != nil {
+		return err
+	}
+	gone := func(a people.Alias) bool { return k.table.ByAccessor(a.Accessor) == nil }
+	existing := membershipOf(groups, entities, slices.Clone(groups.All))
+	stranded := membershipOf(groups, where(entities, func(e *people.Entity) bool {
+		return len(e.Aliases) > 0 && len(where(e.Aliases, gone)) == len(e.Aliases)
+	}),
+		where(groups.All, func(g *people.Group) bool { return g.Alias != nil && gone(*g.Alias) }))
+	for _, e := range mfa.Enforcements {
+		labels := map[string]string{}
+		for label, id := range e.Deleted {
+			labels[id] = label
+		}
+		for _, id := range slices.Concat(e.Accessors, e.Groups, e.Entities) {
+			if !existing.ids[id] && k.table.ByAccessor(id) == nil {
+				k.name(enforcement, e.Name, "%s does not exist", cmp.Or(labels[id], id))
+			}
+		}
+		if stranded.coveredBy(e) {
+			k.name(enforcement, e.Name, "covers entities or groups whose auth method does not exist")
+		}
+	}
+	return nil
+}
+
+func (k *check) danglingRules() error {
+	shelf, err := ruling.Load(k.c.Tokens.Tx)
+	if err != nil {
+		return err
+	}
+	// rest returns what a path matches in a mount; "": it lies in none.
+	rest := func(p rule.Pattern) string {
+		for _, m := range k.table.ByPath {
+			if rest, matches := below(string(p), trimmed(m.Path)); matches && m.KeepsItems() {
+				return rest
+			}
+		}
+		return ""
+	}
+	for _, r := range shelf.Rules {
+		for i, path := range r.Paths {
+			// A move puts the new path before the old one.
+			carried := func(p rule.Pattern) bool { same := rest(p); return same != "" && strings.HasSuffix(string(path), same) }
+			if rest(path) == "" && !slices.ContainsFunc(r.Paths[:i], carried) {
+				k.name("rule", r.Name, "no mount serves %s", path)
+			}
+		}
+	}
+	return nil
+}
+
+// danglingTerms checks partners and approval policies.
+func (k *check) danglingTerms(groups *people.Groups) error {
+	inForce, errPartners := partners.InForce(k.c.Tokens.Tx)
+	for _, p := range inForce {
+		if k.table.ByAccessor(p.Login.Accessor) == nil {
+			k.name("partner", p.Name, "the auth method of its login does not exist")
+		}
+	}
+	offers, err := approvals.Offers.All(k.c.Tokens.Tx)
+	for _, o := range offers {
+		for _, name := range slices.Concat(o.Askers, o.Approvers) {
+			if groups.ByName(name) == nil {
+				k.name("approval policy", o.Policy, "the group %s does not exist", name)
+			}
+		}
+	}
+	return cmp.Or(errPartners, err)
+}

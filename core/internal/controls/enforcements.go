@@ -1,0 +1,114 @@
+package controls
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/factors"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/partners"
+	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/policy"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+// An MFA enforcement names auth methods and groups by id. When one is deleted, the enforcement remembers its label, and covers the next
+// one that gets this label. The label of an auth method is its path.
+
+const enforcement = "MFA enforcement"
+
+func groupLabel(name string) string { return "group " + strings.ToLower(name) }
+
+// DeletedTarget returns the id in one of an enforcement's lists whose deleted auth method or group had a path or name; "": none.
+func DeletedTarget(e *factors.Enforcement, list []string, name string) string {
+	path := mounts.AuthPrefix + strings.Trim(strings.TrimPrefix(name, mounts.AuthPrefix), "/") + "/"
+	return cmp.Or(where(list, func(id string) bool { return id == e.Deleted[path] || id == e.Deleted[groupLabel(name)] })...)
+}
+
+// editEnforcements stages the enforcements if edit, which reports what it does, changes any. One check may call it once.
+func (k *check) editEnforcements(edit func(*factors.Enforcement) (changed bool)) error {
+	rules, err := k.c.Factors.Rules()
+	if err == nil && len(where(rules.Enforcements, edit)) > 0 {
+		k.writes = append(k.writes, func() error { return k.c.Factors.PutRules(rules) })
+	}
+	return err
+}
+
+// remember has the enforcements that name a deleted id wait for its label.
+func (k *check) remember(label, id string) error {
+	return k.editEnforcements(func(e *factors.Enforcement) bool {
+		if !slices.Contains(e.Accessors, id) && !slices.Contains(e.Groups, id) {
+			return false
+		}
+		if k.c.Tokens.View.FeatureLevel() < fsm.LevelRevocation {
+			k.name(enforcement, e.Name, "does not apply if %s is created again: run 'conclave mfa on' then", label)
+			return false
+		}
+		if e.Deleted == nil {
+			e.Deleted = map[string]string{}
+		}
+		e.Deleted[label] = id
+		k.carry(nil, enforcement, e.Name, "applies again if %s is created again", label)
+		return true
+	})
+}
+
+// rebind has the enforcements that wait for a label cover its new id.
+func (k *check) rebind(label, id string) error {
+	return k.editEnforcements(func(e *factors.Enforcement) bool {
+		old, waits := e.Deleted[label]
+		if !waits {
+			return false
+		}
+		list := &e.Groups
+		if strings.HasPrefix(label, mounts.AuthPrefix) {
+			list = &e.Accessors
+		}
+		*list = append(slices.DeleteFunc(*list, func(have string) bool { return have == old || have == id }), id)
+		delete(e.Deleted, label)
+		k.carry(nil, enforcement, e.Name, "applies to %s, as it did to the deleted one", label)
+		return true
+	})
+}
+
+// deleteAuthMethod finds what depends on the accessor. Users of a new auth method at the same path get new entities.
+func (k *check) deleteAuthMethod(m *storev1.Mount) error {
+	rules, errRules := k.c.Factors.Rules()
+	entities, errEntities := k.c.People.Entities()
+	groups, errGroups := k.c.People.Groups()
+	inForce, err := partners.InForce(k.c.Tokens.Tx)
+	if err := cmp.Or(errRules, errEntities, errGroups, err); err != nil {
+		return err
+	}
+	entities = where(entities, func(e *people.Entity) bool { return e.AliasAt(m.Accessor) != nil })
+	users := membershipOf(groups, entities, where(groups.All, func(g *people.Group) bool { return g.Alias != nil && g.Alias.Accessor == m.Accessor }))
+	who := "the users of a new auth method at " + m.Path
+	for _, e := range rules.Enforcements {
+		if slices.Contains(e.Accessors, m.Accessor) || slices.Contains(e.Types, m.Type) {
+			k.name(enforcement, e.Name, "%s must enroll again", who)
+		} else if users.coveredBy(e) {
+			k.name(enforcement, e.Name, "does not cover %s until you add them to its groups or entities", who)
+		}
+	}
+	for _, e := range where(entities, func(e *people.Entity) bool { return e.Disabled }) {
+		k.name("entity", e.Name, "is disabled, but that does not block %s at a new auth method", e.AliasAt(m.Accessor).Name)
+	}
+	for _, p := range where(inForce, func(p *partners.Partner) bool { return p.Login.Accessor == m.Accessor }) {
+		k.name("partner", p.Name, "its terms do not apply to %s", who)
+	}
+	return cmp.Or(k.remember(m.Path, m.Accessor), k.lostPolicies(users.policies, who),
+		k.namePolicies("the template in %s names the accessor of this auth method, and no longer applies", func(b policy.Block) bool {
+			return strings.Contains(b.Pattern, "identity.entity.aliases."+m.Accessor+".")
+		}))
+}
+
+// DeleteMethod is the deletion of an MFA method, or of the name that policies have for it.
+func DeleteMethod(name string) Change {
+	return func(k *check) error {
+		return k.namePolicies("%s requires this MFA method by its name, and denies every request without it", func(b policy.Block) bool {
+			return slices.Contains(b.Factors, name)
+		})
+	}
+}

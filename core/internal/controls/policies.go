@@ -1,0 +1,136 @@
+package controls
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+// Rules are copied and not rewritten, so a later mount at the old path has its restrictions along with its grants. Plain grants are
+// not copied: a move has never extended them, and may be meant to end access. The exception is a grant that withholds something from a
+// broader one, such as list on kv/prod/* beside read on kv/*.
+
+// A fate is what happens to a block.
+type fate int
+
+const (
+	unaffected   fate = iota
+	leftBehind        // it no longer applies to the same secrets
+	copied            // to the new paths
+	copiedAsDeny      // its parameter constraints would have no effect there
+)
+
+// A placedBlock is a block that matches something at the old or the new paths.
+type placedBlock struct {
+	policy.Block
+	policy   string
+	patterns []string
+	fate     fate
+}
+
+func constrainsParameters(b policy.Block) bool {
+	return slices.ContainsFunc(b.Restrictions, func(key string) bool { return strings.HasSuffix(key, "_parameters") })
+}
+
+// place decides the fate of the blocks. With nested, the fields of a write are no longer its top-level parameters afterwards.
+func (r relocation) place(policies []storedPolicy, nested bool) (all []*placedBlock) {
+	var broad []*placedBlock // those that apply at the new paths
+	for _, p := range policies {
+		for _, block := range p.blocks {
+			_, before := below(block.Pattern, r.from)
+			after := r.reaches(block.Pattern)
+			if !before && !after {
+				continue
+			}
+			b := &placedBlock{Block: block, policy: p.name, patterns: r.patterns(block.Pattern)}
+			b.fate = r.fateOf(b, nested)
+			if all = append(all, b); after || b.fate == copied {
+				broad = append(broad, b)
+			}
+		}
+	}
+	for i := 0; i < len(broad); i++ {
+		// Nearly every cluster has an administrator's policy for *, which every other rule narrows.
+		everywhere := broad[i].Pattern == "*"
+		for _, b := range all {
+			if b.fate == leftBehind && !restricts(b.Block) && r.keepsPrecedence(b.Pattern) &&
+				(!everywhere || b.policy == broad[i].policy) && b.Narrows(broad[i].Block) {
+				b.fate, broad = copied, append(broad, b)
+			}
+		}
+	}
+	return all
+}
+
+func (r relocation) fateOf(b *placedBlock, nested bool) fate {
+	void := nested && constrainsParameters(b.Block)
+	switch {
+	case len(b.patterns) == 0 && !void:
+		return unaffected
+	case !restricts(b.Block) && slices.ContainsFunc(r.to, func(to string) bool { return len(to) > len(r.from) && names(b.Pattern, to) }):
+		return unaffected // it was written for the new paths
+	case len(b.patterns) == 0, !restricts(b.Block), r.templated(b.Pattern):
+		return leftBehind
+	case denies(b.Block):
+		return copied
+	case !r.keepsPrecedence(b.Pattern): // a copy might override a deny
+		return leftBehind
+	case void:
+		return copiedAsDeny
+	}
+	return copied
+}
+
+// relocatePolicies copies the restrictions of policies to the new paths, which target describes.
+func (k *check) relocatePolicies(relocations []relocation, nested bool, target string) error {
+	policies, err := k.policies()
+	if err != nil {
+		return err
+	}
+	byPolicy := map[string][]*placedBlock{}
+	for _, r := range relocations {
+		for _, b := range r.place(policies, nested) {
+			byPolicy[b.policy] = append(byPolicy[b.policy], b)
+		}
+	}
+	for _, p := range policies {
+		if err := k.relocatePolicy(p, byPolicy[p.name], target); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (k *check) relocatePolicy(p storedPolicy, blocks []*placedBlock, target string) error {
+	var copies []policy.Block
+	byFate := map[fate][]policy.Block{}
+	for _, b := range blocks {
+		if byFate[b.fate] = append(byFate[b.fate], b.Block); b.fate == copied || b.fate == copiedAsDeny {
+			for _, pattern := range b.patterns {
+				copies = append(copies, b.CopyTo(pattern, b.fate == copiedAsDeny))
+			}
+		}
+	}
+	if lost := where(byFate[leftBehind], restricts); len(lost) > 0 {
+		k.name("policy", p.name, "not carried along, so add rules for %s yourself: %s", target, describe(lost))
+	}
+	if grants := slices.DeleteFunc(byFate[leftBehind], restricts); len(grants) > 0 {
+		k.name("policy", p.name, "these grants do not extend to %s: %s", target, describe(grants))
+	}
+	if len(copies) == 0 {
+		return nil
+	}
+	text, err := policy.Append(p.text, copies)
+	if err != nil {
+		return errNotCarried("policy", p.name, err)
+	} else if text == p.text {
+		return nil
+	}
+	k.carry(func() error { return k.c.Rights.PutPolicy(p.name, text) }, "policy", p.name,
+		"extended to %s for %s; update your own copy of the policy, too", target, describe(slices.Concat(byFate[copied], byFate[copiedAsDeny])))
+	if len(byFate[copiedAsDeny]) > 0 {
+		k.name("policy", p.name, "denies the new paths of %s, because parameter constraints do not apply to kv 2 fields", describe(byFate[copiedAsDeny]))
+	}
+	return nil
+}

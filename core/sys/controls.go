@@ -1,0 +1,100 @@
+package sys
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/controls"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/reach"
+)
+
+// controlRoutes need sudo, because they quote policies.
+func controlRoutes() []engine.Route {
+	return []engine.Route{
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "controls/check", Sudo: true,
+			Summary: "List dangling controls, and database connections that do not verify TLS."}, checkControls),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "controls/dependents", Sudo: true,
+			Summary: "List the controls that a move, conversion or deletion of a mount would affect."}, dependentControls),
+	}
+}
+
+type dependentsRequest struct {
+	Mount  engine.Text `json:"mount" doc:"its path; an auth method's starts with auth/"`
+	Change engine.Text `json:"change" doc:"move, convert or delete"`
+	To     engine.Text `json:"to" doc:"the new path of a move"`
+}
+
+type dependentsResponse struct {
+	Controls []controls.Finding `json:"controls"`
+}
+
+func dependentControls(c *core.Call, q *dependentsRequest) (*dependentsResponse, error) {
+	h := halves[0]
+	if strings.HasPrefix(string(q.Mount), mounts.AuthPrefix) {
+		h = halves[1]
+	}
+	row, err := h.find(c, strings.TrimPrefix(string(q.Mount), h.prefix))
+	if err != nil {
+		return nil, err
+	}
+	var change controls.Change
+	switch {
+	case q.Change == "delete":
+		change = controls.DeleteMount(row)
+	case q.Change == "convert" && isKV1(row):
+		change = controls.ConvertKV(row)
+	case q.Change == "move":
+		to, err := h.path(strings.TrimPrefix(string(q.To), h.prefix))
+		if err != nil {
+			return nil, err
+		}
+		change = controls.MoveMount(row, to)
+	default:
+		return nil, &engine.InvalidError{Why: "change is move, delete or, for a kv mount of version 1, convert"}
+	}
+	found, err := controls.Preview(c, change)
+	return &dependentsResponse{found}, err
+}
+
+type controlCheck struct {
+	Dangling   []controls.Finding     `json:"dangling"`
+	Unverified []unverifiedConnection `json:"unverified_connections"`
+}
+
+type unverifiedConnection struct {
+	Path     string `json:"path" doc:"of its configuration"`
+	Loopback bool   `json:"loopback" doc:"the traffic stays on the node"`
+}
+
+// A connector is an engine that connects to other systems.
+type connector interface {
+	// UnverifiedHosts returns the hosts whose TLS certificates it does not verify, by the path of their configuration in the mount.
+	UnverifiedHosts(engine.Tx) (map[string][]string, error)
+}
+
+func checkControls(c *core.Call, _ *struct{}) (*controlCheck, error) {
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	out := &controlCheck{Unverified: []unverifiedConnection{}}
+	for _, m := range table.ByPath {
+		backend, connects := m.Backend.(connector)
+		if !connects {
+			continue
+		}
+		hosts, err := backend.UnverifiedHosts(c.Mounts.Engines.Enter(m.ID))
+		if err != nil {
+			return nil, err
+		}
+		for _, path := range slices.Sorted(maps.Keys(hosts)) {
+			out.Unverified = append(out.Unverified, unverifiedConnection{m.Path + path, len(slices.DeleteFunc(hosts[path], reach.Loopback)) == 0})
+		}
+	}
+	out.Dangling, err = controls.Dangling(c)
+	return out, err
+}
