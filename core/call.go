@@ -31,6 +31,16 @@ func (c *Call) SudoAt(path string) bool { return c.asker.MaySudo(path) }
 // MayAt tells whether the caller may do something on a path, which need not be in the mount of the request.
 func (c *Call) MayAt(path string, verb engine.Verb) bool { return c.asker.May(path, verb) }
 
+// MayAlsoAt tells whether the policies would allow this request, with its parameters, under another name of its path.
+func (c *Call) MayAlsoAt(path string) bool {
+	if c.asked == nil {
+		return false
+	}
+	other := *c.asked
+	other.access.Path = path
+	return c.decide(&other).Allowed
+}
+
 // NewRoute is engine.NewRoute for core's own backends.
 func NewRoute[Req, Resp any](r engine.Route, handle func(*Call, *Req) (*Resp, error)) engine.Route {
 	return engine.NewRoute(r, func(c *engine.Call, req *Req) (*Resp, error) {

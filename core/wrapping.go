@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/issued"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -62,6 +63,9 @@ func (t *tx) wrap(answer reply) (reply, error) {
 		return reply{}, err
 	}
 	row := &storev1.Wrapped{Body: body, CreationPath: w.path}
+	if row.Issuers, err = tokens.Issuers(&t.Tokens, issued.Personal); err != nil {
+		return reply{}, err
+	}
 	if w.reply.Auth != nil {
 		row.WrappedAccessor = w.reply.Auth.Token.Accessor
 	} else if credential, ok := w.reply.Data.(engine.Accessible); ok {

@@ -1,11 +1,13 @@
 package approle
 
 import (
+	"cmp"
 	"crypto/subtle"
 	"maps"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/issued"
 )
 
 type loginRequest struct {
@@ -115,7 +117,10 @@ func proveSecretID(c *engine.Call, r *role, id string, l *engine.Login) error {
 	case !auth.Admits(s.TokenRanges, c.Caller.Address):
 		return refused("the address is outside the ranges of the secret id's tokens")
 	}
-	if l.Token.BoundCIDRs = s.TokenRanges; s.Metadata != nil {
+	if revoked, err := issued.Revoked(c, s.Issuers); err != nil || revoked {
+		return cmp.Or(err, refused("the secret id was revoked with its issuer"))
+	}
+	if l.Token.BoundCIDRs, l.Issuers = s.TokenRanges, s.Issuers; s.Metadata != nil {
 		maps.Copy(l.Metadata, s.Metadata)
 	}
 	return s.use(c)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/issued"
 )
 
 // secret is the record of a secret id.
@@ -18,6 +19,7 @@ type secret struct {
 	Metadata    map[string]string `json:"metadata,omitempty"`
 	Ranges      engine.Strings    `json:"ranges,omitempty"`
 	TokenRanges engine.Strings    `json:"token_ranges,omitempty"`
+	Issuers     issued.Chain      `json:"issuers,omitempty"`
 
 	uid, hash string // the role's UID and the hash of the id, which are the path of the record
 }
@@ -154,6 +156,9 @@ func (s *secret) stage(c *engine.Call, id string) (err error) {
 		return &engine.InvalidError{Why: "the secret id exists already"}
 	}
 	if s.Accessor, err = auth.NewUUID(c.Rand); err != nil {
+		return err
+	}
+	if s.Issuers, err = issued.By(c, issued.Service); err != nil {
 		return err
 	}
 	if err := s.put(c, at, s); err != nil {

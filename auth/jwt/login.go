@@ -98,6 +98,7 @@ func (r *role) login(m engine.Mount, name string, said jose.Claims) (*engine.Log
 		}
 	}
 	l := &engine.Login{DisplayName: auth.DisplayName(m, user), Alias: user, Token: r.TokenSettings}
+	l.Email, _ = jose.Text(said.At("email"))
 	if r.GroupsClaim != "" {
 		if said.At("/_claim_names/"+r.GroupsClaim) != nil { // to leave the groups out could drop a policy that denies
 			return nil, jose.Denied("the issuer has too many groups to put them into the token; have it send only those that are assigned to the application")

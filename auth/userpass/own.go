@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/issued"
 	"github.com/conclave-secrets/conclave/internal/plain"
 )
 
@@ -17,8 +18,9 @@ import (
 
 // An invitation is part of its user's record. A new one replaces it, and any new password ends it.
 type invitation struct {
-	Hash  string    `json:"hash"` // of its code
-	Until time.Time `json:"until"`
+	Hash    string       `json:"hash"` // of its code
+	Until   time.Time    `json:"until"`
+	Issuers issued.Chain `json:"issuers,omitempty"`
 }
 
 const (
@@ -62,6 +64,9 @@ func invite(c *engine.Call, q *inviteRequest) (*inviteAnswer, error) {
 		return nil, err
 	}
 	u.Invitation = &invitation{Until: out.Until}
+	if u.Invitation.Issuers, err = issued.By(c, issued.Personal); err != nil {
+		return nil, err
+	}
 	if u.Invitation.Hash, err = c.Hash(out.Code); err != nil {
 		return nil, err
 	}
@@ -91,6 +96,13 @@ func (m *method) accept(c *engine.Call, q *acceptRequest) (*struct{}, error) {
 		!auth.Admits(u.BoundCIDRs, c.Caller.Address) {
 		return nil, &auth.CredentialError{Kind: auth.Invalid, Known: u != nil, Why: "the invitation is wrong, used or over, or the address is outside the ranges of the user",
 			Text: "this invitation has expired, or was used already: ask for another one, and say so if it was not you who used it"}
+	}
+	if revoked, err := issued.Revoked(c, u.Invitation.Issuers); err != nil || revoked {
+		return nil, cmp.Or[error](err, &auth.CredentialError{Kind: auth.Invalid, Known: true, Why: "the invitation was revoked with its issuer",
+			Text: "this invitation was revoked: ask for another one"})
+	}
+	if u.SetBy = u.Invitation.Issuers; u.Password != "" {
+		c.EndTokens(name)
 	}
 	return nil, m.replacePassword(c, name, u, q.Password)
 }

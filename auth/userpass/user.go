@@ -6,6 +6,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/lockout"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/issued"
 	"github.com/conclave-secrets/conclave/internal/plain"
 )
 
@@ -13,8 +14,9 @@ import (
 type user struct {
 	engine.TokenSettings
 	auth.Made
-	Password   string      `json:"password"` // as hasher.Hash prints it; "": the user is invited, and has none yet
-	Invitation *invitation `json:"invitation,omitempty"`
+	Password   string       `json:"password"` // as hasher.Hash prints it; "": the user is invited, and has none yet
+	Invitation *invitation  `json:"invitation,omitempty"`
+	SetBy      issued.Chain `json:"set_by,omitempty"` // who last reset the password, or issued the invitation that set it
 }
 
 // maxPasswordBytes bounds a password.
@@ -31,6 +33,7 @@ type userName struct {
 type writeUserRequest struct {
 	userName
 	auth.TokenFields
+	resetFields
 	Password engine.Text `json:"password" secret:"true" doc:"the password; needed when the user is made"`
 	_        struct{}    `refuse:"password_hash" why:"send the password, which is hashed here"`
 }
@@ -57,7 +60,7 @@ func (m *method) changeUser(c *engine.Call, q *writeUserRequest, name string, u 
 	if err := q.Apply(&u.TokenSettings); err != nil || q.Password == "" {
 		return u, err
 	}
-	return u, m.setPassword(c, name, u, string(q.Password))
+	return u, m.reset(c, q.resetFields, name, u, string(q.Password))
 }
 
 func errNoPassword() error { return &engine.InvalidError{Why: "missing password"} }
@@ -87,6 +90,7 @@ func (m *method) setPassword(c *engine.Call, name string, u *user, password stri
 
 type writePasswordRequest struct {
 	userName
+	resetFields
 	Password engine.Text `json:"password" secret:"true" doc:"the password"`
 	_        struct{}    `refuse:"password_hash" why:"send the password, which is hashed here"`
 }
@@ -96,7 +100,7 @@ func (m *method) writePassword(c *engine.Call, q *writePasswordRequest) (*struct
 	if err != nil {
 		return nil, err
 	}
-	if err := m.setPassword(c, name, u, string(q.Password)); err != nil {
+	if err := m.reset(c, q.resetFields, name, u, string(q.Password)); err != nil {
 		return nil, err
 	}
 	return nil, users.Put(c, name, u)

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 )
 
 // A Mount is a backend as it is usually mounted.
@@ -150,6 +151,9 @@ func (c *command) fill(args []string) (path string, text func(string) string, er
 			return "", nil, exit.UsageError("Give the name alone, and the mount with --mount.", "%s has a slash", strings.ToUpper(variable))
 		}
 		pairs = append(pairs, "{"+variable+"}", segments[i])
+		if slices.Contains(c.row.Set, "resolve") { // the route takes the name of an identity
+			segments[i] = pathname.Escape(segments[i])
+		}
 	}
 	return c.mount.In(strings.Join(segments, "/")), strings.NewReplacer(pairs...).Replace, nil
 }

@@ -85,6 +85,7 @@ func commands(inv *cli.Invocation) *cobra.Command {
 		alertcmd.Command(inv),
 		alertcmd.HoneyCommand(inv),
 		identitycmd.Command(inv),
+		identitycmd.ShareCommand(inv),
 		mfacmd.Command(inv),
 		approvalcmd.Command(inv),
 		partnercmd.Command(inv),

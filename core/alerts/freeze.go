@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
-	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -85,17 +85,22 @@ func Freeze(t *leases.Tx, who string, now time.Time) (name string, err error) {
 	if o.Name == "" {
 		return o.begin(t, b, now)
 	}
-	if since, err := t.Tokens.Off.Since(o.Name); err != nil {
+	since, err := t.Tokens.Off.Since(o.Name)
+	if err != nil {
 		return "", err
 	} else if since.IsZero() { // somebody has switched it on again
 		return "", o.close(t.Tx, b, "", now)
 	}
-	step, err := leases.SwitchOff(t, o.Name)
-	if err != nil || !step.Done {
+	result, err := (&revoke.Progress{Target: revoke.Target{Keys: []string{strings.ToLower(o.Name)}}}).Step(t)
+	if err != nil || result == nil {
 		return o.Name, err
 	}
-	return o.Name, o.close(t.Tx, b, fmt.Sprintf("%s was frozen at %s UTC: its logins are refused, and its tokens have ended. To undo: conclave identity on %s",
-		o.Identity, step.Since.UTC().Format(time.DateTime), show.ShellWord(o.Name)), now)
+	var left string
+	if n := len(result.Left) + result.More; n > 0 {
+		left = fmt.Sprintf(" Still valid: %s that it issued (see conclave identity show).", show.Count(n, "credential"))
+	}
+	return o.Name, o.close(t.Tx, b, fmt.Sprintf("%s was frozen at %s UTC: its logins are refused, and its tokens have ended.%s To undo: conclave identity on %s",
+		o.Identity, since.UTC().Format(time.DateTime), left, show.ShellWord(o.Name)), now)
 }
 
 func (o *Order) begin(t *leases.Tx, b *book, now time.Time) (name string, err error) {
@@ -112,7 +117,7 @@ func (o *Order) begin(t *leases.Tx, b *book, now time.Time) (name string, err er
 	if !since.IsZero() || slices.ContainsFunc(b.Frozen, func(f frozen) bool { return f.Name == name && !f.At.Before(o.Cause) }) {
 		return "", o.close(t.Tx, b, "", now)
 	}
-	why, err := o.spared(t.Tokens, table, name, len(b.Frozen))
+	why, err := o.spared(t, table, name, len(b.Frozen))
 	if err != nil {
 		return "", err
 	}
@@ -120,15 +125,12 @@ func (o *Order) begin(t *leases.Tx, b *book, now time.Time) (name string, err er
 		return "", o.close(t.Tx, b, o.Identity+" was not frozen: "+why+".", now)
 	}
 	o.Name, b.Frozen = name, append(b.Frozen, frozen{name, now.UTC()})
-	_, err = leases.SwitchOff(t, name)
+	err = t.Tokens.Off.Add(name)
 	return name, cmp.Or(err, orders.Put(t.Tx, o.Identity, o), books.Put(t.Tx, "", b))
 }
 
-// maxJudged bounds the tokens of a name that spared looks at.
-const maxJudged = 10_000
-
 // spared says why an identity is not frozen; "": it is. A name is off at all mounts, so whoever shares it counts, too.
-func (o *Order) spared(t *tokens.Tx, table *mounts.Table, name string, lately int) (why string, err error) {
+func (o *Order) spared(t *leases.Tx, table *mounts.Table, name string, lately int) (why string, err error) {
 	rule, err := FreezeRule(t.Tx)
 	switch {
 	case err != nil:
@@ -147,8 +149,11 @@ func (o *Order) spared(t *tokens.Tx, table *mounts.Table, name string, lately in
 			return "it shares its name with " + exempt + ", which is exempt", nil
 		}
 	}
-	ending, err := t.TokensOf(name, maxJudged)
-	for _, token := range ending {
+	ending, err := revoke.Find(t, revoke.Target{Keys: []string{strings.ToLower(name)}})
+	if err != nil {
+		return "", err
+	}
+	for _, token := range ending.Tokens {
 		if bearer := token.Bearer(table); token.Root {
 			return "a root token would end with it", err
 		} else if rule.exempts(bearer) {

@@ -5,11 +5,12 @@ import "github.com/conclave-secrets/conclave/engine"
 // Commands implements engine.Commander.
 func (Backend) Commands() []engine.Command {
 	const entity, group = "entity/name/{name...}", "group/name/{name...}"
+	resolve := []string{"resolve"}
 	return []engine.Command{
 		{Name: "entity list", Verb: engine.VerbList, Path: "entity/name"},
-		{Name: "entity read", Verb: engine.VerbRead, Path: entity, Example: "ann"},
-		{Name: "entity write", Verb: engine.VerbWrite, Path: entity, Example: "ann --policies app", Done: "wrote entity {name}"},
-		{Name: "entity delete", Verb: engine.VerbDelete, Path: entity, Example: "ann", Done: "deleted entity {name}"},
+		{Name: "entity read", Verb: engine.VerbRead, Path: entity, Set: resolve, Example: "ann"},
+		{Name: "entity write", Verb: engine.VerbWrite, Path: entity, Set: resolve, Example: "ann --policies app", Done: "wrote entity {name}"},
+		{Name: "entity delete", Verb: engine.VerbDelete, Path: entity, Set: resolve, Example: "ann", Done: "deleted entity {name}"},
 		{Name: "entity alias", Verb: engine.VerbWrite, Path: "entity-alias", Example: "--canonical-id ann --mount-accessor oidc --name ann@example.com",
 			Flags: []string{"canonical_id", "mount_accessor", "name", "custom_metadata"}},
 		{Name: "entity merge", Verb: engine.VerbWrite, Path: "entity/merge", Example: "--to-entity-id ID --from-entity-ids ID", Done: "merged the entities",

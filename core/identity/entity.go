@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 )
 
 type entityFields struct {
@@ -27,8 +28,21 @@ type entityByID struct {
 	entityFields
 }
 
-type entityByName struct {
+type entityName struct {
 	byName
+	Resolve engine.Bool `json:"resolve" doc:"also accept an id, a login such as userpass/ann or an e-mail address, and fail if nobody matches"`
+}
+
+// reach returns usual, unless the request asks to resolve the name.
+func (q entityName) reach(usual, resolving reach) reach {
+	if q.Resolve {
+		return resolving
+	}
+	return usual
+}
+
+type entityByName struct {
+	entityName
 	entityFields
 }
 
@@ -37,23 +51,44 @@ type batchRequest struct {
 }
 
 func entityRoutes() []engine.Route {
-	return append(named("entity", readEntity, removeEntity, listEntities),
+	const name = "entity/name/{name...}"
+	common := named("entity", func(c *core.Call, k key) (*shownEntity, error) { return readEntity(c, k, namesOnly) },
+		func(c *core.Call, k key) error { return removeEntity(c, k, namesOnly) }, listEntities)
+	return append(slices.DeleteFunc(common, func(r engine.Route) bool { return r.Path == name }),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: name, AnyCase: true, Summary: "Read the entity with a name"},
+			func(c *core.Call, q *entityName) (*shownEntity, error) {
+				return readEntity(c, key{name: q.Name}, q.reach(namesOnly, mustMatch))
+			}),
+		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: name, Writes: true, AnyCase: true, Summary: "Remove the entity with a name"},
+			func(c *core.Call, q *entityName) (*struct{}, error) {
+				return nil, removeEntity(c, key{name: q.Name}, q.reach(idsAndLogins, mustMatch))
+			}),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "entity", Writes: true, Summary: "Make an entity, or change the fields that are sent"},
 			func(c *core.Call, q *entityRequest) (*made, error) {
-				return q.write(c, key{string(q.ID), string(q.Name)}, string(q.Name))
+				return q.write(c, key{string(q.ID), string(q.Name)}, namesOnly, string(q.Name))
 			}),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "entity/id/{id}", Writes: true, Summary: "Change the fields of an entity that are sent"},
-			func(c *core.Call, q *entityByID) (*made, error) { return q.write(c, key{id: q.ID}, string(q.Name)) }),
-		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "entity/name/{name...}", Writes: true, AnyCase: true,
+			func(c *core.Call, q *entityByID) (*made, error) {
+				return q.write(c, key{id: q.ID}, namesOnly, string(q.Name))
+			}),
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: name, Writes: true, AnyCase: true,
 			Summary: "Make the entity with a name, or change the fields that are sent"},
-			func(c *core.Call, q *entityByName) (*made, error) { return q.write(c, key{name: q.Name}, "") }),
+			func(c *core.Call, q *entityByName) (*made, error) {
+				how := q.reach(namesOnly, idsAndLogins)
+				if q.Disabled != nil && *q.Disabled {
+					how = q.reach(anySpelling, mustMatch)
+				} else if q.Disabled != nil {
+					how = q.reach(idsAndLogins, anySpelling)
+				}
+				return q.write(c, key{name: q.Name}, how, "")
+			}),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "entity/batch-delete", Writes: true, Summary: "Remove several entities"}, removeEntities),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "entity/merge", Writes: true, Summary: "Merge entities into one, which gets their aliases, policies and groups"}, merge))
 }
 
 // write answers only if it has made the entity, because that is how clients tell a new one.
-func (q entityFields) write(c *core.Call, k key, name string) (*made, error) {
-	e, err := (&finder{c: c}).entity(k)
+func (q entityFields) write(c *core.Call, k key, how reach, name string) (*made, error) {
+	e, err := (&finder{c: c}).named(k, how, engine.VerbWrite)
 	if k.id != "" {
 		e, err = need(e, err, "entity", false)
 	}
@@ -62,7 +97,7 @@ func (q entityFields) write(c *core.Call, k key, name string) (*made, error) {
 	}
 	isNew := e == nil
 	if isNew {
-		e, name = &people.Entity{}, k.name
+		e, name = &people.Entity{}, pathname.Unescape(k.name)
 	}
 	if q.Disabled != nil {
 		e.Disabled = bool(*q.Disabled)
@@ -73,39 +108,22 @@ func (q entityFields) write(c *core.Call, k key, name string) (*made, error) {
 	if err := q.apply(c, "entity", &e.About, name); err != nil {
 		return nil, err
 	}
+	if isNew && e.Disabled && how == anySpelling {
+		c.Warn("nobody matched this name, so a new entity without logins was created")
+	}
+	if q.Disabled != nil && e.Disabled && how == mustMatch {
+		c.Warn("its database users and the service credentials that it issued stay valid: 'conclave identity off' revokes or lists them")
+	}
 	if err := save(c, []*people.Entity{e}); err != nil || !isNew {
 		return nil, err
 	}
 	return &made{ID: e.ID, Name: e.Name}, nil
 }
 
-// save is Save of package people, unless that would let somebody in who is switched off. One name switches off all aliases of its
-// entity, but only as long as they stay together.
+// save is Save of package people for changes that can affect who has access.
 func save(c *core.Call, keep []*people.Entity, remove ...*people.Entity) error {
-	for _, e := range slices.Concat(keep, remove) {
-		old, err := c.People.Entity(e.ID)
-		if err != nil {
-			return err
-		} else if old == nil {
-			continue
-		}
-		if off, err := c.Tokens.Off.Any(old.Names()); err != nil {
-			return err
-		} else if !off {
-			continue
-		}
-		for _, a := range old.Aliases {
-			names := []string{a.Name}
-			for _, next := range keep {
-				if held := next.AliasAt(a.Accessor); held != nil && held.Name == a.Name {
-					names = next.Names()
-				}
-			}
-			if off, err := c.Tokens.Off.Any(names); err != nil || !off {
-				return cmp.Or(err, invalid("the entity "+old.ID+" is switched off, and its login at "+a.Accessor+
-					" would work again: switch the name of that alias off first, with 'conclave identity off'"))
-			}
-		}
+	if err := keepLockedOut(c, keep, remove); err != nil {
+		return err
 	}
 	return cmp.Or(c.People.Save(keep, remove...), controls.Apply(c, controls.SaveEntities(keep, remove)))
 }
@@ -121,9 +139,9 @@ type shownEntity struct {
 	All       engine.Strings `json:"all_policies" doc:"its own, and those of these groups"`
 }
 
-func readEntity(c *core.Call, k key) (*shownEntity, error) {
+func readEntity(c *core.Call, k key, how reach) (*shownEntity, error) {
 	f := &finder{c: c}
-	e, err := f.entity(k)
+	e, err := f.named(k, how, engine.VerbRead)
 	if e, err = need(e, err, "entity", true); err != nil {
 		return nil, err
 	}
@@ -187,10 +205,15 @@ func listEntities(c *core.Call, q *listRequest, byID bool) (*listing, error) {
 	})
 }
 
-func removeEntity(c *core.Call, k key) error {
-	e, err := (&finder{c: c}).entity(k)
+func removeEntity(c *core.Call, k key, how reach) error {
+	e, err := (&finder{c: c}).named(k, how, engine.VerbDelete)
 	if err != nil || e == nil {
 		return err
+	}
+	if off, err := c.Tokens.Off.Any(keysOf(people.Alias{}, e)); err != nil {
+		return err
+	} else if how == mustMatch && len(e.Aliases) > 0 && !e.Disabled && !off {
+		c.Warn("its logins and tokens still work, without the entity's groups and policies: 'conclave identity off' revokes them")
 	}
 	return save(c, nil, e)
 }
@@ -231,15 +254,19 @@ func merge(c *core.Call, q *mergeRequest) (*struct{}, error) {
 		return nil, invalid("send to_entity_id, and 1 to 16 other ids in from_entity_ids")
 	}
 	f := &finder{c: c}
-	to, err := f.needed(string(q.To))
+	to, err := f.either(string(q.To))
 	if err != nil {
 		return nil, err
 	}
 	var ended []*people.Entity
-	for _, id := range from {
-		e, err := f.needed(id)
+	for n, text := range from {
+		e, err := f.either(text)
 		if err != nil {
 			return nil, err
+		}
+		id := e.ID
+		if from[n] = id; id == to.ID || slices.Contains(from[:n], id) {
+			return nil, invalid("two of the names mean the same entity")
 		}
 		if e.Disabled && !to.Disabled {
 			return nil, invalid("the entity " + id + " is disabled, and its logins would work again: enable it first")

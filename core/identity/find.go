@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -40,6 +40,8 @@ type finder struct {
 	c      *core.Call
 	seen   []bearer
 	looked bool
+	known  *principal.Directory
+	warned bool // of a login that does not exist
 }
 
 func (f *finder) bearers() (_ []bearer, err error) {
@@ -72,12 +74,6 @@ func (f *finder) entity(k key) (*people.Entity, error) {
 		return e, err
 	}
 	return f.or(e, err, func(e *people.Entity) bool { return strings.EqualFold(e.Name, k.name) })
-}
-
-// needed is entity for a write.
-func (f *finder) needed(id string) (*people.Entity, error) {
-	e, err := f.entity(key{id: id})
-	return need(e, err, "entity", false)
 }
 
 // alias returns an alias and its entity; nil, nil: there is none.
@@ -175,24 +171,4 @@ func lookUpGroup(c *core.Call, q *lookupRequest) (*shownGroup, error) {
 		return nil, nil
 	}
 	return showGroup(c, groups, g)
-}
-
-// either finds an entity as people name it: by its id, its name, or MOUNT/NAME of a login, such as userpass/ann.
-func (f *finder) either(text string) (*people.Entity, error) {
-	e, err := f.c.People.Entity(text)
-	if err == nil && e == nil {
-		e, err = f.c.People.ByName(text)
-	}
-	if mount, name, ok := strings.Cut(strings.TrimPrefix(text, mounts.AuthPrefix), "/"); err == nil && e == nil && ok && fit(name) {
-		m, err := loginAt(f.c, mount)
-		if err != nil {
-			return nil, err
-		}
-		return f.c.People.ByAlias(m.Accessor, spelled(m, name))
-	}
-	e, err = f.or(e, err, func(e *people.Entity) bool { return e.ID == text || e.Name == text })
-	if err == nil && e == nil {
-		err = invalid("an entity that is named does not exist: 'conclave identity entity list' shows them")
-	}
-	return e, err
 }

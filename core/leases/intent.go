@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/issued"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
@@ -106,7 +107,11 @@ func (t *Tx) Intend(m *mounts.Mount, path string, i *engine.Intent) (*Intent, st
 	if t.Tokens.Who != nil {
 		op.Lease = t.Tokens.Who.Owner
 	}
-	if op.Value, err = t.SealLease(key, &storev1.LeaseData{Id: id, Mount: m.ID, Undo: i.Undo, Fixed: !i.Renewable}); err != nil {
+	issuers, err := tokens.Issuers(t.Tokens, issued.Personal)
+	if err != nil {
+		return nil, "", err
+	}
+	if op.Value, err = t.SealLease(key, &storev1.LeaseData{Id: id, Mount: m.ID, Undo: i.Undo, Fixed: !i.Renewable, Issuers: issuers}); err != nil {
 		return nil, "", err
 	}
 	t.Stage(op)

@@ -22,6 +22,8 @@ type OffStep struct {
 // was let in before is found, whatever node it was sent to.
 //
 // It needs the transaction of a request or of upkeep.Cluster.Step, because tokens end before the batch commits.
+//
+// Deprecated: It revokes only tokens. The route sys/identity/off also follows what they have issued.
 func SwitchOff(t *Tx, name string) (OffStep, error) {
 	name = strings.ToLower(name)
 	since, err := t.Tokens.Off.Since(name)

@@ -114,6 +114,11 @@ func (t *Tx) EndFirst(all []*tokens.Token) {
 	for _, token := range all {
 		ends = append(ends, &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpRevokeLease, Key: token.LeaseKey}}})
 	}
+	CommitFirst(t, ends)
+}
+
+// CommitFirst proposes batches before that of the request. The state machine may reject any of them, so the caller checks the outcome.
+func CommitFirst(t *Tx, ends []*fsm.Batch) {
 	if len(ends) > 0 {
 		ledger := t.Ledger
 		t.First = append(t.First, func(ctx context.Context) error { return proposeAll(ctx, ledger, ends) })

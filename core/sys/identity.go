@@ -1,108 +1,234 @@
 package sys
 
 import (
-	"context"
+	"cmp"
+	"errors"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/leases"
-	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/principal"
+	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/issued"
 )
 
+const suspensionPath = "sys/identity/off/"
+
 type personRequest struct {
-	Name string `path:"name" doc:"the name that somebody logs in by; of an application, its role"`
+	Name string `path:"name" doc:"a name, a login such as userpass/ann, a role, an entity or its id, or an e-mail address; percent-encoded if it is no valid path"`
 }
 
-type personOff struct {
-	Name   string         `json:"name"`
-	Since  time.Time      `json:"since" doc:"since when nobody can log in by the name"`
-	Ended  int            `json:"ended_tokens" doc:"how many tokens of its logins this request has ended, with what they own"`
-	Mounts map[string]int `json:"mounts,omitempty" doc:"how many of them, by the mount of the login"`
-	Again  bool           `json:"again" doc:"false: no token is left; nodes of earlier releases end some at a time, and answer true until none is left"`
+// issuedFields say how far a revocation follows what was issued.
+type issuedFields struct {
+	Services engine.Bool `json:"service_credentials" doc:"also revoke the service credentials that it has issued"`
+	Since    string      `json:"since" doc:"with service_credentials: only those issued at this time or later, or within a duration such as 24h"`
+	Keep     string      `json:"keep_accessor" doc:"an orphan token that stays valid although it has issued it; the caller's own by default"`
+}
+
+func (f issuedFields) target(c *core.Call, keys []string) (revoke.Target, error) {
+	since, err := momentOf("since", f.Since, c.Now())
+	if f.Since != "" && !f.Services {
+		err = &engine.InvalidError{Why: "since needs service_credentials"}
+	}
+	return revoke.Target{Keys: keys, Services: bool(f.Services), Since: since}, err
+}
+
+// begin prepares the first run of a revocation, and has the request run again after its commit.
+func (f issuedFields) begin(c *core.Call, p *revoke.Progress, keys []string) (err error) {
+	if p.Target, err = f.target(c, keys); err != nil {
+		return err
+	}
+	keep, err := c.Tokens.OwnToken()
+	if f.Keep != "" {
+		keep, err = c.Tokens.TokenByAccessor(f.Keep)
+	}
+	c.Again()
+	return cmp.Or(err, p.Spare(&c.Leases, keep))
+}
+
+type suspendRequest struct {
+	personRequest
+	issuedFields
 }
 
 type personNames struct {
 	Keys []string `json:"keys"`
 }
 
-// identityRoutes end the access of somebody who leaves, wherever he logs in.
 func identityRoutes() []engine.Route {
 	const one = "identity/off/{name...}"
 	return []engine.Route{
-		core.NewRoute(engine.Route{Verb: engine.VerbList, Path: "identity/off", Sudo: true, Summary: "List the names that are switched off."}, listOff),
-		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one, Writes: true, Sudo: true, Summary: "Switch a name off: refuse its logins at all mounts, and end their tokens."}, switchOff),
-		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: one, Writes: true, Sudo: true, Summary: "Let a name log in again."}, switchOn),
+		core.NewRoute(engine.Route{Verb: engine.VerbList, Path: "identity/off", Sudo: true, Summary: "List the suspended names."}, listSuspended),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: one, Sudo: true, Summary: "Show whom a name matches, and what suspending it would revoke and leave."}, previewSuspension),
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one, Writes: true, Sudo: true, Summary: "Suspend an identity: deny its logins, and revoke its tokens and what they have issued."}, suspend),
+		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: one, Writes: true, Sudo: true, Summary: "Let a suspended identity log in again."}, resume),
 	}
 }
 
-func listOff(c *core.Call, _ *struct{}) (*personNames, error) {
-	names, err := c.Tokens.Off.Names()
+func listSuspended(c *core.Call, _ *struct{}) (*personNames, error) {
+	d, err := principal.Load(&c.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	names, err := d.Suspended()
 	if err == nil && len(names) == 0 {
-		err = &engine.NotFoundError{What: "names that are switched off"}
+		err = &engine.NotFoundError{What: "suspended names"}
 	}
 	return &personNames{names}, err
 }
 
-// ended is how many tokens a request has ended so far, by the id of the mount that gave them.
-type ended map[string]int
-
-// switchOff answers once it has looked and found no token.
-func switchOff(c *core.Call, r *personRequest) (*personOff, error) {
-	name := strings.ToLower(r.Name)
-	if own, err := c.Tokens.OwnToken(); err != nil {
-		return nil, err
-	} else if own.IsOf(name) {
-		return nil, &engine.InvalidError{Why: "this is your own name, and you would lock yourself out: have somebody else switch it off"}
-	}
-	step, err := leases.SwitchOff(&c.Leases, name)
-	switch {
-	case err != nil:
-		return nil, err
-	case step.Done:
-		return toldOff(c, name, step.Since, step.Ending)
-	case len(step.Ending) > 0:
-		countEnded(c, step.Ending)
-	}
-	c.Again()
-	return nil, nil
+// A suspension is the state of one request. The name is resolved once, because revoking tokens removes spellings.
+type suspension struct {
+	revoke.Progress
+	identities, warnings []string
 }
 
-// countEnded counts tokens once they have ended.
-func countEnded(c *core.Call, all []*tokens.Token) {
-	so := engine.Memory[ended](c.Call)
-	c.Leases.First = append(c.Leases.First, func(context.Context) error {
-		if *so == nil {
-			*so = ended{}
-		}
-		for _, token := range all {
-			(*so)[token.Mount]++
-		}
-		return nil
-	})
+// resolve finds whom a request means. Policies name identities by their plain names, so another spelling needs the
+// permission for that name, too.
+func (r *personRequest) resolve(c *core.Call) (*principal.Directory, *principal.Scope, error) {
+	d, err := principal.Load(&c.Tokens)
+	if err != nil {
+		return nil, nil, err
+	}
+	scope, err := d.Scope(r.Name)
+	if err != nil {
+		return nil, nil, err
+	}
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, nil, err
+	}
+	name := scope.Keys[0]
+	if issuer.DisplayKey(table, name) != name {
+		_, name, _ = strings.Cut(name, "/")
+		name = strings.TrimPrefix(name, "role/")
+	}
+	if name != r.Name && !c.MayAlsoAt(suspensionPath+name) {
+		return nil, nil, &engine.DeniedError{Why: "permission denied: your policies do not allow this for the identity's plain name"}
+	}
+	return d, scope, nil
 }
 
-// toldOff is the answer for a name. last are tokens that end with the request.
-func toldOff(c *core.Call, name string, since time.Time, last []*tokens.Token) (*personOff, error) {
-	out := &personOff{Name: name, Since: since, Mounts: map[string]int{}}
+func (s *suspension) describe(d *principal.Directory, scope *principal.Scope, text string) {
+	if s.identities, s.warnings = scope.Names(), nil; len(scope.Matches) == 0 {
+		s.warnings = []string{"nobody matched this name" + d.Suggest(text) + ", so a suspension only blocks it in advance"}
+	}
+	for _, m := range scope.Others[:min(len(scope.Others), 5)] {
+		s.warnings = append(s.warnings, "the name also matches "+m.Name()+", which this does not suspend")
+	}
+}
+
+func (s *suspension) response(c *core.Call, r *revoke.Result) (*issued.Suspension, error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
 		return nil, err
 	}
-	add := func(mount string, n int) {
-		out.Ended += n
-		if m := table.ByID[mount]; m != nil {
-			out.Mounts[m.Path] += n
+	out := &issued.Suspension{Name: issuer.DisplayKey(table, s.Target.Keys[0]), Identities: s.identities, Mounts: map[string]int{}, Report: r.Report}
+	for id, n := range r.Tokens {
+		if out.Ended += n; table.ByID[id] != nil {
+			out.Mounts[table.ByID[id].Path] = n
 		}
 	}
-	for mount, n := range *engine.Memory[ended](c.Call) {
-		add(mount, n)
+	for _, warning := range s.warnings {
+		c.Warn("%s", warning)
 	}
-	for _, token := range last {
-		add(token.Mount, 1)
-	}
-	return out, nil
+	out.Since, err = issuer.SuspendedSince(c.Tokens.Tx, s.Target.Keys)
+	return out, err
 }
 
-func switchOn(c *core.Call, r *personRequest) (*none, error) { return nil, c.Tokens.Off.Remove(r.Name) }
+func previewSuspension(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
+	d, scope, err := r.resolve(c)
+	if err != nil {
+		return nil, err
+	}
+	s := &suspension{}
+	s.describe(d, scope, r.Name)
+	if s.Target, err = r.target(c, scope.Keys); err != nil {
+		return nil, err
+	}
+	found, err := revoke.Find(&c.Leases, s.Target)
+	if err != nil {
+		return nil, err
+	}
+	s.Target.Keys = scope.AllKeys() // it may be suspended under another name
+	return s.response(c, found.Preview())
+}
+
+// suspend first commits the suspension, so each later run finds every login that was admitted before, at whatever node.
+func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
+	s := engine.Memory[suspension](c.Call)
+	if !c.Continued {
+		d, scope, err := r.resolve(c)
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(scope.Keys, c.Tokens.Who.Token.IsOf) {
+			return nil, &engine.InvalidError{Why: "this is your own name, and you would lock yourself out: have somebody else suspend it"}
+		}
+		s.describe(d, scope, r.Name)
+		if err := r.begin(c, &s.Progress, scope.Keys); err != nil {
+			return nil, err
+		}
+		return nil, revoke.Suspend(&c.Leases, s.Target)
+	}
+	if off, err := c.Tokens.Off.Any(s.Target.Keys[:1]); err != nil || !off { // somebody has lifted it meanwhile
+		c.Again()
+		return nil, cmp.Or(err, revoke.Suspend(&c.Leases, s.Target))
+	}
+	result, err := s.Step(&c.Leases)
+	if err != nil || result == nil {
+		c.Again()
+		return nil, err
+	}
+	return s.response(c, result)
+}
+
+type resumeRequest struct {
+	personRequest
+	Resolve engine.Bool `json:"resolve" doc:"fail if the name is not suspended and matches nobody"`
+}
+
+// resume removes every key that suspends the identity. Others who share one of its names stay suspended.
+func resume(c *core.Call, r *resumeRequest) (*none, error) {
+	d, scope, err := r.resolve(c)
+	if err != nil {
+		// A name that is listed as suspended can always be removed, even if it has become ambiguous.
+		if off, failure := c.Tokens.Off.Any([]string{r.Name}); failure == nil && off && errors.As(err, new(*engine.InvalidError)) {
+			return nil, c.Tokens.Off.Remove(r.Name)
+		}
+		return nil, err
+	}
+	removed := false
+	for _, key := range slices.Compact(slices.Sorted(slices.Values(append(scope.AllKeys(), principal.Normalize(r.Name))))) {
+		if off, err := c.Tokens.Off.Any([]string{key}); err != nil {
+			return nil, err
+		} else if !off {
+			continue
+		}
+		var others revoke.Target
+		for _, m := range d.Covered(key) {
+			if !scope.Has(m.Principal) {
+				others.Keys = append(others.Keys, m.LoginKeys()...)
+			}
+		}
+		if len(others.Keys) > 0 && !issuer.Recorded(c.Tokens.Tx) {
+			c.Warn("the name %s stays suspended, because somebody else has it too", key)
+			continue
+		}
+		if err := cmp.Or(revoke.Suspend(&c.Leases, others), c.Tokens.Off.Remove(key)); err != nil {
+			return nil, err
+		}
+		removed = true
+	}
+	for _, m := range scope.Matches {
+		if m.Entity != nil && m.Entity.Disabled {
+			c.Warn("the entity of %s is disabled, so its logins are still denied", m.Name())
+		}
+	}
+	if !removed && len(scope.Matches) == 0 && bool(r.Resolve) {
+		return nil, d.NotFound(r.Name)
+	}
+	return nil, nil
+}

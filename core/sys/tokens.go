@@ -75,7 +75,7 @@ func (Tokens) Routes(map[string]string) ([]engine.Route, error) {
 				token, err := c.Tokens.TokenByText(redact.New([]byte(r.Token)))
 				return nil, release(c, token, err)
 			}),
-		core.NewRoute(write("revoke-accessor", "Revoke the token of an accessor, with its children."), revokeAccessor),
+		core.NewRoute(write("revoke-accessor", "Revoke the token of an accessor, with its children."), revokeWithIssued),
 		core.NewRoute(engine.Route{Verb: engine.VerbList, Path: "accessors", Sudo: true, Summary: "List the accessors of all tokens."}, listAccessors),
 		core.NewRoute(sudo(engine.Route{Verb: engine.VerbWrite, Path: "tidy", Summary: "Tell that there is nothing to tidy."}), tidy),
 	}
@@ -170,6 +170,7 @@ func (r *createToken) make(c *core.Call, s tokens.TokenSpec, orphan bool) (*core
 	}
 	s.DisplayName, s.Metadata, s.Mount, s.Text = displayName(r.DisplayName), r.Meta, c.Mount.ID, r.ID
 	s.DefaultTTL, s.MaxTTL = c.Mount.DefaultTTL, c.Mount.MaxTTL
+	s.Service = orphan && (s.Role != "" || c.SudoAt(createPath))
 	made, err := c.Tokens.CreateToken(s)
 	if errors.Is(err, tokens.ErrTokenExists) {
 		return nil, &engine.InvalidError{Why: "cannot create a token with a duplicate ID"}
@@ -452,7 +453,7 @@ func (r *renewToken) renew(c *core.Call, token *tokens.Token, err error) (*core.
 }
 
 // revoke ends a token. It also succeeds if there is none.
-func revoke(c *core.Call, token *tokens.Token, err error) error {
+func revokeToken(c *core.Call, token *tokens.Token, err error) error {
 	return end(token, err, c.Tokens.RevokeToken)
 }
 
@@ -462,7 +463,7 @@ func revokeNamed(c *core.Call, r *namedToken) (*none, error) {
 		return nil, discard(c, w, err)
 	}
 	token, err := c.Tokens.TokenByText(text)
-	return nil, revoke(c, token, err)
+	return nil, revokeToken(c, token, err)
 }
 
 func revokeAccessor(c *core.Call, r *namedToken) (*none, error) {
@@ -473,7 +474,7 @@ func revokeAccessor(c *core.Call, r *namedToken) (*none, error) {
 	if err == nil && token == nil {
 		c.Warn("No token found with this accessor")
 	}
-	return nil, revoke(c, token, err)
+	return nil, revokeToken(c, token, err)
 }
 
 // discard ends a wrapping token and the answer that it would have opened.
@@ -530,7 +531,7 @@ func revokeSelf(c *core.Call, _ *struct{}) (*none, error) {
 	}
 	left, err := tokens.Holders{Tx: c.Tokens.Tx}.Leave(token)
 	if err != nil || !left {
-		return nil, revoke(c, token, err)
+		return nil, revokeToken(c, token, err)
 	}
 	c.Warn("other logins hold this token, too, so it lives on: an administrator ends it for all, by its accessor")
 	return nil, nil

@@ -1,10 +1,12 @@
 package sys
 
 import (
+	"cmp"
 	"encoding/json"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/redact"
@@ -22,7 +24,7 @@ type unwrapRequest struct {
 var errNoWrapping = &engine.InvalidError{Why: "wrapping token is not valid or does not exist"}
 
 func wrappingRoutes() []engine.Route {
-	return []engine.Route{
+	return append(linkRoutes(),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "wrapping/wrap", Parallel: true, ByDefault: true, Form: engine.AtTop, Summary: "Wrap what is sent."},
 			func(c *core.Call, r *wrapRequest) (*json.RawMessage, error) {
 				if !c.Wraps {
@@ -37,7 +39,7 @@ func wrappingRoutes() []engine.Route {
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "wrapping/lookup", Open: true, Summary: "Describe a wrapped answer."}, lookupWrapped),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "wrapping/rewrap", Writes: true, Open: true, Parallel: true,
 			Summary: "Wrap what is wrapped under a new token."}, rewrap),
-	}
+	)
 }
 
 // WrappingToken implements core.Unwrapping: it is the token in the request's body or, without one, the caller's own.
@@ -51,10 +53,13 @@ func (r *unwrapRequest) WrappingToken(own redact.Bytes) redact.Bytes {
 // find returns the answer that is wrapped under that token.
 func (r *unwrapRequest) find(c *core.Call) (*wrapped.Answer, error) {
 	w, err := c.Wrapped.FindWrapped(r.WrappingToken(c.CallerToken()))
-	if err == nil && w == nil {
-		err = errNoWrapping
+	if err != nil || w == nil {
+		return nil, cmp.Or[error](err, errNoWrapping)
 	}
-	return w, err
+	if invalid, err := issuer.Invalid(&c.People, w.Issuers); err != nil || invalid {
+		return nil, cmp.Or[error](err, errNoWrapping)
+	}
+	return w, nil
 }
 
 func unwrap(c *core.Call, r *unwrapRequest) (*core.Reply, error) {

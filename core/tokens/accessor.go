@@ -25,9 +25,9 @@ func AccessorOf(b *seal.Barrier, key fsm.Key) (string, error) {
 	return EncodeAccessor(mask), nil
 }
 
-// hashed returns the beginning of the key of the token with an accessor. ok is false if the text cannot be an
+// KeyPrefix returns the beginning of the key of the token with an accessor. ok is false if the text cannot be an
 // accessor.
-func hashed(b *seal.Barrier, accessor string) (prefix fsm.Key, ok bool, err error) {
+func KeyPrefix(b *seal.Barrier, accessor string) (prefix fsm.Key, ok bool, err error) {
 	mask, ok := DecodeAccessor(accessor)
 	if !ok {
 		return nil, false, nil

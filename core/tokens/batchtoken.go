@@ -119,7 +119,7 @@ func (t *Tx) openBatchToken(text redact.Bytes) (*Identity, error) {
 	if err := t.meet(token); err != nil {
 		return nil, err
 	}
-	if ended, err := t.Off.ended(token); err != nil {
+	if ended, err := batchRevoked(t, token); err != nil {
 		return nil, err
 	} else if ended {
 		return nil, noteLeft(t, token)

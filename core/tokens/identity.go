@@ -62,8 +62,8 @@ func (t *Tx) admit(who *Identity, c txn.Caller) (_ *Identity, err error) {
 	if !auth.Admits(who.Token.BoundCidrs, c.Address) {
 		return nil, errBadToken()
 	}
-	if p := who.Token.Person; p != nil && p.Disabled {
-		return nil, fault.Denied("permission denied: the entity of this token is disabled")
+	if err := checkEntities(t, who.Token); err != nil {
+		return nil, err
 	}
 	if who.ACL, err = t.Rights.AccessAs(who.Token.Token, who.Token.Person); err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -29,61 +30,29 @@ func personOf(a *storev1.Alias) string {
 	return strings.ToLower(a.GetName())
 }
 
-// names returns each name that switches off the bearer of a token: that of its login, of its entity, and of the entity's other
-// aliases. Tx.meet must have found the bearer.
+// names returns each key that suspends the bearer of a token. Tx.meet must have found the bearer.
 func (t *Token) names() []string {
 	if t == nil || t.Alias == nil {
 		return nil
 	}
-	// The alias counts beside a role, because claims and annotations can put people.RoleKey into anybody's metadata.
-	names := slices.Compact([]string{personOf(t.Alias), strings.ToLower(t.Alias.Name)})
-	if t.Person.Stored {
-		names = append(names, t.Person.Names()...)
-	}
-	return names
+	return issuer.Keys(issuer.Of(nil, t.Token), t.Person.Entity)
 }
 
 // Off has the names that are switched off.
 type Off struct{ *txn.Tx }
 
 // Since is since when a name is off; the zero time if it is not.
-func (t Off) Since(name string) (time.Time, error) { return t.time(txn.SpaceOff, name) }
+func (t Off) Since(name string) (time.Time, error) {
+	return issuer.SuspendedSince(t.Tx, []string{strings.ToLower(name)})
+}
 
 // Any tells whether one of the names is off.
 func (t Off) Any(names []string) (bool, error) {
-	for _, name := range names {
-		if since, err := t.Since(name); err != nil || !since.IsZero() {
-			return true, err
-		}
+	keys := make([]string, len(names))
+	for i, name := range names {
+		keys[i] = strings.ToLower(name)
 	}
-	return false, nil
-}
-
-// time is the time that a space has for a name; the zero time if it has none.
-func (t Off) time(space fsm.Space, name string) (time.Time, error) {
-	if name == "" { // nobody is known
-		return time.Time{}, nil
-	}
-	at := &timestamppb.Timestamp{}
-	there, err := t.Named(space, at, strings.ToLower(name))
-	if err != nil || !there {
-		return time.Time{}, err
-	}
-	return at.AsTime(), nil
-}
-
-// ended tells whether a batch token has ended with its name, which is off or was so after the token was made. Other tokens
-// are revoked when that happens.
-func (t Off) ended(token *Token) (bool, error) {
-	for _, name := range token.names() {
-		if since, err := t.Since(name); err != nil || !since.IsZero() {
-			return true, err
-		}
-		if until, err := t.time(txn.SpaceEnded, name); err != nil || !token.CreatedAt.AsTime().After(until) {
-			return true, err
-		}
-	}
-	return false, nil
+	return issuer.Suspended(t.Tx, keys)
 }
 
 // mayLogIn refuses a token for somebody whose name is off, or whose entity is disabled. The credential was right, so he may know why.

@@ -10,10 +10,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/issued"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -28,6 +30,9 @@ import (
 // RenewToken stages a renewal and returns how long the token lives from now: the time asked for, or else the
 // time that it had at first. The present limits of the login and of the mount apply.
 func (t *Tx) RenewToken(ctx context.Context, token *Token, increment time.Duration) (time.Duration, error) {
+	if err := checkEntities(t, token); err != nil {
+		return 0, err
+	}
 	now, err := t.standing(ctx, token)
 	if err != nil {
 		return 0, err
@@ -153,7 +158,7 @@ func nameGroup(b *seal.Barrier, mountID, by string) (fsm.Key, error) {
 	return txn.HashedKey(b, txn.SpaceToken, "tokens by a name", []byte(mountID+"\x00"+by))
 }
 
-// EndTokens stages the end of all tokens that came from logins with these names.
+// EndTokens stages the end of all tokens that came from logins with these names. From feature level 8 that includes batch tokens.
 func (t *Tx) EndTokens(mountID string, names []string) error {
 	for _, by := range names {
 		group, err := nameGroup(t.Barrier, mountID, by)
@@ -161,6 +166,9 @@ func (t *Tx) EndTokens(mountID string, names []string) error {
 			return err
 		}
 		t.Stage(fsm.Operation{Kind: fsm.OpRevokeGroup, Key: group})
+		if err := issuer.Cut(t.Tx, issued.Personal, issuer.SessionsKey(mountID, by), 0); err != nil {
+			return err
+		}
 	}
 	return nil
 }

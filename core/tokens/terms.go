@@ -6,13 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/timed"
-	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -101,7 +99,7 @@ func Strays(t *Tx, p *partners.Partner) (found []*Token, err error) {
 // Still returns who has an alias now; nil: he has left since a time. That is so if a name of his was switched off, his entity is
 // disabled, his login is gone, or he has become a partner. Guards cover it, and their number does not grow with the calls.
 func Still(t *Tx, alias *storev1.Alias, since time.Time) (*people.Person, error) {
-	token := &Token{Token: &storev1.Token{Alias: alias, CreatedAt: timestamppb.New(since)}}
+	token := &Token{Token: &storev1.Token{Alias: alias}}
 	table, err := t.Mounts.Table()
 	if err != nil || table.ByAccessor(alias.GetMountAccessor()) == nil {
 		return nil, err
@@ -109,14 +107,7 @@ func Still(t *Tx, alias *storev1.Alias, since time.Time) (*people.Person, error)
 	if err := t.meet(token); err != nil || token.Person.Disabled || token.Partner() != nil {
 		return nil, err
 	}
-	if _, err := t.GuardSpace(txn.SpaceOff); err != nil {
-		return nil, err
-	}
-	if _, err := t.GuardSpace(txn.SpaceEnded); err != nil {
-		return nil, err
-	}
-	unguarded := Off{&txn.Tx{View: t.View, Barrier: t.Barrier, Followed: t.Followed}}
-	if ended, err := unguarded.ended(token); err != nil || ended {
+	if ended, err := issuer.Ended(t.Tx, token.names(), since.UnixNano()); err != nil || ended {
 		return nil, err
 	}
 	return token.Person, nil

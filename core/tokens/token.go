@@ -131,6 +131,10 @@ type TokenSpec struct {
 	Policies    []string // complete
 	// DefaultTTL and MaxTTL are those of the mount.
 	DefaultTTL, MaxTTL time.Duration
+	// Service marks an orphan as a service credential, which a suspension of its creator lists and does not revoke.
+	Service bool `json:"-"`
+
+	login *engine.Login // nil: the caller creates it
 }
 
 // Token is a token as the token store knows it.
@@ -218,6 +222,9 @@ func (t *Tx) CreateToken(s TokenSpec) (*NewToken, error) {
 		Name: s.DisplayName, Root: slices.Contains(s.Policies, "root"), CreatedAt: txn.TimestampOf(t.Now()), Policies: s.Policies,
 		Metadata: s.Metadata, Path: s.Path, Orphan: s.Parent == nil, Role: s.Role,
 		BoundCidrs: s.Settings.BoundCIDRs, Mount: s.Mount, Alias: s.Alias,
+	}
+	if err := recordOrigin(t, &s, token); err != nil {
+		return nil, err
 	}
 	made := Token{Token: token}
 	if err := t.meet(&made); err != nil {
@@ -333,7 +340,7 @@ func (s *TokenSpec) times() (ttl, maxTTL time.Duration) {
 func (t *Tx) Login(m *mounts.Mount, path string, l *engine.Login) (*NewToken, error) {
 	spec := TokenSpec{
 		Settings: l.Token, Batch: batchWanted(m.Row.TokenType, l.Token.Type), DisplayName: l.DisplayName, Metadata: l.Metadata,
-		Path: path, Mount: m.ID, By: l.By, Renewable: true, Policies: PoliciesOf(&l.Token), DefaultTTL: m.DefaultTTL, MaxTTL: m.MaxTTL,
+		Path: path, Mount: m.ID, By: l.By, Renewable: true, Policies: PoliciesOf(&l.Token), DefaultTTL: m.DefaultTTL, MaxTTL: m.MaxTTL, login: l,
 	}
 	var err error
 	if spec.Alias, err = aliasWithGroups(t, m, l); err != nil {
@@ -385,7 +392,7 @@ func (t *Tx) TokenByText(text redact.Bytes) (*Token, error) {
 
 // TokenByAccessor returns the token with an accessor, or nil if there is none.
 func (t *Tx) TokenByAccessor(accessor string) (*Token, error) {
-	prefix, ok, err := hashed(t.Barrier, accessor)
+	prefix, ok, err := KeyPrefix(t.Barrier, accessor)
 	if err != nil || !ok {
 		return nil, err
 	}

@@ -114,6 +114,17 @@ func (t *Tx) wrappedAt(key fsm.Key) (*Answer, error) {
 	return w, nil
 }
 
+// Each visits all wrapped responses, without guards.
+func Each(t *txn.Tx, visit func(*Answer) error) error {
+	return txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceWrapping)}, func(key fsm.Key) error {
+		w := &Answer{&storev1.Wrapped{}, bytes.Clone(key)}
+		if there, err := t.Peek(key, w.Wrapped); err != nil || !there {
+			return err
+		}
+		return visit(w)
+	})
+}
+
 // heldMark begins the body of a request that waits for approvals. That of an answer is a JSON object.
 const heldMark = "held"
 

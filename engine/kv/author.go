@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/issued"
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
@@ -68,26 +69,43 @@ func (r *rotator) status(c *engine.Call, p engine.Path, how *rotation.Status) (*
 	return s, err
 }
 
-var _ engine.Authored = Backend{}
+var (
+	_ engine.Authored = Backend{}
+	_ issued.Lister   = Backend{}
+)
 
-// CountAuthors implements engine.Authored.
-func (b Backend) CountAuthors(c *engine.Call) (n engine.AuthorCounts, err error) {
+func eachRotator(c *engine.Call, visit func(engine.Path, *rotator) error) error {
 	dir := engine.Path{ownSegment, "rotator"}
 	for name, err := range engine.RecordsIn(c, dir) {
 		if err != nil {
-			return n, err
+			return err
 		}
 		r := &rotator{}
 		found, err := engine.GetJSON(c, append(dir[:2:2], name), r)
-		if err != nil {
-			return n, err
+		if err == nil && found {
+			err = visit(strings.Split(name, flatSlash), r)
 		}
-		if !found {
-			continue
-		}
-		s, err := r.status(c, engine.Path(strings.Split(name, flatSlash)), &rotation.Status{})
 		if err != nil {
-			return n, err
+			return err
+		}
+	}
+	return nil
+}
+
+// EachIssued visits all rotators.
+func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
+	return eachRotator(c, func(p engine.Path, r *rotator) error {
+		return visit(issued.Credential{Kind: issued.Rotator, Path: p.String(), Author: r.Author,
+			Manual: "it sends each new value to an address that its author chose: check the address, and write the rotator again or delete it"})
+	})
+}
+
+// CountAuthors implements engine.Authored.
+func (b Backend) CountAuthors(c *engine.Call) (n engine.AuthorCounts, err error) {
+	err = eachRotator(c, func(p engine.Path, r *rotator) error {
+		s, err := r.status(c, p, &rotation.Status{})
+		if err != nil {
+			return err
 		}
 		switch s.AuthorState {
 		case authorStands:
@@ -97,6 +115,7 @@ func (b Backend) CountAuthors(c *engine.Call) (n engine.AuthorCounts, err error)
 		default:
 			n.Unknown++
 		}
-	}
-	return n, nil
+		return nil
+	})
+	return n, err
 }

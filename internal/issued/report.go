@@ -29,6 +29,7 @@ type Report struct {
 	Revoked []Item       `json:"revoked,omitempty" doc:"what it has issued and is revoked"`
 	Left    []Item       `json:"left,omitempty" doc:"what it has issued and stays valid"`
 	More    int          `json:"more_left,omitempty" doc:"how many more stay valid than the 1000 that are listed"`
+	Pending []string     `json:"pending_leases,omitempty" doc:"revoked leases whose credentials the external system has not removed yet"`
 	Unknown map[Kind]int `json:"unknown_issuer,omitempty" doc:"how many credentials stay valid because an earlier release did not record their issuer"`
 }
 
@@ -39,6 +40,9 @@ func (r *Report) Remaining() (lines []string) {
 	}
 	if r.More > 0 {
 		lines = append(lines, fmt.Sprintf("Not revoked: %d more.", r.More))
+	}
+	for _, id := range r.Pending {
+		lines = append(lines, fmt.Sprintf("Not removed from its external system yet: lease %s. The leader retries until it is.", id))
 	}
 	for _, kind := range slices.Sorted(maps.Keys(r.Unknown)) {
 		lines = append(lines, fmt.Sprintf("Issuer unknown, so not revoked: %d of type %q from an earlier release. The audit log shows who issued them.", r.Unknown[kind], kind))

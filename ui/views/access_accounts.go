@@ -287,7 +287,7 @@ func setAccountPassword(v *ui.Visit) error {
 	if err := v.Write(a.Path()+"/password", map[string]string{"password": v.Form.Get("password")}, nil); err != nil {
 		return err
 	}
-	return v.Redirect(a.Link(), "The password is set.")
+	return v.Redirect(a.Link(), "The password is set. If it is a new one for another user, their sessions and tokens are revoked.")
 }
 
 func askDeleteAccount(v *ui.Visit) error {

@@ -5,9 +5,12 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/issued"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -36,9 +39,12 @@ func showLeaver(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	holders, err := grantHolders(v, name)
-	closed := ui.Denied(err)
-	if err != nil && !closed {
+	var preview issued.Suspension
+	reply, err := v.Do(ui.Request{Verb: engine.VerbRead, Path: namesOffPath + pathname.Escape(name)}, &preview)
+	var warnings []string
+	if err == nil {
+		warnings = reply.Warnings
+	} else if !ui.Denied(err) {
 		return err
 	}
 	reads, err := searchPastReads(v, "who", name, func(path string) bool {
@@ -51,10 +57,17 @@ func showLeaver(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	return v.Show("leaver", "End all access of "+name, map[string]any{"Name": name, "Off": slices.Contains(off, name), "Holders": holders, "Unknown": len(holders) == 0 && !closed, "Reads": reads})
+	return v.Show("leaver", "End all access of "+name, map[string]any{"Name": name, "Off": !preview.Since.IsZero() || slices.Contains(off, name),
+		"Preview": &preview, "Warnings": warnings, "Reads": reads})
 }
 
-func leaverOf(v *ui.Visit) (string, error) { return loginNameTyped(v.Query("name")) }
+func leaverOf(v *ui.Visit) (string, error) {
+	name := strings.ToLower(strings.TrimSpace(v.Query("name")))
+	if name == "" {
+		return "", ui.Invalid("Enter the name of a user or an application.")
+	}
+	return name, nil
+}
 
 func switchLeaver(v *ui.Visit) error {
 	name, err := leaverOf(v)
@@ -63,7 +76,7 @@ func switchLeaver(v *ui.Visit) error {
 	}
 	done := "The name can log in again. Tokens that have ended stay so."
 	if v.Form.Has("on") {
-		err = v.Delete(namesOffPath + name)
+		err = v.Delete(namesOffPath + pathname.Escape(name))
 	} else {
 		done, err = switchNameOff(v, name)
 	}
@@ -75,16 +88,23 @@ func switchLeaver(v *ui.Visit) error {
 
 // switchNameOff says what has ended.
 func switchNameOff(v *ui.Visit, name string) (done string, err error) {
-	var answer struct {
-		Ended  int `json:"ended_tokens"`
-		Mounts map[string]int
+	var answer issued.Suspension
+	body := map[string]bool{}
+	if v.Form.Has("services") {
+		body["service_credentials"] = true
 	}
-	if _, err := v.Do(ui.Request{Verb: engine.VerbWrite, Path: namesOffPath + name}, &answer); err != nil { // to repeat it does no harm
+	if _, err := v.Do(ui.Request{Verb: engine.VerbWrite, Path: namesOffPath + pathname.Escape(name), Body: body}, &answer); err != nil { // to repeat it does no harm
 		return "", err
 	}
 	done = "This has ended " + show.Count(answer.Ended, "token")
 	for _, mount := range slices.Sorted(maps.Keys(answer.Mounts)) {
 		done += fmt.Sprintf(", %d from %s", answer.Mounts[mount], show.Printable(mount))
+	}
+	if len(answer.Revoked) > 0 {
+		done += ", and revoked " + show.Count(len(answer.Revoked), "credential") + " that they issued"
+	}
+	if n := len(answer.Left) + answer.More; n > 0 {
+		done += ". Still valid: " + show.Count(n, "credential")
 	}
 	return done + ".", nil
 }
@@ -94,7 +114,7 @@ const leaverTemplates = `
 {{template "access-top" $d}}
 <form action="/ui/access/leave" class="card">
   <p>End the access of a person or an application at all logins at once, and see which secrets they know. The next page asks before it changes anything.</p>
-  <label>Name <small>The one that they log in with.</small><input name="name" maxlength="256" required autocomplete="off" autocapitalize="none"></label>
+  <label>Name <small>A user name, a login such as userpass/ann, an e-mail address, an entity id or a role.</small><input name="name" maxlength="600" required autocomplete="off" autocapitalize="none"></label>
   <button class="primary">Go on</button>
 </form>
 {{with $d.Names}}<h2>Names that are switched off</h2>
@@ -105,13 +125,15 @@ const leaverTemplates = `
 {{define "leaver"}}{{$d := .Data}}
 <nav class="crumbs" aria-label="Pages above"><a href="/ui/access/leave">Somebody leaves</a> /</nav>
 <h1>{{text $d.Name}} {{if $d.Off}}<span class="tag bad">switched off</span>{{end}}</h1>
-{{if $d.Unknown}}<p class="note warn">No user and no application has this name. Unless it comes from an identity provider, check how it is spelled.</p>{{end}}
+{{range $d.Warnings}}<p class="note warn">Note: {{text .}}.</p>{{end}}
 <form method="post">{{.Hidden}}<div class="card">
-  {{with $d.Holders}}<p>The name belongs to {{range $i, $h := .}}{{if $i}} and {{end}}<a href="{{link "/ui/access/login/" $h}}">{{text $h}}</a>{{end}}.</p>{{end}}
+  {{with $d.Preview.Identities}}<p>The name belongs to {{range $i, $h := .}}{{if $i}} and {{end}}<strong>{{text $h}}</strong>{{end}}.</p>{{end}}
+  {{if not $d.Off}}{{with $d.Preview.Revoked}}<p>This also revokes:</p><ul>{{range .}}<li>{{text .String}}</li>{{end}}</ul>{{end}}{{end}}
+  {{with $d.Preview.Remaining}}<ul>{{range .}}<li>{{text .}}</li>{{end}}</ul>{{end}}
+  {{if $d.Preview.Left}}<label><input type="checkbox" name="services"> Also revoke the service credentials that they issued</label>{{end}}
   {{if $d.Off}}<p>Each login by this name is refused. If switching off was interrupted, some tokens may be left.</p>
   <div class="row"><button name="off" value="1">End tokens that are left</button><button name="on" value="1">Allow logins again</button></div>
-  {{else}}<p>This refuses each login by the name, also by way of an identity provider. It ends the tokens of those logins, with their leases, such as users of databases.
-  Tokens that were made to outlive their maker go on.</p>
+  {{else}}<p>This refuses each login by the name, also by way of an identity provider. It ends the tokens of those logins, with their leases, such as users of databases.</p>
   <button class="danger" name="off" value="1">End all access</button>{{end}}
 </div></form>
 <h2>What {{text $d.Name}} has read</h2>

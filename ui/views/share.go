@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
+	"github.com/conclave-secrets/conclave/internal/issued"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -34,7 +35,20 @@ type shared struct {
 }
 
 func showShare(v *ui.Visit) error {
-	return v.Show("share", "Share a secret", map[string]any{"Path": v.Part("path"), "Field": v.Form.Get("field"), "Lifetimes": lifetimes})
+	var open issued.Links
+	if v.Part("path") == "" {
+		if err := v.Read("sys/wrapping/links", &open); err != nil && !ui.Denied(err) {
+			return err
+		}
+	}
+	return v.Show("share", "Share a secret", map[string]any{"Path": v.Part("path"), "Field": v.Form.Get("field"), "Lifetimes": lifetimes, "Open": open})
+}
+
+func revokeShare(v *ui.Visit) error {
+	if err := v.Write("sys/wrapping/revoke", map[string]any{"accessor": v.Form.Get("revoke")}, nil); err != nil {
+		return err
+	}
+	return v.Redirect("/ui/share/", "The link is revoked.")
 }
 
 // purposeOf is the same however a keyboard spells the letters of the passphrase.
@@ -57,6 +71,9 @@ func sharedText(v *ui.Visit) (string, error) {
 }
 
 func postShare(v *ui.Visit) error {
+	if v.Form.Has("revoke") {
+		return revokeShare(v)
+	}
 	if !v.Form.Has("lifetime") { // the button beside a field leads here
 		return showShare(v)
 	}
@@ -107,7 +124,7 @@ func postOpen(v *ui.Visit) error {
 	case ui.Is(err, conclavev1.Reason_REASON_INVALID) && token == nil:
 		return ui.Invalid("The passphrase is wrong, or a part of the link is missing.")
 	case ui.Is(err, conclavev1.Reason_REASON_INVALID):
-		return ui.Invalid("This link was opened already, or has expired. If you have not opened it, tell the sender: somebody else may have.")
+		return ui.Invalid("This link was opened already, revoked, or has expired. If you have not opened it, tell the sender: somebody else may have.")
 	case err != nil:
 		return err
 	}
@@ -127,6 +144,11 @@ const shareTemplates = `
   <label>Passphrase <small>Optional. Tell it in another way than the link.</small><input name="passphrase" minlength="8" autocapitalize="none"></label>
   <button class="primary">Make the link</button>
 </form>
+{{with .Data.Open.Links}}<h2>Unopened links</h2>
+<form method="post">{{$.Hidden}}<ul class="list">{{range .}}
+  <li><span>By {{text .By}}, {{time .Created}}, expires {{time .Expires}}</span> <button name="revoke" value="{{.Accessor}}">Revoke</button></li>{{end}}
+</ul></form>{{end}}
+{{with .Data.Open.More}}<p>{{.}} older links are not shown.</p>{{end}}
 </div>
 {{end}}
 

@@ -11,6 +11,9 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/principal"
+	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/timed"
@@ -132,8 +135,22 @@ func loginOf(c *core.Call, partner, identity string) (l partners.Login, err erro
 		return partners.Login{Accessor: table.ByID[tokenMount].Accessor, Name: "partner:" + partner + ":" + strings.ToLower(string(mark))}, err
 	}
 	m, name := table.Find(mounts.AuthPrefix + strings.TrimPrefix(identity, mounts.AuthPrefix))
+	d, err := principal.Load(&c.Tokens)
+	if err != nil {
+		return l, err
+	}
+	if best, _ := d.Find(identity); len(best) > 1 && m == nil {
+		return l, principal.Ambiguous(best)
+	} else if len(best) == 1 && len(best[0].Logins) > 0 {
+		login := cmp.Or(best[0].Login, best[0].Logins[0])
+		if m = table.ByAccessor(login.MountAccessor); m != nil && m.Type == "approle" {
+			name = login.AppRole
+		} else if !strings.EqualFold(name, login.Alias) || name == strings.ToLower(name) {
+			name = login.Alias
+		}
+	}
 	if m == nil || m.ID == tokenMount || name == "" || !fit(name) {
-		return l, invalid("the identity must be the mount of a login and a name there, such as userpass/acme or approle/acme")
+		return l, invalid("the identity must be the mount of a login and a name there, such as userpass/acme or approle/acme%s", d.Suggest(identity))
 	}
 	if l = (partners.Login{Accessor: m.Accessor, Name: name, Role: m.Type == "approle", Folded: m.LoginHasName()}); l.Role || l.Folded {
 		l.Name = strings.ToLower(name) // as these logins do
@@ -154,26 +171,23 @@ func warnOfNobody(c *core.Call, n named) error {
 	if err != nil {
 		return err
 	}
-	m := table.ByAccessor(p.Login.Accessor)
-	if m == nil || m.Type != "userpass" && !p.Login.Role { // others learn their names from a provider
-		return nil
+	d, err := principal.Load(&c.Tokens)
+	if err != nil {
+		return err
 	}
-	keeper, keeps := m.Backend.(engine.AccountKeeper)
-	if !keeps {
-		return nil
+	who, m := p.Login.Who(table), table.ByAccessor(p.Login.Accessor)
+	switch best, _ := d.Find(who); {
+	case len(best) > 0 && best[0].RoleKey != "":
+		c.Warn("the terms apply to the login %s, and not to everybody who uses %s", who, best[0].Name())
+	case len(best) == 0 && m != nil && (m.Type == "userpass" || p.Login.Role): // others learn their names from a provider
+		c.Warn("there is no login %s yet%s: the terms hold once there is, so check how it is spelled", who, d.Suggest(who))
 	}
-	for _, dir := range keeper.AccountDirs() {
-		if account, err := c.Mounts.Engines.Enter(m.ID).Record(engine.Path{dir.Dir, p.Login.Name}); err != nil || account != nil {
-			return err
-		}
-	}
-	c.Warn("there is no login %s yet: the terms hold once there is, so check how it is spelled", p.Login.Who(table))
 	return nil
 }
 
 // giveToken stages a token that ends with the partner, and the partner's record.
 func giveToken(c *core.Call, p *partners.Partner) (*core.Reply, error) {
-	made, err := c.Tokens.CreateToken(tokens.TokenSpec{Settings: engine.TokenSettings{TTL: engine.Duration(p.Until.Sub(c.Now()))}, Owner: p.Lease,
+	made, err := c.Tokens.CreateToken(tokens.TokenSpec{Settings: engine.TokenSettings{TTL: engine.Duration(p.Until.Sub(c.Now()))}, Owner: p.Lease, Service: true,
 		DisplayName: "partner-" + p.Name, Alias: &storev1.Alias{MountAccessor: p.Login.Accessor, Name: p.Login.Name},
 		Path: "auth/token/partner/" + p.Name, Mount: tokenMount})
 	if err != nil {
@@ -198,7 +212,7 @@ func endStrays(c *core.Call, n named) error {
 		return err
 	}
 	c.Leases.EndFirst(others)
-	if len(found) > 0 && p.Ended.At.IsZero() {
+	if len(found) > 0 {
 		c.Warn("the tokens that this identity had are ended, %d in all: it has to log in again", len(found))
 	}
 	return c.Leases.EndWith(above)
@@ -264,15 +278,17 @@ func review(c *core.Call, q *reviewRequest) (*Partner, error) {
 	return saved(c, p)
 }
 
-// end may be repeated. The first run ends the partner, and the second the tokens that its lease did not own.
+// end may be repeated. The first run ends the partner, and the next ones revoke what its lease did not own.
 func end(c *core.Call, q *named) (*Partner, error) {
 	p, err := q.find(c)
 	if err != nil {
 		return nil, err
 	}
 	if p.Over(c.Tokens.Tx) {
-		shown, err := show(c, p)
-		return shown, cmp.Or(err, endStrays(c, *q))
+		if done, err := revokeIssued(c, p); err != nil || !done {
+			return nil, err
+		}
+		return show(c, p)
 	}
 	by, err := act(c)
 	if err != nil {
@@ -290,8 +306,31 @@ func forget(c *core.Call, q *named) (*struct{}, error) {
 	if !p.Over(c.Tokens.Tx) {
 		return nil, invalid("this partner has not ended: end it first")
 	}
+	if done, err := revokeIssued(c, p); err != nil || !done {
+		return nil, err
+	}
 	if p.Token == nil {
 		c.Warn("its login works again, with the policies that it has: remove the login if that is not meant")
 	}
-	return nil, cmp.Or(endStrays(c, *q), partners.Delete(c.Tokens.Tx, p))
+	return nil, cmp.Or(revoke.Cut(&c.Leases, targetOf(p)), partners.Delete(c.Tokens.Tx, p)) // without the cutoff, its batch tokens would work again
+}
+
+func targetOf(p *partners.Partner) revoke.Target {
+	return revoke.Target{Keys: []string{issuer.LoginKey(p.Login.Accessor, p.Login.Name)}}
+}
+
+// revokeIssued takes a step in revoking what an ended partner holds or has issued. If it is not done, the request runs again.
+func revokeIssued(c *core.Call, p *partners.Partner) (done bool, err error) {
+	result, err := (&revoke.Progress{Target: targetOf(p)}).Step(&c.Leases)
+	if err != nil || result == nil {
+		c.Again()
+		return false, err
+	}
+	if p.Token != nil { // it has never had the permission to issue anything but leases
+		result.Unknown = nil
+	}
+	for _, line := range result.Remaining() {
+		c.Warn("%s", line)
+	}
+	return true, nil
 }

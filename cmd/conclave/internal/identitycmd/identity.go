@@ -2,11 +2,13 @@
 package identitycmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -15,12 +17,13 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
+	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/cli/suggest"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/plain"
+	"github.com/conclave-secrets/conclave/internal/issued"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 )
 
 const offPath = "sys/identity/off"
@@ -29,98 +32,148 @@ const offPath = "sys/identity/off"
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("identity", "Manage entities and groups, and end the access of somebody who leaves",
 		"A person or an application has logins at several mounts, and tokens from each. An entity joins them, and groups\n"+
-			"give policies to entities. 'off' and 'on' take the name of a login, of an entity or of an AppRole.",
-		identityOff(inv), identityOn(inv), identityList(inv))
+			"give policies to entities. Name an identity by its name, a login such as userpass/ann, an entity or its id, an\ne-mail address, or a role such as kubernetes/role/web.",
+		identityOff(inv), identityShow(inv), identityOn(inv), identityList(inv))
 }
 
-// switchedOff is the answer of the route, and what is shown.
-type switchedOff struct {
-	Name   string         `json:"name"`
-	Since  time.Time      `json:"since"`
-	Ended  int            `json:"ended_tokens"`
-	Mounts map[string]int `json:"mounts,omitempty"`
-	Again  bool           `json:"again,omitempty"`
+func pathOf(name string) string { return offPath + "/" + pathname.Escape(name) }
+
+// issuedFlags say how far a suspension follows what the identity has issued.
+type issuedFlags struct {
+	services bool
+	since    string
+}
+
+func (f *issuedFlags) addTo(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().BoolVar(&f.services, "service-credentials", false, "also revoke the secret ids and service tokens that it has issued")
+	cmd.Flags().StringVar(&f.since, "since", "", "with --service-credentials: only those issued since a `TIME`, or within a duration such as 24h")
+	return cmd
+}
+
+func (f *issuedFlags) fields() map[string]string {
+	fields := map[string]string{}
+	if f.services {
+		fields["service_credentials"] = "true"
+	}
+	if f.since != "" {
+		fields["since"] = f.since
+	}
+	return fields
 }
 
 func identityOff(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	var flags issuedFlags
+	return flags.addTo(&cobra.Command{
 		ValidArgsFunction: offer.Names(inv, offer.LoginNames),
 
 		Use:   "off NAME",
-		Short: "Refuse all logins by a name, and end their tokens",
-		Long: "Ends every token that a login by this name has given, at any mount, with the tokens and leases that belong to it, such as\n" +
-			"users of databases. Logins by the name are refused from then on, also those by way of an identity provider. Tokens\n" +
-			"that were made as orphans belong to nobody and live on.",
-		Example: "  conclave identity off bob --reason 'left on Friday'\n  conclave identity off payments      # an application, by its role",
+		Short: "Suspend an identity, and revoke its tokens and what they have issued",
+		Long: "Denies the identity's logins, and revokes its tokens, their children and orphans, leases, share links and invitations.\n" +
+			"Service credentials that it has issued are listed, and stay valid without --service-credentials. A plain name applies\n" +
+			"at every auth method. If nobody matches, the name is blocked in advance.",
+		Example: "  conclave identity off bob --reason 'left on Friday'\n  conclave identity off kubernetes/role/payments",
 		Args:    cli.ExactArgs("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				all := switchedOff{Mounts: map[string]int{}}
-				for again := true; again; {
-					answer, err := c.Paths.Write(ctx, offPath+"/"+args[0], nil, client.PathOptions{})
-					if err != nil {
-						return err
-					}
-					var now switchedOff
-					if err := answer.Decode(&now); err != nil {
-						return err
-					}
-					all.Name, all.Since, again = now.Name, now.Since, now.Again
-					all.Ended += now.Ended
-					for mount, n := range now.Mounts {
-						all.Mounts[mount] += n
-					}
+				s, err := suspend(ctx, inv, c, args[0], flags.fields())
+				if err != nil {
+					return err
 				}
-				if all.Ended == 0 {
-					tellNobody(ctx, inv, c, all.Name)
-				}
-				return inv.Render(all, func(w io.Writer) { tableOff(w, all) })
+				awaitLeases(ctx, c, s)
+				return inv.Render(s, func(w io.Writer) { table(w, s, "ended tokens", "revoked") })
 			})
 		},
+	})
+}
+
+func decode(inv *cli.Invocation, answer *client.Answer) (*issued.Suspension, error) {
+	inv.Warn(answer.Warnings)
+	s := &issued.Suspension{}
+	return s, answer.Decode(s)
+}
+
+// suspend repeats the request for as long as a node of an earlier release asks for that.
+func suspend(ctx context.Context, inv *cli.Invocation, c *client.Client, name string, fields map[string]string) (*issued.Suspension, error) {
+	for ended, mounts := 0, map[string]int{}; ; {
+		answer, err := c.Paths.Write(ctx, pathOf(name), fields, client.PathOptions{})
+		if err != nil {
+			return nil, err
+		}
+		s, err := decode(inv, answer)
+		for mount, n := range s.Mounts {
+			mounts[mount] += n
+		}
+		if ended += s.Ended; err != nil || !s.Again {
+			s.Ended, s.Mounts = ended, mounts
+			return s, err
+		}
 	}
 }
 
-// tellNobody warns if no user and no role has the name that was switched off. It may be mistyped, and then somebody
-// who has left keeps his access. Those who may not read users and roles learn nothing.
-func tellNobody(ctx context.Context, inv *cli.Invocation, c *client.Client, name string) {
-	mounts, err := offer.NamedLogins(ctx, c)
-	if err != nil {
-		return
-	}
-	near, distance := "", suggest.Closest(name)+1
-	for _, m := range mounts {
-		names, err := answers.ListNames(ctx, c, m.Path)
-		if err != nil && !errors.Is(err, client.ErrNotFound) {
+// awaitLeases gives external systems a moment to remove revoked credentials. A lease that is not confirmed as gone stays in the result.
+func awaitLeases(ctx context.Context, c *client.Client, s *issued.Suspension) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	for len(s.Pending) > 0 {
+		switch _, err := c.Leases.Lookup(ctx, s.Pending[0], client.Consistency{}); {
+		case errors.Is(err, client.ErrNotFound):
+			s.Pending = s.Pending[1:]
+		case err != nil:
 			return
-		}
-		for _, known := range names {
-			known = strings.ToLower(known)
-			d := plain.Distance(name, known)
-			if name == m.Mount+"-"+known || name == m.Mount+"/"+known { // as audit logs and paths spell it
-				d = 0
-			}
-			if known == name {
-				return
-			}
-			if d < distance {
-				near, distance = known, d
-			}
+		default:
+			time.Sleep(100 * time.Millisecond)
 		}
 	}
-	told := fmt.Sprintf("no user and no role has the name %q, and no token was ended. Logins by this name are refused all the same.", name)
-	if near != "" {
-		told += " If you mean " + near + ", write 'conclave identity off " + show.ShellWord(near) + "'."
-	}
-	show.Tell(inv.Err, "warning", told)
 }
 
-func tableOff(w io.Writer, s switchedOff) {
+func table(w io.Writer, s *issued.Suspension, tokens, revoked string) {
 	show.Row(w, "name", s.Name)
+	if s.Identities != nil {
+		show.Row(w, "matches", cmp.Or(strings.Join(s.Identities, ", "), "nobody"))
+	}
 	show.Row(w, "off since", show.ShortStamp(s.Since))
-	show.Row(w, "ended tokens", s.Ended)
+	show.Row(w, tokens, s.Ended)
 	for _, mount := range slices.Sorted(maps.Keys(s.Mounts)) {
 		show.Row(w, "", fmt.Sprintf("%d of %s", s.Mounts[mount], mount))
 	}
+	for _, item := range s.Revoked {
+		show.Row(w, revoked, item.String())
+	}
+	for _, line := range s.Remaining() {
+		show.Row(w, line)
+	}
+}
+
+func identityShow(inv *cli.Invocation) *cobra.Command {
+	var flags issuedFlags
+	return flags.addTo(&cobra.Command{
+		ValidArgsFunction: offer.Names(inv, offer.LoginNames),
+
+		Use:     "show NAME",
+		Short:   "Show whom a name matches, and what suspending it would revoke and leave",
+		Example: "  conclave identity show ann@example.com",
+		Args:    cli.ExactArgs("NAME"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				query := url.Values{}
+				for name, value := range flags.fields() {
+					query.Set(name, value)
+				}
+				answer, err := c.Paths.Read(ctx, pathOf(args[0]), client.PathOptions{Parameters: query})
+				if err != nil {
+					return err
+				}
+				s, err := decode(inv, answer)
+				if err != nil {
+					return err
+				}
+				if len(s.Identities) == 0 && s.Since.IsZero() {
+					return exit.Fail(exit.NotFound, errors.New("no identity matches this name"), "Name a login such as userpass/ann, a role, an entity or its id, or an e-mail address.")
+				}
+				return inv.Render(s, func(w io.Writer) { table(w, s, "tokens", "would revoke") })
+			})
+		},
+	})
 }
 
 func identityOn(inv *cli.Invocation) *cobra.Command {
@@ -129,11 +182,14 @@ func identityOn(inv *cli.Invocation) *cobra.Command {
 		Short:   "Let a name log in again",
 		Long:    "Logins by the name work again, where there still are any. Tokens that were ended stay so.",
 		Example: "  conclave identity on bob",
-		Verb:    row.Delete, Path: offPath + "/{NAME}",
+		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
+			return p.Delete(ctx, pathOf(r.Args[0]), client.PathOptions{Parameters: url.Values{"resolve": {"true"}}})
+		},
 		Offer: offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
 			return answers.ListNames(ctx, c, offPath)
 		}),
-		Show: func(r *row.Request, _ *client.Answer) error {
+		Show: func(r *row.Request, answer *client.Answer) error {
+			inv.Warn(answer.Warnings)
 			return inv.Render(map[string]string{"name": strings.ToLower(r.Args[0])}, func(w io.Writer) { show.Row(w, r.Args[0]+" can log in again") })
 		},
 	}.For(inv)

@@ -10,14 +10,16 @@
 package storev1
 
 import (
-	v1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
+
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
+
+	v1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 const (

@@ -1,0 +1,56 @@
+package userpass
+
+import (
+	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/issued"
+	"github.com/conclave-secrets/conclave/internal/plain"
+)
+
+var _ issued.Lister = &Backend{}
+
+// EachIssued visits open invitations, and passwords that somebody other than the user has set or invited.
+func (*Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
+	for name, err := range engine.RecordsIn(c, engine.Path{users.Dir}) {
+		if err != nil {
+			return err
+		}
+		u, err := users.Get(c, name)
+		if err == nil && u != nil && u.Invitation != nil && c.Now().Before(u.Invitation.Until) {
+			err = visit(issued.Credential{Kind: issued.Invitation, Path: "users/" + name, Issuers: u.Invitation.Issuers})
+		}
+		if err == nil && u != nil && len(u.SetBy) > 0 {
+			err = visit(issued.Credential{Kind: issued.Password, Path: "users/" + name, Issuers: u.SetBy,
+				Manual: "it set this password or invited this user: reset the password if it may know it"})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resetFields are part of each request that sets a password without the present one.
+type resetFields struct {
+	KeepTokens engine.Bool `json:"keep_tokens" doc:"leave the user's tokens and sessions valid although the password changes"`
+}
+
+// reset sets a password and revokes the user's tokens. They stay if users set their own, and if the password is the same,
+// as when a configuration tool writes it again.
+func (m *method) reset(c *engine.Call, f resetFields, name string, u *user, password string) (err error) {
+	old := u.Password
+	if err := m.setPassword(c, name, u, password); err != nil {
+		return err
+	}
+	if t, ok := c.Tx.(issued.Tracker); ok && t.CallerIs(name) {
+		return nil
+	}
+	if u.SetBy, err = issued.By(c, issued.Service); err != nil || old == "" || f.KeepTokens {
+		return err
+	}
+	same, err := engine.Work(c, guess{auth.Host(c.Caller.Address), old, plain.Line(password)}, m.hasher.Verify)
+	if err == nil && !same {
+		c.EndTokens(name)
+	}
+	return err
+}

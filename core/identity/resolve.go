@@ -1,0 +1,132 @@
+package identity
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/internal/principal"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/pathname"
+)
+
+func (f *finder) directory() (_ *principal.Directory, err error) {
+	if f.known == nil {
+		f.known, err = principal.Load(&f.c.Tokens)
+	}
+	return f.known, err
+}
+
+// entityOf returns a copy of the entity of a match, which the caller may change.
+func entityOf(m principal.Match) (*people.Entity, error) {
+	if m.Entity == nil {
+		return nil, invalid(m.Name() + " has no known entity: to take its access away, use 'conclave identity off'")
+	}
+	e := *m.Entity
+	e.Aliases = slices.Clone(e.Aliases)
+	return &e, nil
+}
+
+// either finds an entity by any spelling. It also accepts MOUNT/NAME of somebody who has never logged in.
+func (f *finder) either(text string) (*people.Entity, error) {
+	e, err := f.c.People.Entity(text)
+	if err == nil && e == nil {
+		e, err = f.c.People.ByName(text)
+	}
+	if err != nil || e != nil && (len(e.Aliases) > 0 || e.ID == text || !strings.Contains(text, "/")) {
+		return e, err
+	}
+	d, err := f.directory()
+	if err != nil {
+		return nil, err
+	}
+	table, err := f.c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	mount, name := table.Find(mounts.AuthPrefix + strings.TrimPrefix(text, mounts.AuthPrefix))
+	if accessor, rest, _ := strings.Cut(text, "/"); mount == nil {
+		mount, name = table.ByAccessor(accessor), rest
+	}
+	// Aliases can differ in case alone, so a login that is spelled out must not find another one.
+	best, _ := d.Find(text)
+	best = slices.DeleteFunc(best, func(m principal.Match) bool {
+		return mount != nil && (m.Entity == nil || m.Login != nil && strings.EqualFold(m.Login.Alias, name) && m.Login.Alias != spelled(mount, name) &&
+			(len(best) > 1 || name != strings.ToLower(name)))
+	})
+	switch {
+	case len(best) == 1:
+		return entityOf(best[0])
+	case len(best) > 1:
+		return nil, principal.Ambiguous(best)
+	case mount != nil && fit(name):
+		if similar := d.Suggest(text); similar != "" && !f.warned {
+			f.warned = true
+			f.c.Warn("a login that is named does not exist yet%s", similar)
+		}
+		return f.c.People.ByAlias(mount.Accessor, spelled(mount, name))
+	}
+	return nil, invalid("an entity that is named does not exist" + d.Suggest(text) + ": 'conclave identity entity list' shows them")
+}
+
+// A reach says which spellings a route by name accepts beyond the names of entities. Vault's clients create entities with any
+// free name, and expect no error when they delete one twice.
+type reach int
+
+const (
+	namesOnly    reach = iota
+	idsAndLogins       // nobody: no entity
+	anySpelling        // nobody: no entity
+	mustMatch          // any spelling; nobody: an error
+)
+
+// named finds the entity that a route by id or name means; nil: there is none.
+func (f *finder) named(k key, how reach, verb engine.Verb) (*people.Entity, error) {
+	k.name = pathname.Unescape(k.name)
+	e, err := f.entity(k)
+	if err != nil || e != nil && (k.id != "" || len(e.Aliases) > 0) || k.id == "" && how == namesOnly {
+		return e, err
+	}
+	d, err := f.directory()
+	if err != nil {
+		return nil, err
+	}
+	best, _ := d.Find(cmp.Or(k.id, k.name))
+	best = slices.DeleteFunc(best, func(m principal.Match) bool {
+		if k.id != "" {
+			return m.Entity == nil || m.Entity.ID != k.id
+		}
+		return how == idsAndLogins && (!m.Exact() || m.Entity == nil)
+	})
+	switch {
+	case e != nil:
+		return e, f.shadows(e, best, how, verb)
+	case len(best) > 1:
+		return nil, principal.Ambiguous(best)
+	case len(best) == 0 && how == mustMatch:
+		return nil, d.NotFound(k.name)
+	case len(best) == 0:
+		return nil, nil
+	}
+	if e, err = entityOf(best[0]); err == nil && k.id == "" && !f.c.MayAlsoAt(f.c.Mount.Path+"entity/name/"+e.Name) {
+		return nil, &engine.DeniedError{Why: "permission denied: your policies do not allow this for the entity's own name"}
+	}
+	return e, err
+}
+
+// shadows deals with an entity without logins whose name also means a user. Disabling it would not affect that user.
+func (f *finder) shadows(e *people.Entity, best []principal.Match, how reach, verb engine.Verb) error {
+	if len(best) == 0 || len(best[0].Logins) == 0 {
+		return nil
+	}
+	text := "the entity of this name, " + e.ID + ", has no logins, and " + best[0].Name() + " does not belong to it"
+	if how == mustMatch && (verb == engine.VerbWrite || verb == engine.VerbDelete && best[0].Exact()) {
+		return invalid(text + ": name the entity by its id, or use 'conclave identity off'")
+	}
+	if how >= anySpelling {
+		f.c.Warn("%s", text)
+	}
+	return nil
+}

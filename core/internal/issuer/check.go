@@ -1,0 +1,161 @@
+package issuer
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/issued"
+)
+
+// The checks guard whole spaces, so the number of guards does not grow with the number of keys.
+
+// Invalid reports whether a credential may not be used now: Blocked or Revoked.
+func Invalid(t *people.Tx, chain Chain) (bool, error) {
+	if blocked, err := Blocked(t, chain); err != nil || blocked {
+		return blocked, err
+	}
+	return Revoked(t, chain)
+}
+
+// Blocked reports whether a personal credential comes from a disabled entity, or from a partner that has ended.
+func Blocked(t *people.Tx, chain Chain) (bool, error) {
+	for _, i := range chain {
+		if i.Service {
+			continue
+		}
+		if p, err := Person(t, i); err != nil || p != nil && (p.Disabled || p.Partner != nil && p.Partner.Over(t.Tx)) {
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// Revoked reports whether a suspension or a cutoff covers a credential.
+func Revoked(t *people.Tx, chain Chain) (bool, error) {
+	for _, i := range chain {
+		keys, err := AllKeys(t, i)
+		if err != nil {
+			return true, err
+		}
+		var revoked bool
+		if i.Service {
+			revoked, err = cutOff(t.Tx, issued.Service, keys, i.At)
+		} else {
+			revoked, err = Ended(t.Tx, keys, i.At)
+		}
+		if err != nil || revoked {
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// Ended reports whether one of the keys is suspended, or was suspended or cut off after the log time at.
+func Ended(t *txn.Tx, keys []string, at int64) (bool, error) {
+	if off, err := Suspended(t, keys); err != nil || off {
+		return true, err
+	}
+	if until, err := latest(t, txn.SpaceEnded, keys); err != nil || !until.IsZero() && at <= until.UnixNano() {
+		return true, err
+	}
+	return cutOff(t, issued.Personal, keys, at)
+}
+
+// Suspended reports whether one of the keys is suspended.
+func Suspended(t *txn.Tx, keys []string) (bool, error) {
+	since, err := SuspendedSince(t, keys)
+	return err != nil || !since.IsZero(), err
+}
+
+// SuspendedSince returns the time of the latest suspension among the keys, or the zero time.
+func SuspendedSince(t *txn.Tx, keys []string) (time.Time, error) {
+	return latest(t, txn.SpaceOff, keys)
+}
+
+func latest(t *txn.Tx, space fsm.Space, keys []string) (last time.Time, err error) {
+	if len(keys) == 0 {
+		return last, nil
+	}
+	if revision, err := t.GuardSpace(space); err != nil || revision == 0 {
+		return last, err
+	}
+	at := &timestamppb.Timestamp{}
+	for _, name := range keys {
+		if name == "" {
+			continue
+		}
+		key, err := t.Barrier.Blind(space, []string{name})
+		if err != nil {
+			return last, err
+		}
+		if there, err := t.Peek(key, at); err != nil {
+			return last, err
+		} else if there && at.AsTime().After(last) {
+			last = at.AsTime()
+		}
+	}
+	return last, nil
+}
+
+// A period of log time. The last one of a record ends when the record was committed, which its writer cannot know.
+type period struct {
+	From int64 `json:"from,omitempty"`
+	To   int64 `json:"to,omitempty"` // exclusive
+}
+
+// cutoffs has, by key, the periods in which everything issued is revoked.
+var cutoffs = map[issued.Purpose]txn.Table[[]period]{
+	issued.Personal: {Space: txn.SpaceRevoked, Kind: 1},
+	issued.Service:  {Space: txn.SpaceRevoked, Kind: 2},
+}
+
+func periodsOf(t *txn.Tx, purpose issued.Purpose, name string) ([]period, error) {
+	if revision, err := t.GuardSpace(txn.SpaceRevoked); err != nil || revision == 0 {
+		return nil, err
+	}
+	key, err := cutoffs[purpose].Key(t, name)
+	if err != nil {
+		return nil, err
+	}
+	r, err := t.View.Record(key)
+	if err != nil || r == nil {
+		return nil, err
+	}
+	all, err := cutoffs[purpose].At(t, key)
+	if err != nil || len(*all) == 0 {
+		return nil, err
+	}
+	(*all)[len(*all)-1].To = int64(r.Written)
+	return *all, nil
+}
+
+func cutOff(t *txn.Tx, purpose issued.Purpose, keys []string, at int64) (bool, error) {
+	for _, key := range keys {
+		all, err := periodsOf(t, purpose, key)
+		if err != nil || slices.ContainsFunc(all, func(p period) bool { return p.From <= at && at < p.To }) {
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// Cut stages the revocation of what a key has issued for a purpose between the log time from and the commit. Before feature
+// level 8 it stages nothing.
+func Cut(t *txn.Tx, purpose issued.Purpose, key string, from int64) error {
+	if !Recorded(t) {
+		return nil
+	}
+	all, err := periodsOf(t, purpose, key)
+	if err != nil {
+		return err
+	}
+	for len(all) > 0 && all[len(all)-1].To >= from {
+		all, from = all[:len(all)-1], min(from, all[len(all)-1].From)
+	}
+	return cutoffs[purpose].Put(t, key, new(append(all, period{From: from})))
+}

@@ -1,0 +1,309 @@
+package principal
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/usage"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+// A Directory has every identity that a view knows of. A login stores no entity, so they are collected from accounts, tokens,
+// entities, usage and suspensions.
+type Directory struct {
+	t          *tokens.Tx
+	table      *mounts.Table
+	principals map[string]*Principal // by entity id, role key or display name
+	logins     map[[2]string]Match   // by accessor and alias
+	spellings  map[string][]Match
+}
+
+// Load reads the directory. Its cost grows with the number of tokens, so it is for administrative requests.
+func Load(t *tokens.Tx) (*Directory, error) {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	defer func(writes bool) { t.Writes = writes }(t.Writes)
+	if _, err := t.GuardSpace(txn.SpaceEntity); err != nil {
+		return nil, err
+	}
+	t.Writes, t.Bare = false, true // a guard on each record would not fit into a batch
+	d := &Directory{t, table, map[string]*Principal{}, map[[2]string]Match{}, map[string][]Match{}}
+	for _, add := range []func() error{d.addAccounts, d.addTokens, d.addEntities, d.addUsage, d.addSuspended} {
+		if err := add(); err != nil {
+			return nil, err
+		}
+	}
+	return d, nil
+}
+
+func (d *Directory) spell(m Match, r rank, texts ...string) {
+	m.rank = r
+	for _, text := range texts {
+		if text = strings.ToLower(text); text != "" && !slices.Contains(d.spellings[text], m) {
+			d.spellings[text] = append(d.spellings[text], m)
+		}
+	}
+}
+
+func prefix(m *mounts.Mount) string { return strings.TrimPrefix(m.Path, mounts.AuthPrefix) }
+
+func (d *Directory) principal(key, name string) *Principal {
+	if d.principals[key] == nil {
+		d.principals[key] = &Principal{name: name}
+	}
+	return d.principals[key]
+}
+
+func (d *Directory) entity(e *people.Entity) *Principal {
+	p := d.principal(e.ID, e.Name)
+	if p.Entity == nil {
+		p.Entity = e
+		d.spell(Match{Principal: p}, byID, append([]string{e.ID}, e.Merged...)...)
+		d.spell(Match{Principal: p}, byOther, people.NameOf("entity", e.ID))
+		if len(e.Aliases) == 0 {
+			d.spell(Match{Principal: p}, byEmpty, e.Name)
+			return p
+		}
+		d.spell(Match{Principal: p}, byDisplay, e.Name)
+		d.spell(Match{Principal: p}, byName, e.Metadata["email"])
+	}
+	return p
+}
+
+// login adds a login. exact is false if the alias may have lost its case, so that its entity is unknown.
+func (d *Directory) login(i *storev1.Issuer, exact bool) (Match, error) {
+	mount := d.table.ByAccessor(i.MountAccessor)
+	m, known := d.logins[[2]string{i.MountAccessor, i.Alias}]
+	if !known {
+		m.Login = &Login{Issuer: &storev1.Issuer{MountAccessor: i.MountAccessor, Alias: i.Alias, AppRole: i.AppRole}, Display: issuer.Display(d.table, i)}
+		e, err := d.t.Rights.People.ByAlias(i.MountAccessor, i.Alias)
+		if err != nil {
+			return m, err
+		}
+		if exact {
+			m.Principal = d.entity(e)
+			d.spell(m, byID, e.AliasAt(i.MountAccessor).ID)
+		} else {
+			m.Principal = d.principal(m.Login.Display, "")
+		}
+		m.Logins, d.logins[[2]string{i.MountAccessor, i.Alias}] = append(m.Logins, m.Login), m
+		d.spell(m, byDisplay, m.Login.Display, issuer.LoginKey(i.MountAccessor, issuer.Name(i)))
+		if d.spell(m, byName, issuer.Name(i)); i.AppRole != "" {
+			d.spell(m, byID, i.Alias, issuer.DisplayKey(d.table, issuer.LoginKey(i.MountAccessor, i.Alias)))
+		}
+		if mount != nil {
+			d.spell(m, byOther, auth.DisplayName(mount.Mount, issuer.Name(i)))
+		}
+	}
+	if mount == nil {
+		return m, nil
+	}
+	if i.Email != "" {
+		m.Login.Email = i.Email
+		d.spell(m, byName, i.Email)
+		d.spell(m, byOther, prefix(mount)+i.Email)
+	}
+	d.usedBy(m, mount, i.LoginBy)
+	return m, nil
+}
+
+// usedBy notes the user or role by which a login came.
+func (d *Directory) usedBy(m Match, mount *mounts.Mount, by string) {
+	switch {
+	case by == "" || mount.Type == "token":
+	case slices.ContainsFunc(accountDirs(mount), func(dir engine.AccountDir) bool { return dir.Named }):
+		// LDAP's alias is an attribute, which need not be the name that the user types.
+		if by != issuer.Name(m.Login.Issuer) {
+			d.spell(m, byDisplay, prefix(mount)+by)
+			d.spell(m, byName, by)
+		}
+	default:
+		role := d.role(mount, by)
+		if at, has := slices.BinarySearch(role.Members, m.Login.Display); !has {
+			role.Members = slices.Insert(role.Members, at, m.Login.Display)
+		}
+	}
+}
+
+func (d *Directory) role(mount *mounts.Mount, name string) *Principal {
+	key := issuer.RoleKey(mount.Accessor, name)
+	p := d.principal(key, issuer.DisplayKey(d.table, key))
+	if p.RoleKey == "" {
+		p.RoleKey = key
+		d.spell(Match{Principal: p}, byDisplay, p.name, key)
+		d.spell(Match{Principal: p}, byOther, prefix(mount)+name)
+		d.spell(Match{Principal: p}, byBareRole, name)
+	}
+	return p
+}
+
+// withoutLogin adds the tokens that have a display name and no alias.
+func (d *Directory) withoutLogin(display string) {
+	m := Match{Principal: d.principal(display, display)}
+	d.spell(m, byDisplay, display)
+	d.spell(m, byEmpty, strings.TrimPrefix(display, "token/"), strings.Replace(display, "/", "-", 1))
+}
+
+func accountDirs(m *mounts.Mount) []engine.AccountDir {
+	if keeper, ok := m.Backend.(engine.AccountKeeper); ok && !m.Row.Ending {
+		return slices.DeleteFunc(keeper.AccountDirs(), func(dir engine.AccountDir) bool { return dir.Unseen })
+	}
+	return nil
+}
+
+func (d *Directory) addAccounts() error {
+	for _, id := range d.table.IDs() {
+		mount, tx := d.table.ByID[id], d.t.Engines.Enter(id)
+		for _, dir := range accountDirs(mount) {
+			for name, err := range engine.RecordsIn(tx, engine.Path{dir.Dir}) {
+				if err == nil {
+					err = d.addAccount(tx, mount, dir, name)
+				}
+				if err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func (d *Directory) addAccount(tx engine.Tx, mount *mounts.Mount, dir engine.AccountDir, name string) error {
+	if !dir.Named {
+		d.role(mount, name)
+		return nil
+	}
+	var account engine.Account
+	if found, err := engine.GetJSON(tx, engine.Path{dir.Dir, name}, &account); err != nil || !found {
+		return err
+	}
+	i := &storev1.Issuer{MountAccessor: mount.Accessor, Alias: cmp.Or(account.RoleID, name)}
+	if account.RoleID != "" {
+		i.AppRole = name
+	}
+	m, err := d.login(i, true)
+	d.spell(m, byOther, prefix(mount)+dir.Dir+"/"+name)
+	return err
+}
+
+func (d *Directory) addTokens() error {
+	return txn.Each(d.t.View, fsm.Records, fsm.Key{byte(txn.SpaceToken)}, func(key fsm.Key) error {
+		token := &tokens.Token{Token: &storev1.Token{}}
+		if there, err := d.t.Peek(key, token.Token); err != nil || !there {
+			return err
+		}
+		for _, i := range token.Issuers {
+			if i.Alias != "" {
+				if _, err := d.login(i, true); err != nil {
+					return err
+				}
+			}
+		}
+		self := issuer.Of(key, token.Token)
+		if self.Alias == "" {
+			d.withoutLogin(issuer.Display(d.table, self))
+			return nil
+		}
+		mount := d.table.ByID[token.Mount]
+		if mount == nil || mount.Accessor != self.MountAccessor { // the creator of a child token chooses its name and metadata
+			self.LoginBy = ""
+			_, err := d.login(self, true)
+			return err
+		}
+		m, err := d.login(self, true)
+		if d.logged(m, token.LogName()); mount.Type == "kubernetes" {
+			namespace, name := token.Metadata["service_account_namespace"], token.Metadata["service_account_name"]
+			d.spell(m, byOther, namespace+"/"+name, prefix(mount)+namespace+"/"+name, "system:serviceaccount:"+namespace+":"+name)
+		}
+		return err
+	})
+}
+
+// logged notes what the audit log calls a login.
+func (d *Directory) logged(m Match, name string) {
+	if name != "token" && !strings.HasPrefix(name, "token-") {
+		m.Login.LogName = cmp.Or(m.Login.LogName, name)
+		d.spell(m, byOther, name)
+	}
+}
+
+func (d *Directory) addEntities() error {
+	all, err := d.t.Rights.People.Entities()
+	for _, e := range all {
+		d.entity(e)
+		for _, a := range e.Aliases {
+			if _, err := d.login(&storev1.Issuer{MountAccessor: a.Accessor, Alias: a.Name}, true); err != nil {
+				return err
+			}
+		}
+	}
+	return err
+}
+
+// named returns the login with a lower-case name at a mount, and adds it if it is new. It is exact if one of the aliases
+// leads to the entity with the given id.
+func (d *Directory) named(mount *mounts.Mount, name, entityID string, aliases ...string) (Match, error) {
+	for _, m := range d.spellings[issuer.LoginKey(mount.Accessor, name)] {
+		if m.Login != nil {
+			return m, nil
+		}
+	}
+	for _, alias := range aliases {
+		if e, err := d.t.Rights.People.ByAlias(mount.Accessor, alias); err != nil {
+			return Match{}, err
+		} else if e.ID == entityID {
+			return d.login(&storev1.Issuer{MountAccessor: mount.Accessor, Alias: alias}, true)
+		}
+	}
+	m, err := d.login(&storev1.Issuer{MountAccessor: mount.Accessor, Alias: name}, false)
+	if d.principals[entityID] == nil {
+		d.spell(m, byID, entityID)
+	}
+	return m, err
+}
+
+// addUsage adds those whose tokens have expired, or are batch tokens.
+func (d *Directory) addUsage() error {
+	return usage.Identities().Each(d.t.Tx, func(i *usage.Identity) error {
+		mount, name := d.table.Find(mounts.AuthPrefix + i.Who)
+		if mount == nil || name == "" || i.Entity == "" {
+			d.withoutLogin(i.Who)
+			return nil
+		}
+		m, err := d.named(mount, name, i.Entity, name, i.Name[max(0, len(i.Name)-len(name)):])
+		if err == nil {
+			d.logged(m, i.Name)
+			d.usedBy(m, mount, i.Role)
+		}
+		return err
+	})
+}
+
+// addSuspended adds those whom only their suspension still names.
+func (d *Directory) addSuspended() error {
+	keys, err := d.t.Off.Names()
+	for _, key := range keys {
+		accessor, name, _ := strings.Cut(key, "/")
+		mount := d.table.ByAccessor(accessor)
+		if mount == nil || name == "" {
+			continue
+		}
+		if role, is := strings.CutPrefix(name, "role/"); is {
+			d.role(mount, role)
+		} else if _, err := d.named(mount, name, ""); err != nil {
+			return err
+		}
+	}
+	return err
+}

@@ -1,0 +1,125 @@
+package principal
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// A Scope is whom the suspension of a text covers, and by which keys.
+type Scope struct {
+	Keys    []string // the first is the name that users see
+	Matches []Match  // none: the name is blocked in advance
+	Others  []Match  // the text matches them less well, and they are not covered
+}
+
+// Names returns the display names of all matches.
+func (s *Scope) Names() []string {
+	names := []string{}
+	for _, m := range s.Matches {
+		names = append(names, m.Names()...)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// AllKeys adds to Keys each other key that suspends one of the matches.
+func (s *Scope) AllKeys() []string {
+	keys := slices.Clone(s.Keys)
+	for _, m := range s.Matches {
+		keys = append(keys, m.Keys()...)
+	}
+	return keys
+}
+
+// Has reports whether the scope covers a principal.
+func (s *Scope) Has(p *Principal) bool {
+	return slices.ContainsFunc(s.Matches, func(m Match) bool { return m.Principal == p })
+}
+
+// Covered returns all with a login whom a key suspends.
+func (d *Directory) Covered(key string) []Match {
+	best, others := d.Find(key)
+	return slices.DeleteFunc(append(best, others...), func(m Match) bool { return len(m.Logins) == 0 || !slices.Contains(m.Keys(), key) })
+}
+
+// Scope decides what suspending a text does.
+//
+// A plain name covers everybody who has it, at every auth method. Any other spelling covers one identity: by its plain name,
+// which also holds if the auth method is recreated, or by keys for its own logins if somebody else shares that name.
+func (d *Directory) Scope(text string) (*Scope, error) {
+	name := Normalize(text)
+	best, others := d.Find(text)
+	s := &Scope{Keys: []string{name}, Matches: d.Covered(name)}
+	switch {
+	case len(s.Matches) > 0:
+		for _, m := range best {
+			if !s.Has(m.Principal) && m.Exact() {
+				return nil, Ambiguous(append(s.Matches, m))
+			} else if !s.Has(m.Principal) && m.rank == byName {
+				s.Matches = append(s.Matches, m)
+			}
+		}
+	case len(best) == 0 || best[0].rank == byEmpty:
+		if m, rest := d.table.Find(mounts.AuthPrefix + strings.TrimPrefix(name, mounts.AuthPrefix)); m != nil && rest != "" {
+			s.Keys = []string{d.keyOf(s, m.Accessor, rest), name}
+		}
+	case !sameName(best):
+		return nil, Ambiguous(best)
+	case best[0].RoleKey != "":
+		s.Keys, s.Matches = best[0].Keys(), best
+	case len(best[0].Logins) == 0:
+		return nil, &engine.InvalidError{Why: best[0].Name() + " has no login that could be suspended: revoke tokens by their accessors, or with 'conclave incident open --identity'"}
+	default:
+		login := best[0].Login
+		if s.Matches = best; login == nil {
+			login = best[0].Logins[0]
+		}
+		s.Keys = []string{d.keyOf(s, login.MountAccessor, issuer.Name(login.Issuer))}
+	}
+	if !issuer.Recorded(d.t.Tx) {
+		// Older members know only plain names, and no e-mail addresses.
+		if len(s.Matches) > 0 && s.Matches[0].RoleKey != "" {
+			return nil, txn.ErrEarlierRelease
+		}
+		s.Matches = append(s.Matches, d.Covered(s.Keys[0])...)
+	}
+	for _, m := range s.Matches {
+		for _, l := range m.Logins {
+			// With a key of its own, a login stays suspended if a restore takes it out of its entity or its address changes.
+			own := issuer.Name(l.Issuer)
+			if key := issuer.LoginKey(l.MountAccessor, own); issuer.Recorded(d.t.Tx) && own != s.Keys[0] && !slices.Contains(s.Keys, key) {
+				s.Keys = append(s.Keys, key)
+			} else if !issuer.Recorded(d.t.Tx) && l.Email == name && own != name {
+				s.Keys = append(s.Keys, own)
+			}
+		}
+	}
+	s.Others = slices.DeleteFunc(slices.Concat(best, others), func(m Match) bool { return s.Has(m.Principal) || m.Entity != nil && m.Logins == nil })
+	return s, nil
+}
+
+func (d *Directory) keyOf(s *Scope, accessor, name string) string {
+	if issuer.Recorded(d.t.Tx) && slices.ContainsFunc(d.Covered(name), func(m Match) bool { return !s.Has(m.Principal) }) {
+		return issuer.LoginKey(accessor, name)
+	}
+	return name
+}
+
+// Suspended returns the suspended names as users see them. It leaves out a login that a plain name covers anyway.
+func (d *Directory) Suspended() (names []string, err error) {
+	keys, err := d.t.Off.Names()
+	plain := func(key string) bool {
+		_, off := slices.BinarySearch(keys, key)
+		return off && issuer.DisplayKey(d.table, key) == key
+	}
+	for _, key := range keys {
+		if plain(key) || !slices.ContainsFunc(d.Covered(key), func(m Match) bool { return slices.ContainsFunc(m.Keys(), plain) }) {
+			names = append(names, issuer.DisplayKey(d.table, key))
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names))), err
+}

@@ -1,0 +1,234 @@
+// Package revoke finds everything that an identity or a token holds or has issued, revokes it, and reports what stays.
+// Suspensions, incidents, alerts and the end of a partner all use it. Start at Progress.Step.
+//
+// Invariant: a revocation is complete only after a scan has found nothing to revoke, on a view that shows the record which
+// stops the target from issuing more.
+package revoke
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/leases"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/wrapped"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/issued"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+// A Target says whose credentials are revoked.
+type Target struct {
+	Keys []string // see issuer.Keys
+	// Services also revokes the service credentials that were issued at Since or later.
+	Services bool
+	Since    time.Time
+}
+
+func (g Target) from() int64 {
+	if g.Since.Unix() <= 0 {
+		return 0
+	}
+	return g.Since.UnixNano()
+}
+
+// covers reports whether an issuer is the target.
+func (g Target) covers(t *leases.Tx, i *storev1.Issuer) (bool, error) {
+	keys, err := issuer.AllKeys(t.Tokens.Rights.People, i)
+	return slices.ContainsFunc(keys, func(key string) bool { return slices.Contains(g.Keys, key) }), err
+}
+
+// perStep bounds the tokens, and the other credentials, that one step revokes.
+const perStep = 10_000
+
+// Found is the result of one scan.
+type Found struct {
+	issued.Report
+	Tokens []*tokens.Token
+
+	t       *leases.Tx
+	target  Target
+	batches []*fsm.Batch // each revokes one credential that is no token
+}
+
+// Find scans all credentials. It changes nothing, and needs a view that a quorum has confirmed.
+func Find(t *leases.Tx, target Target) (*Found, error) {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	defer func(writes bool) { t.Writes = writes }(t.Writes)
+	t.Writes, t.Bare = false, true // a guard on each record would not fit into a batch
+	f := &Found{t: t, target: target}
+	for _, id := range table.IDs() {
+		m := table.ByID[id]
+		if lister, ok := m.Backend.(issued.Lister); ok && !m.Row.Ending {
+			if err := lister.EachIssued(t.Mounts.Call(context.Background(), m), func(c issued.Credential) error { return f.inMount(m, c) }); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return f, errors.Join(
+		txn.Each(t.View, fsm.Records, fsm.Key{byte(txn.SpaceToken)}, f.token),
+		wrapped.Each(t.Tx, f.link),
+		txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, f.lease))
+}
+
+// A verdict is what a revocation does with a credential.
+type verdict int
+
+const (
+	unrelated verdict = iota
+	stays
+	ends
+)
+
+func (f *Found) judge(chain issuer.Chain) (v verdict, err error) {
+	for _, i := range chain {
+		if covered, err := f.target.covers(f.t, i); err != nil {
+			return v, err
+		} else if covered && (!i.Service || f.target.Services && i.At >= f.target.from()) {
+			return ends, nil
+		} else if covered {
+			v = stays
+		}
+	}
+	if v == stays { // a restore may have brought back what an earlier revocation covers
+		if revoked, err := issuer.Revoked(f.t.Tokens.Rights.People, chain); err != nil || revoked {
+			return ends, err
+		}
+	}
+	return v, nil
+}
+
+// report adds a credential to the report.
+func (f *Found) report(v verdict, chain issuer.Chain, item issued.Item) {
+	if len(chain) > 0 && item.Issued.IsZero() {
+		item.Issued = time.Unix(0, chain[len(chain)-1].At).UTC()
+	}
+	switch {
+	case len(chain) == 0:
+		if f.Unknown == nil {
+			f.Unknown = map[issued.Kind]int{}
+		}
+		f.Unknown[item.Kind]++
+	case v == ends && len(f.Revoked) < issued.MaxItems:
+		f.Revoked = append(f.Revoked, item)
+	case v == stays && len(f.Left) == issued.MaxItems:
+		f.More++
+	case v == stays:
+		if item.Why == "" && f.target.Services {
+			item.Why = "a service credential from before " + f.target.Since.UTC().Format(time.RFC3339)
+		} else if item.Why == "" {
+			item.Why = "a service credential: replace it, or revoke all of them with --service-credentials"
+		}
+		f.Left = append(f.Left, item)
+	}
+}
+
+func (f *Found) stage(v verdict, operations ...fsm.Operation) {
+	if v == ends && len(operations) > 0 && len(f.batches) < perStep {
+		f.batches = append(f.batches, &fsm.Batch{Operations: operations})
+	}
+}
+
+func (f *Found) inMount(m *mounts.Mount, c issued.Credential) error {
+	chain, err := issuer.Decode(c.Issuers)
+	if err != nil {
+		return err
+	}
+	if c.Author != nil {
+		author := &storev1.Token{}
+		if proto.Unmarshal(c.Author.Known, author) != nil {
+			return errors.New("reading an author: the record is damaged")
+		}
+		chain = append(author.Issuers, issuer.Of(nil, author))
+	}
+	v, err := f.judge(chain)
+	if err != nil {
+		return err
+	}
+	if c.Manual != "" {
+		v = min(v, stays)
+	}
+	if f.report(v, chain, issued.Item{Kind: c.Kind, Path: m.Path + c.Path, ID: c.ID, Why: c.Manual}); v != ends {
+		return nil
+	}
+	var deletes []fsm.Operation
+	for _, p := range c.Records {
+		key, err := f.t.Barrier.BlindPrefix(txn.SpaceSecret, append([]string{m.ID}, p...))
+		if err != nil {
+			return err
+		}
+		deletes = append(deletes, fsm.Operation{Kind: fsm.OpDeleteRecord, Key: key})
+	}
+	f.stage(v, deletes...)
+	return nil
+}
+
+func (f *Found) token(key fsm.Key) error {
+	token, err := f.t.Tokens.LookUp(f.t.Tokens.IdentityAt(key))
+	if err != nil || token == nil {
+		return err
+	}
+	own, err := f.target.covers(f.t, issuer.Of(token.Key, token.Token))
+	if err != nil {
+		return err
+	}
+	v, err := f.judge(token.Issuers)
+	if (own || v == ends) && len(f.Tokens) < perStep {
+		f.Tokens = append(f.Tokens, token)
+	}
+	// A child is reported through its parent. Only a token that another token created must have an issuer.
+	created := strings.HasPrefix(token.Path, "auth/token/create")
+	if !own && token.Alone() && (created || len(token.Issuers) > 0) {
+		item := issued.Item{Kind: issued.Token, Path: token.Path, ID: token.Accessor, Issued: token.CreatedAt.AsTime()}
+		if created {
+			item.Kind = issued.Orphan
+		}
+		f.report(v, token.Issuers, item)
+	}
+	return err
+}
+
+func (f *Found) link(w *wrapped.Answer) error {
+	if w.Held() != nil || len(w.Issuers) == 0 && strings.HasPrefix(w.CreationPath, mounts.AuthPrefix) {
+		return nil // it holds a request or a credential, which is checked by itself
+	}
+	v, err := f.judge(w.Issuers)
+	f.report(v, w.Issuers, issued.Item{Kind: issued.Link, Path: w.CreationPath, ID: w.Accessor})
+	f.stage(v, fsm.Operation{Kind: fsm.OpRevokeLease, Key: w.Key})
+	return err
+}
+
+// lease covers dynamic credentials that no token owns: those of batch tokens, and those that a restore has kept.
+func (f *Found) lease(key fsm.Key) error {
+	l, usable, err := f.t.View.Lease(key)
+	if err != nil || l == nil || l.Effect == nil {
+		return err
+	}
+	data, err := f.t.LeaseData(key, l)
+	if err != nil {
+		return err
+	}
+	v, err := f.judge(data.Issuers)
+	switch {
+	case usable || l.State == fsm.LeasePending && l.Owner == nil:
+		if v == ends || l.Owner == nil {
+			f.report(v, data.Issuers, issued.Item{Kind: issued.Lease, Path: data.Id})
+		}
+		f.stage(v, fsm.Operation{Kind: fsm.OpRevokeLease, Key: bytes.Clone(key)})
+	case v == ends && len(f.Pending) < issued.MaxItems:
+		f.Pending = append(f.Pending, data.Id)
+	}
+	return err
+}

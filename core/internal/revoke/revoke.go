@@ -1,0 +1,126 @@
+package revoke
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/leases"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/internal/issued"
+)
+
+// Suspend stages that the target can neither log in nor issue anything. Progress.Step follows after the commit.
+func Suspend(t *leases.Tx, target Target) error {
+	for _, key := range target.Keys {
+		if off, err := t.Tokens.Off.Any([]string{key}); err != nil {
+			return err
+		} else if !off {
+			if err := t.Tokens.Off.Add(key); err != nil {
+				return err
+			}
+		}
+	}
+	return cutServices(t, target)
+}
+
+// Cut stages the revocation of what the target has issued so far. Progress.Step follows after the commit.
+func Cut(t *leases.Tx, target Target) error {
+	for _, key := range target.Keys {
+		if err := issuer.Cut(t.Tx, issued.Personal, key, 0); err != nil {
+			return err
+		}
+	}
+	return cutServices(t, target)
+}
+
+func cutServices(t *leases.Tx, target Target) error {
+	if !target.Services {
+		return nil
+	}
+	for _, key := range target.Keys {
+		if err := issuer.Cut(t.Tx, issued.Service, key, target.from()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Progress accumulates the steps of one revocation. A request keeps it in engine.Memory.
+type Progress struct {
+	Target Target
+
+	spared  []issued.Item
+	tokens  map[string]int // revoked, by mount id
+	revoked []issued.Item
+}
+
+// Spare stages that an orphan token, with which somebody responds to a leak, is no longer attributed to the target.
+// Otherwise the response to a leaked root token would revoke the token that has replaced it.
+func (p *Progress) Spare(t *leases.Tx, token *tokens.Token) error {
+	if p.spared = nil; token == nil || token.Batch() || !token.Alone() || token.UsesLeft > 0 {
+		return nil
+	}
+	if v, err := (&Found{t: t, target: p.Target}).judge(token.Issuers); err != nil || v != ends {
+		return err
+	}
+	row := txn.CloneMessage(token.Token)
+	row.Issuers = issuer.Chain{issuer.Of(token.Key, token.Token)}
+	p.spared = []issued.Item{{Kind: issued.Orphan, Path: token.Path, ID: token.Accessor, Issued: token.CreatedAt.AsTime(), Why: "the token of whoever revokes"}}
+	return t.PutMessage(token.Key, row, token.LeaseKey)
+}
+
+// A Result is the outcome of a complete revocation.
+type Result struct {
+	issued.Report
+	Tokens map[string]int // how many were revoked, by mount id
+}
+
+// Preview is the result that revoking would have.
+func (f *Found) Preview() *Result { return &Result{f.Report, count(nil, f.Tokens)} }
+
+// Step revokes what a scan finds. It returns nil if it must be called again, on a view that shows this step's effects.
+// It needs the transaction of a request or of upkeep.Cluster.Step, because credentials are revoked before the batch commits.
+func (p *Progress) Step(t *leases.Tx) (*Result, error) {
+	found, err := Find(t, p.Target)
+	if err != nil {
+		return nil, err
+	}
+	callers, others, err := t.Apart(found.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	if len(others) > 0 || len(found.batches) > 0 {
+		t.EndFirst(others)
+		leases.CommitFirst(t, found.batches)
+		t.First = append(t.First, func(context.Context) error {
+			p.tokens, p.revoked = count(p.tokens, others), union(p.revoked, found.Revoked)
+			return nil
+		})
+		return nil, tokens.Remember(t.Tokens, p.Target.Keys[0], others)
+	}
+	r := &Result{found.Report, count(p.tokens, callers)}
+	r.Revoked, r.Left = union(p.revoked, found.Revoked), slices.Concat(p.spared, found.Left)
+	return r, t.EndWith(callers) // the caller's own token must last until the request ends
+}
+
+func count(before map[string]int, all []*tokens.Token) map[string]int {
+	sum := map[string]int{}
+	maps.Copy(sum, before)
+	for _, token := range all {
+		sum[token.Mount]++
+	}
+	return sum
+}
+
+func union(all, more []issued.Item) []issued.Item {
+	all = slices.Clone(all)
+	for _, item := range more {
+		if len(all) < issued.MaxItems && !slices.Contains(all, item) {
+			all = append(all, item)
+		}
+	}
+	return all
+}

@@ -1,0 +1,357 @@
+package core_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/auth/cert"
+	"github.com/conclave-secrets/conclave/auth/cert/certtest"
+	"github.com/conclave-secrets/conclave/auth/jose/josetest"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/identity"
+	"github.com/conclave-secrets/conclave/core/wrapped"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/issued"
+	"github.com/conclave-secrets/conclave/internal/pathname"
+)
+
+// A revocationCluster has four auth methods, whose users may read a secret and issue every kind of credential.
+type revocationCluster struct {
+	*office
+	signer josetest.Signer
+}
+
+var revocationCertificates = sync.OnceValue(func() (c struct{ ca, leaf certtest.Holder }) {
+	c.ca = certtest.Holder{}.Authority("ca")
+	c.leaf = c.ca.Issue(certtest.Named("build.example.test"))
+	return c
+})
+
+func newRevocationCluster(t *testing.T) *revocationCluster {
+	r := newOldRevocationCluster(t)
+	r.raise()
+	r.admin("auth/approle/role/deploy/custom-secret-id", `{"secret_id": "the-secret-id-of-deploy"}`)
+	return r
+}
+
+// newOldRevocationCluster stays at the first feature level.
+func newOldRevocationCluster(t *testing.T) *revocationCluster {
+	r := &revocationCluster{newOfficeWith(t, map[string]engine.Backend{"identity": identity.Backend{}, "agency": agency{newWorld()}, "cert": cert.New(time.Now)}),
+		josetest.NewSigner("ES256", "")}
+	r.policy("issues", `path "secret/*" { capabilities = ["read"] }
+		path "acct/*" { capabilities = ["update"] }
+		path "auth/*" { capabilities = ["update"] }`)
+	r.admin("secret/data/a", `{"data": {"password": "value"}}`)
+	r.admin("sys/mounts/acct", `{"type": "agency"}`)
+	for _, method := range []string{"jwt", "approle", "cert", "userpass"} {
+		r.admin("sys/auth/"+method, `{"type": %q}`, method)
+	}
+	r.admin("auth/jwt/config", `{"jwt_validation_pubkeys": [%q]}`, josetest.PEM(r.signer.Key.Public()))
+	for _, role := range []string{"people", "machines"} {
+		r.admin("auth/jwt/role/"+role, `{"role_type": "jwt", "user_claim": "sub", "bound_audiences": "c", "token_policies": "issues"}`)
+	}
+	for _, role := range []string{"deploy", "service"} {
+		r.admin("auth/approle/role/"+role, `{"role_id": "id-%s", "token_policies": "issues"}`, role)
+	}
+	r.admin("auth/cert/certs/hosts", `{"certificate": %q, "token_policies": "issues"}`, revocationCertificates().ca.PEM())
+	r.admin("auth/token/roles/services", `{"orphan": true, "allowed_policies": "issues", "renewable": false}`)
+	return r
+}
+
+func responseOf[T any](t *testing.T, r *core.Reply) (v T) {
+	t.Helper()
+	raw, err := engine.MarshalJSON(r.Data)
+	if err == nil {
+		err = json.Unmarshal(raw, &v)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+// must advances log time first, because a real leader gives each entry a later time than the last.
+func (r *revocationCluster) must(c core.Caller, verb engine.Verb, path, body string) *core.Reply {
+	r.t.Helper()
+	r.single().Advance(time.Millisecond)
+	return r.office.must(c, verb, path, body)
+}
+
+func (r *revocationCluster) admin(path, format string, args ...any) *core.Reply {
+	r.t.Helper()
+	return r.must(r.root, write, path, fmt.Sprintf(format, args...))
+}
+
+func (r *revocationCluster) fails(c core.Caller, verb engine.Verb, path, body, want string) {
+	r.t.Helper()
+	if _, err := r.do(c, verb, path, body); err == nil || !strings.Contains(err.Error(), want) {
+		r.t.Errorf("%v %s: got %v, want an error with %q", verb, path, err, want)
+	}
+}
+
+func (r *revocationCluster) jwt(role, subject, email string) string {
+	claims := map[string]any{"sub": subject, "aud": "c", "email": email, "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}
+	return fmt.Sprintf(`{"role": %q, "jwt": %q}`, role, r.signer.Token(r.t, claims))
+}
+
+func (r *revocationCluster) sso(subject string) core.Caller {
+	r.t.Helper()
+	return callerOf(r.must(core.Caller{}, write, "auth/jwt/login", r.jwt("people", subject, "")).Auth)
+}
+
+func (r *revocationCluster) addUser(name string) {
+	r.admin("auth/userpass/users/"+name, `{"password": "first-password", "token_policies": "issues"}`)
+}
+
+func (r *revocationCluster) reads(c core.Caller) bool {
+	_, err := r.do(c, engine.VerbRead, "secret/data/a", "")
+	return err == nil
+}
+
+func (r *revocationCluster) orphan(c core.Caller) core.Caller {
+	return callerOf(r.must(c, write, "auth/token/create-orphan", "{}").Auth)
+}
+
+func (r *revocationCluster) share(c core.Caller) *wrapped.WrapInfo {
+	reply, err := r.pipeline.Serve(r.t.Context(), c, core.Request{Verb: engine.VerbRead, Path: "secret/data/a", WrapTTL: time.Hour})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return reply.Wrap
+}
+
+// linkOpens does not use the link up.
+func (r *revocationCluster) linkOpens(w *wrapped.WrapInfo) bool {
+	_, err := r.do(core.Caller{Token: w.Token}, write, "sys/wrapping/lookup", "")
+	return err == nil
+}
+
+func (r *revocationCluster) leaseActive(id string) bool {
+	_, err := r.renews(id, time.Minute)
+	return err == nil
+}
+
+func (r *revocationCluster) secretID(c core.Caller, mount string) (id, accessor string) {
+	s := responseOf[struct {
+		ID       string `json:"secret_id"`
+		Accessor string `json:"secret_id_accessor"`
+	}](r.t, r.must(c, write, "auth/"+mount+"/role/service/secret-id", "{}"))
+	return s.ID, s.Accessor
+}
+
+// serviceLogin returns nil if the login is denied.
+func (r *revocationCluster) serviceLogin(mount, secretID string) *core.Auth {
+	reply, err := r.do(core.Caller{}, write, "auth/"+mount+"/login", `{"role_id": "id-service", "secret_id": "`+secretID+`"}`)
+	if err != nil {
+		return nil
+	}
+	return reply.Auth
+}
+
+func (r *revocationCluster) entityID(name string) string {
+	return responseOf[struct{ ID string }](r.t, r.must(r.root, engine.VerbRead, "identity/entity/name/"+name, "")).ID
+}
+
+func (r *revocationCluster) suspend(name, body string) issued.Suspension {
+	r.t.Helper()
+	return responseOf[issued.Suspension](r.t, r.must(r.root, write, "sys/identity/off/"+pathname.Escape(name), body))
+}
+
+func TestSuspendingALoginSparesOthersOfItsName(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	id, _ := r.secretID(r.root, "approle")
+	person := r.sso("service")
+	if s := r.suspend("jwt/service", ""); r.reads(person) || r.serviceLogin("approle", id) == nil || s.Name != "jwt/service" {
+		t.Errorf("one login: %+v", s)
+	}
+	if s := r.suspend("service", ""); r.serviceLogin("approle", id) != nil || !slices.Equal(s.Identities, []string{"approle/service", "jwt/service"}) {
+		t.Errorf("the plain name: %+v", s)
+	}
+	r.must(r.root, engine.VerbDelete, "sys/identity/off/approle/service", "")
+	r.fails(core.Caller{}, write, "auth/jwt/login", r.jwt("people", "service", ""), "switched off")
+	if r.serviceLogin("approle", id) == nil {
+		t.Error("the application stays suspended")
+	}
+	r.fails(r.root, write, "identity/entity/name/service", `{"disabled": true}`, "several identities")
+}
+
+func TestUnknownNames(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	r.sso("dana")
+	if w := r.admin("sys/identity/off/jwt/dena", "").Warnings; len(w) != 1 || !strings.HasPrefix(w[0], "nobody matched this name (did you mean jwt/dana?)") {
+		t.Errorf("warnings: %q", w)
+	}
+	r.fails(core.Caller{}, write, "auth/jwt/login", r.jwt("people", "dena", ""), "switched off")
+	r.suspend("new@example.test", "")
+	r.fails(core.Caller{}, write, "auth/jwt/login", r.jwt("people", "00u7", "New@example.test"), "switched off")
+	r.fails(r.root, write, "identity/entity/name/jwt/danna", `{"disabled": true, "resolve": true}`, "did you mean jwt/dana")
+	r.fails(r.root, engine.VerbDelete, "identity/entity/name/danna", `{"resolve": true}`, "did you mean jwt/dana")
+	r.must(r.root, engine.VerbDelete, "identity/entity/name/danna", "") // as Vault's clients expect
+}
+
+func TestSpellingsDoNotBypassPolicies(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	boss := r.sso("boss")
+	r.admin("identity/entity/name/boss", "{}")
+	r.admin("identity/entity-alias", `{"canonical_id": "boss", "mount_accessor": "jwt", "name": "boss"}`)
+	helpdesk := r.with("helpdesk", `path "sys/identity/off/*" { capabilities = ["update", "sudo"] }
+		path "sys/identity/off/boss" { capabilities = ["deny"] }
+		path "identity/entity/name/*" { capabilities = ["update"] }
+		path "identity/entity/name/boss" { capabilities = ["deny"] }`)
+	for _, spelling := range []string{"BOSS", "jwt/boss", "jwt-boss", r.entityID("boss")} {
+		r.fails(helpdesk, write, "sys/identity/off/"+spelling, "", "denied")
+		r.fails(helpdesk, write, "identity/entity/name/"+spelling, `{"disabled": true}`, "denied")
+	}
+	dana := r.sso("dana")
+	if r.must(helpdesk, write, "sys/identity/off/jwt/dana", ""); !r.reads(boss) || r.reads(dana) {
+		t.Error("the wrong user was suspended")
+	}
+}
+
+func TestDisabledEntity(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	dana := r.sso("dana")
+	orphan, link := r.orphan(dana), r.share(dana)
+	want := func(when string, access bool) {
+		if r.reads(dana) != access || r.reads(orphan) != access || r.linkOpens(link) != access {
+			t.Errorf("%s: token %v, orphan %v, link %v", when, r.reads(dana), r.reads(orphan), r.linkOpens(link))
+		}
+	}
+	for _, disabled := range []bool{true, false, true} {
+		r.admin("identity/entity/name/jwt/dana", `{"disabled": %v}`, disabled)
+		want(fmt.Sprint("disabled is ", disabled), !disabled)
+	}
+	r.must(r.root, engine.VerbDelete, "identity/entity/name/jwt/dana", "")
+	want("deleted", false)
+	r.fails(core.Caller{}, write, "auth/jwt/login", r.jwt("people", "dana", ""), "switched off")
+	r.must(r.root, engine.VerbDelete, "sys/identity/off/dana", "")
+	r.sso("dana")
+}
+
+func TestJoiningASuspendedEntityRevokes(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	token := r.sso("00u1")
+	lease := r.must(token, write, "acct/creds/pg", `{"name": "a"}`).LeaseID
+	r.admin("identity/entity/name/dana", "{}")
+	r.suspend("dana", "")
+	r.admin("identity/entity-alias", `{"canonical_id": "dana", "mount_accessor": "jwt", "name": "00u1"}`)
+	r.must(r.root, engine.VerbDelete, "sys/identity/off/dana", "")
+	if r.reads(token) || r.leaseActive(lease) || !r.reads(r.sso("00u1")) {
+		t.Error("the old token or its lease is valid, or a new login is not")
+	}
+}
+
+func TestDeletedPartnerKeepsNoBatchToken(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	orphan := r.orphan(r.sso("acme"))
+	r.admin("sys/auth/jwt/tune", `{"token_type": "batch"}`)
+	r.admin("sys/partners/acme", `{%s, "identity": "jwt-acme"}`, acmeTerms)
+	batch := r.sso("acme")
+	r.admin("sys/partners/acme/end", "")
+	r.must(r.root, engine.VerbDelete, "sys/partners/acme", "")
+	if r.reads(batch) || r.reads(orphan) || !r.reads(r.sso("acme")) {
+		t.Errorf("batch token %v, orphan %v, or a new login fails", r.reads(batch), r.reads(orphan))
+	}
+}
+
+func TestPasswordResetRevokesSessions(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"service", "batch"} {
+		r := newRevocationCluster(t)
+		r.admin("sys/auth/userpass/tune", `{"token_type": %q}`, kind)
+		r.addUser("erin")
+		logIn := func(password string) core.Caller {
+			return callerOf(r.must(core.Caller{}, write, "auth/userpass/login/erin", `{"password": "`+password+`"}`).Auth)
+		}
+		session := logIn("first-password")
+		r.addUser("erin")
+		r.must(session, write, "auth/userpass/users/erin/password", `{"password": "her-own"}`)
+		if r.admin("auth/userpass/users/erin/password", `{"password": "kept", "keep_tokens": true}`); !r.reads(session) {
+			t.Errorf("%s: the same password, her own change or keep_tokens has revoked the session", kind)
+		}
+		if r.admin("auth/userpass/users/erin/password", `{"password": "reset"}`); r.reads(session) || !r.reads(logIn("reset")) {
+			t.Errorf("%s: the old session is valid, or a new one is not", kind)
+		}
+	}
+}
+
+func TestInvitationsFollowTheirIssuer(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	dana := r.sso("dana")
+	invite := func(name string) string {
+		return `{"password": "a-long-password", "code": "` + responseOf[struct{ Code string }](t, r.must(dana, write, "auth/userpass/invite/"+name, "{}")).Code + `"}`
+	}
+	r.must(core.Caller{}, write, "auth/userpass/invitation/used", invite("used"))
+	open := invite("open")
+	s := r.suspend("dana", "")
+	if fmt.Sprint(s.Revoked, s.Left) != "[invitation auth/userpass/users/open] [password auth/userpass/users/used]" {
+		t.Errorf("revoked %v, left %v", s.Revoked, s.Left)
+	}
+	r.must(r.root, engine.VerbDelete, "sys/identity/off/dana", "")
+	r.fails(core.Caller{}, write, "auth/userpass/invitation/open", open, "revoked")
+}
+
+// The origin of a long chain of orphans stays known. Service credentials from before the leak, and the responder's token, are listed.
+func TestLeakedTokenIsFollowed(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	leaked, a := r.token(`{"policies": "issues"}`)
+	earlier, _ := r.secretID(leaked, "approle")
+	r.single().Advance(2 * time.Hour)
+	last, responder := leaked, r.orphan(leaked)
+	for range 20 {
+		last = r.orphan(last)
+	}
+	later, _ := r.secretID(last, "approle")
+	report := responseOf[issued.Report](t, r.must(responder, write, "auth/token/revoke-accessor",
+		`{"accessor": "`+a.Token.Accessor+`", "service_credentials": true, "since": "1h"}`))
+	if r.reads(leaked) || r.reads(last) || r.serviceLogin("approle", later) != nil || len(report.Revoked) != 21 {
+		t.Errorf("something works after revoking %v", report.Revoked)
+	}
+	if !r.reads(r.orphan(responder)) || r.serviceLogin("approle", earlier) == nil || len(report.Left) != 2 {
+		t.Errorf("left: %v", report.Left)
+	}
+}
+
+func TestShareLinksBelongToTheirAuthor(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	link, other := r.share(r.sso("dana")), r.sso("erin")
+	list := func(c core.Caller) []issued.ShareLink {
+		return responseOf[issued.Links](t, r.must(c, engine.VerbRead, "sys/wrapping/links", "")).Links
+	}
+	if all := list(r.root); len(all) != 1 || all[0].By != "jwt/dana" || len(list(other)) != 0 || len(list(r.sso("dana"))) != 1 {
+		t.Errorf("links: %+v", all)
+	}
+	body := `{"accessor": "` + link.Accessor + `"}`
+	r.fails(other, write, "sys/wrapping/revoke", body, "no unopened link")
+	if r.must(r.sso("dana"), write, "sys/wrapping/revoke", body); r.linkOpens(link) {
+		t.Error("the revoked link opens")
+	}
+}
+
+func TestIssuersOfEarlierReleasesAreUnknown(t *testing.T) {
+	t.Parallel()
+	r := newOldRevocationCluster(t)
+	dana := r.sso("dana")
+	r.orphan(dana)
+	r.share(dana)
+	r.secretID(dana, "approle")
+	r.fails(r.root, write, "sys/identity/off/jwt/people", "", "upgrade all nodes")
+	r.raise()
+	if s := r.suspend("jwt/people", ""); r.reads(dana) || fmt.Sprint(s.Unknown) != "map[orphan token:1 secret id:1 share link:1]" {
+		t.Errorf("%+v", s)
+	}
+}

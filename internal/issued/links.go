@@ -1,0 +1,18 @@
+package issued
+
+import "time"
+
+// Links is the response of sys/wrapping/links.
+type Links struct {
+	Links []ShareLink `json:"links" doc:"the newest 1000"`
+	More  int         `json:"more,omitempty" doc:"how many are not listed"`
+}
+
+// A ShareLink is a wrapping token that nobody has opened.
+type ShareLink struct {
+	Accessor string    `json:"accessor"`
+	By       string    `json:"issued_by"`
+	Path     string    `json:"creation_path"`
+	Created  time.Time `json:"created"`
+	Expires  time.Time `json:"expires"`
+}
