@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
@@ -26,7 +27,10 @@ func (t asker) Author(c *engine.Call, path string, verbs ...engine.Verb) (*engin
 	}
 	own := t.Tokens.Who.Token
 	known := &storev1.Token{Name: own.Name, Root: own.Root, CreatedAt: own.CreatedAt, Policies: own.Policies, Metadata: own.Metadata,
-		Role: own.Role, Mount: own.Mount, Alias: own.Alias}
+		Role: own.Role, Mount: own.Mount, Alias: own.Alias, LoginBy: own.LoginBy, Email: own.Email}
+	if issuer.Recorded(&t.Tx) {
+		known.Issuers = issuer.Extend(&t.Tx, t.Tokens.Who.Key, own.Token)
+	}
 	table, err := t.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -61,6 +65,11 @@ func (t asker) Lost(c *engine.Call, a *engine.Author, path string, verbs ...engi
 	known := &storev1.Token{}
 	if err := proto.Unmarshal(a.Known, known); err != nil {
 		return "", errors.New("reading an author: the record is damaged") // the library's error may quote it
+	}
+	self := issuer.Of(nil, known)
+	self.At = int64(t.View.Time()) + 1 // only a present suspension counts, because the author can log in again after it
+	if suspended, err := issuer.Invalid(&t.People, issuer.Chain{self}); err != nil || suspended {
+		return "is suspended or disabled", err
 	}
 	now, lost, err := t.authorNow(c.Context, known)
 	if err != nil || lost != "" {

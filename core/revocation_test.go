@@ -256,7 +256,7 @@ func TestDeletedPartnerKeepsNoBatchToken(t *testing.T) {
 	r := newRevocationCluster(t)
 	orphan := r.orphan(r.sso("acme"))
 	r.admin("sys/auth/jwt/tune", `{"token_type": "batch"}`)
-	r.admin("sys/partners/acme", `{%s, "identity": "jwt-acme"}`, acmeTerms)
+	r.admin("sys/partners/acme", `{"paths": "secret/data/a", "until": "1h", "purpose": "audit", "sponsor": "dana", "identity": "jwt-acme"}`)
 	batch := r.sso("acme")
 	r.admin("sys/partners/acme/end", "")
 	r.must(r.root, engine.VerbDelete, "sys/partners/acme", "")

@@ -334,6 +334,8 @@ type Bearer struct {
 	Made      time.Time `json:"made,omitzero" doc:"of a token"`
 	Tokens    int       `json:"tokens" doc:"with their children"`
 	Leases    []string  `json:"leases" doc:"the first 100"`
+	Logins    []string  `json:"logins,omitempty" doc:"all logins of its entity; of a role, those that are known to have used it"`
+	Issued    []string  `json:"issued,omitempty" doc:"what it has issued, and whether that is revoked with it"`
 }
 
 // Limits of an incident.

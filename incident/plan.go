@@ -78,7 +78,9 @@ func beyond(ctx context.Context, api API, i *Incident, who string) (*Incident, e
 }
 
 func (p *planner) gap(format string, args ...any) {
-	p.Scope.Gaps = append(p.Scope.Gaps, fmt.Sprintf(format, args...))
+	if text := fmt.Sprintf(format, args...); !slices.Contains(p.Scope.Gaps, text) {
+		p.Scope.Gaps = append(p.Scope.Gaps, text)
+	}
 }
 
 func (p *planner) ofFinding(id string) error {
@@ -206,7 +208,8 @@ func (p *planner) addSecret(d *insight.Detail) {
 
 func (p *planner) bearer(by, value string) (*Bearer, error) {
 	b := &Bearer{}
-	err := p.api.Do(p.ctx, engine.VerbWrite, Mount+"/bearer", map[string]any{by: value}, b)
+	err := p.api.Do(p.ctx, engine.VerbWrite, Mount+"/bearer", map[string]any{by: value, "since": p.Since.Format(time.RFC3339)}, b)
+	p.Scope.Gaps = append(p.Scope.Gaps, b.Issued...)
 	if err == nil && b.Own && !p.Drill {
 		err = errOwn
 	}
@@ -218,15 +221,10 @@ func (p *planner) bearer(by, value string) (*Bearer, error) {
 }
 
 func (p *planner) freeze(who string) (*Bearer, error) {
-	if did, err := p.identity(who); err == nil { // it knows names without their mount, too
-		who = did.Who
-	} else if !p.api.Missing(err) {
-		return nil, err
-	}
 	b, err := p.bearer("identity", who)
 	switch {
 	case p.api.Missing(err):
-		return nil, &Refusal{"no identity has the name " + who, "Name the mount of its login and the name there, such as userpass/ann or approle/web."}
+		return nil, &Refusal{who + ": " + err.Error(), "Name the mount of its login and the name there, such as userpass/ann or approle/web."}
 	case err != nil:
 		return nil, err
 	case b.Login:
@@ -276,10 +274,28 @@ func (p *planner) ofToken() error {
 	return p.addThief(b)
 }
 
+const maxLogins = 50
+
 // addThief adds what somebody has read. He may read more until he is locked out, so a last step looks again.
 func (p *planner) addThief(b *Bearer) error {
-	p.add(Step{Kind: Recheck, Target: b.Who})
-	return p.addReads(b, p.knows)
+	logins := b.Logins
+	if len(logins) == 0 {
+		logins = []string{b.Who}
+	} else if len(logins) > maxLogins {
+		p.gap("Reads are known only for %d of the %d logins of %s.", maxLogins, len(logins), b.Who)
+	}
+	logName := b.LogName
+	for _, who := range logins[:min(len(logins), maxLogins)] {
+		p.add(Step{Kind: Recheck, Target: who})
+		if err := p.addReads(&Bearer{Who: who}, p.knows); err != nil {
+			return err
+		}
+		if who == b.Who {
+			logName = cmp.Or(logName, p.Scope.LogName)
+		}
+	}
+	p.Scope.Who, p.Scope.LogName = b.Who, logName
+	return nil
 }
 
 // addReads adds the secrets that somebody has read, and that are not known.
@@ -296,7 +312,7 @@ func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 		p.noteSpan(did.Basis)
 	}
 	secrets := slices.DeleteFunc(p.readSince(did, p.Since), known)
-	for _, path := range secrets[:min(len(secrets), MaxSecrets)] {
+	for _, path := range secrets[:min(len(secrets), max(0, MaxSecrets-len(p.Scope.Secrets)))] {
 		d, err := detailOf(p.ctx, p.api, path)
 		if p.api.Missing(err) {
 			p.gap("%s was read, and is deleted. Its value may still be valid where it was used.", path)

@@ -7,10 +7,14 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/issued"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 )
 
 // A Runner carries out the steps of incidents.
@@ -193,7 +197,7 @@ func (r Runner) thaw(ctx context.Context, all Lines, i *Incident, s Step) (note 
 	if !ours {
 		return "it stays off, because no incident has switched it off", nil
 	}
-	return "it can log in again", r.API.Do(ctx, engine.VerbDelete, offPath+b.Name, nil, nil)
+	return "it can log in again", r.API.Do(ctx, engine.VerbDelete, offPath+pathname.Escape(b.Name), nil, nil)
 }
 
 // skew allows for the clocks of two nodes, of which one dates a step and the other its effect.
@@ -224,7 +228,7 @@ const wasOn, wasOff = 1, 2
 // bearer asks who has an identity or an accessor.
 func (r Runner) bearer(ctx context.Context, by, value string) (*Bearer, error) {
 	b := &Bearer{}
-	return b, r.API.Do(ctx, engine.VerbWrite, Mount+"/bearer", map[string]any{by: value}, b)
+	return b, r.API.Do(ctx, engine.VerbWrite, Mount+"/bearer", map[string]any{by: value, "unseen": true}, b)
 }
 
 // An attempt is one try at a step.
@@ -308,20 +312,41 @@ func (x *attempt) freeze() error {
 	if err := x.begin(map[bool]uint64{true: wasOn, false: wasOff}[b.OffSince.IsZero()]); err != nil {
 		return err
 	}
-	return x.write(offPath+b.Name, nil, "sudo")
+	return x.revoke(offPath+pathname.Escape(b.Name), map[string]any{}, "sudo")
+}
+
+// revoke sends a revocation that follows all that was issued since the leak, and notes what it leaves.
+func (x *attempt) revoke(path string, fields map[string]any, capabilities ...string) error {
+	if x.incident.Drill {
+		return x.write(path, nil, capabilities...)
+	}
+	fields["service_credentials"], fields["since"] = true, x.incident.Since.Format(time.RFC3339)
+	var report issued.Report
+	err := x.API.Do(x.ctx, engine.VerbWrite, path, fields, &report)
+	var notes []string
+	if n := len(report.Revoked); n > 0 {
+		notes = append(notes, "revoked "+show.Count(n, "credential")+" that it issued")
+	}
+	if n := len(report.Left) + report.More; n > 0 {
+		notes = append(notes, fmt.Sprintf("not revoked: %d, such as %.120s", n, report.Left[0]))
+	}
+	if n := len(report.Pending); n > 0 {
+		notes = append(notes, show.Count(n, "lease")+" not yet removed from external systems")
+	}
+	x.result = strings.Join(notes, "; ")
+	return err
 }
 
 func (x *attempt) revokeToken() error {
 	b, err := x.bearer(x.ctx, "accessor", x.step.Target)
 	switch {
-	case x.API.Missing(err): // it has ended
-		return nil
+	case x.API.Missing(err): // it has ended, but what it issued may not have
 	case err != nil:
 		return err
 	case b.Own:
 		return errOwn
 	}
-	return x.write("auth/token/revoke-accessor", map[string]any{"accessor": x.step.Target})
+	return x.revoke("auth/token/revoke-accessor", map[string]any{"accessor": x.step.Target})
 }
 
 // recheck waits until the thief's last reads are counted, and adds steps for the secrets that are new.

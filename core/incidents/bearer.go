@@ -2,9 +2,14 @@ package incidents
 
 import (
 	"cmp"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/principal"
+	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -18,6 +23,8 @@ type bearerRequest struct {
 	Token    engine.Text `json:"token" secret:"true" doc:"the text of a token"`
 	Accessor engine.Text `json:"accessor" doc:"or its accessor"`
 	Identity engine.Text `json:"identity" doc:"or an identity, such as userpass/ann"`
+	Unseen   engine.Bool `json:"unseen" doc:"accept MOUNT/NAME although no account, stored token or usage has that name"`
+	Since    engine.Text `json:"since" doc:"the start of the leak, as in RFC 3339: service credentials issued since then count as revoked"`
 }
 
 // Bounds of what is looked at, and told.
@@ -33,12 +40,26 @@ func tellBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 		return nil, err
 	}
 	b := &incident.Bearer{Accessors: []string{}, Leases: []string{}}
-	var found []*tokens.Token
-	if q.Identity != "" {
-		found, err = ofIdentity(c, table, string(q.Identity), b)
-	} else {
-		found, err = ofToken(c, table, q, b)
+	target := revoke.Target{Services: true}
+	if q.Since != "" {
+		if target.Since, err = time.Parse(time.RFC3339, string(q.Since)); err != nil {
+			return nil, invalid("since must be a time such as 2026-03-01T12:00:00Z")
+		}
 	}
+	if q.Identity != "" {
+		target.Keys, err = ofIdentity(c, table, q, b)
+	} else {
+		target.Keys, err = ofToken(c, table, q, b)
+	}
+	if err != nil {
+		return nil, err
+	}
+	all, err := revoke.Find(&c.Leases, target)
+	if err != nil {
+		return nil, err
+	}
+	found := all.WithoutCaller()
+	b.Issued = all.Summary()
 	seen := map[string]bool{}
 	for _, token := range found {
 		if b.Root = b.Root || token.Root; token.Bearer(table) == b.Who {
@@ -51,7 +72,7 @@ func tellBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 	return b, err
 }
 
-func ofToken(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident.Bearer) (_ []*tokens.Token, err error) {
+func ofToken(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident.Bearer) (keys []string, err error) {
 	var token *tokens.Token
 	if q.Accessor != "" {
 		token, err = c.Tokens.TokenByAccessor(string(q.Accessor))
@@ -64,11 +85,13 @@ func ofToken(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident.Be
 	b.Who, b.Made = token.Bearer(table), token.CreatedAt.AsTime()
 	b.Name, b.Login = nameOf(table, b.Who)
 	if token.Batch() {
-		b.Own = b.Login && c.Tokens.Who.Token.IsOf(b.Name)
+		if b.LogName = token.LogName(); b.Login {
+			return ofIdentity(c, table, &bearerRequest{Identity: engine.Text(b.Who), Unseen: true}, b)
+		}
 	} else {
 		b.Accessors = append(b.Accessors, token.Accessor)
 	}
-	return []*tokens.Token{token}, nil
+	return []string{issuer.TokenKey(token.Key)}, nil
 }
 
 // nameOf returns what follows the mount in an identity. login is false for tokens that no login has given.
@@ -80,29 +103,46 @@ func nameOf(table *mounts.Table, who string) (name string, login bool) {
 	return name, m.Type != "token"
 }
 
-func ofIdentity(c *core.Call, table *mounts.Table, who string, b *incident.Bearer) ([]*tokens.Token, error) {
-	if b.Name, b.Login = nameOf(table, who); b.Name == "" {
-		return nil, &engine.NotFoundError{What: "login of this identity"}
-	}
-	if !b.Login {
-		b.Who = who
-		found, err := tokens.Where(&c.Tokens, maxAccessors+1, func(t *tokens.Token) bool { return t.Bearer(table) == who })
-		if len(found) > maxAccessors {
-			return nil, invalid("more than 100 tokens have this name: open the incident for one of them, by its accessor")
-		}
-		for _, token := range found {
-			accessor, failure := tokens.AccessorOf(c.Tokens.Barrier, token.Key)
-			b.Accessors, err = append(b.Accessors, accessor), cmp.Or(err, failure)
-		}
-		return found, err
-	}
-	b.Who = strings.TrimSuffix(who, b.Name) + strings.ToLower(b.Name)
-	b.Name, b.Own = strings.ToLower(b.Name), c.Tokens.Who.Token.IsOf(b.Name)
-	var err error
-	if b.OffSince, err = c.Tokens.Off.Since(b.Name); err != nil {
+func ofIdentity(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident.Bearer) (keys []string, err error) {
+	d, err := principal.Load(&c.Tokens)
+	if err != nil {
 		return nil, err
 	}
-	return c.Tokens.TokensOf(b.Name, maxTokens)
+	text := string(q.Identity)
+	best, _ := d.Find(text)
+	if name, login := nameOf(table, text); len(best) == 0 && login && name != "" && bool(q.Unseen) {
+		b.Who = text
+	} else if _, err := d.Displays(text); err != nil {
+		return nil, err
+	} else if b.Who = best[0].Name(); best[0].Logins == nil && best[0].Entity != nil {
+		return nil, invalid("this entity has no logins: name a login, such as userpass/ann")
+	} else if best[0].Logins == nil && best[0].RoleKey == "" {
+		return ofTokensNamed(c, table, b)
+	}
+	scope, err := d.Scope(b.Who)
+	if err != nil {
+		return nil, err
+	}
+	if b.Logins = scope.Names(); len(best) > 0 && best[0].RoleKey != "" {
+		b.Logins = best[0].Members
+	}
+	b.Name, b.Login, b.Own = issuer.DisplayKey(table, scope.Keys[0]), true, slices.ContainsFunc(scope.Keys, c.Tokens.Who.Token.IsOf)
+	b.OffSince, err = issuer.SuspendedSince(c.Tokens.Tx, scope.AllKeys())
+	return scope.Keys, err
+}
+
+// ofTokensNamed is ofIdentity for tokens that no login has given.
+func ofTokensNamed(c *core.Call, table *mounts.Table, b *incident.Bearer) (keys []string, err error) {
+	b.Name, _ = nameOf(table, b.Who)
+	found, err := tokens.Where(&c.Tokens, maxAccessors+1, func(t *tokens.Token) bool { return t.Bearer(table) == b.Who })
+	if len(found) > maxAccessors {
+		return nil, invalid("more than 100 tokens have this name: open the incident for one of them, by its accessor")
+	}
+	for _, token := range found {
+		accessor, failure := tokens.AccessorOf(c.Tokens.Barrier, token.Key)
+		b.Accessors, keys, err = append(b.Accessors, accessor), append(keys, issuer.TokenKey(token.Key)), cmp.Or(err, failure)
+	}
+	return keys, err
 }
 
 // addOwned counts a lease, and all that ends with it.

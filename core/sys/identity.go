@@ -24,7 +24,6 @@ type personRequest struct {
 type issuedFields struct {
 	Services engine.Bool `json:"service_credentials" doc:"also revoke the service credentials that it has issued"`
 	Since    string      `json:"since" doc:"with service_credentials: only those issued at this time or later, or within a duration such as 24h"`
-	Keep     string      `json:"keep_accessor" doc:"an orphan token that stays valid although it has issued it; the caller's own by default"`
 }
 
 func (f issuedFields) target(c *core.Call, keys []string) (revoke.Target, error) {
@@ -40,12 +39,8 @@ func (f issuedFields) begin(c *core.Call, p *revoke.Progress, keys []string) (er
 	if p.Target, err = f.target(c, keys); err != nil {
 		return err
 	}
-	keep, err := c.Tokens.OwnToken()
-	if f.Keep != "" {
-		keep, err = c.Tokens.TokenByAccessor(f.Keep)
-	}
 	c.Again()
-	return cmp.Or(err, p.Spare(&c.Leases, keep))
+	return revoke.SpareCaller(&c.Leases, p.Target)
 }
 
 type suspendRequest struct {

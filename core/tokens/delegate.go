@@ -25,7 +25,7 @@ func (t *Tx) IdentifyDelegate(key fsm.Key, was *storev1.Token, successor func() 
 			return nil, err
 		}
 	}
-	if ended, err := t.Off.ended(who.Token); err != nil || ended {
+	if ended, err := batchRevoked(t, who.Token); err != nil || ended {
 		return nil, cmp.Or[error](err, fault.Denied("the user was suspended"))
 	}
 	return t.admit(who, t.Caller)

@@ -50,6 +50,26 @@ func (r *Report) Remaining() (lines []string) {
 	return lines
 }
 
+// summarized is how many lines of each kind a Summary has.
+const summarized = 20
+
+// Summary is the start of Revoked and Remaining, for the plan of an incident.
+func (r *Report) Summary() []string {
+	var revoked []string
+	for _, i := range r.Revoked {
+		if i.Kind != Lease { // a plan lists them by itself
+			revoked = append(revoked, fmt.Sprintf("The steps also revoke what it issued: %s.", i))
+		}
+	}
+	cut := func(lines []string) []string {
+		if len(lines) > summarized {
+			return append(lines[:summarized], fmt.Sprintf("And %d more: 'conclave identity show' lists them.", len(lines)-summarized))
+		}
+		return lines
+	}
+	return append(cut(revoked), cut(r.Remaining())...)
+}
+
 // A Suspension is the response of sys/identity/off.
 type Suspension struct {
 	Name       string         `json:"name"`

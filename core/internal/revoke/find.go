@@ -96,7 +96,7 @@ func (f *Found) judge(chain issuer.Chain) (v verdict, err error) {
 	for _, i := range chain {
 		if covered, err := f.target.covers(f.t, i); err != nil {
 			return v, err
-		} else if covered && (!i.Service || f.target.Services && i.At >= f.target.from()) {
+		} else if covered && (!i.Service || f.target.Services && i.At >= f.target.from() && !f.spared(i)) {
 			return ends, nil
 		} else if covered {
 			v = stays
@@ -109,6 +109,9 @@ func (f *Found) judge(chain issuer.Chain) (v verdict, err error) {
 	}
 	return v, nil
 }
+
+// spared reports whether SpareCaller has just dated an issuer.
+func (f *Found) spared(i *storev1.Issuer) bool { return i.At > int64(f.t.View.Time()) }
 
 // report adds a credential to the report.
 func (f *Found) report(v verdict, chain issuer.Chain, item issued.Item) {
@@ -126,7 +129,9 @@ func (f *Found) report(v verdict, chain issuer.Chain, item issued.Item) {
 	case v == stays && len(f.Left) == issued.MaxItems:
 		f.More++
 	case v == stays:
-		if item.Why == "" && f.target.Services {
+		if item.Why == "" && slices.ContainsFunc(chain, f.spared) {
+			item.Why = "it belongs to whoever requested the revocation"
+		} else if item.Why == "" && f.target.Services {
 			item.Why = "a service credential from before " + f.target.Since.UTC().Format(time.RFC3339)
 		} else if item.Why == "" {
 			item.Why = "a service credential: replace it, or revoke all of them with --service-credentials"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/leases"
@@ -52,24 +53,43 @@ func cutServices(t *leases.Tx, target Target) error {
 type Progress struct {
 	Target Target
 
-	spared  []issued.Item
 	tokens  map[string]int // revoked, by mount id
 	revoked []issued.Item
 }
 
-// Spare stages that an orphan token, with which somebody responds to a leak, is no longer attributed to the target.
-// Otherwise the response to a leaked root token would revoke the token that has replaced it.
-func (p *Progress) Spare(t *leases.Tx, token *tokens.Token) error {
-	if p.spared = nil; token == nil || token.Batch() || !token.Alone() || token.UsesLeft > 0 {
-		return nil
+// sparedFor is far longer than a commit takes.
+const sparedFor = time.Minute
+
+// SpareCaller keeps the caller's token valid if it is an orphan that the target has issued. Otherwise the response to a leaked
+// root token would revoke the token that has replaced it. The token becomes a service credential that is dated after the
+// cutoff, so this revocation lists it and a later one can revoke it.
+func SpareCaller(t *leases.Tx, target Target) error {
+	token, err := t.Tokens.OwnToken()
+	if err != nil || token == nil || token.Lease == nil || !token.Alone() || token.UsesLeft > 0 {
+		return err
 	}
-	if v, err := (&Found{t: t, target: p.Target}).judge(token.Issuers); err != nil || v != ends {
+	if v, err := (&Found{t: t, target: target}).judge(token.Issuers); err != nil || v == unrelated {
 		return err
 	}
 	row := txn.CloneMessage(token.Token)
-	row.Issuers = issuer.Chain{issuer.Of(token.Key, token.Token)}
-	p.spared = []issued.Item{{Kind: issued.Orphan, Path: token.Path, ID: token.Accessor, Issued: token.CreatedAt.AsTime(), Why: "the token of whoever revokes"}}
+	for _, i := range row.Issuers {
+		if covered, err := target.covers(t, i); err != nil {
+			return err
+		} else if covered && (!i.Service || target.Services && i.At >= target.from()) {
+			i.Service, i.At, t.Dated = true, int64(t.View.Time().Add(sparedFor)), true
+		}
+	}
 	return t.PutMessage(token.Key, row, token.LeaseKey)
+}
+
+// WithoutCaller returns the tokens of a preview without the one that SpareCaller would keep.
+func (f *Found) WithoutCaller() []*tokens.Token {
+	own := f.t.Tokens.Who.Token
+	if n := slices.IndexFunc(f.Revoked, func(i issued.Item) bool { return i.ID != "" && i.ID == own.Accessor }); n >= 0 && own.UsesLeft == 0 {
+		f.Revoked = slices.Delete(f.Revoked, n, n+1)
+		return slices.DeleteFunc(f.Tokens, func(token *tokens.Token) bool { return token.Accessor == own.Accessor })
+	}
+	return f.Tokens
 }
 
 // A Result is the outcome of a complete revocation.
@@ -102,7 +122,7 @@ func (p *Progress) Step(t *leases.Tx) (*Result, error) {
 		return nil, tokens.Remember(t.Tokens, p.Target.Keys[0], others)
 	}
 	r := &Result{found.Report, count(p.tokens, callers)}
-	r.Revoked, r.Left = union(p.revoked, found.Revoked), slices.Concat(p.spared, found.Left)
+	r.Revoked = union(p.revoked, found.Revoked)
 	return r, t.EndWith(callers) // the caller's own token must last until the request ends
 }
 
