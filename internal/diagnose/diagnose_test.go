@@ -20,7 +20,7 @@ const gib = 1 << 30
 
 // healthy is a cluster in which nothing is wrong. Its nodes are n1, which leads, n2 and so on.
 func healthy(nodes int) *survey.Cluster {
-	c := &survey.Cluster{Time: now, Listed: true}
+	c := &survey.Cluster{Time: now, Listed: true, Controls: &survey.Controls{}}
 	for i := range nodes {
 		name := fmt.Sprint("n", i+1)
 		c.Nodes = append(c.Nodes, survey.Node{Name: name, Address: name + ":8210",
@@ -66,7 +66,7 @@ func and(all ...trouble) trouble {
 }
 
 func unlisted(c *survey.Cluster) {
-	c.Listed = false
+	c.Listed, c.Controls = false, nil
 	on(func(n *survey.Node) { n.Member = nil }, 1, 2, 3)(c)
 }
 
@@ -89,6 +89,11 @@ var troubles = []struct {
 	findings, words string
 }{
 	{and(unlisted, on(unreached, 1, 2, 3)), "critical reach n1 n2 n3", "refused"},
+	{func(c *survey.Cluster) { c.Controls.Dangling = []survey.DanglingControl{{Kind: "quota", Name: "q"}} }, "warning controls", "quota q"},
+	{func(c *survey.Cluster) { c.Controls, c.ControlsFailure = nil, errors.New("timeout") }, "warning controls", "timeout"},
+	{func(c *survey.Cluster) {
+		c.Controls.Unverified = []survey.UnverifiedConnection{{Path: "near", Loopback: true}, {Path: "far"}}
+	}, "warning database-tls; note database-tls", "far"},
 	{on(unreached, 2), "warning reach n2", "refused"},
 	{func(c *survey.Cluster) { unlisted(c); c.Unlisted = &client.Error{Reason: client.ReasonDenied} }, "warning access", "members could not be listed"},
 	{on(func(n *survey.Node) { n.Numbers, n.Untold = nil, errors.New("unsupported path") }, 3), "warning access n3", "were not checked"},

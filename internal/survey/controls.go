@@ -12,11 +12,17 @@ const ControlsPath = "sys/controls/check"
 
 // Controls is the response at ControlsPath.
 type Controls struct {
-	Dangling   []struct{ Kind, Name, Detail string } `json:"dangling"`
-	Unverified []struct {
-		Path     string
-		Loopback bool
-	} `json:"unverified_connections"`
+	Dangling   []DanglingControl      `json:"dangling"`
+	Unverified []UnverifiedConnection `json:"unverified_connections"`
+}
+
+// A DanglingControl refers to something that does not exist.
+type DanglingControl struct{ Kind, Name, Detail string }
+
+// An UnverifiedConnection leads to a database whose TLS certificate is not verified.
+type UnverifiedConnection struct {
+	Path     string
+	Loopback bool
 }
 
 // CheckControls asks the nodes that have sent their metrics for c.Controls, until one responds. It is no part of Look, because the

@@ -1,7 +1,9 @@
 package http
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -9,7 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/transport/door"
 )
 
@@ -61,6 +65,35 @@ func TestSnapshotsAreNotHeld(t *testing.T) {
 		}
 		if err := r.Body.Close(); err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+// optionRecorder reports the options of a restore as its change.
+type optionRecorder struct{ *recorder }
+
+func (optionRecorder) RestoreSnapshotWith(_ context.Context, _ core.Caller, _ []string, o core.RestoreOptions, _ io.Reader, _ func()) (*conclavev1.RestoreSnapshotResponse, error) {
+	return &conclavev1.RestoreSnapshotResponse{AccessChanges: []*conclavev1.AccessChange{{Detail: fmt.Sprintf("%+v", o)}}}, nil
+}
+
+// No option, even a mistyped one, leads to a full restore.
+func TestRestoreOptions(t *testing.T) {
+	n := optionRecorder{&recorder{}}
+	s := httptest.NewServer(Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{})}))
+	defer s.Close()
+	for path, want := range map[string]string{
+		"snapshot-dry-run":          `"access_changes":[{"detail":"{DryRun:true KeepAccess:false}"}]`,
+		"snapshot?keep_access=true": "{DryRun:false KeepAccess:true}",
+		"snapshot?keep_access":      "true or false",
+		"snapshot?dry_run=true":     "the only parameter",
+	} {
+		r, err := s.Client().Post(s.URL+"/v1/sys/storage/raft/"+path, "application/gzip", strings.NewReader("a snapshot"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(r.Body)
+		if err = errors.Join(err, r.Body.Close()); err != nil || !strings.Contains(string(body), want) || n.snapshot != "" {
+			t.Errorf("%s: got %s and %v, want %s; restored: %q", path, body, err, want, n.snapshot)
 		}
 	}
 }

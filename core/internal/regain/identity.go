@@ -52,10 +52,29 @@ func (c *comparison) entities() error {
 				c.add("entity", c.names[id], "regains the login %s", c.then.login(a))
 			}
 		}
-		for _, a := range now.Aliases {
-			if now.Disabled && then.Disabled && !sameAlias(then.AliasAt(a.Accessor), a) {
-				c.add("entity", c.now.login(a), "leaves the disabled entity %s", c.names[id])
-			}
+		if err := c.blockedLogins(now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// blockedLogins finds the logins that are disabled or suspended only through an entity that they did not have in the snapshot.
+func (c *comparison) blockedLogins(now *people.Entity) error {
+	suspended, err := c.now.Off.Any(now.Names())
+	if err != nil || !suspended && !now.Disabled {
+		return err
+	}
+	for _, a := range now.Aliases {
+		then, err := c.then.Rights.People.ByAlias(a.Accessor, a.Name)
+		if err != nil {
+			return err
+		}
+		switch still, err := c.now.Off.Any(then.Names()); {
+		case err != nil:
+			return err
+		case !still && !then.Disabled && (suspended || then.ID != now.ID):
+			c.add("entity", c.now.login(a), "is no longer blocked through the entity %s", c.names[now.ID])
 		}
 	}
 	return nil
