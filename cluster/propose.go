@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -103,8 +104,9 @@ func (pr *proposer) proposeIn(ctx context.Context, s *session, b *fsm.Batch) (de
 	}
 	// A batch that no machine can read would halt them all. A bug that makes such a batch must cost no
 	// more than its request.
-	if _, err := fsm.ValidateBatch(raw); err != nil {
-		return delivery{}, &fsm.BatchError{Guards: len(b.Guards), Operations: len(b.Operations), Cause: err}
+	level := pr.cfg.Machine.FeatureLevel()
+	if _, err := fsm.ValidateBatch(raw); err != nil || len(b.Guards) > fsm.GuardLimit(level) {
+		return delivery{}, &fsm.BatchError{Guards: len(b.Guards), Operations: len(b.Operations), Level: level, Cause: cmp.Or(err, fsm.ErrLevel)}
 	}
 	return pr.deliver(ctx, raw, true)
 }

@@ -90,7 +90,7 @@ func answersKey(s SessionID, i uint64) []byte { return key(tableAnswers, s[:], n
 const (
 	MaxValueSize   = 17 << 20 // bytes of one sealed value; see ValueLimit
 	MaxBatchSize   = 20 << 20 // bytes of an encoded batch; see BatchLimit
-	MaxGuards      = 256
+	MaxGuards      = 1024     // see GuardLimit
 	MaxOperations  = 256
 	MaxNumbers     = 1024 // version numbers in one operation
 	MaxGroups      = 16   // groups of one lease
@@ -129,6 +129,14 @@ func BatchLimit(level uint64) int {
 		return firstBatchSize
 	}
 	return MaxBatchSize
+}
+
+// GuardLimit bounds the guards of a batch in a cluster at level. A certificate login may read 512 records.
+func GuardLimit(level uint64) int {
+	if level < LevelRevocation {
+		return 256
+	}
+	return MaxGuards
 }
 
 // A TooLargeError says that a batch is above what the cluster takes. It is ErrNotDone.

@@ -33,19 +33,22 @@ func ValidateBatch(p []byte) (*Batch, error) {
 	return b, nil
 }
 
-// A BatchError reports a batch that ValidateBatch has rejected, so that a retry is useless. It is ErrNotDone.
+// A BatchError reports a batch that the cluster does not accept, so that a retry is useless. It is ErrNotDone.
 type BatchError struct {
 	Guards, Operations int
+	Level              uint64 // of the cluster
 	Cause              error
 }
 
 // Oversized reports whether the batch has too many guards or operations.
-func (e *BatchError) Oversized() bool { return e.Guards > MaxGuards || e.Operations > MaxOperations }
+func (e *BatchError) Oversized() bool {
+	return e.Guards > GuardLimit(e.Level) || e.Operations > MaxOperations
+}
 
 func (e *BatchError) Error() string {
 	if e.Oversized() {
 		return fmt.Sprintf("the request is too large for one transaction: it reads %d records and writes %d, and the limits are %d and %d",
-			e.Guards, e.Operations, MaxGuards, MaxOperations)
+			e.Guards, e.Operations, GuardLimit(e.Level), MaxOperations)
 	}
 	return "the request results in an invalid transaction: " + e.Cause.Error()
 }
@@ -94,6 +97,9 @@ func ValidateOrder(p []byte, level uint64) (batches int, err error) {
 // needs is the feature level from which on all members understand the operations of b.
 func (b *Batch) needs() uint64 {
 	level := LevelFirst
+	if len(b.Guards) > GuardLimit(level) {
+		level = LevelRevocation
+	}
 	for i := range b.Operations {
 		switch b.Operations[i].Kind {
 		case OpTrustKey:

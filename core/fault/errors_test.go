@@ -45,6 +45,8 @@ func TestReasons(t *testing.T) {
 		{seal.ErrNameAltered, conclavev1.Reason_REASON_INTERNAL},
 		{&seal.AuthenticationError{}, conclavev1.Reason_REASON_INTERNAL},
 		{&seal.UnknownKeyError{}, conclavev1.Reason_REASON_INTERNAL},
+		{&fsm.BatchError{Guards: 257, Level: fsm.LevelPeople, Cause: fsm.ErrLevel}, conclavev1.Reason_REASON_TOO_LARGE},
+		{&fsm.BatchError{Cause: errors.New("a key is too long")}, conclavev1.Reason_REASON_INVALID},
 		{&fsm.TooLargeError{Limit: 1}, conclavev1.Reason_REASON_TOO_LARGE},
 		{&fsm.TooLargeError{Limit: fsm.MaxBatchSize}, conclavev1.Reason_REASON_TOO_LARGE},
 		{later(time.Second), conclavev1.Reason_REASON_OVERLOADED},

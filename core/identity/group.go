@@ -2,6 +2,7 @@ package identity
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -72,6 +73,11 @@ func typeOf(g *people.Group) string {
 
 // write answers only if it has made the group, because that is how clients tell a new one.
 func (q groupFields) write(c *core.Call, k key, name string) (*made, error) {
+	if c.Continued {
+		if staged, err := storeNextMembers(c, q.joining()); err != nil || staged {
+			return nil, err
+		}
+	}
 	groups, err := c.People.Groups()
 	if err != nil {
 		return nil, err
@@ -88,40 +94,57 @@ func (q groupFields) write(c *core.Call, k key, name string) (*made, error) {
 	if q.Type != "" && string(q.Type) != typeOf(g) {
 		return nil, invalid("group type cannot be changed, and is internal or external")
 	}
-	if err := cmp.Or(q.apply(c, "group", &g.About, name), q.setEntities(c, g), q.setGroups(groups, g)); err != nil {
+	if err := cmp.Or(q.apply(c, "group", &g.About, name), q.setGroups(groups, g)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(c.People.SaveGroup(g), controls.Apply(c, controls.ChangeGroup(old, g))); err != nil || old != nil {
+	unstored, err := q.setEntities(c, g)
+	if err != nil {
+		return nil, err
+	}
+	if len(unstored) > membersPerBatch {
+		c.Again()
+		return nil, cmp.Or(groups.Check(g), storeMembers(c, unstored[:membersPerBatch]))
+	}
+	if err := cmp.Or(storeMembers(c, unstored), c.People.SaveGroup(g), controls.Apply(c, controls.ChangeGroup(old, g))); err != nil || old != nil {
 		return nil, err
 	}
 	return &made{ID: g.ID, Name: g.Name}, nil
 }
 
-// setEntities stores those members that only had tokens so far, because they must stay members without a token.
-func (q groupFields) setEntities(c *core.Call, g *people.Group) error {
-	f, members, joining := &finder{c: c}, slices.Clone(g.Entities), q.Add
-	if q.Entities != nil {
-		members, joining = nil, slices.Concat(*q.Entities, q.Add)
+func (q groupFields) joining() []string {
+	if q.Entities == nil {
+		return q.Add
 	}
-	var unstored []*people.Entity
-	for _, text := range joining {
+	return slices.Concat(*q.Entities, q.Add)
+}
+
+// setEntities returns the members that only had tokens so far. They must be stored, to stay members without a token.
+func (q groupFields) setEntities(c *core.Call, g *people.Group) (unstored []*people.Entity, err error) {
+	f, members := &finder{c: c}, map[string]bool{}
+	if q.Entities == nil {
+		for _, id := range g.Entities {
+			members[id] = true
+		}
+	}
+	for _, text := range q.joining() {
 		e, err := f.either(text)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if members = append(members, e.ID); !e.Stored && !slices.ContainsFunc(unstored, func(other *people.Entity) bool { return other.ID == e.ID }) {
+		if !e.Stored && !members[e.ID] {
 			unstored = append(unstored, e)
 		}
+		members[e.ID] = true
 	}
 	for _, text := range q.Remove {
 		e, err := f.either(text)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		members = slices.DeleteFunc(members, func(id string) bool { return id == e.ID })
+		delete(members, e.ID)
 	}
-	g.Entities = distinct(members)
-	return c.People.Save(unstored)
+	g.Entities = slices.Sorted(maps.Keys(members))
+	return unstored, nil
 }
 
 func (q groupFields) setGroups(groups *people.Groups, g *people.Group) error {

@@ -126,6 +126,14 @@ func (t *Tx) SaveGroup(changed ...*Group) error {
 	return nil
 }
 
+// Check returns the error that SaveGroup would.
+func (s *Groups) Check(g *Group) error {
+	if why := s.against(g, []*Group{g}); why != "" {
+		return &engine.InvalidError{Why: why}
+	}
+	return nil
+}
+
 // against says why a group cannot be stored, or "".
 func (s *Groups) against(g *Group, changed []*Group) string {
 	taken := func(other *Group) bool {
