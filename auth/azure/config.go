@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/auth/internal/fieldmask"
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
@@ -31,6 +32,7 @@ type config struct {
 
 type configRequest struct {
 	settings
+	fieldmask.Mask
 	Delay    engine.Duration `json:"retry_delay" doc:"shown in nanoseconds, without effect"`
 	MaxDelay engine.Duration `json:"max_retry_delay" doc:"shown in nanoseconds, without effect"`
 	_        struct{}        `refuse:"client_secret" why:"the nodes need no credentials for Azure; leave it out"`
@@ -50,18 +52,22 @@ func (f *settings) cloud() cloud {
 }
 
 func writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
-	switch {
-	case len(q.Tenant) != 36 || strings.Trim(strings.ToLower(q.Tenant), "0123456789abcdef-") != "":
-		return nil, platform.Invalid("the field \"tenant_id\" must be the GUID of one tenant; 'az account show' prints it")
-	case q.Resource == "" || len(q.Resource)+len(q.Client) > 2048:
-		return nil, platform.Invalid("missing resource, or it is too long")
-	case q.cloud().login == "":
-		return nil, platform.Invalid("the field \"environment\" must be AzurePublicCloud, AzureUSGovernmentCloud or AzureChinaCloud")
-	}
-	if err := platform.CheckURL("jwks_url", q.Keys); err != nil {
+	f := config{q.settings, int64(q.Delay), int64(q.MaxDelay)}
+	if _, err := fieldmask.Apply(c, platform.ConfigPath, q.Mask, &f); err != nil {
 		return nil, err
 	}
-	return nil, engine.PutJSON(c, platform.ConfigPath, config{q.settings, int64(q.Delay), int64(q.MaxDelay)})
+	switch {
+	case len(f.Tenant) != 36 || strings.Trim(strings.ToLower(f.Tenant), "0123456789abcdef-") != "":
+		return nil, platform.Invalid("the field \"tenant_id\" must be the GUID of one tenant; 'az account show' prints it")
+	case f.Resource == "" || len(f.Resource)+len(f.Client) > 2048:
+		return nil, platform.Invalid("missing resource, or it is too long")
+	case f.cloud().login == "":
+		return nil, platform.Invalid("the field \"environment\" must be AzurePublicCloud, AzureUSGovernmentCloud or AzureChinaCloud")
+	}
+	if err := platform.CheckURL("jwks_url", f.Keys); err != nil {
+		return nil, err
+	}
+	return nil, engine.PutJSON(c, platform.ConfigPath, f)
 }
 
 func (f *config) trust() jose.Trust {

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/auth/internal/fieldmask"
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
@@ -74,14 +75,19 @@ type config struct {
 
 type configRequest struct {
 	config
+	fieldmask.Mask
 	_ struct{} `refuse:"credentials" why:"the nodes need no credentials for Google; leave it out"`
 }
 
 func writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
-	if err := cmp.Or(auth.Metadata(q.Endpoints).Check(), platform.CheckURL("custom_endpoint", q.Endpoints["api"])); err != nil {
+	f := q.config
+	if _, err := fieldmask.Apply(c, platform.ConfigPath, q.Mask, &f); err != nil {
 		return nil, err
 	}
-	return nil, engine.PutJSON(c, platform.ConfigPath, q.config)
+	if err := cmp.Or(auth.Metadata(f.Endpoints).Check(), platform.CheckURL("custom_endpoint", f.Endpoints["api"])); err != nil {
+		return nil, err
+	}
+	return nil, engine.PutJSON(c, platform.ConfigPath, f)
 }
 
 // trust returns the keys at a path of Google's API.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/auth/internal/fieldmask"
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plain"
@@ -30,7 +31,7 @@ type settings struct {
 	ResponseTypes engine.Strings `json:"oidc_response_types,omitempty" doc:"code, which is all that is supported"`
 }
 
-// config is the record. A write replaces all of it, so the secret never goes to a provider that its sender has not named.
+// config is the record. A write without a field mask replaces all of it.
 type config struct {
 	settings
 	ClientSecret engine.Secret `json:"oidc_client_secret,omitempty" secret:"true" doc:"the secret of that client; a public client has none"`
@@ -40,6 +41,7 @@ var configPath = engine.Path{"config"}
 
 type configRequest struct {
 	config
+	fieldmask.Mask
 	SkipTrial engine.Bool `json:"skip_jwks_validation" doc:"do not test now whether jwks_url or oidc_discovery_url has usable keys"`
 	_         struct{}    `refuse:"jwks_pairs" why:"set jwks_url, and mount the method again for another one"`
 	_         struct{}    `refuse:"provider_config" why:"have the provider put the groups into a claim"`
@@ -80,12 +82,22 @@ func readConfig(c *engine.Call, _ *struct{}) (*settings, error) {
 
 func (b *Backend) writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
 	f := q.config
+	old, err := fieldmask.Apply(c, configPath, q.Mask, &f, "skip_jwks_validation")
+	if err != nil {
+		return nil, err
+	}
+	if q.Keeps("oidc_client_secret") && f.ClientSecret != "" {
+		if f.ClientID == "" {
+			f.ClientSecret = ""
+		} else if f.discovery() != old.discovery() {
+			return nil, invalid("the stored client secret would go to another provider: send oidc_client_secret again")
+		}
+	}
 	f.ClientSecret = engine.Secret(plain.Line(string(f.ClientSecret)))
 	if err := f.check(); err != nil {
 		return nil, err
 	}
 	if f.DefaultRole != "" {
-		var err error
 		if f.DefaultRole, err = auth.FoldName("role", f.DefaultRole); err != nil {
 			return nil, err
 		}

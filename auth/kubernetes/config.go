@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/auth/internal/fieldmask"
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
@@ -24,10 +25,15 @@ type settings struct {
 	Unchecked   engine.Bool    `json:"renew_unchecked" doc:"renew tokens although the nodes have no right to look whether account and pod still exist"`
 }
 
-// config serves as record and as request. A write replaces all of it, so a stored token never goes to a new address.
+// config is the record. A write without a field mask replaces all of it.
 type config struct {
 	settings
 	Reviewer engine.Secret `json:"token_reviewer_jwt" secret:"true" doc:"token with which the nodes ask; the default is that of the node's own pod, or else the one that logs in"`
+}
+
+type configRequest struct {
+	config
+	fieldmask.Mask
 }
 
 type configResponse struct {
@@ -43,8 +49,19 @@ func readConfig(c *engine.Call, q *struct{}) (*configResponse, error) {
 	return &configResponse{f.settings, f.Reviewer != ""}, nil
 }
 
-func (b *Backend) writeConfig(c *engine.Call, q *config) (*struct{}, error) {
-	f := *q
+func (b *Backend) writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
+	f := q.config
+	old, err := fieldmask.Apply(c, platform.ConfigPath, q.Mask, &f)
+	if err != nil {
+		return nil, err
+	}
+	if q.Keeps("token_reviewer_jwt") && f.Reviewer != "" {
+		if f.Host == "" {
+			f.Reviewer = ""
+		} else if f.Host != old.Host || f.CA != old.CA || f.NoLocal != old.NoLocal {
+			return nil, platform.Invalid("the stored token would go to another API server: send token_reviewer_jwt again")
+		}
+	}
 	f.Reviewer = engine.Secret(strings.TrimSpace(string(f.Reviewer)))
 	f.AnyIssuer = cmp.Or(f.AnyIssuer, new(engine.Bool(true)))
 	if err := f.check(); err != nil {

@@ -32,6 +32,16 @@ func TestSignInAtAProvider(t *testing.T) {
 	defer w.withdraw("oidc")
 	w.write("auth/oidc/role/people", testoidc.Role("client"))
 
+	// An edit keeps the client secret, which the sign-in needs, but not for another provider.
+	admin := w.admin()
+	for field, outcome := range map[string]string{"oidc_discovery_url": "send oidc_client_secret again", "oidc_response_mode": "It is done."} {
+		admin.Go(w.origin + "/ui/engines/auth/oidc/config")
+		admin.Eval(new(bool), `() => document.querySelector('button[value=write]').closest('details').open = true`)
+		admin.Fill(field, "query")
+		admin.Click("Send")
+		admin.Sees(outcome)
+	}
+
 	tab := w.stranger()
 	tab.Go(w.origin + "/ui/search?q=wanted")
 	tab.Check("sign-in-provider")

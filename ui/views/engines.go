@@ -338,6 +338,7 @@ const enginesTemplates = `
 <form method="post" class="card" autocomplete="off">{{$.Hidden}}
   <h2>{{$d.Write.Purpose}}</h2>
   {{if or .Inputs $d.Write.Description}}<p class="quiet">{{$d.Write.Description}}{{if .Inputs}} Only the fields that you fill in or change are sent.{{end}}</p>{{end}}
+  {{if and .Free $d.Closed}}<p class="note warn">You may not read the present fields, so saving replaces all of them.</p>{{end}}
   {{template "record-inputs" $.With .}}
   <button class="primary" name="do" value="write">{{if $d.Saves}}Save{{else}}Send{{end}}</button>
 </form>

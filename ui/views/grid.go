@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -35,6 +34,7 @@ type gridSheet struct {
 	Rows         []*gridRow
 	Versions     map[string]uint64 // by path from the folder
 	Chosen       gridKey           // the form begins with it
+	Review       *gridReview       // nil: the form was not sent yet
 }
 
 type gridKey struct{ Secret, Field string } // Secret is a path in each environment; "": the environments are secrets
@@ -121,11 +121,20 @@ func (s gridSheet) secretsOf(v *ui.Visit, environment string) (paths []string, e
 	return paths, err
 }
 
+// Preselected reports whether an environment gets the common value by default. One with an unknown name may be production.
+func (gridSheet) Preselected(name string) bool { return nonProduction.MatchString(name) }
+
+var nonProduction = regexp.MustCompile(`(?i)^(local|dev|develop|development|test|testing|qa|stage|staging)[-_]?[0-9]*/?$`)
+
 func showGrid(v *ui.Visit) error {
 	s, err := sheetOf(v)
 	if err != nil {
 		return err
 	}
+	return s.show(v)
+}
+
+func (s gridSheet) show(v *ui.Visit) error {
 	s.Versions, s.Chosen = map[string]uint64{}, gridKey{v.Query("secret"), v.Query("field")}
 	rows, closed := map[gridKey]*gridRow{}, map[string]bool{}
 	for i, environment := range s.Environments {
@@ -159,6 +168,9 @@ func showGrid(v *ui.Visit) error {
 	for _, row := range s.Rows {
 		row.mark(func(i int) bool { return closed[s.Environments[i]+row.Secret] })
 	}
+	if s.Review != nil {
+		maps.Copy(s.Versions, s.Review.versions)
+	}
 	return v.Show("grid", "Environments in "+s.Place.Full(), s)
 }
 
@@ -182,59 +194,6 @@ func (r *gridRow) mark(closed func(int) bool) {
 			r.Cells[i] = r.Cells[first]
 		}
 	}
-}
-
-// postGrid sets one field in several environments, one after the other. It overwrites no version that the grid has not shown.
-func postGrid(v *ui.Visit) error {
-	s, err := sheetOf(v)
-	if err != nil {
-		return err
-	}
-	key := gridKey{strings.Trim(v.Form.Get("secret"), "/ "), strings.TrimSpace(v.Form.Get("field"))}
-	if key.Field == "" || (key.Secret != "") != s.Nested() {
-		return ui.Invalid("Name the field, and the secret that it belongs to.")
-	}
-	var saved []string
-	for _, environment := range s.Environments {
-		value := v.Form.Get("value." + environment)
-		if value == "" && slices.Contains(v.Form["common"], environment) {
-			value = v.Form.Get("value")
-		}
-		if value == "" {
-			continue
-		}
-		shown, _ := strconv.ParseUint(v.Form.Get("version."+environment+key.Secret), 10, 64) // none: the grid has shown no such secret
-		if err := setField(v, s.Place.Join(environment+key.Secret), shown, key.Field, value); err != nil {
-			if len(saved) > 0 {
-				v.Warn("It is saved in " + strings.Join(saved, ", ") + ". The problem is with " + environment + ", and the rest was not tried.")
-			}
-			return err
-		}
-		saved = append(saved, strings.TrimSuffix(environment, "/"))
-	}
-	if len(saved) == 0 {
-		return ui.Invalid("Enter a value for at least one environment.")
-	}
-	return v.Redirect(s.Link(), "Saved in "+strings.Join(saved, ", ")+".")
-}
-
-func setField(v *ui.Visit, p place, over uint64, name, value string) error {
-	data, err := p.readOrNone(v, over)
-	if err != nil {
-		return err
-	}
-	field := textFor(data[name], value)
-	if proto.Equal(data[name], field) {
-		return nil
-	}
-	next := fields{}
-	maps.Copy(next, data)
-	next[name] = field
-	if _, err = p.write(v, over, next); ui.Is(err, conclavev1.Reason_REASON_CAS_MISMATCH) {
-		return &ui.Problem{Status: http.StatusConflict, Title: "This was not saved everywhere",
-			Text: p.Path + " has a version that the table did not show. Look at the table as it is now, and save again."}
-	}
-	return err
 }
 
 const gridTemplates = `
@@ -264,11 +223,15 @@ const gridTemplates = `
   <label>Common value <textarea name="value" rows="1">
 {{.Typed "value" ""}}</textarea></label>
   <fieldset><legend>The common value goes to</legend>
-    {{range $s.Environments}}<label><input type="checkbox" name="common" value="{{.}}"{{if or (not $.Problem) ($.Ticked "common" .)}} checked{{end}}> {{text ($s.Place.Join .).Bare}}</label>{{end}}
+    {{range $s.Environments}}<label><input type="checkbox" name="common" value="{{.}}"{{if or ($.Ticked "common" .) (and (not $.Problem) (not $s.Review) ($s.Preselected .))}} checked{{end}}> {{text ($s.Place.Join .).Bare}}</label>{{end}}
   </fieldset>
   <div class="pair">{{range $s.Environments}}<label>Own value for {{text ($s.Place.Join .).Bare}} <textarea name="value.{{.}}" rows="1">
 {{$.Typed (print "value." .) ""}}</textarea></label>{{end}}</div>
-  <button class="primary">Save</button>
+  {{with $s.Review}}<h3 tabindex="-1" autofocus>Nothing is saved yet. These are the changes:</h3>
+  {{range .Edits}}<h4 class="mono">{{text .Place.Full}}</h4>{{template "difference" .Difference}}{{end}}
+  <input type="hidden" name="reviewed" value="{{.Digest}}">
+  <button name="values" value="1">Show the values</button> <button class="primary" name="save" value="1">Save</button>
+  {{else}}<button class="primary">Review the changes</button>{{end}}
 </form>
 {{end}}
 `

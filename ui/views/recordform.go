@@ -18,7 +18,12 @@ type recordForm struct {
 	Free  bool
 	Kept  []string
 	Added [][2]string
+
+	masked bool // the route takes maskField
 }
+
+// maskField lists the fields to change, for a route that otherwise replaces its whole record.
+const maskField = "update_fields"
 
 // A recordInput is a field of a request.
 type recordInput struct {
@@ -66,9 +71,13 @@ func formFor(e *endpoint, record map[string]json.RawMessage, typed url.Values) *
 	s := e.request()
 	form := &recordForm{Free: s.AdditionalProperties != nil}
 	for _, name := range s.Order {
+		if name == maskField {
+			form.masked = true
+			continue
+		}
 		field := s.Properties[name]
 		in := recordInput{Name: name, Doc: field.Description, Kind: inputKindOf(name, field), Secret: field.Secret}
-		if e.item.CreateSupported && !in.Secret { // only the write of a record keeps what is not sent
+		if !in.Secret {
 			in.Present = in.spell(record[name])
 		}
 		form.Inputs = append(form.Inputs, in)
@@ -158,6 +167,9 @@ func (f *recordForm) body(record map[string]json.RawMessage, typed url.Values) (
 		if body[in.Name], err = in.parse(text); err != nil {
 			return nil, err
 		}
+	}
+	if f.masked {
+		body[maskField] = append([]string{}, slices.Sorted(maps.Keys(body))...)
 	}
 	return body, nil
 }

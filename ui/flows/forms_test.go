@@ -1,0 +1,151 @@
+//go:build unix
+
+package flows
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/auth/cert/certtest"
+	"github.com/conclave-secrets/conclave/auth/jose/josetest"
+	"github.com/conclave-secrets/conclave/catalogue"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testoidc"
+)
+
+// An editCase is a record, and one field that its form changes.
+type editCase struct {
+	path         string
+	record       object
+	field, value string
+}
+
+func editCases(t *testing.T) []editCase {
+	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"names": ["a"]}`) }))
+	t.Cleanup(hook.Close)
+	ca := certtest.Holder{}.Authority("ca")
+	role := func(path string, record object) editCase {
+		record["token_policies"], record["token_ttl"], record["token_max_ttl"], record["token_bound_cidrs"] = "a,b", "1h", "2h", "10.0.0.0/8"
+		return editCase{path, record, "token_max_ttl", "3h"}
+	}
+	return []editCase{
+		{"auth/oidc/config", testoidc.Start(t).Config(), "default_role", "other"},
+		role("auth/oidc/role/x", testoidc.Role("client")),
+		{"auth/jwt/config", object{"jwt_validation_pubkeys": []string{josetest.PEM(ca.Key.Public())}, "bound_issuer": "i"}, "default_role", "other"},
+		role("auth/jwt/role/x", object{"user_claim": "sub", "bound_audiences": "a", "bound_claims": object{"team": "a"}}),
+		{"auth/kubernetes/config", object{"kubernetes_host": hook.URL, "token_reviewer_jwt": "canary", "disable_local_ca_jwt": true}, "issuer", "other"},
+		role("auth/kubernetes/role/x", object{"bound_service_account_names": "a", "bound_service_account_namespaces": "b", "audience": "c"}),
+		{"auth/azure/config", object{"tenant_id": "00000000-0000-0000-0000-000000000001", "resource": "r", "jwks_url": hook.URL, "retry_delay": 4}, "resource", "other"},
+		role("auth/azure/role/x", object{"bound_service_principal_ids": "a"}),
+		{"auth/gcp/config", object{"custom_endpoint": object{"api": hook.URL}}, "", ""},
+		role("auth/gcp/role/x", object{"type": "iam", "bound_service_accounts": "a@b.iam.gserviceaccount.com"}),
+		{"auth/aws/config/client", object{"sts_endpoint": hook.URL, "iam_server_id_header_value": "c"}, "sts_region", "eu-west-1"},
+		{"auth/aws/config/identity", object{"iam_alias": "full_arn"}, "ec2_alias", "image_id"},
+		{"auth/aws/config/certificate/x", object{"aws_public_cert": josetest.NewIssuer(t).CA(), "type": "identity"}, "type", "pkcs7"},
+		role("auth/aws/role/x", object{"auth_type": "iam", "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/a", "resolve_aws_unique_ids": false}),
+		role("auth/ldap/config", object{"url": "ldaps://127.0.0.1:1", "userdn": "dc=a", "binddn": "cn=b", "bindpass": "canary"}),
+		{"auth/ldap/users/x", object{"policies": "a", "groups": "b"}, "groups", "c"},
+		{"auth/ldap/groups/x", object{"policies": "a"}, "", ""},
+		role("auth/cert/certs/x", object{"certificate": ca.PEM(), "allowed_common_names": "a"}),
+		{"auth/cert/crls/x", object{"crl": ca.Revoke(ca.Issue(certtest.Named("a")))}, "", ""},
+		{"auth/cert/config", object{"disable_binding": true}, "", ""},
+		role("auth/userpass/users/x", object{"password": password}),
+		role("auth/approle/role/x", object{"secret_id_ttl": "1h", "secret_id_num_uses": 3, "secret_id_bound_cidrs": "10.0.0.0/8", "token_num_uses": 4}),
+		{"auth/token/roles/x", object{"allowed_policies": "a", "orphan": true, "renewable": false, "token_period": "1h"}, "path_suffix", "other"},
+		{"identity/entity/name/x", object{"policies": "a", "metadata": object{"k": "v"}}, "metadata", `{"k": "w"}`},
+		{"identity/group/name/x", object{"policies": "a", "member_entity_ids": "x"}, "policies", "a\nb"},
+		{"identity/mfa/method/totp", object{"method_name": "x", "digits": 8}, "", ""},
+		{"identity/mfa/login-enforcement/x", object{"mfa_method_ids": "x", "auth_method_types": "ldap"}, "auth_method_types", "userpass"},
+		{"kv/data/x", object{"data": object{"a": "b"}}, "", ""},
+		{"kv/metadata/x", object{"max_versions": 5, "cas_required": true, "custom_metadata": object{"k": "v"}}, "max_versions", "6"},
+		{"kv/config", object{"max_versions": 5, "cas_required": true}, "max_versions", "6"},
+		{"kv/rotators/x", object{"url": hook.URL, "username": "a", "password": "canary", "fields": "a", "rotation_period": "24h"}, "rotation_period", "48h"},
+		{"identity/entity-alias", object{"canonical_id": "x", "mount_accessor": "jwt", "name": "x", "custom_metadata": object{"k": "v"}}, "", ""},
+		{"identity/group/name/y", object{"type": "external"}, "", ""},
+		{"identity/group-alias", object{"canonical_id": "y", "mount_accessor": "jwt", "name": "y"}, "", ""},
+		{"cubbyhole/x", object{"a": "b", "c": 1}, "a", "d"},
+		{"transit/keys/x", object{}, "", ""},
+		{"database/config/x", object{"plugin_name": "webhook", "connection_url": hook.URL, "username": "root", "password": "canary", "allowed_roles": "*"}, "allowed_roles", "x"},
+		{"database/roles/x", object{"db_name": "x", "creation_statements": "a", "default_ttl": "1h"}, "max_ttl", "3h"},
+		{"database/static-roles/x", object{"db_name": "x", "username": "a", "rotation_period": "24h"}, "rotation_period", "48h"},
+	}
+}
+
+// editablePaths mounts every engine and auth method, and returns the paths that can be read and written, with x for each name.
+func editablePaths(w *world) (paths []string) {
+	options := map[string]map[string]string{"kv": {"version": "2"}}
+	for _, e := range catalogue.Entries(catalogue.Limits{}) {
+		kind := e.Backend.Type()
+		mount, table := kind+"/", "sys/mounts/"
+		if e.IsLogin() {
+			mount, table = "auth/"+mount, "sys/auth/"
+		}
+		if kind == "system" || kind == "findings" { // they have views of their own
+			continue
+		} else if slices.Contains(catalogue.Mountable(e.IsLogin()), kind) && !slices.ContainsFunc(paths, func(p string) bool { return strings.HasPrefix(p, mount) }) {
+			w.write(table+kind, object{"type": kind, "options": options[kind]})
+		}
+		routes, err := e.Backend.Routes(options[kind])
+		w.must(err)
+		for _, r := range routes {
+			if r.Verb == engine.VerbWrite && !r.Stray && !r.Open && slices.ContainsFunc(routes, func(o engine.Route) bool { return o.Verb == engine.VerbRead && o.Path == r.Path }) {
+				paths = append(paths, mount+regexp.MustCompile(`{.*?}`).ReplaceAllString(r.Path, "x"))
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(paths)))
+}
+
+// The generic form of each record changes the field that was edited, and no other.
+func TestEditFormsDropNoField(t *testing.T) {
+	w := ownWorld(t, 1)
+	paths, edits := editablePaths(w), map[string]editCase{}
+	for _, c := range editCases(t) {
+		if _, err := w.root.Paths.Write(t.Context(), c.path, c.record, client.PathOptions{}); err != nil {
+			t.Errorf("%s: %v", c.path, err)
+		}
+		edits[c.path] = c
+	}
+	tab := w.admin()
+	for _, path := range paths {
+		var before, after object
+		if dir, byID := strings.CutSuffix(path, "/id/x"); byID {
+			var ids engine.ListAnswer
+			answer, err := w.root.Paths.List(t.Context(), dir+"/id", client.PathOptions{})
+			w.must(err)
+			w.must(answer.Decode(&ids))
+			path = dir + "/id/" + ids.Keys[0]
+		}
+		if _, err := w.root.Paths.Read(t.Context(), path, client.PathOptions{}); err != nil {
+			t.Errorf("%s needs a record in editCases: %v", path, err)
+			continue
+		}
+		w.read(path, &before)
+		tab.Go(w.origin + "/ui/engines/" + path)
+		c := edits[path]
+		tab.Loads(func() {
+			tab.Eval(new(bool), `(field, value) => {
+				const save = document.querySelector('button[value=write]')
+				if (field) (save.form.elements['field.' + field] ?? save.form.elements['kept.' + field]).value = value
+				save.click()
+				return true
+			}`, c.field, c.value)
+		})
+		if w.read(path, &after); c.field != "" && reflect.DeepEqual(before[c.field], after[c.field]) {
+			t.Errorf("%s: %s was not changed: %.400s", path, c.field, tab.Text())
+		}
+		for field, value := range before {
+			derived := slices.Contains([]string{strings.TrimPrefix(c.field, "token_"), "last_update_time", "updated_time"}, field)
+			if field != c.field && !derived && !reflect.DeepEqual(value, after[field]) {
+				t.Errorf("%s: %s was %v, and is %v", path, field, value, after[field])
+			}
+		}
+	}
+}
