@@ -34,6 +34,7 @@ const (
 type Use struct {
 	Act         Act
 	Path        string // of a secret that was read, or of what was refused; "": not known
+	ID          string // identifies the secret in the profile, also after Path has changed; "": Path does
 	Network     netip.Prefix
 	Address     netip.Addr
 	First, Last time.Time

@@ -1,6 +1,7 @@
 package anomaly
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"math/bits"
@@ -184,7 +185,7 @@ func (s *state) notePlace(u *Use, program, newSecret bool) bool {
 
 // notePath counts the path of a use, and tells whether it is a secret that the identity has not read before.
 func (s *state) notePath(u *Use) (isNew bool) {
-	t, hash := &s.Today, hashOf(u.Path)
+	t, hash := &s.Today, hashOf(cmp.Or(u.ID, u.Path))
 	switch u.Act {
 	case Refused:
 		t.Refused.add(hash)

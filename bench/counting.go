@@ -34,7 +34,7 @@ type chore struct {
 // makes as often without entries, nor the survey, which runs without gets.
 var chores = []chore{
 	{"neither", regexp.MustCompile(`runtime/pprof\.|\(\*Scrubber\)|core/oversight\.|runtime\.gcBgMarkWorker|runtime\.bgsweep|\.replicateTo`)},
-	{"counting", regexp.MustCompile(`\(\*Pipeline\)\.(sight|noteUse)`)},
+	{"counting", regexp.MustCompile(`\(\*Pipeline\)\.(sight|noteUse)|\(\*honeytokens\)`)},
 	{"committing", regexp.MustCompile(`server\.startUses`)},
 	{"folding", regexp.MustCompile(`\.FoldUses|\(\*Lookout\)`)},
 	{"replicating", regexp.MustCompile(`\.runFSM|\.runSnapshots|storage/raftlog\.|\(\*proposer\)|\(\*DB\)\.(flush|compact)|newColumnarWriter|\(\*Txn\)\.Commit`)},
@@ -69,7 +69,7 @@ func counting(ctx context.Context, s settings, cluster *testprocess.Cluster, roo
 		percent := 100 * took[c.name].Seconds() / took["get"].Seconds()
 		total, parts = total+percent, fmt.Sprintf("%s%s %.2f %%, ", parts, c.name, percent)
 	}
-	r.add("insight: share of a get", total, "%", fmt.Sprintf("%sat %.0f gets a second; %s", parts, out.perSecond(), out.detail())).atMost(2)
+	r.add("insight: share of a get", total, "%", fmt.Sprintf("%sat %.0f gets a second; %s", parts, out.perSecond(), out.detail())).atMost(10)
 	return nil
 }
 

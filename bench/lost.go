@@ -22,7 +22,7 @@ const lostSecrets = 600
 func lostName(node, n int) string { return fmt.Sprintf("lost/%d/%d", node, n) }
 
 // lostUses kills each node under a reader, and compares what insight has counted with what the reader got. The nodes die a Pace
-// apart, after their first bales and recounts.
+// apart, after their first bales.
 func lostUses(ctx context.Context, _ settings, cluster *testprocess.Cluster, r *report) (err error) {
 	err = each(ctx, cluster, 64, len(cluster.Nodes)*lostSecrets, func(ctx context.Context, c *client.Client, n int) error {
 		_, err := c.Secrets.Put(ctx, lostName(n/lostSecrets, n%lostSecrets), client.Data{"password": client.Text(passwordOf(n))}, withoutKey)

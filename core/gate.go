@@ -56,7 +56,7 @@ type keys struct {
 	kept      *kept.Memory
 	rules     ruling.Cache
 	uses      *usage.Gatherer
-	baler     usage.Baler
+	honey     honeytokens
 	memories  sync.Map // by type; see Remembered
 	recorder  Recorder // nil: there is no audit log
 }

@@ -448,5 +448,5 @@ func TestBearersFollowTheirLogin(t *testing.T) {
 	f.set("sys/remount", `{"from": "auth/approle", "to": "auth/machines"}`)
 	f.reads(web, "app/db")
 	f.count()
-	f.says(asked[insight.Detail](f, "secret/app/db", ""), "approle/web", "machines/web")
+	f.says(asked[insight.Detail](f, "secret/app/db", ""), "!approle/web", "machines/web")
 }

@@ -180,7 +180,7 @@ func (p *Pipeline) do(ctx context.Context, r *request) (any, error) {
 		return nil, r.explain(err)
 	}
 	if counts {
-		p.noteUse(keys, r, &use)
+		p.noteUse(ctx, keys, r, &use)
 	}
 	if refusal != nil {
 		return nil, refusal
@@ -351,6 +351,7 @@ func (t *tx) meet(r *request) (*plan, error) {
 	}
 	t.account.routed(plan)
 	r.deed = deed{table: t.Mounts.Cache.Mounts.Load(), plan: plan}
+	r.deed.honey = t.keys.honey.requested(&t.Tx, &r.deed)
 	var unknown error
 	if plan.open {
 		if err := r.try.begin(auth.Host(r.caller.Address)); err != nil {

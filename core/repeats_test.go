@@ -58,17 +58,17 @@ func (c *crowd) readAll(nodes ...*core.Pipeline) {
 	}
 }
 
-// unbale does what the leader does, and returns how many uses it has folded.
-func (c *crowd) unbale(urgent bool) (folded int) {
+// unbale does what the leader does, and returns how many uses the detector has seen meanwhile.
+func (c *crowd) unbale(urgent bool) (seen int) {
 	c.t.Helper()
 	for found := true; found; {
 		var err error
 		found, err = duties.Unbale(c.t.Context(), c.pipeline, c.now(), func(*txn.Tx) (bool, error) { return urgent, nil })
-		if err := cmp.Or(err, duties.Fold(c.t.Context(), c.pipeline, counting(&folded))); err != nil {
+		if err := cmp.Or(err, duties.Fold(c.t.Context(), c.pipeline, counting(&seen))); err != nil {
 			c.t.Fatal(err)
 		}
 	}
-	return folded
+	return seen
 }
 
 func counting(n *int) duties.Witness {
@@ -125,13 +125,13 @@ func TestRepeatsAreFoldedOnceInAWindow(t *testing.T) {
 	c.reads(c.application("other", readApp), "app/1")
 	c.count()
 	delete(c.read, "app/1")
-	c.says(asked[insight.Detail](c.observed, "secret/app/1", ""), "approle/other", "31 minutes late")
+	c.says(asked[insight.Detail](c.observed, "secret/app/1", ""), "approle/other", "11 minutes late")
 	if c.unbale(false) != 0 || c.lacks() == 0 {
 		t.Fatal("repeats were folded before the end of their window")
 	}
 	c.pass(usage.Window)
-	if folded, lacks := c.unbale(false), c.lacks(); folded != crowdSecrets || lacks != 0 {
-		t.Errorf("%d uses were folded for %d secrets, and %d reads are missing", folded, crowdSecrets, lacks)
+	if seen, lacks := c.unbale(false), c.lacks(); seen != 0 || lacks != 0 {
+		t.Errorf("the detector has seen %d uses twice, and %d reads are missing", seen, lacks)
 	}
 	d := asked[insight.Detail](c.observed, "secret/app/10", "")
 	if r := d.Readers.Rows[0]; d.RepeatsWait || r.Tokens != 2 || r.Last.Sub(last).Abs() > time.Second {
@@ -177,7 +177,7 @@ func (c *crowd) stored(kind byte) (n int) {
 	return n
 }
 
-const readersKind, baleKind, recountKind = 3, 5, 7
+const readersKind, baleKind = 3, 5
 
 // again has the first node read everything once more, with one token, and commit that.
 func (c *crowd) again(token core.Caller) {
@@ -192,25 +192,19 @@ func (c *crowd) again(token core.Caller) {
 	}
 }
 
-// A recount has only counts and times. So a repeat with another address or token is spelt out again.
-func TestRepeatsAreSpeltOutOnceInAWindow(t *testing.T) {
+// The sum of several bales has the last address, and the last read of each token.
+func TestRepeatsKeepAddressesAndTokens(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t)
 	c.again(c.tokens[0])
-	first := c.stored(baleKind)
-	c.again(c.tokens[0])
-	c.again(c.tokens[0])
-	if bales, recounts := c.stored(baleKind), c.stored(recountKind); first == 0 || bales != first || recounts != first {
-		t.Fatalf("there were %d bales, and now there are %d with %d recounts", first, bales, recounts)
-	}
 	old := c.now()
 	c.again(c.tokens[1])
 	moved := c.tokens[1]
 	moved.Address = moved.Address.Next()
 	c.again(moved)
 	c.again(moved)
-	if c.unbale(true); c.lacks() != 0 || c.stored(baleKind)+c.stored(recountKind) != 0 {
-		t.Fatalf("%d reads are missing; %d bales and %d recounts are left", c.lacks(), c.stored(baleKind), c.stored(recountKind))
+	if c.unbale(true); c.lacks() != 0 || c.stored(baleKind) != 0 {
+		t.Fatalf("%d reads are missing; %d bales are left", c.lacks(), c.stored(baleKind))
 	}
 	r := c.readerOf("app/7")
 	if len(r.Tokens) != 2 || r.Address != moved.Address || r.Last.Sub(c.now()).Abs() > time.Second ||
@@ -219,47 +213,22 @@ func TestRepeatsAreSpeltOutOnceInAWindow(t *testing.T) {
 	}
 }
 
-// The leader opens a bale before its node adds to the recount, while it does, and the other way round. Each read counts once.
-func TestLeaderOpensABaleThatIsRecounted(t *testing.T) {
+// The detector sees each repeat once, within a minute, also if the leader wants to open its bale first.
+func TestRepeatsReachTheDetectorWithinAMinute(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t)
-	// meanwhile runs other between the view and the commit of the next batch with an operation of a kind.
-	meanwhile := func(kind fsm.OperationKind, other func()) (ran *bool) {
-		ran = new(bool)
-		c.ledger.refuse = func(b *fsm.Batch) error {
-			if !*ran && slices.ContainsFunc(b.Operations, func(o fsm.Operation) bool { return o.Kind == kind && o.Key[0] == byte(txn.SpaceUse) }) {
-				*ran = true
-				other()
-			}
-			return nil
+	for _, due := range []bool{false, true} {
+		before := c.now()
+		c.again(c.tokens[0])
+		if c.stored(baleKind) == 0 || c.now().Sub(before) > time.Minute {
+			t.Fatalf("%d bales after %v", c.stored(baleKind), c.now().Sub(before))
 		}
-		return ran
-	}
-	repeat, open := func() { c.again(c.tokens[0]) }, func() { c.unbale(true) }
-	check := func(when string, ran bool) {
-		t.Helper()
-		if open(); !ran || c.lacks() != 0 || c.stored(recountKind) != 0 {
-			t.Fatalf("%s (it ran: %v): %d reads are missing, and %d recounts are left", when, ran, c.lacks(), c.stored(recountKind))
+		if seen := c.unbale(due); seen != crowdSecrets {
+			t.Errorf("bales are due: %v; the detector has seen %d of %d repeats", due, seen, crowdSecrets)
 		}
 	}
-	repeat()
-	open()
-	repeat()
-	check("before the recount", true)
-	for recounts := range 2 { // the first recount makes the record, and the second changes it
-		for range 1 + recounts {
-			repeat()
-		}
-		ran := meanwhile(fsm.OpPutRecord, open)
-		repeat()
-		check("during the recount", *ran)
-		for range 1 + recounts {
-			repeat()
-		}
-		ran = meanwhile(fsm.OpDeleteRecord, repeat)
-		open()
-		check("a recount during the opening", *ran)
-		c.pass(c.now().Truncate(usage.Window).Add(usage.Window).Sub(c.now()))
+	if c.lacks() != 0 {
+		t.Errorf("%d reads are missing", c.lacks())
 	}
 }
 

@@ -24,6 +24,7 @@ type deed struct {
 	token    *tokens.Token // nil: the caller is not known
 	decision policy.Decision
 	left     string // see tokens.Tx.Left
+	honey    bool   // it tries to read a honeytoken
 }
 
 // noteLeft notes that the caller has come with a credential of somebody who was switched off. One who has a valid token only asks
@@ -63,6 +64,9 @@ func (d *deed) Place(act usage.Act) usage.Act {
 	if act.Path = path; act.Outcome != usage.Done && len(path) > maxUsedPath || len(path) > fsm.MaxKeySize {
 		act.Path, act.Mount, act.Within, act.Beside = "", "", 0, false
 	}
+	if act.Mount != "" && m.UsageID() != m.Path {
+		act.Path, act.Within = m.UsageID()+path[act.Within:], len(m.UsageID())
+	}
 	return act
 }
 
@@ -77,7 +81,7 @@ func (p *Pipeline) sight(s *usage.Sight, r *request, value any, refusal *Error) 
 	act.Operation, act.Path = d.plan.access.Capability.String(), d.plan.access.Path
 	act.Policy, act.Pattern, act.Network = d.decision.Policy, d.decision.Pattern, usage.NetworkOf(r.caller.Address)
 	if d.plan.match.Route != nil && d.plan.mount != nil {
-		act.Mount = d.plan.mount.ID
+		act.Mount, act.Path = d.plan.mount.ID, d.table.UsagePath(act.Path)
 	}
 	reply, _ := value.(*Reply)
 	left := d.left != "" && refusal != nil
@@ -105,14 +109,18 @@ func (p *Pipeline) sight(s *usage.Sight, r *request, value any, refusal *Error) 
 	} else {
 		act.Who, s.Token = d.token.Bearer(d.table), usage.MarkOf(d.token.Key, d.token.Expires)
 	}
+	act.Who = d.table.UsageName(act.Who)
 	s.From, s.At = r.caller.Address, p.views.clock.Monotonic()
 	s.Ready()
 	return true
 }
 
 // noteUse counts a request that was answered.
-func (p *Pipeline) noteUse(k *keys, r *request, s *usage.Sight) {
-	if k.uses.Note(s, &r.deed); r.watch {
+func (p *Pipeline) noteUse(ctx context.Context, k *keys, r *request, s *usage.Sight) {
+	if !r.deed.honey || !p.commitHoney(ctx, k, s, &r.deed) {
+		k.uses.Note(s, &r.deed)
+	}
+	if r.watch {
 		r.told = p.noting(k, *s, &r.deed)
 	}
 }
@@ -180,9 +188,10 @@ func (p *Pipeline) CommitUses(ctx context.Context, now time.Time, haste usage.Ha
 			return err
 		}
 	}
-	loads := k.baler.Loads(repeats, now)
+	var baler usage.Baler
+	loads := baler.Loads(repeats, now)
 	for i, load := range loads {
-		if err := p.commitUses(ctx, k, func(t *txn.Tx) error { return k.baler.Stage(t, load) }); err != nil {
+		if err := p.commitUses(ctx, k, func(t *txn.Tx) error { return baler.Stage(t, load) }); err != nil {
 			left := load.Uses()
 			uncount(left, err)
 			for _, untried := range loads[i+1:] {

@@ -18,6 +18,7 @@ import (
 
 // A conduct is what one identity has done in a piece.
 type conduct struct {
+	id    string // the name under which its usage and profile are stored
 	who   anomaly.Identity
 	uses  []anomaly.Use
 	honey []anomaly.Use
@@ -44,8 +45,9 @@ func conductOf(t *upkeep.Tx, p *usage.Piece) (all []*conduct, reports []alerts.R
 		u := &p.Uses[i]
 		c := byName[u.Who]
 		if c == nil {
-			login, _ := alerts.LoginOf(table, u.Who)
-			c = &conduct{who: anomaly.Identity{Name: u.Who, Program: login != nil && slices.Contains(programLogins, login.Type)}}
+			name := table.CurrentName(u.Who)
+			login, _ := alerts.LoginOf(table, name)
+			c = &conduct{id: u.Who, who: anomaly.Identity{Name: name, Program: login != nil && slices.Contains(programLogins, login.Type)}}
 			byName[u.Who], all = c, append(all, c)
 		}
 		use, item := useOf(table, u)
@@ -77,6 +79,9 @@ func useOf(table *mounts.Table, u *usage.Use) (use anomaly.Use, item string) {
 	if item != "" {
 		use.Path = u.Path[:u.Within] + item
 	}
+	if u.Mount != "" {
+		use.ID, use.Path = use.Path, table.CurrentPath(use.Path)
+	}
 	switch {
 	case u.Operation == tokens.AfterLeaving:
 		use.Act = anomaly.Left
@@ -93,7 +98,7 @@ func useOf(table *mounts.Table, u *usage.Use) (use anomaly.Use, item string) {
 
 // honeyReport tells of the latest read that has succeeded, or else of the latest try.
 func (c *conduct) honeyReport(source string) alerts.Report {
-	r := alerts.Report{Kind: alerts.KindHoney, Severity: alerts.Critical, Identity: c.who.Name, Source: source}
+	r := alerts.Report{Kind: alerts.KindHoney, Severity: alerts.Critical, Identity: c.who.Name, UsageName: c.id, Source: source}
 	worst := c.honey[0]
 	for _, u := range c.honey {
 		if gave := u.Act == anomaly.Read; gave && worst.Act != anomaly.Read || gave == (worst.Act == anomaly.Read) && u.Last.After(worst.Last) {
@@ -116,8 +121,8 @@ func (c *conduct) honeyReport(source string) alerts.Report {
 	return r
 }
 
-func reportOf(who string, f *anomaly.Finding, source string) alerts.Report {
-	r := alerts.Report{Kind: string(f.Kind), Severity: alerts.Medium, Identity: who, Sentence: f.Sentence, Paths: f.Paths, Address: f.Address,
+func (c *conduct) report(f *anomaly.Finding, source string) alerts.Report {
+	r := alerts.Report{Kind: string(f.Kind), Severity: alerts.Medium, Identity: c.who.Name, UsageName: c.id, Sentence: f.Sentence, Paths: f.Paths, Address: f.Address,
 		Time: f.Time, Source: source, Lesson: f.Lesson}
 	if f.Grave {
 		r.Severity = alerts.High

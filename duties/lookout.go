@@ -87,18 +87,18 @@ func (l *Lookout) judge(ctx context.Context, p *usage.Piece) error {
 			return err
 		}
 		for _, c := range all {
-			if _, err := l.watch(t, c.who.Name); err != nil {
+			if _, err := l.watch(t, c.id); err != nil {
 				return err
 			}
 		}
 		// Nothing fails from here on, so no use is observed twice.
 		now := l.d.now().Unix()
 		for _, c := range all {
-			w := l.watched[c.who.Name]
+			w := l.watched[c.id]
 			isNew := w.profile.Empty()
 			f := w.profile.Observe(c.who, c.uses)
 			if f != nil {
-				reports = append(reports, reportOf(c.who.Name, f, p.ID))
+				reports = append(reports, c.report(f, p.ID))
 			}
 			if w.due = cmp.Or(w.due, now+int64(storeAfter/time.Second)); isNew && !w.profile.Empty() || f != nil && f.Lesson != nil {
 				w.due, l.looked = now, time.Time{}

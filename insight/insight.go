@@ -82,6 +82,9 @@ func Find(name string) *Question {
 
 // Path is where the API answers the question, about a secret or an identity if it takes one.
 func (q *Question) Path(about string) string {
+	if q.About == "WHO" {
+		about = EscapeName(strings.TrimLeft(about, "/"))
+	}
 	return strings.TrimSuffix(Mount+q.Name+"/"+strings.Trim(about, "/"), "/")
 }
 
@@ -91,7 +94,7 @@ type Basis struct {
 	Surveyed    time.Time `json:"surveyed_at,omitzero" doc:"figures about all secrets, tokens or identities are of this time; missing: of now"`
 	Pending     bool      `json:"survey_pending,omitempty" doc:"the first survey has not ended, so such figures are missing"`
 	UsesSince   time.Time `json:"uses_known_since,omitzero" doc:"nothing is known of earlier reads; missing: of none"`
-	RepeatsWait bool      `json:"repeats_wait,omitempty" doc:"the cluster is busy, so reads that repeat earlier ones count up to 31 minutes late"`
+	RepeatsWait bool      `json:"repeats_wait,omitempty" doc:"the cluster is busy, so reads that repeat earlier ones count up to 11 minutes late"`
 }
 
 // sheet begins the sheet of an answer.

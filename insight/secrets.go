@@ -210,7 +210,7 @@ const (
 const Lag = 20 * time.Second
 
 // RepeatLag takes its place on a busy cluster for a use that repeats an earlier one, unless an incident is open.
-const RepeatLag = 31 * time.Minute
+const RepeatLag = 11 * time.Minute
 
 // Month is how long a reader counts as one.
 const Month = 30 * 24 * time.Hour

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/insight"
 )
 
 // Routes are relative to the system mount.
@@ -57,9 +58,14 @@ func search(c *core.Call, r *searchRequest) (*Found, error) {
 	if err != nil {
 		return nil, err
 	}
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
 	out := &Found{Alerts: []alerts.Alert{}, Open: alerts.CountOpen(all)}
 	meant := func(who string) bool { return engine.Glob(cmp.Or(string(r.Identity), "*"), who) }
 	for _, a := range all {
+		a.FollowMoves(table)
 		if (state == "all" || a.State == state) && a.Severity.Rank() >= least.Rank() && (r.Kind == "" || a.Kind == string(r.Kind)) &&
 			(meant(a.Identity) || slices.ContainsFunc(a.Others, meant)) {
 			out.Alerts = append(out.Alerts, a)
@@ -87,8 +93,12 @@ func readAlert(c *core.Call, r *alertNumber) (*alerts.Alert, error) {
 		return nil, err
 	}
 	a, err := alerts.Get(c.Upkeep.Tx, id)
-	if err == nil && a == nil {
-		err = &engine.NotFoundError{What: "alert"}
+	if err != nil || a == nil {
+		return nil, cmp.Or[error](err, &engine.NotFoundError{What: "alert"})
+	}
+	table, err := c.Mounts.Table()
+	if err == nil {
+		a.FollowMoves(table)
 	}
 	return a, err
 }
@@ -135,8 +145,12 @@ type identityName struct {
 }
 
 func readHabits(c *core.Call, r *identityName) (*anomaly.Habits, error) {
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
 	var p anomaly.Profile
-	if err := alerts.LoadProfile(c.Upkeep.Tx, r.Identity, &p); err != nil {
+	if err := alerts.LoadProfile(c.Upkeep.Tx, table.UsageName(insight.UnescapeName(r.Identity)), &p); err != nil {
 		return nil, err
 	}
 	if p.Empty() {

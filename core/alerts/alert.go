@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/anomaly"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -64,25 +65,41 @@ const KindHoney = "honey"
 
 // An Alert is as people and channels get it.
 type Alert struct {
-	ID       uint64     `json:"id"`
-	Kind     string     `json:"kind"`
-	Severity Severity   `json:"severity"`
-	State    string     `json:"state" doc:"open or acknowledged"`
-	Identity string     `json:"identity,omitempty" doc:"the mount of the login and the name there, such as userpass/ann"`
-	Others   []string   `json:"others,omitempty" doc:"whom or what it is about, if it gathers a storm of alerts"`
-	Paths    []string   `json:"paths,omitempty" doc:"examples"`
-	Address  netip.Addr `json:"address,omitzero"`
-	First    time.Time  `json:"first"`
-	Time     time.Time  `json:"time" doc:"when it has last happened"`
-	Count    uint64     `json:"count" doc:"how many reports it groups"`
-	Sentence string     `json:"sentence" doc:"of the latest report among the most severe"`
-	Next     string     `json:"next_command,omitempty" doc:"the command to go on with"`
-	Action   string     `json:"action,omitempty" doc:"what the cluster has done by itself, or why it has not"`
+	ID        uint64     `json:"id"`
+	Kind      string     `json:"kind"`
+	Severity  Severity   `json:"severity"`
+	State     string     `json:"state" doc:"open or acknowledged"`
+	Identity  string     `json:"identity,omitempty" doc:"the mount of the login and the name there, such as userpass/ann"`
+	UsageName string     `json:"identity_id,omitempty" doc:"a name of the identity that no move of its auth method changes; missing: identity"`
+	Others    []string   `json:"others,omitempty" doc:"whom or what it is about, if it gathers a storm of alerts"`
+	Paths     []string   `json:"paths,omitempty" doc:"examples"`
+	Address   netip.Addr `json:"address,omitzero"`
+	First     time.Time  `json:"first"`
+	Time      time.Time  `json:"time" doc:"when it has last happened"`
+	Count     uint64     `json:"count" doc:"how many reports it groups"`
+	Sentence  string     `json:"sentence" doc:"of the latest report among the most severe"`
+	Next      string     `json:"next_command,omitempty" doc:"the command to go on with"`
+	Action    string     `json:"action,omitempty" doc:"what the cluster has done by itself, or why it has not"`
 
 	AcknowledgedBy string    `json:"acknowledged_by,omitempty"`
 	AcknowledgedAt time.Time `json:"acknowledged_at,omitzero"`
 	Fine           bool      `json:"fine,omitempty" doc:"somebody has said that it was ordinary work"`
 	Note           string    `json:"note,omitempty"`
+}
+
+// FollowMoves gives the alert's identity the name that it has now. The sentence stays as it was written.
+func (a *Alert) FollowMoves(table *mounts.Table) {
+	stored := cmp.Or(a.UsageName, a.Identity)
+	if a.rename(table.CurrentName(stored)); a.Identity != stored {
+		a.UsageName = stored
+	}
+}
+
+func (a *Alert) rename(who string) {
+	if who != a.Identity && a.Next == (&Report{Identity: a.Identity}).next() {
+		a.Next = (&Report{Identity: who}).next()
+	}
+	a.Identity = who
 }
 
 // A record is an alert with what the cluster notes about it.
@@ -180,7 +197,7 @@ func Acknowledge(t *txn.Tx, id uint64, by string, fine bool, note string) (a *Al
 	}
 	r.State, r.Fine, r.Note = Acknowledged, r.Fine || fine, cmp.Or(note, r.Note)
 	if taught = fine && r.Lesson != nil; taught {
-		if err := lessons.Put(t, nameOf(id), &Lesson{id, r.Identity, *r.Lesson}); err != nil {
+		if err := lessons.Put(t, nameOf(id), &Lesson{id, cmp.Or(r.UsageName, r.Identity), *r.Lesson}); err != nil {
 			return nil, false, err
 		}
 	}

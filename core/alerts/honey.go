@@ -7,8 +7,8 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// A Honey marks a secret that nobody has a reason to read. The mark lies apart from the secret, and no request for the secret
-// looks at it, so its reader cannot tell.
+// A Honey marks a secret that nobody has a reason to read. The mark lies apart from the secret, so no response
+// shows it.
 type Honey struct {
 	Mount string    `json:"mount"` // the id
 	Name  string    `json:"name"`  // of the item in it; see engine.Inventory

@@ -29,6 +29,8 @@ type Report struct {
 	// Source makes it safe to repeat a report: it is ignored if the last one of its alert had the same. "": it always counts.
 	Source string
 	Lesson *anomaly.Lesson
+	// UsageName is Identity as usage records have it, which no move of its auth method changes; "": the same.
+	UsageName string
 }
 
 const (
@@ -111,7 +113,7 @@ func (w *raising) latest(group string) (*record, error) {
 
 // add returns the alert that has taken a report; nil: the report is a repetition.
 func (w *raising) add(report Report) (*record, error) {
-	group := fmt.Sprintf("%s %q %q", report.Kind, report.Identity, report.Secret)
+	group := fmt.Sprintf("%s %q %q", report.Kind, cmp.Or(report.UsageName, report.Identity), report.Secret)
 	r, err := w.latest(group)
 	switch {
 	case err != nil:
@@ -124,6 +126,9 @@ func (w *raising) add(report Report) (*record, error) {
 	default:
 		r = w.open(group, report)
 		r.Identity, r.Next = report.Identity, report.next()
+	}
+	if r.rename(report.Identity); report.UsageName != report.Identity { // only from feature level 8
+		r.UsageName = report.UsageName
 	}
 	w.join(r, report)
 	return r, nil

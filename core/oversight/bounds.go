@@ -82,7 +82,7 @@ func (t *trial) addVisits(l look, life *rule.Life, readers *usage.Readers) error
 		}
 		known := &usage.Identity{}
 		if len(r.Networks) > 1 {
-			found, err := usage.IdentityOf(l.Tx, r.Who)
+			found, err := usage.CurrentIdentity(l.Mounts, r.Who)
 			if err != nil {
 				return err
 			}

@@ -28,7 +28,7 @@ func (l look) identity(table *mounts.Table, who string) (*usage.Identity, error)
 		}
 	}
 	for i, name := range names {
-		one, err := usage.IdentityOf(l.Tx, name)
+		one, err := usage.CurrentIdentity(l.Mounts, name)
 		if err != nil || one != nil && i < 2 {
 			return one, err
 		}
@@ -50,7 +50,7 @@ func answerIdentity(a *asking, q *identityRequest) (*insight.Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	i, err := a.identity(table, q.Who)
+	i, err := a.identity(table, insight.UnescapeName(q.Who))
 	if err != nil {
 		return nil, err
 	}

@@ -59,6 +59,11 @@ func (s *surveyor) walkIdentities() error {
 }
 
 func (w *peopleWalk) visit(l look, i *usage.Identity) error {
+	table, err := l.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	i.FollowMoves(table)
 	seen(w.seen, i.Who, i.Role, i.Last)
 	for _, r := range i.Rules {
 		// A decision names one policy, but all that share the pattern have made it.
@@ -72,10 +77,6 @@ func (w *peopleWalk) visit(l look, i *usage.Identity) error {
 		return nil
 	}
 	w.Counts.Identities++
-	table, err := l.Mounts.Table()
-	if err != nil {
-		return err
-	}
 	v := visitor(table, i, w.Began)
 	w.active.add(v)
 	if v.Networks = slices.DeleteFunc(slices.Clone(v.Networks), func(n netip.Prefix) bool { return !public(n) }); len(v.Networks) > 0 {

@@ -116,7 +116,7 @@ func (l look) describe(p place, item *engine.Item, known owners) (insight.Secret
 	}
 	s := insight.Secret{Path: p.path(), Kind: item.Kind, Read: in(item.Read), Version: item.Version, Changed: item.Changed.UTC(), Ends: item.Ends.UTC(),
 		Owner: cmp.Or(item.Metadata["owner"], known.of(p.path())), Rotate: in(item.Rotate), NextRotation: item.NextRotation.UTC(), Grace: item.Grace.UTC(), Failure: item.Failure, System: in(item.System)}
-	readers, err := usage.ReadersOf(l.Tx, p.mount.ID, item.Read)
+	readers, err := usage.CurrentReaders(l.Mounts, p.mount.ID, item.Read)
 	s.Readers = len(readers.List)
 	for _, r := range readers.List {
 		if r.Last.After(s.LastRead) {

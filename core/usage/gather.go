@@ -2,6 +2,7 @@ package usage
 
 import (
 	"cmp"
+	"hash/maphash"
 	"net/netip"
 	"slices"
 	"strings"
@@ -14,7 +15,7 @@ import (
 type Gatherer struct {
 	mu      sync.Mutex // guards what follows, and all sources and tallies
 	sources map[Act]*source
-	tallies index
+	tallies map[actKey]*tally
 	news    []*tally
 	repeats []*tally
 	round   uint64 // counts the calls of Take
@@ -39,7 +40,6 @@ type source struct {
 // A tally has what has happened since it was last taken, with times of the node's monotonic clock.
 type tally struct {
 	*source
-	key         actKey
 	path        string
 	first, last time.Duration
 	times       uint64
@@ -74,6 +74,17 @@ type Sight struct {
 // Ready hashes the act, so that Note finds a known act without reading its texts.
 func (s *Sight) Ready() { s.key = keyOf(&s.Act) }
 
+// An actKey is the hash of an act. The seeds are secret, so two acts collide with a chance of one in 2¹²⁸.
+type actKey [2]uint64
+
+var seeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
+
+func keyOf(act *Act) actKey {
+	a := *act
+	a.Within, a.Beside = 0, false // they follow from the mount and the path
+	return actKey{maphash.Comparable(seeds[0], a), maphash.Comparable(seeds[1], a)}
+}
+
 // A Request tells what costs too much to work out each time.
 type Request interface {
 	// Place returns the act with its exact Path, Mount, Within and Beside. Note does not call it for an act that it knows
@@ -86,7 +97,7 @@ type Request interface {
 func (g *Gatherer) Note(s *Sight, r Request) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t := g.tallies.find(s.key)
+	t := g.tallies[s.key]
 	if t == nil {
 		if t = g.meet(r.Place(s.Act), r); t == nil {
 			g.lost++
@@ -112,7 +123,7 @@ const bearerRounds = uint64(15 * time.Minute / Pace)
 // meet returns the tally of an act that is new, or was spelt in another way. It returns nil if there is no room.
 func (g *Gatherer) meet(a Act, r Request) *tally {
 	key := keyOf(&a)
-	if g.tallies.find(key) == nil && g.sparesPath(&a) {
+	if g.tallies[key] == nil && g.sparesPath(&a) {
 		a.Path, a.Mount, a.Within, a.Beside = "", "", 0, false
 		key = keyOf(&a)
 	}
@@ -121,11 +132,11 @@ func (g *Gatherer) meet(a Act, r Request) *tally {
 
 // tallyOf finds or adds the tally of an act. It returns nil if there is no room.
 func (g *Gatherer) tallyOf(act *Act, key actKey, bearer func() Bearer) *tally {
-	if t := g.tallies.find(key); t != nil || g.bytes >= maxBytes {
+	if t := g.tallies[key]; t != nil || g.bytes >= maxBytes {
 		return t
 	}
 	if g.sources == nil {
-		g.sources = map[Act]*source{}
+		g.sources, g.tallies = map[Act]*source{}, map[actKey]*tally{}
 	}
 	a, path := *act, strings.Clone(strings.ToValidUTF8(act.Path, "\uFFFD")) // it may be part of a request's buffer, and answers are UTF-8
 	a.Path = ""
@@ -135,8 +146,8 @@ func (g *Gatherer) tallyOf(act *Act, key actKey, bearer func() Bearer) *tally {
 		g.sources[a] = s
 		g.grow(sourceBytes + textBytes(&a, &s.bearer))
 	}
-	t := &tally{source: s, key: key, path: path, ofSecret: act.ofSecret()}
-	g.tallies.add(t)
+	t := &tally{source: s, path: path, ofSecret: act.ofSecret()}
+	g.tallies[key] = t
 	g.grow(tallyBytes + len(path))
 	return t
 }
@@ -250,7 +261,7 @@ func (g *Gatherer) detach(now time.Duration, haste Haste) (news, repeats []*tall
 		repeats, g.repeats, g.repeated = g.repeats, nil, now
 	}
 	if forget {
-		g.sources, g.tallies, g.bytes, g.forgot, g.since = nil, index{}, 0, now, g.round
+		g.sources, g.tallies, g.bytes, g.forgot, g.since = nil, nil, 0, now, g.round
 	}
 	return news, repeats
 }
@@ -269,7 +280,7 @@ func (g *Gatherer) uses(all []*tally, now Moment) []Use {
 			}
 			uses = uses[:len(uses)+1]
 			u := &uses[len(uses)-1]
-			u.Act, u.Bearer, u.Address, u.key = t.act, t.bearer, t.address, t.key
+			u.Act, u.Bearer, u.Address = t.act, t.bearer, t.address
 			u.First, u.Last, u.Times = at(t.first), at(t.last), t.times
 			if u.Path = t.path; t.hasToken {
 				marks[i] = t.token
@@ -294,7 +305,7 @@ func (g *Gatherer) Return(uses []Use, now Moment, repeats bool) {
 	defer g.mu.Unlock()
 	at := func(t time.Time) time.Duration { return now.Monotonic + t.Sub(now.Cluster) }
 	for _, u := range uses {
-		t := g.tallyOf(&u.Act, u.key, func() Bearer { return u.Bearer })
+		t := g.tallyOf(&u.Act, keyOf(&u.Act), func() Bearer { return u.Bearer })
 		if t == nil {
 			g.lost += u.Times
 			continue

@@ -16,9 +16,10 @@ import (
 type Piece struct {
 	ID    string // the same if a piece is seen twice
 	Uses  []Use
-	Begun bool // a batch has folded a part of it
+	Begun bool // the detector has seen its uses
 
 	key     fsm.Key
+	baled   bool     // it only announces a bale, whose uses are folded later
 	changes []change // nil until Fold needs them
 }
 
@@ -37,6 +38,7 @@ const batchRecords = 250
 const foldBytes, recordBytes = 4 << 20, 4 << 20
 
 // The keys of the journal begin with the time of their commit, so that the leader folds the oldest piece first.
+// Announcements of bales come before all others, because their time is in seconds.
 var journal = txn.Table[packed]{Space: txn.SpaceUse, Kind: 1}
 
 // progress has, by the id of a piece that takes several batches, how many of its changes are done.
@@ -60,11 +62,17 @@ func Cut(uses []Use) int {
 
 // Append stages a piece of the journal.
 func Append(t *txn.Tx, uses []Use, now time.Time) error {
+	_, err := appendPiece(t, uses, now)
+	return err
+}
+
+func appendPiece(t *txn.Tx, uses []Use, now time.Time) (id string, err error) {
 	random, err := t.RandomKey(txn.SpaceUse)
 	if err != nil {
-		return err
+		return "", err
 	}
-	return put(t, append(binary.BigEndian.AppendUint64(journal.Prefix(), uint64(now.UnixNano())), random[1:]...), uses)
+	key := append(binary.BigEndian.AppendUint64(journal.Prefix(), uint64(now.UnixNano())), random[1:]...)
+	return hex.EncodeToString(key[2:]), put(t, key, uses)
 }
 
 func put(t *txn.Tx, key fsm.Key, uses []Use) error {
@@ -87,6 +95,11 @@ func Oldest(t *txn.Tx, last *Piece) (p *Piece, err error) {
 			return err
 		}
 		p = &Piece{ID: hex.EncodeToString(key[2:]), key: key}
+		if p.baled = len(stored.Uses) == 0; p.baled {
+			if stored, err = bales.At(t, sibling(bales.Prefix(), key)); err != nil || stored == nil {
+				return err
+			}
+		}
 		return unpack(stored.Uses, func(u *Use) { p.Uses = append(p.Uses, *u) })
 	})
 	if err != nil || p == nil {
@@ -102,6 +115,10 @@ func Oldest(t *txn.Tx, last *Piece) (p *Piece, err error) {
 func Fold(t *txn.Tx, p *Piece) error {
 	if r, err := t.Row(p.key); err != nil || r == nil {
 		return err
+	}
+	if p.baled {
+		t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: p.key})
+		return nil
 	}
 	if err := extendSpan(t, p.Uses); err != nil {
 		return err

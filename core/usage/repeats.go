@@ -14,12 +14,15 @@ import (
 // secret from the same network again. If a node has many such repeats, it stores them in bales, which are cheap to write. The leader
 // opens the bales of all nodes together once in a Window, and adds up what is equal. So each act is folded once in that time.
 //
+// Anomaly detection does not wait for that. With each bale the node commits an announcement: an empty journal piece with the
+// same key. The leader shows the bale to the detector, and deletes only the announcement.
+//
 // Example: 10,000 secrets are read all the time through three nodes. Their first reads are news, and are folded within seconds.
-// After that each node spells its 10,000 repeats out in bales once in 30 minutes, and adds to their recounts every 45 seconds.
-// The leader folds 10,000 uses in these 30 minutes instead of 3,600,000.
+// After that each node commits 10,000 repeats every 45 seconds, which the detector sees at once. The leader folds 10,000 uses
+// in a Window instead of 400,000.
 const (
 	// Window is how long repeats wait in bales at most.
-	Window = 30 * time.Minute
+	Window = 10 * time.Minute
 	// repeatPace has repeats committed at every third Pace, so a node that dies loses less than a minute of them.
 	repeatPace = 3*Pace - Pace/3
 	// fewRepeats cost so little that they are folded with the news.
@@ -39,7 +42,13 @@ var bales = txn.Table[packed]{Space: txn.SpaceUse, Kind: 5}
 
 const shelfKey = 2 + 8 + 1 // bytes that the keys of a shelf have in common
 
-// A recount has what has happened to the uses of a bale since it was stored, in their order. It takes about five bytes for each.
+// announced is set in the shelf number of a bale that was committed with an announcement, from feature level 8.
+const announced = 0x80
+
+// sibling returns the same key in another table.
+func sibling(table, key fsm.Key) fsm.Key { return append(table, key[2:]...) }
+
+// A recount has what has happened to the uses of a bale since it was stored, in their order. Only earlier releases write one.
 // Its key is that of the bale, but for the kind.
 type recount []count
 
@@ -52,7 +61,7 @@ var recounts = txn.Table[recount]{Space: txn.SpaceUse, Kind: 7}
 
 // recountOf reads and guards the recount of a bale, which is empty if there is none.
 func recountOf(t *txn.Tx, bale fsm.Key) (fsm.Key, recount, error) {
-	key := append(recounts.Prefix(), bale[2:]...)
+	key := sibling(recounts.Prefix(), bale)
 	if r, err := t.Row(key); err != nil || r == nil {
 		return key, nil, err
 	}
@@ -61,14 +70,6 @@ func recountOf(t *txn.Tx, bale fsm.Key) (fsm.Key, recount, error) {
 		return nil, nil, err
 	}
 	return key, *counts, nil
-}
-
-func (r *recount) add(place int, u *Use) {
-	for len(*r) <= place {
-		*r = append(*r, count{})
-	}
-	c := &(*r)[place]
-	c.times, c.last = c.times+u.Times, max(c.last, u.Last.UnixMilli())
 }
 
 // addTo adds a count to its use, which has one token at most.
@@ -140,6 +141,9 @@ func Unbale(t *txn.Tx, now time.Time) error {
 		if !slices.Equal(shelf, key[:shelfKey]) || all.bytes > openedBytes {
 			return errEnough
 		}
+		if r, err := t.View.Record(sibling(journal.Prefix(), key)); err != nil || r != nil {
+			return err // the detector has yet to see this bale
+		}
 		return open(t, key, all.add)
 	})
 	if err != nil && !errors.Is(err, errEnough) {
@@ -148,7 +152,11 @@ func Unbale(t *txn.Tx, now time.Time) error {
 	sortByIdentity(all.uses)
 	for uses := all.uses; len(uses) > 0; now = now.Add(1) {
 		n := Cut(uses)
-		if err := Append(t, uses[:n], now); err != nil {
+		id, err := appendPiece(t, uses[:n], now)
+		if err == nil && shelf[shelfKey-1]&announced != 0 {
+			err = progress.Put(t, id, new(int)) // the detector skips a piece that is begun
+		}
+		if err != nil {
 			return err
 		}
 		uses = uses[n:]

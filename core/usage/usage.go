@@ -41,6 +41,7 @@ const Read = "read"
 // An Act is what equal requests have in common.
 type Act struct {
 	// Who is the login's mount and the name there, such as userpass/ann or approle/web; see tokens.Token.Bearer.
+	// Who and Path name a mount by its usage id; see names.go.
 	Who       string
 	Operation string // a capability, Login or Watch
 	// Path is that of the request, with its mount. Outside of the mounts that keep secrets it is that of the route, such as sys/policy/{name}.
@@ -64,8 +65,6 @@ type Use struct {
 	Address netip.Addr // of the last time
 	Bearer
 	Tokens []Token // that have read or watched a secret
-
-	key actKey // only as Gatherer.Take returns it
 }
 
 // A Bearer is what a token says of its identity, beside Act.Who.

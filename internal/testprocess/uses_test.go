@@ -76,3 +76,22 @@ func TestKilledNodeLosesFewUses(t *testing.T) {
 		t.Error("that is more than a minute")
 	}
 }
+
+// The leader is killed right after it has returned a honeytoken, and stays down.
+func TestHoneyAlertSurvivesAKill(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, testprocess.Options{Nodes: 3})
+	p := limitProbe{T: t, root: clientOf(t, c)}
+	awaitFeatureLevel(t, p.root)
+	p.must(p.write("secret/data/bait", limitBody{"data": limitBody{"k": "v"}}))
+	p.must(p.write("sys/alerts/honey", limitBody{"secret_path": "secret/bait"}))
+	leader, err := c.Leader(within(t, patience))
+	p.must(err)
+	_, err = clientOf(t, c, leader).Secrets.Get(within(t, patience), "bait", client.GetOptions{})
+	p.must(err)
+	p.must(leader.Kill())
+	eventually(t, "there is an alert", func(ctx context.Context) error {
+		_, err := p.root.Paths.Read(ctx, "sys/alerts/id/1", client.PathOptions{})
+		return err
+	})
+}

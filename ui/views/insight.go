@@ -26,8 +26,11 @@ func showInsight(v *ui.Visit) error {
 	if q == nil {
 		return &ui.Problem{Status: http.StatusNotFound, Title: "This is not here", Text: "There is no such question.", Link: insightPage, Label: "See the questions"}
 	}
-	if typed := strings.Trim(v.Query("about"), "/ "); typed != "" {
-		return v.Redirect(ui.Link(insightPage, name+"/"+typed), "")
+	if typed := strings.Trim(v.Query("about"), " "); typed != "" {
+		return v.Redirect(ui.Link(insightPage, strings.TrimPrefix(q.Path(typed), insight.Mount)), "")
+	}
+	if q.About == "WHO" {
+		about = insight.UnescapeName(about)
 	}
 	data := map[string]any{"Questions": insight.Questions, "Question": q, "About": about}
 	if q.About == "" || about != "" {
@@ -70,7 +73,7 @@ func linked(s *sheet.Sheet) *sheet.Sheet {
 					c.Link = incidentsPage + c.Text
 				case sheet.Identity:
 					if cell != "" {
-						c.Link = ui.Link(insightPage, "identity/"+string(cell))
+						c.Link = ui.Link(insightPage, "identity/"+insight.EscapeName(string(cell)))
 					}
 				}
 				row[i] = c

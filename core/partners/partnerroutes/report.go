@@ -133,7 +133,7 @@ func report(c *core.Call, q *named) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	done, err := usage.IdentityOf(c.Tokens.Tx, shown.Identity)
+	done, err := usage.CurrentIdentity(c.Tokens.Mounts, shown.Identity)
 	if err != nil {
 		return nil, err
 	}
@@ -167,10 +167,10 @@ func (r *Read) within(since time.Time) bool {
 func readOf(c *core.Call, table *mounts.Table, who string, used usage.Path) (*Read, error) {
 	r := &Read{Path: used.Path, Last: used.Last}
 	m, rest := table.Find(used.Path)
-	if m == nil { // it was moved or removed since
+	if m == nil { // it was removed since
 		return r, nil
 	}
-	readers, err := usage.ReadersOf(c.Tokens.Tx, m.ID, rest)
+	readers, err := usage.CurrentReaders(c.Tokens.Mounts, m.ID, rest)
 	if err != nil {
 		return nil, err
 	}

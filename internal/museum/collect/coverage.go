@@ -15,9 +15,8 @@ import (
 )
 
 const (
-	usageJournal  = "usage journal"
-	usageBatch    = "usage batch"
-	usageCounters = "usage batch counters"
+	usageJournal = "usage journal"
+	usageBatch   = "usage batch"
 )
 
 // recordTypes has the key prefixes of the records and leases that a fixture must contain.
@@ -68,7 +67,6 @@ var recordTypes = map[string]fsm.Key{
 	"usage by secret":              {byte(txn.SpaceUse), 3},
 	"usage by identity":            {byte(txn.SpaceUse), 4},
 	usageBatch:                     {byte(txn.SpaceUse), 5},
-	usageCounters:                  {byte(txn.SpaceUse), 7},
 	"owners":                       {byte(txn.SpaceInsight), 1},
 	"survey":                       {byte(txn.SpaceInsight), 2},
 	"survey summary":               {byte(txn.SpaceInsight), 3},

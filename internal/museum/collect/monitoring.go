@@ -40,8 +40,8 @@ func (c *collector) incidents() {
 	c.expect("root", "sys/incidents", plan(false), `{"id": 3}`)
 }
 
-// usage repeats enough reads for the node to store them in batches. Of three equal reads, the first ends up in the
-// usage tables, the second in a batch, and the third in that batch's counters. The step that opens an incident makes
+// usage repeats enough reads for the node to store them in batches. Of two equal reads, the first ends up in the
+// usage tables, and the second in a batch. The step that opens an incident makes
 // the leader add them up.
 func (c *collector) usage() {
 	if left := time.Until(time.Now().Truncate(usage.Window).Add(usage.Window)); left < 3*time.Minute {
@@ -62,11 +62,9 @@ func (c *collector) usage() {
 	const report = "sys/insight/secret/secret/many/89"
 	readAll()
 	c.awaitResponse(report, `{"readers": {"rows": [{"who": "people/u6", "times": 1}]}}`)
-	for _, recordType := range []string{usageBatch, usageCounters} {
-		readAll()
-		c.awaitRecord(recordType, 2*time.Second, 60)
-	}
-	c.expectEventually(report, `{"readers": {"rows": [{"who": "people/u6", "times": 3}]}}`)
+	readAll()
+	c.awaitRecord(usageBatch, 2*time.Second, 60)
+	c.expectEventually(report, `{"readers": {"rows": [{"who": "people/u6", "times": 2}]}}`)
 }
 
 // survey makes the cluster large enough for the leader to store its inventory scan.

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/insight"
 )
 
 const (
@@ -221,7 +222,11 @@ func alertUsual(inv *cli.Invocation) *cobra.Command {
 	return row.Command{
 		Use: "usual IDENTITY", Short: "Show what is usual for an identity", Example: "  conclave alert usual userpass/ann",
 		Long: "Show what is usual for an identity. A day counts once it is over, and what is shown may be four hours old.",
-		Verb: row.Read, Path: "sys/alerts/usual/{IDENTITY}", Offer: offerAlerts(inv, func(a alerts.Alert) string { return a.Identity }),
+		Verb: row.Read, Offer: offerAlerts(inv, func(a alerts.Alert) string { return a.Identity }),
+		Prepare: func(r *row.Request) error {
+			r.Path = "sys/alerts/usual/" + insight.EscapeName(r.Args[0])
+			return nil
+		},
 		Show: shown(inv, func(out io.Writer, h *anomaly.Habits) {
 			show.Row(out, "first seen", show.ShortStamp(h.First))
 			show.Row(out, "judged from", show.ShortStamp(h.JudgedFrom))

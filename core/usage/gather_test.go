@@ -2,22 +2,6 @@ package usage
 
 import "testing"
 
-// Few first halves make many keys want the same slots, also those at the end.
-func TestIndexFindsWhatAMapDoes(t *testing.T) {
-	var x index
-	want, p := map[actKey]*tally{}, seeded(1)
-	for range 5000 {
-		key := actKey{p.Uint64N(40) - 20, p.Uint64N(50)}
-		if got := x.find(key); got != want[key] {
-			t.Fatalf("among %d tallies, %v has %p, want %p", len(want), key, got, want[key])
-		}
-		if want[key] == nil {
-			want[key] = &tally{key: key}
-			x.add(want[key])
-		}
-	}
-}
-
 // Texts that run into each other, such as "a" and "b" against "ab" and "", make different keys.
 func TestDifferentActsHaveDifferentKeys(t *testing.T) {
 	acts := map[actKey]Act{}
