@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/core/timed"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/policy"
@@ -28,7 +29,7 @@ func answerAccess(a *asking, q *accessRequest) (*insight.Access, error) {
 	out, readers := &insight.Access{Path: q.Path}, &usage.Readers{}
 	if p.mount != nil {
 		out.Path, out.Missing = p.readPath(), item == nil
-		if readers, err = usage.ReadersOf(a.Tx, p.mount.ID, out.Path[len(p.mount.Path):]); err != nil {
+		if readers, err = usage.CurrentReaders(a.Mounts, p.mount.ID, out.Path[len(p.mount.Path):]); err != nil {
 			return nil, err
 		}
 	}
@@ -44,32 +45,40 @@ func answerAccess(a *asking, q *accessRequest) (*insight.Access, error) {
 	if err := errors.Join(err, failure); err != nil {
 		return nil, err
 	}
-	read, can := lastReads(readers), make(map[string]bool, len(holders))
+	read, can := lastReads(readers), make(map[string]string, len(holders))
 	found := top[insight.Holder]{order: func(a, b insight.Holder) int {
 		return cmp.Or(b.LastRead.Compare(a.LastRead), cmp.Compare(a.Who, b.Who), cmp.Compare(a.Kind, b.Kind))
 	}}
-	add := func(h holder) {
-		var v insight.Holder
-		if v, failure = j.verdict(h); failure != nil {
-			err = failure
-		} else if v.Can != "" && (v.Can != perhaps || !h.tokens) && (h.given == "" || h.given == v.Policy) {
-			v.Who, v.Kind, v.Until, v.LastRead, can[h.who] = h.who, h.kind, h.until, read[seenAs{h.who, h.role}], true
+	holders = slices.Clip(holders) // the node's cache shares it
+	for _, g := range groups {     // a token keeps the policies of its login, whatever has become of its account
+		holders = append(holders, holder{who: g.Who, kind: show.Count(g.Count, "token"), policies: g.Policies, alias: g.alias, tokens: &g})
+	}
+	for _, h := range holders {
+		v, err := j.row(h)
+		if err != nil {
+			return nil, err
+		}
+		covers := func(account string) bool { return can[account] == plainRead || can[account] == v.Can }
+		switch g := h.tokens; {
+		case h.barred && !a.Basis.Surveyed.IsZero():
+			can[h.who] = plainRead // hides the tokens that an older survey still has
+		case v.Can == "", g != nil && (v.Can == perhaps || !g.Own && (covers(g.Who) || covers(g.Role))):
+		default:
+			if g == nil && can[h.who] != plainRead {
+				can[h.who] = v.Can
+			}
+			v.LastRead = read[seenAs{h.who, h.role}]
 			found.add(v)
 		}
 	}
-	for _, h := range holders {
-		add(h)
-	}
-	for _, g := range groups { // a token keeps the policies of its login, whatever has become of its account
-		if g.Own || !can[g.Who] && !can[g.Role] {
-			add(holder{who: g.Who, kind: show.Count(g.Count, "token"), policies: g.Policies, tokens: true})
-		}
-	}
 	out.Basis, out.Holders = a.Basis, found.list().First(q.rows())
-	return out, err
+	return out, nil
 }
 
-const perhaps = "perhaps: it depends on who logs in"
+const (
+	plainRead = "read"
+	perhaps   = "perhaps: it depends on who logs in"
+)
 
 // seenAs is an identity, or all who use a role.
 type seenAs struct {
@@ -125,6 +134,25 @@ func (a *asking) judgeOf(path string) (*judge, error) {
 	return j, err
 }
 
+// row is verdict with temporary access, which may allow the read or deny it.
+func (j *judge) row(h holder) (insight.Holder, error) {
+	v, err := j.verdict(h)
+	if err == nil && len(h.grants) > 0 {
+		standing, own := v, h.policies
+		for _, g := range h.grants {
+			h.policies = append(slices.Clip(h.policies), g.Policy)
+		}
+		if v, err = j.verdict(h); v.Can == standing.Can && slices.Contains(own, standing.Policy) {
+			v = standing
+		} else {
+			deciding := slices.IndexFunc(h.grants, func(g timed.Grant) bool { return g.Policy == v.Policy })
+			h.kind, h.until = kindApproved, h.grants[max(deciding, 0)].Until
+		}
+	}
+	v.Who, v.Kind, v.Until = h.who, h.kind, h.until
+	return v, err
+}
+
 // verdict fills in how a holder can read, and by which rule. Can is "" if it cannot.
 func (j *judge) verdict(h holder) (v insight.Holder, err error) {
 	names, template := j.names[:0], ""
@@ -145,6 +173,8 @@ func (j *judge) verdict(h holder) (v insight.Holder, err error) {
 		return v, nil
 	case template != "" && h.alias != nil:
 		return j.decide(&storev1.Token{Policies: slices.Clone(names), Alias: h.alias()})
+	case template != "" && h.login != nil && !strings.Contains(j.templates[template].Pattern, ".aliases."): // only a login brings an alias's metadata
+		return j.decide(&storev1.Token{Policies: slices.Clone(names), Alias: h.login})
 	}
 	key := rights.Joined(names)
 	v, known := j.verdicts[key]
@@ -177,7 +207,7 @@ func (j *judge) under(acl *policy.ACL) insight.Holder {
 func canRead(why policy.Verdict) string {
 	switch why {
 	case policy.Granted:
-		return "read"
+		return plainRead
 	case policy.NoRule, policy.Denied, policy.CapabilityMissing:
 		return ""
 	case policy.ReasonRequired, policy.ReasonPattern:

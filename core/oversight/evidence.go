@@ -103,6 +103,10 @@ func holdings(a *asking) (all []insight.Holding, err error) {
 			has[h.who] = h.policies
 		}
 		all = append(all, insight.Holding{Who: h.who, Kind: h.kind, Policies: h.policies, Barred: h.barred})
+		for _, g := range h.grants {
+			has[h.who] = append(slices.Clip(has[h.who]), g.Policy)
+			all = append(all, insight.Holding{Who: h.who, Kind: kindApproved + ", until " + show.ShortStamp(g.Until), Policies: append(slices.Clip(h.policies), g.Policy), Barred: h.barred})
+		}
 	}
 	for _, g := range groups {
 		byName := has[g.Who]

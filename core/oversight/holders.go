@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/core/timed"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -130,18 +131,20 @@ type holder struct {
 	alias     func() *storev1.Alias // fills templates; nil: many may be behind it
 	barred    bool                  // it is switched off or disabled
 	written   time.Time             // of an account; otherwise zero
-	given     string                // the policy that it has until then
-	until     time.Time
-	terms     *policy.ACL // of a partner, in the place of policies
-	tokens    bool        // what their templates allow is said of their account
-	role      bool        // those who use it have other names
+	entity    *people.Entity        // nil: none is stored
+	login     *storev1.Alias        // of a holder that is an entity: one by which it logs in
+	grants    []timed.Grant         // temporary access, beside policies
+	until     time.Time             // of a partner
+	terms     *policy.ACL           // of a partner, in the place of policies
+	tokens    *tokenGroup           // nil: it is no group of tokens
+	role      bool                  // those who use it have other names
 }
 
 // A directory knows entities and groups.
 type directory struct {
 	groups  *people.Groups
 	byAlias map[[2]string]*people.Entity
-	seen    map[*people.Entity]int // how many of its aliases are accounts
+	seen    map[[2]string]bool // aliases that are accounts
 	off     map[string]bool
 }
 
@@ -179,9 +182,7 @@ func (m *memory) readHolders(l look) (all []holder, err error) {
 	}
 	m.accounts = next
 	for _, e := range m.entities.value {
-		if d.seen[e] < len(e.Aliases) { // it has a login that keeps no accounts
-			all = append(all, holder{who: e.Name, kind: "entity", policies: d.policiesOf(e), barred: d.bars(e)})
-		}
+		all = d.appendEntity(all, table, e)
 	}
 	for _, g := range d.groups.All {
 		all = append(all, holder{who: g.Name, kind: "group", policies: policiesOfAll(d.groups.WithParents([]*people.Group{g}))})
@@ -208,7 +209,7 @@ func (m *memory) directoryIn(l look) (*directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &directory{byAlias: map[[2]string]*people.Entity{}, seen: map[*people.Entity]int{}, off: map[string]bool{}}
+	d := &directory{byAlias: map[[2]string]*people.Entity{}, seen: map[[2]string]bool{}, off: map[string]bool{}}
 	for _, e := range entities {
 		for _, a := range e.Aliases {
 			d.byAlias[[2]string{a.Accessor, a.Name}] = e
@@ -236,17 +237,41 @@ func (d *directory) appendAccount(all []holder, m *mounts.Mount, dir engine.Acco
 	}
 	if dir.Named {
 		accessor, name, nameKey := m.Accessor, cmp.Or(a.RoleID, a.name), dir.NameKey
-		h.barred, h.alias = d.off[a.name], func() *storev1.Alias { // it is seldom needed, and takes more memory than the rest
+		h.barred, h.alias = d.off[a.name] || d.off[strings.ToLower(name)], func() *storev1.Alias { // it is seldom needed, and takes more memory than the rest
 			return &storev1.Alias{MountAccessor: accessor, Name: name, Apart: true, Metadata: map[string]string{nameKey: a.name}}
 		}
 		if e := d.byAlias[[2]string{accessor, name}]; e != nil {
-			d.seen[e]++
+			h.entity, d.seen[[2]string{accessor, name}] = e, true
 			h.policies, h.barred = rights.Together(h.policies, d.policiesOf(e)), h.barred || d.bars(e)
 		}
 	}
 	all = append(all, h)
 	for _, group := range slices.Sorted(maps.Keys(a.ByGroup)) {
 		all = append(all, holder{who: h.who, kind: h.kind + ", in the group " + group, policies: slices.Concat(h.policies, a.ByGroup[group]), role: true})
+	}
+	return all
+}
+
+// needsAccount reports whether only stored users or roles can log in at a mount.
+func needsAccount(m *mounts.Mount) bool { return m.Type == "userpass" || m.Type == "approle" }
+
+// loginName is the display name of a login whose mount exists.
+func loginName(table *mounts.Table, a *storev1.Alias) string {
+	return strings.TrimPrefix(table.ByAccessor(a.MountAccessor).Path, mounts.AuthPrefix) + strings.ToLower(a.Name)
+}
+
+// appendEntity adds an entity that can log in without an account. One with a generated name is shown by its login.
+func (d *directory) appendEntity(all []holder, table *mounts.Table, e *people.Entity) []holder {
+	for _, a := range e.Aliases {
+		m := table.ByAccessor(a.Accessor)
+		if m == nil || needsAccount(m) || d.seen[[2]string{a.Accessor, a.Name}] {
+			continue
+		}
+		h := holder{who: e.Name, kind: "entity", policies: d.policiesOf(e), barred: d.bars(e), entity: e, login: &storev1.Alias{MountAccessor: a.Accessor, Name: a.Name}}
+		if strings.HasPrefix(e.Name, people.NameOf("entity", e.ID)) {
+			h.who = loginName(table, h.login)
+		}
+		return append(all, h)
 	}
 	return all
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // A tokenGroup counts the living tokens of one identity that have the same policies.
@@ -19,6 +20,8 @@ type tokenGroup struct {
 	Own      bool     `json:"own,omitempty"`  // no login has given them
 	Policies []string `json:"policies"`
 	Count    int      `json:"count"`
+
+	alias func() *storev1.Alias // fills templates; a stored survey lacks it
 }
 
 // maxPiles bounds the identities and paths that are counted apart.
@@ -82,9 +85,12 @@ func (s *surveyor) group(places map[string]int, who string, token *tokens.Token)
 	if role := token.LoginRole(); role != "" {
 		g.Role = roleOf(who, role)
 	}
+	if alias := token.Alias; alias != nil {
+		g.alias = func() *storev1.Alias { return alias }
+	}
 	key := who + "\x00" + rights.Joined(g.Policies)
 	if _, known := places[key]; !known && len(places) >= maxPiles { // the policies matter more than the name
-		g.Who, g.Role, g.Own, key = "others", "", true, rights.Joined(g.Policies)
+		g.Who, g.Role, g.Own, g.alias, key = "others", "", true, nil, rights.Joined(g.Policies)
 	}
 	if _, known := places[key]; !known {
 		places[key], s.Tokens = len(s.Tokens), append(s.Tokens, g)

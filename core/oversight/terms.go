@@ -1,8 +1,12 @@
 package oversight
 
 import (
+	"cmp"
+	"path"
 	"slices"
+	"strings"
 
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/timed"
 	"github.com/conclave-secrets/conclave/insight"
@@ -24,35 +28,99 @@ func (l look) withTerms(holders []holder) ([]holder, error) {
 		return holders, err
 	}
 	holders = slices.Clone(holders)
-	accounts := map[string]*holder{}
-	for i := range holders {
-		if h := &holders[i]; h.alias != nil {
-			accounts[h.who] = h
-		}
+	placed, err := l.placeTerms(table, holders, all, given)
+	if err != nil {
+		return nil, err
 	}
-	var more []holder
-	for _, g := range given {
-		h := holder{who: g.Who}
-		if own := accounts[g.Who]; own != nil {
-			h = *own
-		}
-		h.kind, h.policies, h.given, h.until = "approved for a time", append(slices.Clone(h.policies), g.Policy), g.Policy, g.Until
-		more = append(more, h)
-	}
+	// The rest belongs to logins of which nothing is stored, such as most SSO users.
+	outside := map[string]int{} // places in holders
 	for _, p := range all {
-		h := holder{who: p.Login.Who(table), kind: "partner " + p.Name, until: p.Until, barred: p.Over(l.Tx)}
-		if own := accounts[h.who]; own != nil {
-			h.barred, own.barred = h.barred || own.barred, true
+		if who := p.Login.Who(table); !placed[p.Name] && who != "" {
+			h, err := l.unstored(table, who)
+			if err = cmp.Or(err, l.bind(&h, p)); err != nil {
+				return nil, err
+			}
+			outside[who], holders = len(holders), append(holders, h)
 		}
-		rules, err := p.Policy()
+	}
+	for _, g := range given {
+		who := table.CurrentName(table.UsageName(g.Who))
+		if m, _ := table.Find(mounts.AuthPrefix + who); placed[g.Entity] || m == nil || needsAccount(m) {
+			continue
+		}
+		if _, known := outside[who]; !known {
+			h, err := l.unstored(table, who)
+			if err != nil {
+				return nil, err
+			}
+			outside[who], holders = len(holders), append(holders, h)
+		}
+		if h := &holders[outside[who]]; h.terms == nil {
+			h.grants = append(h.grants, g)
+		}
+	}
+	return holders, nil
+}
+
+// placeTerms finds the terms and grants of holders with the lookup that a request uses. It returns the names of the partners and
+// the ids of the entities that it has met.
+func (l look) placeTerms(table *mounts.Table, holders []holder, all []*partners.Partner, given []timed.Grant) (placed map[string]bool, err error) {
+	placed, likely := map[string]bool{}, map[string]bool{} // the lookup costs too much for each of 10,000 holders
+	for _, p := range all {
+		likely[path.Base(strings.ToLower(p.Login.Name))] = true
+	}
+	for _, g := range given {
+		likely[path.Base(g.Who)], likely[g.Entity] = true, true
+	}
+	for i := range holders {
+		h, e := &holders[i], holders[i].entity
+		if !likely[path.Base(h.who)] && (e == nil || !likely[e.ID] && !likely[path.Base(strings.ToLower(e.Aliases[0].Name))] && len(e.Aliases)+len(e.Merged) == 1) {
+			continue
+		}
+		login := h.login
+		if h.alias != nil {
+			login = h.alias()
+		}
+		person, err := l.Rights.People.Of(login)
 		if err != nil {
 			return nil, err
 		}
-		h.terms = policy.Compile(rules)
-		more = append(more, h)
+		if person == nil {
+			continue
+		}
+		for _, id := range append([]string{person.ID}, person.Merged...) {
+			placed[id] = true
+		}
+		if h.login != nil && (person.Partner != nil || person.Grants != nil) {
+			h.who = loginName(table, h.login)
+		}
+		if h.grants = person.Grants; person.Partner != nil {
+			placed[person.Partner.Name] = true
+			if err := l.bind(h, person.Partner); err != nil {
+				return nil, err
+			}
+		}
 	}
-	return append(holders, more...), nil
+	return placed, nil
 }
+
+// unstored returns the holder for a login that has neither an account nor a stored entity.
+func (l look) unstored(table *mounts.Table, who string) (holder, error) {
+	_, name := table.Find(mounts.AuthPrefix + who)
+	off, err := l.Tokens.Off.Any([]string{name})
+	return holder{who: who, kind: "login", barred: off}, err
+}
+
+// bind replaces a holder's policies with the terms of a partner.
+func (l look) bind(h *holder, p *partners.Partner) error {
+	rules, err := p.Policy()
+	if err == nil {
+		h.kind, h.until, h.barred, h.terms = "partner "+p.Name, p.Until, h.barred || p.Over(l.Tx), policy.Compile(rules)
+	}
+	return err
+}
+
+const kindApproved = "approved for a time"
 
 func (l look) partnersInForce() ([]insight.Partner, error) {
 	table, err := l.Mounts.Table()

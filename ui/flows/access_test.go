@@ -70,7 +70,7 @@ func TestGrantAndWhoReads(t *testing.T) {
 	tab.Go(w.origin + "/ui/secrets/secret/clinic/")
 	tab.Click(`"<b>`)
 	tab.Click("Who can read it")
-	tab.Lacks(">gina<")
+	tab.Lacks("/gina<")
 	tab.Click("Grant access")
 	tab.Fill("Who", "nobody")
 	tab.Click("Show the rule")
@@ -105,10 +105,9 @@ func TestGrantAndWhoReads(t *testing.T) {
 	w.must(w.readsEverywhere(gus, "secret/data/clinic/"+odd))
 	tab.Click(`"secret/data/clinic/<b>`)
 	tab.Click("Who can read it")
-	tab.Sees("gina user at auth/userpass/ with a reason", "gus user at auth/userpass/ can read The rule for secret/data/clinic/* decides: gus, line 1",
-		"gwen user at auth/userpass/ perhaps", "in the group <i>doctors can read", "warning the role staff binds neither", "1 node did not answer", "userpass-gus 2 times",
-		"<u>nurses group, with the groups in it can read", "gerd entity can read")
-	tab.Lacks("canary", "<b>", "<i>", "\u202e", "root</bdi></span>")
+	tab.Sees("userpass/gina user read with a reason", "userpass/gus user read The rule for secret/data/clinic/* decides: gus, line 1",
+		"in the group <i>doctors read", "warning the role staff binds neither", "1 node did not answer", "userpass-gus 2 times", "<u>nurses group read")
+	tab.Lacks("canary", "<b>", "<i>", "\u202e", "gwen", "gerd") // her template does not match, and he has no login
 	tab.Check("access-readers")
 
 	gina := w.person("gina")
@@ -122,11 +121,11 @@ func TestGrantAndWhoReads(t *testing.T) {
 	gina.Click("Who can read it")
 	gina.Sees("You can. Only an administrator", "you may not search it")
 	gina.Lacks("gus")
-	w.write("sys/policies/acl/gina", object{"policy": `path "auth/userpass/users/*" { capabilities = ["read", "list"] }`})
+	w.write("sys/policies/acl/gina", object{"policy": `path "sys/insight/access/secret/clinic/*" { capabilities = ["read"] }`})
 	gina.Click("Who can read it")
-	gina.Sees(`gus user at auth/userpass/ perhaps You may not read the policy "gus"`, "You may not list the policies")
+	gina.Sees("userpass/gus user read The rule for secret/data/clinic/* decides: gus")
 
-	tab.Click("gina")
+	tab.Click("userpass/gina")
 	tab.Click(`Take back "secret/data/clinic/`)
 	tab.Check("access-take-back")
 	tab.Click("Take it back")

@@ -1,13 +1,12 @@
 package views
 
 import (
-	"fmt"
-	"maps"
+	"cmp"
 	"net/url"
-	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/policy"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -15,138 +14,71 @@ import (
 // secretReaders is a tab of a secret: who can read it, by which rule, and who did.
 var secretReaders = &ui.View{Pages: []ui.Page{{Path: accessPage + "secret/{path...}", Get: showSecretReaders}}, Templates: secretReadersTemplates}
 
-// judgedAtOnce bounds the accounts and the policies that one page reads, each with a request.
-const judgedAtOnce = 500
-
-// A readVerdict says whether some policies let a token read a secret.
-type readVerdict struct {
-	Can      string // how, in words; "": no rule that is known allows it
-	Rule     policy.ExplainedRule
-	Open     []string // why that may not be the last word
-	Account  account
-	Holder   *holder  // in place of an account
-	Warnings []string // about the account
-	Group    string   // only for its members; "": for all
+// A readerList is the response of 'conclave access', with links. The web UI decides nothing itself.
+type readerList struct {
+	insight.Access
+	Rows []readerRow
 }
 
-func (set policySet) judgeRead(path string) (verdict readVerdict) {
-	read := policy.Request{Path: path, Capability: policy.CapabilityRead}
-	e := set.acl.Explain(read)
-	why := e.Decision.Why
-	if why > policy.CapabilityMissing && set.acl.Awaits(read) { // this says more than that a reason is missing, too
-		why = policy.ApprovalRequired
-	}
-	switch why {
-	case policy.Granted:
-		verdict.Can = "can read"
-	case policy.ReasonRequired, policy.ReasonPattern:
-		verdict.Can = "with a reason"
-	case policy.FactorRequired:
-		verdict.Can = "with a second factor"
-	case policy.ApprovalRequired:
-		verdict.Can = "with approvals"
-	case policy.WrapTTL, policy.ParameterMissing:
-		verdict.Can = "on conditions"
-	}
-	if len(e.Rules) > 0 {
-		verdict.Rule = e.Rules[0]
-	}
-	verdict.Open = set.unread()
-	for _, p := range set.policies {
-		for _, pattern := range p.Paths() {
-			if front, _, templated := strings.Cut(pattern, "{{"); templated && strings.HasPrefix(path, strings.Split(front, "+")[0]) {
-				verdict.Open = append(verdict.Open, fmt.Sprintf("The rule for %q in the policy %q is filled in at each login, and may match.", pattern, p.Name()))
-			}
-		}
-	}
-	return verdict
+type readerRow struct {
+	insight.Holder
+	Link     string              // "": it is no user or role that has a page
+	Sources  []policy.RuleSource // nil: the policy is not readable, or its rule has a template
+	Warnings []string
 }
 
-func (r readVerdict) matters() bool { return r.Can != "" || len(r.Open) > 0 }
-
-// A readerSurvey gathers who can read one path.
-type readerSurvey struct {
-	shelf *policyShelf
-	path  string
-
-	Readers  []readVerdict
-	Policies []string // those that allow it by themselves
-	Gaps     []string // what was not looked at
-	Next     string   // the last account that was looked at, if there are more
-}
-
-func (s *readerSurvey) accounts(v *ui.Visit) error {
-	all := map[string]account{}
-	for _, m := range accountMounts(v) {
-		names, err := v.List(account{Mount: m}.Path())
-		if ui.Denied(err) {
-			s.Gaps = append(s.Gaps, fmt.Sprintf("You may not list who logs in at %s.", m.Path))
-		} else if err != nil {
-			return err
-		}
-		for _, name := range names {
-			a := account{m, name}
-			all[a.Path()] = a
-		}
+// readersOf returns nil if the user may not ask.
+func readersOf(v *ui.Visit, p place) (*readerList, error) {
+	list, shelf := &readerList{}, newPolicyShelf(v)
+	name := p.Full()
+	if strings.HasPrefix(p.Path, "data/") { // the route would take that for the API's prefix
+		name = p.At("data")
 	}
-	var paths []string
-	paths, s.Next = namesAfter(slices.Sorted(maps.Keys(all)), v.Query("after"), judgedAtOnce)
-	closed := 0
-	for _, path := range paths {
-		settings, err := all[path].read(v)
-		if err == nil {
-			err = s.judge(all[path], settings)
-		}
-		if ui.Denied(err) {
-			closed++
-		} else if err != nil && !ui.NotFound(err) {
-			return err
-		}
-	}
-	if closed > 0 {
-		s.Gaps = append(s.Gaps, fmt.Sprintf("You may not read the settings of %s.", show.Count(closed, "login")))
-	}
-	return nil
-}
-
-// judge adds an account, and those of its groups for which something else holds.
-func (s *readerSurvey) judge(a account, settings accountSettings) error {
-	var usual readVerdict
-	for i, group := range append([]string{""}, slices.Sorted(maps.Keys(settings.Groups))...) {
-		set, err := s.shelf.set(append(settings.inForce(), settings.Groups[group]...))
-		if err != nil {
-			return err
-		}
-		verdict := set.judgeRead(s.path)
-		verdict.Account, verdict.Group, verdict.Warnings = a, group, settings.Warnings
-		if i == 0 {
-			usual = verdict
-		}
-		if i == 0 && verdict.matters() || verdict.Can != usual.Can || len(verdict.Open) != len(usual.Open) {
-			s.Readers = append(s.Readers, verdict)
-		}
-	}
-	return nil
-}
-
-func (s *readerSurvey) policies(v *ui.Visit) error {
-	names, err := v.List(policiesPath)
-	if ui.Denied(err) {
-		s.Gaps = append(s.Gaps, "You may not list the policies.")
+	_, err := v.Do(ui.Request{Verb: engine.VerbRead, Path: insight.Find("access").Path(name), Query: url.Values{"limit": {"1000"}}}, &list.Access)
+	if deniedOutright(err) {
+		return nil, nil
 	} else if err != nil {
+		return nil, err
+	}
+	for _, h := range list.Holders.Rows {
+		row := readerRow{Holder: h}
+		if err := cmp.Or(row.linkAccount(v), row.linkRule(shelf, list.Path)); err != nil {
+			return nil, err
+		}
+		list.Rows = append(list.Rows, row)
+	}
+	return list, nil
+}
+
+func (r *readerRow) linkAccount(v *ui.Visit) error {
+	for _, m := range accountMounts(v) {
+		name, ok := strings.CutPrefix("auth/"+r.Who, m.Path)
+		a := account{m, name}
+		if !ok || !strings.HasPrefix(r.Kind, a.Noun()) {
+			continue
+		}
+		if r.Link = a.Link(); a.Simple() {
+			return nil
+		}
+		settings, err := a.read(v)
+		if r.Warnings = settings.Warnings; !ui.Denied(err) && !ui.NotFound(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *readerRow) linkRule(shelf *policyShelf, path string) error {
+	if r.Pattern == "" || r.Policy == "root" || strings.HasPrefix(r.Kind, "partner ") {
+		return nil
+	}
+	set, err := shelf.set([]string{r.Policy})
+	if err != nil {
 		return err
 	}
-	if len(names) > judgedAtOnce {
-		s.Gaps = append(s.Gaps, fmt.Sprintf("For tokens, only the first %d of %d policies were looked at.", judgedAtOnce, len(names)))
-		names = names[:judgedAtOnce]
-	}
-	for _, name := range names {
-		set, err := s.shelf.set([]string{name})
-		if err != nil {
-			return err
-		}
-		if set.judgeRead(s.path).Can != "" {
-			s.Policies = append(s.Policies, name)
+	for _, rule := range set.acl.Explain(policy.Request{Path: path, Capability: policy.CapabilityRead}).Rules {
+		if rule.Pattern == r.Pattern {
+			r.Sources = rule.Sources
 		}
 	}
 	return nil
@@ -169,45 +101,33 @@ func showSecretReaders(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	survey := &readerSurvey{shelf: newPolicyShelf(v), path: p.At("data")}
-	if err := survey.accounts(v); err != nil {
-		return err
-	}
-	if v.Query("after") == "" {
-		if err := survey.holders(v); err != nil {
-			return err
-		}
-	}
-	if err := survey.policies(v); err != nil {
+	readers, err := readersOf(v, p)
+	if err != nil {
 		return err
 	}
 	reads, err := searchPastReads(v, "path", p.At("data"), func(path string) bool { return path == p.At("data") })
 	if err != nil {
 		return err
 	}
-	return v.Show("secret-readers", "Who can read "+p.Full(), map[string]any{"Place": p, "Tab": "access", "Survey": survey, "Reads": reads,
+	return v.Show("secret-readers", "Who can read "+p.Full(), map[string]any{"Place": p, "Tab": "access", "Readers": readers, "Reads": reads,
 		"Writes": rights.Has(p.At("data"), "update"), "Own": rights != nil && rights.Has(p.At("data"), "read"),
 		"Administers": rights.Has(policiesPath, "list") || len(accountMounts(v)) > 0, "Grant": grantPage + "?" + url.Values{"path": {p.Full()}}.Encode()})
 }
 
 const secretReadersTemplates = `
-{{define "secret-readers"}}{{$d := .Data}}{{$s := $d.Survey}}
+{{define "secret-readers"}}{{$d := .Data}}{{$s := $d.Readers}}
 {{template "secret-top" $d}}
 <div class="top"><h2>Who can read it</h2>{{if $d.Administers}}<a class="button" href="{{$d.Grant}}">Grant access</a>{{end}}</div>
-{{if not $d.Administers}}<p class="card">{{if $d.Own}}You can. {{end}}Only an administrator sees who else can. <a href="/ui/access/">See what you can reach</a>.</p>
+{{if not $s}}<p class="card">{{if $d.Own}}You can. {{end}}Only an administrator sees who else can: that takes <code>read</code> on <code>sys/insight/access/*</code>. <a href="/ui/access/">See what you can reach</a>.</p>
 {{else}}
-{{range $s.Gaps}}<p class="note warn">{{lines .}}</p>{{end}}
-{{if $s.Readers}}<ul class="list">{{range $s.Readers}}<li>
-  {{with .Holder}}<span><a href="{{.Link}}">{{text .Name}}</a> <span class="quiet">{{text .Noun}}</span></span>
-  {{else}}<span><a href="{{.Account.Link}}">{{text .Account.Name}}</a> <span class="quiet">{{.Account.Noun}} at {{text .Account.Mount.Path}}{{with .Group}}, in the group {{text .}}{{end}}</span></span>{{end}}
-  {{if .Can}}<span class="tag {{if eq .Can "can read"}}good{{else}}warn{{end}}">{{.Can}}</span>{{else if .Open}}<span class="tag">perhaps</span>{{else}}<span class="tag bad">cannot</span>{{end}}
-  {{if .Rule.Pattern}}<span class="wide quiet">The rule for <code>{{text .Rule.Pattern}}</code> decides: {{template "rule-sources" .Rule.Sources}}</span>{{end}}
-  {{range .Open}}<span class="wide quiet">{{lines .}}</span>{{end}}
+{{if $s.Rows}}<ul class="list">{{range $s.Rows}}<li>
+  <span>{{if .Link}}<a href="{{.Link}}">{{text .Who}}</a>{{else}}{{text .Who}}{{end}} <span class="quiet">{{text .Kind}}{{if not .Until.IsZero}}, until {{time .Until}}{{end}}</span></span>
+  <span class="tag {{if eq .Can "read"}}good{{else}}warn{{end}}">{{.Can}}</span>
+  {{if .Pattern}}<span class="wide quiet">The rule for <code>{{text .Pattern}}</code> decides: {{if .Sources}}{{template "rule-sources" .Sources}}{{else}}{{text .Policy}}{{end}}</span>{{end}}
   {{range .Warnings}}<span class="wide quiet"><span class="tag warn">warning</span> {{lines .}}</span>{{end}}
-</li>{{end}}</ul>{{else}}<p class="card empty">None of the users and applications that were looked at.</p>{{end}}
-{{with $s.Next}}<p class="note warn">There are more users and applications. <a href="?after={{.}}">Look at the next ones</a>.</p>{{end}}
-<p class="quiet">{{with $s.Policies}}So can each token with one of these policies, unless another forbids it: {{template "policy-links" .}}.{{end}}
-A token keeps the policies that it got at its login. Logins in which you have no right are not shown.</p>
+</li>{{end}}</ul>{{else}}<p class="card empty">Nobody can read it.</p>{{end}}
+{{if gt $s.Holders.Total (len $s.Rows)}}<p class="note warn">These are the first {{len $s.Rows}} of {{$s.Holders.Total}}.</p>{{end}}
+{{range $s.Sheet.Notes}}<p class="quiet">{{lines .}}</p>{{end}}
 {{end}}
 <h2>Who did read it</h2>
 {{template "past-reads" $d.Reads}}
