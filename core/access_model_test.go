@@ -58,19 +58,19 @@ func TestAccessAgreesWithRequests(t *testing.T) {
 type accessModel struct {
 	firm
 	*rand.Rand
-	paths map[bool]string // of the auth methods, by modelLogin.sso
-	users []*modelLogin
+	paths map[bool]string // of the auth methods, by accessLogin.sso
+	users []*accessLogin
 	steps int
 }
 
-type modelLogin struct {
+type accessLogin struct {
 	name    string
 	sso     bool // it has no account; otherwise it is an AppRole
 	partner bool
 	tokens  []core.Caller
 }
 
-var modelPolicies = []string{"all", "one", "deny", "reason", "own", "deny-own", "none"}
+var accessPolicies = []string{"all", "one", "deny", "reason", "own", "deny-own", "none"}
 
 func newAccessModel(t *testing.T, seed uint64) *accessModel {
 	o := newOfficeWith(t, map[string]engine.Backend{"identity": identity.Backend{}, "provider": provider{}})
@@ -86,16 +86,16 @@ func newAccessModel(t *testing.T, seed uint64) *accessModel {
 	m.admin("secret/data/a", `{"data": {"k": "v"}}`)
 	m.admin("identity/group/name/inner", `{"policies": %q}`, m.somePolicy())
 	m.admin("identity/group/name/outer", `{"member_group_ids": "inner"}`)
-	m.users = []*modelLogin{{name: "web"}, {name: "job"}, {name: "ann", sso: true}, {name: "bob@example.com", sso: true}}
+	m.users = []*accessLogin{{name: "web"}, {name: "job"}, {name: "web", sso: true}, {name: "bob@example.com", sso: true}}
 	for _, u := range m.users[:2] {
 		m.writeRole(u)
 	}
 	return m
 }
 
-func (m *accessModel) somePolicy() string { return modelPolicies[m.IntN(len(modelPolicies))] }
+func (m *accessModel) somePolicy() string { return accessPolicies[m.IntN(len(accessPolicies))] }
 
-func (m *accessModel) who(u *modelLogin) string { return m.paths[u.sso] + "/" + u.name }
+func (m *accessModel) who(u *accessLogin) string { return m.paths[u.sso] + "/" + u.name }
 
 // try sends a change that the state may not allow.
 func (m *accessModel) try(verb engine.Verb, path, format string, args ...any) {
@@ -104,12 +104,12 @@ func (m *accessModel) try(verb engine.Verb, path, format string, args ...any) {
 	m.t.Log(verb, path, body, err)
 }
 
-func (m *accessModel) writeRole(u *modelLogin) {
+func (m *accessModel) writeRole(u *accessLogin) {
 	m.try(write, "auth/"+m.paths[false]+"/role/"+u.name, `{"role_id": "id-%s", "bind_secret_id": false, "secret_id_bound_cidrs": "0.0.0.0/0", "token_policies": %q}`, u.name, m.somePolicy())
 }
 
 // logIn returns the id of the entity; "": the login was denied.
-func (m *accessModel) logIn(u *modelLogin) string {
+func (m *accessModel) logIn(u *accessLogin) string {
 	c, body := core.Caller{Address: netip.MustParseAddr("10.1.2.3")}, fmt.Sprintf(`{"role_id": "id-%s"}`, u.name)
 	path := "auth/" + m.paths[u.sso] + "/login"
 	if u.sso {
@@ -144,13 +144,13 @@ func (m *accessModel) step() {
 	case 6:
 		m.try(write, "identity/group/name/outer", `{"policies": %q}`, m.somePolicy())
 	case 7:
-		m.try([]engine.Verb{write, engine.VerbDelete}[m.IntN(2)], "sys/identity/off/"+u.name, "")
+		m.try([]engine.Verb{write, engine.VerbDelete}[m.IntN(2)], "sys/identity/off/"+[]string{u.name, m.who(u)}[m.IntN(2)], "")
 	case 8, 9:
 		m.grant(u)
 	case 10:
 		if m.logIn(u) != "" {
 			u.partner = true
-			m.try(write, "sys/partners/"+u.name[:3], `{"identity": %q, "paths": "secret/data/%c", "until": "1h", "purpose": "p", "sponsor": "s"}`, m.who(u), 'a'+m.IntN(2))
+			m.try(write, fmt.Sprint("sys/partners/p", m.steps), `{"identity": %q, "paths": "secret/data/%c", "until": "1h", "purpose": "p", "sponsor": "s"}`, m.who(u), 'a'+m.IntN(2))
 		}
 	case 11:
 		m.try(write, "identity/entity/merge", `{"from_entity_ids": %q, "to_entity_id": %q}`, m.logIn(u), m.logIn(m.users[m.IntN(len(m.users))]))
@@ -167,7 +167,7 @@ func (m *accessModel) step() {
 }
 
 // grant stores what an approved request for temporary access does.
-func (m *accessModel) grant(u *modelLogin) {
+func (m *accessModel) grant(u *accessLogin) {
 	g := temporary.Grant{ID: fmt.Sprint(m.steps), Entity: m.logIn(u), Who: m.who(u), Policy: m.somePolicy(), Until: m.now().Add(time.Hour)}
 	if g.Entity == "" {
 		return
@@ -212,8 +212,8 @@ func (m *accessModel) check(site *ui.Site) []insight.Holder {
 }
 
 // partnersOf returns the rows that stand for the remaining tokens of a deleted account that was joined to a partner.
-func (m *accessModel) partnersOf(u *modelLogin, rows []insight.Holder) (names []string) {
-	entity := func(u *modelLogin) any {
+func (m *accessModel) partnersOf(u *accessLogin, rows []insight.Holder) (names []string) {
+	entity := func(u *accessLogin) any {
 		for _, c := range u.tokens {
 			if r, err := m.do(c, read, "auth/token/lookup-self", ""); err == nil {
 				return data(m.t, r)["entity_id"]

@@ -46,7 +46,9 @@ func TestManyMembersJoinTogether(t *testing.T) {
 		_, err := fsm.ValidateBatch(fsm.EncodeBatch(b))
 		return err
 	}
-	f.fails(f.root, write, "identity/group/name/all", body)
+	if _, err := f.do(f.root, write, "identity/group/name/all", body); err == nil {
+		t.Fatal("no batch has failed")
+	}
 	f.reads(ann, "")
 	f.must(f.root, write, "identity/group/name/all", body)
 	f.reads(ann, "a")

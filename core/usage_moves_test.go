@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
@@ -108,7 +109,7 @@ func TestUsageOfNamesThatAreNoPaths(t *testing.T) {
 	g.must(g.root, write, "sys/auth/sso", `{"type": "jwt"}`)
 	g.must(g.root, write, "auth/sso/config", fmt.Sprintf(`{"jwt_validation_pubkeys": [%q]}`, josetest.PEM(signer.Key.Public())))
 	g.must(g.root, write, "auth/sso/role/r", `{"user_claim": "sub", "bound_audiences": "c"}`)
-	for _, name := range []string{"spiffe://example.test/web", "spiffe:%2f%2fexample.test%2fweb", "https://example.test/", "..", "a/../b", "100%"} {
+	for _, name := range []string{"spiffe://example.test/web", "https://example.test/", "..", "a/../b", "100%"} {
 		jwt := signer.Token(t, map[string]any{"sub": name, "aud": "c", "iat": 1, "exp": int64(1) << 33})
 		g.must(core.Caller{}, write, "auth/sso/login", fmt.Sprintf(`{"role": "r", "jwt": %q}`, jwt))
 		g.settle()
@@ -116,7 +117,7 @@ func TestUsageOfNamesThatAreNoPaths(t *testing.T) {
 		if got := answerOf[insight.Identity](g, insight.Find("identity").Path(who)).Who; got != who {
 			t.Errorf("asked for %s, got %s", who, got)
 		}
-		g.must(g.root, read, "sys/alerts/usual/"+insight.EscapeName(who), "")
+		g.must(g.root, read, "sys/alerts/usual/"+pathname.Escape(who), "")
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 	"github.com/conclave-secrets/conclave/internal/sheet"
 )
 
@@ -83,7 +84,7 @@ func Find(name string) *Question {
 // Path is where the API answers the question, about a secret or an identity if it takes one.
 func (q *Question) Path(about string) string {
 	if q.About == "WHO" {
-		about = EscapeName(strings.TrimLeft(about, "/"))
+		about = pathname.Escape(strings.TrimLeft(about, "/"))
 	}
 	return strings.TrimSuffix(Mount+q.Name+"/"+strings.Trim(about, "/"), "/")
 }

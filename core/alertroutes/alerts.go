@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 )
 
 // Routes are relative to the system mount.
@@ -150,7 +150,7 @@ func readHabits(c *core.Call, r *identityName) (*anomaly.Habits, error) {
 		return nil, err
 	}
 	var p anomaly.Profile
-	if err := alerts.LoadProfile(c.Upkeep.Tx, table.UsageName(insight.UnescapeName(r.Identity)), &p); err != nil {
+	if err := alerts.LoadProfile(c.Upkeep.Tx, table.UsageName(pathname.Unescape(r.Identity)), &p); err != nil {
 		return nil, err
 	}
 	if p.Empty() {

@@ -37,11 +37,11 @@ func bearers(c *core.Call) (found []bearer, err error) {
 
 // A finder looks through the tokens once, and only if it must.
 type finder struct {
-	c      *core.Call
-	seen   []bearer
-	looked bool
-	known  *principal.Directory
-	warned bool // of a login that does not exist
+	c       *core.Call
+	seen    []bearer
+	looked  bool
+	known   *principal.Directory
+	unknown int // logins that do not exist
 }
 
 func (f *finder) bearers() (_ []bearer, err error) {

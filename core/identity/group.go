@@ -74,7 +74,7 @@ func typeOf(g *people.Group) string {
 // write answers only if it has made the group, because that is how clients tell a new one.
 func (q groupFields) write(c *core.Call, k key, name string) (*made, error) {
 	if c.Continued {
-		if staged, err := storeNextMembers(c, q.joining()); err != nil || staged {
+		if staged, err := storeNextMembers(c); err != nil || staged {
 			return nil, err
 		}
 	}
@@ -102,6 +102,7 @@ func (q groupFields) write(c *core.Call, k key, name string) (*made, error) {
 		return nil, err
 	}
 	if len(unstored) > membersPerBatch {
+		*engine.Memory[pendingMembers](c.Call) = unstored
 		c.Again()
 		return nil, cmp.Or(groups.Check(g), storeMembers(c, unstored[:membersPerBatch]))
 	}

@@ -14,28 +14,32 @@ import (
 // membersPerBatch leaves room for the group and the idempotency record. A new entity takes five operations.
 const membersPerBatch = 48
 
-// memberCursor counts the leading members of a request that a run has found stored.
-type memberCursor int
+// pendingMembers are those that a request has found unstored. It keeps them between runs, because resolving names is slow.
+type pendingMembers []*people.Entity
 
-// storeNextMembers stages the next batch of new members. It stages nothing if the rest fits into the group's batch.
-func storeNextMembers(c *core.Call, joining []string) (staged bool, err error) {
-	f, cursor := &finder{c: c}, engine.Memory[memberCursor](c.Call)
+// storeNextMembers stages the next batch of pending members, and reports whether there were any.
+func storeNextMembers(c *core.Call) (staged bool, err error) {
+	pending := engine.Memory[pendingMembers](c.Call)
 	var next []*people.Entity
-	for _, text := range joining[*cursor:] {
-		switch e, err := f.either(text); {
-		case err != nil:
+	for _, found := range *pending {
+		e, err := c.People.ByAlias(found.Aliases[0].Accessor, found.Aliases[0].Name)
+		if err != nil {
 			return false, err
-		case e.Stored && next == nil:
-			*cursor++
-		case e.Stored, slices.ContainsFunc(next, func(other *people.Entity) bool { return other.ID == e.ID }):
-		case len(next) < membersPerBatch:
+		}
+		if !e.Stored {
 			next = append(next, e)
-		default:
-			c.Again()
-			return true, storeMembers(c, next)
+		} else if next == nil {
+			*pending = (*pending)[1:]
+		}
+		if len(next) == membersPerBatch {
+			break
 		}
 	}
-	return false, nil
+	if next == nil {
+		return false, nil
+	}
+	c.Again()
+	return true, storeMembers(c, next)
 }
 
 // storeMembers stages new entities. A generated name has 32 bits of the id, so two of 10,000 collide once in a hundred times.

@@ -62,9 +62,10 @@ func (f *finder) either(text string) (*people.Entity, error) {
 	case len(best) > 1:
 		return nil, principal.Ambiguous(best)
 	case mount != nil && fit(name):
-		if similar := d.Suggest(text); similar != "" && !f.warned {
-			f.warned = true
-			f.c.Warn("a login that is named does not exist yet%s", similar)
+		if f.unknown++; f.unknown <= 10 { // each suggestion searches the whole directory
+			if similar := d.Suggest(text); similar != "" {
+				f.c.Warn("a login that is named does not exist yet%s", similar)
+			}
 		}
 		return f.c.People.ByAlias(mount.Accessor, spelled(mount, name))
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/rights"
@@ -237,17 +238,19 @@ func (d *directory) appendAccount(all []holder, m *mounts.Mount, dir engine.Acco
 	}
 	if dir.Named {
 		accessor, name, nameKey := m.Accessor, cmp.Or(a.RoleID, a.name), dir.NameKey
-		h.barred, h.alias = d.off[a.name] || d.off[strings.ToLower(name)], func() *storev1.Alias { // it is seldom needed, and takes more memory than the rest
+		h.barred, h.alias = d.off[a.name] || d.off[strings.ToLower(name)] || d.off[issuer.LoginKey(accessor, a.name)], func() *storev1.Alias { // it is seldom needed, and takes more memory than the rest
 			return &storev1.Alias{MountAccessor: accessor, Name: name, Apart: true, Metadata: map[string]string{nameKey: a.name}}
 		}
 		if e := d.byAlias[[2]string{accessor, name}]; e != nil {
 			h.entity, d.seen[[2]string{accessor, name}] = e, true
 			h.policies, h.barred = rights.Together(h.policies, d.policiesOf(e)), h.barred || d.bars(e)
 		}
+	} else {
+		h.barred = d.off[issuer.RoleKey(m.Accessor, a.name)]
 	}
 	all = append(all, h)
 	for _, group := range slices.Sorted(maps.Keys(a.ByGroup)) {
-		all = append(all, holder{who: h.who, kind: h.kind + ", in the group " + group, policies: slices.Concat(h.policies, a.ByGroup[group]), role: true})
+		all = append(all, holder{who: h.who, kind: h.kind + ", in the group " + group, policies: slices.Concat(h.policies, a.ByGroup[group]), role: true, barred: h.barred})
 	}
 	return all
 }
@@ -283,7 +286,7 @@ func (d *directory) policiesOf(e *people.Entity) []string {
 }
 
 func (d *directory) bars(e *people.Entity) bool {
-	return e.Disabled || len(d.off) > 0 && slices.ContainsFunc(e.Names(), func(name string) bool { return d.off[name] })
+	return e.Disabled || len(d.off) > 0 && slices.ContainsFunc(issuer.Keys(&storev1.Issuer{}, e), func(name string) bool { return d.off[name] })
 }
 
 func policiesOfAll(groups []*people.Group) (names []string) {

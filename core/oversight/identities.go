@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -50,7 +51,7 @@ func answerIdentity(a *asking, q *identityRequest) (*insight.Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	i, err := a.identity(table, insight.UnescapeName(q.Who))
+	i, err := a.identity(table, pathname.Unescape(q.Who))
 	if err != nil {
 		return nil, err
 	}

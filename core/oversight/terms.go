@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/timed"
@@ -106,8 +107,8 @@ func (l look) placeTerms(table *mounts.Table, holders []holder, all []*partners.
 
 // unstored returns the holder for a login that has neither an account nor a stored entity.
 func (l look) unstored(table *mounts.Table, who string) (holder, error) {
-	_, name := table.Find(mounts.AuthPrefix + who)
-	off, err := l.Tokens.Off.Any([]string{name})
+	m, name := table.Find(mounts.AuthPrefix + who)
+	off, err := l.Tokens.Off.Any([]string{name, issuer.LoginKey(m.Accessor, name)})
 	return holder{who: who, kind: "login", barred: off}, err
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 	"github.com/conclave-secrets/conclave/internal/sheet"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -30,7 +31,7 @@ func showInsight(v *ui.Visit) error {
 		return v.Redirect(ui.Link(insightPage, strings.TrimPrefix(q.Path(typed), insight.Mount)), "")
 	}
 	if q.About == "WHO" {
-		about = insight.UnescapeName(about)
+		about = pathname.Unescape(about)
 	}
 	data := map[string]any{"Questions": insight.Questions, "Question": q, "About": about}
 	if q.About == "" || about != "" {
@@ -73,7 +74,7 @@ func linked(s *sheet.Sheet) *sheet.Sheet {
 					c.Link = incidentsPage + c.Text
 				case sheet.Identity:
 					if cell != "" {
-						c.Link = ui.Link(insightPage, "identity/"+insight.EscapeName(string(cell)))
+						c.Link = ui.Link(insightPage, "identity/"+pathname.Escape(string(cell)))
 					}
 				}
 				row[i] = c

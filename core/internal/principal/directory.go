@@ -276,6 +276,7 @@ func (d *Directory) named(mount *mounts.Mount, name, entityID string, aliases ..
 // addUsage adds those whose tokens have expired, or are batch tokens.
 func (d *Directory) addUsage() error {
 	return usage.Identities().Each(d.t.Tx, func(i *usage.Identity) error {
+		i.FollowMoves(d.table)
 		mount, name := d.table.Find(mounts.AuthPrefix + i.Who)
 		if mount == nil || name == "" || i.Entity == "" {
 			d.withoutLogin(i.Who)

@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/core/alerts"
-	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/pathname"
 )
 
 const (
@@ -224,7 +224,7 @@ func alertUsual(inv *cli.Invocation) *cobra.Command {
 		Long: "Show what is usual for an identity. A day counts once it is over, and what is shown may be four hours old.",
 		Verb: row.Read, Offer: offerAlerts(inv, func(a alerts.Alert) string { return a.Identity }),
 		Prepare: func(r *row.Request) error {
-			r.Path = "sys/alerts/usual/" + insight.EscapeName(r.Args[0])
+			r.Path = "sys/alerts/usual/" + pathname.Escape(r.Args[0])
 			return nil
 		},
 		Show: shown(inv, func(out io.Writer, h *anomaly.Habits) {
