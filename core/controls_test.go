@@ -77,6 +77,14 @@ func TestNewTokenCannotShedConditions(t *testing.T) {
 
 // Whatever the policies, no move or conversion lets a token read a secret that it could not read before. Real reads are the oracle.
 func TestModelMountChangesKeepRestrictions(t *testing.T) {
+	const perCluster = 200
+	seeds := testenv.Seeds(t, 60)
+	for first := 0; first < seeds; first += perCluster {
+		t.Run(fmt.Sprint(first), func(t *testing.T) { checkMountChanges(t, first, min(first+perCluster, seeds)) })
+	}
+}
+
+func checkMountChanges(t *testing.T, firstSeed, endSeed int) {
 	secrets := []string{"top", "prod/db", "prod/eu/db", "dev/db"}
 	patterns := []string{"*", "top", "prod/*", "prod/db", "prod/eu/*", "pro*", "prod/+/db", "{{identity.entity.name}}/db"}
 	rules := []string{`["read"]`, `["read"]`, `["list"]`, `["deny"]`, `["read"], required_parameters = ["x"]`}
@@ -86,7 +94,7 @@ func TestModelMountChangesKeepRestrictions(t *testing.T) {
 	f := newFirm(t)
 	f.admin("identity/entity/id/"+f.in("sso", "u", `{}`).Token.EntityID, `{"name": "dev"}`)
 	user, allowed := callerOf(f.in("sso", "u", `{"token_policies": "p,q"}`)), 0
-	for seed := range testenv.Seeds(t, 60) {
+	for seed := firstSeed; seed < endSeed; seed++ {
 		dice := rand.New(rand.NewPCG(uint64(seed), 4))
 		mount, route := "team/kv", ""
 		f.admin("sys/mounts/"+mount, `{"type": "kv"}`)
