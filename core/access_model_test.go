@@ -188,10 +188,7 @@ func (m *accessModel) check(site *ui.Site) []insight.Holder {
 		m.t.Errorf("the web UI shows %q, and the API %q", got, want)
 	}
 	for _, u := range m.users {
-		names := []string{m.who(u)}
-		if m.logIn(u) == "" {
-			names = append(names, m.partnersOf(u, rows)...)
-		}
+		m.logIn(u)
 		can := map[string]bool{}
 		for _, c := range u.tokens {
 			for _, c.Reason = range []string{"", " with a reason"} {
@@ -201,7 +198,7 @@ func (m *accessModel) check(site *ui.Site) []insight.Holder {
 				}
 			}
 		}
-		listed := slices.DeleteFunc(slices.Clone(rows), func(h insight.Holder) bool { return !slices.Contains(names, h.Who) })
+		listed := slices.DeleteFunc(slices.Clone(rows), func(h insight.Holder) bool { return h.Who != m.who(u) })
 		wrong := slices.ContainsFunc(listed, func(h insight.Holder) bool { return !can[h.Can] && !(u.sso && strings.HasPrefix(h.Can, "perhaps")) })
 		understated := can["read"] && !slices.ContainsFunc(listed, func(h insight.Holder) bool { return h.Can != "read with a reason" })
 		if wrong || understated || len(can) > 0 && len(listed) == 0 {
@@ -209,24 +206,6 @@ func (m *accessModel) check(site *ui.Site) []insight.Holder {
 		}
 	}
 	return rows
-}
-
-// partnersOf returns the rows that stand for the remaining tokens of a deleted account that was joined to a partner.
-func (m *accessModel) partnersOf(u *accessLogin, rows []insight.Holder) (names []string) {
-	entity := func(u *accessLogin) any {
-		for _, c := range u.tokens {
-			if r, err := m.do(c, read, "auth/token/lookup-self", ""); err == nil {
-				return data(m.t, r)["entity_id"]
-			}
-		}
-		return u
-	}
-	for _, other := range m.users {
-		if slices.ContainsFunc(rows, func(h insight.Holder) bool { return h.Who == m.who(other) && strings.HasPrefix(h.Kind, "partner") }) && entity(u) == entity(other) {
-			names = append(names, m.who(other))
-		}
-	}
-	return names
 }
 
 // pipelineNode serves the web UI from a pipeline.

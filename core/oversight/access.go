@@ -51,7 +51,7 @@ func answerAccess(a *asking, q *accessRequest) (*insight.Access, error) {
 	}}
 	holders = slices.Clip(holders) // the node's cache shares it
 	for _, g := range groups {     // a token keeps the policies of its login, whatever has become of its account
-		holders = append(holders, holder{who: g.Who, kind: show.Count(g.Count, "token"), policies: g.Policies, alias: g.alias, tokens: &g})
+		holders = append(holders, holder{who: g.Who, kind: show.Count(g.Count, "token"), policies: g.Policies, alias: g.alias, terms: g.terms, tokens: &g})
 	}
 	for _, h := range holders {
 		v, err := j.row(h)

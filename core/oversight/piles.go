@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -22,6 +23,7 @@ type tokenGroup struct {
 	Count    int      `json:"count"`
 
 	alias func() *storev1.Alias // fills templates; a stored survey lacks it
+	terms *policy.ACL           // of a partner, in place of Policies; likewise
 }
 
 // maxPiles bounds the identities and paths that are counted apart.
@@ -68,7 +70,7 @@ func (s *surveyor) walkTokens() error {
 			who := found.Token.Bearer(table)
 			s.Counts.Tokens++
 			all.add(who, found.Token.CreatedAt.AsTime(), s.Began)
-			s.group(groups, who, found.Token)
+			s.group(l, groups, who, found.Token)
 			return nil
 		})
 	})
@@ -77,20 +79,23 @@ func (s *surveyor) walkTokens() error {
 }
 
 // group counts a token in its group. places has the place of each group in the survey.
-func (s *surveyor) group(places map[string]int, who string, token *tokens.Token) {
-	if token.Person != nil && (token.Person.Disabled || token.Partner() != nil) { // their policies do not count
+func (s *surveyor) group(l look, places map[string]int, who string, token *tokens.Token) {
+	if token.Person != nil && (token.Person.Disabled || token.Partner() != nil && token.Partner().Over(l.Tx)) { // their policies do not count
 		return
 	}
 	g := tokenGroup{Who: who, Own: token.Alias == nil, Policies: token.AllPolicies()}
 	if role := token.LoginRole(); role != "" {
 		g.Role = roleOf(who, role)
 	}
+	if p := token.Partner(); p != nil {
+		g.Policies, g.terms = nil, p.ACL()
+	}
 	if alias := token.Alias; alias != nil {
 		g.alias = func() *storev1.Alias { return alias }
 	}
 	key := who + "\x00" + rights.Joined(g.Policies)
 	if _, known := places[key]; !known && len(places) >= maxPiles { // the policies matter more than the name
-		g.Who, g.Role, g.Own, g.alias, key = "others", "", true, nil, rights.Joined(g.Policies)
+		g.Who, g.Role, g.Own, g.alias, g.terms, key = "others", "", true, nil, nil, rights.Joined(g.Policies)
 	}
 	if _, known := places[key]; !known {
 		places[key], s.Tokens = len(s.Tokens), append(s.Tokens, g)

@@ -45,8 +45,14 @@ func (l look) withTerms(holders []holder) ([]holder, error) {
 		}
 	}
 	for _, g := range given {
-		who := table.CurrentName(table.UsageName(g.Who))
-		if m, _ := table.Find(mounts.AuthPrefix + who); placed[g.Entity] || m == nil || needsAccount(m) {
+		if placed[g.Entity] {
+			continue
+		}
+		who, err := l.grantee(table, g)
+		if err != nil {
+			return nil, err
+		}
+		if m, _ := table.Find(mounts.AuthPrefix + who); m == nil || needsAccount(m) {
 			continue
 		}
 		if _, known := outside[who]; !known {
@@ -103,6 +109,20 @@ func (l look) placeTerms(table *mounts.Table, holders []holder, all []*partners.
 		}
 	}
 	return placed, nil
+}
+
+// grantee returns the current name of the login that has asked for a grant. Its auth method may have moved since, so the entity's
+// id decides. That fails for an alias with capitals, which the name has lost.
+func (l look) grantee(table *mounts.Table, g timed.Grant) (string, error) {
+	_, name, _ := strings.Cut(g.Who, "/")
+	for _, m := range table.ByPath {
+		if method, is := strings.CutPrefix(m.Path, mounts.AuthPrefix); is {
+			if e, err := l.Rights.People.ByAlias(m.Accessor, name); err != nil || e.ID == g.Entity {
+				return method + name, err
+			}
+		}
+	}
+	return table.CurrentName(table.UsageName(g.Who)), nil
 }
 
 // unstored returns the holder for a login that has neither an account nor a stored entity.

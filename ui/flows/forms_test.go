@@ -3,6 +3,7 @@
 package flows
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -28,7 +29,14 @@ type editCase struct {
 }
 
 func editCases(t *testing.T) []editCase {
-	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"names": ["a"]}`) }))
+	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var q struct{ Prefix, After string }
+		if json.NewDecoder(r.Body).Decode(&q) == nil && strings.HasPrefix("a", q.Prefix) && q.After < "a" {
+			fmt.Fprint(w, `{"names": ["a"]}`)
+		} else {
+			fmt.Fprint(w, `{"names": []}`)
+		}
+	}))
 	t.Cleanup(hook.Close)
 	ca := certtest.Holder{}.Authority("ca")
 	role := func(path string, record object) editCase {
