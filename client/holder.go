@@ -120,6 +120,30 @@ func (c *Client) Logout(ctx context.Context) error {
 	return err
 }
 
+// EnsureToken renews the token of Config.Login, or logs in again, unless it is valid for d or for nearly its full TTL. Call it before
+// creating or renewing a lease, because a lease expires with its token. After an error the client keeps the token that it had.
+func (c *Client) EnsureToken(ctx context.Context, d time.Duration) error {
+	h := c.holder
+	if h == nil {
+		return nil
+	}
+	select {
+	case h.turn <- struct{}{}:
+		defer func() { <-h.turn }()
+	case <-ctx.Done():
+		return ended(context.Cause(ctx))
+	}
+	lasts := func(t held) bool { return t.alive(h.now().Add(min(d, t.life/10*9))) }
+	if lasts(h.current()) {
+		return nil
+	}
+	if _, err := h.renew(ctx, h.current()); err != nil || lasts(h.current()) {
+		return err
+	}
+	_, err := h.logIn(ctx)
+	return err
+}
+
 // tell tells of something that the client could not do by itself.
 func (c *Client) tell(what string, err error, more ...any) {
 	c.config.Logger.Warn(what, append(more, "error", err)...)

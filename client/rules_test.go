@@ -379,6 +379,28 @@ func TestLastingRequests(t *testing.T) {
 	}
 }
 
+// A lease that follows EnsureToken is not cut short by its token, whether or not that can still be renewed.
+func TestEnsureToken(t *testing.T) {
+	for _, c := range []struct{ maxTTL, needed, want time.Duration }{
+		{time.Hour, time.Hour, time.Minute}, {70 * time.Second, time.Hour, time.Minute}, {time.Minute, time.Hour, time.Minute},
+		{time.Minute, 10 * time.Second, 30 * time.Second},
+	} {
+		o := &office{ttl: time.Minute, most: c.maxTTL, user: time.Hour}
+		s := newOfficeScene(t, o, client.AppRole("r", "swordfish"), 1)
+		if err := get(s); err != nil {
+			t.Fatal(err)
+		}
+		o.clock.pass(0, 1)
+		o.clock.pass(30*time.Second, 1)
+		if err := s.EnsureToken(t.Context(), c.needed); err != nil {
+			t.Fatal(err)
+		}
+		if made, err := s.Paths.Read(t.Context(), "database/creds/app", client.PathOptions{}); err != nil || made.LeaseDuration != c.want {
+			t.Errorf("%v: got %+v, %v", c, made, err)
+		}
+	}
+}
+
 // A login takes no token with it, also if there is one.
 func TestLoginsCarryNoToken(t *testing.T) {
 	o := &office{ttl: time.Minute, most: time.Minute}

@@ -18,16 +18,19 @@ type Lease struct {
 	Life    time.Duration
 	Failed  func(error)          // hears of the first of each run of failures
 	Renewed func(ends time.Time) // may be nil
+	// Lead is how long its user needs to switch to another lease. It gets between a third and half of Life.
+	Lead time.Duration
 }
 
-// Keep renews a lease and returns when it must be replaced: at most a third of its life is left then, or it has ended early. It
-// returns the end. A renewal is late enough that a token which can be renewed has been, because the lease ends with it.
+// Keep renews a lease and returns when it must be replaced: only its lead time is left then, or it has ended early. It returns
+// the end. Leases expire with their token, so Keep extends the token before each renewal, and for the lease's replacement.
 func (l Lease) Keep(ctx context.Context, c *client.Client) (ends time.Time) {
 	ends = time.Now().Add(l.Life)
-	told := false
+	told, lead := false, max(l.Life/3, min(l.Lead, l.Life/2))
 	for {
 		if !told { // otherwise the last attempt has failed, and has waited
-			Wait(ctx, time.Until(ends)*2/3)
+			Wait(ctx, time.Until(ends)-lead)
+			l.ensureToken(ctx, c, lead)
 		}
 		before := time.Until(ends)
 		answer, err := c.Paths.Write(ctx, "sys/leases/renew", map[string]any{"lease_id": l.ID}, client.PathOptions{Lasting: true})
@@ -40,7 +43,8 @@ func (l Lease) Keep(ctx context.Context, c *client.Client) (ends time.Time) {
 				l.Renewed(ends)
 			}
 			if time.Until(ends) < l.Life*3/4 { // it nears its maximum
-				Wait(ctx, time.Until(ends)-l.Life/3)
+				Wait(ctx, time.Until(ends)-lead)
+				l.ensureToken(ctx, c, lead)
 				return ends
 			}
 		case gone(err) || before < l.Life/10:
@@ -52,6 +56,15 @@ func (l Lease) Keep(ctx context.Context, c *client.Client) (ends time.Time) {
 			told = true
 			Wait(ctx, min(Patience, before/4))
 		}
+	}
+}
+
+// ensureToken spends at most half of the lead time, because the current token may still do.
+func (l Lease) ensureToken(ctx context.Context, c *client.Client, lead time.Duration) {
+	limited, cancel := context.WithTimeout(ctx, max(lead/2, time.Second))
+	defer cancel()
+	if err := c.EnsureToken(limited, l.Life+lead); err != nil && ctx.Err() == nil {
+		l.Failed(err)
 	}
 }
 

@@ -258,7 +258,7 @@ func TestLeasesAreRenewed(t *testing.T) {
 		if d.asked != c.asked || strings.Count(said.String(), "this is tried again") != c.said {
 			t.Errorf("%s: renewed %d times, want %d; it said %q", name, d.asked, c.asked, said)
 		}
-		if left := time.Until(ends); left > life*3/4 || !c.ended && left > life*2/5 {
+		if left := time.Until(ends); left > life*3/4 || !c.ended && left > life/2 {
 			t.Errorf("%s: it is replaced %v before its end", name, left)
 		}
 	}
@@ -277,7 +277,7 @@ func TestUsersThatEndWithTheirToken(t *testing.T) {
 	}
 }
 
-// A renewal waits until two thirds of the life are over, so that the token which the lease ends with has been renewed before. After a
+// A short lease is renewed at half of its life, which leaves the command time to restart if that is denied. After a
 // failure there is a pause.
 func TestRenewalsWait(t *testing.T) {
 	const life = 120 * time.Millisecond
@@ -286,7 +286,7 @@ func TestRenewalsWait(t *testing.T) {
 	s, _ := d.running(t)
 	begin := time.Now()
 	s.keep(t.Context(), "database/creds/app", fetched{lease: "lease-1", duration: life})
-	for i, least := range []time.Duration{life * 2 / 3, life * 2 / 3, life / 20} {
+	for i, least := range []time.Duration{life / 2, life / 2, life / 20} {
 		if i >= len(d.at) {
 			t.Fatalf("it is renewed %d times", len(d.at))
 		}
