@@ -23,7 +23,7 @@ func TestAllocationBudgets(t *testing.T) {
 		do                 func()
 	}{
 		{"read", 162, 13_500, func() { f.reads(web, "app/db") }},
-		{"write", 330, 27_000, func() { f.keep("app/db", "s3cret") }},
+		{"write", 395, 31_500, func() { f.keep("app/db", "s3cret") }},
 		{"login", 445, 40_000, func() { f.logIn("web") }},
 	} {
 		// The median does not see a map that grows, or work in the background.

@@ -194,6 +194,33 @@ func TestIncidentWaitsForUnconfirmedConsumers(t *testing.T) {
 	start(r.logIn("web"))
 	r.drive()
 	r.wantKeys(1)
+	r.says(r.load(id), "not waited for: other instances of approle/web")
+}
+
+// The old key also stays valid for the consumers of its copies, whether the plan knew those or not.
+func TestIncidentWaitsForConsumersOfCopies(t *testing.T) {
+	t.Parallel()
+	for _, names := range [][]string{{"app/early", "app/late"}, {"app/late", "app/early"}} {
+		r := newResponder(t)
+		web, leaked := r.application("web", readApp), r.vendor.valid()[0]
+		r.keep("app/early", leaked)
+		id := r.confirm(r.open(incident.Wish{Secret: "app/api"}))
+		r.keep("app/late", leaked)
+		r.drive()
+		for _, name := range names {
+			r.reads(web, name)
+			r.keep(name, "s3cret-1")
+		}
+		for _, name := range names {
+			r.drive()
+			r.says(r.load(id), name+" waiting for 1 token of approle/web")
+			r.wantKeys(2)
+			r.reads(web, name)
+		}
+		r.drive()
+		r.drive()
+		r.wantKeys(1)
+	}
 }
 
 // The leader ends the old key if, and only if, the user who confirmed could still do that.

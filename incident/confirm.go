@@ -19,7 +19,7 @@ func (r Runner) Confirm(ctx context.Context, i *Incident) error {
 	}
 	confirm := func(hold bool) error {
 		var stamp Stamp
-		err := r.API.Do(ctx, engine.VerbWrite, i.Path()+"/confirm", map[string]any{"steps": i.approved(), "hold": hold}, &stamp)
+		err := r.API.Do(ctx, engine.VerbWrite, i.Path()+"/confirm", map[string]any{"steps": i.Pending(), "hold": hold}, &stamp)
 		if err == nil {
 			i.Confirmed = stamp
 		}
@@ -43,8 +43,8 @@ func (r Runner) Confirm(ctx context.Context, i *Incident) error {
 	return confirm(false)
 }
 
-// approved has a character for each step: 1 if it is left to do, and otherwise 0.
-func (i *Incident) approved() string {
+// Pending has a character for each step: 1 if it is left to do, and otherwise 0.
+func (i *Incident) Pending() string {
 	marks := make([]byte, len(i.Steps))
 	for n, s := range i.Steps {
 		if marks[n] = '1'; s.Settled() {
@@ -54,7 +54,7 @@ func (i *Incident) approved() string {
 	return string(marks)
 }
 
-// ApprovedBy reports whether the steps of a confirmation include every action that is left.
+// ApprovedBy reports whether an earlier result of Pending includes every action that is left.
 func (i *Incident) ApprovedBy(steps string) bool {
 	for n, s := range i.Steps {
 		if !s.passive() && (n >= len(steps) || !s.Settled() && steps[n] != '1') {

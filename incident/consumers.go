@@ -10,10 +10,10 @@ import (
 	"github.com/conclave-secrets/conclave/insight"
 )
 
-// lateReaders names the applications that have not confirmed the current value by reading it. Users are named in the step's
-// result, but not waited for.
+// lateReaders names the applications that have not confirmed the current value by reading it. The step's result names
+// those that are not waited for: users, and further instances of an application, which cannot be counted without tokens.
 func (x *attempt) lateReaders(d *insight.Detail) string {
-	var late, users []string
+	var late, unchecked []string
 	for _, r := range d.Readers.Rows {
 		if x.incident.Drill { // after a change, all but watching tokens would be late
 			if r.Unconfirmed = r.Tokens == 0; r.Learns != insight.Watches {
@@ -21,17 +21,19 @@ func (x *attempt) lateReaders(d *insight.Detail) string {
 			}
 		}
 		switch {
+		case r.Tokens == 0 && !r.Unconfirmed && !r.Person && r.Last.After(d.Secret.Written):
+			unchecked = append(unchecked, "other instances of "+r.Who)
 		case r.Late == 0 && (!r.Unconfirmed || x.incident.locksOut(r.Who)):
 		case r.Person:
-			users = append(users, r.Who)
+			unchecked = append(unchecked, r.Who)
 		case r.Late > 0:
 			late = append(late, show.Count(r.Late, "token")+" of "+r.Who)
 		default:
 			late = append(late, r.Who+" (no valid token, but it may still run: restart it)")
 		}
 	}
-	if users != nil {
-		x.result = "users who may have the old value: " + someOf(users)
+	if unchecked != nil {
+		x.result = "not waited for: " + someOf(unchecked)
 	}
 	// An application that has read the old value a moment ago is not counted yet.
 	if x.again = true; late == nil && !x.incident.Drill && d.Now.Sub(cmp.Or(d.Secret.Written, d.Secret.Changed)) < insight.Lag {

@@ -218,7 +218,9 @@ func (i *Incident) Title() string {
 }
 
 func (i *Incident) has(s Step) bool {
-	return slices.ContainsFunc(i.Steps, func(other Step) bool { return other.Kind == s.Kind && other.Target == s.Target })
+	return slices.ContainsFunc(i.Steps, func(other Step) bool {
+		return other.Kind == s.Kind && other.Target == s.Target && (s.Kind != Await || other.Of == s.Of)
+	})
 }
 
 func (i *Incident) add(s Step) {

@@ -199,6 +199,9 @@ func (p *planner) addSecret(d *insight.Detail) {
 	for _, c := range d.Copies.Rows {
 		if len(p.Steps) < MaxSteps-3*(MaxSecrets-len(p.Scope.Secrets))-100 {
 			p.add(Step{Kind: Replace, Target: c.Path, Of: s.Path})
+			if s.Rotate != "" && !p.Now { // ending the old value would cut off the copy's consumers too
+				p.add(Step{Kind: Await, Target: c.Path, Of: s.Path})
+			}
 		}
 	}
 	if d.Copies.More || d.Copies.Total > len(d.Copies.Rows) {

@@ -77,7 +77,8 @@ func (r Runner) pass(ctx context.Context, i *Incident, retry bool, before func()
 		if err != nil {
 			return false, err
 		}
-		soon = soon || again || i.Steps[n].State == Planned
+		// The cluster may have reopened the step, and a copy's step may come after the one that waits for it.
+		soon = soon || again || i.Steps[n].State == Planned || i.Steps[n].Of != "" && i.Steps[n].Settled()
 	}
 	if i.Left() > 0 {
 		return soon, nil

@@ -104,8 +104,8 @@ func (e *evaluation) addStepsFor(at location) error {
 		return nil
 	}
 	e.Steps, e.Locations = append(e.Steps, step), append(e.Locations, at)
-	if rotated {
-		e.Steps, e.Locations = append(e.Steps, incident.Step{Kind: incident.Await, Target: path, Progress: step.Progress}), append(e.Locations, at)
+	if rotated || e.Steps[leaks[first].source].Kind == incident.Rotate {
+		e.Steps, e.Locations = append(e.Steps, incident.Step{Kind: incident.Await, Target: path, Of: step.Of, Progress: step.Progress}), append(e.Locations, at)
 	}
 	return nil
 }

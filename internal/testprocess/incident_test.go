@@ -140,3 +140,32 @@ func TestLeakedPasswordAtNight(t *testing.T) {
 	root.shows("incident close 2", "closed incident 2")
 	root.shows("incident list", "closed", "drill")
 }
+
+// After the command has ended and the leader has died, the next leader finishes the incident, and reopens it after a rollback.
+func TestIncidentOutlivesCommandAndLeader(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, testprocess.Options{Nodes: 3})
+	root := shellOf(t, c.Nodes[0], c.RootToken).with("CONCLAVE_ADDR=" + strings.Join(c.Addresses(), ","))
+	until := func(text string, args ...string) {
+		t.Helper()
+		eventually(t, text, func(context.Context) error {
+			if got := root.run(args...); !strings.Contains(got.out+got.err, text) {
+				return errors.New(got.out + got.err)
+			}
+			return nil
+		})
+	}
+	root.shows("kv put env STRIPE_KEY=leaked LOG_LEVEL=info")
+	until("The leader continues it", "incident", "open", "--secret", "env", "--yes", "--wait", "0")
+	root.shows("kv patch env STRIPE_KEY=replaced")
+	leader, err := c.Leader(within(t, patience))
+	if err == nil {
+		err = leader.Kill()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	until("0 of 2 steps left", "incident", "list")
+	root.shows("kv patch env STRIPE_KEY=leaked")
+	until("2 of 2 steps left", "incident", "list")
+}

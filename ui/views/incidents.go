@@ -132,8 +132,10 @@ func changeIncident(v *ui.Visit) error {
 		err = r.Close(v.Context(), i, v.Form.Get("note"))
 	case v.Form.Has("undo"):
 		done, err = "See the steps for who can log in again.", r.Undo(v.Context(), i)
-	case i.Print() != v.Form.Get("plan"):
+	case !i.ApprovedBy(v.Form.Get("plan")):
 		err = stepsChanged()
+	case v.Form.Get("skip") != "":
+		return skipStep(v, r, i)
 	default:
 		return advanceIncident(v, r, i)
 	}
@@ -141,6 +143,17 @@ func changeIncident(v *ui.Visit) error {
 		return err
 	}
 	return v.Redirect(incidentsPage+v.Part("id"), done)
+}
+
+func skipStep(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
+	n, err := strconv.Atoi(v.Form.Get("skip"))
+	if err != nil || n < 1 || n > len(i.Steps) || i.Steps[n-1].Settled() {
+		return ui.Invalid("Enter the number of a step that is left.")
+	}
+	if err := r.Set(v.Context(), i, n-1, incident.Skipped, ""); err != nil {
+		return err
+	}
+	return advanceIncident(v, r, i)
 }
 
 const incidentTemplates = `
@@ -163,8 +176,9 @@ const incidentTemplates = `
 {{define "incident"}}{{$i := .Data.Incident}}
 <nav class="crumbs" aria-label="Pages above"><a href="/ui/incidents/">Incidents</a> /</nav>
 <h1>{{lines $i.Title}}</h1>
-{{if not $i.Drill}}<form method="post" class="card">{{.Hidden}}<input type="hidden" name="plan" value="{{$i.Print}}">
-{{if $i.Open}}{{if $i.Left}}<p>{{count $i.Left "step"}} left. Readers need about 20 seconds to be seen.</p><p><button class="primary">Go on</button></p>{{end}}
+{{if not $i.Drill}}<form method="post" class="card">{{.Hidden}}<input type="hidden" name="plan" value="{{$i.Pending}}">
+{{if $i.Open}}{{if $i.Left}}<p>{{count $i.Left "step"}} left. Readers need about 20 seconds to be seen.</p>
+<label>Skip step (optional) <input name="skip" type="number" min="1" max="{{len $i.Steps}}"></label><p><button class="primary">Go on</button></p>{{end}}
 <label>Conclusion <input name="note" maxlength="1024" value="{{.Typed "note" ""}}"></label>{{end}}
 <div class="row">{{if $i.Open}}<button name="close" value="1">Close</button>{{end}}{{if $i.Freezes}}<button name="undo" value="1">Allow logins again</button>{{end}}</div>
 </form>{{end}}
