@@ -3,12 +3,14 @@ package sys
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/inquiry"
+	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -91,6 +93,13 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchAnswer, error
 	}
 	if f.Value != "" && !audit.IsHash(f.Value) {
 		return nil, &engine.InvalidError{Why: "value_hash is not a hash of the audit log: sys/audit-hash makes one of a value"}
+	}
+	if f.Who != "" && !strings.Contains(f.Who, "*") && !audit.IsHash(f.Who) {
+		d, err := principal.Load(&c.Tokens)
+		if err != nil {
+			return nil, err
+		}
+		f.Who = d.InAuditLog(f.Who)
 	}
 	question := auditQuestion{f, r.Since, r.Until, r.Summary != nil && bool(*r.Summary), bool(r.AllNodes)}
 	within, err := question.within(c.Now())

@@ -149,6 +149,27 @@ func (d *Directory) Displays(text string) ([]string, error) {
 	return best[0].Names(), nil
 }
 
+// InAuditLog returns what to search the audit log for. That is the text itself, unless it means one identity whose records do not contain it.
+func (d *Directory) InAuditLog(text string) string {
+	best, _ := d.Find(text)
+	if len(best) != 1 || best[0].Entity == nil || best[0].rank == byID && best[0].Login == nil {
+		return text
+	}
+	dashed := func(name string) string { return strings.ReplaceAll(strings.ToLower(name), "/", "-") }
+	m := best[0]
+	switch literal := slices.IndexFunc(m.Logins, func(l *Login) bool {
+		return strings.HasSuffix("-"+dashed(cmp.Or(l.LogName, l.Display)), "-"+dashed(text))
+	}); {
+	case len(m.Logins) == 0:
+		return text
+	case literal < 0:
+		return m.Entity.ID
+	case m.Logins[literal].LogName != dashed(m.Logins[literal].LogName): // the log compares case and slashes
+		return m.Logins[literal].LogName
+	}
+	return text
+}
+
 // sameName reports whether matches share their display name, as aliases do that differ only in case.
 func sameName(all []Match) bool {
 	return !slices.ContainsFunc(all, func(m Match) bool { return m.Name() != all[0].Name() })
