@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/anomaly"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/pathname"
 )
 
 // Routes are relative to the system mount.
@@ -63,7 +64,17 @@ func search(c *core.Call, r *searchRequest) (*Found, error) {
 		return nil, err
 	}
 	out := &Found{Alerts: []alerts.Alert{}, Open: alerts.CountOpen(all)}
-	meant := func(who string) bool { return engine.Glob(cmp.Or(string(r.Identity), "*"), who) }
+	var resolved []string
+	if r.Identity != "" && !strings.Contains(string(r.Identity), "*") {
+		d, err := principal.Load(&c.Tokens)
+		if err != nil {
+			return nil, err
+		}
+		resolved = d.Displays(string(r.Identity))
+	}
+	meant := func(who string) bool {
+		return slices.Contains(resolved, who) || engine.Glob(cmp.Or(string(r.Identity), "*"), who)
+	}
 	for _, a := range all {
 		a.FollowMoves(table)
 		if (state == "all" || a.State == state) && a.Severity.Rank() >= least.Rank() && (r.Kind == "" || a.Kind == string(r.Kind)) &&
@@ -149,12 +160,11 @@ func readHabits(c *core.Call, r *identityName) (*anomaly.Habits, error) {
 	if err != nil {
 		return nil, err
 	}
-	var p anomaly.Profile
-	if err := alerts.LoadProfile(c.Upkeep.Tx, table.UsageName(pathname.Unescape(r.Identity)), &p); err != nil {
-		return nil, err
-	}
-	if p.Empty() {
-		return nil, &engine.NotFoundError{What: "identity among those that have made a request: name it with its login, as in userpass/ann"}
-	}
-	return new(p.Habits()), nil
+	return principal.Lookup(&c.Tokens, r.Identity, func(who string) (*anomaly.Habits, error) {
+		var p anomaly.Profile
+		if err := alerts.LoadProfile(c.Upkeep.Tx, table.UsageName(who), &p); err != nil || p.Empty() {
+			return nil, err
+		}
+		return new(p.Habits()), nil
+	})
 }

@@ -109,22 +109,26 @@ func ofIdentity(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident
 		return nil, err
 	}
 	text := string(q.Identity)
-	best, _ := d.Find(text)
-	if name, login := nameOf(table, text); len(best) == 0 && login && name != "" && bool(q.Unseen) {
-		b.Who = text
-	} else if _, err := d.Displays(text); err != nil {
+	m, err := d.One(text)
+	switch name, login := nameOf(table, text); {
+	case err != nil && login && name != "" && bool(q.Unseen):
+		m.Principal, b.Who = &principal.Principal{}, text
+	case err != nil:
 		return nil, err
-	} else if b.Who = best[0].Name(); best[0].Logins == nil && best[0].Entity != nil {
+	case m.Logins == nil && m.Entity != nil:
 		return nil, invalid("this entity has no logins: name a login, such as userpass/ann")
-	} else if best[0].Logins == nil && best[0].RoleKey == "" {
+	case m.Logins == nil && m.RoleKey == "":
+		b.Who = m.Name()
 		return ofTokensNamed(c, table, b)
+	default:
+		b.Who = m.Name()
 	}
 	scope, err := d.Scope(b.Who)
 	if err != nil {
 		return nil, err
 	}
-	if b.Logins = scope.Names(); len(best) > 0 && best[0].RoleKey != "" {
-		b.Logins = best[0].Members
+	if b.Logins = scope.Names(); m.RoleKey != "" {
+		b.Logins = m.Members
 	}
 	b.Name, b.Login, b.Own = issuer.DisplayKey(table, scope.Keys[0]), true, slices.ContainsFunc(scope.Keys, c.Tokens.Who.Token.IsOf)
 	b.OffSince, err = issuer.SuspendedSince(c.Tokens.Tx, scope.AllKeys())

@@ -7,43 +7,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
-	"github.com/conclave-secrets/conclave/internal/pathname"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
 type identityRequest struct {
-	Who string `path:"who" doc:"the mount of a login and the name there, such as userpass/ann or approle/web; the name alone if it is at one mount only"`
-}
-
-// identity finds an identity, also by its name alone.
-func (l look) identity(table *mounts.Table, who string) (*usage.Identity, error) {
-	var found []*usage.Identity
-	names := []string{who, strings.ToLower(who)}
-	for _, m := range table.ByPath {
-		if login, is := strings.CutPrefix(m.Path, mounts.AuthPrefix); is {
-			names = append(names, login+names[1])
-		}
-	}
-	for i, name := range names {
-		one, err := usage.CurrentIdentity(l.Mounts, name)
-		if err != nil || one != nil && i < 2 {
-			return one, err
-		}
-		if one != nil {
-			found = append(found, one)
-		}
-	}
-	switch len(found) {
-	case 0:
-		return nil, &engine.NotFoundError{What: "identity of this name that has made a request"}
-	case 1:
-		return found[0], nil
-	}
-	return nil, &engine.InvalidError{Why: "several logins have this name: say " + found[0].Who + " or " + found[1].Who}
+	Who string `path:"who" doc:"the mount of a login and the name there, such as userpass/ann or approle/web; or any other name, id or e-mail address that means one login"`
 }
 
 func answerIdentity(a *asking, q *identityRequest) (*insight.Identity, error) {
@@ -51,7 +24,7 @@ func answerIdentity(a *asking, q *identityRequest) (*insight.Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	i, err := a.identity(table, pathname.Unescape(q.Who))
+	i, err := principal.Lookup(a.Tokens, q.Who, func(who string) (*usage.Identity, error) { return usage.CurrentIdentity(a.Mounts, who) })
 	if err != nil {
 		return nil, err
 	}

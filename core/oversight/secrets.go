@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/usage"
@@ -233,8 +234,16 @@ func (a *asking) checkConfirmed(r *insight.Reader, written time.Time) error {
 	if err != nil {
 		return err
 	}
-	_, name := table.Find(mounts.AuthPrefix + r.Who)
-	suspended, err := a.Tokens.Off.Since(name)
-	r.Unconfirmed = suspended.IsZero()
+	var keys []string
+	if m, name := table.Find(mounts.AuthPrefix + r.Who); m != nil {
+		keys = issuer.AccountKeys(m.Accessor, name)
+		if i, err := usage.CurrentIdentity(a.Mounts, r.Who); err != nil {
+			return err
+		} else if i != nil && i.Role != "" {
+			keys = append(keys, issuer.RoleKey(m.Accessor, i.Role))
+		}
+	}
+	suspended, err := a.Tokens.Off.Any(keys)
+	r.Unconfirmed = !suspended
 	return err
 }

@@ -128,7 +128,7 @@ func (l look) grantee(table *mounts.Table, g timed.Grant) (string, error) {
 // unstored returns the holder for a login that has neither an account nor a stored entity.
 func (l look) unstored(table *mounts.Table, who string) (holder, error) {
 	m, name := table.Find(mounts.AuthPrefix + who)
-	off, err := l.Tokens.Off.Any([]string{name, issuer.LoginKey(m.Accessor, name)})
+	off, err := l.Tokens.Off.Any(issuer.AccountKeys(m.Accessor, name))
 	return holder{who: who, kind: "login", barred: off}, err
 }
 

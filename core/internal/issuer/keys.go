@@ -22,6 +22,11 @@ func LoginKey(accessor, name string) string { return strings.ToLower(accessor + 
 // RoleKey is the key of all logins with a role.
 func RoleKey(accessor, role string) string { return LoginKey(accessor, "role/"+role) }
 
+// AccountKeys returns the keys that suspend a name at an auth method, apart from those of its entity.
+func AccountKeys(accessor, name string) []string {
+	return []string{strings.ToLower(name), LoginKey(accessor, name)}
+}
+
 // TokenKey is the key of one token.
 func TokenKey(key fsm.Key) string { return "\x00token/" + hex.EncodeToString(short(key)) }
 

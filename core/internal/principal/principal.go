@@ -1,5 +1,5 @@
 // Package principal resolves what a user types to the identity that it means. Every route that takes an identity uses it.
-// Start at Directory.One.
+// Start at Directory.Find.
 //
 // Invariant: each name that the product prints for an identity resolves to it, or to an error that lists the candidates.
 package principal
@@ -121,32 +121,16 @@ func (d *Directory) Find(text string) (best, others []Match) {
 	return best, others
 }
 
-// One returns the only best match of a text.
+// One returns the best match of a text, if all of them have the same display name.
 func (d *Directory) One(text string) (Match, error) {
-	switch best, _ := d.Find(text); len(best) {
-	case 0:
-		return Match{}, d.NotFound(text)
-	case 1:
-		return best[0], nil
-	default:
-		return Match{}, Ambiguous(best)
-	}
-}
-
-// Displays returns the display names under which usage and alerts know whom a text means.
-func (d *Directory) Displays(text string) ([]string, error) {
 	best, _ := d.Find(text)
 	switch {
 	case len(best) == 0:
-		return nil, d.NotFound(text)
+		return Match{}, d.NotFound(text)
 	case !sameName(best):
-		return nil, Ambiguous(best)
-	case best[0].RoleKey != "" && len(best[0].Members) > 0:
-		return best[0].Members, nil
-	case best[0].Login != nil && best[0].rank != byName:
-		return []string{best[0].Name()}, nil
+		return Match{}, Ambiguous(best)
 	}
-	return best[0].Names(), nil
+	return best[0], nil
 }
 
 // InAuditLog returns what to search the audit log for. That is the text itself, unless it means one identity whose records do not contain it.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -123,7 +124,11 @@ func (c *comparison) account(m *mounts.Mount, dir engine.AccountDir, name string
 		return err
 	}
 	key, errKey := c.now.Barrier.BlindPrefix(txn.SpaceSecret, []string{m.ID, dir.Dir, name})
-	suspended, errOff := c.now.Off.Any([]string{name})
+	keys := []string{issuer.RoleKey(m.Accessor, name)}
+	if dir.Named {
+		keys = issuer.AccountKeys(m.Accessor, name)
+	}
+	suspended, errOff := c.now.Off.Any(keys)
 	then, err := accountOf(m, old)
 	if err = cmp.Or(errKey, errOff, err); err != nil || staying[string(key)] {
 		return err

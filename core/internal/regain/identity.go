@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/people"
 )
 
@@ -70,7 +71,7 @@ func (c *comparison) blockedLogins(now *people.Entity) error {
 		if err != nil {
 			return err
 		}
-		switch still, err := c.now.Off.Any(then.Names()); {
+		switch still, err := c.now.Off.Any(append(then.Names(), issuer.AccountKeys(a.Accessor, a.Name)...)); {
 		case err != nil:
 			return err
 		case !still && !then.Disabled && (suspended || then.ID != now.ID):
