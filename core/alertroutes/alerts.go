@@ -66,7 +66,7 @@ func search(c *core.Call, r *searchRequest) (*Found, error) {
 	out := &Found{Alerts: []alerts.Alert{}, Open: alerts.CountOpen(all)}
 	var resolved []string
 	if r.Identity != "" && !strings.Contains(string(r.Identity), "*") {
-		d, err := principal.Load(&c.Tokens)
+		d, err := principal.Load(&c.Tokens, string(r.Identity))
 		if err != nil {
 			return nil, err
 		}

@@ -12,10 +12,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/pathname"
 )
 
-func (f *finder) directory() (_ *principal.Directory, err error) {
-	if f.known == nil {
-		f.known, err = principal.Load(&f.c.Tokens)
+func (f *finder) directory(text string) (_ *principal.Directory, err error) {
+	if f.known != nil {
+		return f.known, f.known.Include(text)
 	}
+	f.known, err = principal.Load(&f.c.Tokens, text)
 	return f.known, err
 }
 
@@ -38,7 +39,7 @@ func (f *finder) either(text string) (*people.Entity, error) {
 	if err != nil || e != nil && (len(e.Aliases) > 0 || e.ID == text || !strings.Contains(text, "/")) {
 		return e, err
 	}
-	d, err := f.directory()
+	d, err := f.directory(text)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +91,7 @@ func (f *finder) named(k key, how reach, verb engine.Verb) (*people.Entity, erro
 	if err != nil || e != nil && (k.id != "" || len(e.Aliases) > 0) || k.id == "" && how == namesOnly {
 		return e, err
 	}
-	d, err := f.directory()
+	d, err := f.directory(cmp.Or(k.id, k.name))
 	if err != nil {
 		return nil, err
 	}

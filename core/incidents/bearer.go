@@ -104,7 +104,7 @@ func nameOf(table *mounts.Table, who string) (name string, login bool) {
 }
 
 func ofIdentity(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident.Bearer) (keys []string, err error) {
-	d, err := principal.Load(&c.Tokens)
+	d, err := principal.Load(&c.Tokens, string(q.Identity))
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -70,6 +71,9 @@ func (s *surveyor) walkTokens() error {
 			who := found.Token.Bearer(table)
 			s.Counts.Tokens++
 			all.add(who, found.Token.CreatedAt.AsTime(), s.Began)
+			if blocked, err := issuer.Blocked(l.Rights.People, found.Token.Issuers); err != nil || blocked {
+				return err
+			}
 			s.group(l, groups, who, found.Token)
 			return nil
 		})

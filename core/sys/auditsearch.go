@@ -95,7 +95,7 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchAnswer, error
 		return nil, &engine.InvalidError{Why: "value_hash is not a hash of the audit log: sys/audit-hash makes one of a value"}
 	}
 	if f.Who != "" && !strings.Contains(f.Who, "*") && !audit.IsHash(f.Who) {
-		d, err := principal.Load(&c.Tokens)
+		d, err := principal.Load(&c.Tokens, "")
 		if err != nil {
 			return nil, err
 		}

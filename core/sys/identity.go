@@ -63,7 +63,7 @@ func identityRoutes() []engine.Route {
 }
 
 func listSuspended(c *core.Call, _ *struct{}) (*personNames, error) {
-	d, err := principal.Load(&c.Tokens)
+	d, err := principal.Load(&c.Tokens, "")
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ type suspension struct {
 // resolve finds whom a request means. Policies name identities by their plain names, so another spelling needs the
 // permission for that name, too.
 func (r *personRequest) resolve(c *core.Call) (*principal.Directory, *principal.Scope, error) {
-	d, err := principal.Load(&c.Tokens)
+	d, err := principal.Load(&c.Tokens, r.Name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -169,6 +169,7 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 		return nil, revoke.Suspend(&c.Leases, s.Target)
 	}
 	if off, err := c.Tokens.Off.Any(s.Target.Keys[:1]); err != nil || !off { // somebody has lifted it meanwhile
+		s.Progress = revoke.Progress{Target: s.Target}
 		c.Again()
 		return nil, cmp.Or(err, revoke.Suspend(&c.Leases, s.Target))
 	}

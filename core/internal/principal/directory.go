@@ -25,26 +25,51 @@ type Directory struct {
 	principals map[string]*Principal // by entity id, role key or display name
 	logins     map[[2]string]Match   // by accessor and alias
 	spellings  map[string][]Match
+	complete   bool // the tokens were read
 }
 
-// Load reads the directory. Its cost grows with the number of tokens, so it is for administrative requests.
-func Load(t *tokens.Tx) (*Directory, error) {
+// fewTokens is how many tokens are always read. Usage knows the same identities after about 20 seconds, apart from their addresses.
+const fewTokens = 10_000
+
+// Load reads the directory as far as it is needed to resolve a text, which may be empty. It is for administrative requests.
+func Load(t *tokens.Tx, text string) (*Directory, error) {
 	table, err := t.Mounts.Table()
 	if err != nil {
 		return nil, err
 	}
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	if _, err := t.GuardSpace(txn.SpaceEntity); err != nil {
 		return nil, err
 	}
-	t.Writes, t.Bare = false, true // a guard on each record would not fit into a batch
-	d := &Directory{t, table, map[string]*Principal{}, map[[2]string]Match{}, map[string][]Match{}}
+	n, err := tokens.CountTokens(t.View)
+	if err != nil {
+		return nil, err
+	}
+	d := &Directory{t: t, table: table, complete: n <= fewTokens}
+	if err := d.read(); err != nil {
+		return nil, err
+	}
+	return d, d.Include(text)
+}
+
+// Include reads all tokens unless a text is a known id or name.
+func (d *Directory) Include(text string) error {
+	if best, _ := d.Find(text); d.complete || text == "" || len(best) > 0 && best[0].rank <= byName {
+		return nil
+	}
+	d.complete = true
+	return d.read()
+}
+
+func (d *Directory) read() error {
+	defer func(writes bool) { d.t.Writes = writes }(d.t.Writes)
+	d.t.Writes, d.t.Bare = false, true // a guard on each record would not fit into a batch
+	d.principals, d.logins, d.spellings = map[string]*Principal{}, map[[2]string]Match{}, map[string][]Match{}
 	for _, add := range []func() error{d.addAccounts, d.addTokens, d.addEntities, d.addUsage, d.addSuspended} {
 		if err := add(); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return d, nil
+	return nil
 }
 
 func (d *Directory) spell(m Match, r rank, texts ...string) {
@@ -198,6 +223,9 @@ func (d *Directory) addAccount(tx engine.Tx, mount *mounts.Mount, dir engine.Acc
 }
 
 func (d *Directory) addTokens() error {
+	if !d.complete {
+		return nil
+	}
 	return txn.Each(d.t.View, fsm.Records, fsm.Key{byte(txn.SpaceToken)}, func(key fsm.Key) error {
 		token := &tokens.Token{Token: &storev1.Token{}}
 		if there, err := d.t.Peek(key, token.Token); err != nil || !there {

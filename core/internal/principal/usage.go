@@ -15,7 +15,7 @@ func Lookup[R any](t *tokens.Tx, text string, find func(display string) (*R, err
 	if err != nil || record != nil {
 		return record, err
 	}
-	d, err := Load(t)
+	d, err := Load(t, text)
 	if err != nil {
 		return nil, err
 	}

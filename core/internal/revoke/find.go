@@ -1,8 +1,8 @@
 // Package revoke finds everything that an identity or a token holds or has issued, revokes it, and reports what stays.
 // Suspensions, incidents, alerts and the end of a partner all use it. Start at Progress.Step.
 //
-// Invariant: a revocation is complete only after a scan has found nothing to revoke, on a view that shows the record which
-// stops the target from issuing more.
+// Invariant: a revocation is complete only when all that a scan has found is seen to be gone. That scan has a view with the record
+// which stops the target from issuing more, so later steps need to read only the tokens and leases that it found.
 package revoke
 
 import (
@@ -41,10 +41,25 @@ func (g Target) from() int64 {
 	return g.Since.UnixNano()
 }
 
+// A login is the part of an issuer that many tokens share.
+type login struct{ accessor, alias, appRole, by, email string }
+
+func newFound(t *leases.Tx, target Target) *Found {
+	return &Found{t: t, target: target, relevant: []fsm.Key{}, covered: map[login]bool{}}
+}
+
 // covers reports whether an issuer is the target.
-func (g Target) covers(t *leases.Tx, i *storev1.Issuer) (bool, error) {
-	keys, err := issuer.AllKeys(t.Tokens.Rights.People, i)
-	return slices.ContainsFunc(keys, func(key string) bool { return slices.Contains(g.Keys, key) }), err
+func (f *Found) covers(i *storev1.Issuer) (bool, error) {
+	if slices.Contains(f.target.Keys, issuer.TokenKey(i.Token)) {
+		return true, nil
+	}
+	l := login{i.MountAccessor, i.Alias, i.AppRole, i.LoginBy, i.Email}
+	if covered, known := f.covered[l]; known {
+		return covered, nil
+	}
+	keys, err := issuer.AllKeys(f.t.Tokens.Rights.People, i)
+	f.covered[l] = slices.ContainsFunc(keys, func(key string) bool { return slices.Contains(f.target.Keys, key) })
+	return f.covered[l], err
 }
 
 // perStep bounds the tokens, and the other credentials, that one step revokes.
@@ -55,20 +70,25 @@ type Found struct {
 	issued.Report
 	Tokens []*tokens.Token
 
-	t       *leases.Tx
-	target  Target
-	batches []*fsm.Batch // each revokes one credential that is no token
+	t        *leases.Tx
+	target   Target
+	batches  []*fsm.Batch // each revokes one credential that is no token
+	relevant []fsm.Key    // the tokens and leases that are revoked or reported
+	covered  map[login]bool
 }
 
 // Find scans all credentials. It changes nothing, and needs a view that a quorum has confirmed.
-func Find(t *leases.Tx, target Target) (*Found, error) {
+func Find(t *leases.Tx, target Target) (*Found, error) { return find(t, target, nil) }
+
+// find reads only the given tokens and leases, unless they are nil.
+func find(t *leases.Tx, target Target, only []fsm.Key) (*Found, error) {
 	table, err := t.Mounts.Table()
 	if err != nil {
 		return nil, err
 	}
 	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	t.Writes, t.Bare = false, true // a guard on each record would not fit into a batch
-	f := &Found{t: t, target: target}
+	f := newFound(t, target)
 	for _, id := range table.IDs() {
 		m := table.ByID[id]
 		if lister, ok := m.Backend.(issued.Lister); ok && !m.Row.Ending {
@@ -77,10 +97,23 @@ func Find(t *leases.Tx, target Target) (*Found, error) {
 			}
 		}
 	}
-	return f, errors.Join(
-		txn.Each(t.View, fsm.Records, fsm.Key{byte(txn.SpaceToken)}, f.token),
-		wrapped.Each(t.Tx, f.link),
-		txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, f.lease))
+	if err := wrapped.Each(t.Tx, f.link); err != nil {
+		return nil, err
+	}
+	if only == nil {
+		return f, errors.Join(txn.Each(t.View, fsm.Records, fsm.Key{byte(txn.SpaceToken)}, f.token),
+			txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, f.lease))
+	}
+	for _, key := range only {
+		visit := f.lease
+		if fsm.Space(key[0]) == txn.SpaceToken {
+			visit = f.token
+		}
+		if err := visit(key); err != nil {
+			return nil, err
+		}
+	}
+	return f, nil
 }
 
 // A verdict is what a revocation does with a credential.
@@ -94,7 +127,7 @@ const (
 
 func (f *Found) judge(chain issuer.Chain) (v verdict, err error) {
 	for _, i := range chain {
-		if covered, err := f.target.covers(f.t, i); err != nil {
+		if covered, err := f.covers(i); err != nil {
 			return v, err
 		} else if covered && (!i.Service || f.target.Services && i.At >= f.target.from() && !f.spared(i)) {
 			return ends, nil
@@ -181,21 +214,32 @@ func (f *Found) inMount(m *mounts.Mount, c issued.Credential) error {
 }
 
 func (f *Found) token(key fsm.Key) error {
+	if len(f.Tokens) == perStep { // for the next step
+		f.relevant = append(f.relevant, bytes.Clone(key))
+		return nil
+	}
+	row := &storev1.Token{}
+	if there, err := f.t.Peek(key, row); err != nil || !there {
+		return err
+	}
+	own, err := f.covers(issuer.Of(key, row))
+	if err != nil {
+		return err
+	}
+	created := strings.HasPrefix(row.Path, "auth/token/create") // by another token, so it must have an issuer
+	v, err := f.judge(row.Issuers)
+	if err != nil || !own && v == unrelated && (!created || len(row.Issuers) > 0) {
+		return err
+	}
 	token, err := f.t.Tokens.LookUp(f.t.Tokens.IdentityAt(key))
 	if err != nil || token == nil {
 		return err
 	}
-	own, err := f.target.covers(f.t, issuer.Of(token.Key, token.Token))
-	if err != nil {
-		return err
-	}
-	v, err := f.judge(token.Issuers)
-	if (own || v == ends) && len(f.Tokens) < perStep {
+	if f.relevant = append(f.relevant, token.Key); own || v == ends {
 		f.Tokens = append(f.Tokens, token)
 	}
-	// A child is reported through its parent. Only a token that another token created must have an issuer.
-	created := strings.HasPrefix(token.Path, "auth/token/create")
-	if !own && token.Alone() && (created || len(token.Issuers) > 0) {
+	// A child is reported through its parent.
+	if !own && token.Alone() {
 		item := issued.Item{Kind: issued.Token, Path: token.Path, ID: token.Accessor, Issued: token.CreatedAt.AsTime()}
 		if created {
 			item.Kind = issued.Orphan
@@ -226,6 +270,9 @@ func (f *Found) lease(key fsm.Key) error {
 		return err
 	}
 	v, err := f.judge(data.Issuers)
+	if v != unrelated || len(data.Issuers) == 0 {
+		f.relevant = append(f.relevant, bytes.Clone(key))
+	}
 	switch {
 	case usable || l.State == fsm.LeasePending && l.Owner == nil:
 		if v == ends || l.Owner == nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/issued"
 )
 
@@ -53,8 +54,9 @@ func cutServices(t *leases.Tx, target Target) error {
 type Progress struct {
 	Target Target
 
-	tokens  map[string]int // revoked, by mount id
-	revoked []issued.Item
+	tokens   map[string]int // revoked, by mount id
+	revoked  []issued.Item
+	relevant []fsm.Key // see Found; nil before the first step
 }
 
 // sparedFor is far longer than a commit takes.
@@ -68,12 +70,13 @@ func SpareCaller(t *leases.Tx, target Target) error {
 	if err != nil || token == nil || token.Lease == nil || !token.Alone() || token.UsesLeft > 0 {
 		return err
 	}
-	if v, err := (&Found{t: t, target: target}).judge(token.Issuers); err != nil || v == unrelated {
+	f := newFound(t, target)
+	if v, err := f.judge(token.Issuers); err != nil || v == unrelated {
 		return err
 	}
 	row := txn.CloneMessage(token.Token)
 	for _, i := range row.Issuers {
-		if covered, err := target.covers(t, i); err != nil {
+		if covered, err := f.covers(i); err != nil {
 			return err
 		} else if covered && (!i.Service || target.Services && i.At >= target.from()) {
 			i.Service, i.At, t.Dated = true, int64(t.View.Time().Add(sparedFor)), true
@@ -104,7 +107,7 @@ func (f *Found) Preview() *Result { return &Result{f.Report, count(nil, f.Tokens
 // Step revokes what a scan finds. It returns nil if it must be called again, on a view that shows this step's effects.
 // It needs the transaction of a request or of upkeep.Cluster.Step, because credentials are revoked before the batch commits.
 func (p *Progress) Step(t *leases.Tx) (*Result, error) {
-	found, err := Find(t, p.Target)
+	found, err := find(t, p.Target, p.relevant)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +119,7 @@ func (p *Progress) Step(t *leases.Tx) (*Result, error) {
 		t.EndFirst(others)
 		leases.CommitFirst(t, found.batches)
 		t.First = append(t.First, func(context.Context) error {
-			p.tokens, p.revoked = count(p.tokens, others), union(p.revoked, found.Revoked)
+			p.tokens, p.revoked, p.relevant = count(p.tokens, others), union(p.revoked, found.Revoked), found.relevant
 			return nil
 		})
 		return nil, tokens.Remember(t.Tokens, p.Target.Keys[0], others)

@@ -135,7 +135,7 @@ func loginOf(c *core.Call, partner, identity string) (l partners.Login, err erro
 		return partners.Login{Accessor: table.ByID[tokenMount].Accessor, Name: "partner:" + partner + ":" + strings.ToLower(string(mark))}, err
 	}
 	m, name := table.Find(mounts.AuthPrefix + strings.TrimPrefix(identity, mounts.AuthPrefix))
-	d, err := principal.Load(&c.Tokens)
+	d, err := principal.Load(&c.Tokens, identity)
 	if err != nil {
 		return l, err
 	}
@@ -171,7 +171,7 @@ func warnOfNobody(c *core.Call, n named) error {
 	if err != nil {
 		return err
 	}
-	d, err := principal.Load(&c.Tokens)
+	d, err := principal.Load(&c.Tokens, "")
 	if err != nil {
 		return err
 	}
@@ -321,7 +321,9 @@ func targetOf(p *partners.Partner) revoke.Target {
 
 // revokeIssued takes a step in revoking what an ended partner holds or has issued. If it is not done, the request runs again.
 func revokeIssued(c *core.Call, p *partners.Partner) (done bool, err error) {
-	result, err := (&revoke.Progress{Target: targetOf(p)}).Step(&c.Leases)
+	progress := engine.Memory[revoke.Progress](c.Call)
+	progress.Target = targetOf(p)
+	result, err := progress.Step(&c.Leases)
 	if err != nil || result == nil {
 		c.Again()
 		return false, err
