@@ -34,7 +34,7 @@ type modelLogin struct{ method, name, role, email string }
 
 var modelLogins = [...]modelLogin{
 	{"jwt", "00uDana", "people", "dana@example.test"}, {"jwt", "spiffe://example.test/web", "machines", ""},
-	{"approle", "deploy", "", ""}, {"cert", "build.example.test", "hosts", ""}, {"userpass", "erin", "", ""},
+	{"approle", "deploy", "", ""}, {"cert", "build.example.test", "hosts", ""}, {"kubernetes", "uid-of-cart", "pods", ""}, {"userpass", "erin", "", ""},
 }
 
 // modelState is what a restore rolls back.
@@ -84,6 +84,8 @@ func (m *revocationModel) attemptLogin(n int) (*core.Reply, error) {
 	switch l.method {
 	case "jwt":
 		return m.do(core.Caller{}, write, at, m.jwt(l.role, l.name, l.email))
+	case "kubernetes":
+		return m.do(core.Caller{}, write, at, m.jwt(l.role, "system:serviceaccount:shop:cart", ""))
 	case "approle":
 		return m.do(core.Caller{}, write, at, `{"role_id": "id-deploy", "secret_id": "the-secret-id-of-deploy"}`)
 	case "cert":
@@ -206,10 +208,14 @@ func (m *revocationModel) spelling(n int) (text string, covers func(int) bool) {
 		return []string{"", path + "/", "auth/" + path + "/role/"}[m.rand.IntN(3)] + l.role, func(other int) bool { return other == n }
 	}
 	self := responseOf[struct {
-		ID string `json:"entity_id"`
+		ID          string `json:"entity_id"`
+		DisplayName string `json:"display_name"`
 	}](m.t, m.must(*m.all[n].token, engine.VerbRead, "auth/token/lookup-self", ""))
 	all := []string{l.name, strings.ToUpper(l.name), path + "/" + l.name, "auth/" + path + "/" + l.name, strings.ReplaceAll(path, "/", "-") + "-" + l.name,
 		self.ID, "entity_" + self.ID[:8], l.email, m.entities[n]}
+	if l.method != "approle" { // whose tokens all have the name of the mount
+		all = append(all, self.DisplayName)
+	}
 	all = slices.DeleteFunc(all, func(text string) bool { return text == "" })
 	entities := m.entities
 	return all[m.rand.IntN(len(all))], func(other int) bool { return other == n || entities[n] != "" && entities[other] == entities[n] }

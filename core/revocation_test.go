@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/cert"
 	"github.com/conclave-secrets/conclave/auth/cert/certtest"
 	"github.com/conclave-secrets/conclave/auth/jose/josetest"
+	"github.com/conclave-secrets/conclave/auth/kubernetes"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/wrapped"
@@ -20,7 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/pathname"
 )
 
-// A revocationCluster has four auth methods, whose users may read a secret and issue every kind of credential.
+// A revocationCluster has five auth methods, whose users may read a secret and issue every kind of credential.
 type revocationCluster struct {
 	*office
 	signer josetest.Signer
@@ -41,14 +42,15 @@ func newRevocationCluster(t *testing.T) *revocationCluster {
 
 // newOldRevocationCluster stays at the first feature level.
 func newOldRevocationCluster(t *testing.T) *revocationCluster {
-	r := &revocationCluster{newOfficeWith(t, map[string]engine.Backend{"identity": identity.Backend{}, "agency": agency{newWorld()}, "cert": cert.New(time.Now)}),
+	r := &revocationCluster{newOfficeWith(t, map[string]engine.Backend{"identity": identity.Backend{}, "agency": agency{newWorld()},
+		"cert": cert.New(time.Now), "kubernetes": kubernetes.New(time.Now, kubernetes.Pod{})}),
 		josetest.NewSigner("ES256", "")}
 	r.policy("issues", `path "secret/*" { capabilities = ["read"] }
 		path "acct/*" { capabilities = ["update"] }
 		path "auth/*" { capabilities = ["update"] }`)
 	r.admin("secret/data/a", `{"data": {"password": "value"}}`)
 	r.admin("sys/mounts/acct", `{"type": "agency"}`)
-	for _, method := range []string{"jwt", "approle", "cert", "userpass"} {
+	for _, method := range []string{"jwt", "approle", "cert", "kubernetes", "userpass"} {
 		r.admin("sys/auth/"+method, `{"type": %q}`, method)
 	}
 	r.admin("auth/jwt/config", `{"jwt_validation_pubkeys": [%q]}`, josetest.PEM(r.signer.Key.Public()))
@@ -58,6 +60,8 @@ func newOldRevocationCluster(t *testing.T) *revocationCluster {
 	for _, role := range []string{"deploy", "service"} {
 		r.admin("auth/approle/role/"+role, `{"role_id": "id-%s", "token_policies": "issues"}`, role)
 	}
+	r.admin("auth/kubernetes/config", `{"disable_token_review": true, "issuer": "cluster", "pem_keys": [%q]}`, josetest.PEM(r.signer.Key.Public()))
+	r.admin("auth/kubernetes/role/pods", `{"bound_service_account_names": "cart", "bound_service_account_namespaces": "shop", "audience": "c", "token_policies": "issues"}`)
 	r.admin("auth/cert/certs/hosts", `{"certificate": %q, "token_policies": "issues"}`, revocationCertificates().ca.PEM())
 	r.admin("auth/token/roles/services", `{"orphan": true, "allowed_policies": "issues", "renewable": false}`)
 	return r
@@ -95,7 +99,8 @@ func (r *revocationCluster) fails(c core.Caller, verb engine.Verb, path, body, w
 }
 
 func (r *revocationCluster) jwt(role, subject, email string) string {
-	claims := map[string]any{"sub": subject, "aud": "c", "email": email, "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}
+	claims := map[string]any{"sub": subject, "aud": "c", "email": email, "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix(),
+		"iss": "cluster", "kubernetes.io": map[string]any{"namespace": "shop", "serviceaccount": map[string]string{"name": "cart", "uid": "uid-of-cart"}}}
 	return fmt.Sprintf(`{"role": %q, "jwt": %q}`, role, r.signer.Token(r.t, claims))
 }
 

@@ -1,0 +1,41 @@
+package real_test
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// Each of these mutants reports success and leaves access open. A test of package core must fail on it.
+var coreMutants = []struct{ name, file, old, new, test string }{
+	{"a suspension covers only the login that was named", "core/internal/principal/suspension.go",
+		"s.Keys = append(s.Keys, key)", "continue", "TestRevocationModel"},
+	{"a display name is blocked as it was typed", "core/internal/principal/suspension.go",
+		"case len(best) == 0 || best[0].rank == byEmpty:", "case true:", "TestRevocationModel"},
+	{"a credential knows only its direct issuer", "core/internal/issuer/issuer.go",
+		"chain := append(slices.Clone(token.Issuers), self)", "chain := Chain{self}", "TestRevocationModel"},
+	{"a restore rolls cutoffs back", "backup/amend/amend.go", " txn.SpaceRevoked,", "", "TestRevocationModel"},
+	{"a new version counts as a new value", "core/incidents/fingerprints.go",
+		"e.Prints[print]; is {", "e.Prints[print]; is && s.Version <= 2 {", "TestModelFinishedIncidentHasNoLeakedValue"},
+	{"restrictions stay at the old path", "core/internal/controls/policies.go",
+		"if len(copies) == 0 {", "if len(copies) >= 0 {", "TestModelMountChangesKeepRestrictions"},
+	{"a restore revives an invitation", "auth/userpass/restore.go",
+		"now.Before(u.Invitation.Until)", "now.After(u.Invitation.Until)", "TestInvitationStaysUsedAcrossRestore"},
+}
+
+// Without -mutants, this only checks that each mutant still fits the source.
+func TestCoreMutants(t *testing.T) {
+	for _, m := range coreMutants {
+		t.Run(m.name, func(t *testing.T) {
+			changed := overlay(t, t.TempDir(), m.file, m.old, m.new)
+			if !*mutantsFlag {
+				return
+			}
+			out, err := exec.CommandContext(t.Context(), "go", "test", "-overlay", changed, "-failfast", "-run", "^"+m.test+"$", "../../core").CombinedOutput()
+			if !strings.Contains(string(out), "--- FAIL: "+m.test) {
+				t.Errorf("%s did not fail (%v)", m.test, err)
+			}
+			t.Logf("%.400s", out)
+		})
+	}
+}
