@@ -98,6 +98,7 @@ func appendAuth(dst []byte, a *Auth, h Hasher) []byte {
 	dst = appendHashedField(dst, `,"accessor":`, a.Accessor, h)
 	dst = appendField(dst, `,"display_name":`, a.DisplayName, maxWord)
 	dst = appendField(dst, `,"entity":`, a.Entity, maxWord)
+	dst = appendField(dst, `,"issued_by":`, a.IssuedBy, maxWord)
 	if len(a.Policies) > 0 {
 		dst = append(dst, `,"policies":[`...)
 		for i, p := range a.Policies {

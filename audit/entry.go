@@ -90,6 +90,7 @@ type Auth struct {
 	Policies    []string
 	TokenType   string
 	Entity      string
+	IssuedBy    string // of a child or orphan token: the display name of the login that it comes from
 }
 
 // Rule is the policy rule that allowed or refused the request. The zero Rule means that nothing was decided (a
@@ -193,6 +194,7 @@ type RecordAuth struct {
 	Policies    []string `json:"policies"`
 	TokenType   string   `json:"token_type"`
 	Entity      string   `json:"entity"`
+	IssuedBy    string   `json:"issued_by,omitempty"`
 }
 
 // RecordWrap is Wrap as recorded: the accessor is "hmac-sha256:HEX", the TTL in seconds.

@@ -236,7 +236,9 @@ func (f *Filter) pass(r *Record) bool {
 		(f.Since.IsZero() || !r.Time.Before(f.Since)) &&
 		(f.Until.IsZero() || r.Time.Before(f.Until)) &&
 		(f.Path == "" || slices.ContainsFunc(r.spellings(), func(path string) bool { return match(f.Path, path, true) })) &&
-		(f.Who == "" || slices.ContainsFunc(f.names(), func(who string) bool { return called(who, r.Auth.DisplayName) }) ||
+		(f.Who == "" || slices.ContainsFunc(f.names(), func(who string) bool {
+			return called(who, r.Auth.DisplayName) || r.Auth.IssuedBy != "" && called(who, r.Auth.IssuedBy)
+		}) ||
 			match(f.Who, r.Auth.Entity, false) || slices.Contains(spellings(f.Who, nil), r.Auth.Accessor))
 }
 

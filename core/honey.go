@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/policy"
+	"github.com/conclave-secrets/conclave/seal"
 )
 
 // A request for a honeytoken is committed to the usage journal before it gets its response, so that the alert survives a
@@ -62,17 +64,20 @@ func (h *honeytokens) load(t *txn.Tx) (*honeyMarks, error) {
 }
 
 // requested reports whether a request tries to read a honeytoken.
-func (h *honeytokens) requested(t *txn.Tx, d *deed) bool {
+func (h *honeytokens) requested(t *txn.Tx, d *deed) (bool, error) {
 	m := d.plan.mount
 	if m == nil || d.plan.access.Capability != policy.CapabilityRead || !m.KeepsItems() {
-		return false
+		return false, nil
 	}
 	marks, err := h.load(t)
+	if err != nil && (errors.As(err, new(*seal.AuthenticationError)) || errors.As(err, new(*seal.UnknownKeyError)) || errors.Is(err, seal.ErrFormat)) {
+		return false, nil // a damaged mark must not fail every read; the leader reads the same record, and logs the error
+	}
 	if err != nil || marks.names[m.ID] == nil {
-		return false // a damaged mark must not fail every read; the leader reads the same record, and logs the error
+		return false, err
 	}
 	act := d.Place(usage.Act{})
-	return marks.names[m.ID][m.ItemAt(act.Path[act.Within:])]
+	return marks.names[m.ID][m.ItemAt(act.Path[act.Within:])], nil
 }
 
 // commitHoney commits one request, and reports whether the caller no longer needs to count it. It commits an act at most once

@@ -351,7 +351,9 @@ func (t *tx) meet(r *request) (*plan, error) {
 	}
 	t.account.routed(plan)
 	r.deed = deed{table: t.Mounts.Cache.Mounts.Load(), plan: plan}
-	r.deed.honey = t.keys.honey.requested(&t.Tx, &r.deed)
+	if r.deed.honey, err = t.keys.honey.requested(&t.Tx, &r.deed); err != nil {
+		return plan, err
+	}
 	var unknown error
 	if plan.open {
 		if err := r.try.begin(auth.Host(r.caller.Address)); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
@@ -158,7 +159,8 @@ func (a *account) named(path string, refusal error) {
 
 // identified notes the caller.
 func (a *account) identified(who *tokens.Identity) {
-	a.entry.Auth = audit.Auth{Accessor: who.Token.Accessor, DisplayName: who.Token.LogName(), Policies: who.Token.AllPolicies(), TokenType: who.Token.Type(), Entity: who.Token.EntityID}
+	a.entry.Auth = audit.Auth{Accessor: who.Token.Accessor, DisplayName: who.Token.LogName(), Policies: who.Token.AllPolicies(), TokenType: who.Token.Type(), Entity: who.Token.EntityID,
+		IssuedBy: issuer.LogName(issuer.Origin(who.Token.Token))}
 }
 
 // bearer notes a caller whose token has ended. Only the accessor is still known.

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/issued"
 	"github.com/conclave-secrets/conclave/internal/pathname"
 )
@@ -262,6 +263,9 @@ func TestDeletedPartnerKeepsNoBatchToken(t *testing.T) {
 	orphan := r.orphan(r.sso("acme"))
 	r.admin("sys/auth/jwt/tune", `{"token_type": "batch"}`)
 	r.admin("sys/partners/acme", `{"paths": "secret/data/a", "until": "1h", "purpose": "audit", "sponsor": "dana", "identity": "jwt-acme"}`)
+	if r.reads(orphan) {
+		t.Error("an earlier orphan escapes the terms")
+	}
 	batch := r.sso("acme")
 	r.admin("sys/partners/acme/end", "")
 	r.must(r.root, engine.VerbDelete, "sys/partners/acme", "")
@@ -358,5 +362,52 @@ func TestIssuersOfEarlierReleasesAreUnknown(t *testing.T) {
 	r.raise()
 	if s := r.suspend("jwt/people", ""); r.reads(dana) || fmt.Sprint(s.Unknown) != "map[orphan token:1 secret id:1 share link:1]" {
 		t.Errorf("%+v", s)
+	}
+}
+
+func TestSuspensionRemembersSpellings(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	login := r.jwt("people", "00uZ", "z@example.test")
+	for _, names := range [][2]string{{"z@example.test", "jwt/00uz"}, {"jwt/00uz", "z@example.test"}} {
+		r.must(core.Caller{}, write, "auth/jwt/login", login)
+		r.suspend(names[0], "")
+		r.must(r.root, engine.VerbDelete, "sys/identity/off/"+names[1], `{"resolve": true}`)
+	}
+	r.must(core.Caller{}, write, "auth/jwt/login", login)
+}
+
+// An incident replaces what was read through an orphan, even one that is stored nowhere, and through a secret id.
+func TestIncidentCoversReadsOfIssuedCredentials(t *testing.T) {
+	t.Parallel()
+	r := newResponder(t)
+	const reading = `path "secret/*" { capabilities = ["read"] }`
+	thief, service := r.application("thief", reading+"\n"+`path "auth/*" { capabilities = ["update"] }`), r.application("service", reading)
+	r.keep("by-orphan", "one")
+	r.keep("by-service", "two")
+	r.reads(callerOf(r.must(thief, write, "auth/token/create-orphan", `{"type": "batch"}`).Auth), "by-orphan")
+	if got := r.log.entries[len(r.log.entries)-1].Auth.IssuedBy; got != "approle-thief" {
+		t.Errorf("the audit log attributes the orphan to %q", got)
+	}
+	r.set("auth/approle/role/service", `{"bind_secret_id": true}`)
+	r.must(thief, write, "auth/approle/role/service/secret-id", "{}")
+	r.reads(service, "by-service")
+	if _, err := incident.Plan(t.Context(), r, incident.Wish{Identity: "approle/thieff"}); err == nil || !strings.Contains(err.Error(), "did you mean approle/thief") {
+		t.Errorf("a mistyped name: %v", err)
+	}
+	before, i := r.image(), r.open(incident.Wish{Identity: "approle-thief"})
+	var paths []string
+	for _, s := range i.Scope.Secrets {
+		paths = append(paths, s.Path)
+	}
+	if !slices.Equal(paths, []string{"secret/by-orphan", "secret/by-service"}) {
+		t.Errorf("the incident covers %q", paths)
+	}
+	r.later(time.Minute)
+	if err := r.runner().Close(t.Context(), i, "enough"); err != nil {
+		t.Fatal(err)
+	}
+	if got := r.restoreWith(before, core.RestoreOptions{DryRun: true, KeepAccess: true}); len(got) != 1 || !strings.Contains(got[0], "closed after the snapshot") {
+		t.Errorf("a restore says %q", got)
 	}
 }

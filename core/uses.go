@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -129,6 +130,9 @@ func (p *Pipeline) noteUse(ctx context.Context, k *keys, r *request, s *usage.Si
 func (d *deed) Bearer() (b usage.Bearer) {
 	if t := d.token; t != nil {
 		b = usage.Bearer{Name: t.LogName(), Role: t.LoginRole(), Entity: t.EntityID, Policies: t.LastingPolicies()}
+		if origin := issuer.Origin(t.Token); origin != nil && t.Alias == nil {
+			b.Name = issuer.LogName(origin)
+		}
 	}
 	return b
 }

@@ -284,7 +284,11 @@ func (p *planner) addThief(b *Bearer) error {
 	logins := b.Logins
 	if len(logins) == 0 {
 		logins = []string{b.Who}
-	} else if len(logins) > maxLogins {
+	}
+	if logins = slices.Concat(logins, b.Through); len(b.Through) > 0 {
+		p.gap("It has issued credentials for %s. Uses are known by identity, so all their reads count as leaked.", someOf(b.Through))
+	}
+	if len(logins) > maxLogins {
 		p.gap("Reads are known only for %d of the %d logins of %s.", maxLogins, len(logins), b.Who)
 	}
 	logName := b.LogName

@@ -48,7 +48,7 @@ func TestFreePaths(t *testing.T) {
 			path, ending := strings.CutPrefix(path, "!")
 			mounts = append(mounts, &storev1.Mount{Path: path, Ending: ending})
 		}
-		if got := free(c.path, mounts); got != c.want {
+		if got := free(c.path, "newer", mounts); got != c.want {
 			t.Errorf("%s beside %s: got %s, want %s", c.path, c.taken, got, c.want)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/issued"
 	"github.com/conclave-secrets/conclave/internal/redact"
 )
 
@@ -59,7 +60,7 @@ func tellBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 		return nil, err
 	}
 	found := all.WithoutCaller()
-	b.Issued = all.Summary()
+	b.Issued, b.Through = all.Summary(), through(table, b, found, all.Revoked)
 	seen := map[string]bool{}
 	for _, token := range found {
 		if b.Root = b.Root || token.Root; token.Bearer(table) == b.Who {
@@ -70,6 +71,20 @@ func tellBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 		}
 	}
 	return b, err
+}
+
+// through returns the other identities whose credentials the bearer has issued since the leak, and so may have used.
+func through(table *mounts.Table, b *incident.Bearer, found []*tokens.Token, revoked []issued.Item) (names []string) {
+	for _, token := range found {
+		names = append(names, token.Bearer(table))
+	}
+	for _, item := range revoked {
+		if m, rest := table.Find(item.Path); item.Kind == issued.SecretID && m != nil {
+			names = append(names, strings.TrimPrefix(m.Path, mounts.AuthPrefix)+strings.TrimPrefix(rest, "role/"))
+		}
+	}
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	return slices.DeleteFunc(names, func(name string) bool { return name == b.Who || slices.Contains(b.Logins, name) })
 }
 
 func ofToken(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident.Bearer) (keys []string, err error) {

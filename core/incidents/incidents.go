@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/incidentlist"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
@@ -23,7 +24,7 @@ import (
 
 // An incident has several records, so that a step does not write its evidence again.
 var (
-	lists     = txn.Table[list]{Space: txn.SpaceIncident, Kind: 1} // one record
+	lists     = incidentlist.Table // kind 1
 	plans     = txn.Table[incident.Incident]{Space: txn.SpaceIncident, Kind: 2}
 	progress  = txn.Table[[]incident.Progress]{Space: txn.SpaceIncident, Kind: 3}
 	evidences = txn.Table[incident.Evidence]{Space: txn.SpaceIncident, Kind: 4}
@@ -33,10 +34,7 @@ var (
 	confirmations = txn.Table[confirmation]{Space: txn.SpaceIncident, Kind: 6}
 )
 
-type list struct {
-	Last  int             `json:"last"` // the id that was given last
-	Lines []incident.Line `json:"lines"`
-}
+type list = incidentlist.List
 
 const (
 	maxIncidents = 1000

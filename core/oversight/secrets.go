@@ -175,7 +175,13 @@ func answerSecret(a *asking, q *secretPath) (*insight.Detail, error) {
 	for _, r := range readers.List {
 		one := insight.Reader{Who: r.Who, Name: r.Name, Role: r.Role, First: r.First, Last: r.Last, Times: r.Times, Policy: r.Policy, Pattern: r.Pattern, Networks: r.Networks}
 		one.Judge(r.Watched, a.Basis.Now)
-		err = cmp.Or(err, a.countTokens(&one, r.Tokens, secret.Written), a.checkConfirmed(&one, secret.Written))
+		// A suspended reader has no valid token, not even a batch token that has yet to expire, and cannot confirm.
+		suspended, failure := a.suspended(&one)
+		if suspended {
+			r.Tokens = nil
+		}
+		err = cmp.Or(err, failure, a.countTokens(&one, r.Tokens, secret.Written))
+		one.Unconfirmed = !suspended && unconfirmed(&one, secret.Written)
 		out.Readers.Rows = append(out.Readers.Rows, one)
 	}
 	out.Readers.More = readers.More
@@ -220,30 +226,24 @@ func (a *asking) countTokens(r *insight.Reader, all []usage.Token, changed time.
 	return nil
 }
 
-// checkConfirmed marks a reader without a valid token that has not read the current version. It may still run with an old value,
-// as under 'conclave run --login', which revokes its token at the start. A suspended reader cannot confirm, and is not marked.
-func (a *asking) checkConfirmed(r *insight.Reader, written time.Time) error {
+// unconfirmed reports whether a reader without a valid token has not read the current version. It may still run with an old value,
+// as under 'conclave run --login', which revokes its token at the start.
+func unconfirmed(r *insight.Reader, written time.Time) bool {
 	margin := readMargin
 	if r.Learns == insight.Watches {
 		margin = watchMargin
 	}
-	if r.Tokens > 0 || written.IsZero() || r.Last.IsZero() || !r.Last.Before(written.Add(margin)) {
-		return nil
-	}
+	return r.Tokens == 0 && !written.IsZero() && !r.Last.IsZero() && r.Last.Before(written.Add(margin))
+}
+
+func (a *asking) suspended(r *insight.Reader) (bool, error) {
 	table, err := a.Mounts.Table()
 	if err != nil {
-		return err
+		return false, err
 	}
-	var keys []string
-	if m, name := table.Find(mounts.AuthPrefix + r.Who); m != nil {
-		keys = issuer.AccountKeys(m.Accessor, name)
-		if i, err := usage.CurrentIdentity(a.Mounts, r.Who); err != nil {
-			return err
-		} else if i != nil && i.Role != "" {
-			keys = append(keys, issuer.RoleKey(m.Accessor, i.Role))
-		}
+	m, name := table.Find(mounts.AuthPrefix + r.Who)
+	if m == nil {
+		return false, nil
 	}
-	suspended, err := a.Tokens.Off.Any(keys)
-	r.Unconfirmed = !suspended
-	return err
+	return a.Tokens.Off.Any(append(issuer.AccountKeys(m.Accessor, name), issuer.RoleKey(m.Accessor, r.Role)))
 }

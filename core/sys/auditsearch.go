@@ -99,6 +99,9 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchAnswer, error
 		if err != nil {
 			return nil, err
 		}
+		if best, _ := d.Find(f.Who); len(best) == 1 && best[0].Exact() && len(best[0].Members) > 0 { // the log has no roles
+			return nil, principal.Several(best[0].Members)
+		}
 		f.Who = d.InAuditLog(f.Who)
 	}
 	question := auditQuestion{f, r.Since, r.Until, r.Summary != nil && bool(*r.Summary), bool(r.AllNodes)}

@@ -144,7 +144,7 @@ func previewSuspension(c *core.Call, r *suspendRequest) (*issued.Suspension, err
 		return nil, err
 	}
 	found, err := revoke.Find(&c.Leases, s.Target)
-	if err != nil {
+	if err := cmp.Or(err, warnOfObstacles(c, d, scope)); err != nil {
 		return nil, err
 	}
 	s.Target.Keys = scope.AllKeys() // it may be suspended under another name
@@ -166,7 +166,7 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 		if err := r.begin(c, &s.Progress, scope.Keys); err != nil {
 			return nil, err
 		}
-		return nil, revoke.Suspend(&c.Leases, s.Target)
+		return nil, cmp.Or(revoke.Suspend(&c.Leases, s.Target), scope.Remember(c.Tokens.Tx, true))
 	}
 	if off, err := c.Tokens.Off.Any(s.Target.Keys[:1]); err != nil || !off { // somebody has lifted it meanwhile
 		s.Progress = revoke.Progress{Target: s.Target}
@@ -218,13 +218,16 @@ func resume(c *core.Call, r *resumeRequest) (*none, error) {
 		}
 		removed = true
 	}
-	for _, m := range scope.Matches {
-		if m.Entity != nil && m.Entity.Disabled {
-			c.Warn("the entity of %s is disabled, so its logins are still denied", m.Name())
-		}
-	}
 	if !removed && len(scope.Matches) == 0 && bool(r.Resolve) {
 		return nil, d.NotFound(r.Name)
 	}
-	return nil, nil
+	return nil, cmp.Or(scope.Remember(c.Tokens.Tx, false), warnOfObstacles(c, d, scope))
+}
+
+func warnOfObstacles(c *core.Call, d *principal.Directory, scope *principal.Scope) error {
+	lines, err := d.Obstacles(scope)
+	for _, line := range lines {
+		c.Warn("%s", line)
+	}
+	return err
 }

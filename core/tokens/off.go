@@ -136,7 +136,7 @@ func (t *Token) LogName() string {
 }
 
 // Bearer is what insight and alerts call the bearer: the mount of its login and its name there, such as userpass/ann or
-// approle/web. A token that no login has given counts under its display name, such as token/root.
+// approle/web. An orphan counts for the login that created it, and a service credential without a login under its display name, such as token/root.
 func (t *Token) Bearer(table *mounts.Table) string {
 	if t.bearer.holdsFor(table) {
 		return t.bearer.name
@@ -159,6 +159,8 @@ func (t *Token) spellBearer(table *mounts.Table) string {
 		if m := table.ByAccessor(t.Alias.MountAccessor); m != nil {
 			return strings.TrimPrefix(m.Path, mounts.AuthPrefix) + personOf(t.Alias)
 		}
+	} else if origin := issuer.Origin(t.Token); origin != nil && table.ByAccessor(origin.MountAccessor) != nil {
+		return issuer.Display(table, origin)
 	}
 	return "token/" + strings.TrimPrefix(t.Name, "token-")
 }

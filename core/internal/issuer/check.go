@@ -22,13 +22,13 @@ func Invalid(t *people.Tx, chain Chain) (bool, error) {
 	return Revoked(t, chain)
 }
 
-// Blocked reports whether a personal credential comes from a disabled entity, or from a partner that has ended.
+// Blocked reports whether a personal credential comes from a disabled entity, or from a partner outside the time of its terms.
 func Blocked(t *people.Tx, chain Chain) (bool, error) {
 	for _, i := range chain {
 		if i.Service {
 			continue
 		}
-		if p, err := Person(t, i); err != nil || p != nil && (p.Disabled || p.Partner != nil && p.Partner.Over(t.Tx)) {
+		if p, err := Person(t, i); err != nil || p != nil && (p.Disabled || p.Partner != nil && (i.At < p.Partner.Created.At.UnixNano() || p.Partner.Over(t.Tx))) {
 			return true, err
 		}
 	}

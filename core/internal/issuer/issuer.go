@@ -32,9 +32,8 @@ func Recorded(t *txn.Tx) bool { return t.View.FeatureLevel() >= fsm.LevelRevocat
 
 // Of describes a token as of its creation. For a token of an earlier release, role and e-mail address come from its metadata.
 func Of(key fsm.Key, token *storev1.Token) *storev1.Issuer {
-	i := &storev1.Issuer{Token: short(key), At: token.CreatedAt.AsTime().UnixNano()}
+	i := &storev1.Issuer{Token: short(key), DisplayName: token.Name, At: token.CreatedAt.AsTime().UnixNano()}
 	if token.Alias == nil {
-		i.DisplayName = token.Name
 		return i
 	}
 	vouched := rights.AliasMetadata(token)
@@ -47,6 +46,24 @@ func Of(key fsm.Key, token *storev1.Token) *storev1.Issuer {
 		}
 	}
 	return i
+}
+
+// Origin returns the login whose permissions a child or orphan token carries, or nil. A service credential has none.
+func Origin(token *storev1.Token) *storev1.Issuer {
+	for _, i := range token.Issuers {
+		if !i.Service && i.Alias != "" {
+			return i
+		}
+	}
+	return nil
+}
+
+// LogName is what the audit log calls an issuer, which may be nil.
+func LogName(i *storev1.Issuer) string {
+	if i.GetAppRole() != "" {
+		return i.DisplayName + "-" + i.AppRole
+	}
+	return i.GetDisplayName()
 }
 
 // MaxEmailBytes is the limit of RFC 5321.

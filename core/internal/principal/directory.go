@@ -64,7 +64,7 @@ func (d *Directory) read() error {
 	defer func(writes bool) { d.t.Writes = writes }(d.t.Writes)
 	d.t.Writes, d.t.Bare = false, true // a guard on each record would not fit into a batch
 	d.principals, d.logins, d.spellings = map[string]*Principal{}, map[[2]string]Match{}, map[string][]Match{}
-	for _, add := range []func() error{d.addAccounts, d.addTokens, d.addEntities, d.addUsage, d.addSuspended} {
+	for _, add := range []func() error{d.addAccounts, d.addTokens, d.addRemembered, d.addEntities, d.addUsage, d.addSuspended} {
 		if err := add(); err != nil {
 			return err
 		}
@@ -240,7 +240,9 @@ func (d *Directory) addTokens() error {
 		}
 		self := issuer.Of(key, token.Token)
 		if self.Alias == "" {
-			d.withoutLogin(issuer.Display(d.table, self))
+			if issuer.Origin(token.Token) == nil {
+				d.withoutLogin(issuer.Display(d.table, self))
+			}
 			return nil
 		}
 		mount := d.table.ByID[token.Mount]
@@ -306,7 +308,7 @@ func (d *Directory) addUsage() error {
 	return usage.Identities().Each(d.t.Tx, func(i *usage.Identity) error {
 		i.FollowMoves(d.table)
 		mount, name := d.table.Find(mounts.AuthPrefix + i.Who)
-		if mount == nil || name == "" || i.Entity == "" {
+		if mount == nil || name == "" || mount.Type == "token" && i.Entity == "" {
 			d.withoutLogin(i.Who)
 			return nil
 		}
@@ -315,6 +317,14 @@ func (d *Directory) addUsage() error {
 			d.logged(m, i.Name)
 			d.usedBy(m, mount, i.Role)
 		}
+		return err
+	})
+}
+
+func (d *Directory) addRemembered() error {
+	return remembered.Each(d.t.Tx, func(i *storev1.Issuer) error {
+		m, err := d.login(i, true)
+		d.logged(m, i.DisplayName)
 		return err
 	})
 }

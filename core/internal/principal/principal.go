@@ -146,6 +146,8 @@ func (d *Directory) InAuditLog(text string) string {
 	}); {
 	case len(m.Logins) == 0:
 		return text
+	case literal < 0 && len(m.Logins) == 1 && m.Logins[0].LogName != "": // unlike the id, it also finds orphans
+		return m.Logins[0].LogName
 	case literal < 0:
 		return m.Entity.ID
 	case m.Logins[literal].LogName != dashed(m.Logins[literal].LogName): // the log compares case and slashes

@@ -1,6 +1,7 @@
 package principal
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // A Scope is whom the suspension of a text covers, and by which keys.
@@ -38,6 +40,44 @@ func (s *Scope) AllKeys() []string {
 // Has reports whether the scope covers a principal.
 func (s *Scope) Has(p *Principal) bool {
 	return slices.ContainsFunc(s.Matches, func(m Match) bool { return m.Principal == p })
+}
+
+// remembered has the spellings of suspended logins by their key, because the tokens that had them are gone.
+var remembered = txn.Table[storev1.Issuer]{Space: txn.SpaceRevoked, Kind: 3}
+
+// Remember stages the spellings of the matches while they are suspended, and otherwise their removal.
+func (s *Scope) Remember(t *txn.Tx, suspended bool) (err error) {
+	for _, m := range s.Matches {
+		if m.Entity == nil || !issuer.Recorded(t) {
+			continue
+		}
+		for _, l := range m.Logins {
+			key, row := issuer.LoginKey(l.MountAccessor, l.Alias), txn.CloneMessage(l.Issuer)
+			if row.DisplayName = l.LogName; suspended {
+				err = cmp.Or(err, remembered.Put(t, key, row))
+			} else {
+				err = cmp.Or(err, remembered.Delete(t, key))
+			}
+		}
+	}
+	return err
+}
+
+// Obstacles describes what denies the logins of the matches apart from their own suspension.
+func (d *Directory) Obstacles(s *Scope) (lines []string, err error) {
+	for _, m := range s.Matches {
+		if m.Entity != nil && m.Entity.Disabled {
+			lines = append(lines, "the entity of "+m.Name()+" is disabled, so its logins are denied")
+		}
+	}
+	keys, err := d.t.Off.Names()
+	for _, key := range keys {
+		role := d.principals[key]
+		if role != nil && slices.ContainsFunc(s.Names(), func(name string) bool { return slices.Contains(role.Members, name) }) {
+			lines = append(lines, role.name+" is suspended, so logins with that role are denied")
+		}
+	}
+	return lines, err
 }
 
 // Covered returns all with a login whom a key suspends.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/backup/amend"
 	"github.com/conclave-secrets/conclave/core/factors"
+	"github.com/conclave-secrets/conclave/core/internal/incidentlist"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/quotas"
 	"github.com/conclave-secrets/conclave/core/ruling"
@@ -54,6 +55,9 @@ func Compare(now, then *tokens.Tx, plan *amend.Plan, keepAccess bool) ([]*concla
 		}
 	}
 	c.displacedMounts()
+	if err := c.incidents(); err != nil {
+		c.add("unknown", "incidents", "could not be read: %v", err)
+	}
 	if !keepAccess {
 		for _, part := range []struct {
 			name    string
@@ -103,6 +107,20 @@ func (c *comparison) assigned(kind, name string, now, then []string) {
 			c.add(kind, name, "is no longer restricted by the policy %s", lost)
 		}
 	}
+}
+
+// incidents finds those that were closed after the snapshot. An open one notices by itself that a leaked value is back.
+func (c *comparison) incidents() error {
+	index, err := incidentlist.Table.Peek(c.now.Tx.Tx, "")
+	if err != nil || index == nil {
+		return err
+	}
+	for _, l := range index.Lines {
+		if !l.Drill && l.Closed.At.After(c.then.Now()) {
+			c.add("incident", fmt.Sprint(l.ID), "was closed after the snapshot, so values that leaked with %s may return: open a new incident", l.Target)
+		}
+	}
+	return nil
 }
 
 // displacedMounts finds mounts at a path for which nobody has written controls.

@@ -190,7 +190,11 @@ func identityOn(inv *cli.Invocation) *cobra.Command {
 		}),
 		Show: func(r *row.Request, answer *client.Answer) error {
 			inv.Warn(answer.Warnings)
-			return inv.Render(map[string]string{"name": strings.ToLower(r.Args[0])}, func(w io.Writer) { show.Row(w, r.Args[0]+" can log in again") })
+			done := " can log in again"
+			if len(answer.Warnings) > 0 {
+				done = " has no suspension of its own"
+			}
+			return inv.Render(map[string]string{"name": strings.ToLower(r.Args[0])}, func(w io.Writer) { show.Row(w, r.Args[0]+done) })
 		},
 	}.For(inv)
 }

@@ -67,6 +67,7 @@ func onPartner(inv *cli.Invocation, c row.Command) *cobra.Command {
 	}
 	if c.Done == "" && c.Show == nil {
 		c.Show = func(_ *row.Request, answer *client.Answer) error {
+			inv.Warn(answer.Warnings)
 			var p partnerroutes.Partner
 			if err := answer.Decode(&p); err != nil {
 				return err

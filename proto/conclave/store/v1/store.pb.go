@@ -440,7 +440,7 @@ func (x *Token) GetIssuers() []*Issuer {
 type Issuer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`                                // the key of the token
-	DisplayName   string                 `protobuf:"bytes,2,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"` // only of a token without an alias
+	DisplayName   string                 `protobuf:"bytes,2,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"` // of the token
 	MountAccessor string                 `protobuf:"bytes,3,opt,name=mount_accessor,json=mountAccessor,proto3" json:"mount_accessor,omitempty"`
 	Alias         string                 `protobuf:"bytes,4,opt,name=alias,proto3" json:"alias,omitempty"`
 	AppRole       string                 `protobuf:"bytes,5,opt,name=app_role,json=appRole,proto3" json:"app_role,omitempty"` // the name of an AppRole, whose alias is its role id
