@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/issued"
 	"github.com/conclave-secrets/conclave/internal/pathname"
@@ -410,4 +412,37 @@ func TestIncidentCoversReadsOfIssuedCredentials(t *testing.T) {
 	if got := r.restoreWith(before, core.RestoreOptions{DryRun: true, KeepAccess: true}); len(got) != 1 || !strings.Contains(got[0], "closed after the snapshot") {
 		t.Errorf("a restore says %q", got)
 	}
+}
+
+// A suspension that times out after its first commit does not claim that nothing happened, and a repetition completes it.
+func TestInterruptedSuspension(t *testing.T) {
+	t.Parallel()
+	r := newRevocationCluster(t)
+	orphan := r.orphan(r.sso("dana"))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	ledger := r.ledger.Ledger
+	r.ledger.Ledger = timesOutRevoking{ledger, cancel}
+	_, err := r.pipeline.Serve(ctx, r.root, core.Request{Verb: write, Path: "sys/identity/off/jwt/dana"})
+	if r.ledger.Ledger = ledger; err == nil || !strings.Contains(err.Error(), "a part of its steps") {
+		t.Fatalf("got %v", err)
+	}
+	r.fails(orphan, write, "auth/token/create-orphan", "{}", "suspended")
+	r.pipeline = r.node()
+	if s := r.suspend("jwt/dana", ""); r.reads(orphan) || s.Ended != 2 {
+		t.Errorf("%+v", s)
+	}
+}
+
+type timesOutRevoking struct {
+	core.Ledger
+	cancel func()
+}
+
+func (l timesOutRevoking) Propose(ctx context.Context, b *fsm.Batch) (fsm.Result, error) {
+	if b.Operations[0].Kind == fsm.OpRevokeLease {
+		l.cancel()
+		return fsm.Result{}, fsm.ErrNotDone
+	}
+	return l.Ledger.Propose(ctx, b)
 }

@@ -71,6 +71,9 @@ func (p *Pipeline) write(ctx context.Context, keys *keys, r *request, account *a
 	defer w.outside.leave()
 	for lost := 0; lost < maxAttempts; {
 		n, err := w.round(ctx)
+		if r.continued && ctx.Err() != nil && (errors.Is(err, fsm.ErrNotDone) || errors.Is(err, fsm.ErrUnknown) || errors.Is(err, ctx.Err())) {
+			return nil, errIncomplete()
+		}
 		if err != nil || n.do == end {
 			return n.value, err
 		}
@@ -80,6 +83,13 @@ func (p *Pipeline) write(ctx context.Context, keys *keys, r *request, account *a
 		}
 	}
 	return nil, errOvertaken()
+}
+
+// errIncomplete is for a request of several commits that has run out of time. Its earlier commits stay.
+func errIncomplete() error {
+	e := fault.Unknown()
+	e.Message, e.Hint = "the request timed out after a part of its steps", "send it again to complete it, or allow more time with --timeout"
+	return e
 }
 
 func errOvertaken() error {

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"math/big"
 	"net/http"
@@ -107,8 +108,14 @@ func awaitFeatureLevel(t *testing.T, c *client.Client) {
 }
 
 func (p limitProbe) members() {
-	add := func(n int) error {
-		return p.write(fmt.Sprint("identity/group/name/g", n), limitBody{"add_entities": manyNames(fmt.Sprintf("userpass/u%d-", n), n)})
+	add := func(n int) (err error) {
+		for range 10 { // on a slow machine the request times out, and the next one continues it
+			err = p.write(fmt.Sprint("identity/group/name/g", n), limitBody{"add_entities": manyNames(fmt.Sprintf("userpass/u%d-", n), n)})
+			if !errors.Is(err, client.ErrUnknownOutcome) {
+				break
+			}
+		}
+		return err
 	}
 	var group struct {
 		IDs []string `json:"member_entity_ids"`
