@@ -157,6 +157,10 @@ func (d *Directory) Suspended() (names []string, err error) {
 		return off && issuer.DisplayKey(d.table, key) == key
 	}
 	for _, key := range keys {
+		// Earlier releases stored a display name or an id as it was typed, which does not suspend that identity.
+		if best, _ := d.Find(key); plain(key) && len(best) > 0 && best[0].rank <= byOther && best[0].rank != byName && len(d.Covered(key)) == 0 {
+			continue
+		}
 		if plain(key) || !slices.ContainsFunc(d.Covered(key), func(m Match) bool { return slices.ContainsFunc(m.Keys(), plain) }) {
 			names = append(names, issuer.DisplayKey(d.table, key))
 		}
