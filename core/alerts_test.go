@@ -348,10 +348,7 @@ func TestLookoutDoesNotBlockTheJournal(t *testing.T) {
 	g := newGuardroom(t)
 	cluster := &moody{Cluster: g.pipeline}
 	g.newLeader(cluster)
-	g.must(g.root, read, "secret/data/prod/aws", "")
-	if err := g.pipeline.CommitUses(t.Context(), g.now(), usage.InTurn); err != nil {
-		t.Fatal(err)
-	}
+	g.must(g.root, read, "secret/data/prod/aws", "") // a honeytoken, so this commits the only piece of the journal
 	for try, want := range []error{errMood, errMood, nil} {
 		if err := duties.Fold(t.Context(), g.pipeline, g.lookout.See); !errors.Is(err, want) {
 			t.Fatalf("try %d: %v", try, err)
