@@ -50,7 +50,7 @@ type modelCredential struct {
 	handles []string // by which a result can name it: its own, and those of what it came from
 	works   func() bool
 	token   *core.Caller // if it is one
-	// source is the secret id of a batch token, which is stored nowhere. Only that secret id can name it.
+	// source is the service credential that it comes from. Once that is gone, a result names its batch tokens only as a class.
 	source *modelCredential
 }
 
@@ -103,7 +103,7 @@ func (m *revocationModel) logIn(n int) {
 }
 
 func (m *revocationModel) add(what string, from *modelCredential, handle string, works func() bool) *modelCredential {
-	c := &modelCredential{what: from.what + " > " + what, login: from.login, handles: append(slices.Clone(from.handles), handle), works: works}
+	c := &modelCredential{what: from.what + " > " + what, login: from.login, handles: append(slices.Clone(from.handles), handle), works: works, source: from.source}
 	m.all = append(m.all, c)
 	return c
 }
@@ -190,14 +190,14 @@ func (m *revocationModel) issue(from *modelCredential) {
 	case choice == 2:
 		id, accessor := m.secretID(caller, m.paths[2])
 		secret := m.add("secret id", from, accessor, func() bool { return m.serviceLogin(m.paths[2], id) != nil })
-		a := m.serviceLogin(m.paths[2], id)
-		if c := m.addToken("login", secret, a); a.Token.Batch() {
-			c.source = secret
-		}
+		m.addToken("login", secret, m.serviceLogin(m.paths[2], id)).source = secret
 	case !strings.HasSuffix(from.what, "(batch)"):
 		route := []string{"create", "create-orphan", "create-orphan", "create/services"}[choice-3]
 		kind := []string{"batch", "service", "service"}[m.rand.IntN(3)]
-		m.addToken(route, from, m.must(caller, write, "auth/token/"+route, `{"type": "`+kind+`"}`).Auth)
+		c := m.addToken(route, from, m.must(caller, write, "auth/token/"+route, `{"type": "`+kind+`"}`).Auth)
+		if route == "create/services" && kind == "service" {
+			c.source = c
+		}
 	}
 }
 
@@ -234,12 +234,13 @@ func (m *revocationModel) suspendAndCheck() {
 		named := slices.ContainsFunc(result.Left, func(i issued.Item) bool {
 			return i.ID != "" && slices.Contains(c.handles, i.ID) || slices.Contains(c.handles, i.Path)
 		})
+		unlisted := result.Unlisted != "" && strings.HasSuffix(c.what, "(batch)") && c.source != nil && !slices.Contains(working, c.source)
 		switch {
 		case !covers(c.login):
 			if !c.works() {
 				m.t.Errorf("suspending %s has revoked %s%s", text, modelLogins[c.login].name, c.what)
 			}
-		case !named && (services || c.source == nil || slices.Contains(working, c.source)):
+		case !named && !unlisted:
 			revoked = append(revoked, c)
 		}
 	}

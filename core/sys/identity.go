@@ -121,6 +121,9 @@ func (s *suspension) response(c *core.Call, r *revoke.Result) (*issued.Suspensio
 		return nil, err
 	}
 	out := &issued.Suspension{Name: issuer.DisplayKey(table, s.Target.Keys[0]), Identities: s.identities, Mounts: map[string]int{}, Report: r.Report}
+	if len(s.identities) > 0 && (!s.Target.Services || !s.Target.Since.IsZero()) {
+		out.Unlisted = "batch tokens from its service credentials, if any: they are not stored, and stay valid until they expire"
+	}
 	for id, n := range r.Tokens {
 		if out.Ended += n; table.ByID[id] != nil {
 			out.Mounts[table.ByID[id].Path] = n

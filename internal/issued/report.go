@@ -78,5 +78,6 @@ type Suspension struct {
 	Ended      int            `json:"ended_tokens" doc:"how many tokens this request has revoked, with what they own"`
 	Mounts     map[string]int `json:"mounts,omitempty" doc:"how many of them, by the mount of the login"`
 	Again      bool           `json:"again" doc:"false: no token is left; nodes of earlier releases end some at a time, and answer true until none is left"`
+	Unlisted   string         `json:"unlisted,omitempty" doc:"what may stay valid and cannot be listed"`
 	Report
 }

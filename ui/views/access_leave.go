@@ -130,7 +130,8 @@ const leaverTemplates = `
   {{with $d.Preview.Identities}}<p>The name belongs to {{range $i, $h := .}}{{if $i}} and {{end}}<strong>{{text $h}}</strong>{{end}}.</p>{{end}}
   {{if not $d.Off}}{{with $d.Preview.Revoked}}<p>This also revokes:</p><ul>{{range .}}<li>{{text .String}}</li>{{end}}</ul>{{end}}{{end}}
   {{with $d.Preview.Remaining}}<ul>{{range .}}<li>{{text .}}</li>{{end}}</ul>{{end}}
-  {{if $d.Preview.Left}}<label><input type="checkbox" name="services"> Also revoke the service credentials that they issued</label>{{end}}
+  {{with $d.Preview.Unlisted}}<p>Not listed: {{text .}}.</p>
+  <label><input type="checkbox" name="services"> Also revoke the service credentials that they issued</label>{{end}}
   {{if $d.Off}}<p>Each login by this name is refused. If switching off was interrupted, some tokens may be left.</p>
   <div class="row"><button name="off" value="1">End tokens that are left</button><button name="on" value="1">Allow logins again</button></div>
   {{else}}<p>This refuses each login by the name, also by way of an identity provider. It ends the tokens of those logins, with their leases, such as users of databases.</p>

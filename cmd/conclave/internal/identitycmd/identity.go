@@ -139,6 +139,9 @@ func table(w io.Writer, s *issued.Suspension, tokens, revoked string) {
 	for _, item := range s.Revoked {
 		show.Row(w, revoked, item.String())
 	}
+	if s.Unlisted != "" {
+		show.Row(w, "not listed", s.Unlisted)
+	}
 	for _, line := range s.Remaining() {
 		show.Row(w, line)
 	}
