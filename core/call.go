@@ -32,13 +32,13 @@ func (c *Call) SudoAt(path string) bool { return c.asker.MaySudo(path) }
 func (c *Call) MayAt(path string, verb engine.Verb) bool { return c.asker.May(path, verb) }
 
 // MayAlsoAt tells whether the policies would allow this request, with its parameters, under another name of its path.
-func (c *Call) MayAlsoAt(path string) bool {
-	if c.asked == nil {
-		return false
-	}
-	other := *c.asked
+func (c *Call) MayAlsoAt(path string) bool { return c.asked != nil && c.allowedAt(path) }
+
+// allowedAt evaluates the current request with another path.
+func (t asker) allowedAt(path string) bool {
+	other := *t.asked
 	other.access.Path = path
-	return c.decide(&other).Allowed
+	return t.decide(&other).Allowed
 }
 
 // NewRoute is engine.NewRoute for core's own backends.
@@ -114,12 +114,7 @@ func (t asker) MaySudo(path string) bool {
 }
 
 func (t asker) MayBelow(path string) bool {
-	if t.asked == nil {
-		return false
-	}
-	below := *t.asked
-	below.access.Path = strings.TrimSuffix(below.access.Path, "/") + "/" + path
-	return t.decide(&below).Allowed
+	return t.asked != nil && t.allowedAt(strings.TrimSuffix(t.asked.access.Path, "/")+"/"+path)
 }
 
 // Kept compares values with those that the cluster keeps.
