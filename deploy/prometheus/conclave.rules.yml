@@ -1,9 +1,10 @@
-# Alarms for Prometheus. They expect the job "conclave" of docs/monitoring.md, with one target for each node.
+# Alert rules for Prometheus. Each node is one target. A job may have other targets too, but only one Conclave cluster.
 groups:
   - name: conclave
     rules:
+      # A target is a node if it is in the job of docs/monitoring.md, is a pod of the Helm chart, or has reported a node's metrics lately.
       - alert: ConclaveNodeDown
-        expr: up{job="conclave"} == 0
+        expr: up{job="conclave"} == 0 or up{app_kubernetes_io_name="conclave"} == 0 or (up == 0 and last_over_time(conclave_unsealed[1d]))
         for: 2m
         labels: {severity: warning}
         annotations:

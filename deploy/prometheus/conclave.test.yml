@@ -40,6 +40,23 @@ tests:
       - eval_time: 20m
         alertname: ConclaveUsersStay
         exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "A database or another system fails, so users stay there after their lease, or passwords are not rotated", action: "The leader's log names the system and the reason."}}]
+  # A shared scrape job: a node that stops and a pod that never started are reported, and another application is not.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="shared", instance="n1"}', values: "1 0x30"}
+      - {series: 'conclave_unsealed{job="shared", instance="n1"}', values: "1 stale"}
+      - {series: 'up{job="shared", instance="n2"}', values: "1x30"}
+      - {series: 'conclave_unsealed{job="shared", instance="n2"}', values: "1x30"}
+      - {series: 'up{job="shared", instance="pod", app_kubernetes_io_name="conclave"}', values: "0x30"}
+      - {series: 'up{job="shared", instance="other", app_kubernetes_io_name="shop"}', values: "1 0x30"}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: ConclaveNodeDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shared, instance: n1}
+            exp_annotations: {summary: "n1 does not answer", action: "Start it again. With two nodes of three the cluster goes on, with one it does not."}
+          - exp_labels: {severity: warning, job: shared, instance: pod, app_kubernetes_io_name: conclave}
+            exp_annotations: {summary: "pod does not answer", action: "Start it again. With two nodes of three the cluster goes on, with one it does not."}
   # A cluster in which much is wrong for an hour. The removed node n2 raises no alarm for its seal.
   - interval: 2m
     input_series:
