@@ -6,6 +6,9 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
+// RaiseLevel raises the feature level now, as the leader does periodically. A failure is logged, and the leader tries again.
+func (n *Node) RaiseLevel(ctx context.Context) { n.upkeep.raiseLevel(ctx) }
+
 // raiseLevel raises the cluster's feature level to the highest that every member knows.
 // A member that does not answer keeps it where it is: it could not go on with what is
 // written above its level. Until the last member runs the new release, the upgrade of

@@ -28,6 +28,16 @@ type Founding struct {
 	Shares    []string // text, or armored age files for their custodians
 	RootToken redact.Bytes
 	Authority *custody.Authority
+
+	trust fsm.Operation // names the first signing key
+}
+
+// BatchAtFullLevel is Batch for a founder that is the only member. It also sets the highest feature level that this release, named
+// version, knows, and the signing key that goes with it.
+func (f *Founding) BatchAtFullLevel(version string) *fsm.Batch {
+	b := *f.Batch
+	b.Operations = append([]fsm.Operation{{Kind: fsm.OpSetFeatureLevel, Number: fsm.FeatureLevel, Value: []byte(version)}, f.trust}, b.Operations...)
+	return &b
 }
 
 // Found creates the keys, shares, root token and authority of a new cluster. Its first member is founder, and
@@ -61,6 +71,11 @@ func Found(rand io.Reader, now time.Time, founder string, catalog Catalog, share
 		return nil, err
 	}
 	defer func() { err = cmp.Or(err, barrier.Wipe()) }()
+	number, public, err := barrier.SigningKey()
+	if err != nil {
+		return nil, err
+	}
+	f.trust = fsm.Operation{Kind: fsm.OpTrustKey, Number: uint64(number), Value: public}
 	f.Batch, err = f.firstBatch(barrier, rand, now, founder, catalog)
 	return f, err
 }

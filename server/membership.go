@@ -110,7 +110,7 @@ const foundingTime = 30 * time.Second
 func (m *member) commitFounding(ctx context.Context, f *core.Founding) error {
 	ctx, cancel := context.WithTimeout(ctx, foundingTime)
 	defer cancel()
-	result, err := m.node.Propose(ctx, f.Batch)
+	result, err := m.node.Propose(ctx, f.BatchAtFullLevel(Version))
 	if err != nil {
 		return err
 	}

@@ -133,6 +133,7 @@ func (n *Node) takeOver(ctx context.Context, m *member, c core.Caller, f *core.F
 	if err := m.rooms.Pipeline.TakeOver(ctx, f, m.id.NodeID, wallTime()); err != nil {
 		return err
 	}
+	m.node.RaiseLevel(ctx) // the snapshot may be of an earlier release
 	close(m.begun)
 	n.showSealed(ctx, m, false)
 	return nil

@@ -220,7 +220,7 @@ func (d *devCluster) awaitVoters(ctx context.Context) error {
 		if ready < len(d.nodes) {
 			return false, fmt.Errorf("%d of %s are unsealed voters", ready, show.Count(len(d.nodes), "node"))
 		}
-		// A new cluster raises its feature level within a second, and refuses rules, groups and much else until then.
+		// A cluster whose data is of an earlier release raises its feature level within a second, and rejects newer features until then.
 		status, err := c.Status(ctx)
 		return err == nil && status.FeatureLevel >= members[0].FeatureLevel, err
 	})
