@@ -50,6 +50,10 @@ type Origin struct {
 	Shares       int       `json:"shares"`    // of the root key
 	Threshold    int       `json:"threshold"` // so many of them open it
 	Generation   uint32    `json:"share_generation"`
+
+	// ActualLevel is set in the legacy form of a snapshot (fsm/legacy.go), whose FeatureLevel is one that earlier CLIs accept.
+	// Read returns it as FeatureLevel.
+	ActualLevel uint64 `json:"actual_feature_level,omitempty"`
 }
 
 // Format is the newest form of these files. All that were ever released are read for ever.
@@ -176,6 +180,7 @@ func readArchive(r io.Reader, state func(Manifest, io.Reader) error) (m Manifest
 	if err := m.check(); err != nil {
 		return m, proof, err
 	}
+	m.Conclave.FeatureLevel = max(m.Conclave.FeatureLevel, m.Conclave.ActualLevel)
 	body, err := in.next(stateFile)
 	if err != nil {
 		return m, proof, err

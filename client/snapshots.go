@@ -26,7 +26,7 @@ func (s Snapshots) Save(ctx context.Context, w io.Writer) (written int64, err er
 	// The nodes are asked in turn until one has sent the first piece. It goes on for as long as that takes.
 	err = k.run(ctx, func(attempt context.Context, conn grpc.ClientConnInterface) (err error) {
 		lasting, end := lasting(ctx, attempt)
-		if stream, err = conclavev1.NewSnapshotsClient(conn).Save(lasting, &conclavev1.SaveSnapshotRequest{}); err == nil {
+		if stream, err = conclavev1.NewSnapshotsClient(conn).Save(lasting, &conclavev1.SaveSnapshotRequest{AnyFeatureLevel: true}); err == nil {
 			piece, err = stream.Recv()
 		}
 		return end(err)

@@ -321,7 +321,9 @@ func (m *Machine) Close() error {
 }
 
 // Snapshot returns a stable image of the state.
-func (m *Machine) Snapshot() (Snapshot, error) {
+func (m *Machine) Snapshot() (Snapshot, error) { return m.snapshot(false) }
+
+func (m *Machine) snapshot(legacy bool) (Snapshot, error) {
 	v, err := m.store.View()
 	if err != nil {
 		return nil, err
@@ -330,7 +332,7 @@ func (m *Machine) Snapshot() (Snapshot, error) {
 	if err != nil {
 		return nil, errors.Join(err, v.Close())
 	}
-	return &image{view: v, meta: meta}, nil
+	return &image{view: v, meta: meta, legacy: legacy}, nil
 }
 
 // Restore replaces the state by the snapshot that r streams. The new state is

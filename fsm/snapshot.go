@@ -26,8 +26,9 @@ const (
 
 // image is a Snapshot over a view.
 type image struct {
-	view *state.View
-	meta *metaRow
+	view   *state.View
+	meta   *metaRow
+	legacy bool // see legacy.go
 }
 
 func (s *image) Index() uint64 { return s.meta.Applied }
@@ -39,13 +40,19 @@ func (s *image) WriteTo(w io.Writer) (int64, error) {
 	out := &countingWriter{w: bufio.NewWriterSize(w, 256<<10)}
 	out.put([]byte(imageMagic))
 	out.put([]byte{imageFormat1})
-	err := eachState(s.view, func(k, v []byte) error {
+	meta := *s.meta
+	err := eachState(s.view, func(k, v []byte) (err error) {
+		if s.legacy {
+			if v, err = toLegacy(&meta, k, v); err != nil {
+				return err
+			}
+		}
 		out.field(k)
 		out.field(v)
 		return out.err
 	})
 	out.put([]byte{0})
-	out.field(encodeMeta(s.meta))
+	out.field(encodeMeta(&meta))
 	if err == nil {
 		err = out.err
 	}
@@ -126,13 +133,14 @@ func readImage(r io.Reader, set func(k, v []byte) error) error {
 	}
 	var found sum
 	var last []byte
+	var legacy legacyReader
 	for {
 		k, v, err := readRow(in)
 		if err != nil {
 			return err
 		}
 		if k == nil {
-			return finishImage(in, set, found)
+			return finishImage(in, set, found, &legacy)
 		}
 		// A key that comes twice would count twice in the sum and once in the store.
 		if bytes.Compare(k, last) <= 0 {
@@ -142,6 +150,9 @@ func readImage(r io.Reader, set func(k, v []byte) error) error {
 			return fmt.Errorf("%w: %w", errImage, err)
 		}
 		found.add(element(k, v))
+		if v, err = legacy.row(k, v); err != nil {
+			return err
+		}
 		if err := set(k, v); err != nil {
 			return err
 		}
@@ -158,7 +169,7 @@ func readRow(in *bufio.Reader) (k, v []byte, err error) {
 	return k, v, err
 }
 
-func finishImage(in *bufio.Reader, set func(k, v []byte) error, found sum) error {
+func finishImage(in *bufio.Reader, set func(k, v []byte) error, found sum, legacy *legacyReader) error {
 	raw, err := readField(in)
 	if err != nil {
 		return err
@@ -177,7 +188,7 @@ func finishImage(in *bufio.Reader, set func(k, v []byte) error, found sum) error
 	case !errors.Is(err, io.EOF):
 		return err
 	}
-	return set(metaKey, raw)
+	return set(metaKey, legacy.meta(meta, raw))
 }
 
 func readField(in *bufio.Reader) ([]byte, error) {

@@ -22,6 +22,15 @@ const maxSaving = 2
 // SaveSnapshot implements grpc.Node. The snapshot has all that was acknowledged before the request.
 // Writes go on meanwhile.
 func (n *Node) SaveSnapshot(ctx context.Context, c core.Caller, w io.Writer) error {
+	return n.saveSnapshot(ctx, c, w, false)
+}
+
+// SaveLegacySnapshot is SaveSnapshot for the CLI of an earlier release, which discards a snapshot above its feature level.
+func (n *Node) SaveLegacySnapshot(ctx context.Context, c core.Caller, w io.Writer) error {
+	return n.saveSnapshot(ctx, c, w, true)
+}
+
+func (n *Node) saveSnapshot(ctx context.Context, c core.Caller, w io.Writer, legacy bool) error {
 	m, err := n.membership()
 	if err != nil {
 		return err
@@ -34,11 +43,16 @@ func (n *Node) SaveSnapshot(ctx context.Context, c core.Caller, w io.Writer) err
 		return refuse(conclavev1.Reason_REASON_OVERLOADED, fmt.Sprintf("this node writes %d snapshots already", maxSaving), "try again when they are done, or ask another node")
 	}
 	defer m.saving.Add(-1)
-	return m.writeSnapshot(ctx, w)
+	// Below that level a member may run an earlier release, which must be able to restore the file.
+	return m.writeSnapshotAs(ctx, w, legacy && m.machine.FeatureLevel() >= fsm.LevelLegacyForm)
 }
 
 // writeSnapshot writes what this node has applied.
-func (m *member) writeSnapshot(ctx context.Context, w io.Writer) (err error) {
+func (m *member) writeSnapshot(ctx context.Context, w io.Writer) error {
+	return m.writeSnapshotAs(ctx, w, false)
+}
+
+func (m *member) writeSnapshotAs(ctx context.Context, w io.Writer, legacy bool) (err error) {
 	barrier, err := m.gate.Barrier()
 	if err != nil {
 		return err
@@ -47,13 +61,20 @@ func (m *member) writeSnapshot(ctx context.Context, w io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	state, err := m.machine.Snapshot()
+	take := m.machine.Snapshot
+	if legacy {
+		take = m.machine.LegacySnapshot
+	}
+	state, err := take()
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, state.Close()) }()
 	began := time.Now()
 	o := backup.Origin{Release: Version, FeatureLevel: m.machine.FeatureLevel(), TakenAt: m.now().UTC()}
+	if legacy {
+		o.FeatureLevel, o.ActualLevel = fsm.LegacyLevel, o.FeatureLevel
+	}
 	if err := contents.Write(w, considerate{state, ctx}, o, cfg, barrier); err != nil {
 		m.logger.Warn("a snapshot was not written whole; do not keep that file, and save another", "index", state.Index(), "error", err)
 		return err

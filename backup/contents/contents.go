@@ -50,13 +50,20 @@ func Write(w io.Writer, state fsm.Snapshot, o backup.Origin, cfg seal.Config, b 
 }
 
 // Read reads a snapshot's file to its end, and checks everything that can be checked without keys.
-func Read(r io.Reader) (File, error) { return read(r, fsm.Visitor{}) }
+func Read(r io.Reader) (File, error) { return read(r, fsm.Visitor{}, false) }
+
+// ReadAnyLevel is Read that also accepts a snapshot which CheckLevel refuses. Of that, it checks only that the file is complete and
+// matches its checksums, and returns only the Manifest and the Seal.
+func ReadAnyLevel(r io.Reader) (File, error) { return read(r, fsm.Visitor{}, true) }
 
 // read is Read that also passes the rows to visit.
-func read(r io.Reader, visit fsm.Visitor) (f File, err error) {
-	var found bool
+func read(r io.Reader, visit fsm.Visitor, anyLevel bool) (f File, err error) {
+	var found, skipped bool
 	f.Manifest, f.Seal, err = backup.Read(r, func(m backup.Manifest, state io.Reader) error {
 		if err := CheckLevel(m); err != nil {
+			if skipped = anyLevel; skipped {
+				return nil
+			}
 			return err
 		}
 		other := visit.Record
@@ -74,7 +81,7 @@ func read(r io.Reader, visit fsm.Visitor) (f File, err error) {
 		f.Survey, err = fsm.ReadSnapshot(state, visit)
 		return err
 	})
-	if err == nil && !found {
+	if err == nil && !found && !skipped {
 		err = &backup.BadFileError{Problem: "holds no cluster", Hint: "take another snapshot"}
 	}
 	return f, err
@@ -118,7 +125,7 @@ func Rehearse(barrier *seal.Barrier, r io.Reader) (f File, values uint64, err er
 		Record:  func(k fsm.Key, r *fsm.Record) error { return open(seal.TableRecord, k, 0, r.Value) },
 		Version: func(k fsm.Key, n uint64, v *fsm.Version) error { return open(seal.TableVersion, k, n, v.Value) },
 		Lease:   func(k fsm.Key, l *fsm.Lease) error { return open(seal.TableLease, k, 0, l.Value) },
-	})
+	}, false)
 	if err == nil && !OwnSums(barrier, f.Seal) {
 		err = errAltered
 	}

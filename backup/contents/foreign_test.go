@@ -34,6 +34,13 @@ func TestSnapshotsWithoutACluster(t *testing.T) {
 		if err := backup.Write(&file, m, empty, func(sums []byte) ([]byte, error) { return sums, nil }); err != nil {
 			t.Fatal(err)
 		}
+		whole := file.Bytes()
+		if got, err := contents.ReadAnyLevel(bytes.NewReader(whole)); (err == nil) != (level > fsm.FeatureLevel) || got.Conclave.FeatureLevel != level {
+			t.Errorf("ReadAnyLevel of level %d: %v, want that it accepts only the later level", level, err)
+		}
+		if _, err := contents.ReadAnyLevel(bytes.NewReader(whole[:len(whole)/2])); err == nil {
+			t.Errorf("ReadAnyLevel accepts half a file of level %d", level)
+		}
 		_, err := contents.Read(&file)
 		var bad *backup.BadFileError
 		if !errors.As(err, &bad) || bad.Hint == "" || !strings.HasPrefix(bad.Problem, want) {

@@ -17,9 +17,18 @@ type snapshots struct {
 	node Node
 }
 
+// legacySaver is not part of Node, because that interface is released.
+type legacySaver interface {
+	SaveLegacySnapshot(ctx context.Context, c core.Caller, w io.Writer) error
+}
+
 // Save streams a snapshot as fast as the client takes it.
-func (s snapshots) Save(_ *conclavev1.SaveSnapshotRequest, to grpc.ServerStreamingServer[conclavev1.SnapshotPiece]) error {
-	return sendPieces(func(w io.Writer) error { return s.node.SaveSnapshot(to.Context(), caller(to.Context()), w) },
+func (s snapshots) Save(r *conclavev1.SaveSnapshotRequest, to grpc.ServerStreamingServer[conclavev1.SnapshotPiece]) error {
+	save := s.node.SaveSnapshot
+	if node, ok := s.node.(legacySaver); ok && !r.GetAnyFeatureLevel() {
+		save = node.SaveLegacySnapshot
+	}
+	return sendPieces(func(w io.Writer) error { return save(to.Context(), caller(to.Context()), w) },
 		func(piece []byte) error { return to.Send(&conclavev1.SnapshotPiece{Data: piece}) })
 }
 

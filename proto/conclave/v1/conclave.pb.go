@@ -7631,9 +7631,12 @@ func (x *GetCeremonyRequest) GetKind() CeremonyKind {
 }
 
 type SaveSnapshotRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The client keeps a snapshot of any feature level. Without this, it gets a form that the CLIs of earlier releases accept,
+	// and that restores to the same state.
+	AnyFeatureLevel bool `protobuf:"varint,1,opt,name=any_feature_level,json=anyFeatureLevel,proto3" json:"any_feature_level,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SaveSnapshotRequest) Reset() {
@@ -7664,6 +7667,13 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
 	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *SaveSnapshotRequest) GetAnyFeatureLevel() bool {
+	if x != nil {
+		return x.AnyFeatureLevel
+	}
+	return false
 }
 
 // SnapshotPiece is some of the file, in order.
@@ -9311,8 +9321,9 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05share\x18\x02 \x01(\tR\x05share\x12/\n" +
 	"\x05write\x18\x03 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"C\n" +
 	"\x12GetCeremonyRequest\x12-\n" +
-	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\"\x15\n" +
-	"\x13SaveSnapshotRequest\"#\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\"A\n" +
+	"\x13SaveSnapshotRequest\x12*\n" +
+	"\x11any_feature_level\x18\x01 \x01(\bR\x0fanyFeatureLevel\"#\n" +
 	"\rSnapshotPiece\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"~\n" +
 	"\x16RestoreSnapshotRequest\x12\x12\n" +

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/backup"
 	"github.com/conclave-secrets/conclave/backup/contents"
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
@@ -96,7 +97,7 @@ func saveSnapshot(ctx context.Context, inv *cli.Invocation, c *client.Client, w 
 	}
 	checked := make(chan result, 1)
 	go func() {
-		file, err := contents.Read(r)
+		file, err := contents.ReadAnyLevel(r)
 		_ = r.CloseWithError(err) // always nil; after nil the rest, if there is any, goes nowhere
 		checked <- result{file, err}
 	}()
@@ -163,6 +164,9 @@ type snapshotView struct {
 
 func renderSnapshot(inv *cli.Invocation, path string, f contents.File, opened uint64) error {
 	o := f.Conclave
+	if contents.CheckLevel(f.Manifest) != nil {
+		return renderNewerSnapshot(inv, path, f.Manifest)
+	}
 	view := snapshotView{File: path, TakenAt: show.Stamp(o.TakenAt), ClusterID: o.ClusterID, Release: o.Release, FeatureLevel: o.FeatureLevel,
 		Index: f.Survey.Index, Bytes: f.Size, Secrets: f.Heads, Versions: f.Versions, Leases: f.Leases, SecretsHash: f.Secrets.String(), StateHash: fmt.Sprintf("%x", f.Hash),
 		Shares: f.Config.Shares, Threshold: f.Config.Threshold(), Generation: f.Config.Generation, Opened: opened}
@@ -178,6 +182,20 @@ func renderSnapshot(inv *cli.Invocation, path string, f contents.File, opened ui
 		if opened > 0 {
 			show.Row(out, "Opened:", fmt.Sprintf("all its %d values", opened))
 		}
+	})
+}
+
+// renderNewerSnapshot shows the manifest of a saved snapshot whose rows this release cannot read.
+func renderNewerSnapshot(inv *cli.Invocation, path string, m backup.Manifest) error {
+	o := m.Conclave
+	view := map[string]any{"file": path, "taken_at": show.Stamp(o.TakenAt), "cluster_id": o.ClusterID, "release": o.Release, "feature_level": o.FeatureLevel,
+		"index": m.Index, "bytes": m.Size, "shares": o.Shares, "threshold": o.Threshold, "share_generation": o.Generation}
+	return inv.Render(view, func(out io.Writer) {
+		show.Row(out, "File:", path)
+		show.Row(out, "Cluster:", o.ClusterID)
+		show.Row(out, "Index:", fmt.Sprint(m.Index))
+		show.Row(out, "Size:", show.Size(m.Size))
+		show.Row(out, "Checked:", "only its checksums; inspect, verify and restore it with release "+o.Release+" or a newer one")
 	})
 }
 

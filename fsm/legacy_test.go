@@ -1,0 +1,82 @@
+package fsm
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+// legacyImage returns a machine at the full level and its snapshot in the legacy form, which claims level.
+func legacyImage(t *testing.T, level uint64) (*Machine, []byte) {
+	t.Helper()
+	r := newRig(t)
+	r.do(Operation{Kind: OpSetFeatureLevel, Number: FeatureLevel, Value: []byte("9.1.0")},
+		Operation{Kind: OpPutRecord, Key: Key(SealKey), Value: []byte("config")},
+		Operation{Kind: OpAppendVersion, Key: Key("secret"), Number: 1, Value: []byte("v")})
+	s, err := r.machine.LegacySnapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.(*image).meta.Level = level
+	var b bytes.Buffer
+	if _, err := s.WriteTo(&b); errors.Join(err, s.Close()) != nil {
+		t.Fatal(err)
+	}
+	return r.machine, b.Bytes()
+}
+
+// The legacy form restores to exactly the state that it was taken of, with its level.
+func TestLegacyFormRestoresTheSameState(t *testing.T) {
+	original, legacy := legacyImage(t, FeatureLevel)
+	if bytes.Equal(legacy, imageOf(t, original)) {
+		t.Fatal("the legacy form equals the usual one")
+	}
+	restored := newRig(t).machine
+	if err := restored.Restore(bytes.NewReader(legacy)); err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(imageOf(t, restored), imageOf(t, original)) {
+		t.Errorf("the restored state differs; it has level %d", restored.FeatureLevel())
+	}
+}
+
+// The legacy form does not hide a later level from this release.
+func TestLegacyFormOfALaterLevelIsRefused(t *testing.T) {
+	_, legacy := legacyImage(t, FeatureLevel+1)
+	err := newRig(t).machine.Restore(bytes.NewReader(legacy))
+	if level, ok := errors.AsType[*LevelError](err); !ok || level.Level != FeatureLevel+1 || level.Version != "9.1.0" {
+		t.Errorf("got %v, want the level and the version that knows it", err)
+	}
+}
+
+// The CLI of c3ef99d checks every row of a snapshot that it saves. These are the tables and fields that it knows.
+func TestLegacyReadersKnowAllRows(t *testing.T) {
+	const want = `tables NRSeghklnoqrsvwx
+Record Revision Written Lease Value
+Head Revision Current Oldest Keep Created Updated
+Version Revision Made Created DeletedAt Destroyed Value
+Lease Generation State Revision Granted TTL Issued Expires MaxExpires Depth Owner Effect Tally Groups Value OwnersExpire
+sessionRow Opened LastUsed Answered
+Result Code Index Time Guard Reason
+pending kind key limit after
+trust Floor Keys
+metaRow Applied Term Time Level Version QueueHead QueueNext Sum`
+	got := "tables "
+	for table := range 256 {
+		if err := checkRowKey(byte(table), nil); err == nil || !strings.HasPrefix(err.Error(), "table ") {
+			got += fmt.Sprintf("%c", table)
+		}
+	}
+	for _, row := range []any{Record{}, Head{}, Version{}, Lease{}, sessionRow{}, Result{}, pending{}, trust{}, metaRow{}} {
+		got += "\n" + reflect.TypeOf(row).Name()
+		for field := range reflect.TypeOf(row).Fields() {
+			got += " " + field.Name
+		}
+	}
+	if got != want {
+		t.Errorf("the rows have changed. Convert what is new in toLegacy, or released backup jobs fail; then update this test.\ngot  %s\nwant %s", got, want)
+	}
+}
