@@ -40,7 +40,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv/kvcmd"
 	"github.com/conclave-secrets/conclave/engine/transit"
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/levels"
 )
 
 // Limits are a node's settings for the size of secrets and of their paths. Zero: the default.
@@ -53,7 +53,7 @@ type Entry struct {
 	Backend engine.Backend
 	Options map[string]string
 	Founded bool // a new cluster has it at Path
-	// Level is the feature level from which on a login can be mounted. A node that does not know a login would renew its tokens unchecked.
+	// Level is the feature level from which it can be mounted. It comes from internal/levels.
 	Level uint64
 	// Commands are those that do more than ask one route. The others are rows of the backend: see engine.Commander.
 	Commands []Command
@@ -65,7 +65,7 @@ type Command func(*cli.Invocation) *cobra.Command
 // Entries returns new backends, which the caller owns.
 func Entries(l Limits) []Entry {
 	secrets := kv.Backend{Engine: &kv.Engine{MaxValueBytes: l.MaxValueBytes, MaxPathBytes: l.MaxPathBytes}}
-	return []Entry{
+	all := []Entry{
 		{Path: "sys/", Backend: sys.Backend{}, Founded: true},
 		{Path: "secret/", Backend: secrets, Options: map[string]string{"version": "2"}, Founded: true,
 			Commands: []Command{kvcmd.Command, kvcmd.ImportCommand, kvcmd.ExportCommand}},
@@ -82,14 +82,18 @@ func Entries(l Limits) []Entry {
 		{Path: "auth/jwt/", Backend: jwt.New(time.Now)},
 		{Path: "auth/userpass/", Backend: userpass.New(),
 			Commands: []Command{userpasscmd.InviteCommand, userpasscmd.AcceptCommand, userpasscmd.PasswordCommand}},
-		{Path: "auth/kubernetes/", Backend: kubernetes.New(time.Now, kubernetes.OwnPod()), Level: fsm.LevelPeople},
-		{Path: "auth/aws/", Backend: &aws.Backend{}, Level: fsm.LevelPeople},
-		{Path: "auth/gcp/", Backend: gcp.New(time.Now), Level: fsm.LevelPeople},
-		{Path: "auth/azure/", Backend: azure.New(time.Now), Level: fsm.LevelPeople},
-		{Path: "auth/cert/", Backend: cert.New(time.Now), Level: fsm.LevelPeople},
-		{Path: "auth/ldap/", Backend: ldap.New(time.Now), Level: fsm.LevelPeople},
-		{Path: "auth/oidc/", Backend: jwt.NewOIDC(time.Now), Level: fsm.LevelPeople},
+		{Path: "auth/kubernetes/", Backend: kubernetes.New(time.Now, kubernetes.OwnPod())},
+		{Path: "auth/aws/", Backend: &aws.Backend{}},
+		{Path: "auth/gcp/", Backend: gcp.New(time.Now)},
+		{Path: "auth/azure/", Backend: azure.New(time.Now)},
+		{Path: "auth/cert/", Backend: cert.New(time.Now)},
+		{Path: "auth/ldap/", Backend: ldap.New(time.Now)},
+		{Path: "auth/oidc/", Backend: jwt.NewOIDC(time.Now)},
 	}
+	for i, e := range all {
+		all[i].Level = levels.Of(levels.Mount, e.Backend.Type())
+	}
+	return all
 }
 
 // IsLogin tells a login from an engine.
@@ -108,8 +112,8 @@ func (e Entry) MountedBy() string {
 func Builtin(l Limits) core.Catalog {
 	c := core.Catalog{Engines: map[string]engine.Backend{}, Auth: map[string]engine.Backend{}, Levels: map[string]uint64{}}
 	for _, e := range Entries(l) {
-		if e.IsLogin() {
-			c.Auth[e.Backend.Type()], c.Levels[e.Backend.Type()] = e.Backend, e.Level
+		if c.Levels[e.Backend.Type()] = e.Level; e.IsLogin() {
+			c.Auth[e.Backend.Type()] = e.Backend
 		} else {
 			c.Engines[e.Backend.Type()] = e.Backend
 		}

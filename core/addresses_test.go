@@ -34,6 +34,7 @@ func TestTokenRolesKeepAddresses(t *testing.T) {
 func TestTokensBoundToTheirLogin(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	o.must(o.root, write, "sys/auth/userpass", `{"type": "userpass"}`)
 	o.must(o.root, write, "auth/userpass/users/ann", `{"password": "p", "token_strictly_bind_ip": true}`)
 	in := callerOf(o.must(from("192.0.2.7"), write, "auth/userpass/login/ann", `{"password": "p"}`).Auth)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -19,7 +20,7 @@ func (d *door) tokenFor(uses uint32) (string, error) {
 // A token admits as many nodes as it was made for, also if more show it at once.
 func TestJoinTokenForSeveralNodes(t *testing.T) {
 	t.Parallel()
-	d := newDoor(t)
+	d := upgradedDoor(t)
 	token, err := d.tokenFor(3)
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +50,7 @@ func TestJoinTokenForSeveralNodes(t *testing.T) {
 // Tokens that were revoked admit nobody, and say so. Later ones do.
 func TestJoinTokensAreRevoked(t *testing.T) {
 	t.Parallel()
-	d := newDoor(t)
+	d := upgradedDoor(t)
 	many, err := d.tokenFor(5)
 	if err == nil {
 		_, err = d.join(many, "n1")
@@ -68,4 +69,14 @@ func TestJoinTokensAreRevoked(t *testing.T) {
 	if _, err := d.join(d.token(time.Hour), "n2"); err != nil {
 		t.Errorf("a later token: %v", err)
 	}
+}
+
+// upgradedDoor has the feature level that a token for several nodes needs.
+func upgradedDoor(t *testing.T) *door {
+	d := newDoor(t)
+	raise := &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpSetFeatureLevel, Number: fsm.FeatureLevel}}}
+	if r, err := d.h.ledger.Propose(t.Context(), raise); err != nil || r.Code != fsm.Applied {
+		t.Fatalf("raising the level: %+v %v", r, err)
+	}
+	return d
 }

@@ -18,6 +18,7 @@ import (
 func TestAuditedHeaders(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	const path = "sys/config/auditing/request-headers"
 	o.must(o.root, write, path+"/X-Request-Id", `{}`)
 	o.must(o.root, write, path+"/Authorization", `{"hmac": true}`)

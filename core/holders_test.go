@@ -229,6 +229,7 @@ func TestEndingLeasesOwnNothingNew(t *testing.T) {
 func TestRenewalsAreUses(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	o.must(o.root, write, "sys/auth/approle", `{"type": "approle"}`)
 	o.must(o.root, write, "auth/approle/role/web", `{"role_id": "web", "bind_secret_id": false, "secret_id_bound_cidrs": "192.0.2.0/24", "token_num_uses": 3, "token_period": "1h"}`)
 	c := callerOf(o.must(from("192.0.2.7"), write, "auth/approle/login", `{"role_id": "web"}`).Auth)

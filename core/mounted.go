@@ -31,6 +31,7 @@ var _ interface {
 	engine.Authors
 	auth.Factors
 	credential.Gate
+	CheckLevel(record any) error
 } = (*mounted)(nil)
 
 func (t *mounted) PasswordPolicyText(name string) (text string, ok bool, err error) {

@@ -13,6 +13,7 @@ import (
 func TestNamesOfCertificates(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	o.must(o.root, write, "sys/config/names", `{"names": "Vault.Example.org., *.apps.example.org,10.1.2.3,FD00::1, vault.example.org"}`)
 	if got := fmt.Sprintf("%s", o.must(o.root, read, "sys/config/names", "").Data); got != `{"names":["*.apps.example.org","10.1.2.3","fd00::1","vault.example.org"]}` {
 		t.Errorf("got %s", got)

@@ -194,6 +194,7 @@ func TestRateHoldsAcrossNodes(t *testing.T) {
 func TestRateThatBlocks(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	c := o.someone()
 	nodes := []*core.Pipeline{o.pipeline, o.node()}
 	const path, slow = "sys/quotas/rate-limit/strict", `{"rate": 10, "group_by": "none", "block_interval": "1m"}`

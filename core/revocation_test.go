@@ -39,6 +39,9 @@ var revocationCertificates = sync.OnceValue(func() (c struct{ ca, leaf certtest.
 func newRevocationCluster(t *testing.T) *revocationCluster {
 	r := newOldRevocationCluster(t)
 	r.raise()
+	r.admin("auth/kubernetes/config", `{"disable_token_review": true, "issuer": "cluster", "pem_keys": [%q]}`, josetest.PEM(r.signer.Key.Public()))
+	r.admin("auth/kubernetes/role/pods", `{"bound_service_account_names": "cart", "bound_service_account_namespaces": "shop", "audience": "c", "token_policies": "issues"}`)
+	r.admin("auth/cert/certs/hosts", `{"certificate": %q, "token_policies": "issues"}`, revocationCertificates().ca.PEM())
 	r.admin("auth/approle/role/deploy/custom-secret-id", `{"secret_id": "the-secret-id-of-deploy"}`)
 	return r
 }
@@ -63,9 +66,6 @@ func newOldRevocationCluster(t *testing.T) *revocationCluster {
 	for _, role := range []string{"deploy", "service"} {
 		r.admin("auth/approle/role/"+role, `{"role_id": "id-%s", "token_policies": "issues"}`, role)
 	}
-	r.admin("auth/kubernetes/config", `{"disable_token_review": true, "issuer": "cluster", "pem_keys": [%q]}`, josetest.PEM(r.signer.Key.Public()))
-	r.admin("auth/kubernetes/role/pods", `{"bound_service_account_names": "cart", "bound_service_account_namespaces": "shop", "audience": "c", "token_policies": "issues"}`)
-	r.admin("auth/cert/certs/hosts", `{"certificate": %q, "token_policies": "issues"}`, revocationCertificates().ca.PEM())
 	r.admin("auth/token/roles/services", `{"orphan": true, "allowed_policies": "issues", "renewable": false}`)
 	return r
 }

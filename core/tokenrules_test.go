@@ -111,6 +111,7 @@ func TestLongestBatchToken(t *testing.T) {
 func TestTokensBoundToAnUnknownAddress(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	o.must(o.root, write, "sys/auth/people", `{"type": "userpass"}`)
 	o.must(o.root, write, "auth/people/users/ann", `{"password": "x", "token_strictly_bind_ip": true}`)
 	_, err := o.do(core.Caller{}, write, "auth/people/login/ann", `{"password": "x"}`)

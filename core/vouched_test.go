@@ -14,6 +14,7 @@ import (
 func TestTemplatesTrustTheOwnerOfARole(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	o.must(o.root, write, "sys/auth/approle", `{"type": "approle"}`)
 	o.policy("own", strings.ReplaceAll(`path "secret/data/{{identity.entity.aliases.ACC.metadata.team}}" { capabilities = ["read"] }
 path "secret/data/{{identity.entity.aliases.ACC.metadata.role_name}}" { capabilities = ["read"] }

@@ -23,14 +23,28 @@ const formatJSON = 0x01
 
 // PutJSON stages v as a record: a format byte, then JSON.
 func PutJSON(tx Tx, path Path, v any) error {
-	p, err := EncodeJSON(v)
+	p, err := EncodeRecord(tx, v)
 	if err != nil {
 		return err
 	}
 	return tx.PutRecord(path, p)
 }
 
-// EncodeJSON returns what PutJSON stages, for use with PutExpiring and PutOwned.
+// EncodeRecord returns what PutJSON stages, for use with PutExpiring and PutOwned. It returns an InvalidError if v has a field that
+// the cluster's feature level does not allow yet.
+func EncodeRecord(tx Tx, v any) ([]byte, error) {
+	if c, ok := tx.(*Call); ok {
+		tx = c.Tx
+	}
+	if cluster, ok := tx.(interface{ CheckLevel(record any) error }); ok {
+		if err := cluster.CheckLevel(v); err != nil {
+			return nil, err
+		}
+	}
+	return EncodeJSON(v)
+}
+
+// EncodeJSON is EncodeRecord without the check of the feature level.
 func EncodeJSON(v any) ([]byte, error) {
 	p, err := appendJSON([]byte{formatJSON}, v)
 	if err != nil {

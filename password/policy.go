@@ -43,6 +43,16 @@ type Policy struct {
 	length int
 	rules  []rule
 	counts *counts
+
+	singleLine bool // it parsed only after onLines
+}
+
+// Keywords names the optional syntax that the policy uses. A node must know it to parse the policy.
+func (p *Policy) Keywords() []string {
+	if p.singleLine {
+		return []string{"single-line-syntax"}
+	}
+	return nil
 }
 
 // rule asks for at least least characters of charset.
@@ -101,13 +111,18 @@ func Parse(policy string) (*Policy, error) {
 		name = "policy.json"
 	}
 	var t text
-	if err := hclsimple.Decode(name, []byte(policy), nil, &t); err != nil {
+	strictErr := hclsimple.Decode(name, []byte(policy), nil, &t)
+	if strictErr != nil {
 		t = text{}
 		if name != "policy.hcl" || hclsimple.Decode(name, onLines(policy), nil, &t) != nil {
-			return nil, fmt.Errorf("%w: %s", ErrPolicy, plain(err))
+			return nil, fmt.Errorf("%w: %s", ErrPolicy, plain(strictErr))
 		}
 	}
-	return t.policy()
+	p, err := t.policy()
+	if err == nil {
+		p.singleLine = strictErr != nil
+	}
+	return p, err
 }
 
 // onLines puts each argument of a policy on a line of its own. The first version of HCL, which Vault reads, does not ask for

@@ -162,7 +162,7 @@ func eachKey(what string, n *node, known []string, read func(*item) error) error
 // controlGroup reads `control_group = { ttl = … factor "name" { … } }`.
 func (f *fieldReader) controlGroup(group *item) error {
 	var waits time.Duration
-	err := eachKey("control_group", group.value, []string{"ttl", "factor", "self_auth_allowed"}, func(it *item) (err error) {
+	err := eachKey("control_group", group.value, controlGroupKeys, func(it *item) (err error) {
 		switch it.key {
 		case "ttl":
 			waits, err = ttl(it)
@@ -208,7 +208,7 @@ func (f *fieldReader) controlFactors(it *item) error {
 
 func (f *fieldReader) controlFactor(name label, block *node) error {
 	c := control{Control: Control{Name: name.text}}
-	err := eachKey("a factor", block, []string{"identity", "controlled_capabilities"}, func(it *item) (err error) {
+	err := eachKey("a factor", block, factorKeys, func(it *item) (err error) {
 		if it.key == "identity" {
 			return c.identity(it)
 		}
@@ -234,7 +234,7 @@ func (f *fieldReader) controlFactor(name label, block *node) error {
 }
 
 func (c *control) identity(block *item) error {
-	return eachKey("identity", block.value, []string{"group_names", "group_ids", "approvals"}, func(it *item) (err error) {
+	return eachKey("identity", block.value, identityKeys, func(it *item) (err error) {
 		switch it.key {
 		case "group_names":
 			c.GroupNames, err = groups(it)

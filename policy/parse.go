@@ -61,6 +61,7 @@ func readPolicy(name string, root *body, isJSON bool) (*Policy, error) {
 		if err != nil {
 			return nil, err
 		}
+		r.use(it.key)
 	}
 	return r.policy, nil
 }
@@ -125,7 +126,10 @@ func (r *reader) rule(name label, block *node) error {
 		if err := fields.read(it); err != nil {
 			return err
 		}
+		r.use(it.key)
+		r.useNested(it.value)
 	}
+	r.use(made.capabilities.names()...)
 	if err := fields.finish(name); err != nil {
 		return err
 	}

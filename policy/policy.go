@@ -15,6 +15,7 @@ type Policy struct {
 	templated bool
 	rules     []*rule
 	warnings  []Warning
+	keywords  []string
 }
 
 // A rule is one path block. It is never changed once its policy is made.

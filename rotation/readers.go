@@ -28,7 +28,7 @@ func (d Readers) note(c *engine.Call, number uint64) (bool, error) {
 	if err != nil || found && had.Number == number {
 		return false, err
 	}
-	p, err := engine.EncodeJSON(Reader{c.Caller.DisplayName, number, c.Now()})
+	p, err := engine.EncodeRecord(c, Reader{c.Caller.DisplayName, number, c.Now()})
 	if err != nil {
 		return false, err
 	}

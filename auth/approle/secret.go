@@ -46,7 +46,7 @@ func secretAt(tx engine.Tx, uid, hash string) (*secret, error) {
 
 // put stages a record that expires with the secret id.
 func (s *secret) put(tx engine.Tx, p engine.Path, v any) error {
-	value, err := engine.EncodeJSON(v)
+	value, err := engine.EncodeRecord(tx, v)
 	if err != nil {
 		return err
 	}

@@ -85,7 +85,7 @@ func (a Attempt) Fail(c *engine.Call, refusal error) error {
 	if a.before != nil && !a.rule.forgotten(a.before, c.Now()) {
 		next.Count = a.before.Count + 1
 	}
-	value, err := engine.EncodeJSON(next)
+	value, err := engine.EncodeRecord(c, next)
 	if err != nil {
 		return err
 	}

@@ -170,7 +170,7 @@ func save(t *txn.Tx, r *Request) error {
 	if err != nil {
 		return err
 	}
-	value, err := engine.EncodeJSON(r)
+	value, err := t.Encode(r)
 	if err != nil {
 		return err
 	}

@@ -124,7 +124,7 @@ func (t *Tx) get(key fsm.Key, v any) (bool, error) {
 
 // put stages a record, which expires if ttl is above zero.
 func (t *Tx) put(key fsm.Key, v any, ttl time.Duration) error {
-	value, err := engine.EncodeJSON(v)
+	value, err := t.Encode(v)
 	switch {
 	case err != nil:
 		return err

@@ -161,6 +161,9 @@ func (t *Tx) countIn(grant *fsm.Operation, id string) error {
 }
 
 func (t *Tx) SealLease(key fsm.Key, data *storev1.LeaseData) ([]byte, error) {
+	if err := t.CheckLevel(data); err != nil {
+		return nil, err
+	}
 	raw, err := proto.Marshal(data)
 	if err != nil {
 		return nil, &engine.InvalidError{Why: "the data of the lease cannot be encoded"}

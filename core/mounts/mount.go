@@ -249,8 +249,8 @@ func (t *Tx) Enable(row *storev1.Mount) (conflict string, err error) {
 	if backend == nil {
 		return "", ErrUnknownType
 	}
-	if strings.HasPrefix(row.Path, AuthPrefix) && t.View.FeatureLevel() < t.Cache.Catalog.Levels[row.Type] {
-		return "", &engine.InvalidError{Why: "a node of an earlier release does not know this login: upgrade all nodes first"}
+	if t.View.FeatureLevel() < t.Cache.Catalog.Levels[row.Type] {
+		return "", &engine.InvalidError{Why: "a node of an earlier release does not support the type " + row.Type + ": upgrade all nodes first"}
 	}
 	if _, err := backend.Routes(row.Options); err != nil {
 		return "", err
@@ -438,7 +438,7 @@ type Directory struct {
 type Catalog struct {
 	Engines map[string]engine.Backend // by type
 	Auth    map[string]engine.Backend
-	Levels  map[string]uint64 // by the type of a login: the feature level that it takes
+	Levels  map[string]uint64 // by type: the feature level that it takes
 }
 
 // Plugged is implemented by engines that work with several kinds of systems.

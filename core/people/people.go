@@ -177,7 +177,7 @@ func (t *Tx) put(in table, name string, v any) error {
 	if err != nil {
 		return err
 	}
-	value, err := engine.EncodeJSON(v)
+	value, err := t.Encode(v)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/levels"
 	"github.com/conclave-secrets/conclave/password"
 )
 
@@ -73,6 +74,9 @@ func putPasswordPolicy(c *core.Call, r *writePasswordPolicy) (*none, error) {
 	text = unwrapped(text)
 	p, err := parsedPassword(text)
 	if err != nil {
+		return nil, err
+	}
+	if err := c.Rights.CheckKeywords(levels.PasswordPolicy, p.Keywords()...); err != nil {
 		return nil, err
 	}
 	// Weak policies from earlier releases keep working, because the rotations that use them depend on them.

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/levels"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -159,6 +160,9 @@ func putPolicy(c *core.Call, r *writePolicy) (*none, error) {
 	p, err := policy.Parse(name, text)
 	if err != nil {
 		return nil, unreadable(err)
+	}
+	if err := c.Rights.CheckKeywords(levels.Policy, p.Keywords()...); err != nil {
+		return nil, err
 	}
 	for _, w := range p.Warnings() {
 		c.Warn("line %d, column %d: %s", w.Line, w.Column, w.Text)

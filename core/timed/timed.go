@@ -147,7 +147,7 @@ func End(t *txn.Tx, id string) error {
 }
 
 func store(t *txn.Tx, all []Grant) error {
-	value, err := engine.EncodeJSON(all)
+	value, err := t.Encode(all)
 	if err != nil {
 		return err
 	}

@@ -123,7 +123,7 @@ func (b Table[R]) PutFor(t *Tx, name string, row *R, ttl time.Duration) error {
 	if err != nil {
 		return err
 	}
-	value, err := Encode(row)
+	value, err := t.Encode(row)
 	if err != nil {
 		return err
 	}

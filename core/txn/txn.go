@@ -268,6 +268,9 @@ func (t *Tx) Decode(key fsm.Key, r *fsm.Record, m proto.Message) error {
 
 // PutMessage stages m as the record at key, owned by lease unless that is nil.
 func (t *Tx) PutMessage(key fsm.Key, m proto.Message, lease fsm.Key) error {
+	if err := t.CheckLevel(m); err != nil {
+		return err
+	}
 	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encoding %s: %w", m.ProtoReflect().Descriptor().Name(), err)

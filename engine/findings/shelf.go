@@ -137,7 +137,7 @@ func (s *shelf) replace(i int, all []finding) (pages int, err error) {
 			entry.Number = s.Next
 			s.Next++
 		}
-		encoded, err := engine.EncodeJSON(part)
+		encoded, err := engine.EncodeRecord(s.tx, part)
 		if err != nil {
 			return 0, err
 		}

@@ -33,6 +33,11 @@ type loader struct {
 	sources  map[string]*build.Package // by import path
 	checked  map[string]*types.Package // by import path
 	external types.Importer
+
+	// bodies, unless it is nil, selects packages whose function bodies are checked, too. Their files go to syntax, their types to info.
+	bodies func(path string) bool
+	syntax []*ast.File
+	info   *types.Info
 }
 
 func newLoader(ctx context.Context, root string) (*loader, error) {
@@ -148,6 +153,10 @@ func (l *loader) Import(path string) (*types.Package, error) {
 	}
 	l.checked[path] = nil
 	config := types.Config{Importer: l, IgnoreFuncBodies: true, FakeImportC: true, Error: func(error) {}}
-	l.checked[path], _ = config.Check(path, l.files, files, nil) // the errors that matter show as invalid types
+	var info *types.Info
+	if l.bodies != nil && l.bodies(path) {
+		config.IgnoreFuncBodies, info, l.syntax = false, l.info, append(l.syntax, files...)
+	}
+	l.checked[path], _ = config.Check(path, l.files, files, info) // the errors that matter show as invalid types
 	return l.checked[path], nil
 }
