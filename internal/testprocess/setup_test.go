@@ -166,6 +166,8 @@ type shell struct {
 	env   []string
 	stdin string
 	dir   string
+
+	binary string // "": the one under test
 }
 
 // shellOf speaks to one node with the root token.
@@ -191,7 +193,7 @@ func (s shell) run(args ...string) said {
 
 func (s shell) runFor(bound time.Duration, args ...string) said {
 	s.t.Helper()
-	cmd := exec.CommandContext(within(s.t, bound), binary, args...)
+	cmd := exec.CommandContext(within(s.t, bound), cmp.Or(s.binary, binary), args...)
 	cmd.Env = append(withoutSettings(os.Environ()), s.env...)
 	cmd.Dir = s.dir
 	var out, stderr bytes.Buffer

@@ -3,6 +3,7 @@ package testprocess_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"strings"
@@ -29,17 +30,24 @@ func release(t *testing.T, commit string) string {
 }
 
 // A cluster of an earlier release is upgraded node by node, under load, and one node goes
-// back on the way. What is new begins when the last node knows it; from then on the old
-// binary refuses the data and leaves it whole.
+// back on the way. Half-way, each newer feature works or is rejected, and no node fails. What is new begins when the last node knows
+// it; from then on the old binary refuses the data and leaves it whole, and its CLI still works.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	for commit, level := range map[string]uint64{testprocess.FirstRelease: fsm.LevelFirst, testprocess.LastRelease: testprocess.LastLevel} {
+	from := map[string]uint64{testprocess.FirstRelease: fsm.LevelFirst, testprocess.LastRelease: testprocess.LastLevel}
+	if *allReleases {
+		from["c3ef99d"] = 6
+	}
+	for commit, level := range from {
 		t.Run(commit, func(t *testing.T) { rollingUpgrade(t, release(t, commit), level) })
 	}
 }
 
+var allReleases = flag.Bool("all-releases", false, "TestRollingUpgrade also starts from the releases between the first and the last")
+
 func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
-	c := startCluster(t, testprocess.Options{Binary: old, Nodes: 3, Args: []string{"--raft-snapshot-threshold", "256", "--raft-snapshot-interval", "500ms"}})
+	c := startCluster(t, testprocess.Options{Binary: old, Nodes: 3, Env: ownAWSCredentials,
+		Args: []string{"--raft-snapshot-threshold", "256", "--raft-snapshot-interval", "500ms"}})
 	l := startLoad(t, c)
 	step := func(n *testprocess.Node, binary, what string) {
 		t.Helper()
@@ -67,7 +75,9 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 	gossipKey := identityOf(t, c.Nodes[0])["gossip_key"]
 	step(c.Nodes[0], binary, "first up")
 	step(c.Nodes[1], binary, "second up")
+	rejected := useFeatures(t, c, c.Nodes[1], oldLevel, features(t))
 	step(c.Nodes[0], old, "first back")
+	useFeatures(t, c, c.Nodes[1], oldLevel, nil)
 	if got := level(c.Nodes[1]); got != oldLevel {
 		t.Errorf("with two old nodes the feature level is %d", got)
 	}
@@ -88,6 +98,10 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 		awaitGossipKey(t, gossipKey, c.Nodes...)
 	}
 	awaitWrites(t, l, l.acks.count()+50)
+	useFeatures(t, c, c.Nodes[0], fsm.FeatureLevel, rejected)
+	oldCLI := shellOf(t, c.Nodes[0], c.RootToken)
+	oldCLI.binary = old
+	useOldCLI(t, oldCLI)
 
 	if oldLevel < fsm.FeatureLevel {
 		rejectsDowngrade(t, c.Nodes[2], old)
@@ -99,6 +113,10 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 	}
 	awaitAgreement(t, c, 1)
 	l.acks.verify(t, c)
+
+	if oldLevel >= fsm.LegacyLevel && oldLevel < fsm.FeatureLevel { // the first release has no snapshots
+		l.acks.verify(t, restored(t, backUpWithOldCLI(t, c, oldCLI), c))
+	}
 }
 
 // rejectsDowngrade restarts a node with an old binary, which must exit.
