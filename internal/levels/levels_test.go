@@ -31,7 +31,8 @@ func TestCheck(t *testing.T) {
 		if c.needs == 1 {
 			continue
 		}
-		if err := levels.Check(c.needs-1, c.record); err == nil || !strings.Contains(err.Error(), c.field) || !strings.HasSuffix(err.Error(), "upgrade all nodes first") {
+		if err := levels.Check(c.needs-1, c.record); err == nil || !strings.Contains(err.Error(), c.field) ||
+			!strings.HasSuffix(err.Error(), "upgrade all nodes first") {
 			t.Errorf("%v at level %d: got %v, want an error that names %s", c.record, c.needs-1, err, c.field)
 		}
 	}

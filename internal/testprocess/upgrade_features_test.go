@@ -193,7 +193,8 @@ func backUpWithOldCLI(t *testing.T, c *testprocess.Cluster, sh shell) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := (shell{t: t}).run("operator", "snapshot", "inspect", "--format=json", path); !strings.Contains(got.out, fmt.Sprintf(`"feature_level": %d`, fsm.FeatureLevel)) {
+	if got := (shell{t: t}).run("operator", "snapshot", "inspect", "--format=json", path); !strings.Contains(got.out,
+		fmt.Sprintf(`"feature_level": %d`, fsm.FeatureLevel)) {
 		t.Errorf("this release does not see the file's real level: %s%s", got.out, got.err)
 	}
 
