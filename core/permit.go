@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -20,6 +21,10 @@ type Act struct {
 	Quorum bool
 	// Unmetered: see engine.Route.
 	Unmetered bool
+	// Like is the path of an older act that reveals or changes the same thing. A deny on it holds for this one too.
+	Like string
+
+	denied *deny.Filter // if not nil, it receives the caller's filter
 }
 
 // permitPatience bounds how long a refusal waits for a quorum to confirm it.
@@ -46,10 +51,26 @@ func (p *Pipeline) Permit(ctx context.Context, c Caller, a Act) (id string, err 
 	return current, cerr
 }
 
+// PermitReport is Permit for an act that shows the API paths of other requests. hides reports whether one of them names a secret
+// that the caller's policies deny.
+func (p *Pipeline) PermitReport(ctx context.Context, c Caller, a Act) (hides func(path string) bool, err error) {
+	a.denied = &deny.Filter{}
+	_, err = p.Permit(ctx, c, a)
+	return a.denied.Request, err
+}
+
 func (p *Pipeline) permit(ctx context.Context, c Caller, a Act, read *conclavev1.ReadOptions) (id string, err error) {
-	r := &request{caller: c, name: a.Path, read: read, route: func(*tx) (*plan, error) {
+	r := &request{caller: c, name: a.Path, read: read, route: func(t *tx) (*plan, error) {
 		return &plan{access: policy.Request{Path: a.Path, Capability: a.Capability, Sudo: a.Sudo}, free: a.Unmetered,
-			handle: func() (reply, error) { return reply{}, nil }}, nil
+			handle: func() (_ reply, err error) {
+				if d := t.Tokens.Who.ACL.Decide(policy.Request{Path: a.Like, Capability: a.Capability}); a.Like != "" && d.Why == policy.Denied {
+					return reply{}, denied(d)
+				}
+				if a.denied != nil {
+					*a.denied, err = deny.For(&t.Tokens)
+				}
+				return reply{}, err
+			}}, nil
 	}}
 	_, err = p.do(ctx, r)
 	return r.id, err

@@ -53,7 +53,8 @@ func newOldRevocationCluster(t *testing.T) *revocationCluster {
 		josetest.NewSigner("ES256", "")}
 	r.policy("issues", `path "secret/*" { capabilities = ["read"] }
 		path "acct/*" { capabilities = ["update"] }
-		path "auth/*" { capabilities = ["update"] }`)
+		path "auth/*" { capabilities = ["update"] }
+		path "auth/userpass/invite/*" { capabilities = ["update"] }`)
 	r.admin("secret/data/a", `{"data": {"password": "value"}}`)
 	r.admin("sys/mounts/acct", `{"type": "agency"}`)
 	for _, method := range []string{"jwt", "approle", "cert", "kubernetes", "userpass"} {

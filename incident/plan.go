@@ -148,6 +148,9 @@ func (p *planner) ofSecret(path string) error {
 }
 
 func (p *planner) noteSpan(b insight.Basis) {
+	if b.Withheld {
+		p.gap("The plan lacks any secrets that its author's policies deny. Have somebody without that deny check the same target with --drill.")
+	}
 	if b.RepeatsWait && b.Now.Sub(p.Since) < insight.RepeatLag {
 		p.gap("Repeated reads of the last minutes are not counted yet, so programs that have ended may be missing. 'conclave audit query' knows them.")
 	}

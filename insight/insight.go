@@ -96,6 +96,7 @@ type Basis struct {
 	Pending     bool      `json:"survey_pending,omitempty" doc:"the first survey has not ended, so such figures are missing"`
 	UsesSince   time.Time `json:"uses_known_since,omitzero" doc:"nothing is known of earlier reads; missing: of none"`
 	RepeatsWait bool      `json:"repeats_wait,omitempty" doc:"the cluster is busy, so reads that repeat earlier ones count up to 11 minutes late"`
+	Withheld    bool      `json:"withheld,omitempty" doc:"the caller's policies deny some paths of secrets, so any secrets there are left out"`
 }
 
 // sheet begins the sheet of an answer.
@@ -108,6 +109,9 @@ func (b Basis) sheet(title string) *sheet.Sheet {
 	}
 	if b.RepeatsWait {
 		s.Note("The cluster is busy, so reads that repeat earlier ones count up to %.0f minutes late.", RepeatLag.Minutes())
+	}
+	if b.Withheld {
+		s.Note("Secrets that your policies deny are left out.")
 	}
 	switch {
 	case b.Pending:

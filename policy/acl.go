@@ -123,6 +123,7 @@ type ACL struct {
 	wild    *trieNode
 	rules   []*mergedRule // by precedence, the first decides
 	factors []string      // the methods that any rule names
+	denials []string      // the patterns of the rules with deny
 	depth   int           // the most slashes in a pattern
 }
 
@@ -170,6 +171,9 @@ func (a *ACL) index() {
 	var wild []*mergedRule
 	for rank, m := range a.rules {
 		m.rank = rank
+		if m.capabilities&CapabilityDeny != 0 {
+			a.denials = append(a.denials, m.pattern.text)
+		}
 		a.depth = max(a.depth, strings.Count(m.pattern.text, "/"))
 		if m.pattern.exact() {
 			a.exact[m.pattern.text] = m

@@ -52,7 +52,11 @@ func (n *Node) Serve(ctx context.Context, c core.Caller, q core.Request) (*core.
 	if !ok || q.Verb != engine.VerbRead || q.Help || q.Head {
 		return rooms.Pipeline.Serve(ctx, c, q)
 	}
-	id, err := rooms.Pipeline.Permit(ctx, c, core.Act{Path: q.Path, Unmetered: true, Capability: policy.CapabilityRead, Sudo: own.sudo})
+	act := core.Act{Path: q.Path, Unmetered: true, Capability: policy.CapabilityRead, Sudo: own.sudo}
+	if q.Path == metricsPath+"/others" {
+		act.Like = metricsPath
+	}
+	id, err := rooms.Pipeline.Permit(ctx, c, act)
 	if err != nil {
 		return nil, err
 	}

@@ -3,18 +3,19 @@ package userpass
 import (
 	"cmp"
 	"crypto/subtle"
+	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/authz"
 	"github.com/conclave-secrets/conclave/internal/issued"
 	"github.com/conclave-secrets/conclave/internal/plain"
 )
 
 // People choose their own passwords: the first by an invitation, and each later one by the one before. So no administrator
-// ever knows one. The path of invite does not lie below users/, because a rule for users/* may forbid the field password, and
-// whoever may invite can set one.
+// ever knows one. Whoever may invite can accept the invitation too, so mayInvite applies the rules for users/.
 
 // An invitation is part of its user's record. A new one replaces it, and any new password ends it.
 type invitation struct {
@@ -45,6 +46,9 @@ func invite(c *engine.Call, q *inviteRequest) (*inviteAnswer, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := mayInvite(c, q, name, u != nil); err != nil {
+		return nil, err
+	}
 	lasts := cmp.Or(time.Duration(q.For), invitationUsually)
 	if lasts < 0 || lasts > invitationMost {
 		return nil, &engine.InvalidError{Why: "valid_for must be 30 days at most"}
@@ -71,6 +75,30 @@ func invite(c *engine.Call, q *inviteRequest) (*inviteAnswer, error) {
 		return nil, err
 	}
 	return out, users.Put(c, name, u)
+}
+
+// mayInvite keeps an invitation within the caller's permissions on the user. A rule that spells out invite/ is enough for a new
+// user and for settings, unless a deny covers them. A wildcard is not, because it may be older than this route.
+func mayInvite(c *engine.Call, q *inviteRequest, name string, exists bool) error {
+	k, ok := c.Tx.(authz.Checker)
+	if !ok {
+		return nil
+	}
+	path, changes := c.Mount.Path+users.Path+"/"+name, map[string]any{"valid_for": nil, "password": ""}
+	denied := func(below string) bool { return k.Denied(path+below, engine.VerbWrite) }
+	rule, depth := strings.Split(k.Rule(), "/"), strings.Count(c.Mount.Path, "/")
+	mayWrite := k.MayWrite(path, !exists, changes)
+	mayConfigure := mayWrite || len(rule) > depth && strings.HasPrefix(rule[depth], "invite") && !denied("")
+	switch {
+	case !exists && !mayConfigure:
+		return &engine.DeniedError{Why: "permission denied: inviting a new user needs the permission to create that user"}
+	case !exists:
+	case denied("/password") || !mayWrite && !k.MayWrite(path+"/password", false, changes):
+		return &engine.DeniedError{Why: "permission denied: inviting an existing user needs the permission to set that user's password"}
+	case q.TokenFields != auth.TokenFields{} && !mayConfigure, (q.Policies != nil || q.OldPolicies != nil) && denied("/policies"):
+		return &engine.DeniedError{Why: "permission denied: you may not change this user's settings: invite without them"}
+	}
+	return nil
 }
 
 type acceptRequest struct {
@@ -121,6 +149,9 @@ func (m *method) change(c *engine.Call, q *changeRequest) (*struct{}, error) {
 	name, u, err := m.verify(c, &q.loginRequest)
 	if err != nil || u == nil {
 		return nil, err
+	}
+	if u.DisablePasswordChange {
+		return nil, &engine.DeniedError{Why: "this account may not change its own password: ask an administrator"}
 	}
 	if factors, ok := c.Tx.(auth.Factors); ok {
 		if err := factors.DemandFactor(new(u.login(c.Mount, name))); err != nil {

@@ -17,6 +17,8 @@ type user struct {
 	Password   string       `json:"password"` // as hasher.Hash prints it; "": the user is invited, and has none yet
 	Invitation *invitation  `json:"invitation,omitempty"`
 	SetBy      issued.Chain `json:"set_by,omitempty"` // who last reset the password, or issued the invitation that set it
+
+	DisablePasswordChange bool `json:"disable_password_change,omitempty"`
 }
 
 // maxPasswordBytes bounds a password.
@@ -36,15 +38,24 @@ type writeUserRequest struct {
 	resetFields
 	Password engine.Text `json:"password" secret:"true" doc:"the password; needed when the user is made"`
 	_        struct{}    `refuse:"password_hash" why:"send the password, which is hashed here"`
+
+	DisablePasswordChange *engine.Bool `json:"disable_password_change" doc:"forbid changing the password with the current one, as for a shared account"`
+}
+
+// A levelGate is a transaction that knows the cluster's feature level.
+type levelGate interface {
+	// EnforcesPasswordChange reports whether every node knows user.DisablePasswordChange.
+	EnforcesPasswordChange() bool
 }
 
 // userResponse is what a reader sees of a user.
 type userResponse struct {
 	engine.TokenSettings
+	DisablePasswordChange bool `json:"disable_password_change,omitempty" doc:"the user cannot change their own password"`
 }
 
 func showUser(_ *engine.Call, _ string, u *user) (*userResponse, error) {
-	return &userResponse{auth.Shown(u.TokenSettings)}, nil
+	return &userResponse{auth.Shown(u.TokenSettings), u.DisablePasswordChange}, nil
 }
 
 func (m *method) changeUser(c *engine.Call, q *writeUserRequest, name string, u *user) (*user, error) {
@@ -56,6 +67,12 @@ func (m *method) changeUser(c *engine.Call, q *writeUserRequest, name string, u 
 			return nil, errNoPassword()
 		}
 		u = &user{Made: auth.Made{Created: c.Now()}}
+	}
+	if q.DisablePasswordChange != nil {
+		u.DisablePasswordChange = bool(*q.DisablePasswordChange)
+		if gate, ok := c.Tx.(levelGate); ok && u.DisablePasswordChange && !gate.EnforcesPasswordChange() {
+			return nil, &engine.InvalidError{Why: "a node of an earlier release would ignore disable_password_change: upgrade all nodes first"}
+		}
 	}
 	if err := q.Apply(&u.TokenSettings); err != nil || q.Password == "" {
 		return u, err

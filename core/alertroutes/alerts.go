@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/anomaly"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -63,6 +64,10 @@ func search(c *core.Call, r *searchRequest) (*Found, error) {
 	if err != nil {
 		return nil, err
 	}
+	denied, err := deny.For(&c.Tokens)
+	if err != nil {
+		return nil, err
+	}
 	out := &Found{Alerts: []alerts.Alert{}, Open: alerts.CountOpen(all)}
 	var resolved []string
 	if r.Identity != "" && !strings.Contains(string(r.Identity), "*") {
@@ -77,6 +82,7 @@ func search(c *core.Call, r *searchRequest) (*Found, error) {
 	}
 	for _, a := range all {
 		a.FollowMoves(table)
+		mask(denied, &a)
 		if (state == "all" || a.State == state) && a.Severity.Rank() >= least.Rank() && (r.Kind == "" || a.Kind == string(r.Kind)) &&
 			(meant(a.Identity) || slices.ContainsFunc(a.Others, meant)) {
 			out.Alerts = append(out.Alerts, a)
@@ -108,10 +114,31 @@ func readAlert(c *core.Call, r *alertNumber) (*alerts.Alert, error) {
 		return nil, cmp.Or[error](err, &engine.NotFoundError{What: "alert"})
 	}
 	table, err := c.Mounts.Table()
-	if err == nil {
-		a.FollowMoves(table)
+	denied, failure := deny.For(&c.Tokens)
+	if err := cmp.Or(err, failure); err != nil {
+		return nil, err
 	}
-	return a, err
+	a.FollowMoves(table)
+	mask(denied, a)
+	return a, nil
+}
+
+// mask removes the secrets that the caller's policies deny from an alert. The alert stays, because it is about an identity.
+func mask(f deny.Filter, a *alerts.Alert) {
+	if !f.Active() {
+		return
+	}
+	var hidden []string
+	hides := func(path string) bool {
+		is := f.Request(path) || f.Mentions(path) // an alert has API paths, and names of honeytokens
+		if is {
+			hidden = append(hidden, path)
+		}
+		return is
+	}
+	a.Paths = slices.DeleteFunc(slices.Clone(a.Paths), hides)
+	a.Others = slices.DeleteFunc(slices.Clone(a.Others), func(about string) bool { return f.Mentions(about) })
+	a.Sentence, a.Next, a.Note = f.Text(a.Sentence, hidden...), f.Text(a.Next, hidden...), f.Text(a.Note, hidden...)
 }
 
 type acknowledgeRequest struct {
@@ -130,10 +157,16 @@ func acknowledge(c *core.Call, r *acknowledgeRequest) (*alerts.Alert, error) {
 		return nil, err
 	}
 	a, taught, err := alerts.Acknowledge(c.Upkeep.Tx, id, by, bool(r.Fine), string(r.Note))
-	if err == nil && bool(r.Fine) && !taught {
+	denied, failure := deny.For(&c.Tokens)
+	if err := cmp.Or(err, failure); err != nil {
+		return nil, err
+	}
+	if bool(r.Fine) && !taught {
 		c.Warn("nothing is learnt from alert %d, so the same will raise another", id)
 	}
-	return a, err
+	shown := *a
+	mask(denied, &shown)
+	return &shown, nil
 }
 
 const maxNote = 512

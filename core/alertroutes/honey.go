@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/engine"
@@ -73,6 +74,11 @@ func listHoney(c *core.Call, _ *struct{}) (*HoneyList, error) {
 			return nil, err
 		}
 	}
+	denied, err := deny.For(&c.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	out.Honey = slices.DeleteFunc(out.Honey, func(h Honey) bool { return denied.Secret(h.Path) })
 	slices.SortFunc(out.Honey, func(a, b Honey) int { return cmp.Compare(a.Path, b.Path) })
 	return out, nil
 }
@@ -118,6 +124,9 @@ func markHoney(c *core.Call, r *markRequest) (*Honey, error) {
 	if err != nil {
 		return nil, err
 	}
+	if denied, err := deny.For(&c.Tokens); err != nil || denied.Secret(m.Path+name) {
+		return nil, cmp.Or(err, deny.ErrSecret)
+	}
 	marks, err := alerts.AllHoney(c.Upkeep.Tx)
 	if err != nil {
 		return nil, err
@@ -157,6 +166,9 @@ func unmarkHoney(c *core.Call, r *honeyPath) (*none, error) {
 	marks, err := alerts.AllHoney(c.Upkeep.Tx)
 	if err != nil {
 		return nil, err
+	}
+	if denied, err := deny.For(&c.Tokens); err != nil || denied.Secret(string(r.Path)) || denied.Mentions(strings.TrimPrefix(string(r.Path), "/")) {
+		return nil, cmp.Or(err, deny.ErrSecret)
 	}
 	listed := func(h *alerts.Honey) bool { // also if its mount is gone
 		if m := table.ByID[h.Mount]; m != nil && !m.Row.Ending {

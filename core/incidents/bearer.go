@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
@@ -47,6 +48,13 @@ func tellBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 			return nil, invalid("since must be a time such as 2026-03-01T12:00:00Z")
 		}
 	}
+	f, err := deny.For(&c.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	if q.Identity == "" && (q.Accessor == "" && f.Read("auth/token/lookup") || q.Accessor != "" && f.Read("auth/token/lookup-accessor")) {
+		return nil, &engine.DeniedError{Why: "permission denied: your policies deny looking up tokens"}
+	}
 	if q.Identity != "" {
 		target.Keys, err = ofIdentity(c, table, q, b)
 	} else {
@@ -54,6 +62,9 @@ func tellBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if q.Identity != "" && len(b.Accessors) > 0 && f.List("auth/token/accessors/") {
+		return nil, &engine.DeniedError{Why: "permission denied: your policies deny listing the accessors of tokens"}
 	}
 	all, err := revoke.Find(&c.Leases, target)
 	if err != nil {
@@ -70,6 +81,7 @@ func tellBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 			err = addOwned(c, token.LeaseKey, seen, b)
 		}
 	}
+	b.Leases, b.Issued = without(b.Leases, f.Lease), maskedTexts(f, b.Issued, nil)
 	return b, err
 }
 

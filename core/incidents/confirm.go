@@ -28,7 +28,7 @@ type confirmRequest struct {
 
 // confirm responds with an empty stamp if the leader will not continue: the caller has not seen all steps, or cannot delegate.
 func confirm(c *core.Call, q *confirmRequest) (*incident.Stamp, error) {
-	e, err := loadEvaluation(c.Context, &c.Mounts, q.ID)
+	e, err := loadFor(c, q.ID)
 	switch {
 	case err != nil:
 		return nil, err

@@ -29,7 +29,7 @@ func evaluateIncident(c *core.Call, q *evaluateRequest) (*incident.Evaluation, e
 	if len(after) == 0 {
 		after = nil
 	}
-	e, err := loadEvaluation(c.Context, &c.Mounts, q.ID)
+	e, err := loadFor(c, q.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +38,7 @@ func evaluateIncident(c *core.Call, q *evaluateRequest) (*incident.Evaluation, e
 	if err := cmp.Or(err, e.save()); err != nil {
 		return nil, err
 	}
-	i, err := e.response()
+	i, err := e.response(c)
 	return &incident.Evaluation{Incident: i, Next: hex.EncodeToString(next)}, err
 }
 

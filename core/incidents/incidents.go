@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/incidentlist"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -80,7 +81,8 @@ func Routes() []engine.Route {
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "incidents", Summary: "List the incidents, the newest first."},
 			func(c *core.Call, _ *struct{}) (*incident.Lines, error) {
 				l, err := listIn(c.Tokens.Tx)
-				return &incident.Lines{Now: c.Now().UTC(), Incidents: l.Lines}, err
+				f, failure := deny.For(&c.Tokens)
+				return &incident.Lines{Now: c.Now().UTC(), Incidents: maskedLines(f, l.Lines)}, cmp.Or(err, failure)
 			}),
 		core.NewRoute(write("", "Open an incident with a plan. If one with its target is open, answer with that."), open),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "incidents/bearer", Summary: "Tell whose a token is, and what would end with it or with an identity."}, tellBearer),
@@ -144,7 +146,7 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 		return nil, err
 	}
 	l, err := listIn(t)
-	if err := cmp.Or(err, check(i)); err != nil {
+	if err := cmp.Or(err, check(i), checkTarget(c, i.Target), checkSteps(c, i.Steps...)); err != nil {
 		return nil, err
 	}
 	for _, line := range l.Lines {
@@ -169,7 +171,7 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 	if err := cmp.Or(e.track(visibleTo(c), time.Time{}), e.saveRecords(), lists.Put(t, "", l)); err != nil {
 		return nil, err
 	}
-	return e.response()
+	return e.response(c)
 }
 
 // makeRoom drops the oldest drill, or else the oldest closed incident. Nobody shall have to tidy up at night.
@@ -203,7 +205,7 @@ func lineOf(i *incident.Incident) incident.Line {
 
 // load returns an incident with its steps checked against the current values. It stores nothing.
 func load(c *core.Call, id string) (*incident.Incident, error) {
-	e, err := loadEvaluation(c.Context, &c.Mounts, id)
+	e, err := loadFor(c, id)
 	if err != nil {
 		return nil, err
 	}
@@ -213,7 +215,7 @@ func load(c *core.Call, id string) (*incident.Incident, error) {
 	if err := e.checkSteps(); err != nil {
 		return nil, err
 	}
-	return e.response()
+	return e.response(c)
 }
 
 func loadSteps(t *txn.Tx, id string) (*incident.Incident, error) {
@@ -252,7 +254,7 @@ type stepRequest struct {
 
 func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
 	state := incident.State(q.State)
-	i, err := loadEvaluation(c.Context, &c.Mounts, q.ID)
+	i, err := loadFor(c, q.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -262,6 +264,9 @@ func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
 		return nil, invalid("the incident has no step of this number, or the state is unknown")
 	case !i.Open() && state != incident.Undone:
 		return nil, errClosed
+	}
+	if err := checkSteps(c, i.Steps[n-1]); err != nil {
+		return nil, err
 	}
 	p := &i.Steps[n-1].Progress
 	before := p.State
@@ -282,8 +287,8 @@ type moreRequest struct {
 
 func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 	more := &incident.Incident{}
-	i, err := loadEvaluation(c.Context, &c.Mounts, q.ID)
-	switch err := cmp.Or(err, decode("incident", q.Incident, more)); {
+	i, err := loadFor(c, q.ID)
+	switch err := cmp.Or(err, decode("incident", q.Incident, more), checkSteps(c, more.Steps...)); {
 	case err != nil:
 		return nil, err
 	case !i.Open():
@@ -296,7 +301,10 @@ func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 		return nil, err
 	}
 	c.Timely()
-	return i.Incident, cmp.Or(i.track(visibleTo(c), time.Time{}), i.save(), withdraw(c, q.ID, false))
+	if err := cmp.Or(i.track(visibleTo(c), time.Time{}), i.save(), withdraw(c, q.ID, false)); err != nil {
+		return nil, err
+	}
+	return masked(c, i.Incident)
 }
 
 type evidenceRequest struct {
@@ -306,7 +314,7 @@ type evidenceRequest struct {
 
 func keepEvidence(c *core.Call, q *evidenceRequest) (*incident.Evidence, error) {
 	e := &incident.Evidence{}
-	i, err := loadSteps(c.Tokens.Tx, q.ID)
+	i, err := loadFor(c, q.ID)
 	if err := cmp.Or(err, decode("evidence", q.Evidence, e)); err != nil {
 		return nil, err
 	}
@@ -323,7 +331,7 @@ type closeRequest struct {
 }
 
 func closeIncident(c *core.Call, q *closeRequest) (*incident.Stamp, error) {
-	i, err := loadEvaluation(c.Context, &c.Mounts, q.ID)
+	i, err := loadFor(c, q.ID)
 	if err == nil {
 		_, err = i.evaluate(nil)
 	}
@@ -349,6 +357,9 @@ func removeIncident(c *core.Call, q *byID) (*struct{}, error) {
 		return nil, err
 	case l.Lines[at].Closed.At.IsZero():
 		return nil, invalid("the incident is open: close it first")
+	}
+	if err := checkTarget(c, l.Lines[at].Target); err != nil {
+		return nil, err
 	}
 	return nil, cmp.Or(drop(c.Tokens.Tx, l, at), lists.Put(c.Tokens.Tx, "", l))
 }

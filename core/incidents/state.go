@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -73,13 +74,16 @@ func (e *evaluation) followMounts() {
 	}
 }
 
-// response adds what is not stored with the plan.
-func (e *evaluation) response() (*incident.Incident, error) {
-	c, err := confirmations.Get(e.tx.Tx, strconv.Itoa(e.ID))
-	if e.Tracked = e.enabled; c != nil {
-		e.Confirmed = c.Stamp
+// response adds what is not stored with the plan, and masks what the caller's policies deny.
+func (e *evaluation) response(c *core.Call) (*incident.Incident, error) {
+	record, err := confirmations.Get(e.tx.Tx, strconv.Itoa(e.ID))
+	if err != nil {
+		return nil, err
 	}
-	return e.Incident, err
+	if e.Tracked = e.enabled; record != nil {
+		e.Confirmed = record.Stamp
+	}
+	return masked(c, e.Incident)
 }
 
 // save stages the records that have changed.

@@ -151,6 +151,23 @@ func (d *Directory) withIdentity(table *Table) []*storev1.Mount {
 
 const identityID = "identity"
 
+// Uncovered returns the built-in mounts that the mount at from hides, and that appear when it moves; to is empty for its deletion.
+func (t *Tx) Uncovered(from, to string) ([]*Mount, error) {
+	before, err := t.Table()
+	if err != nil {
+		return nil, err
+	}
+	rows := slices.DeleteFunc(slices.Clone(before.rows.Mounts), func(row *storev1.Mount) bool { return row.Path == from })
+	if to != "" {
+		rows = append(rows, &storev1.Mount{Path: to})
+	}
+	after, err := t.Cache.compileMounts(0, &storev1.MountTable{Mounts: rows})
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(after.ByPath, func(m *Mount) bool { return m.Path == to || before.ByID[m.ID] != nil }), nil
+}
+
 // routesInUse returns the compiled routes of the last table. Mounts with the same type and options share them,
 // because compiling routes takes a hundred times as long as everything else about a mount.
 func (d *Directory) routesInUse() map[string]*engine.Routes {

@@ -62,12 +62,12 @@ func answerAccess(a *asking, q *accessRequest) (*insight.Access, error) {
 		switch g := h.tokens; {
 		case h.barred && !a.Basis.Surveyed.IsZero():
 			can[h.who] = plainRead // hides the tokens that an older survey still has
-		case v.Can == "", g != nil && (v.Can == perhaps || !g.Own && (covers(g.Who) || covers(g.Role))):
+		case v.Can == "", a.denied.Account(h.who), g != nil && (v.Can == perhaps || !g.Own && (covers(g.Who) || covers(g.Role))):
 		default:
 			if g == nil && can[h.who] != plainRead {
 				can[h.who] = v.Can
 			}
-			v.LastRead = read[seenAs{h.who, h.role}]
+			v.LastRead, v.Pattern = read[seenAs{h.who, h.role}], a.pattern(v.Policy, v.Pattern)
 			found.add(v)
 		}
 	}

@@ -38,7 +38,7 @@ func answerHolders(a *asking, q *holdersRequest) (*insight.Holders, error) {
 		return nil, err
 	}
 	slices.SortStableFunc(all, func(a, b insight.Holding) int { return strings.Compare(a.Who, b.Who) }) // this is quick, because the holders come sorted
-	all = slices.DeleteFunc(all, func(h insight.Holding) bool { return q.After != "" && h.Who <= q.After })
+	all = slices.DeleteFunc(all, func(h insight.Holding) bool { return q.After != "" && h.Who <= q.After || a.denied.Account(h.Who) })
 	n := min(q.rows(), len(all))
 	for n < len(all) && all[n].Who == all[n-1].Who { // the next page begins with another name
 		n++
@@ -57,7 +57,9 @@ func answerHolders(a *asking, q *holdersRequest) (*insight.Holders, error) {
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		grants, known := grantsOf(name)
 		p := insight.PolicyRules{Name: name, Missing: !known && name != "root"}
-		if name == "root" {
+		if a.denied.Policy(name) {
+			p.Rules.More = true
+		} else if name == "root" {
 			p.Rules.Rows = []insight.PolicyRule{{Pattern: "*", Capabilities: "all", Secrets: true}}
 		} else {
 			for _, g := range grants {

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/ruling"
 	"github.com/conclave-secrets/conclave/core/timed"
 	"github.com/conclave-secrets/conclave/engine"
@@ -96,6 +97,9 @@ func addException(c *core.Call, q *exceptionRequest) (*rule.Exception, error) {
 	if err != nil {
 		return nil, err
 	}
+	if denied, err := deny.For(&c.Tokens); err != nil || denied.Secret(string(e.Path)) {
+		return nil, cmp.Or(err, deny.ErrSecret)
+	}
 	all, holding := exceptionsIn(shelf), 0
 	for _, other := range all {
 		e.ID, holding = other.ID, holding+one(other.Rule == r.Name && other.Holds(e.Made))
@@ -114,8 +118,9 @@ type exceptionID struct {
 
 func endException(c *core.Call, q *exceptionID) (*struct{}, error) {
 	shelf, err := ruling.Load(c.Tokens.Tx)
-	meant := func(e rule.Exception) bool { return strconv.Itoa(e.ID) == q.ID }
-	if err != nil || !slices.ContainsFunc(shelf.Exceptions[q.Name], meant) {
+	denied, failure := deny.For(&c.Tokens)
+	meant := func(e rule.Exception) bool { return strconv.Itoa(e.ID) == q.ID && !denied.Secret(string(e.Path)) }
+	if err := cmp.Or(err, failure); err != nil || !slices.ContainsFunc(shelf.Exceptions[q.Name], meant) {
 		return nil, cmp.Or[error](err, missing("the rule has no such exception", "see the exceptions: conclave rule exception list"))
 	}
 	return nil, cmp.Or(endExceptions(c, shelf, q.Name, meant), surveySoon(c))

@@ -29,11 +29,23 @@ func answerIdentity(a *asking, q *identityRequest) (*insight.Identity, error) {
 		return nil, err
 	}
 	out := &insight.Identity{Basis: a.Basis, Visitor: visitor(table, i, a.Basis.Now)}
+	withheld := slices.ContainsFunc(i.Policies, a.denied.Policy)
 	for _, p := range i.Paths {
+		if a.denied.Request(p.Path) {
+			withheld = true
+			continue
+		}
 		out.Paths.Rows = append(out.Paths.Rows, insight.Deed{Path: p.Path, Operation: p.Operation, Secret: givenOut(table, p), Last: p.Last})
 	}
 	out.Paths.More = i.More
 	out.Paths = out.Paths.First(maxRows)
+	if a.denied.Account(i.Who) {
+		out.Policies, withheld = []string{}, true
+	}
+	if withheld {
+		out.WhyNot = "Your policies deny its account, one of its policies, or a secret that it has used."
+		return out, nil
+	}
 	out.Narrower, out.WhyNot, err = a.narrower(i)
 	return out, err
 }

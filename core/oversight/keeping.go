@@ -69,11 +69,12 @@ func (a *asking) survey() (*Survey, error) {
 		return &Survey{}, err
 	}
 	if small {
-		return take(a.alone, a.memory, a.Basis.Now)
+		s, err := take(a.alone, a.memory, a.Basis.Now)
+		return a.visible(s), err
 	}
 	s, err := a.storedSurvey(a.look)
 	a.Surveyed, a.Pending = s.Began, s.Began.IsZero()
-	return s, err
+	return a.visible(s), err
 }
 
 // storedSurvey asks the head whether there is a new one, because that is stored with each survey and is far smaller.

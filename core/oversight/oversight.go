@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -32,9 +33,12 @@ type look struct {
 	Rights *rights.Tx
 	Tokens *tokens.Tx
 	ctx    context.Context
+	denied deny.Filter // of the caller; the leader's survey has none
 }
 
-func lookAt(ctx context.Context, t *tokens.Tx) look { return look{t.Tx, t.Mounts, t.Rights, t, ctx} }
+func lookAt(ctx context.Context, t *tokens.Tx) look {
+	return look{Tx: t.Tx, Mounts: t.Mounts, Rights: t.Rights, Tokens: t, ctx: ctx}
+}
 
 // unguarded runs read on a look. A survey reads more than a batch could guard, and no write depends on it.
 func unguarded(ctx context.Context, t *tokens.Tx, read func(look) error) error {
@@ -73,7 +77,11 @@ func beside(c *core.Call, ask func(*asking) error) error {
 		if err != nil {
 			return err
 		}
-		return ask(&asking{l, core.Remembered[memory](c), insight.Basis{Now: l.Now().UTC(), UsesSince: span.Since, RepeatsWait: !due.IsZero()}})
+		if l.denied, err = deny.For(l.Tokens); err != nil {
+			return err
+		}
+		return ask(&asking{l, core.Remembered[memory](c),
+			insight.Basis{Now: l.Now().UTC(), UsesSince: span.Since, RepeatsWait: !due.IsZero(), Withheld: l.denied.HidesSecrets()}})
 	})
 }
 

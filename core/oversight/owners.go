@@ -7,6 +7,7 @@ import (
 	"unicode"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -52,7 +53,9 @@ func ownerRoutes() []engine.Route {
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "insight/owners", Summary: "Tell who answers for which directories and secrets."},
 			func(c *core.Call, _ *struct{}) (*ownerList, error) {
 				o, err := ownersIn(c.Tokens.Tx)
-				return &ownerList{o}, err
+				denied, failure := deny.For(&c.Tokens)
+				maps.DeleteFunc(o, func(path, _ string) bool { return hidesPath(denied, path) })
+				return &ownerList{o}, cmp.Or(err, failure)
 			}),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one, Writes: true, Together: "owners",
 			Summary: "Name who answers for all secrets at or below a path. The metadata owner of a secret comes first."},
@@ -68,6 +71,9 @@ func ownerRoutes() []engine.Route {
 	}
 }
 
+// hidesPath reports whether a path is hidden as a secret or as a directory.
+func hidesPath(f deny.Filter, path string) bool { return f.Secret(path) || f.Secret(path+"/") }
+
 // setOwner removes the owner if the name is "".
 func setOwner(c *core.Call, path, name string) error {
 	p, err := lookAt(c.Context, &c.Tokens).mountOf(path)
@@ -78,9 +84,12 @@ func setOwner(c *core.Call, path, name string) error {
 	if path = strings.Trim(path, "/"); p.mount != nil && (name != "" || o[path] == "") { // the mount of an entry may be gone
 		path = strings.TrimSuffix(p.path(), "/")
 	}
-	switch {
+	denied, failure := deny.For(&c.Tokens)
+	switch err := cmp.Or(err, failure); {
 	case err != nil:
 		return err
+	case hidesPath(denied, path):
+		return deny.ErrSecret
 	case name == "":
 		delete(o, path)
 	case p.mount == nil || len(path) > 2*maxOwnerText:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/ruling"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
@@ -51,7 +52,9 @@ func listRules(c *core.Call, _ *struct{}) (*insight.Rules, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &insight.Rules{Now: c.Now().UTC(), Rules: describeRules(shelf, shelf.Rules...), Exceptions: exceptionsIn(shelf)}, nil
+	denied, err := deny.For(&c.Tokens)
+	return &insight.Rules{Now: c.Now().UTC(), Rules: describeRules(shelf, shelf.Rules...),
+		Exceptions: slices.DeleteFunc(exceptionsIn(shelf), func(e rule.Exception) bool { return denied.Secret(string(e.Path)) })}, err
 }
 
 type ruleName struct {

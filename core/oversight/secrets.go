@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -30,9 +31,9 @@ func (p place) readPath() string {
 	return p.mount.Path + p.inventory().ReadPath(p.mount.Options, p.name)
 }
 
-// item returns nil if there is none.
+// item returns nil if there is none, or if the caller's policies deny it.
 func (l look) item(p place) (*engine.Item, error) {
-	if p.name == "" || slices.Contains(strings.Split(p.name, "/"), "") {
+	if p.name == "" || slices.Contains(strings.Split(p.name, "/"), "") || l.denied.Secret(p.path()) {
 		return nil, nil
 	}
 	return p.inventory().Item(l.Mounts.Call(l.ctx, p.mount), p.name)
@@ -58,7 +59,7 @@ func (l look) mountOf(path string) (place, error) {
 	return place{m, strings.TrimSuffix(rest, "/")}, nil
 }
 
-// find finds an item by its name with or without the mount, or by the path that reads it.
+// find finds an item by its name with or without the mount, or by the path that reads it. It rejects a path that the caller's policies deny.
 func (l look) find(path string) (place, *engine.Item, error) {
 	p, err := l.mountOf(path)
 	if err != nil || p.mount == nil {
@@ -68,6 +69,9 @@ func (l look) find(path string) (place, *engine.Item, error) {
 	if name := p.mount.ItemAt(p.name); item == nil && err == nil && name != "" {
 		p.name = name
 		item, err = l.item(p)
+	}
+	if err == nil && l.denied.Secret(p.path()) {
+		err = deny.ErrSecret
 	}
 	return p, item, err
 }
@@ -173,7 +177,7 @@ func answerSecret(a *asking, q *secretPath) (*insight.Detail, error) {
 	s, failure := a.survey()
 	out := &insight.Detail{Basis: a.Basis, Secret: secret, Copies: s.copiesOf(secret.Path), Leaks: append([]engine.Leak{}, s.Leaks[secret.Path]...)}
 	for _, r := range readers.List {
-		one := insight.Reader{Who: r.Who, Name: r.Name, Role: r.Role, First: r.First, Last: r.Last, Times: r.Times, Policy: r.Policy, Pattern: r.Pattern, Networks: r.Networks}
+		one := insight.Reader{Who: r.Who, Name: r.Name, Role: r.Role, First: r.First, Last: r.Last, Times: r.Times, Policy: r.Policy, Pattern: a.pattern(r.Policy, r.Pattern), Networks: r.Networks}
 		one.Judge(r.Watched, a.Basis.Now)
 		// A suspended reader has no valid token, not even a batch token that has yet to expire, and cannot confirm.
 		suspended, failure := a.suspended(&one)

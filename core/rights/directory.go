@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/memo"
+	"github.com/conclave-secrets/conclave/internal/version"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -150,16 +151,21 @@ func (t *Tx) Policy(name string) (*policy.Policy, error) {
 // PolicyText returns a policy as it was written. One guard covers all policies, because a token may have more
 // policies than a batch may have guards.
 func (t *Tx) PolicyText(name string) (text string, ok bool, err error) {
+	p, ok, err := t.storedPolicy(name)
+	return p.GetText(), ok, err
+}
+
+func (t *Tx) storedPolicy(name string) (p *storev1.Policy, ok bool, err error) {
 	key, err := t.Barrier.Blind(txn.SpacePolicy, []string{name})
 	if err != nil {
-		return "", false, err
+		return nil, false, err
 	}
 	if _, err := t.GuardSpace(txn.SpacePolicy); err != nil {
-		return "", false, err
+		return nil, false, err
 	}
-	p := &storev1.Policy{}
+	p = &storev1.Policy{}
 	ok, err = t.Peek(key, p)
-	return p.Text, ok, err
+	return p, ok, err
 }
 
 // PolicyVersion is the revision of a policy, and guards it; 0: there is none of that name.
@@ -175,9 +181,28 @@ func (t *Tx) PolicyVersion(name string) (fsm.Revision, error) {
 	return r.Revision, nil
 }
 
-// PutPolicy stages a policy, which must parse.
+// PutPolicy stages a policy, which must parse. It counts as reviewed on this release once all nodes are upgraded.
 func (t *Tx) PutPolicy(name, text string) error {
-	return t.PutNamed(txn.SpacePolicy, &storev1.Policy{Name: name, Text: text}, name)
+	p := &storev1.Policy{Name: name, Text: text}
+	if t.View == nil || t.View.FeatureLevel() >= fsm.LevelRevocation { // there is no view while the cluster is founded
+		p.ReviewedOn = version.Source
+	}
+	return t.PutNamed(txn.SpacePolicy, p, name)
+}
+
+// ExtendPolicy is PutPolicy for a change that the server makes itself, which is no review.
+func (t *Tx) ExtendPolicy(name, text string) error {
+	p, _, err := t.storedPolicy(name)
+	if err != nil {
+		return err
+	}
+	return t.PutNamed(txn.SpacePolicy, &storev1.Policy{Name: name, Text: text, ReviewedOn: p.ReviewedOn}, name)
+}
+
+// ReviewedOn returns the release on which an administrator last wrote a policy; "": one before 0.4.0.
+func (t *Tx) ReviewedOn(name string) (string, error) {
+	p, _, err := t.storedPolicy(name)
+	return p.GetReviewedOn(), err
 }
 
 func (t *Tx) DeletePolicy(name string) error { return t.DeleteNamed(txn.SpacePolicy, name) }

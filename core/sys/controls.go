@@ -16,7 +16,7 @@ import (
 func controlRoutes() []engine.Route {
 	return []engine.Route{
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "controls/check", Sudo: true,
-			Summary: "List dangling controls, and database connections that do not verify TLS."}, checkControls),
+			Summary: "List dangling controls, policies that an upgrade has widened, and database connections that do not verify TLS."}, checkControls),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "controls/dependents", Sudo: true,
 			Summary: "List the controls that a move, conversion or deletion of a mount would affect."}, dependentControls),
 	}
@@ -62,6 +62,7 @@ func dependentControls(c *core.Call, q *dependentsRequest) (*dependentsResponse,
 
 type controlCheck struct {
 	Dangling   []controls.Finding     `json:"dangling"`
+	Widened    []controls.Finding     `json:"widened_policies" doc:"their wildcards grant routes that were added after they were last written"`
 	Unverified []unverifiedConnection `json:"unverified_connections"`
 }
 
@@ -94,6 +95,9 @@ func checkControls(c *core.Call, _ *struct{}) (*controlCheck, error) {
 		for _, path := range slices.Sorted(maps.Keys(hosts)) {
 			out.Unverified = append(out.Unverified, unverifiedConnection{m.Path + path, len(slices.DeleteFunc(hosts[path], reach.Loopback)) == 0})
 		}
+	}
+	if out.Widened, err = controls.Widened(c); err != nil {
+		return nil, err
 	}
 	out.Dangling, err = controls.Dangling(c)
 	return out, err

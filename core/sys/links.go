@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
@@ -41,12 +42,19 @@ func listLinks(c *core.Call, _ *struct{}) (*issued.Links, error) {
 	if err != nil {
 		return nil, err
 	}
+	denied, err := deny.For(&c.Tokens)
+	if err != nil {
+		return nil, err
+	}
 	out := &issued.Links{Links: []issued.ShareLink{}}
 	err = wrapped.Each(c.Tokens.Tx, func(w *wrapped.Answer) error {
 		if may, err := mayManage(c, w); err != nil || !may {
 			return err
 		}
 		l := issued.ShareLink{Accessor: w.Accessor, By: "unknown", Path: w.CreationPath, Created: w.CreatedAt.AsTime(), Expires: w.CreatedAt.AsTime().Add(w.Ttl.AsDuration())}
+		if denied.Request(l.Path) {
+			l.Path = deny.Mask
+		}
 		if len(w.Issuers) > 0 {
 			l.By = issuer.Display(table, w.Issuers[len(w.Issuers)-1])
 		}

@@ -23,6 +23,15 @@ func (*Backend) ItemAt(_ map[string]string, path string) string {
 // ReadPath implements engine.Inventory.
 func (*Backend) ReadPath(_ map[string]string, name string) string { return name }
 
+// MetadataPath returns the path dir+rest of an item's role. A deny on it, or on the listing of roles, hides the item in reports.
+func (b *Backend) MetadataPath(_ map[string]string, name string) (dir, rest string) {
+	kind, role, _ := strings.Cut(name, "/")
+	if kind == credentialDir {
+		return statics.Path + "/", role
+	}
+	return b.roles().Path + "/", role
+}
+
 // ItemNames implements engine.Roster.
 func (b *Backend) ItemNames(c *engine.Call) (names []string, err error) {
 	for _, kind := range [][2]string{{b.roles().Dir, usersDir}, {statics.Dir, credentialDir}} {

@@ -1,6 +1,7 @@
 package findings
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -57,7 +58,7 @@ func (b Backend) read(c *engine.Call, r *findingRequest) (*finding, error) {
 		return nil, err
 	}
 	f := all[i].shown(source.String(), c.Now())
-	return &f, nil
+	return &f, f.hideSecret(c)
 }
 
 // change does what a person has decided, and answers with the finding as it is then.
@@ -94,7 +95,7 @@ func (b Backend) change(c *engine.Call, r *changeRequest) (*finding, error) {
 	if _, err := s.replace(at, all); err != nil {
 		return nil, err
 	}
-	return &shown, s.save()
+	return &shown, cmp.Or(shown.hideSecret(c), s.save())
 }
 
 // decision checks what the request decides.

@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/authz"
 	"github.com/conclave-secrets/conclave/internal/held"
 )
 
@@ -124,6 +125,20 @@ func (f finding) shown(source string, now time.Time) finding {
 		f.Until = time.Time{}
 	}
 	return f
+}
+
+// hideSecret removes the path and field of the finding's secret if the caller's policies deny that secret.
+func (f *finding) hideSecret(c *engine.Call) error {
+	k, ok := c.Tx.(authz.Checker)
+	if !ok || f.Store.Path == "" {
+		return nil
+	}
+	hidden, err := k.HidesSecret(f.Store.Path)
+	if hidden {
+		f.Risk.Why = strings.ReplaceAll(f.Risk.Why, f.Store.Path, "the store")
+		f.Store = held.Note{State: f.Store.State}
+	}
+	return err
 }
 
 // rank is the place of the risk among riskWords.

@@ -225,7 +225,10 @@ func (b Backend) search(c *engine.Call, r *searchRequest) (*searchAnswer, error)
 		out.Findings = out.Findings[:limit]
 		out.After = spotOf(out.Findings[limit-1]).String()
 	}
-	return out, nil
+	for _, f := range out.Findings {
+		err = cmp.Or(err, f.hideSecret(c))
+	}
+	return out, err
 }
 
 // fitting returns how many findings fit into an answer: at least one, and at most limit.

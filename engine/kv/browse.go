@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/authz"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // Invariant: these routes name a secret only if the caller may list or read it, and its fields only if the caller may read it.
+// They show no name from a directory whose listing a rule denies.
 
 const (
 	browsedUsually = 200
@@ -95,11 +97,13 @@ func below(dir engine.Path) string {
 
 func (s sight) lists(dir string) bool { return s.c.Could(s.metadata+dir, engine.VerbList) }
 
+func (s sight) denied(dir string) bool { return authz.Denied(s.c, s.metadata+dir, engine.VerbList) }
+
 func (s sight) reads(path string) bool {
 	return s.c.Could(s.data+path, engine.VerbRead) || s.c.Could(s.metadata+path, engine.VerbRead)
 }
 
-// entering lets engine.ScanBelow into the directories where the caller has any right.
+// entering lets engine.ScanBelow into the directories where the caller has any right, unless a rule denies their listing.
 type entering struct {
 	engine.Tx
 	engine.Rights // nil: a scan asks only MayBelow
@@ -109,7 +113,7 @@ type entering struct {
 
 // MayBelow implements engine.Rights.
 func (e entering) MayBelow(dir string) bool {
-	return e.c.AnyRightBelow(e.data+e.top+dir) || e.c.AnyRightBelow(e.metadata+e.top+dir)
+	return !e.denied(e.top+dir) && (e.c.AnyRightBelow(e.data+e.top+dir) || e.c.AnyRightBelow(e.metadata+e.top+dir))
 }
 
 // scan finds the secrets below a directory that the caller sees, and whose whole paths are wanted.
@@ -138,6 +142,9 @@ func (k v2) browse(c *engine.Call, r *browseRequest) (*browseAnswer, error) {
 func (s sight) browse(dir engine.Path, r *searchRequest) (*browseAnswer, error) {
 	if len(r.Search) > searchMost {
 		return nil, &engine.InvalidError{Why: "search has more than 256 bytes"}
+	}
+	if s.denied(below(dir)) {
+		return nil, &engine.DeniedError{Why: "permission denied: your policies deny listing this directory"}
 	}
 	limit := browsedUsually
 	if r.Limit > 0 {

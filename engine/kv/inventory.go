@@ -29,6 +29,14 @@ func (Backend) ReadPath(options map[string]string, name string) string {
 	return readPrefix(options) + name
 }
 
+// MetadataPath returns the path dir+rest that describes a secret. A deny on it, or on a listing above it, hides the secret in reports.
+func (Backend) MetadataPath(options map[string]string, name string) (dir, rest string) {
+	if options["version"] == "2" {
+		dir = "metadata/"
+	}
+	return dir, name
+}
+
 // Item implements engine.Inventory.
 func (b Backend) Item(c *engine.Call, name string) (*engine.Item, error) {
 	p := engine.Path(strings.Split(name, "/"))

@@ -20,7 +20,7 @@ const gib = 1 << 30
 
 // healthy is a cluster in which nothing is wrong. Its nodes are n1, which leads, n2 and so on.
 func healthy(nodes int) *survey.Cluster {
-	c := &survey.Cluster{Time: now, Listed: true, Controls: &survey.Controls{}}
+	c := &survey.Cluster{Time: now, Listed: true, Controls: &survey.Controls{Widened: []survey.WidenedPolicy{}}}
 	for i := range nodes {
 		name := fmt.Sprint("n", i+1)
 		c.Nodes = append(c.Nodes, survey.Node{Name: name, Address: name + ":8210",
@@ -89,6 +89,7 @@ var troubles = []struct {
 	findings, words string
 }{
 	{and(unlisted, on(unreached, 1, 2, 3)), "critical reach n1 n2 n3", "refused"},
+	{func(c *survey.Cluster) { c.Controls.Widened = []survey.WidenedPolicy{{Name: "ops"}} }, "warning policies", "policy ops"},
 	{func(c *survey.Cluster) { c.Controls.Dangling = []survey.DanglingControl{{Kind: "quota", Name: "q"}} }, "warning controls", "quota q"},
 	{func(c *survey.Cluster) { c.Controls, c.ControlsFailure = nil, errors.New("timeout") }, "warning controls", "timeout"},
 	{func(c *survey.Cluster) {

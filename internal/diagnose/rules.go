@@ -147,6 +147,7 @@ var rules = []rule{
 	}), "If it replaces the original: 'conclave operator adopt'."},
 
 	{"controls", Warning, danglingControls, "Point it at what it should protect, or remove it."},
+	{"policies", Warning, widenedPolicies, nextWidened},
 	{"database-tls", Warning, unverified(false), nextTLS},
 	{"database-tls", Note, unverified(true), nextTLS},
 

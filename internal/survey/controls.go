@@ -13,11 +13,15 @@ const ControlsPath = "sys/controls/check"
 // Controls is the response at ControlsPath.
 type Controls struct {
 	Dangling   []DanglingControl      `json:"dangling"`
+	Widened    []WidenedPolicy        `json:"widened_policies"`
 	Unverified []UnverifiedConnection `json:"unverified_connections"`
 }
 
 // A DanglingControl refers to something that does not exist.
 type DanglingControl struct{ Kind, Name, Detail string }
+
+// A WidenedPolicy grants routes that were added after it was last written.
+type WidenedPolicy struct{ Name, Detail string }
 
 // An UnverifiedConnection leads to a database whose TLS certificate is not verified.
 type UnverifiedConnection struct {

@@ -18,6 +18,8 @@ type Settings struct {
 	Listeners   []Listener `json:"listeners"`
 	Storage     Storage    `json:"storage"`
 	Autopilot   Autopilot  `json:"-"`
+	// Hides reports whether an API path names a secret that the caller's policies deny; nil: none does.
+	Hides func(path string) bool `json:"-"`
 }
 
 // A Listener is where clients of Vault reach a node.
@@ -88,10 +90,14 @@ func (f *flights) begin(r *http.Request) (end func()) {
 	return func() { f.all.Delete(number) }
 }
 
-func (f *flights) list() map[string]any {
+func (f *flights) list(hides func(path string) bool) map[string]any {
 	all := map[string]any{}
 	f.all.Range(func(number, one any) bool {
-		all[strconv.FormatUint(number.(uint64), 10)] = one
+		shown := *one.(*flight)
+		if hides != nil && hides(strings.TrimPrefix(shown.Path, "/v1/")) {
+			shown.Path = "(denied)"
+		}
+		all[strconv.FormatUint(number.(uint64), 10)] = shown
 		return true
 	})
 	return all
@@ -99,9 +105,10 @@ func (f *flights) list() map[string]any {
 
 // inFlight lists the requests that are being answered, this one among them.
 func (h *handler) inFlight(w http.ResponseWriter, r *http.Request) {
-	if _, err := h.settings(r); err != nil {
+	s, err := h.settings(r)
+	if err != nil {
 		h.refuse(w, err)
 		return
 	}
-	write(w, http.StatusOK, h.flights.list())
+	write(w, http.StatusOK, h.flights.list(s.Hides))
 }

@@ -80,10 +80,11 @@ func accountOf(v *ui.Visit, named bool) (account, error) {
 }
 
 type accountSettings struct {
-	Policies  []string            `json:"token_policies"`
-	NoDefault bool                `json:"token_no_default_policy"`
-	Groups    map[string][]string `json:"group_policies"`
-	Warnings  []string            `json:"-"`
+	Policies         []string            `json:"token_policies"`
+	NoDefault        bool                `json:"token_no_default_policy"`
+	Groups           map[string][]string `json:"group_policies"`
+	NoPasswordChange bool                `json:"disable_password_change"`
+	Warnings         []string            `json:"-"`
 }
 
 func (a account) read(v *ui.Visit) (settings accountSettings, err error) {
@@ -207,6 +208,8 @@ func changeAccount(v *ui.Visit) error {
 		return makeSecretID(v, a)
 	case v.Form.Has("unlock"):
 		done, err = "Failed sign-ins are forgotten, so the user can try again.", v.Write(a.Path()+"/unlock", nil, nil)
+	case v.Form.Has("disable-password-change"):
+		done, err = "The setting is saved.", v.Write(a.Path(), map[string]bool{"disable_password_change": v.Form.Get("disable-password-change") == "true"}, nil)
 	case v.Form.Has("policies"):
 		done = "The policies are saved. They hold from the next login."
 		err = v.Write(a.Path(), map[string]any{"token_policies": namesTyped(v.Form.Get("policies")), "token_policies_before": append([]string{}, v.Form["before"]...)}, nil)
@@ -345,6 +348,10 @@ const accountTemplates = `
   <dt>Login</dt><dd>{{$a.Noun}} at {{text $a.Mount.Path}}</dd>
   {{with $d.RoleID}}<dt>Role id</dt><dd><code id="role-id">{{.}}</code> <button class="small" data-copy-of="role-id" data-script hidden>Copy the role id</button>
     <div class="quiet">The application logs in with this and a secret id, as a person does with a name and a password.</div></dd>{{end}}
+  {{if eq $a.Mount.Type "userpass"}}{{$off := $d.Settings.NoPasswordChange}}<dt>Password</dt><dd><form method="post" action="{{$a.Link}}">{{.Hidden}}
+    {{if $off}}Only an administrator can change it.{{else}}Anybody who knows it can change it.{{end}}
+    {{if $d.Changes}}<button class="small" name="disable-password-change" value="{{not $off}}">{{if $off}}Allow{{else}}Forbid{{end}} self-service changes</button>{{end}}
+  </form></dd>{{end}}
   <dt>Policies</dt><dd>{{template "policy-links" $d.InForce}}</dd>
   {{range $group, $names := $d.Settings.Groups}}<dt>In a group</dt><dd>{{text $group}} also gets {{template "policy-links" $names}}, which is not counted below</dd>{{end}}
 </dl>

@@ -10,11 +10,13 @@
 package controls
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -52,7 +54,13 @@ func run(c *core.Call, change Change) (k *check, err error) {
 	if k.table, err = c.Mounts.Table(); err == nil {
 		err = change(k)
 	}
-	return k, err
+	denied, failure := deny.For(&c.Tokens)
+	for i, f := range k.found {
+		if f.Kind == "policy" && denied.Policy(f.Name) {
+			k.found[i].Detail = "it is affected, and your policies deny reading it: ask somebody who may"
+		}
+	}
+	return k, cmp.Or(err, failure)
 }
 
 // Preview returns what Apply would do, and stages nothing.

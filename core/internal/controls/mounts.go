@@ -24,7 +24,7 @@ func MoveMount(m *storev1.Mount, to string) Change {
 			return nil
 		}
 		all := moved(m.Path, to)
-		err := cmp.Or(k.relocatePolicies(all, false, to), k.relocateRules(all[0]), k.relocateQuotas(all[0]), k.relocatePartners(all[0]),
+		err := cmp.Or(k.uncovered(m.Path, to), k.relocatePolicies(all, false, to), k.relocateRules(all[0]), k.relocateQuotas(all[0]), k.relocatePartners(all[0]),
 			k.freezeExemptions(m.Path), k.rebind(to, m.Accessor))
 		if err == nil && len(k.writes) > 0 && strings.HasPrefix(to, mounts.IdentityPath) { // copied rules would later apply to entities and groups
 			return &engine.InvalidError{Why: "controls cannot be carried to " + mounts.IdentityPath + ": choose another path"}
@@ -49,7 +49,7 @@ func CreateMount(m *storev1.Mount) Change {
 // DeleteMount is the deletion of a mount.
 func DeleteMount(m *storev1.Mount) Change {
 	return func(k *check) error {
-		err := k.pathControls(trimmed(m.Path))
+		err := cmp.Or(k.uncovered(m.Path, ""), k.pathControls(trimmed(m.Path)))
 		if strings.HasPrefix(m.Path, mounts.AuthPrefix) {
 			return cmp.Or(err, k.deleteAuthMethod(m))
 		}
@@ -59,6 +59,28 @@ func DeleteMount(m *storev1.Mount) Change {
 		}
 		return cmp.Or(err, failure)
 	}
+}
+
+// uncovered names the grants that apply to a built-in mount once the mount that hides it has moved, or with to == "" is deleted.
+func (k *check) uncovered(from, to string) error {
+	builtIn, err := k.c.Mounts.Uncovered(from, to)
+	if err != nil || len(builtIn) == 0 {
+		return err
+	}
+	all, err := k.policies()
+	for _, m := range builtIn {
+		for _, p := range all {
+			grants := where(p.blocks, func(b policy.Block) bool {
+				rest, matches := below(b.Pattern, trimmed(m.Path))
+				return matches && !denies(b) && m.Routes.Meets(strings.TrimPrefix(rest, "/"))
+			})
+			if len(grants) > 0 {
+				k.name("policy", p.name, "%s then grants access to the built-in %s (%s): remove or narrow it unless that is intended",
+					describe(grants), m.Path, m.Row.Description)
+			}
+		}
+	}
+	return err
 }
 
 // pathControls names the controls for the path of a mount that is deleted.

@@ -127,7 +127,7 @@ func (k *check) relocatePolicy(p storedPolicy, blocks []*placedBlock, target str
 	} else if text == p.text {
 		return nil
 	}
-	k.carry(func() error { return k.c.Rights.PutPolicy(p.name, text) }, "policy", p.name,
+	k.carry(func() error { return k.c.Rights.ExtendPolicy(p.name, text) }, "policy", p.name,
 		"extended to %s for %s; update your own copy of the policy, too", target, describe(slices.Concat(byFate[copied], byFate[copiedAsDeny])))
 	if len(byFate[copiedAsDeny]) > 0 {
 		k.name("policy", p.name, "denies the new paths of %s, because parameter constraints do not apply to kv 2 fields", describe(byFate[copiedAsDeny]))

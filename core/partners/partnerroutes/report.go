@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/usage"
@@ -137,10 +138,14 @@ func report(c *core.Call, q *named) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	denied, err := deny.For(&c.Tokens)
+	if err != nil {
+		return nil, err
+	}
 	done = cmp.Or(done, &usage.Identity{})
 	out := &Report{Terms: shown.Terms, Made: c.Now().UTC(), Reads: []Read{}, More: done.More}
 	for _, used := range done.Paths {
-		if used.Operation != usage.Read || used.Failed {
+		if used.Operation != usage.Read || used.Failed || denied.Request(used.Path) {
 			continue
 		}
 		r, err := readOf(c, table, shown.Identity, used)

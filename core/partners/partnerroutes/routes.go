@@ -252,6 +252,9 @@ func replaceToken(c *core.Call, q *named) (*core.Reply, error) {
 	if p.Token == nil {
 		return nil, invalid("this partner has a login of its own, and gets its tokens there")
 	}
+	if err := mayShare(c, p); err != nil {
+		return nil, err
+	}
 	if err := partners.RevokeToken(c.Tokens.Tx, p); err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/timed"
 	"github.com/conclave-secrets/conclave/engine"
@@ -68,7 +69,16 @@ func (f termFields) apply(c *core.Call, p *partners.Partner) (err error) {
 	if _, err := p.Policy(); err != nil {
 		return invalid("a path is no pattern that a policy could have: * stands only at the end, and + for a whole segment")
 	}
-	return nil
+	return mayShare(c, p)
+}
+
+// mayShare rejects terms that reach a path which the caller's policies deny, because the caller could read there as the partner.
+func mayShare(c *core.Call, p *partners.Partner) error {
+	denied, err := deny.For(&c.Tokens)
+	if err == nil && slices.ContainsFunc(p.Paths, denied.Overlaps) {
+		err = &engine.DeniedError{Why: "permission denied: your policies deny some of the secrets at the partner's paths: narrow the paths, or ask somebody else"}
+	}
+	return err
 }
 
 func setEnd(c *core.Call, field string, sent *engine.Text, to *time.Time) (err error) {

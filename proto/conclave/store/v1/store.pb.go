@@ -1040,9 +1040,11 @@ func (x *AuditedHeader) GetHashed() bool {
 
 // Policy is a policy as it was written.
 type Policy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Text  string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// The release on which an administrator last wrote an ACL policy; empty: one before 0.4.0. Feature level 8.
+	ReviewedOn    string `protobuf:"bytes,3,opt,name=reviewed_on,json=reviewedOn,proto3" json:"reviewed_on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1087,6 +1089,13 @@ func (x *Policy) GetName() string {
 func (x *Policy) GetText() string {
 	if x != nil {
 		return x.Text
+	}
+	return ""
+}
+
+func (x *Policy) GetReviewedOn() string {
+	if x != nil {
+		return x.ReviewedOn
 	}
 	return ""
 }
@@ -2916,10 +2925,12 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +
 	"\rAuditedHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06hashed\x18\x02 \x01(\bR\x06hashed\"0\n" +
+	"\x06hashed\x18\x02 \x01(\bR\x06hashed\"Q\n" +
 	"\x06Policy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\x82\x03\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1f\n" +
+	"\vreviewed_on\x18\x03 \x01(\tR\n" +
+	"reviewedOn\"\x82\x03\n" +
 	"\x05Quota\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x19\n" +

@@ -1,0 +1,51 @@
+package core
+
+import (
+	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/authz"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+var _ authz.Checker = (*mounted)(nil)
+
+func (t *mounted) Denied(path string, v engine.Verb) bool {
+	return t.Tokens.Who != nil && t.Tokens.Who.ACL.Decide(policy.Request{Path: path, Capability: rights.CapabilityOf(v)}).Why == policy.Denied
+}
+
+func (t *mounted) HidesSecret(path string) (bool, error) {
+	f, err := deny.For(&t.Tokens)
+	return err != nil || f.Secret(path), err
+}
+
+func (t *mounted) MayWrite(path string, creates bool, changes map[string]any) bool {
+	if t.asked == nil {
+		return false
+	}
+	other := *t.asked
+	other.access.Path, other.access.Capability = path, policy.CapabilityUpdate
+	other.access.Parameters = func(yield func(string, any) bool) {
+		for name, value := range t.asked.access.Parameters {
+			if _, changed := changes[name]; !changed && !yield(name, value) {
+				return
+			}
+		}
+		for name, value := range changes {
+			if value != nil && !yield(name, value) {
+				return
+			}
+		}
+	}
+	if creates {
+		other.access.Capability = policy.CapabilityCreate
+	}
+	return t.decide(&other).Allowed
+}
+
+func (t *mounted) Rule() string {
+	if t.asked == nil {
+		return ""
+	}
+	return t.decide(t.asked).Pattern
+}

@@ -1,0 +1,69 @@
+package controls
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/widening"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/version"
+)
+
+// Widened lists the policies whose wildcards grant routes that were added after an administrator last wrote them.
+func Widened(c *core.Call) ([]Finding, error) {
+	return Preview(c, func(k *check) error {
+		var all []engine.Mount
+		for _, m := range k.table.ByPath {
+			all = append(all, m.Mount)
+		}
+		routes := widening.In(all)
+		names, err := c.Rights.Policies()
+		if err != nil {
+			return err
+		}
+		for _, name := range names {
+			if err := k.widened(name, routes); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (k *check) widened(name string, routes []widening.Route) error {
+	reviewedOn, err := k.c.Rights.ReviewedOn(name)
+	if err != nil || reviewedOn == version.Source {
+		return err
+	}
+	p, err := k.c.Rights.Policy(name)
+	if err != nil || p == nil {
+		return err
+	}
+	var texts []string
+	byRelease := map[string][]string{}
+	for _, r := range widening.Gains(p, reviewedOn, routes) {
+		byRelease[r.Release] = append(byRelease[r.Release], k.area(r.Path))
+	}
+	for _, r := range slices.Backward(routes) {
+		if areas := byRelease[r.Release]; areas != nil {
+			slices.Sort(areas)
+			texts = append(texts, strings.Join(slices.Compact(areas), ", ")+" (added in "+r.Release+")")
+			delete(byRelease, r.Release)
+		}
+	}
+	if texts != nil {
+		k.name("policy", name, "its wildcards grant routes in %s", strings.Join(texts, "; "))
+	}
+	return nil
+}
+
+// area shortens the path of a route to its mount and the next segment, such as sys/insight.
+func (k *check) area(path string) string {
+	m, rest := k.table.Find(path)
+	if first, _, _ := strings.Cut(rest, "/"); m.Path != mounts.IdentityPath && !strings.HasPrefix(first, "{") {
+		return m.Path + first
+	}
+	return m.Path
+}

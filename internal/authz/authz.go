@@ -1,0 +1,24 @@
+// Package authz lets an engine apply the caller's policies for other paths than that of the request. A route needs this if it reveals
+// or changes the same thing as another route, because a deny on that route must hold for both. Package core implements Checker.
+package authz
+
+import "github.com/conclave-secrets/conclave/engine"
+
+// A Checker is a transaction that knows the caller's policies. Its paths include the mount.
+type Checker interface {
+	// Denied reports whether a rule with deny decides a request. A missing rule or capability is no deny.
+	Denied(path string, v engine.Verb) bool
+	// HidesSecret reports whether a deny hides a secret, such as secret/app/db.
+	HidesSecret(path string) (bool, error)
+	// MayWrite reports whether the policies would allow a write to another path. It has the request's parameters with
+	// some changes, of which nil removes one.
+	MayWrite(path string, creates bool, changes map[string]any) bool
+	// Rule returns the pattern of the rule that has allowed the request. It is empty for root.
+	Rule() string
+}
+
+// Denied is Checker.Denied for a path in the mount of a call.
+func Denied(c *engine.Call, path string, v engine.Verb) bool {
+	k, ok := c.Tx.(Checker)
+	return ok && k.Denied(c.Mount.Path+path, v)
+}
