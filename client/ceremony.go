@@ -57,9 +57,10 @@ type Agreement struct {
 	Complete                bool
 	PeerUnseal              *PeerUnsealTerms // of AllowPeerUnseal
 	// What is told once:
-	OneTimePassword Token   // for the custodian who begins a root token; see DecodeRootToken
-	EncodedToken    string  // for the custodian with the last share; armored if there is a recipient
-	Shares          []Share // the new ones, for the custodian with the last old one; armored if there are recipients
+	Warnings        []string // for the custodian who completes a rekey: nodes that did not get the new root key
+	OneTimePassword Token    // for the custodian who begins a root token; see DecodeRootToken
+	EncodedToken    string   // for the custodian with the last share; armored if there is a recipient
+	Shares          []Share  // the new ones, for the custodian with the last old one; armored if there are recipients
 }
 
 // Terms are what custodians are asked to agree on.
@@ -122,6 +123,7 @@ func agreement(s *conclavev1.CeremonyStatus, err error) (Agreement, error) {
 		BeganAt: timeFromProto(s.GetBeganAt()), BeganFrom: s.GetBeganFrom(), ExpiresAt: timeFromProto(s.GetExpiresAt()),
 		Recipients: s.GetRecipients(), NewShares: int(s.GetNewShares()), NewThreshold: int(s.GetNewThreshold()),
 		Verifying: s.GetVerifying(), Complete: s.GetComplete(), OneTimePassword: NewToken(s.GetOtp()), EncodedToken: s.GetEncodedToken(),
+		Warnings: s.GetWarnings(),
 	}
 	if p := s.GetPeerUnseal(); p != nil {
 		out.PeerUnseal = &PeerUnsealTerms{p.GetNewNodes(), p.GetAddresses(), p.GetWithin().AsDuration()}

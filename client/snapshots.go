@@ -85,6 +85,8 @@ type Restored struct {
 	CAPEM       []byte // what clients of the cluster must trust now; empty: as before
 	// AccessChanges lists who may regain access in a running cluster. A node of an earlier release lists nothing.
 	AccessChanges []AccessChange
+	// SchedulesKept says that a running cluster keeps its present backup schedules. A node of an earlier release restores the snapshot's.
+	SchedulesKept bool
 }
 
 // An AccessChange is one way in which a restore may give access back.
@@ -144,7 +146,8 @@ func (s Snapshots) restore(ctx context.Context, file io.ReadSeeker, first *concl
 	for _, c := range answer.GetAccessChanges() {
 		changes = append(changes, AccessChange{c.GetKind(), c.GetName(), c.GetDetail()})
 	}
-	return Restored{answer.GetClusterId(), answer.GetIndex(), timeFromProto(answer.GetTakenAt()), answer.GetQuarantined(), answer.GetCaPem(), changes}, nil
+	return Restored{answer.GetClusterId(), answer.GetIndex(), timeFromProto(answer.GetTakenAt()), answer.GetQuarantined(), answer.GetCaPem(), changes,
+		answer.GetSchedulesKept()}, nil
 }
 
 // restorePiece is how much of a snapshot one message has, in bytes.

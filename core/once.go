@@ -237,6 +237,9 @@ func (a *attempt) runOnce(t *tx, r *request, lease fsm.Key, look bool) error {
 	if a.reply.again || !t.Writes || !r.writes && len(t.Batch.Operations) == 0 { // it goes on, or changes nothing
 		return nil
 	}
+	if t.Unstorable {
+		return nil
+	}
 	if a.reply.streams() { // only a read answers one, and to repeat it only costs the token another use
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/inquiry"
+	"github.com/conclave-secrets/conclave/core/internal/handover"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
@@ -23,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/seal"
 )
 
 // Pipeline carries out requests. Every request of every transport takes the same steps in the
@@ -42,9 +44,10 @@ type Pipeline struct {
 	watches   *watches
 	tally     *tally
 	others    *inquiry.Desk
+	handover  *handover.Node
 }
 
-// Options is what a Pipeline is made of. All fields but the last three are required.
+// Options is what a Pipeline is made of. The fields after Writable are optional.
 type Options struct {
 	Gate   *Gate
 	Ledger Ledger
@@ -56,8 +59,10 @@ type Options struct {
 	MaxFailures int
 	// LocalReads is how long a node that hears no leader may answer reads from its own state. 0: for ever.
 	LocalReads time.Duration
-	// Others asks the other members. nil: there are none.
+	// Others asks the other members. nil: there are none. NewPipeline adds the topic of rekeys to it.
 	Others *inquiry.Desk
+	// StoreRootKey makes this node's auto-unseal copies of the root key of next durable, before a rekey is committed. nil: it has none.
+	StoreRootKey func(ctx context.Context, next *seal.Barrier) error
 }
 
 func NewPipeline(o Options) *Pipeline {
@@ -72,6 +77,13 @@ func NewPipeline(o Options) *Pipeline {
 		strangers: newStrangers(o.Clock, o.MaxFailures),
 		tally:     counts,
 		others:    o.Others,
+		handover:  &handover.Node{Desk: o.Others, Barrier: o.Gate.Barrier, Store: o.StoreRootKey},
+	}
+	if o.Others != nil {
+		if o.Others.Topics == nil {
+			o.Others.Topics = map[string]inquiry.Answerer{}
+		}
+		o.Others.Topics[handover.Topic] = inquiry.With(p.handover.Answer)
 	}
 	p.watches = newWatches(o.Ledger, func() (*fsm.View, error) {
 		if _, err := p.gate.open(); err != nil {

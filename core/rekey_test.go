@@ -153,18 +153,18 @@ func TestRekeyMissed(t *testing.T) {
 	t.Parallel()
 	c := newCouncil(t)
 	made := c.rekeyed(&conclavev1.BeginCeremonyRequest{SkipVerification: true})
-	if err := c.nodes[0].FollowSeal(t.Context()); err != nil {
+	if err := c.nodes[1].FollowSeal(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	c.ledger.advance(custody.CeremonyTime + time.Second)
 	c.works(string(c.root.Token.Expose()))
-	if err := c.nodes[1].look(t.Context(), func(tx *tx) error { return tx.Custody.RotateKey() }); err == nil {
+	if err := c.nodes[0].look(t.Context(), func(tx *tx) error { return tx.Custody.RotateKey() }); err == nil {
 		t.Error("it makes a data key, which the others could not open")
 	}
 	began := c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rekey, Share: made.Shares[0]})
-	_, err := c.give(1, began, made.Shares[1])
+	_, err := c.give(0, began, made.Shares[1])
 	want(t, err, conclavev1.Reason_REASON_CONFLICT)
-	if again := c.mustGive(0, began, made.Shares[1]); !again.Verifying {
+	if again := c.mustGive(1, began, made.Shares[1]); !again.Verifying {
 		t.Errorf("the node that has followed came to %v", again)
 	}
 }

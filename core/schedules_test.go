@@ -438,3 +438,22 @@ func (a *depot) endure(rounds int, dice *rand.Rand, faults []fault) {
 		t.Error("a log has a credential")
 	}
 }
+
+// A restore keeps today's schedules: a newer one goes on making snapshots, and a deleted one does not return.
+func TestRestoreKeepsSchedules(t *testing.T) {
+	t.Parallel()
+	a := newDepot(t)
+	a.raise()
+	schedule := func(name string) {
+		a.must(a.root, write, autoConfig+name, fmt.Sprintf(`{"interval": "24h", "retain": 2, "storage_type": "local", "path_prefix": %q}`, t.TempDir()))
+	}
+	schedule("deleted")
+	image := a.image()
+	a.must(a.root, engine.VerbDelete, autoConfig+"deleted", "")
+	schedule("newer")
+	a.round(t.Context(), 0, 0)
+	a.goBack(image)
+	if s := a.round(t.Context(), 0, 24*time.Hour); s.Name != "newer" || len(s.Runs.GetKept()) != 2 {
+		t.Errorf("a day after the restore: %v", s)
+	}
+}

@@ -56,6 +56,10 @@ type wrappedAuth struct {
 // wrap stages the wrapped answer and returns a reply with the token for it. The stored answer has the view's
 // index and time, because it must be in the batch before the commit can tell others.
 func (t *tx) wrap(answer reply) (reply, error) {
+	if t.Unstorable {
+		return reply{}, &engine.InvalidError{Why: "this response cannot be wrapped, because the old keys would decrypt it: " +
+			"send the request without wrapping, and use pgp_keys to encrypt new shares"}
+	}
 	w := answer.wrap
 	answer.finish(engine.Commit{Index: t.View.Index(), Time: t.Now()})
 	body, err := encodeWrapped(w.reply)

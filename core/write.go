@@ -140,6 +140,7 @@ func (w *writing) attempt(ctx context.Context, atLeast uint64) (a attempt, err e
 	err = w.p.lookAt(ctx, w.keys, max(atLeast, w.turn.after()), func(t *tx) error {
 		defer span.Step(ctx, "evaluate").End(false)
 		t.account, t.continued, t.Mounts.Answers, t.pipeline, t.Ledger = w.account, w.r.continued, &w.r.answers, w.p, w.p.ledger
+		t.Custody.Handover = w.p.handover
 		a.index, a.batch = t.View.Index(), &t.Batch
 		a.commit = engine.Commit{Index: a.index, Time: t.Now()}
 		err := a.evaluate(t, w.r, receiptLease, atLeast > 0)

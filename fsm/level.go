@@ -73,6 +73,8 @@ const (
 	LevelIAMRole uint64 = 8
 	// LevelRevocation is the first level at which credentials record their issuer, and secrets the fingerprints of their fields.
 	LevelRevocation uint64 = 8
+	// LevelHandover is the first level at which a rekey adds a data key, and its root key is not stored in the log.
+	LevelHandover uint64 = 8
 )
 
 // maxVersionName bounds the name of a version in the meta row, in bytes.

@@ -48,6 +48,8 @@ type Barrier struct {
 	mu   sync.RWMutex // held for reading throughout every use of a key
 	keys *openKeys    // nil: sealed
 	ask  func() error // see Interrupt; nil: nobody interrupts
+
+	staged []staged // oldest first; see Stage
 }
 
 // openKeys are the ciphers of one keyring, built once: an AES key schedule costs
@@ -274,7 +276,7 @@ func (b *Barrier) RotateData(cfg Config) (Config, error) {
 
 // Rekey makes new shares, and a new root key, for the keyring of this barrier, which cfg must be the
 // committed Config of. The barrier goes on as it was. Once the new Config is committed, every unsealed
-// node calls AdoptRekeyed, this one included.
+// node calls Adopt if it has staged the new root key, and otherwise AdoptRekeyed.
 func (b *Barrier) Rekey(cfg Config, shares, threshold int) (*Initialised, error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
@@ -286,9 +288,19 @@ func (b *Barrier) Rekey(cfg Config, shares, threshold int) (*Initialised, error)
 
 // Adopt goes over to the keyring of a committed Config. On error the barrier
 // goes on as it was; see Keyring.Reopen for which. A Config of another cluster
-// gives ErrConfigAltered.
+// gives ErrConfigAltered. It follows a rekey whose root key was staged.
 func (b *Barrier) Adopt(cfg Config) error {
-	return b.adopt(cfg, func(k *Keyring) (*Keyring, error) { return k.Reopen(cfg) })
+	return b.adopt(cfg, func(k *Keyring) (*Keyring, error) {
+		if cfg.Generation <= k.generation {
+			return k.Reopen(cfg)
+		}
+		root, err := b.stagedRoot(cfg)
+		if err != nil {
+			return nil, err
+		}
+		defer root.Wipe()
+		return k.reopen(cfg, root)
+	})
 }
 
 // AdoptRekeyed is Adopt after a rekey, with the root key that it has made. root is copied.
@@ -315,7 +327,7 @@ func (b *Barrier) adopt(cfg Config, open func(*Keyring) (*Keyring, error)) error
 	}
 	old := b.keys
 	b.keys = keys
-	return old.wipe()
+	return errors.Join(old.wipe(), b.unstage(func(s staged) bool { return s.generation <= cfg.Generation }))
 }
 
 // Lacks tells whether a committed Config has data keys that this barrier has not.
@@ -346,5 +358,5 @@ func (b *Barrier) Wipe() error {
 	}
 	keys := b.keys
 	b.keys = nil
-	return keys.wipe()
+	return errors.Join(keys.wipe(), b.unstage(func(staged) bool { return true }))
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 )
 
-// sealPace is the time between two looks at the seal's configuration. After a rekey, the ledger keeps the way to the new keys for an hour.
+// sealPace is the time between two looks at the seal's configuration.
 const sealPace = time.Second
 
 // followSeal has this node go over to the newest keys while it is unsealed, until the member is closed: also if nobody
@@ -37,7 +37,7 @@ func (n *Node) lookAtSeal(ctx context.Context, m *member) {
 		}
 		err := m.rooms.Pipeline.FollowSeal(ctx)
 		if errors.Is(err, txn.ErrLeftBehind) {
-			m.logger.Error("the node is sealed: unseal it with the newest shares", "error", err)
+			m.logger.Error("the node is sealed: unless it auto-unseals now, unseal it with the newest shares", "error", err)
 			if err = m.forgetKeys(); err == nil {
 				n.showSealed(ctx, m, true)
 			}

@@ -17,6 +17,7 @@ func (m *member) newDesk(numbers func(context.Context) metrics.Samples) *inquiry
 	return &inquiry.Desk{
 		Self:  m.id.NodeID,
 		Key:   func(nonce string) ([]byte, error) { return m.gate.Vouch("inquiry", nonce) },
+		Name:  m.node.NameOf,
 		Carry: m.node.Inquire,
 		Others: func() (ids []string) {
 			for _, other := range m.node.Members() {

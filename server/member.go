@@ -550,7 +550,7 @@ func (m *member) openRooms() {
 	m.desk = m.newDesk(m.ofProcess)
 	p := core.NewPipeline(core.Options{
 		Gate: m.gate, Ledger: ledger{m.node, m.machine}, Clock: clock, Rand: rand.Reader, Writable: m.auditing.writable,
-		MaxFailures: m.cfg.Limits.MaxFailures, LocalReads: m.cfg.Limits.LocalReads, Others: m.desk,
+		MaxFailures: m.cfg.Limits.MaxFailures, LocalReads: m.cfg.Limits.LocalReads, Others: m.desk, StoreRootKey: m.stageRootKey,
 	})
 	m.rooms = &grpc.Rooms{
 		Pipeline:  p,

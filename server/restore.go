@@ -187,7 +187,8 @@ func (n *Node) goBack(ctx context.Context, m *member, c core.Caller, o core.Rest
 			n.logger.Warn("the cluster went back to a snapshot; write again what is still needed of the later changes, which the audit log lists", "taken", taken.about.Conclave.TakenAt, "index", index,
 				"keep_access", o.KeepAccess, "access_changes", len(changes))
 		}
-		answer = &conclavev1.RestoreSnapshotResponse{ClusterId: taken.about.Conclave.ClusterID, Index: index, TakenAt: timestamppb.New(taken.about.Conclave.TakenAt), AccessChanges: changes}
+		answer = &conclavev1.RestoreSnapshotResponse{ClusterId: taken.about.Conclave.ClusterID, Index: index, TakenAt: timestamppb.New(taken.about.Conclave.TakenAt),
+			AccessChanges: changes, SchedulesKept: true}
 		return nil
 	})
 	return answer, err

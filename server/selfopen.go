@@ -37,6 +37,11 @@ func (s *selfOpener) look(ctx context.Context, m *member) (opened bool) {
 // forget seals the node for longer than until its next restart: until custodians open it.
 func (s *selfOpener) forget(forgetKeys func() error) error { return s.opener.Forget(forgetKeys) }
 
+// stageRootKey stores auto-unseal copies for a rekey that is about to be committed.
+func (m *member) stageRootKey(ctx context.Context, next *seal.Barrier) error {
+	return m.opener.opener.Stage(ctx, next, m.id.NodeID)
+}
+
 // providers tells how each provider has answered last. It calls none.
 func (s *selfOpener) providers() []auto.Status { return s.opener.Statuses() }
 

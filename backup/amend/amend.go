@@ -7,6 +7,7 @@
 //	incidents                                      a restore may be one of their steps
 //	approvals and partners                         what was used, refused or ended must not hold again
 //	alerts, honey secrets, channels                or a restore would wipe the traces of an attack
+//	backup schedules                               or a restore would stop the backups, and forget which files exist
 //	invitations, secret ids, MFA codes             what works once must not work twice (KeepUsed)
 //	credentials of outside systems                 they are what those systems have
 //	mounts with users in outside systems           without their configuration nobody could remove the users
@@ -49,7 +50,7 @@ func Present(now *mounts.Tx, then *fsm.Machine) (*Plan, error) {
 	for _, space := range []fsm.Space{txn.SpaceAuthority, txn.SpaceAnchor, txn.SpaceCeremony, txn.SpaceOff, txn.SpaceEnded, txn.SpaceRevoked,
 		txn.SpaceUse, txn.SpaceIncident,
 		txn.SpaceApproval, txn.SpacePartner,
-		txn.SpaceAlert, txn.SpaceSpent,
+		txn.SpaceAlert, txn.SpaceSpent, txn.SpaceSchedule,
 	} {
 		p.Stay = append(p.Stay, fsm.Staying{Prefix: fsm.Key{byte(space)}})
 	}

@@ -291,7 +291,7 @@ func (t *Tx) advance(c *ceremony, who witness) (*conclavev1.CeremonyStatus, erro
 	case c.Status.Kind == conclavev1.CeremonyKind_CEREMONY_KIND_PEER_UNSEAL:
 		return t.allowPeerUnseal(c)
 	case c.Status.Verifying:
-		return t.changeShares(c)
+		return t.finishVerification(c)
 	}
 	return t.makeShares(c)
 }

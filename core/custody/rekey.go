@@ -2,63 +2,71 @@ package custody
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"errors"
+	"io"
+	"slices"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/redact"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// A rekey changes the root key and with it all shares. By default, the old shares remain valid until a
-// threshold of the new ones was shown, so that lost new shares cannot lock everybody out.
+// A rekey changes the root key and with it all shares, and adds a data key. By default, the old shares remain valid until a threshold of
+// the new ones was shown, so that lost new shares cannot lock everybody out.
 //
-// Unsealed nodes need the new root key, too, or they could not follow the next rotation of the data key. It
-// lies sealed in the ledger for an hour, and each unsealed node looks for it every second. A node that was cut
-// off for longer keeps its old keys. When a data key is replaced, too, it is sealed until somebody opens it with the new shares.
+// Invariant: the keys from before a rekey decrypt nothing that is committed after it. So neither the new root key nor the new shares are
+// ever stored under an old data key. Unsealed nodes get the root key before the commit (package handover), and one that missed it is sealed.
+//
+// Below fsm.LevelHandover a member may be unable to take part in that. Then the data key stays, and the root key is also in the ledger.
 
 var dataKeyAgeKey = fsm.Key{byte(txn.SpaceCeremony), 0x81}
 
+const legacyWarning = "a node ran an earlier release, so the old shares can still decrypt new data: upgrade all nodes, and rekey again"
+
+// rekeyTerms are all that new shares depend on.
+type rekeyTerms struct {
+	replaces          [sha256.Size]byte
+	shares, threshold int
+	recipients        []string
+	verify, legacy    bool
+}
+
+// newKeys are the outcome of the steps of a rekey that involve other members. A request takes those once, however often it is evaluated.
+type newKeys struct {
+	config     []byte
+	shares     []string
+	legacyRoot []byte        // only below fsm.LevelHandover
+	barrier    *seal.Barrier // with the new keys; nil until the members are prepared for the commit
+	warnings   []string
+}
+
 // makeShares creates and returns new shares. They are valid at once, or after their verification.
-func (t *Tx) makeShares(c *ceremony) (told *conclavev1.CeremonyStatus, err error) {
-	made, err := t.Barrier.Rekey(c.seal, int(c.Status.NewShares), int(c.Status.NewThreshold))
-	if errors.Is(err, seal.ErrRekeyed) {
-		return nil, fault.Refuse(conclavev1.Reason_REASON_CONFLICT, "this node was cut off during the last rekey, and cannot take part in another",
-			"seal it and unseal it again, or ask another node")
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer made.Wipe()
-	defer func() { err = cmp.Or(err, made.Keyring.Wipe()) }()
-	shares, err := HandOut(made.Shares, c.Recipients)
-	if err != nil {
-		return nil, err
-	}
-	if c.NextConfig, err = made.Config.Marshal(); err != nil {
-		return nil, err
-	}
-	root, err := made.RootKey()
-	if err != nil {
-		return nil, err
-	}
-	defer root.Wipe()
+func (t *Tx) makeShares(c *ceremony) (*conclavev1.CeremonyStatus, error) {
 	present, err := c.seal.Marshal()
 	if err != nil {
 		return nil, err
 	}
-	replaces := sha256.Sum256(present)
-	c.NextRoot, c.Replaces = root.Expose(), replaces[:]
+	terms := rekeyTerms{sha256.Sum256(present), int(c.Status.NewShares), int(c.Status.NewThreshold), c.Recipients, c.Status.Verify,
+		t.View.FeatureLevel() < fsm.LevelHandover}
+	made, err := engine.Ask(t.call(), terms, func(ctx context.Context, terms rekeyTerms) (newKeys, error) { return t.generate(ctx, c.seal, terms) })
+	if err != nil {
+		return nil, err
+	}
+	c.NextConfig, c.NextRoot, c.Replaces = made.config, made.legacyRoot, terms.replaces[:]
 	if !c.Status.Verify {
-		done, err := t.changeShares(c)
+		done, err := t.changeShares(c, made)
 		if err == nil {
-			done.Shares = shares
+			done.Shares = made.shares
 		}
 		return done, err
 	}
@@ -70,32 +78,110 @@ func (t *Tx) makeShares(c *ceremony) (told *conclavev1.CeremonyStatus, err error
 	if err := t.restart(c); err != nil {
 		return nil, err
 	}
-	told = c.tell(witness{sudo: true})
-	told.Shares = shares
+	told := c.tell(witness{sudo: true})
+	told.Shares, t.Unstorable = made.shares, !terms.legacy
 	return told, t.PutMessage(c.key, c.Ceremony, c.lease)
 }
 
-// changeShares ends a rekey: when this batch commits, the new shares open the cluster and the old ones do not.
-func (t *Tx) changeShares(c *ceremony) (*conclavev1.CeremonyStatus, error) {
-	version, since, err := t.KeyStatus()
+// call is as much of the request as engine.Ask needs.
+func (t *Tx) call() *engine.Call { return &engine.Call{Answers: t.Tokens.Mounts.Answers} }
+
+// generate makes the keys and shares that follow those of cfg, and hands the root key to the members. It runs while no view is open.
+func (t *Tx) generate(ctx context.Context, cfg seal.Config, terms rekeyTerms) (out newKeys, err error) {
+	made, err := t.Barrier.Rekey(cfg, terms.shares, terms.threshold)
+	if errors.Is(err, seal.ErrRekeyed) {
+		return out, fault.Refuse(conclavev1.Reason_REASON_CONFLICT, "this node was cut off during the last rekey, and cannot take part in another",
+			"seal it and unseal it again, or ask another node")
+	}
+	if err != nil {
+		return out, err
+	}
+	defer made.Wipe()
+	defer func() { err = cmp.Or(err, made.Keyring.Wipe()) }()
+	if out.shares, err = HandOut(made.Shares, terms.recipients); err != nil {
+		return out, err
+	}
+	root, err := made.RootKey()
+	if err != nil {
+		return out, err
+	}
+	defer root.Wipe()
+	if terms.legacy {
+		out.legacyRoot = slices.Clone(root.Expose())
+	} else if made.Config, err = withNewDataKey(t.Rand, made); err != nil {
+		return out, err
+	}
+	if out.config, err = made.Config.Marshal(); err != nil {
+		return out, err
+	}
+	if terms.verify {
+		return out, t.Handover.Send(ctx, out.config, root)
+	}
+	out.barrier, out.warnings, err = t.Handover.Prepare(ctx, out.config, root)
+	return out, err
+}
+
+func withNewDataKey(rand io.Reader, made *seal.Initialised) (seal.Config, error) {
+	keyring, cfg, err := made.Keyring.RotateData(rand, made.Config)
+	if err != nil {
+		return cfg, err
+	}
+	return cfg, keyring.Wipe()
+}
+
+// verifiedConfig is the seal configuration whose shares were verified.
+type verifiedConfig []byte
+
+// finishVerification prepares the members for the verified shares, and stages the change.
+func (t *Tx) finishVerification(c *ceremony) (*conclavev1.CeremonyStatus, error) {
+	made, err := engine.Ask(t.call(), verifiedConfig(c.NextConfig), func(ctx context.Context, config verifiedConfig) (out newKeys, err error) {
+		root := redact.New(slices.Clone(c.NextRoot))
+		if root.Len() == 0 {
+			if root, err = t.Handover.Recover(ctx, config); err != nil {
+				return out, err
+			}
+		}
+		defer root.Wipe()
+		out.barrier, out.warnings, err = t.Handover.Prepare(ctx, config, root)
+		return out, err
+	})
 	if err != nil {
 		return nil, err
 	}
-	if err := t.PutMessage(dataKeyAgeKey, &storev1.DataKeyAge{Version: version, Since: timestamppb.New(since)}, nil); err != nil {
-		return nil, err
-	}
+	return t.changeShares(c, made)
+}
+
+// changeShares ends a rekey: when this batch commits, the new shares open the cluster and the old ones do not.
+func (t *Tx) changeShares(c *ceremony, made newKeys) (*conclavev1.CeremonyStatus, error) {
 	done := c.tell(witness{sudo: true})
-	done.Complete = true
+	done.Complete, done.Warnings = true, slices.Clone(made.warnings)
 	if err := t.endCeremony(c); err != nil {
 		return nil, err
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpPutRecord, Key: seal.ConfigKey, Value: c.NextConfig})
+	if len(c.NextRoot) > 0 {
+		done.Warnings = append(done.Warnings, legacyWarning)
+		return done, t.legacyHandover(c)
+	}
+	t.Barrier = made.barrier // the rest of the batch may store the response, with the new shares in it
+	return done, nil
+}
+
+// legacyHandover stores the new root key under the present data key for an hour, which is how earlier releases follow a rekey.
+func (t *Tx) legacyHandover(c *ceremony) error {
+	version, since, err := t.KeyStatus()
+	if err != nil {
+		return err
+	}
+	if err := t.PutMessage(dataKeyAgeKey, &storev1.DataKeyAge{Version: version, Since: timestamppb.New(since)}, nil); err != nil {
+		return err
+	}
 	lease, err := t.RandomKey(txn.SpaceExpiry)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpGrantLease, Key: lease, TTL: CeremonyTime, State: fsm.LeaseActive})
-	return done, t.PutMessage(txn.HandoverKey, &storev1.RootHandover{Generation: c.seal.Generation + 1, RootKey: c.NextRoot}, lease)
+	return t.PutMessage(txn.HandoverKey, &storev1.RootHandover{Generation: c.seal.Generation + 1, RootKey: c.NextRoot}, lease)
 }
 
 // RestartVerification forgets which new shares were shown.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/handover"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -20,7 +21,8 @@ import (
 // Tx is a transaction as far as it concerns keys.
 type Tx struct {
 	*txn.Tx
-	Tokens *tokens.Tx
+	Tokens   *tokens.Tx
+	Handover *handover.Node // only in requests that write
 }
 
 // ReadSealConfig returns the cluster's seal configuration from a view. ok is false before the cluster was

@@ -25,6 +25,8 @@ type Desk struct {
 	Key func(nonce string) ([]byte, error)
 	// Others are the ids of the other members.
 	Others func() []string
+	// Name returns the node name of a member, for messages. It may be nil, or return "".
+	Name func(id string) string
 	// Carry has a member's desk answer.
 	Carry func(ctx context.Context, to string, question []byte) ([]byte, error)
 	// Topics answer the questions of others, by name.

@@ -94,6 +94,7 @@ type rekeyStatus struct {
 	Backup               bool     `json:"backup"`
 	VerificationRequired bool     `json:"verification_required"`
 	VerificationNonce    string   `json:"verification_nonce,omitempty"`
+	Warnings             []string `json:"warnings,omitempty" doc:"nodes that did not get the new root key"`
 }
 
 // spellRekey describes the part of a rekey that uses the old shares. It is complete when the new shares were
@@ -103,7 +104,7 @@ func spellRekey(s *conclavev1.CeremonyStatus, err error) (*rekeyStatus, error) {
 		return nil, settled(err)
 	}
 	out := &rekeyStatus{Nonce: s.Nonce, Started: s.Started, T: s.NewThreshold, N: s.NewShares, Progress: len(s.Shown), Required: s.Required,
-		Complete: len(s.Shares) > 0, PGPFingerprints: s.Recipients, VerificationRequired: s.Verify}
+		Complete: len(s.Shares) > 0, PGPFingerprints: s.Recipients, VerificationRequired: s.Verify, Warnings: s.Warnings}
 	out.Keys, out.KeysBase64 = shamir.EncodeKeys(s.Shares)
 	if s.Verifying {
 		out.VerificationNonce = s.Nonce
@@ -112,12 +113,13 @@ func spellRekey(s *conclavev1.CeremonyStatus, err error) (*rekeyStatus, error) {
 }
 
 type verificationStatus struct {
-	Nonce    string `json:"nonce"`
-	Started  bool   `json:"started"`
-	T        uint32 `json:"t"`
-	N        uint32 `json:"n"`
-	Progress int    `json:"progress"`
-	Complete bool   `json:"complete,omitempty"`
+	Nonce    string   `json:"nonce"`
+	Started  bool     `json:"started"`
+	T        uint32   `json:"t"`
+	N        uint32   `json:"n"`
+	Progress int      `json:"progress"`
+	Complete bool     `json:"complete,omitempty"`
+	Warnings []string `json:"warnings,omitempty" doc:"nodes that did not get the new root key"`
 }
 
 func spellVerification(s *conclavev1.CeremonyStatus, err error) (*verificationStatus, error) {
@@ -127,7 +129,8 @@ func spellVerification(s *conclavev1.CeremonyStatus, err error) (*verificationSt
 	case !s.Verifying:
 		return nil, errNoVerification
 	}
-	return &verificationStatus{Nonce: s.Nonce, Started: true, T: s.NewThreshold, N: s.NewShares, Progress: len(s.Shown), Complete: s.Complete}, nil
+	return &verificationStatus{Nonce: s.Nonce, Started: true, T: s.NewThreshold, N: s.NewShares, Progress: len(s.Shown), Complete: s.Complete,
+		Warnings: s.Warnings}, nil
 }
 
 var errNoVerification = &engine.InvalidError{Why: "no rekey verification is in progress"}

@@ -12,10 +12,10 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// HandoverKey is the record through which unsealed nodes get the new root key after a rekey.
+// HandoverKey is the record through which unsealed nodes get the new root key after a rekey below fsm.LevelHandover.
 var HandoverKey = fsm.Key{byte(SpaceCeremony), 0x80}
 
-// ErrLeftBehind: this node was cut off while the shares were replaced, and then a data key. It cannot open what was written since, and
+// ErrLeftBehind: this node missed a rekey, and there is a new data key. It cannot open what was written since, and
 // would seal with a key that was replaced. Only the new shares bring it back, so it counts as sealed.
 var ErrLeftBehind = fmt.Errorf("this node was cut off while shares and data keys were replaced, and lacks the new keys: %w", seal.ErrSealed)
 

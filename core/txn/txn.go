@@ -46,6 +46,8 @@ type Tx struct {
 	// Credential is the record on which a credential rests that was drawn for this request; nil: there is none. One
 	// whose text the caller has chosen is not meant.
 	Credential fsm.Key
+	// Unstorable: the response must not be stored under the present data key, neither for an idempotency key nor wrapped.
+	Unstorable bool
 	Wishes
 	Passing
 

@@ -16,8 +16,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// Operators make new shares, and at once a new data key for all values, because somebody had a node in his hands. A node that looks for
-// new keys while that goes on gets them. One that was away for all of it must not seal anything with the keys that were replaced: it counts
+// Operators make new shares, and at once a new data key for all values, because somebody had a node in his hands. A node that was
+// reachable during the rekey gets them. One that was cut off must not seal anything with the keys that were replaced: it counts
 // as sealed, and opens with the new shares.
 func TestNodesFollowNewSharesAndKeysAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -27,7 +27,9 @@ func TestNodesFollowNewSharesAndKeysAtOnce(t *testing.T) {
 		if err := put(t, s, s.Replicas[0], "a", "secret"); err != nil {
 			t.Fatal(err)
 		}
+		s.Network.Isolate(s.Replicas[2].ID)
 		made := custodians(t, s)
+		s.Network.Heal()
 		first, quick, away := s.Replicas[0].Process(), s.Replicas[1].Process(), s.Replicas[2].Process()
 		for _, path := range []string{"sys/rotate", "sys/rewrap"} {
 			if _, err := first.Pipeline.Serve(within(t, time.Minute), s.Root(), core.Request{Verb: engine.VerbWrite, Path: path}); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/inquiry"
 	"github.com/conclave-secrets/conclave/core/peers"
 	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/engine"
@@ -48,6 +49,7 @@ type Process struct {
 	log       *raftlog.Store
 	transport cluster.Transport
 	granting  atomic.Pointer[peers.Opener] // others may ask before the rooms are open
+	desk      atomic.Pointer[inquiry.Desk] // likewise
 
 	ctx      context.Context // ends when the process dies
 	die      context.CancelFunc
@@ -120,8 +122,10 @@ func (r *Replica) open(d *disk) (p *Process, err error) {
 		l = wrap(p, l)
 	}
 	p.Ledger = l
+	desk := p.newDesk(r.ID)
 	p.Pipeline = core.NewPipeline(core.Options{Gate: p.Gate, Ledger: l, Clock: r.Clock, Rand: dice,
-		Writable: r.writable})
+		Writable: r.writable, Others: desk})
+	p.desk.Store(desk)
 	if r.sim.options.Peers {
 		r.openByPeers(p, dice)
 	}
@@ -237,6 +241,7 @@ func (r *Replica) join(p *Process, dice *dice) error {
 		RPCTimeout:        o.RPCTimeout,
 		SnapshotThreshold: o.SnapshotThreshold, SnapshotInterval: o.SnapshotInterval, SnapshotRetain: snapshotRetain,
 		GrantKeys: p.GrantKeys,
+		Answer:    p.answer,
 		Lead:      lead, FeatureLevel: knows,
 		HashInterval:     o.slow(time.Second),
 		HeartbeatTimeout: o.slow(300 * time.Millisecond), CommitTimeout: o.slow(50 * time.Millisecond),

@@ -54,7 +54,7 @@ func TestRekeyThreeNodes(t *testing.T) {
 	shellOf(t, c.Nodes[0], client.Token{}).input(old[1].Reveal()).run("operator", "rekey").wants(t, 1, "not one of the new shares")
 	show(0, c.Shares[2]).wants(t, 0, `"complete": true`)
 	shellOf(t, c.Nodes[1], c.RootToken).run("operator", "rotate").wants(t, 0, "new data key")
-	shellOf(t, c.Nodes[1], client.Token{}).run("status").wants(t, 0, "2 unseal (generation 2)", "data key       2, since")
+	shellOf(t, c.Nodes[1], client.Token{}).run("status").wants(t, 0, "2 unseal (generation 2)", "data key       3, since") // one from the rekey, one from the rotation
 	mustPut(t, cl, "after", "v")
 	stop()
 	writers.Wait()

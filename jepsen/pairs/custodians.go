@@ -110,6 +110,10 @@ func rekey(w *world) error {
 		if err != nil && !errors.As(err, &again) {
 			return err
 		}
+		var told *core.Error
+		if errors.As(again.error, &told) && told.Reason == conclavev1.Reason_REASON_CONFLICT {
+			made = nil // all nodes have lost the new root key, so the custodians cancel
+		}
 	}
 	return errors.New("the custodians do not come to an end")
 }

@@ -27,7 +27,8 @@ type Disk interface {
 //	{"format": 1, "wrapped_key": …, "root_key": …}                              the copy for a key file
 //	{"format": 2, "copies": {"transit": {"wrapped_key": …, "root_key": …}, …}}  a copy for each provider
 //
-// A node that has only a key file still writes format 1, so that it can go back to a release that knows no other.
+// A node that has only a key file still writes format 1, so that it can go back to a release that knows no other. During a rekey a
+// copy also has "next": [{"wrapped_key": …, "root_key": …}], which earlier releases ignore.
 const (
 	formatFile1 = 1
 	formatFile2 = 2
@@ -48,6 +49,8 @@ type copies map[string]rootCopy
 type rootCopy struct {
 	Key  []byte `json:"wrapped_key,omitempty"` // by the provider
 	Root []byte `json:"root_key,omitempty"`    // sealed by that key
+	// Next are copies of the root keys of rekeys that were about to be committed, oldest first. See Opener.Stage.
+	Next []rootCopy `json:"next,omitempty"`
 }
 
 func newCopy(ctx context.Context, p *Provider, b *seal.Barrier, holder string) (c rootCopy, err error) {
@@ -62,19 +65,25 @@ func newCopy(ctx context.Context, p *Provider, b *seal.Barrier, holder string) (
 
 // open returns the keyring of the seal's configuration. The caller owns it.
 func (c rootCopy) open(ctx context.Context, p *Provider, cfg seal.Config, holder string) (*seal.Keyring, error) {
-	key, err := p.Unwrap(ctx, c.Key)
-	if err != nil {
-		return nil, err
-	}
-	defer key.Wipe()
-	return cfg.OpenCopy(c.Root, key, holder)
+	return firstOf(c.of(cfg.Generation), func(c rootCopy) (*seal.Keyring, error) {
+		key, err := p.Unwrap(ctx, c.Key)
+		if err != nil {
+			return nil, err
+		}
+		defer key.Wipe()
+		return cfg.OpenCopy(c.Root, key, holder)
+	})
+}
+
+func (c rootCopy) of(generation uint32) []rootCopy {
+	return c.versions(func(g uint32) bool { return g == generation })
 }
 
 // of returns the copies that are of a generation of the shares. No provider needs to be asked about the others.
 func (all copies) of(generation uint32) copies {
 	current := copies{}
 	for name, c := range all {
-		if g, err := seal.CopyGeneration(c.Root); err == nil && g == generation {
+		if len(c.of(generation)) > 0 {
 			current[name] = c
 		}
 	}

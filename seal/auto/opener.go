@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -45,7 +46,7 @@ type Node interface {
 // at once, after a rekey, and at each Interval. That finds a provider that has failed long before a restart needs it, and follows
 // a rotation of the provider's key without knowing how that provider rotates.
 //
-// Invariant: no provider is called under the lock, and only Look and Forget change the node or its disk. So a provider that hangs
+// Invariant: no provider is called under the lock, and only Look, Stage and Forget change the node or its disk. So a provider that hangs
 // holds up nobody, and what it answers after Forget or after the node's end has no effect.
 type Opener struct {
 	options  Options
@@ -58,7 +59,7 @@ type Opener struct {
 	trouble notice
 }
 
-// NewOpener returns an Opener, which does nothing but in Look and Forget.
+// NewOpener returns an Opener, which does nothing but in Look, Stage and Forget.
 func NewOpener(o Options) *Opener {
 	opener := &Opener{options: o, outcomes: make(chan outcome)}
 	for _, p := range o.Providers {
@@ -223,7 +224,7 @@ func (o *Opener) rewrite(change func(copies)) error {
 	all, unread := readCopies(o.options.Disk)
 	before := maps.Clone(all)
 	change(all)
-	if unread == nil && maps.EqualFunc(all, before, func(a, b rootCopy) bool { return slices.Equal(a.Root, b.Root) }) {
+	if unread == nil && maps.EqualFunc(all, before, func(a, b rootCopy) bool { return reflect.DeepEqual(a, b) }) {
 		return nil
 	}
 	return all.write(o.options.Disk)
@@ -273,6 +274,7 @@ func (o *Opener) keep(log *slog.Logger, out outcome) error {
 		maps.DeleteFunc(all, func(name string, _ rootCopy) bool {
 			return p.akin(name) && !o.configured(func(p *Provider, name string) bool { return p.name == name }, name)
 		})
+		out.made.Next = all[p.name].versions(func(g uint32) bool { return g > out.errand.generation })
 		all[p.name] = out.made
 	})
 	switch _, had := out.errand.copies[p.name]; {

@@ -492,3 +492,35 @@ func TestStateBehindTheCopy(t *testing.T) {
 		n.want(true, "transit")
 	})
 }
+
+// With a staged copy a node auto-unseals after a crash on either side of a rekey's commit, also if it restarts between the two, and
+// if another rekey was staged and never committed. After the commit only the new copy remains.
+func TestStagedCopies(t *testing.T) {
+	s := services{"kms": newService()}
+	story(t, s, func(n *node) {
+		n.pass(time.Second)
+		stage := func() seal.Config {
+			made, err := n.barrier.Rekey(n.cfg, 1, 1)
+			n.must(err)
+			root, err := made.RootKey()
+			n.must(errors.Join(err, made.Keyring.Wipe()))
+			next, err := n.barrier.Stage(made.Config, root)
+			n.must(err)
+			n.must(n.opener.Stage(n.ctx, next, n.ID()))
+			return made.Config
+		}
+		stage()
+		committed := stage()
+		stage()
+		n.returns(s)
+		n.pass(2 * time.Second) // it renews its copy
+		n.cfg = committed
+		n.returns(s)
+		n.pass(2 * time.Second)
+		all, err := readCopies(n.options.Disk)
+		n.must(err)
+		if kept := all["kms"].versions(func(uint32) bool { return true }); len(kept) != 1 || len(all["kms"].of(committed.Generation)) != 1 {
+			n.Errorf("%d copies remain, want only that of the new root key", len(kept))
+		}
+	})
+}

@@ -60,5 +60,5 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request, o core.Restore
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	write(w, http.StatusOK, envelope{Data: map[string]any{"dry_run": o.DryRun, "access_changes": changes}})
+	write(w, http.StatusOK, envelope{Data: map[string]any{"dry_run": o.DryRun, "access_changes": changes, "schedules_kept": done.GetSchedulesKept()}})
 }

@@ -236,6 +236,7 @@ const ceremonyTemplates = `
 {{end}}
 {{if $now.Complete}}
 <p>From now on {{$now.NewThreshold}} of the {{$now.NewShares}} new shares unseal a node, and the old ones unseal none.</p>
+{{range $now.Warnings}}<p class="note warn">{{text .}}</p>{{end}}
 <p>Earlier backups open only with the old shares. Before you destroy those, save a new one: <code>conclave operator snapshot save FILE</code>.</p>
 <p><a class="button" href="/ui/cluster">See the cluster</a></p>
 {{else}}

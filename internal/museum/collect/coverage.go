@@ -23,7 +23,7 @@ const (
 //
 // Not included are those that exist only while the leader is in the middle of an operation (the chunks of a restore,
 // the progress within a usage journal entry, a freeze order, feedback on an anomaly), and the empty record that marks
-// a restored copy.
+// a restored copy. Nor are the root key handover and the data key's age, which only a rekey below feature level 8 writes.
 var recordTypes = map[string]fsm.Key{
 	"engine or auth method record": {byte(txn.SpaceSecret)},
 	"lease":                        {byte(txn.SpaceLease)},
@@ -50,8 +50,6 @@ var recordTypes = map[string]fsm.Key{
 	"lease quota slot":             {byte(txn.SpacePlace)},
 	"rate limit state":             {byte(txn.SpaceRate)},
 	"root token generation":        {byte(txn.SpaceCeremony), 1},
-	"root key handover":            {byte(txn.SpaceCeremony), 0x80},
-	"data key age":                 {byte(txn.SpaceCeremony), 0x81},
 	"backup schedule":              {byte(txn.SpaceSchedule)},
 	"suspension":                   {byte(txn.SpaceOff)},
 	"past suspension":              {byte(txn.SpaceEnded)},

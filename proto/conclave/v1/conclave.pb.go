@@ -7179,6 +7179,7 @@ type CeremonyStatus struct {
 	Shares        []string         `protobuf:"bytes,17,rep,name=shares,proto3" json:"shares,omitempty"`                                 // the new ones, in the answer to the last of the old ones
 	OtpLength     uint32           `protobuf:"varint,18,opt,name=otp_length,json=otpLength,proto3" json:"otp_length,omitempty"`         // of a new root token: how long its one-time password is
 	PeerUnseal    *PeerUnsealTerms `protobuf:"bytes,19,opt,name=peer_unseal,json=peerUnseal,proto3" json:"peer_unseal,omitempty"`       // what a ceremony of that kind would allow
+	Warnings      []string         `protobuf:"bytes,20,rep,name=warnings,proto3" json:"warnings,omitempty"`                             // in the response that completes a rekey: nodes that did not get the new root key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7342,6 +7343,13 @@ func (x *CeremonyStatus) GetOtpLength() uint32 {
 func (x *CeremonyStatus) GetPeerUnseal() *PeerUnsealTerms {
 	if x != nil {
 		return x.PeerUnseal
+	}
+	return nil
+}
+
+func (x *CeremonyStatus) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -7861,8 +7869,9 @@ type RestoreSnapshotResponse struct {
 	TakenAt   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=taken_at,json=takenAt,proto3" json:"taken_at,omitempty"`
 	// The cluster is a copy, and touches no system outside until it is adopted.
 	Quarantined   bool            `protobuf:"varint,4,opt,name=quarantined,proto3" json:"quarantined,omitempty"`
-	CaPem         []byte          `protobuf:"bytes,5,opt,name=ca_pem,json=caPem,proto3" json:"ca_pem,omitempty"`                         // of a cluster that was begun
-	AccessChanges []*AccessChange `protobuf:"bytes,6,rep,name=access_changes,json=accessChanges,proto3" json:"access_changes,omitempty"` // of a running cluster
+	CaPem         []byte          `protobuf:"bytes,5,opt,name=ca_pem,json=caPem,proto3" json:"ca_pem,omitempty"`                          // of a cluster that was begun
+	AccessChanges []*AccessChange `protobuf:"bytes,6,rep,name=access_changes,json=accessChanges,proto3" json:"access_changes,omitempty"`  // of a running cluster
+	SchedulesKept bool            `protobuf:"varint,7,opt,name=schedules_kept,json=schedulesKept,proto3" json:"schedules_kept,omitempty"` // a running cluster keeps its present backup schedules
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7937,6 +7946,13 @@ func (x *RestoreSnapshotResponse) GetAccessChanges() []*AccessChange {
 		return x.AccessChanges
 	}
 	return nil
+}
+
+func (x *RestoreSnapshotResponse) GetSchedulesKept() bool {
+	if x != nil {
+		return x.SchedulesKept
+	}
+	return false
 }
 
 type AdoptRequest struct {
@@ -9268,7 +9284,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"ShownShare\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
-	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xae\x05\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xca\x05\n" +
 	"\x0eCeremonyStatus\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\x12\x18\n" +
 	"\astarted\x18\x02 \x01(\bR\astarted\x12\x14\n" +
@@ -9296,7 +9312,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\n" +
 	"otp_length\x18\x12 \x01(\rR\totpLength\x12=\n" +
 	"\vpeer_unseal\x18\x13 \x01(\v2\x1c.conclave.v1.PeerUnsealTermsR\n" +
-	"peerUnseal\"\xee\x02\n" +
+	"peerUnseal\x12\x1a\n" +
+	"\bwarnings\x18\x14 \x03(\tR\bwarnings\"\xee\x02\n" +
 	"\x14BeginCeremonyRequest\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\x12\x14\n" +
 	"\x05share\x18\x02 \x01(\tR\x05share\x12\x10\n" +
@@ -9335,7 +9352,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\fAccessChange\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\tR\x06detail\"\x80\x02\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\"\xa7\x02\n" +
 	"\x17RestoreSnapshotResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -9343,7 +9360,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\btaken_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\atakenAt\x12 \n" +
 	"\vquarantined\x18\x04 \x01(\bR\vquarantined\x12\x15\n" +
 	"\x06ca_pem\x18\x05 \x01(\fR\x05caPem\x12@\n" +
-	"\x0eaccess_changes\x18\x06 \x03(\v2\x19.conclave.v1.AccessChangeR\raccessChanges\"?\n" +
+	"\x0eaccess_changes\x18\x06 \x03(\v2\x19.conclave.v1.AccessChangeR\raccessChanges\x12%\n" +
+	"\x0eschedules_kept\x18\a \x01(\bR\rschedulesKept\"?\n" +
 	"\fAdoptRequest\x12/\n" +
 	"\x05write\x18\x01 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"8\n" +
 	"\rAdoptResponse\x12'\n" +

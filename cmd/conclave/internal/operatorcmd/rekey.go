@@ -27,6 +27,10 @@ Then the custodians run the same command with the new shares. The old shares sta
 until enough new ones were shown, so that nothing is lost if the new ones get lost.
 Unsealed nodes go on all the time.
 
+The rekey also adds a data key, so the old shares decrypt nothing that is written later.
+It takes effect only when every running node with auto-unseal has stored the new root
+key. The result names the nodes that are down or sealed: they need the new shares.
+
 On a terminal the command asks for shares, without echo, until there are enough or you
 press Enter. Otherwise it reads one share per line from standard input. The first
 custodian can set the number of new shares; the default is as many as now.`,
@@ -56,7 +60,8 @@ func renderRekey(inv *cli.Invocation, r quorumRun) error {
 		NewShares    int      `json:"new_shares,omitempty"`
 		NewThreshold int      `json:"new_threshold,omitempty"`
 		Shares       []string `json:"shares,omitempty"`
-	}{r.view(), r.Verifying, r.NewShares, r.NewThreshold, nil}
+		Warnings     []string `json:"warnings,omitempty"`
+	}{r.view(), r.Verifying, r.NewShares, r.NewThreshold, nil, r.Warnings}
 	for _, s := range r.Shares {
 		view.Shares = append(view.Shares, s.Reveal())
 	}
@@ -73,6 +78,9 @@ func renderRekey(inv *cli.Invocation, r quorumRun) error {
 		case r.Complete:
 			show.Row(out, fmt.Sprintf("The new shares count now: %d of %d unseal a node. The old ones unseal none.", r.NewThreshold, r.NewShares))
 			show.Row(out, "Earlier snapshots open only with the old shares: save a new snapshot before you destroy those.")
+			for _, warning := range r.Warnings {
+				show.Row(out, "Warning: "+warning)
+			}
 		case !r.Started:
 			show.Row(out, "Nothing is under way. A custodian begins with: conclave operator rekey")
 		case r.Verifying:

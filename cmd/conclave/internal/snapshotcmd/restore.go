@@ -5,13 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/backup"
-	"github.com/conclave-secrets/conclave/backup/contents"
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/keyshare"
@@ -23,6 +20,7 @@ import (
 
 func snapshotRestore(inv *cli.Invocation) *cobra.Command {
 	var yes bool
+	var sharesFile string
 	var o client.RestoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
@@ -30,9 +28,9 @@ func snapshotRestore(inv *cli.Invocation) *cobra.Command {
 		Long: `Restore a snapshot, on the first node of --address.
 
 If the node belongs to a cluster, the whole cluster goes back to the snapshot, which must be its own.
-Everything written since then is lost. Shares and members stay as they are, tokens that have ended since
-then stay invalid, and database users that were handed out live until their leases end. This needs the
-right to update 'sys/storage/raft/snapshot' with sudo.
+Everything written since then is lost. Shares, members and backup schedules stay as they are, tokens that
+have ended since then stay invalid, and database users that were handed out live until their leases end.
+This needs the right to update 'sys/storage/raft/snapshot' with sudo.
 
 Use --keep-access unless users or permissions are what you need back. Without it, deleted users, old
 passwords, removed group members and reset MFA factors return. --dry-run and the result list them.
@@ -41,31 +39,39 @@ If the node belongs to no cluster, it starts one with the contents of the snapsh
 snapshot's shares, on a terminal or from standard input, one on each line. Then the node is unsealed, and
 others can join it with 'conclave operator join-token'. This cluster is a copy: it changes nothing in
 databases and other systems, because the original may still use them. When the original is gone for good,
-run 'conclave operator adopt'.`,
+run 'conclave operator adopt'.
+
+If FILE is -, the snapshot is streamed from standard input, without a temporary file. Confirm with --yes.
+For a new cluster, put the shares before the snapshot, one on each line, or use --shares-file.`,
 		Example: `  conclave operator snapshot restore conclave.snap --keep-access
   conclave operator snapshot restore conclave.snap --dry-run
-  conclave operator snapshot restore conclave.snap --address new1.example.org:8210`,
+  conclave operator snapshot restore conclave.snap --address new1.example.org:8210
+  cat shares conclave.snap | conclave operator snapshot restore -`,
 		Args: cli.ExactArgs("FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return withSnapshot(args[0], func(f *os.File, file contents.File) error {
-				return inv.WithNode(func(ctx context.Context, c *client.Client) error { return restore(ctx, inv, c, f, file, o, yes) })
+			return withSource(inv, args[0], func(from source) error {
+				if sharesFile != "" {
+					from.shares = func(context.Context) ([]string, error) { return sharesInFile(sharesFile) }
+				}
+				return inv.WithNode(func(ctx context.Context, c *client.Client) error { return restore(ctx, inv, c, from, o, yes) })
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask before a cluster goes back")
+	cmd.Flags().StringVar(&sharesFile, "shares-file", "", "for a new cluster, read the shares from `FILE`, one on each line")
 	cmd.Flags().BoolVar(&o.KeepAccess, "keep-access", false, "restore secrets, and keep today's users, tokens and permissions (recommended)")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list who would regain access")
 	return offer.OfferFiles(TakesLong(inv, cmd))
 }
 
-func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.File, file contents.File, o client.RestoreOptions, yes bool) error {
+func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, from source, o client.RestoreOptions, yes bool) error {
 	node, err := c.Status(ctx)
 	if err != nil {
 		return err
 	}
 	var given []client.Share
 	if node.Initialized {
-		what := fmt.Sprintf("has cluster %s go back %s, to %s, and what was written since is gone", node.ClusterID, show.Age(time.Since(file.Conclave.TakenAt)), show.ShortStamp(file.Conclave.TakenAt))
+		what := fmt.Sprintf("has cluster %s go back %s, and what was written since is gone", node.ClusterID, from.when)
 		if o.KeepAccess {
 			what += ", except users and permissions"
 		} else {
@@ -77,7 +83,7 @@ func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.F
 	} else if o != (client.RestoreOptions{}) {
 		return exit.UsageError("Leave them out, or name a node of the running cluster with --address.", "--dry-run and --keep-access need a running cluster, and this node belongs to none")
 	} else {
-		shares, err := sharesFor(ctx, inv, file.Config.Threshold())
+		shares, err := from.shares(ctx)
 		if err != nil {
 			return err
 		}
@@ -88,9 +94,9 @@ func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.F
 	shown := inv.ShowProgress("sent")
 	var done client.Restored
 	if node.Initialized {
-		done, err = c.Snapshots.RestoreWith(ctx, watchedFile{f, shown}, o)
+		done, err = c.Snapshots.RestoreWith(ctx, watchedFile{from, shown}, o)
 	} else {
-		done, err = c.Snapshots.Restore(ctx, watchedFile{f, shown}, given)
+		done, err = c.Snapshots.Restore(ctx, watchedFile{from, shown}, given)
 	}
 	shown.End()
 	if err != nil {
@@ -101,12 +107,12 @@ func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.F
 
 // watchedFile tells how much of it was read.
 type watchedFile struct {
-	*os.File
+	io.ReadSeeker
 	shown io.Writer
 }
 
 func (w watchedFile) Read(p []byte) (int, error) {
-	n, err := w.File.Read(p)
+	n, err := w.ReadSeeker.Read(p)
 	if _, werr := w.shown.Write(p[:n]); werr != nil {
 		return n, werr
 	}
@@ -124,7 +130,9 @@ func renderRestored(inv *cli.Invocation, r client.Restored, o client.RestoreOpti
 		DryRun        bool                  `json:"dry_run"`
 		KeepAccess    bool                  `json:"keep_access"`
 		AccessChanges []client.AccessChange `json:"access_changes"`
-	}{r.ClusterID, r.Index, show.Stamp(r.TakenAt), r.Quarantined, string(r.CAPEM), o.DryRun, o.KeepAccess, append([]client.AccessChange{}, r.AccessChanges...)}
+		SchedulesKept bool                  `json:"schedules_kept"`
+	}{r.ClusterID, r.Index, show.Stamp(r.TakenAt), r.Quarantined, string(r.CAPEM), o.DryRun, o.KeepAccess,
+		append([]client.AccessChange{}, r.AccessChanges...), r.SchedulesKept}
 	return inv.Render(view, func(out io.Writer) {
 		switch taken := show.ShortStamp(r.TakenAt); {
 		case o.DryRun:
@@ -133,6 +141,9 @@ func renderRestored(inv *cli.Invocation, r client.Restored, o client.RestoreOpti
 			show.Row(out, "Secrets are as they were at "+taken+". Users and permissions are unchanged.")
 		default:
 			show.Row(out, "The cluster is as it was at "+taken+".")
+		}
+		if r.SchedulesKept {
+			show.Row(out, "Backup schedules are not restored: today's stay in force.")
 		}
 		tableAccessChanges(out, r.AccessChanges, o)
 		if len(r.CAPEM) > 0 {
@@ -167,21 +178,7 @@ func tableAccessChanges(out io.Writer, changes []client.AccessChange, o client.R
 // sharesFor reads as many shares as are needed: typed without echo, or one on each line of standard input.
 func sharesFor(ctx context.Context, inv *cli.Invocation, need int) (shares []string, err error) {
 	if !inv.InIsTerminal {
-		next := keyshare.Piped(inv.In)
-		for {
-			share, err := next()
-			if errors.Is(err, io.EOF) {
-				break
-			}
-			if err != nil {
-				return nil, err
-			}
-			shares = append(shares, share.Reveal())
-		}
-		if len(shares) == 0 {
-			return nil, exit.Fail(exit.Usage, keyshare.ErrNoShare, fmt.Sprintf("Pipe in %d shares, one on each line, or run this on a terminal.", need))
-		}
-		return shares, nil
+		return readShares(inv.In, fmt.Sprintf("Pipe in %d shares, one on each line, or run this on a terminal.", need))
 	}
 	for len(shares) < need {
 		fmt.Fprintf(inv.Err, "%d of %d. ", len(shares)+1, need)
@@ -195,6 +192,22 @@ func sharesFor(ctx context.Context, inv *cli.Invocation, need int) (shares []str
 		shares = append(shares, share.Reveal())
 	}
 	return shares, nil
+}
+
+// readShares reads one share from each line. hint is the next step if there is none.
+func readShares(in io.Reader, hint string) (shares []string, err error) {
+	for next := keyshare.Piped(in); ; {
+		share, err := next()
+		switch {
+		case errors.Is(err, io.EOF) && len(shares) == 0:
+			return nil, exit.Fail(exit.Usage, keyshare.ErrNoShare, hint)
+		case errors.Is(err, io.EOF):
+			return shares, nil
+		case err != nil:
+			return nil, err
+		}
+		shares = append(shares, share.Reveal())
+	}
 }
 
 // explainSnapshot gives the mistakes of files and shares their next step.

@@ -1802,7 +1802,7 @@ type Ceremony struct {
 	Recipients []string               `protobuf:"bytes,4,rep,name=recipients,proto3" json:"recipients,omitempty"`  // as they were sent
 	// Of a rekey that waits until its new shares are verified:
 	NextConfig    []byte `protobuf:"bytes,5,opt,name=next_config,json=nextConfig,proto3" json:"next_config,omitempty"` // the seal configuration
-	NextRoot      []byte `protobuf:"bytes,6,opt,name=next_root,json=nextRoot,proto3" json:"next_root,omitempty"`       // the root key under it
+	NextRoot      []byte `protobuf:"bytes,6,opt,name=next_root,json=nextRoot,proto3" json:"next_root,omitempty"`       // the root key under it; only below feature level 8
 	Replaces      []byte `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"`                       // SHA-256 of the seal configuration whose data keys it has
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1888,7 +1888,7 @@ func (x *Ceremony) GetReplaces() []byte {
 }
 
 // RootHandover gives unsealed nodes the root key that a rekey has made, so that they go on. It is
-// there for a short time.
+// there for a short time, and only written below feature level 8.
 type RootHandover struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Generation    uint32                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
