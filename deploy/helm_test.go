@@ -3,8 +3,10 @@ package deploy
 import (
 	"errors"
 	"flag"
+	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -127,5 +129,129 @@ func TestAPIServerTakesTheChart(t *testing.T) {
 		if _, err := k.Try(t, strings.Replace(podOf(t, string(plain)), from, wrong.to, 1), try...); err == nil || !strings.Contains(err.Error(), wrong.says) {
 			t.Errorf("a pod with %s: %v", wrong.to, err)
 		}
+	}
+}
+
+// withValues renders the chart with a file of values, and returns its objects by kind. Duplicate keys fail to decode.
+func withValues(t *testing.T, values string) map[string]object {
+	t.Helper()
+	text, err := testkubernetes.Helm(t, values, "template", "conclave", "helm/conclave", "--kube-version", "1.30.0", "--values", "-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	byKind := map[string]object{}
+	for _, o := range objectsOf(t, text) {
+		byKind[o["kind"].(string)] = o
+	}
+	return byKind
+}
+
+// at follows keys into an object. Of a list it takes the first item.
+func at(value any, keys ...string) any {
+	for _, key := range keys {
+		if list, ok := value.([]any); ok {
+			value = list[0]
+		}
+		value = value.(object)[key]
+	}
+	return value
+}
+
+// Kubernetes restarts pods when their template changes.
+func TestReplicasRestartNoPod(t *testing.T) {
+	three, five := withValues(t, "replicas: 3"), withValues(t, "replicas: 5")
+	if diff := cmp.Diff(at(three["StatefulSet"], "spec", "template"), at(five["StatefulSet"], "spec", "template")); diff != "" {
+		t.Errorf("the template depends on replicas:\n%s", diff)
+	}
+	if got := at(five["ConfigMap"], "data", "join-addresses").(string); strings.Count(got, ":8210") != 5 {
+		t.Errorf("five pods join at %s", got)
+	}
+}
+
+func TestUserValuesReplaceOurs(t *testing.T) {
+	all := withValues(t, `
+podLabels: {app.kubernetes.io/name: mine, app.kubernetes.io/version: mine}
+podAnnotations: {prometheus.io/scrape: false, prometheus.io/port: null}
+podSecurityContext: {runAsNonRoot: false, fsGroupChangePolicy: Always}
+extraEnv: [{name: POD_IP, value: mine}, {name: CONCLAVE_API_ADVERTISE, value: "mine:1"}]
+extraVolumes: [{name: tmp, emptyDir: {}}]
+extraVolumeMounts: [{name: tmp, mountPath: /tmp, subPath: mine}]
+unseal: {keySecret: key}
+config: |
+  # node_name = "a comment"
+  metrics { address = "0.0.0.0:9102" }
+  unseal {
+    second { key_file = "/another}provider" }
+  }
+  peer {
+    advertise = "mine:2"
+  }`)
+	pod := at(all["StatefulSet"], "spec", "template")
+	container := at(pod, "spec", "containers")
+	with := func(list any, key, value string) (found []any) {
+		return slices.DeleteFunc(slices.Clone(list.([]any)), func(item any) bool { return at(item, key) != value })
+	}
+	for what, pair := range map[string][2]any{
+		"label":            {at(pod, "metadata", "labels", "app.kubernetes.io/version"), "mine"},
+		"selector":         {at(all["StatefulSet"], "spec", "selector", "matchLabels", "app.kubernetes.io/name"), "mine"},
+		"annotation":       {at(pod, "metadata", "annotations", "prometheus.io/scrape"), "false"},
+		"null annotation":  {at(pod, "metadata", "annotations", "prometheus.io/port"), nil},
+		"security context": {at(pod, "spec", "securityContext", "runAsNonRoot"), false},
+		"variable":         {with(at(container, "env"), "name", "POD_IP"), []any{object{"name": "POD_IP", "value": "mine"}}},
+		"volume":           {with(at(pod, "spec", "volumes"), "name", "tmp"), []any{object{"name": "tmp", "emptyDir": object{}}}},
+		"mount":            {with(at(container, "volumeMounts"), "mountPath", "/tmp"), []any{object{"name": "tmp", "mountPath": "/tmp", "subPath": "mine"}}},
+	} {
+		if !cmp.Equal(pair[0], pair[1]) {
+			t.Errorf("%s: got %v, want %v", what, pair[0], pair[1])
+		}
+	}
+	args := fmt.Sprint(at(container, "args"))
+	for flag, want := range map[string]bool{"api-advertise": false, "metrics-address": false, "peer-advertise": false,
+		"peer-address": true, "node-name": true, "unseal-key-file": true} {
+		if got := strings.Contains(args, "--"+flag+"="); got != want {
+			t.Errorf("the chart sets --%s: %v, want %v", flag, got, want)
+		}
+	}
+}
+
+func TestPodMonitor(t *testing.T) {
+	all := withValues(t, "metrics: {podMonitor: {enabled: true, labels: {release: prometheus}}}")
+	monitor, pod := all["PodMonitor"], at(all["StatefulSet"], "spec", "template")
+	if diff := cmp.Diff(at(all["StatefulSet"], "spec", "selector"), at(monitor, "spec", "selector")); diff != "" {
+		t.Errorf("it selects other pods:\n%s", diff)
+	}
+	port := at(monitor, "spec", "podMetricsEndpoints", "port")
+	if !slices.ContainsFunc(at(pod, "spec", "containers", "ports").([]any), func(p any) bool { return at(p, "name") == port }) {
+		t.Errorf("the pods have no port %v", port)
+	}
+	if at(monitor, "metadata", "labels", "release") != "prometheus" || at(pod, "metadata", "annotations", "prometheus.io/scrape") != nil {
+		t.Errorf("it lacks its label, or the pods are scraped twice: %v, %v", monitor["metadata"], at(pod, "metadata"))
+	}
+}
+
+// A parent chart has three clusters under aliases, each with a condition, and global values.
+func TestSubchart(t *testing.T) {
+	parent := t.TempDir()
+	chart := "apiVersion: v2\nname: parent\nversion: 1.0.0\ndependencies:\n"
+	for _, alias := range []string{"first", "second", "unused"} {
+		chart += fmt.Sprintf("  - {name: conclave, version: '*', alias: %s, condition: %[1]s.enabled}\n", alias)
+	}
+	values := "{global: {team: a}, first: {enabled: true}, second: {enabled: true, fullnameOverride: vault}, unused: {enabled: false}}"
+	if err := errors.Join(os.CopyFS(filepath.Join(parent, "charts", "conclave"), os.DirFS("helm/conclave")),
+		os.WriteFile(filepath.Join(parent, "Chart.yaml"), []byte(chart), 0o600), os.WriteFile(filepath.Join(parent, "values.yaml"), []byte(values), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	text, err := render(t, "shop", parent)
+	if err != nil {
+		t.Fatal(err)
+	}
+	selected := map[any]any{}
+	for _, o := range objectsOf(t, text) {
+		if o["kind"] == "StatefulSet" {
+			selected[at(o, "metadata", "name")] = at(o, "spec", "selector", "matchLabels", "app.kubernetes.io/name")
+		}
+	}
+	if diff := cmp.Diff(map[any]any{"shop-first": "first", "vault": "second"}, selected); diff != "" {
+		t.Errorf("the StatefulSets and what they select:\n%s", diff)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // The permissions of a data directory and of the file with the node's key.
@@ -15,6 +16,7 @@ const (
 	privateFile fs.FileMode = 0o600
 
 	othersWrite fs.FileMode = 0o022
+	groupWrite  fs.FileMode = 0o020
 	others      fs.FileMode = 0o077
 )
 
@@ -25,12 +27,15 @@ const (
 // files there, and to tighten it now would make that look clean. One that others
 // could only read is tightened, and the log says so: the operator must judge what they may have
 // seen.
+//
+// Kubernetes lets the group write to a whole volume when a pod's fsGroup changes, and an image without a shell cannot undo that.
+// So a setgid directory of one of this process's groups, which is what that leaves, is tightened too.
 func keepPrivate(dir string, logger *slog.Logger) error {
 	exposed, err := readableByOthers(dir)
 	if err != nil {
 		return err
 	}
-	for _, each := range exposed {
+	for _, each := range slices.Backward(exposed) { // the directory is last, because a start after a crash needs its setgid bit
 		if err := os.Chmod(each.path, each.want); err != nil {
 			return &DataDirError{dir, fmt.Sprintf("is not safe: %s can be read by others than its owner (mode %04o), and that cannot be changed: %v", each.path, each.mode, err),
 				"as its owner, close it: " + each.repair()}
@@ -51,6 +56,10 @@ func (e exposed) repair() string { return fmt.Sprintf("chmod %o %s", e.want, e.p
 
 // readableByOthers changes nothing. A path that others can write to is an error.
 func readableByOthers(dir string) (all []exposed, err error) {
+	refused := othersWrite
+	if info, err := os.Stat(dir); err == nil && info.Mode()&fs.ModeSetgid != 0 && inOwnGroup(info) { // the loop reports an error
+		refused &^= groupWrite
+	}
 	for _, each := range []exposed{{dir, "", 0, privateDir}, {filepath.Join(dir, identityFile), identityFile + " of ", 0, privateFile}} {
 		info, err := os.Stat(each.path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -60,7 +69,7 @@ func readableByOthers(dir string) (all []exposed, err error) {
 			return nil, fmt.Errorf("looking at the data directory: %w", err)
 		}
 		each.mode = info.Mode().Perm()
-		if each.mode&othersWrite != 0 {
+		if each.mode&refused != 0 {
 			return nil, &DataDirError{dir, fmt.Sprintf("is not safe: %s can be written to by others than its owner (mode %04o)", each.path, each.mode),
 				"make sure that nobody has put anything there, then close it: " + each.repair()}
 		}

@@ -33,6 +33,10 @@ func TestDataDirPermissions(t *testing.T) {
 		{0o777, 0, true, 0},
 		{0o700, 0o660, true, 0},
 		{0o700, 0o602, true, 0},
+		{0o770 | fs.ModeSetgid, 0o660, false, 2}, // as Kubernetes leaves it for a new fsGroup
+		{0o770 | fs.ModeSetgid, 0o600, false, 1}, // after a crash half-way
+		{0o772 | fs.ModeSetgid, 0o660, true, 0},
+		{0o770 | fs.ModeSetgid, 0o662, true, 0},
 	} {
 		t.Run(fmt.Sprintf("%04o %04o", test.dir, test.file), func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data")
@@ -70,7 +74,7 @@ func TestDataDirPermissions(t *testing.T) {
 					t.Fatal(err)
 				}
 				got := info.Mode().Perm()
-				if test.refused && got != before {
+				if test.refused && got != before.Perm() {
 					t.Errorf("%s was refused and changed from %04o to %04o", path, before, got)
 				}
 				if !test.refused && got&others != 0 {
@@ -78,5 +82,21 @@ func TestDataDirPermissions(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// The exception for fsGroup does not cover a group that the node is not in.
+func TestDataDirOfForeignGroup(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := os.Chown(dir, -1, 54321); err != nil {
+		t.Skip("only root can give a directory to another group:", err)
+	}
+	if err := os.Chmod(dir, 0o770|fs.ModeSetgid); err != nil {
+		t.Fatal(err)
+	}
+	var wrong *DataDirError
+	if err := keepPrivate(dir, slog.New(slog.DiscardHandler)); !errors.As(err, &wrong) {
+		t.Errorf("got %v, want a refusal", err)
 	}
 }

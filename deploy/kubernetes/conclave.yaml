@@ -8,14 +8,14 @@ metadata:
   name: conclave
   namespace: "conclave"
   labels:
-    app.kubernetes.io/name: conclave
+    app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
     app.kubernetes.io/version: "0.4.0"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      app.kubernetes.io/name: conclave
+      app.kubernetes.io/name: "conclave"
       app.kubernetes.io/instance: "conclave"
 
 ---
@@ -27,7 +27,7 @@ metadata:
   name: conclave
   namespace: "conclave"
   labels:
-    app.kubernetes.io/name: conclave
+    app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
     app.kubernetes.io/version: "0.4.0"
 automountServiceAccountToken: false
@@ -40,12 +40,14 @@ metadata:
   name: conclave-config
   namespace: "conclave"
   labels:
-    app.kubernetes.io/name: conclave
+    app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
     app.kubernetes.io/version: "0.4.0"
 data:
+  # Where a pod that starts looks for the cluster.
+  join-addresses: "conclave-0.conclave-nodes.conclave.svc.cluster.local:8210,conclave-1.conclave-nodes.conclave.svc.cluster.local:8210,conclave-2.conclave-nodes.conclave.svc.cluster.local:8210"
   node.hcl: |
-    # Further settings of the nodes. The arguments of the pods win over these.
+    # Further settings of the nodes. In the plain manifests, remove an argument of the pods to set it here.
 
 ---
 # Source: conclave/templates/services.yaml
@@ -56,13 +58,13 @@ metadata:
   name: conclave
   namespace: "conclave"
   labels:
-    app.kubernetes.io/name: conclave
+    app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
     app.kubernetes.io/version: "0.4.0"
 spec:
   type: ClusterIP
   selector:
-    app.kubernetes.io/name: conclave
+    app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
   ports:
     - {name: https, port: 8200, targetPort: https}
@@ -76,14 +78,14 @@ metadata:
   name: conclave-nodes
   namespace: "conclave"
   labels:
-    app.kubernetes.io/name: conclave
+    app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
     app.kubernetes.io/version: "0.4.0"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    app.kubernetes.io/name: conclave
+    app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
   ports:
     - {name: https, port: 8200, targetPort: https}
@@ -99,7 +101,7 @@ metadata:
   name: conclave
   namespace: "conclave"
   labels:
-    app.kubernetes.io/name: conclave
+    app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
     app.kubernetes.io/version: "0.4.0"
 spec:
@@ -112,39 +114,39 @@ spec:
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels:
-      app.kubernetes.io/name: conclave
+      app.kubernetes.io/name: "conclave"
       app.kubernetes.io/instance: "conclave"
   template:
     metadata:
       labels:
+        app.kubernetes.io/instance: conclave
         app.kubernetes.io/name: conclave
-        app.kubernetes.io/instance: "conclave"
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: 0.4.0
       annotations:
+        checksum/config: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
         kubectl.kubernetes.io/default-container: conclave
-        checksum/config: "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
-        prometheus.io/scrape: "true"
         prometheus.io/port: "9102"
+        prometheus.io/scrape: "true"
     spec:
       serviceAccountName: conclave
       # The variables for Services would begin with CONCLAVE_, as the settings do.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 35
       securityContext:
-        runAsNonRoot: true
-        seccompProfile: {type: RuntimeDefault}
-        # Otherwise each start would let the group write to the data directory, which a node refuses.
-        fsGroupChangePolicy: OnRootMismatch
         fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 65532
+        runAsNonRoot: true
         runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels:
-                  app.kubernetes.io/name: conclave
+                  app.kubernetes.io/name: "conclave"
                   app.kubernetes.io/instance: "conclave"
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
@@ -152,7 +154,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
-              app.kubernetes.io/name: conclave
+              app.kubernetes.io/name: "conclave"
               app.kubernetes.io/instance: "conclave"
       containers:
         - name: conclave
@@ -161,27 +163,33 @@ spec:
           args:
             - server
             - --config=/etc/conclave/node.hcl
-            - --node-name=$(POD_NAME)
-            # The directory has the pod's name, so a pod never opens the data on another pod's volume.
-            - --data-dir=/var/lib/conclave/$(POD_NAME)
-            - --http-address=:8200
             - --api-address=:8210
             - --api-advertise=$(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8210
+            - --data-dir=/var/lib/conclave/$(POD_NAME)
+            - --gossip-address=[$(POD_IP)]:8202
+            - --http-address=:8200
+            - --join=$(JOIN_ADDRESSES)
+            - --join-token-file=/run/conclave/join/token
+            - --join-wait=true
+            - --metrics-address=:9102
+            - --node-name=$(POD_NAME)
             - --peer-address=:8201
             - --peer-advertise=$(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8201
-            - --gossip-address=[$(POD_IP)]:8202
-            # An empty pod waits for a token. It founds a cluster only if it is told to, and if there is no sign of one.
-            - --join=conclave-0.conclave-nodes.conclave.svc.cluster.local:8210,conclave-1.conclave-nodes.conclave.svc.cluster.local:8210,conclave-2.conclave-nodes.conclave.svc.cluster.local:8210
-            - --join-token-file=/run/conclave/join/token
-            - --join-wait
-            - --metrics-address=:9102
             - --unseal-key-file=/run/conclave/unseal/key
           env:
             - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
             - name: POD_IP
-              valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            # These three are for "kubectl exec".
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
+            - name: JOIN_ADDRESSES
+              valueFrom:
+                configMapKeyRef:
+                  key: join-addresses
+                  name: conclave-config
             - name: CONCLAVE_ADDR
               value: $(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8210
             - name: CONCLAVE_CACERT
@@ -225,22 +233,37 @@ spec:
               cpu: 250m
               memory: 512Mi
           volumeMounts:
-            - {name: data, mountPath: /var/lib/conclave}
-            - {name: config, mountPath: /etc/conclave, readOnly: true}
-            - {name: join, mountPath: /run/conclave/join, readOnly: true}
-            - {name: unseal, mountPath: /run/conclave/unseal, readOnly: true}
-            - {name: tmp, mountPath: /tmp}
+            - mountPath: /var/lib/conclave
+              name: data
+            - mountPath: /etc/conclave
+              name: config
+              readOnly: true
+            - mountPath: /run/conclave/join
+              name: join
+              readOnly: true
+            - mountPath: /run/conclave/unseal
+              name: unseal
+              readOnly: true
+            - mountPath: /tmp
+              name: tmp
       volumes:
-        - name: config
-          configMap: {name: conclave-config}
-        # The operator makes this Secret when the cluster is founded.
+        - configMap:
+            name: conclave-config
+          name: config
         - name: join
-          secret: {secretName: conclave-join, optional: true, defaultMode: 288}
-        # If the Secret is lost, the pods must still start, so that shares can open them.
+          secret:
+            defaultMode: 288
+            optional: true
+            secretName: conclave-join
         - name: unseal
-          secret: {secretName: "conclave-unseal", optional: true, defaultMode: 288}
-        - name: tmp
-          emptyDir: {medium: Memory, sizeLimit: 16Mi}
+          secret:
+            defaultMode: 288
+            optional: true
+            secretName: conclave-unseal
+        - emptyDir:
+            medium: Memory
+            sizeLimit: 16Mi
+          name: tmp
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,4 +1,5 @@
 # Every value of the chart, set to something else than its default.
+nameOverride: secrets
 image:
   repository: registry.example.org/team/conclave
   tag: "1.2"

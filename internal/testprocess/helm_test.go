@@ -161,12 +161,15 @@ func TestHelmPage(t *testing.T) {
 	login("conclave-0")
 	i.do("kubectl exec conclave-0 -- conclave kv put app/db user=app")
 
-	// An upgrade replaces one pod after the other, and nobody types a share.
+	// An upgrade replaces one pod after the other, and nobody types a share. It changes fsGroup, too.
+	i.set.Spec.Template.Spec.Security.FSGroup++
 	for _, name := range slices.Backward(all) {
 		i.stop(name)
+		must(t, os.RemoveAll(filepath.Join(i.pods[name].root, "tmp"))) // a new pod has a new emptyDir
 		i.start(name)
 		i.await(name+" is ready again", func() bool { return i.ready(name) })
 	}
+	login("conclave-0")
 	i.awaitVoters(all...)
 
 	// All machines lose power. The first pod to come back has the volume of another, and sees no member.
@@ -211,4 +214,35 @@ func TestHelmPage(t *testing.T) {
 	if got := i.do("kubectl exec conclave-2 -- conclave kv get app/db --field user"); strings.TrimSpace(got) != "app" {
 		t.Errorf("the new node reads %q", got)
 	}
+
+	// A snapshot is restored through "kubectl exec": on the running cluster, and after all volumes were lost.
+	snapshot := i.do("kubectl exec conclave-2 -- conclave operator snapshot save -")
+	restore := func(pod, input string, flags ...string) said {
+		return i.exec(pod, input, append([]string{"conclave", "operator", "snapshot", "restore", "-"}, flags...)...)
+	}
+	i.do("kubectl exec conclave-2 -- conclave kv put app/db user=later")
+	if got := restore("conclave-2", snapshot); got.code == 0 || !strings.Contains(got.err, "--yes") {
+		t.Errorf("a restore without confirmation: %+v", got)
+	}
+	if got := restore("conclave-2", snapshot[:len(snapshot)/2], "--yes"); got.code == 0 {
+		t.Errorf("a restore of half a snapshot: %+v", got)
+	}
+	restored := func(pod string, got said, says string) {
+		t.Helper()
+		if got.code != 0 || !strings.Contains(got.out, says) {
+			t.Fatalf("a restore on %s: %+v", pod, got)
+		}
+		login(pod)
+		if got := i.do("kubectl exec " + pod + " -- conclave kv get app/db --field user"); strings.TrimSpace(got) != "app" {
+			t.Errorf("after the restore %s reads %q", pod, got)
+		}
+	}
+	restored("conclave-2", restore("conclave-2", snapshot, "--yes"), "Backup schedules")
+	for _, name := range all {
+		i.kill(name)
+		must(t, os.RemoveAll(i.volume(name)))
+	}
+	i.secret("conclave-join", nil)
+	i.start("conclave-0")
+	restored("conclave-0", restore("conclave-0", i.shares+snapshot), "adopt")
 }

@@ -70,6 +70,7 @@ type podSpec struct {
 				Field struct {
 					Path string `yaml:"fieldPath"`
 				} `yaml:"fieldRef"`
+				Config struct{ Name, Key string } `yaml:"configMapKeyRef"`
 			} `yaml:"valueFrom"`
 		}
 		Ports []struct {
@@ -201,9 +202,10 @@ func (k *kubelet) mount(p *pod) {
 			}
 		}
 		if given == "" {
-			must(k.t, errors.Join(os.Chown(dir, 0, security.FSGroup), os.Chmod(dir, 0o775|os.ModeSetgid)))
-			if security.Change != "OnRootMismatch" {
-				must(k.t, exec.Command("chmod", "-R", "g+rwX", dir).Run())
+			info, err := os.Stat(dir)
+			must(k.t, err)
+			if security.Change != "OnRootMismatch" || int(info.Sys().(*syscall.Stat_t).Gid) != security.FSGroup {
+				must(k.t, giveToGroup(dir, security.FSGroup))
 			}
 			continue
 		}
@@ -218,6 +220,20 @@ func (k *kubelet) mount(p *pod) {
 			k.write(p, filepath.Join(m.Path, name), content, mode)
 		}
 	}
+}
+
+// giveToGroup does to a volume what Kubernetes does for fsGroup.
+func giveToGroup(volume string, group int) error {
+	return filepath.Walk(volume, func(path string, info os.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		mode := info.Mode() | 0o660
+		if info.IsDir() {
+			mode |= 0o110 | os.ModeSetgid
+		}
+		return errors.Join(os.Chown(path, -1, group), os.Chmod(path, mode))
+	})
 }
 
 // secret makes, changes or deletes a Secret.
@@ -236,7 +252,7 @@ func (k *kubelet) command(p *pod, args []string) *exec.Cmd {
 		Chroot: p.root, Credential: &syscall.Credential{Uid: k.spec().Security.User, Gid: k.spec().Security.Group, Groups: []uint32{uint32(k.spec().Security.FSGroup)}}}}
 	fields := map[string]string{"metadata.name": p.name, "status.podIP": p.host.Address.String()}
 	for _, v := range k.spec().Containers[0].Env {
-		value := cmp.Or(fields[v.From.Field.Path], expand(v.Value))
+		value := cmp.Or(fields[v.From.Field.Path], k.files[v.From.Config.Name][v.From.Config.Key], expand(v.Value))
 		known, cmd.Env = append(known, "$("+v.Name+")", value), append(cmd.Env, v.Name+"="+value)
 	}
 	for _, arg := range args {

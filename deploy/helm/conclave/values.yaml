@@ -1,5 +1,9 @@
 # docs/helm.md says how to install the chart and found the cluster.
 
+# Instead of the chart's name, and instead of the name of all objects. Do not change them later: the volumes go by that name.
+nameOverride: ""
+fullnameOverride: ""
+
 image:
   # Where you have pushed the image of the Dockerfile.
   repository: registry.example.org/conclave
@@ -23,10 +27,11 @@ unseal:
   keySecret: ""
 
 # Any other settings of a node, as in its configuration file, such as a block "unseal" or "audit".
-# The chart sets the addresses, the data directory, the node's name and how it joins.
+# The chart sets the addresses, the data directory, the node's name and how it joins, unless you set them here or in extraEnv.
 config: ""
 
 # For the files and variables that such settings name, and for programs beside the node.
+# A variable or volume with the name of one of the chart's, or a mount at the same path, replaces it.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
@@ -47,6 +52,13 @@ serviceAccount:
 # Prometheus reads port 9102 without a token, also of sealed pods.
 metrics:
   enabled: true
+  # For the Prometheus Operator, instead of the annotations prometheus.io/scrape and prometheus.io/port.
+  podMonitor:
+    enabled: false
+    # What the podMonitorSelector of your Prometheus asks for, such as release: kube-prometheus-stack.
+    labels: {}
+    # Default: that of Prometheus.
+    interval: ""
 
 # required: never two pods on one machine. preferred: for trials with fewer machines than pods.
 antiAffinity: required
@@ -66,6 +78,7 @@ podSecurityContext:
   fsGroup: 65532
 
 clusterDomain: cluster.local
+# These replace the chart's entries with the same keys.
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}

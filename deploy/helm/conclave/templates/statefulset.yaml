@@ -1,5 +1,4 @@
 {{- $name := include "conclave.name" . -}}
-{{- $own := printf "$(POD_NAME).%s" (include "conclave.domain" .) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -18,34 +17,14 @@ spec:
     matchLabels: {{- include "conclave.selector" . | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "conclave.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      annotations:
-        kubectl.kubernetes.io/default-container: conclave
-        checksum/config: {{ .Values.config | sha256sum | quote }}
-        {{- if .Values.metrics.enabled }}
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9102"
-        {{- end }}
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      labels: {{- include "conclave.mergeMap" (dict "chart" (include "conclave.labels" . | fromYaml) "user" .Values.podLabels "strings" true) | nindent 8 }}
+      annotations: {{- include "conclave.mergeMap" (dict "chart" (include "conclave.podAnnotations" . | fromYaml) "user" .Values.podAnnotations "strings" true) | nindent 8 }}
     spec:
       serviceAccountName: {{ $name }}
       # The variables for Services would begin with CONCLAVE_, as the settings do.
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ add .Values.stopDelaySeconds 30 }}
-      securityContext:
-        runAsNonRoot: true
-        seccompProfile: {type: RuntimeDefault}
-        # Otherwise each start would let the group write to the data directory, which a node refuses.
-        fsGroupChangePolicy: OnRootMismatch
-        {{- with .Values.podSecurityContext }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      securityContext: {{- include "conclave.mergeMap" (dict "chart" (include "conclave.podSecurityContext" . | fromYaml) "user" .Values.podSecurityContext) | nindent 8 }}
       affinity:
         podAntiAffinity:
           {{- if eq .Values.antiAffinity "required" }}
@@ -85,43 +64,8 @@ spec:
           image: "{{ .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}"
           imagePullPolicy: {{ .pullPolicy }}
           {{- end }}
-          args:
-            - server
-            - --config=/etc/conclave/node.hcl
-            - --node-name=$(POD_NAME)
-            # The directory has the pod's name, so a pod never opens the data on another pod's volume.
-            - --data-dir=/var/lib/conclave/$(POD_NAME)
-            - --http-address=:8200
-            - --api-address=:8210
-            - --api-advertise={{ $own }}:8210
-            - --peer-address=:8201
-            - --peer-advertise={{ $own }}:8201
-            - --gossip-address=[$(POD_IP)]:8202
-            # An empty pod waits for a token. It founds a cluster only if it is told to, and if there is no sign of one.
-            - --join={{ include "conclave.addresses" . }}
-            - --join-token-file=/run/conclave/join/token
-            - --join-wait
-            {{- if .Values.metrics.enabled }}
-            - --metrics-address=:9102
-            {{- end }}
-            {{- if .Values.unseal.keySecret }}
-            - --unseal-key-file=/run/conclave/unseal/key
-            {{- end }}
-          env:
-            - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: POD_IP
-              valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            # These three are for "kubectl exec".
-            - name: CONCLAVE_ADDR
-              value: {{ $own }}:8210
-            - name: CONCLAVE_CACERT
-              value: /var/lib/conclave/$(POD_NAME)/ca.pem
-            - name: CONCLAVE_HOME
-              value: /tmp/conclave
-            {{- with .Values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+          args: {{- include "conclave.args" . | nindent 12 }}
+          env: {{- include "conclave.mergeList" (dict "chart" (include "conclave.env" . | fromYamlArray) "user" .Values.extraEnv "key" "name") | nindent 12 }}
           ports:
             - {name: https, containerPort: 8200}
             - {name: api, containerPort: 8210}
@@ -157,36 +101,11 @@ spec:
             capabilities: {drop: [ALL]}
           terminationMessagePolicy: FallbackToLogsOnError
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/conclave}
-            - {name: config, mountPath: /etc/conclave, readOnly: true}
-            - {name: join, mountPath: /run/conclave/join, readOnly: true}
-            {{- if .Values.unseal.keySecret }}
-            - {name: unseal, mountPath: /run/conclave/unseal, readOnly: true}
-            {{- end }}
-            - {name: tmp, mountPath: /tmp}
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+          volumeMounts: {{- include "conclave.mergeList" (dict "chart" (include "conclave.volumeMounts" . | fromYamlArray) "user" .Values.extraVolumeMounts "key" "mountPath") | nindent 12 }}
         {{- with .Values.extraContainers }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      volumes:
-        - name: config
-          configMap: {name: {{ $name }}-config}
-        # The operator makes this Secret when the cluster is founded.
-        - name: join
-          secret: {secretName: {{ $name }}-join, optional: true, defaultMode: 288}
-        {{- with .Values.unseal.keySecret }}
-        # If the Secret is lost, the pods must still start, so that shares can open them.
-        - name: unseal
-          secret: {secretName: {{ . | quote }}, optional: true, defaultMode: 288}
-        {{- end }}
-        - name: tmp
-          emptyDir: {medium: Memory, sizeLimit: 16Mi}
-        {{- with .Values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      volumes: {{- include "conclave.mergeList" (dict "chart" (include "conclave.volumes" . | fromYamlArray) "user" .Values.extraVolumes "key" "name") | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data

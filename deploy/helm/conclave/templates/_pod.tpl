@@ -1,0 +1,103 @@
+{{/* The chart's own parts of a pod. statefulset.yaml merges the user's values into them. */}}
+
+{{/* Settings of the node, by their keys in the configuration file. */}}
+{{- define "conclave.settings" -}}
+{{- $own := printf "$(POD_NAME).%s" (include "conclave.domain" .) -}}
+node_name: $(POD_NAME)
+# The directory has the pod's name, so a pod never opens the data on another pod's volume.
+data_dir: /var/lib/conclave/$(POD_NAME)
+http.address: ":8200"
+api.address: ":8210"
+api.advertise: {{ $own }}:8210
+peer.address: ":8201"
+peer.advertise: {{ $own }}:8201
+gossip.address: "[$(POD_IP)]:8202"
+# An empty pod waits for a token. It founds a cluster only if it is told to, and if there is no sign of one.
+join.addresses: $(JOIN_ADDRESSES)
+join.token_file: /run/conclave/join/token
+join.wait: "true"
+{{- if .Values.metrics.enabled }}
+metrics.address: ":9102"
+{{- end }}
+{{- if .Values.unseal.keySecret }}
+unseal.key_file: /run/conclave/unseal/key
+{{- end }}
+{{- end -}}
+
+{{/* The settings as flags. A flag overrides the file and the environment, so those that the user has set there are left out. */}}
+{{- define "conclave.args" -}}
+- server
+- --config=/etc/conclave/node.hcl
+{{- $config := regexReplaceAll `"(\\.|[^"\\\n])*"|(#|//)[^\n]*|/\*(?s:.*?)\*/` (.Values.config | default "") " " }}
+{{- /* Without strings and comments, braces nest. $skip passes over anything at one level, and whole blocks. */}}
+{{- $skip := `[^{}]` }}
+{{- range until 4 }}{{ $skip = printf `(?:[^{}]|\{%s*\})` $skip }}{{ end }}
+{{- $variables := list }}
+{{- range .Values.extraEnv }}{{ $variables = append $variables .name }}{{ end }}
+{{- range $key, $value := include "conclave.settings" . | fromYaml }}
+{{- $flag := $key | trimSuffix ".addresses" | replace "." "-" | replace "_" "-" }}
+{{- $inFile := printf `^%s*\b%s\s*=` $skip ($key | replace "." (printf `\s*\{%s*\b` $skip)) }}
+{{- if not (or (regexMatch $inFile $config) (has (printf "CONCLAVE_%s" ($flag | replace "-" "_" | upper)) $variables)) }}
+- --{{ $flag }}={{ $value }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "conclave.podAnnotations" -}}
+kubectl.kubernetes.io/default-container: conclave
+checksum/config: {{ .Values.config | default "" | sha256sum | quote }}
+{{- if and .Values.metrics.enabled (not .Values.metrics.podMonitor.enabled) }}
+prometheus.io/scrape: "true"
+prometheus.io/port: "9102"
+{{- end }}
+{{- end -}}
+
+{{- define "conclave.podSecurityContext" -}}
+runAsNonRoot: true
+seccompProfile: {type: RuntimeDefault}
+# Otherwise each start would open the data directory to the group, and the node would close it again with a warning.
+fsGroupChangePolicy: OnRootMismatch
+{{- end -}}
+
+{{- define "conclave.env" -}}
+- name: POD_NAME
+  valueFrom: {fieldRef: {fieldPath: metadata.name}}
+- name: POD_IP
+  valueFrom: {fieldRef: {fieldPath: status.podIP}}
+# It is not in the pod's template, so a change of replicas restarts no pod.
+- name: JOIN_ADDRESSES
+  valueFrom: {configMapKeyRef: {name: {{ include "conclave.name" . }}-config, key: join-addresses}}
+# These three are for "kubectl exec".
+- name: CONCLAVE_ADDR
+  value: $(POD_NAME).{{ include "conclave.domain" . }}:8210
+- name: CONCLAVE_CACERT
+  value: /var/lib/conclave/$(POD_NAME)/ca.pem
+- name: CONCLAVE_HOME
+  value: /tmp/conclave
+{{- end -}}
+
+{{- define "conclave.volumeMounts" -}}
+- {name: data, mountPath: /var/lib/conclave}
+- {name: config, mountPath: /etc/conclave, readOnly: true}
+- {name: join, mountPath: /run/conclave/join, readOnly: true}
+{{- if .Values.unseal.keySecret }}
+- {name: unseal, mountPath: /run/conclave/unseal, readOnly: true}
+{{- end }}
+- {name: tmp, mountPath: /tmp}
+{{- end -}}
+
+{{- define "conclave.volumes" -}}
+{{- $name := include "conclave.name" . -}}
+- name: config
+  configMap: {name: {{ $name }}-config}
+# The operator makes this Secret when the cluster is founded.
+- name: join
+  secret: {secretName: {{ $name }}-join, optional: true, defaultMode: 288}
+{{- with .Values.unseal.keySecret }}
+# If the Secret is lost, the pods must still start, so that shares can open them.
+- name: unseal
+  secret: {secretName: {{ . | quote }}, optional: true, defaultMode: 288}
+{{- end }}
+- name: tmp
+  emptyDir: {medium: Memory, sizeLimit: 16Mi}
+{{- end -}}
