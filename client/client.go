@@ -140,7 +140,7 @@ type NodeStatus struct {
 	// FeatureLevel is what all members of the cluster know.
 	FeatureLevel uint64
 	// Hindrance is why the node cannot answer requests for secrets although it is
-	// unsealed: HindranceNoLeader or HindranceAudit; or HindranceRemoved, upon which it
+	// unsealed: one of the Hindrance constants. With HindranceRemoved it
 	// has sealed itself. Empty: nothing.
 	Hindrance string
 	// DiskNearlyFull: it refuses to add data until there is room.
@@ -156,6 +156,10 @@ type NodeStatus struct {
 	Backups *ScheduledBackups
 	// HTTPURL is where browsers and clients of Vault reach this very node; empty: nowhere.
 	HTTPURL string
+	// FailingUnsealProviders are the auto-unseal providers of a sealed node whose last call failed.
+	FailingUnsealProviders []string
+	// LocalTime is the node's own wall clock; zero: its release does not report it.
+	LocalTime time.Time
 }
 
 // ScheduledBackups are the snapshots that the cluster makes by itself.
@@ -169,6 +173,10 @@ const (
 	HindranceNoLeader = "no_leader"
 	HindranceRemoved  = "removed" // it is no member of the cluster any more
 	HindranceAudit    = "audit"   // its audit log cannot be written
+
+	HindranceDiskFull    = "disk_full"   // it rejects writes that another member accepts, or cannot replicate, for lack of disk space
+	HindranceBehind      = "behind"      // it does not apply committed entries in time
+	HindranceCertificate = "certificate" // its certificate is expired or not yet valid
 )
 
 // hindranceFromProto spells HINDRANCE_NO_LEADER as "no_leader".
@@ -213,5 +221,8 @@ func NodeStatusFromProto(s *conclavev1.GetStatusResponse) NodeStatus {
 		Backups:          backups,
 		AuthorityChange:  authorityChangeFromProto(s.GetAuthorityChange()),
 		HTTPURL:          s.GetHttpUrl(),
+		LocalTime:        timeFromProto(s.GetLocalTime()),
+
+		FailingUnsealProviders: s.GetFailingUnsealProviders(),
 	}
 }

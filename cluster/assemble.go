@@ -27,7 +27,8 @@ func (n *Node) assembleBase(cfg *Config) {
 	n.marks = &marks{}
 	n.roster = &roster{logger: cfg.Logger, removed: func() { n.life.spawn(cfg.Removed) }}
 	n.leadership = newLeadership(ctx)
-	n.times, n.offset = clocks.NewKeeper(cfg.Clock), &clocks.Offset{Logger: cfg.Logger}
+	n.pace = &slewedClock{Clock: cfg.Clock}
+	n.times, n.offset = clocks.NewKeeper(n.pace), &clocks.Offset{Logger: cfg.Logger}
 	n.disk = &disk{clock: cfg.Clock, slow: cfg.DiskSlow, dead: cfg.DiskDead, halt: n.life.halt}
 	n.arrivals = &arrivals{marks: n.marks}
 	n.standing = &standing{cfg: cfg, life: n.life, disk: n.disk, marks: n.marks, space: n.space, arrivals: n.arrivals}
@@ -52,7 +53,8 @@ func (n *Node) assembleJobs(cfg *Config) {
 	n.members = &membership{cfg: cfg, raft: n.raft, wire: n.wire, leadership: n.leadership}
 	n.rollcall = &rollcall{cfg: cfg, life: n.life, times: n.times, members: n.members}
 	n.outcasts = &outcasts{cfg: cfg, life: n.life, raft: n.raft, roster: n.roster, members: n.members}
-	n.logTime = &logTime{cfg: cfg, leadership: n.leadership, times: n.times, members: n.members, rollcall: n.rollcall}
+	n.logTime = &logTime{cfg: cfg, leadership: n.leadership, times: n.times, members: n.members, rollcall: n.rollcall,
+		wall: &wallClock{clock: cfg.Clock, others: map[string]wallSample{}}, pace: n.pace}
 	n.proposer = &proposer{cfg: cfg, life: n.life, raft: n.raft, marks: n.marks, leadership: n.leadership, space: n.space, standing: n.standing,
 		load: &load{maxBatches: cfg.QueueBatches, maxBytes: cfg.QueueBytes}, orders: newQueue(cfg.QueueBatches, cfg.QueueBytes), forwards: newQueue(cfg.QueueBatches, cfg.QueueBytes)}
 	n.proposer.sessions = newSessions(cfg.Rand, n.proposer.deliver, cfg.Machine.Time)

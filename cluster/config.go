@@ -77,6 +77,8 @@ type Config struct {
 	// Unsealed tells whether this node can open secrets, and so whether it is
 	// preferred as leader. Zero: always.
 	Unsealed func() bool
+	// ReadOnly tells whether this node rejects requests that add data, which it reports to other members. nil: it never does.
+	ReadOnly func() bool
 	// Signer signs what Propose is given. Zero: nothing is signed, and the machine never
 	// asks for it.
 	Signer Signer

@@ -124,6 +124,8 @@ type Status struct {
 	Trust      uint64 // the revision of the authorities that it follows; see core
 
 	Zone string // see Config
+
+	ReadOnly bool // see Config
 }
 
 // Knows is the highest feature level that the node knows.

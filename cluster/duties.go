@@ -59,7 +59,7 @@ func (up *upkeep) expireLeases(ctx context.Context, o *office) {
 	for ctx.Err() == nil {
 		if !up.expiryDue(o) {
 			sleep := idle
-			if next, ok := up.cfg.Machine.NextExpiry(); ok {
+			if next, ok := up.cfg.Machine.NextExpiry(); ok && !o.provisional.Load() {
 				sleep = min(idle, max(pace, time.Duration(next-o.clock.Now())))
 			}
 			waitMoved(ctx, up.applier.moved, sleep)
@@ -83,6 +83,9 @@ func (up *upkeep) expireLeases(ctx context.Context, o *office) {
 }
 
 func (up *upkeep) expiryDue(o *office) bool {
+	if o.provisional.Load() {
+		return false
+	}
 	if up.cfg.Machine.Unfinished() {
 		return true
 	}

@@ -31,7 +31,7 @@ func (n *Node) Status() Status {
 		Unsealed: n.cfg.Unsealed(), Leader: n.IsLeader(), Version: n.cfg.Version,
 		Level: n.cfg.FeatureLevel, Time: n.Now(), Wall: fsm.LogTime(n.cfg.Clock.Wall().UnixNano()), Name: n.cfg.Name, Full: n.space.full(),
 		Arrived: uint64(arrived), Snapshot: uint64(size), GossipKeys: n.gossipKeys().Revision, Trust: n.cfg.Trust(),
-		Zone: n.cfg.Zone,
+		Zone: n.cfg.Zone, ReadOnly: n.cfg.ReadOnly != nil && n.cfg.ReadOnly(),
 	}
 }
 

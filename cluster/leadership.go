@@ -157,6 +157,7 @@ func (n *Node) attend(leader Peer) {
 		return
 	}
 	n.logTime.heed(s)
+	n.logTime.wall.sample(s)
 }
 
 // AwaitLeader returns when this node knows who leads, or leads itself.

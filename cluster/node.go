@@ -38,6 +38,7 @@ type Node struct {
 	space      *space
 	arrivals   *arrivals
 	times      *clocks.Keeper
+	pace       *slewedClock
 	offset     *clocks.Offset
 	logTime    *logTime
 

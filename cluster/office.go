@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/cluster/clocks"
+	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // office is one term of this node's leadership, from the moment when it has
@@ -24,11 +26,21 @@ type office struct {
 	term   uint64
 	opened uint64
 	clock  *clocks.Office
+	// provisional: clock still follows the wall clocks (timekeeper.go). It is written under mu, and never becomes true again.
+	provisional atomic.Bool
 
 	mu        sync.Mutex
 	refusals  refusals
 	fenced    bool
 	tickAfter time.Duration // monotonic; no entry for the sake of time before
+}
+
+// stamp returns the time of the next entry, which makes log time final.
+func (o *office) stamp() fsm.LogTime {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.provisional.Store(false)
+	return o.clock.Stamp()
 }
 
 func (o *office) mayTick(now time.Duration) bool {
@@ -83,7 +95,11 @@ func (n *Node) hold(ctx context.Context) {
 	n.cfg.Logger.Info("leading", "term", o.term, "index", o.opened)
 	defer n.cfg.Logger.Info("leading no more", "term", o.term)
 	defer n.leadership.setOffice(o, false)
-	defer func() { n.times.Hear(o.clock.Now()) }() // this node may take the next office, too
+	defer func() {
+		if !o.provisional.Load() {
+			n.times.Hear(o.clock.Now()) // this node may take the next office, too
+		}
+	}()
 	n.serveDuties(ctx, o)
 }
 
@@ -130,11 +146,13 @@ func (n *Node) tryOpen(ctx context.Context) (*office, error) {
 		if x.err != nil || !ok {
 			return nil, errors.Join(errors.New("opening entry failed"), x.err)
 		}
-		start, err := n.logTime.startTime(ctx)
+		start, provisional, err := n.logTime.startTime(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("finding the log time: %w", err)
 		}
-		return &office{term: a.term, opened: x.index, clock: clocks.NewOffice(n.cfg.Clock, start, n.cfg.Machine.Time())}, nil
+		o := &office{term: a.term, opened: x.index, clock: clocks.NewOffice(n.pace, start, n.cfg.Machine.Time())}
+		o.provisional.Store(provisional)
+		return o, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("opening entry: %w", context.Cause(ctx))
 	}

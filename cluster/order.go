@@ -52,7 +52,7 @@ func (pr *proposer) orderEntry(o *office, items []*item) {
 	if len(items) == 0 {
 		return
 	}
-	a, code := pr.propose(o, fsm.EncodeEntry(&fsm.Entry{Time: o.clock.Stamp(), Batches: raws}))
+	a, code := pr.propose(o, fsm.EncodeEntry(&fsm.Entry{Time: o.stamp(), Batches: raws}))
 	if batches := countBatches(items); code == ReplyDone && len(a.results) != batches {
 		pr.life.halt(fmt.Errorf("machine answered %d of %d batches of an entry", len(a.results), batches))
 		code = ReplyUnknown

@@ -21,11 +21,12 @@ func (n *Node) Silence() time.Duration {
 
 // Apart is for how long the others may have changed what this node has, without its hearing of
 // that. It is Silence, but for a node that has heard no leader since it was started: that one
-// does not know how long it was down, so it counts from its newest entry, by the wall clock.
+// does not know how long it was down, so it counts from its newest entry, by the wall clock. If that entry
+// is dated in the future, the downtime is unknown, and the difference counts too.
 func (n *Node) Apart() time.Duration {
 	silent := n.Silence()
 	if silent == 0 || !n.raft.LastContact().IsZero() {
 		return silent
 	}
-	return max(silent, n.cfg.Clock.Wall().Sub(n.cfg.Machine.Time().Time()))
+	return max(silent, n.cfg.Clock.Wall().Sub(n.cfg.Machine.Time().Time()).Abs())
 }

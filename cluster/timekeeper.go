@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -15,7 +16,9 @@ import (
 //
 // A node that was started a moment ago may not have heard a leader yet. It asks the others.
 // Only when none of them knows, because all were started anew, do wall clocks count: the
-// median of a quorum, so that one clock that is wrong moves nothing.
+// median of a quorum, so that one clock that is wrong moves nothing. That time is provisional
+// until an entry is stamped with it: while all members are sealed it follows their clocks, is
+// reported to nobody, and expires no lease. So wrong clocks can be corrected before the first unseal.
 //
 // Example: n1 leads, and n2's wall clock is a month ahead. n1 dies. n2 heard n1 say "12:00:00"
 // four seconds ago, so it takes office at 12:00:04, and a lease that ends at 12:05 lives on.
@@ -27,6 +30,8 @@ type logTime struct {
 	times      *clocks.Keeper
 	members    *membership
 	rollcall   *rollcall
+	wall       *wallClock
+	pace       *slewedClock // log time runs by it
 
 	stands atomic.Bool // see Node.Present
 }
@@ -37,29 +42,48 @@ func (n *Node) Now() fsm.LogTime {
 }
 
 func (lt *logTime) now() fsm.LogTime {
-	if o := lt.leadership.now().office; o != nil {
+	if o := lt.leadership.now().office; o != nil && !o.provisional.Load() {
 		return o.clock.Now()
 	}
 	return lt.times.Now(lt.cfg.Machine.Time())
 }
 
 // startTime is the log time at which this node, which was just elected, takes office.
-func (lt *logTime) startTime(ctx context.Context) (fsm.LogTime, error) {
+func (lt *logTime) startTime(ctx context.Context) (t fsm.LogTime, provisional bool, err error) {
 	for {
 		if t := lt.times.Now(lt.cfg.Machine.Time()); t != 0 {
-			return t, nil
+			return t, false, nil
 		}
 		answers := lt.rollcall.askMembers(ctx, lt.cfg.HeartbeatTimeout)
 		if told := timesOf(answers); len(told) > 0 {
-			return clocks.Median(told), nil
+			return clocks.Median(told), false, nil
 		}
-		if walls := wallsOf(answers); len(answers)+1 >= lt.members.quorum() {
-			return clocks.Median(append(walls, fsm.LogTime(lt.cfg.Clock.Wall().UnixNano()))), nil
+		if t, ok := lt.coldStart(answers); ok {
+			return t, lt.allSealed(answers), nil
 		}
 		wait(ctx, retryPause)
 		if ctx.Err() != nil {
-			return 0, context.Cause(ctx)
+			return 0, false, context.Cause(ctx)
 		}
+	}
+}
+
+// coldStart is the log time of a cluster in which nobody knows it. ok is false if too few members have answered.
+func (lt *logTime) coldStart(answers []Status) (t fsm.LogTime, ok bool) {
+	return clocks.Median(append(wallsOf(answers), fsm.LogTime(lt.cfg.Clock.Wall().UnixNano()))), len(answers)+1 >= lt.members.quorum()
+}
+
+func (lt *logTime) allSealed(answers []Status) bool {
+	return !lt.cfg.Unsealed() && !slices.ContainsFunc(answers, func(s Status) bool { return s.Unsealed })
+}
+
+// revise has a provisional log time follow the members' clocks, and makes it final when one of them is unsealed.
+func (lt *logTime) revise(o *office, answers []Status) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if t, ok := lt.coldStart(answers); ok && o.provisional.Load() {
+		o.clock.Set(t)
+		o.provisional.Store(lt.allSealed(answers))
 	}
 }
 
@@ -94,28 +118,52 @@ func wallsOf(answers []Status) (walls []fsm.LogTime) {
 
 const (
 	// clockRound is how often members compare their clocks, clockSoon while this node has
-	// not heard the log time yet.
+	// not heard the log time yet. Every clockCheck it looks whether its own clock has jumped.
 	clockRound = 10 * time.Second
+	clockCheck = time.Second
 	clockSoon  = 200 * time.Millisecond
 )
 
-// watchClocks learns the log time from each leader, and notices a wall clock that is wrong.
+// watchClocks learns the log time from each leader, and the wall time from all members.
 func (n *Node) watchClocks() {
-	for n.life.ctx.Err() == nil {
+	var compared, joined time.Duration
+	members := 0
+	for known := (*leader)(nil); n.life.ctx.Err() == nil; {
 		l := n.leadership.now()
-		answers := n.rollcall.askMembers(n.life.ctx, n.cfg.RPCTimeout)
-		own := n.Status()
-		all := []*Status{&own}
-		for _, s := range answers {
-			n.logTime.heed(s)
-			all = append(all, &s)
+		// A clock that differs from the last samples may just have been corrected, together with the others.
+		wall, quorum := n.logTime.wallTime()
+		differs := !quorum || wall.Time().Sub(n.cfg.Clock.Wall()).Abs() > ClockTolerance || n.offset.Last().Abs() > ClockTolerance
+		now := n.cfg.Clock.Monotonic()
+		if count := len(slices.DeleteFunc(n.members.peers(), func(p Peer) bool { return IsReader(p.ID) })); count != members {
+			members, joined = count, now // the answers also have the new member's name, and it may take a moment to answer
 		}
-		n.offset.Note(ClockOffsets(all)[0])
-		d := clockRound
+		if l != known || n.Now() == 0 || differs || now-joined < 3*clockCheck || now-compared >= clockRound {
+			n.compareClocks(n.life.ctx, l)
+			known, compared = l, now
+		}
+		n.adjustPace()
+		d := clockCheck
 		if n.Now() == 0 {
 			d = clockSoon
 		}
 		n.leadership.pause(n.life.ctx, l, d)
+	}
+}
+
+func (n *Node) compareClocks(ctx context.Context, l *leader) {
+	began := n.cfg.Clock.Monotonic()
+	answers := n.rollcall.askMembers(ctx, n.cfg.RPCTimeout)
+	own := n.Status()
+	all := []*Status{&own}
+	for _, s := range answers {
+		n.logTime.heed(s)
+		all = append(all, &s)
+	}
+	n.offset.Note(ClockOffsets(all)[0])
+	n.logTime.wall.sample(answers...)
+	n.logTime.wall.forget(began)
+	if l.office != nil {
+		n.logTime.revise(l.office, answers)
 	}
 }
 

@@ -34,7 +34,7 @@ import (
 // Safe for concurrent use.
 type Admission struct {
 	pipeline *Pipeline
-	now      func() time.Time // dates certificates
+	now      func() time.Time // wall time, which dates certificates
 }
 
 // NewAdmission returns the admission calls on a pipeline.
@@ -291,7 +291,8 @@ func (a *Admission) admit(t *tx, r *conclavev1.JoinRequest, token *JoinToken, cs
 	if err != nil {
 		return nil, err
 	}
-	gossip, err := t.Custody.GiveGossipKeys(r.NodeId, a.now())
+	t.Dated = true
+	gossip, err := t.Custody.GiveGossipKeys(r.NodeId, t.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -39,6 +39,7 @@ type Pipeline struct {
 	meters   *meters
 	queues   *queues
 	writable func() error
+	wall     func() time.Time
 
 	strangers *strangers
 	watches   *watches
@@ -63,13 +64,15 @@ type Options struct {
 	Others *inquiry.Desk
 	// StoreRootKey makes this node's auto-unseal copies of the root key of next durable, before a rekey is committed. nil: it has none.
 	StoreRootKey func(ctx context.Context, next *seal.Barrier) error
+	// WallClock is the median of the members' wall clocks; see engine.Call.Wall.
+	WallClock func() time.Time
 }
 
 func NewPipeline(o Options) *Pipeline {
 	counts := newTally(o.Gate.catalog)
 	o.Ledger = patient{timed{o.Ledger, &counts.commits}}
 	p := &Pipeline{
-		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, lanes: newLanes(), queues: newQueues(), writable: o.Writable,
+		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, lanes: newLanes(), queues: newQueues(), writable: o.Writable, wall: o.WallClock,
 		views:    &views{ledger: o.Ledger, clock: o.Clock, alone: o.LocalReads},
 		receipts: newReceipts(o.Ledger, o.Clock, o.Rand),
 		meters:   &meters{clock: o.Clock, byKey: map[string]*meter{}},
@@ -228,7 +231,7 @@ func (p *Pipeline) answer(ctx context.Context, keys *keys, r *request, a *accoun
 	}
 	defer closeView(view, &err)
 	defer span.Step(ctx, "evaluate").End(false)
-	t := newTx(view, keys, p.rand, false)
+	t := p.newTx(view, keys, false)
 	t.account, t.Mounts.Answers, t.pipeline = a, &r.answers, p
 	run := attempt{commit: engine.Commit{Index: view.Index(), Time: t.Now()}}
 	if err := run.evaluate(t, r, nil, false); err != nil {
@@ -242,6 +245,13 @@ func (p *Pipeline) answer(ctx context.Context, keys *keys, r *request, a *accoun
 		return nil, txn.ErrStaged
 	}
 	return run.reply.answer(run.commit)
+}
+
+// newTx begins a transaction that has the node's sources of randomness and wall time.
+func (p *Pipeline) newTx(view *fsm.View, keys *keys, writes bool) *tx {
+	t := newTx(view, keys, p.rand, writes)
+	t.WallClock = p.wall
+	return t
 }
 
 // look runs read on a transaction on what this node has applied.
@@ -260,7 +270,7 @@ func (p *Pipeline) lookAt(ctx context.Context, keys *keys, atLeast uint64, read 
 		return err
 	}
 	defer closeView(view, &err)
-	t := newTx(view, keys, p.rand, true)
+	t := p.newTx(view, keys, true)
 	if err := t.FollowRotation(); err != nil {
 		return err
 	}

@@ -162,7 +162,7 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *sight, err error) 
 		return nil, err
 	}
 	defer closeView(view, &err)
-	t := newTx(view, keys, w.p.rand, true)
+	t := w.p.newTx(view, keys, true)
 	t.account, t.Watched = newAccount(nil, nil), true
 	if err := t.FollowRotation(); err != nil {
 		return nil, err

@@ -58,6 +58,7 @@ func (c *Courier) deliver(ctx context.Context, name string) error {
 	var (
 		channel *alerts.Channel
 		load    *alerts.Load
+		sent    time.Time // receivers of webhooks compare it with their clocks
 	)
 	err := c.d.cluster.Look(ctx, func(t *upkeep.Tx) error {
 		copied, err := leases.CopiedAt(t.View)
@@ -68,6 +69,7 @@ func (c *Courier) deliver(ctx context.Context, name string) error {
 			return err
 		}
 		load, err = channel.Due(t.Tx, c.d.now())
+		sent = t.WallTime(c.d.now)
 		return err
 	})
 	if err != nil || load == nil {
@@ -75,7 +77,7 @@ func (c *Courier) deliver(ctx context.Context, name string) error {
 	}
 	var failure error
 	if len(load.Alerts) > 0 {
-		failure = notify.Send(ctx, channel.Target, notify.Message{Channel: name, Time: c.d.now().UTC(), Alerts: load.Alerts})
+		failure = notify.Send(ctx, channel.Target, notify.Message{Channel: name, Time: sent.UTC(), Alerts: load.Alerts})
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()

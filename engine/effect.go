@@ -87,7 +87,7 @@ type Effects interface {
 	// Undo returns a function that undoes an effect. It may run several times, and also if the effect never
 	// happened or somebody else has undone it; then it must succeed without doing anything.
 	Undo(c *Call, undo []byte) (func(context.Context) error, error)
-	// Renew returns a function that makes an effect last until then, and half a minute longer, because the
+	// Renew returns a function that makes an effect last until then, by the wall clock, and half a minute longer, because the
 	// renewal commits later. It may run several times.
 	Renew(c *Call, undo []byte, until time.Time) (func(context.Context) error, error)
 }

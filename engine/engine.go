@@ -16,7 +16,7 @@ import "time"
 //
 // If a method of Tx returns an error, the handler must return that error, unchanged.
 type Tx interface {
-	// Now is the log time of the view. It never jumps.
+	// Now is the log time of the view. It never goes back, and may differ from the wall clocks: see Call.Wall.
 	Now() time.Time
 
 	// Record returns a record's value; nil: there is none.

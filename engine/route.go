@@ -51,8 +51,19 @@ type Call struct {
 	// Watched: the answer is not sent, but compared with the last one. What counts down in it must stay the same.
 	Watched bool
 	Answers *Answers // to Ask and Work
+	// Clock is the source of Wall; nil: the call does not run in a node.
+	Clock func() time.Time
 
 	answer Answer
+}
+
+// Wall is the median of the members' wall clocks. Use it for every time that another system verifies or has signed, such as the validity
+// of a certificate. Unlike Now it can jump either way, so nothing of the cluster's own may expire by it. Outside a node, Wall asks fallback.
+func (c *Call) Wall(fallback func() time.Time) time.Time {
+	if c.Clock == nil {
+		return fallback()
+	}
+	return c.Clock()
 }
 
 // Caller is what an engine may know of the caller.

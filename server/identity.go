@@ -61,6 +61,7 @@ type otherNode struct {
 	ID     string `json:"id"`
 	Peer   string `json:"peer"`
 	Gossip string `json:"gossip"`
+	Name   string `json:"name,omitempty"`
 }
 
 // member tells whether the node belongs to a cluster.

@@ -29,6 +29,7 @@ func (m *member) newDesk(numbers func(context.Context) metrics.Samples) *inquiry
 		},
 		Topics: map[string]inquiry.Answerer{
 			core.AuditTopic: inquiry.With(m.gate.AnswerAuditSearch),
+			advanceTopic:    inquiry.With(m.advance),
 			numbersTopic:    inquiry.With(func(ctx context.Context, _ struct{}) (metrics.Samples, error) { return numbers(ctx), nil }),
 		},
 	}

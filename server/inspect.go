@@ -32,6 +32,7 @@ type inspection struct {
 var inspections = map[string]inspection{
 	// Over HTTP the transport answers this one itself, in the shapes that clients of Vault know.
 	metricsPath:          {"samples", false, func(ctx context.Context, n *Node, _ core.Request) (any, error) { return n.numbers(ctx), nil }},
+	clockPath:            {"clock", false, readClock},
 	"sys/metrics/others": {"nodes", false, numbersOfOthers},
 	"sys/node/settings":  {"settings", true, func(_ context.Context, n *Node, _ core.Request) (any, error) { return n.running().Given.shown(), nil }},
 	"sys/node/log":       {"lines", true, func(_ context.Context, n *Node, _ core.Request) (any, error) { return n.recent.All(), nil }},
@@ -47,6 +48,9 @@ func (n *Node) Serve(ctx context.Context, c core.Caller, q core.Request) (*core.
 	rooms, err := n.Rooms()
 	if err != nil {
 		return nil, err
+	}
+	if q.Path == advanceClockPath && q.Verb == engine.VerbWrite && !q.Help {
+		return n.advanceClock(ctx, c)
 	}
 	own, ok := inspections[q.Path]
 	if !ok || q.Verb != engine.VerbRead || q.Help || q.Head {

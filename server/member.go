@@ -29,6 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/metrics"
+	"github.com/conclave-secrets/conclave/internal/pause"
 	"github.com/conclave-secrets/conclave/internal/span"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
@@ -44,6 +45,7 @@ type member struct {
 	cfg    Config
 	logger *slog.Logger
 	id     *identity
+	creds  *certs.Credentials
 
 	state     *state.Store
 	machine   *fsm.Machine
@@ -62,6 +64,7 @@ type member struct {
 	scrubbing *scrubbing
 	roll      *roll
 	census    *census
+	readiness readiness
 	opened    []func() error // closes each room; in the order of opening
 	saving    atomic.Int32   // snapshots that are being written for callers
 
@@ -123,7 +126,7 @@ const (
 // node cannot survive.
 func openMember(ctx context.Context, cfg Config, dir *dataDir, id *identity, c *certs.Credentials, l listeners, logger *slog.Logger, tracer *span.Tracer,
 	numbers func(context.Context) metrics.Samples, as entrance, fatal func(error)) (*member, error) {
-	m := &member{cfg: cfg, dir: dir, logger: logger, id: id, ofProcess: numbers, serving: make(chan struct{}), begun: make(chan struct{})}
+	m := &member{cfg: cfg, dir: dir, logger: logger, id: id, creds: c, ofProcess: numbers, serving: make(chan struct{}), begun: make(chan struct{})}
 	if as != refounds {
 		close(m.begun)
 	}
@@ -281,6 +284,7 @@ func (m *member) openNode(ctx context.Context, as entrance, fatal func(error)) e
 		Answer:    m.answerInquiry,
 		Voters:    []cluster.Peer{m.self()},
 		Unsealed:  func() bool { return !m.gate.Sealed() },
+		ReadOnly:  m.readOnly,
 		Signer:    core.Signer{Gate: m.gate, View: m.machine.View},
 		Lead:      m.lead,
 
@@ -356,20 +360,6 @@ func (m *member) lead(ctx context.Context) {
 	work.Go(func() { m.backups.Run(ctx) })
 	work.Wait()
 }
-
-// now dates certificates: by the cluster's time, which one wrong wall clock does not move. Else a
-// node whose clock is weeks ahead would sign what nobody takes for weeks.
-func (m *member) now() time.Time {
-	if n := m.nodeNow.Load(); n != nil {
-		if t := n.Now(); t > 0 {
-			return t.Time()
-		}
-	}
-	return wallTime()
-}
-
-// wallTime dates certificates before the node knows the cluster's time.
-func wallTime() time.Time { return systemClock().Wall() }
 
 // leastDuty is the fastest pace of the leader's duties.
 const leastDuty = 200 * time.Millisecond
@@ -500,15 +490,13 @@ func (m *member) noteOthers() {
 	var others []otherNode
 	for _, o := range g.Members() {
 		if o.ID != m.id.NodeID {
-			others = append(others, otherNode{ID: o.ID, Peer: o.PeerAddress, Gossip: o.GossipAddress})
+			others = append(others, otherNode{ID: o.ID, Peer: o.PeerAddress, Gossip: o.GossipAddress, Name: m.nameOf(o.ID)})
 		}
 	}
-	if len(others) == 0 {
-		return
-	}
+	alone := len(others) == 0 // it may not know the members yet
 	for _, o := range m.others() {
 		gone := !slices.ContainsFunc(others, func(now otherNode) bool { return now.ID == o.ID })
-		if gone && m.has(o.ID) {
+		if o.Name = m.nameOf(o.ID); gone && (alone || m.has(o.ID)) {
 			others = append(others, o) // it is down, and may be the only one at its address later
 		}
 	}
@@ -521,6 +509,28 @@ func (m *member) noteOthers() {
 		return
 	}
 	m.lastHeard.Store(&others)
+}
+
+// nameOf is what operators call a member: as it last told this process, or else an earlier one.
+func (m *member) nameOf(id string) string {
+	if name := m.node.NameOf(id); name != "" {
+		return name
+	}
+	for _, o := range m.others() {
+		if o.ID == id {
+			return o.Name
+		}
+	}
+	return ""
+}
+
+// keepNames saves the members' names, which this node learns later than their addresses.
+func (m *member) keepNames(ctx context.Context) {
+	for ; ctx.Err() == nil; pause.For(ctx, time.Second) {
+		if slices.ContainsFunc(m.others(), func(o otherNode) bool { return o.Name != m.nameOf(o.ID) }) && !m.readOnly() {
+			m.noteOthers()
+		}
+	}
 }
 
 // save writes the identity file anew, with a change. The caller holds savingMu.
@@ -551,20 +561,24 @@ func (m *member) openRooms() {
 	p := core.NewPipeline(core.Options{
 		Gate: m.gate, Ledger: ledger{m.node, m.machine}, Clock: clock, Rand: rand.Reader, Writable: m.auditing.writable,
 		MaxFailures: m.cfg.Limits.MaxFailures, LocalReads: m.cfg.Limits.LocalReads, Others: m.desk, StoreRootKey: m.stageRootKey,
+		WallClock: m.wallTime,
 	})
 	m.rooms = &grpc.Rooms{
 		Pipeline:  p,
-		Admission: core.NewAdmission(p, m.now),
+		Admission: core.NewAdmission(p, m.wallTime),
 	}
 	m.undoer = duties.NewUndoer(p, m.now, m.logger.With("part", "undo"), duties.Pace{})
 	m.backups = &keeper.Keeper{Schedules: keeper.NewSchedules(p, m.now), NodeID: m.id.NodeID, Save: m.writeSnapshot, Open: m.openTarget, Logger: m.logger.With("part", "backup")}
-	m.roll = &roll{self: m.id.NodeID, node: m.node, transport: m.transport, gossip: m.gossip, machine: m.machine}
+	m.roll = &roll{self: m.id.NodeID, node: m.node, transport: m.transport, gossip: m.gossip, machine: m.machine, nameOf: m.nameOf}
 	m.census = &census{machine: m.machine, pipeline: p, undoer: m.undoer, schedules: m.backups.Schedules, now: m.now,
 		surveys: oversight.Keeper{Cluster: p, Now: m.now, Logger: m.logger.With("part", "insight")}}
 	m.byPeers = m.newPeers()
 	close(m.serving)
 	m.startAnchors(p)
 	startUses(m)
+	m.readiness.succeeded = time.Now()
+	m.runUntilClosed(m.probe)
+	m.runUntilClosed(m.keepNames)
 }
 
 // wipe removes what a node without a cluster has left of one: of an unfinished founding, or of its time as a reader.

@@ -43,7 +43,7 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 	if err := n.cfg.Join.mayFound(ctx); err != nil {
 		return nil, err
 	}
-	f, err := core.Found(rand.Reader, wallTime(), id.NodeID, n.cfg.Catalog, int(r.Shares), int(r.Threshold), r.AgeRecipients)
+	f, err := core.Found(rand.Reader, localTime(), id.NodeID, n.cfg.Catalog, int(r.Shares), int(r.Threshold), r.AgeRecipients)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (i *identity) enrol(f *core.Founding, addresses ...string) (*identity, erro
 	member := *i
 	member.Cluster = f.Config.Cluster.String()
 	member.AuthorityPEM, member.GossipKey = f.Authority.PEM(), f.Authority.GossipKey
-	member.CertificatePEM, err = f.Authority.Sign(i.NodeID, key.Public(), addresses, wallTime())
+	member.CertificatePEM, err = f.Authority.Sign(i.NodeID, key.Public(), addresses, localTime())
 	return &member, err
 }
 

@@ -70,7 +70,8 @@ func look(machine *fsm.Machine, see func(*fsm.View) error) error {
 // Status implements grpc.Node. It needs no credential and shows no name.
 func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error) {
 	id, m := n.current()
-	s := &conclavev1.GetStatusResponse{NodeId: id.NodeID, NodeName: n.cfg.NodeName, HttpUrl: n.listeners.httpURL, Version: Version, Sealed: true, Role: "uninitialized"}
+	s := &conclavev1.GetStatusResponse{NodeId: id.NodeID, NodeName: n.cfg.NodeName, HttpUrl: n.listeners.httpURL, Version: Version, Sealed: true, Role: "uninitialized",
+		LocalTime: timestamppb.New(localTime())}
 	if m == nil {
 		return s, nil
 	}
@@ -94,7 +95,12 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 	if !s.Sealed || m.node.Dismissed() {
 		s.Hindrance = m.hindrance()
 	}
-	s.DiskNearlyFull = m.auditing.writable() != nil
+	s.DiskNearlyFull = m.readOnly()
+	for _, p := range m.opener.providers() {
+		if s.Sealed && p.Err != nil { // the error may name internal hosts, and callers need no token
+			s.FailingUnsealProviders = append(s.FailingUnsealProviders, p.Name)
+		}
+	}
 	if err := look(m.machine, func(v *fsm.View) error { return tellLedger(s, v) }); err != nil {
 		return nil, err
 	}

@@ -1,30 +1,76 @@
 package server
 
 import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/internal/pause"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// Whether a node lives and whether it can answer are two questions. It lives as long as its
-// process answers at all: to start it again would mend nothing, and seal it. It can answer
-// when it is unsealed and nothing hinders it.
+// Liveness and readiness are separate. A node is live while its process responds: a restart would fix nothing, and seal it.
+// It is ready when it has all that a request needs: its keys, a valid certificate, a leader that responds, a replica that keeps
+// up, an audit log, and disk space.
 
 const (
 	// leaderPatience is longer than any election takes that goes well.
 	leaderPatience = 2 * time.Second
-	// readinessEvery is how often health checks over gRPC are told.
-	readinessEvery = time.Second
+	// readinessEvery is how often health checks over gRPC are updated.
+	readinessEvery = 500 * time.Millisecond
+	// probeEvery is the pause between two probes, and probeValid how long one that has succeeded counts, from its start.
+	probeEvery = 500 * time.Millisecond
+	probeValid = 3500 * time.Millisecond
 )
 
-// hindrance is what keeps this node from answering although it is unsealed, or was until it
-// heard that it is no member.
+// A readiness holds the results of the checks that take a round trip, so that a health check never waits for one.
+type readiness struct {
+	mu        sync.Mutex
+	succeeded time.Time // when the last successful probe began; at first, when the node started
+	failure   error     // of the last probe
+	// othersWritable: this node's disk is nearly full, and an unsealed member has space.
+	othersWritable bool
+}
+
+// probe updates m.readiness until ctx ends.
+func (m *member) probe(ctx context.Context) {
+	for r := &m.readiness; ctx.Err() == nil; pause.For(ctx, probeEvery) {
+		began := time.Now()
+		limited, cancel := context.WithTimeout(ctx, leaderPatience)
+		err := m.node.Probe(limited)
+		cancel()
+		r.mu.Lock()
+		if r.failure = err; err == nil {
+			r.succeeded = began
+		}
+		r.mu.Unlock()
+
+		writable := m.readOnly() && slices.ContainsFunc(m.roll.statuses(ctx, m.node.Members()), func(s *cluster.Status) bool {
+			return s != nil && s.Unsealed && !s.ReadOnly && !s.Full
+		})
+		r.mu.Lock()
+		r.othersWritable = writable
+		r.mu.Unlock()
+	}
+}
+
+// readOnly tells whether this node rejects logins and other requests that add data.
+func (m *member) readOnly() bool { return m.auditing.writable() != nil }
+
+// hindrance is what keeps this node from serving although it is unsealed, or was until it
+// learned that it is no member.
 func (m *member) hindrance() conclavev1.Hindrance {
 	if m.node.Dismissed() {
 		return conclavev1.Hindrance_HINDRANCE_REMOVED
 	}
-	if m.node.Leaderless() >= leaderPatience {
+	m.readiness.mu.Lock()
+	stale, failure, othersWritable := time.Since(m.readiness.succeeded) > probeValid, m.readiness.failure, m.readiness.othersWritable
+	m.readiness.mu.Unlock()
+	if m.node.Leaderless() >= leaderPatience || stale && errors.Is(failure, cluster.ErrNoLeader) {
 		if m.disowned() {
 			return conclavev1.Hindrance_HINDRANCE_REMOVED
 		}
@@ -32,6 +78,16 @@ func (m *member) hindrance() conclavev1.Hindrance {
 	}
 	if log, ok := m.gate.Recorder().(*audit.Log); ok && !log.Works() {
 		return conclavev1.Hindrance_HINDRANCE_AUDIT
+	}
+	switch {
+	// If no member has space, all stay ready while they can read. Otherwise a load balancer would also block reads, and the
+	// deletions that free space.
+	case m.readOnly() && (othersWritable || stale):
+		return conclavev1.Hindrance_HINDRANCE_DISK_FULL
+	case stale:
+		return conclavev1.Hindrance_HINDRANCE_BEHIND
+	case !m.creds.ValidAt(m.wallTime()):
+		return conclavev1.Hindrance_HINDRANCE_CERTIFICATE
 	}
 	return conclavev1.Hindrance_HINDRANCE_UNSPECIFIED
 }

@@ -35,7 +35,7 @@ func (i *identity) adoptInto(c *certs.Credentials) error {
 }
 
 // takeRenewed has the identity use a renewed certificate of the data directory,
-// if there is one that was made after its own.
+// if there is one.
 func (i *identity) takeRenewed(dir string) error {
 	if !i.member() {
 		return nil
@@ -59,13 +59,13 @@ func newCredentials(id *identity, cfg APIConfig, logger *slog.Logger) (_ *certs.
 	if err != nil {
 		return nil, err
 	}
-	return certs.New(proof, custom, wallTime(), cfg.Address, cfg.Advertise)
+	return certs.New(proof, custom, localTime(), cfg.Address, cfg.Advertise)
 }
 
 // startRenewal looks after the certificate for as long as m is open.
 func (m *member) startRenewal(c *certs.Credentials) *certs.Renewal {
 	r := certs.NewRenewal(certs.RenewalConfig{
-		Dir: m.cfg.DataDir, Addresses: []string{m.cfg.API.Advertise, m.cfg.Peer.Advertise}, Credentials: c, Now: m.now,
+		Dir: m.cfg.DataDir, Addresses: []string{m.cfg.API.Advertise, m.cfg.Peer.Advertise}, Credentials: c, Now: m.wallTime,
 		Logger: m.logger.With("part", "certificate"), Sealed: m.gate.Sealed, Ask: m.askRenewal(c),
 		Sign: func(old *x509.Certificate, addresses []string) ([]byte, error) {
 			return m.rooms.Admission.Certify(old, addresses...)

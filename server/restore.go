@@ -64,7 +64,7 @@ func (n *Node) refound(ctx context.Context, c core.Caller, shares []string, r io
 	}
 	var f *core.Founding
 	if err == nil {
-		f, err = core.Refound(rand.Reader, wallTime(), taken.cfg)
+		f, err = core.Refound(rand.Reader, localTime(), taken.cfg)
 	}
 	var founder *identity
 	if err == nil {
@@ -130,7 +130,7 @@ func (n *Node) takeOver(ctx context.Context, m *member, c core.Caller, f *core.F
 	if err := m.node.AwaitLeader(ctx); err != nil {
 		return err
 	}
-	if err := m.rooms.Pipeline.TakeOver(ctx, f, m.id.NodeID, wallTime()); err != nil {
+	if err := m.rooms.Pipeline.TakeOver(ctx, f, m.id.NodeID, localTime()); err != nil {
 		return err
 	}
 	m.node.RaiseLevel(ctx) // the snapshot may be of an earlier release

@@ -24,6 +24,7 @@ type roll struct {
 	transport *peer.Transport
 	gossip    *gossip.Gossip
 	machine   *fsm.Machine
+	nameOf    func(id string) string // also of a member that is down
 }
 
 // role says what the node is in the cluster, in lower case.
@@ -68,7 +69,7 @@ func (r *roll) askMembers(ctx context.Context) (all []*conclavev1.Member, err er
 	for i, other := range members {
 		meta := rumours[other.ID]
 		out := &conclavev1.Member{Id: other.ID, PeerAddress: other.Address, ApiAddress: meta.APIAddress, HttpUrl: meta.HTTPURL,
-			GossipAddress: meta.GossipAddress, Voter: other.Voter, Leader: other.Leader, Sealed: true, Version: meta.Version, Name: r.node.NameOf(other.ID), AuthorityBehind: trust.Awaits(0),
+			GossipAddress: meta.GossipAddress, Voter: other.Voter, Leader: other.Leader, Sealed: true, Version: meta.Version, Name: r.nameOf(other.ID), AuthorityBehind: trust.Awaits(0),
 			Reader: cluster.IsReader(other.ID)}
 		all = append(all, out)
 		if status := answers[i]; status != nil {
@@ -171,7 +172,12 @@ func (r *roll) numbers() metrics.Samples {
 			alive++
 		}
 	}
-	return metrics.Samples{
+	var all metrics.Samples
+	if offset, _, ok := r.node.LogTimeOffset(); ok {
+		all = append(all, metrics.ClusterTimeOffset.Is(offset.Round(time.Millisecond).Seconds()))
+	}
+	return append(all,
+		metrics.WallTime.At(r.node.WallTime()),
 		metrics.Leads.Whether(role == "leader"),
 		metrics.Term.Is(float64(stats.Term)),
 		metrics.CommitIndex.Is(float64(stats.Commit)),
@@ -183,6 +189,6 @@ func (r *roll) numbers() metrics.Samples {
 		metrics.Role.Is(1, role),
 		metrics.Members.Is(float64(voters), "voter"),
 		metrics.Members.Is(float64(others), "non-voter"),
-		metrics.FailureTolerance.Is(float64(alive - (voters/2 + 1))),
-	}
+		metrics.FailureTolerance.Is(float64(alive-(voters/2+1))),
+	)
 }

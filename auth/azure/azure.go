@@ -34,7 +34,7 @@ var (
 	_ engine.Folder  = &Backend{}
 )
 
-// New returns the method. now is a wall clock.
+// New returns the method. now is a wall clock; in a node, tokens are checked by engine.Call.Wall instead.
 func New(now func() time.Time) *Backend { return &Backend{now, jose.New(now)} }
 
 // Type implements engine.Backend.

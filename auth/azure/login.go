@@ -45,7 +45,7 @@ func (b *Backend) login(c *engine.Call, q *loginRequest) (*struct{}, error) {
 	if err != nil {
 		return nil, err
 	}
-	if why := cmp.Or(said.Current(b.now()), f.refuses(said)); why != "" {
+	if why := cmp.Or(said.Current(c.Wall(b.now)), f.refuses(said)); why != "" {
 		return nil, jose.Denied(why)
 	}
 	if r == nil {

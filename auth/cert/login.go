@@ -50,7 +50,7 @@ func (b Backend) login(c *engine.Call, q *loginRequest) (*struct{}, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.Metadata[chainKey], err = keep(c, m.chain, b.now()); err != nil {
+	if l.Metadata[chainKey], err = keep(c, m.chain, c.Wall(b.now)); err != nil {
 		return nil, err
 	}
 	c.Login(*l)
@@ -64,7 +64,7 @@ func refused(why string) error {
 // choose finds the role for the caller. wanted is its name; "": any.
 func (b Backend) choose(c *engine.Call, wanted string) (m match, err error) {
 	var chains [][]*x509.Certificate
-	caller, why := newClaimant(c.Caller.Certificates, b.now()), untrusted
+	caller, why := newClaimant(c.Caller.Certificates, c.Wall(b.now)), untrusted
 	try := func(name string, r *role) (further bool) {
 		found, whyNot := r.admits(caller)
 		if whyNot == "" && !auth.Admits(r.BoundCIDRs, c.Caller.Address) {
@@ -167,7 +167,7 @@ func (b Backend) Standing(c *engine.Call, bearer engine.Bearer) (*engine.Login, 
 	if err != nil || len(shown) == 0 {
 		return nil, lapsed("the certificate has expired")
 	}
-	chains, why := r.admits(newClaimant(shown, b.now()))
+	chains, why := r.admits(newClaimant(shown, c.Wall(b.now)))
 	if why != "" {
 		return nil, lapsed(why)
 	}

@@ -50,7 +50,7 @@ func (b *Backend) login(c *engine.Call, q *loginRequest) (*struct{}, error) {
 		return nil, platform.Unfit("no audience of the token ends in vault/ and the name of the role")
 	case r == nil:
 		return nil, platform.Unfit("no such role")
-	case said.String("iss") != googleIssuer && said.Expiry().After(b.now().Add(time.Duration(r.MaxLife)+jose.Standard.Skew)):
+	case said.String("iss") != googleIssuer && said.Expiry().After(c.Wall(b.now).Add(time.Duration(r.MaxLife)+jose.Standard.Skew)):
 		return nil, platform.Unfit("the token expires later than max_jwt_exp allows")
 	}
 	alias := who[keyInstance]
@@ -88,7 +88,7 @@ func (b *Backend) prove(c *engine.Call, token string) (said jose.Claims, who map
 	if err != nil {
 		return nil, nil, err
 	}
-	if why := said.Current(b.now()); why != "" {
+	if why := said.Current(c.Wall(b.now)); why != "" {
 		return nil, nil, jose.Denied(why)
 	}
 	who = map[string]string{keyAccount: account}

@@ -46,7 +46,7 @@ func (b *Backend) judge(c *engine.Call, q *loginRequest, near func(*role) bool) 
 	if r == nil {
 		terms = &role{} // an expired token does not tell either whether there is the role
 	}
-	if why := said.Timely(terms.leeways(), b.now()); why != "" {
+	if why := said.Timely(terms.leeways(), c.Wall(b.now)); why != "" {
 		return nil, jose.Denied(why)
 	}
 	switch {

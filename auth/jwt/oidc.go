@@ -70,7 +70,7 @@ func (b *Backend) begin(c *engine.Call, q *beginRequest) (*beginResponse, error)
 	if r == nil || r.Type != typeOIDC {
 		return nil, notBegun("no such role of the type oidc")
 	}
-	p := &pending{Role: name, Client: f.binding(q.ClientNonce), Until: b.now().Add(loginTime).Unix()}
+	p := &pending{Role: name, Client: f.binding(q.ClientNonce), Until: c.Wall(b.now).Add(loginTime).Unix()}
 	scope := strings.Join(append([]string{"openid"}, slices.DeleteFunc(r.Scopes, func(s string) bool { return s == "openid" })...), " ")
 	if r.Mode == byDevice || r.Mode == byEither && q.Mode == byDevice {
 		if q.ClientNonce == "" {
@@ -182,7 +182,7 @@ func (b *Backend) end(c *engine.Call, q *pollRequest, grant func(*config, *pendi
 	if err != nil {
 		return err
 	}
-	p, err := resume(c, f, q.State, q.ClientNonce, b.now())
+	p, err := resume(c, f, q.State, q.ClientNonce, c.Wall(b.now))
 	if err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (b *Backend) end(c *engine.Call, q *pollRequest, grant func(*config, *pendi
 	if err != nil {
 		return err
 	}
-	if why := cmp.Or(a.token.Timely(r.leeways(), b.now()), a.foreign(f, p), a.old(r, b.now())); why != "" {
+	if why := cmp.Or(a.token.Timely(r.leeways(), c.Wall(b.now)), a.foreign(f, p), a.old(r, c.Wall(b.now))); why != "" {
 		return jose.Denied(why)
 	}
 	l, err := r.admit(c.Mount, f, p.Role, a.claims(), auth.Admits(r.BoundCIDRs, c.Caller.Address))

@@ -33,7 +33,7 @@ type Backend struct {
 
 var _ engine.Renewer = &Backend{}
 
-// New returns the method. now is a wall clock.
+// New returns the method. now is a wall clock; in a node, tokens are checked by engine.Call.Wall instead.
 func New(now func() time.Time, own Pod) *Backend {
 	return &Backend{now: now, pod: own, verifier: jose.New(now)}
 }

@@ -94,7 +94,7 @@ func (b *Backend) prove(c *engine.Call, f *config, a api, token string) (*accoun
 	}
 	audiences := jose.List(said["aud"])
 	if f.Offline {
-		if why := said.Current(b.now()); why != "" {
+		if why := said.Current(c.Wall(b.now)); why != "" {
 			return nil, nil, jose.Denied(why)
 		}
 		return who, audiences, nil

@@ -32,7 +32,7 @@ func (b *Backend) Standing(c *engine.Call, bearer engine.Bearer) (*engine.Login,
 	if err != nil {
 		return nil, err
 	}
-	if err := b.remains(found, holder{"serviceaccount", who.Name, who.UID}, bearer.Since, bool(f.Unchecked && !f.Annotations)); err != nil {
+	if err := b.remains(c, found, holder{"serviceaccount", who.Name, who.UID}, bearer.Since, bool(f.Unchecked && !f.Annotations)); err != nil {
 		return nil, err
 	}
 	if who.Holder.Kind != "" {
@@ -40,7 +40,7 @@ func (b *Backend) Standing(c *engine.Call, bearer engine.Bearer) (*engine.Login,
 		if err != nil {
 			return nil, err
 		}
-		if err := b.remains(held, who.Holder, bearer.Since, bool(f.Unchecked)); err != nil {
+		if err := b.remains(c, held, who.Holder, bearer.Since, bool(f.Unchecked)); err != nil {
 			return nil, err
 		}
 	}
@@ -56,7 +56,7 @@ func (b *Backend) Standing(c *engine.Call, bearer engine.Bearer) (*engine.Login,
 }
 
 // remains refuses the renewal unless found is the object that a login has seen at the time since.
-func (b *Backend) remains(found object, was holder, since time.Time, mayBeUnchecked bool) error {
+func (b *Backend) remains(c *engine.Call, found object, was holder, since time.Time, mayBeUnchecked bool) error {
 	switch {
 	case found.Forbidden && mayBeUnchecked:
 		return nil
@@ -65,7 +65,7 @@ func (b *Backend) remains(found object, was holder, since time.Time, mayBeUnchec
 	case found.UID == "",
 		was.UID != "" && found.UID != was.UID,
 		was.UID == "" && found.Created.After(since.Add(leeway)),
-		!found.Deleted.IsZero() && b.now().After(found.Deleted.Add(leeway)):
+		!found.Deleted.IsZero() && c.Wall(b.now).After(found.Deleted.Add(leeway)):
 		return auth.Gone(was.Kind)
 	}
 	return nil

@@ -5,6 +5,7 @@ package clocks
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/fsm"
@@ -30,8 +31,7 @@ func (c systemClock) Monotonic() time.Duration { return time.Since(c.start) }
 // moves no lease.
 type Office struct {
 	clock Clock
-	base  fsm.LogTime
-	began time.Duration
+	base  atomic.Int64 // log time minus the monotonic clock
 
 	mu   sync.Mutex
 	last fsm.LogTime
@@ -39,11 +39,20 @@ type Office struct {
 
 // NewOffice is a clock that shows start now and stamps nothing at or before machine.
 func NewOffice(clock Clock, start, machine fsm.LogTime) *Office {
-	return &Office{clock: clock, base: max(start, machine), began: clock.Monotonic(), last: machine}
+	c := &Office{clock: clock, last: machine}
+	c.Set(start)
+	return c
+}
+
+// Set makes the clock show t now, or its last stamp if that is later.
+func (c *Office) Set(t fsm.LogTime) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.base.Store(int64(max(t, c.last).Add(-c.clock.Monotonic())))
 }
 
 // Now is the present log time; it stamps nothing.
-func (c *Office) Now() fsm.LogTime { return c.base.Add(c.clock.Monotonic() - c.began) }
+func (c *Office) Now() fsm.LogTime { return fsm.LogTime(c.base.Load()).Add(c.clock.Monotonic()) }
 
 // Stamp is the time of the next entry: strictly above every earlier one.
 func (c *Office) Stamp() fsm.LogTime {

@@ -46,8 +46,8 @@ const (
 	// clients whose clocks are wrong by hours. Members get another each vouchEvery.
 	VouchedFor = 24 * time.Hour
 	vouchEvery = time.Hour
-	// clockSlack is how far a certificate is dated back, for nodes whose clocks are behind.
-	clockSlack = time.Hour
+	// clockSlack is how far a node's certificate is backdated. It covers a hardware clock in any time zone's local time.
+	clockSlack = 24 * time.Hour
 )
 
 // AuthorityKey is the key of the authority's record.
@@ -114,7 +114,7 @@ func NewAuthority(rand io.Reader, cluster seal.ClusterID, now time.Time) (*Autho
 	}
 	template := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: clusterName + cluster.String()},
-		NotBefore: now.Add(-clockSlack), NotAfter: now.Add(authorityLife),
+		NotBefore: now.Add(-authorityLife), NotAfter: now.Add(authorityLife), // a wrong clock must not invalidate a CA that clients have pinned
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
@@ -230,6 +230,9 @@ func (a *Authority) issue(nodeID string, public crypto.PublicKey, template *x509
 	template.NotBefore, template.NotAfter = now.Add(-clockSlack), now.Add(NodeLife)
 	if end := a.Certificate.NotAfter; template.NotAfter.After(end) {
 		template.NotAfter = end // nobody trusts the certificate after the authority has expired
+	}
+	if start := a.Certificate.NotBefore; template.NotAfter.Before(start) { // not even other members would accept it
+		return nil, fmt.Errorf("it is %v by the members' clocks, and the CA is valid from %v: correct the clocks", now.UTC(), start)
 	}
 	template.URIs = []*url.URL{vouched.URL(now.Add(VouchedFor))}
 	template.KeyUsage = x509.KeyUsageDigitalSignature

@@ -109,7 +109,7 @@ func (t *Tx) beginAuthority(trust Trust) error {
 	if _, err := t.Message(AuthorityKey, &kept); err != nil {
 		return err
 	}
-	next, err := NewAuthority(t.Rand, cfg.Cluster, t.Now())
+	next, err := NewAuthority(t.Rand, cfg.Cluster, t.WallTime(t.Now))
 	if err != nil {
 		return err
 	}

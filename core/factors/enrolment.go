@@ -171,11 +171,17 @@ func denied(text, why string) *auth.CredentialError {
 // maxLock bounds a lock, which begins at a minute and doubles with each further failure.
 const maxLock = 24 * time.Hour
 
-// Check judges a code or an assertion, and stages that it was used or that it has failed. Codes go by the node's wall clock, as
+// lockTime is how long the last failure locks the factor.
+func (e *Enrolment) lockTime() time.Duration {
+	return min(time.Minute<<min(max(e.Failures-int(e.Method.MaxAttempts), 0), 16), maxLock)
+}
+
+// Check judges a code or an assertion, and stages that it was used or that it has failed. Codes go by wall time, as
 // the app that makes them does.
 func (t *Tx) Check(e *Enrolment, shown string, occasion fsm.Key) error {
-	now := time.Now()
-	if now.Before(e.Locked) {
+	now := t.WallTime(time.Now)
+	// A lock that ends later than it could was set by clocks that were ahead and have been corrected.
+	if now.Before(e.Locked) && e.Locked.Sub(now) <= e.lockTime()+time.Minute {
 		return denied("too many second factors were wrong: try again in "+(e.Locked.Sub(now)+time.Second).Truncate(time.Second).String(), "the second factor is locked")
 	}
 	if !e.Enrolled() && len(e.Offered) == 0 {
@@ -190,7 +196,7 @@ func (t *Tx) Check(e *Enrolment, shown string, occasion fsm.Key) error {
 		return cmp.Or(t.spendRound(e), t.Save(e))
 	}
 	if e.Failures++; e.Failures >= int(e.Method.MaxAttempts) {
-		e.Locked = now.Add(min(time.Minute<<min(e.Failures-int(e.Method.MaxAttempts), 16), maxLock))
+		e.Locked = now.Add(e.lockTime())
 	}
 	if err := t.Save(e); err != nil {
 		return err

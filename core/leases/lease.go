@@ -240,7 +240,7 @@ func (t *Tx) renewEffect(key fsm.Key, l *fsm.Lease, ttl time.Duration) error {
 	}
 	t.System = l.Effect
 	t.Guard(fsm.Guard{Kind: fsm.GuardBefore, Key: key, Number: uint64(t.View.Time().Add(renewalDelay))})
-	act, err := backend.Renew(call, data.Undo, until)
+	act, err := backend.Renew(call, data.Undo, t.WallTime(t.Now).Add(until.Sub(t.Now())))
 	if err == nil && act != nil {
 		t.First = append(t.First, act)
 	}

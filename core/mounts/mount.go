@@ -233,7 +233,7 @@ func (m *Table) ByAccessor(accessor string) *Mount {
 
 // Call prepares a call on the engine of a mount that the cluster makes by itself, without a request.
 func (t *Tx) Call(ctx context.Context, m *Mount) *engine.Call {
-	return &engine.Call{Tx: t.Engines.Enter(m.ID), Context: ctx, Mount: m.Mount, Rand: t.Rand, Path: m.Path, Answers: t.Answers}
+	return &engine.Call{Tx: t.Engines.Enter(m.ID), Context: ctx, Mount: m.Mount, Rand: t.Rand, Path: m.Path, Answers: t.Answers, Clock: t.WallClock}
 }
 
 // Mounts lists the mounts by path. Callers must not change the rows.

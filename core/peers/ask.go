@@ -30,6 +30,10 @@ func (o *Opener) ask(ctx context.Context) (opened bool, err error) {
 	if w.Held {
 		return false, errHeld
 	}
+	// While all members are sealed, a read would only make their provisional log time final (package cluster).
+	if len(o.Cluster.UnsealedMembers(ctx)) == 0 {
+		return false, nil
+	}
 	// A node that has caught up knows the newest shares, and the others can reach it.
 	soon, cancel := context.WithTimeout(ctx, catchUpPatience)
 	defer cancel()

@@ -105,7 +105,7 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchAnswer, error
 		f.Who = d.InAuditLog(f.Who)
 	}
 	question := auditQuestion{f, r.Since, r.Until, r.Summary != nil && bool(*r.Summary), bool(r.AllNodes)}
-	within, err := question.within(c.Now())
+	within, err := question.within(c.Wall(c.Now))
 	if err != nil {
 		return nil, err
 	}

@@ -35,14 +35,15 @@ type Tx struct {
 	Barrier *seal.Barrier
 	// Followed is the revision of the seal's configuration that the barrier has last adopted. It is nil while a
 	// node is unsealed or a cluster is founded, because then there is only a barrier.
-	Followed *atomic.Uint64
-	Writes   bool // a transaction that writes nothing needs no guards
-	Watched  bool // see engine.Call
-	Caller   Caller
-	Rand     io.Reader
-	Ledger   Ledger // for batches that commit before that of the request
-	Engines  Entrance
-	Batch    fsm.Batch
+	Followed  *atomic.Uint64
+	Writes    bool // a transaction that writes nothing needs no guards
+	Watched   bool // see engine.Call
+	Caller    Caller
+	Rand      io.Reader
+	WallClock func() time.Time // see engine.Call.Wall; nil: there are no other members to ask
+	Ledger    Ledger           // for batches that commit before that of the request
+	Engines   Entrance
+	Batch     fsm.Batch
 	// Credential is the record on which a credential rests that was drawn for this request; nil: there is none. One
 	// whose text the caller has chosen is not meant.
 	Credential fsm.Key
@@ -176,6 +177,11 @@ func CloneMessage[M proto.Message](m M) M { return proto.Clone(m).(M) }
 func (t *Tx) Now() time.Time {
 	t.Clocked = true
 	return t.View.Time().Time()
+}
+
+// WallTime is engine.Call.Wall for core.
+func (t *Tx) WallTime(fallback func() time.Time) time.Time {
+	return (&engine.Call{Clock: t.WallClock}).Wall(fallback)
 }
 
 // guardName identifies a guard. It has the number, because two limits on one tally are two guards.

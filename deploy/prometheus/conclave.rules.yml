@@ -38,6 +38,20 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from those of the others"
           action: "Correct it; the node need not be restarted."
+      - alert: ConclaveClusterTime
+        expr: max by (job) (abs(conclave_cluster_time_offset_seconds)) > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster time differs from the members' wall clocks"
+          action: "conclave operator clock"
+      - alert: ConclaveAllClocksWrong
+        expr: min by (job) (abs(conclave_wall_time_seconds - timestamp(conclave_wall_time_seconds))) > 30
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The members' wall clocks differ from that of Prometheus"
+          action: "Correct them before you restart or unseal the cluster: docs/nodes.md#clocks-disagree."
       - alert: ConclaveBackupsFail
         expr: max by (job) (conclave_backup_schedules_failing) > 0 or min by (job) (conclave_backup_age_seconds) > 2 * 86400
         for: 10m

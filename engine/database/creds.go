@@ -58,7 +58,7 @@ func (b *Backend) makeUser(c *engine.Call, q *roleName) (*credentials, error) {
 		return nil, err
 	}
 	ttl, maxTTL := timesOf(r, c.Mount)
-	account.Until, account.Statements, account.Rollback = c.Now().Add(ttl+b.timeout()+grace), r.Creation, r.Rollback
+	account.Until, account.Statements, account.Rollback = c.Wall(c.Now).Add(ttl+b.timeout()+grace), r.Creation, r.Rollback
 	undo, err := json.Marshal(made{r.Config, q.Name, account.Name, r.Revocation, r.Renewal, by.Server})
 	if err != nil {
 		return nil, fmt.Errorf("encoding what undoes a user: %w", err)
@@ -86,7 +86,7 @@ func (b *Backend) draw(c *engine.Call, roleName string, by *config, p Plugin) (a
 	if err != nil {
 		return a, err
 	}
-	a.Name, err = names.name(naming{c.Caller.DisplayName, roleName, c.Rand, c.Now()}, p.Usernames().MaxBytes)
+	a.Name, err = names.name(naming{c.Caller.DisplayName, roleName, c.Rand, c.Wall(c.Now)}, p.Usernames().MaxBytes)
 	if err != nil {
 		return a, badTemplate(err)
 	}

@@ -250,15 +250,42 @@ func clusterOf(n survey.Node) string {
 // clocks finds a clock that differs from the median. The members' list has it of sealed nodes, too.
 func clocks(most time.Duration) look {
 	return nodes(func(n survey.Node) bool { return n.Member != nil && n.Member.Alive || having(metrics.ClockOffset)(n) }, func(_ *survey.Cluster, n survey.Node) string {
-		offset, side := seconds(n.Numbers.Sum(metrics.ClockOffset)), "ahead of"
+		offset := seconds(n.Numbers.Sum(metrics.ClockOffset))
 		if n.Member != nil {
 			offset = n.Member.ClockOffset
 		}
-		if offset < 0 {
-			side = "behind"
-		}
-		return when(offset.Abs() > most, "The clock is %v %s those of the other members. Certificates and the audit log go by it.", offset.Abs().Round(time.Second), side)
+		return when(offset.Abs() > most, "The clock is %v %s those of the other members. Its audit records are dated by it.", offset.Abs().Round(time.Second), aheadOrBehind(offset))
 	})
+}
+
+// clockAgainstOwn finds a clock that differs from this machine's. If all members are wrong alike, nothing else shows it.
+func clockAgainstOwn(c *survey.Cluster, n survey.Node) string {
+	offset := n.Status.LocalTime.Sub(c.Time)
+	return when(offset.Abs() > 2*time.Minute, "The clock is %s %s that of this machine.", rough(offset.Abs().Round(time.Minute)), aheadOrBehind(offset))
+}
+
+func aheadOrBehind(offset time.Duration) string {
+	if offset < 0 {
+		return "behind"
+	}
+	return "ahead of"
+}
+
+// clusterTime finds cluster time that differs from the members' wall clocks by more than a restart can explain.
+func clusterTime(c *survey.Cluster) (all []found, looked bool) {
+	for _, n := range c.Nodes {
+		value, known := n.Numbers.Value(metrics.ClusterTimeOffset)
+		looked = looked || known
+		if offset := seconds(value); offset.Abs() > 30*time.Second {
+			next := "Check the wall clocks. 'conclave operator clock' shows when cluster time will be in sync."
+			if offset < 0 {
+				next = "Check the wall clocks, and run 'conclave operator clock --advance'."
+			}
+			return []found{{next: next, problem: fmt.Sprintf("Cluster time is %v %s the members' wall clocks, which shifts timestamps, schedules and fixed expiry dates.",
+				offset.Abs().Round(time.Second), aheadOrBehind(offset))}}, true
+		}
+	}
+	return nil, looked
 }
 
 // A disk is one of a node's file systems, by its metrics.

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -47,6 +48,9 @@ var rules = []rule{
 
 	{"seal", Critical, sealed(true), nextUnseal},
 	{"seal", Warning, sealed(false), nextUnseal},
+	{"seal", Critical, statuses(func(s *client.NodeStatus) string {
+		return when(len(s.FailingUnsealProviders) > 0, "Auto-unseal fails with the provider %s.", strings.Join(s.FailingUnsealProviders, " and "))
+	}), "Read the reason in the node's log, and repair the provider: the node retries by itself. Or give shares with 'conclave operator unseal --all'."},
 	{"seal", Warning, some(metrics.UnsealFailing, "Ways to unseal it without shares that may fail at its next start: %.0f."), "Read the reason in its log, and repair the provider before the node restarts."},
 
 	{"leader", Critical, ofCluster(func(c *survey.Cluster) (string, bool) {
@@ -88,6 +92,19 @@ var rules = []rule{
 
 	{"versions", Warning, differ("The nodes run different versions", versionOf), "Finish the upgrade, one node after the other. New features wait for the last one."},
 	{"clocks", Warning, clocks(2 * time.Second), "Repair its time synchronisation ('timedatectl status'); the node needs no restart."},
+	{"clocks", Warning, nodes(func(n survey.Node) bool { return n.Status != nil && !n.Status.LocalTime.IsZero() }, clockAgainstOwn),
+		"Correct whichever clock is wrong. If all nodes are sealed, do so before you unseal one: cluster time then starts from their clocks."},
+	{"cluster-time", Warning, clusterTime, ""},
+
+	{"readiness", Critical, statuses(func(s *client.NodeStatus) string {
+		return when(s.Hindrance == client.HindranceCertificate, "Its certificate is expired or not yet valid, so clients reject it.")
+	}), nextRenewal},
+	{"readiness", Warning, statuses(func(s *client.NodeStatus) string {
+		return when(s.Hindrance == client.HindranceBehind, "It does not apply committed entries in time, so it fails its health check.")
+	}), "Watch in 'conclave operator top' whether it catches up. If not, its disk or its network is too slow."},
+	{"readiness", Warning, statuses(func(s *client.NodeStatus) string {
+		return when(s.Hindrance == client.HindranceNoLeader && s.LeaderID != "", "The leader does not respond to it, so it fails its health check.")
+	}), "Check the network from this node to the leader's peer address."},
 
 	{"disk", Warning, dataDisk.short(), nextRoom},
 	{"disk", Warning, auditDisk.short(), nextRoom},

@@ -5,17 +5,19 @@ package metrics
 
 // The node.
 var (
-	BuildInfo     = gauge("build_info", "1, with the version of the binary", "version")
-	Initialized   = gauge("initialized", "whether this node belongs to a cluster")
-	Unsealed      = gauge("unsealed", "whether this node has its keys").vault("core.unsealed")
-	Removed       = gauge("removed", "whether this node was removed from its cluster; then it tells nothing more of the cluster")
-	CanAnswer     = gauge("can_answer", "whether this node is unsealed, knows a leader and can write its audit log")
-	StartTime     = gauge("start_time_seconds", "when the process started, in seconds since 1970")
-	Certificates  = gauge("certificate_expiry_seconds", "when a certificate expires, in seconds since 1970: that of the node, of the cluster's authority, or the operator's own for api or http", "certificate")
-	ClockOffset   = gauge("clock_offset_seconds", "by how much this node's wall clock is ahead of the members' median")
-	ReloadFailed  = gauge("config_reload_failed", "whether the configuration was refused at the last SIGHUP")
-	RestartNeeded = gauge("config_restart_needed", "settings that had changed at the last SIGHUP, and wait for a restart")
-	LogMessages   = counter("log_messages_total", "warnings and errors that this node has logged", "level")
+	BuildInfo         = gauge("build_info", "1, with the version of the binary", "version")
+	Initialized       = gauge("initialized", "whether this node belongs to a cluster")
+	Unsealed          = gauge("unsealed", "whether this node has its keys").vault("core.unsealed")
+	Removed           = gauge("removed", "whether this node was removed from its cluster; then it tells nothing more of the cluster")
+	CanAnswer         = gauge("can_answer", "whether this node is ready to serve requests, as in sys/health")
+	StartTime         = gauge("start_time_seconds", "when the process started, in seconds since 1970")
+	Certificates      = gauge("certificate_expiry_seconds", "when a certificate expires, in seconds since 1970: that of the node, of the cluster's authority, or the operator's own for api or http", "certificate")
+	ClockOffset       = gauge("clock_offset_seconds", "by how much this node's wall clock is ahead of the members' median")
+	WallTime          = gauge("wall_time_seconds", "the median of the members' wall clocks, in seconds since 1970")
+	ClusterTimeOffset = gauge("cluster_time_offset_seconds", "how far cluster time, by which leases expire, is ahead of the members' wall clocks")
+	ReloadFailed      = gauge("config_reload_failed", "whether the configuration was refused at the last SIGHUP")
+	RestartNeeded     = gauge("config_restart_needed", "settings that had changed at the last SIGHUP, and wait for a restart")
+	LogMessages       = counter("log_messages_total", "warnings and errors that this node has logged", "level")
 )
 
 // Requests.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -22,12 +24,21 @@ const clockVariable = "CONCLAVE_FAULT_CLOCK"
 var clockFaults = []fault{
 	{"clock jump", clock, 3, (*blow).jump},
 	{"clock drift", clock, 3, (*blow).drift},
+	{"one clock far off", clock, 3, (*blow).oneFarOff},
+	{"all clocks far off", allClocks, 3, (*blow).allFarOff},
+	{"all started with clocks far off", allClocks, 3, (*blow).startAllFarOff},
 }
+
+const year = 365 * 24 * time.Hour
+
+// farOffsets are those of a hardware clock in local time, and of a wrong year.
+var farOffsets = []time.Duration{3 * time.Hour, -3 * time.Hour, year, -year}
 
 // clocks has the files by which the clocks of the nodes are set wrong, and knows how far they have run ahead.
 type clocks struct {
 	dir     string
-	drifted atomic.Int64 // how far clocks that ran fast may have brought log time
+	drifted atomic.Int64    // how far clocks that ran fast may have brought log time
+	turns   [3]atomic.Int64 // of each fault with farOffsets
 }
 
 func (c *clocks) file(node int) string {
@@ -105,6 +116,116 @@ func (b *blow) drift() error {
 	// A drift lasts for seconds, and 5 % of them are less than this.
 	b.run.clocks.addAhead(time.Second)
 	return b.wrong(b.anyNode(), 0, ppm, "clocks with drift")
+}
+
+// farOffset takes the offsets in turn, so that a long run has each with each fault.
+func (b *blow) farOffset(fault int) time.Duration {
+	offset := farOffsets[(b.run.options.Seed+uint64(b.run.clocks.turns[fault].Add(1)))%uint64(len(farOffsets))]
+	b.prove(fmt.Sprintf("clocks off by %v", offset), 1)
+	return offset
+}
+
+// setClocks sets the wall clocks of nodes that run.
+func (b *blow) setClocks(offset time.Duration, nodes ...int) error {
+	for _, node := range nodes {
+		if obeyed, err := b.setClock(node, offset, 0); !obeyed {
+			return errors.Join(fmt.Errorf("the clock of node %d was not set", node), err)
+		}
+	}
+	return nil
+}
+
+// oneFarOff gives one node a wrong clock, with which it runs on or is restarted. Neither leases nor certificates may follow it.
+func (b *blow) oneFarOff() error {
+	node, offset := b.anyNode(), b.farOffset(0)
+	if b.rng.IntN(2) == 0 {
+		if err := errors.Join(b.setClocks(offset, node), b.kill(node)); err != nil {
+			return err
+		}
+	}
+	return b.wrong(node, offset, 0, "wall clocks wrong")
+}
+
+// allFarOff has all clocks jump while the nodes run, and corrects them. Log time must not follow.
+func (b *blow) allFarOff() error {
+	offset := b.farOffset(1)
+	return b.whileAllOff(offset, func() error {
+		b.hold()
+		if offset.Abs() < 24*time.Hour {
+			b.run.checkFreshClients(context.WithoutCancel(b.ctx), fmt.Sprint("with all clocks off by ", offset))
+		}
+		return nil
+	})
+}
+
+// startAllFarOff restarts all nodes with wrong clocks. If these are corrected before a node is unsealed, log time must not follow.
+// Otherwise it stays ahead, which weakens the checks of leases, so only the last third of a run has that.
+func (b *blow) startAllFarOff() error {
+	offset, unseal := b.farOffset(2), b.run.now() > b.run.options.For*2/3
+	if offset > 0 && b.run.options.Unattended && !unseal {
+		offset = -offset // these nodes unseal themselves
+	}
+	return b.whileAllOff(offset, func() error {
+		if err := b.end(b.nodes...); err != nil {
+			return err
+		}
+		if unseal {
+			b.run.clocks.addAhead(max(offset-b.run.clocks.ahead(), 0) + time.Minute)
+			b.prove("clusters unsealed with wrong clocks", 1)
+		}
+		for _, node := range b.nodes {
+			if err := b.run.node(node).Start(); err != nil {
+				return err
+			}
+		}
+		if unseal {
+			b.unsealUnverified()
+		}
+		b.holdFor(3*time.Second, 5*time.Second)
+		return nil
+	})
+}
+
+// unsealUnverified unseals all nodes as an operator whose own clock is as wrong as theirs can: whatever dates their certificates have.
+func (b *blow) unsealUnverified() {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.ctx), 20*time.Second)
+	defer cancel()
+	web, err := b.run.webClientFrom(b.run.operatorHost())
+	if err != nil {
+		b.run.report("making an HTTP client: %v", err)
+		return
+	}
+	defer web.CloseIdleConnections()
+	web.Transport.(*http.Transport).TLSClientConfig.InsecureSkipVerify = true
+	for _, node := range b.nodes {
+		for i, response := 0, ""; !strings.Contains(response, `"sealed":false`); i++ {
+			if pause(ctx, 20*time.Millisecond); ctx.Err() != nil {
+				b.run.report("node %d cannot be unsealed with a wrong clock: %s %v", node, response, err)
+				return
+			}
+			share := b.run.cluster.Shares[i%len(b.run.cluster.Shares)].Reveal()
+			_, response, err = b.run.callNode(ctx, web, node, http.MethodPost, "sys/unseal", fmt.Sprintf(`{"key":%q}`, share))
+		}
+	}
+}
+
+// whileAllOff sets all clocks wrong, runs during, and corrects them.
+func (b *blow) whileAllOff(offset time.Duration, during func() error) error {
+	b.nodes = b.everyNode()
+	if offset < 0 {
+		b.run.clocks.addAhead(time.Second) // log time runs slower meanwhile, so leases may be late
+		// The database's clock is right, so it would reject the users that these clocks date.
+		b.run.resting.Lock()
+		defer b.holdFor(300*time.Millisecond, 500*time.Millisecond)
+		defer b.run.resting.Unlock()
+	}
+	err := b.setClocks(offset, b.nodes...)
+	if err == nil {
+		err = during()
+	}
+	err = errors.Join(err, b.setClocks(0, b.nodes...))
+	pause(context.WithoutCancel(b.ctx), 3*time.Second) // until the nodes have compared their clocks again
+	return err
 }
 
 // addAhead notes that a clock ran fast by d.

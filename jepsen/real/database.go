@@ -187,8 +187,10 @@ func (db *database) logIn(ctx context.Context, name string, password redact.Byte
 // attempts to remove a user grow to 30 s.
 const undoneWithin = time.Minute
 
-// settlesWithin is undoneWithin on our clock: log time may have to wait for it.
-func (db *database) settlesWithin() time.Duration { return undoneWithin + db.run.clocks.ahead() }
+// settlesWithin is undoneWithin on our clock: log time may have to wait for it, or run slower.
+func (db *database) settlesWithin() time.Duration {
+	return undoneWithin + min(db.run.clocks.ahead(), 2*time.Minute)
+}
 
 // checkUsers waits until the database has as many of our users as there are live leases,
 // and then tries every credential.

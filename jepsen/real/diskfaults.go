@@ -190,7 +190,7 @@ func (db *diskBlow) nearlyFull() error {
 		}
 		db.blow.holdFor(100*time.Millisecond, 200*time.Millisecond)
 	}
-	db.blow.hold()
+	db.blow.holdPastHealthLag()
 	fs.Clear(badDisk)
 	return nil
 }
@@ -200,6 +200,8 @@ func (db *diskBlow) nearlyFull() error {
 // take it again once there is room.
 func (db *diskBlow) fillAll() error {
 	db.blow.nodes = db.blow.everyNode()
+	db.run.allDisksFull.Store(true)
+	defer db.run.allDisksFull.Store(false)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(db.blow.ctx), time.Minute)
 	defer cancel()
 	put := func(node int, key string) error {

@@ -52,6 +52,8 @@ func (r *run) sum(ctx context.Context, out *Outcome) {
 	if n := r.stalled.Load(); n > 0 {
 		r.notes = append(r.notes, fmt.Sprintf("%d answers said that the audit log could not be written while we did nothing to a disk: the machine stalled, or something is wrong", n))
 	}
+	r.notes = append(r.notes, fmt.Sprintf("%d health checks were answered by nodes that had failed requests for %v, and %d new clients were served after faults",
+		r.healthChecks.Load(), healthLag, r.freshClients.Load()))
 	out.Violations, out.Notes = r.found, r.notes
 	r.mu.Unlock()
 	out.Violations = append(out.Violations, check.LeaseTimes(ops, leastLogTime(ops))...)

@@ -25,13 +25,14 @@ type fault struct {
 type kind int
 
 const (
-	network kind = iota // beside one of any kind but solitary
-	process             // beside one of the network
-	alone               // it needs a cluster that is well
-	clock               // like process, and needs a binary whose clock can be set
-	disks               // like process, and needs disks that can be broken
-	damage              // like alone, and needs disks that can be broken
-	outside             // beside all others: it is the database's, if there is one
+	network   kind = iota // beside one of any kind but solitary
+	process               // beside one of the network
+	alone                 // it needs a cluster that is well
+	clock                 // like process, and needs a binary whose clock can be set
+	allClocks             // like alone, and needs such a binary
+	disks                 // like process, and needs disks that can be broken
+	damage                // like alone, and needs disks that can be broken
+	outside               // beside all others: it is the database's, if there is one
 )
 
 // faults are all that Run knows.
@@ -80,7 +81,7 @@ func (n *nemesis) choose() error {
 		case wanted != nil && !slices.Contains(wanted, f.name):
 		case f.least > n.run.options.Nodes:
 			not = append(not, fmt.Sprintf("%s needs %d nodes", f.name, f.least))
-		case f.kind == clock && !n.run.clocks.obeyed():
+		case (f.kind == clock || f.kind == allClocks) && !n.run.clocks.obeyed():
 			not = append(not, fmt.Sprintf("%s needs a binary built with -tags %s", f.name, BuildTag))
 		case (f.kind == disks || f.kind == damage) && n.run.rack.unbreakable != nil:
 			not = append(not, fmt.Sprintf("%s needs FUSE: %v", f.name, n.run.rack.unbreakable))
@@ -136,7 +137,7 @@ func (n *nemesis) work(ctx context.Context) {
 }
 
 // solitary faults are alone at work.
-func (f fault) solitary() bool { return f.kind == alone || f.kind == damage }
+func (f fault) solitary() bool { return f.kind == alone || f.kind == damage || f.kind == allClocks }
 
 func compatible(a, b fault) bool {
 	return !a.solitary() && !b.solitary() && (a.kind == network || b.kind == network)
@@ -220,8 +221,16 @@ func (b *blow) strike() {
 	}
 }
 
-// hold waits while the fault is at work.
-func (b *blow) hold() { b.holdFor(time.Second, 3*time.Second) }
+// hold waits while the fault is at work. In a long run, some faults last until a node that cannot serve must have said so.
+func (b *blow) hold() {
+	if b.run.options.For >= 5*time.Minute && b.rng.IntN(5) == 0 {
+		b.holdPastHealthLag()
+		return
+	}
+	b.holdFor(time.Second, 3*time.Second)
+}
+
+func (b *blow) holdPastHealthLag() { b.holdFor(healthLag+2*time.Second, healthLag+4*time.Second) }
 
 func (b *blow) holdFor(least, most time.Duration) {
 	pause(context.WithoutCancel(b.ctx), least+time.Duration(b.rng.Int64N(int64(most-least))))
@@ -300,6 +309,7 @@ func (r *run) mend(ctx context.Context) {
 	if r.awaitLeader(ctx) < 0 {
 		r.report("the cluster has no leader although nothing is wrong any more")
 	}
+	r.checkFreshClients(ctx, fmt.Sprint("at ", r.now().Round(time.Second), ", after the faults have healed"))
 	r.compareStates(ctx)
 }
 

@@ -103,6 +103,10 @@ type run struct {
 	patience time.Duration // for one attempt
 	resting  sync.RWMutex  // held by who has the clients pause; they hold it for reading while they ask
 
+	healthChecks atomic.Int64 // those that a node answered after it had failed requests for healthLag
+	freshClients atomic.Int64
+	allDisksFull atomic.Bool
+
 	rack     rack
 	clocks   clocks
 	database database
@@ -194,6 +198,9 @@ func (r *run) play(ctx context.Context) *Outcome {
 	}
 	for i := range pacers {
 		clients.Go(func() { r.newPacer(i).work(working) })
+	}
+	for node := range r.options.Nodes {
+		clients.Go(func() { r.monitorHealth(working, node) })
 	}
 	clients.Go(func() { r.database.rotateAtTimes(working) })
 	r.nemesis.work(working)

@@ -25,7 +25,9 @@ import (
 )
 
 // webClient speaks HTTP from the clients' host and repeats nothing.
-func (r *run) webClient() (*http.Client, error) {
+func (r *run) webClient() (*http.Client, error) { return r.webClientFrom(r.clientHost()) }
+
+func (r *run) webClientFrom(host int) (*http.Client, error) {
 	pem, err := os.ReadFile(r.cluster.CAFile())
 	if err != nil {
 		return nil, err
@@ -34,7 +36,7 @@ func (r *run) webClient() (*http.Client, error) {
 	if !roots.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("no certificate in %s", r.cluster.CAFile())
 	}
-	dial := r.dialFrom(r.clientHost())
+	dial := r.dialFrom(host)
 	return &http.Client{Transport: &http.Transport{
 		TLSClientConfig:     &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS13},
 		TLSHandshakeTimeout: 2 * time.Second,

@@ -29,7 +29,7 @@ type Credentials struct {
 
 	mu        sync.Mutex
 	own       *tls.Certificate    // with Leaf set
-	standIn   *tls.Certificate    // for clients, in place of an own that has expired; or nil
+	standIn   *tls.Certificate    // for clients, in place of an own that is expired or not yet valid; or nil
 	trusts    []*x509.Certificate // the authorities; the first signs. None before the node is a member
 	authority *x509.CertPool      // of trusts; nil before the node is a member
 	pem       []byte              // what clients must trust
@@ -51,7 +51,7 @@ func New(id Identity, custom *Files, now time.Time, addresses ...string) (*Crede
 		if err := c.Adopt(id); err != nil {
 			return nil, err
 		}
-		if now.Before(c.own.Leaf.NotAfter) {
+		if validAt(c.own.Leaf, now) {
 			return c, nil
 		}
 	}
@@ -68,8 +68,18 @@ func New(id Identity, custom *Files, now time.Time, addresses ...string) (*Crede
 	return c, nil
 }
 
+func validAt(c *x509.Certificate, t time.Time) bool {
+	return !t.Before(c.NotBefore) && t.Before(c.NotAfter)
+}
+
+// ValidAt tells whether clients whose clocks show t accept the certificate that the cluster has issued. An operator's own
+// certificate is not judged: it is the same on all nodes, so failing health checks would only lock out the clients that accept it.
+func (c *Credentials) ValidAt(t time.Time) bool {
+	return c.custom != nil || validAt(c.Current().Leaf, t)
+}
+
 // selfSigned is the certificate of a node that has none to show: it is not born
-// into a cluster yet, or it was down for so long that its own has expired. Then
+// into a cluster yet, or its own has expired or was dated by wrong clocks. Then
 // clients must be able to reach it all the same, for once it is unsealed it can
 // renew its own. They trust it by its ca.pem, as they do a new one.
 func selfSigned(id Identity, now time.Time, addresses []string) (*tls.Certificate, error) {
@@ -157,7 +167,7 @@ func (c *Credentials) UpToDate() bool {
 func (c *Credentials) settle(now time.Time) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.standIn == nil || !now.Before(c.own.Leaf.NotAfter) {
+	if c.standIn == nil || !validAt(c.own.Leaf, now) {
 		return false
 	}
 	c.standIn, c.pem = nil, encodeAll(c.trusts)
@@ -277,6 +287,9 @@ func (c *Credentials) Authorities() *x509.CertPool {
 	return c.authority
 }
 
+// selfSignedLife applies in both directions, because the node has no other clock to check its own against.
+const selfSignedLife = 20 * 365 * 24 * time.Hour
+
 // selfSign makes the certificate of a node that belongs to no cluster yet. It is
 // good for one thing: to found or join one.
 func selfSign(nodeID string, key *ecdsa.PrivateKey, now time.Time, addresses ...string) ([]byte, error) {
@@ -286,7 +299,7 @@ func selfSign(nodeID string, key *ecdsa.PrivateKey, now time.Time, addresses ...
 	}
 	template := &x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(serial[1:]), Subject: pkix.Name{CommonName: nodeID},
-		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(365 * 24 * time.Hour),
+		NotBefore: now.Add(-selfSignedLife), NotAfter: now.Add(selfSignedLife),
 		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		DNSNames:    []string{custody.NodeName(nodeID), "localhost"},

@@ -33,14 +33,18 @@ const (
 	// renewalQuiet is the pause up to which a failure is no news: a node that
 	// comes up has not heard of the others yet.
 	renewalQuiet = time.Minute
-	// hostsLook is how long a change of sys/config/names may go unnoticed.
-	hostsLook = 2 * time.Second
+	// changeLook is how long a change of sys/config/names or a jump of the clocks may go unnoticed.
+	changeLook = time.Second
+	// clockJump is the least difference between wall time and elapsed time that counts as a jump.
+	clockJump = time.Minute
+	// renewalRetryInvalid bounds the pause while clients reject the certificate.
+	renewalRetryInvalid = 4 * time.Second
 	// renewalTime bounds one attempt.
 	renewalTime = 20 * time.Second
 )
 
 // A Renewal keeps the node's certificate young: every hour, so that clients see that the
-// node is still a member (package vouched), or when the node's addresses are not in it, or when another authority signs
+// node is still a member (package vouched), or when it is not yet valid, or the node's addresses are not in it, or another authority signs
 // now, it gets another, without a restart.
 //
 // A node that is unsealed signs its own, for it has the authority. A sealed one
@@ -63,7 +67,7 @@ type RenewalConfig struct {
 	// Shared returns the hosts that all nodes' certificates are for. A sealed node cannot tell. Nil: there are none.
 	Shared      func() ([]string, error)
 	Credentials *Credentials
-	Now         func() time.Time
+	Now         func() time.Time // wall time, which may jump
 	Logger      *slog.Logger
 	// Sealed tells whether Sign would refuse.
 	Sealed func() bool
@@ -91,20 +95,17 @@ func (r *Renewal) LookNow() {
 func (r *Renewal) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		r.takeHosts()
-		r.wait(ctx, r.look(ctx))
+		began, wall := time.Now(), r.Now().Round(0)
+		r.wait(ctx, r.look(ctx), func() bool { return (r.Now().Sub(wall) - time.Since(began)).Abs() > clockJump })
 	}
 }
 
 // wait returns after a pause, or sooner if there is something to look at.
-func (r *Renewal) wait(ctx context.Context, pause time.Duration) {
+func (r *Renewal) wait(ctx context.Context, pause time.Duration, jumped func() bool) {
 	over := time.NewTimer(pause)
 	defer over.Stop()
-	var hosts <-chan time.Time
-	if r.Shared != nil {
-		look := time.NewTicker(hostsLook)
-		defer look.Stop()
-		hosts = look.C
-	}
+	changes := time.NewTicker(changeLook)
+	defer changes.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -113,8 +114,8 @@ func (r *Renewal) wait(ctx context.Context, pause time.Duration) {
 			return
 		case <-r.soon:
 			return
-		case <-hosts:
-			if r.takeHosts() {
+		case <-changes.C:
+			if r.takeHosts() || jumped() {
 				return
 			}
 		}
@@ -153,7 +154,7 @@ func (r *Renewal) look(ctx context.Context) time.Duration {
 	}
 	old := r.Credentials.Current().Leaf
 	due := dueAt(old)
-	early := r.Now().Before(due)
+	early := r.Now().Before(due) && validAt(old, r.Now())
 	if early && (r.Sealed() || names(old, r.wanted()) && r.Credentials.UpToDate()) {
 		r.retry = 0
 		return min(due.Sub(r.Now()), renewalLook)
@@ -190,6 +191,13 @@ func (r *Renewal) failed(ctx context.Context, old *x509.Certificate, err error) 
 	if ctx.Err() != nil {
 		return pause
 	}
+	if !validAt(old, r.Now()) && r.retry > renewalRetryInvalid {
+		if pause <= renewalRetryInvalid {
+			r.Logger.Error("the node's certificate is expired or not yet valid and could not be renewed; check the clocks, and unseal this node or another",
+				"from", old.NotBefore, "until", old.NotAfter, "error", err)
+		}
+		return renewalRetryInvalid
+	}
 	level := slog.LevelWarn
 	switch left := old.NotAfter.Sub(r.Now()); {
 	case pause <= renewalQuiet, r.Now().Before(custody.RenewalTime(old)):
@@ -217,7 +225,7 @@ func (r *Renewal) renew(ctx context.Context, old *x509.Certificate) (*x509.Certi
 	if err != nil {
 		return nil, fmt.Errorf("reading the new certificate: %w", err)
 	}
-	if now := r.Now(); !leaf.NotBefore.After(old.NotBefore) || now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
+	if now := r.Now(); !validAt(leaf, now) || leaf.NotAfter.Before(old.NotAfter) && validAt(old, now) && dueAt(leaf).Before(now) {
 		return nil, fmt.Errorf("the new certificate is for %v to %v, the old one for %v to %v, and it is %v: look at the clocks",
 			leaf.NotBefore, leaf.NotAfter, old.NotBefore, old.NotAfter, now)
 	}
@@ -256,7 +264,8 @@ func isSealed(err error) bool {
 	return errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_SEALED
 }
 
-// Newest returns the renewed certificate of a data directory if it has one that was made after own, and otherwise own. All are PEM.
+// Newest returns the renewed certificate of a data directory if it has one, and otherwise own. All are PEM. Their dates do not
+// tell which was issued later, because the clocks may have been wrong; the file is written after own, and removed when a node joins.
 func Newest(dir string, ownPEM, authorityPEM []byte) ([]byte, error) {
 	text, err := os.ReadFile(filepath.Join(dir, RenewedFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -280,8 +289,5 @@ func Newest(dir string, ownPEM, authorityPEM []byte) ([]byte, error) {
 	if err := sameNode(own, renewed, authorities); err != nil {
 		return nil, err
 	}
-	if renewed.NotBefore.After(own.NotBefore) {
-		return text, nil
-	}
-	return ownPEM, nil
+	return text, nil
 }

@@ -254,7 +254,7 @@ func TestRenewalForSharedNames(t *testing.T) {
 		time.Sleep(time.Minute) // virtual
 		for _, names := range [][]string{{"vault.example.org", "10.1.2.3", "fd00::1"}, {"other.example.org"}} {
 			shared.Store(&names)
-			time.Sleep(2 * hostsLook)
+			time.Sleep(2 * changeLook)
 			synctest.Wait()
 			for _, name := range names {
 				if err := r.Credentials.Current().Leaf.VerifyHostname(name); err != nil {

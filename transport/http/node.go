@@ -90,11 +90,12 @@ type healthAnswer struct {
 	Enterprise         bool   `json:"enterprise"`
 	ClusterName        string `json:"cluster_name,omitempty"`
 	ClusterID          string `json:"cluster_id,omitempty"`
-	// The names are Vault's, but for the last two. They are there when something is wrong.
-	ConnectionHealthy *bool `json:"ha_connection_healthy,omitempty"`
-	Removed           bool  `json:"removed_from_cluster,omitempty"`
-	AuditFailing      bool  `json:"audit_failing,omitempty"`
-	DiskNearlyFull    bool  `json:"disk_nearly_full,omitempty"`
+	// The names are Vault's, but for the last three. They are there when something is wrong.
+	ConnectionHealthy *bool  `json:"ha_connection_healthy,omitempty"`
+	Removed           bool   `json:"removed_from_cluster,omitempty"`
+	AuditFailing      bool   `json:"audit_failing,omitempty"`
+	DiskNearlyFull    bool   `json:"disk_nearly_full,omitempty"`
+	Hindrance         string `json:"hindrance,omitempty"` // as in conclave status
 }
 
 // Codes of newer releases of Vault for nodes that are unsealed and cannot answer.
@@ -154,6 +155,8 @@ func (h *handler) health(w http.ResponseWriter, r *http.Request) {
 		status = code("haunhealthycode", code("sealedcode", statusNoLeader))
 	case s.Hindrance != conclavev1.Hindrance_HINDRANCE_UNSPECIFIED:
 		status = code("sealedcode", http.StatusServiceUnavailable)
+	case s.DiskNearlyFull && code("readonlycode", 0) != 0:
+		status = code("readonlycode", 0)
 	case leads:
 		status = active
 	}
@@ -161,6 +164,9 @@ func (h *handler) health(w http.ResponseWriter, r *http.Request) {
 		ReplicationMode: "disabled", ReplicationDRMode: "disabled", ServerTimeUTC: time.Now().Unix(), Version: h.version,
 		Removed: s.Hindrance == conclavev1.Hindrance_HINDRANCE_REMOVED, AuditFailing: s.Hindrance == conclavev1.Hindrance_HINDRANCE_AUDIT,
 		DiskNearlyFull: s.DiskNearlyFull}
+	if s.Hindrance != conclavev1.Hindrance_HINDRANCE_UNSPECIFIED {
+		out.Hindrance = strings.ToLower(strings.TrimPrefix(s.Hindrance.String(), "HINDRANCE_"))
+	}
 	if out.Removed || s.Hindrance == conclavev1.Hindrance_HINDRANCE_NO_LEADER {
 		out.ConnectionHealthy = new(bool)
 	}

@@ -45,7 +45,7 @@ func (t *Transport) greet(plain net.Conn) {
 		id, err = admit(c.ConnectionState(), t.cfg.Allowed)
 	}
 	if err != nil {
-		t.cfg.Logger.Warn("refusing a peer; stop it if it is a removed node or a stranger; if it is a member, check its certificate and both clocks", "host", hostOf(c), "error", err)
+		t.logRejection(c, err)
 		if errors.Is(err, ErrNotAllowed) && c.ConnectionState().NegotiatedProtocol == protocolNode {
 			t.turnAway(c, id)
 		}
@@ -89,6 +89,18 @@ func (t *Transport) greet(plain net.Conn) {
 	case <-t.ctx.Done():
 		t.release(c)
 	}
+}
+
+// logRejection warns of a peer that failed authentication. A connection that merely ends or stalls during the handshake is
+// routine: nodes restart, callers cancel, and TCP health checks connect and close.
+func (t *Transport) logRejection(c net.Conn, err error) {
+	var network *net.OpError
+	aborted := errors.As(err, &network) && network.Op != "remote error" // which is how crypto/tls reports an alert
+	if aborted || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		t.cfg.Logger.Debug("a peer connection ended during the handshake", "host", hostOf(c), "error", err)
+		return
+	}
+	t.cfg.Logger.Warn("refusing a peer that failed authentication; stop it if it is not a member, or else check its certificate", "host", hostOf(c), "error", err)
 }
 
 // hostOf is the other end of c without its port, which is another for each connection.

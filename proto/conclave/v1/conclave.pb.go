@@ -465,6 +465,9 @@ const (
 	Hindrance_HINDRANCE_NO_LEADER   Hindrance = 1
 	Hindrance_HINDRANCE_REMOVED     Hindrance = 2 // it is no member of the cluster any more
 	Hindrance_HINDRANCE_AUDIT       Hindrance = 3 // its audit log cannot be written
+	Hindrance_HINDRANCE_DISK_FULL   Hindrance = 4 // it rejects writes that another member accepts, or cannot replicate, for lack of disk space
+	Hindrance_HINDRANCE_BEHIND      Hindrance = 5 // it does not apply committed entries in time
+	Hindrance_HINDRANCE_CERTIFICATE Hindrance = 6 // the certificate that the cluster issued to it is expired or not yet valid
 )
 
 // Enum value maps for Hindrance.
@@ -474,12 +477,18 @@ var (
 		1: "HINDRANCE_NO_LEADER",
 		2: "HINDRANCE_REMOVED",
 		3: "HINDRANCE_AUDIT",
+		4: "HINDRANCE_DISK_FULL",
+		5: "HINDRANCE_BEHIND",
+		6: "HINDRANCE_CERTIFICATE",
 	}
 	Hindrance_value = map[string]int32{
 		"HINDRANCE_UNSPECIFIED": 0,
 		"HINDRANCE_NO_LEADER":   1,
 		"HINDRANCE_REMOVED":     2,
 		"HINDRANCE_AUDIT":       3,
+		"HINDRANCE_DISK_FULL":   4,
+		"HINDRANCE_BEHIND":      5,
+		"HINDRANCE_CERTIFICATE": 6,
 	}
 )
 
@@ -8104,14 +8113,16 @@ type GetStatusResponse struct {
 	LeaderHttpUrl     string                 `protobuf:"bytes,21,opt,name=leader_http_url,json=leaderHttpUrl,proto3" json:"leader_http_url,omitempty"`     // where clients of Vault reach the leader
 	LeaderPeerAddress string                 `protobuf:"bytes,22,opt,name=leader_peer_address,json=leaderPeerAddress,proto3" json:"leader_peer_address,omitempty"`
 	// Since when the cluster is a copy, restored from a snapshot, that touches no system outside. Unset: it is none.
-	CopiedAt        *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=copied_at,json=copiedAt,proto3" json:"copied_at,omitempty"`
-	DataKey         uint32                 `protobuf:"varint,24,opt,name=data_key,json=dataKey,proto3" json:"data_key,omitempty"` // number of the one that seals new values; 0: the node is sealed
-	DataKeySince    *timestamppb.Timestamp `protobuf:"bytes,25,opt,name=data_key_since,json=dataKeySince,proto3" json:"data_key_since,omitempty"`
-	AuthorityChange AuthorityChange        `protobuf:"varint,27,opt,name=authority_change,json=authorityChange,proto3,enum=conclave.v1.AuthorityChange" json:"authority_change,omitempty"`
-	Backups         *ScheduledBackups      `protobuf:"bytes,26,opt,name=backups,proto3" json:"backups,omitempty"`                // unset: no schedule makes any
-	HttpUrl         string                 `protobuf:"bytes,28,opt,name=http_url,json=httpUrl,proto3" json:"http_url,omitempty"` // where browsers and clients of Vault reach this very node; empty: nowhere
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	CopiedAt               *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=copied_at,json=copiedAt,proto3" json:"copied_at,omitempty"`
+	DataKey                uint32                 `protobuf:"varint,24,opt,name=data_key,json=dataKey,proto3" json:"data_key,omitempty"` // number of the one that seals new values; 0: the node is sealed
+	DataKeySince           *timestamppb.Timestamp `protobuf:"bytes,25,opt,name=data_key_since,json=dataKeySince,proto3" json:"data_key_since,omitempty"`
+	AuthorityChange        AuthorityChange        `protobuf:"varint,27,opt,name=authority_change,json=authorityChange,proto3,enum=conclave.v1.AuthorityChange" json:"authority_change,omitempty"`
+	Backups                *ScheduledBackups      `protobuf:"bytes,26,opt,name=backups,proto3" json:"backups,omitempty"`                                                               // unset: no schedule makes any
+	HttpUrl                string                 `protobuf:"bytes,28,opt,name=http_url,json=httpUrl,proto3" json:"http_url,omitempty"`                                                // where browsers and clients of Vault reach this very node; empty: nowhere
+	FailingUnsealProviders []string               `protobuf:"bytes,29,rep,name=failing_unseal_providers,json=failingUnsealProviders,proto3" json:"failing_unseal_providers,omitempty"` // of a sealed node: the auto-unseal providers whose last call failed
+	LocalTime              *timestamppb.Timestamp `protobuf:"bytes,30,opt,name=local_time,json=localTime,proto3" json:"local_time,omitempty"`                                          // this node's own wall clock
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -8338,6 +8349,20 @@ func (x *GetStatusResponse) GetHttpUrl() string {
 		return x.HttpUrl
 	}
 	return ""
+}
+
+func (x *GetStatusResponse) GetFailingUnsealProviders() []string {
+	if x != nil {
+		return x.FailingUnsealProviders
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetLocalTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LocalTime
+	}
+	return nil
 }
 
 // ScheduledBackups are those that the cluster makes by itself.
@@ -9366,7 +9391,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05write\x18\x01 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"8\n" +
 	"\rAdoptResponse\x12'\n" +
 	"\x0fwas_quarantined\x18\x01 \x01(\bR\x0ewasQuarantined\"\x12\n" +
-	"\x10GetStatusRequest\"\xac\b\n" +
+	"\x10GetStatusRequest\"\xa1\t\n" +
 	"\x11GetStatusResponse\x12 \n" +
 	"\vinitialized\x18\x01 \x01(\bR\vinitialized\x12\x16\n" +
 	"\x06sealed\x18\x02 \x01(\bR\x06sealed\x12\x16\n" +
@@ -9398,7 +9423,10 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x0edata_key_since\x18\x19 \x01(\v2\x1a.google.protobuf.TimestampR\fdataKeySince\x12G\n" +
 	"\x10authority_change\x18\x1b \x01(\x0e2\x1c.conclave.v1.AuthorityChangeR\x0fauthorityChange\x127\n" +
 	"\abackups\x18\x1a \x01(\v2\x1d.conclave.v1.ScheduledBackupsR\abackups\x12\x19\n" +
-	"\bhttp_url\x18\x1c \x01(\tR\ahttpUrl\"O\n" +
+	"\bhttp_url\x18\x1c \x01(\tR\ahttpUrl\x128\n" +
+	"\x18failing_unseal_providers\x18\x1d \x03(\tR\x16failingUnsealProviders\x129\n" +
+	"\n" +
+	"local_time\x18\x1e \x01(\v2\x1a.google.protobuf.TimestampR\tlocalTime\"O\n" +
 	"\x10ScheduledBackups\x12;\n" +
 	"\vverified_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"verifiedAt*\x98\x01\n" +
@@ -9466,12 +9494,15 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x19CEREMONY_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CEREMONY_KIND_ROOT_TOKEN\x10\x01\x12\x17\n" +
 	"\x13CEREMONY_KIND_REKEY\x10\x02\x12\x1d\n" +
-	"\x19CEREMONY_KIND_PEER_UNSEAL\x10\x03*k\n" +
+	"\x19CEREMONY_KIND_PEER_UNSEAL\x10\x03*\xb5\x01\n" +
 	"\tHindrance\x12\x19\n" +
 	"\x15HINDRANCE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13HINDRANCE_NO_LEADER\x10\x01\x12\x15\n" +
 	"\x11HINDRANCE_REMOVED\x10\x02\x12\x13\n" +
-	"\x0fHINDRANCE_AUDIT\x10\x032\xbc\a\n" +
+	"\x0fHINDRANCE_AUDIT\x10\x03\x12\x17\n" +
+	"\x13HINDRANCE_DISK_FULL\x10\x04\x12\x14\n" +
+	"\x10HINDRANCE_BEHIND\x10\x05\x12\x19\n" +
+	"\x15HINDRANCE_CERTIFICATE\x10\x062\xbc\a\n" +
 	"\aSecrets\x12D\n" +
 	"\x03Put\x12\x1d.conclave.v1.PutSecretRequest\x1a\x1e.conclave.v1.PutSecretResponse\x12D\n" +
 	"\x03Get\x12\x1d.conclave.v1.GetSecretRequest\x1a\x1e.conclave.v1.GetSecretResponse\x12I\n" +
@@ -9809,136 +9840,137 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	127, // 119: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
 	4,   // 120: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
 	112, // 121: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
-	127, // 122: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
-	10,  // 123: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 124: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 125: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 126: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
-	54,  // 127: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	54,  // 128: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	13,  // 129: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
-	15,  // 130: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
-	19,  // 131: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
-	21,  // 132: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
-	23,  // 133: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
-	25,  // 134: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
-	27,  // 135: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
-	29,  // 136: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
-	32,  // 137: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
-	34,  // 138: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
-	36,  // 139: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
-	17,  // 140: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
-	52,  // 141: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
-	49,  // 142: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
-	39,  // 143: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
-	41,  // 144: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
-	43,  // 145: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
-	45,  // 146: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
-	47,  // 147: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
-	55,  // 148: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
-	55,  // 149: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
-	55,  // 150: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
-	60,  // 151: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
-	65,  // 152: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
-	62,  // 153: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
-	62,  // 154: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
-	62,  // 155: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
-	62,  // 156: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
-	62,  // 157: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
-	67,  // 158: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
-	62,  // 159: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 160: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
-	62,  // 161: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 162: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
-	69,  // 163: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
-	62,  // 164: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 165: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
-	62,  // 166: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 167: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
-	73,  // 168: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	62,  // 169: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	75,  // 170: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	77,  // 171: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	79,  // 172: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	81,  // 173: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	83,  // 174: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	86,  // 175: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	90,  // 176: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	88,  // 177: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
-	92,  // 178: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	93,  // 179: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	99,  // 180: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	100, // 181: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	101, // 182: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	102, // 183: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	103, // 184: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	105, // 185: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	108, // 186: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	110, // 187: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	14,  // 188: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	16,  // 189: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	20,  // 190: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	22,  // 191: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	24,  // 192: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	26,  // 193: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	28,  // 194: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	30,  // 195: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	33,  // 196: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	35,  // 197: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	37,  // 198: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	18,  // 199: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	53,  // 200: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	51,  // 201: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	40,  // 202: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	42,  // 203: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	44,  // 204: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	46,  // 205: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	48,  // 206: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	58,  // 207: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	58,  // 208: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	58,  // 209: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
-	61,  // 210: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	64,  // 211: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	66,  // 212: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	63,  // 213: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	64,  // 214: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	64,  // 215: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	64,  // 216: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	64,  // 217: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	68,  // 218: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	63,  // 219: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	64,  // 220: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	71,  // 221: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	64,  // 222: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	70,  // 223: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	63,  // 224: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	64,  // 225: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	72,  // 226: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	64,  // 227: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	74,  // 228: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	76,  // 229: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	78,  // 230: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	80,  // 231: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	82,  // 232: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	84,  // 233: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	87,  // 234: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	91,  // 235: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	89,  // 236: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
-	95,  // 237: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	94,  // 238: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	98,  // 239: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	98,  // 240: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	98,  // 241: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	98,  // 242: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	104, // 243: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	107, // 244: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	109, // 245: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	111, // 246: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	188, // [188:247] is the sub-list for method output_type
-	129, // [129:188] is the sub-list for method input_type
-	129, // [129:129] is the sub-list for extension type_name
-	129, // [129:129] is the sub-list for extension extendee
-	0,   // [0:129] is the sub-list for field type_name
+	127, // 122: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
+	127, // 123: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
+	10,  // 124: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 125: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 126: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 127: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
+	54,  // 128: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	54,  // 129: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	13,  // 130: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
+	15,  // 131: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
+	19,  // 132: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
+	21,  // 133: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
+	23,  // 134: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
+	25,  // 135: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
+	27,  // 136: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
+	29,  // 137: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
+	32,  // 138: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
+	34,  // 139: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
+	36,  // 140: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
+	17,  // 141: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
+	52,  // 142: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
+	49,  // 143: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
+	39,  // 144: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
+	41,  // 145: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
+	43,  // 146: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
+	45,  // 147: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
+	47,  // 148: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
+	55,  // 149: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
+	55,  // 150: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
+	55,  // 151: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
+	60,  // 152: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
+	65,  // 153: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
+	62,  // 154: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
+	62,  // 155: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
+	62,  // 156: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
+	62,  // 157: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
+	62,  // 158: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
+	67,  // 159: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
+	62,  // 160: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 161: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
+	62,  // 162: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 163: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
+	69,  // 164: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
+	62,  // 165: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 166: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
+	62,  // 167: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 168: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
+	73,  // 169: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
+	62,  // 170: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	75,  // 171: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	77,  // 172: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	79,  // 173: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	81,  // 174: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	83,  // 175: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	86,  // 176: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	90,  // 177: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	88,  // 178: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	92,  // 179: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	93,  // 180: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	99,  // 181: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	100, // 182: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	101, // 183: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	102, // 184: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	103, // 185: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	105, // 186: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	108, // 187: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	110, // 188: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	14,  // 189: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	16,  // 190: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	20,  // 191: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	22,  // 192: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	24,  // 193: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	26,  // 194: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	28,  // 195: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	30,  // 196: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	33,  // 197: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	35,  // 198: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	37,  // 199: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	18,  // 200: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	53,  // 201: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	51,  // 202: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	40,  // 203: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	42,  // 204: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	44,  // 205: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	46,  // 206: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	48,  // 207: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	58,  // 208: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	58,  // 209: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	58,  // 210: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
+	61,  // 211: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	64,  // 212: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	66,  // 213: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	63,  // 214: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	64,  // 215: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	64,  // 216: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	64,  // 217: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	64,  // 218: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	68,  // 219: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	63,  // 220: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	64,  // 221: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	71,  // 222: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	64,  // 223: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	70,  // 224: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	63,  // 225: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	64,  // 226: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	72,  // 227: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	64,  // 228: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	74,  // 229: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	76,  // 230: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	78,  // 231: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	80,  // 232: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	82,  // 233: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	84,  // 234: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	87,  // 235: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	91,  // 236: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	89,  // 237: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	95,  // 238: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	94,  // 239: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	98,  // 240: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	98,  // 241: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	98,  // 242: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	98,  // 243: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	104, // 244: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	107, // 245: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	109, // 246: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	111, // 247: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	189, // [189:248] is the sub-list for method output_type
+	130, // [130:189] is the sub-list for method input_type
+	130, // [130:130] is the sub-list for extension type_name
+	130, // [130:130] is the sub-list for extension extendee
+	0,   // [0:130] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_conclave_proto_init() }

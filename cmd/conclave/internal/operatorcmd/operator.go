@@ -25,7 +25,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 		operatorMembers(inv), operatorRemove(inv), operatorTransfer(inv),
 		snapshotcmd.Command(inv), snapshotcmd.AdoptCommand(inv), operatorRecover(inv), operatorRewrap(inv), operatorGenerateRoot(inv), operatorRekey(inv), operatorRotate(inv),
 		operatorRotateAuthority(inv))
-	cmd.AddCommand(operatorDiagnose(inv), operatorTop(inv), operatorDebug(inv))
+	cmd.AddCommand(operatorClock(inv), operatorDiagnose(inv), operatorTop(inv), operatorDebug(inv))
 	offer.CompleteNames(cmd, offer.Names(inv, offer.NodeNames))
 	return cmd
 }

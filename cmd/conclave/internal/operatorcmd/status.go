@@ -51,7 +51,8 @@ type statusView struct {
 	DataKeySince     string   `json:"data_key_since,omitempty"`
 	AuthorityChange  string   `json:"authority_change,omitempty"`
 	// Backups are there when the cluster makes snapshots by a schedule.
-	Backups *backupsView `json:"backups,omitempty"`
+	Backups                *backupsView `json:"backups,omitempty"`
+	FailingUnsealProviders []string     `json:"failing_unseal_providers,omitempty"`
 }
 
 type backupsView struct {
@@ -69,7 +70,7 @@ func viewStatus(s client.NodeStatus) statusView {
 	}
 	return statusView{s.Initialized, s.Sealed, s.Shares, s.Threshold, indexes, s.ShareGeneration, s.ClusterID, s.NodeID,
 		s.Role, s.LeaderID, s.LeaderAPIAddress, s.Term, s.CommitIndex, s.AppliedIndex, s.StateHash, s.Version, s.NodeName, s.FeatureLevel,
-		s.Hindrance, s.DiskNearlyFull, show.Stamp(s.CopiedAt), s.DataKey, show.Stamp(s.DataKeySince), s.AuthorityChange, backups}
+		s.Hindrance, s.DiskNearlyFull, show.Stamp(s.CopiedAt), s.DataKey, show.Stamp(s.DataKeySince), s.AuthorityChange, backups, s.FailingUnsealProviders}
 }
 
 // StatusCommand is "conclave status".
@@ -149,6 +150,9 @@ func statusTable(out io.Writer, s client.NodeStatus) {
 	} else {
 		show.Row(out, "can answer", canAnswer(s.Hindrance))
 	}
+	if len(s.FailingUnsealProviders) > 0 {
+		show.Row(out, "auto-unseal", "fails with "+strings.Join(s.FailingUnsealProviders, ", ")+"; see the node's log for the reason")
+	}
 	if s.DiskNearlyFull {
 		show.Row(out, "disk", "nearly full: the node reads, deletes and revokes, and adds nothing until there is room")
 	}
@@ -201,6 +205,12 @@ func canAnswer(hindrance string) string {
 		return "no: it was removed from the cluster; see 'conclave operator members' on another node"
 	case client.HindranceAudit:
 		return "no: its audit log cannot be written; see the node's log for the reason"
+	case client.HindranceDiskFull:
+		return "no: its disk is full; free space on it, and use another node meanwhile"
+	case client.HindranceBehind:
+		return "no: it lags behind the leader; see in 'conclave operator members' whether it catches up"
+	case client.HindranceCertificate:
+		return "no: its certificate is expired or not yet valid; check the clocks, and see in the node's log why it is not renewed"
 	}
 	return "no: " + hindrance
 }

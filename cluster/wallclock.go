@@ -1,0 +1,180 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cluster/clocks"
+	"github.com/conclave-secrets/conclave/fsm"
+)
+
+// A cluster has two times. Log time (timekeeper.go) decides what has expired, and never goes back. Wall time is the median of the members'
+// wall clocks. It dates what other systems verify, such as certificates, and follows a correction of those clocks at once.
+//
+// The two differ after a start with wrong clocks. Log time that is ahead cannot be set back, because expired credentials would become
+// valid again. It runs slower until wall time has caught up. Log time that is behind advances only on request, because that expires leases early.
+
+const (
+	// ClockTolerance is the largest difference between two clocks that counts as none.
+	ClockTolerance = 2 * time.Second
+	// slewDivisor: log time that is ahead loses one second in so many.
+	slewDivisor = 10
+	// maxSlewed is the largest lead that is corrected. Correcting more would prolong all leases for months.
+	maxSlewed = 7 * 24 * time.Hour
+)
+
+// wallClock estimates wall time from this node's clock and the last samples of the other members' clocks.
+type wallClock struct {
+	clock Clock
+
+	mu     sync.Mutex
+	others map[string]wallSample // guarded by mu; by member
+}
+
+type wallSample struct {
+	wall  fsm.LogTime
+	taken time.Duration // by this node's monotonic clock
+}
+
+// sample notes members' clocks. Read replicas are left out, because a burst of them from one faulty image would outvote the voters.
+func (w *wallClock) sample(answers ...Status) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, s := range answers {
+		if s.Wall != 0 && !IsReader(s.ID) {
+			w.others[s.ID] = wallSample{s.Wall, w.clock.Monotonic()}
+		}
+	}
+}
+
+// forget drops the samples taken before a moment, because a member that no longer answers may have corrected its clock.
+func (w *wallClock) forget(before time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.others, func(_ string, s wallSample) bool { return s.taken < before })
+}
+
+// now returns the median and the number of clocks that it was taken from. Of two middle clocks it takes the one nearer to reference.
+func (w *wallClock) now(reference fsm.LogTime) (median fsm.LogTime, count int) {
+	own, elapsed := fsm.LogTime(w.clock.Wall().UnixNano()), w.clock.Monotonic()
+	all := []fsm.LogTime{own}
+	w.mu.Lock()
+	for _, s := range w.others {
+		all = append(all, s.wall.Add(elapsed-s.taken))
+	}
+	w.mu.Unlock()
+	slices.Sort(all)
+	median = all[(len(all)-1)/2]
+	if later := all[len(all)/2]; time.Duration(later-reference).Abs() < time.Duration(median-reference).Abs() {
+		median = later
+	}
+	if time.Duration(own-median).Abs() <= ClockTolerance {
+		median = own // it has no sampling error
+	}
+	return median, len(all)
+}
+
+// WallTime is the median of the members' wall clocks. A node that reaches no other member has only its own.
+func (n *Node) WallTime() time.Time {
+	t, _ := n.logTime.wallTime()
+	return t.Time()
+}
+
+// wallTime also tells whether a quorum of clocks went into the result.
+func (lt *logTime) wallTime() (t fsm.LogTime, quorum bool) {
+	t, count := lt.wall.now(max(lt.now(), lt.cfg.Machine.Time()))
+	return t, count >= lt.members.quorum()
+}
+
+// LogTimeOffset is how far log time is ahead of wall time, and whether it runs slower to correct that. ok is false while this node
+// does not know the log time, or cannot compare a quorum of clocks.
+func (n *Node) LogTimeOffset() (offset time.Duration, slewing, ok bool) {
+	now := n.Now()
+	wall, quorum := n.logTime.wallTime()
+	if now == 0 || !quorum {
+		return 0, false, false
+	}
+	return time.Duration(now - wall), n.logTime.pace.slow(), true
+}
+
+// adjustPace slows log time while it is ahead. Every node does so, so that a follower's estimate is right when it becomes the leader.
+func (n *Node) adjustPace() {
+	lead, was, ok := n.LogTimeOffset()
+	slow := ok && lead <= maxSlewed && (lead > ClockTolerance || was && lead > 0)
+	if !n.logTime.pace.set(slow) || !ok {
+		return
+	}
+	if slow {
+		n.cfg.Logger.Warn("cluster time is ahead of the wall clocks and runs 10 % slower until they catch up, so leases last longer; see 'conclave operator clock'",
+			"ahead_by", lead.Round(time.Second))
+	} else {
+		n.cfg.Logger.Info("cluster time runs at normal speed again", "ahead_by", lead.Round(time.Second))
+	}
+}
+
+// AdvanceLogTime moves log time forward to wall time, if it is behind, and commits that. Only the leader can.
+func (n *Node) AdvanceLogTime(ctx context.Context) error {
+	o := n.leadership.now().office
+	if o == nil {
+		return ErrNotLeader
+	}
+	n.compareClocks(ctx, n.leadership.now())
+	wall, quorum := n.logTime.wallTime()
+	if !quorum {
+		return errors.Join(ErrNoLeader, errors.New("no quorum of members has reported its clock"))
+	}
+	if wall > o.clock.Now() {
+		o.clock.Set(wall)
+	}
+	if _, err := n.proposer.submit(ctx, &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpExpireLeases}}}); err != nil {
+		return fmt.Errorf("committing the new log time: %w", err)
+	}
+	return nil
+}
+
+// slewedClock is a clock whose monotonic time can be slowed.
+type slewedClock struct {
+	clocks.Clock
+
+	mu     sync.Mutex
+	slowed bool          // guarded by mu
+	since  time.Duration // guarded by mu; when slowed was last changed
+	lost   time.Duration // guarded by mu; before since
+}
+
+// Monotonic implements Clock.
+func (c *slewedClock) Monotonic() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.Clock.Monotonic()
+	return now - c.lostUntil(now)
+}
+
+func (c *slewedClock) lostUntil(now time.Duration) time.Duration {
+	if !c.slowed {
+		return c.lost
+	}
+	return c.lost + (now-c.since)/slewDivisor
+}
+
+func (c *slewedClock) set(slow bool) (changed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slow == c.slowed {
+		return false
+	}
+	now := c.Clock.Monotonic()
+	c.slowed, c.since, c.lost = slow, now, c.lostUntil(now)
+	return true
+}
+
+func (c *slewedClock) slow() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.slowed
+}

@@ -1,0 +1,125 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/inquiry"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/policy"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// This file has a node's two times (cluster/wallclock.go), and the routes that compare and align them.
+
+const (
+	clockPath        = "sys/clock"
+	advanceClockPath = "sys/clock/advance"
+	advanceTopic     = "advance log time"
+	// maxCounted bounds the count of leases that advancing would expire.
+	maxCounted = 1_000_000
+)
+
+// now is the log time, by which everything in the cluster expires and is scheduled. Before the node knows it, it is wall time.
+func (m *member) now() time.Time {
+	if n := m.nodeNow.Load(); n != nil {
+		if t := n.Now(); t > 0 {
+			return t.Time()
+		}
+	}
+	return m.wallTime()
+}
+
+// wallTime is the median of the members' wall clocks. It dates certificates, and checks what others have signed.
+func (m *member) wallTime() time.Time {
+	if n := m.nodeNow.Load(); n != nil {
+		return n.WallTime()
+	}
+	return localTime()
+}
+
+// localTime is this node's own wall clock, for when it has no members to ask.
+func localTime() time.Time { return systemClock().Wall() }
+
+// clockStatus is the response of sys/clock.
+type clockStatus struct {
+	ClusterTime time.Time `json:"cluster_time"`
+	WallTime    time.Time `json:"wall_time"`
+	Offset      float64   `json:"offset_seconds"` // how far cluster time is ahead
+	Slewing     bool      `json:"slewing"`
+	Expiring    int       `json:"expiring_leases"` // those that advancing would expire
+}
+
+func readClock(_ context.Context, n *Node, _ core.Request) (any, error) {
+	m, err := n.membership()
+	if err != nil {
+		return nil, err
+	}
+	offset, slewing, ok := m.node.LogTimeOffset()
+	if !ok {
+		return nil, refuse(conclavev1.Reason_REASON_NO_LEADER, "this node has not compared clocks with a quorum of members yet",
+			"try again in a few seconds; if it lasts, run 'conclave operator diagnose'")
+	}
+	wall := m.wallTime()
+	s := clockStatus{ClusterTime: wall.Add(offset), WallTime: wall, Offset: offset.Round(time.Millisecond).Seconds(), Slewing: slewing}
+	if offset >= -cluster.ClockTolerance {
+		return s, nil
+	}
+	err = look(m.machine, func(v *fsm.View) error {
+		leases, err := v.Expiring(fsm.LogTime(wall.UnixNano()))
+		if err != nil {
+			return err
+		}
+		for s.Expiring < maxCounted && leases.Next() {
+			s.Expiring++
+		}
+		return leases.Close()
+	})
+	return s, err
+}
+
+// advanceClock has the leader move cluster time forward to wall time.
+func (n *Node) advanceClock(ctx context.Context, c core.Caller) (*core.Reply, error) {
+	m, err := n.membership()
+	if err != nil {
+		return nil, err
+	}
+	id, err := m.rooms.Pipeline.Permit(ctx, c, core.Act{Path: advanceClockPath, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true})
+	if err != nil {
+		return nil, err
+	}
+	if err := m.advanceAtLeader(ctx); err != nil {
+		return nil, &core.Error{Reason: conclavev1.Reason_REASON_NO_LEADER, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
+			Message: "the leader did not confirm the new cluster time: " + err.Error(),
+			Hint:    "check in 'conclave operator members' that the leader is unsealed and upgraded, and try again; that is safe"}
+	}
+	return &core.Reply{RequestID: id}, nil
+}
+
+func (m *member) advanceAtLeader(ctx context.Context) error {
+	leader := m.node.Stats().Leader.ID
+	if leader == m.id.NodeID {
+		_, err := m.advance(ctx, struct{}{})
+		return err
+	}
+	desk := *m.desk
+	desk.Others = func() []string { return []string{leader} }
+	if err := inquiry.Ask[struct{}](ctx, &desk, advanceTopic, struct{}{})[0].Err; err != nil {
+		return fmt.Errorf("asking node %s: %w", leader, err)
+	}
+	_, err := m.node.ReadIndex(ctx) // so that this node shows the new time
+	return err
+}
+
+// advance runs at the leader. The caller was authorized by the node that received the request.
+func (m *member) advance(ctx context.Context, _ struct{}) (struct{}, error) {
+	before := m.now()
+	err := m.node.AdvanceLogTime(ctx)
+	if err == nil {
+		m.logger.Info("cluster time was advanced to the wall clocks", "from", before, "to", m.now())
+	}
+	return struct{}{}, err
+}
