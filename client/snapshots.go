@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -56,7 +57,7 @@ func lasting(ctx, attempt context.Context) (stream context.Context, end func(err
 	stop := context.AfterFunc(attempt, cancel)
 	return stream, func(err error) error {
 		if !stop() && err == nil { // it ended just now
-			err = context.Cause(attempt)
+			err = status.FromContextError(attempt.Err()).Err()
 		}
 		if err != nil {
 			cancel()
