@@ -193,9 +193,9 @@ func TestTimeComesFromLeaders(t *testing.T) {
 		propose(t, leader.Node, put("k", "v"))
 		<-time.After(time.Minute)
 		believed := 0
-		for range 100 {
+		for range 1000 {
 			all[fast.ID].sleep(time.Hour)
-			<-time.After(time.Second)
+			<-time.After(100 * time.Millisecond) // it asks the leader every second, because its clock differs
 			for _, r := range c.Replicas {
 				if wrong := r.Node.Now().Time().Sub(leader.Node.Now().Time()); r != fast && wrong.Abs() > time.Second {
 					t.Fatalf("%s takes the time to be %v ahead of the leader's", r.ID, wrong)
@@ -204,8 +204,8 @@ func TestTimeComesFromLeaders(t *testing.T) {
 				}
 			}
 		}
-		if believed < 50 {
-			t.Errorf("the fast clock was right in %d of 100 seconds, so little is tried", 100-believed)
+		if believed < 500 {
+			t.Errorf("the fast clock was right in %d of 1000 samples, so little is tried", 1000-believed)
 		}
 	})
 }

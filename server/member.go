@@ -573,10 +573,10 @@ func (m *member) openRooms() {
 	m.census = &census{machine: m.machine, pipeline: p, undoer: m.undoer, schedules: m.backups.Schedules, now: m.now,
 		surveys: oversight.Keeper{Cluster: p, Now: m.now, Logger: m.logger.With("part", "insight")}}
 	m.byPeers = m.newPeers()
+	m.readiness.succeeded = time.Now() // before inquiries can read it
 	close(m.serving)
 	m.startAnchors(p)
 	startUses(m)
-	m.readiness.succeeded = time.Now()
 	m.runUntilClosed(m.probe)
 	m.runUntilClosed(m.keepNames)
 }

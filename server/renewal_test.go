@@ -158,7 +158,7 @@ func (f *founded) shown(address, name string, roots []byte, also func(*tls.Confi
 }
 
 func young(c *x509.Certificate) error {
-	if time.Since(c.NotBefore) > 2*time.Hour {
+	if time.Since(c.NotBefore) > day+time.Hour {
 		return errNotYet
 	}
 	return nil
@@ -169,7 +169,7 @@ func young(c *x509.Certificate) error {
 // it after one.
 func TestSealedNodeRenews(t *testing.T) {
 	t.Parallel()
-	for name, age := range map[string]time.Duration{"in time": 8 * day, "expired": 100 * day} {
+	for name, age := range map[string]time.Duration{"in time": 8 * day, "expired": 100 * day, "not yet valid": -365 * day} {
 		t.Run(name, func(t *testing.T) { sealedNodeRenews(t, age) })
 	}
 }

@@ -61,7 +61,7 @@ func TestTimesOfCertificates(t *testing.T) {
 	for _, at := range []struct {
 		after time.Duration
 		good  bool
-	}{{-time.Hour - time.Second, false}, {-time.Hour, true}, {0, true}, {NodeLife, true}, {NodeLife + time.Second, false}} {
+	}{{-24*time.Hour - time.Second, false}, {-24 * time.Hour, true}, {0, true}, {NodeLife, true}, {NodeLife + time.Second, false}} {
 		if _, err := c.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: now.Add(at.after)}); (err == nil) != at.good {
 			t.Errorf("%v after it was made: %v, want it believed: %v", at.after, err, at.good)
 		}

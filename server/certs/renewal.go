@@ -56,8 +56,9 @@ type Renewal struct {
 	soon chan struct{} // capacity 1: look now
 
 	// These belong to the goroutine of Run.
-	hosts []string      // the last answer of Shared
-	retry time.Duration // the pause after the next failure
+	hosts    []string      // the last answer of Shared
+	retry    time.Duration // the pause after the next failure
+	reported time.Time     // when an invalid certificate was last logged
 }
 
 // A RenewalConfig is all that a Renewal knows of its node.
@@ -192,7 +193,8 @@ func (r *Renewal) failed(ctx context.Context, old *x509.Certificate, err error) 
 		return pause
 	}
 	if !validAt(old, r.Now()) && r.retry > renewalRetryInvalid {
-		if pause <= renewalRetryInvalid {
+		if time.Since(r.reported) >= renewalRetryMost {
+			r.reported = time.Now()
 			r.Logger.Error("the node's certificate is expired or not yet valid and could not be renewed; check the clocks, and unseal this node or another",
 				"from", old.NotBefore, "until", old.NotAfter, "error", err)
 		}

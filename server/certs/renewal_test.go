@@ -182,7 +182,7 @@ func TestRenewalRefuses(t *testing.T) {
 			"another cluster": sign(stranger.Authority, "n1", public, time.Now()),
 			"older":           sign(f.Authority, "n1", public, time.Now().Add(-300*day)),
 			"expired":         sign(f.Authority, "n1", public, early),
-			"of the future":   sign(f.Authority, "n1", public, time.Now().Add(2*time.Hour)),
+			"of the future":   sign(f.Authority, "n1", public, time.Now().Add(day+time.Hour)),
 		} {
 			r.Sign, r.Ask = sealedError, func(context.Context, *x509.Certificate) ([]byte, error) { return answer() }
 			if _, err := r.renew(t.Context(), old.Leaf); err == nil || r.Credentials.Current() != old {
@@ -197,6 +197,69 @@ func TestRenewalRefuses(t *testing.T) {
 		}
 		if _, err := r.renew(t.Context(), old.Leaf); err != nil {
 			t.Errorf("a good one is refused: %v", err)
+		}
+	})
+}
+
+// Certificates follow the clocks within seconds when they jump by a year, and again when they are corrected.
+func TestRenewalFollowsTheClocks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f, err := core.Found(rand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := renewing(t, f, io.Discard)
+		var wrong atomic.Int64
+		r.Now = func() time.Time { return time.Now().Add(time.Duration(wrong.Load())) }
+		r.Sign = func(old *x509.Certificate, a []string) ([]byte, error) {
+			return f.Authority.Sign("n1", old.PublicKey, a, r.Now())
+		}
+		go r.Run(t.Context())
+		for _, offset := range []time.Duration{365 * day, 0, -365 * day, 0} {
+			time.Sleep(time.Minute) // virtual
+			synctest.Wait()
+			wrong.Store(int64(offset))
+			if r.Credentials.ValidAt(r.Now()) {
+				t.Fatalf("%v: the certificate counts as valid before it is renewed", offset)
+			}
+			time.Sleep(2 * changeLook)
+			synctest.Wait()
+			if _, err := r.Credentials.Current().Leaf.Verify(x509.VerifyOptions{Roots: r.Credentials.Authorities(), CurrentTime: r.Now()}); err != nil {
+				t.Fatalf("%v: %v", offset, err)
+			}
+		}
+	})
+}
+
+// A certificate that becomes invalid while renewals already fail is logged once an hour, and replaced as soon as somebody can sign.
+func TestInvalidCertificateIsReported(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f, err := core.Found(rand.Reader, time.Now(), "n1", core.Catalog{}, 1, 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var log lockedLog
+		var signs atomic.Bool
+		r := renewing(t, f, &log)
+		r.Sign = sealedError
+		r.Ask = func(_ context.Context, old *x509.Certificate) ([]byte, error) {
+			if !signs.Load() {
+				return nil, errNoSigner
+			}
+			return f.Authority.Renew(old, time.Now())
+		}
+		go r.Run(t.Context())
+		time.Sleep(time.Until(r.Credentials.Current().Leaf.NotAfter) + 3*time.Hour) // virtual
+		if count := strings.Count(log.String(), "is expired or not yet valid"); count < 2 || count > 4 {
+			t.Errorf("it was logged %d times in three hours", count)
+		}
+		signs.Store(true)
+		time.Sleep(renewalRetryInvalid)
+		synctest.Wait()
+		if !r.Credentials.ValidAt(time.Now()) {
+			t.Error("it was not replaced")
 		}
 	})
 }
