@@ -84,8 +84,15 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node can answer: each is sealed, has no leader, or cannot write its audit log"
+          summary: "No node is ready to serve requests"
           action: "conclave operator diagnose"
+      - alert: ConclaveNodeNotReady
+        expr: conclave_can_answer == 0 and conclave_unsealed == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is unsealed, and fails its health check"
+          action: "conclave status on that node names the reason."
       - alert: ConclaveRemovedNodeRuns
         expr: conclave_removed == 1
         for: 10m

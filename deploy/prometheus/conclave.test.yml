@@ -57,6 +57,41 @@ tests:
             exp_annotations: {summary: "n1 does not answer", action: "Start it again. With two nodes of three the cluster goes on, with one it does not."}
           - exp_labels: {severity: warning, job: shared, instance: pod, app_kubernetes_io_name: conclave}
             exp_annotations: {summary: "pod does not answer", action: "Start it again. With two nodes of three the cluster goes on, with one it does not."}
+  # Cluster time is 3 hours ahead in one cluster and behind in another. In a third all wall clocks are wrong, and in a fourth only one.
+  - interval: 1m
+    input_series:
+      - {series: 'conclave_cluster_time_offset_seconds{job="ahead", instance="n1"}', values: "10800-6x10"}
+      - {series: 'conclave_cluster_time_offset_seconds{job="behind", instance="n1"}', values: "-60x10"}
+      - {series: 'conclave_cluster_time_offset_seconds{job="right", instance="n1"}', values: "2x10"}
+      - {series: 'conclave_wall_time_seconds{job="wrong", instance="n1"}', values: "10800+60x10"}
+      - {series: 'conclave_wall_time_seconds{job="wrong", instance="n2"}', values: "10800+60x10"}
+      - {series: 'conclave_wall_time_seconds{job="right", instance="n1"}', values: "1+60x10"}
+      - {series: 'conclave_wall_time_seconds{job="right", instance="n2"}', values: "10800+60x10"}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ConclaveClusterTime}
+      - eval_time: 10m
+        alertname: ConclaveClusterTime
+        exp_alerts: [{exp_labels: {severity: warning, job: ahead}, exp_annotations: &clusterTime {summary: "Cluster time differs from the members' wall clocks", action: "conclave operator clock"}},
+          {exp_labels: {severity: warning, job: behind}, exp_annotations: *clusterTime}]
+      - eval_time: 10m
+        alertname: ConclaveAllClocksWrong
+        exp_alerts: [{exp_labels: {severity: critical, job: wrong}, exp_annotations: {summary: "The members' wall clocks differ from that of Prometheus",
+          action: "Correct them before you restart or unseal the cluster: docs/nodes.md#clocks-disagree."}}]
+  # One node is not ready while another serves. A sealed node has an alert of its own.
+  - interval: 1m
+    input_series:
+      - {series: 'conclave_unsealed{job="conclave", instance="n1"}', values: "1x10"}
+      - {series: 'conclave_can_answer{job="conclave", instance="n1"}', values: "1x10"}
+      - {series: 'conclave_unsealed{job="conclave", instance="n2"}', values: "1x10"}
+      - {series: 'conclave_can_answer{job="conclave", instance="n2"}', values: "0x10"}
+      - {series: 'conclave_unsealed{job="conclave", instance="n3"}', values: "0x10"}
+      - {series: 'conclave_can_answer{job="conclave", instance="n3"}', values: "0x10"}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ConclaveServesNobody}
+      - eval_time: 5m
+        alertname: ConclaveNodeNotReady
+        exp_alerts: [{exp_labels: {severity: warning, job: conclave, instance: n2},
+          exp_annotations: {summary: "n2 is unsealed, and fails its health check", action: "conclave status on that node names the reason."}}]
   # A cluster in which much is wrong for an hour. The removed node n2 raises no alarm for its seal.
   - interval: 2m
     input_series:
@@ -92,6 +127,7 @@ tests:
         eval_time: 70m
         exp_samples:
           - {labels: '{alertname="ConclaveServesNobody"}', value: 1}
+          - {labels: '{alertname="ConclaveNodeNotReady"}', value: 1}
           - {labels: '{alertname="ConclaveRemovedNodeRuns"}', value: 1}
           - {labels: '{alertname="ConclaveSurvivesNoFailure"}', value: 1}
           - {labels: '{alertname="ConclaveNodeBehind"}', value: 1}

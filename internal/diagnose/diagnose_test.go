@@ -30,7 +30,7 @@ func healthy(nodes int) *survey.Cluster {
 				metrics.Certificates.At(now.Add(9*day), "node"), metrics.Certificates.At(now.Add(1000*day), "authority"), metrics.AuditEnabled.Is(1),
 				metrics.AuditSinkUp.Is(1, "file", "required"), metrics.Rotations.Is(0, "failing"), metrics.Rotations.Is(3, "ok"), metrics.SystemsFailing.Is(0),
 				metrics.OpenFiles.Is(50), metrics.OpenFilesLimit.Is(65536), metrics.Connections.Is(5), metrics.ConnectionsLimit.Is(100), metrics.Memory.Is(gib),
-				metrics.MemoryLimit.Is(2 * gib), metrics.KeysLocked.Is(1), metrics.Swap.Is(0), metrics.ReloadFailed.Is(0),
+				metrics.MemoryLimit.Is(2 * gib), metrics.KeysLocked.Is(1), metrics.Swap.Is(0), metrics.ReloadFailed.Is(0), metrics.ClusterTimeOffset.Is(30),
 				metrics.FailureTolerance.Is(float64(nodes - nodes/2 - 1)), metrics.Members.Is(float64(nodes), "voter")}})
 	}
 	return c
@@ -117,6 +117,15 @@ var troubles = []struct {
 	{on(func(n *survey.Node) { n.Status.Version = "2" }, 1), "warning versions", "1 on n2, n3; 2 on n1"},
 	{on(func(n *survey.Node) { n.Member.ClockOffset = -time.Minute }, 2), "warning clocks n2", "1m0s behind"},
 	{and(unlisted, has(metrics.ClockOffset.Is(3))), "warning clocks n2", "3s ahead"},
+	{on(func(n *survey.Node) { n.Status.LocalTime = now.Add(3 * time.Hour) }, 1, 2, 3), "warning clocks n1 n2 n3", "3 hours ahead of that of this machine"},
+	{on(func(n *survey.Node) { n.Status.LocalTime = now.Add(-time.Minute) }, 1), "", ""},
+	{has(metrics.ClusterTimeOffset.Is(3 * 3600)), "warning cluster-time", "3h0m0s ahead"},
+	{has(metrics.ClusterTimeOffset.Is(-31)), "warning cluster-time", "31s behind"},
+	{on(func(n *survey.Node) { n.Status.Hindrance = client.HindranceCertificate }, 2), "critical readiness n2", "not yet valid"},
+	{on(func(n *survey.Node) { n.Status.Hindrance = client.HindranceBehind }, 2), "warning readiness n2", "does not apply"},
+	{on(func(n *survey.Node) { n.Status.Hindrance = client.HindranceNoLeader }, 2), "warning readiness n2", "does not respond"},
+	{on(func(n *survey.Node) { noLeader(n); n.Status.Hindrance = client.HindranceNoLeader }, 2), "warning leader n2", "cut off"},
+	{on(func(n *survey.Node) { seal(n); n.Status.FailingUnsealProviders = []string{"transit"} }, 2), "critical seal n2; warning seal n2", "provider transit"},
 	{has(metrics.DiskFree.Is(9 * gib)), "warning disk n2", "9.0 GiB of 100 GiB"},
 	{has(metrics.AuditDisk.Is(gib), metrics.AuditDiskFree.Is(1024)), "warning disk n2", "audit log"},
 	{on(func(n *survey.Node) { n.Status.DiskNearlyFull = true }, 1), "critical disk n1", "nearly full"},
@@ -190,5 +199,16 @@ func TestPassedAndUnchecked(t *testing.T) {
 	and(on(seal, 1, 2, 3), unlisted)(c)
 	if r := Examine(c); strings.Join(r.Passed, " ") != "reach leader versions backups" || r.Quorum != nil {
 		t.Errorf("of a sealed cluster: %+v", r)
+	}
+}
+
+// The next step for cluster time depends on whether it is behind, is being slewed, or is too far ahead for that.
+func TestNextStepForClusterTime(t *testing.T) {
+	for offset, want := range map[time.Duration]string{-time.Hour: "--advance", 7 * day: "will be in sync", 8 * day: "conclave migrate"} {
+		c := healthy(3)
+		has(metrics.ClusterTimeOffset.Is(offset.Seconds()))(c)
+		if found := Examine(c).Findings; len(found) != 1 || !strings.Contains(found[0].Next, want) {
+			t.Errorf("%v: got %+v, want a next step with %q", offset, found, want)
+		}
 	}
 }

@@ -54,6 +54,13 @@ func statuses(problem func(*client.NodeStatus) string) look {
 	return nodes(func(n survey.Node) bool { return n.Status != nil }, func(_ *survey.Cluster, n survey.Node) string { return problem(n.Status) })
 }
 
+// hindered finds unsealed nodes that are not ready for the given reason. A node that knows no leader is left to the check "leader".
+func hindered(hindrance, problem string) look {
+	return nodes(func(n survey.Node) bool { return n.Status != nil && !n.Status.Sealed }, func(_ *survey.Cluster, n survey.Node) string {
+		return when(n.Status.Hindrance == hindrance && n.Status.LeaderID != "", "%s", problem)
+	})
+}
+
 // ledgers is statuses for what stands in the ledger, which only members know.
 func ledgers(problem func(now time.Time, s *client.NodeStatus) string) look {
 	return whole(nodes(inCluster, func(c *survey.Cluster, n survey.Node) string { return problem(c.Time, n.Status) }))
@@ -280,6 +287,9 @@ func clusterTime(c *survey.Cluster) (all []found, looked bool) {
 			next := "Check the wall clocks. 'conclave operator clock' shows when cluster time will be in sync."
 			if offset < 0 {
 				next = "Check the wall clocks, and run 'conclave operator clock --advance'."
+			} else if offset > 7*day {
+				next = "Check the wall clocks. If they are right, only a new cluster ends a lead above 7 days: fill it with 'conclave migrate', " +
+					"or from a snapshot older than the jump. See docs/nodes.md#clocks-disagree."
 			}
 			return []found{{next: next, problem: fmt.Sprintf("Cluster time is %v %s the members' wall clocks, which shifts timestamps, schedules and fixed expiry dates.",
 				offset.Abs().Round(time.Second), aheadOrBehind(offset))}}, true

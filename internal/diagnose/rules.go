@@ -96,15 +96,11 @@ var rules = []rule{
 		"Correct whichever clock is wrong. If all nodes are sealed, do so before you unseal one: cluster time then starts from their clocks."},
 	{"cluster-time", Warning, clusterTime, ""},
 
-	{"readiness", Critical, statuses(func(s *client.NodeStatus) string {
-		return when(s.Hindrance == client.HindranceCertificate, "Its certificate is expired or not yet valid, so clients reject it.")
-	}), nextRenewal},
-	{"readiness", Warning, statuses(func(s *client.NodeStatus) string {
-		return when(s.Hindrance == client.HindranceBehind, "It does not apply committed entries in time, so it fails its health check.")
-	}), "Watch in 'conclave operator top' whether it catches up. If not, its disk or its network is too slow."},
-	{"readiness", Warning, statuses(func(s *client.NodeStatus) string {
-		return when(s.Hindrance == client.HindranceNoLeader && s.LeaderID != "", "The leader does not respond to it, so it fails its health check.")
-	}), "Check the network from this node to the leader's peer address."},
+	{"readiness", Critical, hindered(client.HindranceCertificate, "Its certificate is expired or not yet valid, so clients reject it."), nextRenewal},
+	{"readiness", Warning, hindered(client.HindranceBehind, "It does not apply committed entries in time, so it fails its health check."),
+		"Watch in 'conclave operator top' whether it catches up. If not, its disk or its network is too slow."},
+	{"readiness", Warning, hindered(client.HindranceNoLeader, "The leader does not respond to it, so it fails its health check."),
+		"Check the network from this node to the leader's peer address."},
 
 	{"disk", Warning, dataDisk.short(), nextRoom},
 	{"disk", Warning, auditDisk.short(), nextRoom},

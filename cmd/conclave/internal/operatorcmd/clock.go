@@ -38,7 +38,11 @@ members' wall clocks. They differ after all nodes were started with wrong clocks
 
 Cluster time never goes back, so nothing that has expired becomes valid again. If
 it is ahead by up to 7 days, it runs 10 % slower until the wall clocks catch up.
-If it is behind, --advance moves it forward, which expires the leases in between.`,
+If it is behind, --advance moves it forward, which expires the leases in between.
+
+A lead above 7 days stays, and shifts timestamps, schedules and fixed dates. To be
+rid of it, copy the data into a new cluster with 'conclave migrate', or start a new
+cluster from a snapshot that is older than the jump.`,
 		Example: `  conclave operator clock
   conclave operator clock --advance`,
 		Args: cli.ExactArgs(),
@@ -111,5 +115,6 @@ func (v clockView) state() string {
 	case v.Slewing:
 		return fmt.Sprintf("%v ahead; it runs 10 %% slower, and is in sync in %v", by, 10*by)
 	}
-	return fmt.Sprintf("%v ahead, and not being corrected; check the wall clocks, and see docs/nodes.md#clocks-disagree", by)
+	return fmt.Sprintf("%v ahead, and not being corrected; if the wall clocks are right, only a new cluster ends a lead above 7 days: "+
+		"fill it with 'conclave migrate', or from a snapshot older than the jump (docs/nodes.md#clocks-disagree)", by)
 }
