@@ -293,6 +293,3 @@ func (t *mounted) Leaseless() (bool, error) {
 	some := waiting.Next()
 	return !some, waiting.Close()
 }
-
-// EnforcesPasswordChange is the feature gate of the userpass setting disable_password_change.
-func (t *mounted) EnforcesPasswordChange() bool { return t.View.FeatureLevel() >= fsm.LevelRevocation }

@@ -42,12 +42,6 @@ type writeUserRequest struct {
 	DisablePasswordChange *engine.Bool `json:"disable_password_change" doc:"forbid changing the password with the current one, as for a shared account"`
 }
 
-// A levelGate is a transaction that knows the cluster's feature level.
-type levelGate interface {
-	// EnforcesPasswordChange reports whether every node knows user.DisablePasswordChange.
-	EnforcesPasswordChange() bool
-}
-
 // userResponse is what a reader sees of a user.
 type userResponse struct {
 	engine.TokenSettings
@@ -70,9 +64,6 @@ func (m *method) changeUser(c *engine.Call, q *writeUserRequest, name string, u 
 	}
 	if q.DisablePasswordChange != nil {
 		u.DisablePasswordChange = bool(*q.DisablePasswordChange)
-		if gate, ok := c.Tx.(levelGate); ok && u.DisablePasswordChange && !gate.EnforcesPasswordChange() {
-			return nil, &engine.InvalidError{Why: "a node of an earlier release would ignore disable_password_change: upgrade all nodes first"}
-		}
 	}
 	if err := q.Apply(&u.TokenSettings); err != nil || q.Password == "" {
 		return u, err
