@@ -58,7 +58,11 @@ func (m *method) verify(c *engine.Call, q *loginRequest) (string, *user, error) 
 }
 
 func (u *user) login(m engine.Mount, name string) engine.Login {
-	return engine.Login{DisplayName: auth.DisplayName(m, name), Alias: name, Metadata: map[string]string{"username": name}, Token: u.TokenSettings, By: name}
+	metadata := map[string]string{"username": name}
+	if u.DisablePasswordChange { // for the web UI, because users cannot read their own record
+		metadata["disable_password_change"] = "true"
+	}
+	return engine.Login{DisplayName: auth.DisplayName(m, name), Alias: name, Metadata: metadata, Token: u.TokenSettings, By: name}
 }
 
 // Standing implements engine.Renewer.

@@ -114,3 +114,19 @@ func TestInvitedWithASecondFactor(t *testing.T) {
 	_, err = w.root.Paths.Delete(t.Context(), "identity/mfa/login-enforcement/guarded", client.PathOptions{})
 	w.must(err)
 }
+
+// A shared account that may not change its password sees the reason instead of the form.
+func TestSharedAccountHasNoPasswordForm(t *testing.T) {
+	w := newWorld(t)
+	w.user("kiosk", `path "secret/data/kiosk" { capabilities = ["read"] }`)
+	for _, disabled := range []bool{true, false} {
+		w.write("auth/userpass/users/kiosk", object{"disable_password_change": disabled})
+		tab := w.person("kiosk")
+		tab.Go(w.origin + "/ui/account")
+		tab.Sees("Your account")
+		text := tab.Text()
+		if strings.Contains(text, "Present password") == disabled || strings.Contains(text, "Ask an administrator to change the password") != disabled {
+			t.Errorf("with disable_password_change=%v:\n%s", disabled, text)
+		}
+	}
+}

@@ -27,7 +27,10 @@ type ownToken struct {
 	Entity   string `json:"entity_id"`
 	Policies []string
 	More     []string `json:"identity_policies"`
-	Meta     struct{ Username string }
+	Meta     struct {
+		Username         string
+		NoPasswordChange string `json:"disable_password_change"`
+	}
 }
 
 // passwordPath is where the bearer changes his password; "": the cluster does not keep it.
@@ -129,7 +132,12 @@ const ownTemplates = `
   {{else}}<p>You have none. An administrator can set one up for you.</p>{{end}}
 </div>
 {{end}}
-{{if .Data.Password}}
+{{if and .Data.Password .Data.Self.Meta.NoPasswordChange}}
+<div class="card">
+  <h2>Password</h2>
+  <p>Self-service password changes were disabled for this account when you signed in. Ask an administrator to change the password.</p>
+</div>
+{{else if .Data.Password}}
 <form method="post" action="/ui/account/password" class="card">{{.Hidden}}
   <h2>Password</h2>
   <label>Present password <input name="password" type="password" autocomplete="current-password" required></label>
