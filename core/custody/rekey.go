@@ -31,7 +31,10 @@ import (
 
 var dataKeyAgeKey = fsm.Key{byte(txn.SpaceCeremony), 0x81}
 
-const legacyWarning = "a node ran an earlier release, so the old shares can still decrypt new data: upgrade all nodes, and rekey again"
+const (
+	legacyWarning = "a node ran an earlier release, so the old shares can still decrypt new data: upgrade all nodes, and rekey again"
+	returnsSealed = "it will return sealed, even with auto-unseal: run 'conclave operator unseal' at that node with the new shares"
+)
 
 // rekeyTerms are all that new shares depend on.
 type rekeyTerms struct {
@@ -47,7 +50,7 @@ type newKeys struct {
 	shares     []string
 	legacyRoot []byte        // only below fsm.LevelHandover
 	barrier    *seal.Barrier // with the new keys; nil until the members are prepared for the commit
-	warnings   []string
+	missed     []string      // the members that did not get the root key
 }
 
 // makeShares creates and returns new shares. They are valid at once, or after their verification.
@@ -117,7 +120,7 @@ func (t *Tx) generate(ctx context.Context, cfg seal.Config, terms rekeyTerms) (o
 	if terms.verify {
 		return out, t.Handover.Send(ctx, out.config, root)
 	}
-	out.barrier, out.warnings, err = t.Handover.Prepare(ctx, out.config, root)
+	out.barrier, out.missed, err = t.Handover.Prepare(ctx, out.config, root)
 	return out, err
 }
 
@@ -142,7 +145,7 @@ func (t *Tx) finishVerification(c *ceremony) (*conclavev1.CeremonyStatus, error)
 			}
 		}
 		defer root.Wipe()
-		out.barrier, out.warnings, err = t.Handover.Prepare(ctx, config, root)
+		out.barrier, out.missed, err = t.Handover.Prepare(ctx, config, root)
 		return out, err
 	})
 	if err != nil {
@@ -154,12 +157,19 @@ func (t *Tx) finishVerification(c *ceremony) (*conclavev1.CeremonyStatus, error)
 // changeShares ends a rekey: when this batch commits, the new shares open the cluster and the old ones do not.
 func (t *Tx) changeShares(c *ceremony, made newKeys) (*conclavev1.CeremonyStatus, error) {
 	done := c.tell(witness{sudo: true})
-	done.Complete, done.Warnings = true, slices.Clone(made.warnings)
+	done.Complete = true
+	legacy, consequence := len(c.NextRoot) > 0, ", so "+returnsSealed
+	if legacy { // an earlier release rejects the handover, and reads the key from the ledger
+		consequence = "; unless it is running and unsealed, " + returnsSealed
+	}
+	for _, member := range made.missed {
+		done.Warnings = append(done.Warnings, member+consequence)
+	}
 	if err := t.endCeremony(c); err != nil {
 		return nil, err
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpPutRecord, Key: seal.ConfigKey, Value: c.NextConfig})
-	if len(c.NextRoot) > 0 {
+	if legacy {
 		done.Warnings = append(done.Warnings, legacyWarning)
 		return done, t.legacyHandover(c)
 	}

@@ -85,6 +85,46 @@ func TestRekeyThreeNodes(t *testing.T) {
 	}
 }
 
+// rekey replaces the cluster's shares with commands, and returns the output of the last one.
+func rekey(t *testing.T, c *testprocess.Cluster, at *testprocess.Node) said {
+	t.Helper()
+	quorum := func() shell {
+		return shellOf(t, at, client.Token{}).input(c.Shares[0].Reveal() + "\n" + c.Shares[1].Reveal())
+	}
+	var made struct{ Shares []string }
+	got := quorum().run("operator", "rekey", "--format", "json")
+	if err := json.Unmarshal([]byte(got.out), &made); err != nil || len(made.Shares) != len(c.Shares) {
+		t.Fatalf("%d new shares: %v, exit code %d, %s", len(made.Shares), err, got.code, got.err)
+	}
+	for i, share := range made.Shares {
+		c.Shares[i] = client.NewShare(share)
+	}
+	return quorum().run("operator", "rekey")
+}
+
+// A rekey succeeds without a node that is down, and says what that node will need.
+func TestRekeyWarnsOfANodeThatIsDown(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, testprocess.Options{Nodes: 3})
+	down := c.Nodes[2]
+	id := identityOf(t, down)["node_id"]
+	if err := down.Terminate(); err != nil {
+		t.Fatal(err)
+	}
+	mustPut(t, clientOf(t, c, c.Nodes[0]), "before", "v")
+	got := rekey(t, c, c.Nodes[0])
+	got.wants(t, 0, "The new shares count now", fmt.Sprint(id), "it will return sealed", "'conclave operator unseal' at that node with the new shares")
+	if warnings := strings.Count(got.out, "Warning: "); warnings != 1 {
+		t.Errorf("%d warnings, want 1:\n%s", warnings, got.out)
+	}
+	mustPut(t, clientOf(t, c, c.Nodes[0]), "after", "v")
+	if err := down.Start(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the new shares unseal the node", down.Unseal) // once it has replicated the rekey
+	wantValue(t, clientOf(t, c, down), "after", "v")
+}
+
 // writeOn has a client write to each node until it is stopped. No write may fail.
 func writeOn(t *testing.T, c *testprocess.Cluster) (stop func(), writers *sync.WaitGroup) {
 	ctx, stop := context.WithCancel(t.Context())

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -37,6 +39,53 @@ func restored(t *testing.T, snapshot []byte, of *testprocess.Cluster) *testproce
 		t.Fatal(err)
 	}
 	return c
+}
+
+// A new cluster begins with a snapshot on standard input, and shares in a file.
+func TestRestoreFromStandardInputWithASharesFile(t *testing.T) {
+	t.Parallel()
+	lost := startCluster(t, testprocess.Options{Nodes: 1})
+	mustPut(t, clientOf(t, lost), "app", "kept")
+	file := string(save(t, clientOf(t, lost)))
+	shares := filepath.Join(t.TempDir(), "shares")
+	if err := os.WriteFile(shares, []byte(lost.Shares[0].Reveal()+"\n"+lost.Shares[1].Reveal()+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	empty := startEmpty(t, binary)
+	sh := shellOf(t, empty, lost.RootToken)
+	restore := []string{"operator", "snapshot", "restore", "-", "--shares-file"}
+	sh.input(file).run(restore[:4]...).wants(t, 1, "--shares-file")
+	sh.input(file).run(append(restore, lost.Shares[0].Reveal())...).wants(t, 1, "cannot read --shares-file", "!"+lost.Shares[0].Reveal())
+	sh.input("no snapshot").run(append(restore, shares)...).wants(t, 1, "standard input has no snapshot")
+	sh.input(file).run(append(restore, shares)...).wants(t, 0, "The node is unsealed")
+	sh.run("kv", "get", "app", "--field", "v").wants(t, 0, "kept")
+}
+
+// startEmpty starts a node that belongs to no cluster, and waits until it responds.
+func startEmpty(t *testing.T, binary string) *testprocess.Node {
+	t.Helper()
+	c, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := c.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	n := c.Nodes[0]
+	if err := n.Start(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the node responds", func(ctx context.Context) error {
+		cl, err := n.Client()
+		if err != nil {
+			return err
+		}
+		_, err = cl.Status(ctx)
+		return errors.Join(err, cl.Close())
+	})
+	return n
 }
 
 // All nodes are lost, and the cluster goes on with a snapshot and its shares: with its secrets, its tokens, and

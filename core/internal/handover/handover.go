@@ -85,9 +85,9 @@ func (n *Node) Recover(ctx context.Context, config []byte) (redact.Bytes, error)
 	return root, err
 }
 
-// Prepare is the last step before the commit. When it succeeds, every member that the warnings do not name follows the rekey, and
-// auto-unseals after a crash if it has a provider. It returns this node's barrier with the new keys.
-func (n *Node) Prepare(ctx context.Context, config []byte, root redact.Bytes) (next *seal.Barrier, warnings []string, err error) {
+// Prepare is the last step before the commit. When it succeeds, every member follows the rekey, and auto-unseals after a crash if it has
+// a provider, except those that missed names, each with the cause. It also returns this node's barrier with the new keys.
+func (n *Node) Prepare(ctx context.Context, config []byte, root redact.Bytes) (next *seal.Barrier, missed []string, err error) {
 	timeout := budget(ctx, prepareTimeout)
 	m := Message{Config: config, Root: root.Expose(), StoreWithin: timeout * 3 / 4} // a slow provider must not look like a member that is down
 	if next, err = n.stage(m); err != nil {
@@ -103,7 +103,7 @@ func (n *Node) Prepare(ctx context.Context, config []byte, root redact.Bytes) (n
 	for _, r := range replies {
 		switch {
 		case r.Err != nil:
-			warnings = append(warnings, fmt.Sprintf("%s did not get the new root key, and may stay sealed until it gets the new shares: %v", n.name(r.Node), r.Err))
+			missed = append(missed, fmt.Sprintf("%s did not get the new root key (%v)", n.name(r.Node), r.Err))
 		case r.Answer.StoreError != "":
 			failures = append(failures, fmt.Sprintf("%s: %s", n.name(r.Node), r.Answer.StoreError))
 		}
@@ -113,7 +113,7 @@ func (n *Node) Prepare(ctx context.Context, config []byte, root redact.Bytes) (n
 			"the old shares are still valid, because a node could not auto-unseal after the rekey: "+strings.Join(failures, "; "),
 			"repair its unseal provider, or stop the node or start it without the provider; then enter the last share again")
 	}
-	return next, warnings, nil
+	return next, missed, nil
 }
 
 // Answer handles the message of another member.
