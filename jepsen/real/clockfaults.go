@@ -7,9 +7,12 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/conclave-secrets/conclave/client"
 )
 
 // BuildTag is the tag of a binary whose clocks can be set wrong. Without it the
@@ -159,19 +162,29 @@ func (b *blow) allFarOff() error {
 }
 
 // startAllFarOff restarts all nodes with wrong clocks. If these are corrected before a node is unsealed, log time must not follow.
-// Otherwise it stays ahead, which weakens the checks of leases, so only the last third of a run has that.
+// Otherwise it stays ahead, which weakens the checks of leases, so only the last third of a run has that. Being unsealed a year ahead
+// expires all that the clients hold, so it is left to endYearAhead.
 func (b *blow) startAllFarOff() error {
-	offset, unseal := b.farOffset(2), b.run.now() > b.run.options.For*2/3
+	offset := b.farOffset(2)
+	unseal := b.run.now() > b.run.options.For*2/3 && offset < year
 	if offset > 0 && b.run.options.Unattended && !unseal {
 		offset = -offset // these nodes unseal themselves
+	}
+	return b.startAllOff(offset, unseal)
+}
+
+func (b *blow) startAllOff(offset time.Duration, unseal bool) error {
+	if unseal && offset > 0 {
+		// The jump expires idempotency keys, so a write that is retried across it could be applied twice.
+		b.run.resting.Lock()
+		defer b.run.resting.Unlock()
 	}
 	return b.whileAllOff(offset, func() error {
 		if err := b.end(b.nodes...); err != nil {
 			return err
 		}
-		if unseal {
+		if unseal && offset > 0 {
 			b.run.clocks.addAhead(max(offset-b.run.clocks.ahead(), 0) + time.Minute)
-			b.prove("clusters unsealed with wrong clocks", 1)
 		}
 		for _, node := range b.nodes {
 			if err := b.run.node(node).Start(); err != nil {
@@ -179,11 +192,59 @@ func (b *blow) startAllFarOff() error {
 			}
 		}
 		if unseal {
+			b.prove("clusters unsealed with wrong clocks", 1)
 			b.unsealUnverified()
 		}
 		b.holdFor(3*time.Second, 5*time.Second)
 		return nil
 	})
+}
+
+// endYearAhead starts and unseals all nodes a year ahead, and corrects their clocks. Afterwards every node must serve new clients and
+// accept a new token, and reject one that expired meanwhile.
+func (r *run) endYearAhead(ctx context.Context) {
+	if ctx.Err() != nil || !slices.ContainsFunc(r.nemesis.offered, func(f fault) bool { return f.kind == allClocks }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	expired, err := r.newToken(ctx)
+	if err == nil {
+		err = r.nemesis.newBlow(ctx, fault{}, 2).startAllOff(year, true)
+	}
+	if err != nil {
+		r.report("starting all nodes a year ahead: %v", err)
+		return
+	}
+	r.mend(ctx)
+	valid, err := r.newToken(ctx)
+	if err != nil {
+		r.report("creating a token after a start a year ahead: %v", err)
+		return
+	}
+	for node := range r.options.Nodes {
+		if err := r.lookUpSelf(ctx, node, valid); err != nil {
+			r.report("after a start a year ahead, node %d rejects a new token: %v", node, err)
+		}
+		if err := r.lookUpSelf(ctx, node, expired); !errors.Is(err, client.ErrUnauthenticated) {
+			r.report("after a start a year ahead, node %d does not reject an expired token: %v", node, err)
+		}
+	}
+	r.note("at the end, all nodes were started and unsealed a year ahead, and their clocks corrected")
+}
+
+// newToken creates a token that is valid for an hour.
+func (r *run) newToken(ctx context.Context) (token client.Token, err error) {
+	c, err := r.cluster.Client()
+	if err != nil {
+		return token, err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	made, err := c.Paths.Write(ctx, "auth/token/create", map[string]any{"ttl": "1h", "policies": []string{"default"}}, client.PathOptions{})
+	if err != nil {
+		return token, err
+	}
+	return made.Auth.Token, nil
 }
 
 // unsealUnverified unseals all nodes as an operator whose own clock is as wrong as theirs can: whatever dates their certificates have.

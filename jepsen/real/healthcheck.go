@@ -138,7 +138,7 @@ func (r *run) checkFreshClients(ctx context.Context, when string) {
 	all.Wait()
 }
 
-func (r *run) serveFreshClient(ctx context.Context, node int) (err error) {
+func (r *run) serveFreshClient(ctx context.Context, node int) error {
 	web, err := r.webClientFrom(r.operatorHost())
 	if err != nil {
 		return err
@@ -147,7 +147,12 @@ func (r *run) serveFreshClient(ctx context.Context, node int) (err error) {
 	if status, body, err := r.callNode(ctx, web, node, http.MethodGet, healthPath, ""); status != http.StatusOK {
 		return errors.Join(fmt.Errorf("health check: status %d %s", status, body), err)
 	}
-	c, err := r.node(node).ClientWith(client.Config{Token: r.cluster.RootToken, AttemptTimeout: monitorTimeout, RetryFor: -1})
+	return r.lookUpSelf(ctx, node, r.cluster.RootToken)
+}
+
+// lookUpSelf uses a token on a new gRPC connection to a node.
+func (r *run) lookUpSelf(ctx context.Context, node int, token client.Token) (err error) {
+	c, err := r.node(node).ClientWith(client.Config{Token: token, AttemptTimeout: monitorTimeout, RetryFor: -1})
 	if err != nil {
 		return err
 	}

@@ -214,6 +214,7 @@ func (r *run) play(ctx context.Context) *Outcome {
 	clients.Go(func() { r.database.checkPasswords(ctx) })
 	r.database.checkUsers(ctx)
 	clients.Wait()
+	r.endYearAhead(ctx)
 	r.leave(ctx)
 	r.sum(ctx, out)
 	return out
