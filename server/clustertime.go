@@ -19,6 +19,8 @@ const (
 	clockPath        = "sys/clock"
 	advanceClockPath = "sys/clock/advance"
 	advanceTopic     = "advance log time"
+	// advanceLevel is the first feature level at which every possible leader knows advanceTopic.
+	advanceLevel = 8
 	// maxCounted bounds the count of leases that advancing would expire.
 	maxCounted = 1_000_000
 )
@@ -91,10 +93,13 @@ func (n *Node) advanceClock(ctx context.Context, c core.Caller) (*core.Reply, er
 	if err != nil {
 		return nil, err
 	}
+	if m.machine.FeatureLevel() < advanceLevel {
+		return nil, refuse(conclavev1.Reason_REASON_UNSAFE, "a node of an earlier release cannot advance cluster time", "upgrade all nodes first: conclave operator members")
+	}
 	if err := m.advanceAtLeader(ctx); err != nil {
 		return nil, &core.Error{Reason: conclavev1.Reason_REASON_NO_LEADER, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
 			Message: "the leader did not confirm the new cluster time: " + err.Error(),
-			Hint:    "check in 'conclave operator members' that the leader is unsealed and upgraded, and try again; that is safe"}
+			Hint:    "check in 'conclave operator members' that the leader is unsealed, and try again; that is safe"}
 	}
 	return &core.Reply{RequestID: id}, nil
 }

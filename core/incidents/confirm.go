@@ -34,8 +34,10 @@ func confirm(c *core.Call, q *confirmRequest) (*incident.Stamp, error) {
 		return nil, err
 	case !e.Open():
 		return nil, errClosed
+	case e.Drill:
+		return nil, invalid("the leader does not continue a drill")
 	case !e.enabled:
-		return nil, invalid("the leader continues no drill, and no incident until all nodes are upgraded")
+		return nil, invalid("a node of an earlier release cannot continue an incident: upgrade all nodes first")
 	}
 	d, err := c.Delegation()
 	if err != nil || d == nil || !e.ApprovedBy(q.Steps) {

@@ -59,6 +59,8 @@ func features(t *testing.T) []feature {
 		{0, `GET sys/controls/check`},
 		{0, `GET sys/wrapping/links`},
 		{0, `GET sys/identity/off/userpass/bob`},
+		{0, `POST sys/identity/off/userpass/bob {"service_credentials": true, "since": "24h"}`},
+		{0, `POST auth/userpass/users/shared {"password": "shared password"}`},
 
 		{6, `POST sys/mounts/findings {"type": "findings"}`},
 		{6, `POST auth/approle/role/bound {"token_strictly_bind_ip": true}`},
@@ -78,7 +80,11 @@ func features(t *testing.T) []feature {
 		{7, `POST sys/alerts/honey {"secret_path": "after/app"}`},
 		{7, `POST sys/partners/acme {"paths": "secret/data/app", "until": "90d", "sponsor": "ann", "purpose": "support"}`},
 		{7, `POST sys/incidents ` + incident},
+		{7, `POST sys/incidents/1/evaluate {}`},
 
+		{8, `POST sys/incidents/1/confirm {"steps": "1"}`},
+		{8, `POST auth/userpass/users/shared {"disable_password_change": true}`},
+		{8, `POST sys/clock/advance {}`},
 		{8, `POST sys/storage/raft/snapshot-auto/config/iam {"storage_type": "aws-s3", "interval": "24h", "path_prefix": "a", "aws_s3_bucket": "backups",
 			"aws_s3_region": "eu-west-1", "aws_s3_endpoint": "` + bucket.URL + `", "aws_s3_disable_tls": true, "aws_s3_force_path_style": true,
 			"aws_use_iam_role": true}`},
@@ -129,7 +135,7 @@ func send(t *testing.T, c *testprocess.Cluster, n *testprocess.Node, token, requ
 		err = json.Unmarshal(raw, &got)
 	}
 	if err = errors.Join(err, answer.Body.Close()); err != nil || answer.StatusCode >= 500 {
-		t.Errorf("%s at %s: %s %s %v", request, n.Name, answer.Status, raw, err)
+		t.Errorf("%s %s at %s: %s %s %v", method, path, n.Name, answer.Status, raw, err)
 	}
 	got.status, got.text = answer.StatusCode, string(raw)
 	return got
@@ -154,7 +160,8 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 		}
 		rejected = append(rejected, f)
 		got := send(t, c, upgraded, root, f.request)
-		if unmounted := got.status == http.StatusNotFound && strings.Contains(f.request, " transit/"); unmounted {
+		needsLevel7 := strings.Contains(f.request, " transit/") || strings.Contains(f.request, " sys/incidents/1/")
+		if needsLevel7 && level < 7 && got.status == http.StatusNotFound { // the request that creates it was rejected
 			continue
 		}
 		if got.status != http.StatusBadRequest || !strings.Contains(got.text, "upgrade all nodes first") {
@@ -170,8 +177,65 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 		succeed(n, succeed(upgraded, "", login).Auth.Token, "GET secret/data/app")
 		succeed(upgraded, succeed(n, "", login).Auth.Token, "GET secret/data/app")
 		succeed(n, succeed(upgraded, root, "GET secret/data/app", "X-Vault-Wrap-TTL", "5m").Wrap.Token, "POST sys/wrapping/unwrap")
+		if got := send(t, c, n, "", `POST auth/userpass/login/bob {"password": "bob's password"}`); got.Auth.Token != "" {
+			t.Errorf("level %d: a suspended user has logged in at %s", level, n.Name)
+		}
+		if level < 8 {
+			continue
+		}
+		got := send(t, c, n, "", `POST auth/userpass/password/shared {"password": "shared password", "new_password": "only mine now"}`)
+		if got.status != http.StatusForbidden {
+			t.Errorf("changing a shared account's password at %s: %d %s", n.Name, got.status, got.text)
+		}
 	}
+	eventually(t, "the upgraded node compares clocks", func(ctx context.Context) error { // unavailable just after a start
+		_, err := clientOf(t, c, upgraded).Paths.Read(ctx, "sys/clock", client.PathOptions{})
+		return err
+	})
+	succeed(upgraded, root, "GET sys/clock")
 	return rejected
+}
+
+// useRestoreOptions tries them in a mixed cluster. A restore that happened all the same would lose acknowledged writes.
+func useRestoreOptions(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Node, level uint64) {
+	t.Helper()
+	file, root := string(save(t, clientOf(t, c, upgraded))), c.RootToken.Reveal()
+	for _, option := range []string{"--dry-run", "--keep-access"} {
+		shellOf(t, upgraded, c.RootToken).input(file).run("operator", "snapshot", "restore", "-", "--yes", option).wants(t, 1, "upgrade all nodes first")
+	}
+	for path, needs := range map[string]uint64{"snapshot-dry-run": fsm.LevelPresent, "snapshot?keep_access=true": fsm.LevelRevocation} {
+		got := send(t, c, upgraded, root, "POST sys/storage/raft/"+path+" "+file)
+		rejected := got.status == http.StatusBadRequest && strings.Contains(got.text, "upgrade all nodes first")
+		if level < needs && !rejected || level >= needs && got.status != http.StatusOK {
+			t.Errorf("level %d: %s: %d %s", level, path, got.status, got.text)
+		}
+	}
+}
+
+// useRekey replaces the shares if the level allows it. Only a rekey that no earlier release takes part in adds a data key.
+func useRekey(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Node, level uint64) {
+	t.Helper()
+	if level < fsm.LevelRekey {
+		shellOf(t, upgraded, client.Token{}).input(c.Shares[0].Reveal()).run("operator", "rekey").wants(t, 5, "earlier release")
+		return
+	}
+	dataKey := func() uint32 {
+		s, err := statusOf(within(t, patience), c, upgraded)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s.DataKey
+	}
+	want := dataKey()
+	if got := rekey(t, c, upgraded); level < fsm.LevelHandover {
+		got.wants(t, 0, "upgrade all nodes, and rekey again")
+	} else {
+		got.wants(t, 0, "!Warning")
+		want++
+	}
+	if got := dataKey(); got != want {
+		t.Errorf("level %d: the data key after a rekey is %d, want %d", level, got, want)
+	}
 }
 
 // useOldCLI runs everyday commands of an earlier release against the upgraded cluster.
@@ -181,6 +245,20 @@ func useOldCLI(t *testing.T, sh shell) {
 		"policy list", "policy read controlled", "token create --policy app", "token lookup", "secrets list", "auth list", "read auth/userpass/users/ann"} {
 		sh.run(strings.Fields(command)...).wants(t, 0)
 	}
+}
+
+// restoreKeepingAccess restores a file in the running cluster, which undoes a later write and keeps a later user.
+func restoreKeepingAccess(t *testing.T, c *testprocess.Cluster, file []byte) {
+	t.Helper()
+	sh := shellOf(t, c.Nodes[0], c.RootToken)
+	sh.run("kv", "put", "late", "v=1").wants(t, 0)
+	sh.run("write", "auth/userpass/users/late", "password=late password").wants(t, 0)
+	restore := []string{"operator", "snapshot", "restore", "-", "--yes", "--keep-access"}
+	sh.input(string(file)).run(append(restore, "--dry-run")...).wants(t, 0, "nothing has changed")
+	sh.run("kv", "get", "late").wants(t, 0)
+	sh.input(string(file)).run(restore...).wants(t, 0, "permissions are unchanged")
+	sh.run("kv", "get", "late").wants(t, 4)
+	sh.run("read", "auth/userpass/users/late").wants(t, 0)
 }
 
 // backUpWithOldCLI has an earlier release's CLI save and check a snapshot, which that release's server must refuse. It returns the file.
@@ -198,20 +276,9 @@ func backUpWithOldCLI(t *testing.T, c *testprocess.Cluster, sh shell) []byte {
 		t.Errorf("this release does not see the file's real level: %s%s", got.out, got.err)
 	}
 
-	empty, err := testprocess.Empty(testprocess.Options{Binary: sh.binary, Dir: t.TempDir()})
-	if err == nil {
-		err = empty.Nodes[0].Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := empty.Stop(); err != nil {
-			t.Error(err)
-		}
-	}()
+	empty := startEmpty(t, sh.binary)
 	eventually(t, "the old server refuses the snapshot", func(ctx context.Context) error {
-		cl, err := empty.Nodes[0].Client()
+		cl, err := empty.Client()
 		if err != nil {
 			return err
 		}

@@ -76,6 +76,8 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 	step(c.Nodes[0], binary, "first up")
 	step(c.Nodes[1], binary, "second up")
 	rejected := useFeatures(t, c, c.Nodes[1], oldLevel, features(t))
+	useRestoreOptions(t, c, c.Nodes[1], oldLevel)
+	useRekey(t, c, c.Nodes[1], oldLevel)
 	step(c.Nodes[0], old, "first back")
 	useFeatures(t, c, c.Nodes[1], oldLevel, nil)
 	if got := level(c.Nodes[1]); got != oldLevel {
@@ -99,6 +101,7 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 	}
 	awaitWrites(t, l, l.acks.count()+50)
 	useFeatures(t, c, c.Nodes[0], fsm.FeatureLevel, rejected)
+	useRekey(t, c, c.Nodes[0], fsm.FeatureLevel)
 	oldCLI := shellOf(t, c.Nodes[0], c.RootToken)
 	oldCLI.binary = old
 	useOldCLI(t, oldCLI)
@@ -115,7 +118,9 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 	l.acks.verify(t, c)
 
 	if oldLevel >= fsm.LegacyLevel && oldLevel < fsm.FeatureLevel { // the first release has no snapshots
-		l.acks.verify(t, restored(t, backUpWithOldCLI(t, c, oldCLI), c))
+		file := backUpWithOldCLI(t, c, oldCLI)
+		l.acks.verify(t, restored(t, file, c))
+		restoreKeepingAccess(t, c, file)
 	}
 }
 
