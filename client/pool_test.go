@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // Zero means the stated default, and what is set stays.
@@ -72,7 +75,7 @@ func TestStreamThatOpensTooLate(t *testing.T) {
 	attempt, cancel := context.WithCancel(t.Context())
 	stream, end := lasting(t.Context(), attempt)
 	cancel()
-	if err := end(nil); !errors.Is(err, context.Canceled) || stream.Err() == nil {
+	if err := end(nil); status.Code(err) != codes.Canceled || stream.Err() == nil {
 		t.Errorf("got %v, and the stream: %v", err, stream.Err())
 	}
 }

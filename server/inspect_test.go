@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
-// A node's reports about itself take a right, all but its metrics take sudo, and each read is in the audit log.
+// A node's reports about itself take a right, all but its metrics and its clock take sudo, and each read is in the audit log.
 func TestInspectionsAreGuarded(t *testing.T) {
 	t.Parallel()
 	f := foundClusterWith(t, withLogins(Config{Given: Given{"log.level": "info", "unseal.pin": canary}}))
@@ -25,7 +25,7 @@ func TestInspectionsAreGuarded(t *testing.T) {
 		if _, err := read(lists, path, "1"); !errors.Is(err, client.ErrDenied) {
 			t.Errorf("%s without the right: %v", path, err)
 		}
-		if _, err := read(reads, path, "1"); errors.Is(err, client.ErrDenied) == strings.HasPrefix(path, metricsPath) {
+		if _, err := read(reads, path, "1"); errors.Is(err, client.ErrDenied) == (strings.HasPrefix(path, metricsPath) || path == clockPath) {
 			t.Errorf("%s without sudo: %v", path, err)
 		}
 		a, err := read(sudo, path, "1")

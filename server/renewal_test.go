@@ -158,7 +158,7 @@ func (f *founded) shown(address, name string, roots []byte, also func(*tls.Confi
 }
 
 func young(c *x509.Certificate) error {
-	if time.Since(c.NotBefore) > day+time.Hour {
+	if age := time.Since(c.NotBefore); age < 0 || age > day+time.Hour {
 		return errNotYet
 	}
 	return nil

@@ -443,6 +443,20 @@ func TestHealth(t *testing.T) {
 	}
 }
 
+// A nearly full node that can still read is healthy, unless the check asks for writes.
+func TestHealthOfAReadOnlyNode(t *testing.T) {
+	for _, c := range []struct {
+		full  bool
+		query string
+		code  int
+	}{{true, "", 200}, {true, "?readonlycode=503", 503}, {false, "?readonlycode=503", 200}} {
+		n := &recorder{status: &conclavev1.GetStatusResponse{Initialized: true, Role: "leader", DiskNearlyFull: c.full, ClusterId: "0123456789abcdef"}}
+		if w := send(n, "GET", "/v1/sys/health"+c.query, ""); w.Code != c.code {
+			t.Errorf("%+v: %d %s", c, w.Code, w.Body)
+		}
+	}
+}
+
 // A node that has as much to do as it can refuses at once.
 func TestOverload(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})
