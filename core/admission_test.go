@@ -185,7 +185,7 @@ func TestRenewCertificate(t *testing.T) {
 	if life := old.NotAfter.Sub(old.NotBefore); life > 366*24*time.Hour {
 		t.Errorf("a node's certificate lives %v, want a year at most", life)
 	}
-	if want := d.now.Add(-time.Hour + (custody.NodeLife+time.Hour)/3*2); !custody.RenewalTime(old).Equal(want) {
+	if want := d.now.Add(-24*time.Hour + (custody.NodeLife+24*time.Hour)/3*2); !custody.RenewalTime(old).Equal(want) {
 		t.Errorf("renewal is due at %v, want %v", custody.RenewalTime(old), want)
 	}
 	d.now = custody.RenewalTime(old)

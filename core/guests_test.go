@@ -183,11 +183,11 @@ func TestNodeThatJoinsAgain(t *testing.T) {
 		if _, err := d.join(d.token(time.Hour), "n2"); err != nil {
 			t.Fatal(err)
 		}
-		d.now = d.now.Add(custody.JoiningTime - 1)
+		d.h.ledger.advance(custody.JoiningTime - time.Second)
 	}
 	err := d.h.pipeline.look(t.Context(), func(tx *tx) error {
 		ring, err := tx.Custody.GossipRing()
-		if joining := ring.Joining([]string{"n1"}, d.now); err == nil && (len(ring.Holders) != 2 || len(joining) != 1) {
+		if joining := ring.Joining([]string{"n1"}, d.h.ledger.now.Time()); err == nil && (len(ring.Holders) != 2 || len(joining) != 1) {
 			t.Errorf("%v have the gossip key, and %q join", ring.Holders, joining)
 		}
 		return err

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
-	"time"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/museum"
@@ -50,8 +49,8 @@ func totpLogin(s *museum.Session) {
 	s.Fail(err)
 	secret, err := base32.StdEncoding.WithPadding(base32.NoPadding).DecodeString(query.Get("secret"))
 	s.Fail(err)
-	mac := hmac.New(sha1.New, secret) // RFC 6238; the server checks codes against the machine's clock
-	mac.Write(binary.BigEndian.AppendUint64(nil, uint64(time.Now().Unix()/30)))
+	mac := hmac.New(sha1.New, secret) // RFC 6238
+	mac.Write(binary.BigEndian.AppendUint64(nil, uint64(s.Now().Unix()/30)))
 	sum := mac.Sum(nil)
 	code := fmt.Sprintf("%06d", binary.BigEndian.Uint32(sum[sum[len(sum)-1]&0xf:])&0x7fffffff%1_000_000)
 	s.KeepToken("cy", s.Write("", "sys/mfa/validate", museum.Object{"mfa_request_id": s.Values["pending login"], "mfa_payload": museum.Object{"app": []string{code}}}))

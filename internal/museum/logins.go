@@ -90,7 +90,7 @@ func (s *Session) ProvePasskey(as string) {
 }
 
 func (s *Session) jwt(claims Object) string {
-	all := Object{"iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}
+	all := Object{"iat": s.Now().Unix(), "exp": s.Now().Add(time.Hour).Unix()}
 	maps.Copy(all, claims)
 	payload, err := json.Marshal(all)
 	s.Fail(err)

@@ -38,6 +38,14 @@ func NewSession(ctx context.Context, contents *Contents, c *testprocess.Cluster,
 	return &Session{contents, ctx, config, map[string]*client.Client{}, err}
 }
 
+// Now is the time by the nodes' wall clocks, against which they check JWTs and TOTP codes.
+func (s *Session) Now() time.Time {
+	if s.config.Clock == nil {
+		return time.Now()
+	}
+	return s.config.Clock.Now()
+}
+
 // Fail records err, unless it is nil or there is an earlier error.
 func (s *Session) Fail(err error) {
 	if s.err == nil {
