@@ -114,7 +114,9 @@ func (s Snapshots) RestoreWith(ctx context.Context, file io.ReadSeeker, o Restor
 			return Restored{}, err
 		}
 		if node.Initialized && node.FeatureLevel < restoreOptionsLevel {
-			return Restored{}, errors.New("restoring a snapshot: a node of an earlier release would ignore the options and restore everything: upgrade all nodes first")
+			return Restored{}, &Error{Activity: "restoring a snapshot", Reason: ReasonInvalid, Outcome: OutcomeNotDone,
+				Message: "a node of an earlier release would ignore the options and restore everything: upgrade all nodes first",
+				Hint:    "'conclave operator members' shows the feature level of each node."}
 		}
 	}
 	return s.restore(ctx, file, &conclavev1.RestoreSnapshotRequest{DryRun: o.DryRun, KeepAccess: o.KeepAccess})

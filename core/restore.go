@@ -185,7 +185,7 @@ func (r *restoring) checkLevel(t *tx) error {
 	case level < fsm.LevelPresent:
 		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE, "a member runs an earlier release, which cannot go back to a snapshot without undoing what happens meanwhile", hint)
 	case level < fsm.LevelRevocation && r.options.KeepAccess:
-		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE, "a member runs an earlier release, which cannot keep today's users and permissions", hint)
+		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE, "a member runs an earlier release, which cannot keep today's users and permissions: upgrade all nodes first", hint)
 	}
 	return nil
 }

@@ -94,7 +94,8 @@ func (n *Node) advanceClock(ctx context.Context, c core.Caller) (*core.Reply, er
 		return nil, err
 	}
 	if m.machine.FeatureLevel() < advanceLevel {
-		return nil, refuse(conclavev1.Reason_REASON_UNSAFE, "a node of an earlier release cannot advance cluster time", "upgrade all nodes first: conclave operator members")
+		return nil, refuse(conclavev1.Reason_REASON_UNSAFE, "a node of an earlier release cannot advance cluster time: upgrade all nodes first",
+			"'conclave operator members' shows the feature level of each")
 	}
 	if err := m.advanceAtLeader(ctx); err != nil {
 		return nil, &core.Error{Reason: conclavev1.Reason_REASON_NO_LEADER, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,

@@ -42,6 +42,12 @@ func TestPeoplePage(t *testing.T) {
 		t.Errorf("without a reason: %+v", got)
 	}
 
+	root.run("write", "auth/userpass/users/kiosk", "password=shared password").wants(t, 0)
+	admin.follow("Shared accounts")
+	if got := root.run("read", "auth/userpass/users/kiosk", "--field", "disable_password_change"); strings.TrimSpace(got.out) != "true" {
+		t.Errorf("the shared account may change its password: %+v", got)
+	}
+
 	commands := admin.commands("Why a request is refused")
 	_, explained, _ := strings.Cut(admin.text, "$ "+commands[0]+"\n")
 	explained, _, _ = strings.Cut(explained, "```\n")
