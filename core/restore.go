@@ -180,12 +180,14 @@ func (r *restoring) step(ctx context.Context, name string, change func(*tx) erro
 }
 
 func (r *restoring) checkLevel(t *tx) error {
-	const hint = "upgrade all nodes first: conclave operator members"
+	const hint = "'conclave operator members' shows the feature level of each node"
 	switch level := t.View.FeatureLevel(); {
 	case level < fsm.LevelPresent:
-		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE, "a member runs an earlier release, which cannot go back to a snapshot without undoing what happens meanwhile", hint)
+		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE,
+			"a member runs an earlier release, which cannot go back to a snapshot without undoing what happens meanwhile: upgrade all nodes first", hint)
 	case level < fsm.LevelRevocation && r.options.KeepAccess:
-		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE, "a member runs an earlier release, which cannot keep today's users and permissions: upgrade all nodes first", hint)
+		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE,
+			"a member runs an earlier release, which cannot keep today's users and permissions: upgrade all nodes first", hint)
 	}
 	return nil
 }

@@ -177,7 +177,8 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 		succeed(n, succeed(upgraded, "", login).Auth.Token, "GET secret/data/app")
 		succeed(upgraded, succeed(n, "", login).Auth.Token, "GET secret/data/app")
 		succeed(n, succeed(upgraded, root, "GET secret/data/app", "X-Vault-Wrap-TTL", "5m").Wrap.Token, "POST sys/wrapping/unwrap")
-		if got := send(t, c, n, "", `POST auth/userpass/login/bob {"password": "bob's password"}`); got.Auth.Token != "" {
+		knowsSuspensions := level > fsm.LevelFirst || n == upgraded // see docs/upgrading.md
+		if got := send(t, c, n, "", `POST auth/userpass/login/bob {"password": "bob's password"}`); knowsSuspensions && got.Auth.Token != "" {
 			t.Errorf("level %d: a suspended user has logged in at %s", level, n.Name)
 		}
 		if level < 8 {
@@ -187,6 +188,9 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 		if got.status != http.StatusForbidden {
 			t.Errorf("changing a shared account's password at %s: %d %s", n.Name, got.status, got.text)
 		}
+	}
+	if level == fsm.LevelFirst {
+		return rejected // the first release does not report its clock
 	}
 	eventually(t, "the upgraded node compares clocks", func(ctx context.Context) error { // unavailable just after a start
 		_, err := clientOf(t, c, upgraded).Paths.Read(ctx, "sys/clock", client.PathOptions{})
