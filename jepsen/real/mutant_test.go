@@ -46,7 +46,7 @@ var mutants = []struct {
 	{"a node without a leader looks well", "server/readiness.go", "m.node.Leaderless() >= leaderPatience", "m.node.Leaderless() < 0", []string{"majority killed"}},
 	{"a renamed audit log is written on", "audit/recover.go", "if c.away(info.ID) {", "if false {", []string{"audit log renamed"}},
 	{"deletions wait for room", "core/write.go", "return !has(removing...)", "return !has()", []string{"all disks full"}},
-	{"users end before their leases", "engine/database/creds.go", "c.Now().Add(ttl+b.timeout()+grace)", "c.Now().Add(ttl/2)", []string{"database killed"}},
+	{"users end before their leases", "engine/database/creds.go", ".Add(ttl+b.timeout()+grace)", ".Add(ttl/2)", []string{"database killed"}},
 }
 
 // Each mutant is one change of the source as it stands.
