@@ -51,7 +51,7 @@ type Auth struct {
 func (t *tx) serve(call *engine.Call, m *mounts.Mount, match engine.Match, in any, q *Request) (reply, error) {
 	answer, err := serveByRules(t, call, m, match, in, q)
 	if err != nil {
-		return reply{}, cmp.Or(t.mayAsk(err), err)
+		return reply{}, cmp.Or(t.mayAsk(m, err), err)
 	}
 	if len(answer.Before) > 0 {
 		if err := leases.OwnsOutside(t.View); err != nil {
@@ -147,10 +147,10 @@ func (t *tx) tellOfTokens(warnings []string, m *mounts.Mount, names []string) ([
 }
 
 // mayAsk returns an error if err is a question to an outside system and the cluster is a copy. A copy must not
-// touch such systems.
-func (t *tx) mayAsk(err error) error {
+// touch such systems. Routes of sys/ decide for themselves, because a rekey asks only the members and must work on a copy.
+func (t *tx) mayAsk(m *mounts.Mount, err error) error {
 	var question *engine.Question
-	if !errors.As(err, &question) || !question.Outside {
+	if !errors.As(err, &question) || !question.Outside || m.Path == mounts.SystemPath {
 		return nil
 	}
 	return leases.OwnsOutside(t.View)

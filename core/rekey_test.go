@@ -58,6 +58,18 @@ func TestRekeyCeremony(t *testing.T) {
 	c.works(root)
 }
 
+// A restored cluster can replace its shares before it is adopted: whoever had the snapshot may have the old ones.
+func TestRekeyOfARestoredCopy(t *testing.T) {
+	t.Parallel()
+	c, _ := newConnectedCouncil(t, fsm.FeatureLevel)
+	MarkCopied(t, c.nodes[0])
+	made := c.rekeyed(&conclavev1.BeginCeremonyRequest{NewShares: 3, NewThreshold: 2})
+	c.mustGive(0, made, made.Shares[0])
+	if done := c.mustGive(1, made, made.Shares[1]); !done.Complete {
+		t.Fatalf("after the last new share: %v", done)
+	}
+}
+
 // The data key does not rotate while new shares wait, since they would not open it; afterwards it does, at every
 // node, and its age is that of the key and not of the shares.
 func TestRekeyAndRotation(t *testing.T) {

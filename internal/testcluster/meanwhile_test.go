@@ -1,9 +1,11 @@
 package testcluster_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
-	"strings"
+	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,43 +17,53 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testenv"
 )
 
-// meanwhile has the cluster go back to a snapshot, and does something else while that is being sent.
-func meanwhile(t *testing.T, s *testcluster.Sim, snapshot []byte, do func(context.Context, *core.Pipeline)) {
-	t.Helper()
-	through, other := s.Replicas[0].Process(), s.Replicas[1].Process()
-	began, restored := through.Machine.FeatureLevel(), make(chan error, 1)
-	if began < fsm.LevelPresent {
-		t.Fatalf("the cluster is at level %d", began)
-	}
-	from, _ := through.Machine.Applied()
-	go func() {
-		_, err := goBack(t, s, through, snapshot)
-		restored <- err
-	}()
-	for {
-		if now, _ := through.Machine.Applied(); now > from+3 { // the first pieces are there
-			break
-		}
-		<-time.After(time.Millisecond)
-	}
-	do(within(t, time.Minute), other.Pipeline)
-	select {
-	case err := <-restored:
-		t.Fatalf("the restore ended too early: %v", err)
-	default:
-	}
-	if err := <-restored; err != nil {
-		t.Fatal(err)
-	}
+// A restorePause stops a restore after its first pieces are committed, so that a test decides what happens during it.
+type restorePause struct {
+	once           sync.Once
+	paused, resume chan struct{}
 }
 
-// large gives the cluster enough data that a snapshot of it is sent in many pieces.
-func large(t *testing.T, s *testcluster.Sim) {
+type pausingLedger struct {
+	core.Ledger
+	*restorePause
+}
+
+// Propose implements core.Ledger.
+func (l pausingLedger) Propose(ctx context.Context, b *fsm.Batch) (fsm.Result, error) {
+	result, err := l.Ledger.Propose(ctx, b)
+	if slices.ContainsFunc(b.Operations, func(op fsm.Operation) bool { return bytes.Equal(op.Key, fsm.PieceKey(op.Lease, 0)) }) {
+		l.once.Do(func() {
+			close(l.paused)
+			<-l.resume
+		})
+	}
+	return result, err
+}
+
+// pausingRestore returns the options of a cluster whose first restore pauses.
+func pausingRestore(seed uint64) (testcluster.Options, *restorePause) {
+	p := &restorePause{paused: make(chan struct{}), resume: make(chan struct{})}
+	wrap := func(_ *testcluster.Process, l core.Ledger) core.Ledger { return pausingLedger{l, p} }
+	return testcluster.Options{Seed: seed, Seams: testcluster.Seams{Ledger: wrap}}, p
+}
+
+// during restores a snapshot through one node, and calls do with another node while the restore is paused.
+func (p *restorePause) during(t *testing.T, s *testcluster.Sim, snapshot []byte, do func(context.Context, *core.Pipeline)) {
 	t.Helper()
-	for i := range 40 {
-		if err := put(t, s, s.Replicas[0], fmt.Sprint("large/", i), strings.Repeat("x", 500<<10)); err != nil {
-			t.Fatal(err)
-		}
+	restored := make(chan error, 1)
+	go func() {
+		_, err := goBack(t, s, s.Replicas[0].Process(), snapshot)
+		restored <- err
+	}()
+	select {
+	case err := <-restored:
+		t.Fatalf("the restore ended without a pause: %v", err)
+	case <-p.paused:
+	}
+	do(within(t, time.Minute), s.Replicas[1].Process().Pipeline)
+	close(p.resume)
+	if err := <-restored; err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -73,12 +85,12 @@ func reopen(t *testing.T, s *testcluster.Sim, shares []string) {
 func TestKeysOutliveARestore(t *testing.T) {
 	testenv.Extended(t)
 	synctest.Test(t, func(t *testing.T) {
-		s, done := start(t, testcluster.Options{Seed: 1})
+		options, restore := pausingRestore(1)
+		s, done := start(t, options)
 		defer done()
 		awaitLevel(t, s.Replicas[0], fsm.LevelPresent)
-		large(t, s)
 		snapshot := image(t, s.Replicas[0])
-		meanwhile(t, s, snapshot, func(ctx context.Context, p *core.Pipeline) {
+		restore.during(t, s, snapshot, func(ctx context.Context, p *core.Pipeline) {
 			if _, err := p.Serve(ctx, s.Root(), core.Request{Verb: engine.VerbWrite, Path: "sys/rotate"}); err != nil {
 				t.Error(err)
 			}
@@ -101,16 +113,16 @@ func TestKeysOutliveARestore(t *testing.T) {
 func TestSharesOutliveARestore(t *testing.T) {
 	testenv.Extended(t)
 	synctest.Test(t, func(t *testing.T) {
-		s, done := start(t, testcluster.Options{Seed: 2})
+		options, restore := pausingRestore(2)
+		s, done := start(t, options)
 		defer done()
 		awaitLevel(t, s.Replicas[0], fsm.LevelPresent)
-		large(t, s)
 		if err := put(t, s, s.Replicas[0], "a", "secret"); err != nil {
 			t.Fatal(err)
 		}
 		snapshot := image(t, s.Replicas[0])
 		var made []string
-		meanwhile(t, s, snapshot, func(context.Context, *core.Pipeline) { made = custodians(t, s) })
+		restore.during(t, s, snapshot, func(context.Context, *core.Pipeline) { made = custodians(t, s) })
 		reopen(t, s, made)
 		if got, err := get(t, s, s.Replicas[2], "a"); err != nil || got != "secret" {
 			t.Errorf("%q, %v", got, err)
