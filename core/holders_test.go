@@ -153,6 +153,7 @@ func TestRemainingLeasesUpToAnIndex(t *testing.T) {
 func TestBatchTokensOfTheMomentOfTheEnd(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	o.must(o.root, write, "sys/auth/staff", `{"type": "userpass"}`)
 	o.must(o.root, write, "auth/staff/users/bob", `{"password": "p", "token_type": "batch"}`)
 	in := func() core.Caller {

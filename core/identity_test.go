@@ -10,11 +10,21 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
+// Nodes of the first release would let a suspended user log in, so a suspension is rejected while one is a member.
+func TestSuspensionNeedsLevel(t *testing.T) {
+	t.Parallel()
+	o := newOffice(t)
+	if _, err := o.do(o.root, write, "sys/identity/off/bob", ""); err == nil || !strings.Contains(err.Error(), "upgrade all nodes first") {
+		t.Errorf("got %v, want that all nodes must be upgraded first", err)
+	}
+}
+
 // Somebody leaves: whatever he holds ends at once, at every mount, with what descends from it, and he cannot log in
 // again, until his name is switched on.
 func TestIdentityOff(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	write, remove := engine.VerbWrite, engine.VerbDelete
 	o.policy("makes", `path "auth/token/create*" { capabilities = ["update", "sudo"] }`)
 	for path, body := range map[string]string{
@@ -86,6 +96,7 @@ func TestIdentityOff(t *testing.T) {
 func TestRemovedUserLeavesTokens(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	o.must(o.root, engine.VerbWrite, "sys/auth/userpass", `{"type": "userpass"}`)
 	for _, c := range []struct {
 		logins int
@@ -110,6 +121,7 @@ func TestRemovedUserLeavesTokens(t *testing.T) {
 func TestIdentityOffMeetsALogin(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	o.must(o.root, engine.VerbWrite, "sys/auth/userpass", `{"type": "userpass"}`)
 	o.must(o.root, engine.VerbWrite, "auth/userpass/users/bob", `{"password": "p"}`)
 	o.must(o.root, engine.VerbWrite, "auth/token/roles/agent", `{"allowed_entity_aliases": "bob", "orphan": true}`)
@@ -129,6 +141,7 @@ func TestIdentityOffMeetsALogin(t *testing.T) {
 func TestIdentityOffEndsManyTokens(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
+	o.raise()
 	o.must(o.root, engine.VerbWrite, "sys/auth/approle", `{"type": "approle"}`)
 	o.must(o.root, engine.VerbWrite, "auth/approle/role/web", `{"bind_secret_id": false, "secret_id_bound_cidrs": "192.0.2.0/24"}`)
 	o.must(o.root, engine.VerbWrite, "auth/approle/role/web/role-id", `{"role_id": "web-id"}`)

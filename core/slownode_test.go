@@ -24,6 +24,7 @@ func TestSlowNodesEndEverything(t *testing.T) {
 		} {
 			t.Run(c.path+" "+key, func(t *testing.T) {
 				o := newOffice(t)
+				o.raise()
 				o.must(o.root, write, "sys/auth/userpass", `{"type": "userpass"}`)
 				o.must(o.root, write, "auth/userpass/users/bob", `{"password": "p"}`)
 				before, err := o.single().View()

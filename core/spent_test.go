@@ -36,6 +36,7 @@ func TestRepetitionsBringGoodCredentials(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := newOffice(t)
+			o.raise()
 			for path, body := range map[string]string{"people": `{"type": "userpass"}`, "staff": `{"type": "userpass"}`, "approle": `{"type": "approle"}`} {
 				o.must(o.root, write, "sys/auth/"+path, body)
 			}

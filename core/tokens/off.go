@@ -73,6 +73,9 @@ func mayLogIn(t *Tx, token *Token) error {
 
 // Add stages that nobody can log in by a name from now on.
 func (t Off) Add(name string) error {
+	if t.View.FeatureLevel() < fsm.LevelMade { // nodes of the first release do not read suspensions
+		return txn.ErrEarlierRelease
+	}
 	return t.PutNamed(txn.SpaceOff, txn.TimestampOf(t.Now()), strings.ToLower(name))
 }
 

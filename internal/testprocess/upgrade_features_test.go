@@ -59,9 +59,9 @@ func features(t *testing.T) []feature {
 		{0, `GET sys/controls/check`},
 		{0, `GET sys/wrapping/links`},
 		{0, `GET sys/identity/off/userpass/bob`},
-		{0, `POST sys/identity/off/userpass/bob {"service_credentials": true, "since": "24h"}`},
 		{0, `POST auth/userpass/users/shared {"password": "shared password"}`},
 
+		{6, `POST sys/identity/off/userpass/bob {"service_credentials": true, "since": "24h"}`},
 		{6, `POST sys/mounts/findings {"type": "findings"}`},
 		{6, `POST auth/approle/role/bound {"token_strictly_bind_ip": true}`},
 
@@ -177,8 +177,7 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 		succeed(n, succeed(upgraded, "", login).Auth.Token, "GET secret/data/app")
 		succeed(upgraded, succeed(n, "", login).Auth.Token, "GET secret/data/app")
 		succeed(n, succeed(upgraded, root, "GET secret/data/app", "X-Vault-Wrap-TTL", "5m").Wrap.Token, "POST sys/wrapping/unwrap")
-		knowsSuspensions := level > fsm.LevelFirst || n == upgraded // see docs/upgrading.md
-		if got := send(t, c, n, "", `POST auth/userpass/login/bob {"password": "bob's password"}`); knowsSuspensions && got.Auth.Token != "" {
+		if got := send(t, c, n, "", `POST auth/userpass/login/bob {"password": "bob's password"}`); level >= 6 && got.Auth.Token != "" {
 			t.Errorf("level %d: a suspended user has logged in at %s", level, n.Name)
 		}
 		if level < 8 {
