@@ -127,6 +127,11 @@ const (
 func openMember(ctx context.Context, cfg Config, dir *dataDir, id *identity, c *certs.Credentials, l listeners, logger *slog.Logger, tracer *span.Tracer,
 	numbers func(context.Context) metrics.Samples, as entrance, fatal func(error)) (*member, error) {
 	m := &member{cfg: cfg, dir: dir, logger: logger, id: id, creds: c, ofProcess: numbers, serving: make(chan struct{}), begun: make(chan struct{})}
+	if as == returns {
+		m.readiness.failure = cluster.ErrNoLeader // until the first probe: a rolling restart must wait for this node
+	} else {
+		m.readiness.succeeded = time.Now() // the request that made it a member has just reached the leader
+	}
 	if as != refounds {
 		close(m.begun)
 	}
@@ -573,7 +578,6 @@ func (m *member) openRooms() {
 	m.census = &census{machine: m.machine, pipeline: p, undoer: m.undoer, schedules: m.backups.Schedules, now: m.now,
 		surveys: oversight.Keeper{Cluster: p, Now: m.now, Logger: m.logger.With("part", "insight")}}
 	m.byPeers = m.newPeers()
-	m.readiness.succeeded = time.Now() // before inquiries can read it
 	close(m.serving)
 	m.startAnchors(p)
 	startUses(m)

@@ -30,7 +30,7 @@ const (
 // A readiness holds the results of the checks that take a round trip, so that a health check never waits for one.
 type readiness struct {
 	mu        sync.Mutex
-	succeeded time.Time // when the last successful probe began; at first, when the node started
+	succeeded time.Time // when the last successful probe began
 	failure   error     // of the last probe
 	// othersWritable: this node's disk is nearly full, and an unsealed member has space.
 	othersWritable bool
