@@ -52,7 +52,7 @@ func (n *Node) sign(c Change) (Change, error) {
 	if c.Mandate.Key == 0 || n.cfg.Signer == nil {
 		return c, nil
 	}
-	c.Mandate.Time = max(n.Now(), n.cfg.Machine.Time()) // a node that was just unsealed may not have heard the log time yet
+	c.Mandate.Time = n.logTime.latest()
 	signature, err := n.cfg.Signer.Sign(c.Mandate.Key, c.message())
 	if err != nil {
 		return c, fmt.Errorf("signing a change of the cluster: %w", err)
@@ -69,7 +69,7 @@ func (n *Node) entitled(from string, c Change) error {
 	case c.Kind == ChangeLearn:
 		return fmt.Errorf("%s speaks for %s: %w", from, c.ID, ErrMandate)
 	}
-	age := time.Duration(max(n.Now(), n.cfg.Machine.Time()) - c.Mandate.Time)
+	age := time.Duration(n.logTime.latest() - c.Mandate.Time)
 	if age.Abs() > mandateCalls*n.cfg.RPCTimeout || !n.cfg.Machine.Proven(c.Mandate.Key, c.message(), c.Mandate.Signature) {
 		return ErrMandate
 	}

@@ -48,6 +48,9 @@ func (lt *logTime) now() fsm.LogTime {
 	return lt.times.Now(lt.cfg.Machine.Time())
 }
 
+// latest is now, or the last entry's time while this node has not heard the log time.
+func (lt *logTime) latest() fsm.LogTime { return max(lt.now(), lt.cfg.Machine.Time()) }
+
 // startTime is the log time at which this node, which was just elected, takes office.
 func (lt *logTime) startTime(ctx context.Context) (t fsm.LogTime, provisional bool, err error) {
 	for {
@@ -130,14 +133,11 @@ func (n *Node) watchClocks() {
 	members := 0
 	for known := (*leader)(nil); n.life.ctx.Err() == nil; {
 		l := n.leadership.now()
-		// A clock that differs from the last samples may just have been corrected, together with the others.
-		wall, quorum := n.logTime.wallTime()
-		differs := !quorum || wall.Time().Sub(n.cfg.Clock.Wall()).Abs() > ClockTolerance || n.offset.Last().Abs() > ClockTolerance
 		now := n.cfg.Clock.Monotonic()
 		if count := len(slices.DeleteFunc(n.members.peers(), func(p Peer) bool { return IsReader(p.ID) })); count != members {
 			members, joined = count, now // the answers also have the new member's name, and it may take a moment to answer
 		}
-		if l != known || n.Now() == 0 || differs || now-joined < 3*clockCheck || now-compared >= clockRound {
+		if l != known || n.Now() == 0 || n.clockDiffers() || now-joined < 3*clockCheck || now-compared >= clockRound {
 			n.compareClocks(n.life.ctx, l)
 			known, compared = l, now
 		}
@@ -148,6 +148,12 @@ func (n *Node) watchClocks() {
 		}
 		n.leadership.pause(n.life.ctx, l, d)
 	}
+}
+
+// clockDiffers reports whether this node's clock disagrees with the last samples. It may just have been corrected, together with the others.
+func (n *Node) clockDiffers() bool {
+	wall, quorum := n.logTime.wallTime()
+	return !quorum || wall.Time().Sub(n.cfg.Clock.Wall()).Abs() > ClockTolerance || n.offset.Last().Abs() > ClockTolerance
 }
 
 func (n *Node) compareClocks(ctx context.Context, l *leader) {

@@ -62,7 +62,7 @@ func (w *wallClock) forget(before time.Duration) {
 // now returns the median and the number of clocks that it was taken from. Of two middle clocks it takes the one nearer to reference.
 func (w *wallClock) now(reference fsm.LogTime) (median fsm.LogTime, count int) {
 	own, elapsed := fsm.LogTime(w.clock.Wall().UnixNano()), w.clock.Monotonic()
-	all := []fsm.LogTime{own}
+	all := append(make([]fsm.LogTime, 0, 8), own) // on the stack
 	w.mu.Lock()
 	for _, s := range w.others {
 		all = append(all, s.wall.Add(elapsed-s.taken))
@@ -87,7 +87,7 @@ func (n *Node) WallTime() time.Time {
 
 // wallTime also tells whether a quorum of clocks went into the result.
 func (lt *logTime) wallTime() (t fsm.LogTime, quorum bool) {
-	t, count := lt.wall.now(max(lt.now(), lt.cfg.Machine.Time()))
+	t, count := lt.wall.now(lt.latest())
 	return t, count >= lt.members.quorum()
 }
 

@@ -30,7 +30,8 @@ import "fmt"
 //	   readers get no vote (package cluster); entities and groups, and the logins that came with them (package core);
 //	   a node's log may have a journal (package raftlog)
 //	8  a snapshot schedule may use the node's IAM role (package core/sys); issuers of credentials, fingerprints of fields,
-//	   usage by ids and incidents that the leader runs (package core); a batch may have more than 256 guards
+//	   usage by ids and incidents that the leader runs (package core); a batch may have more than 256 guards;
+//	   every leader can advance cluster time on request (package server)
 const (
 	LevelFirst uint64 = 1
 	// FeatureLevel is the highest that this version understands.
