@@ -105,7 +105,7 @@ var rules = []rule{
 	{"disk", Warning, dataDisk.short(), nextRoom},
 	{"disk", Warning, auditDisk.short(), nextRoom},
 	{"disk", Critical, statuses(func(s *client.NodeStatus) string {
-		return when(s.DiskNearlyFull, "A disk is nearly full, so the node adds no data. It still reads, deletes and revokes.")
+		return when(s.DiskNearlyFull, "A disk is nearly full, so the node rejects requests that add data. When it is full, reads fail too.")
 	}), nextRoom},
 	{"disk-forecast", Critical, dataDisk.fills(0, day), nextRoom},
 	{"disk-forecast", Warning, dataDisk.fills(day, 7*day), nextRoom},

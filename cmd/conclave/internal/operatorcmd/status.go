@@ -154,7 +154,7 @@ func statusTable(out io.Writer, s client.NodeStatus) {
 		show.Row(out, "auto-unseal", "fails with "+strings.Join(s.FailingUnsealProviders, ", ")+"; see the node's log for the reason")
 	}
 	if s.DiskNearlyFull {
-		show.Row(out, "disk", "nearly full: the node reads, deletes and revokes, and adds nothing until there is room")
+		show.Row(out, "disk", "nearly full: the node rejects requests that add data; on a full disk, reads fail too")
 	}
 	if !s.CopiedAt.IsZero() {
 		show.Row(out, "copy", "since "+show.ShortStamp(s.CopiedAt)+"; it touches no system outside before 'conclave operator adopt'")
