@@ -27,6 +27,7 @@ type Request struct {
 	Port     int
 	Dir      string
 	Verbose  bool
+	Demo     bool     // show a failover, and stop
 	Command  []string // empty: run until a signal
 	NodesSet bool     // the flags were given
 	PortSet  bool
@@ -39,6 +40,14 @@ func Run(inv *cli.Invocation, r Request) (err error) {
 	case 1, 3, 5:
 	default:
 		return exit.UsageError("With an odd number of nodes a cluster survives the most failures for its size.", "--nodes %d is not 1, 3 or 5", r.Nodes)
+	}
+	switch {
+	case r.Demo && r.Nodes == 1:
+		return exit.UsageError("Leave out --nodes.", "--demo needs 3 or 5 nodes, because it kills one")
+	case r.Demo && (r.Dir != "" || len(r.Command) > 0):
+		return exit.UsageError("Run 'conclave dev --demo' alone.", "--demo takes no --dir and no command")
+	case r.Demo && !r.PortSet:
+		r.Port = 0 // no client needs to know them
 	}
 	home, err := openDevHome(r)
 	if err != nil {
@@ -61,6 +70,9 @@ func Run(inv *cli.Invocation, r Request) (err error) {
 			return exit.With(128 + int(syscall.SIGINT)) // asked to stop, so not a failure to tell
 		}
 		return err
+	}
+	if r.Demo {
+		return cluster.demo(starting)
 	}
 	stopPage, err := cluster.servePage()
 	if err != nil {

@@ -29,8 +29,9 @@ CONCLAVE_TOKEN set. When it ends, the cluster stops, and 'conclave dev' exits
 with the same code. Nodes that the command kills are not started again.
 
 Node i (from 0) listens on port+100*i+10 (gRPC), +1 (peers) and +2 (gossip). On +99 nobody
-answers: it keeps other clusters away from these ports. Browsers get the page on port+80.`,
+answers: it keeps other clusters away from these ports. The web UI is on port+80.`,
 		Example: `  conclave dev
+  conclave dev --demo
   conclave dev --nodes 1 --dir ./dev-data
   conclave dev --port 0 -- ./integration-test.sh`,
 		Args: cobra.ArbitraryArgs,
@@ -47,6 +48,7 @@ answers: it keeps other clusters away from these ports. Browsers get the page on
 	cmd.Flags().IntVar(&r.Port, "port", 8200, "first `PORT`; 0 picks free ones")
 	cmd.Flags().StringVar(&r.Dir, "dir", "", "keep the data in `DIR`")
 	cmd.Flags().BoolVar(&r.Verbose, "verbose", false, "show the logs of the nodes on standard error too")
+	cmd.Flags().BoolVar(&r.Demo, "demo", false, "write a secret, kill the leader, read the secret from another node, and stop")
 	cli.Complete(cmd, "nodes", "1", "3", "5")
 	return cmd
 }
