@@ -108,7 +108,7 @@ func (a *Summary) Sheet() *sheet.Sheet {
 	t.Row("secrets without an owner", a.Ownerless, "conclave insight owner list")
 	t.Row("secrets with a copy", a.Copied, "conclave insight copies")
 	t.Row("secrets that have leaked", a.Leaked, "conclave findings list")
-	t.Row("rotations that fail", a.Failing, "conclave rotation list")
+	t.Row("rotations that fail", a.Failing, "conclave rotation status")
 	t.Row("secrets out of bounds", a.OutOfBounds, "conclave insight bounds")
 	t.Row("identities at work", a.Identities, "conclave insight active")
 	t.Row("identities that can read far more than they do", a.Broad, "conclave insight broad")

@@ -80,43 +80,45 @@ func command(root *cobra.Command, words, flags string) error {
 	return nil
 }
 
+// notCommands matches the files in which "conclave" begins a cryptographic label or other text that nobody types.
+var notCommands = regexp.MustCompile(`^\.\./\.\./(bench/|jepsen/|storage/|internal/\w+/collect/|internal/offline/|` +
+	`backup/target/directory\.go|rule/dictionary\.go|seal/match\.go)`)
+
 // Every command that a message, a hint or a help text names exists as written.
 func TestMentionedCommandsExist(t *testing.T) {
 	root := newRoot(cli.Streams{})
 	found := 0
-	for _, dir := range []string{"cmd", "cli", "engine", "auth", "client", "cluster", "core", "server", "transport"} {
-		err := filepath.WalkDir(filepath.Join("..", "..", dir), func(path string, entry fs.DirEntry, err error) error {
-			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-				return err
-			}
-			files := token.NewFileSet()
-			parsed, err := parser.ParseFile(files, path, nil, 0)
-			if err != nil {
-				return err
-			}
-			ast.Inspect(parsed, func(n ast.Node) bool {
-				literal, ok := n.(*ast.BasicLit)
-				if !ok || literal.Kind != token.STRING {
-					return true
-				}
-				text, err := strconv.Unquote(literal.Value)
-				if err != nil {
-					t.Fatal(err)
-				}
-				text = strings.ReplaceAll(text, "\n", " ")
-				for _, m := range mentioned.FindAllStringSubmatch(text, -1) {
-					found++
-					if err := command(root, m[1], m[3]); err != nil && !isGroup(root, m[1]) {
-						t.Errorf("%v: %q: %v", files.Position(literal.Pos()), m[0], err)
-					}
-				}
-				return true
-			})
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
+	err := filepath.WalkDir("../..", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || notCommands.MatchString(filepath.ToSlash(path)) {
+			return err
 		}
+		files := token.NewFileSet()
+		parsed, err := parser.ParseFile(files, path, nil, 0)
+		if err != nil {
+			return err
+		}
+		ast.Inspect(parsed, func(n ast.Node) bool {
+			literal, ok := n.(*ast.BasicLit)
+			if !ok || literal.Kind != token.STRING {
+				return true
+			}
+			text, err := strconv.Unquote(literal.Value)
+			if err != nil {
+				t.Fatal(err)
+			}
+			text = strings.ReplaceAll(text, "\n", " ")
+			for _, m := range mentioned.FindAllStringSubmatch(text, -1) {
+				found++
+				if err := command(root, m[1], m[3]); err != nil && !isGroup(root, m[1]) {
+					t.Errorf("%v: %q: %v", files.Position(literal.Pos()), m[0], err)
+				}
+			}
+			return true
+		})
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 	if found < 50 {
 		t.Errorf("only %d commands were found in the texts", found)
