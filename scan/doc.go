@@ -1,4 +1,4 @@
-// Package scan finds secrets that lie where they should not: in code and its history, in images, in
+// Package scan finds leaked secrets: in code and its history, in images, in
 // configuration and on machines.
 //
 // A Source hands out texts, each with its place. The scanner looks through them with rules, on all

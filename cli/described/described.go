@@ -41,13 +41,17 @@ func Add(root *cobra.Command, inv *cli.Invocation, m Mount) {
 	if err != nil {
 		panic(fmt.Sprintf("commands of %s: %v", m.Backend.Type(), err))
 	}
-	top := group(root, m.Backend.Type(), upper(m.Backend.Summary()))
+	short := upper(m.Backend.Summary())
+	if m.Prefix != "" { // its summary describes the login, which is 'conclave login'
+		short = "Configure the " + m.Backend.Type() + " auth method"
+	}
+	top := group(root, m.Backend.Type(), short)
 	for _, row := range commander.Commands() {
 		c := &command{inv: inv, row: row, of: m, routes: routes, mount: offer.MountFlag{Prefix: m.Prefix}}
 		words := strings.Fields(row.Name)
 		parent := top
 		for _, word := range words[:len(words)-1] {
-			parent = group(parent, word, "Look after "+plural(word))
+			parent = group(parent, word, "Manage "+plural(word))
 		}
 		c.addTo(parent, words[len(words)-1])
 	}

@@ -36,8 +36,8 @@ import (
 	"github.com/conclave-secrets/conclave/server"
 )
 
-const rootHelp = `Conclave is a secrets store that is replicated with Raft and opens only when
-enough key holders agree.
+const rootHelp = `Conclave is a highly available secrets store: replicated with Raft, sealed with
+Shamir key shares, and compatible with Vault's HTTP API.
 
 Try it with 'conclave dev', which runs a whole cluster on this machine. For a
 real one, start 'conclave server' on the first machine, and then use 'conclave
@@ -97,6 +97,7 @@ func commands(inv *cli.Invocation) *cobra.Command {
 	for _, e := range catalogue.Entries(catalogue.Limits{}) {
 		addCommandsOf(e, root, inv)
 	}
+	addSections(root)
 	root.Version = server.Version
 	root.SetVersionTemplate("conclave {{.Version}}\n")
 	return root

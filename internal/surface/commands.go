@@ -69,6 +69,9 @@ func readHelp(text string) (h help) {
 			if strings.HasSuffix(line, ":") {
 				section = line
 			}
+			if strings.HasSuffix(strings.ToLower(line), " commands:") { // the root lists its commands under several titles
+				section = "Available Commands:"
+			}
 			if strings.HasPrefix(line, "Exit codes:") {
 				section = "Exit codes:"
 			}

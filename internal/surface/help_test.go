@@ -17,6 +17,8 @@ Usage:
 
 Available Commands:
   get         Read one
+
+Cluster commands:
   help        Help about any command
 
 Flags:

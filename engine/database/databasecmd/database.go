@@ -17,7 +17,7 @@ import (
 
 // Command is the group. The commands for roles are rows of the engine.
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("database", "Look after roles and users of databases", "Look after roles and users of databases.\n\n"+
+	return cli.Group("database", "Manage database roles and dynamic credentials", "Manage database roles and dynamic credentials.\n\n"+
 		"Configs, static roles and credentials are paths: see 'conclave path-help database/'.", reconcile(inv))
 }
 

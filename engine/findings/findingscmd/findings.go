@@ -32,7 +32,7 @@ An ID can be shortened as long as it names one finding.`
 // Command is "conclave findings".
 func Command(inv *cli.Invocation) *cobra.Command {
 	f := &FindingsCommands{Invocation: inv}
-	cmd := cli.Group("findings", "Look after leaked secrets that scanners have found", findingsHelp,
+	cmd := cli.Group("findings", "Track and triage the findings of secret scans", findingsHelp,
 		f.list(), f.show(), f.accept(), f.curing(), f.reopen(), f.assign(), f.summary())
 	for _, sub := range cmd.Commands() {
 		f.Mount.Add(sub, "findings")

@@ -36,7 +36,7 @@ token or login of somebody who is switched off. An alert comes about 20 seconds 
 
 // Command is "conclave alert".
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("alert", "See what is odd, and have it reported", alertHelp,
+	return cli.Group("alert", "List anomaly alerts, and configure notifications", alertHelp,
 		alertList(inv), alertRead(inv), alertAck(inv), alertUsual(inv), channelCommand(inv), freezeCommand(inv))
 }
 

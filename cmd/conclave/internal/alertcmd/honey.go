@@ -35,7 +35,7 @@ func HoneyCommand(inv *cli.Invocation) *cobra.Command {
 			show.Row(out, done+" "+h.Path+": each read of it raises an alert")
 		})
 	}
-	return cli.Group("honey", "Plant secrets that raise an alert when they are read", honeyHelp,
+	return cli.Group("honey", "Manage honeytokens: secrets that raise an alert when they are read", honeyHelp,
 		row.Command{
 			Use: "plant PATH", Short: "Write a believable secret, and mark it as honey",
 			Long: "Write a believable secret with random values at a free path of a kv mount, and mark it as honey. For values of your own, use 'kv put' and 'honey mark'.",

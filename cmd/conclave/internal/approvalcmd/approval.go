@@ -27,7 +27,7 @@ Nobody approves his own request, and one refusal outweighs all approvals.`
 
 // Command is "conclave approval".
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("approval", "Ask for access for a time, and approve or refuse what others ask", help,
+	return cli.Group("approval", "Request, approve and deny temporary (just-in-time) access", help,
 		ask(inv), list(inv),
 		onRequest(inv, "request", row.Command{Use: "show ID", Short: "Show a request: who asks for what and why, and who has approved",
 			Example: "  conclave approval show 4fKq9ZxB2mWc"}),

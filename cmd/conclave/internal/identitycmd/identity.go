@@ -30,7 +30,7 @@ const offPath = "sys/identity/off"
 
 // Command is "conclave identity".
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("identity", "Manage entities and groups, and end the access of somebody who leaves",
+	return cli.Group("identity", "Manage entities and groups, and suspend or offboard users",
 		"A person or an application has logins at several mounts, and tokens from each. An entity joins them, and groups\n"+
 			"give policies to entities. Name an identity by its name, a login such as userpass/ann, an entity or its id, an\ne-mail address, or a role such as kubernetes/role/web.",
 		identityOff(inv), identityShow(inv), identityOn(inv), identityList(inv))

@@ -29,7 +29,7 @@ import (
 
 // Command is "conclave incident".
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("incident", "Answer a leak: see who is affected, then freeze, revoke and rotate",
+	return cli.Group("incident", "Respond to a leak: see who is affected, then suspend, revoke and rotate",
 		"'conclave incident open' does it all, after one confirmation. Its steps are requests with your permissions. When the\n"+
 			"command ends, the leader continues them. 'conclave incident run' takes an incident over.",
 		open(inv), run(inv), list(inv), showOne(inv), report(inv), undo(inv), closeOne(inv), remove(inv))

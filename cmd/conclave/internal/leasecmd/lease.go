@@ -24,7 +24,7 @@ import (
 
 // Command is "conclave lease".
 func Command(inv *cli.Invocation) *cobra.Command {
-	cmd := cli.Group("lease", "Grant, renew and end leases", "Grant, renew and end leases.",
+	cmd := cli.Group("lease", "Grant, renew and revoke leases", "Grant, renew and revoke leases.",
 		leaseGrant(inv), leaseRenew(inv), leaseRevoke(inv), leaseLookup(inv), leaseList(inv), leaseTree(inv))
 	offer.CompleteNames(cmd, offer.Names(inv, offer.LeaseNames))
 	return cmd

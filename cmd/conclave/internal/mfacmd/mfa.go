@@ -25,7 +25,7 @@ const methods = "identity/mfa/method/totp"
 
 // Command is "conclave mfa".
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("mfa", "Ask for a second factor, set one up, and show it",
+	return cli.Group("mfa", "Require, enroll and verify MFA: TOTP and passkeys",
 		"A second factor is a code from an app, or in the page a passkey. Logins can demand one, and so can a rule of a policy:\n"+
 			"mfa_methods = [\""+usualMethod+"\"].",
 		enable(inv), disable(inv), enroll(inv), prove(inv), reset(inv))

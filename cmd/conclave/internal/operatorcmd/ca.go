@@ -18,7 +18,7 @@ import (
 func CACommand(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "ca",
-		Short: "Print the certificates by which this client trusts the cluster",
+		Short: "Print the cluster's CA certificates that this client trusts",
 		Long: `Print the certificates of --cacert, if the first node of --address proves itself
 with them. This brings ca.pem out of a container that has no other program.`,
 		Example: `  conclave ca --cacert /var/lib/conclave/ca.pem > ca.pem`,

@@ -31,7 +31,7 @@ policies. At its date, or by 'conclave partner end', it ends with its tokens and
 
 // Command is "conclave partner".
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("partner", "Give somebody from outside a few secrets, on terms that end", help,
+	return cli.Group("partner", "Give third parties access to secrets, with an expiry date", help,
 		add(inv), list(inv),
 		onPartner(inv, row.Command{Use: "show NAME", Short: "Show the terms of a partner", Example: "  conclave partner show acme", Verb: row.Read, Path: partnerPath}),
 		change(inv), review(inv), token(inv), report(inv),

@@ -192,7 +192,7 @@ func UnwrapCommand(inv *cli.Invocation) *cobra.Command {
 	var field string
 	cmd := &cobra.Command{
 		Use:   "unwrap [@FILE|-]",
-		Short: "Open a wrapped answer, once",
+		Short: "Unwrap a wrapped response, once",
 		Long: `Open a wrapped answer, which works only once. If the error says that the token is not
 valid, and you have not used it, somebody else has read the answer.
 

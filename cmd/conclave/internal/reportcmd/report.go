@@ -22,7 +22,7 @@ import (
 func Command(inv *cli.Invocation) *cobra.Command {
 	var name, file string
 	since, names := input.Moment{Now: time.Now}, strings.Join(evidence.Names(), ", ")
-	cmd := &cobra.Command{Use: "report --for FRAMEWORK", Short: "Write the evidence for an audit: SOC 2, GDPR, HIPAA or PCI DSS", Args: cli.ExactArgs(),
+	cmd := &cobra.Command{Use: "report --for FRAMEWORK", Short: "Write a compliance report: SOC 2, GDPR, HIPAA or PCI DSS", Args: cli.ExactArgs(),
 		Long: `Write who can read what, who did, what was rotated or changed, what is out of bounds, the exceptions and the
 incidents. Each section names the controls that it supports. The report is evidence, and no attestation: it
 begins with what was not measured. A part that your token may not read is left out, and named there.`,

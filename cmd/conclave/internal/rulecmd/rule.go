@@ -44,7 +44,7 @@ is judged only by min_length, min_strength and must_be_dynamic.`
 
 // Command is "conclave rule".
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("rule", "Say what must hold for secrets: age, rotation, strength, owners, networks", help,
+	return cli.Group("rule", "Manage compliance rules for secrets: age, rotation, strength, owners, networks", help,
 		write(inv), read(inv), list(inv), remove(inv), test(inv), explain(inv), exception(inv))
 }
 

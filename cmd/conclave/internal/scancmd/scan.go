@@ -39,7 +39,7 @@ type scanRequest struct {
 	exitCode int
 }
 
-const scanManual = `Find secrets that lie where they should not, and say how much harm they can do.
+const scanManual = `Scan code, images and hosts for leaked secrets, and rate the risk of each.
 
 PATH is a repository, a folder or a file; without it, the folder that you are in. URL is a
 repository to clone first. Of a repository it reads the working tree, what is staged, and all
@@ -63,7 +63,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	var c scanChanges
 	cmd := &cobra.Command{
 		Use:   "scan [PATH|URL]",
-		Short: "Find secrets that lie where they should not",
+		Short: "Scan code, images and hosts for leaked secrets",
 		Long:  scanManual,
 		Example: `  conclave scan
   conclave scan ~/src/shop --format html --output secrets.html

@@ -26,7 +26,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "ui",
-		Short: "Open the page in a browser, signed in as you",
+		Short: "Open the web UI in a browser, signed in as you",
 		Long: `Open the page in a browser, signed in as you. The link works once, within two minutes, and
 does not contain your token. To sign out there does not log you out here.
 

@@ -1,0 +1,30 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// sections group the top-level commands in the help by task. A command that is not named here is listed last, under "Additional Commands".
+var sections = []struct{ title, commands string }{
+	{"Common commands:", "dev login logout kv run ui status"},
+	{"Secret commands:", "secrets database transit rotation lease import export inject env agent share unwrap"},
+	{"Access control commands:", "policy token identity invite accept password mfa approval partner access quota"},
+	{"Auth method commands:", "auth userpass ldap cert kubernetes aws gcp azure"},
+	{"Security and compliance commands:", "audit insight rule report scan findings alert honey incident"},
+	{"Cluster commands:", "server operator migrate ca"},
+	{"API path commands:", "read write patch list delete path-help"},
+}
+
+func addSections(root *cobra.Command) {
+	for _, s := range sections {
+		root.AddGroup(&cobra.Group{ID: s.title, Title: s.title})
+		for _, cmd := range root.Commands() {
+			if slices.Contains(strings.Fields(s.commands), cmd.Name()) {
+				cmd.GroupID = s.title
+			}
+		}
+	}
+}
