@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/tools"
 )
 
@@ -31,7 +32,7 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 		oversight.Routes(), incidents.Routes(),
 		approvalroutes.Routes(), partnerroutes.Routes(),
 		alertroutes.Routes(),
-		controlRoutes(), projectRoutes(), invitationRoutes(),
+		controlRoutes(), projectRoutes(), invitationRoutes(), connection.Routes(),
 	} {
 		all = append(all, table...)
 	}
