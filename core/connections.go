@@ -1,10 +1,15 @@
 package core
 
 import (
+	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/internal/alerting"
 	"github.com/conclave-secrets/conclave/internal/connection"
 )
 
-var _ connection.Host = (*mounted)(nil)
+var _ interface {
+	connection.Host
+	alerting.Raiser
+} = (*mounted)(nil)
 
 // system returns the transaction as the system mount sees it.
 func (t *tx) system() (*mounted, error) {
@@ -22,4 +27,10 @@ func (t *mounted) ConnectionRecord(name string) ([]byte, error) {
 		return nil, err
 	}
 	return sys.Record(connection.Records.At(name))
+}
+
+// RaiseAlert implements alerting.Raiser.
+func (t *mounted) RaiseAlert(a alerting.Alert) error {
+	return alerts.Raise(&t.Tx, t.Now(),
+		alerts.Report{Kind: a.Kind, Severity: alerts.Medium, Secret: a.About, Sentence: a.Sentence, Next: a.Next, Source: a.Source})
 }

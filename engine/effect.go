@@ -119,6 +119,8 @@ type Staying struct {
 	Dir Path
 	// Deleted restores the snapshot's records that have been deleted since.
 	Deleted bool
+	// Wake calls the Waker with WentBack after each restore if the directory has records, and not only if deleted ones return.
+	Wake bool
 }
 
 // WentBack is the reason that a Waker receives after a restore, if it also implements Outward. It can then reconcile restored

@@ -46,6 +46,7 @@ type Item struct {
 	NextRotation time.Time
 	Grace        time.Time // until when its previous values are valid; zero: they are not
 	Failure      string    // why its rotation is stuck; "": it is not
+	Waits        string    // what its rotation waits for; "": nothing
 	// System names the external system in which its values are valid, as a path in the mount such as config/shop; "" if unknown.
 	System string
 }

@@ -3,6 +3,7 @@ package rotation
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -38,8 +39,8 @@ type Act = func(context.Context) error
 
 // Rotation is a credential with its predecessor and its successor, as an engine stores it.
 //
-// Invariant: every credential that the target accepts is Current, Next or Previous of the last commit, so a crash at any point
-// cannot lock anyone out.
+// Invariant: every credential that the target accepts is Current, Next or Previous of the last commit, or is explained by its Intent.
+// So a crash at any point cannot lock anyone out.
 type Rotation[C any] struct {
 	Current *C        `json:"current,omitempty"`
 	Since   time.Time `json:"since"` // when Current was promoted
@@ -63,6 +64,10 @@ type Rotation[C any] struct {
 	Failing time.Time `json:"failing"`
 	// History has the hashes of the generated passwords.
 	History History `json:"history"`
+	// Intent is that of an Issuer, whose credential may exist although it is not stored yet.
+	Intent *Intent `json:"intent,omitempty"`
+	// Wait is set while the step that is due cannot be taken.
+	Wait *Wait `json:"wait,omitempty"`
 }
 
 // Step is the state of a rotation.
@@ -71,6 +76,7 @@ type Step string
 // The steps, in their order.
 const (
 	Idle    Step = "idle"
+	Create  Step = "create" // the external system, or a person, creates the credential
 	Install Step = "install"
 	Verify  Step = "verify"
 	Grace   Step = "grace" // two credentials are valid
@@ -85,6 +91,8 @@ func (r *Rotation[C]) Step() Step {
 		return Install
 	case r.Previous != nil:
 		return Grace
+	case r.Intent != nil || r.Wait != nil:
+		return Create
 	}
 	return Idle
 }
@@ -149,9 +157,35 @@ const Resume = 30 * time.Second
 // wake-up.
 func (r *Rotation[C]) Advance(c *engine.Call, wake engine.Wake, rule Rule, to Target[C], readers Readers) error {
 	before := *r
+	err := r.step(c, wake, rule, to, readers)
+	if waiting, ok := errors.AsType[*Waiting](err); ok {
+		*r = before
+		return r.wait(c, wake, waiting)
+	}
+	if errors.As(err, new(*engine.OutsideError)) && c.Caller.TokenID != "" {
+		*r = before
+		r.Failed(c.Now(), err.Error())
+		c.Refuse(err)
+		if _, issues := to.(Issuer[C]); issues { // the failure may have come before any wake-up was scheduled
+			wake.In = Resume
+			c.Wake(wake)
+		}
+		return nil
+	}
+	return err
+}
+
+func (r *Rotation[C]) step(c *engine.Call, wake engine.Wake, rule Rule, to Target[C], readers Readers) error {
+	if issuer, ok := to.(Issuer[C]); ok && r.Intent != nil {
+		return r.create(c, issuer)
+	}
+	before := *r
 	more, act, err := r.advance(c, wake, rule, to, readers)
 	if err != nil {
 		return err
+	}
+	if r.Intent != nil { // nothing has succeeded yet
+		r.Failure, r.Failing = before.Failure, before.Failing
 	}
 	if act != nil {
 		terms, err := to.Terms(c)
@@ -159,13 +193,6 @@ func (r *Rotation[C]) Advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 			return err
 		}
 		_, err = engine.Ask(c, before.task(terms), func(ctx context.Context, _ task[C]) (struct{}, error) { return struct{}{}, act(ctx) })
-		var outside *engine.OutsideError
-		if errors.As(err, &outside) && c.Caller.TokenID != "" {
-			*r = before
-			r.Failed(c.Now(), err.Error())
-			c.Refuse(err)
-			return nil
-		}
 		if err != nil {
 			return err
 		}
@@ -190,7 +217,9 @@ func (r *Rotation[C]) task(terms string) task[C] {
 // advance changes the state as if the due step had succeeded, and returns the function that performs its external action, or nil.
 func (r *Rotation[C]) advance(c *engine.Call, wake engine.Wake, rule Rule, to Target[C], readers Readers) (more bool, act Act, err error) {
 	now := c.Now()
-	r.Failure, r.Failing = "", time.Time{} // not stored if the step fails
+	_, issues := to.(Issuer[C])
+	rejected := issues && r.Wait != nil && now.Sub(r.Wait.Since) > acceptTime
+	r.Failure, r.Failing, r.Wait = "", time.Time{}, nil // not stored if the step fails
 	later := func(at time.Time) {
 		wake.In = at.Sub(now)
 		c.Wake(wake)
@@ -218,6 +247,12 @@ func (r *Rotation[C]) advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 		}
 		act, err = to.Revoke(c, abandoned, r.Current)
 		return true, act, err
+	case r.Next != nil && !r.Verified && rejected:
+		act, err = to.Revoke(c, *r.Next, r.Current)
+		r.Next = nil
+		r.Failed(now, fmt.Sprintf("the new key was still rejected after %v, so it was deleted", acceptTime))
+		later(now.Add(Resume))
+		return false, act, err
 	case r.Next != nil && !r.Installed:
 		r.Installed = true
 		act, err = to.Install(c, r.Current, *r.Next)
@@ -246,7 +281,12 @@ func (r *Rotation[C]) retire(c *engine.Call, now time.Time, rule Rule, to Target
 			return false, nil, err
 		}
 		// Readers with an older credential than Previous cannot use it any more, so do not wait for them.
-		if slices.ContainsFunc(late, func(reader Reader) bool { return reader.Number+1 == r.Number }) {
+		late = slices.DeleteFunc(late, func(reader Reader) bool { return reader.Number+1 != r.Number })
+		if synced, ok := to.(Synced); ok {
+			if err := r.awaitConsumers(c, rule, synced, late); err != nil {
+				return false, nil, err
+			}
+		} else if len(late) > 0 {
 			later(patience)
 			return false, nil, nil
 		}
@@ -274,6 +314,10 @@ func (r *Rotation[C]) generate(c *engine.Call, now time.Time, rule Rule, to Targ
 		if err != nil || !open {
 			return false, err
 		}
+	}
+	if issuer, ok := to.(Issuer[C]); ok {
+		later(now.Add(Resume))
+		return true, r.intend(c, to, issuer)
 	}
 	next, err := to.Generate(c, r.Current)
 	if err != nil {
@@ -349,12 +393,16 @@ type Status struct {
 	Late     []string  `json:"late_readers"`            // names of tokens that have an old credential
 	Failure  string    `json:"failure"`
 	Failing  time.Time `json:"failing_since,omitzero"`
+	Waits    string    `json:"waits_for,omitempty"`
+	Person   bool      `json:"needs_person,omitempty"` // what it waits for is up to a person
 }
 
 // Status describes the rotation, without any credential.
 func (r *Rotation[C]) Status(c *engine.Call, readers Readers) (*Status, error) {
 	s := &Status{Step: r.Step(), Number: r.Number, Rotated: r.Since, Next: r.Begins(), Late: []string{}, Failure: r.Failure, Failing: r.Failing}
-	s.Previous = r.Grace()
+	if s.Previous = r.Grace(); r.Wait != nil {
+		s.Waits, s.Person = r.Wait.For, r.Wait.Person
+	}
 	late, err := readers.late(c, r.Number)
 	for _, reader := range late {
 		s.Late = append(s.Late, reader.Name)
@@ -366,7 +414,7 @@ func (r *Rotation[C]) Status(c *engine.Call, readers Readers) (*Status, error) {
 // node has completed the step. After a failed login, Next is installed again, because the target may have lost it or been
 // replaced.
 func (r *Rotation[C]) Failed(now time.Time, why string) bool {
-	due := r.Next != nil || r.Previous != nil && !now.Before(r.Until) || !now.Before(r.Due)
+	due := r.Next != nil || r.Intent != nil || r.Previous != nil && !now.Before(r.Until) || !now.Before(r.Due)
 	again := r.Next != nil && r.Installed && !r.Verified
 	if !due || r.Failure == why && !again {
 		return false

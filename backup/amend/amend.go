@@ -111,7 +111,7 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 	return nil
 }
 
-// keep preserves directories of a mount, and reports whether the restore brings back deleted records in them.
+// keep preserves directories of a mount, and reports whether its backend must reconcile them after the restore.
 func (p *Plan) keep(now *mounts.Tx, old *fsm.View, id string, dirs []engine.Staying) (returns bool, err error) {
 	for _, d := range dirs {
 		prefix, err := now.Barrier.BlindPrefix(txn.SpaceSecret, append([]string{id}, d.Dir...))
@@ -119,6 +119,11 @@ func (p *Plan) keep(now *mounts.Tx, old *fsm.View, id string, dirs []engine.Stay
 			return false, err
 		}
 		p.Stay = append(p.Stay, fsm.Staying{Prefix: prefix, Deleted: d.Deleted})
+		if d.Wake {
+			if err := txn.Each(now.View, fsm.Records, prefix, func(fsm.Key) error { returns = true; return nil }); err != nil {
+				return false, err
+			}
+		}
 		if !d.Deleted {
 			continue
 		}

@@ -86,6 +86,7 @@ type SecretSettings struct {
 	CasRequired        bool                   `protobuf:"varint,1,opt,name=cas_required,json=casRequired,proto3" json:"cas_required,omitempty"`
 	DeleteVersionAfter *durationpb.Duration   `protobuf:"bytes,2,opt,name=delete_version_after,json=deleteVersionAfter,proto3" json:"delete_version_after,omitempty"`
 	CustomMetadata     map[string]string      `protobuf:"bytes,3,rep,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	TrackReaders       bool                   `protobuf:"varint,4,opt,name=track_readers,json=trackReaders,proto3" json:"track_readers,omitempty"` // its rotator waits for readers; from feature level 8
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -139,6 +140,13 @@ func (x *SecretSettings) GetCustomMetadata() map[string]string {
 		return x.CustomMetadata
 	}
 	return nil
+}
+
+func (x *SecretSettings) GetTrackReaders() bool {
+	if x != nil {
+		return x.TrackReaders
+	}
+	return false
 }
 
 // LeaseData is the payload of a lease.
@@ -2854,11 +2862,12 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x06author\x18\x02 \x01(\tR\x06author\x1aK\n" +
 	"\tDataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12(\n" +
-	"\x05value\x18\x02 \x01(\v2\x12.conclave.v1.FieldR\x05value:\x028\x01\"\xa3\x02\n" +
+	"\x05value\x18\x02 \x01(\v2\x12.conclave.v1.FieldR\x05value:\x028\x01\"\xc8\x02\n" +
 	"\x0eSecretSettings\x12!\n" +
 	"\fcas_required\x18\x01 \x01(\bR\vcasRequired\x12K\n" +
 	"\x14delete_version_after\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x12deleteVersionAfter\x12^\n" +
-	"\x0fcustom_metadata\x18\x03 \x03(\v25.conclave.store.v1.SecretSettings.CustomMetadataEntryR\x0ecustomMetadata\x1aA\n" +
+	"\x0fcustom_metadata\x18\x03 \x03(\v25.conclave.store.v1.SecretSettings.CustomMetadataEntryR\x0ecustomMetadata\x12#\n" +
+	"\rtrack_readers\x18\x04 \x01(\bR\ftrackReaders\x1aA\n" +
 	"\x13CustomMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x02\n" +

@@ -1,0 +1,261 @@
+package keys
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	gitlab "gitlab.com/gitlab-org/api/client-go/v3"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/rotation"
+)
+
+// GitLab manages access tokens. A new one gets the name, scopes, role and lifetime of the current one.
+type GitLab struct {
+	Client *connection.Client
+	// Account owns the tokens: project:PATH, group:PATH or user:ID. For Adopt, "" stands for the token's user.
+	Account string
+	Field   string // names the value of a Key
+	Current string // the ID of the current token
+}
+
+var _ Provider = GitLab{}
+
+// A gitlabToken describes a token of any kind of account.
+type gitlabToken struct {
+	gitlab.PersonalAccessToken
+	level gitlab.AccessLevelValue
+}
+
+// gitlabTokens are the calls for one kind of account.
+type gitlabTokens struct {
+	get    func(id int64) (gitlabToken, error)
+	list   func(page gitlab.PaginationOptionFunc) ([]*gitlab.PersonalAccessToken, *gitlab.Response, error)
+	create func(t gitlabToken) (*gitlab.PersonalAccessToken, error)
+	revoke func(id int64) (*gitlab.Response, error)
+}
+
+func (p GitLab) tokens(ctx context.Context) (gitlabTokens, error) {
+	api, err := p.Client.GitLab()
+	if err != nil {
+		return gitlabTokens{}, err
+	}
+	kind, name, _ := strings.Cut(p.Account, ":")
+	user, malformed := strconv.ParseInt(name, 10, 64)
+	switch in := gitlab.WithContext(ctx); {
+	case kind == "project" && name != "":
+		return projectTokens(api.ProjectAccessTokens, name, in), nil
+	case kind == "group" && name != "":
+		return groupTokens(api.GroupAccessTokens, name, in), nil
+	case kind == "user" && malformed == nil:
+		return userTokens(api, user, in), nil
+	}
+	return gitlabTokens{}, &engine.InvalidError{Why: "account must be project:PATH or group:PATH, or empty for a personal access token"}
+}
+
+func projectTokens(api gitlab.ProjectAccessTokensServiceInterface, project string, in gitlab.RequestOptionFunc) gitlabTokens {
+	return gitlabTokens{
+		get: func(id int64) (gitlabToken, error) {
+			t, _, err := api.GetProjectAccessToken(project, id, in)
+			if err != nil {
+				return gitlabToken{}, err
+			}
+			return gitlabToken{t.PersonalAccessToken, t.AccessLevel}, nil
+		},
+		list: func(page gitlab.PaginationOptionFunc) (all []*gitlab.PersonalAccessToken, _ *gitlab.Response, _ error) {
+			some, response, err := api.ListProjectAccessTokens(project, &gitlab.ListProjectAccessTokensOptions{State: new("active")}, in, page)
+			for _, t := range some {
+				all = append(all, &t.PersonalAccessToken)
+			}
+			return all, response, err
+		},
+		create: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
+			made, _, err := api.CreateProjectAccessToken(project,
+				&gitlab.CreateProjectAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, AccessLevel: &t.level, ExpiresAt: t.ExpiresAt}, in)
+			if err != nil {
+				return nil, err
+			}
+			return &made.PersonalAccessToken, nil
+		},
+		revoke: func(id int64) (*gitlab.Response, error) { return api.RevokeProjectAccessToken(project, id, in) },
+	}
+}
+
+func groupTokens(api gitlab.GroupAccessTokensServiceInterface, group string, in gitlab.RequestOptionFunc) gitlabTokens {
+	return gitlabTokens{
+		get: func(id int64) (gitlabToken, error) {
+			t, _, err := api.GetGroupAccessToken(group, id, in)
+			if err != nil {
+				return gitlabToken{}, err
+			}
+			return gitlabToken{t.PersonalAccessToken, t.AccessLevel}, nil
+		},
+		list: func(page gitlab.PaginationOptionFunc) (all []*gitlab.PersonalAccessToken, _ *gitlab.Response, _ error) {
+			some, response, err := api.ListGroupAccessTokens(group, &gitlab.ListGroupAccessTokensOptions{State: new(gitlab.AccessTokenStateActive)}, in, page)
+			for _, t := range some {
+				all = append(all, &t.PersonalAccessToken)
+			}
+			return all, response, err
+		},
+		create: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
+			made, _, err := api.CreateGroupAccessToken(group,
+				&gitlab.CreateGroupAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, AccessLevel: &t.level, ExpiresAt: t.ExpiresAt}, in)
+			if err != nil {
+				return nil, err
+			}
+			return &made.PersonalAccessToken, nil
+		},
+		revoke: func(id int64) (*gitlab.Response, error) { return api.RevokeGroupAccessToken(group, id, in) },
+	}
+}
+
+// userTokens needs an administrator's token.
+func userTokens(api *gitlab.Client, user int64, in gitlab.RequestOptionFunc) gitlabTokens {
+	return gitlabTokens{
+		get: func(id int64) (gitlabToken, error) {
+			t, _, err := api.PersonalAccessTokens.GetSinglePersonalAccessTokenByID(id, in)
+			if err != nil {
+				return gitlabToken{}, err
+			} else if t.UserID != user {
+				return gitlabToken{}, gitlab.ErrNotFound
+			}
+			return gitlabToken{PersonalAccessToken: *t}, nil
+		},
+		list: func(page gitlab.PaginationOptionFunc) ([]*gitlab.PersonalAccessToken, *gitlab.Response, error) {
+			return api.PersonalAccessTokens.ListPersonalAccessTokens(&gitlab.ListPersonalAccessTokensOptions{UserID: &user, State: new("active")}, in, page)
+		},
+		create: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
+			made, _, err := api.Users.CreatePersonalAccessToken(user, &gitlab.CreatePersonalAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, ExpiresAt: t.ExpiresAt}, in)
+			return made, err
+		},
+		revoke: func(id int64) (*gitlab.Response, error) {
+			return api.PersonalAccessTokens.RevokePersonalAccessTokenByID(id, in)
+		},
+	}
+}
+
+// self describes a token by a request with it, and returns nil if GitLab rejects it.
+func (p GitLab) self(ctx context.Context, k Key) (*gitlab.PersonalAccessToken, error) {
+	defer p.Client.Close()
+	api, err := p.Client.GitLabAs(k[p.Field])
+	if err != nil {
+		return nil, err
+	}
+	t, _, err := api.PersonalAccessTokens.GetSinglePersonalAccessToken(gitlab.WithContext(ctx))
+	if status, _ := connection.Status(err); status == http.StatusUnauthorized {
+		return nil, nil
+	}
+	return t, p.Client.Explain(ctx, "testing the token", err)
+}
+
+// Accepts implements Provider.
+func (p GitLab) Accepts(ctx context.Context, k Key) (bool, error) {
+	t, err := p.self(ctx, k)
+	return t != nil, err
+}
+
+// Adopt implements Provider.
+func (p GitLab) Adopt(ctx context.Context, values Key) (Key, string, error) {
+	t, err := p.self(ctx, values)
+	if err != nil {
+		return nil, "", err
+	} else if t == nil {
+		return nil, "", invalidKey("GitLab")
+	}
+	if p.Current = strconv.FormatInt(t.ID, 10); p.Account == "" {
+		p.Account = fmt.Sprint("user:", t.UserID)
+	}
+	_, err = p.current(ctx)
+	return withID(values, p.Current), p.Account, err
+}
+
+func (p GitLab) current(ctx context.Context) (gitlabToken, error) {
+	defer p.Client.Close()
+	api, err := p.tokens(ctx)
+	id, malformed := strconv.ParseInt(p.Current, 10, 64)
+	if err := errors.Join(err, malformed); err != nil {
+		return gitlabToken{}, err
+	}
+	t, err := api.get(id)
+	if errors.Is(err, gitlab.ErrNotFound) {
+		return t, &engine.OutsideError{System: "GitLab", Refused: true,
+			Why: "the connection finds no such token in " + p.Account + ": check account, and the role of the connection's user"}
+	}
+	return t, p.Client.Explain(ctx, "reading the token's settings", err)
+}
+
+// Prepare implements rotation.Issuer.
+func (GitLab) Prepare(context.Context) (rotation.Intent, error) { return rotation.Intent{}, nil }
+
+// labelPrefix precedes an intent's label in a token's name.
+const labelPrefix = " conclave-"
+
+// maxTokenLife is within GitLab's default limit.
+const maxTokenLife = 364 * 24 * time.Hour
+
+// Create implements rotation.Issuer.
+func (p GitLab) Create(ctx context.Context, i rotation.Intent) (Key, error) {
+	defer p.Client.Close()
+	t, err := p.current(ctx)
+	if outside, ok := errors.AsType[*engine.OutsideError](err); ok {
+		outside.Refused = true // nothing was created
+	}
+	if err != nil {
+		return nil, err
+	}
+	api, err := p.tokens(ctx)
+	if err != nil {
+		return nil, err
+	}
+	life := maxTokenLife
+	if t.CreatedAt != nil && t.ExpiresAt != nil { // tokens expire at midnight, so count whole days
+		life = min(life, time.Time(*t.ExpiresAt).Sub(t.CreatedAt.Truncate(24*time.Hour)))
+	}
+	name, _, _ := strings.Cut(t.Name, labelPrefix)
+	t.Name, t.ExpiresAt = name+labelPrefix+i.Label, new(gitlab.ISOTime(time.Now().UTC().Add(life)))
+	made, err := api.create(t)
+	if err != nil {
+		return nil, notCreated(p.Client.Explain(ctx, "creating a token", err))
+	}
+	return withID(Key{p.Field: engine.Secret(made.Token)}, strconv.FormatInt(made.ID, 10)), nil
+}
+
+// Discard implements rotation.Issuer.
+func (p GitLab) Discard(ctx context.Context, i rotation.Intent) error {
+	defer p.Client.Close()
+	api, err := p.tokens(ctx)
+	if err != nil {
+		return err
+	}
+	all, err := gitlab.ScanAndCollect(api.list)
+	for _, t := range all {
+		if err == nil && strings.HasSuffix(t.Name, labelPrefix+i.Label) {
+			err = p.Delete(ctx, strconv.FormatInt(t.ID, 10))
+		}
+	}
+	return p.Client.Explain(ctx, "listing the tokens", err)
+}
+
+// Delete implements Provider.
+func (p GitLab) Delete(ctx context.Context, id string) error {
+	defer p.Client.Close()
+	api, err := p.tokens(ctx)
+	number, malformed := strconv.ParseInt(id, 10, 64)
+	if err := errors.Join(err, malformed); err != nil {
+		return err
+	}
+	if _, err = api.revoke(number); err == nil {
+		return nil
+	}
+	// GitLab answers 400 or 404 for a token that is revoked already.
+	if t, failure := api.get(number); errors.Is(failure, gitlab.ErrNotFound) || failure == nil && !t.Active {
+		return nil
+	}
+	return p.Client.Explain(ctx, "revoking the token", err)
+}

@@ -1,0 +1,123 @@
+// Package keys creates, tests and deletes the API keys that providers issue, for package rotation.
+//
+// Start at Steps.
+package keys
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"syscall"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/rotation"
+)
+
+// A Key has the values of a key by field name, and the provider's ID for it.
+type Key = map[string]engine.Secret
+
+// idField cannot be the name of a rotated field.
+const idField = "\x01id"
+
+// ID returns the provider's ID of a key.
+func ID(k Key) string { return string(k[idField]) }
+
+// Values returns a key without its ID.
+func Values(k Key) Key {
+	k = maps.Clone(k)
+	delete(k, idField)
+	return k
+}
+
+func withID(values Key, id string) Key {
+	k := maps.Clone(values)
+	k[idField] = engine.Secret(id)
+	return k
+}
+
+// A Provider manages the keys of one account. Its methods run outside of transactions, and return engine.OutsideErrors.
+type Provider interface {
+	rotation.Issuer[Key]
+	// Adopt checks that a key is valid and that the provider can replace it, and returns it with its ID, and the name of its account.
+	// So only somebody who has a key of an account gets the next one.
+	Adopt(ctx context.Context, values Key) (k Key, account string, err error)
+	// Accepts makes a request with a key, and reports whether the key is valid.
+	Accepts(ctx context.Context, k Key) (bool, error)
+	// Delete deletes a key, and succeeds if it is already gone.
+	Delete(ctx context.Context, id string) error
+}
+
+// ErrInvalid is the cause of Adopt's error for a key that the provider rejects.
+var ErrInvalid = errors.New("the key is not valid")
+
+func invalidKey(system string) error {
+	return &engine.OutsideError{System: system, Why: "it rejects the key in the secret: write a valid key there first", Cause: ErrInvalid, Refused: true}
+}
+
+// notCreated sets Refused in the error of a Create that has certainly had no effect.
+func notCreated(err error) error {
+	status, _ := connection.Status(err)
+	if e, ok := errors.AsType[*engine.OutsideError](err); ok && (status == http.StatusTooManyRequests || errors.Is(err, syscall.ECONNREFUSED)) {
+		e.Refused = true
+	}
+	return err
+}
+
+// Steps is a rotation.Issuer, and a rotation.Target except for the methods Promoted and Terms, which belong to the engine.
+type Steps struct{ Provider }
+
+// Generate implements rotation.Target. Package rotation does not call it for an Issuer.
+func (Steps) Generate(*engine.Call, *Key) (Key, error) {
+	return nil, errors.New("the provider generates this key")
+}
+
+// Outdated implements rotation.Target.
+func (Steps) Outdated(*engine.Call, Key) (bool, error) { return false, nil }
+
+// Install implements rotation.Target. A key is valid once it is created.
+func (Steps) Install(*engine.Call, *Key, Key) (rotation.Act, error) { return nil, nil }
+
+// Overlaps implements rotation.Target.
+func (Steps) Overlaps() bool { return true }
+
+// A new key reaches a provider's servers one by one, so a single success proves little.
+const (
+	verifications = 5
+	verifyPause   = 100 * time.Millisecond
+)
+
+// Verify implements rotation.Target.
+func (s Steps) Verify(_ *engine.Call, next Key) (rotation.Act, error) {
+	return func(ctx context.Context) error {
+		for n := range verifications {
+			backoff.Sleep(ctx, time.Duration(min(n, 1))*verifyPause)
+			if valid, err := s.Accepts(ctx, next); err != nil {
+				return err
+			} else if !valid {
+				return &rotation.Waiting{For: "the provider to accept the new key"}
+			}
+		}
+		return nil
+	}, nil
+}
+
+// Revoke implements rotation.Target. It deletes the key, and checks that the provider rejects it.
+func (s Steps) Revoke(_ *engine.Call, previous Key, current *Key) (rotation.Act, error) {
+	if current != nil && ID(*current) == ID(previous) {
+		return nil, nil
+	}
+	return func(ctx context.Context) error {
+		if err := s.Delete(ctx, ID(previous)); err != nil {
+			return err
+		}
+		valid, err := s.Accepts(ctx, previous)
+		if valid {
+			return &rotation.Waiting{For: "the provider to reject the deleted key"}
+		}
+		return err
+	}, nil
+}
