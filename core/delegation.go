@@ -63,6 +63,7 @@ func (p *Pipeline) ServeAs(ctx context.Context, d *Delegation, valid func(*txn.T
 
 func (t *tx) identify(r *request) (*tokens.Identity, error) {
 	if q := r.approval.q; q != nil && q.identify != nil {
+		t.delegated = true
 		return q.identify(t)
 	}
 	return t.Tokens.Identify(t.Caller)

@@ -136,10 +136,13 @@ func (t *mounted) DeleteRecord(p engine.Path) error {
 
 // stage stages an operation on the record or secret at a path.
 func (t *mounted) stage(p engine.Path, op fsm.Operation) (err error) {
-	if op.Key, err = t.name(p); err == nil {
-		t.Stage(op)
+	if op.Key, err = t.name(p); err != nil {
+		return err
 	}
-	return err
+	if t.Stage(op); op.Kind == fsm.OpDeleteRecord || op.Kind == fsm.OpSetLimits {
+		return nil
+	}
+	return t.changed(p, op.Kind == fsm.OpPurgeSecret)
 }
 
 // head reads the head of a secret and guards it.
@@ -221,7 +224,7 @@ func (t *mounted) AppendVersion(p engine.Path, value []byte, ttl time.Duration) 
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpAppendVersion, Key: key, Number: n, Value: sealed, TTL: ttl})
 	t.appended = appended{p, append(t.appended.versions, value)}
-	return n, nil
+	return n, t.changed(p, false)
 }
 
 func (t *mounted) ChangeVersions(p engine.Path, change engine.Change, numbers []uint64) error {

@@ -273,7 +273,7 @@ func (q *Request) parameters() iter.Seq2[string, any] {
 func (t *tx) setCaller(call *engine.Call) {
 	if t.Tokens.Who != nil && call.Caller.TokenID == "" {
 		call.Caller = engine.Caller{DisplayName: t.Tokens.Who.Token.Name, EntityID: t.Tokens.Who.Token.EntityID,
-			TokenID: hex.EncodeToString(t.Tokens.Who.Key[1:]), Owns: t.Tokens.Who.Lease != nil, Address: call.Caller.Address,
+			TokenID: hex.EncodeToString(t.Tokens.Who.Key[1:]), Owns: t.Tokens.Who.Lease != nil && !t.delegated, Address: call.Caller.Address,
 			Certificates: call.Caller.Certificates}
 	}
 }

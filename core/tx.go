@@ -37,6 +37,7 @@ type tx struct {
 	pipeline   *Pipeline   // executes the request; Kept needs it, and keys
 	keys       *keys
 	continued  bool           // see engine.Call
+	delegated  bool           // the cluster acts for the caller, whose token must not own the records that result
 	unanswered engine.Answers // for a transaction that is never rerun
 	revoked    fsm.Revision   // the last change that mounted.RevocationState has reported, so that a new watch does not miss it
 	asked      *plan          // the plan that the policies evaluated; nil: none yet
@@ -45,7 +46,8 @@ type tx struct {
 	names map[string]fsm.Key   // by path
 	heads map[string]*fsm.Head // by key; nil: there is none
 
-	appended appended // for compliance rules
+	appended appended    // for compliance rules
+	synced   engine.Path // the last secret whose deliveries were scheduled
 }
 
 func newTx(view *fsm.View, k *keys, rand io.Reader, writes bool) *tx {

@@ -32,6 +32,11 @@ func (x *attempt) lateReaders(d *insight.Detail) string {
 			late = append(late, r.Who+" (no valid token, but it may still run: restart it)")
 		}
 	}
+	for _, to := range d.Destinations {
+		if to.State != "synced" {
+			late = append(late, "the sync "+to.Sync+" ("+to.State+")")
+		}
+	}
 	if unchecked != nil {
 		x.result = "not waited for: " + someOf(unchecked)
 	}

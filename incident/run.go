@@ -392,8 +392,10 @@ func (x *attempt) onSecret(d *insight.Detail) (waits string, err error) {
 		return x.lateReaders(d), nil
 	}
 	if kind != EndGrace {
-		if err := x.begin(s.Version + 1); err != nil || s.Version >= x.step.Version {
+		if err := x.begin(s.Version + 1); err != nil || s.Version >= x.step.Version && (kind != RotateNow || s.Waits == "" || s.Grace.IsZero()) {
 			return "", err
+		} else if s.Version >= x.step.Version { // the leaked key is replaced, but still valid
+			return x.rotate(s, map[string]any{"end_grace": true})
 		}
 	}
 	switch {
@@ -405,7 +407,7 @@ func (x *attempt) onSecret(d *insight.Detail) (waits string, err error) {
 	case kind == EndGrace && !x.incident.Drill && x.step.Leaked == "" && s.Version > x.incident.rotatedTo(s.Path):
 		return "", nil
 	case kind == RotateNow:
-		return "", x.write(s.Rotate, map[string]any{"now": true})
+		return x.rotate(s, map[string]any{"now": true})
 	}
 	if !s.Grace.IsZero() || kind == EndGrace {
 		// At most two values can be valid, so a rotation first ends the previous rotation's grace period. That may belong to another
@@ -415,11 +417,27 @@ func (x *attempt) onSecret(d *insight.Detail) (waits string, err error) {
 				return waits, nil
 			}
 		}
-		if err := x.write(s.Rotate, map[string]any{"end_grace": true}); err != nil || kind == EndGrace {
-			return "", err
+		if waits, err = x.rotate(s, map[string]any{"end_grace": true}); err != nil || waits != "" || kind == EndGrace {
+			return waits, err
 		}
 	}
-	return "", x.write(s.Rotate, nil)
+	return x.rotate(s, nil)
+}
+
+// rotate sends a request to a secret's rotation, and returns what that still waits for. The rotation of an API key may need the provider or a person.
+func (x *attempt) rotate(s insight.Secret, fields map[string]any) (waits string, err error) {
+	if err := x.write(s.Rotate, fields); err != nil || x.incident.Drill {
+		return "", err
+	}
+	d, err := detailOf(x.ctx, x.API, s.Path)
+	switch {
+	case err != nil:
+		return "", err
+	case d.Secret.Waits == "", fields == nil && d.Secret.Version > s.Version, fields["end_grace"] != nil && d.Secret.Grace.IsZero():
+		return "", nil
+	}
+	x.again = !strings.HasPrefix(d.Secret.Waits, "a person")
+	return "for " + d.Secret.Waits, nil
 }
 
 // rotatedTo returns the version that the incident's rotation of a secret created. If there is none, any version may be the leaked

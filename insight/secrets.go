@@ -26,6 +26,7 @@ type Secret struct {
 	NextRotation time.Time       `json:"next_rotation,omitzero"`
 	Grace        time.Time       `json:"previous_valid_until,omitzero"`
 	Failure      string          `json:"rotation_failure,omitempty"`
+	Waits        string          `json:"rotation_waits_for,omitempty"`
 	System       string          `json:"system,omitempty"`
 	LastRead     time.Time       `json:"last_read,omitzero"`
 	LastReader   string          `json:"last_reader,omitempty"`
@@ -179,6 +180,18 @@ type Detail struct {
 
 	Violations  []rule.Verdict `json:"violations" doc:"violations of compliance rules, with or without an exception"`
 	Credentials []Credential   `json:"credential_fields,omitempty" doc:"of a kv secret, the oldest first"`
+
+	Destinations []Destination `json:"destinations,omitempty" doc:"where syncs copy it to"`
+}
+
+// A Destination is a place to which a sync copies a secret.
+type Destination struct {
+	Sync      string    `json:"sync"`
+	Place     string    `json:"place"`
+	Names     []string  `json:"names"`
+	Author    string    `json:"author"`
+	State     string    `json:"state" doc:"synced if it has the current version"`
+	Delivered time.Time `json:"delivered,omitzero"`
 }
 
 // A Reader has read or watched a secret.
@@ -258,7 +271,7 @@ func (a *Detail) Sheet() *sheet.Sheet {
 	t := s.Add("", "")
 	for _, row := range [][2]any{{"secret", x.Path}, {"kind", string(x.Kind)}, {"version", x.Version}, {"changed", x.Changed},
 		{"age", a.ageOf(x.Changed, x.AgeUnknown)}, {"ends", x.Ends},
-		{"owner", cmp.Or(x.Owner, "nobody")}, {"rotation", x.rotation()}, {"failure", x.Failure}, {"system", x.System},
+		{"owner", cmp.Or(x.Owner, "nobody")}, {"rotation", x.rotation()}, {"failure", x.Failure}, {"waits for", x.Waits}, {"system", x.System},
 		{"last read", x.LastRead}, {"by", x.LastReader}} {
 		if at, is := row[1].(time.Time); row[1] != "" && row[1] != uint64(0) && !(is && at.IsZero()) {
 			t.Row(row[:]...)
@@ -284,6 +297,12 @@ func (a *Detail) Sheet() *sheet.Sheet {
 		"late", "policy", "from", "learns of a change"), func(r Reader) []any {
 		return []any{sheet.Identity(r.Who), r.Role, r.Times, a.ago(r.Last), r.Tokens, r.Late, r.Policy, networks(r.Networks), r.How()}
 	})
+	if len(a.Destinations) > 0 {
+		t = s.Add("Synced to", "", "sync", "destination", "names", "author", "state", "delivered")
+		for _, d := range a.Destinations {
+			t.Row(d.Sync, d.Place, strings.Join(d.Names, " "), sheet.Identity(d.Author), d.State, d.Delivered)
+		}
+	}
 	if a.Copies.Total > 0 {
 		a.Copies.fill(s.Add("Duplicates of its values", "", "secret", "field"), func(f Field) []any { return []any{sheet.Secret(f.Path), f.Field} })
 	} else if a.Copies.More {

@@ -58,6 +58,13 @@ func (q Changes) Apply(r *Rule, overlap bool) {
 	}
 }
 
+// WaitForReaders sets the time for late readers to a default: a week, but at most half of the time until the next rotation.
+func (r *Rule) WaitForReaders() {
+	if apart, _, err := r.apart(); err == nil { // otherwise Check rejects the rule
+		r.Patience = max(0, min(engine.Duration(7*24*time.Hour), (apart-pause-r.Grace)/2))
+	}
+}
+
 // NeedsOverlap reports whether the changes require two credentials to be valid at the same time.
 func (q Changes) NeedsOverlap() bool {
 	return q.Grace != nil && *q.Grace != 0 || q.Patience != nil && *q.Patience != 0

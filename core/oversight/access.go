@@ -72,8 +72,12 @@ func reportAccess(a *query, q *accessRequest) (*insight.Access, error) {
 			found.add(v)
 		}
 	}
+	destinations, err := a.destinations(p)
+	for _, d := range destinations {
+		found.add(insight.Holder{Who: "sync/" + d.Sync, Kind: "sync", Can: "copies it to " + d.Place + ", as " + d.Author, LastRead: d.Delivered})
+	}
 	out.Basis, out.Holders = a.Basis, found.list().First(q.rows())
-	return out, nil
+	return out, err
 }
 
 const (

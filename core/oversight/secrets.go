@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/usage"
@@ -122,7 +123,7 @@ func (l reader) describe(p itemLocation, item *engine.Item, known owners) (insig
 	}
 	s := insight.Secret{Path: p.path(), Kind: item.Kind, Read: in(item.Read), Version: item.Version, Changed: item.Changed.UTC(), Ends: item.Ends.UTC(),
 		Owner: cmp.Or(item.Metadata["owner"], known.of(p.path())), Rotate: in(item.Rotate), NextRotation: item.NextRotation.UTC(),
-		Grace: item.Grace.UTC(), Failure: item.Failure, System: in(item.System)}
+		Grace: item.Grace.UTC(), Failure: item.Failure, Waits: item.Waits, System: in(item.System)}
 	readers, err := usage.CurrentReaders(l.Mounts, p.mount.ID, item.Read)
 	s.Readers = len(readers.List)
 	for _, r := range readers.List {
@@ -201,7 +202,19 @@ func reportSecret(a *query, q *secretPath) (*insight.Detail, error) {
 	out.Violations, unjudged = violationsOf(a, p, item, s)
 	credentials, undated := a.credentials(p, item)
 	out.Credentials = credentials[:min(len(credentials), maxRows)]
-	return out, errors.Join(err, failure, unjudged, undated)
+	destinations, unlisted := a.destinations(p)
+	out.Destinations = destinations
+	return out, errors.Join(err, failure, unjudged, undated, unlisted)
+}
+
+// destinations lists the syncs of a secret.
+func (l reader) destinations(p itemLocation) ([]insight.Destination, error) {
+	table, err := l.Mounts.Table()
+	if err != nil || p.mount == nil || p.name == "" {
+		return nil, err
+	}
+	sys, _ := table.Find("sys/")
+	return secretsync.Destinations(l.Mounts.Call(l.ctx, sys), p.mount.ID, strings.Split(p.name, "/"))
 }
 
 // The time of a read is a node's estimate, and the time of a change is before its commit. So a read counts as a read of the new

@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
 	"github.com/conclave-secrets/conclave/core/incidents"
+	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
 	"github.com/conclave-secrets/conclave/engine"
@@ -32,7 +33,8 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 		oversight.Routes(), incidents.Routes(),
 		approvalroutes.Routes(), partnerroutes.Routes(),
 		alertroutes.Routes(),
-		controlRoutes(), projectRoutes(), invitationRoutes(), connection.Routes(),
+		controlRoutes(), projectRoutes(), invitationRoutes(),
+		connection.Routes(secretsync.Using), secretsync.Routes(),
 	} {
 		all = append(all, table...)
 	}

@@ -3,6 +3,7 @@ package kv
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
@@ -47,6 +48,9 @@ type rotatorStatus struct {
 	Author      string `json:"author"` // auth mount and user name; "" if unknown
 	AuthorState string `json:"author_state"`
 	Advice      string `json:"advice"` // what to do about the author; "": nothing
+	keySettings
+	Deadline    time.Time `json:"previous_deadline,omitzero" doc:"when the previous credential is revoked, even if it is still in use"`
+	Undelivered []string  `json:"late_destinations,omitempty" doc:"syncs that have not delivered the current version"`
 }
 
 const (
@@ -95,6 +99,9 @@ func eachRotator(c *engine.Call, visit func(engine.Path, *rotator) error) error 
 // EachIssued visits all rotators.
 func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
 	return eachRotator(c, func(p engine.Path, r *rotator) error {
+		if r.Connection != "" { // its author has not chosen where the key goes
+			return nil
+		}
 		return visit(issued.Credential{Kind: issued.Rotator, Path: p.String(), Author: r.Author,
 			Manual: "it sends each new value to an address that its author chose: check the address, and write the rotator again or delete it"})
 	})

@@ -27,6 +27,9 @@ func (e *Engine) get(c *engine.Call, r *conclavev1.GetSecretRequest) (*conclavev
 	if err != nil {
 		return nil, err
 	}
+	if err := e.noteReader(c, p, s, n); err != nil {
+		return nil, err
+	}
 	return &conclavev1.GetSecretResponse{Secret: &conclavev1.Secret{
 		Path: r.Path, Data: data, Version: versionInfo(n, v), CustomMetadata: s.CustomMetadata,
 	}}, nil

@@ -1,21 +1,17 @@
 package kv
 
 import (
-	"context"
-	"errors"
-	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
-	"github.com/conclave-secrets/conclave/internal/secret/redact"
-	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
-// A rotator replaces passwords in a secret: the engine generates them, a user-provided webhook installs them where they are used,
-// and the secret gets a new version.
+// A rotator replaces credentials in a secret, which then gets a new version. They are passwords that the engine generates and a user's
+// webhook installs (rotator_passwords.go), or keys that a provider issues (rotator_keys.go).
 
 // rotator is the record of a rotator.
 type rotator struct {
@@ -27,6 +23,7 @@ type rotator struct {
 	PasswordPolicy string         `json:"password_policy"`
 	InPlace        engine.Bool    `json:"in_place"`
 	Author         *engine.Author `json:"author,omitempty"` // see author.go
+	keySettings
 	rotation.Rule
 }
 
@@ -72,13 +69,14 @@ func stateOf(c *engine.Call, name string) (engine.Path, *rotatorState, error) {
 
 type rotatorWrite struct {
 	secretPath
-	URL            *engine.Text    `json:"url" doc:"address of the service that installs new passwords; it gets POST requests over HTTPS"`
+	URL            *engine.Text    `json:"url" doc:"address of the service that installs new passwords; with guided, an address that tests a key"`
 	Username       *engine.Text    `json:"username" doc:"user name for the service"`
 	Password       *engine.Text    `json:"password" secret:"true" doc:"password of that user; never shown"`
 	Authority      *engine.Text    `json:"tls_ca" doc:"certificate authority of the service's certificate, in PEM"`
-	Fields         *engine.Strings `json:"fields" doc:"fields of the secret that get new passwords; the default is password"`
+	Fields         *engine.Strings `json:"fields" doc:"fields of the secret that are replaced; by default password, or the fields of the key"`
 	PasswordPolicy *engine.Text    `json:"password_policy" doc:"password policy of the new passwords; empty: 20 letters, digits and underscores"`
 	InPlace        *engine.Bool    `json:"in_place" doc:"the old password stops working when the new one is installed, so the two are never valid at the same time"`
+	keyChanges
 	rotation.Changes
 }
 
@@ -92,16 +90,20 @@ func (q *rotatorWrite) apply(r *rotator) error {
 	if q.Fields != nil {
 		r.Fields = slices.Clone(*q.Fields)
 	}
-	if len(r.Fields) == 0 {
-		r.Fields = engine.Strings{"password"}
-	}
 	engine.Set(&r.InPlace, q.InPlace)
 	if bool(r.InPlace) && q.NeedsOverlap() {
 		return &engine.InvalidError{Why: "with in_place the old password stops working immediately: omit grace_period or in_place"}
 	}
 	q.Changes.Apply(&r.Rule, !bool(r.InPlace))
-	if r.Patience != 0 {
-		return &engine.InvalidError{Why: "wait_for_readers is only for static database roles: the readers of a secret are not tracked"}
+	q.keyChanges.apply(&r.keySettings)
+	if r.issued() {
+		return nil
+	}
+	if len(r.Fields) == 0 {
+		r.Fields = engine.Strings{"password"}
+	}
+	if r.keySettings != (keySettings{}) {
+		return &engine.InvalidError{Why: "account requires connection, and header requires guided"}
 	}
 	_, err := r.hook()
 	return err
@@ -121,18 +123,20 @@ type rotatorResponse struct {
 	Fields         engine.Strings `json:"fields"`
 	PasswordPolicy string         `json:"password_policy"`
 	InPlace        engine.Bool    `json:"in_place"`
+	keySettings
 	rotation.Rule
 }
 
 type rotateRequest struct {
 	secretPath
+	Key map[string]engine.Text `json:"key" secret:"true" doc:"for a guided rotation: the fields of the new key"`
 	rotation.Demand
 }
 
 func (k v2) rotatorRoutes() []engine.Route {
 	return []engine.Route{
 		engine.OnRead(k.rotators(), "read how passwords in a secret are rotated", showRotator),
-		engine.OnWrite(k.rotators(), "rotate passwords in a secret, through your webhook", changeRotator),
+		engine.OnWrite(k.rotators(), "rotate passwords or an API key in a secret", k.changeRotator),
 		engine.OnDelete(k.rotators(), "stop rotating passwords in a secret", k.stopRotator),
 		engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "rotation", Summary: "list the secrets with passwords that are rotated"}, k.listRotators),
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "rotation/{path...}", Summary: "show the state of a secret's rotation"}, k.readRotation),
@@ -141,7 +145,7 @@ func (k v2) rotatorRoutes() []engine.Route {
 }
 
 func showRotator(_ *engine.Call, _ string, r *rotator) (*rotatorResponse, error) {
-	return &rotatorResponse{r.URL, r.Username, r.Authority, r.Fields, r.PasswordPolicy, r.InPlace, r.Rule}, nil
+	return &rotatorResponse{r.URL, r.Username, r.Authority, r.Fields, r.PasswordPolicy, r.InPlace, r.keySettings, r.Rule}, nil
 }
 
 func (e *Engine) existingRotator(c *engine.Call, path string) (engine.Path, *rotator, *rotatorState, error) {
@@ -153,12 +157,13 @@ func (e *Engine) existingRotator(c *engine.Call, path string) (engine.Path, *rot
 }
 
 // changeRotator does not rotate. The first rotation follows the schedule; until then the passwords in the secret stay valid.
-func changeRotator(c *engine.Call, q *rotatorWrite, name string, r *rotator) (*rotator, error) {
+func (e *Engine) changeRotator(c *engine.Call, q *rotatorWrite, name string, r *rotator) (*rotator, error) {
 	p, s, err := stateOf(c, name)
 	if err != nil {
 		return nil, err
 	}
-	if r == nil {
+	created := r == nil
+	if created {
 		r, s = &rotator{}, &rotatorState{Since: c.Now()}
 	}
 	before := *r
@@ -171,6 +176,12 @@ func changeRotator(c *engine.Call, q *rotatorWrite, name string, r *rotator) (*r
 	if err := r.signBy(c, p); err != nil {
 		return nil, err
 	}
+	if !created && (r.Guided != before.Guided || r.issued() != before.issued()) {
+		return nil, &engine.InvalidError{Why: "the kind of a rotator cannot change: delete it first"}
+	}
+	if created && r.issued() && q.Patience == nil {
+		r.WaitForReaders()
+	}
 	if err := r.Check(c.Now()); err != nil {
 		return nil, err
 	}
@@ -178,6 +189,14 @@ func changeRotator(c *engine.Call, q *rotatorWrite, name string, r *rotator) (*r
 		return nil, err
 	}
 	if _, _, err := readable(c, p, 0); err != nil {
+		return nil, err
+	}
+	if r.issued() {
+		if err := (&rotated{e, p, r, s}).setUpKey(c, &before); err != nil {
+			return nil, err
+		}
+	}
+	if err := trackReaders(c, p, r.Patience != 0); err != nil {
 		return nil, err
 	}
 	if err := s.Reschedule(c, wakeFor(p), r.Rule); err != nil {
@@ -190,7 +209,7 @@ func changeRotator(c *engine.Call, q *rotatorWrite, name string, r *rotator) (*r
 // rotator's own password is sent to the service too.
 func (q *rotatorWrite) mayPoint(c *engine.Call, p engine.Path, before, now *rotator) error {
 	elsewhere := now.URL != before.URL || now.Authority != before.Authority
-	if (elsewhere || !slices.Equal(now.Fields, before.Fields)) && !maySend(c, p) {
+	if (elsewhere || !slices.Equal(now.Fields, before.Fields) || now.keySettings != before.keySettings) && !maySend(c, p) {
 		return &engine.DeniedError{Why: "a rotator sends the secret to its service and writes passwords into it: " +
 			"that requires permission to read and update the secret"}
 	}
@@ -216,17 +235,16 @@ func (k v2) stopRotator(c *engine.Call, q *deleteRotatorRequest, name string, r 
 		beside = s.Next
 	}
 	switch {
-	case bool(q.Force) || beside == nil:
-	case s.Next != nil && bool(r.InPlace):
+	case bool(q.Force) || beside == nil && s.Intent == nil:
+	case s.Intent != nil || s.Next != nil && bool(r.InPlace):
 		return &engine.InvalidError{Why: "a rotation is in progress, and the passwords would be lost: try again later, or with force=true"}
 	default:
-		act, err := (&hookTarget{k.Engine, p, r, s}).Revoke(c, *beside, s.Current)
-		if err != nil {
+		if err := (&rotated{k.Engine, p, r, s}).revokeFirst(c, *beside); err != nil {
 			return err
 		}
-		if act != nil {
-			c.Before(act)
-		}
+	}
+	if err := trackReaders(c, p, false); err != nil {
+		return err
 	}
 	return c.DeleteRecord(rotatorStatePath(p))
 }
@@ -247,11 +265,19 @@ func (k v2) readRotation(c *engine.Call, q *secretPath) (*rotatorStatus, error) 
 	if err != nil {
 		return nil, err
 	}
-	status, err := s.Status(c, nil)
+	how, err := s.Status(c, readersOf(p))
 	if err != nil {
 		return nil, err
 	}
-	return r.status(c, p, status)
+	status, err := r.status(c, p, how)
+	if err != nil {
+		return nil, err
+	}
+	if status.keySettings = r.keySettings; s.Previous != nil && r.Patience != 0 {
+		status.Deadline = s.Until.Add(time.Duration(r.Patience))
+	}
+	status.Undelivered, err = (&rotated{k.Engine, p, r, s}).Undelivered(c, c.Now())
+	return status, err
 }
 
 // rotate takes all steps of a rotation, with a commit for each. If it is interrupted, a wake-up continues.
@@ -265,15 +291,10 @@ func (k v2) rotate(c *engine.Call, q *rotateRequest) (*struct{}, error) {
 			return nil, err
 		}
 	}
-	return nil, k.advance(c, p, r, s)
-}
-
-// advance takes the next step of a rotation, and the ones after it in further commits.
-func (e *Engine) advance(c *engine.Call, p engine.Path, r *rotator, s *rotatorState) error {
-	if err := s.Advance(c, wakeFor(p), r.Rule, &hookTarget{e, p, r, s}, nil); err != nil {
-		return err
+	if q.Key != nil {
+		return nil, (&rotated{k.Engine, p, r, s}).advanceWith(c, q.Key)
 	}
-	return engine.PutJSON(c, rotatorStatePath(p), s)
+	return nil, (&rotated{k.Engine, p, r, s}).advance(c, nil)
 }
 
 const rotationPrefix = "rotation/"
@@ -284,12 +305,18 @@ func wakeFor(p engine.Path) engine.Wake {
 
 // Wake implements engine.Waker: a step of a rotation is due.
 func (b Backend) Wake(c *engine.Call, reason string) error {
-	e := b.engine()
-	p, r, s, err := e.rotatorAt(c, strings.TrimPrefix(reason, rotationPrefix))
+	if after, ok := strings.CutPrefix(reason, engine.WentBack); ok {
+		return wakeRotators(c, after)
+	}
+	kind, path, _ := strings.Cut(reason, "/")
+	p, r, s, err := b.engine().rotatorAt(c, path)
 	if err != nil || r == nil {
 		return err
 	}
-	return e.advance(c, p, r, s)
+	if kind+"/" == restoredPrefix {
+		return (&rotated{b.engine(), p, r, s}).reconcile(c)
+	}
+	return (&rotated{b.engine(), p, r, s}).advance(c, nil)
 }
 
 // WakeFailed implements engine.Waker.
@@ -299,160 +326,4 @@ func (b Backend) WakeFailed(c *engine.Call, reason, why string) error {
 		return err
 	}
 	return engine.PutJSON(c, rotatorStatePath(p), s)
-}
-
-// hookTarget is the rotation.Target of a rotator: its service.
-type hookTarget struct {
-	*Engine
-	path  engine.Path
-	by    *rotator
-	state *rotatorState
-}
-
-var _ rotation.Target[passwords] = (*hookTarget)(nil)
-
-// A hookRequest is the body of a request to the service. Secret has all fields of the current version, so that
-// the service knows whose passwords they are.
-type hookRequest struct {
-	Action   string        `json:"action"` // install, verify or revoke
-	Path     string        `json:"path"`   // of the secret, with its mount
-	Secret   engine.Object `json:"secret,omitempty"`
-	Next     passwords     `json:"next,omitempty"`     // install, verify
-	Previous passwords     `json:"previous,omitempty"` // revoke
-}
-
-func (t *hookTarget) call(c *engine.Call, q hookRequest) (rotation.Act, error) {
-	_, v, err := readable(c, t.path, 0)
-	if err != nil {
-		return nil, err
-	}
-	if q.Secret, err = objectOf(v); err != nil {
-		return nil, err
-	}
-	return t.post(c, q), nil
-}
-
-func (t *hookTarget) post(c *engine.Call, q hookRequest) rotation.Act {
-	q.Path = c.Mount.Path + t.path.String()
-	return func(ctx context.Context) error {
-		hook, err := t.by.hook()
-		if err != nil {
-			return err
-		}
-		defer hook.Close()
-		return hook.Ask(ctx, q.Action, q, nil)
-	}
-}
-
-// Generate implements rotation.Target.
-func (t *hookTarget) Generate(c *engine.Call, _ *passwords) (passwords, error) {
-	policy, err := rotation.PasswordPolicy(c, t.by.PasswordPolicy)
-	if err != nil {
-		return nil, err
-	}
-	next := passwords{}
-	for _, field := range t.by.Fields {
-		password, err := t.state.History.Draw(c, policy)
-		if err != nil {
-			return nil, err
-		}
-		next[field] = engine.Secret(password.Expose())
-	}
-	return next, nil
-}
-
-// Outdated implements rotation.Target. With in_place it never replaces a password, because the service may have
-// installed it already and may need it to install another.
-func (t *hookTarget) Outdated(c *engine.Call, next passwords) (bool, error) {
-	policy, err := rotation.PasswordPolicy(c, t.by.PasswordPolicy)
-	if err != nil || bool(t.by.InPlace) {
-		return false, err
-	}
-	for _, password := range next {
-		if !policy.Satisfied(redact.New([]byte(password))) {
-			return true, nil
-		}
-	}
-	return false, nil
-}
-
-// Install implements rotation.Target.
-func (t *hookTarget) Install(c *engine.Call, _ *passwords, next passwords) (rotation.Act, error) {
-	return t.call(c, hookRequest{Action: "install", Next: next})
-}
-
-// Verify implements rotation.Target.
-func (t *hookTarget) Verify(c *engine.Call, next passwords) (rotation.Act, error) {
-	return t.call(c, hookRequest{Action: "verify", Next: next})
-}
-
-// Promoted implements rotation.Target. It writes a version with the new passwords. The passwords that this
-// replaces are revoked later, even if someone else had written them.
-func (t *hookTarget) Promoted(c *engine.Call, next passwords) error {
-	head, err := existing(c, t.path)
-	if err != nil {
-		return err
-	}
-	object, err := current(c, t.path, head)
-	if err != nil {
-		return err
-	}
-	had := passwords{}
-	data, err := fieldsOf(object)
-	if err != nil {
-		return err
-	}
-	for name, value := range next {
-		had[name] = engine.Secret(data[name].GetText())
-		data[name] = &conclavev1.Field{Kind: &conclavev1.Field_Text{Text: string(value)}}
-	}
-	t.state.Current = &had
-	value, err := t.encode(data)
-	if err != nil {
-		return err
-	}
-	_, err = t.append(c, t.path.String(), &head.Current, 0, func(engine.Path, *engine.Head) ([]byte, error) { return value, nil })
-	return err
-}
-
-// Revoke implements rotation.Target. It does not revoke passwords that are in the secret, because they are in
-// use. If the secret is gone, the service only gets its path.
-func (t *hookTarget) Revoke(c *engine.Call, previous passwords, _ *passwords) (rotation.Act, error) {
-	q := hookRequest{Action: "revoke", Previous: maps.Clone(previous)}
-	var (
-		missing *engine.NotFoundError
-		gone    *engine.GoneError
-	)
-	_, v, err := readable(c, t.path, 0)
-	if errors.As(err, &missing) || errors.As(err, &gone) {
-		return t.post(c, q), nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	data, err := open(v)
-	if err != nil {
-		return nil, err
-	}
-	maps.DeleteFunc(q.Previous, func(name string, value engine.Secret) bool { return data[name].GetText() == string(value) })
-	if len(q.Previous) == 0 {
-		return nil, nil
-	}
-	return t.call(c, q)
-}
-
-// Overlaps implements rotation.Target.
-func (t *hookTarget) Overlaps() bool { return !bool(t.by.InPlace) }
-
-// Terms implements rotation.Target. They include the version of the secret, which is sent to the service.
-func (t *hookTarget) Terms(c *engine.Call) (string, error) {
-	head, err := c.Head(t.path)
-	if err != nil {
-		return "", err
-	}
-	terms, err := engine.EncodeJSON(struct {
-		By   *rotator
-		Head *engine.Head
-	}{t.by, head})
-	return string(terms), err
 }

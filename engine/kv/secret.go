@@ -243,6 +243,11 @@ func purge(tx engine.Tx, p engine.Path) error {
 			return err
 		}
 	}
+	if s, err := settings(tx, p); err != nil {
+		return err
+	} else if s.TrackReaders { // the rotator stays
+		return putSettings(tx, p, &storev1.SecretSettings{TrackReaders: true})
+	}
 	return tx.DeleteRecord(p)
 }
 

@@ -94,6 +94,10 @@ func changeMetadata(tx engine.Tx, p engine.Path, change metadataChange) error {
 	if err := setOwnLimit(tx, p, keep, c); err != nil {
 		return err
 	}
+	return putSettings(tx, p, s)
+}
+
+func putSettings(tx engine.Tx, p engine.Path, s *storev1.SecretSettings) error {
 	raw, err := marshal.Marshal(s)
 	if err != nil {
 		return fmt.Errorf("encoding the settings of a secret: %w", err)

@@ -107,7 +107,8 @@ func (k v2) deletes(r engine.Route) engine.Route {
 }
 
 // look returns the requested version in any state. If its data is not readable, look marks the response as missing.
-func (k v2) look(c *engine.Call, path string, number engine.Int) (*engine.Version, versionResponse, error) {
+// reads says that the caller gets the values.
+func (k v2) look(c *engine.Call, path string, number engine.Int, reads bool) (*engine.Version, versionResponse, error) {
 	p, err := k.path(path)
 	if err != nil {
 		return nil, versionResponse{}, err
@@ -123,12 +124,14 @@ func (k v2) look(c *engine.Call, path string, number engine.Int) (*engine.Versio
 	}
 	if v.Deleted || v.Destroyed {
 		c.Missing()
+	} else if reads {
+		err = k.noteReader(c, p, s, n)
 	}
-	return v, describeVersion(n, v, s.CustomMetadata), nil
+	return v, describeVersion(n, v, s.CustomMetadata), err
 }
 
 func (k v2) readData(c *engine.Call, r *dataRead) (*dataResponse, error) {
-	v, about, err := k.look(c, r.Path, r.Version)
+	v, about, err := k.look(c, r.Path, r.Version, true)
 	if err != nil || v.Deleted || v.Destroyed {
 		return &dataResponse{Metadata: about}, err
 	}

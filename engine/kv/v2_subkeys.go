@@ -29,7 +29,7 @@ func (k v2) readSubkeys(c *engine.Call, r *subkeysRequest) (*subkeysResponse, er
 	if depth == 0 || depth > engine.MaxDepth {
 		depth = engine.MaxDepth + 1 // because a field alone may be MaxDepth deep
 	}
-	v, about, err := k.look(c, r.Path, r.Version)
+	v, about, err := k.look(c, r.Path, r.Version, false)
 	if err != nil || v.Deleted || v.Destroyed {
 		return &subkeysResponse{Metadata: about}, err
 	}

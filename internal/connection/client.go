@@ -21,6 +21,7 @@ import (
 type Client struct {
 	Connection
 	http          *http.Client
+	hook          *reach.Hook
 	identityToken identityToken // nil: it has a stored credential
 }
 
@@ -39,8 +40,11 @@ func (c Connection) Open(call *engine.Call, subject string) (*Client, error) {
 		return nil, err
 	}
 	client := &Client{Connection: c, http: http}
-	if c.Audience == "" {
-		return client, nil
+	if c.Type == Webhook {
+		client.hook, err = reach.NewHook(c.hookSettings())
+	}
+	if c.Audience == "" || err != nil {
+		return client, err
 	}
 	issuer, ok := call.Tx.(TokenIssuer)
 	if !ok {
@@ -66,7 +70,11 @@ func (c *Connection) httpClient() (*http.Client, error) {
 }
 
 // Close closes idle network connections.
-func (c *Client) Close() { c.http.CloseIdleConnections() }
+func (c *Client) Close() {
+	if c.http.CloseIdleConnections(); c.hook != nil {
+		c.hook.Close()
+	}
+}
 
 // AWS returns the configuration for the clients of AWS services. They do not retry, because a repeated request could create a second key.
 func (c *Client) AWS() aws.Config {
@@ -116,5 +124,5 @@ func (c *Client) GitLabAs(token engine.Secret) (*gitlab.Client, error) {
 	return gitlab.NewClient(string(token), gitlab.WithBaseURL(c.URL), gitlab.WithHTTPClient(c.http), gitlab.WithoutRetries())
 }
 
-// Hook returns the webhook. The caller closes it.
-func (c *Client) Hook() (*reach.Hook, error) { return reach.NewHook(c.hookSettings()) }
+// Hook returns the webhook.
+func (c *Client) Hook() *reach.Hook { return c.hook }

@@ -42,9 +42,14 @@ type Connection struct {
 
 	Username string        `json:"username" doc:"webhook: the user name"`
 	Password engine.Secret `json:"password,omitzero" secret:"true" doc:"webhook: the password"`
+
+	Account string `json:"account" doc:"aws: the account's ID; the cluster sets it"`
 }
 
-const maxField = 16 << 10
+const (
+	maxField      = 16 << 10
+	subjectPrefix = "connection:" // of its identity tokens
+)
 
 // ownFields are the fields that each type takes besides type, url and tls_ca.
 var ownFields = map[Type][]string{
@@ -115,8 +120,7 @@ func (c *Connection) Credential() (field string, value engine.Secret) {
 }
 
 // Records are the connections in the system mount.
-var Records = engine.Records[Connection]{What: "connection", Path: "connections", Dir: "connection",
-	Check: func(_ *engine.Call, _ string, c *Connection) error { return c.Check() }}
+var Records = engine.Records[Connection]{What: "connection", Path: "connections", Dir: "connection"}
 
 // A Host is a transaction that can see beyond its mount.
 type Host interface {
@@ -149,7 +153,7 @@ func Open(c *engine.Call, name string) (*Client, error) {
 	if err := engine.DecodeJSON(record, &settings); err != nil {
 		return nil, err
 	}
-	return settings.Open(c, "connection:"+name)
+	return settings.Open(c, subjectPrefix+name)
 }
 
 // UsePath is the path on which a caller needs the capability update to act with a connection's credential.

@@ -1,8 +1,134 @@
 package connection
 
 import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
+	gitlab "gitlab.com/gitlab-org/api/client-go/v3"
+	authenticationv1 "k8s.io/api/authentication/v1"
+
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// Routes returns the routes below sys/connections.
-func Routes() []engine.Route { return Records.Routes() }
+type named struct {
+	Name string `path:"name" doc:"name of the connection"`
+}
+
+// Routes returns the routes below sys/connections. users names what depends on a connection, so that it cannot be deleted.
+func Routes(users func(c *engine.Call, name string) ([]string, error)) []engine.Route {
+	records := Records
+	records.Check = checkWrite
+	return records.Routes(
+		engine.OnDelete(records, "Remove a connection", func(c *engine.Call, _ *named, name string, _ *Connection) error {
+			names, err := users(c, name)
+			if err == nil && len(names) > 0 {
+				err = invalid("these syncs use the connection: %.500s: delete them first", strings.Join(names, ", "))
+			}
+			return err
+		}),
+		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: Records.Path + "/{name}/use", Summary: "Test a connection",
+			Description: "The capability update on this path also allows using the connection in syncs, rotators, scans and mounts."}, test))
+}
+
+// checkWrite also finds out the AWS account. A connection that fails is stored with a warning, because its service may be set up later.
+func checkWrite(c *engine.Call, name string, r *Connection) error {
+	old, err := Records.Get(c, name)
+	if err != nil {
+		return err
+	}
+	if err := r.Check(); err != nil {
+		return err
+	}
+	moved := old == nil || old.URL != r.URL || old.Authority != r.Authority
+	field, credential := r.Credential()
+	switch {
+	case old != nil && old.Type != r.Type:
+		return invalid("the type of a connection cannot change: create another one")
+	case moved && r.Audience != "" && r.URL != "" && !c.MaySudo():
+		return &engine.DeniedError{Why: "the cluster's identity token would be sent to this url: that requires the capability sudo on this path"}
+	case moved && old != nil && credential != "":
+		if _, had := old.Credential(); had == credential && !c.MaySudo() {
+			return &engine.DeniedError{Why: "the stored " + field + " would be sent to a new url: send another one, or use a token with the capability sudo on this path"}
+		}
+	}
+	if r.Account = ""; r.Type != AWS {
+		return nil
+	}
+	who, err := identify(c, name, *r)
+	if errors.As(err, new(*engine.OutsideError)) || errors.As(err, new(*engine.InvalidError)) {
+		c.Warn("The connection is stored, but does not work yet: %v. Write it again when it does.", err)
+		return nil
+	} else if err == nil {
+		r.Account = who.Account
+	}
+	return err
+}
+
+// An Identity is the result of a test.
+type Identity struct {
+	Identity string `json:"identity" doc:"who the service takes the connection for"`
+	Account  string `json:"account,omitempty" doc:"aws: the account's ID"`
+}
+
+func test(c *engine.Call, q *named) (*Identity, error) {
+	name, r, err := Records.Need(c, q.Name, "there is no such connection")
+	if err != nil {
+		return nil, err
+	}
+	return identify(c, name, *r)
+}
+
+func identify(c *engine.Call, name string, settings Connection) (*Identity, error) {
+	client, err := settings.Open(c, subjectPrefix+name)
+	if err != nil {
+		return nil, err
+	}
+	return engine.Ask(c, settings, func(ctx context.Context, _ Connection) (*Identity, error) {
+		defer client.Close()
+		who, err := client.identify(ctx)
+		return &who, client.Explain(ctx, "the test request", err)
+	})
+}
+
+func (c *Client) identify(ctx context.Context) (Identity, error) {
+	switch c.Type {
+	case AWS:
+		who, err := sts.NewFromConfig(c.AWS()).GetCallerIdentity(ctx, nil)
+		if err != nil {
+			return Identity{}, err
+		}
+		return Identity{aws.ToString(who.Arn), aws.ToString(who.Account)}, nil
+	case Kubernetes:
+		cluster, err := c.Kubernetes()
+		if err != nil {
+			return Identity{}, err
+		}
+		api, err := cluster.Group(authenticationv1.SchemeGroupVersion, authenticationv1.AddToScheme)
+		var review authenticationv1.SelfSubjectReview
+		if err == nil {
+			err = api.Post().Resource("selfsubjectreviews").Body(&review).Do(ctx).Into(&review)
+		}
+		return Identity{Identity: review.Status.UserInfo.Username}, err
+	case GitHub:
+		api, err := c.GitHub()
+		if err != nil {
+			return Identity{}, err
+		}
+		user, _, err := api.Users.Get(ctx, "")
+		return Identity{Identity: user.GetLogin()}, err
+	case GitLab:
+		api, err := c.GitLab()
+		if err != nil {
+			return Identity{}, err
+		}
+		user, _, err := api.Users.CurrentUser(gitlab.WithContext(ctx))
+		if err != nil {
+			return Identity{}, err
+		}
+		return Identity{Identity: user.Username}, nil
+	}
+	return Identity{Identity: c.Username}, c.Hook().Ask(ctx, "ping", map[string]string{"action": "ping"}, nil)
+}

@@ -53,6 +53,7 @@ const (
 	Lease      Kind = "lease"
 	Password   Kind = "password"
 	Rotator    Kind = "rotator"
+	Sync       Kind = "sync"
 
 	SSHCertificate Kind = "SSH certificate"
 )

@@ -39,13 +39,9 @@ type hookResponse struct {
 }
 
 func (p Webhook) call(ctx context.Context, q hookRequest, response any) error {
-	hook, err := p.Client.Hook()
-	if err != nil {
-		return err
-	}
-	defer hook.Close()
+	defer p.Client.Close()
 	q.Account = p.Account
-	return hook.Ask(ctx, q.Action, q, response)
+	return p.Client.Hook().Ask(ctx, q.Action, q, response)
 }
 
 func incomplete(action, lacks string) error {

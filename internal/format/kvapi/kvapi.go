@@ -2,6 +2,8 @@
 // a path that is relative to the mount.
 package kvapi
 
+import "time"
+
 // The prefixes that precede a secret's name.
 const (
 	Data     = "data/"
@@ -18,4 +20,10 @@ func MetadataPath(mount, name string) string { return mount + Metadata + name }
 type Authored interface {
 	// VersionAuthor returns the name to store with a new version, or "" while a node cannot read one.
 	VersionAuthor() (string, error)
+}
+
+// Synced is implemented by transactions that know the syncs of a secret.
+type Synced interface {
+	// Undelivered names the syncs that had not yet delivered a secret's current version at a time.
+	Undelivered(path []string, at time.Time) ([]string, error)
 }

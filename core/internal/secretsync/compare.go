@@ -1,0 +1,257 @@
+package secretsync
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/destination"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+)
+
+// This file compares a secret with its copies, for deliveries and for plans.
+
+// A source is the state of a secret, without its values.
+type source struct {
+	Version  uint64    `json:"version,omitempty"` // 0: there is no such secret
+	Created  time.Time `json:"created,omitzero"`
+	Readable bool      `json:"readable,omitempty"`
+}
+
+func (a source) same(b source) bool {
+	return a.Version == b.Version && a.Created.Equal(b.Created) && a.Readable == b.Readable
+}
+
+// sourceMount returns nil if the mount is disabled.
+func (s *sync) sourceMount(c *engine.Call) (*mounts.Mount, error) {
+	table, err := host(c).MountsTx().Table()
+	if err != nil {
+		return nil, err
+	}
+	if m := table.ByID[s.Mount]; m != nil && !m.Row.Ending {
+		return m, nil
+	}
+	return nil, nil
+}
+
+// sourceOf reads and guards the state of a secret. m may be nil.
+func sourceOf(c *engine.Call, m *mounts.Mount, secret string) (source, error) {
+	if m == nil {
+		return source{}, nil
+	}
+	in, p := host(c).MountsTx().Call(c.Context, m), engine.Path(strings.Split(secret, "/"))
+	head, err := in.Head(p)
+	if err != nil || head == nil || head.Current == 0 {
+		return source{}, err
+	}
+	v, err := in.Version(p, head.Current)
+	if err != nil || v == nil {
+		return source{Version: head.Current, Created: head.Updated.UTC()}, err
+	}
+	return source{head.Current, v.Created.UTC(), !v.Deleted && !v.Destroyed}, nil
+}
+
+func readPath(m *mounts.Mount, secret string) string {
+	return m.Path + m.Backend.(engine.Inventory).ReadPath(m.Options, secret)
+}
+
+// endpoint identifies the service and account that a connection leads to.
+func endpoint(c connection.Connection) string {
+	return fmt.Sprintf("%q", []string{c.Type, strings.TrimSuffix(c.URL, "/"), c.Region, c.Account})
+}
+
+// A session has what a sync needs outside of the transaction.
+type session struct {
+	*sync
+	mount  *mounts.Mount // nil: it is disabled
+	client *connection.Client
+	driver destination.Driver
+	read   func(ctx context.Context, path string) ([]byte, error)
+}
+
+// open returns an engine.InvalidError if the sync must not contact its destination.
+func (s *sync) open(c *engine.Call) (*session, error) {
+	client, err := connection.Open(c, s.Connection)
+	if err != nil {
+		return nil, err
+	}
+	if endpoint(client.Connection) != s.Endpoint {
+		return nil, invalid("the connection %s now leads to another address, region or account: change it back, or create a new sync", s.Connection)
+	}
+	m, err := s.sourceMount(c)
+	return &session{s, m, client, destination.Open(s.Place, client), host(c).ReadAs(s.Delegation)}, err
+}
+
+// A snapshot is a secret's values and the destination's state, as they were read outside of the transaction.
+type snapshot struct {
+	wanted  []destination.Object
+	remotes map[string]destination.Remote
+}
+
+// parallel limits the concurrent requests for one secret or page.
+const parallel = 4
+
+// fetch reads a secret as the author, and then the destination. known are the names that the secret had there.
+func (s *session) fetch(ctx context.Context, secret string, from source, known []string) (out snapshot, err error) {
+	if s.Ending == "" {
+		fields, err := s.readFields(ctx, secret)
+		switch {
+		case err != nil:
+			return out, err
+		case fields == nil && from.Readable:
+			return out, &engine.OutsideError{System: "the source", Why: "it changed while it was read"}
+		}
+		below := strings.TrimPrefix(secret, s.Path)
+		if out.wanted, err = destination.Objects(s.Place, below, path.Base(secret), fields); err != nil {
+			return out, err
+		}
+	}
+	names := slices.Clone(known)
+	for _, o := range out.wanted {
+		names = append(names, o.Name)
+	}
+	slices.Sort(names)
+	out.remotes, err = s.get(ctx, slices.Compact(names))
+	return out, err
+}
+
+func (s *session) get(ctx context.Context, names []string) (map[string]destination.Remote, error) {
+	remotes := make([]destination.Remote, len(names))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallel)
+	for i, name := range names {
+		group.Go(func() (err error) {
+			remotes[i], err = s.driver.Get(ctx, name)
+			return err
+		})
+	}
+	err := group.Wait()
+	byName := map[string]destination.Remote{}
+	for i, name := range names {
+		byName[name] = remotes[i]
+	}
+	return byName, err
+}
+
+// readFields returns the selected fields of a secret as text, or nil if it is deleted.
+func (s *session) readFields(ctx context.Context, secret string) (map[string]string, error) {
+	data, err := s.read(ctx, readPath(s.mount, secret))
+	if err != nil || data == nil {
+		return nil, err
+	}
+	var v1 map[string]json.RawMessage
+	var v2 struct {
+		Data map[string]json.RawMessage `json:"data"`
+	}
+	if s.mount.Options["version"] == "2" {
+		err = json.Unmarshal(data, &v2)
+		v1 = v2.Data
+	} else {
+		err = json.Unmarshal(data, &v1)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading the source of the sync %s: the response is not a secret", s.name) // err might quote it
+	}
+	fields := map[string]string{}
+	for name, raw := range v1 {
+		if text := string(raw); len(s.Fields) == 0 || slices.Contains(s.Fields, name) {
+			if raw[0] == '"' && json.Unmarshal(raw, &text) != nil {
+				return nil, fmt.Errorf("reading the source of the sync %s: a field is not valid JSON", s.name)
+			}
+			fields[name] = text
+		}
+	}
+	return fields, nil
+}
+
+// A change is what to do with one name.
+type change struct {
+	destination.Object
+	wanted bool // the secret has it
+	action syncapi.Action
+	why    string
+	was    destination.Remote
+}
+
+// created reports whether the sync has created what the destination has. A destination without labels is known by the creation
+// time, or else by the attempt to create it. o may be nil.
+func (s *sync) created(o *object, r destination.Remote) bool {
+	if r.Created == "" {
+		return r.Owner == s.ID
+	}
+	return o != nil && !o.Adopted && (o.Created == r.Created || o.Created == "")
+}
+
+// compare returns a change for each name that the secret has or had, sorted.
+func (s *sync) compare(tx engine.Tx, e *entry, now snapshot) (changes []change, err error) {
+	wanted := map[string]destination.Object{}
+	for _, w := range now.wanted {
+		wanted[w.Name] = w
+	}
+	for _, name := range slices.Sorted(maps.Keys(now.remotes)) {
+		ch, o := change{Object: destination.Object{Name: name}, was: now.remotes[name]}, e.Objects[name]
+		live, ours := ch.was.Exists && !ch.was.Trashed, s.created(o, ch.was)
+		w, isWanted := wanted[name]
+		holder, err := s.holder(tx, name, e.Path)
+		if err != nil {
+			return nil, err
+		}
+		switch digest := destination.Digest(w.Value); {
+		case !isWanted && live && ours && (!s.KeepDeleted || s.Ending != ""):
+			ch.action = syncapi.Delete
+		case !isWanted:
+			ch.action = syncapi.Unchanged
+		case holder != "":
+			ch.action, ch.why = syncapi.Refuse, name+" already has another source, in the sync "+holder+": rename a secret, or use a prefix"
+		case ch.was.Exists && !ours && !slices.Contains(s.Adopt, name):
+			ch.action, ch.why = syncapi.Foreign, name+" exists at the destination, and this sync has not created it: delete it there, or add it to adopt"
+		case !live:
+			ch.action = syncapi.Create
+		case ch.was.Revision == digest || o != nil && o.Digest == digest && o.Revision == ch.was.Revision:
+			ch.action = syncapi.Unchanged
+		default:
+			ch.action = syncapi.Update
+		}
+		if isWanted {
+			ch.Object = w
+		}
+		ch.wanted = isWanted
+		changes = append(changes, ch)
+	}
+	return changes, nil
+}
+
+// holder returns the sync in which another secret has claimed a name, or "".
+func (s *sync) holder(tx engine.Tx, name, secret string) (string, error) {
+	at, err := s.claimPath(tx, name)
+	if err != nil {
+		return "", err
+	}
+	var held claim
+	if _, err := engine.GetJSON(tx, at, &held); err != nil || held == (claim{s.name, secret}) {
+		return "", err
+	}
+	return held.Sync, nil
+}
+
+// rolledBack returns why a secret's state cannot be trusted, or "". Only a restore makes a secret older, or removes it without a request.
+func (e *entry) rolledBack(from source) string {
+	const advice = ": write the secret again, or accept that with 'conclave sync run --rollback'"
+	switch {
+	case from.Version == 0 && !e.Purged && len(e.Objects) > 0:
+		return "the secret is missing, although nobody has deleted it, as after a restore" + advice
+	case from.Version != 0 && from.Created.Before(e.Newest):
+		return "the secret is older than its copy, as after a restore" + advice
+	}
+	return ""
+}

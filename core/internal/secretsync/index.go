@@ -1,0 +1,126 @@
+package secretsync
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+)
+
+// This file finds the syncs of a secret. A mount that has ever had a sync has a record, so a write to any other costs one lookup. In such
+// a mount, each source has a record with the names of its syncs.
+
+func mountPath(mount string) engine.Path { return engine.Path{Dir, "mount", mount} }
+
+func sourcePath(tx engine.Tx, mount, path string) (engine.Path, error) {
+	return hashed(tx, engine.Path{Dir, "source"}, mount+"/"+path)
+}
+
+// maxSyncs limits the syncs of a secret, because each adds two operations to its writes.
+const maxSyncs = 32
+
+// link adds a sync to the index, or removes it.
+func (s *sync) link(tx engine.Tx, on bool) error {
+	at, err := sourcePath(tx, s.Mount, s.Path)
+	if err != nil {
+		return err
+	}
+	var names []string
+	if _, err := engine.GetJSON(tx, at, &names); err != nil {
+		return err
+	}
+	if names = slices.DeleteFunc(names, func(name string) bool { return name == s.name }); on {
+		names = append(names, s.name)
+	}
+	if len(names) == 0 {
+		return tx.DeleteRecord(at)
+	} else if len(names) > maxSyncs {
+		return invalid("a source can have at most %d syncs", maxSyncs)
+	}
+	if err := engine.PutJSON(tx, mountPath(s.Mount), true); err != nil {
+		return err
+	}
+	return engine.PutJSON(tx, at, names)
+}
+
+// covering visits the syncs of a secret, each with its entry.
+func covering(tx engine.Tx, mount string, secret engine.Path, visit func(s *sync, e *entry, found bool) error) error {
+	if record, err := tx.Record(mountPath(mount)); err != nil || record == nil {
+		return err
+	}
+	sources := []string{secret.String(), ""}
+	for depth := 1; depth < len(secret); depth++ {
+		sources = append(sources, secret[:depth].String()+"/")
+	}
+	for _, source := range sources {
+		var names []string
+		at, err := sourcePath(tx, mount, source)
+		if err == nil {
+			_, err = engine.GetJSON(tx, at, &names)
+		}
+		if err != nil {
+			return err
+		}
+		for _, name := range names {
+			s, err := load(tx, name)
+			if err != nil {
+				return err
+			}
+			e, found, err := s.entry(tx, secret.String())
+			if err == nil {
+				err = visit(s, e, found)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// maxWakes limits the deliveries that one write schedules. The syncs beyond it notice the write at their next check.
+const maxWakes = 3 * maxSyncs
+
+// Changed stages the delivery of a secret in the transaction that changes it, and returns the wake-ups to stage with it. tx is that of the
+// system mount.
+func Changed(tx engine.Tx, mount string, secret engine.Path, purged bool) (wakes []engine.Wake, err error) {
+	err = covering(tx, mount, secret, func(s *sync, e *entry, found bool) error {
+		if e.Pending && e.Purged == purged || purged && !found || len(wakes) == maxWakes {
+			return nil
+		}
+		if !e.Pending {
+			wakes = append(wakes, s.deliveryWake(e.Path, 0))
+		}
+		e.Pending, e.Purged = true, purged
+		return s.put(tx, e)
+	})
+	return wakes, err
+}
+
+// Undelivered names the syncs that had not delivered a secret's current version at a time.
+func Undelivered(tx engine.Tx, mount string, secret engine.Path, at time.Time) (names []string, err error) {
+	err = covering(tx, mount, secret, func(s *sync, e *entry, found bool) error {
+		if !found || e.Pending || e.Problem != "" || e.Delivered.After(at) {
+			names = append(names, "sync "+s.name)
+		}
+		return nil
+	})
+	return names, err
+}
+
+// Destinations describes where a secret is copied to.
+func Destinations(tx engine.Tx, mount string, secret engine.Path) (all []insight.Destination, err error) {
+	err = covering(tx, mount, secret, func(s *sync, e *entry, found bool) error {
+		d := insight.Destination{Sync: s.name, Place: s.Place.String(), Names: slices.Sorted(maps.Keys(e.Objects)), Author: s.Author.Name,
+			State: string(e.state()), Delivered: e.Delivered}
+		if !found {
+			d.State = string(syncapi.Pending)
+		}
+		all = append(all, d)
+		return nil
+	})
+	return all, err
+}

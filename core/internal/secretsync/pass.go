@@ -1,0 +1,302 @@
+package secretsync
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/connection/destination"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+)
+
+// A pass goes over all secrets of a sync, a page in each wake-up. First it checks each entry against the source and the destination. Then it
+// adds the secrets that have no entry yet.
+type pass struct {
+	Due     time.Time `json:"due"` // of the next pass
+	Checked time.Time `json:"checked,omitzero"`
+	Failure string    `json:"failure,omitempty"`
+
+	Running bool    `json:"running,omitempty"`
+	Adding  bool    `json:"adding,omitempty"` // the second part
+	Cursor  fsm.Key `json:"cursor,omitempty"`
+	passOptions
+}
+
+type passOptions struct {
+	// All delivers each secret again, because the settings have changed.
+	All      bool `json:"all,omitempty"`
+	Repair   bool `json:"repair,omitempty"`
+	Rollback bool `json:"rollback,omitempty"`
+}
+
+// page is how many secrets a wake-up looks at, and pageNames after how many names at the destination it stops early.
+const page, pageNames = 100, 100
+
+func passPath(name string) engine.Path { return engine.Path{Dir, "pass", name} }
+
+// wakePass uses a queue of its own, so that a check does not delay deliveries.
+func (s *sync) wakePass(c *engine.Call, in time.Duration) {
+	c.Wake(engine.Wake{In: in, System: "syncs/" + s.name + "/check", For: "syncs/" + s.name + "/check"})
+}
+
+func (s *sync) pass(tx engine.Tx) (*pass, error) {
+	p := &pass{}
+	_, err := engine.GetJSON(tx, passPath(s.name), p)
+	return p, err
+}
+
+// start begins a pass. If one is running, it begins again and keeps its options.
+func (s *sync) start(c *engine.Call, o passOptions) error {
+	p, err := s.pass(c)
+	if err != nil {
+		return err
+	}
+	p.Running, p.Adding, p.Cursor, p.passOptions = true, false, nil, passOptions{p.All || o.All, p.Repair || o.Repair, p.Rollback || o.Rollback}
+	s.wakePass(c, 0)
+	return engine.PutJSON(c, passPath(s.name), p)
+}
+
+// continuePass works on one page.
+func (s *sync) continuePass(c *engine.Call) error {
+	p, err := s.pass(c)
+	if err != nil || !p.Running && c.Now().Before(p.Due) {
+		return err
+	}
+	p.Running, p.Failure = true, ""
+	if p.Adding {
+		p.Cursor, err = s.add(c, p.Cursor)
+	} else {
+		p.Cursor, err = s.check(c, p)
+	}
+	switch {
+	case err != nil:
+		return err
+	case p.Cursor != nil:
+		s.wakePass(c, 0)
+	case s.Ending != "":
+		return s.endPass(c)
+	case !p.Adding:
+		p.Adding = true
+		s.wakePass(c, 0)
+	default:
+		*p = pass{Checked: c.Now(), Due: c.Now().Add(time.Duration(s.CheckInterval))}
+		s.wakePass(c, time.Duration(s.CheckInterval))
+	}
+	return engine.PutJSON(c, passPath(s.name), p)
+}
+
+// endPass deletes a sync that has no entry left, or else looks again later.
+func (s *sync) endPass(c *engine.Call) error {
+	pause, left := time.Second, false
+	_, err := s.entries(c, nil, 1, func(e *entry) error {
+		if left = true; e.Problem != "" {
+			pause = time.Minute
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	} else if !left {
+		return errors.Join(c.DeleteRecord(settingsRecords.At(s.name)), c.DeleteRecord(bindingPath(s.name)), c.DeleteRecord(passPath(s.name)))
+	}
+	s.wakePass(c, pause)
+	return engine.PutJSON(c, passPath(s.name), pass{Due: c.Now().Add(pause)})
+}
+
+func (s *sync) queue(c *engine.Call, e *entry) error {
+	if !e.Pending {
+		c.Wake(s.deliveryWake(e.Path, 0))
+	}
+	e.Pending = true
+	return s.put(c, e)
+}
+
+// secrets visits up to n secrets of the source, after a cursor.
+func (s *sync) secrets(c *engine.Call, after fsm.Key, n int, visit func(secret string) error) (fsm.Key, error) {
+	if s.single() {
+		return nil, visit(s.Path)
+	}
+	dir := strings.FieldsFunc(s.Path, func(r rune) bool { return r == '/' })
+	return walk(c, fsm.Secrets, s.Mount, dir, after, n, func(p engine.Path) error { return visit(p.String()) })
+}
+
+// add queues the readable secrets that have no entry.
+func (s *sync) add(c *engine.Call, after fsm.Key) (fsm.Key, error) {
+	m, err := s.sourceMount(c)
+	if err != nil {
+		return nil, err
+	}
+	return s.secrets(c, after, page, func(secret string) error {
+		e, found, err := s.entry(c, secret)
+		if err != nil || found {
+			return err
+		}
+		if from, err := sourceOf(c, m, secret); err != nil || !from.Readable {
+			return err
+		}
+		return s.queue(c, e)
+	})
+}
+
+// check queues the entries of a page that need a delivery, and compares the others with the destination.
+func (s *sync) check(c *engine.Call, p *pass) (next fsm.Key, err error) {
+	m, err := s.sourceMount(c)
+	if err != nil {
+		return nil, err
+	}
+	var quiet []*entry
+	names := 0
+	visit := func(e *entry) error {
+		from, err := sourceOf(c, m, e.Path)
+		switch {
+		case err != nil:
+			return err
+		case p.Rollback && m != nil && e.rolledBack(from) != "":
+			e.Newest, e.Purged = time.Time{}, from.Version == 0
+			return s.queue(c, e)
+		case e.Pending:
+			return nil
+		case s.Ending != "" || p.All || e.Problem == syncapi.Blocked || !from.same(e.Source):
+			return s.queue(c, e)
+		case !s.Paused:
+			quiet, names = append(quiet, e), names+len(e.Objects)
+		}
+		return nil
+	}
+	next = p.Cursor
+	for range page {
+		if next, err = s.entries(c, next, 1, visit); err != nil || next == nil || names >= pageNames {
+			break
+		}
+	}
+	if err != nil || len(quiet) == 0 {
+		return next, err
+	}
+	return next, s.checkCopies(c, quiet, p.Repair)
+}
+
+// checkCopies marks the entries whose copies somebody else has changed or deleted.
+func (s *sync) checkCopies(c *engine.Call, quiet []*entry, repair bool) error {
+	x, err := s.open(c)
+	if err != nil {
+		return err
+	}
+	type observation struct {
+		sequences map[string]int64 // by secret, before the destination was read
+		remotes   map[string]destination.Remote
+	}
+	type question string
+	seen, err := engine.Ask(c, question(s.ID), func(ctx context.Context, _ question) (o observation, err error) {
+		defer x.client.Close()
+		var names []string
+		o.sequences = map[string]int64{}
+		for _, e := range quiet {
+			names, o.sequences[e.Path] = slices.AppendSeq(names, maps.Keys(e.Objects)), e.Sequence
+		}
+		o.remotes, err = x.get(ctx, names)
+		return o, err
+	})
+	drifted := false
+	for _, e := range quiet {
+		if sequence, looked := seen.sequences[e.Path]; err != nil || !looked || sequence != e.Sequence {
+			continue
+		}
+		switch why := e.drift(seen.remotes); {
+		case why != "" && repair:
+			err = s.queue(c, e)
+		case why == e.Why:
+		case why == "":
+			e.setProblem(c, "", "")
+			err = s.put(c, e)
+		default:
+			e.setProblem(c, syncapi.Drifted, why)
+			drifted, err = true, s.put(c, e)
+		}
+	}
+	if err == nil && drifted {
+		return s.alert(c, "has a copy that somebody else has changed or deleted")
+	}
+	return err
+}
+
+// drift returns how the copies differ from what was delivered, or "".
+func (e *entry) drift(remotes map[string]destination.Remote) string {
+	const advice = " at the destination: 'conclave sync run --repair' writes it again"
+	for _, name := range slices.Sorted(maps.Keys(e.Objects)) {
+		switch o, r := e.Objects[name], remotes[name]; {
+		case o.Kept:
+		case !r.Exists || r.Trashed:
+			return name + " was deleted" + advice
+		case r.Revision != o.Revision:
+			return name + " was changed" + advice
+		}
+	}
+	return ""
+}
+
+func (s *sync) passFailed(c *engine.Call, why string) error {
+	p, err := s.pass(c)
+	if err != nil || p.Failure == why {
+		return err
+	}
+	p.Failure = why
+	return engine.PutJSON(c, passPath(s.name), p)
+}
+
+// parse returns the sync of a wake-up, or nil if it is gone, and the secret if the wake-up is a delivery.
+func parse(c *engine.Call, reason string) (s *sync, secret string, err error) {
+	rest, ours := strings.CutPrefix(reason, "syncs/")
+	if !ours {
+		return nil, "", nil
+	}
+	name, rest, _ := strings.Cut(rest, "/")
+	_, secret, _ = strings.Cut(rest, "/")
+	s, err = load(c, name)
+	return s, secret, err
+}
+
+// Wake implements engine.Waker for the system mount.
+func Wake(c *engine.Call, reason string) error {
+	if after, restored := strings.CutPrefix(reason, engine.WentBack); restored {
+		return checkAll(c, after)
+	}
+	s, secret, err := parse(c, reason)
+	switch {
+	case err != nil || s == nil:
+		return err
+	case secret != "":
+		return s.deliver(c, secret)
+	}
+	return s.continuePass(c)
+}
+
+// WakeFailed implements engine.Waker for the system mount.
+func WakeFailed(c *engine.Call, reason, why string) error {
+	s, secret, err := parse(c, reason)
+	switch {
+	case err != nil || s == nil:
+		return err
+	case secret != "":
+		return s.deliveryFailed(c, secret, why)
+	}
+	return s.passFailed(c, why)
+}
+
+// checkAll starts a pass of each sync after a name, so that a restore's effects are reported.
+func checkAll(c *engine.Call, after string) error {
+	names, more, err := c.Records(engine.Path{Dir, "settings"}, after, page)
+	for _, name := range names {
+		if err == nil {
+			err = (&sync{name: name}).start(c, passOptions{})
+		}
+	}
+	if more {
+		c.Wake(engine.Wake{System: engine.WentBack, For: engine.WentBack + names[len(names)-1]})
+	}
+	return err
+}

@@ -1,0 +1,269 @@
+package secretsync
+
+import (
+	"cmp"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/destination"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+)
+
+type named struct {
+	Name string `path:"name" doc:"name of the sync"`
+}
+
+type deleteRequest struct {
+	named
+	Remove engine.Bool `json:"remove" doc:"also delete what the sync has created at the destination"`
+}
+
+type runRequest struct {
+	named
+	Repair   engine.Bool `json:"repair" doc:"overwrite copies that somebody else has changed or deleted"`
+	Rollback engine.Bool `json:"rollback" doc:"after a restore: deliver older versions, and delete the copies of missing secrets"`
+}
+
+// Routes returns the routes below sys/syncs.
+func Routes() []engine.Route {
+	records, one := settingsRecords, settingsRecords.Path+"/{name}"
+	records.Check = write
+	return records.Routes(
+		engine.OnRead(records, "Read a sync", func(c *engine.Call, name string, _ *syncapi.Settings) (*syncapi.Settings, error) {
+			s, _, err := existing(c, name)
+			if err != nil {
+				return nil, err
+			}
+			return &s.Settings, nil
+		}),
+		engine.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: one, Writes: true, Summary: "Delete a sync, in the background"}, remove),
+		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: one + "/status", Summary: "Show the state of a sync's secrets"}, status),
+		engine.OnFields(engine.Route{Verb: engine.VerbWrite, Path: one + "/plan", Summary: "Show what a sync would do with these settings"}, plan),
+		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one + "/run", Writes: true, Summary: "Check a sync now, and retry blocked secrets"},
+			func(c *engine.Call, q *runRequest) (*struct{}, error) {
+				s, err := load(c, q.Name)
+				if err != nil || s == nil {
+					return nil, cmp.Or(err, invalid("there is no such sync"))
+				}
+				return nil, s.start(c, passOptions{Repair: bool(q.Repair), Rollback: bool(q.Rollback)})
+			}))
+}
+
+// existing loads a sync, with the current path of its source. The mount is nil if it is disabled.
+func existing(c *engine.Call, name string) (*sync, *mounts.Mount, error) {
+	s, err := load(c, name)
+	if err != nil || s == nil {
+		return nil, nil, cmp.Or[error](err, &engine.NotFoundError{What: "sync"})
+	}
+	m, err := s.sourceMount(c)
+	if m != nil {
+		s.Source = m.Path + s.Path
+	}
+	return s, m, err
+}
+
+// write binds changed settings to their writer, and starts a pass.
+func write(c *engine.Call, name string, settings *syncapi.Settings) error {
+	s, lasting, err := bind(c, name, settings)
+	if err != nil {
+		return err
+	}
+	if *settings = s.Settings; !lasting {
+		c.Warn("The sync reads with your token, and stops when that expires or is revoked. Write it as a user who logs in with an auth method to avoid that.")
+	}
+	if err := s.link(c, true); err != nil {
+		return err
+	}
+	if err := engine.PutJSON(c, bindingPath(name), s.binding); err != nil {
+		return err
+	}
+	return s.start(c, passOptions{All: true})
+}
+
+// bind checks settings and the caller's permissions, and returns the sync with the caller as its author.
+func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, lasting bool, err error) {
+	s = &sync{name: name, Settings: *settings}
+	if s.Source == "" || s.Connection == "" {
+		return nil, false, invalid("source and connection are required")
+	}
+	if err := connection.CheckUse(c, s.Connection); err != nil {
+		return nil, false, err
+	}
+	client, err := connection.Open(c, s.Connection)
+	if err != nil {
+		return nil, false, err
+	}
+	if err := s.checkSettings(client.Connection); err != nil {
+		return nil, false, err
+	}
+	old, err := load(c, name)
+	if err != nil {
+		return nil, false, err
+	}
+	m, err := s.resolve(c, old)
+	if err != nil {
+		return nil, false, err
+	}
+	switch s.Endpoint = endpoint(client.Connection); {
+	case old == nil:
+		var id [8]byte
+		if _, err := io.ReadFull(c.Rand, id[:]); err != nil {
+			return nil, false, fmt.Errorf("choosing an ID: %w", err)
+		}
+		s.ID = hex.EncodeToString(id[:])
+	case old.Ending != "":
+		return nil, false, invalid("the sync is being deleted: wait until it is gone")
+	case old.Place != s.Place || old.Mount != s.Mount || old.Path != s.Path || old.Endpoint != s.Endpoint:
+		return nil, false, invalid("the source, the destination and the names of a sync cannot change: create another one, and delete this one")
+	default:
+		s.ID = old.ID
+	}
+	lasting, err = s.authorize(c, m)
+	return s, lasting, err
+}
+
+func (s *sync) checkSettings(via connection.Connection) error {
+	s.CheckInterval = cmp.Or(s.CheckInterval, engine.Duration(time.Hour))
+	switch {
+	case s.CheckInterval < engine.Duration(time.Minute) || s.CheckInterval > engine.Duration(30*24*time.Hour):
+		return invalid("check_interval must be from 1m to 30d")
+	case len(strings.Join(s.Fields, ","))+len(strings.Join(s.Adopt, ",")) > 64<<10:
+		return invalid("fields and adopt must have at most 64 KiB together")
+	case via.Type == connection.AWS && via.Account == "":
+		return invalid("the connection %s did not work when it was written: write it again", s.Connection)
+	}
+	return destination.Check(&s.Place, via.Type)
+}
+
+// resolve finds the source's mount. An unchanged source keeps its mount, even if that has moved.
+func (s *sync) resolve(c *engine.Call, old *sync) (*mounts.Mount, error) {
+	table, err := host(c).MountsTx().Table()
+	if err != nil {
+		return nil, err
+	}
+	m, within := table.Find(strings.TrimPrefix(s.Source, "/"))
+	if old != nil && old.Source == s.Source {
+		m, within = table.ByID[old.Mount], old.Path
+	}
+	if m == nil || m.Type != "kv" || m.Row.Ending {
+		return nil, invalid("source must be in a kv mount, such as secret/app/api for one secret, or secret/app/ for a directory")
+	}
+	if _, err := engine.ParseDirectory(within, 0); err != nil {
+		return nil, err
+	}
+	s.Mount, s.Path, s.Source = m.ID, within, m.Path+within
+	if s.Name != "" && !s.single() {
+		return nil, invalid("rename is only for a single secret: use prefix")
+	}
+	return m, nil
+}
+
+func listPath(m *mounts.Mount, dir string) string {
+	if m.Options["version"] == "2" {
+		return kvapi.MetadataPath(m.Path, dir)
+	}
+	return m.Path + dir
+}
+
+// authorize makes the caller the author. Each delivery checks the permission again, for its secret.
+func (s *sync) authorize(c *engine.Call, m *mounts.Mount) (lasting bool, err error) {
+	at, verb := listPath(m, s.Path), engine.VerbList
+	if s.single() {
+		at, verb = readPath(m, s.Path), engine.VerbRead
+	}
+	if !c.Tx.(engine.Rights).May(at, verb) {
+		return false, &engine.DeniedError{Why: fmt.Sprintf("a sync reads with its author's permissions: you need %s on %s, without an approval", verb, at)}
+	}
+	if s.Author, err = c.Tx.(engine.Authors).Author(c, at, verb); err != nil {
+		return false, err
+	}
+	s.Delegation, lasting, err = host(c).Delegate()
+	return lasting, err
+}
+
+// remove takes a sync out of the index, and leaves the rest to its passes.
+func remove(c *engine.Call, q *deleteRequest) (*struct{}, error) {
+	s, err := load(c, q.Name)
+	if err != nil || s == nil {
+		return nil, err
+	}
+	if s.Ending = keepCopies; q.Remove {
+		if err := connection.CheckUse(c, s.Connection); err != nil {
+			return nil, err
+		}
+		s.Ending = removeCopies
+	}
+	return nil, cmp.Or(s.link(c, false), engine.PutJSON(c, bindingPath(s.name), s.binding), s.start(c, passOptions{}))
+}
+
+// visible reports whether the caller may know a secret's name.
+func visible(c *engine.Call, m *mounts.Mount, secret string) bool {
+	dir, _ := path.Split(secret)
+	caller := c.Tx.(engine.Sight)
+	return m != nil && (caller.Could(readPath(m, secret), engine.VerbRead) || caller.Could(listPath(m, dir), engine.VerbList))
+}
+
+const maxRows = 1000
+
+func status(c *engine.Call, q *named) (*syncapi.Status, error) {
+	s, m, err := existing(c, q.Name)
+	if err != nil {
+		return nil, err
+	}
+	p, err := s.pass(c)
+	if err != nil {
+		return nil, err
+	}
+	out := &syncapi.Status{Settings: s.Settings, Author: s.Author.Name, Removing: s.Ending != "", Checking: p.Running, Checked: p.Checked, Failure: p.Failure,
+		Counts: map[syncapi.State]int{}, Secrets: []syncapi.Secret{}}
+	if m == nil {
+		out.Failure = "the source's mount is disabled: delete the sync"
+	}
+	_, err = s.entries(c, nil, math.MaxInt, func(e *entry) error {
+		state := e.state()
+		if out.Counts[state]++; out.Counts[state] <= maxRows && visible(c, m, e.Path) {
+			row := syncapi.Secret{Path: m.Path + e.Path, State: state, Names: slices.Sorted(maps.Keys(e.Objects)), Version: e.Source.Version, Delivered: e.Delivered}
+			if state == e.Problem {
+				row.Why = e.Why
+			}
+			out.Secrets = append(out.Secrets, row)
+		}
+		return nil
+	})
+	slices.SortFunc(out.Secrets, func(a, b syncapi.Secret) int {
+		return cmp.Or(slices.Index(syncapi.States, a.State)-slices.Index(syncapi.States, b.State), cmp.Compare(a.Path, b.Path))
+	})
+	out.Secrets = out.Secrets[:min(len(out.Secrets), maxRows)]
+	return out, err
+}
+
+// Using names the syncs that use a connection.
+func Using(c *engine.Call, connection string) (names []string, err error) {
+	err = each(c, func(s *sync) error {
+		if s.Connection == connection {
+			names = append(names, s.name)
+		}
+		return nil
+	})
+	return names, err
+}
+
+// EachIssued implements issued.Lister for the system mount.
+func EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
+	return each(c, func(s *sync) error {
+		return visit(issued.Credential{Kind: issued.Sync, Path: settingsRecords.Path + "/" + s.name, Author: s.Author,
+			Manual: "it stops with its author, but its copies stay: check the destination, and write the sync again or delete it"})
+	})
+}

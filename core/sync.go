@@ -1,0 +1,94 @@
+package core
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// This file connects package secretsync to the request path.
+
+var _ interface {
+	secretsync.Host
+	kvapi.Synced
+} = (*mounted)(nil)
+
+// changed schedules the deliveries of a secret in the transaction that changes its versions.
+func (t *mounted) changed(p engine.Path, purged bool) error {
+	if t.synced != nil && slices.Equal(t.synced, p) {
+		return nil
+	}
+	t.synced = p
+	sys, err := t.system()
+	if err != nil {
+		return err
+	}
+	wakes, err := secretsync.Changed(sys, t.id, p, purged)
+	if err != nil {
+		return err
+	}
+	return t.wakeLater(sys.id, wakes)
+}
+
+func (t *mounted) Undelivered(path []string, at time.Time) ([]string, error) {
+	sys, err := t.system()
+	if err != nil {
+		return nil, err
+	}
+	return secretsync.Undelivered(sys, t.id, path, at)
+}
+
+func (t *mounted) MountsTx() *mounts.Tx { return &t.Mounts }
+
+func (t *mounted) Delegate() (delegation []byte, lasting bool, err error) {
+	d, err := (&Call{callerAccess: t.callerAccess}).Delegation()
+	if err != nil {
+		return nil, false, err
+	} else if d == nil {
+		return nil, false, &engine.InvalidError{Why: "a token with a use limit cannot do this: use another token"}
+	}
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return nil, false, err
+	}
+	login := table.ByAccessor(t.Tokens.Who.Token.Alias.GetMountAccessor())
+	delegation, err = engine.EncodeRecord(t, d)
+	return delegation, login != nil && login.Type != "token", err
+}
+
+// rejections are the reasons for which repeating a read does not help.
+var rejections = []conclavev1.Reason{conclavev1.Reason_REASON_DENIED, conclavev1.Reason_REASON_UNAUTHENTICATED, conclavev1.Reason_REASON_INVALID}
+
+func (t *mounted) ReadAs(delegation []byte) func(context.Context, string) ([]byte, error) {
+	p := t.pipeline
+	return func(ctx context.Context, path string) ([]byte, error) {
+		var d Delegation
+		if err := engine.DecodeJSON(delegation, &d); err != nil {
+			return nil, err
+		}
+		reply, err := p.ServeAs(ctx, &d, func(*txn.Tx) error { return nil }, Request{Verb: engine.VerbRead, Path: path})
+		refusal, refused := errors.AsType[*Error](err)
+		switch {
+		case err == nil && reply.Missing, refused && refusal.Reason == conclavev1.Reason_REASON_NOT_FOUND:
+			return nil, nil
+		case err == nil && reply.Data != nil:
+			return json.Marshal(reply.Data)
+		case err == nil:
+			return nil, &engine.DeniedError{Why: "the read needs an approval"}
+		case refused && slices.Contains(rejections, refusal.Reason):
+			return nil, &engine.DeniedError{Why: refusal.Message}
+		case refused:
+			return nil, &engine.OutsideError{System: "the source", Why: refusal.Message}
+		}
+		return nil, err
+	}
+}

@@ -1,0 +1,264 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/rotation"
+)
+
+// keySettings are those of a rotator whose keys a provider issues.
+type keySettings struct {
+	Connection string `json:"connection,omitempty"`
+	Account    string `json:"account,omitempty"`
+	Guided     bool   `json:"guided,omitempty"`
+	Header     string `json:"header,omitempty"`
+}
+
+func (s keySettings) issued() bool { return s.Connection != "" || s.Guided }
+
+type keyChanges struct {
+	Connection *engine.Text `json:"connection" doc:"rotate an API key through this connection: aws, gitlab or webhook"`
+	Account    *engine.Text `json:"account" doc:"gitlab: project:PATH or group:PATH, if the token is not a personal one; webhook: sent to the service"`
+	Guided     *engine.Bool `json:"guided" doc:"rotate an API key that a person creates and deletes; url tests it"`
+	Header     *engine.Text `json:"header" doc:"guided: the header that carries the key; by default Authorization: Bearer {{FIELD}}"`
+}
+
+func (q keyChanges) apply(s *keySettings) {
+	engine.Set((*engine.Text)(&s.Connection), q.Connection)
+	engine.Set((*engine.Text)(&s.Account), q.Account)
+	engine.Set((*engine.Bool)(&s.Guided), q.Guided)
+	engine.Set((*engine.Text)(&s.Header), q.Header)
+}
+
+func invalidRotator(format string, args ...any) error {
+	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
+}
+
+// setUpKey checks the changed settings of a rotator, and makes the key in the secret the current one.
+func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
+	r := t.by
+	switch {
+	case r.Username != "" || r.Password != "" || r.PasswordPolicy != "" || bool(r.InPlace):
+		return invalidRotator("username, password, password_policy and in_place are for passwords, not for keys that a provider issues")
+	case r.Guided && (r.Connection != "" || r.Account != ""), !r.Guided && (r.URL != "" || r.Authority != "" || r.Header != ""):
+		return invalidRotator("set either connection and account, or guided with url, header and tls_ca")
+	case len(r.Account) > 1024 || len(r.Fields) > 16:
+		return invalidRotator("account or fields is too long")
+	case r.keySettings == before.keySettings && slices.Equal(r.Fields, before.Fields) && r.URL == before.URL && r.Authority == before.Authority:
+		return nil
+	case (t.state.Intent != nil || t.state.Next != nil || t.state.Previous != nil) && (!r.Guided || !slices.Equal(r.Fields, before.Fields)):
+		return invalidRotator("a rotation is in progress: change the rotator when the previous key is gone")
+	}
+	kind := ""
+	if !r.Guided {
+		if err := connection.CheckUse(c, r.Connection); err != nil {
+			return err
+		}
+		client, err := connection.Open(c, r.Connection)
+		if err != nil {
+			return err
+		}
+		kind = client.Type
+	}
+	values, err := t.chooseFields(c, kind)
+	if err != nil {
+		return err
+	}
+	if r.Guided {
+		r.Header = cmp.Or(r.Header, "Authorization: Bearer {{"+r.Fields[0]+"}}")
+		if err := t.probe().Check(r.Fields); err != nil {
+			return err
+		}
+	}
+	adopted, err := t.adopt(c, values)
+	t.state.Current, r.Account = &adopted.key, adopted.account
+	return err
+}
+
+// usualFields are the names under which keys are stored.
+var usualFields = map[bool][]engine.Strings{
+	true: {{"access_key_id", "secret_access_key"}, {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"}, {"aws_access_key_id", "aws_secret_access_key"},
+		{"access_key", "secret_key"}},
+	false: {{"token"}, {"api_key"}, {"key"}},
+}
+
+// chooseFields finds the key's fields if the rotator names none, and returns their values.
+func (t *rotated) chooseFields(c *engine.Call, kind connection.Type) (keys.Key, error) {
+	all, _, err := t.stored(c)
+	if err != nil {
+		return nil, err
+	}
+	complete := func(names engine.Strings) bool {
+		return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return all[name].GetText() == "" || name[0] < ' ' })
+	}
+	usual := usualFields[kind == connection.AWS]
+	if i := slices.IndexFunc(usual, complete); len(t.by.Fields) == 0 && i >= 0 {
+		t.by.Fields = usual[i]
+	} else if len(t.by.Fields) == 0 && len(all) == 1 {
+		t.by.Fields = slices.Collect(maps.Keys(all))
+	}
+	switch n := len(t.by.Fields); {
+	case kind == connection.AWS && (n != 2 || !complete(t.by.Fields)):
+		return nil, invalidRotator("fields must name two fields of the secret: that with the access key's ID, then that with its secret")
+	case !complete(t.by.Fields) || kind == connection.GitLab && n != 1:
+		return nil, invalidRotator("fields must name the field of the secret that has the key")
+	}
+	_, values, err := t.stored(c)
+	return values, err
+}
+
+// provider returns the provider of a rotator with a connection.
+func (t *rotated) provider(c *engine.Call) (keys.Provider, *connection.Client, error) {
+	client, err := connection.Open(c, t.by.Connection)
+	if err != nil {
+		return nil, nil, err
+	}
+	switch r := t.by; {
+	case client.Type == connection.AWS && len(r.Fields) == 2:
+		return keys.AWS{Client: client, User: r.Account, IDField: r.Fields[0], SecretField: r.Fields[1]}, client, nil
+	case client.Type == connection.GitLab:
+		p := keys.GitLab{Client: client, Account: r.Account, Field: r.Fields[0]}
+		if t.state.Current != nil {
+			p.Current = keys.ID(*t.state.Current)
+		}
+		return p, client, nil
+	case client.Type == connection.Webhook:
+		return keys.Webhook{Client: client, Account: r.Account, Fields: r.Fields}, client, nil
+	}
+	return nil, nil, invalidRotator("a connection of type %s cannot issue this key: use one of type aws, gitlab or webhook, or a guided rotation", client.Type)
+}
+
+type adoption struct {
+	key     keys.Key
+	account string
+}
+
+// adopt checks that the rotator can manage a key.
+func (t *rotated) adopt(c *engine.Call, values keys.Key) (adoption, error) {
+	if t.by.Guided {
+		return adoption{key: values}, t.probeKey(c, values, "the key in the secret")
+	}
+	provider, client, err := t.provider(c)
+	if err != nil {
+		return adoption{}, err
+	}
+	for _, value := range values {
+		if _, own := client.Credential(); value == own {
+			return adoption{}, invalidRotator("the connection %s uses this key itself, and would stop working: give it a key of its own", t.by.Connection)
+		}
+	}
+	type question struct {
+		connection.Connection
+		account string
+		values  keys.Key
+	}
+	return engine.Ask(c, question{client.Connection, t.by.Account, values}, func(ctx context.Context, _ question) (a adoption, err error) {
+		a.key, a.account, err = provider.Adopt(ctx, values)
+		return a, err
+	})
+}
+
+// adoptWrittenKey runs before a rotation begins. If somebody has written another valid key of the account into the secret, consumers
+// use that one. So it becomes the current key, and the one that it has replaced is retired first. Anything else is overwritten.
+func (t *rotated) adoptWrittenKey(c *engine.Call) error {
+	s := t.state
+	if s.Intent != nil || s.Next != nil || s.Previous != nil || c.Now().Before(s.Due) {
+		return nil
+	}
+	_, values, err := t.stored(c)
+	if err != nil || maps.Equal(values, keys.Values(*s.Current)) {
+		return err
+	}
+	adopted, err := t.adopt(c, values)
+	if errors.Is(err, keys.ErrInvalid) || errors.As(err, new(*engine.InvalidError)) || err == nil && adopted.account != t.by.Account {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	head, err := existing(c, t.path)
+	if err != nil {
+		return err
+	}
+	s.Previous, s.Current, s.Until = s.Current, &adopted.key, head.Updated.Add(time.Duration(t.by.Grace))
+	s.Number++
+	if t.by.Guided { // that was the rotation
+		s.Since = c.Now()
+		if s.Due, err = t.by.Next(s.Since, s.Since, c.Rand); err != nil {
+			return err
+		}
+	}
+	for _, at := range []time.Time{s.Until, s.Due} {
+		wake := wakeFor(t.path)
+		wake.In = at.Sub(c.Now())
+		c.Wake(wake)
+	}
+	return nil
+}
+
+// keyTarget is the rotation.Target of a rotator with a connection.
+type keyTarget struct {
+	keys.Steps
+	*rotated
+	connection connection.Connection
+}
+
+func (t *rotated) keyTarget(c *engine.Call) (rotation.Target[passwords], error) {
+	provider, client, err := t.provider(c)
+	if err != nil {
+		return nil, err
+	}
+	return &keyTarget{keys.Steps{Provider: provider}, t, client.Connection}, nil
+}
+
+var _ interface {
+	rotation.Issuer[passwords]
+	rotation.Synced
+} = (*keyTarget)(nil)
+
+// Overlaps implements rotation.Target.
+func (t *keyTarget) Overlaps() bool { return true }
+
+// Promoted implements rotation.Target.
+func (t *keyTarget) Promoted(c *engine.Call, next passwords) error {
+	_, err := t.replace(c, keys.Values(next))
+	return err
+}
+
+// Terms implements rotation.Target.
+func (t *keyTarget) Terms(*engine.Call) (string, error) {
+	terms, err := engine.EncodeJSON(struct {
+		Rotator    keySettings
+		Connection connection.Connection
+	}{t.by.keySettings, t.connection})
+	return string(terms), err
+}
+
+// Revoke implements rotation.Target. It keeps a key that somebody has written back into the secret, because consumers use it.
+func (t *keyTarget) Revoke(c *engine.Call, previous passwords, current *passwords) (rotation.Act, error) {
+	if back, err := t.has(c, previous); err != nil || back {
+		return awaitCurrentKey, err
+	}
+	return t.Steps.Revoke(c, previous, current)
+}
+
+// has reports whether the secret's current version has a key.
+func (t *rotated) has(c *engine.Call, key keys.Key) (bool, error) {
+	_, values, err := t.stored(c)
+	if errors.As(err, new(*engine.NotFoundError)) || errors.As(err, new(*engine.GoneError)) {
+		return false, nil
+	}
+	return maps.Equal(values, keys.Values(key)), err
+}
+
+func awaitCurrentKey(context.Context) error {
+	return &rotation.Waiting{Person: true, For: "a person to write the current key back: the secret has the previous one again"}
+}

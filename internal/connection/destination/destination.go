@@ -1,0 +1,88 @@
+// Package destination reads and writes the secrets of other platforms, for sync. It decides nothing: package secretsync does.
+//
+// Start at Open.
+package destination
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+)
+
+// An Object is a secret or variable at a destination. One with several fields has a JSON object of strings as its value.
+type Object struct {
+	Name  string
+	Value engine.Secret
+}
+
+// Digest identifies a value.
+func Digest(value engine.Secret) string {
+	sum := sha256.Sum256([]byte(value))
+	return hex.EncodeToString(sum[:16])
+}
+
+// A Remote is what a destination has under a name.
+type Remote struct {
+	Exists bool
+	// Owner is the Stamp.Owner that it was created with. A destination that cannot store that sets Created instead.
+	Owner, Created string
+	// Revision changes with the value. If the destination returns values, it is their Digest.
+	Revision string
+	// Trashed means that it is deleted, but still occupies its name.
+	Trashed bool
+	version string // for a conditional write
+}
+
+// A Stamp goes with each change.
+type Stamp struct {
+	Owner    string // identifies the sync
+	Sequence int64  // grows with each change of a name
+}
+
+// A Driver is one destination. Its errors are engine.OutsideErrors.
+type Driver interface {
+	Get(ctx context.Context, name string) (Remote, error)
+	// Put creates or replaces an object. was is the result of Get. Where the API allows it, Put fails if that is outdated.
+	Put(ctx context.Context, o Object, was Remote, s Stamp) (Remote, error)
+	// Delete is like Put, and succeeds if the object is already gone.
+	Delete(ctx context.Context, name string, was Remote, s Stamp) error
+}
+
+// Open returns the driver of a place that Check has accepted.
+func Open(p syncapi.Place, c *connection.Client) Driver { return kinds[p.Destination].open(p, c) }
+
+// Check fills in the default destination, and returns an engine.InvalidError if a place does not fit its connection.
+func Check(p *syncapi.Place, via connection.Type) error {
+	if p.Destination == "" {
+		p.Destination = strings.Replace(via, connection.AWS, "aws-sm", 1)
+	}
+	k, known := kinds[p.Destination]
+	switch {
+	case !known:
+		return invalid("destination must be aws-sm, aws-ssm, kubernetes, github, gitlab or webhook")
+	case k.connection != via:
+		return invalid("the destination %s needs a connection of type %s, and %s has the type %s", p.Destination, k.connection, p.Connection, via)
+	case k.target == nil && p.Target != "":
+		return invalid("the destination %s has no target", p.Destination)
+	case k.target != nil && !k.target.MatchString(p.Target):
+		return invalid("target must be %s", k.targetIs)
+	case p.Environment != "" && via != connection.GitHub && via != connection.GitLab, p.KMSKey != "" && via != connection.AWS,
+		p.Unprotected && via != connection.GitLab:
+		return invalid("environment is only for github and gitlab, kms_key_id only for aws, and unprotected only for gitlab")
+	case len(p.Target)+len(p.Environment)+len(p.Prefix)+len(p.Name)+len(p.KMSKey) > 2048:
+		return invalid("target, environment, prefix, rename and kms_key_id must have at most 2048 bytes together")
+	case strings.ContainsAny(p.Environment, "?#%\x00") || strings.Contains(p.Environment, ".."):
+		return invalid("environment has a character that names of environments cannot have")
+	}
+	return nil
+}
+
+func invalid(format string, args ...any) error {
+	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
+}

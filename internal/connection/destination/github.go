@@ -1,0 +1,121 @@
+package destination
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/google/go-github/v88/github"
+	"golang.org/x/crypto/nacl/box"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+)
+
+// gitHub has the Actions secrets of a repository or of an environment. It returns neither values nor labels, only times.
+type gitHub struct {
+	*connection.Client
+	owner, repository, environment string
+
+	mu  sync.Mutex // guards the fields below, which connect sets
+	api *github.Client
+	id  int // of the repository, for an environment
+	key *github.PublicKey
+}
+
+func openGitHub(p syncapi.Place, c *connection.Client) Driver {
+	owner, repository, _ := strings.Cut(p.Target, "/")
+	return &gitHub{Client: c, owner: owner, repository: repository, environment: url.PathEscape(p.Environment)}
+}
+
+// connect fetches the public key. That also shows that the repository is accessible, so that a later 404 is about a secret.
+func (d *gitHub) connect(ctx context.Context) (err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.key != nil {
+		return nil
+	}
+	if d.api, err = d.GitHub(); err != nil {
+		return err
+	}
+	var repository *github.Repository
+	if d.environment == "" {
+		d.key, _, err = d.api.Actions.GetRepoPublicKey(ctx, d.owner, d.repository)
+	} else if repository, _, err = d.api.Repositories.Get(ctx, d.owner, d.repository); err == nil {
+		d.id = int(repository.GetID())
+		d.key, _, err = d.api.Actions.GetEnvPublicKey(ctx, d.id, d.environment)
+	}
+	return d.Explain(ctx, "reading the public key of "+d.owner+"/"+d.repository, err)
+}
+
+func notFound(err error) bool {
+	status, _ := connection.Status(err)
+	return status == http.StatusNotFound
+}
+
+func (d *gitHub) Get(ctx context.Context, name string) (_ Remote, err error) {
+	if err := d.connect(ctx); err != nil {
+		return Remote{}, err
+	}
+	var secret *github.Secret
+	if d.environment == "" {
+		secret, _, err = d.api.Actions.GetRepoSecret(ctx, d.owner, d.repository, name)
+	} else {
+		secret, _, err = d.api.Actions.GetEnvSecret(ctx, d.id, d.environment, name)
+	}
+	if notFound(err) {
+		return Remote{}, nil
+	} else if err != nil {
+		return Remote{}, d.Explain(ctx, "reading the secret", err)
+	}
+	return Remote{Exists: true, Created: secret.CreatedAt.UTC().Format(time.RFC3339), Revision: secret.UpdatedAt.UTC().Format(time.RFC3339)}, nil
+}
+
+func (d *gitHub) Put(ctx context.Context, o Object, was Remote, _ Stamp) (Remote, error) {
+	if err := d.connect(ctx); err != nil {
+		return was, err
+	}
+	key, err := base64.StdEncoding.DecodeString(d.key.GetKey())
+	if err != nil || len(key) != 32 {
+		return was, &engine.OutsideError{System: "GitHub", Why: "its public key is malformed"}
+	}
+	sealed, err := box.SealAnonymous(nil, []byte(o.Value), (*[32]byte)(key), rand.Reader)
+	if err != nil {
+		return was, err
+	}
+	secret := &github.EncryptedSecret{Name: o.Name, KeyID: d.key.GetKeyID(), EncryptedValue: base64.StdEncoding.EncodeToString(sealed)}
+	if d.environment == "" {
+		_, err = d.api.Actions.CreateOrUpdateRepoSecret(ctx, d.owner, d.repository, secret)
+	} else {
+		_, err = d.api.Actions.CreateOrUpdateEnvSecret(ctx, d.id, d.environment, secret)
+	}
+	if err != nil {
+		return was, d.Explain(ctx, "writing the secret", err)
+	}
+	now, err := d.Get(ctx, o.Name)
+	if err != nil || !now.Exists { // not Refused, because the write has happened
+		return was, &engine.OutsideError{System: "GitHub", Why: "the secret was written, but could not be read back", Cause: err}
+	}
+	return now, nil
+}
+
+func (d *gitHub) Delete(ctx context.Context, name string, _ Remote, _ Stamp) (err error) {
+	if err := d.connect(ctx); err != nil {
+		return err
+	}
+	if d.environment == "" {
+		_, err = d.api.Actions.DeleteRepoSecret(ctx, d.owner, d.repository, name)
+	} else {
+		_, err = d.api.Actions.DeleteEnvSecret(ctx, d.id, d.environment, name)
+	}
+	if notFound(err) {
+		return nil
+	}
+	return d.Explain(ctx, "deleting the secret", err)
+}

@@ -1,0 +1,107 @@
+// Package syncapi has the requests and responses of sys/syncs, for the server and its clients.
+package syncapi
+
+import (
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Path is where the syncs are.
+const Path = "sys/syncs"
+
+// A Place says where a sync writes, and under which names. It cannot change.
+type Place struct {
+	Connection  string `json:"connection" doc:"name of the connection"`
+	Destination string `json:"destination" doc:"aws-sm, aws-ssm, kubernetes, github, gitlab or webhook; by default the first that fits the connection"`
+	Target      string `json:"target" doc:"kubernetes: the namespace; github: OWNER/REPOSITORY; gitlab: the project's path"`
+	Environment string `json:"environment" doc:"github: an environment of the repository; gitlab: the environment scope"`
+	Prefix      string `json:"prefix" doc:"text that precedes each name at the destination"`
+	Name        string `json:"rename" doc:"for a single secret: its name at the destination"`
+	KMSKey      string `json:"kms_key_id" doc:"aws: the KMS key that encrypts new secrets"`
+	Unprotected bool   `json:"unprotected" doc:"gitlab: new variables are also available on unprotected branches"`
+}
+
+// String describes a place for people.
+func (p Place) String() string {
+	return strings.Join(strings.Fields(p.Destination+" "+p.Target+" "+p.Environment), " ") + " (" + p.Connection + ")"
+}
+
+// Settings are what the author of a sync writes.
+type Settings struct {
+	Source string `json:"source" doc:"a kv secret with its mount, or a directory with a trailing slash"`
+	Place
+	Fields        engine.Strings  `json:"fields" doc:"deliver only these fields"`
+	Adopt         engine.Strings  `json:"adopt" doc:"existing names at the destination that the sync may overwrite; it never deletes them"`
+	KeepDeleted   bool            `json:"keep_deleted" doc:"keep a copy when its secret or field is deleted"`
+	Paused        bool            `json:"paused" doc:"deliver nothing for now"`
+	CheckInterval engine.Duration `json:"check_interval" doc:"how often the destination is checked for drift; default 1h"`
+}
+
+// A State is that of one secret in a sync.
+type State string
+
+// The states, from the most urgent.
+const (
+	Blocked State = "blocked" // a person must act
+	Drifted State = "drifted" // somebody else has changed or deleted the copy
+	Failing State = "failing" // the destination fails, and the delivery is retried
+	Pending State = "pending"
+	Kept    State = "kept" // the secret is deleted, and its copy stays
+	Synced  State = "synced"
+)
+
+// States lists the states, from the most urgent.
+var States = []State{Blocked, Drifted, Failing, Pending, Kept, Synced}
+
+// A Secret is the state of one secret.
+type Secret struct {
+	Path      string    `json:"path"`
+	State     State     `json:"state"`
+	Why       string    `json:"why,omitempty"`
+	Names     []string  `json:"names" doc:"at the destination"`
+	Version   uint64    `json:"version,omitempty" doc:"the last version that was delivered"`
+	Delivered time.Time `json:"delivered,omitzero" doc:"when the destination was last written"`
+}
+
+// Status is the response of sys/syncs/NAME/status.
+type Status struct {
+	Settings
+	Author   string        `json:"author" doc:"whose permissions it reads with"`
+	Removing bool          `json:"removing,omitempty" doc:"it is being deleted"`
+	Checking bool          `json:"checking" doc:"it is comparing the source with the destination"`
+	Checked  time.Time     `json:"last_check,omitzero"`
+	Failure  string        `json:"failure,omitempty" doc:"why the comparison fails"`
+	Counts   map[State]int `json:"counts" doc:"secrets by state"`
+	Secrets  []Secret      `json:"secrets" doc:"up to 1000 that the caller may see, the most urgent first"`
+}
+
+// An Action is what a sync would do with a name.
+type Action string
+
+// The actions.
+const (
+	Create    Action = "create"
+	Update    Action = "update"
+	Delete    Action = "delete"
+	Unchanged Action = "unchanged"
+	Foreign   Action = "foreign" // the name exists, and the sync has neither created nor adopted it
+	Refuse    Action = "blocked"
+)
+
+// A Step is a row of a Plan.
+type Step struct {
+	Path   string `json:"path"`
+	Name   string `json:"name,omitempty"`
+	Action Action `json:"action"`
+	Why    string `json:"why,omitempty"`
+}
+
+// A Plan is one page of the response of sys/syncs/NAME/plan.
+type Plan struct {
+	Place  Place  `json:"place"`
+	Steps  []Step `json:"steps"`
+	Hidden int    `json:"hidden,omitempty" doc:"how many secrets the caller may neither read nor list"`
+	Next   string `json:"next,omitempty" doc:"send it as after, for the next page"`
+}
