@@ -32,6 +32,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/scancmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/servercmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/setupcmd"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/synccmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/tokencmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/uicmd"
 	"github.com/conclave-secrets/conclave/core/mounts"
@@ -80,6 +81,8 @@ func commands(inv *cli.Invocation) *cobra.Command {
 		projectcmd.RoleCommand(inv),
 		leasecmd.Command(inv),
 		rotationcmd.Command(inv),
+		synccmd.Command(inv),
+		synccmd.ConnectionCommand(inv),
 		quotacmd.Command(inv),
 		auditcmd.Command(inv),
 		insightcmd.Command(inv),

@@ -2,6 +2,8 @@
 package syncapi
 
 import (
+	"cmp"
+	"fmt"
 	"strings"
 	"time"
 
@@ -75,6 +77,25 @@ type Status struct {
 	Failure  string        `json:"failure,omitempty" doc:"why the comparison fails"`
 	Counts   map[State]int `json:"counts" doc:"secrets by state"`
 	Secrets  []Secret      `json:"secrets" doc:"up to 1000 that the caller may see, the most urgent first"`
+}
+
+// Summary describes a sync's state in a few words.
+func (s *Status) Summary() string {
+	var parts []string
+	for _, flag := range []struct {
+		set  bool
+		text string
+	}{{s.Removing, "being deleted"}, {s.Paused, "paused"}, {s.Failure != "", "its check fails (" + s.Failure + ")"}} {
+		if flag.set {
+			parts = append(parts, flag.text)
+		}
+	}
+	for _, state := range States {
+		if n := s.Counts[state]; n > 0 {
+			parts = append(parts, fmt.Sprint(n, " ", state))
+		}
+	}
+	return cmp.Or(strings.Join(parts, ", "), "no secrets")
 }
 
 // An Action is what a sync would do with a name.

@@ -2,8 +2,10 @@
 package rotationcmd
 
 import (
+	"cmp"
 	"context"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,12 +22,12 @@ import (
 // Command is "conclave rotation".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("rotation", "Show and start credential rotations",
-		`Show and start rotations of static database roles or, with --mount secret, of passwords in
-kv secrets.
+		`Show and start rotations of static database roles or, with --mount secret, of passwords and
+API keys in kv secrets.
 
 A rotation generates a new credential, installs it and verifies it by logging in. Only then
 do clients receive it. The previous one stays valid for a grace period.`,
-		rotationStatus(inv), rotationRotate(inv))
+		rotationStatus(inv), rotationRotate(inv), rotationSetup(inv), rotationSupply(inv), rotationStop(inv))
 }
 
 // A rotationRow is a rotation, as displayed.
@@ -43,6 +45,20 @@ type rotationRow struct {
 	Author      string `json:"author,omitempty"`
 	AuthorState string `json:"author_state,omitempty"`
 	Advice      string `json:"advice,omitempty"`
+	// What the next step waits for, and whether that is up to a person.
+	Waits  string `json:"waits_for,omitempty"`
+	Person bool   `json:"needs_person,omitempty"`
+	// For a secret's rotator: the syncs that lack the current version, and when the previous credential is revoked in any case.
+	Undelivered []string  `json:"late_destinations,omitempty"`
+	Deadline    time.Time `json:"previous_deadline,omitzero"`
+}
+
+// reason says why a rotation is not finished.
+func (r rotationRow) reason() string {
+	if r.Failure == "" && r.Waits != "" {
+		return "it waits for " + r.Waits
+	}
+	return cmp.Or(r.Failure, "it is at the step "+r.Step)
 }
 
 func rotationStatus(inv *cli.Invocation) *cobra.Command {
@@ -95,13 +111,16 @@ func renderRotations(inv *cli.Invocation, rows []rotationRow) error {
 		show.Row(out, "NAME", "STEP", "LAST", "NEXT", "PREVIOUS UNTIL", "LATE", "FAILURE")
 		for _, r := range rows {
 			show.Row(out, r.Name, r.Step, show.ShortStamp(r.Rotated), show.ShortStamp(r.Next), show.ShortStamp(r.Previous),
-				show.Cell(strings.Join(r.Late, " ")), show.Cell(r.Failure))
+				show.Cell(strings.Join(slices.Concat(r.Late, r.Undelivered), " ")), show.Cell(r.Failure))
 		}
 	})
 	if err != nil || inv.Format != show.FormatTable { // the other formats include the advice
 		return err
 	}
 	for _, r := range rows {
+		if r.Waits != "" {
+			show.Tell(inv.Err, "note", r.Name+" waits for "+r.Waits)
+		}
 		if r.Advice != "" {
 			show.Tell(inv.Err, "warning", r.Name+": "+r.Advice)
 		}
@@ -125,8 +144,13 @@ func rotationRotate(inv *cli.Invocation) *cobra.Command {
   conclave rotation rotate billing --now
   conclave rotation rotate app/api --mount secret`,
 		Done: "rotated {NAME}", Offer: mount.Completing(inv, "rotation"),
-		Fields: []row.Field{{Flag: "now", Default: false, Always: true, Help: "revoke the current credential without a grace period, because it has leaked"}},
+		Fields: []row.Field{{Flag: "now", Default: false, Always: true, Help: "revoke the current credential without a grace period, because it has leaked"},
+			{Flag: "end-grace", Default: false, Help: "do not rotate, but revoke the previous credential now"}},
 		Prepare: func(r *row.Request) error {
+			if row.Value[bool](r, "end_grace") && !row.Value[bool](r, "now") {
+				r.Done = r.Args[0] + " has no previous credential any more"
+				return inv.Confirm(yes, "locks out every client that still uses the previous credential of "+r.Args[0])
+			}
 			if !row.Value[bool](r, "now") {
 				return nil
 			}
@@ -138,7 +162,7 @@ func rotationRotate(inv *cli.Invocation) *cobra.Command {
 				return nil, err
 			}
 			r.Path = mount.In(RotatePaths[about.MountType], r.Args[0])
-			return row.Write(ctx, p, r)
+			return rotate(ctx, p, r, &mount)
 		},
 	}.For(inv)
 	mount.Add(cmd, "database")
