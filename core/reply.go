@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/factors"
@@ -52,7 +53,7 @@ type Auth struct {
 func (t *tx) serve(call *engine.Call, m *mounts.Mount, match engine.Match, in any, q *Request) (reply, error) {
 	answer, err := serveByRules(t, call, m, match, in, q)
 	if err != nil {
-		return reply{}, cmp.Or(t.checkExternalCall(m, err), err)
+		return reply{}, cmp.Or(t.checkExternalCall(m, q.Path, err), err)
 	}
 	if len(answer.Before) > 0 {
 		if err := leases.OwnsOutside(t.View); err != nil {
@@ -161,10 +162,12 @@ func (t *tx) warnOfRemainingTokens(warnings []string, m *mounts.Mount, names []s
 }
 
 // checkExternalCall returns an error if err requests a call to an external system and the cluster is a copy, which must not touch
-// such systems. Routes of sys/ check that themselves, because a rekey calls only other members and must work on a copy.
-func (t *tx) checkExternalCall(m *mounts.Mount, err error) error {
+// such systems. Other routes of sys/ than those of connections and syncs check that themselves, because a rekey calls only other
+// members and must work on a copy.
+func (t *tx) checkExternalCall(m *mounts.Mount, path string, err error) error {
 	var question *engine.Question
-	if !errors.As(err, &question) || !question.Outside || m.Path == mounts.SystemPath {
+	connects := strings.HasPrefix(path, "sys/connections/") || strings.HasPrefix(path, "sys/syncs/")
+	if !errors.As(err, &question) || !question.Outside || m.Path == mounts.SystemPath && !connects {
 		return nil
 	}
 	return leases.OwnsOutside(t.View)

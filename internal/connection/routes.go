@@ -21,14 +21,14 @@ type named struct {
 func Routes(users func(c *engine.Call, name string) ([]string, error)) []engine.Route {
 	records := Records
 	records.Check = checkWrite
-	return records.Routes(
+	return append(records.Routes(
 		engine.OnDelete(records, "Remove a connection", func(c *engine.Call, _ *named, name string, _ *Connection) error {
 			names, err := users(c, name)
 			if err == nil && len(names) > 0 {
 				err = invalid("these syncs use the connection: %.500s: delete them first", strings.Join(names, ", "))
 			}
 			return err
-		}),
+		})),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: Records.Path + "/{name}/use", Summary: "Test a connection",
 			Description: "The capability update on this path also allows using the connection in syncs, rotators, scans and mounts."}, test))
 }

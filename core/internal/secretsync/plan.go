@@ -62,10 +62,11 @@ func plan(c *engine.Call, name string, apply func(*planRequest)) (*syncapi.Plan,
 		return nil, err
 	}
 	type question string
-	if rows, err = engine.Ask(c, question(name), func(ctx context.Context, _ question) ([]planRow, error) { return rows, x.fetchAll(ctx, rows) }); err != nil {
+	fetched, err := engine.Ask(c, question(name), func(ctx context.Context, _ question) ([]planRow, error) { return rows, x.fetchAll(ctx, rows) })
+	if err != nil {
 		return nil, err
 	}
-	for _, row := range rows {
+	for _, row := range fetched {
 		steps, err := x.steps(c, row)
 		if err != nil {
 			return nil, err

@@ -40,7 +40,7 @@ type runRequest struct {
 func Routes() []engine.Route {
 	records, one := settingsRecords, settingsRecords.Path+"/{name}"
 	records.Check = write
-	return records.Routes(
+	return append(records.Routes(
 		engine.OnRead(records, "Read a sync", func(c *engine.Call, name string, _ *syncapi.Settings) (*syncapi.Settings, error) {
 			s, _, err := existing(c, name)
 			if err != nil {
@@ -48,7 +48,7 @@ func Routes() []engine.Route {
 			}
 			return &s.Settings, nil
 		}),
-		engine.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: one, Writes: true, Summary: "Delete a sync, in the background"}, remove),
+		engine.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: one, Writes: true, Summary: "Delete a sync, in the background"}, remove)),
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: one + "/status", Summary: "Show the state of a sync's secrets"}, status),
 		engine.OnFields(engine.Route{Verb: engine.VerbWrite, Path: one + "/plan", Summary: "Show what a sync would do with these settings"}, plan),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one + "/run", Writes: true, Summary: "Check a sync now, and retry blocked secrets"},

@@ -1,0 +1,67 @@
+package testprovider
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"net/http"
+	"testing"
+	"time"
+
+	"golang.org/x/crypto/nacl/box"
+)
+
+// serveGitHub has the repository acme/shop. The names of its environments' secrets begin with the environment and a slash.
+func (s *Service) serveGitHub(t testing.TB, mux *http.ServeMux) {
+	public, private, err := box.GenerateKey(rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	handle := func(method, path string, serve func(w http.ResponseWriter, r *http.Request, name string)) {
+		mux.HandleFunc(method+" /github"+path, func(w http.ResponseWriter, r *http.Request) {
+			if name := r.PathValue("name"); r.Header.Get("Authorization") != "Bearer "+Admin {
+				fail(w, http.StatusUnauthorized)
+			} else if environment := r.PathValue("environment"); environment != "" {
+				serve(w, r, environment+"/"+name)
+			} else {
+				serve(w, r, name)
+			}
+		})
+	}
+	handle("GET", "/user", func(w http.ResponseWriter, _ *http.Request, _ string) {
+		respond(w, http.StatusOK, object{"login": "deploy"})
+	})
+	handle("GET", "/repos/acme/shop", func(w http.ResponseWriter, _ *http.Request, _ string) { respond(w, http.StatusOK, object{"id": 7}) })
+	for _, dir := range []string{"/repos/acme/shop/actions/secrets/", "/repositories/7/environments/{environment}/secrets/"} {
+		handle("GET", dir+"public-key", func(w http.ResponseWriter, _ *http.Request, _ string) {
+			respond(w, http.StatusOK, object{"key_id": "k1", "key": public[:]})
+		})
+		handle("GET", dir+"{name}", func(w http.ResponseWriter, _ *http.Request, name string) {
+			if x := s.Secrets[name]; x == nil {
+				fail(w, http.StatusNotFound)
+			} else {
+				respond(w, http.StatusOK, object{"name": name, "created_at": x.Created.Format(time.RFC3339), "updated_at": x.Updated.Format(time.RFC3339)})
+			}
+		})
+		handle("PUT", dir+"{name}", func(w http.ResponseWriter, r *http.Request, name string) {
+			var q struct {
+				Key   string `json:"key_id"`
+				Value []byte `json:"encrypted_value"`
+			}
+			err := json.NewDecoder(r.Body).Decode(&q)
+			if value, ok := box.OpenAnonymous(nil, q.Value, public, private); err != nil || !ok || q.Key != "k1" {
+				fail(w, http.StatusUnprocessableEntity)
+			} else {
+				s.write(name, &Secret{Value: string(value)})
+				w.WriteHeader(http.StatusNoContent)
+			}
+		})
+		handle("DELETE", dir+"{name}", func(w http.ResponseWriter, _ *http.Request, name string) {
+			if s.Secrets[name] == nil {
+				fail(w, http.StatusNotFound)
+			} else {
+				s.write(name, nil)
+				w.WriteHeader(http.StatusNoContent)
+			}
+		})
+	}
+}

@@ -1,0 +1,216 @@
+// Package testprovider has stand-ins for services that issue API keys and store secrets: GitHub, GitLab, a user's webhook, a service
+// without a key API, and IAM's access keys on a fake clock. They follow the services' API documents, and share one state. Start at New.
+package testprovider
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// Admin is the credential that manages keys and secrets: a token, a password, or an access key's ID.
+const Admin = "Admin0cAnArY"
+
+// A Key is an API key that is valid.
+type Key struct {
+	ID, Secret, Label string
+	Created           time.Time
+	Used              bool
+}
+
+// A Secret is a secret or variable.
+type Secret struct {
+	Value, Owner, Revision string
+	Created, Updated       time.Time
+}
+
+// Service serves all APIs at URL.
+type Service struct {
+	URL string
+	// Intercept, if set, gets each request instead of serve.
+	Intercept atomic.Pointer[func(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc)]
+	// Writes counts the changes of secrets.
+	Writes atomic.Int64
+
+	mu sync.Mutex
+	// The fields below may be changed in Change.
+	Keys    []*Key
+	Secrets map[string]*Secret
+	// Lag is how long it takes until a new key works, and until a deleted one does not.
+	Lag time.Duration
+	// OnWrite is called before a secret changes. old or next is nil if it is created or deleted.
+	OnWrite func(name string, old, next *Secret)
+
+	now     func() time.Time
+	serial  int
+	deleted map[*Key]time.Time
+}
+
+// New starts a service, until the test ends.
+func New(t testing.TB, now func() time.Time) *Service {
+	s := &Service{Secrets: map[string]*Secret{}, now: now, deleted: map[*Key]time.Time{}}
+	mux := http.NewServeMux()
+	s.serveGitHub(t, mux)
+	s.serveGitLab(mux)
+	mux.HandleFunc("POST /hook", s.serveHook)
+	mux.HandleFunc("POST /iam", s.serveIAM)
+	mux.HandleFunc("POST /iam/", s.serveIAM)
+	mux.HandleFunc("GET /balance", func(w http.ResponseWriter, r *http.Request) {
+		if s.use(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")) == nil {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	})
+	serve := func(w http.ResponseWriter, r *http.Request) { s.Change(func() { mux.ServeHTTP(w, r) }) }
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if intercept := s.Intercept.Load(); intercept != nil {
+			(*intercept)(w, r, serve)
+		} else {
+			serve(w, r)
+		}
+	}))
+	t.Cleanup(server.Close)
+	s.URL = server.URL
+	return s
+}
+
+// Connection returns the body of a connection of a type.
+func (s *Service) Connection(kind string) string {
+	return fmt.Sprintf(map[string]string{
+		"aws":     `{"type": "aws", "url": "%s/iam", "region": "us-east-1", "access_key_id": %q, "secret_access_key": "Secret0cAnArY"}`,
+		"github":  `{"type": "github", "url": "%s/github", "token": %q}`,
+		"gitlab":  `{"type": "gitlab", "url": "%s", "token": %q}`,
+		"webhook": `{"type": "webhook", "url": "%s/hook", "username": "conclave", "password": %q}`,
+	}[kind], s.URL, Admin)
+}
+
+// Change runs a function while no request is served.
+func (s *Service) Change(do func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	do()
+}
+
+// NewKey creates a key, as a person would.
+func (s *Service) NewKey() (k Key) {
+	s.Change(func() { k = *s.create("by hand") })
+	return k
+}
+
+// DeleteKey deletes a key, as a person would.
+func (s *Service) DeleteKey(id string) { s.Change(func() { s.remove(id) }) }
+
+// KeyIDs lists the keys that exist.
+func (s *Service) KeyIDs() (ids []string) {
+	s.Change(func() {
+		for _, k := range s.Keys {
+			ids = append(ids, k.ID)
+		}
+	})
+	return ids
+}
+
+// Accepts uses a key.
+func (s *Service) Accepts(secret string) (valid bool) {
+	s.Change(func() { valid = s.use(secret) != nil })
+	return valid
+}
+
+// Put writes a secret as a person would, who keeps an existing one's owner. The value "" deletes it.
+func (s *Service) Put(name, value string) {
+	s.Change(func() {
+		if old := s.Secrets[name]; value == "" {
+			delete(s.Secrets, name)
+		} else if old != nil {
+			old.Value, old.Revision, old.Updated = value, "by hand", s.now()
+		} else {
+			s.Secrets[name] = &Secret{Value: value, Created: s.now(), Updated: s.now()}
+		}
+	})
+}
+
+// Values returns all secrets as sorted NAME=VALUE pairs, separated by spaces.
+func (s *Service) Values() string {
+	var all []string
+	s.Change(func() {
+		for _, name := range slices.Sorted(maps.Keys(s.Secrets)) {
+			all = append(all, name+"="+s.Secrets[name].Value)
+		}
+	})
+	return strings.Join(all, " ")
+}
+
+func (s *Service) create(label string) *Key {
+	s.serial++
+	k := &Key{ID: fmt.Sprint(s.serial), Secret: fmt.Sprint("cAnArY-key-", s.serial), Label: label, Created: s.now()}
+	s.Keys = append(s.Keys, k)
+	return k
+}
+
+func (s *Service) find(id string) *Key {
+	if i := slices.IndexFunc(s.Keys, func(k *Key) bool { return k.ID == id }); i >= 0 {
+		return s.Keys[i]
+	}
+	return nil
+}
+
+func (s *Service) remove(id string) bool {
+	k := s.find(id)
+	if k != nil {
+		s.Keys, s.deleted[k] = slices.DeleteFunc(s.Keys, func(other *Key) bool { return other == k }), s.now()
+	}
+	return k != nil
+}
+
+// use returns the key with a secret, if that works now.
+func (s *Service) use(secret string) *Key {
+	for k, at := range s.deleted {
+		if k.Secret == secret && s.now().Sub(at) < s.Lag {
+			return k
+		}
+	}
+	for _, k := range s.Keys {
+		if k.Secret == secret && s.now().Sub(k.Created) >= s.Lag {
+			k.Used = true
+			return k
+		}
+	}
+	return nil
+}
+
+// write creates, replaces or, with nil, deletes a secret.
+func (s *Service) write(name string, next *Secret) {
+	old := s.Secrets[name]
+	if s.Writes.Add(1); s.OnWrite != nil {
+		s.OnWrite(name, old, next)
+	}
+	if next == nil {
+		delete(s.Secrets, name)
+		return
+	}
+	if next.Created, next.Updated = s.now(), s.now(); old != nil {
+		next.Created, next.Owner = old.Created, old.Owner
+	}
+	s.Secrets[name] = next
+}
+
+type object = map[string]any
+
+func respond(w http.ResponseWriter, status int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body) // the client may be gone
+}
+
+// fail quotes a credential, which the client must not pass on.
+func fail(w http.ResponseWriter, status int) { respond(w, status, object{"message": "no, " + Admin}) }
+
+// pageSize is small, so that each list has pages.
+const pageSize = 1
