@@ -9,6 +9,7 @@
 //	go run ./bench -only match           which of 10,000 values the cluster keeps
 //	go run ./bench -only insight -secrets 1000000
 //	go run ./bench -only dashboard,audit
+//	go run ./bench -only sync
 //	go run ./bench -only pods            pods log in while the leader is replaced
 //	go run ./bench -only join            as root: the nodes have a network of their own
 //	go run ./bench -against BINARY       processor time of a put and a get, here and there
@@ -118,7 +119,7 @@ func parse() settings {
 	var s settings
 	only := flag.String("only", "echo,memory,put,again,get,kill,start,watch,http,login",
 		"which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, uses, curves, growth, idle, scan, restart, join, "+
-			"certificates, dashboard and audit, too")
+			"certificates, sync, dashboard and audit, too")
 	flag.IntVar(&s.records, "records", 1_000_000, "audit records, for the part audit")
 	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs")
 	flag.IntVar(&s.secrets, "secrets", 100_000, "secrets for start-up and snapshot time")
@@ -310,7 +311,7 @@ func overGRPC(ctx context.Context, s settings, r *report) (err error) {
 	}
 	parts := []part{{"memory", idleMemory}, {"idle", idleCost}, {"put", puts}, {"again", repeatedWrites}, {"get", gets}, {"kill", leaderKills}, {"start", startUp},
 		{"watch", watches}, {"backup", backups}, {"match", matches}, {"page", pages}, {"dashboard", dashboards},
-		{"growth", growth}, {"insight", insights}, {"uses", lostUses}}
+		{"growth", growth}, {"insight", insights}, {"uses", lostUses}, {"sync", syncs}}
 	parts = slices.DeleteFunc(parts, func(p part) bool { return !s.wants(p.name) })
 	if len(parts) == 0 {
 		return nil

@@ -49,7 +49,7 @@ func TestGuidedSetUp(t *testing.T) {
 		run  func(guided)
 	}{{"sso", guided.sso}, {"half-way", guided.halfWay}, {"ldap", guided.ldap}, {"ci", guided.ci}, {"kubernetes", guided.kubernetes},
 		{"postgresql", guided.postgreSQL}, {"mariadb", guided.mariaDB}, {"pki", guided.pki}, {"partner", guided.partner}, {"alerts", guided.alerts},
-		{"rules", guided.rules}, {"backups", guided.backups}, {"mfa", guided.mfa}} {
+		{"rules", guided.rules}, {"backups", guided.backups}, {"connections", guided.connections}, {"mfa", guided.mfa}} {
 		t.Run(part.name, func(t *testing.T) {
 			own := *w
 			own.t = t

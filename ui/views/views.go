@@ -29,6 +29,7 @@ func Site() *ui.Site {
 		sshView,
 		totpView,
 		publicCertificates,
+		connectionsView,
 		auditView,
 		leaks,
 		insightView,

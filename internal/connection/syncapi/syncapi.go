@@ -79,6 +79,9 @@ type Status struct {
 	Secrets  []Secret      `json:"secrets" doc:"up to 1000 that the caller may see, the most urgent first"`
 }
 
+// Count returns the number of secrets in a state, for templates.
+func (s *Status) Count(state State) int { return s.Counts[state] }
+
 // Summary describes a sync's state in a few words.
 func (s *Status) Summary() string {
 	var parts []string

@@ -1,0 +1,188 @@
+package guides
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/access/steps"
+	"github.com/conclave-secrets/conclave/internal/command/syncplan"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+)
+
+const connectionsPath = "sys/connections/"
+
+var (
+	forAWS, forHook = when("type", connection.AWS), when("type", connection.Webhook)
+	withToken       = when("type", connection.Kubernetes, connection.GitHub, connection.GitLab)
+	connectionField = Field{Name: "connection", Label: "Connection", Help: "The guide “Connection” creates one.", Kind: Choice,
+		from: func(api steps.API) ([]Option, error) { return plainOptions(api.List(connectionsPath)) }}
+)
+
+var connectionGuide = &Guide{Name: "connection", Title: "Connection", Task: taskMachines, Page: "/ui/connections/", PageLabel: "See the connections",
+	Summary: "Connect an account at AWS, Kubernetes, GitHub or GitLab, or a webhook, for key rotation and sync",
+	Example: "--name prod --type aws --region eu-central-1 --access-key-id KEY-ID --secret-key @secret.txt",
+	Fields: []Field{
+		{Name: "type", Label: "Service", Kind: Choice, Default: connection.AWS, options: options(connection.AWS, "AWS", connection.Kubernetes, "Kubernetes",
+			connection.GitHub, "GitHub", connection.GitLab, "GitLab", connection.Webhook, "A webhook")},
+		{Name: "name", Label: "Name of the connection", Example: "prod", format: aName},
+		{Name: "region", Label: "Region", Example: "eu-central-1", When: forAWS},
+		{Name: "access-key-id", Label: "Access key ID", When: forAWS},
+		{Name: "secret-key", Label: "Secret access key", Kind: Secret, When: forAWS},
+		{Name: "role-arn", Label: "Role to assume", Optional: true, Advanced: true, When: forAWS},
+		{Name: "url", Label: "Address", When: when("type", connection.Kubernetes, connection.Webhook), format: anURL},
+		{Name: "api-url", Label: "Address of the API", Help: "Only if it is not the public service.", Optional: true,
+			When: when("type", connection.AWS, connection.GitHub, connection.GitLab), format: anURL},
+		{Name: "access-token", Label: "Access token", Kind: Secret, When: withToken},
+		{Name: "username", Label: "User", When: forHook},
+		{Name: "password", Label: "Password", Kind: Secret, When: forHook},
+		caField("the service", When{}),
+	},
+	Configured: keysOf(connectionsPath),
+	check: func(r *run) error {
+		var who connection.Identity
+		scratch := connectionsPath + scratchName()
+		if err := r.unused(connectionsPath + r.get("name")); err != nil {
+			return err
+		} else if err := createConnection(r, scratch); err != nil {
+			return err
+		}
+		err := r.Write(scratch+"/use", nil, &who)
+		r.passed("The service accepts the credential, as %s.", who.Identity)
+		return during("testing the connection", err, "Check the address and the credential, and that the nodes can reach the service.")
+	},
+	apply: func(r *run) error {
+		r.changed("Created the connection %s.", r.get("name"))
+		r.next("Use it in the guides “API key rotation” and “Sync”. Others need the capability update on %s for that.", connection.UsePath(r.get("name")))
+		return createConnection(r, connectionsPath+r.get("name"))
+	},
+}
+
+func createConnection(r *run, path string) error {
+	return r.Create(path, object{"type": r.get("type"), "url": cmp.Or(r.get("url"), r.get("api-url")), "tls_ca": r.get("ca"), "region": r.get("region"),
+		"access_key_id": r.get("access-key-id"), "secret_access_key": r.get("secret-key"), "role_arn": r.get("role-arn"), "token": r.get("access-token"),
+		"username": r.get("username"), "password": r.get("password")}, nil)
+}
+
+var guided, automatic = when("method", "guided"), when("method", "automatic")
+
+var apiKey = &Guide{Name: "api-key", Title: "API key rotation", Task: taskIssue, Page: "/ui/connections/keys", PageLabel: "See the rotations",
+	Summary: "Replace an API key on a schedule, and delete the old one once its consumers have the new one",
+	Example: "--secret secret/shop/aws --connection prod",
+	Fields: []Field{
+		{Name: "secret", Label: "Secret", Help: "It must have the current key.", Example: "secret/shop/aws", format: aPath},
+		{Name: "method", Label: "New keys come from", Kind: Choice, Default: "automatic",
+			options: options("automatic", "AWS, GitLab or a webhook, automatically", "guided", "A person, who is reminded")},
+		{Name: connectionField.Name, Label: connectionField.Label, Help: connectionField.Help, Kind: Choice, from: connectionField.from, When: automatic},
+		{Name: "account", Label: "Account", Help: "GitLab: project:PATH or group:PATH, unless the token is personal.", Optional: true, When: automatic},
+		{Name: "url", Label: "Address that tests a key", Help: "It must answer 2xx to a valid key, and 401 to any other.",
+			Example: "https://api.stripe.com/v1/balance", When: guided},
+		{Name: "header", Label: "Header", Example: "X-Api-Key: {{key}}", Help: "By default, the key is a bearer token.", Optional: true, When: guided},
+		{Name: "days", Label: "Days between rotations", Default: "30", format: aNumber},
+		{Name: "fields", Label: "Fields with the key", Help: "For AWS, the ID comes first.", Optional: true, Advanced: true},
+		caField("the service", guided),
+	},
+	Configured: rotatedSecrets,
+	check: func(r *run) error {
+		r.passed("The provider accepts the key in %s.", r.get("secret"))
+		return during("testing the key", createRotator(r), "Check the key in the secret, and the permissions of the connection.")
+	},
+	apply: func(r *run) error {
+		r.changed("%s is rotated every %s days.", r.get("secret"), r.get("days"))
+		r.next("Add an alert channel, so that you learn when a rotation waits for you or for a consumer.")
+		return createRotator(r)
+	},
+}
+
+// versionedMounts returns the kv mounts of version 2, with their final slashes.
+func versionedMounts(api steps.API) (paths []string, err error) {
+	var table struct {
+		Secret map[string]struct {
+			Type    string
+			Options map[string]string
+		}
+	}
+	err = api.Read("sys/internal/ui/mounts", &table)
+	for path, m := range table.Secret {
+		if m.Type == "kv" && m.Options["version"] == "2" {
+			paths = append(paths, path)
+		}
+	}
+	return paths, err
+}
+
+func rotatedSecrets(api steps.API) (all []string, err error) {
+	mounts, err := versionedMounts(api)
+	for i := 0; err == nil && i < len(mounts); i++ {
+		var names []string
+		names, err = api.List(mounts[i] + "rotation")
+		all = append(all, names...)
+	}
+	return all, err
+}
+
+func createRotator(r *run) error {
+	mounts, err := versionedMounts(r)
+	for _, mount := range mounts {
+		if name, found := strings.CutPrefix(r.get("secret"), mount); found {
+			return r.Create(mount+"rotators/"+name, object{"guided": r.get("method") == "guided", "connection": r.get("connection"), "account": r.get("account"),
+				"url": r.get("url"), "header": r.get("header"), "tls_ca": r.get("ca"), "fields": r.get("fields"), "rotation_period": r.get("days") + "d"}, nil)
+		}
+	}
+	return cmp.Or(err, reject("Begin the path with its mount, such as secret/.", "%s is not in a kv mount of version 2", r.get("secret")))
+}
+
+var syncGuide = &Guide{Name: "sync", Title: "Sync", Task: taskMachines, Page: "/ui/connections/syncs", PageLabel: "See the syncs",
+	Summary: "Copy secrets to a platform that cannot log in, and keep the copies current",
+	Example: "--name shop --source secret/shop/ --connection prod --prefix shop/",
+	Fields: []Field{
+		{Name: "name", Label: "Name of the sync", Example: "shop", format: aName},
+		{Name: "source", Label: "Source", Help: "A secret, or a directory with a trailing slash.", Example: "secret/shop/", format: aPath},
+		{Name: "destination", Label: "Destination", Kind: Choice, Default: "aws-sm", options: options("aws-sm", "AWS Secrets Manager", "aws-ssm",
+			"AWS Parameter Store", "kubernetes", "Kubernetes Secrets", "github", "GitHub Actions", "gitlab", "GitLab CI/CD variables", "webhook", "A webhook")},
+		connectionField,
+		{Name: "namespace", Label: "Namespace", When: when("destination", "kubernetes")},
+		{Name: "repository", Label: "Repository", Example: "acme/shop", When: when("destination", "github", "gitlab")},
+		{Name: "environment", Label: "Environment", Optional: true, When: when("destination", "github", "gitlab")},
+		{Name: "prefix", Label: "Prefix of the names", Optional: true},
+		{Name: "fields", Label: "Only these fields", Optional: true, Advanced: true},
+		{Name: "adopt", Label: "Existing names to overwrite", Help: "The sync never deletes them.", Optional: true, Advanced: true},
+	},
+	Configured: keysOf(syncapi.Path + "/"),
+	check:      planSync,
+	apply: func(r *run) error {
+		r.changed("Created the sync %s. It reads with your permissions, and delivers in the background.", r.get("name"))
+		return r.Create(syncapi.Path+"/"+r.get("name"), syncSettings(r), nil)
+	},
+}
+
+func syncSettings(r *run) object {
+	return object{"source": r.get("source"), "connection": r.get("connection"), "destination": r.get("destination"), "prefix": r.get("prefix"),
+		"target": r.get("namespace") + r.get("repository"), "environment": r.get("environment"), "fields": r.get("fields"), "adopt": r.get("adopt")}
+}
+
+// maxPlanRows limits the steps that a guide shows.
+const maxPlanRows = 50
+
+func planSync(r *run) error {
+	if err := r.unused(syncapi.Path + "/" + r.get("name")); err != nil {
+		return err
+	}
+	plan, err := syncplan.Of(r, r.get("name"), syncSettings(r), nil)
+	if err != nil {
+		return during("comparing the source with the destination", err, "Check the settings, and the permissions of the connection.")
+	}
+	if problems := plan.Problems(); len(problems) > 0 {
+		var causes []error
+		for _, p := range problems[:min(len(problems), 5)] {
+			causes = append(causes, errors.New(p.Path+": "+p.Why+"."))
+		}
+		return reject("Remove the causes, and test again.", "%s %v", plan.Summary(), errors.Join(causes...))
+	}
+	r.passed("%s", plan.Summary())
+	for _, step := range plan.Steps[:min(len(plan.Steps), maxPlanRows)] {
+		r.passed("%s: %s %s", step.Path, step.Action, step.Name)
+	}
+	return nil
+}

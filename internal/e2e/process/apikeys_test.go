@@ -1,0 +1,301 @@
+package process_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/secretsmanager"
+	"github.com/aws/aws-sdk-go-v2/service/ssm"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmoto"
+)
+
+// An awsAccount is a cluster with the connection aws to moto, through a proxy, and the connection k8s to a real API server.
+type awsAccount struct {
+	*machine
+	moto       *testmoto.Server
+	kubernetes *testkubernetes.Server
+	// stops are the operations after which the leader is killed before it gets the response, in order. Each is a part of a request.
+	mu      sync.Mutex
+	stops   []string
+	stopped chan func()
+	down    atomic.Bool
+}
+
+func newAWSAccount(t *testing.T) *awsAccount {
+	a := &awsAccount{moto: testmoto.Start(t), kubernetes: testkubernetes.Start(t), stopped: make(chan func())}
+	a.machine = newMachine(t, 3, "")
+	proxy := httptest.NewServer(a)
+	t.Cleanup(proxy.Close)
+	// These are the permissions that the manual lists.
+	own := a.moto.User(t, "conclave", "iam:ListAccessKeys", "iam:CreateAccessKey", "iam:DeleteAccessKey", "iam:GetAccessKeyLastUsed",
+		"secretsmanager:DescribeSecret", "secretsmanager:GetSecretValue", "secretsmanager:CreateSecret", "secretsmanager:TagResource",
+		"secretsmanager:PutSecretValue", "secretsmanager:DeleteSecret", "secretsmanager:RestoreSecret",
+		"ssm:GetParameter", "ssm:ListTagsForResource", "ssm:PutParameter", "ssm:AddTagsToResource", "ssm:DeleteParameter")
+	connect := "connection write aws --type aws --region us-east-1 --url " + proxy.URL + " --access-key-id " + own.ID + " --secret-access-key -"
+	a.root.input("wrong").run(strings.Fields(connect)...).wants(t, 2, "was denied (SignatureDoesNotMatch)", "The connection is stored")
+	a.root.input(own.Secret+"\r\n").shows(connect, "works, as arn:aws:iam::123456789012:user/conclave")
+
+	a.kubernetes.Must(t, http.MethodPost, "/apis/rbac.authorization.k8s.io/v1/clusterroles",
+		`{"metadata":{"name":"sync"},"rules":[{"apiGroups":[""],"resources":["secrets"],"verbs":["get","create","patch","delete"]}]}`)
+	a.file("token", a.kubernetes.Account(t, "default", "conclave", "sync"))
+	a.file("k8s.pem", a.kubernetes.Authority)
+	a.kubernetes.AwaitRight(t, "default", "conclave", "patch", "secrets")
+	a.root.shows("connection write k8s --type kubernetes --url https://"+a.kubernetes.Address()+" --tls-ca @"+a.path("k8s.pem")+" --access-token @"+a.path("token"),
+		"system:serviceaccount:default:conclave")
+	a.root.shows("connection list", "aws", "123456789012", "k8s")
+	return a
+}
+
+func (a *awsAccount) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if a.down.Load() {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
+	body, _ := io.ReadAll(r.Body) // moto rejects an incomplete request
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	a.mu.Lock()
+	stop := len(a.stops) > 0 && strings.Contains(string(body)+r.Header.Get("X-Amz-Target"), a.stops[0])
+	if stop {
+		a.stops = a.stops[1:]
+	}
+	a.mu.Unlock()
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: a.moto.Address()})
+	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	if !stop {
+		proxy.ServeHTTP(w, r)
+		return
+	}
+	proxy.ServeHTTP(httptest.NewRecorder(), r)
+	killed := make(chan struct{})
+	select {
+	case a.stopped <- func() { close(killed) }:
+		<-killed
+	case <-a.t.Context().Done():
+	}
+	w.WriteHeader(http.StatusBadGateway)
+}
+
+type accessKey struct {
+	ID     string `json:"access_key_id"`
+	Secret string `json:"secret_access_key"`
+}
+
+func (a *awsAccount) inSecretsManager(ctx context.Context, name string) (k accessKey, err error) {
+	value, err := secretsmanager.NewFromConfig(a.moto.Config(a.moto.Admin)).GetSecretValue(ctx, &secretsmanager.GetSecretValueInput{SecretId: &name})
+	if err == nil {
+		err = json.Unmarshal([]byte(aws.ToString(value.SecretString)), &k)
+	}
+	return k, err
+}
+
+func (a *awsAccount) inKubernetes(name string) map[string]string {
+	var secret struct{ Data map[string][]byte }
+	if err := json.Unmarshal(a.kubernetes.Must(a.t, http.MethodGet, "/api/v1/namespaces/default/secrets/"+name, ""), &secret); err != nil {
+		a.t.Error(err)
+	}
+	fields := map[string]string{}
+	for key, value := range secret.Data {
+		fields[key] = string(value)
+	}
+	return fields
+}
+
+func TestAPIKeysAndSync(t *testing.T) {
+	t.Parallel()
+	a := newAWSAccount(t)
+	a.syncsTouchOnlyTheirOwn()
+	a.rotationOutlastsItsLeaders()
+}
+
+// syncsTouchOnlyTheirOwn takes three destinations through a plan, a conflict, drift and removal.
+func (a *awsAccount) syncsTouchOnlyTheirOwn() {
+	t, ctx, admin := a.t, a.t.Context(), a.moto.Config(a.moto.Admin)
+	manager, store := secretsmanager.NewFromConfig(admin), ssm.NewFromConfig(admin)
+	must := func(_ any, err error) {
+		if t.Helper(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	state := func() string {
+		text := fmt.Sprint(a.inKubernetes("theirs"))
+		for _, name := range []string{"ours", "theirs"} {
+			k, _ := a.inSecretsManager(ctx, name) // a missing one is empty
+			text += " " + k.ID
+			if p, err := store.GetParameter(ctx, &ssm.GetParameterInput{Name: new("/" + name + "/access_key_id"), WithDecryption: new(true)}); err == nil {
+				text += "," + *p.Parameter.Value
+			}
+		}
+		return text
+	}
+	must(manager.CreateSecret(ctx, &secretsmanager.CreateSecretInput{Name: new("theirs"), SecretString: new(`{"access_key_id": "foreign"}`)}))
+	must(store.PutParameter(ctx, &ssm.PutParameterInput{Name: new("/theirs/access_key_id"), Value: new("foreign"), Type: "String"}))
+	a.kubernetes.Must(t, http.MethodPost, "/api/v1/namespaces/default/secrets", `{"metadata":{"name":"theirs"},"stringData":{"a":"foreign"}}`)
+	a.root.shows("kv put shop/ours access_key_id=1")
+	a.root.shows("kv put shop/theirs access_key_id=1")
+	syncs := map[string]string{"sm": "aws", "ssm": "aws --destination aws-ssm", "k8s": "k8s --target default"}
+	for name, to := range syncs {
+		write := "sync write " + name + " --yes --source secret/shop/ --connection " + to
+		a.root.run(strings.Fields(write)...).wants(t, 5, "1 to create", "has not created it", "Nothing was written")
+		a.root.run(strings.Fields(write+" --partial")...).wants(t, 5, "1 blocked, 1 synced")
+	}
+	if got := state(); got != "map[a:foreign] 1,1 foreign,foreign" || a.inKubernetes("ours")["access_key_id"] != "1" {
+		t.Fatalf("the destinations have %s", got)
+	}
+	must(manager.DeleteSecret(ctx, &secretsmanager.DeleteSecretInput{SecretId: new("ours")}))
+	must(store.PutParameter(ctx, &ssm.PutParameterInput{Name: new("/ours/access_key_id"), Value: new("drift"), Type: "SecureString", Overwrite: new(true)}))
+	a.kubernetes.Kubectl(t, "", "patch", "secret", "ours", "-p", `{"stringData":{"extra":"drift"}}`)
+	a.root.shows("kv delete shop/theirs")
+	for name := range syncs {
+		a.root.run("sync", "run", name).wants(t, 5, "drifted")
+		a.root.shows("sync run --repair "+name, "1 synced")
+	}
+	if got := state(); got != "map[a:foreign] 1,1 foreign,foreign" || len(a.inKubernetes("ours")) != 1 {
+		t.Fatalf("after the repair, the destinations have %s", got)
+	}
+	a.root.shows("access secret/shop/ours", "sync/ssm", "copies it to kubernetes default (k8s)")
+	for name := range syncs {
+		a.root.shows("sync delete --yes --remove "+name, "deleted sync")
+	}
+	if _, err := a.kubernetes.Try(t, "", "get", "secret", "ours"); state() != "map[a:foreign]  foreign,foreign" || err == nil {
+		t.Fatalf("after the removal, the destinations have %s", state())
+	}
+}
+
+// consume calls AWS with the newest key that fetch has returned, until ctx ends. It fetches before every third call.
+func (a *awsAccount) consume(ctx context.Context, calls *atomic.Int64, fetch func() (accessKey, error)) {
+	var key accessKey
+	for n := 0; backoff.Sleep(ctx, 2*time.Second) == nil; n++ {
+		if key.ID == "" || n%3 == 0 {
+			if next, err := fetch(); err == nil {
+				key = next
+			} else if key.ID == "" {
+				continue
+			}
+		}
+		if err := a.moto.Login(ctx, testmoto.Key(key)); err != nil && ctx.Err() == nil {
+			a.t.Errorf("a call with %s failed: %v", key.ID, err)
+			return
+		}
+		calls.Add(1)
+	}
+}
+
+// newReader returns a function that reads the key with a token of its own. A late reader keeps its key beyond the grace period.
+func (a *awsAccount) newReader(ctx context.Context, late bool) func() (accessKey, error) {
+	token := client.NewToken(a.root.shows("token create --policy web --field token"))
+	c, err := client.New(client.Config{Addresses: a.cluster.Addresses(), CAFile: a.cluster.CAFile(), Token: token})
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	a.t.Cleanup(func() { _ = c.Close() }) // nodes were killed
+	var secret struct{ Data accessKey }
+	fetch := func() (accessKey, error) {
+		if late && secret.Data.ID != "" {
+			if late = !strings.Contains(a.root.run("rotation", "status", "--mount", "secret").err, "waits for consumers"); late {
+				return secret.Data, nil
+			}
+		}
+		answer, err := c.Paths.Read(ctx, "secret/data/app/aws", client.PathOptions{})
+		if err == nil {
+			err = answer.Decode(&secret)
+		}
+		return secret.Data, err
+	}
+	if _, err := fetch(); err != nil {
+		a.t.Fatal(err)
+	}
+	return fetch
+}
+
+// rotationOutlastsItsLeaders rotates a key that 20 consumers read, and two more behind syncs. The leader is killed in each step.
+func (a *awsAccount) rotationOutlastsItsLeaders() {
+	t, first := a.t, a.moto.User(a.t, "app")
+	a.root.input(first.Secret).shows("kv put app/aws access_key_id=" + first.ID + " secret_access_key=-")
+	a.root.shows("rotation setup secret/app/aws --connection aws --period 30d --grace-period 15s", "will be rotated")
+	a.root.shows("sync write sm --yes --source secret/app/aws --connection aws --rename app", "1 synced")
+	a.root.shows("sync write k8s --yes --source secret/app/aws --connection k8s --target default", "1 synced")
+
+	ctx, stop := context.WithCancel(t.Context())
+	var consumers sync.WaitGroup
+	var calls atomic.Int64
+	defer func() { stop(); consumers.Wait(); t.Logf("%d calls of consumers", calls.Load()) }()
+	for n := range 20 {
+		fetch := a.newReader(ctx, n == 0)
+		consumers.Go(func() { a.consume(ctx, &calls, fetch) })
+	}
+	consumers.Go(func() { a.consume(ctx, &calls, func() (accessKey, error) { return a.inSecretsManager(ctx, "app") }) })
+	consumers.Go(func() {
+		a.consume(ctx, &calls, func() (accessKey, error) {
+			fields := a.inKubernetes("aws")
+			return accessKey{fields["access_key_id"], fields["secret_access_key"]}, nil
+		})
+	})
+	a.killInEachStep()
+	eventually(t, "the rotation is over", func(context.Context) error {
+		if status := a.root.run("rotation", "status", "--mount", "secret"); !strings.Contains(status.out, "idle") {
+			return errors.New(status.out + status.err)
+		}
+		return nil
+	})
+	now, err := a.inSecretsManager(ctx, "app")
+	if keys := a.moto.Keys(t, "app"); err != nil || !slices.Equal(keys, []string{now.ID}) || now.ID == first.ID || a.moto.Login(ctx, first) == nil {
+		t.Errorf("the user has the keys %v, and the consumers %s: %v", keys, now.ID, err)
+	}
+	enough := calls.Load() + 2*22
+	eventually(t, "the consumers go on without the old key", func(context.Context) error {
+		if calls.Load() < enough && !t.Failed() {
+			return errors.New("too few calls")
+		}
+		return nil
+	})
+}
+
+func (a *awsAccount) killInEachStep() {
+	// The second deletion is that of the old key, and the first that of the key whose creation was interrupted.
+	steps := []string{"ListAccessKeys", "CreateAccessKey", "DeleteAccessKey", "GetCallerIdentity", "PutSecretValue", "DeleteAccessKey", "GetCallerIdentity"}
+	a.mu.Lock()
+	a.stops = slices.Clone(steps)
+	a.mu.Unlock()
+	// A rotation that has failed once is due, so from then on the leader takes its steps.
+	a.down.Store(true)
+	a.root.run("rotation", "rotate", "app/aws", "--mount", "secret").wants(a.t, 2, "iam:ListAccessKeys failed")
+	a.down.Store(false)
+	for _, step := range steps {
+		var release func()
+		select {
+		case release = <-a.stopped:
+		case <-within(a.t, 2*patience).Done():
+			a.t.Fatalf("the rotation does not reach %s: %+v", step, a.root.run("rotation", "status", "--mount", "secret"))
+		}
+		ctx := within(a.t, patience)
+		leader, err := a.cluster.Leader(ctx)
+		if err == nil {
+			err = leader.Kill()
+		}
+		if release(); err != nil {
+			a.t.Fatal(err)
+		}
+		if err := errors.Join(leader.Start(), leader.Unseal(ctx)); err != nil {
+			a.t.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,58 @@
+//go:build unix
+
+package flows
+
+import (
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
+)
+
+// connections sets up a connection, a sync and two key rotations, and uses their pages.
+func (g guided) connections() {
+	service := testprovider.New(g.t, time.Now)
+	g.put("keys/deploy", "token", service.NewKey().Secret)
+	g.put("keys/stripe", "key", service.NewKey().Secret)
+	g.visit("connection", "Service", "GitLab", "Name of the connection", "gitlab", "Address of the API", service.URL, "Access token", "wrong")
+	g.press("Test", "was denied")
+	g.fill("Access token", testprovider.Admin)
+	g.press("Set up", "Created the connection gitlab")
+	g.tab.Click("See the connections")
+	g.press("Test gitlab", "works, as deploy")
+	g.tab.Check("connections")
+
+	g.visit("sync", "Name of the sync", "ci", "Source", "secret/keys/", "Destination", "GitLab CI/CD variables", "Connection", "gitlab", "Repository", "acme/shop")
+	g.press("Test", "2 to create", "secret/keys/deploy: create DEPLOY_TOKEN")
+	g.press("Set up", "Created the sync ci")
+	g.visit("api-key", "Secret", "secret/keys/deploy", "Connection", "gitlab", "Account", "project:acme/shop")
+	g.press("Set up", "is rotated every 30 days")
+	g.visit("api-key", "Secret", "secret/keys/stripe", "New keys come from", "A person, who is reminded", "Address that tests a key", service.URL+"/balance")
+	g.press("Set up", "is rotated every 30 days")
+
+	g.tab.Click("See the rotations")
+	g.tab.Check("api-keys")
+	g.press("Rotate now", "secret/keys/deploy has a new credential", "at most until")
+	g.fill("New key", "mistyped")
+	g.press("Test and store", "rejects the new key")
+	g.fill("New key", service.NewKey().Secret)
+	g.press("Test and store", "secret/keys/stripe has a new credential")
+	g.tab.Lacks("cAnArY")
+	await := func(want string) {
+		for began := time.Now(); service.Values() != want; backoff.Sleep(g.t.Context(), 20*time.Millisecond) {
+			if time.Since(began) > time.Minute {
+				g.t.Fatalf("the destination has %q", strings.ReplaceAll(service.Values(), "cAnArY", ""))
+			}
+		}
+	}
+	await("DEPLOY_TOKEN=cAnArY-key-3 STRIPE_KEY=cAnArY-key-4")
+
+	g.tab.Click("Syncs")
+	g.tab.Check("syncs")
+	g.press("ci", "secret/keys/stripe", "STRIPE_KEY")
+	g.tab.Check("sync")
+	g.tab.Eval(nil, `() => { document.querySelector("main details").open = true; for (const box of document.querySelectorAll("main [type=checkbox]")) box.checked = true }`)
+	g.press("Delete", "The cluster is deleting the sync")
+	await("")
+}
