@@ -62,7 +62,7 @@ func (c *Connection) Explain(ctx context.Context, doing string, err error) error
 	}
 	status, code := Status(err)
 	answer := fmt.Sprintf("status %d", status)
-	if errorCode.MatchString(code) {
+	if errorCode.MatchString(code) && code != "UnknownError" { // the AWS SDK's name for none
 		answer = code
 	}
 	e := &engine.OutsideError{System: systems[c.Type], Cause: err}

@@ -207,7 +207,7 @@ func (s *sync) compare(tx engine.Tx, e *entry, now snapshot) (changes []change, 
 			return nil, err
 		}
 		switch digest := destination.Digest(w.Value); {
-		case !isWanted && live && ours && (!s.KeepDeleted || s.Ending != ""):
+		case !isWanted && live && ours && holder == "" && (!s.KeepDeleted || s.Ending != ""):
 			ch.action = syncapi.Delete
 		case !isWanted:
 			ch.action = syncapi.Unchanged

@@ -144,7 +144,7 @@ func (s *sync) record(c *engine.Call, e *entry, changes []change) error {
 		o := e.Objects[ch.Name]
 		ours := ch.was.Exists && s.created(o, ch.was)
 		switch {
-		case ch.action == syncapi.Delete:
+		case ch.action == syncapi.Delete, !ch.wanted && o == nil:
 			continue
 		case !ch.wanted && ours && !ch.was.Trashed:
 			o.Kept = true

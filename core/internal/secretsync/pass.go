@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
@@ -66,6 +68,8 @@ func (s *sync) continuePass(c *engine.Call) error {
 	p, err := s.pass(c)
 	if err != nil || !p.Running && c.Now().Before(p.Due) {
 		return err
+	} else if s.Paused && s.Ending == "" { // resuming starts a pass
+		return engine.PutJSON(c, passPath(s.name), pass{Checked: p.Checked})
 	}
 	p.Running, p.Failure = true, ""
 	if p.Adding {
@@ -163,7 +167,7 @@ func (s *sync) check(c *engine.Call, p *pass) (next fsm.Key, err error) {
 			return nil
 		case s.Ending != "" || p.All || e.Problem == syncapi.Blocked || !from.same(e.Source):
 			return s.queue(c, e)
-		case !s.Paused:
+		default:
 			quiet, names = append(quiet, e), names+len(e.Objects)
 		}
 		return nil
@@ -180,46 +184,58 @@ func (s *sync) check(c *engine.Call, p *pass) (next fsm.Key, err error) {
 	return next, s.checkCopies(c, quiet, p.Repair)
 }
 
+// An observation is what a check has found out about an entry.
+type observation struct {
+	sequence int64 // of the entry, before the destination was read
+	problem  syncapi.State
+	why      string
+}
+
+// observe compares entries with the destination, and returns the results by secret.
+func (s *session) observe(ctx context.Context, entries []*entry) (map[string]*observation, error) {
+	defer s.client.Close()
+	all := map[string]*observation{}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallel)
+	for _, e := range entries {
+		o := &observation{sequence: e.Sequence}
+		all[e.Path] = o
+		group.Go(func() error {
+			remotes, err := s.get(ctx, slices.Collect(maps.Keys(e.Objects)))
+			if engine.RefusedAlone(err) { // it must not stop the check of the others
+				o.problem, o.why = syncapi.Blocked, err.Error()
+				return nil
+			}
+			if o.why = e.drift(remotes); o.why != "" {
+				o.problem = syncapi.Drifted
+			}
+			return err
+		})
+	}
+	return all, group.Wait()
+}
+
 // checkCopies marks the entries whose copies somebody else has changed or deleted.
 func (s *sync) checkCopies(c *engine.Call, quiet []*entry, repair bool) error {
 	x, err := s.open(c)
 	if err != nil {
 		return err
 	}
-	type observation struct {
-		sequences map[string]int64 // by secret, before the destination was read
-		remotes   map[string]destination.Remote
-	}
 	type question string
-	seen, err := engine.Ask(c, question(s.ID), func(ctx context.Context, _ question) (o observation, err error) {
-		defer x.client.Close()
-		var names []string
-		o.sequences = map[string]int64{}
-		for _, e := range quiet {
-			names, o.sequences[e.Path] = slices.AppendSeq(names, maps.Keys(e.Objects)), e.Sequence
-		}
-		o.remotes, err = x.get(ctx, names)
-		return o, err
-	})
-	drifted := false
+	seen, err := engine.Ask(c, question(s.ID), func(ctx context.Context, _ question) (map[string]*observation, error) { return x.observe(ctx, quiet) })
+	news := false
 	for _, e := range quiet {
-		if sequence, looked := seen.sequences[e.Path]; err != nil || !looked || sequence != e.Sequence {
-			continue
-		}
-		switch why := e.drift(seen.remotes); {
-		case why != "" && repair:
+		switch o := seen[e.Path]; {
+		case err != nil || o == nil || o.sequence != e.Sequence:
+		case o.problem == syncapi.Drifted && repair:
 			err = s.queue(c, e)
-		case why == e.Why:
-		case why == "":
-			e.setProblem(c, "", "")
-			err = s.put(c, e)
-		default:
-			e.setProblem(c, syncapi.Drifted, why)
-			drifted, err = true, s.put(c, e)
+		case o.why != e.Why:
+			e.setProblem(c, o.problem, o.why)
+			news, err = news || o.why != "", s.put(c, e)
 		}
 	}
-	if err == nil && drifted {
-		return s.alert(c, "has a copy that somebody else has changed or deleted")
+	if err == nil && news {
+		return s.alert(c, "has a copy that somebody else has changed or deleted, or that it cannot read")
 	}
 	return err
 }

@@ -100,6 +100,11 @@ func TestDrift(t *testing.T) {
 		w.settle()
 		w.wantCopies("a", "1", "b", "1", "c", "1")
 		w.wantStatus("3 synced")
+		if w.kind != "webhook" { // one name that cannot be read
+			w.respond(http.StatusForbidden, func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "B_KEY") })
+			w.settle(time.Hour)
+			w.wantStatus("1 blocked, 2 synced", "was denied")
+		}
 	})
 }
 

@@ -230,7 +230,7 @@ func (a *awsAccount) newReader(ctx context.Context, late bool) func() (accessKey
 func (a *awsAccount) rotationOutlastsItsLeaders() {
 	t, first := a.t, a.moto.User(a.t, "app")
 	a.root.input(first.Secret).shows("kv put app/aws access_key_id=" + first.ID + " secret_access_key=-")
-	a.root.shows("rotation setup secret/app/aws --connection aws --period 30d --grace-period 15s", "will be rotated")
+	a.root.shows("rotation setup secret/app/aws --connection aws --period 30d --grace-period 25s", "will be rotated")
 	a.root.shows("sync write sm --yes --source secret/app/aws --connection aws --rename app", "1 synced")
 	a.root.shows("sync write k8s --yes --source secret/app/aws --connection k8s --target default", "1 synced")
 
