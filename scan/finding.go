@@ -63,6 +63,8 @@ type Finding struct {
 	Store       Stored       `json:"store,omitzero"`
 	// Opens lists the SSH accounts that accept a private key, if authorized_keys files were given.
 	Opens []string `json:"opens,omitempty"`
+	// Preset, unless zero, is the score and reason of a finding that is not a leak, such as a value in another store. A Tracer sets it.
+	Preset Risk `json:"-"`
 
 	// byRule and bySource count the matches by rules and by the source. Both may match the same occurrence.
 	rules            []string // all rules that matched it

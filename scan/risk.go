@@ -48,6 +48,9 @@ var riskLevels = []struct {
 
 // rateRisk rates a finding's risk.
 func rateRisk(f *Finding, seen Exposure) Risk {
+	if preset := f.Preset; preset.Score > 0 {
+		return riskOf(float64(preset.Score), preset.Why+inConclave[f.Store.State])
+	}
 	score := 100 * byExposure[seen] * byKind[f.Kind] * byConfidence[f.Sure]
 	why := fmt.Sprintf("%s %s", article(string(f.Kind)), where(seen))
 	if among := f.among(); among != "" {
@@ -85,6 +88,19 @@ func rateRisk(f *Finding, seen Exposure) Risk {
 			why += "; it may not be a secret"
 		}
 	}
+	return riskOf(score, why)
+}
+
+// inConclave completes the reason of a preset risk.
+var inConclave = map[secretloc.State]string{
+	secretloc.Unknown: "; Conclave does not store it",
+	secretloc.Kept:    "; it is stored in Conclave too",
+	secretloc.Current: "; it is stored in Conclave too",
+	secretloc.Grace:   "; it has been replaced in Conclave",
+	secretloc.Old:     "; it has been replaced in Conclave",
+}
+
+func riskOf(score float64, why string) Risk {
 	r := Risk{Score: min(100, int(math.Round(score))), Why: why + "."}
 	for _, w := range riskLevels {
 		if r.Score >= w.least {

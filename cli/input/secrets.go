@@ -12,6 +12,9 @@ import (
 
 // SecretsIn returns the secrets in a file: one, or several if the target is a directory.
 func SecretsIn(file string, text []byte, as string, directory bool) ([]FileSecret, []string, error) {
+	if as == FileCSV || as == "" && isCSV(file, text) {
+		return csvSecrets(text, directory)
+	}
 	if as == "" && FormatOf(file, text) == FileJSON && hasManifest(text) {
 		as = FileKubernetes // 'kubectl get -o json'; JSON is YAML, too
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/readonly"
 	"github.com/conclave-secrets/conclave/internal/tools"
 )
 
@@ -31,7 +32,7 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 		nameRoutes(), uiRoutes(), headerRoutes(), unsupportedRoutes(), identityRoutes(), factorRoutes(), matchRoutes(),
 		oversight.Routes(), incidents.Routes(),
 		approvalroutes.Routes(), partnerroutes.Routes(),
-		alertroutes.Routes(),
+		alertroutes.Routes(), readonly.Routes(),
 		controlRoutes(), projectRoutes(), invitationRoutes(), connection.Routes(),
 	} {
 		all = append(all, table...)

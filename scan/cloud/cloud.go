@@ -40,15 +40,20 @@ func (s *Source) Read(ctx context.Context, out scan.Out) error {
 		return search.File(text, func(names []string, n *fields.Node) error {
 			search := search
 			search.Place.Origin = label(n)
-			marked := map[*fields.Node]bool{}
-			mark(n, marked)
-			return n.Fields(names, func(f fields.Field) error { return field(search, f, marked[f.Node]) })
+			return Resource(search, names, n)
 		})
 	}}
 	if s.In != nil {
 		return reader.Read(s.In, scan.Place{Path: "-"})
 	}
 	return (&folder.Source{Root: s.Root, Content: reader}).Read(ctx, out)
+}
+
+// Resource finds the secrets in the description of a resource, whose key path is names.
+func Resource(search fields.Search, names []string, n *fields.Node) error {
+	marked := map[*fields.Node]bool{}
+	mark(n, marked)
+	return n.Fields(names, func(f fields.Field) error { return field(search, f, marked[f.Node]) })
 }
 
 // label returns the name of the resource that a node describes.

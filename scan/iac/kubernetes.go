@@ -11,6 +11,9 @@ func isObject(_ []string, n *fields.Node) bool {
 	return n.At("apiVersion") != nil && n.At("kind") != nil
 }
 
+// Object finds the secrets in a Kubernetes object.
+func Object(search fields.Search, n *fields.Node) error { return (&file{search}).object(nil, n) }
+
 func (f *file) object(names []string, n *fields.Node) error {
 	name := n.Text("kind")
 	if own := n.Text("metadata", "name"); own != "" && !strings.Contains(own, "$(") { // a template computes it

@@ -53,7 +53,7 @@ only with --show.`,
 			return cli.ExactArgs("PATH")(cmd, args)
 		},
 		RunE: func(_ *cobra.Command, args []string) error {
-			if err := cmp.Or(checkFileFormat(as), cli.Filled("PATH", args[0], "write /")); err != nil {
+			if err := cmp.Or(checkFileFormat(as, exportFormats), cli.Filled("PATH", args[0], "write /")); err != nil {
 				return err
 			}
 			file := "-"
@@ -68,7 +68,7 @@ only with --show.`,
 		},
 	}
 	cmd.Flags().BoolVar(&reveal, "show", false, "show the values on a terminal")
-	addFileFlags(inv, cmd, &as)
+	addFileFlags(inv, cmd, &as, exportFormats)
 	return cmd
 }
 

@@ -32,17 +32,22 @@ const importConcurrency = 32
 // ImportCommand is "conclave import".
 func ImportCommand(inv *cli.Invocation) *cobra.Command {
 	var as string
+	var store storeImport
 	dry := false
 	cmd := &cobra.Command{
 		Use:   "import PATH FILE...",
-		Short: "Import secrets from .env, JSON, YAML or Kubernetes files",
-		Long: `Import secrets from files: .env, JSON, YAML or Kubernetes Secrets. - is standard input.
+		Short: "Import secrets from files, password managers, AWS or Kubernetes",
+		Long: `Import secrets from files: .env, JSON, YAML, CSV or Kubernetes Secrets. - is standard input.
 
 Without a trailing slash, PATH is one secret, which gets the fields of one file. With a trailing slash,
 as in app/ or / for all, it is a directory, in which
   a .env file          becomes a secret named after the file: db.env becomes app/db
   a Kubernetes Secret  becomes a secret with the same name
   other JSON or YAML   holds the fields of each secret under its name: {"db": {"user": "app"}}
+  a row of a CSV file  becomes a secret named by its column name or title, as password managers export it
+
+With --from, it reads AWS Secrets Manager, Parameter Store or Kubernetes Secrets into the directory
+PATH, with your own credentials or with --connection. Encrypted files, such as those of SOPS, are rejected.
 
 The file's fields replace all fields of the secret; 'conclave kv patch PATH @.env' keeps the others.
 Unchanged secrets are not written again, so if an import stops half-way, run the same command
@@ -51,15 +56,20 @@ again. --dry-run shows which fields would be added, changed and removed, without
   conclave import app/db .env
   conclave import app/ db.env mail.env
   conclave import / all.json
-  kubectl get secrets -o yaml | conclave import k8s/ -`,
+  kubectl get secrets -o yaml | conclave import k8s/ -
+  conclave import team/ bitwarden.csv
+  conclave import shop/ --from secrets-manager --connection production --prefix shop/`,
 		Args: func(cmd *cobra.Command, args []string) error {
+			if err := store.check(cmd, args); err != nil || store.from != "" {
+				return err
+			}
 			if len(args) == 1 && input.IsFile(args[0]) {
 				return exit.UsageError(pathFirst(args[0]), "%q is a file, and the path of the secret is missing", args[0])
 			}
 			return cli.AtLeast("PATH", "FILE")(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkFileFormat(as); err != nil {
+			if err := checkFileFormat(as, importFormats); err != nil {
 				return err
 			}
 			secrets, err := readImport(inv, args[0], args[1:], as)
@@ -73,25 +83,39 @@ again. --dry-run shows which fields would be added, changed and removed, without
 				if !cmd.Flag("mount").Changed && strings.Trim(args[0], "/") != "" {
 					kvpath.TellOtherMount(ctx, inv, c, args[0])
 				}
+				if store.from != "" {
+					return store.run(ctx, inv, c, args[0], dry)
+				}
 				return importAll(ctx, inv, c.Secrets, secrets, dry)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "write nothing, and show what would change")
-	addFileFlags(inv, cmd, &as)
+	addFileFlags(inv, cmd, &as, importFormats)
+	store.addFlags(cmd)
 	return cmd
 }
 
+// The values of --as.
+var (
+	exportFormats = []string{input.FileEnv, input.FileJSON, input.FileYAML, input.FileKubernetes}
+	importFormats = append(slices.Clone(exportFormats), input.FileCSV)
+)
+
+func oneOf(formats []string) string {
+	return strings.Join(formats[:len(formats)-1], ", ") + " or " + formats[len(formats)-1]
+}
+
 // addFileFlags adds what import and export have in common: flags, and completion of PATH and FILE.
-func addFileFlags(inv *cli.Invocation, cmd *cobra.Command, as *string) {
-	cmd.Flags().StringVar(as, "as", "", "`FORMAT` of the file: env, json, yaml or kubernetes (default: detected from its name and contents)")
+func addFileFlags(inv *cli.Invocation, cmd *cobra.Command, as *string, formats []string) {
+	cmd.Flags().StringVar(as, "as", "", "`FORMAT` of the file: "+oneOf(formats)+" (default: detected from its name and contents)")
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveDefault // files
 		}
 		return kvpath.OfferSecrets(inv)(cmd, args, typed)
 	}
-	cli.Complete(cmd, "as", input.FileEnv, input.FileJSON, input.FileYAML, input.FileKubernetes)
+	cli.Complete(cmd, "as", formats...)
 	cmd.Flags().StringVar(&inv.Mount, "mount", "secret", "`PATH` of the kv version 2 mount")
 	kvpath.TakeMount(inv, cmd)
 }
@@ -101,9 +125,9 @@ func pathFirst(file string) string {
 	return "Write the path of the secret first: 'conclave import app/db " + show.ShellWord(file) + "'."
 }
 
-func checkFileFormat(as string) error {
-	if as != "" && !slices.Contains([]string{input.FileEnv, input.FileJSON, input.FileYAML, input.FileKubernetes}, as) {
-		return exit.UsageError("Use env, json, yaml or kubernetes.", "unknown --as %q", as)
+func checkFileFormat(as string, formats []string) error {
+	if as != "" && !slices.Contains(formats, as) {
+		return exit.UsageError("Use "+oneOf(formats)+".", "unknown --as %q", as)
 	}
 	return nil
 }
@@ -124,6 +148,9 @@ func readImport(inv *cli.Invocation, target string, files []string, as string) (
 	for _, file := range files {
 		text, name, err := p.Contents(file)
 		if err != nil {
+			return nil, err
+		}
+		if err := input.RejectEncrypted(target, name, text); err != nil {
 			return nil, err
 		}
 		secrets, notes, err := input.SecretsIn(name, text, as, isDirectory(target))
@@ -149,13 +176,18 @@ func readImport(inv *cli.Invocation, target string, files []string, as string) (
 			}
 		}
 	}
+	return sortedImport(inv, found), nil
+}
+
+// sortedImport returns the secrets in the order of their paths, and warns about their values.
+func sortedImport(inv *cli.Invocation, found map[string]client.Data) []importedSecret {
 	var out []importedSecret
 	for to, data := range found {
 		out = append(out, importedSecret{to, data})
 	}
 	slices.SortFunc(out, func(a, b importedSecret) int { return strings.Compare(a.path, b.path) })
 	warnLineEndings(inv, out)
-	return out, nil
+	return out
 }
 
 // warnLineEndings warns about trailing newlines, once for all secrets. 'echo password | base64' puts one into many Kubernetes

@@ -15,22 +15,54 @@ import (
 	"github.com/conclave-secrets/conclave/scan"
 )
 
-// reportFindings sends the findings to the cluster's inventory, including those that a baseline suppresses, because the inventory
-// has its own triage state. complete means that the whole source was scanned.
-func reportFindings(inv *cli.Invocation, result *scan.Result, began time.Time, complete bool) error {
-	var all []client.Finding
-	for _, f := range result.All {
-		all = append(all, reported(f))
+// A sourceReport holds the findings of one source in the inventory. It includes those that a baseline suppresses, because the inventory
+// has its own triage state.
+type sourceReport struct {
+	source   string
+	findings []client.Finding
+	complete bool // the whole source was scanned
+}
+
+// reports returns one report, or one for each part of an account.
+func (r *scanRequest) reports(result *scan.Result) (all []sourceReport) {
+	add := func(source string, complete bool, has func(*scan.Finding) bool) {
+		report := sourceReport{source: source, complete: complete && result.Omitted == 0}
+		for _, f := range result.All {
+			if has(f) {
+				report.findings = append(report.findings, reported(f))
+			}
+		}
+		all = append(all, report)
 	}
+	if r.live == nil {
+		add(result.Source, !r.part, func(*scan.Finding) bool { return true })
+		return all
+	}
+	for _, p := range r.live.Parts() {
+		add(p.Source, len(p.Unread) == 0, p.Has)
+	}
+	return all
+}
+
+// reportFindings sends reports to the cluster's inventory.
+func reportFindings(inv *cli.Invocation, reports []sourceReport, began time.Time) error {
 	var told client.Reported
+	count := 0
 	inventory := &findingscmd.FindingsCommands{Invocation: inv, Mount: offer.MountFlag{Path: "findings"}}
-	if err := inventory.With(func(ctx context.Context, c *client.Client) (err error) {
-		told, err = c.Findings.Report(ctx, result.Source, all, client.ReportOptions{Complete: complete && result.Omitted == 0, Began: began})
-		return err
+	if err := inventory.With(func(ctx context.Context, c *client.Client) error {
+		for _, r := range reports {
+			one, err := c.Findings.Report(ctx, r.source, r.findings, client.ReportOptions{Complete: r.complete, Began: began})
+			if err != nil {
+				return err
+			}
+			told.New, told.Back, told.Accepted = append(told.New, one.New...), append(told.Back, one.Back...), append(told.Accepted, one.Accepted...)
+			told.Gone, count = told.Gone+one.Gone, count+len(r.findings)
+		}
+		return nil
 	}); err != nil {
 		return err
 	}
-	parts := []string{fmt.Sprintf("Reported %s to the cluster", show.Count(len(all), "finding"))}
+	parts := []string{fmt.Sprintf("Reported %s to the cluster", show.Count(count, "finding"))}
 	for _, n := range []struct {
 		count int
 		what  string

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/cli/suggest"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/livescan"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/git"
 	"github.com/conclave-secrets/conclave/scan/known"
@@ -40,6 +41,7 @@ type scanRequest struct {
 	exitCode int
 
 	authorizedKeys []string
+	live           *livescan.Source // the account that is scanned, if any
 }
 
 const scanManual = `Scan code, images and hosts for leaked secrets, and rate the risk of each.
@@ -192,6 +194,7 @@ func scanSource(inv *cli.Invocation, r *scanRequest, open func(context.Context, 
 	if err != nil {
 		return explainScan(ctx, err)
 	}
+	result.Skipped = append(result.Skipped, r.unread()...)
 	if left := set.LeftOut(); left != nil {
 		result.Skipped = append(result.Skipped, *left)
 	}
@@ -207,7 +210,7 @@ func scanSource(inv *cli.Invocation, r *scanRequest, open func(context.Context, 
 	}
 	var unreported error // the findings are still printed
 	if r.report {
-		unreported = reportFindings(inv, result, began, !r.part)
+		unreported = reportFindings(inv, r.reports(result), began)
 	}
 	if r.adopt.asked {
 		stop() // lets Ctrl-C abort the confirmation prompt

@@ -21,6 +21,8 @@ func sourceCommands(inv *cli.Invocation, r *scanRequest) []*cobra.Command {
 		scanCICommand(inv, r),
 		scanIaCCommand(inv, r),
 		scanCloudCommand(inv, r),
+		scanAWSCommand(inv, r),
+		scanKubernetesCommand(inv, r),
 		scanEnvCommand(inv, r),
 		scanSSHCommand(inv, r),
 	}
@@ -61,7 +63,7 @@ const scanCloudManual = `Find secrets in the output of cloud CLIs that describes
 
 FILE is such output as JSON or YAML, a folder of such files, or - for standard input. The scan
 checks environments, metadata, commands, and user data, which it decodes first. It does not
-contact any cloud.
+contact any cloud; 'conclave scan aws' does.
 
 It understands the output of these commands, among others:
 

@@ -1,0 +1,155 @@
+package kvcmd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/input"
+	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/command/discovery"
+	"github.com/conclave-secrets/conclave/internal/connection"
+)
+
+// importStores are the values of --from.
+var importStores = map[string]struct {
+	kind connection.Type
+	read discovery.Store
+}{
+	"secrets-manager": {connection.AWS, discovery.SecretsManager},
+	"parameter-store": {connection.AWS, discovery.ParameterStore},
+	"kubernetes":      {connection.Kubernetes, discovery.KubernetesSecrets},
+}
+
+// A storeImport holds the flags of an import from another store.
+type storeImport struct {
+	discovery.Flags
+	from, prefix string
+}
+
+func (s *storeImport) addFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&s.from, "from", "", "import from a `STORE` instead of files: secrets-manager, parameter-store or kubernetes")
+	cmd.Flags().StringVar(&s.prefix, "prefix", "", "with --from: only names that start with `TEXT`, which is removed up to its last slash")
+	s.Add(cmd, connection.AWS, connection.Kubernetes)
+	cli.Complete(cmd, "from", slices.Sorted(maps.Keys(importStores))...)
+}
+
+// check rejects flags that would have no effect.
+func (s *storeImport) check(cmd *cobra.Command, args []string) error {
+	store, known := importStores[s.from]
+	aws, kubernetes := []string{"region", "endpoint-url"}, []string{"namespace", "kubeconfig", "context"}
+	foreign := map[connection.Type][]string{connection.AWS: append(kubernetes, "as"), connection.Kubernetes: append(aws, "as"),
+		"": slices.Concat(aws, kubernetes, []string{"connection", "prefix", "from"})}[store.kind]
+	const stores = "Use --from secrets-manager, parameter-store or kubernetes."
+	if !known && cmd.Flag("from").Changed {
+		return exit.UsageError(stores, "unknown --from %q", s.from)
+	}
+	for _, flag := range foreign {
+		if cmd.Flag(flag).Changed && known {
+			return exit.UsageError("Omit it.", "--%s does not apply to --from %s", flag, s.from)
+		} else if cmd.Flag(flag).Changed {
+			return exit.UsageError(stores, "--%s requires --from", flag)
+		}
+	}
+	switch {
+	case !known:
+		return nil
+	case len(args) != 1 || !isDirectory(args[0]):
+		return exit.UsageError("Give only that, with a trailing slash: 'conclave import app/ --from "+s.from+"'.", "--from imports into one directory")
+	case len(s.Regions) > 1:
+		return exit.UsageError("Import each region into a directory of its own.", "--from reads one region")
+	}
+	return nil
+}
+
+// run reads the whole store before it writes. A secret that cannot be read is named, and fails the command after the others are imported.
+func (s *storeImport) run(ctx context.Context, inv *cli.Invocation, c *client.Client, target string, dry bool) error {
+	store := importStores[s.from]
+	account, err := s.Open(ctx, inv, c, store.kind)
+	if err != nil {
+		return err
+	}
+	found, unread := map[string]client.Data{}, 0
+	walk := discovery.Walk{Account: account, Unread: func(name string, why error) {
+		unread++
+		show.Tell(inv.Err, "", fmt.Sprintf("not imported: %s: %v", show.Printable(name), why))
+	}}
+	for _, walk.Scope = range account.Scopes {
+		if err := store.read(ctx, walk, s.prefix, func(secret discovery.Secret) error {
+			if why := unwanted(account, secret); why != "" {
+				show.Tell(inv.Err, "", fmt.Sprintf("skipped: %s: %s", show.Printable(secret.Name), why))
+				return nil
+			}
+			to := strings.Trim(target+s.nameOf(secret), "/")
+			if found[to] != nil {
+				walk.Unread(secret.Name, fmt.Errorf("another secret has the same path, %s", show.Printable(to)))
+			} else {
+				found[to] = s.dataOf(secret)
+			}
+			return nil
+		}); err != nil {
+			return discovery.Fail(fmt.Errorf("nothing was imported: %w", err))
+		}
+	}
+	if len(found) == 0 && unread == 0 {
+		return exit.Fail(exit.NotFound, fmt.Errorf("%s has no such secrets in %s", s.from, account.Name), "Check --prefix, and the region or namespace.")
+	}
+	if len(found) > 0 {
+		err = importAll(ctx, inv, c.Secrets, sortedImport(inv, found), dry)
+	}
+	if err == nil && unread > 0 {
+		return exit.Fail(exit.Server, fmt.Errorf("%s could not be read or named", show.Count(unread, "secret")),
+			"Correct that, or leave them out with --prefix. Then run the same command again.")
+	}
+	return err
+}
+
+// unwanted returns why a secret is not worth importing, or "".
+func unwanted(account *discovery.Account, s discovery.Secret) string {
+	switch {
+	case s.Type == discovery.HelmRelease || s.Type == string(corev1.SecretTypeServiceAccountToken):
+		return "its type is " + s.Type
+	case len(s.Values) == 0:
+		return "it is empty"
+	case account.Masked(s):
+		return "it contains the connection's own credential, which never leaves the cluster"
+	}
+	return ""
+}
+
+// nameOf returns a secret's path below the target.
+func (s *storeImport) nameOf(secret discovery.Secret) string {
+	switch {
+	case s.from != "kubernetes":
+		dir := strings.TrimPrefix(s.prefix[:strings.LastIndex(s.prefix, "/")+1], "/")
+		return strings.TrimPrefix(strings.TrimPrefix(secret.Name, "/"), dir)
+	case len(s.Namespaces) == 1:
+		return strings.TrimPrefix(secret.Name, s.Namespaces[0]+"/")
+	}
+	return secret.Name
+}
+
+// dataOf returns a secret's fields. In Secrets Manager they are usually a JSON object.
+func (s *storeImport) dataOf(secret discovery.Secret) client.Data {
+	if text := secret.Values[discovery.Value]; s.from == "secrets-manager" {
+		if members, err := engine.ParseObject(text); err == nil && len(members) > 0 {
+			if data, err := input.DataFromJSON(members); err == nil {
+				return data
+			}
+		}
+	}
+	data := client.Data{}
+	for name, value := range secret.Values {
+		data[name] = input.TextOrBinary(value)
+	}
+	return data
+}

@@ -1,0 +1,165 @@
+package guides
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/access/steps"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/readonly"
+)
+
+const readerManifest = `apiVersion: v1
+kind: ServiceAccount
+metadata: {name: conclave-scan, namespace: kube-system}
+---
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/service-account-token
+metadata: {name: conclave-scan, namespace: kube-system, annotations: {kubernetes.io/service-account.name: conclave-scan}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: conclave-scan}
+rules:
+  - {apiGroups: [""], resources: [secrets, configmaps, pods], verbs: [list]}
+  - {apiGroups: [apps], resources: [deployments, statefulsets, daemonsets, replicasets], verbs: [list]}
+  - {apiGroups: [batch], resources: [cronjobs, jobs], verbs: [list]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: conclave-scan}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: conclave-scan}
+subjects: [{kind: ServiceAccount, name: conclave-scan, namespace: kube-system}]`
+
+func readerPolicy() string {
+	var actions []string
+	for _, o := range readonly.Operations {
+		if o.Type() == connection.AWS {
+			actions = append(actions, fmt.Sprintf("    %q", o.Name))
+		}
+	}
+	return `{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Resource": "*", "Action": [` + "\n" + strings.Join(actions, ",\n") + "\n]}]}"
+}
+
+const (
+	accountsPath = "sys/connections/"
+	scanPolicy   = "scan-"
+)
+
+var discovery = &Guide{Name: "discovery", Title: "Cloud discovery", Task: taskOperate, Page: "/ui/findings", PageLabel: "See the findings",
+	Summary: "Find the secrets in an AWS account or a Kubernetes cluster, with read-only credentials",
+	Example: "--name production --region eu-central-1 --access-key-id KEY-ID --secret-key @secret.txt",
+	Fields: []Field{
+		{Name: "provider", Label: "Account", Kind: Choice, Default: connection.AWS,
+			options: options(connection.AWS, "An AWS account", connection.Kubernetes, "A Kubernetes cluster", "connected", "One that has a connection already")},
+		{Name: "name", Label: "Name of the connection", Example: "production", format: aName},
+		{Kind: Note, When: when("provider", connection.AWS), Label: "IAM policy", Default: readerPolicy(),
+			Help: "Create an access key for a user with this policy. Values under your own KMS keys also need kms:Decrypt."},
+		{Name: "region", Label: "Region", Example: "eu-central-1", When: when("provider", connection.AWS)},
+		{Name: "access-key-id", Label: "Access key ID", When: when("provider", connection.AWS)},
+		{Name: "secret-key", Label: "Secret access key", Kind: Secret, When: when("provider", connection.AWS)},
+		{Name: "role-arn", Label: "Role to assume", Optional: true, Advanced: true, When: when("provider", connection.AWS)},
+		{Name: "endpoint-url", Label: "Endpoint URL", Optional: true, Advanced: true, When: when("provider", connection.AWS), format: anURL},
+		{Kind: Note, When: when("provider", connection.Kubernetes), Label: "Service account for scans", Default: readerManifest,
+			Help: "Apply this manifest. Its Secret then has the token and the CA certificate."},
+		{Name: "host", Label: "API server URL", Example: "https://k8s.example.com:6443", When: when("provider", connection.Kubernetes), format: anURL},
+		{Name: "ca", Label: "CA certificate", Help: "The Secret's ca.crt, in PEM.", Kind: Lines, Optional: true, When: when("provider", connection.Kubernetes)},
+		{Name: "account-token", Label: "Token", Kind: Secret, When: when("provider", connection.Kubernetes)},
+		groupsField("scanners", "Groups that may scan", "They can read every secret that the credential can read."),
+	},
+	Configured: func(api steps.API) (names []string, _ error) {
+		policies, err := api.List(policyPath)
+		for _, policy := range policies {
+			if name, found := strings.CutPrefix(policy, scanPolicy); found {
+				names = append(names, name)
+			}
+		}
+		return names, err
+	},
+	check: func(r *run) error {
+		name := r.get("name")
+		if err := r.unused(policyPath + scanPolicy + name); err != nil {
+			return err
+		}
+		if r.get("provider") != "connected" {
+			scratch := scratchName()
+			if err := cmp.Or(r.unused(accountsPath+name), createAccount(r, scratch)); err != nil {
+				return err
+			}
+			name = scratch
+		}
+		return probeAccount(r, name)
+	},
+	apply: func(r *run) error {
+		name := r.get("name")
+		if r.get("provider") != "connected" {
+			if err := createAccount(r, name); err != nil {
+				return err
+			}
+			r.changed("Created the connection %s.", name)
+		}
+		kind, err := accountType(r, name)
+		if err != nil {
+			return err
+		}
+		if created, err := r.Mount("findings", object{"type": "findings"}); err != nil {
+			return err
+		} else if created {
+			r.changed("Enabled the findings inventory.")
+		}
+		r.next("Run this command with a token that has the policy %s, for example daily in CI/CD.", scanPolicy+name)
+		r.snippet("Scan", fmt.Sprintf("conclave scan %s --connection %s --report", kind, name))
+		return r.grant(scanPolicy+name, "update", r.in["scanners"], connection.UsePath(name), readonly.Path(name, "*"), "findings/report/"+kind+":*")
+	},
+}
+
+func createAccount(r *run, name string) error {
+	settings := object{"type": connection.Kubernetes, "url": r.address("host"), "tls_ca": r.get("ca"), "token": r.get("account-token")}
+	if r.get("provider") == connection.AWS {
+		settings = object{"type": connection.AWS, "url": r.address("endpoint-url"), "region": r.get("region"), "role_arn": r.get("role-arn"),
+			"access_key_id": r.get("access-key-id"), "secret_access_key": r.get("secret-key")}
+	}
+	return r.Create(accountsPath+name, settings, nil)
+}
+
+func accountType(r *run, name string) (connection.Type, error) {
+	var described readonly.Response
+	err := r.Write(readonly.Path(name, readonly.Describe), nil, &described)
+	return described.Type, err
+}
+
+// probeAccount requests the first page of each list that a scan reads.
+func probeAccount(r *run, name string) error {
+	kind, err := accountType(r, name)
+	if err != nil {
+		return err
+	}
+	var allowed, failed []string
+	for _, o := range readonly.Operations {
+		if o.Type() != kind || o.Probe == "" {
+			continue
+		}
+		var got readonly.Response
+		if err := r.Write(readonly.Path(name, o.Name), object{"parameters": o.Probe}, &got); err != nil {
+			return during("sending "+o.Name, err, "Check the address and the CA certificate, and that the nodes can reach it.")
+		}
+		if got.Status == http.StatusOK {
+			allowed = append(allowed, o.Name)
+		} else {
+			failed = append(failed, fmt.Sprintf("%s (status %d)", o.Name, got.Status))
+		}
+	}
+	switch {
+	case allowed == nil && failed == nil:
+		return reject("Choose a connection of type aws or kubernetes.", "a connection of type %s cannot be scanned", kind)
+	case allowed == nil:
+		return reject("Check the credential and its permissions.", "every request was rejected: %s", listed(failed))
+	case failed != nil:
+		r.warn("These requests were rejected, so a scan is incomplete unless --only leaves them out: %s.", listed(failed))
+	}
+	r.passed("These requests succeed: %s.", listed(allowed))
+	return nil
+}
