@@ -49,7 +49,7 @@ const (
 	scanPolicy   = "scan-"
 )
 
-var discovery = &Guide{Name: "discovery", Title: "Cloud discovery", Task: taskOperate, Page: "/ui/findings", PageLabel: "See the findings",
+var discovery = &Guide{Name: "discovery", Title: "Cloud discovery", Task: taskOperate, Page: "/ui/leaks/", PageLabel: "See the findings",
 	Summary: "Find the secrets in an AWS account or a Kubernetes cluster, with read-only credentials",
 	Example: "--name production --region eu-central-1 --access-key-id KEY-ID --secret-key @secret.txt",
 	Fields: []Field{

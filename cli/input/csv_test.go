@@ -1,0 +1,94 @@
+package input
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"golang.org/x/text/encoding/unicode"
+)
+
+// imported returns the secrets in a file as JSON with single quotes, and its notes; or the error.
+func imported(t *testing.T, file, text string, directory bool) string {
+	t.Helper()
+	secrets, notes, err := SecretsIn(file, []byte(text), "", directory)
+	if err != nil {
+		return "error: " + err.Error()
+	}
+	all := map[string]any{}
+	for _, s := range secrets {
+		all[s.Name] = s.Fields
+	}
+	out, err := json.Marshal(all)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Join(append([]string{strings.ReplaceAll(string(out), `"`, `'`)}, notes...), " ")
+}
+
+func TestExportsOfPasswordManagers(t *testing.T) {
+	const login = `{'notes':'a\nb','password':'p,\'w','url':'https://db.example.com','username':'ann'}`
+	for name, c := range map[string]struct{ text, path string }{
+		"Bitwarden": {"folder,favorite,type,name,notes,fields,reprompt,login_uri,login_username,login_password,login_totp\n" +
+			`shop,1,login,db,"a` + "\n" + `b",,0,https://db.example.com,ann,"p,""w",`, "shop/db"},
+		"1Password": {"Title,Url,Username,Password,OTPAuth,Favorite,Archived,Tags,Notes\n" +
+			`db,https://db.example.com,ann,"p,""w",,false,false,,"a` + "\nb\"", "db"},
+		"KeePassXC": {`"Group","Title","Username","Password","URL","Notes","TOTP","Icon","Last Modified","Created"` + "\n" +
+			`"Root/shop","db","ann","p,""w","https://db.example.com","a` + "\n" + `b","","0","2026-01-01T00:00:00Z","2026-01-01T00:00:00Z"`, "Root/shop/db"},
+		"KeePass": {`"Account","Login Name","Password","Web Site","Comments"` + "\n" + `"db","ann","p,\"w","https://db.example.com","a` + "\nb\"", "db"},
+		"LastPass": {"url,username,password,totp,extra,name,grouping,fav\n" +
+			`https://db.example.com,ann,"p,""w",,"a` + "\n" + `b",db,shop\prod,0`, "shop/prod/db"},
+		"Chrome": {"name,url,username,password,note\n" + `db,https://db.example.com,ann,"p,""w","a` + "\nb\"", "db"},
+		"a spreadsheet": {"Account;Acme;;;\n;;;;\n Name ;User name;PASSWORD;URL;Notes;\n;;;;\n" +
+			`db;ann;"p,""w";https://db.example.com;"a` + "\nb\";\n;;;;\n", "db"},
+		"tabs": {"sep=\t\nname\tusername\tpassword\turl\tnotes\ndb\tann\t\"p,\"\"w\"\thttps://db.example.com\t\"a\nb\"", "db"},
+	} {
+		crlf := strings.ReplaceAll(c.text+"\n", "\n", "\r\n")
+		wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(crlf)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, text := range []string{c.text, "\ufeff" + crlf, wide} {
+			for _, file := range []string{"export.csv", "standard input"} {
+				if got, want := imported(t, file, text, true), "{'"+c.path+"':"+login+"}"; got != want {
+					t.Errorf("%s, encoding %d, as %s:\ngot  %s\nwant %s", name, i, file, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestTables(t *testing.T) {
+	for _, c := range []struct {
+		text      string
+		directory bool
+		want      string
+	}{
+		{"Key,Value\nDB_HOST,db\nEMPTY,\n", false, `{'':{'DB_HOST':'db','EMPTY':''}}`},
+		{"name,value\nmail,007\n", true, `{'mail':{'value':'007'}}`},
+		{"path,key,value\na/b,user,ann\na/b,password,x\nc,k,v\n", true, `{'a/b':{'password':'x','user':'ann'},'c':{'k':'v'}}`},
+		{"name, API key, DB_HOST\ndb, x, y\n", true, `{'db':{'DB_HOST':'y','api_key':'x'}}`},
+		{"url,username,password,httpRealm,guid\nhttps://a.example.com/in,ann,x,,{1}\n", true,
+			`{'a.example.com':{'password':'x','url':'https://a.example.com/in','username':'ann'}}`},
+		{"name,username,password\nsite,ann,x\nsite,bob,y\nsite,bob,y\n", true,
+			`{'site/ann':{'password':'x','username':'ann'},'site/bob':{'password':'y','username':'bob'}}`},
+		{"name,password\na,1.23457E+15\n", true, "line 2: column 2 looks like a number that a spreadsheet has rounded"},
+		{"name,password\na,x \nTotal,\n", true, `{'a':{'password':'x '}} line 2: column 2 starts or ends with a space, which is part of the value line 3: it has no values`},
+
+		{"name,password\nsite,cAnArY\nsite,y\n", true, "error: lines 2 and 3 have the same name"},
+		{"key,value\nA,cAnArY\nA,y\n", false, "error: line 3 repeats the name"},
+		{"title\n\nname,password\na,cAn,ArY\n", true, "error: line 4 has a value in column 3, which has no heading"},
+		{"name,password\na,\"cAnArY\nb,y\n", true, "error: line 2 has a stray or unclosed quote"},
+		{"name,password\n,cAnArY\n", true, "error: line 2 has values, but no name"},
+		{"name,password,Password\na,x,y\n", true, "error: line 1: the columns 2 and 3 have the same heading"},
+		{"db,ann,cAnArY\n", true, "error: it has no header row"},
+		{"", true, "error: it has no header row"},
+		{"name,password\n", true, "error: it contains no fields"},
+		{"name,password\na,x\nb,y\n", false, "error: it has 2 secrets for one path"},
+		{"name,password\na,gr\xfcn\n", true, "error: line 2 is not UTF-8"},
+	} {
+		if got := imported(t, "a.csv", c.text, c.directory); !strings.Contains(got, c.want) || strings.Contains(got, "cAn") {
+			t.Errorf("%q:\ngot  %s\nwant %s", c.text, got, c.want)
+		}
+	}
+}
