@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -47,10 +48,13 @@ type Walk struct {
 	Unread func(name string, why error)
 }
 
+// deleted are the error codes for a resource that was deleted after it was listed, or has no value.
+var deleted = []string{"ResourceNotFoundException", "ParameterNotFound", "NoSuchEntity", "InvalidInstanceID.NotFound", "InvalidLaunchTemplateId.NotFound"}
+
 // Failed handles the error of reading one resource. It returns an error only if the walk must stop, because the others would fail too.
 func (w Walk) Failed(ctx context.Context, name, operation string, err error) error {
 	_, code := connection.Status(err)
-	if strings.Contains(code, "NotFound") || code == "NoSuchEntity" { // deleted since it was listed, or without a value
+	if slices.Contains(deleted, code) {
 		return nil
 	}
 	err = w.Explain(ctx, operation, err)

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -64,6 +65,29 @@ func hasFindings(t *testing.T, got said, code int, want ...string) {
 	}
 }
 
+func signAWS(t *testing.T, r *http.Request, key testmoto.Key, service, body string, now time.Time) {
+	sum, credentials := sha256.Sum256([]byte(body)), aws.Credentials{AccessKeyID: key.ID, SecretAccessKey: key.Secret}
+	if err := v4.NewSigner().SignHTTP(t.Context(), credentials, r, hex.EncodeToString(sum[:]), service, testmoto.Region, now); err != nil {
+		t.Error(err)
+	}
+}
+
+// withBody verifies the signature of a request to Lambda, and signs it again with a body. moto rejects the signature of every
+// request that has none.
+func withBody(t *testing.T, r *http.Request, key testmoto.Key) *http.Request {
+	own := r.Clone(r.Context())
+	_, signed, _ := strings.Cut(r.Header.Get("Authorization"), "SignedHeaders=")
+	maps.DeleteFunc(own.Header, func(name string, _ []string) bool { return !strings.Contains(signed, strings.ToLower(name)) })
+	at, _ := time.Parse("20060102T150405Z", r.Header.Get("X-Amz-Date")) // without it, the signatures differ
+	if signAWS(t, own, key, "lambda", "", at); own.Header.Get("Authorization") != r.Header.Get("Authorization") {
+		return r
+	}
+	own.Body, own.ContentLength = io.NopCloser(strings.NewReader("{}")), 2
+	own.Header.Set("Content-Type", "application/json")
+	signAWS(t, own, key, "lambda", "{}", at)
+	return own
+}
+
 // callAWS sends a request as the administrator, so that this test needs none of the large SDKs. target is a JSON API's operation, or a path.
 func callAWS(t *testing.T, s *testmoto.Server, service, target, body string) string {
 	t.Helper()
@@ -78,10 +102,7 @@ func callAWS(t *testing.T, s *testmoto.Server, service, target, body string) str
 		t.Fatal(err)
 	}
 	r.Header = header
-	sum, key := sha256.Sum256([]byte(body)), aws.Credentials{AccessKeyID: s.Admin.ID, SecretAccessKey: s.Admin.Secret}
-	if err := v4.NewSigner().SignHTTP(t.Context(), key, r, hex.EncodeToString(sum[:]), service, testmoto.Region, time.Now()); err != nil {
-		t.Fatal(err)
-	}
+	signAWS(t, r, s.Admin, service, body, time.Now())
 	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
@@ -158,6 +179,9 @@ func TestDiscoveryInAWS(t *testing.T) {
 			fmt.Fprintf(w, `{"__type":%q,"message":%q}`, f.code, leaked)
 			return
 		}
+		if r.Method == http.MethodGet {
+			r = withBody(t, r, key)
+		}
 		proxy.ServeHTTP(w, r)
 	}))
 	defer front.Close()
@@ -197,7 +221,9 @@ func TestDiscoveryInAWS(t *testing.T) {
 	t.Log("The connection allows only reads, to those who may use it, and keeps its credential.")
 	root.input(`path "sys/connections/production/read/*" { capabilities = ["update"] }`).run("policy", "write", "half", "-").wants(t, 0)
 	as("half").run("scan", "aws", "--connection", "production").wants(t, 3, "sys/connections/production/use")
-	scanner.run("write", "sys/connections/production/read/iam:CreateUser", "parameters=UserName=x").wants(t, 1, "not a read-only operation")
+	if got := scanner.run("write", "sys/connections/production/read/iam:CreateUser"); !strings.Contains(got.err, "not a read-only operation") {
+		t.Errorf("creating a user: %+v", got)
+	}
 	scanner.run("write", "sys/connections/production/read/secretsmanager:GetSecretValue", `parameters={"SecretId":"shop/own"}`).wants(t, 0, "masked")
 	root.run("audit", "query", "--path", "sys/connections/production/read/secretsmanager:GetSecretValue", "--format", "json").
 		wants(t, 0, "secretsmanager:GetSecretValue", "!"+leaked)
@@ -242,7 +268,7 @@ func TestDiscoveryInKubernetes(t *testing.T) {
 ---
 {apiVersion: v1, kind: Secret, type: helm.sh/release.v1, metadata: {name: web.v1, namespace: shop}, stringData: {release: RELEASE}}
 ---
-{apiVersion: v1, kind: ConfigMap, metadata: {name: web, namespace: shop}, data: {app.properties: "db.host=db\ndb.password=LEAKED-map\n"}}
+{apiVersion: v1, kind: ConfigMap, metadata: {name: web.svg, namespace: shop}, data: {app.properties: "db.host=db\ndb.password=LEAKED-map\n"}}
 ---
 {apiVersion: batch/v1, kind: CronJob, metadata: {name: dump, namespace: shop}, spec: {schedule: "@daily", jobTemplate: {spec: {template: {spec: {
   restartPolicy: Never, containers: [{name: dump, image: dump, args: [--password, LEAKED-job, "--token=$(TOKEN)"]}]}}}}}}
@@ -266,7 +292,7 @@ func TestDiscoveryInKubernetes(t *testing.T) {
 	scan := []string{"scan", "kubernetes", "--connection", "k8s", "--report"}
 	const deployment = "deployments/shop/web kubernetes-value high"
 	hasFindings(t, root.run(append(scan, "--format", "json")...), 8, deployment, "cronjobs/shop/dump kubernetes-value high",
-		"configmaps/shop/web kubernetes-configmap high", "secrets/shop/db kubernetes-secret low", "secrets/shop/web.v1 helm-value low")
+		"configmaps/shop/web.svg kubernetes-configmap high", "secrets/shop/db kubernetes-secret low", "secrets/shop/web.v1 helm-value low")
 	hasFindings(t, root.run("scan", "kubernetes", "--kubeconfig", k.Config, "--namespace", "shop", "--only", "deployments", "--format", "json"), 8, deployment)
 
 	root.run("import", "k8s/", "--from", "kubernetes", "--connection", "k8s", "--namespace", "shop").

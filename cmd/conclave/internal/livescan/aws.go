@@ -153,6 +153,6 @@ func (p *Part) oldKey(name string, key iamtypes.AccessKeyMetadata, used *iam.Get
 	}
 	p.risks[p.path(name)] = risk
 	origin := fmt.Sprintf("created %s, %s", aws.ToTime(key.CreateDate).UTC().Format(time.DateOnly), use)
-	return p.out.Text(scan.Text{Place: scan.Place{Path: p.path(name), Origin: origin}, Decoded: true, Found: []scan.Match{
+	return p.out.Text(scan.Text{Place: p.place(name, origin), Decoded: true, Found: []scan.Match{
 		{Rule: "aws-old-access-key", Title: "Old AWS access key", Secret: aws.ToString(key.AccessKeyId), Sure: scan.High, Kind: scan.KindCloud}}})
 }

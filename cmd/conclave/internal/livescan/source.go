@@ -8,6 +8,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -85,13 +86,22 @@ func (p *Part) skip(name string, why error) {
 
 func (p *Part) path(name string) string { return p.dir + "/" + printable(name, 2048) }
 
+// place hides a resource's name until Trace, because the rules would take it for a file's, and skip one such as logo.svg.
+func (p *Part) place(name, origin string) scan.Place {
+	return scan.Place{Path: hex.EncodeToString([]byte(p.path(name))), Origin: origin}
+}
+
 // Has reports whether a finding is from this part.
 func (p *Part) Has(f *scan.Finding) bool { return strings.HasPrefix(f.Place.Path, p.dir+"/") }
 
-// Trace implements scan.Tracer. It removes line numbers, which refer to no file, and sets the risks.
+// Trace implements scan.Tracer. It restores the names, removes line numbers, which refer to no file, and sets the risks.
 func (s *Source) Trace(_ context.Context, findings []*scan.Finding) ([]*scan.Finding, error) {
 	for _, f := range findings {
-		f.Place = scan.Place{Path: f.Place.Path, Origin: printable(f.Place.Origin, 256)}
+		path, err := hex.DecodeString(f.Place.Path)
+		if err != nil {
+			return nil, fmt.Errorf("restoring the name of a resource: %w", err)
+		}
+		f.Place = scan.Place{Path: string(path), Origin: printable(f.Place.Origin, 256)}
 		for _, p := range s.parts {
 			if p.Has(f) {
 				f.Preset = p.risks[f.Place.Path]
@@ -126,7 +136,7 @@ func (p *Part) scan(name, version string, resource any, find finder) error {
 		return fmt.Errorf("encoding %s: %w", name, err)
 	}
 	p.out.Read(len(text))
-	search := fields.Search{Out: p.out, Place: scan.Place{Path: p.path(name), Origin: version}, Literal: true}
+	search := fields.Search{Out: p.out, Place: p.place(name, version), Literal: true}
 	return fields.Read(bufio.NewReader(bytes.NewReader(text)), fields.JSON, func(_ []string, n *fields.Node) error {
 		if err := n.Fields(nil, search.Raw); err != nil {
 			return err

@@ -81,7 +81,7 @@ func renderScan(inv *cli.Invocation, r *scanRequest, result *scan.Result) error 
 	if err != nil {
 		return err
 	}
-	printSummary(inv, result)
+	printSummary(inv, result, len(r.unread()) > 0)
 	if r.part && r.output.format == formatSARIF {
 		show.Tell(inv.Err, "",
 			"This report has only new findings. GitHub closes alerts that are missing from the newest report, so upload the report of a full scan.")
@@ -117,7 +117,7 @@ func renderFindings(inv *cli.Invocation, result *scan.Result, all bool) error {
 }
 
 // printSummary prints the totals, and what was not scanned.
-func printSummary(inv *cli.Invocation, result *scan.Result) {
+func printSummary(inv *cli.Invocation, result *scan.Result, incomplete bool) {
 	for _, s := range result.Skipped {
 		show.Tell(inv.Err, "", fmt.Sprintf("not scanned: %s: %s", show.Printable(s.Whole()), s.Why))
 	}
@@ -126,7 +126,7 @@ func printSummary(inv *cli.Invocation, result *scan.Result) {
 		found = show.Count(n, "secret")
 	}
 	text := fmt.Sprintf("%s in %s, after %s.", found, show.Size(result.Bytes), (time.Duration(result.Took * float64(time.Second))).Round(10*time.Millisecond))
-	if len(result.All) == 0 && result.Bytes == 0 {
+	if len(result.All) == 0 && result.Bytes == 0 && !incomplete {
 		text = "There was nothing to scan."
 	}
 	if result.Known > 0 {
