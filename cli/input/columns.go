@@ -16,7 +16,7 @@ import (
 
 // Headings with a meaning, as heading returns them. Of those in one list, the first that a table has applies.
 var (
-	nameHeadings   = []string{"path", "name", "title", "titel", "secret_name", "account", "service", "system", "application", "site", "key", "variable"}
+	nameHeadings   = []string{"path", "name", "title", "titel", "secret_name", "account", "service", "system", "application", "site"}
 	folderHeadings = []string{"folder", "group", "grouping", "collections"}
 	// keyHeadings name the field whose value is in the column "value".
 	keyHeadings    = []string{"key", "field", "variable", "name"}
@@ -64,15 +64,24 @@ func (h headings) first(names ...string) int {
 	return -1
 }
 
+// nameColumn returns the column that names the rows, or -1. Without a column "value", one named "key" has API keys, which must not
+// become paths.
+func (h headings) nameColumn() int {
+	if h.first("value") < 0 {
+		return h.first(nameHeadings...)
+	}
+	return h.first(slices.Concat(nameHeadings, keyHeadings)...)
+}
+
 // certainHeader is the score of a row with headings for both names and secrets. A title such as "Account,Acme" scores less.
 const certainHeader = 2
 
 func headerScore(cells []string) int {
 	h := headings(slices.DeleteFunc(headingsOf(cells), func(name string) bool { return name == "" }))
 	switch secret := h.first(secretHeadings...) >= 0; {
-	case secret && (h.first(nameHeadings...) >= 0 || h.first("url", "field") >= 0):
+	case secret && (h.nameColumn() >= 0 || h.first("url") >= 0):
 		return certainHeader
-	case len(h) > 1 && h.first(nameHeadings...) >= 0:
+	case len(h) > 1 && h.nameColumn() >= 0:
 		return 1
 	}
 	return 0
@@ -97,7 +106,7 @@ func csvSecrets(text []byte, directory bool) (secrets []FileSecret, notes []stri
 			return nil, nil, fmt.Errorf("line %d: the columns %d and %d have the same heading; rename one", r.header.line, first+1, i+1)
 		}
 	}
-	key, value, path := r.first(keyHeadings...), r.first("value"), r.first("path", "secret")
+	key, value, path := r.first(keyHeadings...), r.first("value"), r.first("path")
 	if key >= 0 && value >= 0 && (path >= 0 || !directory) {
 		secrets, err = r.byField(path, key, value)
 	} else {
@@ -165,7 +174,7 @@ type entry struct {
 }
 
 func (r *csvReader) byRow() ([]FileSecret, error) {
-	name, folder := r.first(nameHeadings...), r.first(folderHeadings...)
+	name, folder := r.nameColumn(), r.first(folderHeadings...)
 	skipped := map[int]bool{name: true, folder: true}
 	for sign, columns := range bookkeeping {
 		for _, column := range columns {
@@ -198,7 +207,8 @@ func (r *csvReader) byRow() ([]FileSecret, error) {
 
 // fieldName keeps the spelling of a heading such as DB_HOST, which may become a variable.
 func (r *csvReader) fieldName(column int) string {
-	if own := strings.TrimSpace(r.header.cells[column]); strings.Contains(own, "_") && own == strings.ToUpper(own) {
+	own := strings.TrimSpace(r.header.cells[column])
+	if strings.Contains(own, "_") && own == strings.ToUpper(r.headings[column]) {
 		return own
 	}
 	return r.headings[column]
