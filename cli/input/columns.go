@@ -79,7 +79,7 @@ const certainHeader = 2
 func headerScore(cells []string) int {
 	h := headings(slices.DeleteFunc(headingsOf(cells), func(name string) bool { return name == "" }))
 	switch secret := h.first(secretHeadings...) >= 0; {
-	case secret && (h.nameColumn() >= 0 || h.first("url") >= 0):
+	case secret && (h.nameColumn() >= 0 || h.first("url", "username", "user") >= 0):
 		return certainHeader
 	case len(h) > 1 && h.nameColumn() >= 0:
 		return 1
@@ -191,6 +191,9 @@ func (r *csvReader) byRow() ([]FileSecret, error) {
 			}
 		}
 		own := cmp.Or(cleanName(row.at(name)), hostOf(row.at(r.first("url"))))
+		if name < 0 {
+			own = cmp.Or(own, cleanName(row.at(r.first("username", "user"))))
+		}
 		switch {
 		case len(fields) == 0:
 			r.note(row, "it has no values; skipped")

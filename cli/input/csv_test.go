@@ -68,6 +68,7 @@ func TestTables(t *testing.T) {
 		{"name,value\nmail,007\n", true, `{'mail':{'value':'007'}}`},
 		{"path,key,value\na/b,user,ann\na/b,password,x\nc,k,v\n", true, `{'a/b':{'password':'x','user':'ann'},'c':{'k':'v'}}`},
 		{"NAME,LOGIN_PASSWORD\ndb,x\n", true, `{'db':{'password':'x'}}`},
+		{"user,password\nann,x\n", true, `{'ann':{'password':'x','user':'ann'}}`},
 		{"name, API key, DB_HOST\ndb, x, y\n", true, `{'db':{'DB_HOST':'y','api_key':'x'}}`},
 		{"url,username,password,httpRealm,guid\nhttps://a.example.com/in,ann,x,,{1}\n", true,
 			`{'a.example.com':{'password':'x','url':'https://a.example.com/in','username':'ann'}}`},
