@@ -228,7 +228,8 @@ func (r *csvReader) distinct(entries []entry, uses map[string]int) (secrets []Fi
 		if first, twice := seen[e.Name]; !twice {
 			seen[e.Name], secrets = e, append(secrets, e.FileSecret)
 		} else if !maps.EqualFunc(first.Fields, e.Fields, slices.Equal) && len(conflicts) < 10 {
-			conflicts = append(conflicts, fmt.Errorf("lines %d and %d have the same name and different values; rename or remove one", first.row.line, e.row.line))
+			conflicts = append(conflicts, fmt.Errorf("lines %d and %d have the same name and different values; rename or remove one",
+				first.row.line, e.row.line))
 		}
 	}
 	return secrets, errors.Join(conflicts...)

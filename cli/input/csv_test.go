@@ -75,7 +75,8 @@ func TestTables(t *testing.T) {
 		{"name,username,password\nsite,ann,x\nsite,bob,y\nsite,bob,y\n", true,
 			`{'site/ann':{'password':'x','username':'ann'},'site/bob':{'password':'y','username':'bob'}}`},
 		{"name,password\na,1.23457E+15\n", true, "line 2: column 2 looks like a number that a spreadsheet has rounded"},
-		{"name,password\na,x \nTotal,\n", true, `{'a':{'password':'x '}} line 2: column 2 starts or ends with a space, which is part of the value line 3: it has no values`},
+		{"name,password\na,x \nTotal,\n", true,
+			`{'a':{'password':'x '}} line 2: column 2 starts or ends with a space, which is part of the value line 3: it has no values`},
 
 		{"name,password\nsite,cAnArY\nsite,y\n", true, "error: lines 2 and 3 have the same name"},
 		{"key,value\nA,cAnArY\nA,y\n", false, "error: line 3 repeats the name"},

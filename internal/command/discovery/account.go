@@ -99,7 +99,8 @@ func (f *Flags) Open(ctx context.Context, inv *cli.Invocation, c *client.Client,
 			return nil, err
 		}
 		if described.Type != kind {
-			return nil, exit.UsageError("'conclave connection list' shows the others.", "the connection %s has the type %s, not %s", f.Connection, described.Type, kind)
+			return nil, exit.UsageError("'conclave connection list' shows the others.",
+				"the connection %s has the type %s, not %s", f.Connection, described.Type, kind)
 		}
 	}
 	if kind == connection.AWS {

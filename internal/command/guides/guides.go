@@ -43,8 +43,8 @@ const (
 
 // All returns the guides, ordered by task.
 func All() []*Guide {
-	return []*Guide{sso, ldap, groupRoles, kubernetes, ci("github"), ci("gitlab"), database, pki, partner, mfa, approvals, rules, alerts, honeytoken, backups,
-		discovery}
+	return []*Guide{sso, ldap, groupRoles, kubernetes, ci("github"), ci("gitlab"), connectionGuide, syncGuide,
+		database, apiKey, pki, partner, mfa, approvals, rules, alerts, honeytoken, discovery, backups}
 }
 
 // Named returns a guide, or nil.

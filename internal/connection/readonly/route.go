@@ -61,8 +61,8 @@ func Routes() []engine.Route {
 
 // A question has everything that a response depends on.
 type question struct {
-	connection.Connection
-	Request
+	settings connection.Connection
+	request  Request
 }
 
 func read(c *engine.Call, r *Request) (*Response, error) {

@@ -274,7 +274,8 @@ func TestDiscoveryInKubernetes(t *testing.T) {
   restartPolicy: Never, containers: [{name: dump, image: dump, args: [--password, LEAKED-job, "--token=$(TOKEN)"]}]}}}}}}
 ---
 {apiVersion: apps/v1, kind: Deployment, metadata: {name: web, namespace: shop}, spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}},
-  spec: {containers: [{name: web, image: web, env: [{name: API_TOKEN, value: LEAKED-env}, {name: PASSWORD, valueFrom: {secretKeyRef: {name: db, key: password}}}]}]}}}}
+  spec: {containers: [{name: web, image: web, env: [{name: API_TOKEN, value: LEAKED-env},
+    {name: PASSWORD, valueFrom: {secretKeyRef: {name: db, key: password}}}]}]}}}}
 `), "apply", "-f", "-")
 	for i := range 200 { // fills the first page
 		k.Must(t, http.MethodPost, "/api/v1/namespaces/default/configmaps", fmt.Sprintf(`{"metadata":{"name":"a%d"}}`, i))

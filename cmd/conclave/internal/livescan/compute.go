@@ -134,7 +134,8 @@ func launchTemplates(ctx context.Context, p *Part) error {
 				if v.LaunchTemplateData == nil {
 					continue
 				}
-				if err := p.workload(name, fmt.Sprint("version ", aws.ToInt64(v.VersionNumber)), object{"userData": v.LaunchTemplateData.UserData}); err != nil {
+				version := fmt.Sprint("version ", aws.ToInt64(v.VersionNumber))
+				if err := p.workload(name, version, object{"userData": v.LaunchTemplateData.UserData}); err != nil {
 					return nil, err
 				}
 			}
