@@ -192,6 +192,7 @@ func (p *pass) visit(ctx context.Context) error {
 			p.secrets(ctx, m)
 		}
 	}
+	p.identityTokens(ctx)
 	p.remainders(ctx)
 	return nil
 }

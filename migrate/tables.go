@@ -133,7 +133,6 @@ var notMigrated = []row{
 	{path: "sys/policies/egp/", stays: "Conclave has no Sentinel policies", next: "Express their restrictions in ordinary policies."},
 	{path: "sys/policies/rgp/", stays: "Conclave has no Sentinel policies", next: "Express their restrictions in ordinary policies."},
 	{path: "identity/oidc/client/", stays: "Conclave is no OIDC provider", next: "Keep the source for these applications."},
-	{path: "identity/oidc/role/", stays: "Conclave signs no identity tokens", next: "Keep the source for them."},
 }
 
 func always(why, next string) func(fields) (string, string) {

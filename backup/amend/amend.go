@@ -40,7 +40,7 @@ type Plan struct {
 	Stay   []fsm.Staying       // records that keep their current value
 	Mounts *storev1.MountTable // the mount table after the restore
 	// Returned are the ids of mounts where the restore brings back deleted records that must match an external system. It lists only
-	// mounts whose backends can be woken to reconcile them.
+	// mounts whose backends can be woken to reconcile them, and identity/ if it has records.
 	Returned []string
 }
 
@@ -90,7 +90,8 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 		if outward, ok := m.Backend.(engine.Outward); ok {
 			dirs = outward.Outward()
 		}
-		if !both[id] {
+		builtIn := m.Type == "identity" // in every snapshot, but in no stored table
+		if !both[id] && !builtIn {
 			whole := slices.ContainsFunc(dirs, func(d engine.Staying) bool { return len(d.Dir) == 0 })
 			if _, acts := m.Backend.(engine.Effects); !acts && !whole {
 				continue
@@ -104,11 +105,25 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 		if err != nil {
 			return err
 		}
+		if builtIn { // its keys stay, and need new wake-ups
+			if returns, err = hasRecords(now, id); err != nil {
+				return err
+			}
+		}
 		if _, wakes := m.Backend.(engine.Waker); returns && wakes {
 			p.Returned = append(p.Returned, id)
 		}
 	}
 	return nil
+}
+
+func hasRecords(now *mounts.Tx, id string) (some bool, _ error) {
+	prefix, err := now.Barrier.BlindPrefix(txn.SpaceSecret, []string{id})
+	if err != nil {
+		return false, err
+	}
+	err = txn.Each(now.View, fsm.Records, prefix, func(fsm.Key) error { some = true; return nil })
+	return some, err
 }
 
 // keep preserves directories of a mount, and reports whether the restore brings back deleted records in them.

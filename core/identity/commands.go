@@ -1,12 +1,16 @@
 package identity
 
-import "github.com/conclave-secrets/conclave/engine"
+import (
+	"slices"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
 
 // Commands implements engine.Commander.
 func (Backend) Commands() []engine.Command {
 	const entity, group = "entity/name/{name...}", "group/name/{name...}"
 	resolve := []string{"resolve"}
-	return []engine.Command{
+	return append(oidcCommands(), []engine.Command{
 		{Name: "entity list", Verb: engine.VerbList, Path: "entity/name"},
 		{Name: "entity read", Verb: engine.VerbRead, Path: entity, Set: resolve, Example: "ann"},
 		{Name: "entity write", Verb: engine.VerbWrite, Path: entity, Set: resolve, Example: "ann --policies app", Done: "wrote entity {name}"},
@@ -21,5 +25,23 @@ func (Backend) Commands() []engine.Command {
 		{Name: "group delete", Verb: engine.VerbDelete, Path: group, Example: "ops", Done: "deleted group {name}"},
 		{Name: "group alias", Verb: engine.VerbWrite, Path: "group-alias", Example: "--canonical-id admins --mount-accessor ldap --name operators",
 			Flags: []string{"canonical_id", "mount_accessor", "name"}},
+	}...)
+}
+
+func oidcCommands() []engine.Command {
+	keys := engine.RecordCommands("key", "oidc/key", "default --allowed-client-ids '*'", "algorithm", "allowed_client_ids", "next_rotation")
+	keys[len(keys)-1].Danger = "deletes the key {name}, and its tokens can no longer be verified"
+	all := slices.Concat(keys,
+		engine.RecordCommands("role", "oidc/role", "deploy --key default --client-id sts.amazonaws.com --subject role --ttl 15m", "client_id", "subject", "ttl"),
+		[]engine.Command{
+			{Name: "key rotate", Verb: engine.VerbWrite, Path: "oidc/key/{name}/rotate", Example: "default", Done: "rotated key {name}"},
+			{Name: "config read", Verb: engine.VerbRead, Path: "oidc/config"},
+			{Name: "config write", Verb: engine.VerbWrite, Path: "oidc/config", Example: "--issuer https://conclave.example.com", Done: "set the issuer"},
+			{Name: "token", Verb: engine.VerbRead, Path: "oidc/token/{name}", Example: "deploy --field token"},
+			{Name: "introspect", Verb: engine.VerbWrite, Path: "oidc/introspect", Example: "--identity-token @token.jwt"},
+		})
+	for i := range all {
+		all[i].Name = "oidc " + all[i].Name
 	}
+	return all
 }

@@ -1,4 +1,4 @@
-// Package identity has the routes for entities and groups, at Vault's paths. Package core/people stores them. Start at Backend.
+// Package identity has the routes for entities, groups and identity tokens, at Vault's paths. Packages people and idtoken store them. Start at Backend.
 package identity
 
 import (
@@ -30,7 +30,7 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 			all[i].Together = "identity" // one guard covers all entities, so two writes at once would conflict
 		}
 	}
-	return all, nil
+	return append(all, oidcRoutes()...), nil
 }
 
 type byID struct {

@@ -28,6 +28,7 @@ func Site() *ui.Site {
 		pkiView,
 		sshView,
 		totpView,
+		identityTokens,
 		publicCertificates,
 		auditView,
 		leaks,

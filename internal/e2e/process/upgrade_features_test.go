@@ -74,6 +74,7 @@ func features(t *testing.T) []feature {
 		{7, `POST sys/mounts/transit {"type": "transit"}`},
 		{7, `POST transit/keys/app {}`},
 		{8, `POST transit/keys/signer {"type": "ed25519"}`},
+		{8, `POST identity/oidc/key/signer {"algorithm": "ES256"}`},
 		{8, `POST sys/mounts/totp {"type": "totp"}`},
 		{7, `POST sys/auth/ldap {"type": "ldap"}`},
 		{7, `POST sys/config/auditing/request-headers/x-request-id {"hmac": true}`},

@@ -36,8 +36,8 @@ type Server struct {
 	Config string
 }
 
-// Start starts a server for a test.
-func Start(t testing.TB) *Server {
+// Start starts a server for a test. The flags go to kube-apiserver.
+func Start(t testing.TB, flags ...string) *Server {
 	t.Helper()
 	program := find(t, "kube-apiserver")
 	find(t, "kubectl")
@@ -62,11 +62,11 @@ func Start(t testing.TB) *Server {
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(s.Authority))
-	testserver.Need(t, s.Start(answers("https://"+s.Address()+"/readyz", roots), program,
+	testserver.Need(t, s.Start(answers("https://"+s.Address()+"/readyz", roots), program, append(flags,
 		"--etcd-servers="+store, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port="+strconv.Itoa(s.Port),
 		"--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/16", "--cert-dir="+s.Path("."),
 		"--tls-cert-file="+testserver.Certificate, "--tls-private-key-file="+testserver.Key, "--token-auth-file=tokens.csv", "--authorization-mode=RBAC",
-		"--service-account-issuer="+Issuer, "--service-account-key-file=sa.pub", "--service-account-signing-key-file=sa.key"))
+		"--service-account-issuer="+Issuer, "--service-account-key-file=sa.pub", "--service-account-signing-key-file=sa.key")...))
 	return s
 }
 

@@ -34,7 +34,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 		"A user or application can have accounts at several auth methods, and tokens from each. An entity links them,\n"+
 			"and groups give policies to entities. Refer to an identity by its name, a login such as userpass/ann, an entity\n"+
 			"name or ID, an e-mail address, or a role such as kubernetes/role/web.",
-		identitySuspend(inv), identityShow(inv), identityResume(inv), identityList(inv))
+		identitySuspend(inv), identityShow(inv), identityResume(inv), identityList(inv), oidcGroup(inv))
 }
 
 func pathOf(name string) string { return offPath + "/" + pathname.Escape(name) }
