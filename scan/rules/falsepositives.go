@@ -14,6 +14,14 @@ import (
 	"github.com/conclave-secrets/conclave/scan/rules/detect"
 )
 
+// falsePositive reports whether a finding is no secret.
+func falsePositive(path string, f detect.Finding) bool {
+	if isDjangoKey(f.Secret) { // its symbols can look like a command or a variable
+		return placeholder.MatchString(f.Secret)
+	}
+	return harmless(f.Secret) || hasSequence(f.Rule, f.Secret) || computed(path, f) || isProseOrName(path, f) || weakFallback(path, f) || decodedDjangoKey(f)
+}
+
 // placeholder matches values that declare themselves placeholders. The words are too long to occur in a random value. Angle brackets
 // count only on their own, because a password may contain them.
 var placeholder = lazyregexp.New(`(?i)example|placeholder|redacted|change[-_ ]?(?:me|this|it)|dummy|\btodo\b|todo:|\{!?\w?\}|^your[-_ ` +

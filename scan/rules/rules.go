@@ -30,7 +30,7 @@ type Set struct {
 var more string
 
 // defaults returns the text of the default rules. Files that extend the defaults get our rules too.
-func defaults() string { return borrowed.Rules + "\n" + more + formatRules() }
+func defaults() string { return borrowed.Rules + "\n" + more + "\n" + fallback + formatRules() }
 
 // Default returns the built-in rules: Betterleaks's plus our own.
 func Default() (*Set, error) {
@@ -88,10 +88,10 @@ const maxCached = 100_000
 
 // Find implements scan.Finder.
 func (s *Set) Find(path, text string) []scan.Match {
-	var all []scan.Match
+	var all, fallbacks []scan.Match
 	var decoded []bool
 	for _, f := range s.detector.Find(path, text) {
-		if strings.Contains(f.Lines, allowed) || harmless(f.Secret) || hasSequence(f.Rule, f.Secret) || computed(path, f) || isProseOrName(path, f) {
+		if strings.Contains(f.Lines, allowed) || falsePositive(path, f) {
 			continue
 		}
 		m := scan.Match{Rule: f.Rule, Title: title(f.Description), Secret: f.Secret, Line: f.Line, Column: f.Column, Sure: scan.Confidence(f.Confidence)}
@@ -102,6 +102,10 @@ func (s *Set) Find(path, text string) []scan.Match {
 		if m.Sure == "" {
 			m.Sure = scan.Medium
 		}
+		if isFallback(m) {
+			fallbacks = append(fallbacks, m)
+			continue
+		}
 		if m.Rule == kubernetesRule {
 			if values, whole := inManifest(text, m); whole {
 				all, decoded = append(all, values...), append(decoded, make([]bool, len(values))...)
@@ -111,7 +115,8 @@ func (s *Set) Find(path, text string) []scan.Match {
 		all = append(all, m)
 		decoded = append(decoded, f.Decoded)
 	}
-	return inSettings(path, text, withoutDuplicates(withoutContainer(withoutEncodings(all, decoded))))
+	all = inSettings(path, text, withoutDuplicates(withoutContainer(withoutEncodings(all, decoded))))
+	return withoutLabels(path, text, withFallbacks(all, fallbacks))
 }
 
 // withoutContainer drops the match of a PKCS #12 file's name if the key inside was found.

@@ -1,0 +1,132 @@
+package rules_test
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/scan"
+	"github.com/conclave-secrets/conclave/scan/rules"
+)
+
+const (
+	hexDigits    = "0123456789abcdef"
+	alphanumeric = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+	djangoChars  = "abcdefghijklmnopqrstuvwxyz0123456789!@#$%^&*(-_=+)"
+)
+
+// Each sample is a path, a space, and a text in which § stands for the secret.
+var generated = []struct {
+	name, alphabet string
+	length         int
+	samples        []string
+}{
+	{"PuTTY", alphanumeric + "+/", 64, []string{
+		"id.ppk PuTTY-User-Key-File-3: ssh-rsa\r\nEncryption: none\r\nPrivate-Lines: 14\r\n§\r\n",
+		`keys.js k = "PuTTY-User-Key-File-2: ssh-rsa\nPrivate-Lines: 8\n§\n"`}},
+	{"Django", djangoChars, 50, []string{
+		"settings.py SECRET_KEY = '§'", `settings.py SECRET_KEY = "django-insecure-§"`, ".env DJANGO_SECRET_KEY=§",
+		`settings.py SECRET_KEY = os.environ.get("SECRET_KEY", "§")`, "compose.yml SECRET_KEY: '§'"}},
+	{"hexadecimal", hexDigits, 32, []string{
+		".env WEATHER_KEY=§", `app.py WEATHER_KEY = "§"`, "app.js const weatherKey = '§';", "app.yml weather_key: §", "run.sh export MAPS_KEY=§"}},
+	{"schemes", alphanumeric, 32, []string{
+		`a.sh curl -H "Authorization: SSWS §" $URL`, "a.http Authorization: ApiKey §", `a.py headers = {"Authorization": "Bot §"}`,
+		`a.go r.Header.Set("Authorization", "Splunk §")`, `a.rb h["Authorization"] = "Token token=§"`, "a.md Authorization: key=§",
+		"a.js ({ Authorization: 'DeepL-Auth-Key §' })", "a.yml Authorization: GenieKey §", `a.php 'Authorization' => '§',`}},
+	{"desktop clients", alphanumeric, 16, []string{
+		`sitemanager.xml <Pass encoding="base64">§</Pass>`, "sitemanager.xml <Pass>§</Pass>", "Wi-Fi.xml <keyMaterial>§</keyMaterial>",
+		"export.xml <Key>Password</Key>\n<Value ProtectInMemory=\"True\">§</Value>", "a.plist <key>Password</key>\n\t<string>§</string>",
+		"connections.xml <StringRefAddr addrType=\"password\">\n<Contents>§</Contents>", `confCons.xml <Node Username="ann" Password="§" />`}},
+	{"client files", alphanumeric, 16, []string{
+		".msmtprc password §", `.esmtprc password "§"`, `.fetchmailrc user "ann" there with password "§"`, `.muttrc set imap_pass = "§"`,
+		".mbsyncrc Pass §", ".authinfo machine mail login ann password § port 993", "hosts.rdg <password>§</password>", "a.remmina password=§"}},
+	{"obfuscated", "0123456789ABCDEF", 40, []string{
+		"WinSCP.ini Password=A35C§", `heidi.txt Servers\prod\Password<|||>1<|||>§`, "vpn.pcf enc_GroupPwd=§", "desk.vnc Password=§"}},
+	{"commands", alphanumeric, 16, []string{
+		"a.sh sshpass -p '§' ssh ann@db", "a.md docker login -u ann -p § registry", "a.sh htpasswd -bc users ann §", "a.sh htpasswd -nbB ann §",
+		"a.sh redis-cli -h db -a § ping", `a.bat net user ann § /add`, `a.bat net use \\files\a /user:ann §`, "a.sh rabbitmqctl add_user ann §",
+		"a.sh mysqladmin -u root password '§'", `Dockerfile RUN echo "root:§" | chpasswd`, "a.sh ldapsearch -D cn=ann -w § -b o=shop",
+		"a.txt sqlcmd -S db -U sa -P §", "a.sh smbclient //files/a -U ann%§", "a.sh sqlplus ann/§@orcl", "a.sh mc alias set s3 http://s3 ann §",
+		"a.sh echo § | docker login -u ann --password-stdin", "a.sh npm config set //npm/:_authToken §", "a.sh mongosh -u ann -p §"}},
+	{"calls", alphanumeric, 16, []string{
+		`a.cs new NetworkCredential("ann", "§")`, `A.java new UsernamePasswordCredentials(user, "§")`, `A.java new BasicAWSCredentials(id, "§")`,
+		`A.java new PasswordAuthentication("ann", "§".toCharArray())`, `a.py smtp.login("ann@shop.test", "§")`, `a.py ftplib.FTP(host, "ann", "§")`,
+		`a.go smtp.PlainAuth("", user, "§", host)`, `a.go ssh.Password("§")`, `a.js jwt.sign({ id: 1, a: 2 }, '§')`, `a.py Fernet(b"§")`,
+		`A.java new SecretKeySpec("§".getBytes(), "AES")`, `a.js new Sequelize('shop', 'ann', '§', {})`, `a.js crypto.createHmac("sha256", "§")`}},
+	{"clients", hexDigits, 32, []string{`a.py Client("AC1", "§")`, `a.js new NewsAPI('§')`, `a.rb WeatherClient.new("§")`}},
+}
+
+// Of 1,000 random secrets of each kind at least 99 % are found, each once, and no sample is missed often.
+func TestGeneratedSecrets(t *testing.T) {
+	set, err := rules.Default()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, kind := range generated {
+		t.Run(kind.name, func(t *testing.T) {
+			t.Parallel()
+			random, missed, total := rand.New(rand.NewPCG(56, 6)), map[string]int{}, 0
+			for i := range 1000 {
+				value := make([]byte, kind.length)
+				for j := range value {
+					value[j] = kind.alphabet[random.IntN(len(kind.alphabet))]
+				}
+				sample := kind.samples[i%len(kind.samples)]
+				path, text, _ := strings.Cut(strings.Replace(sample, "§", string(value), 1), " ")
+				if !slices.ContainsFunc(set.Find(path, text+"\n"), func(m scan.Match) bool { return strings.Contains(m.Secret, string(value)) }) {
+					missed[sample]++
+					total++
+				}
+			}
+			if t.Logf("missed %d", total); total > 10 {
+				t.Errorf("missed: %v", missed)
+			}
+		})
+	}
+}
+
+func TestLookalikes(t *testing.T) {
+	set, err := rules.Default()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, sample := range []string{
+		`text/de.json {"password": "Passwort", "confirmPassword": "Passwortbestätigung", "clientSecret": "Clientgeheimnis"}`,
+		"Login_sv.properties login.password=Lösenord\nlogin.token=Jeton", "locales/fi.yml api_token: Käyttöoikeustunnus",
+		`app.js const t = { pl: { password: "Hasło" }, reset: { password: "reset_password.sh" } }`,
+		"package.json {\"scripts\": {\n\"reset-password\": \"ts-node\",\n\"db:password\": \"node a.js\",\n\"tokens\": \"build-tokens-v2\"}}",
+		"a.sh sshpass -p $PASSWORD ssh db", `a.sh docker login -u ann -p "${TOKEN}"`, "a.md Run docker login with -p followed by it.",
+		"a.sh vault login -method=ldap", "a.sh htpasswd -b users ann PASSWORD", "a.bat net user ann /delete", "a.sh docker run -p 8080:80 mongo",
+		"a.sh docker run --name mongo -p 27017:27017 mongo", "a.sh echo yes | sudo -S true",
+		`a.js jwt.verify(jws, "keys/public2.pem")`, `a.py client.login("ann", "password")`, `A.java new HttpClient("customerDirectoryServiceEndpoint")`,
+		"a.http Authorization: Client-ID 7f3a9c1e5b2d846", "a.py authorization = settings.DEFAULT_AUTHORIZATION_V2", "a.yml authorization: ApiKey ${KEY}",
+		"a.yml cache_key: 11aa22bb11aa22bb3c3c4d4d5e5e6f1a", "a.py SECRET_KEY = read_from_the_environment_or_a_file(name_of_file2)",
+		`sitemanager.xml <Pass encoding="crypt" pubkey="a">Zq3vR8nT5wXy2LbK</Pass>`, ".msmtprc passwordeval gpg -d mail.gpg\n# password gahcheiq",
+	} {
+		path, text, _ := strings.Cut(sample, " ")
+		if found := set.Find(path, text+"\n"); len(found) > 0 {
+			t.Errorf("%s: found %+v", sample, found)
+		}
+	}
+}
+
+// A fallback rule neither repeats a finding nor changes its rule. A secret beside translations and scripts is still found.
+func TestFindingsKeepTheirRules(t *testing.T) {
+	set, err := rules.Default()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for sample, want := range map[string]string{
+		".env WEATHER_KEY=3f786850e387550f" + "dab836ed7e6dc921":                "generic-api-key",
+		"a.http Authorization: Bearer Zq3vR8nT5wXy" + "2LbKd9FhGj4M":            "generic-authorization",
+		"application_it.properties db.password=gahcheiq":                        "generic-value",
+		"de.properties db_password = Ow7gahch":                                  "generic-password",
+		`package.json {"scripts": {"up": "sshpass -p Ow7gahch scp a ann@db:"}}`: "generic-command-argument",
+	} {
+		path, text, _ := strings.Cut(sample, " ")
+		if found := set.Find(path, text+"\n"); len(found) != 1 || found[0].Rule != want {
+			t.Errorf("%s: found %+v, want %s", sample, found, want)
+		}
+	}
+}
