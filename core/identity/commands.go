@@ -38,7 +38,7 @@ func oidcCommands() []engine.Command {
 			{Name: "config read", Verb: engine.VerbRead, Path: "oidc/config"},
 			{Name: "config write", Verb: engine.VerbWrite, Path: "oidc/config", Example: "--issuer https://conclave.example.com", Done: "set the issuer"},
 			{Name: "token", Verb: engine.VerbRead, Path: "oidc/token/{name}", Example: "deploy --field token"},
-			{Name: "introspect", Verb: engine.VerbWrite, Path: "oidc/introspect", Example: "--identity-token @token.jwt"},
+			{Name: "introspect", Verb: engine.VerbWrite, Path: "oidc/introspect", Example: "--token @token.jwt"},
 		})
 	for i := range all {
 		all[i].Name = "oidc " + all[i].Name

@@ -39,7 +39,7 @@ type config struct {
 
 // Staying is for engine.Outward.
 func Staying() []engine.Staying {
-	return []engine.Staying{{Dir: configPath}, {Dir: strings.Split(keys.Dir, "/")}}
+	return []engine.Staying{{Dir: configPath}, {Dir: strings.Split(keys.Dir, "/"), Wake: true}}
 }
 
 // Routes returns the routes of the configuration, the keys, the roles and the public documents.
