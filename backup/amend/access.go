@@ -84,7 +84,7 @@ func (p *Plan) KeepAccess(now *mounts.Tx) error {
 		p.Stay = append(p.Stay, fsm.Staying{Prefix: fsm.Key{byte(space)}})
 	}
 	var rows, returning []*storev1.Mount
-	var kept []string // ids
+	kept := []string{"identity"} // ids; that mount has the roles of identity tokens
 	for _, m := range present.ByPath {
 		if holdsAccess(m.Row) {
 			rows, kept = append(rows, m.Row), append(kept, m.ID)

@@ -133,6 +133,10 @@ func TestRestoreKeepsKeys(t *testing.T) {
 	f.AdminWrite(oidc+"key/k/rotate", `{}`)
 	f.AdminWrite(oidc+"role/later", `{"key": "k", "ttl": "1h"}`)
 	token, id := f.token("app"), f.Field(oidc+"key/k", "key_id")
+	if _, err := f.RestoreWith(f.Root, image, core.RestoreOptions{KeepAccess: true}); err != nil {
+		t.Fatal(err)
+	}
+	f.Must(f.Root, read, oidc+"role/later", "")
 	f.Restore(image)
 	f.introspect(token, "")
 	f.MustFail(f.Root, read, oidc+"key/leaked", "")
