@@ -97,6 +97,9 @@ func TestAllCredentialsAreKnown(t *testing.T) {
 		if strings.Contains(where, " pki/") && regexp.MustCompile(`key_(type|bits|usage|usage_oids|format|id|name|ref)$|_keys$|^id$|^next$`).MatchString(name) {
 			return // these describe a key, or continue a listing
 		}
+		if strings.Contains(where, " identity/oidc/") && name != "token" {
+			return // names and ids of keys, and public documents
+		}
 		if strings.Contains(where, " ssh/") && name != "private_key" {
 			return // public keys, certificates, and settings about keys
 		}
