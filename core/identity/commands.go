@@ -32,7 +32,8 @@ func oidcCommands() []engine.Command {
 	keys := engine.RecordCommands("key", "oidc/key", "default --allowed-client-ids '*'", "algorithm", "allowed_client_ids", "next_rotation")
 	keys[len(keys)-1].Danger = "deletes the key {name}, and its tokens can no longer be verified"
 	all := slices.Concat(keys,
-		engine.RecordCommands("role", "oidc/role", "deploy --key default --client-id sts.amazonaws.com --subject role --ttl 15m", "client_id", "subject", "ttl"),
+		engine.RecordCommands("role", "oidc/role", "deploy --key default --client-id sts.amazonaws.com --subject role --ttl 15m",
+			"client_id", "subject", "ttl"),
 		[]engine.Command{
 			{Name: "key rotate", Verb: engine.VerbWrite, Path: "oidc/key/{name}/rotate", Example: "default", Done: "rotated key {name}"},
 			{Name: "config read", Verb: engine.VerbRead, Path: "oidc/config"},

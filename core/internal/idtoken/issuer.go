@@ -151,8 +151,8 @@ func Open(tx engine.Tx, name, audience string) (*Signer, error) {
 		return nil, err
 	}
 	if !slices.Contains(k.Audiences, "*") && !slices.Contains(k.Audiences, audience) {
-		return nil, invalid("the key %s does not allow the audience %s: add it to the list with: conclave identity oidc key write %[1]s --allowed-client-ids LIST",
-			name, audience)
+		return nil, invalid("the key %s does not allow the audience %s: add it to the list with: "+
+			"conclave identity oidc key write %[1]s --allowed-client-ids LIST", name, audience)
 	}
 	return &Signer{time.Duration(k.VerificationTTL), issuer, audience, k.Current}, nil
 }

@@ -43,7 +43,8 @@ const (
 
 // All returns the guides, ordered by task.
 func All() []*Guide {
-	return []*Guide{sso, ldap, groupRoles, kubernetes, ci("github"), ci("gitlab"), database, pki, identityTokens, partner, mfa, approvals, rules, alerts, honeytoken, backups}
+	return []*Guide{sso, ldap, groupRoles, kubernetes, ci("github"), ci("gitlab"), database, pki, identityTokens,
+		partner, mfa, approvals, rules, alerts, honeytoken, backups}
 }
 
 // Named returns a guide, or nil.

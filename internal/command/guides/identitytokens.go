@@ -13,7 +13,8 @@ import (
 
 const oidcPath = "identity/oidc/"
 
-var identityTokens = &Guide{Name: "identity-tokens", Title: "Identity tokens", Task: taskIssue, Page: "/ui/identity-tokens", PageLabel: "See the roles and keys",
+var identityTokens = &Guide{Name: "identity-tokens", Title: "Identity tokens", Task: taskIssue,
+	Page: "/ui/identity-tokens", PageLabel: "See the roles and keys",
 	Summary: "Let workloads and the cluster reach a cloud or Kubernetes without a stored key",
 	Example: "--role deploy --verifier aws --groups platform",
 	Fields: []Field{
@@ -49,7 +50,8 @@ var identityTokens = &Guide{Name: "identity-tokens", Title: "Identity tokens", T
 }
 
 func identityAudience(r *run) string {
-	return cmp.Or(r.get("audience"), map[string]string{"aws": "sts.amazonaws.com", "azure": "api://AzureADTokenExchange", "kubernetes": "kubernetes"}[r.get("verifier")])
+	usual := map[string]string{"aws": "sts.amazonaws.com", "azure": "api://AzureADTokenExchange", "kubernetes": "kubernetes"}
+	return cmp.Or(r.get("audience"), usual[r.get("verifier")])
 }
 
 func identityRole(r *run, key string) object {
@@ -83,7 +85,8 @@ func checkIdentityTokens(r *run) error {
 		Audiences []string `json:"allowed_client_ids"`
 	}
 	if err := r.Read(oidcPath+"key/default", &key); err == nil && !slices.Contains(key.Audiences, "*") && !slices.Contains(key.Audiences, audience) {
-		return reject("Add it with 'conclave identity oidc key write default --allowed-client-ids'.", "the key default does not allow the audience %s", audience)
+		return reject("Add it with 'conclave identity oidc key write default --allowed-client-ids'.",
+			"the key default does not allow the audience %s", audience)
 	} else if err != nil && !r.Missing(err) {
 		return err
 	}
