@@ -90,7 +90,7 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 		if outward, ok := m.Backend.(engine.Outward); ok {
 			dirs = outward.Outward()
 		}
-		if !both[id] {
+		if !both[id] && m.Type != "identity" { // that mount is in every snapshot, but in no stored table
 			whole := slices.ContainsFunc(dirs, func(d engine.Staying) bool { return len(d.Dir) == 0 })
 			if _, acts := m.Backend.(engine.Effects); !acts && !whole {
 				continue

@@ -144,7 +144,8 @@ func aliasRoutes() []engine.Route {
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: one, Summary: "Read the alias of an entity"}, readAlias),
 		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: one, Writes: true, Summary: "Delete an alias: the next login with it gets a new entity"},
 			removeAlias),
-		core.NewRoute(engine.Route{Verb: engine.VerbList, Path: "entity-alias/id", Summary: "List the aliases of all entities"},
+		// hvac's tests delete all entities, and then read this list at the top level. Here it still has the logins that have tokens.
+		core.NewRoute(engine.Route{Verb: engine.VerbList, Path: "entity-alias/id", Form: engine.AtTop, Summary: "List the aliases of all entities"},
 			func(c *core.Call, _ *struct{}) (*listing, error) {
 				all, err := (&finder{c: c}).all()
 				if err != nil {

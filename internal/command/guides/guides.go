@@ -44,7 +44,7 @@ const (
 // All returns the guides, ordered by task.
 func All() []*Guide {
 	return []*Guide{sso, ldap, groupRoles, kubernetes, ci("github"), ci("gitlab"), connectionGuide, syncGuide,
-		database, apiKey, pki, partner, mfa, approvals, rules, alerts, honeytoken, discovery, backups}
+		database, apiKey, pki, identityTokens, partner, mfa, approvals, rules, alerts, honeytoken, discovery, backups}
 }
 
 // Named returns a guide, or nil.
