@@ -29,6 +29,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/engine"
+	awsengine "github.com/conclave-secrets/conclave/engine/aws"
+	"github.com/conclave-secrets/conclave/engine/aws/awscmd"
 	"github.com/conclave-secrets/conclave/engine/cubbyhole"
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/database/databasecmd"
@@ -40,8 +42,11 @@ import (
 	"github.com/conclave-secrets/conclave/engine/externalca"
 	"github.com/conclave-secrets/conclave/engine/findings"
 	"github.com/conclave-secrets/conclave/engine/findings/findingscmd"
+	kubernetesengine "github.com/conclave-secrets/conclave/engine/kubernetes"
+	"github.com/conclave-secrets/conclave/engine/kubernetes/kubernetescmd"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/engine/kv/kvcmd"
+	ldapengine "github.com/conclave-secrets/conclave/engine/ldap"
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/engine/pki/pkicmd"
 	"github.com/conclave-secrets/conclave/engine/ssh"
@@ -61,6 +66,8 @@ type Entry struct {
 	Backend engine.Backend
 	Options map[string]string
 	Founded bool // mounted at Path in every new cluster
+	// SharesType marks a secrets engine whose type is also that of an older auth method. Its commands are below "conclave secrets".
+	SharesType bool
 	// Level is the feature level from which it can be mounted. It comes from internal/compat/levels.
 	Level uint64
 	// Commands are those that do more than call one route. The backend declares the others: see engine.Commander.
@@ -88,6 +95,9 @@ func Entries(l Limits) []Entry {
 		{Path: "ssh/", Backend: ssh.New(), Commands: []Command{sshcmd.Command}},
 		{Path: "transit/", Backend: transit.Backend{}},
 		{Path: "totp/", Backend: totp.Backend{}},
+		{Path: "aws/", Backend: awsengine.New(), SharesType: true, Commands: []Command{awscmd.Command}},
+		{Path: "kubernetes/", Backend: kubernetesengine.New(), SharesType: true, Commands: []Command{kubernetescmd.Command}},
+		{Path: "ldap/", Backend: ldapengine.New(), SharesType: true},
 
 		{Path: "auth/token/", Backend: sys.Tokens{}, Founded: true},
 		{Path: "auth/approle/", Backend: approle.Backend{}},
@@ -104,13 +114,21 @@ func Entries(l Limits) []Entry {
 		{Path: "auth/github/", Backend: github.New()},
 	}
 	for i, e := range all {
-		all[i].Level = levels.Of(levels.Mount, e.Backend.Type())
+		all[i].Level = levels.Of(levels.Mount, e.LevelName())
 	}
 	return all
 }
 
 // IsLogin reports whether the entry is an auth method, as opposed to a secret engine.
 func (e Entry) IsLogin() bool { return strings.HasPrefix(e.Path, mounts.AuthPrefix) }
+
+// LevelName is the entry's name in levels.txt, and in mounts.Catalog.Levels.
+func (e Entry) LevelName() string {
+	if e.SharesType {
+		return mounts.SecretsLevelPrefix + e.Backend.Type()
+	}
+	return e.Backend.Type()
+}
 
 // MountedBy is the path to which a client writes to mount the entry.
 func (e Entry) MountedBy() string {
@@ -125,7 +143,7 @@ func (e Entry) MountedBy() string {
 func Builtin(l Limits) core.Catalog {
 	c := core.Catalog{Engines: map[string]engine.Backend{}, Auth: map[string]engine.Backend{}, Levels: map[string]uint64{}}
 	for _, e := range Entries(l) {
-		if c.Levels[e.Backend.Type()] = e.Level; e.IsLogin() {
+		if c.Levels[e.LevelName()] = e.Level; e.IsLogin() {
 			c.Auth[e.Backend.Type()] = e.Backend
 		} else {
 			c.Engines[e.Backend.Type()] = e.Backend

@@ -36,6 +36,8 @@ func (m mount) backend() string {
 	name := strings.TrimPrefix(m.Type, "ns_") // the mounts that each namespace has
 	if name == "generic" {
 		name = "kv"
+	} else if name == "openldap" {
+		name = "ldap"
 	}
 	if m.isAuth() {
 		return authPrefix + name

@@ -88,6 +88,9 @@ var tables = map[string][]row{
 	"auth/azure": {{path: "config", kind: Settings, shape: withoutDelays}, roles("role/")},
 	"pki":        pkiRows,
 	"ssh":        sshRows,
+	"aws":        awsRows,
+	"kubernetes": kubernetesRows,
+	"ldap":       ldapRows,
 	"database": {
 		{path: "config/", kind: Settings, shape: flatConnection, first: func() fields { return fields{"verify_connection": false} },
 			lacks: always("the source does not export database passwords",

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/catalogue"
@@ -113,6 +115,9 @@ func commands(inv *cli.Invocation) *cobra.Command {
 }
 
 func addCommandsOf(e catalogue.Entry, root *cobra.Command, inv *cli.Invocation) {
+	if e.SharesType {
+		root = root.Commands()[slices.IndexFunc(root.Commands(), func(c *cobra.Command) bool { return c.Name() == "secrets" })]
+	}
 	for _, command := range e.Commands {
 		root.AddCommand(command(inv))
 	}

@@ -265,7 +265,7 @@ func (t *Tx) Enable(row *storev1.Mount) (conflict string, err error) {
 	if backend == nil {
 		return "", ErrUnknownType
 	}
-	if t.View.FeatureLevel() < t.Cache.Catalog.Levels[row.Type] {
+	if t.View.FeatureLevel() < t.Cache.Catalog.level(row.Path, row.Type) {
 		return "", &engine.InvalidError{Why: "a node of an earlier release does not support the type " + row.Type + ": upgrade all nodes first"}
 	}
 	if _, err := backend.Routes(row.Options); err != nil {
@@ -457,6 +457,16 @@ type Catalog struct {
 	Engines map[string]engine.Backend // by type
 	Auth    map[string]engine.Backend
 	Levels  map[string]uint64 // by type: the feature level that it requires
+}
+
+// SecretsLevelPrefix precedes the type in Catalog.Levels for a secrets engine that is newer than the auth method of the same type.
+const SecretsLevelPrefix = "secrets/"
+
+func (c Catalog) level(path, kind string) uint64 {
+	if level, own := c.Levels[SecretsLevelPrefix+kind]; own && !strings.HasPrefix(path, AuthPrefix) {
+		return level
+	}
+	return c.Levels[kind]
 }
 
 // Plugged is implemented by engines that work with several kinds of systems.

@@ -433,7 +433,7 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 	}
 	row := &storev1.Mount{Path: path, Type: r.Type, Description: r.Description, Options: maps.Clone(map[string]string(r.Options)),
 		Local: bool(r.Local), SealWrap: bool(r.SealWrap), Accessor: string(r.Accessor)}
-	switch row.Type { // older names of kv
+	switch row.Type { // older names
 	case "kv-v2":
 		row.Type, row.Options = "kv", with(row.Options, "version", "2")
 	case "kv-v1":
@@ -443,6 +443,10 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 			row.WrittenType = r.Type
 		} else {
 			c.Warn("the mount reads back as kv, because a node runs an earlier release: use the type kv in Terraform, or it replaces the mount")
+		}
+	case "openldap":
+		if !strings.HasPrefix(path, mounts.AuthPrefix) {
+			row.Type = "ldap"
 		}
 	case "":
 		return nil, &engine.InvalidError{Why: "backend type must be specified as a string"}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/nametemplate"
 	"github.com/conclave-secrets/conclave/password"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -203,13 +204,21 @@ func (c *config) check(call *engine.Call, p Plugin) error {
 }
 
 // names returns the template of user names.
-func (c *config) names(p Plugin) (*nameTemplate, error) {
+func (c *config) names(p Plugin) (*nametemplate.Template, error) {
 	usual := p.Usernames()
 	text := c.UsernameTemplate
 	if text == "" {
 		text = usual.Template
 	}
-	return parseNames(text, usual.MaxBytes)
+	names, err := nametemplate.Parse(text, usual.MaxBytes)
+	return names, badTemplate(err)
+}
+
+func badTemplate(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &engine.InvalidError{Why: "username_template: " + err.Error()}
 }
 
 // policy returns the password policy.

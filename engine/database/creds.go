@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/nametemplate"
 )
 
 // createdUser is stored with a user's lease, to renew and revoke it. It includes the statements, so that the role can be changed
@@ -116,7 +117,8 @@ func (b *Backend) generate(c *engine.Call, roleName string, by *config, p Plugin
 	if err != nil {
 		return a, err
 	}
-	a.Name, err = names.name(naming{c.Caller.DisplayName, roleName, c.Rand, c.Wall(c.Now)}, p.Usernames().MaxBytes)
+	a.Name, err = names.Name(nametemplate.Input{DisplayName: c.Caller.DisplayName, RoleName: roleName, Random: c.Rand, Now: c.Wall(c.Now)},
+		p.Usernames().MaxBytes)
 	if err != nil {
 		return a, badTemplate(err)
 	}

@@ -31,7 +31,8 @@ func (b *Backend) findUnknownUsers(c *engine.Call, q *configName) (*unknownUsers
 	if err != nil {
 		return nil, err
 	}
-	prefix, err := template.beginning(p.Usernames().MaxBytes)
+	prefix, err := template.Beginning(p.Usernames().MaxBytes)
+	err = badTemplate(err)
 	if err == nil && prefix == "" {
 		err = &engine.InvalidError{Why: "username_template has no fixed prefix, so Conclave's users cannot be distinguished from others"}
 	}

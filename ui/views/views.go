@@ -25,6 +25,9 @@ func Site() *ui.Site {
 		approvals,
 
 		databases,
+		awsView,
+		kubernetesView,
+		ldapView,
 		pkiView,
 		sshView,
 		totpView,

@@ -1,4 +1,4 @@
-// Package wire adapts go-ldap to logins: StartTLS, simple binds and paged searches, one request at a time. It adds limits
+// Package wire adapts go-ldap to Conclave: StartTLS, simple binds, paged searches and password changes, one request at a time. It adds limits
 // on responses, and errors that quote nothing from the server. It follows no referral, because that would send a password
 // to a server that nobody has configured.
 //
@@ -100,7 +100,11 @@ func (c *Conn) Secure(ctx context.Context, cfg *tls.Config) error {
 // StartTLS upgrades the connection, and discards any plaintext that it has buffered. go-ldap's StartTLS would hide the
 // messages from checkedConn, and the type of a certificate error from the caller.
 func (c *Conn) StartTLS(ctx context.Context, cfg *tls.Config) error {
-	_, err := c.started().Extended(ldap.NewExtendedRequest("1.3.6.1.4.1.1466.20037", nil))
+	client := c.started()
+	c.checked.mu.Lock()
+	c.checked.upgrade = true
+	c.checked.mu.Unlock()
+	_, err := client.Extended(ldap.NewExtendedRequest("1.3.6.1.4.1.1466.20037", nil))
 	c.client = nil // it closes itself, because checkedConn reports EOF after this response
 	if err != nil {
 		return c.translate(err)
@@ -115,6 +119,19 @@ func (c *Conn) Bind(dn, password string) error {
 		return InvalidCredentials
 	}
 	return c.translate(c.started().Bind(dn, password))
+}
+
+// SetPassword sets an entry's password with the Password Modify operation (RFC 3062), so that the server hashes it.
+func (c *Conn) SetPassword(dn, password string) error {
+	_, err := c.started().PasswordModify(ldap.NewPasswordModifyRequest(dn, "", password))
+	return c.translate(err)
+}
+
+// Replace replaces the values of an attribute.
+func (c *Conn) Replace(dn, attribute, value string) error {
+	request := ldap.NewModifyRequest(dn, nil)
+	request.Replace(attribute, []string{value})
+	return c.translate(c.started().Modify(request))
 }
 
 // Anonymous drops the privileges of earlier binds.

@@ -30,6 +30,8 @@ const (
 	searchRequest    = 0x63
 	searchEntry      = 0x64
 	searchDone       = 0x65
+	modifyRequest    = 0x66
+	modifyResponse   = 0x67
 	searchReference  = 0x73
 	extendedRequest  = 0x77
 	extendedResponse = 0x78
@@ -38,6 +40,7 @@ const (
 var responsesTo = map[byte][]byte{
 	bindRequest:     {bindResponse},
 	searchRequest:   {searchEntry, searchReference, searchDone},
+	modifyRequest:   {modifyResponse},
 	extendedRequest: {extendedResponse},
 }
 
@@ -57,6 +60,7 @@ type checkedConn struct {
 
 	mu      sync.Mutex // guards the fields below
 	request envelope
+	upgrade bool // the request is StartTLS
 	err     error
 }
 
@@ -121,7 +125,7 @@ func (c *checkedConn) receive() error {
 	if response.id != c.request.id || !slices.Contains(responsesTo[c.request.operation], response.operation) {
 		return ErrMalformed
 	}
-	c.tlsNext = response.operation == extendedResponse
+	c.tlsNext = c.upgrade
 	return nil
 }
 

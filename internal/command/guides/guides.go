@@ -43,7 +43,9 @@ const (
 
 // All returns the guides, ordered by task.
 func All() []*Guide {
-	return []*Guide{sso, ldap, groupRoles, kubernetes, ci("github"), ci("gitlab"), database, pki, partner, mfa, approvals, rules, alerts, honeytoken, backups}
+	return []*Guide{sso, ldap, groupRoles, kubernetes, ci("github"), ci("gitlab"), database,
+		awsCredentials, kubernetesTokens, ldapPasswords,
+		pki, partner, mfa, approvals, rules, alerts, honeytoken, backups}
 }
 
 // Named returns a guide, or nil.

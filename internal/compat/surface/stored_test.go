@@ -17,7 +17,7 @@ func TestEveryStoredConstructHasALevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, e := range catalogue.Entries(catalogue.Limits{}) {
-		stored = append(stored, levels.Mount+"."+e.Backend.Type())
+		stored = append(stored, levels.Mount+"."+e.LevelName())
 	}
 	listed := levels.All()
 	for _, name := range Sorted(slices.Clone(stored)) {

@@ -110,7 +110,7 @@ func renderRotations(inv *cli.Invocation, rows []rotationRow) error {
 }
 
 // RotatePaths are the paths that start a rotation, by mount type.
-var RotatePaths = map[string]string{"database": "rotate-role", "kv": "rotate"}
+var RotatePaths = map[string]string{"database": "rotate-role", "aws": "rotate-role", "ldap": "rotate-role", "kv": "rotate"}
 
 func rotationRotate(inv *cli.Invocation) *cobra.Command {
 	var mount offer.MountFlag

@@ -151,7 +151,7 @@ func look(ctx context.Context, inv *cli.Invocation, c *client.Client, front stri
 	}
 	found := fetch(ctx, c, front, secrets)
 	for _, path := range made {
-		found[path] = checkRole(ctx, c, path.API())
+		found[path] = checkRole(ctx, c, path)
 	}
 	return found
 }
@@ -159,8 +159,16 @@ func look(ctx context.Context, inv *cli.Invocation, c *client.Client, front stri
 // errNotChecked means that the token may create a database user, but cannot check whether the role exists.
 var errNotChecked = errors.New("your token may read it; the role's existence is checked only when the command starts")
 
-// checkRole predicts the result of reading database/creds/ROLE. The values are empty.
-func checkRole(ctx context.Context, c *client.Client, full string) fetched {
+// checkRole predicts the result of requesting dynamic credentials. The values are empty.
+func checkRole(ctx context.Context, c *client.Client, path reference.Path) fetched {
+	from, err := sourceOf(ctx, c, path)
+	if err != nil {
+		return fetched{err: err}
+	}
+	full, capability := from.path, "read"
+	if from.writes() {
+		capability = "update"
+	}
 	answer, err := c.Paths.Write(ctx, "sys/capabilities-self", map[string]any{"paths": []string{full}}, client.PathOptions{})
 	var may map[string][]string
 	if err == nil {
@@ -169,8 +177,8 @@ func checkRole(ctx context.Context, c *client.Client, full string) fetched {
 	if err != nil {
 		return fetched{err: err}
 	}
-	if !slices.Contains(may[full], "read") && !slices.Contains(may[full], "root") {
-		return fetched{err: exit.Fail(exit.Denied, errors.New("your token may not read it"), "")}
+	if !slices.Contains(may[full], capability) && !slices.Contains(may[full], "root") {
+		return fetched{err: exit.Fail(exit.Denied, errors.New("your token may not "+capability+" it"), "")}
 	}
 	role := strings.Replace(full, "/creds/", "/roles/", 1)
 	answer, err = c.Paths.Read(ctx, role, client.PathOptions{})
@@ -182,7 +190,7 @@ func checkRole(ctx context.Context, c *client.Client, full string) fetched {
 	case answer.Missing:
 		return fetched{err: exit.Fail(exit.NotFound, fmt.Errorf("there is no role %s", role), "")}
 	}
-	return fetched{data: client.Data{"username": client.Text(""), "password": client.Text("")}}
+	return fetched{data: from.placeholders()}
 }
 
 func (k *projectCheck) add(env string, n need, found map[reference.Path]fetched) {
@@ -230,7 +238,7 @@ func (k *projectCheck) findUnused(needs map[string][]need, found map[reference.P
 		}
 	}
 	for path, f := range found {
-		if path.Leased() || f.rotated {
+		if path.Leased() || f.rotated || f.tools != nil {
 			continue // the user does not choose these fields
 		}
 		for field := range f.data {

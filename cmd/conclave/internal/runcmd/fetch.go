@@ -29,13 +29,17 @@ type fetched struct {
 	err      error
 	lease    string
 	duration time.Duration
-	version  uint64 // of a kv secret; 0: there was none
-	index    uint64 // of the state that the response reflects, for other paths
-	rotated  bool   // it is a static role's password, which all readers share
+	version  uint64         // of a kv secret; 0: there was none
+	index    uint64         // of the state that the response reflects, for other paths
+	rotated  bool           // it is a static role's password, which all readers share
+	tools    []toolVariable // replace the variables that are named after fields
 }
 
 // fields returns the fields that become variables if none is named.
 func (f *fetched) fields() []string {
+	if f.tools != nil {
+		return nil
+	}
 	if f.rotated { // the other fields are rotation times
 		return []string{"password", "username"}
 	}
@@ -73,8 +77,12 @@ func fetchOne(ctx context.Context, c *client.Client, front string, path referenc
 		secret, err := c.Secrets.Get(ctx, kvName(front, path), client.GetOptions{})
 		return fetched{data: secret.Data, err: err, version: secret.Version.Number}
 	}
-	full := path.API()
-	answer, err := c.Paths.Read(ctx, full, client.PathOptions{Lasting: true})
+	from, err := sourceOf(ctx, c, path)
+	if err != nil {
+		return fetched{err: err}
+	}
+	full := from.path
+	answer, err := from.send(ctx, c)
 	if err != nil {
 		return fetched{err: err}
 	}
@@ -85,6 +93,7 @@ func fetchOne(ctx context.Context, c *client.Client, front string, path referenc
 		return f
 	}
 	f.data, f.err = fieldsOf(answer)
+	f.tools = toolsOf(answer.MountType, f.data)
 	return f
 }
 
@@ -188,6 +197,10 @@ func resolve(needs []need, found map[reference.Path]fetched) ([]variable, error)
 		if n.all != "" {
 			f := found[n.all]
 			p.add(n, string(n.all), f.err)
+			for _, v := range f.tools {
+				value := v.valueOf(f.data)
+				vars = append(vars, variable{n.name + v.name, reference.Reference{Path: n.all, Field: v.field}.String(), value, !v.public && len(value.Reveal()) > 0})
+			}
 			for _, field := range f.fields() {
 				r := reference.Reference{Path: n.all, Field: field}
 				name, err := variableName(n.name, r)

@@ -48,6 +48,11 @@ Each SECRET is one of
   PGPASSWORD=app/db#password  this field under this name
   database/creds/ROLE         a new database user for this command
   database/static-creds/ROLE  the current password of a rotated database user
+  /aws/creds/ROLE             AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN;
+                              also /aws/static-creds/ROLE
+  /kubernetes/creds/ROLE      KUBE_TOKEN, KUBE_HOST, KUBE_CLUSTER_CA_CERT_DATA and KUBE_NAMESPACE;
+                              add ?kubernetes_namespace=NAME if the role allows several
+  /ldap/static-cred/ROLE      LDAP_USERNAME, LDAP_PASSWORD and LDAP_BIND_DN
 
 Without a SECRET the variables come from conclave.hcl, in this or a parent folder.
 
@@ -61,6 +66,7 @@ If the command cannot be found, the exit code is 127; if it cannot be run, 126.
 
 A database user is renewed while the command runs, and removed when it exits. Before the user
 reaches its maximum TTL, the command is stopped with SIGTERM and restarted with a new user.
+The same holds for AWS credentials and Kubernetes tokens, but AWS cannot revoke STS credentials.
 
 The command does not get your token: CONCLAVE_TOKEN, and any other variable with the same
 value, is removed from its environment, unless you use --keep-token.

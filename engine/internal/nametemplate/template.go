@@ -1,4 +1,9 @@
-package database
+// Package nametemplate generates the names of dynamic users from a template in Vault's syntax. It may contain text, and pipelines of
+// the functions below over .DisplayName and .RoleName. Variables, loops and nested templates are not supported, so that every
+// template terminates quickly.
+//
+// Start at Parse.
+package nametemplate
 
 import (
 	"bytes"
@@ -17,17 +22,14 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// User names come from a template in Vault's syntax. It may contain text, and pipelines of the functions below over .DisplayName
-// and .RoleName. Variables, conditions, loops and nested templates are not supported, so that every template terminates quickly.
+// A Template is a template that was parsed.
+type Template struct{ nodes []parse.Node }
 
-// nameTemplate is a template that was parsed.
-type nameTemplate struct{ nodes []parse.Node }
-
-// naming is the input for one name.
-type naming struct {
-	displayName, roleName string
-	random                io.Reader
-	now                   time.Time
+// Input is the input for one name.
+type Input struct {
+	DisplayName, RoleName string
+	Random                io.Reader
+	Now                   time.Time
 }
 
 const (
@@ -38,7 +40,7 @@ const (
 	leastRandom = 8
 )
 
-type nameFunction func(n *naming, args []any) (string, error)
+type nameFunction func(n *Input, args []any) (string, error)
 
 var nameFunctions = map[string]nameFunction{
 	"printf":           namePrintf,
@@ -52,49 +54,71 @@ var nameFunctions = map[string]nameFunction{
 	"base64":           mapped(func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }),
 	"timestamp":        nameTimestamp,
 	"uuid":             nameUUID,
-	"unix_time":        func(n *naming, _ []any) (string, error) { return strconv.FormatInt(n.now.Unix(), 10), nil },
-	"unix_time_millis": func(n *naming, _ []any) (string, error) { return strconv.FormatInt(n.now.UnixMilli(), 10), nil },
+	"unix_time":        func(n *Input, _ []any) (string, error) { return strconv.FormatInt(n.Now.Unix(), 10), nil },
+	"unix_time_millis": func(n *Input, _ []any) (string, error) { return strconv.FormatInt(n.Now.UnixMilli(), 10), nil },
 }
 
-// parseNames parses a template and tries it. The error, an engine.InvalidError, says what is wrong.
-func parseNames(text string, maxBytes int) (*nameTemplate, error) {
+// Parse parses a template and tries it.
+func Parse(text string, maxBytes int) (*Template, error) { return ParseFor("", text, maxBytes) }
+
+// ParseFor is like Parse. If kind is not empty, the template may have conditions of the form {{if eq .Type "KIND"}}, and .PolicyName
+// for .RoleName, as those for AWS do.
+func ParseFor(kind, text string, maxBytes int) (*Template, error) {
 	if len(text) > maxTemplateBytes {
-		return nil, badTemplate(fmt.Errorf("it has more than %d bytes", maxTemplateBytes))
+		return nil, fmt.Errorf("it has more than %d bytes", maxTemplateBytes)
 	}
 	known := map[string]any{}
 	for name := range nameFunctions {
 		known[name] = true
 	}
+	if kind != "" {
+		known["eq"], text = true, strings.ReplaceAll(text, ".PolicyName", ".RoleName")
+	}
 	trees, err := parse.Parse("username_template", text, "", "", known)
 	if err != nil {
-		return nil, badTemplate(err)
+		return nil, err
 	}
-	t := &nameTemplate{}
+	t := &Template{}
 	if root := trees["username_template"]; root != nil && root.Root != nil {
-		t.nodes = root.Root.Nodes
+		t.nodes = chosen(root.Root, kind)
 	}
-	return t, badTemplate(t.try(maxBytes))
+	return t, t.try(maxBytes)
 }
 
-// beginning returns the text that all names begin with.
-func (t *nameTemplate) beginning(maxBytes int) (string, error) {
-	first, err := t.name(naming{"a", "b", constant(0), time.Unix(1<<30, 0)}, maxBytes)
-	if err != nil {
-		return "", badTemplate(err)
+// chosen replaces each condition on .Type by the branch that applies.
+func chosen(list *parse.ListNode, kind string) (nodes []parse.Node) {
+	if list == nil {
+		return nil
 	}
-	second, err := t.name(naming{"c", "d", constant(1), time.Unix(1<<31, 0)}, maxBytes)
+	for _, node := range list.Nodes {
+		condition, wanted, onType := (*parse.IfNode)(nil), "", false
+		if condition, _ = node.(*parse.IfNode); condition != nil && kind != "" {
+			wanted, onType = strings.CutPrefix(strings.Trim(condition.Pipe.String(), "()"), "eq .Type ")
+		}
+		switch {
+		case !onType:
+			nodes = append(nodes, node)
+		case wanted == strconv.Quote(kind):
+			nodes = append(nodes, chosen(condition.List, kind)...)
+		default:
+			nodes = append(nodes, chosen(condition.ElseList, kind)...)
+		}
+	}
+	return nodes
+}
+
+// Beginning returns the text that all names begin with.
+func (t *Template) Beginning(maxBytes int) (string, error) {
+	first, err := t.Name(Input{"a", "b", constant(0), time.Unix(1<<30, 0)}, maxBytes)
+	if err != nil {
+		return "", err
+	}
+	second, err := t.Name(Input{"c", "d", constant(1), time.Unix(1<<31, 0)}, maxBytes)
 	same := 0
 	for same < min(len(first), len(second)) && first[same] == second[same] {
 		same++
 	}
-	return first[:same], badTemplate(err)
-}
-
-func badTemplate(err error) error {
-	if err == nil {
-		return nil
-	}
-	return &engine.InvalidError{Why: "username_template: " + err.Error()}
+	return first[:same], err
 }
 
 // constant is an io.Reader of equal bytes.
@@ -109,8 +133,8 @@ func (c constant) Read(p []byte) (int, error) {
 
 // try generates a short name, which must fit, and two long ones that differ only in their random bytes. A long name that does not
 // fit is an error only when a user is created.
-func (t *nameTemplate) try(maxBytes int) error {
-	if _, err := t.name(naming{"n", "n", constant(0), time.Unix(1<<30, 0)}, maxBytes); err != nil {
+func (t *Template) try(maxBytes int) error {
+	if _, err := t.Name(Input{"n", "n", constant(0), time.Unix(1<<30, 0)}, maxBytes); err != nil {
 		return err
 	}
 	long := strings.Repeat("n", engine.MaxNameBytes)
@@ -121,7 +145,7 @@ func (t *nameTemplate) try(maxBytes int) error {
 	for i := range names {
 		var err error
 		source.Reset()
-		if names[i], err = t.name(naming{long, long, io.TeeReader(constant(i), &source), time.Unix(1<<30, 0)}, math.MaxInt); err != nil {
+		if names[i], err = t.Name(Input{long, long, io.TeeReader(constant(i), &source), time.Unix(1<<30, 0)}, math.MaxInt); err != nil {
 			return err
 		}
 	}
@@ -137,9 +161,9 @@ func (t *nameTemplate) try(maxBytes int) error {
 	return nil
 }
 
-// name makes a name, which is safe between the quotes of a statement.
-func (t *nameTemplate) name(n naming, maxBytes int) (string, error) {
-	n.displayName, n.roleName = plain(n.displayName), plain(n.roleName)
+// Name makes a name, which is safe between the quotes of a statement.
+func (t *Template) Name(n Input, maxBytes int) (string, error) {
+	n.DisplayName, n.RoleName = plain(n.DisplayName), plain(n.RoleName)
 	var out strings.Builder
 	for _, node := range t.nodes {
 		switch node := node.(type) {
@@ -157,13 +181,15 @@ func (t *nameTemplate) name(n naming, maxBytes int) (string, error) {
 	}
 	name := out.String()
 	switch {
-	case name == "" || !Quotable(name):
+	case name == "" || strings.ContainsFunc(name, needsQuoting):
 		return "", errors.New("a name is empty, or has a character that cannot be quoted")
 	case len(name) > maxBytes:
-		return "", fmt.Errorf("a name has %d bytes; the database takes %d: truncate it", len(name), maxBytes)
+		return "", fmt.Errorf("a name has %d bytes; the limit is %d: truncate it", len(name), maxBytes)
 	}
 	return name, nil
 }
+
+func needsQuoting(r rune) bool { return r < ' ' || r > '~' || strings.ContainsRune("'\"`\\$", r) }
 
 // plain replaces characters that users of databases may not have in their names by dashes.
 func plain(name string) string {
@@ -176,7 +202,7 @@ func plain(name string) string {
 }
 
 // pipe returns the value of a pipeline. Each command gets the result of the one before as its last argument.
-func (n *naming) pipe(p *parse.PipeNode) (value any, err error) {
+func (n *Input) pipe(p *parse.PipeNode) (value any, err error) {
 	if len(p.Decl) > 0 {
 		return nil, errors.New("it has a variable")
 	}
@@ -195,6 +221,8 @@ func (n *naming) pipe(p *parse.PipeNode) (value any, err error) {
 			args = append(args, v)
 		}
 		switch {
+		case calls && nameFunctions[function.Ident] == nil:
+			return nil, errCondition
 		case calls && i > 0:
 			value, err = nameFunctions[function.Ident](n, append(args, value))
 		case calls:
@@ -212,7 +240,7 @@ func (n *naming) pipe(p *parse.PipeNode) (value any, err error) {
 }
 
 // operand returns the value of an operand, a string or an int.
-func (n *naming) operand(node parse.Node) (any, error) {
+func (n *Input) operand(node parse.Node) (any, error) {
 	switch node := node.(type) {
 	case *parse.StringNode:
 		return node.Text, nil
@@ -223,19 +251,25 @@ func (n *naming) operand(node parse.Node) (any, error) {
 	case *parse.PipeNode:
 		return n.pipe(node)
 	case *parse.IdentifierNode:
+		if nameFunctions[node.Ident] == nil {
+			return nil, errCondition
+		}
 		return nameFunctions[node.Ident](n, nil)
 	case *parse.FieldNode:
 		if len(node.Ident) == 1 && node.Ident[0] == "DisplayName" {
-			return n.displayName, nil
+			return n.DisplayName, nil
 		}
 		if len(node.Ident) == 1 && node.Ident[0] == "RoleName" {
-			return n.roleName, nil
+			return n.RoleName, nil
 		}
 	}
 	return nil, fmt.Errorf("%s is not .DisplayName, .RoleName, a string or a small number", node)
 }
 
-var errArguments = errors.New("a function has the wrong arguments")
+var (
+	errArguments = errors.New("a function has the wrong arguments")
+	errCondition = errors.New("eq is supported only in a condition on .Type")
+)
 
 // numberAndText checks and returns the arguments that most functions take.
 func numberAndText(args []any) (int, string, error) {
@@ -249,7 +283,7 @@ func numberAndText(args []any) (int, string, error) {
 	return 0, "", errArguments
 }
 
-func nameTruncate(_ *naming, args []any) (string, error) {
+func nameTruncate(_ *Input, args []any) (string, error) {
 	n, text, err := numberAndText(args)
 	if err != nil {
 		return "", err
@@ -258,7 +292,7 @@ func nameTruncate(_ *naming, args []any) (string, error) {
 }
 
 // nameTruncateHashed replaces the part that it cuts off by eight characters of its hash.
-func nameTruncateHashed(_ *naming, args []any) (string, error) {
+func nameTruncateHashed(_ *Input, args []any) (string, error) {
 	n, text, err := numberAndText(args)
 	if err != nil || n < 9 {
 		return "", errArguments
@@ -275,7 +309,7 @@ func hashed(text string) string {
 }
 
 func mapped(f func(string) string) nameFunction {
-	return func(_ *naming, args []any) (string, error) {
+	return func(_ *Input, args []any) (string, error) {
 		if len(args) == 1 {
 			if text, ok := args[0].(string); ok {
 				return f(text), nil
@@ -285,7 +319,7 @@ func mapped(f func(string) string) nameFunction {
 	}
 }
 
-func nameReplace(_ *naming, args []any) (string, error) {
+func nameReplace(_ *Input, args []any) (string, error) {
 	var texts [3]string
 	if len(args) != len(texts) {
 		return "", errArguments
@@ -304,7 +338,7 @@ func nameReplace(_ *naming, args []any) (string, error) {
 }
 
 // namePrintf supports only %s, %v and %d, without widths.
-func namePrintf(_ *naming, args []any) (string, error) {
+func namePrintf(_ *Input, args []any) (string, error) {
 	if len(args) == 0 {
 		return "", errArguments
 	}
@@ -324,22 +358,22 @@ func namePrintf(_ *naming, args []any) (string, error) {
 }
 
 // nameTimestamp takes a layout of Go's package time.
-func nameTimestamp(n *naming, args []any) (string, error) {
+func nameTimestamp(n *Input, args []any) (string, error) {
 	if len(args) == 1 {
 		if layout, ok := args[0].(string); ok {
-			return n.now.UTC().Format(layout), nil
+			return n.Now.UTC().Format(layout), nil
 		}
 	}
 	return "", errArguments
 }
 
 // nameUUID returns a random UUID (version 4).
-func nameUUID(n *naming, args []any) (string, error) {
+func nameUUID(n *Input, args []any) (string, error) {
 	var id [16]byte
 	if len(args) > 0 {
 		return "", errArguments
 	}
-	if _, err := io.ReadFull(n.random, id[:]); err != nil {
+	if _, err := io.ReadFull(n.Random, id[:]); err != nil {
 		return "", fmt.Errorf("generating a name: %w", err)
 	}
 	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80
@@ -348,7 +382,7 @@ func nameUUID(n *naming, args []any) (string, error) {
 
 const nameLetters = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
-func nameRandom(n *naming, args []any) (string, error) {
+func nameRandom(n *Input, args []any) (string, error) {
 	count, ok := 0, false
 	if len(args) == 1 {
 		count, ok = args[0].(int)
@@ -358,7 +392,7 @@ func nameRandom(n *naming, args []any) (string, error) {
 	}
 	out := make([]byte, 0, count)
 	for drawn := make([]byte, 1); len(out) < count; {
-		if _, err := io.ReadFull(n.random, drawn); err != nil {
+		if _, err := io.ReadFull(n.Random, drawn); err != nil {
 			return "", fmt.Errorf("generating a name: %w", err)
 		}
 		if fair := 256 - 256%len(nameLetters); int(drawn[0]) < fair {

@@ -1,0 +1,118 @@
+package aws
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+
+	sdk "github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/iam"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/provision"
+	"github.com/conclave-secrets/conclave/internal/connection"
+)
+
+// An api has the clients of the mount's account. Use it outside the transaction, and close it.
+type api struct {
+	*connection.Client // of STS
+	config             *config
+	iam                *iam.Client
+	sts                *sts.Client
+}
+
+// openAPI opens the mount's account.
+func openAPI(c *engine.Call) (*api, error) {
+	f, _, err := loadConfig(c)
+	if err != nil {
+		return nil, err
+	}
+	return f.open(c)
+}
+
+func (f *config) open(c *engine.Call) (_ *api, err error) {
+	a := &api{config: f}
+	switch {
+	case !f.hasCredential():
+		return nil, errNoCredential
+	case f.Connection != "":
+		a.Client, err = connection.Open(c, f.Connection)
+	default:
+		a.Client, err = f.account(f.STSEndpoint, f.STSRegion).Open(c, "mount:"+c.Mount.Accessor)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if a.Type != connection.AWS {
+		return nil, invalid("the connection is not of type aws")
+	}
+	shared := a.AWS()
+	a.sts, a.iam = sts.NewFromConfig(shared), iam.NewFromConfig(shared, a.atIAM)
+	return a, nil
+}
+
+// atIAM applies the mount's own settings for IAM.
+func (a *api) atIAM(o *iam.Options) {
+	if f := a.config; f.Connection == "" {
+		if o.Region, o.BaseEndpoint = cmp.Or(f.Region, f.STSRegion, "us-east-1"), nil; f.IAMEndpoint != "" {
+			o.BaseEndpoint = &f.IAMEndpoint
+		}
+	}
+}
+
+func throttled(err error) bool {
+	status, _ := connection.Status(err)
+	return status == http.StatusTooManyRequests
+}
+
+func missing(err error) bool {
+	_, code := connection.Status(err)
+	return code == "NoSuchEntity"
+}
+
+// call sends a request, and repeats it while it is throttled, or again accepts its error. again may be nil.
+func call[In, Out, Options any](ctx context.Context, a *api, action string, send func(context.Context, *In, ...func(*Options)) (*Out, error), in *In,
+	again func(error) bool) (out *Out, _ error) {
+	retries := int(a.config.MaxRetries)
+	if retries < 0 {
+		retries = 5
+	}
+	err := provision.Retry(ctx, retries+1, func(err error) bool { return throttled(err) || again != nil && again(err) }, func() (err error) {
+		out, err = send(ctx, in)
+		return err
+	})
+	return out, a.Explain(ctx, action, err)
+}
+
+// eachPage calls list with the marker that it has returned, until there is none.
+func eachPage(list func(marker *string) (next *string, err error)) error {
+	for marker := (*string)(nil); ; {
+		next, err := list(marker)
+		if err != nil || sdk.ToString(next) == "" {
+			return err
+		}
+		marker = next
+	}
+}
+
+// accountID returns the ID of the account.
+func (a *api) accountID(ctx context.Context) (string, error) {
+	caller, err := call(ctx, a, "sts:GetCallerIdentity", a.sts.GetCallerIdentity, &sts.GetCallerIdentityInput{}, nil)
+	if err != nil {
+		return "", err
+	}
+	return sdk.ToString(caller.Account), nil
+}
+
+func incomplete(action string) error {
+	return &engine.OutsideError{System: system, Why: action + " returned an incomplete response: check the endpoint"}
+}
+
+// optional returns nil for an empty text, which AWS would reject.
+func optional(text string) *string {
+	if text == "" {
+		return nil
+	}
+	return &text
+}

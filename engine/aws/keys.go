@@ -1,0 +1,63 @@
+package aws
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection/keys"
+)
+
+// The fields of a keys.Key.
+const (
+	accessKeyField = "access_key"
+	secretKeyField = "secret_key"
+)
+
+// A provider manages a user's keys at the mount's IAM endpoint, and tests them at its STS endpoint.
+type provider struct {
+	keys.AWS
+	atSTS keys.AWS
+	// configured is the ID of the key that rotate-root replaces. An administrator wrote that key, so keys.ID does not know it.
+	configured string
+}
+
+func (p provider) Accepts(ctx context.Context, k keys.Key) (bool, error) {
+	return p.atSTS.Accepts(ctx, k)
+}
+
+func (p provider) Delete(ctx context.Context, id string) error {
+	return p.AWS.Delete(ctx, cmp.Or(id, p.configured))
+}
+
+// A keyTarget is the rotation.Target and rotation.Issuer of a user's keys.
+type keyTarget struct {
+	keys.Steps
+	config *config
+	user   string
+}
+
+func newKeyTarget(c *engine.Call, user, configured string) (*keyTarget, error) {
+	a, err := openAPI(c)
+	if err != nil {
+		return nil, err
+	}
+	atSTS := keys.AWS{Client: a.Client, User: user, IDField: accessKeyField, SecretField: secretKeyField}
+	p := provider{atSTS, atSTS, configured}
+	if f := a.config; f.IAMEndpoint != f.STSEndpoint {
+		if f.RoleARN != "" {
+			return nil, invalid("with role_arn, access keys can be rotated only if iam_endpoint and sts_endpoint are equal or both empty: set region instead")
+		}
+		if p.Client, err = f.account(f.IAMEndpoint, "").Open(c, ""); err != nil {
+			return nil, err
+		}
+	}
+	return &keyTarget{keys.Steps{Provider: p}, a.config, user}, nil
+}
+
+func (*keyTarget) Promoted(*engine.Call, keys.Key) error { return nil }
+
+func (t *keyTarget) Terms(*engine.Call) (string, error) {
+	terms, err := engine.MarshalJSON([]any{t.config, t.user})
+	return string(terms), err
+}

@@ -1,0 +1,155 @@
+package aws
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	sdk "github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/rotation"
+)
+
+// rootRotation is the record of the rotation of the mount's own key. Its promotion writes the new key into config/root.
+type rootRotation struct {
+	rotation.Rotation[keys.Key]
+	User string `json:"user"` // its ARN
+}
+
+var (
+	rootPath = engine.Path{"config", "rotation"}
+	rootWake = engine.Wake{System: "rotation", For: "root/config/root"}
+	// rootRule has no grace period, and never starts a rotation by itself.
+	rootRule = rotation.Rule{Period: engine.Duration(engine.MaxDuration)}
+)
+
+// loadRoot returns nil if the key was never rotated.
+func loadRoot(c *engine.Call) (*rootRotation, error) {
+	s := &rootRotation{}
+	if found, err := engine.GetJSON(c, rootPath, s); err != nil || !found {
+		return nil, err
+	}
+	return s, nil
+}
+
+type rootResponse struct {
+	AccessKey string `json:"access_key" doc:"ID of the key that the engine uses now"`
+}
+
+// rotateRoot finishes an interrupted rotation, or starts one.
+func rotateRoot(c *engine.Call, _ *struct{}) (*rootResponse, error) {
+	f, _, err := loadConfig(c)
+	if err != nil {
+		return nil, err
+	}
+	if f.SecretKey == "" {
+		return nil, invalid("config/root has no access key of its own that could be replaced")
+	}
+	s, err := loadRoot(c)
+	switch {
+	case err != nil:
+	case c.Continued && s == nil:
+		err = invalid("config/root was given another key during the rotation")
+	case !c.Continued && (s == nil || s.Step() == rotation.Idle):
+		s, err = beginRoot(c, f)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &rootResponse{f.AccessKey}, s.advance(c)
+}
+
+type ownerQuestion struct{ of config }
+
+func beginRoot(c *engine.Call, f *config) (*rootRotation, error) {
+	a, err := f.open(c)
+	if err != nil {
+		return nil, err
+	}
+	owner, err := engine.Ask(c, ownerQuestion{*f}, func(ctx context.Context, _ ownerQuestion) (string, error) {
+		defer a.Close()
+		own := sts.NewFromConfig(a.AWSAs(f.AccessKey, f.SecretKey))
+		caller, err := call(ctx, a, "sts:GetCallerIdentity", own.GetCallerIdentity, &sts.GetCallerIdentityInput{}, nil)
+		if err != nil {
+			return "", err
+		}
+		return sdk.ToString(caller.Arn), nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if !strings.Contains(owner, ":user/") {
+		return nil, invalid("the access key does not belong to an IAM user, so it cannot be rotated")
+	}
+	s := &rootRotation{User: owner}
+	s.Current = &keys.Key{accessKeyField: engine.Secret(f.AccessKey), secretKeyField: f.SecretKey}
+	return s, s.Begin(c.Now(), true)
+}
+
+type rootTarget struct{ *keyTarget }
+
+func (t rootTarget) Promoted(c *engine.Call, next keys.Key) error {
+	f := *t.config
+	f.AccessKey, f.SecretKey = string(next[accessKeyField]), next[secretKeyField]
+	return engine.PutJSON(c, configPath, f)
+}
+
+func (s *rootRotation) advance(c *engine.Call) error {
+	configured := ""
+	if s.Previous != nil {
+		configured = string((*s.Previous)[accessKeyField])
+	}
+	to, err := newKeyTarget(c, s.User, configured)
+	if err != nil {
+		return err
+	}
+	if err := s.Advance(c, rootWake, rootRule, rootTarget{to}, nil); err != nil {
+		return err
+	}
+	return engine.PutJSON(c, rootPath, s)
+}
+
+func wakeRoot(c *engine.Call) error {
+	s, err := loadRoot(c)
+	if err != nil || s == nil {
+		return err
+	}
+	return s.advance(c)
+}
+
+func rootFailed(c *engine.Call, why string) error {
+	s, err := loadRoot(c)
+	if err != nil || s == nil || !s.Failed(c.Now(), why) {
+		return err
+	}
+	return engine.PutJSON(c, rootPath, s)
+}
+
+func readRootRotation(c *engine.Call, _ *struct{}) (*rotation.Status, error) {
+	s, err := loadRoot(c)
+	if err != nil {
+		return nil, err
+	}
+	if s == nil {
+		return nil, &engine.NotFoundError{What: "rotation"}
+	}
+	if s.Due.After(c.Now()) { // none is scheduled
+		s.Due = time.Time{}
+	}
+	return s.Status(c, nil)
+}
+
+// abandonRootRotation forgets the rotation, because an administrator has replaced the key.
+func abandonRootRotation(c *engine.Call) error {
+	s, err := loadRoot(c)
+	if err != nil || s == nil {
+		return err
+	}
+	if s.Step() != rotation.Idle {
+		c.Warn("The rotation of the former key was not finished. Check the access keys of %s, and delete those that you do not use.", s.User)
+	}
+	return c.DeleteRecord(rootPath)
+}

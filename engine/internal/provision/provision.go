@@ -1,0 +1,176 @@
+// Package provision leases credentials that an external system generates, such as an access key. engine.Intent alone cannot do that: its
+// response is stored, wrapped and audited with the lease, before the external system is called.
+//
+// Invariant: an external object exists only while a pending record or a lease has the data to remove it.
+//
+//	commit 1   a pending record, and a wake-up that undoes it
+//	           the objects are created, and the system returns the credential
+//	commit 2   the lease replaces the pending record, so the wake-up finds nothing to do
+//
+// Start at Run.
+package provision
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+const (
+	// Timeout limits creating a credential, and removing it.
+	Timeout = 25 * time.Second
+	// settleTime is when a pending record is undone. By then, no request that Create has sent can still arrive (engine/reach).
+	settleTime = 2*Timeout + 10*time.Second
+
+	pendingDir = "pending"
+	wakePrefix = pendingDir + "/"
+)
+
+// A Plan describes a credential that does not exist yet.
+type Plan[A any] struct {
+	// System and Undo are those of engine.Intent. The backend's engine.Effects gets Undo.
+	System string
+	Undo   []byte
+	// Create runs once, outside the transaction.
+	Create func(context.Context) (Issued[A], error)
+}
+
+// Issued is a credential, with the terms of its lease.
+type Issued[A any] struct {
+	Response    *A
+	TTL, MaxTTL time.Duration
+	Renewable   bool
+	Warnings    []string
+}
+
+// Lease returns the credential with a lease. Call it directly only for a credential that leaves nothing to remove.
+func (i Issued[A]) Lease(c *engine.Call, system string, undo []byte) *A {
+	for _, warning := range i.Warnings {
+		c.Warn("%s", warning)
+	}
+	c.Intend(engine.Intent{System: system, Undo: undo, Within: time.Second, TTL: i.TTL, MaxTTL: i.MaxTTL, Renewable: i.Renewable,
+		Act: func(context.Context) error { return nil }})
+	return i.Response
+}
+
+type pending struct {
+	System string    `json:"system"`
+	Undo   []byte    `json:"undo"`
+	Until  time.Time `json:"until"` // from then on it is undone, and must not become a lease
+}
+
+// attempt is what a request remembers between its commits.
+type attempt[A any] struct {
+	id   string
+	plan *Plan[A]
+}
+
+type creation struct{ id string }
+
+// Run is the body of a handler. plan runs only before the first commit. If it returns no plan, Run returns its response instead.
+func Run[A any](c *engine.Call, plan func() (*Plan[A], *A, error)) (*A, error) {
+	a := engine.Memory[attempt[A]](c)
+	if !c.Continued || a.plan == nil {
+		p, response, err := plan()
+		if err != nil || p == nil {
+			return response, err
+		}
+		var id [12]byte
+		if _, err := io.ReadFull(c.Rand, id[:]); err != nil {
+			return nil, fmt.Errorf("generating an id: %w", err)
+		}
+		a.id, a.plan = hex.EncodeToString(id[:]), p
+		c.Timely()
+		c.Again()
+		return nil, a.undoIn(c, settleTime)
+	}
+	issued, err := engine.Ask(c, creation{a.id}, func(ctx context.Context, _ creation) (Issued[A], error) {
+		ctx, cancel := context.WithTimeout(ctx, Timeout)
+		defer cancel()
+		return a.plan.Create(ctx)
+	})
+	switch {
+	case engine.RefusedAlone(err): // no request is still on its way, so there is no need to wait
+		c.Refuse(err)
+		return nil, a.undoIn(c, 0)
+	case err != nil:
+		return nil, err
+	}
+	var p pending
+	found, err := engine.GetJSON(c, engine.Path{pendingDir, a.id}, &p)
+	if err != nil {
+		return nil, err
+	}
+	c.Timely()
+	if !found || !c.Now().Before(p.Until) { // this process was suspended
+		c.Refuse(&engine.OutsideError{System: a.plan.System, Why: "creating the credential took too long, so it is revoked: try again"})
+		return nil, a.undoIn(c, 0)
+	}
+	return issued.Lease(c, a.plan.System, a.plan.Undo), c.DeleteRecord(engine.Path{pendingDir, a.id})
+}
+
+func (a *attempt[A]) undoIn(c *engine.Call, in time.Duration) error {
+	c.Wake(engine.Wake{In: in, System: a.plan.System, For: wakePrefix + a.id})
+	return engine.PutJSON(c, engine.Path{pendingDir, a.id}, pending{a.plan.System, a.plan.Undo, c.Now().Add(in)})
+}
+
+// Staying is for the backend's engine.Outward: a restore does not remove the external objects of a pending record.
+func Staying() engine.Staying { return engine.Staying{Dir: engine.Path{pendingDir}, Wake: true} }
+
+// Wake is for the backend's engine.Waker. It undoes a pending record that has not become a lease, and ignores the reasons of others.
+func Wake(c *engine.Call, effects engine.Effects, reason string) error {
+	if reason == engine.WentBack {
+		return reschedule(c)
+	}
+	id, ours := strings.CutPrefix(reason, wakePrefix)
+	if !ours {
+		return nil
+	}
+	var p pending
+	if found, err := engine.GetJSON(c, engine.Path{pendingDir, id}, &p); err != nil || !found {
+		return err
+	}
+	undo, err := effects.Undo(c, p.Undo)
+	if err != nil {
+		return err
+	}
+	c.Before(undo)
+	return c.DeleteRecord(engine.Path{pendingDir, id})
+}
+
+// reschedule replaces the wake-ups that a restore may have dropped.
+func reschedule(c *engine.Call) error {
+	for id, err := range engine.RecordsIn(c, engine.Path{pendingDir}) {
+		var p pending
+		if err == nil {
+			_, err = engine.GetJSON(c, engine.Path{pendingDir, id}, &p)
+		}
+		if err != nil {
+			return err
+		}
+		c.Wake(engine.Wake{In: settleTime, System: p.System, For: wakePrefix + id})
+	}
+	return nil
+}
+
+// Retry calls f until again rejects its error, at most attempts times, with pauses that double. It is for errors after which a request
+// certainly had no effect, such as throttling.
+func Retry(ctx context.Context, attempts int, again func(error) bool, f func() error) error {
+	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
+		err := f()
+		if attempts--; err == nil || attempts <= 0 || !again(err) {
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return errors.Join(err, ctx.Err())
+		}
+	}
+}

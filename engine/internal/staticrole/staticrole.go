@@ -1,0 +1,311 @@
+// Package staticrole stores and schedules the rotations of an engine's static roles, each of which manages the credential of an existing
+// account. The engine supplies the rotation.Target, and the routes that write a role and read its credential.
+//
+// Start at Roles.
+package staticrole
+
+import (
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/roleitems"
+	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
+	"github.com/conclave-secrets/conclave/rotation"
+)
+
+// Roles are the static roles R of an engine, with credentials C.
+type Roles[R, C any] struct {
+	Records engine.Records[R]
+	// Creds is the first segment of the path that reads a credential, and Config the path of the mount's configuration.
+	Creds, Config string
+	// Field names the secret part of a credential in responses, and Secret returns it.
+	Field  string
+	Secret func(C) engine.Secret
+	Rule   func(*R) rotation.Rule
+	Target func(c *engine.Call, r *R, s *State[C]) (rotation.Target[C], error)
+}
+
+// State is the record of a role's credentials. It is separate from the role, which a rotation does not change.
+type State[C any] struct {
+	rotation.Rotation[C]
+	// Last is the credential before Current, valid or not, if the target's Promoted sets it.
+	Last *C `json:"last,omitempty"`
+}
+
+const (
+	stateDir   = "static-state"
+	ownerDir   = "static-owner"
+	wakePrefix = "rotation/"
+)
+
+func statePath(name string) engine.Path { return engine.Path{stateDir, name} }
+
+func readers(name string) rotation.Readers { return rotation.Readers{"static-reader", name} }
+
+func wake(name string, in time.Duration) engine.Wake {
+	return engine.Wake{In: in, System: "rotation", For: wakePrefix + name}
+}
+
+// State reads a role's state, which is empty for a new role.
+func (Roles[R, C]) State(c *engine.Call, name string) (*State[C], error) {
+	s := &State[C]{}
+	_, err := engine.GetJSON(c, statePath(name), s)
+	return s, err
+}
+
+// load returns a nil role if there is none.
+func (all Roles[R, C]) load(c *engine.Call, name string) (*R, *State[C], error) {
+	r, err := all.Records.Get(c, name)
+	if err != nil || r == nil {
+		return nil, nil, err
+	}
+	s, err := all.State(c, name)
+	return r, s, err
+}
+
+func (all Roles[R, C]) need(c *engine.Call, name string) (*R, *State[C], error) {
+	r, s, err := all.load(c, name)
+	if err == nil && r == nil {
+		err = &engine.InvalidError{Why: "there is no static role of that name"}
+	}
+	return r, s, err
+}
+
+func ownerPath(c *engine.Call, account string) (engine.Path, error) {
+	hash, err := c.Hash("account " + account)
+	return engine.Path{ownerDir, hash}, err
+}
+
+// Create stages the state of a new role, and starts its first rotation unless s has a credential. accounts identify the external accounts.
+// Each belongs to one role, because two would invalidate each other's credentials. The handler's later runs must call Continue.
+func (all Roles[R, C]) Create(c *engine.Call, name string, r *R, s *State[C], accounts ...string) error {
+	for _, account := range accounts {
+		at, err := ownerPath(c, account)
+		if err != nil {
+			return err
+		}
+		if owner, err := c.Record(at); err != nil {
+			return err
+		} else if owner != nil {
+			return &engine.InvalidError{Why: "another static role manages this account: use that role, or delete it first"}
+		}
+		if err := engine.PutJSON(c, at, name); err != nil {
+			return err
+		}
+	}
+	c.Timely()
+	if s.Current != nil {
+		s.Since = c.Now()
+		return all.reschedule(c, name, r, s)
+	}
+	s.Due = c.Now()
+	c.Again()
+	c.Wake(wake(name, rotation.Resume))
+	return engine.PutJSON(c, statePath(name), s)
+}
+
+// Continue takes the next step of a role's rotation, if the role exists.
+func (all Roles[R, C]) Continue(c *engine.Call, name string) error {
+	r, s, err := all.load(c, name)
+	if err != nil || r == nil {
+		return err
+	}
+	return all.advance(c, name, r, s)
+}
+
+// Update applies a role's changed rule.
+func (all Roles[R, C]) Update(c *engine.Call, name string, r *R) error {
+	s, err := all.State(c, name)
+	if err != nil {
+		return err
+	}
+	return all.reschedule(c, name, r, s)
+}
+
+func (all Roles[R, C]) reschedule(c *engine.Call, name string, r *R, s *State[C]) error {
+	if err := s.Reschedule(c, wake(name, 0), all.Rule(r)); err != nil {
+		return err
+	}
+	return engine.PutJSON(c, statePath(name), s)
+}
+
+// Delete removes a role's state, and releases its accounts.
+func (Roles[R, C]) Delete(c *engine.Call, name string, accounts ...string) error {
+	for _, account := range accounts {
+		at, err := ownerPath(c, account)
+		if err == nil {
+			err = c.DeleteRecord(at)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return c.DeleteRecord(statePath(name))
+}
+
+// Exist reports whether the mount has static roles.
+func (all Roles[R, C]) Exist(c *engine.Call) (bool, error) {
+	names, _, err := c.Records(engine.Path{all.Records.Dir}, "", 1)
+	return len(names) > 0, err
+}
+
+// Read returns a role whose state has a credential, and records the caller as its consumer.
+func (all Roles[R, C]) Read(c *engine.Call, name string) (*R, *State[C], error) {
+	r, s, err := all.need(c, name)
+	switch {
+	case err != nil:
+	case s.Current == nil:
+		err = &engine.InvalidError{Why: "the role has no credential yet, because its first rotation has not finished: see rotation/NAME for why"}
+	case !c.Watched:
+		err = s.Read(c, wake(name, 0), all.Rule(r), readers(name))
+	}
+	return r, s, err
+}
+
+// SecondsUntil returns a TTL for a response. It is 0 for a watch, which would see every elapsed second as a change.
+func SecondsUntil(c *engine.Call, end time.Time) int64 {
+	if c.Watched {
+		return 0
+	}
+	return int64(max(end.Sub(c.Now()), 0) / time.Second)
+}
+
+func (all Roles[R, C]) advance(c *engine.Call, name string, r *R, s *State[C]) error {
+	to, err := all.Target(c, r, s)
+	if err != nil {
+		return err
+	}
+	if err := s.Advance(c, wake(name, 0), all.Rule(r), to, readers(name)); err != nil {
+		return err
+	}
+	return engine.PutJSON(c, statePath(name), s)
+}
+
+// Name is the request of a route that takes only a role's name.
+type Name struct {
+	Name string `path:"name" doc:"name of the static role"`
+}
+
+type rotateRequest struct {
+	Name string `path:"name" doc:"name of the static role"`
+	rotation.Demand
+}
+
+// Routes returns rotate-role/NAME, and the status at rotation/NAME.
+func (all Roles[R, C]) Routes() []engine.Route {
+	return []engine.Route{
+		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "rotate-role/{name}", Writes: true, Summary: "Rotate the credential of a static role"},
+			all.rotate),
+		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "rotation/{name}", Summary: "Show the state of a static role's rotation"}, all.status),
+		all.Records.ListAt("rotation"),
+	}
+}
+
+func (all Roles[R, C]) rotate(c *engine.Call, q *rotateRequest) (*struct{}, error) {
+	r, s, err := all.need(c, q.Name)
+	if err == nil && !c.Continued {
+		err = s.Obey(q.Demand, c.Now(), all.Rule(r))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return nil, all.advance(c, q.Name, r, s)
+}
+
+func (all Roles[R, C]) status(c *engine.Call, q *Name) (*rotation.Status, error) {
+	r, s, err := all.load(c, q.Name)
+	if err == nil && r == nil {
+		err = &engine.NotFoundError{What: "static role"}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.Status(c, readers(q.Name))
+}
+
+// Wake implements engine.Waker. It ignores the reasons of others.
+func (all Roles[R, C]) Wake(c *engine.Call, reason string) error {
+	if name, ours := strings.CutPrefix(reason, wakePrefix); ours {
+		return all.Continue(c, name)
+	}
+	return nil
+}
+
+// WakeFailed implements engine.Waker.
+func (all Roles[R, C]) WakeFailed(c *engine.Call, reason, why string) error {
+	name, ours := strings.CutPrefix(reason, wakePrefix)
+	if !ours {
+		return nil
+	}
+	r, s, err := all.load(c, name)
+	if err != nil || r == nil || !s.Failed(c.Now(), why) {
+		return err
+	}
+	return engine.PutJSON(c, statePath(name), s)
+}
+
+// Staying is for engine.Outward. A restore brings back no deleted role, because its account may be managed elsewhere by now.
+func (all Roles[R, C]) Staying() []engine.Staying {
+	return []engine.Staying{{Dir: engine.Path{all.Records.Dir}}, {Dir: engine.Path{stateDir}}, {Dir: engine.Path{ownerDir}}}
+}
+
+// CountRotations implements engine.Rotating.
+func (Roles[R, C]) CountRotations(c *engine.Call) (engine.RotationCounts, error) {
+	return rotation.Count(c, engine.Path{stateDir})
+}
+
+// Kind presents the roles in the inventory.
+func (all Roles[R, C]) Kind() roleitems.Kind {
+	return roleitems.Kind{Creds: all.Creds, Roles: all.Records.Path, Records: all.Records.Dir, Describe: func(c *engine.Call, name string) (*engine.Item, error) {
+		r, s, err := all.load(c, name)
+		if err != nil || r == nil {
+			return nil, err
+		}
+		item := &engine.Item{Kind: engine.KindRotated, Version: s.Number, Changed: s.Since, System: all.Config, Rotate: "rotate-role/" + name,
+			NextRotation: s.Begins(), Grace: s.Grace(), Failure: s.Failure}
+		if s.Wait != nil {
+			item.Waits = s.Wait.For
+		}
+		if s.Current != nil && all.Secret(*s.Current) != "" {
+			item.Values = map[string][]byte{all.Field: []byte(all.Secret(*s.Current))}
+		}
+		return item, nil
+	}}
+}
+
+// Held implements engine.Holder, so that scans recognise leaked credentials.
+func (all Roles[R, C]) Held(c *engine.Call, visit func(engine.Kept, []byte)) error {
+	for name, err := range engine.RecordsIn(c, engine.Path{stateDir}) {
+		if err != nil {
+			return err
+		}
+		s, err := all.State(c, name)
+		if err != nil {
+			return err
+		}
+		for i, credential := range []*C{s.Current, s.Previous} {
+			if credential != nil && all.Secret(*credential) != "" {
+				field := []string{"", "previous."}[i] + all.Field
+				visit(engine.Kept{Path: engine.Path{all.Creds, name}, Version: s.Number, Field: field}, []byte(all.Secret(*credential)))
+			}
+		}
+	}
+	return nil
+}
+
+// Where implements engine.Locator.
+func (all Roles[R, C]) Where(c *engine.Call, k engine.Kept) (*secretloc.Place, bool, error) {
+	name := k.Path[len(k.Path)-1]
+	r, s, err := all.load(c, name)
+	if err != nil || r == nil || s.Number != k.Version {
+		return nil, false, err
+	}
+	out := &secretloc.Place{State: secretloc.Current, Read: k.Path.String()}
+	if at := "rotate-role/" + name; k.Field != all.Field {
+		out.State, out.Until = secretloc.Grace, s.Until
+	} else if out.Written = s.Since; c.May(at, engine.VerbWrite) {
+		out.Rotate = at
+	}
+	return out, c.May(out.Read, engine.VerbRead) || c.May(all.Records.Path, engine.VerbList), nil
+}
