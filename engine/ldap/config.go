@@ -109,7 +109,7 @@ func writeConfig(c *engine.Call, _ string, apply func(*writable)) (*struct{}, er
 	if err := f.check(c); err != nil {
 		return nil, err
 	}
-	if moved := f.destination != before.destination; moved && before.URL != "" {
+	if f.destination != before.destination {
 		if err := mayMove(c, f.BindPass != "" && sent.BindPass == ""); err != nil {
 			return nil, err
 		}
@@ -143,14 +143,11 @@ func mayMove(c *engine.Call, keepsBindPass bool) error {
 
 func deleteConfig(c *engine.Call, _ *struct{}) (*struct{}, error) {
 	used, err := statics.Exist(c)
-	if err == nil && used {
-		err = invalid("static roles need the configuration: delete them first")
-	}
-	if err == nil {
-		_, err = c.Record(configPath) // conflicts with the creation of a role, which rewrites it
-	}
 	if err != nil {
 		return nil, err
+	}
+	if used {
+		c.Warn("The static roles are not rotated until the mount is configured again, which requires the capability sudo.")
 	}
 	return nil, c.DeleteRecord(configPath)
 }

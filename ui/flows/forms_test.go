@@ -95,6 +95,12 @@ func editCases(t *testing.T) []editCase {
 		{"totp/keys/x", object{"key": "JBSWY3DPEHPK3PXP", "issuer": "a", "digits": 8}, "", ""},
 		{"database/config/x", object{"plugin_name": "webhook", "connection_url": hook.URL, "username": "root", "password": "canary", "allowed_roles": "*"},
 			"allowed_roles", "x"},
+		{"aws/config/root", object{"access_key": "a", "secret_key": "canary", "sts_endpoint": hook.URL, "iam_endpoint": hook.URL}, "region", "eu-west-1"},
+		{"aws/config/lease", object{"lease": "1h", "lease_max": "2h"}, "lease_max", "3h"},
+		{"aws/roles/x", object{"credential_type": "federation_token", "policy_document": "{}", "iam_groups": "a"}, "max_sts_ttl", "3h"},
+		{"kubernetes/config", object{"kubernetes_host": hook.URL, "service_account_jwt": "canary"}, "", ""},
+		{"kubernetes/roles/x", object{"allowed_kubernetes_namespaces": "a", "service_account_name": "b"}, "token_max_ttl", "3h"},
+		{"ldap/config", object{"url": "ldap://127.0.0.1:1", "binddn": "cn=a", "bindpass": "canary"}, "userattr", "uid"},
 		{"database/roles/x", object{"db_name": "x", "creation_statements": "a", "default_ttl": "1h"}, "max_ttl", "3h"},
 		{"database/static-roles/x", object{"db_name": "x", "username": "a", "rotation_period": "24h"}, "rotation_period", "48h"},
 	}
@@ -124,7 +130,8 @@ func editablePaths(w *world) (paths []string) {
 			}
 		}
 	}
-	actions := []string{"totp/code/x", "pki/early-renewals/x", "pki/acme/mgmt/account/keyid/x"} // their writes edit no record with a form
+	actions := []string{"totp/code/x", "pki/early-renewals/x", "pki/acme/mgmt/account/keyid/x", "aws/creds/x", "aws/sts/x"} // they edit no record
+	actions = append(actions, "aws/static-roles/x", "ldap/static-role/x")                                                   // these need a server, and change only the fields that are sent
 	paths = slices.DeleteFunc(paths, func(p string) bool { return slices.Contains(actions, p) })
 	return slices.Compact(slices.Sorted(slices.Values(paths)))
 }

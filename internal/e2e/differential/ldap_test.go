@@ -82,6 +82,7 @@ func TestActiveDirectory(t *testing.T) {
 	t.Run("aliases", d.aliases)
 	t.Run("metadata", d.metadata)
 	t.Run("renewals", d.renewals)
+	t.Run("secrets engine", d.secretsEngine)
 }
 
 // After a migration, a disabled entity stays disabled and a templated policy grants the same path.

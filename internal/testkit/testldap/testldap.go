@@ -28,6 +28,8 @@ const (
 
 // Server is a running server. It shows nothing to anonymous clients, and treats a bind without a password as anonymous.
 //
+// A user named manager, if a test adds one, may change passwords.
+//
 // alice is in the groups Developers and unix. Developers is in engineering, and engineering and staff contain each other. A user
 // named developers is in the group trap.
 type Server struct {
@@ -55,7 +57,7 @@ suffix %q
 rootdn %q
 rootpw %s
 index objectClass,member,uniqueMember,memberUid,uid eq
-access to attrs=userPassword by anonymous auth
+access to attrs=userPassword by dn.exact="uid=manager,ou=people,dc=example,dc=com" write by anonymous auth
 access to * by users read by anonymous auth
 %s
 overlay memberof

@@ -1,0 +1,57 @@
+package aws
+
+import (
+	"cmp"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/enginetest"
+	"github.com/conclave-secrets/conclave/engine/internal/staticrole"
+	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/rotation"
+)
+
+// The tests against moto and Vault are in internal/e2e/differential.
+
+const nowhere = "http://127.0.0.1:1"
+
+func stock(t testing.TB, store *enginetest.Store) {
+	tx := store.Begin(enginetest.Mount)
+	s := staticrole.State[keys.Key]{}
+	s.Current, s.Since, s.Due = &keys.Key{accessKeyField: "id", secretKeyField: "secret"}, tx.Now(), tx.Now().Add(time.Hour)
+	if err := cmp.Or(
+		engine.PutJSON(tx, configPath, config{settings{AccessKey: "id", IAMEndpoint: nowhere, STSEndpoint: nowhere}, "secret"}),
+		engine.PutJSON(tx, leasePath, leaseConfig{}),
+		engine.PutJSON(tx, rootPath, rootRotation{}),
+		roles.Put(tx, "user", &role{Type: iamUser}),
+		roles.Put(tx, "session", &role{Type: sessionToken}),
+		statics.Records.Put(tx, "app", &staticRole{Username: "app", Rule: rotation.Rule{Period: engine.Duration(time.Hour)}}),
+		engine.PutJSON(tx, engine.Path{"static-state", "app"}, s),
+		tx.Commit()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRoutes(t *testing.T) {
+	const read, list, write, remove = engine.VerbRead, engine.VerbList, engine.VerbWrite, engine.VerbDelete
+	ask := enginetest.Asking
+	enginetest.TestRoutes(t, New(), enginetest.RouteOptions{Prepare: stock},
+		ask(read, "config/root", ""), ask(write, "config/root", `{"region": "eu-west-1"}`), ask(write, "config/root", `{"connection": "a"}`),
+		ask(read, "config/lease", ""), ask(write, "config/lease", `{"lease": "1h"}`),
+		ask(write, "config/rotate-root", ""), ask(read, "config/root-rotation", ""),
+		ask(list, "roles", ""), ask(read, "roles/user", ""), ask(remove, "roles/user", ""),
+		ask(write, "roles/new", `{"credential_type": "federation_token", "policy_document": "{}"}`),
+		ask(write, "roles/new", `{"credential_type": "federation_token"}`),
+		ask(read, "creds/user", ""), ask(write, "creds/user", ""), ask(read, "sts/session", ""), ask(write, "sts/session", `{"ttl": "20m"}`),
+		ask(list, "static-roles", ""), ask(read, "static-roles/app", ""), ask(remove, "static-roles/app", ""),
+		ask(write, "static-roles/app", `{"rotation_period": "24h"}`), ask(write, "static-roles/new", `{"username": "u", "rotation_period": "24h"}`),
+		ask(read, "static-creds/app", ""), ask(write, "rotate-role/app", ""), ask(list, "rotation", ""), ask(read, "rotation/app", ""))
+}
+
+func TestPoliciesAreMerged(t *testing.T) {
+	got, err := mergePolicies([]string{`{"Statement": {"Sid": "a"}}`, `{"Statement": [{"Sid": "b"}, {"Sid": "c"}]}`})
+	if want := `{"Statement":[{"Sid":"a"},{"Sid":"b"},{"Sid":"c"}],"Version":"2012-10-17"}`; got != want || err != nil {
+		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+}
