@@ -78,14 +78,15 @@ func (e *envelope) readsSecret() bool {
 // readsSecret reports whether a request returns a stored secret or credentials if it succeeds.
 func readsSecret(operation, path, mount, mountType string) bool {
 	rest, inside := strings.CutPrefix(path, mount)
-	if operation != "read" || !inside || mount == "" {
+	first, _, more := strings.Cut(rest, "/")
+	issues := (mountType == "aws" || mountType == "kubernetes") && (first == "creds" || first == "sts") // also on a write
+	if operation != "read" && !(issues && operation == "update") || !inside || mount == "" {
 		return false
 	}
-	first, _, more := strings.Cut(rest, "/")
 	if mountType == "kv" {
 		return rest != "config" && !(more && (first == "metadata" || first == "subkeys"))
 	}
-	return more && mountType != "cubbyhole" && slices.Contains([]string{"creds", "static-creds", "code", "data", "export"}, first)
+	return more && mountType != "cubbyhole" && (issues || slices.Contains([]string{"creds", "static-creds", "static-cred", "code", "data", "export"}, first))
 }
 
 // routine reports whether a request only looked at the cluster's own state, as the web UI does for each page.

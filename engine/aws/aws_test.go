@@ -2,6 +2,9 @@ package aws
 
 import (
 	"cmp"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -14,14 +17,20 @@ import (
 
 // The tests against moto and Vault are in internal/e2e/differential.
 
-const nowhere = "http://127.0.0.1:1"
+// anyAction answers each action with the same result, which has the fields of all.
+func anyAction(w http.ResponseWriter, r *http.Request) {
+	fmt.Fprintf(w, `<%[1]sResponse><%[1]sResult><Account>1</Account><Arn>arn:aws:iam::1:user/engine</Arn>
+		<User><UserId>1</UserId><Arn>arn:aws:iam::1:user/u</Arn></User>
+		<Credentials><AccessKeyId>a</AccessKeyId><SecretAccessKey>b</SecretAccessKey><SessionToken>c</SessionToken>
+		<Expiration>2001-01-01T00:00:00Z</Expiration></Credentials></%[1]sResult></%[1]sResponse>`, r.FormValue("Action"))
+}
 
-func stock(t testing.TB, store *enginetest.Store) {
+func stock(t testing.TB, store *enginetest.Store, endpoint string) {
 	tx := store.Begin(enginetest.Mount)
 	s := staticrole.State[keys.Key]{}
 	s.Current, s.Since, s.Due = &keys.Key{accessKeyField: "id", secretKeyField: "secret"}, tx.Now(), tx.Now().Add(time.Hour)
 	if err := cmp.Or(
-		engine.PutJSON(tx, configPath, config{settings{AccessKey: "id", IAMEndpoint: nowhere, STSEndpoint: nowhere}, "secret"}),
+		engine.PutJSON(tx, configPath, config{settings{AccessKey: "id", IAMEndpoint: endpoint, STSEndpoint: endpoint}, "secret"}),
 		engine.PutJSON(tx, leasePath, leaseConfig{}),
 		engine.PutJSON(tx, rootPath, rootRotation{}),
 		roles.Put(tx, "user", &role{Type: iamUser}),
@@ -36,7 +45,10 @@ func stock(t testing.TB, store *enginetest.Store) {
 func TestRoutes(t *testing.T) {
 	const read, list, write, remove = engine.VerbRead, engine.VerbList, engine.VerbWrite, engine.VerbDelete
 	ask := enginetest.Asking
-	enginetest.TestRoutes(t, New(), enginetest.RouteOptions{Prepare: stock},
+	server := httptest.NewServer(http.HandlerFunc(anyAction))
+	defer server.Close()
+	prepare := func(t testing.TB, store *enginetest.Store) { stock(t, store, server.URL) }
+	enginetest.TestRoutes(t, New(), enginetest.RouteOptions{Prepare: prepare, Outside: true},
 		ask(read, "config/root", ""), ask(write, "config/root", `{"region": "eu-west-1"}`), ask(write, "config/root", `{"connection": "a"}`),
 		ask(read, "config/lease", ""), ask(write, "config/lease", `{"lease": "1h"}`),
 		ask(write, "config/rotate-root", ""), ask(read, "config/root-rotation", ""),

@@ -121,8 +121,10 @@ func readable(c *core.Call, paths []string) ([]string, error) {
 			return nil, invalid("the path %.80q is not in a kv or database mount: write it as secret/data/acme/*, or database/creds/acme", path)
 		}
 		fronts := []string{""}
-		if m.Type == "database" {
+		if slices.Contains([]string{"database", "aws", "kubernetes"}, m.Type) {
 			fronts = []string{"creds/", "static-creds/"}
+		} else if m.Type == "ldap" {
+			fronts = []string{"static-cred/"}
 		} else if m.Options["version"] == "2" {
 			fronts = []string{kvapi.Data}
 		}

@@ -39,6 +39,17 @@ func (all Kinds) ItemAt(_ map[string]string, path string) string {
 	return ""
 }
 
+// IssuingWrites returns the paths at which a write issues the same dynamic credentials as path does.
+func (all Kinds) IssuingWrites(path string) []string {
+	switch kind, role := all.find(path); {
+	case kind == nil || kind.Creds != dynamicDir:
+		return nil
+	case kind.Alias != "":
+		return []string{kind.Creds + "/" + role, kind.Alias + "/" + role}
+	}
+	return []string{path}
+}
+
 // ReadPath implements engine.Inventory.
 func (Kinds) ReadPath(_ map[string]string, name string) string { return name }
 
@@ -76,9 +87,11 @@ func (all Kinds) Item(c *engine.Call, name string) (*engine.Item, error) {
 	return item, err
 }
 
+const dynamicDir = "creds"
+
 // Dynamic returns the kind of the roles whose credentials are issued at creds/NAME. system is the path of the mount's configuration.
 func Dynamic[R any](roles engine.Records[R], alias, system string) Kind {
-	return Kind{Creds: "creds", Alias: alias, Roles: roles.Path, Records: roles.Dir, Describe: func(c *engine.Call, role string) (*engine.Item, error) {
+	return Kind{Creds: dynamicDir, Alias: alias, Roles: roles.Path, Records: roles.Dir, Describe: func(c *engine.Call, role string) (*engine.Item, error) {
 		if r, err := roles.Get(c, role); err != nil || r == nil {
 			return nil, err
 		}

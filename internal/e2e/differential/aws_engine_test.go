@@ -178,8 +178,11 @@ func TestAWSEngine(t *testing.T) {
 		if got := p.printed("run", "/aws/creds/user", "--", "/bin/sh", "-c", `echo "[${AWS_SESSION_TOKEN-unset}]"`); got != "[]\n" {
 			t.Errorf("the session token of an IAM user is %s", got)
 		}
-		wrapped := strings.TrimSpace(p.printed("read", "aws/creds/user", "--wrap-ttl", "1m", "--field", "wrapping_token"))
-		if err := moto.Login(t.Context(), keyIn(p.conclave.write("sys/wrapping/unwrap", object{"token": wrapped}))); err != nil {
+		var wrapped response
+		if err := json.Unmarshal([]byte(p.printed("read", "aws/creds/user", "--wrap-ttl", "1m", "--format", "json")), &wrapped); err != nil {
+			t.Fatal(err)
+		}
+		if err := moto.Login(t.Context(), keyIn(p.conclave.write("sys/wrapping/unwrap", object{"token": wrapped.WrapInfo.Token}))); err != nil {
 			t.Errorf("a wrapped key: %v", err)
 		}
 		var process struct {
@@ -275,7 +278,7 @@ func TestAWSEngine(t *testing.T) {
 		if first == second || moto.Login(t.Context(), first) != nil || moto.Login(t.Context(), second) != nil {
 			t.Error("two different keys must work during the grace period")
 		}
-		all.in(t).printed("access", "static/static-creds/mailer")
+		all.in(t).printed("insight", "secret", "/static/static-creds/mailer")
 		s.write("static/rotate-role/mailer", object{"end_grace": true})
 		if got := moto.Keys(t, "mailer"); !slices.Equal(got, []string{second.ID}) {
 			t.Errorf("after the grace period the user has %v", got)
