@@ -131,7 +131,8 @@ func editablePaths(w *world) (paths []string) {
 		}
 	}
 	actions := []string{"totp/code/x", "pki/early-renewals/x", "pki/acme/mgmt/account/keyid/x", "aws/creds/x", "aws/sts/x"} // they edit no record
-	actions = append(actions, "aws/static-roles/x", "ldap/static-role/x")                                                   // these need a server, and change only the fields that are sent
+	// These need a server, and change only the fields that are sent.
+	actions = append(actions, "aws/static-roles/x", "ldap/static-role/x")
 	paths = slices.DeleteFunc(paths, func(p string) bool { return slices.Contains(actions, p) })
 	return slices.Compact(slices.Sorted(slices.Values(paths)))
 }

@@ -99,10 +99,12 @@ func TestAWSEngine(t *testing.T) {
 	}
 	check(admin.CreateRole(t.Context(), &iam.CreateRoleInput{RoleName: aws.String("deploy"), AssumeRolePolicyDocument: aws.String(
 		`{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": {"AWS": "*"}, "Action": "sts:AssumeRole"}]}`)}))
-	check(admin.PutRolePolicy(t.Context(), &iam.PutRolePolicyInput{RoleName: aws.String("deploy"), PolicyName: aws.String("p"), PolicyDocument: aws.String(policy)}))
+	check(admin.PutRolePolicy(t.Context(), &iam.PutRolePolicyInput{RoleName: aws.String("deploy"), PolicyName: aws.String("p"),
+		PolicyDocument: aws.String(policy)}))
 	check(admin.CreateGroup(t.Context(), &iam.CreateGroupInput{GroupName: aws.String("staff")}))
 	check(admin.CreateGroup(t.Context(), &iam.CreateGroupInput{GroupName: aws.String("empty")}))
-	check(admin.PutGroupPolicy(t.Context(), &iam.PutGroupPolicyInput{GroupName: aws.String("staff"), PolicyName: aws.String("p"), PolicyDocument: aws.String(policy)}))
+	check(admin.PutGroupPolicy(t.Context(), &iam.PutGroupPolicyInput{GroupName: aws.String("staff"), PolicyName: aws.String("p"),
+		PolicyDocument: aws.String(policy)}))
 	configOf := func(k testmoto.Key, endpoint string) object {
 		return object{"access_key": k.ID, "secret_key": k.Secret, "iam_endpoint": endpoint, "sts_endpoint": endpoint, "region": testmoto.Region}
 	}
@@ -171,7 +173,8 @@ func TestAWSEngine(t *testing.T) {
 
 	t.Run("tools", func(t *testing.T) {
 		p := all.in(t)
-		env := strings.Fields(p.printed("run", "/aws/creds/assumed?ttl=15m", "--", "/bin/sh", "-c", "echo $AWS_ACCESS_KEY_ID $AWS_SECRET_ACCESS_KEY $AWS_SESSION_TOKEN"))
+		env := strings.Fields(p.printed("run", "/aws/creds/assumed?ttl=15m", "--", "/bin/sh", "-c",
+			"echo $AWS_ACCESS_KEY_ID $AWS_SECRET_ACCESS_KEY $AWS_SESSION_TOKEN"))
 		if len(env) != 3 || !strings.Contains(caller(t, env[0], env[1], env[2]), "assumed-role/deploy/vault-") {
 			t.Errorf("run sets %d variables, or those of another role", len(env))
 		}
@@ -221,7 +224,8 @@ func TestAWSEngine(t *testing.T) {
 			case action == "new key" && seen[action] <= 2:
 				return awsError(w, 403, "InvalidClientTokenId")
 			case action == "ListAccessKeys" && !form.Has("Marker"):
-				fmt.Fprint(w, "<ListAccessKeysResponse><ListAccessKeysResult><IsTruncated>true</IsTruncated><Marker>0</Marker></ListAccessKeysResult></ListAccessKeysResponse>")
+				fmt.Fprint(w, "<ListAccessKeysResponse><ListAccessKeysResult><IsTruncated>true</IsTruncated>",
+					"<Marker>0</Marker></ListAccessKeysResult></ListAccessKeysResponse>")
 				return true
 			}
 			return action == "DeleteUser" && seen[action] == 1 && awsError(w, 503, "ServiceUnavailable")

@@ -35,8 +35,9 @@ func TestKubernetesEngine(t *testing.T) {
 	const rules = "rules:\n- apiGroups: ['']\n  resources: [configmaps]\n  verbs: [list]\n"
 	var issued []response
 	for name, c := range map[string]struct{ role, request object }{
-		"account":  {object{"allowed_kubernetes_namespaces": "shop", "service_account_name": "web", "token_default_ttl": "20m"}, object{}},
-		"existing": {object{"allowed_kubernetes_namespaces": "*", "kubernetes_role_type": "clusterrole", "kubernetes_role_name": "cluster-admin"}, object{"kubernetes_namespace": "shop", "cluster_role_binding": true, "ttl": "1h"}},
+		"account": {object{"allowed_kubernetes_namespaces": "shop", "service_account_name": "web", "token_default_ttl": "20m"}, object{}},
+		"existing": {object{"allowed_kubernetes_namespaces": "*", "kubernetes_role_type": "clusterrole", "kubernetes_role_name": "cluster-admin"},
+			object{"kubernetes_namespace": "shop", "cluster_role_binding": true, "ttl": "1h"}},
 		"rules": {object{"allowed_kubernetes_namespace_selector": `{"matchLabels": {"team": "shop"}}`, "generated_role_rules": rules, "token_max_ttl": "2h",
 			"extra_labels": object{"a": "b"}}, object{"kubernetes_namespace": "shop", "ttl": "3h"}},
 	} {
@@ -44,7 +45,8 @@ func TestKubernetesEngine(t *testing.T) {
 		p.same("GET", "kubernetes/roles/"+name, nil, "name", "kubernetes_role_type", "generated_role_rules", "token_default_ttl", "token_max_ttl")
 		vault, conclave := p.same("POST", "kubernetes/creds/"+name, c.request, "service_account_namespace")
 		if !conclave.ok() || vault.LeaseDuration != conclave.LeaseDuration || !valid(conclave.text("service_account_token")) {
-			t.Fatalf("%s: the lease lasts %d s at Vault, %d s at Conclave, or the token is invalid %v", name, vault.LeaseDuration, conclave.LeaseDuration, conclave.Errors)
+			t.Fatalf("%s: the lease lasts %d s at Vault, %d s at Conclave, or the token is invalid %v",
+				name, vault.LeaseDuration, conclave.LeaseDuration, conclave.Errors)
 		}
 		issued = append(issued, conclave)
 	}
@@ -65,7 +67,8 @@ func TestKubernetesEngine(t *testing.T) {
 	if _, err := k.Try(t, "", "--kubeconfig", config, "get", "secrets"); err == nil {
 		t.Error("the token exceeds its rules")
 	}
-	if got := p.printed("run", "/kubernetes/creds/rules?kubernetes_namespace=shop", "--", "/bin/sh", "-c", "echo $KUBE_NAMESPACE $KUBE_TOKEN"); !strings.HasPrefix(got, "shop ey") {
+	got := p.printed("run", "/kubernetes/creds/rules?kubernetes_namespace=shop", "--", "/bin/sh", "-c", "echo $KUBE_NAMESPACE $KUBE_TOKEN")
+	if !strings.HasPrefix(got, "shop ey") {
 		t.Errorf("run sets %.10s", got)
 	}
 	token := filepath.Join(t.TempDir(), "token")

@@ -3,7 +3,7 @@ package runcmd
 import (
 	"context"
 	"errors"
-	"net/url"
+	neturl "net/url"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli/exit"
@@ -49,7 +49,7 @@ func (v toolVariable) valueOf(data client.Data) client.Value {
 type source struct {
 	path       string
 	mountType  string // "": unknown
-	parameters url.Values
+	parameters neturl.Values
 }
 
 // sourceOf looks up the mount of dynamic credentials, because Kubernetes tokens are requested with a write. Those and AWS credentials
@@ -70,7 +70,7 @@ func sourceOf(ctx context.Context, c *client.Client, path reference.Path) (s sou
 	if s.mountType = mount.Type; err != nil || toolVariables[mount.Type] == nil {
 		return s, err
 	}
-	if s.parameters, err = url.ParseQuery(query); err != nil {
+	if s.parameters, err = neturl.ParseQuery(query); err != nil {
 		return s, exit.UsageError("Write PATH?NAME=VALUE&NAME=VALUE.", "the parameters after the question mark are invalid")
 	}
 	s.path = bare
