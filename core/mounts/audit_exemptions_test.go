@@ -100,6 +100,9 @@ func TestAllCredentialsAreKnown(t *testing.T) {
 		if strings.Contains(where, " identity/oidc/") && name != "token" {
 			return // names and ids of keys, and public documents
 		}
+		if regexp.MustCompile(` sys/(syncs|connections)/`).MatchString(where) && regexp.MustCompile(`_(key_id|audience)$|^(secrets|next)$`).MatchString(name) {
+			return // IDs and names
+		}
 		if strings.Contains(where, " ssh/") && name != "private_key" {
 			return // public keys, certificates, and settings about keys
 		}
