@@ -97,6 +97,10 @@ func TestAllCredentialsAreKnown(t *testing.T) {
 		if strings.Contains(where, " pki/") && regexp.MustCompile(`key_(type|bits|usage|usage_oids|format|id|name|ref)$|_keys$|^id$|^next$`).MatchString(name) {
 			return // these describe a key, or continue a listing
 		}
+		if regexp.MustCompile(` (aws|kubernetes|ldap)/`).MatchString(where) &&
+			slices.Contains([]string{"access_key", "id", "identity_token_audience", "unbound_tokens", "last_bind_password_rotation"}, name) {
+			return // IDs, settings and a time
+		}
 		if strings.Contains(where, " ssh/") && name != "private_key" {
 			return // public keys, certificates, and settings about keys
 		}
