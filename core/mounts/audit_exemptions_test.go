@@ -101,6 +101,9 @@ func TestAllCredentialsAreKnown(t *testing.T) {
 			slices.Contains([]string{"access_key", "id", "identity_token_audience", "unbound_tokens", "last_bind_password_rotation"}, name) {
 			return // IDs, settings and a time
 		}
+		if strings.Contains(where, " identity/oidc/") && name != "token" {
+			return // names and ids of keys, and public documents
+		}
 		if strings.Contains(where, " ssh/") && name != "private_key" {
 			return // public keys, certificates, and settings about keys
 		}
