@@ -16,7 +16,7 @@ const connectionsPath = "sys/connections/"
 var (
 	forAWS, forHook = when("type", connection.AWS), when("type", connection.Webhook)
 	withToken       = when("type", connection.Kubernetes, connection.GitHub, connection.GitLab)
-	connectionField = Field{Name: "connection", Label: "Connection", Help: "The guide “Connection” creates one.", Kind: Choice,
+	storedConnection = Field{Name: "connection", Label: "Connection", Help: "The guide “Connection” creates one.", Kind: Choice,
 		from: func(api steps.API) ([]Option, error) { return plainOptions(api.List(connectionsPath)) }}
 )
 
@@ -74,7 +74,7 @@ var apiKey = &Guide{Name: "api-key", Title: "API key rotation", Task: taskIssue,
 		{Name: "secret", Label: "Secret", Help: "It must have the current key.", Example: "secret/shop/aws", format: aPath},
 		{Name: "method", Label: "New keys come from", Kind: Choice, Default: "automatic",
 			options: options("automatic", "AWS, GitLab or a webhook, automatically", "guided", "A person, who is reminded")},
-		{Name: connectionField.Name, Label: connectionField.Label, Help: connectionField.Help, Kind: Choice, from: connectionField.from, When: automatic},
+		{Name: storedConnection.Name, Label: storedConnection.Label, Help: storedConnection.Help, Kind: Choice, from: storedConnection.from, When: automatic},
 		{Name: "account", Label: "Account", Help: "GitLab: project:PATH or group:PATH, unless the token is personal.", Optional: true, When: automatic},
 		{Name: "url", Label: "Address that tests a key", Help: "It must answer 2xx to a valid key, and 401 to any other.",
 			Example: "https://api.stripe.com/v1/balance", When: guided},
@@ -141,7 +141,7 @@ var syncGuide = &Guide{Name: "sync", Title: "Sync", Task: taskMachines, Page: "/
 		{Name: "source", Label: "Source", Help: "A secret, or a directory with a trailing slash.", Example: "secret/shop/", format: aPath},
 		{Name: "destination", Label: "Destination", Kind: Choice, Default: "aws-sm", options: options("aws-sm", "AWS Secrets Manager", "aws-ssm",
 			"AWS Parameter Store", "kubernetes", "Kubernetes Secrets", "github", "GitHub Actions", "gitlab", "GitLab CI/CD variables", "webhook", "A webhook")},
-		connectionField,
+		storedConnection,
 		{Name: "namespace", Label: "Namespace", When: when("destination", "kubernetes")},
 		{Name: "repository", Label: "Repository", Example: "acme/shop", When: when("destination", "github", "gitlab")},
 		{Name: "environment", Label: "Environment", Optional: true, When: when("destination", "github", "gitlab")},
