@@ -71,7 +71,7 @@ func (e engineSetup) in(g *Guide, roleExample string) *Guide {
 var accountField = Field{Name: "account", Label: "Credential", Kind: Choice, Default: "new",
 	options: options("new", "Enter it here", "connection", "Use an existing connection")}
 
-var connectionField = Field{Name: "connection", Label: "Connection", When: when("account", "connection"), format: aName}
+var mountConnectionField = Field{Name: "connection", Label: "Connection", When: when("account", "connection"), format: aName}
 
 var awsCredentials = engineSetup{kind: "aws", configPath: "config/root", roles: "roles", creds: "creds", capability: "read",
 	advice: "Check the access key, that it may call sts:AssumeRole, and that the IAM role's trust policy allows that.",
@@ -94,7 +94,7 @@ var awsCredentials = engineSetup{kind: "aws", configPath: "config/root", roles: 
 }.in(&Guide{Name: "aws-credentials", Title: "AWS credentials", Page: "/ui/aws/", PageLabel: "Get AWS credentials",
 	Summary: "Issue short-lived AWS credentials for an IAM role",
 	Example: "--account connection --connection production --role-arn arn:aws:iam::123456789012:role/deploy --name deploy",
-	Fields: []Field{accountField, connectionField,
+	Fields: []Field{accountField, mountConnectionField,
 		{Name: "access-key", Label: "Access key ID", When: when("account", "new")},
 		{Name: "secret-key", Label: "Secret access key", Kind: Secret, When: when("account", "new")},
 		{Name: "region", Label: "Region", Default: "us-east-1", When: when("account", "new"), format: aName},
@@ -125,7 +125,7 @@ var kubernetesTokens = engineSetup{kind: "kubernetes", configPath: "config", rol
 }.in(&Guide{Name: "kubernetes-tokens", Title: "Kubernetes tokens", Page: "/ui/kubernetes/", PageLabel: "Get a token",
 	Summary: "Issue short-lived service account tokens for a namespace",
 	Example: "--host https://k8s.example.com:6443 --ca @ca.crt --jwt @token --kubernetes-namespace shop --name deploy",
-	Fields: []Field{accountField, connectionField,
+	Fields: []Field{accountField, mountConnectionField,
 		{Name: "host", Label: "API server", Example: "https://k8s.example.com:6443", When: when("account", "new"), format: anURL},
 		{Name: "ca", Label: "CA certificate", Help: "In PEM. By default, the nodes' system CAs.", Kind: Lines, Optional: true, When: when("account", "new")},
 		{Name: "jwt", Label: "Service account token", Help: "Its account creates the others.", Kind: Secret, When: when("account", "new")},
