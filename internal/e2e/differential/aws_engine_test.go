@@ -243,6 +243,25 @@ func TestAWSEngine(t *testing.T) {
 		}
 	})
 
+	// moto does not verify identity tokens, so the proxy answers. This shows only that one is sent, and that the answer is then used.
+	t.Run("identity token", func(t *testing.T) {
+		endpoint := faultyAWS(t, moto, func(w http.ResponseWriter, _ *http.Request, form url.Values) bool {
+			if form.Get("Action") != "AssumeRoleWithWebIdentity" {
+				return false
+			} else if strings.Count(form.Get("WebIdentityToken"), ".") != 2 {
+				return awsError(w, 400, "InvalidIdentityToken")
+			}
+			fmt.Fprintf(w, `<R><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey><SessionToken/>
+				<Expiration>2999-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleWithWebIdentityResult></R>`, moto.Admin.ID, moto.Admin.Secret)
+			return true
+		})
+		all.in(t).conclave.write("identity/oidc/config", object{"issuer": all.conclave.address})
+		all.in(t).conclave.write("identity/oidc/key/default", object{"allowed_client_ids": "sts.amazonaws.com"})
+		s := mount(t, "keyless", object{"role_arn": roleARN, "identity_token_audience": "sts.amazonaws.com", "iam_endpoint": endpoint, "sts_endpoint": endpoint})
+		s.write("keyless/roles/deploy", object{"credential_type": "assumed_role", "role_arns": roleARN})
+		s.read("keyless/creds/deploy")
+	})
+
 	t.Run("a failed request leaves no user", func(t *testing.T) {
 		s := mount(t, "denied", configOf(moto.Admin, faultyAWS(t, moto, func(w http.ResponseWriter, _ *http.Request, form url.Values) bool {
 			return form.Get("Action") == "CreateAccessKey" && awsError(w, 403, "AccessDenied")
