@@ -63,10 +63,16 @@ func (h *honeytokens) load(t *txn.Tx) (*honeyMarks, error) {
 	return m, nil
 }
 
+// reads reports whether a request reads, or writes in order to get dynamic credentials.
+func (d *accessEvent) reads() bool {
+	access := d.plan.access
+	return access.Capability == policy.CapabilityRead || access.Capability == policy.CapabilityUpdate && issuesOnWrite(d.plan.mount, access.Path)
+}
+
 // requested reports whether a request tries to read a honeytoken.
 func (h *honeytokens) requested(t *txn.Tx, d *accessEvent) (bool, error) {
 	m := d.plan.mount
-	if m == nil || d.plan.access.Capability != policy.CapabilityRead || !m.KeepsItems() {
+	if m == nil || !d.reads() || !m.KeepsItems() {
 		return false, nil
 	}
 	marks, err := h.load(t)

@@ -24,9 +24,14 @@ type appended struct {
 // itemAt returns the name of the secret that a path returns, or "".
 func itemAt(m *mounts.Mount, path string) string { return m.ItemAt(strings.TrimPrefix(path, m.Path)) }
 
+// issuesOnWrite reports whether a write to a path returns dynamic credentials, and so counts as a read.
+func issuesOnWrite(m *mounts.Mount, path string) bool {
+	return m != nil && m.IssuingWrites(strings.Trim(strings.TrimPrefix(path, m.Path), "/")) != nil
+}
+
 // serveByRules runs a handler, unless a compliance rule denies the read. Then it checks the versions that the handler has staged.
 func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match, in any, q *Request) (engine.Answer, error) {
-	if q.Verb == engine.VerbRead && m.KeepsItems() {
+	if q.Verb == engine.VerbRead && m.KeepsItems() || q.Verb == engine.VerbWrite && issuesOnWrite(m, q.Path) {
 		if err := checkReadRules(t, m, q); err != nil {
 			return engine.Answer{}, err
 		}

@@ -80,6 +80,9 @@ func (p *Pipeline) describeAccess(s *usage.Sight, r *request, value any, refusal
 		return false
 	}
 	act.Operation, act.Path = d.plan.access.Capability.String(), d.plan.access.Path
+	if d.reads() {
+		act.Operation = usage.Read
+	}
 	act.Policy, act.Pattern, act.Network = d.decision.Policy, d.decision.Pattern, usage.NetworkOf(r.caller.Address)
 	if d.plan.match.Route != nil && d.plan.mount != nil {
 		act.Mount, act.Path = d.plan.mount.ID, d.table.UsagePath(act.Path)

@@ -117,6 +117,7 @@ func lastReads(readers *usage.Readers) map[seenAs]time.Time {
 type accessChecker struct {
 	reader
 	path      string
+	issuing   []string                // paths at which a write returns the same credentials
 	matters   map[string]bool         // by policy
 	templates map[string]policy.Grant // by policy: a rule with a template that may match
 	verdicts  map[string]insight.Holder
@@ -124,11 +125,21 @@ type accessChecker struct {
 }
 
 func (a *query) accessCheckerFor(path string) (*accessChecker, error) {
-	j := &accessChecker{a.reader, path, map[string]bool{"root": true}, map[string]policy.Grant{}, map[string]insight.Holder{}, nil}
+	table, err := a.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	var issuing []string
+	if m, rest := table.Find(path); m != nil {
+		for _, other := range m.IssuingWrites(rest) {
+			issuing = append(issuing, m.Path+other)
+		}
+	}
+	j := &accessChecker{a.reader, path, issuing, map[string]bool{"root": true}, map[string]policy.Grant{}, map[string]insight.Holder{}, nil}
 	policies, err := a.policiesIn(a.reader)
 	for name, p := range policies {
 		for _, g := range p.value.grants {
-			if !strings.HasPrefix(path, g.Front) {
+			if !strings.HasPrefix(path, g.Front) && !slices.ContainsFunc(issuing, func(other string) bool { return strings.HasPrefix(other, g.Front) }) {
 				continue
 			}
 			if j.matters[name] = true; g.Templated && g.Capabilities&(policy.CapabilityRead|policy.CapabilityDeny) != 0 {
@@ -204,6 +215,13 @@ func (j *accessChecker) decide(token *storev1.Token) (insight.Holder, error) {
 
 func (j *accessChecker) under(acl *policy.ACL) insight.Holder {
 	d := acl.Decide(policy.Request{Path: j.path, Capability: policy.CapabilityRead})
+	for _, path := range j.issuing {
+		for _, capability := range []policy.Capability{policy.CapabilityUpdate, policy.CapabilityRead} {
+			if other := acl.Decide(policy.Request{Path: path, Capability: capability}); canRead(d.Why) == "" && canRead(other.Why) != "" {
+				d = other
+			}
+		}
+	}
 	return insight.Holder{Can: canRead(d.Why), Policy: d.Policy, Pattern: d.Pattern}
 }
 

@@ -98,10 +98,17 @@ func (a *query) leastPrivilegePolicy(i *usage.Identity) (text, whyNot string, er
 	for _, r := range i.Rules {
 		kept[r.Pattern] = kept[r.Pattern] || recent(r.Elsewhere)
 	}
+	table, err := a.Mounts.Table()
+	if err != nil {
+		return "", "", err
+	}
 	for _, p := range i.Paths {
 		c, known := policy.ParseCapability(p.Operation)
 		if !known { // a watch
 			c = policy.CapabilityRead
+		}
+		if m, rest := table.Find(p.Path); m != nil && m.IssuingWrites(rest) != nil { // recorded as a read
+			c |= policy.CapabilityUpdate
 		}
 		if c == policy.CapabilityList || c == policy.CapabilityScan {
 			p.Path = strings.TrimSuffix(p.Path, "/") + "/"

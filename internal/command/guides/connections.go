@@ -14,8 +14,8 @@ import (
 const connectionsPath = "sys/connections/"
 
 var (
-	forAWS, forHook = when("type", connection.AWS), when("type", connection.Webhook)
-	withToken       = when("type", connection.Kubernetes, connection.GitHub, connection.GitLab)
+	forAWS, forHook  = when("type", connection.AWS), when("type", connection.Webhook)
+	withToken        = when("type", connection.Kubernetes, connection.GitHub, connection.GitLab)
 	storedConnection = Field{Name: "connection", Label: "Connection", Help: "The guide “Connection” creates one.", Kind: Choice,
 		from: func(api steps.API) ([]Option, error) { return plainOptions(api.List(connectionsPath)) }}
 )

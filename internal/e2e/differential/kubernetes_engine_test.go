@@ -56,6 +56,12 @@ func TestKubernetesEngine(t *testing.T) {
 	p.same("POST", "kubernetes/roles/bad", object{"allowed_kubernetes_namespaces": "*", "service_account_name": "a", "kubernetes_role_name": "b"})
 	s.rejects("kubernetes/roles/bad", object{"allowed_kubernetes_namespace_selector": "matchLabel: {a: b}", "service_account_name": "a"}, "label selector")
 
+	s.write("sys/policies/acl/deployers", object{"policy": `path "kubernetes/creds/account" { capabilities = ["update"] }`})
+	s.write("identity/group", object{"name": "deployers", "policies": "deployers"})
+	if got := p.printed("access", "/kubernetes/creds/account", "--format", "json"); !strings.Contains(got, "deployers") {
+		t.Errorf("the access review omits those who get tokens with a write:\n%s", got)
+	}
+
 	config := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := os.WriteFile(config, []byte(p.printed("secrets", "kubernetes", "kubeconfig", "rules", "--kubernetes-namespace", "shop")), 0o600); err != nil {
 		t.Fatal(err)
