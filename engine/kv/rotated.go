@@ -200,7 +200,10 @@ func (t *rotated) reconcile(c *engine.Call) error {
 	if err := t.state.Reschedule(c, wakeFor(t.path), t.by.Rule); err != nil {
 		return err
 	}
-	if err := errors.Join(trackReaders(c, t.path, t.by.Patience != 0), engine.PutJSON(c, rotatorStatePath(t.path), t.state)); err != nil || t.state.Current == nil {
+	if err := trackReaders(c, t.path, t.by.Patience != 0); err != nil {
+		return err
+	}
+	if err := engine.PutJSON(c, rotatorStatePath(t.path), t.state); err != nil || t.state.Current == nil {
 		return err
 	}
 	current := keys.Values(*t.state.Current)

@@ -69,7 +69,7 @@ func stateOf(c *engine.Call, name string) (engine.Path, *rotatorState, error) {
 
 type rotatorWrite struct {
 	secretPath
-	URL            *engine.Text    `json:"url" doc:"address of the service that installs new passwords; with guided, an address that tests a key"`
+	URL            *engine.Text    `json:"url" doc:"address of the service that installs new passwords; with guided, one that tests a key"`
 	Username       *engine.Text    `json:"username" doc:"user name for the service"`
 	Password       *engine.Text    `json:"password" secret:"true" doc:"password of that user; never shown"`
 	Authority      *engine.Text    `json:"tls_ca" doc:"certificate authority of the service's certificate, in PEM"`

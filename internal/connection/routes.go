@@ -51,7 +51,8 @@ func checkWrite(c *engine.Call, name string, r *Connection) error {
 		return &engine.DeniedError{Why: "the cluster's identity token would be sent to this url: that requires the capability sudo on this path"}
 	case moved && old != nil && credential != "":
 		if _, had := old.Credential(); had == credential && !c.MaySudo() {
-			return &engine.DeniedError{Why: "the stored " + field + " would be sent to a new url: send another one, or use a token with the capability sudo on this path"}
+			return &engine.DeniedError{Why: "the stored " + field + " would be sent to a new url: " +
+				"send another one, or use a token with the capability sudo on this path"}
 		}
 	}
 	if r.Account = ""; r.Type != AWS {

@@ -52,7 +52,8 @@ func (g guided) connections() {
 	g.tab.Check("syncs")
 	g.press("ci", "secret/keys/stripe", "STRIPE_KEY")
 	g.tab.Check("sync")
-	g.tab.Eval(nil, `() => { document.querySelector("main details").open = true; for (const box of document.querySelectorAll("main [type=checkbox]")) box.checked = true }`)
+	g.tab.Eval(nil, `() => { document.querySelector("main details").open = true
+		for (const box of document.querySelectorAll("main [type=checkbox]")) box.checked = true }`)
 	g.press("Delete", "The cluster is deleting the sync")
 	await("")
 }

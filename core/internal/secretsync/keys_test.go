@@ -73,7 +73,8 @@ func eachProvider(t *testing.T, test func(w *world)) {
 func creates(r *http.Request) bool {
 	body, _ := io.ReadAll(r.Body) // a broken request creates nothing
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	return bytes.Contains(body, []byte("CreateAccessKey")) || bytes.Contains(body, []byte(`"create"`)) || r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "tokens")
+	return bytes.Contains(body, []byte("CreateAccessKey")) || bytes.Contains(body, []byte(`"create"`)) ||
+		r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "tokens")
 }
 
 func TestRotationWaitsForReadersAndSyncs(t *testing.T) {

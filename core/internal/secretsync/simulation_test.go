@@ -58,7 +58,8 @@ func (s *simulation) draw(n int) int {
 func (s *simulation) disturb(out http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
 	once := creates(r) // a network does not repeat such a request, and neither may a client
 	body, _ := io.ReadAll(r.Body)
-	reads := r.Method == http.MethodGet || bytes.Contains(body, []byte("get_secret")) || bytes.Contains(body, []byte("verify")) || bytes.Contains(body, []byte("Identity"))
+	reads := r.Method == http.MethodGet || bytes.Contains(body, []byte("get_secret")) ||
+		bytes.Contains(body, []byte("verify")) || bytes.Contains(body, []byte("Identity"))
 	again := func(out http.ResponseWriter) {
 		r := r.Clone(context.Background())
 		r.Body = io.NopCloser(bytes.NewReader(body))

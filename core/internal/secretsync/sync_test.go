@@ -119,8 +119,8 @@ func TestNames(t *testing.T) {
 	w.Write("secret/data/app/twice", `{"data": {"a-b": "1", "a_b": "2"}}`)
 	w.settle()
 	w.wantCopies("db_url", "1")
-	w.wantStatus("4 blocked, 1 synced", "DB_URL_KEY already has another source, in the sync s", "BIG_KEY would have 49153 bytes", "does not allow the name 1ST_KEY",
-		"would both be TWICE_A_B")
+	w.wantStatus("4 blocked, 1 synced", "DB_URL_KEY already has another source, in the sync s", "BIG_KEY would have 49153 bytes",
+		"does not allow the name 1ST_KEY", "would both be TWICE_A_B")
 
 	w.Write("secret/data/ci", `{"data": {"db_url_key": "other sync", "port": 5432, "unwanted": "x"}}`)
 	const single = `{"source": "secret/ci", "connection": "to", "target": "ACME/shop", "fields": "db_url_key,port"`

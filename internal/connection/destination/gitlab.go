@@ -36,7 +36,8 @@ func (d gitLab) Get(ctx context.Context, name string) (Remote, error) {
 	}
 	v, _, err := api.ProjectVariables.GetVariable(d.Target, name, &gitlab.GetProjectVariableOptions{Filter: d.scope}, gitlab.WithContext(ctx))
 	if notFound(err) { // so is a project that the token cannot see
-		_, _, err = api.ProjectVariables.ListVariables(d.Target, &gitlab.ListProjectVariablesOptions{ListOptions: gitlab.ListOptions{PerPage: 1}}, gitlab.WithContext(ctx))
+		one := &gitlab.ListProjectVariablesOptions{ListOptions: gitlab.ListOptions{PerPage: 1}}
+		_, _, err = api.ProjectVariables.ListVariables(d.Target, one, gitlab.WithContext(ctx))
 		return Remote{}, d.Explain(ctx, "listing the variables of "+d.Target, err)
 	} else if err != nil {
 		return Remote{}, d.Explain(ctx, "reading the variable", err)
@@ -79,7 +80,8 @@ func (d gitLab) Delete(ctx context.Context, name string, _ Remote, _ Stamp) erro
 	if err != nil {
 		return err
 	}
-	if _, err = api.ProjectVariables.RemoveVariable(d.Target, name, &gitlab.RemoveProjectVariableOptions{Filter: d.scope}, gitlab.WithContext(ctx)); notFound(err) {
+	_, err = api.ProjectVariables.RemoveVariable(d.Target, name, &gitlab.RemoveProjectVariableOptions{Filter: d.scope}, gitlab.WithContext(ctx))
+	if notFound(err) {
 		return nil
 	}
 	return d.Explain(ctx, "deleting the variable", err)

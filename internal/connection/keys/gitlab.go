@@ -131,7 +131,8 @@ func userTokens(api *gitlab.Client, user int64, in gitlab.RequestOptionFunc) git
 			return api.PersonalAccessTokens.ListPersonalAccessTokens(&gitlab.ListPersonalAccessTokensOptions{UserID: &user, State: new("active")}, in, page)
 		},
 		create: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
-			made, _, err := api.Users.CreatePersonalAccessToken(user, &gitlab.CreatePersonalAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, ExpiresAt: t.ExpiresAt}, in)
+			made, _, err := api.Users.CreatePersonalAccessToken(user,
+				&gitlab.CreatePersonalAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, ExpiresAt: t.ExpiresAt}, in)
 			return made, err
 		},
 		revoke: func(id int64) (*gitlab.Response, error) {

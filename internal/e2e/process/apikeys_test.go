@@ -59,8 +59,8 @@ func newAWSAccount(t *testing.T) *awsAccount {
 	a.file("token", a.kubernetes.Account(t, "default", "conclave", "sync"))
 	a.file("k8s.pem", a.kubernetes.Authority)
 	a.kubernetes.AwaitRight(t, "default", "conclave", "patch", "secrets")
-	a.root.shows("connection write k8s --type kubernetes --url https://"+a.kubernetes.Address()+" --tls-ca @"+a.path("k8s.pem")+" --access-token @"+a.path("token"),
-		"system:serviceaccount:default:conclave")
+	a.root.shows("connection write k8s --type kubernetes --url https://"+a.kubernetes.Address()+" --tls-ca @"+a.path("k8s.pem")+
+		" --access-token @"+a.path("token"), "system:serviceaccount:default:conclave")
 	a.root.shows("connection list", "aws", "123456789012", "k8s")
 	return a
 }

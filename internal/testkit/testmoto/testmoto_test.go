@@ -13,7 +13,8 @@ func TestDeletedKeysAreRejected(t *testing.T) {
 	if err := s.Login(t.Context(), k); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := iam.NewFromConfig(s.Config(s.Admin)).DeleteAccessKey(t.Context(), &iam.DeleteAccessKeyInput{UserName: aws.String("app"), AccessKeyId: &k.ID}); err != nil {
+	admin := iam.NewFromConfig(s.Config(s.Admin))
+	if _, err := admin.DeleteAccessKey(t.Context(), &iam.DeleteAccessKeyInput{UserName: aws.String("app"), AccessKeyId: &k.ID}); err != nil {
 		t.Fatal(err)
 	}
 	if s.Login(t.Context(), k) == nil {
