@@ -47,7 +47,7 @@ func checkWrite(c *engine.Call, name string, r *Connection) error {
 	switch {
 	case old != nil && old.Type != r.Type:
 		return invalid("the type of a connection cannot change: create another one")
-	case moved && r.Audience != "" && r.URL != "" && !c.MaySudo():
+	case (moved || old.Audience != r.Audience) && r.Audience != "" && r.URL != "" && !c.MaySudo():
 		return &engine.DeniedError{Why: "the cluster's identity token would be sent to this url: that requires the capability sudo on this path"}
 	case moved && old != nil && credential != "":
 		if _, had := old.Credential(); had == credential && !c.MaySudo() {

@@ -237,6 +237,8 @@ func TestPermissionsToWriteASync(t *testing.T) {
 	other, admin := testprovider.New(t, w.Now), w.CallerWith("c", `path "sys/connections/*" { capabilities = ["create", "update", "read"] }`)
 	w.WantError(admin, engine.VerbWrite, "sys/connections/to", `{"url": "`+other.URL+`/hook"}`, "the stored password would be sent to a new url")
 	w.WantError(admin, engine.VerbWrite, "sys/connections/k", `{"type": "kubernetes", "url": "`+other.URL+`", "identity_token_audience": "a"}`, "sudo")
+	w.Must(admin, engine.VerbWrite, "sys/connections/k", `{"type": "kubernetes", "url": "`+other.URL+`", "token": "own"}`)
+	w.WantError(admin, engine.VerbWrite, "sys/connections/k", `{"token": "", "identity_token_audience": "a"}`, "sudo")
 	coretest.WantText(t, w.text(admin, engine.VerbRead, "sys/connections/to", ""), `"username":"conclave"`, "!cAnArY")
 	w.Write("sys/connections/to", other.Connection("webhook"))
 	w.put("app/a", "2")
