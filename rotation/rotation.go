@@ -102,7 +102,7 @@ func (r *Rotation[C]) Step() Step {
 func (r *Rotation[C]) Begin(now time.Time, urgent bool) error {
 	if r.Previous != nil && !urgent {
 		return &engine.InvalidError{Why: "the previous credential is still valid, and at most two can be: " +
-			"wait until its grace period is over, or revoke it with now=true (--now on the command line)"}
+			"wait until it is revoked, or revoke it now with end_grace=true (--end-grace), or both with now=true (--now)"}
 	}
 	r.Due, r.Urgent = now, r.Urgent || urgent
 	return nil

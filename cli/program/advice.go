@@ -188,6 +188,11 @@ func advicePath(cmd *cobra.Command, e *client.Error) string {
 			return "List the existing ones with 'conclave policy list'."
 		}
 	case "rotation":
+		if onSecret := cmd.Name() == "setup" || cmd.Name() == "stop" || cmd.Name() == "supply"; onSecret && reason == client.ReasonNotFound {
+			return "List the secrets with 'conclave kv list', and those that are rotated with 'conclave rotation status --mount secret'."
+		} else if onSecret && reason == client.ReasonOutside && cmd.Name() != "supply" {
+			return "Nothing has changed. Remove the cause, and repeat the command."
+		}
 		if reason == client.ReasonOutside {
 			return "Check the external system's log. The rotation is retried automatically: watch it with 'conclave rotation status'."
 		}

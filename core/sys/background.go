@@ -20,6 +20,27 @@ func (Backend) Outward() []engine.Staying {
 	return []engine.Staying{{Dir: engine.Path{connection.Records.Dir}, Deleted: true}, {Dir: engine.Path{secretsync.Dir}, Wake: true}}
 }
 
+// usersOfConnection names the syncs and mounts that depend on a connection.
+func usersOfConnection(c *engine.Call, name string) ([]string, error) {
+	t := c.Tx.(secretsync.Host).MountsTx()
+	table, err := t.Table()
+	if err != nil {
+		return nil, err
+	}
+	defer func(writes bool) { t.Writes = writes }(t.Writes)
+	t.Writes = false // a guard on each record would not fit into a batch
+	names, err := secretsync.Using(c, name)
+	for _, m := range table.ByPath {
+		if user, ok := m.Backend.(connection.User); ok && err == nil {
+			var uses bool
+			if uses, err = user.UsesConnection(t.Call(c.Context, m), name); uses {
+				names = append(names, map[bool]string{true: "a rotator in ", false: "the mount "}[m.Type == "kv"]+m.Path)
+			}
+		}
+	}
+	return names, err
+}
+
 // EachIssued implements issued.Lister.
 func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
 	return secretsync.EachIssued(c, visit)

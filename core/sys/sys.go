@@ -35,7 +35,7 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 		approvalroutes.Routes(), partnerroutes.Routes(),
 		alertroutes.Routes(), readonly.Routes(),
 		controlRoutes(), projectRoutes(), invitationRoutes(),
-		connection.Routes(secretsync.Using), secretsync.Routes(),
+		connection.Routes(usersOfConnection), secretsync.Routes(),
 	} {
 		all = append(all, table...)
 	}

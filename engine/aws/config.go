@@ -213,3 +213,11 @@ func writeLease(c *engine.Call, _ string, apply func(*leaseConfig)) (*struct{}, 
 	}
 	return nil, engine.PutJSON(c, leasePath, l)
 }
+
+var _ connection.User = backend{}
+
+func (backend) UsesConnection(c *engine.Call, name string) (bool, error) {
+	var f config
+	_, err := engine.GetJSON(c, configPath, &f)
+	return f.Connection == name, err
+}

@@ -122,3 +122,11 @@ func openCluster(c *engine.Call) (*connection.Client, error) {
 	}
 	return f.open(c)
 }
+
+var _ connection.User = backend{}
+
+func (backend) UsesConnection(c *engine.Call, name string) (bool, error) {
+	var f config
+	_, err := engine.GetJSON(c, configPath, &f)
+	return f.Connection == name, err
+}

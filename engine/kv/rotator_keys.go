@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -80,7 +81,20 @@ func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 		}
 	}
 	adopted, err := t.adopt(c, values)
-	t.state.Current, r.Account = &adopted.key, adopted.account
+	if t.state.Current, r.Account = &adopted.key, adopted.account; err != nil || r.Guided {
+		return err
+	}
+	return t.checkRoom(c)
+}
+
+// checkRoom takes the step of a rotation that changes nothing, so that a full account or a missing permission shows now.
+func (t *rotated) checkRoom(c *engine.Call) error {
+	provider, _, err := t.provider(c)
+	if err != nil {
+		return err
+	}
+	type question keySettings
+	_, err = engine.Ask(c, question(t.by.keySettings), func(ctx context.Context, _ question) (rotation.Intent, error) { return provider.Prepare(ctx) })
 	return err
 }
 
@@ -113,6 +127,11 @@ func (t *rotated) chooseFields(c *engine.Call, kind connection.Type) (keys.Key, 
 		return nil, invalidRotator("fields must name the field of the secret that has the key")
 	}
 	_, values, err := t.stored(c)
+	for _, name := range t.by.Fields {
+		if value := string(values[name]); value != strings.TrimSpace(value) {
+			return nil, invalidRotator("the field %s begins or ends with a space or a line break, as files often do: write it again without that", name)
+		}
+	}
 	return values, err
 }
 
@@ -122,15 +141,15 @@ func (t *rotated) provider(c *engine.Call) (keys.Provider, *connection.Client, e
 	if err != nil {
 		return nil, nil, err
 	}
+	var current string
+	if t.state.Current != nil {
+		current = keys.ID(*t.state.Current)
+	}
 	switch r := t.by; {
 	case client.Type == connection.AWS && len(r.Fields) == 2:
-		return keys.AWS{Client: client, User: r.Account, IDField: r.Fields[0], SecretField: r.Fields[1]}, client, nil
+		return keys.AWS{Client: client, User: r.Account, IDField: r.Fields[0], SecretField: r.Fields[1], Current: current}, client, nil
 	case client.Type == connection.GitLab:
-		p := keys.GitLab{Client: client, Account: r.Account, Field: r.Fields[0]}
-		if t.state.Current != nil {
-			p.Current = keys.ID(*t.state.Current)
-		}
-		return p, client, nil
+		return keys.GitLab{Client: client, Account: r.Account, Field: r.Fields[0], Current: current}, client, nil
 	case client.Type == connection.Webhook:
 		return keys.Webhook{Client: client, Account: r.Account, Fields: r.Fields}, client, nil
 	}
@@ -261,4 +280,13 @@ func (t *rotated) has(c *engine.Call, key keys.Key) (bool, error) {
 
 func awaitCurrentKey(context.Context) error {
 	return &rotation.Waiting{Person: true, For: "a person to write the current key back: the secret has the previous one again"}
+}
+
+// UsesConnection implements connection.User.
+func (Backend) UsesConnection(c *engine.Call, name string) (uses bool, err error) {
+	err = eachRotator(c, func(_ engine.Path, r *rotator) error {
+		uses = uses || r.Connection == name
+		return nil
+	})
+	return uses, err
 }

@@ -17,6 +17,12 @@ type named struct {
 	Name string `path:"name" doc:"name of the connection"`
 }
 
+// A User is a backend whose records can name connections.
+type User interface {
+	// UsesConnection reports whether a mount depends on a connection.
+	UsesConnection(c *engine.Call, name string) (bool, error)
+}
+
 // Routes returns the routes below sys/connections. users names what depends on a connection, so that it cannot be deleted.
 func Routes(users func(c *engine.Call, name string) ([]string, error)) []engine.Route {
 	records := Records
@@ -25,7 +31,7 @@ func Routes(users func(c *engine.Call, name string) ([]string, error)) []engine.
 		engine.OnDelete(records, "Remove a connection", func(c *engine.Call, _ *named, name string, _ *Connection) error {
 			names, err := users(c, name)
 			if err == nil && len(names) > 0 {
-				err = invalid("these syncs use the connection: %.500s: delete them first", strings.Join(names, ", "))
+				err = invalid("the connection is in use by %.500s: delete or change that first", strings.Join(names, ", "))
 			}
 			return err
 		})),

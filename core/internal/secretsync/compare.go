@@ -213,6 +213,8 @@ func (s *sync) compare(tx engine.Tx, e *entry, now snapshot) (changes []change, 
 			ch.action = syncapi.Unchanged
 		case holder != "":
 			ch.action, ch.why = syncapi.Refuse, name+" already has another source, in the sync "+holder+": rename a secret, or use a prefix"
+		case ch.was.Trashed && !ours && !slices.Contains(s.Adopt, name):
+			ch.action, ch.why = syncapi.Foreign, name+" is deleted at the destination, but keeps its name while it can be recovered: add it to adopt, or purge it there"
 		case ch.was.Exists && !ours && !slices.Contains(s.Adopt, name):
 			ch.action, ch.why = syncapi.Foreign, name+" exists at the destination, and this sync has not created it: delete it there, or add it to adopt"
 		case !live:

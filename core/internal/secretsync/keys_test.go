@@ -172,7 +172,7 @@ func TestALostKeyIsDeletedAndNoOther(t *testing.T) {
 			return
 		}
 		w.wantKeys("1", "3")
-		coretest.WantText(w.T, w.read(rotation), "at the limit of two access keys (1, 3)", "!cAnArY")
+		coretest.WantText(w.T, w.read(rotation), "two access keys: delete the one that Conclave does not manage (3)", "!cAnArY")
 		// After a rejection, or long after an attempt, not even an unused key is ours.
 		for status, pause := range map[int]time.Duration{http.StatusTooManyRequests: 0, http.StatusForbidden: 0, http.StatusBadGateway: 32 * time.Second} {
 			w.DeleteKey(w.KeyIDs()[1])
@@ -190,6 +190,7 @@ func TestALostKeyIsDeletedAndNoOther(t *testing.T) {
 func TestSettingUpARotator(t *testing.T) {
 	eachProvider(t, func(w *world) {
 		w.setUpRotator("")
+		w.WantError(w.Root, engine.VerbDelete, "sys/connections/to", "", "in use by a rotator in secret/")
 		w.Must(w.Root, engine.VerbDelete, rotator, "")
 		body := fmt.Sprintf(`{"connection": "to", "rotation_period": "24h", "fields": %q}`, map[bool]string{true: "id,key", false: "key"}[w.kind == "aws"])
 		const writes = `path "secret/rotators/*" { capabilities = ["create"] } `
@@ -197,6 +198,11 @@ func TestSettingUpARotator(t *testing.T) {
 		w.WantError(w.CallerWith("b", writes+`path "secret/data/*" { capabilities = ["read", "update"] }`), engine.VerbWrite, rotator, body, "sys/connections/to/use")
 		w.WantError(w.Root, engine.VerbWrite, rotator, strings.Replace(body, "key", "none", 1), "fields must name")
 		w.WantError(w.Root, engine.VerbWrite, rotator, strings.Replace(body, "{", `{"guided": true, `, 1), "set either")
+		if w.NewKey(); w.kind == "aws" {
+			w.WantError(w.Root, engine.VerbWrite, rotator, body, "does not manage (2)")
+		}
+		w.store(testprovider.Key{ID: "1", Secret: "cAnArY-key-1\n"})
+		w.WantError(w.Root, engine.VerbWrite, rotator, body, "the field key begins or ends with a space or a line break")
 		w.store(testprovider.Key{ID: "9", Secret: "wrong"})
 		w.WantError(w.Root, engine.VerbWrite, rotator, body, "rejects the key in the secret")
 		if w.kind != "aws" {

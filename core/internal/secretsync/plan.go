@@ -110,7 +110,9 @@ func (s *session) steps(c *engine.Call, row planRow) (steps []syncapi.Step, err 
 		return []syncapi.Step{{Path: path, Action: syncapi.Refuse, Why: why}}, err
 	}
 	for _, ch := range changes {
-		steps = append(steps, syncapi.Step{Path: path, Name: ch.Name, Action: ch.action, Why: ch.why})
+		o := row.Objects[ch.Name]
+		drift := ch.wanted && ch.writes() && ch.why == "" && o != nil && o.Revision != "" && o.Revision != ch.was.Revision
+		steps = append(steps, syncapi.Step{Path: path, Name: ch.Name, Action: ch.action, Why: ch.why, Drift: drift})
 	}
 	return steps, err
 }

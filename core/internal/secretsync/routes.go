@@ -253,7 +253,7 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 func Using(c *engine.Call, connection string) (names []string, err error) {
 	err = each(c, func(s *sync) error {
 		if s.Connection == connection {
-			names = append(names, s.name)
+			names = append(names, "the sync "+s.name)
 		}
 		return nil
 	})

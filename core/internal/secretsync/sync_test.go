@@ -43,7 +43,7 @@ func TestLifeOfACopy(t *testing.T) {
 		if n := w.Writes.Load() - writes; n != 0 {
 			w.T.Errorf("%d writes, although no value has changed", n)
 		}
-		w.WantError(w.Root, engine.VerbDelete, "sys/connections/to", "", "these syncs use the connection: s")
+		w.WantError(w.Root, engine.VerbDelete, "sys/connections/to", "", "in use by the sync s")
 		w.Must(w.Root, engine.VerbDelete, "sys/syncs/s", `{"remove": true}`)
 		w.WantError(w.Root, engine.VerbWrite, "sys/syncs/s", "{}", "is being deleted")
 		w.settle(time.Minute)
@@ -96,6 +96,9 @@ func TestDrift(t *testing.T) {
 		w.wantStatus("2 drifted, 1 synced", w.name("a")+" was changed", w.name("b")+" was deleted")
 		w.wantCopies("a", "changed", "c", "1")
 		coretest.WantText(w.T, w.alerts(), "somebody else has changed or deleted")
+		if plan := w.text(w.Root, engine.VerbWrite, "sys/syncs/s/plan", "{}"); strings.Count(plan, `"drift":true`) != 2 {
+			w.T.Errorf("the plan is %s", plan)
+		}
 		w.Write("sys/syncs/s/run", `{"repair": true}`)
 		w.settle()
 		w.wantCopies("a", "1", "b", "1", "c", "1")

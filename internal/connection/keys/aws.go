@@ -26,6 +26,8 @@ type AWS struct {
 	User string
 	// IDField and SecretField name the two values of a Key.
 	IDField, SecretField string
+	// Current is the ID of the key in use, for messages. It may be empty.
+	Current string
 }
 
 var _ Provider = AWS{}
@@ -103,8 +105,9 @@ func (p AWS) Prepare(ctx context.Context) (i rotation.Intent, err error) {
 	switch i.Listed = at.UTC(); {
 	case err != nil:
 	case len(listed) >= maxAccessKeys:
-		err = refusedByAWS("the user " + *p.userName() + " is at the limit of two access keys (" + strings.Join(i.Existing, ", ") +
-			"): delete the one that Conclave does not manage")
+		others := slices.DeleteFunc(slices.Clone(i.Existing), func(id string) bool { return id == p.Current })
+		err = refusedByAWS("the user " + *p.userName() + " is at the limit of two access keys: delete the one that Conclave does not manage (" +
+			strings.Join(others, " or ") + ")")
 	case at.IsZero():
 		err = refusedByAWS("its response has no Date header, without which a lost key could not be found: check the proxy")
 	}

@@ -119,7 +119,16 @@ type Step struct {
 	Path   string `json:"path"`
 	Name   string `json:"name,omitempty"`
 	Action Action `json:"action"`
-	Why    string `json:"why,omitempty"`
+	Why    string `json:"why,omitempty" doc:"why it cannot be delivered"`
+	Drift  bool   `json:"drift,omitempty" doc:"this undoes a change that somebody has made at the destination"`
+}
+
+// Remark returns what a person should know about a step, or "".
+func (s Step) Remark() string {
+	if s.Drift {
+		return "undoes a change that somebody has made at the destination"
+	}
+	return s.Why
 }
 
 // A Plan is one page of the response of sys/syncs/NAME/plan.

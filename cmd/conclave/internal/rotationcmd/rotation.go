@@ -30,6 +30,16 @@ do clients receive it. The previous one stays valid for a grace period.`,
 		rotationStatus(inv), rotationRotate(inv), rotationSetup(inv), rotationSupply(inv), rotationStop(inv))
 }
 
+// inSecrets selects the mount secret for a name that begins with it, unless --mount is given, and returns the rest. A role's name has no slash.
+func inSecrets(mount *offer.MountFlag, given bool, name string) string {
+	rest, found := strings.CutPrefix(name, "secret/")
+	if !found || given {
+		return name
+	}
+	mount.Path = "secret"
+	return rest
+}
+
 // A rotationRow is a rotation, as displayed.
 type rotationRow struct {
 	Name      string    `json:"name"`
@@ -75,12 +85,18 @@ has left or has lost access to the secret. A warning then says what to do.`,
 		Example: `  conclave rotation status
   conclave rotation status billing --format json`,
 		Args: cobra.ArbitraryArgs,
-		RunE: func(_ *cobra.Command, names []string) error {
+		RunE: func(cmd *cobra.Command, names []string) error {
+			for i := range names {
+				names[i] = inSecrets(&mount, cli.Changed(cmd, "mount"), names[i])
+			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
 				if len(names) == 0 {
 					if names, err = mount.Names(ctx, c, "rotation"); err != nil && exit.Code(err) != exit.NotFound {
 						return err
 					}
+				}
+				if len(names) == 0 && !cli.Changed(cmd, "mount") && inv.Format == show.FormatTable {
+					show.Tell(inv.Err, "note", "this shows the mount database; for kv secrets, add --mount secret")
 				}
 				rows := []rotationRow{}
 				for _, name := range names {
@@ -142,11 +158,12 @@ func rotationRotate(inv *cli.Invocation) *cobra.Command {
 			"before it. Applications that still use them are locked out until they fetch the new one.",
 		Example: `  conclave rotation rotate billing
   conclave rotation rotate billing --now
-  conclave rotation rotate app/api --mount secret`,
+  conclave rotation rotate secret/app/api`,
 		Done: "rotated {NAME}", Offer: mount.Completing(inv, "rotation"),
 		Fields: []row.Field{{Flag: "now", Default: false, Always: true, Help: "revoke the current credential without a grace period, because it has leaked"},
 			{Flag: "end-grace", Default: false, Help: "do not rotate, but revoke the previous credential now"}},
 		Prepare: func(r *row.Request) error {
+			r.Args[0] = inSecrets(&mount, r.Given("mount"), r.Args[0])
 			if row.Value[bool](r, "end_grace") && !row.Value[bool](r, "now") {
 				r.Done = r.Args[0] + " has no previous credential any more"
 				return inv.Confirm(yes, "locks out every client that still uses the previous credential of "+r.Args[0])

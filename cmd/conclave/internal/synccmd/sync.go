@@ -152,7 +152,9 @@ func follow(ctx context.Context, inv *cli.Invocation, c *client.Client, name str
 		return err
 	}
 	switch n := status.Counts; {
-	case n[syncapi.Blocked]+n[syncapi.Drifted] > 0 && !status.Paused:
+	case n[syncapi.Drifted] > 0 && n[syncapi.Blocked] == 0 && !status.Paused:
+		return exit.Fail(exit.Conflict, errors.New("some copies have drifted"), "Overwrite them with 'conclave sync run "+name+" --repair'.")
+	case n[syncapi.Blocked] > 0 && !status.Paused:
 		return exit.Fail(exit.Conflict, errors.New("some copies are not current"), "Remove the causes, and then run 'conclave sync run "+name+"'.")
 	case n[syncapi.Pending]+n[syncapi.Failing] > 0 || status.Removing || status.Failure != "" || status.Checking && patience > 0:
 		return exit.Fail(exit.Waiting, errors.New("the sync has not finished"), "The cluster continues it. See 'conclave sync status "+name+"'.")

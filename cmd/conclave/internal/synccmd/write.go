@@ -34,7 +34,7 @@ func addSettings(cmd *cobra.Command) func() map[string]any {
 	flags.StringSlice("fields", nil, "deliver only these `FIELDS`")
 	flags.StringSlice("adopt", nil, "existing `NAMES` at the destination that the sync may overwrite; it never deletes them")
 	flags.Bool("keep-deleted", false, "keep a copy when its secret or field is deleted")
-	flags.Bool("paused", false, "deliver nothing for now")
+	flags.Bool("paused", false, "deliver nothing until --paused=false")
 	flags.Duration("check-interval", time.Hour, "how often to check the destination for drift")
 	cmd.Flags().AddFlagSet(flags)
 	return func() map[string]any {
@@ -67,7 +67,7 @@ func showPlan(inv *cli.Invocation, plan *syncplan.Plan) error {
 			show.Row(w, "ACTION", "SECRET", "NAME", "WHY")
 		}
 		for _, s := range plan.Steps {
-			show.Row(w, string(s.Action), s.Path, show.Cell(s.Name), show.Cell(s.Why))
+			show.Row(w, string(s.Action), s.Path, show.Cell(s.Name), show.Cell(s.Remark()))
 		}
 		show.Row(w, plan.Summary())
 	})
