@@ -24,7 +24,11 @@ var _ interface {
 
 // changed schedules the deliveries of a secret in the transaction that changes its versions.
 func (t *mounted) changed(p engine.Path, purged bool) error {
-	if t.synced != nil && slices.Equal(t.synced, p) {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	if m := table.ByID[t.id]; m == nil || !m.Row.Synced || slices.Equal(t.synced, p) {
 		return nil
 	}
 	t.synced = p

@@ -81,7 +81,7 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 		// A mount that was disabled after the snapshot is restored without its tokens, also by any later restore.
 		row.TokensEndedAt = txn.TimestampOf(now.Now())
 		if m := present.ByID[row.Id]; m != nil && !m.Row.Ending {
-			row.TokensEndedAt = m.Row.TokensEndedAt
+			row.TokensEndedAt, row.Synced = m.Row.TokensEndedAt, m.Row.Synced
 		}
 	}
 	for _, id := range present.IDs() {

@@ -201,7 +201,7 @@ func TestRotatorBadInput(t *testing.T) {
 	for words, change := range map[string][2]string{
 		"https://":                  {`"url": "http://127`, `"url": "http://10`},
 		"rotation_schedule or both": {`"rotation_period": "24h", `, ``},
-		"static database roles":     {`"grace_period": "1h"`, `"wait_for_readers": "1h"`},
+		"upgrade all nodes first":   {`"grace_period": "1h"`, `"wait_for_readers": "1h"`},
 		"or in_place":               {`"fields"`, `"in_place": true, "fields"`},
 		"does not exist":            {`"fields"`, `"password_policy": "none", "fields"`},
 		"username is miss":          {`"username": "conclave", `, ``},

@@ -8,12 +8,22 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
-// This file finds the syncs of a secret. A mount that has ever had a sync has a record, so a write to any other costs one lookup. In such
-// a mount, each source has a record with the names of its syncs.
+// This file finds the syncs of a secret. Each source has a record with the names of its syncs.
 
-func mountPath(mount string) engine.Path { return engine.Path{Dir, "mount", mount} }
+// markMount stages the flag in the mount table that makes the source's writes call Changed. Writes to other mounts cost nothing.
+func (s *sync) markMount(c *engine.Call) error {
+	m, err := s.sourceMount(c)
+	if err != nil || m == nil || m.Row.Synced {
+		return err
+	}
+	return host(c).MountsTx().Change(m.Path, func(row *storev1.Mount) error {
+		row.Synced = true
+		return nil
+	})
+}
 
 func sourcePath(tx engine.Tx, mount, path string) (engine.Path, error) {
 	return hashed(tx, engine.Path{Dir, "source"}, mount+"/"+path)
@@ -40,17 +50,11 @@ func (s *sync) link(tx engine.Tx, on bool) error {
 	} else if len(names) > maxSyncs {
 		return invalid("a source can have at most %d syncs", maxSyncs)
 	}
-	if err := engine.PutJSON(tx, mountPath(s.Mount), true); err != nil {
-		return err
-	}
 	return engine.PutJSON(tx, at, names)
 }
 
 // covering visits the syncs of a secret, each with its entry.
 func covering(tx engine.Tx, mount string, secret engine.Path, visit func(s *sync, e *entry, found bool) error) error {
-	if record, err := tx.Record(mountPath(mount)); err != nil || record == nil {
-		return err
-	}
 	sources := []string{secret.String(), ""}
 	for depth := 1; depth < len(secret); depth++ {
 		sources = append(sources, secret[:depth].String()+"/")

@@ -139,7 +139,10 @@ func TestAProviderThatLags(t *testing.T) {
 		w.Write(rotate, "{}")
 		w.settle(9 * time.Minute)
 		w.wantKeys("2", "3")
-		w.settle(3*time.Minute, time.Minute)
+		w.settle(3 * time.Minute)
+		w.wantKeys("2")
+		w.Change(func() { w.Lag = 0 })
+		w.settle(5*time.Minute, time.Minute)
 		w.wantKeys("2", "4")
 	})
 }

@@ -71,6 +71,9 @@ func (s *sync) continuePass(c *engine.Call) error {
 	} else if s.Paused && s.Ending == "" { // resuming starts a pass
 		return engine.PutJSON(c, passPath(s.name), pass{Checked: p.Checked})
 	}
+	if err := s.markMount(c); err != nil { // a restore may have brought back a mount that was disabled
+		return err
+	}
 	p.Running, p.Failure = true, ""
 	if p.Adding {
 		p.Cursor, err = s.add(c, p.Cursor)

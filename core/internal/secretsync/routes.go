@@ -83,7 +83,7 @@ func write(c *engine.Call, name string, settings *syncapi.Settings) error {
 	if *settings = s.Settings; !lasting {
 		c.Warn("The sync reads with your token, and stops when that expires or is revoked. Write it as a user who logs in with an auth method to avoid that.")
 	}
-	if err := s.link(c, true); err != nil {
+	if err := cmp.Or(s.link(c, true), s.markMount(c)); err != nil {
 		return err
 	}
 	if err := engine.PutJSON(c, bindingPath(name), s.binding); err != nil {

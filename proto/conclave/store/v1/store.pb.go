@@ -821,6 +821,7 @@ type Mount struct {
 	AuditedHeaders            []*AuditedHeader `protobuf:"bytes,21,rep,name=audited_headers,json=auditedHeaders,proto3" json:"audited_headers,omitempty"` // for all requests; only the system mount has them
 	UsageId                   string           `protobuf:"bytes,22,opt,name=usage_id,json=usageId,proto3" json:"usage_id,omitempty"`                      // replaces the path in usage records; empty: it equals the path. From feature level 8
 	WrittenType               string           `protobuf:"bytes,23,opt,name=written_type,json=writtenType,proto3" json:"written_type,omitempty"`          // the alias of type that the mount was created with: generic. From feature level 8
+	Synced                    bool             `protobuf:"varint,24,opt,name=synced,proto3" json:"synced,omitempty"`                                      // it has had a sync, so its writes look for one. From feature level 8
 	unknownFields             protoimpl.UnknownFields
 	sizeCache                 protoimpl.SizeCache
 }
@@ -1014,6 +1015,13 @@ func (x *Mount) GetWrittenType() string {
 		return x.WrittenType
 	}
 	return ""
+}
+
+func (x *Mount) GetSynced() bool {
+	if x != nil {
+		return x.Synced
+	}
+	return false
 }
 
 // AuditedHeader is a header of HTTP that the audit log shows.
@@ -2940,7 +2948,7 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x06parent\x18\x03 \x01(\fR\x06parent\">\n" +
 	"\n" +
 	"MountTable\x120\n" +
-	"\x06mounts\x18\x01 \x03(\v2\x18.conclave.store.v1.MountR\x06mounts\"\x9f\b\n" +
+	"\x06mounts\x18\x01 \x03(\v2\x18.conclave.store.v1.MountR\x06mounts\"\xb7\b\n" +
 	"\x05Mount\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -2968,7 +2976,8 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x0eforce_no_cache\x18\x14 \x01(\bR\fforceNoCache\x12I\n" +
 	"\x0faudited_headers\x18\x15 \x03(\v2 .conclave.store.v1.AuditedHeaderR\x0eauditedHeaders\x12\x19\n" +
 	"\busage_id\x18\x16 \x01(\tR\ausageId\x12!\n" +
-	"\fwritten_type\x18\x17 \x01(\tR\vwrittenType\x1a:\n" +
+	"\fwritten_type\x18\x17 \x01(\tR\vwrittenType\x12\x16\n" +
+	"\x06synced\x18\x18 \x01(\bR\x06synced\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +
