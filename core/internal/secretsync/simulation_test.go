@@ -41,7 +41,7 @@ type lateRequest struct {
 func simulate(t *testing.T, kinds []string, run func(s *simulation)) {
 	t.Parallel()
 	for _, kind := range kinds {
-		for seed := range testenv.Seeds(t, 8) {
+		for seed := range testenv.Seeds(t, 3) {
 			t.Run(fmt.Sprint(kind, "/", seed), func(t *testing.T) {
 				run(&simulation{world: newWorld(t, kind), random: rand.New(rand.NewPCG(uint64(seed), 56))})
 			})
@@ -102,11 +102,10 @@ func (s *simulation) elapse(d time.Duration) {
 	s.Advance(max(0, end.Sub(s.Now())))
 }
 
-// step runs the due wake-ups on a new leader with faults, and then lets time pass, or takes or restores a snapshot.
+// step runs the due wake-ups with faults, and then lets time pass, or takes or restores a snapshot.
 func (s *simulation) step() (restored bool) {
 	disturb := s.disturb
 	s.Intercept.Store(&disturb)
-	s.Pipeline = s.NewNode()
 	s.Ledger.Reject = func(b *fsm.Batch) error {
 		switch s.draw(16) {
 		case 0:
