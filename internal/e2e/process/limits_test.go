@@ -110,7 +110,7 @@ func awaitFeatureLevel(t *testing.T, c *client.Client) {
 
 func (p limitProbe) members() {
 	add := func(n int) (err error) {
-		for range 10 { // on a slow machine the request times out, and the next one continues it
+		for range 30 { // on a slow machine the request times out, and the next one continues it
 			err = p.write(fmt.Sprint("identity/group/name/g", n), limitBody{"add_entities": manyNames(fmt.Sprintf("userpass/u%d-", n), n)})
 			// A timeout between two of its commits is reported as the lack of a leader.
 			if !errors.Is(err, client.ErrUnknownOutcome) && !errors.Is(err, client.ErrNoLeader) && !errors.Is(err, context.DeadlineExceeded) {
