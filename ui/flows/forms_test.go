@@ -77,6 +77,8 @@ func editCases(t *testing.T) []editCase {
 		{"identity/group/name/x", object{"policies": "a", "member_entity_ids": "x"}, "policies", "a\nb"},
 		{"identity/mfa/method/totp", object{"method_name": "x", "digits": 8}, "", ""},
 		{"identity/mfa/login-enforcement/x", object{"mfa_method_ids": "x", "auth_method_types": "ldap"}, "auth_method_types", "userpass"},
+		{"identity/oidc/key/x", object{"algorithm": "ES256", "allowed_client_ids": "a", "rotation_period": "48h"}, "verification_ttl", "72h"},
+		{"identity/oidc/role/x", object{"key": "x", "client_id": "a", "subject": "role", "template": `{"a": "b"}`}, "ttl", "1h"},
 		{"kv/data/x", object{"data": object{"a": "b"}}, "", ""},
 		{"kv/metadata/x", object{"max_versions": 5, "cas_required": true, "custom_metadata": object{"k": "v"}}, "max_versions", "6"},
 		{"kv/config", object{"max_versions": 5, "cas_required": true}, "max_versions", "6"},
