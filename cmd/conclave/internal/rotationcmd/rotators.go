@@ -67,7 +67,7 @@ one, but at most for --wait-for-readers.`,
 			}
 			return err
 		},
-		Verb: row.Write, Done: "the key in {SECRET} works, and will be rotated",
+		Verb: row.Write, Done: "the key in {SECRET} will be rotated",
 	})
 }
 
