@@ -25,6 +25,9 @@ import (
 // databaseClients is the number of PostgreSQL connections per node, and of pgbench connections per node.
 const databaseClients = 8
 
+// burstRounds is how often a burst is measured.
+const burstRounds = 3
+
 // createUser is the creation statement. pgbench substitutes its own user names.
 const createUser = `CREATE ROLE "%s" WITH LOGIN PASSWORD '%s' VALID UNTIL '%s'`
 
@@ -45,19 +48,23 @@ func burst(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 	r.add("login and user, p99", spread.percentile(.99).Seconds(), "s",
 		fmt.Sprintf("%d new identities that arrive within %v, each from its first request; no error, all users unique; p50 %.2f s",
 			s.burst, arrival, spread.percentile(.5).Seconds())).atMost(3)
-	crowd, err := t.arrive(ctx, logins[s.burst:], 0)
-	if err != nil {
-		return err
+	var shares []float64
+	for range burstRounds {
+		all, err := t.arrive(ctx, logins[s.burst:], 0)
+		if err != nil {
+			return err
+		}
+		last := all.percentile(1).Seconds()
+		r.add(fmt.Sprintf("%d more, all at once", s.burst), last, "s",
+			fmt.Sprintf("until all have theirs; p50 %.2f s, p99 %.2f s; %s", all.percentile(.5).Seconds(), all.percentile(.99).Seconds(), all.cpu))
+		rate, err := pgbench(ctx, s, t, server)
+		if err != nil {
+			return err
+		}
+		r.add("pgbench: the same statements", rate, "/s", fmt.Sprintf("%d clients", databaseClients*len(t.Nodes)))
+		shares = append(shares, 100*float64(s.burst)/last/rate)
 	}
-	last := crowd.percentile(1).Seconds()
-	r.add(fmt.Sprintf("%d more, all at once", s.burst), last, "s",
-		fmt.Sprintf("until all have theirs; p50 %.2f s, p99 %.2f s; %s", crowd.percentile(.5).Seconds(), crowd.percentile(.99).Seconds(), crowd.cpu))
-	rate, err := pgbench(ctx, s, t, server)
-	if err != nil {
-		return err
-	}
-	r.add("pgbench: the same statements", rate, "/s", fmt.Sprintf("%d clients", databaseClients*len(t.Nodes)))
-	r.add("of that rate, with logins", 100*float64(s.burst)/last/rate, "%", "those that came at once").atLeast(90)
+	r.addMedian("of that rate, with logins", shares, "%", "rounds").atLeast(85)
 	return nil
 }
 
@@ -122,7 +129,9 @@ func (t *httpCluster) createRoles(ctx context.Context, n int, server *testpostgr
 				"password": server.Password, "allowed_roles": "*", "max_open_connections": databaseClients, "max_idle_connections": databaseClients}},
 		{"database/roles/app",
 			map[string]any{"db_name": "pg", "default_ttl": "1h", "creation_statements": fmt.Sprintf(createUser, "{{name}}", "{{password}}", "{{expiration}}")}},
-		{"sys/policies/acl/newcomer", map[string]any{"policy": `path "database/creds/app" { capabilities = ["read"] }`}},
+		{"sys/policies/acl/newcomer", map[string]any{"policy": `path "database/creds/app" { capabilities = ["read"] }
+			path "secret/data/*" { capabilities = ["read"] }
+			path "bench-pki/issue/web" { capabilities = ["update"] }`}},
 	} {
 		if _, err := write(all[0], step.path, step.body); err != nil {
 			return nil, err

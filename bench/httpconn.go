@@ -24,6 +24,8 @@ type httpConn struct {
 
 	header  string        // extra header lines
 	timeout time.Duration // timeout of one exchange; 0 for exchangeTimeout
+
+	retryAfter time.Duration // of the last response; 0: it had none
 }
 
 func dial(ctx context.Context, address string) (*httpConn, error) {
@@ -62,6 +64,7 @@ func (w *httpConn) answer() (code int, body []byte, err error) {
 		return 0, nil, err
 	}
 	length, chunked := 0, false
+	w.retryAfter = 0
 	for {
 		if line, err = w.in.ReadSlice('\n'); err != nil {
 			return 0, nil, err
@@ -86,6 +89,10 @@ func (w *httpConn) answer() (code int, body []byte, err error) {
 			}
 		case ok && bytes.EqualFold(name, []byte("Transfer-Encoding")):
 			chunked = true
+		case ok && bytes.EqualFold(name, []byte("Retry-After")):
+			if w.retryAfter, err = time.ParseDuration(string(value) + "s"); err != nil {
+				return 0, nil, err
+			}
 		}
 	}
 }

@@ -29,7 +29,7 @@ func overLeases(ctx context.Context, s settings, r *report) error {
 	for _, part := range []struct {
 		name string
 		run  func(context.Context, settings, *httpCluster, *report) error
-	}{{"leases", manyLeases}, {"storm", storm}, {"burst", burst}, {"pods", pods}} {
+	}{{"leases", manyLeases}, {"storm", storm}, {"burst", burst}, {"crowd", crowd}, {"pods", pods}} {
 		if !s.wants(part.name) {
 			continue
 		}

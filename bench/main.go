@@ -3,7 +3,8 @@
 //
 //	go run ./bench                       everything, about three minutes
 //	go run ./bench -only put,get -for 5s
-//	go run ./bench -only leases,storm,burst
+//	go run ./bench -only leases,storm,burst,crowd
+//	go run ./bench -only fleet -secrets 1000000
 //	go run ./bench -only backup -secrets 200000
 //	go run ./bench -only restart -secrets 200000
 //	go run ./bench -only match           which of 10,000 values the cluster keeps
@@ -53,6 +54,7 @@ type settings struct {
 	leases     int
 	storm      int
 	burst      int
+	crowd      int
 	pods       int
 	identities int
 	stateMB    int
@@ -95,21 +97,13 @@ func (s settings) startCluster(ctx context.Context, name string, args ...string)
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if len(os.Args) == 2 && os.Args[1] == "-echo-server" {
-		if err := serveEcho(); err != nil {
-			fmt.Fprintln(os.Stderr, "bench: echo server:", err)
-			os.Exit(1)
-		}
-		return
+	// Some parts run this program again, as a process with one of these arguments.
+	children := map[string]func() error{"-echo-server": serveEcho, "-constant-server": serveConstant, "-steady-reader": readSteadily}
+	start := func() error { return run(ctx, parse()) }
+	if len(os.Args) == 2 && children[os.Args[1]] != nil {
+		start = children[os.Args[1]]
 	}
-	if len(os.Args) == 2 && os.Args[1] == "-constant-server" {
-		if err := serveConstant(); err != nil {
-			fmt.Fprintln(os.Stderr, "bench: constant server:", err)
-			os.Exit(1)
-		}
-		return
-	}
-	if err := run(ctx, parse()); err != nil {
+	if err := start(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
@@ -119,14 +113,15 @@ func parse() settings {
 	var s settings
 	only := flag.String("only", "echo,memory,put,again,get,kill,start,watch,http,login",
 		"which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, uses, curves, growth, idle, scan, restart, join, "+
-			"certificates, sync, dashboard and audit, too")
+			"certificates, sync, dashboard, audit, fleet and crowd, too, and single curves: clients, idle-leases, policies, mounts, values and nodes")
 	flag.IntVar(&s.records, "records", 1_000_000, "audit records, for the part audit")
 	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs")
 	flag.IntVar(&s.secrets, "secrets", 100_000, "secrets for start-up and snapshot time")
 	flag.IntVar(&s.kills, "kills", 20, "leader kills")
 	flag.IntVar(&s.leases, "leases", 1_000_000, "idle leases, for the part leases")
 	flag.IntVar(&s.storm, "storm", 100_000, "leases that expire in one second, for the part storm")
-	flag.IntVar(&s.burst, "burst", 1000, "identities that start at once, for the part burst")
+	flag.IntVar(&s.burst, "burst", 1000, "identities that start at once, for the parts burst and fleet")
+	flag.IntVar(&s.crowd, "crowd", 10_000, "instances that start at once, for the part crowd")
 	flag.IntVar(&s.identities, "identities", 10_000, "reading applications, for the part insight; at most half the number of secrets")
 	flag.IntVar(&s.pods, "pods", 1000, "pods that log in, for the part pods")
 	flag.IntVar(&s.stateMB, "state", 2000, "megabytes of secrets that a new node copies, for the part join")
@@ -163,7 +158,7 @@ func parse() settings {
 		os.Exit(2)
 	}
 	for name, n := range map[string]int{"secrets": s.secrets, "records": s.records, "kills": s.kills, "leases": s.leases, "storm": s.storm,
-		"burst": s.burst, "pods": s.pods, "identities": s.identities,
+		"burst": s.burst, "crowd": s.crowd, "pods": s.pods, "identities": s.identities,
 		"state": s.stateMB, "value": s.value, "line": s.lineMB, "turns": s.turns} {
 		if n < 1 {
 			fmt.Fprintf(os.Stderr, "bench: -%s must be at least 1\n", name)
@@ -289,10 +284,13 @@ func alone(ctx context.Context, s settings, r *report) error {
 	if err := overLeases(ctx, s, r); err != nil {
 		return err
 	}
+	if err := curves(ctx, s, r); err != nil {
+		return err
+	}
 	for _, part := range []struct {
 		name string
 		run  func(context.Context, settings, *report) error
-	}{{"curves", curves}, {"scan", scans}, {"restart", restarts}, {"join", joining}, {"certificates", certificates}, {"audit", auditSearches}} {
+	}{{"scan", scans}, {"restart", restarts}, {"join", joining}, {"certificates", certificates}, {"audit", auditSearches}} {
 		if !s.wants(part.name) {
 			continue
 		}
@@ -311,7 +309,7 @@ func overGRPC(ctx context.Context, s settings, r *report) (err error) {
 	}
 	parts := []part{{"memory", idleMemory}, {"idle", idleCost}, {"put", puts}, {"again", repeatedWrites}, {"get", gets}, {"kill", leaderKills}, {"start", startUp},
 		{"watch", watches}, {"backup", backups}, {"match", matches}, {"page", pages}, {"dashboard", dashboards},
-		{"growth", growth}, {"insight", insights}, {"uses", lostUses}, {"sync", syncs}}
+		{"growth", growth}, {"fleet", fleet}, {"insight", insights}, {"uses", lostUses}, {"sync", syncs}}
 	parts = slices.DeleteFunc(parts, func(p part) bool { return !s.wants(p.name) })
 	if len(parts) == 0 {
 		return nil

@@ -1,0 +1,203 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"sync/atomic"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
+)
+
+// crowd overloads a cluster. All instances start at once, each from its own address, and log in, read a secret and get a
+// PostgreSQL user. Later all their tokens and users expire in the same second. Meanwhile another application keeps reading.
+func crowd(ctx context.Context, s settings, t *httpCluster, r *report) (err error) {
+	server, err := testpostgres.Start()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, server.Stop()) }()
+	logins, err := t.createRoles(ctx, 1, server)
+	if err != nil {
+		return err
+	}
+	tokens := make([]string, s.crowd)
+	var hinted atomic.Int64
+	err = t.whileReading(ctx, fmt.Sprintf("%d instances start at once", s.crowd), r, func() error {
+		return share(s.crowd, s.crowd, func(_, i int) (err error) {
+			tokens[i], err = t.startInstance(ctx, i, logins[0], &hinted)
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	r.add("  requests rejected", float64(hinted.Load()), "", "each with Retry-After, and then retried; no other error")
+	if err := t.expireTogether(ctx, tokens); err != nil {
+		return err
+	}
+	return t.whileReading(ctx, "their tokens and users expire at once", r, func() error { return t.awaitLeases(ctx, 1) })
+}
+
+// startInstance makes the requests of instance i, and returns its token. It retries only those that are rejected with Retry-After,
+// after that time and as much again at random.
+func (t *httpCluster) startInstance(ctx context.Context, i int, login []byte, hinted *atomic.Int64) (token string, err error) {
+	from := &net.TCPAddr{IP: net.IPv4(127, 1+byte(i>>16), byte(i>>8), byte(i))}
+	conn, err := (&net.Dialer{LocalAddr: from}).DialContext(ctx, "tcp", t.addresses[i%len(t.addresses)])
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, conn.Close()) }()
+	w := &httpConn{conn: conn, in: bufio.NewReaderSize(conn, 512)}
+	var answer struct {
+		Auth struct {
+			Token string `json:"client_token"`
+		}
+	}
+	for _, path := range []string{"auth/approle/login", t.path(i), "database/creds/app"} {
+		method, body := "GET", []byte(nil)
+		if answer.Auth.Token == "" {
+			method, body = "POST", login
+		}
+		code, text, err := w.exchange(method, path, answer.Auth.Token, body)
+		for err == nil && code != http.StatusOK && w.retryAfter > 0 {
+			hinted.Add(1)
+			if err = backoff.Sleep(ctx, w.retryAfter+rand.N(w.retryAfter)); err == nil {
+				code, text, err = w.exchange(method, path, answer.Auth.Token, body)
+			}
+		}
+		if err == nil && code != http.StatusOK {
+			err = fmt.Errorf("answered %d %s", code, text)
+		}
+		if err == nil && body != nil {
+			err = json.Unmarshal(text, &answer)
+		}
+		if err != nil {
+			return "", fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	return answer.Auth.Token, nil
+}
+
+// expireTogether renews all tokens so that they expire in the same second, and waits for that second.
+func (t *httpCluster) expireTogether(ctx context.Context, tokens []string) (err error) {
+	all, err := t.connect(ctx, httpClients)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, all.close()) }()
+	due := time.Now().Add(5*time.Second + time.Duration(len(tokens))*2*time.Millisecond)
+	err = share(len(all), len(tokens), func(w, i int) error {
+		left := int(time.Until(due).Seconds()) + 1
+		if left < 2 {
+			return errors.New("the first tokens expired before the last were renewed: the machine is too busy")
+		}
+		code, text, err := all[w].exchange("POST", "auth/token/renew-self", tokens[i], fmt.Appendf(nil, `{"increment": %d}`, left))
+		if err == nil && code != http.StatusOK {
+			err = fmt.Errorf("renewing a token: answered %d %s", code, text)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return backoff.Sleep(ctx, time.Until(due))
+}
+
+// A readerJob tells the process of the steady reader what to read.
+type readerJob struct {
+	Addresses []string
+	Token     string
+}
+
+// A readerResult is what the steady reader saw.
+type readerResult struct {
+	P99    time.Duration
+	Failed int
+	Detail string
+}
+
+// whileReading adds how long run takes, the latency of another application's reads meanwhile, and the nodes' peak memory. That
+// application is a process of its own, or it would wait behind this one's thousands of goroutines.
+func (t *httpCluster) whileReading(ctx context.Context, what string, r *report, run func() error) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, self, "-steady-reader")
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	out, err2 := cmd.StdoutPipe()
+	if err := errors.Join(err, err2); err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	err = json.NewEncoder(in).Encode(readerJob{t.addresses, t.token})
+	results := json.NewDecoder(out)
+	var seen readerResult
+	err = cmp.Or(err, results.Decode(&seen)) // it has connected
+	for _, n := range t.Nodes {
+		err = errors.Join(err, forgetPeak(n.PID()))
+	}
+	began := time.Now()
+	if err == nil {
+		err = run()
+	}
+	took := time.Since(began)
+	if err := errors.Join(err, in.Close(), results.Decode(&seen), cmd.Wait()); err != nil {
+		return err
+	}
+	var most int64
+	for _, n := range t.Nodes {
+		peak, err := peakResident(n.PID())
+		if err != nil {
+			return err
+		}
+		most = max(most, peak)
+	}
+	r.add(what, took.Seconds(), "s", "until the last is done")
+	r.add("  another application's reads, p99", ms(seen.P99), "ms", seen.Detail).atMost(100)
+	r.add("  those that failed", float64(seen.Failed), "", "").atMost(0)
+	r.add("  peak memory", float64(most)/(1<<20), "MiB", "the largest node")
+	return nil
+}
+
+// readSteadily is the process of the steady reader. It reads a job from stdin, and then 60 secrets a second until stdin ends. It
+// prints an empty result when it has connected, and the real one at the end.
+func readSteadily() error {
+	const clients, rate = 30, 60
+	var job readerJob
+	if err := json.NewDecoder(os.Stdin).Decode(&job); err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancelCause(context.Background())
+	defer stop(nil)
+	go func() { _, err := io.Copy(io.Discard, os.Stdin); stop(err) }()
+	api := &vaultAPI{addresses: job.Addresses, kv: "secret", token: job.Token}
+	all, err := api.connect(ctx, clients)
+	results := json.NewEncoder(os.Stdout)
+	if err := cmp.Or(err, results.Encode(readerResult{})); err != nil {
+		return err
+	}
+	out := loop(ctx, clients, rate, time.Hour, func(_ context.Context, w, n int) error {
+		code, err := api.readSecret(all[w], w, n)
+		if err == nil && code != http.StatusOK {
+			err = fmt.Errorf("answered %d", code)
+		}
+		return err
+	})
+	return errors.Join(results.Encode(readerResult{out.percentile(.99), out.failed, out.detail()}), all.close())
+}
