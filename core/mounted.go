@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/cached"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 	"github.com/conclave-secrets/conclave/policy"
@@ -34,6 +35,7 @@ var _ interface {
 	engine.Authors
 	engine.Identities
 	auth.Factors
+	cached.Source
 	credential.Gate
 	kvapi.Authored
 	CheckLevel(record any) error
@@ -77,6 +79,18 @@ func (t *mounted) Record(p engine.Path) ([]byte, error) {
 	}
 	_, value, err := t.Read(key)
 	return value, err
+}
+
+// EncryptedRecord implements cached.Source.
+func (t *mounted) EncryptedRecord(p engine.Path) (key, ciphertext []byte, _ *cached.Cache, err error) {
+	if key, err = t.name(p); err != nil {
+		return nil, nil, nil, err
+	}
+	r, err := t.Row(key)
+	if err != nil || r == nil {
+		return nil, nil, nil, err
+	}
+	return key, r.Value, &t.keys.records, nil
 }
 
 func (t *mounted) PutRecord(p engine.Path, value []byte) error {

@@ -37,7 +37,8 @@ type Pipeline struct {
 	writeLocks        *writeLocks
 	idempotencyLeases *idempotencyLeases
 	rateLimiters      *rateLimiters
-	queues            *queues
+	queues            *queues // of external systems
+	throttles         *queues // see throttle.go
 	writable          func() error
 	wall              func() time.Time
 
@@ -72,7 +73,8 @@ func NewPipeline(o Options) *Pipeline {
 	counts := newRequestMetrics(o.Gate.catalog)
 	o.Ledger = timeoutLedger{timedLedger{o.Ledger, &counts.commits}}
 	p := &Pipeline{
-		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), writable: o.Writable, wall: o.WallClock,
+		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), throttles: newThrottles(),
+		writable: o.Writable, wall: o.WallClock,
 		views:             &views{ledger: o.Ledger, clock: o.Clock, localReads: o.LocalReads},
 		idempotencyLeases: newIdempotencyLeases(o.Ledger, o.Clock, o.Rand),
 		rateLimiters:      &rateLimiters{clock: o.Clock, byKey: map[string]*rateLimiter{}},
@@ -108,6 +110,7 @@ type request struct {
 	name    string // its name in idempotency records
 	writes  bool
 	lockKey string
+	class   writeClass
 	read    *conclavev1.ReadOptions
 	// message is the typed message, for the audit log. nil: body has what was sent.
 	message     proto.Message

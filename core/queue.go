@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -16,6 +17,9 @@ import (
 type queues struct {
 	mu       sync.Mutex
 	bySystem map[string]*queue
+
+	maxWaiting    int    // in each queue
+	message, hint string // of a rejection
 }
 
 // queue is the queue of one external system. Guarded by queues.mu.
@@ -40,7 +44,10 @@ const (
 	maxQueue = 1024
 )
 
-func newQueues() *queues { return &queues{bySystem: map[string]*queue{}} }
+func newQueues() *queues {
+	return &queues{bySystem: map[string]*queue{}, maxWaiting: maxQueue, message: "too many requests are waiting for the external system",
+		hint: "try again after the stated time, or raise max_open_connections in its config"}
+}
 
 // A queueSlot is a request's slot at an external system. It is not safe for concurrent use.
 type queueSlot struct {
@@ -85,9 +92,9 @@ func (qs *queues) enter(ctx context.Context, system string, room int) (waited bo
 		return false, nil
 	}
 	// A new request would wait at least about as long as the first one in the queue already has.
-	if n := len(q.waiting); n == maxQueue || n > 0 && time.Since(q.waiting[0].since) > queueTimeout/2 {
-		qs.mu.Unlock()
-		return false, errQueueFull()
+	if len(q.waiting) == qs.maxWaiting || q.longestWait() > queueTimeout/2 {
+		defer qs.mu.Unlock()
+		return false, qs.errFull(q)
 	}
 	w := &waiter{time.Now(), make(chan struct{})}
 	q.waiting = append(q.waiting, w)
@@ -96,12 +103,13 @@ func (qs *queues) enter(ctx context.Context, system string, room int) (waited bo
 	if until, ok := ctx.Deadline(); ok {
 		most = min(most, time.Until(until)/2)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, most, errQueueFull())
-	defer cancel()
+	timeout := time.NewTimer(most)
+	defer timeout.Stop()
 	select {
 	case <-w.admitted:
 		return true, nil
 	case <-ctx.Done():
+	case <-timeout.C:
 	}
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
@@ -109,8 +117,16 @@ func (qs *queues) enter(ctx context.Context, system string, room int) (waited bo
 	if i < 0 {
 		return true, nil // admitted at the last moment
 	}
+	err = cmp.Or[error](context.Cause(ctx), qs.errFull(q))
 	q.waiting = slices.Delete(q.waiting, i, i+1)
-	return false, context.Cause(ctx)
+	return false, err
+}
+
+func (q *queue) longestWait() time.Duration {
+	if len(q.waiting) == 0 {
+		return 0
+	}
+	return time.Since(q.waiting[0].since)
 }
 
 func (qs *queues) leave(system string) {
@@ -140,10 +156,10 @@ func (p *Pipeline) Queued() (n int) {
 	return n
 }
 
-// errQueueFull returns the error for a request that would wait too long. A retry is cheap.
-func errQueueFull() *Error {
-	e := fault.Refuse(conclavev1.Reason_REASON_OVERLOADED, "too many requests are waiting for the external system",
-		"try again after the stated time, or raise max_open_connections in its config")
-	e.RetryAfter = time.Second
+// errFull returns the error for a request that would wait too long. The retry hint grows with the queue's delay: each retry
+// costs an evaluation and an audit record, and thousands a second would leave no CPU time for the requests that were admitted.
+func (qs *queues) errFull(q *queue) *Error {
+	e := fault.Refuse(conclavev1.Reason_REASON_OVERLOADED, qs.message, qs.hint)
+	e.RetryAfter = max(time.Second, min(q.longestWait(), queueTimeout/2).Truncate(time.Second))
 	return e
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/cached"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/scan/match/kept"
 	"github.com/conclave-secrets/conclave/seal"
@@ -57,6 +58,7 @@ type keys struct {
 	rules     ruling.Cache
 	uses      *usage.Gatherer
 	honey     honeytokens
+	records   cached.Cache
 	memories  sync.Map // by type; see Remembered
 	recorder  Recorder // nil: there is no audit log
 }

@@ -100,7 +100,7 @@ func (p *Pipeline) serve(ctx context.Context, c Caller, q *Request) (value any, 
 		return nil, "", fault.Explain(err, false)
 	}
 	if route := p.predictRoute(ctx, keys, q); route != nil {
-		r.writes = route.Writes
+		r.writes, r.class = route.Writes, classOf(route, q)
 		switch name := q.Input.Body[route.Lane]; {
 		case route.Parallel:
 			r.lockKey = ""

@@ -32,6 +32,8 @@ type writeOp struct {
 	trail *auditTrail
 	lock  *lockHandle // the write lock of the key that it writes
 	slot  *queueSlot  // its slot at an external system
+	// throttle is its slot among the writes of its class. It is given up before any wait that is not for a commit.
+	throttle queueSlot
 
 	atLeast  uint64 // the view of this round reflects this index; 0: any view will do
 	rejected bool   // the state machine has rejected a batch
@@ -69,6 +71,10 @@ func (p *Pipeline) write(ctx context.Context, keys *keys, r *request, account *a
 	defer turn.release()
 	w := &writeOp{p: p, keys: keys, r: r, trail: account, lock: turn, slot: &queueSlot{queues: p.queues}, atLeast: atLeast}
 	defer w.slot.release()
+	if err := w.enterThrottle(ctx); err != nil {
+		return nil, err
+	}
+	defer w.throttle.release()
 	for lost := 0; lost < maxAttempts; {
 		n, err := w.round(ctx)
 		if r.continued && ctx.Err() != nil && (errors.Is(err, fsm.ErrNotDone) || errors.Is(err, fsm.ErrUnknown) || errors.Is(err, ctx.Err())) {
@@ -164,6 +170,7 @@ func (w *writeOp) callExternal(ctx context.Context, q *engine.Question) (stepRes
 	if w.asked++; w.asked > maxExternalCalls {
 		return stepResult{}, errOvertaken()
 	}
+	w.throttle.release()
 	if !w.r.writes {
 		w.lock.release() // a read must not block writes
 	}
@@ -214,6 +221,7 @@ func (w *writeOp) confirmRejection(ctx context.Context, index uint64, refusal er
 	// Confirming the view takes a while. Release the write lock meanwhile, so that unauthorized callers cannot block authorized
 	// ones.
 	w.lock.release()
+	w.throttle.release()
 	n, err := w.current(ctx, index)
 	if err != nil {
 		return n, err
@@ -248,6 +256,7 @@ func (w *writeOp) prepare(ctx context.Context, a *attempt) (stepResult, error) {
 		}
 	}
 	if a.System != nil {
+		w.throttle.release()
 		waited, err := w.slot.acquire(ctx, string(a.System), a.Room)
 		if err != nil {
 			return stepResult{}, err
@@ -322,6 +331,9 @@ func (w *writeOp) applied(ctx context.Context, a *attempt, result fsm.Result) (s
 // renewal may find that its database user was dropped. If the request is then rejected on a current view, the caller gets that
 // more informative error.
 func (w *writeOp) act(ctx context.Context, a *attempt) error {
+	if len(a.First) > 0 || a.reply.intent != nil {
+		w.throttle.release()
+	}
 	failure := a.actFirst(ctx, w.trail)
 	if failure == nil {
 		return nil

@@ -9,7 +9,8 @@ import "bytes"
 //	the SealKey row   is owned by a lease that does not exist, whose id is legacyMark | level | version
 //
 // Those CLIs ignore owners, so they can save, verify and extract. A server of those releases treats a record without its owner as
-// absent, finds no seal configuration, and refuses to restore. readImage undoes both changes.
+// absent, finds no seal configuration, and refuses to restore. readImage undoes both changes. Versions in formatLarge become
+// formatRow1, and stay so.
 //
 // Those CLIs also check the shape of every row. A level that changes a shape or adds a table must put such rows into records here;
 // TestLegacyReadersKnowAllRows fails until it does.
@@ -29,18 +30,22 @@ func (m *Machine) LegacySnapshot() (Snapshot, error) { return m.snapshot(true) }
 
 // toLegacy returns the value of a row in the legacy form, and changes meta to match.
 func toLegacy(meta *metaRow, k, v []byte) ([]byte, error) {
-	if !bytes.Equal(k, sealRow) {
+	var legacy []byte
+	switch {
+	case isLarge(v):
+		legacy = append([]byte{formatRow1}, v[1:]...)
+	case bytes.Equal(k, sealRow):
+		r, err := decodeRecord(v)
+		if err != nil {
+			return nil, err
+		}
+		id := rowWriter{[]byte(legacyMark)}
+		id.uint(meta.Level)
+		r.Lease = append(id.p, meta.Version...)
+		legacy, meta.Level = encodeRecord(r), LegacyLevel
+	default:
 		return v, nil
 	}
-	r, err := decodeRecord(v)
-	if err != nil {
-		return nil, err
-	}
-	id := rowWriter{[]byte(legacyMark)}
-	id.uint(meta.Level)
-	r.Lease = append(id.p, meta.Version...)
-	legacy := encodeRecord(r)
-	meta.Level = LegacyLevel
 	meta.Sum.sub(element(k, v))
 	meta.Sum.add(element(k, legacy))
 	return legacy, nil

@@ -71,7 +71,10 @@ func (m *Machine) load() error {
 	defer m.mu.Unlock()
 	m.meta, m.nextExpiry, m.hashes = *meta, next, map[uint64]StateHash{}
 	m.trust = *trusted
-	m.cache = newRowCache(meta.Applied, cacheBytes)
+	m.cache = newRowCache(meta.Applied, max(cacheBytes, int(m.store.CacheBytes()/cacheShare)))
+	if meta.Sum == (sum{}) { // there are no rows
+		m.cache.filters.begin(0).finish(0)
+	}
 	return m.dropView()
 }
 
@@ -133,7 +136,7 @@ func (m *Machine) commit(t *tx, hashes map[uint64]StateHash) error {
 		return errors.Join(m.halt(t.index, err), t.store.Discard())
 	}
 	t.cacheWrites()
-	if err := t.store.Commit(); err != nil {
+	if err := t.cache.filters.commit(t, t.store.Commit); err != nil {
 		return m.halt(t.index, err)
 	}
 	m.mu.Lock()
@@ -221,8 +224,15 @@ func (m *Machine) HashAt(index uint64) (StateHash, bool) {
 
 // Verify reads every row and compares their checksum with the one that was maintained during writes. That detects rows that were
 // corrupted or modified on disk. It periodically calls rest, unless that is nil, and stops on its error. While it runs,
-// overwritten data stays on disk.
+// overwritten data stays on disk. It also rebuilds the key filter.
 func (m *Machine) Verify(rest func() error) error {
+	tables, err := m.store.TableBytes()
+	if err != nil {
+		return err
+	}
+	m.mu.Lock()
+	filter := m.cache.filters.begin(tables)
+	m.mu.Unlock()
 	v, err := m.store.View()
 	if err != nil {
 		return err
@@ -231,7 +241,7 @@ func (m *Machine) Verify(rest func() error) error {
 	var found sum
 	var o outline
 	if err == nil {
-		found, o, err = sumRows(v, rest)
+		found, o, err = sumRows(v, filter.add, rest)
 	}
 	if err = errors.Join(err, v.Close()); err != nil {
 		return fmt.Errorf("verifying state: %w", err)
@@ -239,6 +249,7 @@ func (m *Machine) Verify(rest func() error) error {
 	if found != meta.Sum {
 		return fmt.Errorf("verifying state: the rows at index %d do not match their checksum", meta.Applied)
 	}
+	filter.finish(meta.Applied)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.outline, m.most = o, max(m.most, o.bytes)

@@ -13,6 +13,15 @@ import (
 
 const formatRow1 = 0x01
 
+// formatLarge is the format of versions with at least largeValue bytes, from LevelFastSums on. It has the fields of formatRow1,
+// and differs only in its cheaper checksum (sum.go).
+const (
+	formatLarge = 0x03
+	largeValue  = 2 << 10
+)
+
+func isLarge(row []byte) bool { return len(row) > largeValue && row[0] == formatLarge }
+
 // A Record is one row of the record table.
 //
 //	format | revision | written | len(lease) lease | value
@@ -229,6 +238,9 @@ func encodeVersion(v *Version) []byte {
 
 func decodeVersion(p []byte) (*Version, error) {
 	r := openRow(p)
+	if isLarge(p) {
+		*r = rowReader{p: p[1:]}
+	}
 	row := &Version{Revision: r.uint(), Created: LogTime(r.uint()), DeletedAt: LogTime(r.uint())}
 	flags := r.uint()
 	if flags > flagDestroyed|flagMade {

@@ -18,6 +18,8 @@ type rowCache struct {
 	seed   maphash.Seed
 	limit  int // bytes of one shard
 	shards [cacheShards]cacheShard
+
+	filters keyFilters // they belong to the same state
 }
 
 type cacheShard struct {
@@ -36,11 +38,12 @@ type cachedRow struct {
 
 const (
 	cacheShards = 32
-	// cacheBytes bounds the whole cache, keys and bookkeeping included.
-	cacheBytes = 12 << 20
+	// cacheBytes bounds the whole cache, keys and bookkeeping included, unless a cacheShare of the store's block cache is more. The
+	// share is small, because the garbage collector has to scan rows, but not blocks.
+	cacheBytes, cacheShare = 12 << 20, 8
 	// cacheOverhead is the memory of a cached row apart from its bytes.
 	cacheOverhead = 96
-	// cacheLargest is the largest row that is kept.
+	// cacheLargest is the largest row that is kept, except for a record.
 	cacheLargest = 4 << 10
 )
 
@@ -71,7 +74,7 @@ func (c *rowCache) get(key []byte, index uint64) (value []byte, hit bool) {
 
 // found adds what a reader found at index in the store.
 func (c *rowCache) found(key, value []byte, index uint64) {
-	if !cacheable(key, value) {
+	if !c.cacheable(key, value) {
 		return
 	}
 	s := c.shard(key)
@@ -93,7 +96,7 @@ func (c *rowCache) wrote(key, value []byte, index uint64) {
 		delete(s.rows, string(key))
 	}
 	switch {
-	case cacheable(key, value) && !writtenOnce(key, value):
+	case c.cacheable(key, value) && !writtenOnce(key, value):
 		s.put(key, value, index, c.limit)
 	case wanted(key):
 		// A row that is not cached counts as evicted, so that a reader with an older view cannot add the stale row.
@@ -114,13 +117,13 @@ func (c *rowCache) clear() {
 	}
 }
 
-// writtenOnce reports whether a row is unlikely to be read again: versions, and lease-owned records such as idempotency records.
-// Caching them on write would evict more useful rows; they are cached when they are read.
+// writtenOnce reports whether a row is unlikely to be read again: deleted rows, versions, and lease-owned records such as
+// idempotency records. Caching them on write would evict more useful rows; they are cached when they are read.
 func writtenOnce(key, value []byte) bool {
-	if key[0] == tableVersion {
+	if key[0] == tableVersion || value == nil {
 		return true
 	}
-	if key[0] != tableRecord || value == nil {
+	if key[0] != tableRecord {
 		return false
 	}
 	r, err := decodeRecord(value)
@@ -157,7 +160,11 @@ func (s *cacheShard) put(key, value []byte, since uint64, limit int) {
 
 func size(key, value []byte) int { return len(key) + len(value) + cacheOverhead }
 
-func cacheable(key, value []byte) bool { return wanted(key) && len(key)+len(value) <= cacheLargest }
+// cacheable reports whether a row may be kept. A record may take half a shard, because every request reads the mount table.
+func (c *rowCache) cacheable(key, value []byte) bool {
+	n := len(key) + len(value)
+	return wanted(key) && (n <= cacheLargest || key[0] == tableRecord && n <= c.limit/2)
+}
 
 // wanted reports whether a row's table is worth caching: requests read it, or every entry reads or replaces it.
 func wanted(key []byte) bool {
@@ -177,6 +184,9 @@ type cachedRows struct {
 
 // Get implements getter. The value is shared: it must not be changed.
 func (c cachedRows) Get(key []byte) ([]byte, bool, error) {
+	if c.cache.filters.absent(key, c.index) {
+		return nil, false, nil
+	}
 	if v, hit := c.cache.get(key, c.index); hit {
 		return v, v != nil, nil
 	}

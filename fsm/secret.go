@@ -31,7 +31,11 @@ func (st *secretTable) versionRow(v *Version) []byte {
 	if st.tx.meta.Level < LevelMade {
 		v.Made = v.shownMade()
 	}
-	return encodeVersion(v)
+	row := encodeVersion(v)
+	if st.tx.meta.Level >= LevelFastSums && len(v.Value) >= largeValue {
+		row[0] = formatLarge
+	}
+	return row
 }
 
 // maxTrim limits the old versions that one append removes after a limit was lowered a lot. Later appends continue.

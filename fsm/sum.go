@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"math/bits"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/conclave-secrets/conclave/storage/state"
 )
 
@@ -17,7 +19,13 @@ import (
 // nothing relies on that: rows come through an authenticated log, and values are encrypted.
 type sum [4]uint64
 
+// element returns a row's term of the sum. For a row in formatLarge, the value's XXH64 stands for the value.
 func element(key, value []byte) sum {
+	if isLarge(value) {
+		var short [1 + 8]byte
+		short[0] = formatLarge
+		value = binary.BigEndian.AppendUint64(short[:1], xxhash.Sum64(value))
+	}
 	h := sha256.New()
 	var n [8]byte
 	binary.BigEndian.PutUint64(n[:], uint64(len(key)))
@@ -64,11 +72,13 @@ func (o *outline) add(k, v []byte) {
 	}
 }
 
-func sumRows(from state.Reader, rest func() error) (s sum, o outline, err error) {
+// sumRows reads all rows, and passes each key to visit.
+func sumRows(from state.Reader, visit func(key []byte), rest func() error) (s sum, o outline, err error) {
 	read := 0
 	err = eachState(from, func(k, v []byte) error {
 		s.add(element(k, v))
 		o.add(k, v)
+		visit(k)
 		if read += len(k) + len(v); rest == nil || read < sumChunkBytes {
 			return nil
 		}

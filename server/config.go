@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/server/host"
 	"github.com/conclave-secrets/conclave/transport/proxies"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -126,7 +127,15 @@ type LimitsConfig struct {
 	MaxFailures int
 	// LocalReads is how long a node without contact to a leader serves reads from its local state. Zero: 10 minutes.
 	LocalReads time.Duration
+	// CacheBytes limits the cache of the state store's blocks; the cache of rows gets an eighth as much in addition. Both grow only
+	// as data is read. Zero: a sixteenth of the memory that the process may use, from 24 MiB to 1 GiB.
+	CacheBytes int
 }
+
+const minCacheBytes = 1 << 20
+
+// defaultCacheBytes leaves most memory to the garbage collector's headroom, which grows with the caches, and to the page cache.
+func defaultCacheBytes(memory int64) int { return int(min(max(memory/16, 24<<20), 1<<30)) }
 
 // A RaftConfig tunes Raft. The defaults suit one data centre.
 type RaftConfig struct {
@@ -192,6 +201,7 @@ func (c *Config) Defaults() {
 	def(&c.Limits.MaxGRPCBytes, 256<<20)
 	def(&c.Limits.MaxFailures, 100)
 	def(&c.Limits.LocalReads, 10*time.Minute)
+	def(&c.Limits.CacheBytes, defaultCacheBytes(host.Memory()))
 	def(&c.Raft.Heartbeat, 400*time.Millisecond)
 	def(&c.Raft.SnapshotThreshold, 8192)
 	def(&c.Raft.SnapshotInterval, 30*time.Second)
@@ -370,6 +380,9 @@ func (c *Config) validateNumbers(wrong settingError) {
 	}
 	if n := c.Limits.MaxGRPCBytes; n < minGRPCBytes {
 		wrong("limits.max_grpc_bytes", "must be %d or more, not %d", minGRPCBytes, n)
+	}
+	if n := c.Limits.CacheBytes; n < minCacheBytes {
+		wrong("limits.cache_bytes", "must be %d or more, not %d", minCacheBytes, n)
 	}
 	if d := c.Limits.LocalReads; d < 0 {
 		wrong("limits.local_reads", "must not be negative, not %v", d)

@@ -190,7 +190,7 @@ func (m *member) close() error {
 
 func (m *member) openState(fatal func(error)) error {
 	store, err := state.Open(filepath.Join(m.cfg.DataDir, stateDir), m.dir.disk.Files(),
-		state.Options{Fatal: func(err error) { fatal(m.explainHalt(err)) }, Logger: m.logger.With("part", "state")})
+		state.Options{CacheBytes: int64(m.cfg.Limits.CacheBytes), Fatal: func(err error) { fatal(m.explainHalt(err)) }, Logger: m.logger.With("part", "state")})
 	if err != nil {
 		return m.explainHalt(err)
 	}
@@ -262,8 +262,8 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 	m.closeLater(m.endBackups)
 	newest := newestOf(snapshots)
 	journal := func() bool { return !m.cfg.Raft.JournalDisable && m.machine.FeatureLevel() >= fsm.LevelJournal }
-	m.log, err = raftlog.Open(dir,
-		raftlog.Options{Fail: fatal, MakeRoom: m.dir.disk.Shrink, LastSnapshot: newest, Journal: journal, Logger: m.logger.With("part", "log")})
+	m.log, err = raftlog.Open(dir, raftlog.Options{Fail: fatal, MakeRoom: m.dir.disk.Shrink, LastSnapshot: newest, Journal: journal,
+		FastSums: func() bool { return m.machine.FeatureLevel() >= fsm.LevelFastSums }, Logger: m.logger.With("part", "log")})
 	if err != nil {
 		return lostLog(m.cfg.DataDir, err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/cached"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
@@ -84,8 +85,8 @@ func errInvalidLogin(why string) error {
 	return &auth.CredentialError{Kind: auth.Invalid, Text: "invalid role or secret ID", Why: why}
 }
 
-// roleByID finds a role by its id; nil if there is none.
-func roleByID(tx engine.Tx, id string) (name string, r *role, err error) {
+// roleByID finds a role by its id; nil if there is none. Requests share the role, so it must not be changed.
+func roleByID(tx *engine.Call, id string) (name string, r *role, err error) {
 	hash, err := tx.Hash(id)
 	if err != nil {
 		return "", nil, err
@@ -97,9 +98,7 @@ func roleByID(tx engine.Tx, id string) (name string, r *role, err error) {
 	if !known {
 		name = auth.NoName
 	}
-	r = &role{}
-	found, err := engine.GetJSON(tx, roles.At(name), r)
-	if err != nil || !found || subtle.ConstantTimeCompare([]byte(r.RoleID), []byte(id)) == 0 {
+	if r, err = cached.Get[role](tx, roles.At(name)); err != nil || r == nil || subtle.ConstantTimeCompare([]byte(r.RoleID), []byte(id)) == 0 {
 		return "", nil, err
 	}
 	return name, r, nil

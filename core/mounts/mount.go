@@ -45,7 +45,8 @@ type Table struct {
 	rows     *storev1.MountTable
 	ByPath   []*Mount // longest path first
 	ByID     map[string]*Mount
-	renamed  []*Mount // those of ByPath whose usage id is not their path
+	atPath   map[string]*Mount // those of ByPath, without the final slash
+	renamed  []*Mount          // those of ByPath whose usage id is not their path
 }
 
 // Revision is the same for two tables only if they have the same mounts.
@@ -101,7 +102,7 @@ func (t *Tx) Table() (*Table, error) {
 }
 
 func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTable) (*Table, error) {
-	table := &Table{revision: revision, rows: rows, ByID: map[string]*Mount{}}
+	table := &Table{revision: revision, rows: rows, ByID: map[string]*Mount{}, atPath: map[string]*Mount{}}
 	alike := d.routesInUse()
 	for _, row := range d.withIdentity(table) {
 		m := &Mount{Row: row, Mount: engine.Mount{ID: row.Id, Path: row.Path, Accessor: row.Accessor, Type: row.Type, Options: row.Options,
@@ -121,7 +122,7 @@ func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTabl
 		}
 		table.ByID[row.Id] = m
 		if !row.Ending {
-			table.ByPath = append(table.ByPath, m)
+			table.ByPath, table.atPath[strings.TrimSuffix(row.Path, "/")] = append(table.ByPath, m), m
 			if usageID(row) != row.Path {
 				table.renamed = append(table.renamed, m)
 			}
@@ -204,12 +205,16 @@ func (m *Table) IDs() []string { return slices.Sorted(maps.Keys(m.ByID)) }
 
 // Find returns the mount that contains path, and the rest of the path inside it.
 func (m *Table) Find(path string) (*Mount, string) {
-	for _, e := range m.ByPath {
-		if rest, ok := strings.CutPrefix(path, e.Path); ok {
-			return e, rest
+	if len(m.ByPath) == 0 {
+		return nil, ""
+	}
+	// Try each prefix that ends before a slash, longest first. The slash at the end of a mount's path is optional.
+	for end := min(len(path), len(m.ByPath[0].Path)); end > 0; end-- {
+		if end < len(path) && path[end] != '/' {
+			continue
 		}
-		if path+"/" == e.Path { // the slash at the end of a mount's path is optional
-			return e, ""
+		if e := m.atPath[path[:end]]; e != nil {
+			return e, path[min(end+1, len(path)):]
 		}
 	}
 	return nil, ""

@@ -73,8 +73,9 @@ func (t *Tx) acl(names []string, of templateData) (*policy.ACL, error) {
 		// for its revision, and the next request with a newer view replaces it.
 		t.Lists.Store(table)
 	}
-	names = slices.Clone(names)
-	slices.Sort(names)
+	if !slices.IsSorted(names) {
+		names = slices.Sorted(slices.Values(names))
+	}
 	key := Joined(names)
 	list, ok := table.lists.Find(key)
 	if !ok {

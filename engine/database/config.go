@@ -93,9 +93,11 @@ func (b *Backend) pluginOf(c *engine.Call, name string) (Plugin, error) {
 
 // existingConfig reads the config of a request that needs it.
 func existingConfig(c *engine.Call, name string) (*config, error) {
-	_, found, err := configs.Need(c, name, "no config of that name: write config/NAME first")
+	_, found, err := configs.Need(c, name, noConfig)
 	return found, err
 }
+
+const noConfig = "no config of that name: write config/NAME first"
 
 type configName struct {
 	Name string `path:"name" doc:"name of the config"`

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/nametemplate"
+	"github.com/conclave-secrets/conclave/internal/access/cached"
 )
 
 // createdUser is stored with a user's lease, to renew and revoke it. It includes the statements, so that the role can be changed
@@ -52,19 +53,9 @@ type testedUser struct {
 
 // intendUser generates the user's name and password, and creates the user after a lease with that name has been committed.
 func (b *Backend) intendUser(c *engine.Call, q *roleName, test bool) (*credentials, error) {
-	r, err := b.roles().Get(c, q.Name)
+	r, by, err := b.sharedRole(c, q.Name)
 	if err != nil {
 		return nil, err
-	}
-	if r == nil {
-		return nil, &engine.InvalidError{Why: "there is no role of that name"}
-	}
-	by, err := existingConfig(c, r.Config)
-	if err != nil {
-		return nil, err
-	}
-	if !by.allows(q.Name) {
-		return nil, &engine.InvalidError{Why: "the role is not among the allowed_roles of its config"}
 	}
 	p, err := b.plugin(by.Plugin)
 	if err != nil {
@@ -100,6 +91,26 @@ func (b *Backend) intendUser(c *engine.Call, q *roleName, test bool) (*credentia
 			})
 		}})
 	return &credentials{account.Name, string(account.Password.Expose())}, nil
+}
+
+// sharedRole returns a role and the config that it may use. Requests share both, so they must not be changed.
+func (b *Backend) sharedRole(c *engine.Call, name string) (*role, *config, error) {
+	roles := b.roles()
+	if err := engine.CheckName(roles.What, name); err != nil {
+		return nil, nil, err
+	}
+	r, err := cached.Get[role](c, roles.At(name))
+	if err != nil || r == nil {
+		return nil, nil, cmp.Or[error](err, &engine.InvalidError{Why: "there is no role of that name"})
+	}
+	by, err := cached.Get[config](c, configs.At(r.Config))
+	switch {
+	case err != nil || by == nil:
+		return nil, nil, cmp.Or[error](err, &engine.InvalidError{Why: noConfig})
+	case !by.allows(name):
+		return nil, nil, &engine.InvalidError{Why: "the role is not among the allowed_roles of its config"}
+	}
+	return r, by, nil
 }
 
 // perConnection is how many requests a node processes concurrently for each database connection. A request needs the connection

@@ -6,12 +6,15 @@ import (
 	"bufio"
 	"bytes"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"runtime"
+	"runtime/debug"
 	runtimemetrics "runtime/metrics"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
@@ -52,6 +55,23 @@ func Limits() metrics.Samples {
 	}
 	return all
 }
+
+// Memory returns how many bytes this process may use: the machine's memory, its cgroup's limit or GOMEMLIMIT, whichever is the
+// lowest at the first call. It returns 0 if none is known.
+func Memory() int64 { return memory() }
+
+var memory = sync.OnceValue(func() int64 {
+	least := debug.SetMemoryLimit(-1) // a negative argument only reads the limit
+	for _, s := range memoryLimits(os.DirFS("/proc"), os.DirFS("/sys/fs/cgroup")) {
+		if s.Name == metrics.MemoryLimit.Name {
+			least = min(least, int64(s.Value))
+		}
+	}
+	if least == math.MaxInt64 {
+		return 0
+	}
+	return least
+})
 
 // memoryLimits returns the machine's memory limits, or the lowest limits of the process's cgroup and its ancestors (cgroups(7),
 // version 2).

@@ -52,7 +52,11 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	}
 	sealed := make([]*raft.Log, len(logs))
 	for i, l := range logs {
-		sealed[i] = sealEntry(l)
+		format := byte(entryFormat)
+		if len(l.Data) >= largeEntry && s.fastSums != nil && s.fastSums() {
+			format = largeFormat
+		}
+		sealed[i] = sealEntry(l, format)
 	}
 	op := fmt.Sprintf("storing raft log entries %d to %d", logs[0].Index, logs[len(logs)-1].Index)
 	return s.write(op, func() error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/hashicorp/raft"
 )
 
@@ -16,20 +17,21 @@ import (
 //	| term   | crc32c   | sum         | format |     integers are big-endian
 //	+--------+----------+-------------+--------+
 //
-//	crc32c covers format, index, term
+//	crc32c covers the byte 1, index, term
 //	sum    is SHA-256, cut to 16 bytes, over
 //	       "conclave raft entry" format index term type
 //	       appended-at (seconds, nanoseconds) len(extensions) len(data) extensions data
 //
-// The checksum is SHA-256 so that no corruption goes undetected by chance in a decade of reads on thousands of disks, and because
-// CPUs compute it in hardware: BenchmarkSealEntry compares it with the fsync that follows. xxhash64 would be faster on large
-// entries but has half the bits. It is not a MAC: anyone who can write to the disk can write a valid trailer (values are
-// encrypted at a higher layer).
+// In format 2, which is for large entries, the XXH64 and the CRC-32C of data stand for data. Together they have 96 bits, so that
+// no corruption goes undetected by chance in a decade of reads on thousands of disks. The sum is not a MAC: anyone who can write
+// to the disk can write a valid trailer (values are encrypted at a higher layer).
 //
 // The trailer is in Extensions, not in Data, so that a large Data is never copied. The term has its own checksum so that a
 // corrupt entry can still reveal its term, which a replacement fetched from a peer must match.
 const (
 	entryFormat   = 1
+	largeFormat   = 2
+	largeEntry    = 1 << 10 // bytes of data from which largeFormat is worthwhile
 	sumSize       = 16
 	trailerSize   = 8 + 4 + sumSize + 1
 	entryDomain   = "conclave raft entry"
@@ -40,15 +42,15 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // sealEntry returns a copy of e whose Extensions end in a trailer. Data is
 // shared with e; e is not changed.
-func sealEntry(e *raft.Log) *raft.Log {
+func sealEntry(e *raft.Log, format byte) *raft.Log {
 	sealed := *e
 	ext := make([]byte, 0, len(e.Extensions)+trailerSize)
 	ext = append(ext, e.Extensions...)
 	ext = binary.BigEndian.AppendUint64(ext, e.Term)
 	ext = binary.BigEndian.AppendUint32(ext, termCheck(e.Index, e.Term))
-	sum := entrySum(e, e.Extensions)
+	sum := entrySum(e, e.Extensions, format)
 	ext = append(ext, sum[:]...)
-	sealed.Extensions = append(ext, entryFormat)
+	sealed.Extensions = append(ext, format)
 	return &sealed
 }
 
@@ -61,7 +63,8 @@ func openEntry(index uint64, e *raft.Log) *RotError {
 	trailer := e.Extensions[cut:]
 	rot := &RotError{Index: index}
 	rot.term, rot.termKnown = checkedTerm(index, trailer)
-	if format := trailer[trailerSize-1]; format != entryFormat {
+	format := trailer[trailerSize-1]
+	if format != entryFormat && format != largeFormat {
 		rot.Reason = fmt.Sprintf("unknown entry format %d", format)
 		return rot
 	}
@@ -69,7 +72,7 @@ func openEntry(index uint64, e *raft.Log) *RotError {
 		rot.Reason = fmt.Sprintf("it claims to be entry %d", e.Index)
 		return rot
 	}
-	sum := entrySum(e, e.Extensions[:cut])
+	sum := entrySum(e, e.Extensions[:cut], format)
 	if sum != [sumSize]byte(trailer[12:12+sumSize]) || !rot.termKnown || rot.term != e.Term {
 		rot.Reason = "checksum mismatch"
 		return rot
@@ -98,10 +101,10 @@ func termCheck(index, term uint64) uint32 {
 
 // entrySum hashes e with extensions in place of e.Extensions. AppendedAt is not part of the Raft protocol, but is included so
 // that every stored byte is covered.
-func entrySum(e *raft.Log, extensions []byte) [sumSize]byte {
+func entrySum(e *raft.Log, extensions []byte, format byte) [sumSize]byte {
 	b := make([]byte, 0, entryPreamble)
 	b = append(b, entryDomain...)
-	b = append(b, entryFormat)
+	b = append(b, format)
 	b = binary.BigEndian.AppendUint64(b, e.Index)
 	b = binary.BigEndian.AppendUint64(b, e.Term)
 	b = append(b, byte(e.Type))
@@ -112,6 +115,10 @@ func entrySum(e *raft.Log, extensions []byte) [sumSize]byte {
 	h := sha256.New()
 	h.Write(b) // a hash.Hash never returns an error
 	h.Write(extensions)
-	h.Write(e.Data)
+	if format == largeFormat {
+		h.Write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b[:0], xxhash.Sum64(e.Data)), crc32.Checksum(e.Data, castagnoli)))
+	} else {
+		h.Write(e.Data)
+	}
 	return [sumSize]byte(h.Sum(b[:0]))
 }

@@ -24,7 +24,7 @@ func entry(index, term uint64) *raft.Log {
 func TestSealOpen(t *testing.T) {
 	for _, e := range []*raft.Log{entry(5, 2), {Index: 1}, {Index: 9, Term: 1 << 63, Type: raft.LogNoop, Data: []byte{}}} {
 		before := cloneEntry(*e)
-		sealed := sealEntry(e)
+		sealed := sealEntry(e, entryFormat)
 		if !reflect.DeepEqual(*e, before) {
 			t.Fatalf("sealing changed its input: %+v", e)
 		}
@@ -52,13 +52,13 @@ func TestEveryChangeIsFound(t *testing.T) {
 		"no trailer": func(e *raft.Log) { e.Extensions = nil },
 	}
 	for name, change := range changes {
-		e := sealEntry(entry(5, 2))
+		e := sealEntry(entry(5, 2), entryFormat)
 		change(e)
 		if rot := openEntry(5, e); rot == nil || !errors.Is(rot, ErrRotten) {
 			t.Errorf("%s: got %v", name, rot)
 		}
 	}
-	sealed := sealEntry(entry(5, 2))
+	sealed := sealEntry(entry(5, 2), entryFormat)
 	for _, field := range []func(*raft.Log) []byte{
 		func(e *raft.Log) []byte { return e.Data },
 		func(e *raft.Log) []byte { return e.Extensions },
@@ -77,20 +77,20 @@ func TestEveryChangeIsFound(t *testing.T) {
 			}
 		}
 	}
-	if rot := openEntry(6, sealEntry(entry(5, 2))); rot == nil || rot.termKnown {
+	if rot := openEntry(6, sealEntry(entry(5, 2), entryFormat)); rot == nil || rot.termKnown {
 		t.Errorf("an entry under another's index: %v", rot)
 	}
 }
 
 // No bytes make openEntry panic, and what it accepts is exactly what sealEntry makes.
 func FuzzOpenEntry(f *testing.F) {
-	s := sealEntry(entry(5, 2))
+	s := sealEntry(entry(5, 2), entryFormat)
 	f.Add(uint64(5), s.Index, s.Term, byte(s.Type), s.Data, s.Extensions, s.AppendedAt.UnixNano(), false)
 	f.Add(uint64(0), uint64(0), uint64(0), byte(0), []byte{}, []byte{entryFormat}, int64(0), true)
 	f.Fuzz(func(t *testing.T, at, index, term uint64, typ byte, data, ext []byte, nanos int64, seal bool) {
 		e := &raft.Log{Index: index, Term: term, Type: raft.LogType(typ), Data: data, Extensions: ext, AppendedAt: time.Unix(0, nanos)}
 		if seal {
-			e = sealEntry(e)
+			e = sealEntry(e, entryFormat)
 		}
 		stored := cloneEntry(*e)
 		opened := cloneEntry(*e)
@@ -100,7 +100,7 @@ func FuzzOpenEntry(f *testing.F) {
 			}
 			return
 		}
-		again := sealEntry(&opened)
+		again := sealEntry(&opened, entryFormat)
 		if at != index || !bytes.Equal(again.Extensions, stored.Extensions) || !bytes.Equal(again.Data, stored.Data) {
 			t.Fatal("accepted an entry that sealing does not produce")
 		}
@@ -139,7 +139,7 @@ func BenchmarkSealEntry(b *testing.B) {
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
 			for b.Loop() {
-				sealEntry(e)
+				sealEntry(e, entryFormat)
 			}
 		})
 	}

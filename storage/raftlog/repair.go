@@ -43,7 +43,7 @@ func (s *Store) repairEntry(rot *RotError, log *raft.Log) error {
 		return err // it was repaired concurrently, or Raft removed it
 	}
 	op := fmt.Sprintf("rewriting corrupt raft log entry %d", rot.Index)
-	if err := s.writeHeld(op, func() error { return s.inner.StoreLog(sealEntry(fresh)) }); err != nil {
+	if err := s.writeHeld(op, func() error { return s.inner.StoreLog(sealEntry(fresh, entryFormat)) }); err != nil {
 		return err
 	}
 	if err := s.read(rot.Index, log); err != nil {

@@ -52,6 +52,9 @@ type Options struct {
 	// Journal reports whether small appends may go to a journal from now on (journal.go). After a crash, an earlier release rejects
 	// such a log. It must not call the Store. Nil: each append goes to bbolt. Only [Open] uses it.
 	Journal func() bool
+	// FastSums reports whether large entries may get a cheaper checksum (entry.go), which releases before 0.4.0 take for corruption.
+	// It must not call the Store. Nil: never.
+	FastSums func() bool
 
 	// Logger receives messages for the operator. Default slog.Default().
 	Logger *slog.Logger
@@ -70,6 +73,7 @@ type Store struct {
 	snapshot  func() (uint64, error) // Options.LastSnapshot or nil
 	logger    *slog.Logger
 	freeSpace func() bool // Options.MakeRoom or nil
+	fastSums  func() bool // Options.FastSums or nil
 	repair    atomic.Pointer[func(uint64) (*raft.Log, error)]
 
 	// turn is the write lock. It is a channel, not a mutex, so that waiters can leave when the Store fails, and Close can give up on
@@ -137,6 +141,7 @@ func New(o Options) (*Store, error) {
 		snapshot:  o.LastSnapshot,
 		logger:    o.Logger,
 		freeSpace: o.MakeRoom,
+		fastSums:  o.FastSums,
 		turn:      make(chan struct{}, 1),
 		failed:    make(chan struct{}),
 	}

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/memo"
 )
 
 // A Template is a template that was parsed.
@@ -64,6 +65,28 @@ func Parse(text string, maxBytes int) (*Template, error) { return ParseFor("", t
 // ParseFor is like Parse. If kind is not empty, the template may have conditions of the form {{if eq .Type "KIND"}}, and .PolicyName
 // for .RoleName, as those for AWS do.
 func ParseFor(kind, text string, maxBytes int) (*Template, error) {
+	key := source{kind, text, maxBytes}
+	if t, ok := parsed.Find(key); ok {
+		return t, nil
+	}
+	t, err := compile(kind, text, maxBytes)
+	if err == nil {
+		parsed.Keep(key, t, maxParsed)
+	}
+	return t, err
+}
+
+// parsed caches templates, because parsing and checking one takes several times as long as generating a name.
+var parsed memo.Map[source, *Template]
+
+const maxParsed = 256
+
+type source struct {
+	kind, text string
+	maxBytes   int
+}
+
+func compile(kind, text string, maxBytes int) (*Template, error) {
 	if len(text) > maxTemplateBytes {
 		return nil, fmt.Errorf("it has more than %d bytes", maxTemplateBytes)
 	}

@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/conclave-secrets/conclave/server/host"
 )
 
 // Go's garbage collector runs when the heap has doubled. That suits neither an idle node nor a busy one.
@@ -38,6 +40,13 @@ func (c *collector) next(allocated, live uint64) (changed bool) {
 		c.percent = percent
 	}
 	return changed
+}
+
+// limitMemory has the collector give up its headroom before the kernel would kill the process. It leaves an operator's GOMEMLIMIT alone.
+func limitMemory() {
+	if most := host.Memory(); most > 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(most / 10 * 8) // the rest is for the program's code and the mapped Raft log
+	}
 }
 
 // paceCollector adapts the GC percentage to the load until ctx is done. It leaves an operator's GOGC alone.

@@ -29,6 +29,7 @@ func runServer(cfg server.Config, load func() (server.Config, error), log io.Wri
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	limitMemory()
 	go paceCollector(ctx)
 	cfg.Catalog = catalogue.Builtin(catalogue.Limits{MaxValueBytes: cfg.Limits.MaxValueBytes, MaxPathBytes: cfg.Limits.MaxPathBytes})
 	cfg.Page = views.Site()

@@ -145,6 +145,8 @@ var Settings = slices.Concat([]Setting{
 		"the address with the most loses a connection (default 268435456)", set: number(func(c *server.Config) *int { return &c.Limits.MaxGRPCBytes })},
 	{Key: "limits.max_failures", Value: "N", Usage: "failed logins and other unauthenticated requests allowed per second from one address, " +
 		"with bursts of 50 times as many (default 100)", set: number(func(c *server.Config) *int { return &c.Limits.MaxFailures })},
+	{Key: "limits.cache_bytes", Value: "N", Usage: "maximum size of the cache of stored data (default: a sixteenth of the memory " +
+		"of the machine or container, from 24 MiB to 1 GiB)", set: number(func(c *server.Config) *int { return &c.Limits.CacheBytes })},
 	{Key: "limits.local_reads", Value: "DURATION", Usage: "how long a node without a leader serves reads with local or bounded consistency (default 10m)",
 		set: durationSetting(func(c *server.Config) *time.Duration { return &c.Limits.LocalReads })},
 	{Key: "raft.heartbeat", Value: "DURATION", Usage: "how long followers wait for the leader's heartbeat before they start an election (default 400ms)",
