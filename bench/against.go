@@ -12,8 +12,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
-// turnLength is the number of requests in one cluster's turn.
-const turnLength = 5000
+// turnLength is the number of requests in one cluster's turn, and turnBytes limits a turn of large values.
+const turnLength, turnBytes = 5000, 40_000_000
 
 // against compares the cost of a request in two binaries. Both clusters run throughout and alternate in ABBA order, so background
 // load affects both alike. It measures the CPU time of the three nodes, which is less sensitive to background load than
@@ -34,35 +34,39 @@ func against(ctx context.Context, s settings, r *report) (err error) {
 		}
 	}
 	if s.wants("put") {
-		err = takeTurns(ctx, s, clusters, r, "put", put)
+		err = takeTurns(ctx, s, clusters, r, "put", turnLength, put)
 	}
 	if s.wants("get") && err == nil {
-		err = takeTurns(ctx, s, clusters, r, "get", get)
+		err = takeTurns(ctx, s, clusters, r, "get", turnLength, get)
+	}
+	if s.wants("values") && err == nil {
+		large := &point{secrets: 100, name: path, size: s.value}
+		err = takeTurns(ctx, s, clusters, r, fmt.Sprintf("put of %d bytes", s.value), min(turnLength, turnBytes/s.value+1), large.put)
 	}
 	return err
 }
 
 // takeTurns alternates one kind of request between the clusters.
-func takeTurns(ctx context.Context, s settings, clusters [2]*testprocess.Cluster, r *report, what string, do func(context.Context,
-	*client.Client, int) error) error {
+func takeTurns(ctx context.Context, s settings, clusters [2]*testprocess.Cluster, r *report, what string, length int,
+	do func(context.Context, *client.Client, int) error) error {
 	var cost [2][]float64 // microseconds per request, by turn
 	var ratios []float64
 	for turn := range 2 * s.turns {
 		which, pair := (turn+1)/2%2, turn/2 // 0 1 1 0 0 1 …
 		took, err := processorTime(clusters[which], func() error {
-			return each(ctx, clusters[which], 256, turnLength, func(ctx context.Context, c *client.Client, n int) error {
-				return do(ctx, c, (pair*turnLength+n)%keys)
+			return each(ctx, clusters[which], min(256, length/4+1), length, func(ctx context.Context, c *client.Client, n int) error {
+				return do(ctx, c, (pair*length+n)%keys)
 			})
 		})
 		if err != nil {
 			return fmt.Errorf("%s: %w", what, err)
 		}
-		cost[which] = append(cost[which], float64(took.Microseconds())/turnLength)
+		cost[which] = append(cost[which], float64(took.Microseconds())/float64(length))
 		if turn%2 == 1 {
 			ratios = append(ratios, 100*cost[0][pair]/cost[1][pair])
 		}
 	}
-	turns := fmt.Sprintf("turns of %d", turnLength)
+	turns := fmt.Sprintf("turns of %d", length)
 	r.addMedian(what+", processor time of the nodes", cost[0], "µs", turns)
 	r.addMedian("the same, "+filepath.Base(s.against), cost[1], "µs", turns)
 	r.addMedian("here, of that", ratios, "%", turns).atMost(105)

@@ -144,8 +144,10 @@ func (p *point) put(ctx context.Context, c *client.Client, n int) error {
 // run loads the point with one kind of request. Each load continues with other secrets than the last.
 func (p *point) run(ctx context.Context, s settings, do func(*point, context.Context, *client.Client, int) error) (outcome, error) {
 	first := rand.IntN(p.secrets)
-	out, err := load{clients: p.clients, length: s.length, token: p.token, do: func(ctx context.Context, c *client.Client, w, n int) error {
-		return do(p, ctx, c, first+spread(w, n)*977) // a prime stride, so that consecutive requests are not adjacent on disk
+	out, err := load{clients: p.clients, length: s.length, token: p.token, do: func(_ context.Context, c *client.Client, w, n int) error {
+		// The last requests are not cancelled, or their work would continue into the next turn. The stride is a prime, so that
+		// consecutive requests are not adjacent on disk.
+		return do(p, ctx, c, first+spread(w, n)*977)
 	}}.run(ctx, p.cluster)
 	return out, cmp.Or(err, out.first)
 }

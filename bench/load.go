@@ -62,7 +62,7 @@ func (o outcome) detail() string {
 
 func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// closedLoop runs clients until length has passed or ctx is done. Requests cut off at the end are not counted.
+// closedLoop runs clients until length has passed or ctx is done. Requests that fail because of that are not counted.
 func closedLoop(ctx context.Context, clients int, length time.Duration, do func(ctx context.Context, worker, n int) error) outcome {
 	return loop(ctx, clients, 0, length, do)
 }
@@ -89,7 +89,7 @@ func loop(ctx context.Context, clients, rate int, length time.Duration, do func(
 					}
 				}
 				err := do(ctx, w, n)
-				if ctx.Err() != nil {
+				if err != nil && ctx.Err() != nil {
 					return
 				}
 				if err != nil {

@@ -125,7 +125,7 @@ func parse() settings {
 	flag.IntVar(&s.identities, "identities", 10_000, "reading applications, for the part insight; at most half the number of secrets")
 	flag.IntVar(&s.pods, "pods", 1000, "pods that log in, for the part pods")
 	flag.IntVar(&s.stateMB, "state", 2000, "megabytes of secrets that a new node copies, for the part join")
-	flag.IntVar(&s.value, "value", 100_000, "bytes of each of these secrets")
+	flag.IntVar(&s.value, "value", 100_000, "bytes of each of these secrets, and with -against of the part values")
 	flag.IntVar(&s.lineMB, "line", 20, "link speed in megabytes per second, for the part join")
 	flag.StringVar(&s.out, "out", "", "directory for the results as JSON and text; empty: print only")
 	flag.StringVar(&s.binary, "binary", "", "conclave binary to measure; empty: build this source")
@@ -254,7 +254,7 @@ func compareWithPeer(ctx context.Context, s settings, r *report) error {
 }
 
 func compareWithBinary(ctx context.Context, s settings, r *report) (err error) {
-	if s.wants("put") || s.wants("get") {
+	if s.wants("put") || s.wants("get") || s.wants("values") {
 		err = against(ctx, s, r)
 	}
 	if s.wants("http") && err == nil {

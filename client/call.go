@@ -215,7 +215,9 @@ func (k *call) send(ctx context.Context, n *node, try attempt) *Error {
 		defer cancel()
 	}
 	cfg := &k.client.config
-	err = try(cfg.withReason(attemptCtx), callIdentity{conn, k.token})
+	if err = n.awaitHandshake(attemptCtx, conn, cfg.DialTimeout); err == nil {
+		err = try(cfg.withReason(attemptCtx), callIdentity{conn, k.token})
+	}
 	if err == nil {
 		return nil
 	}
@@ -340,7 +342,12 @@ func (k *call) worthWaiting(begun time.Time) bool {
 	if !k.hopeful || older(k.last) {
 		return false // every node is sealed, faulty, too old or the wrong one: an operator must act
 	}
-	return k.client.config.Clock.Now().Sub(begun) < k.client.config.RetryFor
+	cfg := &k.client.config
+	limit := cfg.RetryFor
+	if k.last.Reason == ReasonOverloaded && limit >= DefaultRetryFor { // the cluster works, and a burst takes time to drain
+		limit = max(limit, cfg.Timeout)
+	}
+	return cfg.Clock.Now().Sub(begun) < limit
 }
 
 // pause returns the backoff before the next round: half fixed, half random.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -434,4 +435,54 @@ func TestNodesNoticeTheDeadlineFirst(t *testing.T) {
 	if _, gets := s.nodes[0].counts(); !errors.Is(err, context.DeadlineExceeded) || client.AsError(err).Reason != client.ReasonEnded || gets != 1 {
 		t.Errorf("after %d attempts: %v", gets, err)
 	}
+}
+
+// At the defaults, a call outlasts an overload that is longer than RetryFor, but not a missing leader.
+func TestOverloadIsRetriedUntilTheTimeout(t *testing.T) {
+	s := newScene(t, nil, repeated(overloaded(5*time.Second), 5))
+	if err := get(s); err != nil || len(s.clock.waits) != 5 {
+		t.Errorf("%v, after %v", err, s.clock.waits)
+	}
+	s = newScene(t, nil, repeated(noLeader, 15))
+	if err := get(s); !errors.Is(err, client.ErrNoLeader) {
+		t.Errorf("%v, after %v", err, s.clock.waits)
+	}
+}
+
+// A handshake that takes longer than DialTimeout fails its call, but goes on, so that a later call needs no second one.
+func TestSlowHandshakeIsNotAbandoned(t *testing.T) {
+	var dials atomic.Int32
+	proceed := make(chan struct{})
+	s := newScene(t, func(c *client.Config) {
+		c.RetryFor, c.DialTimeout = -1, 500*time.Millisecond
+		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			dials.Add(1)
+			conn, err := new(net.Dialer).DialContext(context.WithoutCancel(ctx), "tcp", address)
+			return heldConn{conn, proceed}, err
+		}
+	}, nil)
+	if err := get(s); !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "no connection to") {
+		t.Errorf("during the handshake: %v", err)
+	}
+	close(proceed)
+	err := get(s)
+	for range 10 { // on a busy machine, even the rest of the handshake may be slow
+		if err != nil {
+			err = get(s)
+		}
+	}
+	if err != nil || dials.Load() != 1 {
+		t.Errorf("%v, with %d connections", err, dials.Load())
+	}
+}
+
+// heldConn reads nothing until proceed is closed.
+type heldConn struct {
+	net.Conn
+	proceed chan struct{}
+}
+
+func (c heldConn) Read(p []byte) (int, error) {
+	<-c.proceed
+	return c.Conn.Read(p)
 }

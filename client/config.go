@@ -76,10 +76,11 @@ type Config struct {
 	// AttemptTimeout limits one attempt at one node, so that the call moves on from a node that accepts it and never responds. Zero:
 	// 5 s.
 	AttemptTimeout time.Duration
-	// DialTimeout limits the time to establish one connection. Zero: 2 s.
+	// DialTimeout limits how long a call waits for one connection before it tries the next node. Zero: 2 s.
 	DialTimeout time.Duration
 	// RetryFor limits how long a call is retried while no node serves it and nothing was done. It does not apply to a write of
-	// unknown outcome, which is retried until the context is done. Zero: 10 s. Negative: one round.
+	// unknown outcome, which is retried until the context is done. A call that an overloaded node has asked to retry continues until
+	// Timeout, unless RetryFor is below its default. Zero: 10 s. Negative: one round.
 	RetryFor time.Duration
 
 	// Clock, Entropy, Jitter and Dial are seams for tests. Nil means the

@@ -14,10 +14,12 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/stats"
+	"google.golang.org/grpc/status"
 )
 
 // maxMessageBytes limits a response. It is far above the default limit of a value (1 MiB), and exists only to stop a runaway
@@ -47,12 +49,12 @@ func newNode(address string, cfg Config, tlsConfig *tls.Config) *node {
 	n := &node{address: address, now: cfg.Clock.Now}
 	params := grpc.ConnectParams{
 		Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 2 * time.Second},
-		MinConnectTimeout: cfg.DialTimeout,
+		MinConnectTimeout: max(cfg.DialTimeout, handshakeTimeout),
 	}
 	n.options = []grpc.DialOption{
 		grpc.WithTransportCredentials(&notedHandshake{credentials.NewTLS(tlsConfig), n}),
 		grpc.WithPerRPCCredentials(memberCheck{n, cfg.Clock.Now}),
-		grpc.WithContextDialer(n.dialNoted(cfg.Dial)),
+		grpc.WithContextDialer(n.dialNoted(cfg.Dial, cfg.DialTimeout)),
 		grpc.WithConnectParams(params),
 		// Pings only while a call waits, and rarely enough for a server with
 		// gRPC's default enforcement.
@@ -106,9 +108,36 @@ func (n *node) close() error {
 	return errors.Join(errs...)
 }
 
-// dialNoted remembers why dialing failed.
-func (n *node) dialNoted(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
+// handshakeTimeout is how long a TLS handshake goes on after its call has moved to another node. In a burst a node may be seconds
+// behind with handshakes. If clients abandoned theirs and started over, it would spend its time on those that nobody waits for.
+const handshakeTimeout = 10 * time.Second
+
+// awaitHandshake waits while conn is connecting, and returns an error after timeout. The call itself reports any other failure.
+func (n *node) awaitHandshake(ctx context.Context, conn *grpc.ClientConn, timeout time.Duration) error {
+	state := conn.GetState()
+	if state == connectivity.Ready {
+		return nil
+	}
+	waiting, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for ; state == connectivity.Idle || state == connectivity.Connecting; state = conn.GetState() {
+		conn.Connect()
+		if !conn.WaitForStateChange(waiting, state) {
+			if ctx.Err() != nil {
+				return nil
+			}
+			n.noteFailure(context.DeadlineExceeded)
+			return status.Error(codes.Unavailable, "the connection is not ready")
+		}
+	}
+	return nil
+}
+
+// dialNoted limits the time of dialing, and remembers why it failed.
+func (n *node) dialNoted(dial func(context.Context, string) (net.Conn, error), timeout time.Duration) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
 		conn, err := dial(ctx, address)
 		n.noteFailure(err)
 		return conn, err

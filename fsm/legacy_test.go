@@ -80,3 +80,40 @@ metaRow Applied Term Time Level Version QueueHead QueueNext Sum`
 		t.Errorf("the rows have changed. Convert what is new in toLegacy, or released backup jobs fail; then update this test.\ngot  %s\nwant %s", got, want)
 	}
 }
+
+// A large version gets the cheaper checksum only at its level, reads the same in both formats, and is converted for earlier CLIs.
+func TestLargeVersions(t *testing.T) {
+	r := newRig(t)
+	value := bytes.Repeat([]byte("large"), largeValue)
+	r.do(Operation{Kind: OpSetFeatureLevel, Number: LevelFastSums - 1, Value: []byte("0.3.0")},
+		Operation{Kind: OpPutRecord, Key: Key(SealKey), Value: []byte("config")},
+		Operation{Kind: OpAppendVersion, Key: Key("s"), Number: 1, Value: value})
+	r.do(Operation{Kind: OpSetFeatureLevel, Number: LevelFastSums, Value: []byte("0.4.0")},
+		Operation{Kind: OpAppendVersion, Key: Key("s"), Number: 2, Value: value})
+	s, err := r.machine.LegacySnapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var legacy bytes.Buffer
+	if _, err := s.WriteTo(&legacy); errors.Join(err, s.Close()) != nil {
+		t.Fatal(err)
+	}
+	image, copied, converted := imageOf(t, r.machine), newRig(t), newRig(t)
+	if err := errors.Join(copied.machine.Restore(bytes.NewReader(image)), converted.machine.Restore(&legacy)); err != nil {
+		t.Fatal(err)
+	}
+	for from, formats := range map[*rig][]byte{r: {formatRow1, formatLarge}, copied: {formatRow1, formatLarge}, converted: {formatRow1, formatRow1}} {
+		v := from.view()
+		for i, format := range formats {
+			row, _, err := v.rows.from.Get(versionKey(Key("s"), uint64(i+1)))
+			version, err2 := v.Version(Key("s"), uint64(i+1))
+			if err := errors.Join(err, err2, from.machine.Verify(nil)); err != nil || row[0] != format || !bytes.Equal(version.Value, value) {
+				t.Errorf("version %d has format %d, want %d, and its value: %v", i+1, row[0], format, err)
+			}
+		}
+	}
+	image[bytes.LastIndex(image, value)+len(value)/2] ^= 1
+	if err := copied.machine.Restore(bytes.NewReader(image)); !errors.Is(err, errImage) {
+		t.Errorf("a flipped bit in a large version: %v", err)
+	}
+}

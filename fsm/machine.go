@@ -71,7 +71,7 @@ func (m *Machine) load() error {
 	defer m.mu.Unlock()
 	m.meta, m.nextExpiry, m.hashes = *meta, next, map[uint64]StateHash{}
 	m.trust = *trusted
-	m.cache = newRowCache(meta.Applied, max(cacheBytes, int(m.store.CacheBytes()/cacheShare)))
+	m.cache = newRowCache(meta.Applied, cacheBytes)
 	if meta.Sum == (sum{}) { // there are no rows
 		m.cache.filters.begin(0).finish(0)
 	}

@@ -37,10 +37,11 @@ type cachedRow struct {
 }
 
 const (
-	cacheShards = 32
-	// cacheBytes bounds the whole cache, keys and bookkeeping included, unless a cacheShare of the store's block cache is more. The
-	// share is small, because the garbage collector has to scan rows, but not blocks.
-	cacheBytes, cacheShare = 12 << 20, 8
+	// cacheShards is small enough for a shard to hold the largest mount table.
+	cacheShards = 8
+	// cacheBytes bounds the whole cache, keys and bookkeeping included. Unlike the store's block cache, it does not follow the node's
+	// memory, because the garbage collector scans each row: with 40 MiB of them it took a fifth of a busy node's CPU time.
+	cacheBytes = 12 << 20
 	// cacheOverhead is the memory of a cached row apart from its bytes.
 	cacheOverhead = 96
 	// cacheLargest is the largest row that is kept, except for a record.

@@ -13,12 +13,12 @@ import (
 )
 
 // Despite concurrent writes, evictions and reads, a view reads the same through the cache as from the store. The cache is so
-// small that it evicts constantly, and it is sometimes emptied.
+// small that it evicts constantly, and it is sometimes emptied. The key filter is rebuilt all the time.
 func TestRowCacheAgreesWithTheStore(t *testing.T) {
 	r := newRig(t)
 	r.machine.cache = newRowCache(r.index, cacheShards*700)
 	const keys = 40
-	done := make(chan struct{})
+	done, rebuild := make(chan struct{}), make(chan struct{}, 1)
 	var readers sync.WaitGroup
 	for n := range 3 {
 		readers.Go(func() {
@@ -37,21 +37,30 @@ func TestRowCacheAgreesWithTheStore(t *testing.T) {
 			}
 		})
 	}
+	readers.Go(func() {
+		for range rebuild {
+			if err := r.machine.Verify(nil); err != nil {
+				t.Error(err)
+			}
+		}
+	})
 	rng := rand.New(rand.NewPCG(2, 0))
 	for i := range testenv.Rounds(t, 2000) {
 		if i%10 == 0 {
-			if err := r.machine.forget(); err != nil {
-				t.Fatal(err)
-			}
+			r.machine.cache.clear()
+		}
+		if i%3 == 0 && len(rebuild) == 0 {
+			rebuild <- struct{}{}
 		}
 		k := fmt.Appendf(nil, "k%02d", rng.IntN(keys))
-		if rng.IntN(4) == 0 {
+		if rng.IntN(2) == 0 {
 			r.do(Operation{Kind: OpDeleteRecord, Key: k})
 			continue
 		}
 		r.do(Operation{Kind: OpPutRecord, Key: k, Value: bytes.Repeat([]byte{byte(rng.Uint32())}, rng.IntN(300))})
 	}
 	close(done)
+	close(rebuild)
 	readers.Wait()
 	if err := r.machine.Verify(nil); err != nil {
 		t.Error(err)

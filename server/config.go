@@ -127,8 +127,8 @@ type LimitsConfig struct {
 	MaxFailures int
 	// LocalReads is how long a node without contact to a leader serves reads from its local state. Zero: 10 minutes.
 	LocalReads time.Duration
-	// CacheBytes limits the cache of the state store's blocks; the cache of rows gets an eighth as much in addition. Both grow only
-	// as data is read. Zero: a sixteenth of the memory that the process may use, from 24 MiB to 1 GiB.
+	// CacheBytes limits the cache of the state store's blocks, which grows only as data is read. Zero: a sixteenth of the memory
+	// that the process may use, from 24 MiB to 1 GiB.
 	CacheBytes int
 }
 

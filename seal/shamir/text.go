@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -86,11 +87,13 @@ func (s IssuedShare) ExposeBinary() []byte {
 func (s IssuedShare) ExposeText() string {
 	raw := s.ExposeBinary()
 	defer redact.Wipe(raw)
-	value := letters.EncodeToString(raw[headerSize : headerSize+scalarSize])
+	value := letters.AppendEncode(make([]byte, 0, valueLetters), raw[headerSize:headerSize+scalarSize])
+	defer redact.Wipe(value)
 	var out strings.Builder
 	fmt.Fprintf(&out, "%s%x-%d-%d", textPrefix, s.Cluster[:], s.Generation, s.Share.Index)
-	for i := 0; i < len(value); i += lettersInGroup {
-		out.WriteString("-" + value[i:i+lettersInGroup])
+	for group := range slices.Chunk(value, lettersInGroup) {
+		out.WriteByte('-')
+		out.Write(group)
 	}
 	out.WriteString("-" + letters.EncodeToString(raw[headerSize+scalarSize:]))
 	return out.String()
@@ -160,7 +163,9 @@ func parseText(fields string) (IssuedShare, error) {
 	if !ok {
 		return IssuedShare{}, fmt.Errorf("%w: the index is not a number from 1 to %d", ErrGarbled, MaxShares)
 	}
-	payload := strings.ReplaceAll(part[3], "-", "")
+	buffer := []byte(part[3])
+	defer redact.Wipe(buffer)
+	payload := slices.DeleteFunc(buffer, func(b byte) bool { return b == '-' })
 	if n := len(payload); n != valueLetters+checkLetters {
 		return IssuedShare{}, fmt.Errorf("%w: it has %d letters instead of %d", ErrGarbled, n, valueLetters+checkLetters)
 	}
@@ -170,7 +175,8 @@ func parseText(fields string) (IssuedShare, error) {
 	raw = append(raw, cluster...)
 	raw = binary.BigEndian.AppendUint32(raw, uint32(generation))
 	raw = append(raw, byte(index))
-	for _, p := range []string{payload[:valueLetters], payload[valueLetters:]} {
+	// The decoder copies its input, and that copy cannot be wiped. So it gets one block at a time.
+	for _, p := range append(slices.Collect(slices.Chunk(payload[:valueLetters], checkLetters)), payload[valueLetters:]) {
 		if raw, err = appendLetters(raw, p); err != nil {
 			return IssuedShare{}, err
 		}
@@ -180,12 +186,12 @@ func parseText(fields string) (IssuedShare, error) {
 
 // appendLetters decodes base32 strictly: Go's decoder ignores bits that are left over at the end, and two texts must not decode
 // to the same share.
-func appendLetters(raw []byte, p string) ([]byte, error) {
-	out, err := letters.AppendDecode(raw, []byte(p))
+func appendLetters(raw, p []byte) ([]byte, error) {
+	out, err := letters.AppendDecode(raw, p)
 	if err != nil {
 		return raw, fmt.Errorf("%w: it contains invalid characters", ErrGarbled)
 	}
-	if letters.EncodeToString(out[len(raw):]) != p {
+	if letters.EncodeToString(out[len(raw):]) != string(p) {
 		return raw, fmt.Errorf("%w: its checksum is wrong", ErrGarbled)
 	}
 	return out, nil

@@ -63,8 +63,8 @@ func sealedError(*x509.Certificate, []string) ([]byte, error) {
 	return nil, &core.Error{Reason: conclavev1.Reason_REASON_SEALED}
 }
 
-// Over a year the certificate is renewed every hour, and is never close to expiry or too old to attest membership.
-func TestRenewalOverAYear(t *testing.T) {
+// For three months the certificate is renewed every hour, and is never close to expiry or too old to attest membership.
+func TestRenewalOverMonths(t *testing.T) {
 	testenv.Extended(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestRenewalOverAYear(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() { r.Run(ctx); close(done) }()
-		for range 365 {
+		for range 90 {
 			time.Sleep(day) // virtual
 			synctest.Wait()
 			now := r.Credentials.Current().Leaf

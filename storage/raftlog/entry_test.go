@@ -40,6 +40,34 @@ func TestSealOpen(t *testing.T) {
 // A change to any field, or any flipped bit of data, extensions or trailer, is detected, and the term is reported exactly when it
 // is still trustworthy.
 func TestEveryChangeIsFound(t *testing.T) {
+	for _, format := range []byte{entryFormat, largeFormat} {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { everyChangeIsFound(t, format) })
+	}
+}
+
+// Only large entries get the cheaper checksum, and only once no earlier release can open the log. It is read without that option.
+func TestFastSumsNeedTheOption(t *testing.T) {
+	inner, allowed := NewMemory(), false
+	s, err := New(Options{Inner: inner, FastSums: func() bool { return allowed }})
+	must(t, err)
+	plain, err := New(Options{Inner: inner})
+	must(t, err)
+	for i, c := range []struct {
+		allowed bool
+		size    int
+		format  byte
+	}{{false, largeEntry, entryFormat}, {true, largeEntry - 1, entryFormat}, {true, largeEntry, largeFormat}} {
+		e := entry(uint64(i+1), 1)
+		allowed, e.Data = c.allowed, bytes.Repeat([]byte{7}, c.size)
+		var stored, read raft.Log
+		must(t, errors.Join(s.StoreLog(e), inner.GetLog(e.Index, &stored), plain.GetLog(e.Index, &read)))
+		if format := stored.Extensions[len(stored.Extensions)-1]; format != c.format || !bytes.Equal(read.Data, e.Data) {
+			t.Errorf("%+v: format %d, %d bytes read", c, format, len(read.Data))
+		}
+	}
+}
+
+func everyChangeIsFound(t *testing.T, format byte) {
 	changes := map[string]func(*raft.Log){
 		"index":       func(e *raft.Log) { e.Index++ },
 		"term":        func(e *raft.Log) { e.Term++ },
@@ -52,13 +80,13 @@ func TestEveryChangeIsFound(t *testing.T) {
 		"no trailer": func(e *raft.Log) { e.Extensions = nil },
 	}
 	for name, change := range changes {
-		e := sealEntry(entry(5, 2), entryFormat)
+		e := sealEntry(entry(5, 2), format)
 		change(e)
 		if rot := openEntry(5, e); rot == nil || !errors.Is(rot, ErrRotten) {
 			t.Errorf("%s: got %v", name, rot)
 		}
 	}
-	sealed := sealEntry(entry(5, 2), entryFormat)
+	sealed := sealEntry(entry(5, 2), format)
 	for _, field := range []func(*raft.Log) []byte{
 		func(e *raft.Log) []byte { return e.Data },
 		func(e *raft.Log) []byte { return e.Extensions },
@@ -77,7 +105,7 @@ func TestEveryChangeIsFound(t *testing.T) {
 			}
 		}
 	}
-	if rot := openEntry(6, sealEntry(entry(5, 2), entryFormat)); rot == nil || rot.termKnown {
+	if rot := openEntry(6, sealEntry(entry(5, 2), format)); rot == nil || rot.termKnown {
 		t.Errorf("an entry under another's index: %v", rot)
 	}
 }
@@ -100,7 +128,7 @@ func FuzzOpenEntry(f *testing.F) {
 			}
 			return
 		}
-		again := sealEntry(&opened, entryFormat)
+		again := sealEntry(&opened, stored.Extensions[len(stored.Extensions)-1])
 		if at != index || !bytes.Equal(again.Extensions, stored.Extensions) || !bytes.Equal(again.Data, stored.Data) {
 			t.Fatal("accepted an entry that sealing does not produce")
 		}

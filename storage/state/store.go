@@ -353,9 +353,6 @@ func (s *Store) TableBytes() (bytes int64, err error) {
 	return bytes, errors.Join(err, s.release(g))
 }
 
-// CacheBytes returns the limit of the block cache.
-func (s *Store) CacheBytes() int64 { return s.opts.CacheBytes }
-
 // Forget empties the block cache and returns its memory to the OS. Later reads refill it.
 func (s *Store) Forget() error {
 	g, err := s.acquire()
