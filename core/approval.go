@@ -264,8 +264,12 @@ func (a *approvalState) holdWrapped(t *tx, p *plan, r *approvals.Request) (reply
 	if err != nil {
 		return reply{}, errDamagedHeld
 	}
+	from := len(t.Batch.Operations)
 	info, lease, err := t.Wrapped.Hold(body, r.Path, wait)
 	if err != nil {
+		return reply{}, err
+	}
+	if err := t.chargeStaged(storeWrapped, from, nil); err != nil {
 		return reply{}, err
 	}
 	r.ID, r.Lease, r.Wrapped = info.Accessor, lease, true

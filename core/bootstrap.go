@@ -128,7 +128,7 @@ func firstMounts() []*storev1.Mount {
 	return []*storev1.Mount{
 		{Id: "token", Path: "auth/token/", Type: "token", Description: "token based credentials"},
 		{Id: "sys", Path: mounts.SystemPath, Type: "system", Description: "system endpoints used for control, policy and debugging"},
-		{Id: "cubbyhole", Path: "cubbyhole/", Type: "cubbyhole", Description: "per-token private secret storage"},
+		{Id: cubbyholeID, Path: "cubbyhole/", Type: "cubbyhole", Description: "per-token private secret storage"},
 		{Id: "secret", Path: "secret/", Type: "kv", Description: "key/value secret storage", Options: map[string]string{"version": "2"}},
 	}
 }

@@ -34,6 +34,8 @@ type idempotency struct {
 	encode func(value any) ([]byte, error)
 	// decode restores the reply from the output of encode. p is the plan of the retry.
 	decode func(kept []byte, p *plan) (reply, error)
+	// reserved is the space for the record of the current attempt.
+	reserved reservation
 }
 
 // check rejects a key that is too long.
@@ -244,7 +246,13 @@ func (a *attempt) runIdempotent(t *tx, r *request, lease fsm.Key, look bool) err
 	if a.reply.streams() { // only reads return streams, and repeating one only costs another use of the token
 		return nil
 	}
-	return a.record.stage(t, &a.reply, r.writes)
+	err = a.record.stage(t, &a.reply, r.writes)
+	if errors.Is(err, storeIdempotency) { // a retry needs no space
+		if err := a.replayStored(t, r, plan); err != nil || a.replay {
+			return err
+		}
+	}
+	return err
 }
 
 // allowedOriginally handles a retried write that is denied because what it created now exists. It returns the plan for the create

@@ -242,7 +242,10 @@ func (r *idempotencyRecord) stage(t *tx, a *reply, writes bool) error {
 		t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: r.stale})
 	}
 	r.guard = t.Guard(fsm.Guard{Kind: fsm.GuardLease, Key: r.lease, Number: 1, State: fsm.LeaseActive})
-	return t.PutMessage(r.key, row, r.lease)
+	if err := t.PutMessage(r.key, row, r.lease); err != nil {
+		return err
+	}
+	return r.reserve(t, a, len(response))
 }
 
 // revokesLease reports whether the batch revokes the given lease directly.

@@ -54,6 +54,7 @@ type requestMetrics struct {
 	durations metrics.Histogram
 	commits   metrics.Histogram
 	logins    map[string]*byResult // by auth method type; the keys never change
+	overLimit [len(stores)]atomic.Uint64
 }
 
 func newRequestMetrics(catalog Catalog) *requestMetrics {
@@ -73,6 +74,9 @@ func (t *requestMetrics) observe(ctx context.Context, began time.Time, routed *p
 	if err != nil {
 		refusal = fault.Explain(err, false)
 		s.Word("conclave.reason", refusal.Reason.String())
+		if full, ok := refusal.Cause.(store); ok {
+			t.overLimit[full].Add(1)
+		}
 	}
 	end := resultOf(refusal)
 	t.requests[end].Add(1)
@@ -97,6 +101,9 @@ func (p *Pipeline) Numbers() metrics.Samples {
 	all := metrics.Samples{metrics.RequestDuration.Shows(&t.durations), metrics.CommitDuration.Shows(&t.commits)}
 	for i, word := range resultCount {
 		all = append(all, metrics.Requests.Is(float64(t.requests[i].Load()), word))
+	}
+	for i, s := range stores {
+		all = append(all, metrics.OverStorageLimit.Is(float64(t.overLimit[i].Load()), s.name))
 	}
 	for _, kind := range slices.Sorted(maps.Keys(t.logins)) {
 		n := t.logins[kind]

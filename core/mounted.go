@@ -105,7 +105,10 @@ func (t *mounted) PutOwned(p engine.Path, value []byte) error {
 	if t.Tokens.Who == nil || t.Tokens.Who.Lease == nil {
 		return &engine.InvalidError{Why: "this data is stored per token, and the request has no token that can own it"}
 	}
-	return t.Put(key, value, t.Tokens.Who.Lease)
+	if err := t.Put(key, value, t.Tokens.Who.Lease); err != nil || t.id != cubbyholeID { // other engines store a small note for each token
+		return err
+	}
+	return t.chargeStaged(storeCubbyhole, len(t.Batch.Operations)-1, nil)
 }
 
 func (t *mounted) Hash(value string) (string, error) {

@@ -46,6 +46,9 @@ type Pipeline struct {
 	metrics        *requestMetrics
 	others         *inquiry.Desk
 	handover       *handover.Node
+
+	storageLimits       StorageLimits
+	idempotencyAccounts *idempotencyAccounts
 }
 
 // Options configures a Pipeline. The fields after Writable are optional.
@@ -58,6 +61,8 @@ type Options struct {
 	Writable func() error
 	// MaxFailures is how many unauthenticated calls may fail per second and address. 0: 100.
 	MaxFailures int
+	// StorageLimits limits what one identity stores without a policy that allows it.
+	StorageLimits StorageLimits
 	// LocalReads is how long a node without contact to a leader may serve reads from its own state. 0: indefinitely.
 	LocalReads time.Duration
 	// Others sends queries to the other members. nil: there are none. NewPipeline registers the rekey topic with it.
@@ -81,6 +86,8 @@ func NewPipeline(o Options) *Pipeline {
 		metrics:        counts,
 		others:         o.Others,
 		handover:       &handover.Node{Desk: o.Others, Barrier: o.Gate.Barrier, Store: o.StoreRootKey},
+
+		storageLimits: o.StorageLimits, idempotencyAccounts: newIdempotencyAccounts(o.Clock),
 	}
 	if o.Others != nil {
 		if o.Others.Topics == nil {

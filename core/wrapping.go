@@ -78,8 +78,12 @@ func (t *tx) wrap(answer reply) (reply, error) {
 	} else if credential, ok := w.reply.Data.(engine.Accessible); ok {
 		row.WrappedAccessor = credential.CredentialAccessor()
 	}
+	from := len(t.Batch.Operations)
 	info, err := t.Wrapped.StageWrapped(row, w.ttl)
 	if err != nil {
+		return reply{}, err
+	}
+	if err := t.chargeStaged(storeWrapped, from, w.reply); err != nil {
 		return reply{}, err
 	}
 	out := &Reply{Wrap: info, MountType: w.reply.MountType}

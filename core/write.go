@@ -69,6 +69,7 @@ func (p *Pipeline) write(ctx context.Context, keys *keys, r *request, account *a
 	defer turn.release()
 	w := &writeOp{p: p, keys: keys, r: r, trail: account, lock: turn, slot: &queueSlot{queues: p.queues}, atLeast: atLeast}
 	defer w.slot.release()
+	defer p.idempotencyAccounts.release(r.idempotency)
 	for lost := 0; lost < maxAttempts; {
 		n, err := w.round(ctx)
 		if r.continued && ctx.Err() != nil && (errors.Is(err, fsm.ErrNotDone) || errors.Is(err, fsm.ErrUnknown) || errors.Is(err, ctx.Err())) {
@@ -133,6 +134,7 @@ func (a *attempt) end(c engine.Commit) (stepResult, error) {
 func (w *writeOp) attempt(ctx context.Context, atLeast uint64) (a attempt, err error) {
 	var recordLease fsm.Key
 	if w.r.idempotency != nil {
+		w.p.idempotencyAccounts.release(w.r.idempotency)
 		if recordLease, err = w.p.idempotencyLeases.current(ctx); err != nil {
 			return a, cmp.Or(w.p.writable(), err) // nodes with full disks cannot elect a leader, so report the full disk as the cause
 		}
@@ -275,6 +277,9 @@ func (w *writeOp) commit(ctx context.Context, a *attempt) (stepResult, error) {
 		return stepResult{}, err
 	}
 	result, err := w.p.ledger.Propose(ctx, a.batch)
+	if result.Code != fsm.Conflict && result.Code != fsm.Refused && !errors.Is(err, fsm.ErrNotDone) {
+		w.r.idempotency.keepReserved()
+	}
 	if err != nil {
 		if a.reply.intent != nil {
 			err = explainUncommitted(err)

@@ -27,6 +27,9 @@ func audit(t testing.TB, s *state.Store) {
 				want[string(recordByLeaseKey(r.Lease, id))] = true
 				owned(t, all, "record", id, r.Lease)
 			}
+			if r.Tally != nil {
+				counts[string(tallyKey(r.Tally))] += uint64(RecordSize(id, r.Value))
+			}
 		case tableHead:
 			h, _ := decodeHead([]byte(v))
 			for n := max(1, h.Oldest); n <= h.Current; n++ {

@@ -71,8 +71,8 @@ const (
 	GuardLeaseAbsent GuardKind = 6
 	// GuardBefore holds while cluster time has not reached Number. Key only labels the guard.
 	GuardBefore GuardKind = 7
-	// GuardTally holds while the counter Key has fewer than Number valid leases, so that a batch with this guard and one grant
-	// cannot exceed Number.
+	// GuardTally holds while the counter Key is below Number, so that a batch with this guard and one grant cannot exceed Number
+	// valid leases. A counter of records has their bytes.
 	GuardTally GuardKind = 8
 )
 
@@ -89,7 +89,8 @@ type Guard struct {
 type OperationKind uint8
 
 const (
-	// OpPutRecord writes Value at Key; Lease, when set, owns the record.
+	// OpPutRecord writes Value at Key; Lease, when set, owns the record. Tally, when set, includes its RecordSize
+	// until it is replaced or removed (LevelRecordTallies).
 	OpPutRecord OperationKind = 1
 	// OpDeleteRecord removes Key. Removing a missing record is not an error.
 	OpDeleteRecord OperationKind = 2

@@ -19,7 +19,7 @@ import (
 //	o  len(OWNER) OWNER ID              leases by owner
 //	g  len(GROUP) GROUP ID              leases by group
 //	e  len(EFFECT) EFFECT ID            leases that await revocation in an external system
-//	n  TALLY                            how many leases of a tally are alive
+//	n  TALLY                            how many leases of a tally are alive, or the bytes of its records
 //	N  EFFECT                           the number of its leases in e
 //	q  serial                           lease cascades that later entries must continue
 //	s  SESSION                          session

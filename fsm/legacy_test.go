@@ -53,9 +53,10 @@ func TestLegacyFormOfALaterLevelIsRefused(t *testing.T) {
 }
 
 // The CLI of c3ef99d checks every row of a snapshot that it saves. These are the tables and fields that it knows.
+// It reads Record.Tally as a part of the owner: see TestATallyKeepsTheShapeOfARecord.
 func TestLegacyReadersKnowAllRows(t *testing.T) {
 	const want = `tables NRSeghklnoqrsvwx
-Record Revision Written Lease Value
+Record Revision Written Lease Tally Value
 Head Revision Current Oldest Keep Created Updated
 Version Revision Made Created DeletedAt Destroyed Value
 Lease Generation State Revision Granted TTL Issued Expires MaxExpires Depth Owner Effect Tally Groups Value OwnersExpire

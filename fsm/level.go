@@ -26,7 +26,7 @@ import "fmt"
 //	8  a snapshot schedule may use the node's IAM role (package core/sys); issuers of credentials, fingerprints of fields,
 //	   usage by ids and incidents that the leader runs (package core); a batch may have more than 256 guards;
 //	   every leader can advance cluster time on request (package server); accessors from Vault, whose aliases match in any
-//	   case (package core/people)
+//	   case (package core/people); a record may count towards a tally (row.go)
 const (
 	LevelFirst uint64 = 1
 	// FeatureLevel is the highest level that this version supports.
@@ -73,6 +73,8 @@ const (
 	LevelHandover uint64 = 8
 	// LevelAuthors stores who wrote a version, and the reason of a wrapped response.
 	LevelAuthors uint64 = 8
+	// LevelRecordTallies is the first level at which OpPutRecord counts a record's size towards a tally.
+	LevelRecordTallies uint64 = 8
 )
 
 // maxVersionName bounds the name of a version in the meta row, in bytes.

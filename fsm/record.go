@@ -1,6 +1,6 @@
 package fsm
 
-// recordTable writes and removes records, and keeps the index by owner in sync.
+// recordTable writes and removes records, and keeps the index by owner and the tallies in sync.
 type recordTable struct{ tx *tx }
 
 func (rt *recordTable) put(op *Operation) RefusedReason {
@@ -15,12 +15,22 @@ func (rt *recordTable) put(op *Operation) RefusedReason {
 	if rt.tx.meta.Level >= LevelPresent && string(op.Key) == SealKey && !rt.tx.newerSeal(op.Value) {
 		return RefusedOlderSeal
 	}
-	rt.delete(op.Key) // with its entry in the index of its owner
-	rt.tx.set(recordKey(op.Key), encodeRecord(&Record{Revision: rt.tx.index, Written: rt.tx.now, Lease: op.Lease, Value: op.Value}))
-	if op.Lease != nil {
-		rt.tx.addIndex(recordByLeaseKey(op.Lease, op.Key)) // delete has removed any earlier index entry
+	r := Record{Revision: rt.tx.index, Written: rt.tx.now, Lease: op.Lease, Value: op.Value}
+	if op.Tally != nil && rt.tx.meta.Level >= LevelRecordTallies { // earlier releases ignore the field
+		if checkKey(op.Tally) != nil {
+			return RefusedMalformed
+		}
+		r.Tally = op.Tally
 	}
+	rt.replace(op.Key, &r)
 	return RefusedNone
+}
+
+// count adds a record to its tally, or subtracts it if sign is -1.
+func (rt *recordTable) count(k Key, r *Record, sign int64) {
+	if r.Tally != nil {
+		rt.tx.leases.tally(tallyKey(r.Tally), sign*RecordSize(k, r.Value))
+	}
 }
 
 // remove is delete for an OpDeleteRecord. It rejects deleting the seal configuration.
@@ -46,6 +56,7 @@ func (rt *recordTable) delete(k Key) {
 	if row.Lease != nil {
 		rt.tx.removeIndex(recordByLeaseKey(row.Lease, k))
 	}
+	rt.count(k, row, -1)
 	rt.tx.del(recordKey(k))
 }
 
@@ -53,6 +64,7 @@ func (rt *recordTable) delete(k Key) {
 func (rt *recordTable) dropOwned(k Key, row []byte, lease Key) {
 	r, err := decodeRecord(row)
 	if rt.tx.note(err); err == nil && string(r.Lease) == string(lease) {
+		rt.count(k, r, -1)
 		rt.tx.del(recordKey(k))
 		rt.tx.touched = append(rt.tx.touched, Space(k[0]))
 	}
@@ -63,10 +75,11 @@ func (rt *recordTable) purge(k Key, _ int) (cost int, gone bool) {
 	return 1, true
 }
 
-// replace writes a copy of a record, keeping its revision.
+// replace writes a record with the revision that it has.
 func (rt *recordTable) replace(k Key, r *Record) {
-	rt.delete(k)
+	rt.delete(k) // with its entry in the index of its owner
 	rt.tx.set(recordKey(k), encodeRecord(r))
+	rt.count(k, r, 1)
 	if r.Lease != nil {
 		rt.tx.addIndex(recordByLeaseKey(r.Lease, k))
 	}

@@ -15,7 +15,9 @@ func (t *tx) reseal(op *Operation) RefusedReason {
 	case OpResealRecord:
 		if r := t.record(op.Key); r != nil && r.Revision == op.Number {
 			r := *r
+			t.records.count(op.Key, &r, -1)
 			r.Value = op.Value
+			t.records.count(op.Key, &r, 1)
 			t.set(recordKey(op.Key), encodeRecord(&r))
 		}
 	case OpResealVersion:

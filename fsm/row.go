@@ -16,12 +16,21 @@ const formatRow1 = 0x01
 // A Record is one row of the record table.
 //
 //	format | revision | written | len(lease) lease | value
+//
+// With a tally, the revision has flagTally, and the lease's field holds: len(tally) tally | lease. So the row keeps the shape that
+// the CLIs of earlier releases check (legacy.go).
 type Record struct {
 	Revision Revision
 	Written  LogTime
 	Lease    Key // the owning lease; nil if the record has no owner
+	Tally    Key // the counter that includes its RecordSize until the row is removed; nil: none
 	Value    []byte
 }
+
+const flagTally = 1 << 63
+
+// RecordSize is what a record adds to its tally: an estimate of its bytes on disk, with those of its index row and its lease.
+func RecordSize(key Key, value []byte) int64 { return int64(256 + 2*len(key) + len(value)) }
 
 // A Head is the metadata of a secret as a whole.
 //
@@ -189,9 +198,15 @@ func (r *rowReader) end(what string) error {
 }
 
 func encodeRecord(r *Record) []byte {
-	w := newRow(len(r.Value) + len(r.Lease) + 32)
-	w.uint(r.Revision, uint64(r.Written))
-	w.bytes(r.Lease)
+	revision, owner := r.Revision, r.Lease
+	if r.Tally != nil {
+		var both rowWriter
+		both.bytes(r.Tally)
+		revision, owner = revision|flagTally, append(both.p, r.Lease...)
+	}
+	w := newRow(len(r.Value) + len(owner) + 32)
+	w.uint(revision, uint64(r.Written))
+	w.bytes(owner)
 	w.p = append(w.p, r.Value...)
 	return w.p
 }
@@ -199,6 +214,13 @@ func encodeRecord(r *Record) []byte {
 func decodeRecord(p []byte) (*Record, error) {
 	r := openRow(p)
 	row := &Record{Revision: r.uint(), Written: LogTime(r.uint()), Lease: r.bytes(), Value: r.rest()}
+	if row.Revision&flagTally != 0 {
+		both := rowReader{p: row.Lease}
+		row.Revision &^= flagTally
+		if row.Tally, row.Lease = both.bytes(), both.rest(); row.Tally == nil {
+			r.err = errRow
+		}
+	}
 	return row, r.end("record")
 }
 

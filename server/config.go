@@ -124,6 +124,9 @@ type LimitsConfig struct {
 	// MaxFailures is how many unauthenticated calls, such as logins, may fail per second from one address; the burst is fifty times
 	// that. Zero: 100
 	MaxFailures int
+	// MaxCubbyholeBytes, MaxWrappedBytes and MaxIdempotencyBytes limit what one identity stores; see core.StorageLimits. Zero:
+	// 256 MiB, 256 MiB and 1 GiB. Negative: no limit.
+	MaxCubbyholeBytes, MaxWrappedBytes, MaxIdempotencyBytes int64
 	// LocalReads is how long a node without contact to a leader serves reads from its local state. Zero: 10 minutes.
 	LocalReads time.Duration
 }

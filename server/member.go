@@ -568,6 +568,8 @@ func (m *member) openComponents() {
 		Gate: m.gate, Ledger: ledger{m.node, m.machine}, Clock: clock, Rand: rand.Reader, Writable: m.auditLog.writable,
 		MaxFailures: m.cfg.Limits.MaxFailures, LocalReads: m.cfg.Limits.LocalReads, Others: m.peerQueries, StoreRootKey: m.stageRootKey,
 		WallClock: m.wallTime,
+		StorageLimits: core.StorageLimits{Cubbyhole: m.cfg.Limits.MaxCubbyholeBytes, Wrapped: m.cfg.Limits.MaxWrappedBytes,
+			Idempotency: m.cfg.Limits.MaxIdempotencyBytes},
 	})
 	m.services = &grpc.Rooms{
 		Pipeline:  p,

@@ -30,7 +30,8 @@ type WrapInfo struct {
 
 type Answer struct {
 	*storev1.Wrapped
-	Key fsm.Key
+	Key   fsm.Key
+	tally fsm.Key // that of its record
 }
 
 // WrappedRoom limits, in bytes, what is stored in addition to a wrapped response.
@@ -107,17 +108,19 @@ func (t *Tx) WrappedByAccessor(accessor string) (*Answer, error) {
 }
 
 func (t *Tx) wrappedAt(key fsm.Key) (*Answer, error) {
-	w := &Answer{&storev1.Wrapped{}, key}
-	if r, err := t.Message(key, w.Wrapped); err != nil || r == nil {
+	w := &Answer{Wrapped: &storev1.Wrapped{}, Key: key}
+	r, err := t.Message(key, w.Wrapped)
+	if err != nil || r == nil {
 		return nil, err
 	}
+	w.tally = r.Tally
 	return w, nil
 }
 
 // Each visits all wrapped responses, without guards.
 func Each(t *txn.Tx, visit func(*Answer) error) error {
 	return txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceWrapping)}, func(key fsm.Key) error {
-		w := &Answer{&storev1.Wrapped{}, bytes.Clone(key)}
+		w := &Answer{Wrapped: &storev1.Wrapped{}, Key: bytes.Clone(key)}
 		if there, err := t.Peek(key, w.Wrapped); err != nil || !there {
 			return err
 		}
@@ -157,11 +160,18 @@ func (w *Answer) Empty() bool {
 // Discard stages the deletion of an unread wrapped response.
 func (t *Tx) Discard(w *Answer) { t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: w.Key}) }
 
-// Rewrap stages moving a wrapped response to a new token.
+// Rewrap stages moving a wrapped response to a new token. It keeps counting towards the storage limit of whoever wrapped it.
 func (t *Tx) Rewrap(w *Answer) (*WrapInfo, error) {
 	if w.Held() != nil {
 		return nil, ErrHeld
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: w.Key})
-	return t.StageWrapped(txn.CloneMessage(w.Wrapped), w.Ttl.AsDuration())
+	from := len(t.Batch.Operations)
+	info, err := t.StageWrapped(txn.CloneMessage(w.Wrapped), w.Ttl.AsDuration())
+	for i := from; i < len(t.Batch.Operations); i++ {
+		if op := &t.Batch.Operations[i]; op.Kind == fsm.OpPutRecord {
+			op.Tally = w.tally
+		}
+	}
+	return info, err
 }

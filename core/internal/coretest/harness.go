@@ -26,8 +26,9 @@ const Timeout = 5 * time.Minute
 
 // Harness is an unsealed core on a single-node state machine, with a fake clock and an in-memory audit log.
 type Harness struct {
-	DiskErr      error // the error for requests that add data; nil: the disk has space
-	FailureLimit int   // failures per second and address; 0: the default
+	DiskErr      error              // the error for requests that add data; nil: the disk has space
+	FailureLimit int                // failures per second and address; 0: the default
+	Storage      core.StorageLimits // of the nodes that NewNode returns
 	T            *testing.T
 	Ledger       *Ledger
 	Pipeline     *core.Pipeline
@@ -67,7 +68,7 @@ func NewWith(t *testing.T, more map[string]engine.Backend) *Harness {
 		}
 		o.Gate = gate
 		return core.NewPipeline(core.Options{Gate: gate, Ledger: o.Ledger, Clock: o.Clock, Rand: &o.Rand, Writable: func() error { return o.DiskErr },
-			MaxFailures: o.FailureLimit})
+			MaxFailures: o.FailureLimit, StorageLimits: o.Storage})
 	}
 	o.Pipeline = o.NewNode()
 	o.Root, o.Shares = core.Caller{Token: f.RootToken}, f.Shares

@@ -30,6 +30,8 @@ var (
 	CommitDuration  = histogram("commit_duration_seconds", "time from proposing a write until a quorum has committed it and this node has applied it")
 	Logins          = counter("logins_total", "logins by auth method type; the outcome is ok, refused, or failed (server error)",
 		"method", "outcome")
+	OverStorageLimit = counter("storage_limit_rejections_total", "requests rejected because their identity stores too much; "+
+		"the kind is cubbyhole, wrapped or idempotency", "kind")
 	GRPCRequests       = counter("grpc_requests_total", "gRPC responses", "method", "code")
 	GRPCDuration       = histogram("grpc_request_duration_seconds", "gRPC latency, excluding streams", "method")
 	GRPCHeld           = gauge("grpc_held_bytes", "bytes counted against limits.max_grpc_bytes; small messages are not counted")

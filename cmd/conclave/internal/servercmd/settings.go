@@ -145,6 +145,12 @@ var Settings = slices.Concat([]Setting{
 		"the address with the most loses a connection (default 268435456)", set: number(func(c *server.Config) *int { return &c.Limits.MaxGRPCBytes })},
 	{Key: "limits.max_failures", Value: "N", Usage: "failed logins and other unauthenticated requests allowed per second from one address, " +
 		"with bursts of 50 times as many (default 100)", set: number(func(c *server.Config) *int { return &c.Limits.MaxFailures })},
+	{Key: "limits.max_cubbyhole_bytes", Value: "N", Usage: "maximum bytes in the cubbyholes of one identity, or off (default 268435456)",
+		set: bytesOrOff(func(c *server.Config) *int64 { return &c.Limits.MaxCubbyholeBytes })},
+	{Key: "limits.max_wrapped_bytes", Value: "N", Usage: "maximum bytes in the wrapped responses of one identity, or off (default 268435456)",
+		set: bytesOrOff(func(c *server.Config) *int64 { return &c.Limits.MaxWrappedBytes })},
+	{Key: "limits.max_idempotency_bytes", Value: "N", Usage: "maximum bytes of idempotency records that one identity stores through this node, " +
+		"or off (default 1073741824)", set: bytesOrOff(func(c *server.Config) *int64 { return &c.Limits.MaxIdempotencyBytes })},
 	{Key: "limits.local_reads", Value: "DURATION", Usage: "how long a node without a leader serves reads with local or bounded consistency (default 10m)",
 		set: durationSetting(func(c *server.Config) *time.Duration { return &c.Limits.LocalReads })},
 	{Key: "raft.heartbeat", Value: "DURATION", Usage: "how long followers wait for the leader's heartbeat before they start an election (default 400ms)",
@@ -188,6 +194,19 @@ func number[C any](field func(*C) *int) func(*C, string) error {
 			return errors.New("must be a number, 1 or greater")
 		}
 		*field(c) = int(n)
+		return nil
+	}
+}
+
+func bytesOrOff(field func(*server.Config) *int64) func(*server.Config, string) error {
+	return func(c *server.Config, v string) error {
+		n, err := strconv.ParseInt(v, 10, 64)
+		if v == "off" {
+			n = -1
+		} else if err != nil || n < 1 {
+			return errors.New(`must be a number of bytes, 1 or greater, or "off"`)
+		}
+		*field(c) = n
 		return nil
 	}
 }
