@@ -67,7 +67,7 @@ func (a *idempotencyAccounts) reserve(payer string, bytes, limit, extra int64) (
 	if used+bytes > limit+extra {
 		e := storeIdempotency.full(used, bytes, limit)
 		if bytes <= limit+extra {
-			e.RetryAfter = wait
+			e.RetryAfter = (wait + time.Second - 1).Truncate(time.Second)
 		}
 		return reservation{}, e
 	}
