@@ -151,6 +151,8 @@ var Settings = slices.Concat([]Setting{
 		set: bytesOrOff(func(c *server.Config) *int64 { return &c.Limits.MaxWrappedBytes })},
 	{Key: "limits.max_idempotency_bytes", Value: "N", Usage: "maximum bytes of idempotency records that one identity stores through this node, " +
 		"or off (default 1073741824)", set: bytesOrOff(func(c *server.Config) *int64 { return &c.Limits.MaxIdempotencyBytes })},
+	{Key: "limits.cache_bytes", Value: "N", Usage: "maximum size of the cache of stored data (default: a sixteenth of the memory " +
+		"of the machine or container, from 24 MiB to 1 GiB)", set: number(func(c *server.Config) *int { return &c.Limits.CacheBytes })},
 	{Key: "limits.local_reads", Value: "DURATION", Usage: "how long a node without a leader serves reads with local or bounded consistency (default 10m)",
 		set: durationSetting(func(c *server.Config) *time.Duration { return &c.Limits.LocalReads })},
 	{Key: "raft.heartbeat", Value: "DURATION", Usage: "how long followers wait for the leader's heartbeat before they start an election (default 400ms)",
