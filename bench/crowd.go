@@ -152,12 +152,14 @@ func (t *httpCluster) whileReading(ctx context.Context, what string, r *report, 
 	for _, n := range t.Nodes {
 		err = errors.Join(err, forgetPeak(n.PID()))
 	}
+	before, err2 := t.term(ctx)
 	began := time.Now()
-	if err == nil {
+	if err = errors.Join(err, err2); err == nil {
 		err = run()
 	}
 	took := time.Since(began)
-	if err := errors.Join(err, in.Close(), results.Decode(&seen), cmd.Wait()); err != nil {
+	after, err2 := t.term(ctx)
+	if err := errors.Join(err, err2, in.Close(), results.Decode(&seen), cmd.Wait()); err != nil {
 		return err
 	}
 	var most int64
@@ -168,7 +170,7 @@ func (t *httpCluster) whileReading(ctx context.Context, what string, r *report, 
 		}
 		most = max(most, peak)
 	}
-	r.add(what, took.Seconds(), "s", "until the last is done")
+	r.add(what, took.Seconds(), "s", fmt.Sprintf("until the last is done; %.0f new Raft terms", after-before))
 	r.add("  another application's reads, p99", ms(seen.P99), "ms", seen.Detail).atMost(100)
 	r.add("  those that failed", float64(seen.Failed), "", "").atMost(0)
 	r.add("  peak memory", float64(most)/(1<<20), "MiB", "the largest node")

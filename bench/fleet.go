@@ -27,7 +27,13 @@ func fleet(ctx context.Context, s settings, cluster *testprocess.Cluster, r *rep
 		return err
 	}
 	defer func() { err = errors.Join(err, server.Stop()) }()
-	logins, err := prepareFleet(ctx, s, cluster, server)
+	first := cluster.Nodes[0].HTTP
+	trust, err := trustOf(first, cluster.CAFile())
+	if err != nil {
+		return err
+	}
+	t := &httpCluster{cluster, vaultAPI{addresses: []string{first}, trust: trust, kv: "secret", approle: "approle", policy: "bench"}}
+	logins, err := t.prepareFleet(ctx, s, server)
 	if err != nil {
 		return err
 	}
@@ -36,11 +42,19 @@ func fleet(ctx context.Context, s settings, cluster *testprocess.Cluster, r *rep
 	for range burstRounds {
 		var took [2]time.Duration
 		for i, what := range []string{"undisturbed", "leader killed"} {
+			before, err := t.term(ctx)
+			if err != nil {
+				return err
+			}
 			out, err := startFleet(ctx, s, cluster, logins, i == 1)
 			if err != nil {
 				return err
 			}
-			r.add(fmt.Sprintf("%d instances, %s", s.burst, what), out.took.Seconds(), "s", out.detail())
+			after, err := t.term(ctx)
+			if err != nil {
+				return err
+			}
+			r.add(fmt.Sprintf("%d instances, %s", s.burst, what), out.took.Seconds(), "s", fmt.Sprintf("%.0f new Raft terms; %s", after-before, out.detail()))
 			took[i], failed = out.took, failed+out.failed
 		}
 		ratios = append(ratios, took[1].Seconds()/took[0].Seconds())
@@ -51,15 +65,10 @@ func fleet(ctx context.Context, s settings, cluster *testprocess.Cluster, r *rep
 }
 
 // prepareFleet stores the secrets, mounts the engines, and returns a login for each instance.
-func prepareFleet(ctx context.Context, s settings, cluster *testprocess.Cluster, server *testpostgres.Server) ([]client.Login, error) {
-	first, root := cluster.Nodes[0].HTTP, cluster.RootToken.Reveal()
-	trust, err := trustOf(first, cluster.CAFile())
-	if err != nil {
-		return nil, err
-	}
-	t := &httpCluster{cluster, vaultAPI{addresses: []string{first}, trust: trust, kv: "secret", approle: "approle", policy: "bench"}}
+func (t *httpCluster) prepareFleet(ctx context.Context, s settings, server *testpostgres.Server) ([]client.Login, error) {
+	root := t.RootToken.Reveal()
 	pki := engineWorkloads[slices.IndexFunc(engineWorkloads, func(e engineWorkload) bool { return e.part == "pki" })]
-	if err := errors.Join(keepSecrets(ctx, s, cluster, s.secrets), t.populate(ctx, root), pki.populate(ctx, &t.vaultAPI, root)); err != nil {
+	if err := errors.Join(keepSecrets(ctx, s, t.Cluster, s.secrets), t.populate(ctx, root), pki.populate(ctx, &t.vaultAPI, root)); err != nil {
 		return nil, err
 	}
 	bodies, err := t.createRoles(ctx, s.burst, server)

@@ -244,12 +244,12 @@ func (t *httpCluster) stormOver(ctx context.Context, n int, took time.Duration, 
 
 // term returns the first node's Raft term.
 func (t *httpCluster) term(ctx context.Context) (term float64, err error) {
-	w, err := dial(ctx, t.addresses[0])
+	all, err := t.connect(ctx, 1)
 	if err != nil {
 		return 0, err
 	}
-	defer func() { err = errors.Join(err, w.conn.Close()) }()
-	return gauge(w, t.RootToken.Reveal(), "raft_term")
+	defer func() { err = errors.Join(err, all.close()) }()
+	return gauge(all[0], t.RootToken.Reveal(), "raft_term")
 }
 
 // awaitLeases waits until no more than n leases are left.

@@ -38,6 +38,7 @@ type Pipeline struct {
 	idempotencyLeases *idempotencyLeases
 	rateLimiters      *rateLimiters
 	queues            *queues // of external systems
+	pacer             *requestPacer
 	throttles         *queues // see throttle.go
 	writable          func() error
 	wall              func() time.Time
@@ -78,7 +79,8 @@ func NewPipeline(o Options) *Pipeline {
 	counts := newRequestMetrics(o.Gate.catalog)
 	o.Ledger = timeoutLedger{timedLedger{o.Ledger, &counts.commits}}
 	p := &Pipeline{
-		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), throttles: newThrottles(),
+		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), throttles: newThrottles(), pacer: newRequestPacer(),
+
 		writable: o.Writable, wall: o.WallClock,
 		views:             &views{ledger: o.Ledger, clock: o.Clock, localReads: o.LocalReads},
 		idempotencyLeases: newIdempotencyLeases(o.Ledger, o.Clock, o.Rand),
@@ -183,6 +185,8 @@ func (r *reply) answer(c engine.Commit) (any, error) {
 func (p *Pipeline) do(ctx context.Context, r *request) (any, error) {
 	ctx, cancel := begin(ctx)
 	defer cancel()
+	p.pacer.enter()
+	defer p.pacer.leave()
 	keys, err := p.gate.open()
 	if err == nil {
 		r.id, err = auth.NewUUID(p.rand)

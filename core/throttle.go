@@ -4,10 +4,12 @@ import (
 	"context"
 	"math"
 	"runtime"
+	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/pace"
 )
 
 // A node's goroutines and the Raft log are first come, first served. If a node admitted thousands of logins or dozens of large
@@ -60,3 +62,22 @@ func (w *writeOp) enterThrottle(ctx context.Context) error {
 	_, err := w.throttle.acquire(ctx, w.r.class.name, w.r.class.limit)
 	return err
 }
+
+// A requestPacer paces new requests of all kinds while the node has many in progress, so that Raft's goroutines get their turns.
+type requestPacer struct {
+	limiter  pace.Limiter
+	inFlight atomic.Int64
+}
+
+// unpacedRequests is too few to delay a heartbeat, and spares a node with little load the cost of yielding.
+const unpacedRequests = 64
+
+func newRequestPacer() *requestPacer { return &requestPacer{limiter: pace.New(16)} }
+
+func (p *requestPacer) enter() {
+	if p.inFlight.Add(1) > unpacedRequests {
+		p.limiter.Wait()
+	}
+}
+
+func (p *requestPacer) leave() { p.inFlight.Add(-1) }

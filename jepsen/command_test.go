@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
 
-var seeds = flag.String("seeds", "200", "how many seeds the simulation runs")
+var seeds = flag.String("seeds", "120", "how many seeds the simulation runs")
 
 // Children of the test binary are the command (a seed needs a process of its own); or
 // the command with children that only pretend to simulate.

@@ -4,6 +4,8 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+
+	"github.com/conclave-secrets/conclave/internal/pace"
 )
 
 // Listen wraps l so that each connection takes a slot on its first read, and releases it when closed. A connection that gets no
@@ -11,11 +13,14 @@ import (
 //
 // Accept is too early to take the slot: behind a load balancer the client's address is known only once the PROXY protocol header
 // arrives, and waiting in Accept would block all other clients.
-func (p *Places) Listen(l net.Listener) net.Listener { return &listener{l, p} }
+//
+// A connection's first bytes are paced, because a TLS handshake follows, which costs as much as ten requests.
+func (p *Places) Listen(l net.Listener) net.Listener { return &listener{l, p, pace.New(2)} }
 
 type listener struct {
 	net.Listener
 	places *Places
+	pace   pace.Limiter
 }
 
 func (l *listener) Accept() (net.Conn, error) {
@@ -23,14 +28,16 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &conn{Conn: c, places: l.places}, nil
+	return &conn{Conn: c, places: l.places, pace: l.pace}, nil
 }
 
 type conn struct {
 	net.Conn
 	places *Places
+	pace   pace.Limiter
 
 	entering  sync.Once // at the first Read
+	pacing    sync.Once // after it
 	rejection error
 
 	mu     sync.Mutex
@@ -44,7 +51,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	if c.rejection != nil {
 		return 0, c.rejection
 	}
-	return c.Conn.Read(p)
+	n, err := c.Conn.Read(p)
+	c.pacing.Do(c.pace.Wait)
+	return n, err
 }
 
 func (c *conn) enter() error {
