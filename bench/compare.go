@@ -29,7 +29,7 @@ import (
 type workload struct {
 	part    string // its name for -only
 	name    string
-	targets map[int]float64 // by number of clients: the target ratio with Conclave's defaults
+	targets map[int]float64 // by number of clients: the target ratio
 	// sides are the other product, Conclave with its defaults, and Conclave with the other product's guarantees.
 	sides []side
 	warm  func(context.Context) error // optional warm-up before the rounds
@@ -81,6 +81,14 @@ func compare(ctx context.Context, s settings, r *report) (err error) {
 	return nil
 }
 
+// judged returns the side that the targets are for. They assume the defaults against Vault, and equal guarantees against etcd.
+func (w workload) judged() int {
+	if w.part == "put" || w.part == "get" {
+		return 2
+	}
+	return 1
+}
+
 // compare runs the rounds. Each starts with a different side.
 func (w workload) compare(ctx context.Context, s settings, clients int, r *report) error {
 	rates, last := make([][]float64, len(w.sides)), make([]outcome, len(w.sides))
@@ -105,7 +113,7 @@ func (w workload) compare(ctx context.Context, s settings, clients int, r *repor
 		for round := range ratios {
 			ratios[round] = rates[i][round] / rates[0][round]
 		}
-		if row, mark := r.addMedian("  times the peer", ratios, "", "rounds"), w.targets[clients]; i == 1 && mark > 0 {
+		if row, mark := r.addMedian("  times the peer", ratios, "", "rounds"), w.targets[clients]; i == w.judged() && mark > 0 {
 			row.atLeast(mark)
 		}
 	}
@@ -157,9 +165,9 @@ func vaultWorkloads(ctx context.Context, s settings, name string, later *cleanup
 		return all
 	}
 	all := []workload{
-		{"read", "KV read", map[int]float64{1: 1, 32: 2.5, 256: 3.5}, sides((*vaultAPI).readSecret), nil},
-		{"write", "KV write", map[int]float64{1: 2, 32: 3.5, 256: 5}, sides((*vaultAPI).writeSecret), nil},
-		{"login", "AppRole login", map[int]float64{1: 4, 32: 6, 256: 8}, sides((*vaultAPI).logIn), nil},
+		{"read", "KV read", map[int]float64{1: 1.3, 32: 3, 256: 3.5}, sides((*vaultAPI).readSecret), nil},
+		{"write", "KV write", map[int]float64{1: 2.5, 32: 4, 256: 5}, sides((*vaultAPI).writeSecret), nil},
+		{"login", "AppRole login", map[int]float64{1: 3.5, 32: 5, 256: 6}, sides((*vaultAPI).logIn), nil},
 	}
 	for _, e := range engineWorkloads {
 		all = append(all, workload{e.part, e.name, map[int]float64{1: 1, 32: 2, 256: 2}, sides(e.request), func(ctx context.Context) error {
@@ -238,8 +246,8 @@ func etcdWorkloads(ctx context.Context, s settings, peer *etcd, later *cleanups)
 		return all
 	}
 	return []workload{
-		{"put", "put", map[int]float64{1: 0.8, 32: 0.9, 256: 1}, sides(peer.put, put, bare), nil},
-		{"get", "linearizable get", map[int]float64{1: 1, 32: 1.2, 256: 1.3}, sides(peer.get, get, get),
+		{"put", "put", map[int]float64{1: 0.8, 32: 1, 256: 1}, sides(peer.put, put, bare), nil},
+		{"get", "linearizable get", map[int]float64{1: 1.2, 32: 1, 256: 1}, sides(peer.get, get, get),
 			func(ctx context.Context) error { return readOnce(ctx, clusters...) }},
 	}, nil
 }

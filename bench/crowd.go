@@ -29,7 +29,8 @@ func crowd(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 	}
 	defer func() { err = errors.Join(err, server.Stop()) }()
 	logins, err := t.createRoles(ctx, 1, server)
-	if err != nil {
+	// At the same priority, PostgreSQL's 24 busy processes would leave the nodes a fifth of the machine.
+	if err := errors.Join(err, server.LowerPriority()); err != nil {
 		return err
 	}
 	tokens := make([]string, s.crowd)

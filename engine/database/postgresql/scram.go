@@ -9,6 +9,7 @@ import (
 	"fmt"
 
 	"github.com/conclave-secrets/conclave/engine/database"
+	"github.com/conclave-secrets/conclave/internal/pace"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
 
@@ -59,5 +60,9 @@ func secretOf(password redact.Bytes, plain bool) (string, error) {
 	if _, err := rand.Read(salt); err != nil {
 		return "", fmt.Errorf("generating a salt: %w", err)
 	}
+	hashing.Wait()
 	return verifier(password, salt)
 }
+
+// hashing paces verifiers, which take milliseconds each.
+var hashing = pace.New(1)

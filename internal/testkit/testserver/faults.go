@@ -108,3 +108,14 @@ func alive(pid int) bool {
 	_, after, _ := strings.Cut(string(raw), ") ") // the state follows the name
 	return !strings.HasPrefix(after, "Z")
 }
+
+// LowerPriority leaves the server only the CPU time that no other process wants, as if it ran on another machine.
+func (s *Server) LowerPriority() error {
+	pids, err := s.family()
+	for _, pid := range pids {
+		if failed := syscall.Setpriority(syscall.PRIO_PROCESS, pid, 19); !errors.Is(failed, syscall.ESRCH) { // it has exited meanwhile
+			err = errors.Join(err, failed)
+		}
+	}
+	return err
+}
