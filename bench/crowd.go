@@ -28,9 +28,11 @@ func crowd(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, server.Stop()) }()
+	if err := server.UseOneCPU(); err != nil { // otherwise its 24 busy processes would leave the nodes no CPU time
+		return err
+	}
 	logins, err := t.createRoles(ctx, 1, server)
-	// At the same priority, PostgreSQL's 24 busy processes would leave the nodes a fifth of the machine.
-	if err := errors.Join(err, server.LowerPriority()); err != nil {
+	if err != nil {
 		return err
 	}
 	tokens := make([]string, s.crowd)

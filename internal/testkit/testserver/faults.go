@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -109,13 +110,12 @@ func alive(pid int) bool {
 	return !strings.HasPrefix(after, "Z")
 }
 
-// LowerPriority leaves the server only the CPU time that no other process wants, as if it ran on another machine.
-func (s *Server) LowerPriority() error {
-	pids, err := s.family()
-	for _, pid := range pids {
-		if failed := syscall.Setpriority(syscall.PRIO_PROCESS, pid, 19); !errors.Is(failed, syscall.ESRCH) { // it has exited meanwhile
-			err = errors.Join(err, failed)
-		}
+// UseOneCPU confines the server to the first CPU, and leaves the others to the processes under test. A lower priority would not do:
+// each of PostgreSQL's processes starts a session, and Linux shares the CPUs equally among sessions.
+func (s *Server) UseOneCPU() error {
+	out, err := exec.Command("taskset", "--cpu-list", "--pid", "0", strconv.Itoa(s.process.Process.Pid)).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("taskset: %w: %s", err, out)
 	}
-	return err
+	return nil
 }
