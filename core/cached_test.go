@@ -45,7 +45,7 @@ func TestCachedDatabaseRolesDoNotOutliveAChange(t *testing.T) {
 	o, db := coretest.NewFakeDB(t)
 	o.NewDBUser()
 	o.PointDBAt("b")
-	if user := o.NewDBUser(); !slices.Equal(db.UsersOn("b"), []string{user.Username}) {
+	if user := o.NewDBUser(); !slices.Equal(db.UsersOn("b"), []string{user.Name}) {
 		t.Errorf("the new server has %v", db.UsersOn("b"))
 	}
 	o.Interleave(engine.VerbWrite, "db/config/main", `{"allowed_roles": "other"}`)
