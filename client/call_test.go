@@ -439,8 +439,8 @@ func TestNodesNoticeTheDeadlineFirst(t *testing.T) {
 
 // At the defaults, a call outlasts an overload that is longer than RetryFor, but not a missing leader.
 func TestOverloadIsRetriedUntilTheTimeout(t *testing.T) {
-	s := newScene(t, nil, repeated(overloaded(5*time.Second), 5))
-	if err := get(s); err != nil || len(s.clock.waits) != 5 {
+	s := newScene(t, nil, repeated(overloaded(5*time.Second), 3))
+	if err := get(s); err != nil || len(s.clock.waits) != 3 {
 		t.Errorf("%v, after %v", err, s.clock.waits)
 	}
 	s = newScene(t, nil, repeated(noLeader, 15))

@@ -185,7 +185,7 @@ func TestQuestionsKeepNoView(t *testing.T) {
 // ended reports whether a call's view is closed. It relies on the store panicking on a read from a closed view.
 func ended(c *engine.Call) (closed bool) {
 	defer func() { closed = recover() != nil }()
-	_, err := c.Record(engine.Path{"never", "read"})
+	_, _, err := c.Records(engine.Path{"never"}, "", 1) // a scan, because the key filter answers a lookup without the store
 	return err != nil
 }
 

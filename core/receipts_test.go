@@ -163,6 +163,7 @@ func TestAnswersThatAreTooLargeToKeep(t *testing.T) {
 		h.stage(func(tx *tx) error {
 			r := &idempotencyRecord{key: fsm.Key{byte(txn.SpaceReceipt), byte(i)}, lease: lease, guard: -1,
 				request: &idempotency{encode: func(any) ([]byte, error) { return make([]byte, c.size), nil }}}
+			tx.pipeline = h.pipeline
 			err := r.stage(tx, &reply{}, c.writes)
 			var large *engine.TooLargeError
 			if refused := errors.As(err, &large); refused != c.refused || !refused && err != nil {
