@@ -45,7 +45,10 @@ func stock(t testing.TB, store *enginetest.Store, endpoint string) {
 func TestRoutes(t *testing.T) {
 	const read, list, write, remove = engine.VerbRead, engine.VerbList, engine.VerbWrite, engine.VerbDelete
 	ask := enginetest.Asking
-	server := httptest.NewServer(http.HandlerFunc(anyAction))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Date", "Thu, 01 Jan 2026 00:00:00 GMT") // a rotation stores it, and the suite compares what several runs store
+		anyAction(w, r)
+	}))
 	defer server.Close()
 	prepare := func(t testing.TB, store *enginetest.Store) { stock(t, store, server.URL) }
 	enginetest.TestRoutes(t, New(), enginetest.RouteOptions{Prepare: prepare, Outside: true},
