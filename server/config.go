@@ -137,7 +137,7 @@ type LimitsConfig struct {
 
 const minCacheBytes = 1 << 20
 
-// defaultCacheBytes leaves most memory to the garbage collector's headroom, which grows with the caches, and to the page cache.
+// defaultCacheBytes is a small share of the memory, because the garbage collector's headroom grows with it, and the OS caches files too.
 func defaultCacheBytes(memory int64) int { return int(min(max(memory/16, 24<<20), 1<<30)) }
 
 // A RaftConfig tunes Raft. The defaults suit one data centre.
