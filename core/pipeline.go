@@ -80,7 +80,6 @@ func NewPipeline(o Options) *Pipeline {
 	o.Ledger = timeoutLedger{timedLedger{o.Ledger, &counts.commits}}
 	p := &Pipeline{
 		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), throttles: newThrottles(), pacer: newRequestPacer(),
-
 		writable: o.Writable, wall: o.WallClock,
 		views:             &views{ledger: o.Ledger, clock: o.Clock, localReads: o.LocalReads},
 		idempotencyLeases: newIdempotencyLeases(o.Ledger, o.Clock, o.Rand),

@@ -25,7 +25,7 @@ type writeClass struct {
 // largeWriteBytes is the size from which a request is large. Smaller ones cost more for their steps than for their bytes.
 const largeWriteBytes = 32 << 10
 
-// classOf returns the class of a request. Routes that are not writes are limited by the queues of their external systems.
+// classOf returns the class of a request. A read has none, even if it commits something.
 func classOf(route *engine.Route, q *Request) writeClass {
 	if !route.Writes {
 		return writeClass{}

@@ -37,7 +37,7 @@ type cachedRow struct {
 }
 
 const (
-	// cacheShards is small enough for a shard to hold the largest mount table.
+	// cacheShards is small enough for a shard to hold a table of thousands of mounts.
 	cacheShards = 8
 	// cacheBytes bounds the whole cache, keys and bookkeeping included. Unlike the store's block cache, it does not follow the node's
 	// memory, because the garbage collector scans each row: with 40 MiB of them it took a fifth of a busy node's CPU time.

@@ -22,9 +22,7 @@ type sum [4]uint64
 // element returns a row's term of the sum. For a row in formatLarge, the value's XXH64 stands for the value.
 func element(key, value []byte) sum {
 	if isLarge(value) {
-		var short [1 + 8]byte
-		short[0] = formatLarge
-		value = binary.BigEndian.AppendUint64(short[:1], xxhash.Sum64(value))
+		value = binary.BigEndian.AppendUint64([]byte{formatLarge}, xxhash.Sum64(value))
 	}
 	h := sha256.New()
 	var n [8]byte
