@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/memo"
 	"github.com/conclave-secrets/conclave/policy"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -24,8 +25,7 @@ const honeyTimeout = 2 * time.Second
 
 // honeytokens is a node's cache of the honeytokens. The zero value is ready to use.
 type honeytokens struct {
-	marks   atomic.Pointer[honeyMarks]
-	loading sync.Mutex // one request loads the marks for all
+	marks atomic.Pointer[honeyMarks]
 
 	mu        sync.Mutex                  // guards committed, and is held during a commit
 	committed map[usage.Act]time.Duration // when each access was last committed, on the monotonic clock
@@ -40,14 +40,14 @@ type honeyMarks struct {
 // load returns the marks of the view.
 func (h *honeytokens) load(t *txn.Tx) (*honeyMarks, error) {
 	revision, err := t.View.SpaceRevision(txn.SpaceAlert)
-	if m := h.marks.Load(); err != nil || m != nil && m.revision == revision {
-		return m, err
+	if err != nil {
+		return nil, err
 	}
-	h.loading.Lock()
-	defer h.loading.Unlock()
-	if m := h.marks.Load(); m != nil && m.revision == revision {
-		return m, nil
-	}
+	return memo.AtRevision(&h.marks, revision, func(m *honeyMarks) fsm.Revision { return m.revision },
+		func() (*honeyMarks, error) { return readHoneyMarks(t, revision) })
+}
+
+func readHoneyMarks(t *txn.Tx, revision fsm.Revision) (*honeyMarks, error) {
 	all, err := alerts.AllHoney(t)
 	if err != nil {
 		return nil, err
@@ -59,7 +59,6 @@ func (h *honeytokens) load(t *txn.Tx) (*honeyMarks, error) {
 		}
 		m.names[mark.Mount][mark.Name] = true
 	}
-	h.marks.Store(m)
 	return m, nil
 }
 

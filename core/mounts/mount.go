@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/memo"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -87,18 +88,13 @@ func (t *Tx) Table() (*Table, error) {
 	if r != nil {
 		revision = r.Revision
 	}
-	if table := t.Cache.Mounts.Load(); table != nil && table.revision == revision {
-		return table, nil
-	}
-	rows := &storev1.MountTable{}
-	if _, err := t.Message(TableKey, rows); err != nil { // there may be no record; then rows stays empty
-		return nil, err
-	}
-	table, err := t.Cache.compileMounts(revision, rows)
-	if err == nil {
-		t.Cache.Mounts.Store(table)
-	}
-	return table, err
+	return memo.AtRevision(&t.Cache.Mounts, revision, (*Table).Revision, func() (*Table, error) {
+		rows := &storev1.MountTable{}
+		if _, err := t.Message(TableKey, rows); err != nil { // there may be no record; then rows stays empty
+			return nil, err
+		}
+		return t.Cache.compileMounts(revision, rows)
+	})
 }
 
 func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTable) (*Table, error) {

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/memo"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -156,20 +157,14 @@ func Known(t *txn.Tx, cache *Cache) (*Directory, error) {
 	if err != nil || revision == 0 {
 		return nil, err
 	}
-	if d := cache.Load(); d != nil && d.revision == revision {
-		return d, nil
-	}
-	d := &Directory{revision, map[Login]*Partner{}}
-	err = rows.Each(t, func(p *Partner) error {
-		rules, err := p.Policy()
-		p.acl, d.byLogin[p.Login] = policy.Compile(rules), p
-		return err
+	return memo.AtRevision(cache, revision, func(d *Directory) fsm.Revision { return d.revision }, func() (*Directory, error) {
+		d := &Directory{revision, map[Login]*Partner{}}
+		return d, rows.Each(t, func(p *Partner) error {
+			rules, err := p.Policy()
+			p.acl, d.byLogin[p.Login] = policy.Compile(rules), p
+			return err
+		})
 	})
-	if err != nil {
-		return nil, err
-	}
-	cache.Store(d)
-	return d, nil
 }
 
 // All lists the partners by name, and guards them.

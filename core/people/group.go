@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/memo"
 )
 
 // A Group gives policies to its members, and to the members of its nested groups.
@@ -45,10 +46,12 @@ func (t *Tx) Groups() (*Groups, error) {
 	if err != nil {
 		return nil, err
 	}
-	if known := t.Cache.groups.Load(); known != nil && known.revision == revision {
-		return known, nil
-	}
-	s := &Groups{revision: revision, byID: map[string]*Group{}, byName: map[string]*Group{}, byAlias: map[string]*Group{}, around: map[string][]*Group{}}
+	return memo.AtRevision(&t.Cache.groups, revision, func(s *Groups) fsm.Revision { return s.revision },
+		func() (*Groups, error) { return t.loadGroups(revision) })
+}
+
+func (t *Tx) loadGroups(revision fsm.Revision) (s *Groups, err error) {
+	s = &Groups{revision: revision, byID: map[string]*Group{}, byName: map[string]*Group{}, byAlias: map[string]*Group{}, around: map[string][]*Group{}}
 	if revision > 0 {
 		if s.All, err = all[Group](t, groupRows); err != nil {
 			return nil, err
@@ -64,7 +67,6 @@ func (t *Tx) Groups() (*Groups, error) {
 			s.around[member] = append(s.around[member], g)
 		}
 	}
-	t.Cache.groups.Store(s)
 	return s, nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/memo"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -60,18 +61,19 @@ func (t *Tx) quotas() (*quotaTable, error) {
 	if err != nil {
 		return nil, err
 	}
-	if table := t.Bounds.Load(); table != nil && table.revision == revision {
-		return table, nil
-	}
+	return memo.AtRevision(t.Bounds, revision, func(table *quotaTable) fsm.Revision { return table.revision },
+		func() (*quotaTable, error) { return t.loadQuotas(revision) })
+}
+
+func (t *Tx) loadQuotas(revision fsm.Revision) (*quotaTable, error) {
 	table := &quotaTable{revision: revision, byKind: map[QuotaKind][]*storev1.Quota{}}
-	err = txn.Each(t.View, fsm.Records, fsm.Key{byte(txn.SpaceQuota)}, func(key fsm.Key) error { return t.readQuota(table, key) })
+	err := txn.Each(t.View, fsm.Records, fsm.Key{byte(txn.SpaceQuota)}, func(key fsm.Key) error { return t.readQuota(table, key) })
 	if err != nil {
 		return nil, err
 	}
 	for _, all := range table.byKind {
 		slices.SortFunc(all, func(a, b *storev1.Quota) int { return strings.Compare(a.Name, b.Name) })
 	}
-	t.Bounds.Store(table)
 	return table, nil
 }
 

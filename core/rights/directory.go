@@ -79,10 +79,9 @@ func (t *Tx) acl(names []string, of templateData) (*policy.ACL, error) {
 	key := Joined(names)
 	list, ok := table.lists.Find(key)
 	if !ok {
-		if list, err = t.accessList(table, names); err != nil {
+		if list, err = memo.Compute(table, key, func() (accessList, error) { return t.accessList(table, key, names) }); err != nil {
 			return nil, err
 		}
-		table.lists.Keep(key, list, maxAccessLists)
 	}
 	if list.acl != nil {
 		return list.acl, nil
@@ -109,8 +108,12 @@ func Joined(names []string) string {
 	return string(b)
 }
 
-// accessList compiles the policies with the given names.
-func (t *Tx) accessList(table *accessTable, names []string) (list accessList, err error) {
+// accessList compiles the policies with the given names, unless the table has them under key by now.
+func (t *Tx) accessList(table *accessTable, key string, names []string) (accessList, error) {
+	list, known := table.lists.Find(key)
+	if known {
+		return list, nil
+	}
 	var policies []*policy.Policy
 	templated := false
 	for _, name := range names {
@@ -128,6 +131,7 @@ func (t *Tx) accessList(table *accessTable, names []string) (list accessList, er
 	} else {
 		list.acl = policy.Compile(policies...)
 	}
+	table.lists.Keep(key, list, maxAccessLists)
 	return list, nil
 }
 

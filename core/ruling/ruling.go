@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/memo"
 	"github.com/conclave-secrets/conclave/rule"
 )
 
@@ -98,14 +99,11 @@ func (c *Cache) Heeded(t *txn.Tx) (*Heeded, error) {
 	if err != nil {
 		return nil, err
 	}
-	if h := c.last.Load(); h != nil && h.revision == revision {
-		return h, nil
-	}
-	s, err := Load(t)
-	if err != nil {
-		return nil, err
-	}
-	h := &Heeded{revision, s.Where(func(r *rule.Rule) bool { return r.OnWrite != "" }), s.Where(func(r *rule.Rule) bool { return r.OnRead != "" })}
-	c.last.Store(h)
-	return h, nil
+	return memo.AtRevision(&c.last, revision, func(h *Heeded) fsm.Revision { return h.revision }, func() (*Heeded, error) {
+		s, err := Load(t)
+		if err != nil {
+			return nil, err
+		}
+		return &Heeded{revision, s.Where(func(r *rule.Rule) bool { return r.OnWrite != "" }), s.Where(func(r *rule.Rule) bool { return r.OnRead != "" })}, nil
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/memo"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -64,10 +65,15 @@ func Of(t *txn.Tx, cache *Cache, entity string, merged []string) (found []Grant,
 // current reads the record, which may be large, only if its space has changed.
 func current(t *txn.Tx, cache *Cache) (*table, error) {
 	space, err := t.View.SpaceRevision(txn.SpaceApproval)
-	last := cache.Load()
-	if err != nil || last != nil && last.space == space {
-		return last, err
+	if err != nil {
+		return nil, err
 	}
+	return memo.AtRevision(cache, space, func(known *table) fsm.Revision { return known.space },
+		func() (*table, error) { return load(t, space, cache.Load()) })
+}
+
+// load reuses the grants of last, which may be nil, if their record is unchanged.
+func load(t *txn.Tx, space fsm.Revision, last *table) (*table, error) {
 	r, err := t.View.Record(key)
 	if err != nil {
 		return nil, err
@@ -87,7 +93,6 @@ func current(t *txn.Tx, cache *Cache) (*table, error) {
 			known.byEntity[g.Entity] = append(known.byEntity[g.Entity], g)
 		}
 	}
-	cache.Store(known)
 	return known, nil
 }
 
