@@ -194,6 +194,7 @@ func aggregateIdentity(t *txn.Tx, uses []*Use) error {
 	for _, u := range uses {
 		i.add(u)
 	}
+	i.addPaths(uses)
 	rules, paths := keepLatest(&i.Rules, maxRules, func(r *Rule) time.Time { return r.Last }), keepLatest(&i.Paths, MaxPaths,
 		func(p *Path) time.Time { return p.Last })
 	keepLatest(&i.Networks, 4*maxNetworks, func(n *Network) time.Time { return n.Last })
@@ -224,10 +225,27 @@ func (i *Identity) add(u *Use) {
 		n := findOrAdd(&i.Networks, Network{Network: u.Network}, func(n *Network) bool { return n.Network == u.Network })
 		n.Last = later(n.Last, hour)
 	}
-	if u.Mount != "" {
-		p := findOrAdd(&i.Paths, Path{Path: u.Path, Operation: u.Operation, Failed: true},
-			func(p *Path) bool { return p.Path == u.Path && p.Operation == u.Operation })
-		p.Last, p.Failed = later(p.Last, hour), p.Failed && u.Outcome == Failed
+}
+
+// addPaths uses an index, because an identity that reads a large store has thousands of new paths in each chunk.
+func (i *Identity) addPaths(uses []*Use) {
+	type key struct{ path, operation string }
+	index := make(map[key]int, len(i.Paths))
+	for n, p := range i.Paths {
+		index[key{p.Path, p.Operation}] = n
+	}
+	for _, u := range uses {
+		if u.Mount == "" {
+			continue
+		}
+		n, known := index[key{u.Path, u.Operation}]
+		if !known {
+			n = len(i.Paths)
+			index[key{u.Path, u.Operation}] = n
+			i.Paths = append(i.Paths, Path{Path: u.Path, Operation: u.Operation, Failed: true})
+		}
+		p := &i.Paths[n]
+		p.Last, p.Failed = later(p.Last, u.Last.Truncate(time.Hour)), p.Failed && u.Outcome == Failed
 	}
 }
 
