@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/network/flow"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
@@ -60,6 +61,8 @@ func newNode(address string, cfg Config, tlsConfig *tls.Config) *node {
 		// gRPC's default enforcement.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 30 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
+		grpc.WithStaticStreamWindowSize(flow.StreamWindow),
+		grpc.WithStaticConnWindowSize(flow.ConnectionWindow),
 		grpc.WithStatsHandler(attemptNotes{}),
 		// Retries are decided only in call.go.
 		grpc.WithDisableServiceConfig(),

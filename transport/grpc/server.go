@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/network/flow"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -97,6 +98,8 @@ func New(o Options) *Server {
 		grpc.MaxRecvMsgSize(o.MaxMessageBytes),
 		grpc.MaxConcurrentStreams(o.MaxConcurrentStreams),
 		grpc.NumStreamWorkers(streamWorkers), // their stacks have grown already
+		grpc.StaticStreamWindowSize(flow.StreamWindow),
+		grpc.StaticConnWindowSize(flow.ConnectionWindow),
 		grpc.MaxHeaderListSize(16<<10),
 		grpc.ReadBufferSize(4<<10), // the TLS layer below already buffers a whole record
 		grpc.ConnectionTimeout(10*time.Second),
