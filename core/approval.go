@@ -269,7 +269,7 @@ func (a *approvalState) holdWrapped(t *tx, p *plan, r *approvals.Request) (reply
 	if err != nil {
 		return reply{}, err
 	}
-	if err := t.chargeStaged(storeWrapped, from, nil); err != nil {
+	if err := t.countStaged(dataWrapped, from, nil); err != nil {
 		return reply{}, err
 	}
 	r.ID, r.Lease, r.Wrapped = info.Accessor, lease, true

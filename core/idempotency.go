@@ -48,7 +48,12 @@ func (o *idempotency) check() error {
 
 // newIdempotency describes a request. said is its complete encoded content.
 func newIdempotency(key, method string, said []byte) *idempotency {
-	return &idempotency{key: key, method: method, digest: sha256.Sum256(append([]byte(method+"\x00"), said...))}
+	h := sha256.New()
+	h.Write([]byte(method + "\x00"))
+	h.Write(said)
+	o := &idempotency{key: key, method: method}
+	h.Sum(o.digest[:0])
+	return o
 }
 
 // explain converts an error for the caller. If the outcome is unknown, the hint warns against a blind retry, unless the request
@@ -247,7 +252,7 @@ func (a *attempt) runIdempotent(t *tx, r *request, lease fsm.Key, look bool) err
 		return nil
 	}
 	err = a.record.stage(t, &a.reply, r.writes)
-	if errors.Is(err, storeIdempotency) { // a retry needs no space
+	if errors.Is(err, dataIdempotency) { // a retry needs no space
 		if err := a.replayStored(t, r, plan); err != nil || a.replay {
 			return err
 		}

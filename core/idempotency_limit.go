@@ -51,8 +51,8 @@ func newIdempotencyAccounts(clock Clock) *idempotencyAccounts {
 }
 
 // reserve counts a record, unless the identity would then have more than limit plus extra.
-func (a *idempotencyAccounts) reserve(payer string, bytes, limit, extra int64) (reservation, error) {
-	account := maphash.String(a.seed, payer)
+func (a *idempotencyAccounts) reserve(identity string, bytes, limit, extra int64) (reservation, error) {
+	account := maphash.String(a.seed, identity)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := a.clock.Monotonic()
@@ -65,7 +65,7 @@ func (a *idempotencyAccounts) reserve(payer string, bytes, limit, extra int64) (
 		}
 	}
 	if used+bytes > limit+extra {
-		e := storeIdempotency.full(used, bytes, limit)
+		e := dataIdempotency.full(used, bytes, limit)
 		if bytes <= limit+extra {
 			e.RetryAfter = (wait + time.Second - 1).Truncate(time.Second)
 		}
@@ -121,7 +121,7 @@ func (r *idempotencyRecord) reserve(t *tx, a *reply, responseBytes int) error {
 		return nil
 	}
 	byPath, _ := a.value.(*Reply)
-	payer, err := t.payerOf(byPath)
+	identity, err := t.limitedIdentity(byPath)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (r *idempotencyRecord) reserve(t *tx, a *reply, responseBytes int) error {
 		extra = storageReserve
 	}
 	put, p := &ops[len(ops)-1], t.pipeline
-	r.request.reserved, err = p.idempotencyAccounts.reserve(payer, fsm.RecordSize(put.Key, put.Value), p.storageLimits.of(storeIdempotency), extra)
+	r.request.reserved, err = p.idempotencyAccounts.reserve(identity, fsm.RecordSize(put.Key, put.Value), p.storageLimits.of(dataIdempotency), extra)
 	return err
 }
 

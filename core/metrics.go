@@ -54,7 +54,7 @@ type requestMetrics struct {
 	durations metrics.Histogram
 	commits   metrics.Histogram
 	logins    map[string]*byResult // by auth method type; the keys never change
-	overLimit [len(stores)]atomic.Uint64
+	overLimit [len(dataKinds)]atomic.Uint64
 }
 
 func newRequestMetrics(catalog Catalog) *requestMetrics {
@@ -74,7 +74,7 @@ func (t *requestMetrics) observe(ctx context.Context, began time.Time, routed *p
 	if err != nil {
 		refusal = fault.Explain(err, false)
 		s.Word("conclave.reason", refusal.Reason.String())
-		if full, ok := refusal.Cause.(store); ok {
+		if full, ok := refusal.Cause.(dataKind); ok {
 			t.overLimit[full].Add(1)
 		}
 	}
@@ -102,7 +102,7 @@ func (p *Pipeline) Numbers() metrics.Samples {
 	for i, word := range resultCount {
 		all = append(all, metrics.Requests.Is(float64(t.requests[i].Load()), word))
 	}
-	for i, s := range stores {
+	for i, s := range dataKinds {
 		all = append(all, metrics.OverStorageLimit.Is(float64(t.overLimit[i].Load()), s.name))
 	}
 	for _, kind := range slices.Sorted(maps.Keys(t.logins)) {

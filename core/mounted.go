@@ -122,7 +122,7 @@ func (t *mounted) PutOwned(p engine.Path, value []byte) error {
 	if err := t.Put(key, value, t.Tokens.Who.Lease); err != nil || t.id != cubbyholeID { // other engines store a small note for each token
 		return err
 	}
-	return t.chargeStaged(storeCubbyhole, len(t.Batch.Operations)-1, nil)
+	return t.countStaged(dataCubbyhole, len(t.Batch.Operations)-1, nil)
 }
 
 func (t *mounted) Hash(value string) (string, error) {

@@ -28,31 +28,31 @@ type StorageLimits struct {
 // cubbyholeID is the id of the only cubbyhole mount.
 const cubbyholeID = "cubbyhole"
 
-// A store is a kind of data that has a storage limit. It is also the Cause of a rejection.
-type store uint8
+// A dataKind is a kind of data that has a storage limit. It is also the Cause of a rejection.
+type dataKind uint8
 
 const (
-	storeCubbyhole store = iota
-	storeWrapped
-	storeIdempotency
+	dataCubbyhole dataKind = iota
+	dataWrapped
+	dataIdempotency
 )
 
-// stores describes each store. The name is its metric label and part of its setting and of its tallies' keys.
-var stores = [...]struct{ name, what, hint string }{
-	storeCubbyhole: {"cubbyhole", "cubbyholes", "delete values or revoke tokens that are no longer needed"},
-	storeWrapped:   {"wrapped", "wrapped responses", "unwrap or revoke some (conclave share list), or wait until they expire"},
-	storeIdempotency: {"idempotency", "idempotency records",
+// dataKinds describes each kind. The name is its metric label and part of its setting and of its tallies' keys.
+var dataKinds = [...]struct{ name, what, hint string }{
+	dataCubbyhole: {"cubbyhole", "cubbyholes", "delete values or revoke tokens that are no longer needed"},
+	dataWrapped:   {"wrapped", "wrapped responses", "unwrap or revoke some (conclave share list), or wait until they expire"},
+	dataIdempotency: {"idempotency", "idempotency records",
 		"wait until older ones expire, or send the request without an idempotency key and do not retry it blindly"},
 }
 
-func (s store) Error() string { return "the limit on " + stores[s].what + " is reached" }
+func (s dataKind) Error() string { return "the limit on " + dataKinds[s].what + " is reached" }
 
 // storageReserve is how many bytes beyond its limit an identity gets for requests that should not fail: deletes, and the last part
 // of a request whose earlier parts are committed.
 const storageReserve = 256 << 20
 
-// of returns the limit of a store.
-func (l *StorageLimits) of(s store) int64 {
+// of returns the limit for a kind of data.
+func (l *StorageLimits) of(s dataKind) int64 {
 	limit := [...]int64{cmp.Or(l.Cubbyhole, 256<<20), cmp.Or(l.Wrapped, 256<<20), cmp.Or(l.Idempotency, 1<<30)}[s]
 	if limit < 0 {
 		return math.MaxInt64 - storageReserve
@@ -61,32 +61,32 @@ func (l *StorageLimits) of(s store) int64 {
 }
 
 // full returns the error for a request that needs more bytes than are left.
-func (s store) full(used, needs, limit int64) *Error {
+func (s dataKind) full(used, needs, limit int64) *Error {
 	e := fault.Refuse(conclavev1.Reason_REASON_QUOTA,
-		fmt.Sprintf("storage limit exceeded: this identity has %d bytes in %s, the request adds %d, and the limit is %d", used, stores[s].what, needs, limit),
-		fmt.Sprintf("%s; an administrator can raise limits.max_%s_bytes", stores[s].hint, stores[s].name))
+		fmt.Sprintf("storage limit exceeded: this identity has %d bytes in %s, the request adds %d, and the limit is %d", used, dataKinds[s].what, needs, limit),
+		fmt.Sprintf("%s; an administrator can raise limits.max_%s_bytes", dataKinds[s].hint, dataKinds[s].name))
 	e.Cause = s
 	return e
 }
 
-// payerOf returns the identity whose limits apply to the request. r is its response, or nil. A request without a token counts for
+// limitedIdentity returns the identity whose limits apply to the request. r is its response, or nil. A request without a token counts for
 // the entity that it logs in, or else for its address.
-func (t *tx) payerOf(r *Reply) (_ string, err error) {
+func (t *tx) limitedIdentity(r *Reply) (_ string, err error) {
 	switch {
-	case t.payer != "": // wrapping has hidden the login since
+	case t.limited != "": // wrapping has hidden the login since
 	case t.Tokens.Who != nil:
-		t.payer, err = t.tokenPayer()
+		t.limited, err = t.identityOfToken()
 	case r != nil && r.Auth != nil && r.Auth.Token.EntityID != "":
-		t.payer = r.Auth.Token.EntityID
+		t.limited = r.Auth.Token.EntityID
 	default:
-		t.payer = "address " + auth.Host(t.Caller.Address)
+		t.limited = "address " + auth.Host(t.Caller.Address)
 	}
-	return t.payer, err
+	return t.limited, err
 }
 
-// tokenPayer returns the caller's entity. So that creating tokens gains no space, a token without one counts for the last login
+// identityOfToken returns the caller's entity. So that creating tokens gains no space, a token without one counts for the last login
 // that it descends from, or else for its first ancestor below the root token.
-func (t *tx) tokenPayer() (string, error) {
+func (t *tx) identityOfToken() (string, error) {
 	who := t.Tokens.Who
 	if who.Token.EntityID != "" {
 		return who.Token.EntityID, nil
@@ -107,17 +107,17 @@ func (t *tx) tokenPayer() (string, error) {
 	return string(first.Token), nil
 }
 
-// chargeStaged counts the records that the batch puts, from its operation number from on, towards the identity's limit. A request
+// countStaged counts the records that the batch puts, from its operation number from on, towards the identity's limit. A request
 // that replaces records with smaller ones is never rejected. Until all members can count them, there is no limit.
-func (t *tx) chargeStaged(s store, from int, r *Reply) error {
+func (t *tx) countStaged(s dataKind, from int, r *Reply) error {
 	if !t.Writes || t.View.FeatureLevel() < fsm.LevelRecordTallies { // a read that stages something is evaluated again as a write
 		return nil
 	}
-	payer, err := t.payerOf(r)
+	identity, err := t.limitedIdentity(r)
 	if err != nil {
 		return err
 	}
-	tally, err := txn.HashedKey(t.Barrier, txn.SpaceQuota, "storage of "+stores[s].name, []byte(payer))
+	tally, err := txn.HashedKey(t.Barrier, txn.SpaceQuota, "storage of "+dataKinds[s].name, []byte(identity))
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ type tx struct {
 	unanswered engine.Answers // for a transaction that is never rerun
 	revoked    fsm.Revision   // the last change that mounted.RevocationState has reported, so that a new watch does not miss it
 	asked      *plan          // the plan that the policies evaluated; nil: none yet
-	payer      string         // see payerOf
+	limited    string         // see limitedIdentity
 
 	// Caches of blinded names and secret heads. Handlers look up the same few repeatedly, and a view never changes.
 	names map[string]fsm.Key   // by path

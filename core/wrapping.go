@@ -83,7 +83,7 @@ func (t *tx) wrap(answer reply) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	if err := t.chargeStaged(storeWrapped, from, w.reply); err != nil {
+	if err := t.countStaged(dataWrapped, from, w.reply); err != nil {
 		return reply{}, err
 	}
 	out := &Reply{Wrap: info, MountType: w.reply.MountType}
