@@ -129,9 +129,9 @@ var Settings = slices.Concat([]Setting{
 		Usage: "buckets for which snapshot schedules may use this node's AWS credentials: NAME, or https://HOST/NAME for a " +
 			"schedule with an endpoint (default: none)", set: func(c *server.Config, v string) error { c.Snapshots.IAMRoleBuckets = elements(v); return nil }},
 	{Key: "limits.max_value_bytes", Value: "N", Usage: "maximum size of a secret (default 1048576)",
-		set: number(func(c *server.Config) *int { return &c.Limits.MaxValueBytes })},
+		set: byteCount(func(c *server.Config) *int { return &c.Limits.MaxValueBytes })},
 	{Key: "limits.max_path_bytes", Value: "N", Usage: "maximum length of a path (default 1024)",
-		set: number(func(c *server.Config) *int { return &c.Limits.MaxPathBytes })},
+		set: byteCount(func(c *server.Config) *int { return &c.Limits.MaxPathBytes })},
 	{Key: "limits.max_in_flight", Value: "N", Usage: "maximum number of concurrent requests (default 4096)",
 		set: number(func(c *server.Config) *int { return &c.Limits.MaxInFlight })},
 	{Key: "limits.max_connections", Value: "N", Usage: "maximum number of client connections, HTTP and gRPC together (default 16384, " +
@@ -142,7 +142,7 @@ var Settings = slices.Concat([]Setting{
 		Usage: "maximum number of concurrent calls on one gRPC connection; more wait at the client (default 1024)",
 		set:   number(func(c *server.Config) *int { return &c.Limits.MaxCallsPerConnection })},
 	{Key: "limits.max_grpc_bytes", Value: "N", Usage: "maximum total bytes of incomplete gRPC messages; above it, " +
-		"the address with the most loses a connection (default 268435456)", set: number(func(c *server.Config) *int { return &c.Limits.MaxGRPCBytes })},
+		"the address with the most loses a connection (default 268435456)", set: byteCount(func(c *server.Config) *int { return &c.Limits.MaxGRPCBytes })},
 	{Key: "limits.max_failures", Value: "N", Usage: "failed logins and other unauthenticated requests allowed per second from one address, " +
 		"with bursts of 50 times as many (default 100)", set: number(func(c *server.Config) *int { return &c.Limits.MaxFailures })},
 	{Key: "limits.max_cubbyhole_bytes", Value: "N", Usage: "maximum bytes in the cubbyholes of one identity, or off (default 268435456)",
@@ -152,7 +152,7 @@ var Settings = slices.Concat([]Setting{
 	{Key: "limits.max_idempotency_bytes", Value: "N", Usage: "maximum bytes of idempotency records that one identity stores through this node, " +
 		"or off (default 1073741824)", set: bytesOrOff(func(c *server.Config) *int64 { return &c.Limits.MaxIdempotencyBytes })},
 	{Key: "limits.cache_bytes", Value: "N", Usage: "maximum size of the cache of stored data (default: a sixteenth of the memory " +
-		"of the machine or container, from 24 MiB to 1 GiB)", set: number(func(c *server.Config) *int { return &c.Limits.CacheBytes })},
+		"of the machine or container, from 24 MiB to 1 GiB)", set: byteCount(func(c *server.Config) *int { return &c.Limits.CacheBytes })},
 	{Key: "limits.local_reads", Value: "DURATION", Usage: "how long a node without a leader serves reads with local or bounded consistency (default 10m)",
 		set: durationSetting(func(c *server.Config) *time.Duration { return &c.Limits.LocalReads })},
 	{Key: "raft.heartbeat", Value: "DURATION", Usage: "how long followers wait for the leader's heartbeat before they start an election (default 400ms)",
@@ -200,13 +200,24 @@ func number[C any](field func(*C) *int) func(*C, string) error {
 	}
 }
 
+func byteCount(field func(*server.Config) *int) func(*server.Config, string) error {
+	return func(c *server.Config, v string) error {
+		n, err := strconv.Atoi(v)
+		if err != nil || n < 1 {
+			return errors.New("must be a number of bytes without a unit, 1 or greater")
+		}
+		*field(c) = n
+		return nil
+	}
+}
+
 func bytesOrOff(field func(*server.Config) *int64) func(*server.Config, string) error {
 	return func(c *server.Config, v string) error {
 		n, err := strconv.ParseInt(v, 10, 64)
 		if v == "off" {
 			n = -1
 		} else if err != nil || n < 1 {
-			return errors.New(`must be a number of bytes, 1 or greater, or "off"`)
+			return errors.New(`must be a number of bytes without a unit, 1 or greater, or "off"`)
 		}
 		*field(c) = n
 		return nil
