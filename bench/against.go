@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -12,62 +14,87 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
-// turnLength is the number of requests in one cluster's turn, and turnBytes limits a turn of large values.
-const turnLength, turnBytes = 5000, 40_000_000
-
-// against compares the cost of a request in two binaries. Both clusters run throughout and alternate in ABBA order, so background
-// load affects both alike. It measures the CPU time of the three nodes, which is less sensitive to background load than
-// throughput.
-func against(ctx context.Context, s settings, r *report) (err error) {
-	var clusters [2]*testprocess.Cluster
-	for i, binary := range []string{s.binary, s.against} {
-		s.binary = binary
-		if clusters[i], err = s.startCluster(ctx, fmt.Sprintf("against%d", i)); err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, clusters[i].Stop()) }()
-		if err := fill(ctx, clusters[i], keys); err != nil {
-			return err
-		}
-		if s.pprof != 0 {
-			s.pprof += len(clusters[i].Nodes)
-		}
-	}
-	if s.wants("put") {
-		err = takeTurns(ctx, s, clusters, r, "put", turnLength, put)
-	}
-	if s.wants("get") && err == nil {
-		err = takeTurns(ctx, s, clusters, r, "get", turnLength, get)
-	}
-	if s.wants("values") && err == nil {
-		large := &point{secrets: 100, name: path, size: s.value}
-		err = takeTurns(ctx, s, clusters, r, fmt.Sprintf("put of %d bytes", s.value), min(turnLength, turnBytes/s.value+1), large.put)
-	}
-	return err
+// A costWorkload is one kind of request whose cost is compared.
+type costWorkload struct {
+	part string // its name for -only
+	what string
+	// do sends a request to the cluster of one side. n is the number of a secret.
+	do func(ctx context.Context, c *client.Client, side, n int) error
 }
 
-// takeTurns alternates one kind of request between the clusters.
-func takeTurns(ctx context.Context, s settings, clusters [2]*testprocess.Cluster, r *report, what string, length int,
-	do func(context.Context, *client.Client, int) error) error {
-	var cost [2][]float64 // microseconds per request, by turn
-	var ratios []float64
-	for turn := range 2 * s.turns {
-		which, pair := (turn+1)/2%2, turn/2 // 0 1 1 0 0 1 …
-		took, err := processorTime(clusters[which], func() error {
-			return each(ctx, clusters[which], min(256, length/4+1), length, func(ctx context.Context, c *client.Client, n int) error {
-				return do(ctx, c, (pair*length+n)%keys)
-			})
-		})
-		if err != nil {
-			return fmt.Errorf("%s: %w", what, err)
+// costParts are the parts that against runs.
+var costParts = []string{"put", "plain-put", "get", "values", "login"}
+
+// against compares the CPU time that a request costs the three nodes of two binaries. Both clusters are loaded at the same time,
+// because a shared machine's speed changes more from second to second than most optimisations gain.
+func against(ctx context.Context, s settings, r *report) (err error) {
+	var clusters [2]*testprocess.Cluster
+	var logins [2]json.RawMessage
+	for i, binary := range []string{s.binary, s.against} {
+		s.binary = binary
+		var t *httpCluster
+		if t, err = startHTTPCluster(ctx, s, fmt.Sprintf("against%d", i)); err != nil {
+			return err
 		}
-		cost[which] = append(cost[which], float64(took.Microseconds())/float64(length))
-		if turn%2 == 1 {
-			ratios = append(ratios, 100*cost[0][pair]/cost[1][pair])
+		defer func() { err = errors.Join(err, t.Stop()) }()
+		if clusters[i], logins[i] = t.Cluster, t.login; s.pprof != 0 {
+			s.pprof += len(t.Nodes)
 		}
 	}
-	turns := fmt.Sprintf("turns of %d", length)
-	r.addMedian(what+", processor time of the nodes", cost[0], "µs", turns)
+	// Each secret gets a second version now, because that put also derives the fingerprints of the first.
+	if err := share(2, 4, func(side, _ int) error { return fill(ctx, clusters[side], costSecrets) }); err != nil {
+		return err
+	}
+	large := &point{secrets: 100, name: path, size: s.value}
+	for _, w := range []costWorkload{
+		{"put", "put", func(ctx context.Context, c *client.Client, _, n int) error { return put(ctx, c, n) }},
+		{"plain-put", "put without a key", func(ctx context.Context, c *client.Client, _, n int) error { return putWith(ctx, c, n, withoutKey) }},
+		{"get", "get", func(ctx context.Context, c *client.Client, _, n int) error { return get(ctx, c, n) }},
+		{"login", "login", func(ctx context.Context, c *client.Client, side, _ int) error {
+			_, err := c.Paths.Write(ctx, "auth/approle/login", logins[side], client.PathOptions{WriteOptions: withoutKey.WriteOptions})
+			return err
+		}},
+		{"values", fmt.Sprintf("put of %d bytes", s.value), func(ctx context.Context, c *client.Client, _, n int) error { return large.put(ctx, c, n) }},
+	} {
+		for _, clients := range s.clients {
+			if !s.wants(w.part) {
+				break
+			}
+			if err := w.compare(ctx, s, clusters, clients, r); err != nil {
+				return fmt.Errorf("%s: %w", w.what, err)
+			}
+		}
+	}
+	return nil
+}
+
+// costSecrets is the number of secrets that the workloads use. It is small, so that the inventory scan costs little.
+const costSecrets = 1000
+
+// compare runs the turns of one workload.
+func (w costWorkload) compare(ctx context.Context, s settings, clusters [2]*testprocess.Cluster, clients int, r *report) error {
+	var cost [2][]float64 // microseconds per request, by turn
+	var ratios []float64
+	for turn := range s.turns {
+		err := share(2, 2, func(side, _ int) error {
+			var out outcome
+			took, err := processorTime(clusters[side], func() (err error) {
+				// The last requests are not cancelled, so that all the work is counted.
+				out, err = load{clients: clients, length: s.length, do: func(_ context.Context, c *client.Client, worker, n int) error {
+					return w.do(ctx, c, side, spread(worker, n)%costSecrets)
+				}}.run(ctx, clusters[side])
+				return cmp.Or(err, out.first)
+			})
+			cost[side] = append(cost[side], float64(took.Microseconds())/float64(out.done))
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		ratios = append(ratios, 100*cost[0][turn]/cost[1][turn])
+	}
+	turns := fmt.Sprintf("turns of %s", s.length)
+	r.addMedian(fmt.Sprintf("%s, %d clients: CPU time", w.what, clients), cost[0], "µs", turns)
 	r.addMedian("the same, "+filepath.Base(s.against), cost[1], "µs", turns)
 	r.addMedian("here, of that", ratios, "%", turns).atMost(105)
 	return nil

@@ -13,7 +13,9 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"sync/atomic"
+	"runtime"
+	"strconv"
+	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
@@ -35,34 +37,70 @@ func crowd(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 	if err != nil {
 		return err
 	}
+	// Linux would still queue the nodes' threads behind those processes, for hundreds of milliseconds.
+	if err := t.useCPUs(ctx, min(1, runtime.NumCPU()-1)); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, t.useCPUs(context.WithoutCancel(ctx), 0)) }()
 	tokens := make([]string, s.crowd)
-	var hinted atomic.Int64
+	var responses crowdResponses
 	err = t.whileReading(ctx, fmt.Sprintf("%d instances start at once", s.crowd), r, func() error {
 		return share(s.crowd, s.crowd, func(_, i int) (err error) {
-			tokens[i], err = t.startInstance(ctx, i, logins[0], &hinted)
+			tokens[i], err = t.startInstance(ctx, i, logins[0], &responses)
 			return err
 		})
 	})
 	if err != nil {
 		return err
 	}
-	r.add("  requests rejected", float64(hinted.Load()), "", "each with Retry-After, and then retried; no other error")
+	r.add("  requests rejected", float64(responses.hinted), "", "each with Retry-After, and then retried; no other error")
+	r.add("  the slowest response", responses.slowest.Seconds(), "s", "")
 	if err := t.expireTogether(ctx, tokens); err != nil {
 		return err
 	}
 	return t.whileReading(ctx, "their tokens and users expire at once", r, func() error { return t.awaitLeases(ctx, 1) })
 }
 
+// useCPUs confines the nodes, this process and its later children to the CPUs from first on.
+func (t *httpCluster) useCPUs(ctx context.Context, first int) error {
+	pids := []int{os.Getpid()}
+	for _, n := range t.Nodes {
+		pids = append(pids, n.PID())
+	}
+	for _, pid := range pids {
+		cpus := fmt.Sprintf("%d-%d", first, runtime.NumCPU()-1)
+		if out, err := exec.CommandContext(ctx, "taskset", "--all-tasks", "--cpu-list", "--pid", cpus, strconv.Itoa(pid)).CombinedOutput(); err != nil {
+			return fmt.Errorf("taskset: %w: %s", err, out)
+		}
+	}
+	return nil
+}
+
+// crowdResponses summarises the responses to all instances. note is safe for concurrent use.
+type crowdResponses struct {
+	mu      sync.Mutex
+	hinted  int // rejections with Retry-After
+	slowest time.Duration
+}
+
+func (c *crowdResponses) note(took time.Duration, hinted bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.slowest = max(c.slowest, took); hinted {
+		c.hinted++
+	}
+}
+
 // startInstance makes the requests of instance i, and returns its token. It retries only those that are rejected with Retry-After,
 // after that time and as much again at random.
-func (t *httpCluster) startInstance(ctx context.Context, i int, login []byte, hinted *atomic.Int64) (token string, err error) {
+func (t *httpCluster) startInstance(ctx context.Context, i int, login []byte, responses *crowdResponses) (token string, err error) {
 	from := &net.TCPAddr{IP: net.IPv4(127, 1+byte(i>>16), byte(i>>8), byte(i))}
 	conn, err := (&net.Dialer{LocalAddr: from}).DialContext(ctx, "tcp", t.addresses[i%len(t.addresses)])
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
-	w := &httpConn{conn: conn, in: bufio.NewReaderSize(conn, 512)}
+	w := &httpConn{conn: conn, in: bufio.NewReaderSize(conn, 512), timeout: time.Minute} // as Vault's clients
 	var answer struct {
 		Auth struct {
 			Token string `json:"client_token"`
@@ -73,11 +111,16 @@ func (t *httpCluster) startInstance(ctx context.Context, i int, login []byte, hi
 		if answer.Auth.Token == "" {
 			method, body = "POST", login
 		}
-		code, text, err := w.exchange(method, path, answer.Auth.Token, body)
+		send := func() (code int, text []byte, err error) {
+			began := time.Now()
+			code, text, err = w.exchange(method, path, answer.Auth.Token, body)
+			responses.note(time.Since(began), w.retryAfter > 0)
+			return code, text, err
+		}
+		code, text, err := send()
 		for err == nil && code != http.StatusOK && w.retryAfter > 0 {
-			hinted.Add(1)
 			if err = backoff.Sleep(ctx, w.retryAfter+rand.N(w.retryAfter)); err == nil {
-				code, text, err = w.exchange(method, path, answer.Auth.Token, body)
+				code, text, err = send()
 			}
 		}
 		if err == nil && code != http.StatusOK {
@@ -174,11 +217,14 @@ func (t *httpCluster) whileReading(ctx context.Context, what string, r *report, 
 		most = max(most, peak)
 	}
 	r.add(what, took.Seconds(), "s", fmt.Sprintf("until the last is done; %.0f new Raft terms", after-before))
-	r.add("  another application's reads, p99", ms(seen.P99), "ms", seen.Detail).atMost(100)
+	r.add("  another application's reads, p99", ms(seen.P99), "ms", seen.Detail).atMost(ms(slowRead))
 	r.add("  those that failed", float64(seen.Failed), "", "").atMost(0)
 	r.add("  peak memory", float64(most)/(1<<20), "MiB", "the largest node")
 	return nil
 }
+
+// slowRead is the target for the steady reader's p99.
+const slowRead = 100 * time.Millisecond
 
 // readSteadily is the process of the steady reader. It reads a job from stdin, and then 60 secrets a second until stdin ends. It
 // prints an empty result when it has connected, and the real one at the end.
@@ -197,12 +243,23 @@ func readSteadily() error {
 	if err := cmp.Or(err, results.Encode(readerResult{})); err != nil {
 		return err
 	}
+	var mu sync.Mutex
+	var slow []int // of each ten seconds
+	began := time.Now()
 	out := loop(ctx, clients, rate, time.Hour, func(_ context.Context, w, n int) error {
+		sent := time.Since(began)
 		code, err := api.readSecret(all[w], w, n)
+		if period := int(sent / (10 * time.Second)); time.Since(began)-sent > slowRead {
+			mu.Lock()
+			defer mu.Unlock()
+			slow = append(slow, make([]int, max(0, period+1-len(slow)))...)
+			slow[period]++
+		}
 		if err == nil && code != http.StatusOK {
 			err = fmt.Errorf("answered %d", code)
 		}
 		return err
 	})
-	return errors.Join(results.Encode(readerResult{out.percentile(.99), out.failed, out.detail()}), all.close())
+	detail := fmt.Sprintf("%s; above %v in each 10 s, of %d: %v", out.detail(), slowRead, 10*rate, slow)
+	return errors.Join(results.Encode(readerResult{out.percentile(.99), out.failed, detail}), all.close())
 }

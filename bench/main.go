@@ -13,7 +13,7 @@
 //	go run ./bench -only sync
 //	go run ./bench -only pods            pods log in while the leader is replaced
 //	go run ./bench -only join            as root: the nodes have a network of their own
-//	go run ./bench -against BINARY       processor time of a put and a get, here and there
+//	go run ./bench -against BINARY       CPU time of a put, a get and a login, here and there
 //	go run ./bench -only curves,growth   how the rate depends on clients, nodes, secrets and more
 //	go run ./bench compare --against ADDRESS    the same work here and at Vault, OpenBao or etcd
 //
@@ -115,7 +115,7 @@ func parse() settings {
 		"which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, uses, curves, growth, idle, scan, restart, join, "+
 			"certificates, sync, dashboard, audit, fleet and crowd, too, and single curves: clients, idle-leases, policies, mounts, values and nodes")
 	flag.IntVar(&s.records, "records", 1_000_000, "audit records, for the part audit")
-	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs")
+	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs; with compare 3s, with -against BINARY 1.5s")
 	flag.IntVar(&s.secrets, "secrets", 100_000, "secrets for start-up and snapshot time")
 	flag.IntVar(&s.kills, "kills", 20, "leader kills")
 	flag.IntVar(&s.leases, "leases", 1_000_000, "idle leases, for the part leases")
@@ -129,8 +129,8 @@ func parse() settings {
 	flag.IntVar(&s.lineMB, "line", 20, "link speed in megabytes per second, for the part join")
 	flag.StringVar(&s.out, "out", "", "directory for the results as JSON and text; empty: print only")
 	flag.StringVar(&s.binary, "binary", "", "conclave binary to measure; empty: build this source")
-	flag.StringVar(&s.against, "against", "", "another conclave binary: only compare what a put and a get cost it, "+
-		"in processor time, and how many reads over HTTP it answers; with compare: http://HOST:PORT, https://HOST:PORT or etcd://HOST:PORT,…")
+	flag.StringVar(&s.against, "against", "", "another conclave binary: only compare what the parts put, plain-put, get, login and values cost it, "+
+		"in CPU time, and how many reads over HTTP it answers; with compare: http://HOST:PORT, https://HOST:PORT or etcd://HOST:PORT,…")
 	flag.IntVar(&s.turns, "turns", 8, "with -against and -repository: turns of each")
 	flag.StringVar(&s.repository, "repository", "", "git repository whose history the part scan reads")
 	flag.StringVar(&s.scanner, "scanner", "", "betterleaks program to compare with")
@@ -153,6 +153,9 @@ func parse() settings {
 		arguments, *only, s.length, s.turns = arguments[1:], "read,write,login,encrypt,sign,pki,ssh,put,get", 3*time.Second, 3
 	}
 	_ = flag.CommandLine.Parse(arguments) // exits on an error
+	if s.against != "" && !s.compare && !isSet("for") {
+		s.length = 1500 * time.Millisecond
+	}
 	if flag.NArg() > 0 || s.compare && s.against == "" {
 		fmt.Fprintln(os.Stderr, "usage: bench [FLAGS], or: bench compare --against ADDRESS [FLAGS]; see bench/README.md")
 		os.Exit(2)
@@ -167,6 +170,12 @@ func parse() settings {
 	}
 	s.only = strings.Split(*only, ",")
 	return s
+}
+
+// isSet reports whether the command line has a flag.
+func isSet(name string) (set bool) {
+	flag.Visit(func(f *flag.Flag) { set = set || f.Name == name })
+	return set
 }
 
 func (s settings) wants(part string) bool { return slices.Contains(s.only, part) }
@@ -221,7 +230,7 @@ func run(ctx context.Context, s settings) (err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	if s.binary == "" {
 		fmt.Println("building conclave …")
-		if s.binary, err = testprocess.Build(ctx, dir); err != nil {
+		if s.binary, err = testprocess.Build(ctx, dir, "-ldflags=-s -w"); err != nil { // without the invariant checks of tests
 			return err
 		}
 	}
@@ -254,7 +263,7 @@ func compareWithPeer(ctx context.Context, s settings, r *report) error {
 }
 
 func compareWithBinary(ctx context.Context, s settings, r *report) (err error) {
-	if s.wants("put") || s.wants("get") || s.wants("values") {
+	if slices.ContainsFunc(costParts, s.wants) {
 		err = against(ctx, s, r)
 	}
 	if s.wants("http") && err == nil {

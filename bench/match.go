@@ -138,6 +138,7 @@ func newScanner(ctx context.Context, root *client.Client) (*client.Client, error
 
 // writesBeside compares writes to two mounts in turns. Only one has matching enabled.
 func writesBeside(ctx context.Context, s settings, cluster *testprocess.Cluster, root *client.Client, r *report) error {
+	const turnLength = 5000
 	mounts := [2]string{"matched", "unmatched"}
 	for i, options := range []map[string]string{{"version": "2"}, {"version": "2", "match": "off"}} {
 		if _, err := root.Paths.Write(ctx, "sys/mounts/"+mounts[i], map[string]any{"type": "kv", "options": options}, client.PathOptions{}); err != nil {
