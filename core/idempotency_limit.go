@@ -126,7 +126,7 @@ func (r *idempotencyRecord) reserve(t *tx, a *reply, responseBytes int) error {
 		return err
 	}
 	var extra int64
-	if t.continued || small && !adds(&t.Batch, false) {
+	if t.continued || small && (!adds(&t.Batch, false) || slices.ContainsFunc(ops, renews)) {
 		extra = storageReserve
 	}
 	put, p := &ops[len(ops)-1], t.pipeline
@@ -138,3 +138,5 @@ func (r *idempotencyRecord) reserve(t *tx, a *reply, responseBytes int) error {
 func changesPermanentData(op fsm.Operation) bool {
 	return op.Kind != fsm.OpDeleteRecord && op.Lease == nil && len(op.Key) > 0 && fsm.Space(op.Key[0]) == txn.SpaceSecret
 }
+
+func renews(op fsm.Operation) bool { return op.Kind == fsm.OpRenewLease }

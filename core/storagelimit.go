@@ -42,13 +42,16 @@ var dataKinds = [...]struct{ name, what, hint string }{
 	dataCubbyhole: {"cubbyhole", "cubbyholes", "delete values or revoke tokens that are no longer needed"},
 	dataWrapped:   {"wrapped", "wrapped responses", "unwrap or revoke some (conclave share list), or wait until they expire"},
 	dataIdempotency: {"idempotency", "idempotency records",
-		"wait until older ones expire, or send the request without an idempotency key and do not retry it blindly"},
+		"wait until older ones expire, use another node, or send the request over HTTP without an idempotency key and do not retry it blindly"},
 }
 
 func (s dataKind) Error() string { return "the limit on " + dataKinds[s].what + " is reached" }
 
-// storageReserve is how many bytes beyond its limit an identity gets for requests that should not fail: deletes, and the last part
-// of a request whose earlier parts are committed.
+// StorageLimit lets transports tell this cause from a quota.
+func (dataKind) StorageLimit() {}
+
+// storageReserve is how many bytes beyond its limit an identity gets for requests that should not fail: deletes, renewals, and the
+// last part of a request whose earlier parts are committed.
 const storageReserve = 256 << 20
 
 // of returns the limit for a kind of data.

@@ -195,6 +195,7 @@ func TestIdempotencyLimit(t *testing.T) {
 	f.full(errorOf(f.SendOnce("login", coretest.CallerAt("10.1.2.3"), engine.VerbWrite, "auth/approle/login", `{"role_id": "id-web"}`)), "idempotency")
 	f.ok(write(other, "new"), write(web, "k00"),
 		errorOf(f.SendOnce("put", web, engine.VerbWrite, "secret/data/a", `{"data": {"a": "b"}}`)),
+		errorOf(f.SendOnce("renew", web, engine.VerbWrite, "auth/token/renew-self", "")),
 		errorOf(f.SendOnce("delete", web, engine.VerbDelete, "cubbyhole/k00", "")),
 		errorOf(f.SendOnce("revoke", f.LoginApp("web"), engine.VerbWrite, "auth/token/revoke-self", "")))
 

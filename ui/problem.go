@@ -119,7 +119,9 @@ func explainRefusal(e *core.Error) *Problem {
 		p.Status, p.Title, p.Again = http.StatusServiceUnavailable, "This node is sealed", true
 		p.Text, p.Hint, p.Link, p.Label = "It cannot serve requests until it is unsealed. "+
 			"Other nodes may be unsealed.", "", "/ui/cluster", "See the status of this node"
-	case conclavev1.Reason_REASON_NO_LEADER, conclavev1.Reason_REASON_OVERLOADED, conclavev1.Reason_REASON_QUOTA, conclavev1.Reason_REASON_CONFLICT,
+	case conclavev1.Reason_REASON_QUOTA:
+		p.Status, p.Title, p.Again = http.StatusTooManyRequests, "Limit reached", true
+	case conclavev1.Reason_REASON_NO_LEADER, conclavev1.Reason_REASON_OVERLOADED, conclavev1.Reason_REASON_CONFLICT,
 		conclavev1.Reason_REASON_DISK_FULL, conclavev1.Reason_REASON_INDEX_NOT_REACHED, conclavev1.Reason_REASON_OUTSIDE:
 		p.Status, p.Title, p.Again = http.StatusServiceUnavailable, "Temporarily unavailable", true
 	}

@@ -161,7 +161,8 @@ func (v *Visit) begin(token string, own bool) error {
 		err = v.readMounts()
 	}
 	if err != nil {
-		v.session = nil
+		// The cause matters more to the user than a failed cleanup, after which the token only expires later.
+		_ = v.discard()
 	}
 	return err
 }
@@ -191,9 +192,17 @@ func (v *Visit) end() error {
 		return err
 	}
 	v.session = s
+	return v.discard()
+}
+
+// discard ends v.session, which may have no handle yet, and revokes its token if the sign-in created it.
+func (v *Visit) discard() (err error) {
+	s := v.session
 	defer func() { v.session, v.mounts, v.logins = nil, nil, nil }()
-	if err = v.Unwrap(s.Handle, nil); Is(err, conclavev1.Reason_REASON_INVALID) { // already ended
-		err = nil
+	if s.Handle != "" {
+		if err = v.Unwrap(s.Handle, nil); Is(err, conclavev1.Reason_REASON_INVALID) { // already ended
+			err = nil
+		}
 	}
 	if s.Own {
 		// A batch token cannot be revoked, and any other may have expired. Only the cookie held it.

@@ -132,6 +132,8 @@ func formatError(e *core.Error) (code int, text string) {
 		return http.StatusMethodNotAllowed, "1 error occurred:\n\t* unsupported operation\n\n"
 	case errors.As(e, &invalid):
 		return code, invalid.Why
+	case errors.As(e, new(interface{ StorageLimit() })): // the status suggests a retry, which does not help
+		return code, e.Message + "; " + e.Hint
 	}
 	switch e.Reason {
 	case conclavev1.Reason_REASON_UNAUTHENTICATED:

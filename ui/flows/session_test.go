@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testbrowser"
 )
 
@@ -214,5 +215,32 @@ func TestWithoutScripts(t *testing.T) {
 	tab.Click("Show hidden_field")
 	if text := tab.Text(); !strings.Contains(text, "canary") || strings.Contains(text, "Copy") {
 		t.Error(text)
+	}
+}
+
+// A session is a wrapped response. If it cannot be stored, the token of the sign-in must not stay.
+func TestSignInAtTheStorageLimit(t *testing.T) {
+	w := ownWorld(t, 1, "--limits-max-wrapped-bytes", "1")
+	w.user("ann", fmt.Sprintf(writer, "ann"))
+	tokens := func() int {
+		var list struct{ Keys []string }
+		answer, err := w.root.Paths.List(t.Context(), "auth/token/accessors", client.PathOptions{})
+		w.must(err)
+		w.must(answer.Decode(&list))
+		return len(list.Keys)
+	}
+	before := tokens()
+	status, page := w.sent(w.origin+"/ui/sign-in", url.Values{"name": {"ann"}, "password": {password}},
+		"Content-Type", "application/x-www-form-urlencoded", "Sec-Fetch-Site", "same-origin")
+	if status != http.StatusTooManyRequests || !strings.Contains(page, "limits.max_wrapped_bytes") {
+		t.Errorf("got %d: %s", status, page)
+	}
+	if after := tokens(); after != before {
+		t.Errorf("%d tokens, and %d before the sign-in", after, before)
+	}
+	status, text := w.sent("https://"+w.cluster.Nodes[0].HTTP+"/v1/auth/token/lookup-self", nil,
+		"X-Vault-Token", w.cluster.RootToken.Reveal(), "X-Vault-Wrap-TTL", "1m")
+	if status != http.StatusTooManyRequests || !strings.Contains(text, "limits.max_wrapped_bytes") {
+		t.Errorf("over the API: got %d: %s", status, text)
 	}
 }

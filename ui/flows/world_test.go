@@ -75,10 +75,10 @@ func newWorld(t *testing.T) *world {
 }
 
 // ownWorld is for a test that needs its own cluster, because it changes the keys or counts everything in it.
-func ownWorld(t *testing.T, nodes int) *world {
+func ownWorld(t *testing.T, nodes int, args ...string) *world {
 	t.Helper()
 	testenv.Program(t, "chromium")
-	cluster, err := testprocess.Start(t.Context(), testprocess.Options{Binary: binary, Dir: t.TempDir(), Nodes: nodes})
+	cluster, err := testprocess.Start(t.Context(), testprocess.Options{Binary: binary, Dir: t.TempDir(), Nodes: nodes, Args: args})
 	if err != nil {
 		t.Fatal(err)
 	}

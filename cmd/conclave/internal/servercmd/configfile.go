@@ -111,6 +111,9 @@ func valuesOf(prefix string, body *hcl.BodyContent, diagnostics *hcl.Diagnostics
 
 // valueOf reads one attribute as a setting.
 func valueOf(attribute *hcl.Attribute, s Setting, diagnostics *hcl.Diagnostics) (fileValue, bool) {
+	if hcl.ExprAsKeyword(attribute.Expr) == "off" { // the manual shows it without quotes, as for a flag
+		attribute.Expr = hcl.StaticExpr(cty.StringVal("off"), attribute.Expr.Range())
+	}
 	value, more := attribute.Expr.Value(nil)
 	*diagnostics = append(*diagnostics, more...)
 	if more.HasErrors() {

@@ -151,7 +151,7 @@ var Settings = slices.Concat([]Setting{
 		set: bytesOrOff(func(c *server.Config) *int64 { return &c.Limits.MaxWrappedBytes })},
 	{Key: "limits.max_idempotency_bytes", Value: "N", Usage: "maximum bytes of idempotency records that one identity stores through this node, " +
 		"or off (default 1073741824)", set: bytesOrOff(func(c *server.Config) *int64 { return &c.Limits.MaxIdempotencyBytes })},
-	{Key: "limits.cache_bytes", Value: "N", Usage: "maximum size of the cache of stored data (default: a sixteenth of the memory " +
+	{Key: "limits.cache_bytes", Value: "N", Usage: "maximum bytes in the cache of stored data, at least 1048576 (default: a sixteenth of the memory " +
 		"of the machine or container, from 24 MiB to 1 GiB)", set: byteCount(func(c *server.Config) *int { return &c.Limits.CacheBytes })},
 	{Key: "limits.local_reads", Value: "DURATION", Usage: "how long a node without a leader serves reads with local or bounded consistency (default 10m)",
 		set: durationSetting(func(c *server.Config) *time.Duration { return &c.Limits.LocalReads })},
@@ -204,7 +204,7 @@ func byteCount(field func(*server.Config) *int) func(*server.Config, string) err
 	return func(c *server.Config, v string) error {
 		n, err := strconv.Atoi(v)
 		if err != nil || n < 1 {
-			return errors.New("must be a number of bytes without a unit, 1 or greater")
+			return errors.New("must be a positive number of bytes, without a unit")
 		}
 		*field(c) = n
 		return nil
@@ -217,7 +217,7 @@ func bytesOrOff(field func(*server.Config) *int64) func(*server.Config, string) 
 		if v == "off" {
 			n = -1
 		} else if err != nil || n < 1 {
-			return errors.New(`must be a number of bytes without a unit, 1 or greater, or "off"`)
+			return errors.New(`must be a positive number of bytes, without a unit, or "off"`)
 		}
 		*field(c) = n
 		return nil

@@ -2,6 +2,7 @@ package servercmd
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -82,6 +83,23 @@ func TestNetworkSetting(t *testing.T) {
 		_, err := load(network)
 		if wrong := (*server.SettingError)(nil); !errors.As(err, &wrong) || wrong.Key != "network" || wrong.Origin != "flag --network" {
 			t.Errorf("%q: got %v, want a refusal of --network", network, err)
+		}
+	}
+}
+
+func TestSizeSettings(t *testing.T) {
+	load := func(line string) (server.Config, error) {
+		return sources{file: "node.hcl", env: func(string) (string, bool) { return "", false },
+			readFile: func(string) ([]byte, error) { return []byte("data_dir = \"d\"\nlimits {\n" + line + "\n}"), nil }}.load()
+	}
+	for _, line := range []string{`max_wrapped_bytes = off`, `max_wrapped_bytes = "off"`} {
+		if cfg, err := load(line); err != nil || cfg.Limits.MaxWrappedBytes != -1 {
+			t.Errorf("%s: got %d, %v", line, cfg.Limits.MaxWrappedBytes, err)
+		}
+	}
+	for _, line := range []string{`cache_bytes = "1GiB"`, `cache_bytes = off`, `max_value_bytes = "1MB"`, `max_wrapped_bytes = 0`} {
+		if _, err := load(line); err == nil || !strings.Contains(err.Error(), "number of bytes, without a unit") {
+			t.Errorf("%s: %v", line, err)
 		}
 	}
 }
