@@ -13,8 +13,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"runtime"
-	"strconv"
 	"sync"
 	"time"
 
@@ -29,19 +27,12 @@ func crowd(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, server.Stop()) }()
-	if err := server.UseOneCPU(); err != nil { // otherwise its 24 busy processes would leave the nodes no CPU time
-		return err
-	}
+	unlimit := server.LimitCPUShare()
+	defer func() { err = errors.Join(err, unlimit(), server.Stop()) }()
 	logins, err := t.createRoles(ctx, 1, server)
 	if err != nil {
 		return err
 	}
-	// Linux would still queue the nodes' threads behind those processes, for hundreds of milliseconds.
-	if err := t.useCPUs(ctx, min(1, runtime.NumCPU()-1)); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, t.useCPUs(context.WithoutCancel(ctx), 0)) }()
 	tokens := make([]string, s.crowd)
 	var responses crowdResponses
 	err = t.whileReading(ctx, fmt.Sprintf("%d instances start at once", s.crowd), r, func() error {
@@ -59,21 +50,6 @@ func crowd(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 		return err
 	}
 	return t.whileReading(ctx, "their tokens and users expire at once", r, func() error { return t.awaitLeases(ctx, 1) })
-}
-
-// useCPUs confines the nodes, this process and its later children to the CPUs from first on.
-func (t *httpCluster) useCPUs(ctx context.Context, first int) error {
-	pids := []int{os.Getpid()}
-	for _, n := range t.Nodes {
-		pids = append(pids, n.PID())
-	}
-	for _, pid := range pids {
-		cpus := fmt.Sprintf("%d-%d", first, runtime.NumCPU()-1)
-		if out, err := exec.CommandContext(ctx, "taskset", "--all-tasks", "--cpu-list", "--pid", cpus, strconv.Itoa(pid)).CombinedOutput(); err != nil {
-			return fmt.Errorf("taskset: %w: %s", err, out)
-		}
-	}
-	return nil
 }
 
 // crowdResponses summarises the responses to all instances. note is safe for concurrent use.

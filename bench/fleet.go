@@ -26,7 +26,8 @@ func fleet(ctx context.Context, s settings, cluster *testprocess.Cluster, r *rep
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, server.Stop()) }()
+	unlimit := server.LimitCPUShare()
+	defer func() { err = errors.Join(err, unlimit(), server.Stop()) }()
 	first := cluster.Nodes[0].HTTP
 	trust, err := trustOf(first, cluster.CAFile())
 	if err != nil {

@@ -4,12 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Fault injection. Only the goroutine that owns the server may call these methods.
@@ -110,12 +111,39 @@ func alive(pid int) bool {
 	return !strings.HasPrefix(after, "Z")
 }
 
-// UseOneCPU confines the server to the first CPU, and leaves the others to the processes under test. A lower priority would not do:
-// each of PostgreSQL's processes starts a session, and Linux shares the CPUs equally among sessions.
-func (s *Server) UseOneCPU() error {
-	out, err := exec.Command("taskset", "--cpu-list", "--pid", "0", strconv.Itoa(s.process.Process.Pid)).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("taskset: %w: %s", err, out)
+// LimitCPUShare gives two dozen of the server's session processes together the same share of busy CPUs as all processes under
+// test, until stop. Each of PostgreSQL's processes starts a session, and Linux shares the CPUs equally among sessions, so the
+// processes under test would otherwise get a twenty-fifth. The server must keep running meanwhile.
+func (s *Server) LimitCPUShare() (stop func() error) {
+	stopped, result := make(chan struct{}), make(chan error, 1)
+	go func() {
+		tick := time.NewTicker(100 * time.Millisecond)
+		defer tick.Stop()
+		for done := map[int]bool{}; ; {
+			pids, err := s.family()
+			for _, pid := range pids {
+				// A new process is in our own session at first. The write fails if the process has exited, if the kernel has no
+				// such groups, and for users other than root if it comes within 100 ms of the last; the next tick tries again.
+				if session, err := unix.Getsid(pid); err == nil && session == pid && !done[pid] {
+					done[pid] = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), []byte(sessionNice), 0) == nil
+				}
+			}
+			select {
+			case <-tick.C:
+				if err == nil {
+					continue
+				}
+			case <-stopped:
+			}
+			result <- err
+			return
+		}
+	}()
+	return func() error {
+		close(stopped)
+		return <-result
 	}
-	return nil
 }
+
+// sessionNice gives a session a twenty-third of the normal weight.
+const sessionNice = "14"
