@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/network/flow"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
@@ -21,6 +20,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
+
+	"github.com/conclave-secrets/conclave/internal/network/flow"
 )
 
 // maxMessageBytes limits a response. It is far above the default limit of a value (1 MiB), and exists only to stop a runaway
