@@ -56,10 +56,10 @@ func against(ctx context.Context, s settings, r *report) (err error) {
 		}},
 		{"values", fmt.Sprintf("put of %d bytes", s.value), func(ctx context.Context, c *client.Client, _, n int) error { return large.put(ctx, c, n) }},
 	} {
+		if !s.wants(w.part) {
+			continue
+		}
 		for _, clients := range s.clients {
-			if !s.wants(w.part) {
-				break
-			}
 			if err := w.compare(ctx, s, clusters, clients, r); err != nil {
 				return fmt.Errorf("%s: %w", w.what, err)
 			}

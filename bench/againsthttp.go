@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 )
 
-// againstHTTP compares the HTTP throughput of two binaries: reads with 1 and 32 clients, and writes. The clusters alternate, as
-// in against.
+// againstHTTP compares the HTTP throughput of two binaries: reads with 1 and 32 clients, and writes. The clusters alternate,
+// because they would otherwise compete for the CPUs.
 func againstHTTP(ctx context.Context, s settings, r *report) (err error) {
 	var sides [2]*httpCluster
 	for i, binary := range []string{s.binary, s.against} {
