@@ -9,18 +9,21 @@ import (
 	"strings"
 )
 
+const module = "github.com/conclave-secrets/conclave/"
+
 // A testID names a test, or a package if Test is empty.
 type testID struct{ Package, Test string }
 
 func (id testID) String() string {
-	return strings.TrimPrefix(id.Package, "github.com/conclave-secrets/conclave/") + " " + id.Test
+	return strings.TrimPrefix(id.Package, module) + " " + id.Test
 }
 
 // An event is a line of "go test -json"; see "go doc test2json".
 type event struct {
 	testID
 	Action, Output string
-	Key, Value     string // of an attribute
+	Elapsed        float64 // in seconds
+	Key, Value     string  // of an attribute
 }
 
 func readEvents(r io.Reader, handle func(event)) error {

@@ -2,9 +2,11 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"os/exec"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
@@ -26,10 +28,10 @@ func TestStages(t *testing.T) {
 		}
 		return printed.String()
 	}
-	want := func(basic, ci, ok bool, text string) {
+	want := func(partial, ci, ok bool, text string) {
 		t.Helper()
 		var out strings.Builder
-		if err := all.summarize(&out, basic, ci); (err == nil) != ok || !strings.Contains(out.String(), text) {
+		if err := all.summarize(&out, partial, ci); (err == nil) != ok || !strings.Contains(out.String(), text) {
 			t.Errorf("got %v and\n%s\nwant ok=%v and %q", err, &out, ok, text)
 		}
 	}
@@ -37,7 +39,7 @@ func TestStages(t *testing.T) {
 	want(true, true, true, "3 passed, 0 failed, 2 skipped")
 	want(false, false, false, "did not run")
 
-	pattern, packages := all.extended()
+	pattern, packages := all.extended([]string{"github.com/conclave-secrets/conclave/scripts/test/testdata/sample"})
 	stage("SAMPLE_FAIL=1", append([]string{"-run", pattern}, packages...)...) // TestPlain must not run again
 	want(false, false, true, "4 passed, 0 failed, 1 skipped")
 	want(false, true, false, "skipped: no-such-database is not installed")
@@ -46,4 +48,34 @@ func TestStages(t *testing.T) {
 		t.Errorf("printed %q, want only the output of the failed test", printed)
 	}
 	want(false, false, false, "sample TestPlain")
+}
+
+// A test counts once, with its slowest stage or subtest.
+func TestSlowest(t *testing.T) {
+	all := results{}
+	for i := range 2 * slowestTests {
+		all.add(event{testID: testID{"p", fmt.Sprint("Test", i)}, Action: "pass", Elapsed: float64(i)})
+	}
+	all.add(event{testID: testID{"p", "Test1/parallel"}, Action: "pass", Elapsed: 90})
+	all.add(event{testID: testID{"p", "Test39"}, Action: "pass", Elapsed: 1})
+	var out strings.Builder
+	all.printSlowest(&out)
+	if got := out.String(); !strings.HasPrefix(got, "== slowest tests\n    90s p Test1\n    39s p Test39\n") || strings.Count(got, "\n") != slowestTests+1 {
+		t.Errorf("got\n%s", got)
+	}
+}
+
+func TestConcurrentTests(t *testing.T) {
+	const plain, parallel = "func TestPlain(t *testing.T) { t.Parallel() }\n", "func TestAtOnce(t *testing.T) {\n\tall.Go(read)\n}\n"
+	for _, c := range []struct{ code, helper, want string }{
+		{"// They go together.\n", "", "TestAtOnce"},
+		{"\tgo s.run()\n", "", "TestAtOnce TestPlain"},
+		{"", "func start() {\n\tgo serve()\n}\n", "TestAtOnce TestPlain"},
+	} {
+		got, err := concurrentTests(fstest.MapFS{"code.go": {Data: []byte(c.code)}, "helper_test.go": {Data: []byte(c.helper)},
+			"plain_test.go": {Data: []byte(plain)}, "parallel_test.go": {Data: []byte(parallel)}})
+		if err != nil || strings.Join(got, " ") != c.want {
+			t.Errorf("%+v: got %q, %v", c, got, err)
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -15,8 +16,9 @@ import (
 // A result is a test's combined outcome over all stages.
 type result struct {
 	passed, failed bool
-	extended       bool   // "make test" left out all or part of it
-	missing        string // a program that it did not find
+	extended       bool    // "make test" left out all or part of it
+	missing        string  // a program that it did not find
+	seconds        float64 // in the stage in which it took longest
 	lastLog        string
 	skipReason     string // other than being extended
 }
@@ -32,7 +34,8 @@ func (all results) add(e event) {
 	if all[e.testID] == nil {
 		all[e.testID] = &result{}
 	}
-	switch r := all[e.testID]; e.Action {
+	r := all[e.testID]
+	switch r.seconds = max(r.seconds, e.Elapsed); e.Action {
 	case "pass":
 		r.passed = true
 	case "fail":
@@ -53,11 +56,11 @@ func (all results) add(e event) {
 	}
 }
 
-// extended returns a -run pattern for the marked tests, and their packages.
-func (all results) extended() (pattern string, packages []string) {
+// extended returns a -run pattern for the marked tests of some packages, and the packages that have any.
+func (all results) extended(among []string) (pattern string, packages []string) {
 	var tests []string
 	for id, r := range all {
-		if r.extended {
+		if r.extended && slices.Contains(among, id.Package) {
 			tests = append(tests, "^"+strings.ReplaceAll(regexp.QuoteMeta(id.Test), "/", "$/^")+"$")
 			packages = append(packages, id.Package)
 		}
@@ -67,9 +70,28 @@ func (all results) extended() (pattern string, packages []string) {
 
 func unique(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
 
-// summarize prints failures, skipped tests by reason, and totals. Basic means that only "make test" has run. In CI a
+const slowestTests = 20
+
+// printSlowest lists the tests that took longest. Each stands with its slowest subtest, because a test's own time leaves out parallel ones.
+func (all results) printSlowest(out io.Writer) {
+	seconds := map[testID]float64{}
+	for id, r := range all {
+		if id.Test, _, _ = strings.Cut(id.Test, "/"); id.Test != "" {
+			seconds[id] = max(seconds[id], r.seconds)
+		}
+	}
+	ids := slices.SortedFunc(maps.Keys(seconds), func(a, b testID) int {
+		return cmp.Or(cmp.Compare(seconds[b], seconds[a]), cmp.Compare(a.String(), b.String()))
+	})
+	fmt.Fprintln(out, "== slowest tests")
+	for _, id := range ids[:min(len(ids), slowestTests)] {
+		fmt.Fprintf(out, "%6.0fs %s\n", seconds[id], id)
+	}
+}
+
+// summarize prints failures, skipped tests by reason, and totals. Partial means that not all shards have run. In CI a
 // missing program is an error.
-func (all results) summarize(out io.Writer, basic, ci bool) error {
+func (all results) summarize(out io.Writer, partial, ci bool) error {
 	var passed, skipped, deferred int
 	var failed, missing []string
 	byReason := map[string][]string{}
@@ -82,7 +104,7 @@ func (all results) summarize(out io.Writer, basic, ci bool) error {
 			failed = append(failed, id.String())
 		case r.passed:
 			passed++
-		case r.extended && basic:
+		case r.extended && partial:
 			deferred++
 		case r.skipReason == "":
 			failed = append(failed, id.String()+" (did not run to its end in any stage)")
@@ -97,7 +119,7 @@ func (all results) summarize(out io.Writer, basic, ci bool) error {
 	}
 	printList(out, "not installed (see make test-deps):", missing)
 	printList(out, "failed:", failed)
-	if basic {
+	if partial {
 		fmt.Fprintf(out, "make test-all adds %d slow or external tests of these packages, the race detector and the process suites\n", deferred)
 	}
 	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", passed, len(failed), skipped+deferred)
