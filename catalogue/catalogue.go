@@ -1,6 +1,6 @@
-// Package catalogue is the single list of a release's secret engines, auth methods and database plug-ins. The server mounts from
-// it, and the engines' commands, the reviewed permission lists, the compatibility checks and the fixture are derived from it. It
-// has no logic of its own.
+// Package catalogue is the single list of a release's secret engines, auth methods, database plug-ins and connection drivers. The
+// server mounts from it, and the engines' commands, the reviewed permission lists, the compatibility checks and the fixture are derived
+// from it. It has no logic of its own.
 //
 // To add an engine or auth method, add a row to Entries.
 package catalogue
@@ -54,6 +54,12 @@ import (
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/engine/transit"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/driver/awsdriver"
+	"github.com/conclave-secrets/conclave/internal/driver/githubdriver"
+	"github.com/conclave-secrets/conclave/internal/driver/gitlabdriver"
+	"github.com/conclave-secrets/conclave/internal/driver/kubedriver"
+	"github.com/conclave-secrets/conclave/internal/driver/webhookdriver"
 )
 
 // Limits are a node's settings for the size of secrets and of their paths. Zero: the default.
@@ -139,9 +145,13 @@ func (e Entry) MountedBy() string {
 	return "sys/mounts/" + path
 }
 
-// Builtin returns the backends that a node can mount.
+// Builtin returns the backends that a node can mount, and the drivers of its connections.
 func Builtin(l Limits) core.Catalog {
-	c := core.Catalog{Engines: map[string]engine.Backend{}, Auth: map[string]engine.Backend{}, Levels: map[string]uint64{}}
+	c := core.Catalog{Engines: map[string]engine.Backend{}, Auth: map[string]engine.Backend{}, Levels: map[string]uint64{},
+		Drivers: map[connection.Type]connection.Driver{
+			connection.AWS: awsdriver.Driver{}, connection.Kubernetes: kubedriver.Driver{}, connection.GitHub: githubdriver.Driver{},
+			connection.GitLab: gitlabdriver.Driver{}, connection.Webhook: webhookdriver.Driver{},
+		}}
 	for _, e := range Entries(l) {
 		if c.Levels[e.LevelName()] = e.Level; e.IsLogin() {
 			c.Auth[e.Backend.Type()] = e.Backend

@@ -29,6 +29,10 @@ func (t *mounted) ConnectionRecord(name string) ([]byte, error) {
 	return sys.Record(connection.Records.At(name))
 }
 
+func (t *mounted) ConnectionDriver(kind connection.Type) connection.Driver {
+	return t.Mounts.Cache.Catalog.Drivers[kind]
+}
+
 // RaiseAlert implements alerting.Raiser.
 func (t *mounted) RaiseAlert(a alerting.Alert) error {
 	return alerts.Raise(&t.Tx, t.Now(),

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -26,7 +27,7 @@ func (e effect) execute(ctx context.Context) error {
 	late, cancelLate := context.WithDeadline(ctx, e.Staged.Add(leases.StartTime+e.Within))
 	defer cancelLate()
 	acting, cancel := context.WithTimeout(late, e.Within)
-	err := e.Act(acting)
+	err := panics.Catch(func() error { return e.Act(acting) }) // the change may have happened, so it is undone after a panic too
 	cancel()
 	if err != nil {
 		e.abandon(ctx, engine.RefusedAlone(err))

@@ -222,6 +222,21 @@ func TestWhoGivesUpEndsTheQuestion(t *testing.T) {
 	}
 }
 
+// A panic in an external call fails its request, whose outcome is unknown.
+func TestPanicInAQuestion(t *testing.T) {
+	t.Parallel()
+	o, b := newOracle(t)
+	b.reply = func(context.Context, *engine.Call) error { panic("s3cret") }
+	_, err := o.Send(o.Root, engine.VerbWrite, "oracle/answer", "")
+	coretest.WantReason(t, err, conclavev1.Reason_REASON_INTERNAL)
+	coretest.WantText(t, err.Error(), "a panic with a string at core/external_call_test.go", "!s3cret")
+	if e, _ := errors.AsType[*core.Error](err); e.Outcome != conclavev1.Outcome_OUTCOME_UNKNOWN {
+		t.Errorf("the outcome is %v", e.Outcome)
+	}
+	b.reply = nil
+	o.Must(o.Root, engine.VerbWrite, "oracle/answer", "")
+}
+
 // An external system's failure is reported as such, unless the call is no longer needed.
 func TestFailedQuestions(t *testing.T) {
 	t.Parallel()

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -159,10 +160,10 @@ func (l timedLedger) WaitApplied(ctx context.Context, index uint64) error {
 	return err
 }
 
-// traceExternal runs a request's call to an external system as a span of its trace.
+// traceExternal runs a request's call to an external system as a span of its trace. A panic in it becomes an error.
 func traceExternal(ctx context.Context, act func(context.Context) error) error {
 	step := span.Step(ctx, "outside")
-	err := act(ctx)
+	err := panics.Catch(func() error { return act(ctx) })
 	step.End(err != nil)
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -55,7 +56,7 @@ func (p *Pipeline) Wake(ctx context.Context, key fsm.Key, data *storev1.LeaseDat
 	}
 	err := request(engine.Waker.Wake, true)
 	var pending *Error
-	if errors.As(err, &pending) && slices.Contains(reportedReasons, pending.Reason) {
+	if errors.As(err, &pending) && (slices.Contains(reportedReasons, pending.Reason) || errors.As(err, new(*panics.Error))) {
 		err = errors.Join(err, request(func(w engine.Waker, c *engine.Call, reason string) error {
 			return w.WakeFailed(c, reason, pending.Message)
 		}, false))
@@ -63,7 +64,8 @@ func (p *Pipeline) Wake(ctx context.Context, key fsm.Key, data *storev1.LeaseDat
 	return err
 }
 
-// reportedReasons are the errors of failed wake-ups that users should see, because only they can fix the cause.
+// reportedReasons are the errors of failed wake-ups that users should see, because only they can fix the cause. They see
+// a panic too, because it is repeated at each attempt.
 var reportedReasons = []conclavev1.Reason{conclavev1.Reason_REASON_OUTSIDE, conclavev1.Reason_REASON_INVALID, conclavev1.Reason_REASON_NOT_FOUND,
 	conclavev1.Reason_REASON_VERSION_DELETED, conclavev1.Reason_REASON_VERSION_DESTROYED}
 
@@ -103,7 +105,9 @@ func (t *tx) planWake(ctx context.Context, key fsm.Key, run func(engine.Waker, *
 	out.handle = func() (reply, error) {
 		call := t.Mounts.Call(ctx, m)
 		call.Path, call.Continued = out.access.Path, t.continued
-		answer, err := call.Run(func() (any, error) { return nil, run(waker, call, data.Wake) })
+		answer, err := call.Run(func() (any, error) {
+			return nil, panics.Catch(func() error { return run(waker, call, data.Wake) })
+		})
 		if err != nil {
 			return reply{}, err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -46,7 +47,7 @@ type Followers interface {
 func (d *Duties) runEvery(ctx context.Context, pace time.Duration, failure string, step func() error) {
 	for ctx.Err() == nil {
 		backoff.Sleep(ctx, pace)
-		if err := step(); err != nil && ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
+		if err := panics.Catch(step); err != nil && ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
 			d.logger.Warn(failure+"; retrying; if this persists, run 'conclave operator diagnose'", "error", err)
 			backoff.Sleep(ctx, min(30*pace, 30*time.Second))
 		}

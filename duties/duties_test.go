@@ -50,3 +50,16 @@ func TestPaceOfDuties(t *testing.T) {
 		})
 	}
 }
+
+// A step that panics is logged and retried like one that fails.
+func TestPanicInAStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		New(nil, time.Now, slog.New(slog.NewTextHandler(&log, nil))).runEvery(ctx, time.Second, "it did not work", func() error { panic("a bug") })
+		if got := strings.Count(log.String(), "a panic with a string at duties/duties_test.go"); got != 2 {
+			t.Errorf("%d panics are logged, want 2: %s", got, &log)
+		}
+	})
+}

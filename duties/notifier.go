@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/notify"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -44,10 +45,12 @@ func (c *Courier) Dispatch(ctx context.Context) error {
 		}
 		c.sending.Go(func() {
 			defer c.busy.Delete(channel.Name)
-			err := c.deliver(ctx, channel.Name)
-			if err == nil && channel.Approvals {
-				err = c.announce(ctx, channel.Name)
-			}
+			err := panics.Catch(func() error {
+				if err := c.deliver(ctx, channel.Name); err != nil || !channel.Approvals {
+					return err
+				}
+				return c.announce(ctx, channel.Name)
+			})
 			if err != nil && ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
 				c.d.logger.Warn("an alert channel has failed; see 'conclave alert channel list'", "channel", channel.Name, "error", err)
 			}

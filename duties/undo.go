@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -92,7 +93,7 @@ func (u *Undoer) Run(ctx context.Context) {
 				continue
 			}
 			working.Go(func() {
-				u.clear(ctx, system)
+				panics.Restart(ctx, u.logger, func(ctx context.Context) { u.clear(ctx, system) })
 				mu.Lock()
 				defer mu.Unlock()
 				delete(busy, string(system))
@@ -234,7 +235,7 @@ func (u *Undoer) scan(ctx context.Context, system, from fsm.Key, apart map[strin
 				continue
 			}
 			j := &job{lease: key}
-			j.err = u.prepare(ctx, t, j)
+			j.err = panics.Catch(func() error { return u.prepare(ctx, t, j) })
 			l.jobs = append(l.jobs, j)
 		}
 		l.passed = passed > 0
@@ -284,8 +285,8 @@ func (u *Undoer) prepare(ctx context.Context, t *upkeep.Tx, j *job) error {
 const unconfirmed = 2
 
 // attempt runs the jobs concurrently. It returns how many succeeded, and whether the system seems to be down: a full set was
-// tried, all failed, and none was rejected individually. If the removal of a lease does not commit, its effect is undone again,
-// which is harmless.
+// tried, all failed, and none was rejected individually or has panicked. If the removal of a lease does not commit, its effect is
+// undone again, which is harmless.
 func (u *Undoer) attempt(ctx context.Context, jobs []*job) (done int, down bool) {
 	var all sync.WaitGroup
 	for _, j := range jobs {
@@ -295,7 +296,7 @@ func (u *Undoer) attempt(ctx context.Context, jobs []*job) (done int, down bool)
 		all.Go(func() {
 			acting, cancel := context.WithTimeout(ctx, u.timing.Attempt)
 			defer cancel()
-			j.err = j.act(acting)
+			j.err = panics.Catch(func() error { return j.act(acting) })
 		})
 	}
 	all.Wait()
@@ -304,7 +305,7 @@ func (u *Undoer) attempt(ctx context.Context, jobs []*job) (done int, down bool)
 		if j.err == nil {
 			done++
 		}
-		down = down && j.err != nil && !engine.RefusedAlone(j.err)
+		down = down && j.err != nil && !engine.RefusedAlone(j.err) && !errors.As(j.err, new(*panics.Error))
 	}
 	return done, down
 }

@@ -29,6 +29,8 @@ func jobOf(word string) *job {
 		j.act = func(context.Context) error {
 			return &engine.OutsideError{System: "pg", Why: "no such group", Refused: true}
 		}
+	case "panics":
+		j.act = func(context.Context) error { panic("a bug") }
 	case "unknown":
 		j.err, j.act = errors.New("no engine knows it"), nil
 	case "hangs":
@@ -48,6 +50,7 @@ func TestWhenASystemIsDown(t *testing.T) {
 		{"done done done", 3, false}, {"done fails fails", 1, false}, {"fails fails fails", 0, true}, {"hangs hangs fails",
 			0, true}, {"unknown fails fails", 0, true},
 		{"fails fails", 0, false}, {"fails fails refused", 0, false}, {"refused refused refused", 0, false}, {"unknown done", 1, false},
+		{"done panics done", 2, false}, {"panics panics panics", 0, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var jobs []*job

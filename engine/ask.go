@@ -3,6 +3,8 @@ package engine
 import (
 	"context"
 	"reflect"
+
+	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
 // Ask calls an external system, for example to list a database's users, and returns the result.
@@ -18,8 +20,8 @@ import (
 // audits the request, and calls ask. Then it reruns the handler on a view that includes everything committed before ask returned.
 // This time Ask returns the result, and the handler continues.
 //
-// An error from ask is a result too: the handler may act on it or return it. The handler must not modify the result, because its
-// next run gets the same value.
+// An error from ask is a result too: the handler may act on it or return it. A panic in ask becomes such an error. The handler must
+// not modify the result, because its next run gets the same value.
 //
 // Results are cached by the question's type and value. If the next run has a different question, because a password or
 // configuration has changed, ask is called again. So a question must contain everything that its result depends on. Give each
@@ -67,7 +69,7 @@ func await[Q, A any](c *Call, question Q, ask func(context.Context, Q) (A, error
 		}
 	}
 	return answer, &Question{Outside: outside, Put: func(ctx context.Context) error {
-		answer, err := ask(ctx, question)
+		answer, err := panics.Value(func() (A, error) { return ask(ctx, question) })
 		known.all = append(known.all, &answered[Q, A]{question, answer, err})
 		return err
 	}}

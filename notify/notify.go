@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
 // A Message is one batch from a channel, and the body of the format json. It has at least one alert or notice.
@@ -135,8 +136,8 @@ func Send(ctx context.Context, t alerts.Target, m Message) error {
 func (t *target) attempt(ctx context.Context, send func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, Patience)
 	defer cancel()
-	err := send(ctx)
-	if err == nil || errors.As(err, new(*engine.OutsideError)) {
+	err := panics.Catch(func() error { return send(ctx) })
+	if err == nil || errors.As(err, new(*engine.OutsideError)) || errors.As(err, new(*panics.Error)) {
 		return err
 	}
 	return t.failure(reach.Why(ctx, err), nil) // the cause may quote the URL

@@ -26,6 +26,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
 const hostile = "oidc/eve\r\nBcc: eve@example.com\r\n.\r\n<82>1 \x1b[2J"
@@ -278,5 +279,12 @@ func TestBadTargets(t *testing.T) {
 	} {
 		_, _, err := Describe(target)
 		wantFailure(t, err, words)
+	}
+}
+
+// A panic fails one delivery, and is not reported as a fault of the receiver.
+func TestPanicInADelivery(t *testing.T) {
+	if err := new(target).attempt(t.Context(), func(context.Context) error { panic("a bug") }); !errors.As(err, new(*panics.Error)) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
 	"github.com/conclave-secrets/conclave/server/certs"
@@ -336,7 +337,7 @@ func (m *member) self() cluster.Peer {
 // keyRotationInterval is how often the leader checks the age of the data key.
 const keyRotationInterval = time.Minute
 
-// lead runs the leader's background jobs until ctx is done.
+// lead runs the leader's background jobs until ctx is done. A job that panics starts again.
 func (m *member) lead(ctx context.Context) {
 	for _, ready := range []chan struct{}{m.serving, m.begun} {
 		select {
@@ -345,29 +346,35 @@ func (m *member) lead(ctx context.Context) {
 			return
 		}
 	}
-	var work sync.WaitGroup
-	work.Go(func() { m.undoer.Run(ctx) })
 	duty := func(part string) *duties.Duties {
 		return duties.New(m.services.Pipeline, m.now, m.logger.With("part", part))
 	}
-	work.Go(func() { duty("rewrap").Rewrap(ctx, time.Second) })
-	work.Go(func() {
-		duty("gossip").ChangeGossipKey(ctx, followers{m.members, revisionOfGossipKeys}, followInterval)
-	})
-	work.Go(func() {
-		duty("certificate").ChangeAuthority(ctx, followers{m.members, revisionOfTrust}, followInterval)
-	})
-	work.Go(func() { duty("rotate").RotateKeys(ctx, keyRotationInterval) })
-	work.Go(func() { duty("version").NoteVersion(ctx, Version) })
 	detector := duty("alerts").Lookout()
-	work.Go(func() { duty("usage").FoldUses(ctx, time.Second, incidentIsOpen, detector.See) })
-	work.Go(func() { detector.Run(ctx, time.Second) })
-	work.Go(func() { duty("alerts").FreezeByRule(ctx, time.Second) })
-	work.Go(func() { duty("alerts").Courier().Run(ctx, time.Second) })
-	work.Go(func() { m.stateMetrics.surveys.Run(ctx) })
-	work.Go(func() { m.stateMetrics.surveys.WatchExpiry(ctx) })
-	work.Go(func() { incidents.NewDriver(m.services.Pipeline, m.now).Run(ctx, m.logger.With("part", "incidents")) })
-	work.Go(func() { m.backups.Run(ctx) })
+	var work sync.WaitGroup
+	for _, job := range []func(context.Context){
+		m.undoer.Run,
+		func(ctx context.Context) { duty("rewrap").Rewrap(ctx, time.Second) },
+		func(ctx context.Context) {
+			duty("gossip").ChangeGossipKey(ctx, followers{m.members, revisionOfGossipKeys}, followInterval)
+		},
+		func(ctx context.Context) {
+			duty("certificate").ChangeAuthority(ctx, followers{m.members, revisionOfTrust}, followInterval)
+		},
+		func(ctx context.Context) { duty("rotate").RotateKeys(ctx, keyRotationInterval) },
+		func(ctx context.Context) { duty("version").NoteVersion(ctx, Version) },
+		func(ctx context.Context) { duty("usage").FoldUses(ctx, time.Second, incidentIsOpen, detector.See) },
+		func(ctx context.Context) { detector.Run(ctx, time.Second) },
+		func(ctx context.Context) { duty("alerts").FreezeByRule(ctx, time.Second) },
+		func(ctx context.Context) { duty("alerts").Courier().Run(ctx, time.Second) },
+		m.stateMetrics.surveys.Run,
+		m.stateMetrics.surveys.WatchExpiry,
+		func(ctx context.Context) {
+			incidents.NewDriver(m.services.Pipeline, m.now).Run(ctx, m.logger.With("part", "incidents"))
+		},
+		m.backups.Run,
+	} {
+		work.Go(func() { panics.Restart(ctx, m.logger, job) })
+	}
 	work.Wait()
 }
 

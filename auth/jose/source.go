@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
 // Limits on fetching.
@@ -156,7 +157,7 @@ func within(now, t time.Time, d time.Duration) bool {
 
 // fetch replaces the document, if it can.
 func (s *source[T]) fetch(done chan struct{}) {
-	_, err := s.load()
+	_, err := panics.Value(s.load)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.flight, s.failure = nil, err

@@ -133,3 +133,14 @@ func TestDiscovery(t *testing.T) {
 		}
 	}
 }
+
+// The fetch has its own goroutine, on which a panic would stop the node.
+func TestPanicWhileParsingKeys(t *testing.T) {
+	g := &gate{open: make(chan struct{})}
+	close(g.open)
+	s := behind(g)
+	s.parse = func([]byte) ([]Key, error) { panic("a bug") }
+	if _, err := find(t.Context(), s, "one", false); !isUnavailable(err) {
+		t.Errorf("got %v, want that the keys are unavailable", err)
+	}
+}

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/backup/contents"
 	"github.com/conclave-secrets/conclave/backup/target"
 	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -63,7 +64,7 @@ func (k *Keeper) Run(ctx context.Context) {
 			k.Logger.Warn("cannot read the snapshot schedules; retrying; if this persists, run 'conclave operator diagnose'", "error", err)
 		}
 		for _, s := range due {
-			k.work.Go(func() { k.Make(ctx, s) })
+			k.work.Go(func() { panics.Log(k.Logger, func() { k.Make(ctx, s) }) })
 		}
 	}
 }
@@ -104,7 +105,7 @@ func (k *Keeper) Make(ctx context.Context, s *storev1.SnapshotSchedule) {
 		act = k.write
 	}
 	within, cancel := context.WithTimeout(ctx, cmp.Or(k.Longest, maxDuration))
-	outcome, err := k.attempt(within, s, file, act)
+	outcome, err := panics.Value(func() (Outcome, error) { return k.attempt(within, s, file, act) })
 	cancel()
 	if ctx.Err() != nil {
 		return

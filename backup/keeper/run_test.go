@@ -146,3 +146,15 @@ func TestFilesThatProveNothing(t *testing.T) {
 		}
 	}
 }
+
+// A panic is a failed attempt, whose result is stored.
+func TestPanicInAnAttempt(t *testing.T) {
+	var said bytes.Buffer
+	stored := false
+	k := &Keeper{Schedules: NewSchedules(&lost{step: func() { stored = true }}, time.Now), Logger: slog.New(slog.NewTextHandler(&said, nil)),
+		Open: func(*storev1.SnapshotTarget) (target.Target, error) { panic("a bug") }}
+	k.Make(t.Context(), &storev1.SnapshotSchedule{Name: "hourly", Runs: &storev1.SnapshotRuns{File: "a", StartedAt: timestamppb.Now()}})
+	if !stored || !strings.Contains(said.String(), "a scheduled snapshot failed") || !strings.Contains(said.String(), "a panic") {
+		t.Errorf("stored: %v; the log has %s", stored, &said)
+	}
+}

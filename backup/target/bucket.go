@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud/awsconfig"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -155,7 +156,7 @@ func (b *bucket) Write(ctx context.Context, name string, fill func(io.Writer) er
 	r, w := io.Pipe()
 	filled := make(chan error, 1)
 	go func() {
-		err := fill(w)
+		err := panics.Catch(func() error { return fill(w) })
 		_ = w.CloseWithError(err) // always nil
 		filled <- err
 	}()

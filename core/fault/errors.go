@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -149,7 +150,14 @@ func explainLedger(err error, writes bool) *Error {
 	var again retryable
 	var large *fsm.TooLargeError
 	var batch *fsm.BatchError
+	var panicked *panics.Error
 	switch {
+	case errors.As(err, &panicked):
+		e := Refuse(conclavev1.Reason_REASON_INTERNAL, panicked.Error(), "report this as a bug, with the file from 'conclave operator debug'")
+		if writes { // an external system may have changed
+			e.Outcome = conclavev1.Outcome_OUTCOME_UNKNOWN
+		}
+		return e
 	case errors.As(err, &batch) && batch.Oversized():
 		return Refuse(conclavev1.Reason_REASON_TOO_LARGE, batch.Error(), "split it into smaller requests")
 	case errors.As(err, &batch):

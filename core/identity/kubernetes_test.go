@@ -21,8 +21,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cloud/kube"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/provider/kube"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
 )
@@ -37,7 +37,7 @@ func (o opening) Routes(map[string]string) ([]engine.Route, error) {
 	return []engine.Route{engine.NewRoute(engine.Route{Verb: read, Path: "open", Summary: "Open"}, func(c *engine.Call, _ *struct{}) (*struct{}, error) {
 		client, err := connection.Open(c, "prod")
 		if err == nil {
-			*o.opened, err = client.Kubernetes()
+			*o.opened, err = kube.Of(client)
 		}
 		return nil, err
 	})}, nil

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/panics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -67,7 +68,7 @@ func (d *Driver) Step(ctx context.Context) error {
 	})
 	d.schedules = open
 	for id, s := range open {
-		err = errors.Join(err, d.evaluate(ctx, id, s), d.runSteps(ctx, id, s))
+		err = errors.Join(err, panics.Catch(func() error { return d.evaluate(ctx, id, s) }), panics.Catch(func() error { return d.runSteps(ctx, id, s) }))
 	}
 	return err
 }

@@ -280,6 +280,9 @@ func TestFailedIntentsLeaveNothing(t *testing.T) {
 		"half of it was done": func(_ *coretest.Harness, w *coretest.External) {
 			w.AfterCreate = func() error { return errors.New("and then it broke") }
 		},
+		"the driver panics": func(_ *coretest.Harness, w *coretest.External) {
+			w.AfterCreate = func() error { panic("a bug") }
+		},
 		"the confirmation is unknown": func(o *coretest.Harness, _ *coretest.External) {
 			o.Ledger.Reject = coretest.RejectKind(fsm.OpConfirmLease, fsm.ErrUnknown)
 		},

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
@@ -120,7 +121,7 @@ func TestAllCredentialsAreKnown(t *testing.T) {
 			t.Errorf("%s: the field %q could be exempted from hashing; if it holds a secret, give it the tag secret:\"true\"", where, name)
 		}
 	}
-	for _, m := range coretest.Catalogue {
+	for _, m := range catalogue.Entries(catalogue.Limits{}) {
 		routes, err := m.Backend.Routes(m.Options)
 		if err != nil {
 			t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/memo"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -458,6 +459,8 @@ type Catalog struct {
 	Engines map[string]engine.Backend // by type
 	Auth    map[string]engine.Backend
 	Levels  map[string]uint64 // by type: the feature level that it requires
+	// Drivers speak the APIs of connections, by their type. Package catalogue has them.
+	Drivers map[connection.Type]connection.Driver
 }
 
 // SecretsLevelPrefix precedes the type in Catalog.Levels for a secrets engine that is newer than the auth method of the same type.

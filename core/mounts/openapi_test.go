@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
@@ -211,7 +212,7 @@ var hour = durationpb.New(time.Hour)
 func TestOpenAPISchemaNamesStay(t *testing.T) {
 	t.Parallel()
 	var mounts []openapi.Mount
-	for _, m := range coretest.Catalogue {
+	for _, m := range catalogue.Entries(catalogue.Limits{}) {
 		routes, err := m.Backend.Routes(m.Options)
 		if err != nil {
 			t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
@@ -56,7 +57,7 @@ var walked = []string{"sys/", "auth/token/", "auth/userpass/", "auth/approle/", 
 
 func walkedRoutes(t *testing.T) (all []engine.Route) {
 	t.Helper()
-	for _, m := range coretest.Catalogue {
+	for _, m := range catalogue.Entries(catalogue.Limits{}) {
 		if !slices.Contains(walked, m.Path) {
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -21,7 +22,7 @@ var updateRights = flag.Bool("update-rights", false, "write the files rights.txt
 func TestRights(t *testing.T) {
 	t.Parallel()
 	byFolder := map[string][]string{}
-	for _, m := range coretest.Catalogue {
+	for _, m := range catalogue.Entries(catalogue.Limits{}) {
 		routes, err := m.Backend.Routes(m.Options)
 		if err != nil {
 			t.Fatal(err)
@@ -93,7 +94,7 @@ func rightsOf(r engine.Route) string {
 func TestRootProtected(t *testing.T) {
 	t.Parallel()
 	sudo := map[string]bool{}
-	for _, m := range coretest.Catalogue {
+	for _, m := range catalogue.Entries(catalogue.Limits{}) {
 		routes, err := m.Backend.Routes(m.Options)
 		if err != nil {
 			t.Fatal(err)

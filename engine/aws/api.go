@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/provision"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/provider/awsapi"
 )
 
 // An api has the clients of the mount's account. Use it outside the transaction, and close it.
@@ -47,7 +48,7 @@ func (f *config) open(c *engine.Call) (_ *api, err error) {
 	if a.Type != connection.AWS {
 		return nil, invalid("the connection is not of type aws")
 	}
-	shared := a.AWS()
+	shared := awsapi.Config(a.Client)
 	a.sts, a.iam = sts.NewFromConfig(shared), iam.NewFromConfig(shared, a.atIAM)
 	return a, nil
 }
@@ -62,12 +63,12 @@ func (a *api) atIAM(o *iam.Options) {
 }
 
 func throttled(err error) bool {
-	status, _ := connection.Status(err)
+	status, _ := awsapi.Status(err)
 	return status == http.StatusTooManyRequests
 }
 
 func missing(err error) bool {
-	_, code := connection.Status(err)
+	_, code := awsapi.Status(err)
 	return code == "NoSuchEntity"
 }
 
@@ -82,7 +83,7 @@ func call[In, Out, Options any](ctx context.Context, a *api, action string, send
 		out, err = send(ctx, in)
 		return err
 	})
-	return out, a.Explain(ctx, action, err)
+	return out, awsapi.Explain(ctx, action, err)
 }
 
 // eachPage calls list with the marker that it has returned, until there is none.

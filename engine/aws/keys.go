@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/internal/provider/iamkeys"
 )
 
 // The fields of a keys.Key.
@@ -16,8 +17,8 @@ const (
 
 // A provider manages a user's keys at the mount's IAM endpoint, and tests them at its STS endpoint.
 type provider struct {
-	keys.AWS
-	atSTS keys.AWS
+	iamkeys.Provider
+	atSTS iamkeys.Provider
 	// configured is the ID of the key that rotate-root replaces. An administrator wrote that key, so keys.ID does not know it.
 	configured string
 }
@@ -27,7 +28,7 @@ func (p provider) Accepts(ctx context.Context, k keys.Key) (bool, error) {
 }
 
 func (p provider) Delete(ctx context.Context, id string) error {
-	return p.AWS.Delete(ctx, cmp.Or(id, p.configured))
+	return p.Provider.Delete(ctx, cmp.Or(id, p.configured))
 }
 
 // A keyTarget is the rotation.Target and rotation.Issuer of a user's keys.
@@ -42,7 +43,7 @@ func newKeyTarget(c *engine.Call, user, configured string) (*keyTarget, error) {
 	if err != nil {
 		return nil, err
 	}
-	atSTS := keys.AWS{Client: a.Client, User: user, IDField: accessKeyField, SecretField: secretKeyField}
+	atSTS := iamkeys.Provider{Client: a.Client, User: user, IDField: accessKeyField, SecretField: secretKeyField}
 	p := provider{atSTS, atSTS, configured}
 	if f := a.config; f.IAMEndpoint != f.STSEndpoint {
 		if f.RoleARN != "" {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/internal/provider/awsapi"
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
@@ -71,7 +72,7 @@ func beginRoot(c *engine.Call, f *config) (*rootRotation, error) {
 	}
 	owner, err := engine.Ask(c, ownerQuestion{*f}, func(ctx context.Context, _ ownerQuestion) (string, error) {
 		defer a.Close()
-		own := sts.NewFromConfig(a.AWSAs(f.AccessKey, f.SecretKey))
+		own := sts.NewFromConfig(awsapi.ConfigAs(a.Client, f.AccessKey, f.SecretKey))
 		caller, err := call(ctx, a, "sts:GetCallerIdentity", own.GetCallerIdentity, &sts.GetCallerIdentityInput{}, nil)
 		if err != nil {
 			return "", err

@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/provision"
+	"github.com/conclave-secrets/conclave/internal/provider/awsapi"
 )
 
 // createdUser is stored with a lease. It is empty for STS credentials.
@@ -109,7 +110,7 @@ func (a *api) awaitKey(ctx context.Context, key *credentials) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	client := sts.NewFromConfig(a.AWSAs(key.AccessKey, key.SecretKey))
+	client := sts.NewFromConfig(awsapi.ConfigAs(a.Client, key.AccessKey, key.SecretKey))
 	return provision.Retry(ctx, 20, func(error) bool { return true }, func() error {
 		_, err := client.GetCallerIdentity(ctx, nil)
 		return err

@@ -4,8 +4,11 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
 // pools are the connections of a node. Their keys contain the config, so a changed config gets a new pool, and
@@ -112,7 +115,7 @@ func (p *pools) remove(key string, unused *pool) {
 		unused.timer.Stop()
 	}
 	delete(p.open, key)
-	go unused.Close()
+	go panics.Log(slog.Default(), func() { unused.Close() })
 }
 
 func (p *pools) close() {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine/internal/provision"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/provider/kube"
 )
 
 // An object is a reference to a Kubernetes object.
@@ -35,17 +36,16 @@ const (
 
 // An api has the clients of the mount's API server.
 type api struct {
-	*connection.Client
 	core, rbac *rest.RESTClient
 }
 
 // connect runs outside the transaction, because it may sign an identity token.
 func connect(client *connection.Client) (*api, error) {
-	cluster, err := client.Kubernetes()
+	cluster, err := kube.Of(client)
 	if err != nil {
 		return nil, err
 	}
-	a := &api{Client: client}
+	a := &api{}
 	if a.core, err = cluster.Group(corev1.SchemeGroupVersion, corev1.AddToScheme, authenticationv1.AddToScheme); err != nil {
 		return nil, err
 	}
@@ -71,11 +71,11 @@ func (a *api) send(ctx context.Context, doing string, request *rest.Request, int
 		}
 		return result.Into(into)
 	})
-	return a.Explain(ctx, doing, err)
+	return kube.Explain(ctx, doing, err)
 }
 
 func hasStatus(err error, want int) bool {
-	status, _ := connection.Status(err)
+	status, _ := kube.Status(err)
 	return status == want
 }
 

@@ -145,15 +145,8 @@ func (t *rotated) provider(c *engine.Call) (keys.Provider, *connection.Client, e
 	if t.state.Current != nil {
 		current = keys.ID(*t.state.Current)
 	}
-	switch r := t.by; {
-	case client.Type == connection.AWS && len(r.Fields) == 2:
-		return keys.AWS{Client: client, User: r.Account, IDField: r.Fields[0], SecretField: r.Fields[1], Current: current}, client, nil
-	case client.Type == connection.GitLab:
-		return keys.GitLab{Client: client, Account: r.Account, Field: r.Fields[0], Current: current}, client, nil
-	case client.Type == connection.Webhook:
-		return keys.Webhook{Client: client, Account: r.Account, Fields: r.Fields}, client, nil
-	}
-	return nil, nil, invalidRotator("a connection of type %s cannot issue this key: use one of type aws, gitlab or webhook, or a guided rotation", client.Type)
+	provider, err := keys.Open(keys.Account{Name: t.by.Account, Fields: t.by.Fields, Current: current}, client)
+	return provider, client, err
 }
 
 type adoption struct {

@@ -1,7 +1,10 @@
 // Package connection holds the accounts at other services that the cluster uses. One record for each account serves key rotation,
 // sync and discovery. The records are in the system mount, at sys/connections.
 //
-// Start at Open.
+// This package and those below it have only records and interfaces. The packages below internal/driver implement the interfaces with
+// the providers' SDKs, and the catalogue hands them to the core.
+//
+// Start at Open, and at Driver.
 package connection
 
 import (
@@ -126,6 +129,8 @@ var Records = engine.Records[Connection]{What: "connection", Path: "connections"
 type Host interface {
 	// ConnectionRecord returns the value of Records.At(name) in the system mount, or nil.
 	ConnectionRecord(name string) ([]byte, error)
+	// ConnectionDriver returns the driver of a type, or nil.
+	ConnectionDriver(Type) Driver
 }
 
 // A TokenIssuer is a transaction that signs identity tokens for the cluster itself.

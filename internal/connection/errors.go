@@ -6,46 +6,26 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/aws/aws-sdk-go-v2/aws/retry"
-	"github.com/aws/smithy-go"
-	smithyhttp "github.com/aws/smithy-go/transport/http"
-	"github.com/google/go-github/v88/github"
-	gitlab "gitlab.com/gitlab-org/api/client-go/v3"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
-// Status returns the HTTP status of an SDK's error, and the API's error code if it has one. Throttling is always 429. The status is 0 if there
-// was no response.
-func Status(err error) (status int, code string) {
-	if e, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && e.Response != nil && e.Response.Response != nil {
-		status = e.HTTPStatusCode()
-	}
-	if e, ok := errors.AsType[smithy.APIError](err); ok {
-		if _, throttled := retry.DefaultThrottleErrorCodes[e.ErrorCode()]; throttled {
-			status = http.StatusTooManyRequests
-		}
-		return status, e.ErrorCode()
-	}
-	if e, ok := errors.AsType[*apierrors.StatusError](err); ok {
-		return int(e.ErrStatus.Code), string(e.ErrStatus.Reason)
-	}
-	if e, ok := errors.AsType[*github.ErrorResponse](err); ok && e.Response != nil {
-		return e.Response.StatusCode, ""
-	}
-	if errors.As(err, new(*github.RateLimitError)) || errors.As(err, new(*github.AbuseRateLimitError)) {
-		return http.StatusTooManyRequests, ""
-	}
-	if errors.Is(err, gitlab.ErrNotFound) {
-		return http.StatusNotFound, ""
-	}
-	if e, ok := errors.AsType[*gitlab.ErrorResponse](err); ok && e.Response != nil {
-		return e.Response.StatusCode, ""
-	}
-	return status, ""
+// ErrIncomplete is a driver's error for a successful response that lacks what the API promises, such as an empty body or null.
+var ErrIncomplete = errors.New("the response is incomplete")
+
+// A statusError is an SDK's error, with the HTTP status of the response.
+type statusError struct {
+	error
+	status int
+}
+
+func (e statusError) Unwrap() error { return e.error }
+
+// Status returns the HTTP status of an error from Explain. Throttling is always 429. It is 0 if there was no response.
+func Status(err error) int {
+	e, _ := errors.AsType[statusError](err)
+	return e.status
 }
 
 var (
@@ -54,19 +34,22 @@ var (
 )
 
 // Explain turns an SDK's error into an *engine.OutsideError, and returns nil for nil. doing names the operation, such as "iam:CreateAccessKey".
+// status and code are the HTTP status and the API's error code that the SDK reports for err; 0 and "" if there are none.
+//
 // The text has the status and the error code, but not the API's message, which may quote a value. Refused is set if the API has rejected the
 // request, which therefore had no effect.
-func (c *Connection) Explain(ctx context.Context, doing string, err error) error {
+func Explain(ctx context.Context, kind Type, doing string, err error, status int, code string) error {
 	if err == nil || errors.As(err, new(*engine.OutsideError)) {
 		return err
 	}
-	status, code := Status(err)
 	answer := fmt.Sprintf("status %d", status)
 	if errorCode.MatchString(code) && code != "UnknownError" { // the AWS SDK's name for none
 		answer = code
 	}
-	e := &engine.OutsideError{System: systems[c.Type], Cause: err}
+	e := &engine.OutsideError{System: systems[kind], Cause: statusError{err, status}}
 	switch {
+	case errors.Is(err, ErrIncomplete):
+		e.Why = doing + " got an empty or incomplete response: check the url, and any proxy"
 	case status == 0:
 		e.Why = reach.Why(ctx, err)
 	case status == http.StatusTooManyRequests:

@@ -5,11 +5,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/service/sts"
-	gitlab "gitlab.com/gitlab-org/api/client-go/v3"
-	authenticationv1 "k8s.io/api/authentication/v1"
-
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -74,6 +69,9 @@ func checkWrite(c *engine.Call, name string, r *Connection) error {
 	return err
 }
 
+// TestRequest names the request of Driver.Identify in errors.
+const TestRequest = "the test request"
+
 // An Identity is the result of a test.
 type Identity struct {
 	Identity string `json:"identity" doc:"who the service takes the connection for"`
@@ -93,49 +91,13 @@ func identify(c *engine.Call, name string, settings Connection) (*Identity, erro
 	if err != nil {
 		return nil, err
 	}
+	driver, err := DriverAs[Driver](client, "be tested")
+	if err != nil {
+		return nil, err
+	}
 	return engine.Ask(c, settings, func(ctx context.Context, _ Connection) (*Identity, error) {
 		defer client.Close()
-		who, err := client.identify(ctx)
-		return &who, client.Explain(ctx, "the test request", err)
+		who, err := driver.Identify(ctx, client)
+		return &who, err
 	})
-}
-
-func (c *Client) identify(ctx context.Context) (Identity, error) {
-	switch c.Type {
-	case AWS:
-		who, err := sts.NewFromConfig(c.AWS()).GetCallerIdentity(ctx, nil)
-		if err != nil {
-			return Identity{}, err
-		}
-		return Identity{aws.ToString(who.Arn), aws.ToString(who.Account)}, nil
-	case Kubernetes:
-		cluster, err := c.Kubernetes()
-		if err != nil {
-			return Identity{}, err
-		}
-		api, err := cluster.Group(authenticationv1.SchemeGroupVersion, authenticationv1.AddToScheme)
-		var review authenticationv1.SelfSubjectReview
-		if err == nil {
-			err = api.Post().Resource("selfsubjectreviews").Body(&review).Do(ctx).Into(&review)
-		}
-		return Identity{Identity: review.Status.UserInfo.Username}, err
-	case GitHub:
-		api, err := c.GitHub()
-		if err != nil {
-			return Identity{}, err
-		}
-		user, _, err := api.Users.Get(ctx, "")
-		return Identity{Identity: user.GetLogin()}, err
-	case GitLab:
-		api, err := c.GitLab()
-		if err != nil {
-			return Identity{}, err
-		}
-		user, _, err := api.Users.CurrentUser(gitlab.WithContext(ctx))
-		if err != nil {
-			return Identity{}, err
-		}
-		return Identity{Identity: user.Username}, nil
-	}
-	return Identity{Identity: c.Username}, c.Hook().Ask(ctx, "ping", map[string]string{"action": "ping"}, nil)
 }

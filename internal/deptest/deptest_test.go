@@ -47,12 +47,12 @@ func TestLayers(t *testing.T) {
 	}
 }
 
-// within keeps the paths of this module, without its name.
+// within drops the standard library, and the name of this module from its paths.
 func within(paths ...string) []string {
 	var own []string
 	for _, p := range paths {
-		if rest, ok := strings.CutPrefix(p, module+"/"); ok {
-			own = append(own, rest)
+		if external(p) {
+			own = append(own, strings.TrimPrefix(p, module+"/"))
 		}
 	}
 	return own
@@ -91,6 +91,13 @@ func TestRulesReject(t *testing.T) {
 		{"auth/another", []string{"core"}, true},
 		{"core", []string{"auth/another"}, true},
 		{"policy", []string{"auth/userpass"}, true},
+		{"core", []string{"github.com/google/go-github/v88/github"}, true},
+		{"engine/another", []string{"k8s.io/client-go/rest"}, true},
+		{"engine/kv", []string{"internal/provider/awsapi", "github.com/aws/smithy-go"}, true},
+		{"engine/aws", []string{"internal/provider/awsapi", "github.com/aws/smithy-go"}, false},
+		{"engine/aws", []string{"internal/driver/awsdriver"}, true},
+		{"cmd/conclave", []string{"internal/driver/awsdriver"}, true},
+		{"catalogue", []string{"internal/driver/awsdriver"}, false},
 		{"nowhere", nil, true},
 	} {
 		if got := rules.Check(c.pkg, c.imports, c.imports); (len(got) > 0) != c.wrong {

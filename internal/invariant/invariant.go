@@ -13,10 +13,13 @@ var mode string
 // Enabled reports whether this build checks invariants.
 var Enabled = tagged || mode == "on"
 
+// A Violation is the value with which Check panics.
+type Violation string
+
 // Check panics with the formatted message when Enabled and ok is false. The message names the invariant and the numbers, never a
 // secret. Where computing ok or an argument is expensive, check Enabled first.
 func Check(ok bool, format string, args ...any) {
 	if Enabled && !ok {
-		panic("invariant broken: " + fmt.Sprintf(format, args...))
+		panic(Violation("invariant broken: " + fmt.Sprintf(format, args...)))
 	}
 }

@@ -17,7 +17,7 @@ func TestCheck(t *testing.T) {
 		if (r != nil) != invariant.Enabled {
 			t.Fatalf("recovered %v with Enabled=%v", r, invariant.Enabled)
 		}
-		if r != nil && !strings.Contains(r.(string), "index 7") {
+		if r != nil && !strings.Contains(string(r.(invariant.Violation)), "index 7") {
 			t.Errorf("message %q does not carry the number", r)
 		}
 	}()

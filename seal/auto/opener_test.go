@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -527,4 +528,14 @@ func TestStagedCopies(t *testing.T) {
 			n.Errorf("%d copies remain, want only that of the new root key", len(kept))
 		}
 	})
+}
+
+// A provider's panic fails one call, and does not block the next.
+func TestAProviderPanics(t *testing.T) {
+	p := NewProvider("buggy", nil)
+	for range 2 {
+		if _, err := call(t.Context(), p, func(context.Context) (int, error) { panic("a bug") }, nil, nil); !errors.As(err, new(*panics.Error)) {
+			t.Errorf("got %v", err)
+		}
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
 
@@ -134,7 +135,7 @@ func call[T any](ctx context.Context, p *Provider, do func(context.Context) (T, 
 		if ctx.Err() != nil {
 			return
 		}
-		value, err := do(ctx)
+		value, err := panics.Value(func() (T, error) { return do(ctx) })
 		select {
 		case answered <- answer{value, err}:
 		case <-ctx.Done():

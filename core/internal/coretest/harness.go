@@ -10,7 +10,6 @@ import (
 	"github.com/conclave-secrets/conclave/auth/approle"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/auth/userpass"
-	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/ledgertest"
 	"github.com/conclave-secrets/conclave/core/sys"
@@ -18,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/cubbyhole"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -36,10 +36,11 @@ type Harness struct {
 	Root         core.Caller
 	Shares       []string // the threshold is one
 	Clock        *ledgertest.Clock
-	NewNode      func() *core.Pipeline  // another unsealed node of the cluster
-	Gate         *core.Gate             // of the last node
-	Rand         Rand                   // shared by all nodes
-	OnCallBatch  func(*fsm.Batch) error // decides the result of the batch of an external call
+	NewNode      func() *core.Pipeline                 // another unsealed node of the cluster
+	Gate         *core.Gate                            // of the last node
+	Rand         Rand                                  // shared by all nodes
+	Drivers      map[connection.Type]connection.Driver // of all nodes; a test adds those that it needs
+	OnCallBatch  func(*fsm.Batch) error                // decides the result of the batch of an external call
 }
 
 // New returns a Harness with the kv and cubbyhole engines and the common auth methods.
@@ -48,10 +49,11 @@ func New(t *testing.T) *Harness { return NewWith(t, nil) }
 // NewWith is like New, and adds backends to the catalog, both as engines and as auth methods.
 func NewWith(t *testing.T, more map[string]engine.Backend) *Harness {
 	t.Helper()
-	o := &Harness{T: t, Ledger: &Ledger{Ledger: ledgertest.New(t)}, Audit: &AuditLog{}, Clock: &ledgertest.Clock{}}
+	o := &Harness{T: t, Ledger: &Ledger{Ledger: ledgertest.New(t)}, Audit: &AuditLog{}, Clock: &ledgertest.Clock{},
+		Drivers: map[connection.Type]connection.Driver{}}
 	catalog := core.Catalog{Engines: map[string]engine.Backend{"system": sys.Backend{}, "kv": kv.Backend{}, "cubbyhole": cubbyhole.Backend{}},
 		Auth: map[string]engine.Backend{"token": sys.Tokens{}, "door": OpenAuth{}, "userpass": userpass.New(),
-			"approle": approle.Backend{}, "jwt": jwt.New(time.Now)}}
+			"approle": approle.Backend{}, "jwt": jwt.New(time.Now)}, Drivers: o.Drivers}
 	maps.Copy(catalog.Engines, more)
 	maps.Copy(catalog.Auth, more)
 	f, err := core.Found(rand.Reader, time.Unix(1_767_225_600, 0), "n1", catalog, 1, 1, nil)
@@ -139,9 +141,6 @@ func (o *Harness) Advance(d time.Duration) {
 	o.Clock.Advance(d)
 	o.Ledger.Ledger.(*ledgertest.Ledger).Advance(d)
 }
-
-// Catalogue lists every built-in engine and auth method.
-var Catalogue = catalogue.Entries(catalogue.Limits{})
 
 // State returns the state machine, without the hooks.
 func (o *Harness) State() *ledgertest.Ledger { return o.Ledger.Ledger.(*ledgertest.Ledger) }

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
 // This file compares a secret with its copies, for deliveries and for plans.
@@ -88,8 +89,12 @@ func (s *sync) open(c *engine.Call) (*session, error) {
 	if endpoint(client.Connection) != s.Endpoint {
 		return nil, invalid("the connection %s now leads to another address, region or account: change it back, or create a new sync", s.Connection)
 	}
+	driver, err := destination.Open(s.Place, client)
+	if err != nil {
+		return nil, err
+	}
 	m, err := s.sourceMount(c)
-	return &session{s, m, client, destination.Open(s.Place, client), host(c).ReadAs(s.Delegation)}, err
+	return &session{s, m, client, driver, host(c).ReadAs(s.Delegation)}, err
 }
 
 // A snapshot is a secret's values and the destination's state, as they were read outside of the transaction.
@@ -130,10 +135,10 @@ func (s *session) get(ctx context.Context, names []string) (map[string]destinati
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
 	for i, name := range names {
-		group.Go(func() (err error) {
+		group.Go(panics.Wrap(func() (err error) {
 			remotes[i], err = s.driver.Get(ctx, name)
 			return err
-		})
+		}))
 	}
 	err := group.Wait()
 	byName := map[string]destination.Remote{}

@@ -218,9 +218,9 @@ func (s *session) send(c *engine.Call, e *entry, a *attempt, now source) error {
 		c.Timely()
 		e.Delivered = c.Now()
 	}
-	if status, _ := connection.Status(out.failure); len(out.done) == len(a.changes) {
+	if len(out.done) == len(a.changes) {
 		return s.finish(c, e, *a.from, now)
-	} else if out.failure != nil && status != http.StatusConflict && now.same(*a.from) {
+	} else if out.failure != nil && connection.Status(out.failure) != http.StatusConflict && now.same(*a.from) {
 		return s.block(c, e, out.failure.Error())
 	} else if out.failure != nil { // the copy or the secret has changed since it was read
 		c.Wake(s.deliveryWake(e.Path, time.Second))

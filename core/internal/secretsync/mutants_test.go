@@ -13,7 +13,7 @@ import (
 
 var withMutants = flag.Bool("mutants", false, "check that the simulations catch injected bugs; takes minutes")
 
-const issuer, keys = "../../../rotation/issuer.go", "../../../internal/connection/keys/"
+const issuer, internal = "../../../rotation/issuer.go", "../../../internal/"
 
 // mutants each replace a text in a file. MUTANT stands for a condition that holds if that mutant is active.
 var mutants = []struct{ name, simulation, file, from, to string }{
@@ -27,9 +27,9 @@ var mutants = []struct{ name, simulation, file, from, to string }{
 	{"a timeout counts as a rejection", "Rotations/webhook", issuer, "outside.Refused {", "outside.Refused || MUTANT {"},
 	{"an intent is discarded at once", "Rotations/webhook", issuer,
 		"if c.Now().Before(intent.Hold) {", "if c.Now().Before(intent.Hold) && !MUTANT {"},
-	{"a used key is discarded", "Rotations/aws", keys + "aws.go",
+	{"a used key is discarded", "Rotations/aws", internal + "provider/iamkeys/iamkeys.go",
 		"use.AccessKeyLastUsed == nil ||", "MUTANT || use.AccessKeyLastUsed == nil ||"},
-	{"labels are ignored", "Rotations/webhook", keys + "webhook.go", "k.Label == i.Label", `k.Label == i.Label || MUTANT && k.Label == "by hand"`},
+	{"labels are ignored", "Rotations/webhook", internal + "driver/webhookdriver/keys.go", "k.Label == i.Label", `k.Label == i.Label || MUTANT && k.Label == "by hand"`},
 	{"a restore leaves the old key", "Rotations/webhook", "../../../engine/kv/rotated.go",
 		"err != nil || maps.Equal(own, current)", "err != nil || MUTANT || maps.Equal(own, current)"},
 }

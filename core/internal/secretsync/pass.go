@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
 // A pass goes over all secrets of a sync, a page in each wake-up. First it checks each entry against the source and the destination. Then it
@@ -203,9 +204,9 @@ func (s *session) observe(ctx context.Context, entries []*entry) (map[string]*ob
 	for _, e := range entries {
 		o := &observation{sequence: e.Sequence}
 		all[e.Path] = o
-		group.Go(func() error {
+		group.Go(panics.Wrap(func() error {
 			remotes, err := s.get(ctx, slices.Collect(maps.Keys(e.Objects)))
-			if engine.RefusedAlone(err) { // it must not stop the check of the others
+			if engine.RefusedAlone(err) || errors.As(err, new(*panics.Error)) { // it must not stop the check of the others
 				o.problem, o.why = syncapi.Blocked, err.Error()
 				return nil
 			}
@@ -213,7 +214,7 @@ func (s *session) observe(ctx context.Context, entries []*entry) (map[string]*ob
 				o.problem = syncapi.Drifted
 			}
 			return err
-		})
+		}))
 	}
 	return all, group.Wait()
 }

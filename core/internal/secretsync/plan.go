@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
 type planRequest struct {
@@ -88,14 +89,14 @@ func (s *session) fetchAll(ctx context.Context, rows []planRow) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
 	for i := range rows {
-		group.Go(func() (err error) {
+		group.Go(panics.Wrap(func() (err error) {
 			row := &rows[i]
 			row.seen, err = s.fetch(ctx, row.Path, row.from, slices.Collect(maps.Keys(row.Objects)))
 			if errors.As(err, new(*engine.DeniedError)) || errors.As(err, new(*engine.InvalidError)) {
 				row.blocked, err = err, nil
 			}
 			return err
-		})
+		}))
 	}
 	return group.Wait()
 }

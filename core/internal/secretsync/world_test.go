@@ -3,11 +3,13 @@ package secretsync_test
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/core/leases"
@@ -30,6 +32,7 @@ type world struct {
 func newWorld(t *testing.T, kind string) *world {
 	t.Parallel()
 	w := &world{Usage: coretest.NewUsage(t), kind: kind}
+	maps.Copy(w.Drivers, catalogue.Builtin(catalogue.Limits{}).Drivers)
 	w.Service = testprovider.New(t, w.Now)
 	w.Write("sys/connections/to", w.Connection(kind))
 	t.Cleanup(func() {

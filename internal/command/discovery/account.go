@@ -29,10 +29,10 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/cloud/awsconfig"
-	"github.com/conclave-secrets/conclave/internal/cloud/kube"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/readonly"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/provider/kube"
 )
 
 // Flags say which account to read, and with whose credentials.

@@ -46,14 +46,23 @@ func (r *relay) RoundTrip(in *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	response, err := r.send(in.Context(), request)
+	out, err := r.forward(in.Context(), request)
+	if err == nil {
+		out.Request = in
+	}
+	return out, err
+}
+
+// forward returns the provider's response to a request.
+func (r *relay) forward(ctx context.Context, request readonly.Request) (*http.Response, error) {
+	response, err := r.send(ctx, request)
 	if err != nil {
 		return nil, relayError{err}
 	}
 	if response.Masked {
 		r.masked.Store(true)
 	}
-	out := &http.Response{StatusCode: response.Status, Header: http.Header{}, Request: in,
+	out := &http.Response{StatusCode: response.Status, Header: http.Header{},
 		Body: io.NopCloser(bytes.NewReader(response.Body)), ContentLength: int64(len(response.Body))}
 	for name, value := range response.Header {
 		out.Header.Set(name, value)

@@ -17,6 +17,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/readonly"
+	"github.com/conclave-secrets/conclave/internal/provider/awsapi"
+	"github.com/conclave-secrets/conclave/internal/provider/kube"
 )
 
 var errUnexpected = errors.New("got a response that is not from this API: check the address")
@@ -29,7 +31,10 @@ func (a *Account) Explain(ctx context.Context, operation string, err error) erro
 	if errors.Is(err, errUnexpected) {
 		return fmt.Errorf("%s %w", operation, err)
 	}
-	return (&connection.Connection{Type: a.kind}).Explain(ctx, operation, err)
+	if a.kind == connection.Kubernetes {
+		return kube.Explain(ctx, operation, err)
+	}
+	return awsapi.Explain(ctx, operation, err)
 }
 
 // Fail gives the error of a provider its exit code and a hint.
@@ -53,7 +58,7 @@ var deleted = []string{"ResourceNotFoundException", "ParameterNotFound", "NoSuch
 
 // Failed handles the error of reading one resource. It returns an error only if the walk must stop, because the others would fail too.
 func (w Walk) Failed(ctx context.Context, name, operation string, err error) error {
-	_, code := connection.Status(err)
+	_, code := awsapi.Status(err)
 	if slices.Contains(deleted, code) {
 		return nil
 	}
@@ -94,7 +99,7 @@ func List[T any](ctx context.Context, w Walk, resource string, each func(T) erro
 			return request.DoRaw(ctx)
 		}
 		text, err := get()
-		if status, _ := connection.Status(err); status == http.StatusRequestEntityTooLarge {
+		if status, _ := kube.Status(err); status == http.StatusRequestEntityTooLarge {
 			limit = 5 // an object has at most 3 MiB, and a node forwards 16
 			text, err = get()
 		}

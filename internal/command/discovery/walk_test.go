@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/cloud/kube"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/provider/kube"
 )
 
 // A list that cannot be read to its end is an error, and never passes for a short one. Each namespace stands for a kind of server.

@@ -1,4 +1,5 @@
-// Package destination reads and writes the secrets of other platforms, for sync. It decides nothing: package secretsync does.
+// Package destination has the interface through which sync reads and writes the secrets of other platforms, and each platform's rules for
+// names and values. It decides nothing: package secretsync does.
 //
 // Start at Open.
 package destination
@@ -36,13 +37,22 @@ type Remote struct {
 	Revision string
 	// Trashed means that it is deleted, but still occupies its name.
 	Trashed bool
-	version string // for a conditional write
+	// Version is the driver's own, for a conditional write.
+	Version string
 }
 
 // A Stamp goes with each change.
 type Stamp struct {
 	Owner    string // identifies the sync
 	Sequence int64  // grows with each change of a name
+}
+
+// OwnerTag is the name of the tag or label that has the Stamp.Owner.
+const OwnerTag = "conclave-sync"
+
+// Written returns what a destination that returns values and stores owners has after a Put.
+func Written(o Object, s Stamp) Remote {
+	return Remote{Exists: true, Owner: s.Owner, Revision: Digest(o.Value)}
 }
 
 // A Driver is one destination. Its errors are engine.OutsideErrors.
@@ -54,8 +64,20 @@ type Driver interface {
 	Delete(ctx context.Context, name string, was Remote, s Stamp) error
 }
 
-// Open returns the driver of a place that Check has accepted.
-func Open(p syncapi.Place, c *connection.Client) Driver { return kinds[p.Destination].open(p, c) }
+// An Opener is a connection.Driver whose service stores secrets.
+type Opener interface {
+	// Destination returns the driver of a place that Check has accepted.
+	Destination(p syncapi.Place, c *connection.Client) (Driver, error)
+}
+
+// Open returns the driver of a place that Check has accepted. It sends no request.
+func Open(p syncapi.Place, c *connection.Client) (Driver, error) {
+	opener, err := connection.DriverAs[Opener](c, "be the destination of a sync")
+	if err != nil {
+		return nil, err
+	}
+	return opener.Destination(p, c)
+}
 
 // Check fills in the default destination, and returns an engine.InvalidError if a place does not fit its connection.
 func Check(p *syncapi.Place, via connection.Type) error {

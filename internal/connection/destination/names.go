@@ -17,7 +17,6 @@ import (
 // A kind has the rules of a type of destination.
 type kind struct {
 	connection connection.Type
-	open       func(syncapi.Place, *connection.Client) Driver
 	target     *lazyregexp.Regexp // nil: it has none
 	targetIs   string
 	// perField destinations have an object for each field, and the others one for each secret.
@@ -30,16 +29,16 @@ type kind struct {
 }
 
 var kinds = map[string]kind{
-	"aws-sm": {connection: connection.AWS, open: openSecretsManager, spell: replacing("/_+=.@-", '-', nil), maxName: 512, maxValue: 65536},
-	"aws-ssm": {connection: connection.AWS, open: openParameterStore, perField: true, maxName: 900, maxValue: 4096,
+	"aws-sm": {connection: connection.AWS, spell: replacing("/_+=.@-", '-', nil), maxName: 512, maxValue: 65536},
+	"aws-ssm": {connection: connection.AWS, perField: true, maxName: 900, maxValue: 4096,
 		spell: func(path string) string { return "/" + strings.TrimLeft(replacing("/_.-", '-', nil)(path), "/") }},
-	"kubernetes": {connection: connection.Kubernetes, open: openKubernetes, target: lazyregexp.New(`^[a-z0-9-]{1,63}$`), targetIs: "a namespace",
+	"kubernetes": {connection: connection.Kubernetes, target: lazyregexp.New(`^[a-z0-9-]{1,63}$`), targetIs: "a namespace",
 		spell: replacing(".-", '-', unicode.ToLower), name: lazyregexp.New(`^[a-z0-9](.*[a-z0-9])?$`), maxName: 253, maxValue: 1 << 20},
-	"github": {connection: connection.GitHub, open: openGitHub, target: lazyregexp.New(`^[\w-]+/[\w.-]*\w[\w.-]*$`), targetIs: "OWNER/REPOSITORY",
+	"github": {connection: connection.GitHub, target: lazyregexp.New(`^[\w-]+/[\w.-]*\w[\w.-]*$`), targetIs: "OWNER/REPOSITORY",
 		perField: true, spell: replacing("_", '_', unicode.ToUpper), name: lazyregexp.New(`^[A-Z_]`), maxName: 255, maxValue: 48 << 10},
-	"gitlab": {connection: connection.GitLab, open: openGitLab, target: lazyregexp.New(`^\w[\w.-]*(/\w[\w.-]*)*$`), targetIs: "a project's path or ID",
+	"gitlab": {connection: connection.GitLab, target: lazyregexp.New(`^\w[\w.-]*(/\w[\w.-]*)*$`), targetIs: "a project's path or ID",
 		perField: true, spell: replacing("_", '_', unicode.ToUpper), maxName: 255, maxValue: 10_000},
-	"webhook": {connection: connection.Webhook, open: openWebhook, spell: func(path string) string { return path }, maxName: 2048, maxValue: 1 << 20},
+	"webhook": {connection: connection.Webhook, spell: func(path string) string { return path }, maxName: 2048, maxValue: 1 << 20},
 }
 
 // replacing returns a function that keeps ASCII letters, digits and some signs, and replaces any other character.
@@ -73,7 +72,7 @@ func Objects(p syncapi.Place, below, base string, fields map[string]string) (all
 		if i := slices.IndexFunc(names, func(key string) bool { return !kubernetesKey.MatchString(key) }); i >= 0 && k.connection == connection.Kubernetes {
 			return nil, invalid("the field %q cannot be a key of a Kubernetes Secret: rename it, or leave it out with fields", names[i])
 		}
-		all = []Object{{k.spell(p.Prefix + path), encodeFields(fields)}}
+		all = []Object{{k.spell(p.Prefix + path), EncodeFields(fields)}}
 	case len(fields) > MaxObjects:
 		return nil, invalid("it has more than %d fields: split it, or select some with fields", MaxObjects)
 	default:
@@ -100,12 +99,14 @@ func Objects(p syncapi.Place, below, base string, fields map[string]string) (all
 	return all, nil
 }
 
-func encodeFields(fields map[string]string) engine.Secret {
+// EncodeFields returns the value of an Object with several fields.
+func EncodeFields(fields map[string]string) engine.Secret {
 	text, _ := engine.MarshalJSON(fields) // a map of strings always encodes
 	return engine.Secret(text)
 }
 
-func decodeFields(value engine.Secret) (fields map[string]string, err error) {
+// DecodeFields is the inverse of EncodeFields.
+func DecodeFields(value engine.Secret) (fields map[string]string, err error) {
 	err = json.Unmarshal([]byte(value), &fields)
 	return fields, err
 }

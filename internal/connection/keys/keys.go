@@ -1,4 +1,4 @@
-// Package keys creates, tests and deletes the API keys that providers issue, for package rotation.
+// Package keys has the interface through which package rotation creates, tests and deletes the API keys that providers issue.
 //
 // Start at Steps.
 package keys
@@ -33,7 +33,8 @@ func Values(k Key) Key {
 	return k
 }
 
-func withID(values Key, id string) Key {
+// WithID returns a key with the provider's ID for it.
+func WithID(values Key, id string) Key {
 	k := maps.Clone(values)
 	k[idField] = engine.Secret(id)
 	return k
@@ -51,17 +52,42 @@ type Provider interface {
 	Delete(ctx context.Context, id string) error
 }
 
+// An Account says whose keys a Provider manages.
+type Account struct {
+	// Name is the provider's name for it. It may be empty until Adopt has returned one.
+	Name string
+	// Fields name the values of a Key.
+	Fields []string
+	// Current is the ID of the key in use. It may be empty.
+	Current string
+}
+
+// An Opener is a connection.Driver whose service issues keys.
+type Opener interface {
+	// Keys returns the provider of an account, or an engine.InvalidError if its keys have other fields.
+	Keys(a Account, c *connection.Client) (Provider, error)
+}
+
+// Open returns the provider of an account. It sends no request.
+func Open(a Account, c *connection.Client) (Provider, error) {
+	opener, err := connection.DriverAs[Opener](c, "issue this key: use one of type aws, gitlab or webhook, or a guided rotation")
+	if err != nil {
+		return nil, err
+	}
+	return opener.Keys(a, c)
+}
+
 // ErrInvalid is the cause of Adopt's error for a key that the provider rejects.
 var ErrInvalid = errors.New("the key is not valid")
 
-func invalidKey(system string) error {
+// Invalid returns Adopt's error for a key that the provider rejects.
+func Invalid(system string) error {
 	return &engine.OutsideError{System: system, Why: "it rejects the key in the secret: write a valid key there first", Cause: ErrInvalid, Refused: true}
 }
 
-// notCreated sets Refused in the error of a Create that has certainly had no effect.
-func notCreated(err error) error {
-	status, _ := connection.Status(err)
-	if e, ok := errors.AsType[*engine.OutsideError](err); ok && (status == http.StatusTooManyRequests || errors.Is(err, syscall.ECONNREFUSED)) {
+// NotCreated sets Refused in the error of a Create that has certainly had no effect.
+func NotCreated(err error) error {
+	if e, ok := errors.AsType[*engine.OutsideError](err); ok && (connection.Status(err) == http.StatusTooManyRequests || errors.Is(err, syscall.ECONNREFUSED)) {
 		e.Refused = true
 	}
 	return err

@@ -13,15 +13,16 @@ type Operation struct {
 	Name string
 	// Probe holds parameters that ask for a short page. It is empty if the operation needs the name of a resource.
 	Probe string
+	// Path is that of a REST API, without a namespace and resource.
+	Path string
 
 	parameters string // the names that a caller may set
-	path       string // of a REST API, without a namespace and resource
 }
 
 // Operations are all that a caller can send with a connection's credential.
 var Operations = []Operation{
 	{Name: "sts:GetCallerIdentity"},
-	{Name: "lambda:ListFunctions", Probe: "MaxItems=1", parameters: "Marker MaxItems FunctionVersion", path: "/2015-03-31/functions"},
+	{Name: "lambda:ListFunctions", Probe: "MaxItems=1", parameters: "Marker MaxItems FunctionVersion", Path: "/2015-03-31/functions"},
 	{Name: "ecs:ListTaskDefinitions", Probe: `{"maxResults":1}`, parameters: "nextToken maxResults"},
 	{Name: "ecs:DescribeTaskDefinition", parameters: "taskDefinition"},
 	{Name: "ec2:DescribeInstances", Probe: "MaxResults=5", parameters: "NextToken MaxResults"},
@@ -42,7 +43,7 @@ var Operations = []Operation{
 }
 
 func list(group, resource string) Operation {
-	return Operation{Name: connection.Kubernetes + ":" + resource, Probe: "limit=1", parameters: "namespace limit continue", path: group}
+	return Operation{Name: connection.Kubernetes + ":" + resource, Probe: "limit=1", parameters: "namespace limit continue", Path: group}
 }
 
 // Find returns an operation by its name.
@@ -66,7 +67,7 @@ func (o Operation) Type() connection.Type {
 func (o Operation) ListPath(namespace string) string {
 	_, resource, _ := strings.Cut(o.Name, ":")
 	if namespace == "" {
-		return o.path + "/" + resource
+		return o.Path + "/" + resource
 	}
-	return o.path + "/namespaces/" + namespace + "/" + resource
+	return o.Path + "/namespaces/" + namespace + "/" + resource
 }

@@ -80,25 +80,22 @@ func read(c *engine.Call, r *Request) (*Response, error) {
 	if !found || o.Type() != client.Type {
 		return nil, invalid("this is not a read-only operation of a connection of type %s", client.Type)
 	}
-	build := o.awsRequest
-	if client.Type == connection.Kubernetes {
-		build = o.kubernetesRequest
+	forwarder, err := connection.DriverAs[Forwarder](client, "be scanned")
+	if err != nil {
+		return nil, err
 	}
-	send, err := build(client, r, c.Wall(time.Now))
+	send, err := forwarder.Forward(client, o, r, c.Wall(time.Now))
 	if err != nil {
 		return nil, err
 	}
 	return engine.Ask(c, question{client.Connection, *r}, func(ctx context.Context, _ question) (*Response, error) {
 		defer client.Close()
 		response, err := forward(ctx, send)
-		return response, client.Explain(ctx, o.Name, err)
+		return response, connection.Explain(ctx, client.Type, o.Name, err, 0, "")
 	})
 }
 
-// A sender authenticates and sends a valid request. It also returns the credentials that it has used.
-type sender func(context.Context) (_ *http.Response, credentials []string, _ error)
-
-func forward(ctx context.Context, send sender) (*Response, error) {
+func forward(ctx context.Context, send Sender) (*Response, error) {
 	got, credentials, err := send(ctx)
 	if err != nil {
 		return nil, err

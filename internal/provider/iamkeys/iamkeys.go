@@ -1,4 +1,5 @@
-package keys
+// Package iamkeys manages the access keys of IAM users, for the aws driver and the aws engine.
+package iamkeys
 
 import (
 	"context"
@@ -16,11 +17,13 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/internal/provider/awsapi"
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
-// AWS manages the access keys of an IAM user.
-type AWS struct {
+// A Provider manages the access keys of an IAM user.
+type Provider struct {
 	Client *connection.Client
 	// User is the user's name or ARN. Adopt does not need it.
 	User string
@@ -30,45 +33,46 @@ type AWS struct {
 	Current string
 }
 
-var _ Provider = AWS{}
-
 // maxAccessKeys is IAM's limit for one user.
 const maxAccessKeys = 2
 
-func (p AWS) iam() *iam.Client { return iam.NewFromConfig(p.Client.AWS()) }
+func (p Provider) iam() *iam.Client { return iam.NewFromConfig(awsapi.Config(p.Client)) }
 
-func (p AWS) userName() *string { return aws.String(path.Base(p.User)) }
+func (p Provider) userName() *string { return aws.String(path.Base(p.User)) }
 
 func refusedByAWS(why string) error {
 	return &engine.OutsideError{System: "AWS", Why: why, Refused: true}
 }
 
 // owner returns the ARN that a key authenticates, or "" if AWS rejects it.
-func (p AWS) owner(ctx context.Context, k Key) (string, error) {
+func (p Provider) owner(ctx context.Context, k keys.Key) (string, error) {
 	defer p.Client.Close()
-	who, err := sts.NewFromConfig(p.Client.AWSAs(string(k[p.IDField]), k[p.SecretField])).GetCallerIdentity(ctx, nil)
-	if _, code := connection.Status(err); code == "InvalidClientTokenId" || code == "SignatureDoesNotMatch" {
+	who, err := sts.NewFromConfig(awsapi.ConfigAs(p.Client, string(k[p.IDField]), k[p.SecretField])).GetCallerIdentity(ctx, nil)
+	if err == nil && who.Arn == nil { // "" would mean that AWS rejects the key
+		err = connection.ErrIncomplete
+	}
+	if _, code := awsapi.Status(err); code == "InvalidClientTokenId" || code == "SignatureDoesNotMatch" {
 		return "", nil
 	} else if err != nil {
-		return "", p.Client.Explain(ctx, "sts:GetCallerIdentity", err)
+		return "", awsapi.Explain(ctx, "sts:GetCallerIdentity", err)
 	}
 	return aws.ToString(who.Arn), nil
 }
 
-// Accepts implements Provider.
-func (p AWS) Accepts(ctx context.Context, k Key) (bool, error) {
+// Accepts implements keys.Provider.
+func (p Provider) Accepts(ctx context.Context, k keys.Key) (bool, error) {
 	arn, err := p.owner(ctx, k)
 	return arn != "" && (arn == p.User || path.Base(arn) == p.User), err
 }
 
-// Adopt implements Provider.
-func (p AWS) Adopt(ctx context.Context, values Key) (_ Key, _ string, err error) {
+// Adopt implements keys.Provider.
+func (p Provider) Adopt(ctx context.Context, values keys.Key) (_ keys.Key, _ string, err error) {
 	id := string(values[p.IDField])
 	switch p.User, err = p.owner(ctx, values); {
 	case err != nil:
 		return nil, "", err
 	case p.User == "":
-		return nil, "", invalidKey("AWS")
+		return nil, "", keys.Invalid("AWS")
 	case !strings.Contains(p.User, ":user/"):
 		return nil, "", refusedByAWS("the key does not belong to an IAM user")
 	}
@@ -76,16 +80,16 @@ func (p AWS) Adopt(ctx context.Context, values Key) (_ Key, _ string, err error)
 	if err == nil && !slices.ContainsFunc(listed, func(k types.AccessKeyMetadata) bool { return aws.ToString(k.AccessKeyId) == id }) {
 		err = refusedByAWS("the key belongs to another AWS account than the connection")
 	}
-	return withID(values, id), p.User, err
+	return keys.WithID(values, id), p.User, err
 }
 
 // list returns the user's keys, and AWS's time before it listed them.
-func (p AWS) list(ctx context.Context) (all []types.AccessKeyMetadata, at time.Time, err error) {
+func (p Provider) list(ctx context.Context) (all []types.AccessKeyMetadata, at time.Time, err error) {
 	defer p.Client.Close()
 	for input := (&iam.ListAccessKeysInput{UserName: p.userName()}); ; {
 		page, err := p.iam().ListAccessKeys(ctx, input)
 		if err != nil {
-			return nil, at, p.Client.Explain(ctx, "iam:ListAccessKeys", err)
+			return nil, at, awsapi.Explain(ctx, "iam:ListAccessKeys", err)
 		}
 		if at.IsZero() {
 			at, _ = awsmiddleware.GetServerTime(page.ResultMetadata)
@@ -97,7 +101,7 @@ func (p AWS) list(ctx context.Context) (all []types.AccessKeyMetadata, at time.T
 }
 
 // Prepare implements rotation.Issuer.
-func (p AWS) Prepare(ctx context.Context) (i rotation.Intent, err error) {
+func (p Provider) Prepare(ctx context.Context) (i rotation.Intent, err error) {
 	listed, at, err := p.list(ctx)
 	for _, k := range listed {
 		i.Existing = append(i.Existing, aws.ToString(k.AccessKeyId))
@@ -115,22 +119,22 @@ func (p AWS) Prepare(ctx context.Context) (i rotation.Intent, err error) {
 }
 
 // Create implements rotation.Issuer.
-func (p AWS) Create(ctx context.Context, _ rotation.Intent) (Key, error) {
+func (p Provider) Create(ctx context.Context, _ rotation.Intent) (keys.Key, error) {
 	defer p.Client.Close()
 	made, err := p.iam().CreateAccessKey(ctx, &iam.CreateAccessKeyInput{UserName: p.userName()})
 	if err == nil && made.AccessKey == nil {
-		err = errors.New("the response has no key")
+		err = connection.ErrIncomplete
 	}
 	if err != nil {
-		return nil, notCreated(p.Client.Explain(ctx, "iam:CreateAccessKey", err))
+		return nil, keys.NotCreated(awsapi.Explain(ctx, "iam:CreateAccessKey", err))
 	}
 	id := aws.ToString(made.AccessKey.AccessKeyId)
-	return withID(Key{p.IDField: engine.Secret(id), p.SecretField: engine.Secret(aws.ToString(made.AccessKey.SecretAccessKey))}, id), nil
+	return keys.WithID(keys.Key{p.IDField: engine.Secret(id), p.SecretField: engine.Secret(aws.ToString(made.AccessKey.SecretAccessKey))}, id), nil
 }
 
 // Discard implements rotation.Issuer. Access keys have no labels. So a key is the intent's if it appeared while the intent was open, and
 // has never been used: nobody has its secret.
-func (p AWS) Discard(ctx context.Context, i rotation.Intent) error {
+func (p Provider) Discard(ctx context.Context, i rotation.Intent) error {
 	defer p.Client.Close()
 	listed, _, err := p.list(ctx)
 	if err != nil {
@@ -143,7 +147,7 @@ func (p AWS) Discard(ctx context.Context, i rotation.Intent) error {
 		}
 		use, err := p.iam().GetAccessKeyLastUsed(ctx, &iam.GetAccessKeyLastUsedInput{AccessKeyId: k.AccessKeyId})
 		if err != nil {
-			return p.Client.Explain(ctx, "iam:GetAccessKeyLastUsed", err)
+			return awsapi.Explain(ctx, "iam:GetAccessKeyLastUsed", err)
 		}
 		if use.AccessKeyLastUsed == nil || use.AccessKeyLastUsed.LastUsedDate == nil {
 			return p.Delete(ctx, aws.ToString(k.AccessKeyId))
@@ -152,12 +156,12 @@ func (p AWS) Discard(ctx context.Context, i rotation.Intent) error {
 	return nil
 }
 
-// Delete implements Provider.
-func (p AWS) Delete(ctx context.Context, id string) error {
+// Delete implements keys.Provider.
+func (p Provider) Delete(ctx context.Context, id string) error {
 	defer p.Client.Close()
 	_, err := p.iam().DeleteAccessKey(ctx, &iam.DeleteAccessKeyInput{UserName: p.userName(), AccessKeyId: &id})
 	if errors.As(err, new(*types.NoSuchEntityException)) {
 		return nil
 	}
-	return p.Client.Explain(ctx, "iam:DeleteAccessKey", err)
+	return awsapi.Explain(ctx, "iam:DeleteAccessKey", err)
 }

@@ -1,4 +1,4 @@
-package keys
+package gitlabdriver
 
 import (
 	"context"
@@ -13,19 +13,26 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/keys"
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
-// GitLab manages access tokens. A new one gets the name, scopes, role and lifetime of the current one.
-type GitLab struct {
+// A provider manages access tokens. A new one gets the name, scopes, role and lifetime of the current one.
+type provider struct {
 	Client *connection.Client
 	// Account owns the tokens: project:PATH, group:PATH or user:ID. For Adopt, "" stands for the token's user.
 	Account string
-	Field   string // names the value of a Key
+	Field   string // names the value of a keys.Key
 	Current string // the ID of the current token
 }
 
-var _ Provider = GitLab{}
+// Keys implements keys.Opener.
+func (Driver) Keys(a keys.Account, c *connection.Client) (keys.Provider, error) {
+	if len(a.Fields) != 1 {
+		return nil, &engine.InvalidError{Why: "fields must name the field of the secret that has the token"}
+	}
+	return provider{Client: c, Account: a.Name, Field: a.Fields[0], Current: a.Current}, nil
+}
 
 // A gitlabToken describes a token of any kind of account.
 type gitlabToken struct {
@@ -41,8 +48,8 @@ type gitlabTokens struct {
 	revoke func(id int64) (*gitlab.Response, error)
 }
 
-func (p GitLab) tokens(ctx context.Context) (gitlabTokens, error) {
-	api, err := p.Client.GitLab()
+func (p provider) tokens(ctx context.Context) (gitlabTokens, error) {
+	api, err := newAPI(p.Client, p.Client.Token)
 	if err != nil {
 		return gitlabTokens{}, err
 	}
@@ -62,7 +69,7 @@ func (p GitLab) tokens(ctx context.Context) (gitlabTokens, error) {
 func projectTokens(api gitlab.ProjectAccessTokensServiceInterface, project string, in gitlab.RequestOptionFunc) gitlabTokens {
 	return gitlabTokens{
 		get: func(id int64) (gitlabToken, error) {
-			t, _, err := api.GetProjectAccessToken(project, id, in)
+			t, err := complete(api.GetProjectAccessToken(project, id, in))
 			if err != nil {
 				return gitlabToken{}, err
 			}
@@ -76,8 +83,8 @@ func projectTokens(api gitlab.ProjectAccessTokensServiceInterface, project strin
 			return all, response, err
 		},
 		create: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
-			made, _, err := api.CreateProjectAccessToken(project,
-				&gitlab.CreateProjectAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, AccessLevel: &t.level, ExpiresAt: t.ExpiresAt}, in)
+			made, err := complete(api.CreateProjectAccessToken(project,
+				&gitlab.CreateProjectAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, AccessLevel: &t.level, ExpiresAt: t.ExpiresAt}, in))
 			if err != nil {
 				return nil, err
 			}
@@ -90,7 +97,7 @@ func projectTokens(api gitlab.ProjectAccessTokensServiceInterface, project strin
 func groupTokens(api gitlab.GroupAccessTokensServiceInterface, group string, in gitlab.RequestOptionFunc) gitlabTokens {
 	return gitlabTokens{
 		get: func(id int64) (gitlabToken, error) {
-			t, _, err := api.GetGroupAccessToken(group, id, in)
+			t, err := complete(api.GetGroupAccessToken(group, id, in))
 			if err != nil {
 				return gitlabToken{}, err
 			}
@@ -104,8 +111,8 @@ func groupTokens(api gitlab.GroupAccessTokensServiceInterface, group string, in 
 			return all, response, err
 		},
 		create: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
-			made, _, err := api.CreateGroupAccessToken(group,
-				&gitlab.CreateGroupAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, AccessLevel: &t.level, ExpiresAt: t.ExpiresAt}, in)
+			made, err := complete(api.CreateGroupAccessToken(group,
+				&gitlab.CreateGroupAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, AccessLevel: &t.level, ExpiresAt: t.ExpiresAt}, in))
 			if err != nil {
 				return nil, err
 			}
@@ -119,7 +126,7 @@ func groupTokens(api gitlab.GroupAccessTokensServiceInterface, group string, in 
 func userTokens(api *gitlab.Client, user int64, in gitlab.RequestOptionFunc) gitlabTokens {
 	return gitlabTokens{
 		get: func(id int64) (gitlabToken, error) {
-			t, _, err := api.PersonalAccessTokens.GetSinglePersonalAccessTokenByID(id, in)
+			t, err := complete(api.PersonalAccessTokens.GetSinglePersonalAccessTokenByID(id, in))
 			if err != nil {
 				return gitlabToken{}, err
 			} else if t.UserID != user {
@@ -131,9 +138,8 @@ func userTokens(api *gitlab.Client, user int64, in gitlab.RequestOptionFunc) git
 			return api.PersonalAccessTokens.ListPersonalAccessTokens(&gitlab.ListPersonalAccessTokensOptions{UserID: &user, State: new("active")}, in, page)
 		},
 		create: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
-			made, _, err := api.Users.CreatePersonalAccessToken(user,
-				&gitlab.CreatePersonalAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, ExpiresAt: t.ExpiresAt}, in)
-			return made, err
+			return complete(api.Users.CreatePersonalAccessToken(user,
+				&gitlab.CreatePersonalAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, ExpiresAt: t.ExpiresAt}, in))
 		},
 		revoke: func(id int64) (*gitlab.Response, error) {
 			return api.PersonalAccessTokens.RevokePersonalAccessTokenByID(id, in)
@@ -142,41 +148,41 @@ func userTokens(api *gitlab.Client, user int64, in gitlab.RequestOptionFunc) git
 }
 
 // self describes a token by a request with it, and returns nil if GitLab rejects it.
-func (p GitLab) self(ctx context.Context, k Key) (*gitlab.PersonalAccessToken, error) {
+func (p provider) self(ctx context.Context, k keys.Key) (*gitlab.PersonalAccessToken, error) {
 	defer p.Client.Close()
-	api, err := p.Client.GitLabAs(k[p.Field])
+	api, err := newAPI(p.Client, k[p.Field])
 	if err != nil {
 		return nil, err
 	}
-	t, _, err := api.PersonalAccessTokens.GetSinglePersonalAccessToken(gitlab.WithContext(ctx))
-	if status, _ := connection.Status(err); status == http.StatusUnauthorized {
+	t, err := complete(api.PersonalAccessTokens.GetSinglePersonalAccessToken(gitlab.WithContext(ctx)))
+	if status(err) == http.StatusUnauthorized {
 		return nil, nil
 	}
-	return t, p.Client.Explain(ctx, "testing the token", err)
+	return t, explain(ctx, "testing the token", err)
 }
 
-// Accepts implements Provider.
-func (p GitLab) Accepts(ctx context.Context, k Key) (bool, error) {
+// Accepts implements keys.Provider.
+func (p provider) Accepts(ctx context.Context, k keys.Key) (bool, error) {
 	t, err := p.self(ctx, k)
 	return t != nil, err
 }
 
-// Adopt implements Provider.
-func (p GitLab) Adopt(ctx context.Context, values Key) (Key, string, error) {
+// Adopt implements keys.Provider.
+func (p provider) Adopt(ctx context.Context, values keys.Key) (keys.Key, string, error) {
 	t, err := p.self(ctx, values)
 	if err != nil {
 		return nil, "", err
 	} else if t == nil {
-		return nil, "", invalidKey("GitLab")
+		return nil, "", keys.Invalid("GitLab")
 	}
 	if p.Current = strconv.FormatInt(t.ID, 10); p.Account == "" {
 		p.Account = fmt.Sprint("user:", t.UserID)
 	}
 	_, err = p.current(ctx)
-	return withID(values, p.Current), p.Account, err
+	return keys.WithID(values, p.Current), p.Account, err
 }
 
-func (p GitLab) current(ctx context.Context) (gitlabToken, error) {
+func (p provider) current(ctx context.Context) (gitlabToken, error) {
 	defer p.Client.Close()
 	api, err := p.tokens(ctx)
 	id, malformed := strconv.ParseInt(p.Current, 10, 64)
@@ -188,11 +194,11 @@ func (p GitLab) current(ctx context.Context) (gitlabToken, error) {
 		return t, &engine.OutsideError{System: "GitLab", Refused: true,
 			Why: "the connection finds no such token in " + p.Account + ": check account, and the role of the connection's user"}
 	}
-	return t, p.Client.Explain(ctx, "reading the token's settings", err)
+	return t, explain(ctx, "reading the token's settings", err)
 }
 
 // Prepare implements rotation.Issuer.
-func (GitLab) Prepare(context.Context) (rotation.Intent, error) { return rotation.Intent{}, nil }
+func (provider) Prepare(context.Context) (rotation.Intent, error) { return rotation.Intent{}, nil }
 
 // labelPrefix precedes an intent's label in a token's name.
 const labelPrefix = " conclave-"
@@ -201,7 +207,7 @@ const labelPrefix = " conclave-"
 const maxTokenLife = 364 * 24 * time.Hour
 
 // Create implements rotation.Issuer.
-func (p GitLab) Create(ctx context.Context, i rotation.Intent) (Key, error) {
+func (p provider) Create(ctx context.Context, i rotation.Intent) (keys.Key, error) {
 	defer p.Client.Close()
 	t, err := p.current(ctx)
 	if outside, ok := errors.AsType[*engine.OutsideError](err); ok {
@@ -222,13 +228,13 @@ func (p GitLab) Create(ctx context.Context, i rotation.Intent) (Key, error) {
 	t.Name, t.ExpiresAt = name+labelPrefix+i.Label, new(gitlab.ISOTime(time.Now().UTC().Add(life)))
 	made, err := api.create(t)
 	if err != nil {
-		return nil, notCreated(p.Client.Explain(ctx, "creating a token", err))
+		return nil, keys.NotCreated(explain(ctx, "creating a token", err))
 	}
-	return withID(Key{p.Field: engine.Secret(made.Token)}, strconv.FormatInt(made.ID, 10)), nil
+	return keys.WithID(keys.Key{p.Field: engine.Secret(made.Token)}, strconv.FormatInt(made.ID, 10)), nil
 }
 
 // Discard implements rotation.Issuer.
-func (p GitLab) Discard(ctx context.Context, i rotation.Intent) error {
+func (p provider) Discard(ctx context.Context, i rotation.Intent) error {
 	defer p.Client.Close()
 	api, err := p.tokens(ctx)
 	if err != nil {
@@ -240,11 +246,11 @@ func (p GitLab) Discard(ctx context.Context, i rotation.Intent) error {
 			err = p.Delete(ctx, strconv.FormatInt(t.ID, 10))
 		}
 	}
-	return p.Client.Explain(ctx, "listing the tokens", err)
+	return explain(ctx, "listing the tokens", err)
 }
 
-// Delete implements Provider.
-func (p GitLab) Delete(ctx context.Context, id string) error {
+// Delete implements keys.Provider.
+func (p provider) Delete(ctx context.Context, id string) error {
 	defer p.Client.Close()
 	api, err := p.tokens(ctx)
 	number, malformed := strconv.ParseInt(id, 10, 64)
@@ -258,5 +264,5 @@ func (p GitLab) Delete(ctx context.Context, id string) error {
 	if t, failure := api.get(number); errors.Is(failure, gitlab.ErrNotFound) || failure == nil && !t.Active {
 		return nil
 	}
-	return p.Client.Explain(ctx, "revoking the token", err)
+	return explain(ctx, "revoking the token", err)
 }

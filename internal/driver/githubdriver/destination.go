@@ -1,10 +1,9 @@
-package destination
+package githubdriver
 
 import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
-	"net/http"
 	"net/url"
 	"strings"
 	"sync"
@@ -15,23 +14,25 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 )
 
 // gitHub has the Actions secrets of a repository or of an environment. It returns neither values nor labels, only times.
 type gitHub struct {
-	*connection.Client
+	api                            *github.Client
 	owner, repository, environment string
 
 	mu  sync.Mutex // guards the fields below, which connect sets
-	api *github.Client
-	id  int // of the repository, for an environment
+	id  int        // of the repository, for an environment
 	key *github.PublicKey
 }
 
-func openGitHub(p syncapi.Place, c *connection.Client) Driver {
+// Destination implements destination.Opener.
+func (Driver) Destination(p syncapi.Place, c *connection.Client) (destination.Driver, error) {
 	owner, repository, _ := strings.Cut(p.Target, "/")
-	return &gitHub{Client: c, owner: owner, repository: repository, environment: url.PathEscape(p.Environment)}
+	api, err := newAPI(c)
+	return &gitHub{api: api, owner: owner, repository: repository, environment: url.PathEscape(p.Environment)}, err
 }
 
 // connect fetches the public key. That also shows that the repository is accessible, so that a later 404 is about a secret.
@@ -41,9 +42,6 @@ func (d *gitHub) connect(ctx context.Context) (err error) {
 	if d.key != nil {
 		return nil
 	}
-	if d.api, err = d.GitHub(); err != nil {
-		return err
-	}
 	var repository *github.Repository
 	if d.environment == "" {
 		d.key, _, err = d.api.Actions.GetRepoPublicKey(ctx, d.owner, d.repository)
@@ -51,17 +49,15 @@ func (d *gitHub) connect(ctx context.Context) (err error) {
 		d.id = int(repository.GetID())
 		d.key, _, err = d.api.Actions.GetEnvPublicKey(ctx, d.id, d.environment)
 	}
-	return d.Explain(ctx, "reading the public key of "+d.owner+"/"+d.repository, err)
+	if err == nil && d.key.GetKey() == "" {
+		d.key, err = nil, connection.ErrIncomplete
+	}
+	return explain(ctx, "reading the public key of "+d.owner+"/"+d.repository, err)
 }
 
-func notFound(err error) bool {
-	status, _ := connection.Status(err)
-	return status == http.StatusNotFound
-}
-
-func (d *gitHub) Get(ctx context.Context, name string) (_ Remote, err error) {
+func (d *gitHub) Get(ctx context.Context, name string) (_ destination.Remote, err error) {
 	if err := d.connect(ctx); err != nil {
-		return Remote{}, err
+		return destination.Remote{}, err
 	}
 	var secret *github.Secret
 	if d.environment == "" {
@@ -69,15 +65,18 @@ func (d *gitHub) Get(ctx context.Context, name string) (_ Remote, err error) {
 	} else {
 		secret, _, err = d.api.Actions.GetEnvSecret(ctx, d.id, d.environment, name)
 	}
-	if notFound(err) {
-		return Remote{}, nil
-	} else if err != nil {
-		return Remote{}, d.Explain(ctx, "reading the secret", err)
+	if err == nil && secret.GetCreatedAt().IsZero() {
+		err = connection.ErrIncomplete
 	}
-	return Remote{Exists: true, Created: secret.CreatedAt.UTC().Format(time.RFC3339), Revision: secret.UpdatedAt.UTC().Format(time.RFC3339)}, nil
+	if notFound(err) {
+		return destination.Remote{}, nil
+	} else if err != nil {
+		return destination.Remote{}, explain(ctx, "reading the secret", err)
+	}
+	return destination.Remote{Exists: true, Created: secret.CreatedAt.UTC().Format(time.RFC3339), Revision: secret.UpdatedAt.UTC().Format(time.RFC3339)}, nil
 }
 
-func (d *gitHub) Put(ctx context.Context, o Object, was Remote, _ Stamp) (Remote, error) {
+func (d *gitHub) Put(ctx context.Context, o destination.Object, was destination.Remote, _ destination.Stamp) (destination.Remote, error) {
 	if err := d.connect(ctx); err != nil {
 		return was, err
 	}
@@ -96,7 +95,7 @@ func (d *gitHub) Put(ctx context.Context, o Object, was Remote, _ Stamp) (Remote
 		_, err = d.api.Actions.CreateOrUpdateEnvSecret(ctx, d.id, d.environment, secret)
 	}
 	if err != nil {
-		return was, d.Explain(ctx, "writing the secret", err)
+		return was, explain(ctx, "writing the secret", err)
 	}
 	now, err := d.Get(ctx, o.Name)
 	if err != nil || !now.Exists { // not Refused, because the write has happened
@@ -105,7 +104,7 @@ func (d *gitHub) Put(ctx context.Context, o Object, was Remote, _ Stamp) (Remote
 	return now, nil
 }
 
-func (d *gitHub) Delete(ctx context.Context, name string, _ Remote, _ Stamp) (err error) {
+func (d *gitHub) Delete(ctx context.Context, name string, _ destination.Remote, _ destination.Stamp) (err error) {
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
@@ -117,5 +116,5 @@ func (d *gitHub) Delete(ctx context.Context, name string, _ Remote, _ Stamp) (er
 	if notFound(err) {
 		return nil
 	}
-	return d.Explain(ctx, "deleting the secret", err)
+	return explain(ctx, "deleting the secret", err)
 }

@@ -5,15 +5,20 @@
 package kube
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/transport"
+
+	"github.com/conclave-secrets/conclave/internal/connection"
 )
 
 // A Cluster is an API server, and how to authenticate there.
@@ -22,6 +27,29 @@ type Cluster struct {
 	HTTP *http.Client // from package httpclient
 	// Token is a bearer token; "": the HTTP client authenticates.
 	Token string
+}
+
+// Of returns the API server of a connection, with a token. Call it outside the transaction, because it may sign one.
+func Of(c *connection.Client) (cluster Cluster, err error) {
+	cluster = Cluster{URL: c.URL, HTTP: c.HTTP, Token: string(c.Token)}
+	if c.IdentityToken != nil {
+		cluster.Token, err = c.IdentityToken()
+	}
+	return cluster, err
+}
+
+// Status returns the HTTP status and the reason of a request's error. The status is 0 if there was no response.
+func Status(err error) (status int, reason string) {
+	if e, ok := errors.AsType[*apierrors.StatusError](err); ok {
+		return int(e.ErrStatus.Code), string(e.ErrStatus.Reason)
+	}
+	return 0, ""
+}
+
+// Explain is connection.Explain for a request's error.
+func Explain(ctx context.Context, doing string, err error) error {
+	status, reason := Status(err)
+	return connection.Explain(ctx, connection.Kubernetes, doing, err, status, reason)
 }
 
 // Core returns a client of the group core/v1.

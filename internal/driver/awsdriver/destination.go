@@ -1,0 +1,149 @@
+package awsdriver
+
+import (
+	"context"
+	"errors"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/secretsmanager"
+	smtypes "github.com/aws/aws-sdk-go-v2/service/secretsmanager/types"
+	"github.com/aws/aws-sdk-go-v2/service/ssm"
+	ssmtypes "github.com/aws/aws-sdk-go-v2/service/ssm/types"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/destination"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/provider/awsapi"
+)
+
+// Destination implements destination.Opener.
+func (Driver) Destination(p syncapi.Place, c *connection.Client) (destination.Driver, error) {
+	if p.Destination == "aws-ssm" {
+		return parameterStore{ssm.NewFromConfig(awsapi.Config(c)), optional(p.KMSKey)}, nil
+	}
+	return secretsManager{secretsmanager.NewFromConfig(awsapi.Config(c)), optional(p.KMSKey)}, nil
+}
+
+func optional(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}
+
+type secretsManager struct {
+	api    *secretsmanager.Client
+	kmsKey *string
+}
+
+func noSecret(err error) bool { return errors.As(err, new(*smtypes.ResourceNotFoundException)) }
+
+func (d secretsManager) Get(ctx context.Context, name string) (destination.Remote, error) {
+	about, err := d.api.DescribeSecret(ctx, &secretsmanager.DescribeSecretInput{SecretId: &name})
+	if err == nil && about.ARN == nil {
+		err = connection.ErrIncomplete
+	}
+	// A name that ends like an ARN's random suffix may describe another secret.
+	if noSecret(err) || err == nil && aws.ToString(about.Name) != name {
+		return destination.Remote{}, nil
+	} else if err != nil {
+		return destination.Remote{}, awsapi.Explain(ctx, "secretsmanager:DescribeSecret", err)
+	}
+	r := destination.Remote{Exists: true, Trashed: about.DeletedDate != nil, Version: aws.ToString(about.ARN)}
+	for _, tag := range about.Tags {
+		if aws.ToString(tag.Key) == destination.OwnerTag {
+			r.Owner = aws.ToString(tag.Value)
+		}
+	}
+	if r.Trashed {
+		return r, nil
+	}
+	value, err := d.api.GetSecretValue(ctx, &secretsmanager.GetSecretValueInput{SecretId: about.ARN})
+	if err == nil {
+		r.Revision = destination.Digest(engine.Secret(aws.ToString(value.SecretString)))
+	} else if !noSecret(err) { // otherwise it has no value yet
+		return r, awsapi.Explain(ctx, "secretsmanager:GetSecretValue", err)
+	}
+	return r, nil
+}
+
+// Put addresses an existing secret by its ARN, which a new secret with the same name does not have.
+func (d secretsManager) Put(ctx context.Context, o destination.Object, was destination.Remote, s destination.Stamp) (destination.Remote, error) {
+	if !was.Exists {
+		made, err := d.api.CreateSecret(ctx, &secretsmanager.CreateSecretInput{Name: &o.Name, SecretString: (*string)(&o.Value), KmsKeyId: d.kmsKey,
+			Tags: []smtypes.Tag{{Key: new(destination.OwnerTag), Value: &s.Owner}}})
+		if err == nil && made.ARN == nil {
+			err = connection.ErrIncomplete
+		}
+		return destination.Written(o, s), awsapi.Explain(ctx, "secretsmanager:CreateSecret", err)
+	}
+	if was.Trashed {
+		if _, err := d.api.RestoreSecret(ctx, &secretsmanager.RestoreSecretInput{SecretId: &was.Version}); err != nil {
+			return was, awsapi.Explain(ctx, "secretsmanager:RestoreSecret", err)
+		}
+	}
+	put, err := d.api.PutSecretValue(ctx, &secretsmanager.PutSecretValueInput{SecretId: &was.Version, SecretString: (*string)(&o.Value)})
+	if err == nil && put.ARN == nil {
+		err = connection.ErrIncomplete
+	}
+	return destination.Written(o, s), awsapi.Explain(ctx, "secretsmanager:PutSecretValue", err)
+}
+
+// Delete leaves the shortest recovery window.
+func (d secretsManager) Delete(ctx context.Context, _ string, was destination.Remote, _ destination.Stamp) error {
+	_, err := d.api.DeleteSecret(ctx, &secretsmanager.DeleteSecretInput{SecretId: &was.Version, RecoveryWindowInDays: aws.Int64(7)})
+	if noSecret(err) {
+		return nil
+	}
+	return awsapi.Explain(ctx, "secretsmanager:DeleteSecret", err)
+}
+
+type parameterStore struct {
+	api    *ssm.Client
+	kmsKey *string
+}
+
+func noParameter(err error) bool { return errors.As(err, new(*ssmtypes.ParameterNotFound)) }
+
+func (d parameterStore) Get(ctx context.Context, name string) (destination.Remote, error) {
+	found, err := d.api.GetParameter(ctx, &ssm.GetParameterInput{Name: &name, WithDecryption: aws.Bool(true)})
+	if err == nil && found.Parameter == nil {
+		err = connection.ErrIncomplete
+	}
+	if noParameter(err) {
+		return destination.Remote{}, nil
+	} else if err != nil {
+		return destination.Remote{}, awsapi.Explain(ctx, "ssm:GetParameter", err)
+	}
+	r := destination.Remote{Exists: true, Revision: destination.Digest(engine.Secret(aws.ToString(found.Parameter.Value)))}
+	tags, err := d.api.ListTagsForResource(ctx, &ssm.ListTagsForResourceInput{ResourceType: ssmtypes.ResourceTypeForTaggingParameter, ResourceId: &name})
+	if err != nil {
+		return r, awsapi.Explain(ctx, "ssm:ListTagsForResource", err)
+	}
+	for _, tag := range tags.TagList {
+		if aws.ToString(tag.Key) == destination.OwnerTag {
+			r.Owner = aws.ToString(tag.Value)
+		}
+	}
+	return r, nil
+}
+
+func (d parameterStore) Put(ctx context.Context, o destination.Object, was destination.Remote, s destination.Stamp) (destination.Remote, error) {
+	input := &ssm.PutParameterInput{Name: &o.Name, Value: (*string)(&o.Value), Type: ssmtypes.ParameterTypeSecureString, KeyId: d.kmsKey, Overwrite: &was.Exists}
+	if !was.Exists {
+		input.Tags = []ssmtypes.Tag{{Key: new(destination.OwnerTag), Value: &s.Owner}}
+	}
+	put, err := d.api.PutParameter(ctx, input)
+	if err == nil && put.Version == 0 {
+		err = connection.ErrIncomplete
+	}
+	return destination.Written(o, s), awsapi.Explain(ctx, "ssm:PutParameter", err)
+}
+
+func (d parameterStore) Delete(ctx context.Context, name string, _ destination.Remote, _ destination.Stamp) error {
+	if _, err := d.api.DeleteParameter(ctx, &ssm.DeleteParameterInput{Name: &name}); !noParameter(err) {
+		return awsapi.Explain(ctx, "ssm:DeleteParameter", err)
+	}
+	return nil
+}

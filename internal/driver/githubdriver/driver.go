@@ -1,0 +1,52 @@
+// Package githubdriver is the driver of GitHub connections: Actions secrets as a destination.
+package githubdriver
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/google/go-github/v88/github"
+
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/destination"
+)
+
+// Driver implements connection.Driver. The library returns nil and no error for an empty body, so each result is checked.
+type Driver struct{}
+
+var _ destination.Opener = Driver{}
+
+// Identify implements connection.Driver.
+func (Driver) Identify(ctx context.Context, c *connection.Client) (connection.Identity, error) {
+	api, err := newAPI(c)
+	var user *github.User
+	if err == nil {
+		user, _, err = api.Users.Get(ctx, "")
+	}
+	if err == nil && user.GetLogin() == "" {
+		err = connection.ErrIncomplete
+	}
+	return connection.Identity{Identity: user.GetLogin()}, explain(ctx, connection.TestRequest, err)
+}
+
+func newAPI(c *connection.Client) (*github.Client, error) {
+	own := *c.HTTP // the library adds the token to the client that it gets
+	return github.NewClient(github.WithHTTPClient(&own), github.WithURLs(&c.URL, nil), github.WithAuthToken(string(c.Token)))
+}
+
+func status(err error) int {
+	if e, ok := errors.AsType[*github.ErrorResponse](err); ok && e.Response != nil {
+		return e.Response.StatusCode
+	}
+	if errors.As(err, new(*github.RateLimitError)) || errors.As(err, new(*github.AbuseRateLimitError)) {
+		return http.StatusTooManyRequests
+	}
+	return 0
+}
+
+func notFound(err error) bool { return status(err) == http.StatusNotFound }
+
+func explain(ctx context.Context, doing string, err error) error {
+	return connection.Explain(ctx, connection.GitHub, doing, err, status(err), "")
+}

@@ -1,0 +1,129 @@
+package webhookdriver
+
+import (
+	"context"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/rotation"
+)
+
+// A provider manages keys through a user's service. docs/guides/api-keys.md has the protocol.
+type provider struct {
+	Client  *connection.Client
+	Account string // passed to the service
+	Fields  []string
+}
+
+// Keys implements keys.Opener.
+func (Driver) Keys(a keys.Account, c *connection.Client) (keys.Provider, error) {
+	return provider{Client: c, Account: a.Name, Fields: a.Fields}, nil
+}
+
+type keyRequest struct {
+	Action  string   `json:"action"` // create, list, verify or delete
+	Account string   `json:"account"`
+	Label   string   `json:"label,omitempty"`  // create
+	Cursor  string   `json:"cursor,omitempty"` // list
+	Fields  keys.Key `json:"fields,omitempty"` // verify
+	ID      string   `json:"id,omitempty"`     // delete
+}
+
+type keyResponse struct {
+	ID     string   `json:"id"`     // create, verify
+	Fields keys.Key `json:"fields"` // create
+	Valid  *bool    `json:"valid"`  // verify
+	Keys   []struct {
+		ID    string `json:"id"`
+		Label string `json:"label"`
+	} `json:"keys"` // list
+	Cursor string `json:"cursor"` // list: there is another page
+}
+
+func (p provider) call(ctx context.Context, q keyRequest, response any) error {
+	defer p.Client.Close()
+	q.Account = p.Account
+	return p.Client.Hook().Ask(ctx, q.Action, q, response)
+}
+
+func incomplete(action, lacks string) error {
+	return &engine.OutsideError{System: "the webhook", Why: "its response to " + action + " has no " + lacks}
+}
+
+// verify returns a key's ID, or "" if the key is not valid.
+func (p provider) verify(ctx context.Context, k keys.Key) (string, error) {
+	var r keyResponse
+	switch err := p.call(ctx, keyRequest{Action: "verify", Fields: keys.Values(k)}, &r); {
+	case err != nil:
+		return "", err
+	case r.Valid == nil || *r.Valid && r.ID == "":
+		return "", incomplete("verify", `"valid" or no "id"`)
+	case !*r.Valid:
+		return "", nil
+	}
+	return r.ID, nil
+}
+
+// Accepts implements keys.Provider.
+func (p provider) Accepts(ctx context.Context, k keys.Key) (bool, error) {
+	id, err := p.verify(ctx, k)
+	return id != "", err
+}
+
+// Adopt implements keys.Provider.
+func (p provider) Adopt(ctx context.Context, values keys.Key) (keys.Key, string, error) {
+	id, err := p.verify(ctx, values)
+	if err == nil && id == "" {
+		err = keys.Invalid("the webhook")
+	}
+	return keys.WithID(values, id), p.Account, err
+}
+
+// Prepare implements rotation.Issuer. It checks that the service lists keys, because Discard depends on that.
+func (p provider) Prepare(ctx context.Context) (rotation.Intent, error) {
+	return rotation.Intent{}, p.call(ctx, keyRequest{Action: "list"}, &keyResponse{})
+}
+
+// Create implements rotation.Issuer.
+func (p provider) Create(ctx context.Context, i rotation.Intent) (keys.Key, error) {
+	var r keyResponse
+	if err := p.call(ctx, keyRequest{Action: "create", Label: i.Label}, &r); err != nil {
+		return nil, keys.NotCreated(err)
+	}
+	if r.ID == "" || len(r.Fields) != len(p.Fields) || slices.ContainsFunc(p.Fields, func(name string) bool { return r.Fields[name] == "" }) {
+		return nil, incomplete("create", `"id", or not exactly the rotator's "fields"`)
+	}
+	return keys.WithID(r.Fields, r.ID), nil
+}
+
+// Discard implements rotation.Issuer. It deletes after the last page, because a deletion may move keys between pages.
+func (p provider) Discard(ctx context.Context, i rotation.Intent) error {
+	var ours []string
+	for cursor, more := "", true; more; more = cursor != "" {
+		var r keyResponse
+		if err := p.call(ctx, keyRequest{Action: "list", Cursor: cursor}, &r); err != nil {
+			return err
+		} else if r.Keys == nil {
+			return incomplete("list", `"keys"`)
+		}
+		for _, k := range r.Keys {
+			if k.Label == i.Label {
+				ours = append(ours, k.ID)
+			}
+		}
+		cursor = r.Cursor
+	}
+	for _, id := range ours {
+		if err := p.Delete(ctx, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Delete implements keys.Provider.
+func (p provider) Delete(ctx context.Context, id string) error {
+	return p.call(ctx, keyRequest{Action: "delete", ID: id}, nil)
+}

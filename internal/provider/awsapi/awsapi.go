@@ -1,0 +1,83 @@
+// Package awsapi configures the AWS SDK for a connection, and explains the SDK's errors. The aws driver, the aws engine and the CLI share it.
+package awsapi
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
+	"github.com/aws/smithy-go"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
+)
+
+// Config returns the configuration for the clients of AWS services. They do not retry, because a repeated request could create a second key.
+func Config(c *connection.Client) aws.Config {
+	config := ConfigAs(c, c.AccessKeyID, c.SecretAccessKey)
+	const session = "conclave"
+	switch {
+	case c.IdentityToken != nil:
+		config.Credentials = aws.NewCredentialsCache(stscreds.NewWebIdentityRoleProvider(sts.NewFromConfig(config), c.RoleARN, identityToken(c.IdentityToken),
+			func(o *stscreds.WebIdentityRoleOptions) { o.RoleSessionName = session }))
+	case c.RoleARN != "":
+		config.Credentials = aws.NewCredentialsCache(stscreds.NewAssumeRoleProvider(sts.NewFromConfig(config), c.RoleARN,
+			func(o *stscreds.AssumeRoleOptions) { o.RoleSessionName = session }))
+	}
+	return config
+}
+
+// ConfigAs is like Config, with another access key.
+func ConfigAs(c *connection.Client, id string, secret engine.Secret) aws.Config {
+	config := aws.Config{Region: c.Region, HTTPClient: c.HTTP, Credentials: credentials.NewStaticCredentialsProvider(id, string(secret), ""),
+		Retryer: func() aws.Retryer { return aws.NopRetryer{} }}
+	if c.URL != "" {
+		config.BaseEndpoint = aws.String(c.URL)
+	}
+	return config
+}
+
+type identityToken func() (string, error)
+
+// GetIdentityToken implements stscreds.IdentityTokenRetriever.
+func (sign identityToken) GetIdentityToken() ([]byte, error) {
+	token, err := sign()
+	return []byte(token), err
+}
+
+// EC2Version is the version of EC2's Query API.
+const EC2Version = "2016-11-15"
+
+// Endpoint returns the URL of a regional service. It differs from that of STS only in its first label, so the service's own SDK is not needed.
+func Endpoint(ctx context.Context, service, region string) (string, error) {
+	found, err := sts.NewDefaultEndpointResolverV2().ResolveEndpoint(ctx, sts.EndpointParameters{Region: &region})
+	return "https://" + service + strings.TrimPrefix(found.URI.Host, "sts"), err
+}
+
+// Status returns the HTTP status of an error, and the API's error code if it has one. Throttling is always 429. The status is 0 if there
+// was no response.
+func Status(err error) (status int, code string) {
+	if e, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && e.Response != nil && e.Response.Response != nil {
+		status = e.HTTPStatusCode()
+	}
+	if e, ok := errors.AsType[smithy.APIError](err); ok {
+		if _, throttled := retry.DefaultThrottleErrorCodes[e.ErrorCode()]; throttled {
+			status = http.StatusTooManyRequests
+		}
+		code = e.ErrorCode()
+	}
+	return status, code
+}
+
+// Explain is connection.Explain for the SDK's errors.
+func Explain(ctx context.Context, doing string, err error) error {
+	status, code := Status(err)
+	return connection.Explain(ctx, connection.AWS, doing, err, status, code)
+}
