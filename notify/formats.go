@@ -7,9 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/PagerDuty/go-pagerduty"
-	"github.com/slack-go/slack"
-
 	"github.com/conclave-secrets/conclave/core/alerts"
 )
 
@@ -77,12 +74,30 @@ func (s summary) forChat() (shown []item, more string) {
 
 const openLabel = "Open in Conclave"
 
+// A slackMessage is the body for an incoming webhook, with Block Kit sections.
+type slackMessage struct {
+	Text        string         `json:"text"`
+	Blocks      []slackSection `json:"blocks,omitempty"`
+	UnfurlLinks bool           `json:"unfurl_links"`
+}
+
+type slackSection struct {
+	Type string    `json:"type"`
+	Text slackText `json:"text"`
+}
+
+type slackText struct {
+	Type     string `json:"type"`
+	Text     string `json:"text"`
+	Emoji    *bool  `json:"emoji,omitempty"`    // only for plain_text
+	Verbatim bool   `json:"verbatim,omitempty"` // only for mrkdwn: Slack adds no links or mentions
+}
+
 func slackBodies(t *target, m Message) ([][]byte, error) {
 	s := t.summarize(m)
-	var blocks slack.Blocks
-	section := func(kind, text string) {
-		blocks.BlockSet = append(blocks.BlockSet, slack.NewSectionBlock(slack.NewTextBlockObject(kind, text, false, kind == slack.MarkdownType), nil, nil))
-	}
+	body := slackMessage{Text: s.Subject}
+	section := func(text slackText) { body.Blocks = append(body.Blocks, slackSection{"section", text}) }
+	plain := func(text string) { section(slackText{Type: "plain_text", Text: text, Emoji: new(false)}) }
 	// Slack decodes these three entities in plain text too.
 	escape := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace
 	shown, more := s.forChat()
@@ -91,13 +106,13 @@ func slackBodies(t *target, m Message) ([][]byte, error) {
 		if one.Link != "" {
 			title += "  <" + html.EscapeString(one.Link) + "|" + openLabel + ">"
 		}
-		section(slack.MarkdownType, title)
-		section(slack.PlainTextType, escape(clip(strings.Join(one.Lines, "\n"), maxChatText)))
+		section(slackText{Type: "mrkdwn", Text: title, Verbatim: true})
+		plain(escape(clip(strings.Join(one.Lines, "\n"), maxChatText)))
 	}
 	if more != "" {
-		section(slack.PlainTextType, more)
+		plain(more)
 	}
-	return encodeAll(slack.WebhookMessage{Text: s.Subject, Blocks: &blocks, UnfurlLinks: new(false)})
+	return encodeAll(body)
 }
 
 // A cardElement is a part of an Adaptive Card. A TextBlock renders Markdown, and a TextRun does not.
@@ -143,15 +158,33 @@ func teamsBodies(t *target, m Message) ([][]byte, error) {
 
 var pagerDutySeverities = map[alerts.Severity]string{alerts.Low: "info", alerts.Medium: "warning", alerts.High: "error", alerts.Critical: "critical"}
 
+// A pagerDutyEvent is the body for the Events API v2.
+type pagerDutyEvent struct {
+	RoutingKey string           `json:"routing_key"`
+	Action     string           `json:"event_action"`
+	DedupKey   string           `json:"dedup_key"`
+	Client     string           `json:"client"`
+	ClientURL  string           `json:"client_url,omitempty"`
+	Payload    pagerDutyPayload `json:"payload"`
+}
+
+type pagerDutyPayload struct {
+	Summary   string            `json:"summary"`
+	Source    string            `json:"source"`
+	Severity  string            `json:"severity"`
+	Timestamp string            `json:"timestamp"`
+	Details   map[string]string `json:"custom_details"`
+}
+
 // pagerDutyBodies returns one event for each item. PagerDuty merges the events that have the same key, so a retry pages nobody twice.
 func pagerDutyBodies(t *target, m Message) ([][]byte, error) {
-	var events []pagerduty.V2Event
+	var events []pagerDutyEvent
 	for _, one := range t.summarize(m).Items {
 		text := strings.Join(one.Lines, "\n")
 		first, _, _ := strings.Cut(text, "\n")
-		events = append(events, pagerduty.V2Event{RoutingKey: string(t.RoutingKey), Action: "trigger", DedupKey: "conclave-" + one.Key,
+		events = append(events, pagerDutyEvent{RoutingKey: string(t.RoutingKey), Action: "trigger", DedupKey: "conclave-" + one.Key,
 			Client: "Conclave", ClientURL: one.Link,
-			Payload: &pagerduty.V2Payload{Summary: clip(one.Title+": "+first, 1024), Source: hostname(), Severity: pagerDutySeverities[one.Severity],
+			Payload: pagerDutyPayload{Summary: clip(one.Title+": "+first, 1024), Source: hostname(), Severity: pagerDutySeverities[one.Severity],
 				Timestamp: m.Time.UTC().Format(time.RFC3339), Details: map[string]string{"details": text}}})
 	}
 	return encodeAll(events...)

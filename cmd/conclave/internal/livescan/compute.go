@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/service/ec2"
-	ec2types "github.com/aws/aws-sdk-go-v2/service/ec2/types"
 	"github.com/aws/aws-sdk-go-v2/service/ecs"
 	"github.com/aws/aws-sdk-go-v2/service/lambda"
 	lambdatypes "github.com/aws/aws-sdk-go-v2/service/lambda/types"
@@ -93,65 +91,83 @@ func userData(ctx context.Context, p *Part) error {
 	return nil
 }
 
+type ec2Parameters = map[string]string
+
+// ec2Page is the part that all of EC2's lists have.
+type ec2Page struct {
+	Next *string `xml:"nextToken"`
+}
+
 func instances(ctx context.Context, p *Part) error {
-	api := ec2.NewFromConfig(p.walk.AWS(p.walk.Scope))
-	one := func(id *string) error {
-		name := "instances/" + aws.ToString(id)
-		got, err := api.DescribeInstanceAttribute(ctx, &ec2.DescribeInstanceAttributeInput{InstanceId: id, Attribute: ec2types.InstanceAttributeNameUserData})
+	type attribute struct {
+		UserData *string `xml:"userData>value"`
+	}
+	one := func(id string) error {
+		name := "instances/" + id
+		got, err := discovery.EC2[attribute](ctx, p.walk, "DescribeInstanceAttribute", ec2Parameters{"InstanceId": id, "Attribute": "userData"})
 		if err != nil {
 			return p.walk.Failed(ctx, name, "ec2:DescribeInstanceAttribute", err)
 		}
-		if got.UserData == nil {
-			return nil
-		}
-		return p.workload(name, "", object{"userData": got.UserData.Value})
+		return p.workload(name, "", object{"userData": got.UserData})
+	}
+	type list struct {
+		ec2Page
+		IDs []string `xml:"reservationSet>item>instancesSet>item>instanceId"`
 	}
 	return discovery.Pages(func(token *string) (*string, error) {
-		page, err := api.DescribeInstances(ctx, &ec2.DescribeInstancesInput{NextToken: token, MaxResults: aws.Int32(200)})
+		page, err := discovery.EC2[list](ctx, p.walk, "DescribeInstances", ec2Parameters{"NextToken": aws.ToString(token), "MaxResults": "200"})
 		if err != nil {
 			return nil, p.walk.Explain(ctx, "ec2:DescribeInstances", err)
 		}
-		for _, reservation := range page.Reservations {
-			for _, instance := range reservation.Instances {
-				if err := one(instance.InstanceId); err != nil {
-					return nil, err
-				}
+		for _, id := range page.IDs {
+			if err := one(id); err != nil {
+				return nil, err
 			}
 		}
-		return page.NextToken, nil
+		return page.Next, nil
 	})
 }
 
 func launchTemplates(ctx context.Context, p *Part) error {
-	api := ec2.NewFromConfig(p.walk.AWS(p.walk.Scope))
-	versions := func(name string, id *string) error {
-		return discovery.Pages(func(token *string) (*string, error) {
-			page, err := api.DescribeLaunchTemplateVersions(ctx, &ec2.DescribeLaunchTemplateVersionsInput{LaunchTemplateId: id, NextToken: token})
-			if err != nil {
-				return nil, p.walk.Failed(ctx, name, "ec2:DescribeLaunchTemplateVersions", err)
-			}
-			for _, v := range page.LaunchTemplateVersions {
-				if v.LaunchTemplateData == nil {
-					continue
-				}
-				version := fmt.Sprint("version ", aws.ToInt64(v.VersionNumber))
-				if err := p.workload(name, version, object{"userData": v.LaunchTemplateData.UserData}); err != nil {
-					return nil, err
-				}
-			}
-			return page.NextToken, nil
-		})
+	type list struct {
+		ec2Page
+		Templates []struct {
+			ID   string `xml:"launchTemplateId"`
+			Name string `xml:"launchTemplateName"`
+		} `xml:"launchTemplates>item"`
 	}
 	return discovery.Pages(func(token *string) (*string, error) {
-		page, err := api.DescribeLaunchTemplates(ctx, &ec2.DescribeLaunchTemplatesInput{NextToken: token})
+		page, err := discovery.EC2[list](ctx, p.walk, "DescribeLaunchTemplates", ec2Parameters{"NextToken": aws.ToString(token)})
 		if err != nil {
 			return nil, p.walk.Explain(ctx, "ec2:DescribeLaunchTemplates", err)
 		}
-		for _, template := range page.LaunchTemplates {
-			if err := versions("launch-templates/"+aws.ToString(template.LaunchTemplateName), template.LaunchTemplateId); err != nil {
+		for _, template := range page.Templates {
+			if err := templateVersions(ctx, p, "launch-templates/"+template.Name, template.ID); err != nil {
 				return nil, err
 			}
 		}
-		return page.NextToken, nil
+		return page.Next, nil
+	})
+}
+
+func templateVersions(ctx context.Context, p *Part, name, id string) error {
+	type list struct {
+		ec2Page
+		Versions []struct {
+			Number   int64   `xml:"versionNumber"`
+			UserData *string `xml:"launchTemplateData>userData"`
+		} `xml:"launchTemplateVersionSet>item"`
+	}
+	return discovery.Pages(func(token *string) (*string, error) {
+		page, err := discovery.EC2[list](ctx, p.walk, "DescribeLaunchTemplateVersions", ec2Parameters{"LaunchTemplateId": id, "NextToken": aws.ToString(token)})
+		if err != nil {
+			return nil, p.walk.Failed(ctx, name, "ec2:DescribeLaunchTemplateVersions", err)
+		}
+		for _, v := range page.Versions {
+			if err := p.workload(name, fmt.Sprint("version ", v.Number), object{"userData": v.UserData}); err != nil {
+				return nil, err
+			}
+		}
+		return page.Next, nil
 	})
 }
