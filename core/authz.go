@@ -1,6 +1,7 @@
 package core
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core/internal/deny"
@@ -54,6 +55,21 @@ func (t *mounted) MayWrite(path string, creates bool, changes map[string]any) bo
 		other.access.Capability = policy.CapabilityCreate
 	}
 	return t.decide(&other).Allowed
+}
+
+func (t *mounted) CheckWrite(path string, parameters map[string]any, why string) (matched bool, _ error) {
+	d := policy.Decision{Why: policy.NoRule}
+	if t.asked != nil {
+		other := *t.asked
+		other.access.Path, other.access.Capability, other.access.Parameters = path, policy.CapabilityUpdate, maps.All(parameters)
+		d = t.decide(&other)
+	}
+	if d.Allowed {
+		return true, nil
+	}
+	e := denied(d)
+	e.Message += ": " + why
+	return d.Why != policy.NoRule, e
 }
 
 func (t *mounted) Rule() string {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
@@ -15,8 +16,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 )
 
-// This route attaches one built-in role's policy to entities and groups. Its path names the role, so a policy can delegate the roles of
-// one project without allowing any other change to identities.
+// This route attaches one built-in role's policy to entities and groups. The caller must be allowed to write the resulting policies
+// to each of them directly, because a wildcard such as identity/* may be older than this route, and restricted only on their paths.
+// The exception is a maintainer, who assigns the roles of one project and may not change identities in any other way.
 
 type roleRequest struct {
 	Role   string         `path:"role" doc:"admin, auditor, PROJECT/LEVEL or PROJECT/ENVIRONMENT/LEVEL"`
@@ -37,8 +39,6 @@ func writeRole(c *core.Call, q *roleRequest) (*projects.Changed, error) {
 		return nil, invalid(err.Error())
 	case len(q.Users)+len(q.Groups) > projects.MaxPerRequest:
 		return nil, invalid(fmt.Sprintf("one request can change %d users and groups", projects.MaxPerRequest))
-	case borrowed(c, role):
-		return nil, &engine.DeniedError{Why: "permission denied: a temporary role cannot assign roles, because they would outlast it"}
 	}
 	if !q.Remove {
 		if err := provide(c, role); err != nil {
@@ -63,10 +63,40 @@ func writeRole(c *core.Call, q *roleRequest) (*projects.Changed, error) {
 	return out, nil
 }
 
-// borrowed reports whether the caller maintains a role's scope through just-in-time access, and could not attach policies otherwise.
+// mayChange rejects a caller who may not change a role of an entity or group, so that it has these policies. kind says which it is.
+func mayChange(c *core.Call, role projects.Role, kind string, a *people.About, policies []string) error {
+	k, base := c.Tx.(authz.Checker), c.Mount.Path+kind
+	paths := []string{base + "/id/" + a.ID, base + "/name/" + a.Name, base + "/name/" + strings.ToLower(a.Name)}
+	if slices.ContainsFunc(paths, func(path string) bool { return k.Denied(path, engine.VerbWrite) }) {
+		return &engine.DeniedError{Why: "permission denied: your policies deny changing this " + kind}
+	}
+	why := "changing a role needs the permission to write the policies of this " + kind
+	switch {
+	case borrowed(c, role):
+		why = "a temporary role cannot assign roles, because they would outlast it"
+	case role.Project != "" && strings.HasPrefix(k.Rule(), c.Mount.Path+"role/"+role.Project+"/"): // a maintainer's rule names the project
+		return nil
+	}
+	// A rule for one of the record's paths holds for the others too.
+	allowed := false
+	for _, path := range paths {
+		matched, err := k.CheckWrite(path, map[string]any{"policies": policies}, why)
+		if matched && err != nil {
+			return err
+		}
+		allowed = allowed || matched
+	}
+	if allowed {
+		return nil
+	}
+	_, err := k.CheckWrite(base, map[string]any{"id": a.ID, "policies": policies}, why)
+	return err
+}
+
+// borrowed reports whether the caller maintains a role's scope through just-in-time access.
 func borrowed(c *core.Call, role projects.Role) bool {
 	person := c.Tokens.Who.Token.Person
-	return person != nil && !c.MayAt(c.Mount.Path+"entity", engine.VerbWrite) && slices.ContainsFunc(person.Grants, func(g timed.Grant) bool {
+	return person != nil && slices.ContainsFunc(person.Grants, func(g timed.Grant) bool {
 		own, ok := projects.RoleOf(g.Policy)
 		return ok && own.Level == projects.Maintainer && own.Project == role.Project && (own.Environment == "" || own.Environment == role.Environment)
 	})
@@ -90,20 +120,20 @@ func provide(c *core.Call, role projects.Role) error {
 	return invalid("the project or the environment of the role " + role.String() + " does not exist: 'conclave project list' shows them")
 }
 
-// change attaches or detaches the role's policy, and reports whether that was necessary. A deny on the record's own paths holds.
+// change attaches or detaches the role's policy, and reports whether that was necessary.
 func (q *roleRequest) change(c *core.Call, kind string, a *people.About, role projects.Role) (changed bool, err error) {
-	if authz.Denied(c.Call, kind+"/id/"+a.ID, engine.VerbWrite) || authz.Denied(c.Call, kind+"/name/"+a.Name, engine.VerbWrite) {
-		return false, &engine.DeniedError{Why: "permission denied: your policies deny changing this " + kind}
-	}
-	if slices.Contains(a.Policies, role.Policy()) != bool(q.Remove) {
-		return false, nil
-	}
 	next := slices.DeleteFunc(slices.Clone(a.Policies), func(name string) bool { return name == role.Policy() })
 	if !q.Remove {
 		next = append(next, role.Policy())
 	}
-	a.Policies, err = auth.FoldPolicies(next)
-	return true, err
+	if next, err = auth.FoldPolicies(next); err != nil {
+		return false, err
+	}
+	if err := mayChange(c, role, kind, a, next); err != nil || slices.Contains(a.Policies, role.Policy()) != bool(q.Remove) {
+		return false, err
+	}
+	a.Policies = next
+	return true, nil
 }
 
 func (q *roleRequest) changeEntities(c *core.Call, role projects.Role) (all []*people.Entity, _ error) {

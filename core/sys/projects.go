@@ -145,7 +145,7 @@ func deleteProject(c *core.Call, r *projectName) (*none, error) {
 	}
 	for _, role := range all[i].Roles() {
 		name := role.Policy()
-		err := cmp.Or(roster.MayChangePolicy(c, name, engine.VerbDelete), c.Rights.DeletePolicy(name), controls.Apply(c, controls.DeletePolicy(name)))
+		err := cmp.Or(roster.MayDeletePolicy(c, name), c.Rights.DeletePolicy(name), controls.Apply(c, controls.DeletePolicy(name)))
 		if err != nil {
 			return nil, err
 		}

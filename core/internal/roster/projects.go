@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/policy"
 )
@@ -44,21 +45,27 @@ func Projects(c *core.Call) (all []projects.Project, _ error) {
 	return all, nil
 }
 
-// MayChangePolicy rejects a caller who could not write or delete a policy directly.
-func MayChangePolicy(c *core.Call, name string, verb engine.Verb) error {
-	if !c.MayAt("sys/policies/acl/"+name, verb) {
-		return &engine.DeniedError{Why: "permission denied: this changes the policy " + name + ", and your policies do not allow that"}
+const policiesPath = "sys/policies/acl/"
+
+func changesPolicy(name string) string {
+	return "this changes the policy " + name + ", and your policies do not allow that"
+}
+
+// MayDeletePolicy rejects a caller who could not delete a policy directly.
+func MayDeletePolicy(c *core.Call, name string) error {
+	if !c.MayAt(policiesPath+name, engine.VerbDelete) {
+		return &engine.DeniedError{Why: "permission denied: " + changesPolicy(name)}
 	}
 	return nil
 }
 
-// PutPolicy stages the policy of a role, if it differs from the stored one.
+// PutPolicy stages the policy of a role, if it differs from the stored one. The caller must be allowed to write that text directly.
 func PutPolicy(c *core.Call, name, text string) error {
 	old, exists, err := c.Rights.PolicyText(name)
 	if err != nil || old == text {
 		return err
 	}
-	if err := MayChangePolicy(c, name, engine.VerbWrite); err != nil {
+	if _, err := c.Tx.(authz.Checker).CheckWrite(policiesPath+name, map[string]any{"policy": text}, changesPolicy(name)); err != nil {
 		return err
 	}
 	if exists && !strings.HasPrefix(old, projects.Heading) {

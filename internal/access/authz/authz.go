@@ -13,6 +13,9 @@ type Checker interface {
 	// MayWrite reports whether the policies would allow a write to another path, with this request's parameters modified by changes.
 	// A nil value removes a parameter.
 	MayWrite(path string, creates bool, changes map[string]any) bool
+	// CheckWrite returns the error that the policies would give an update of another path with exactly these parameters, followed by
+	// why. The update has this request's reason, MFA and approvals. matched is false if no rule matches the path.
+	CheckWrite(path string, parameters map[string]any, why string) (matched bool, err error)
 	// Rule returns the pattern of the rule that has allowed the request. It is empty for root.
 	Rule() string
 }
