@@ -124,7 +124,7 @@ func (g *Gate) unsealerFor(cfg seal.Config) *seal.Unsealer {
 	return g.unsealer
 }
 
-// Submit accepts one key share from an address, in any text form that shamir.ParseShare reads. The share that reaches the
+// Submit accepts one key share from an address, in any form that shamir.ParseShare reads. The share that reaches the
 // threshold unseals the node.
 func (g *Gate) Submit(cfg seal.Config, text string, from netip.Addr) (seal.Progress, error) {
 	if !g.Sealed() {

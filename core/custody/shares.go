@@ -66,7 +66,8 @@ func ExplainShare(err error) error {
 	)
 	switch {
 	case errors.Is(err, shamir.ErrGarbled):
-		return fault.Refuse(conclavev1.Reason_REASON_SHARE_GARBLED, "the share is garbled: its checksum is wrong", "type it again, or paste it whole")
+		return fault.Refuse(conclavev1.Reason_REASON_SHARE_GARBLED, "the share is garbled: its checksum is wrong",
+			"type it again, or paste it whole; if it is encrypted with PGP or age, decrypt it first")
 	case errors.Is(err, shamir.ErrForeignCluster):
 		return fault.Refuse(conclavev1.Reason_REASON_SHARE_FOREIGN_CLUSTER, "the share belongs to another cluster", "check that this is the right node")
 	case errors.As(err, &generation):

@@ -212,8 +212,7 @@ func rekeyRoutes(path string) []engine.Route {
 
 func cancelling(kind conclavev1.CeremonyKind) func(*core.Call, *cancelCeremony) (*none, error) {
 	return func(c *core.Call, r *cancelCeremony) (*none, error) {
-		share, _ := shamir.DecodeKey(r.Key)
-		_, err := c.Custody.CancelCeremony(&conclavev1.CancelCeremonyRequest{Kind: kind, Share: share})
+		_, err := c.Custody.CancelCeremony(&conclavev1.CancelCeremonyRequest{Kind: kind, Share: r.Key})
 		return nil, err
 	}
 }
@@ -222,8 +221,7 @@ func (r *submitShare) submit(c *core.Call, kind conclavev1.CeremonyKind) (*concl
 	if r.Key == "" {
 		return nil, &engine.InvalidError{Why: "'key' must be specified in request body as JSON"}
 	}
-	share, _ := shamir.DecodeKey(r.Key)
-	return c.Custody.GiveCeremonyShare(&conclavev1.GiveCeremonyShareRequest{Kind: kind, Nonce: r.Nonce, Share: share})
+	return c.Custody.GiveCeremonyShare(&conclavev1.GiveCeremonyShareRequest{Kind: kind, Nonce: r.Nonce, Share: r.Key})
 }
 
 func getRekey(c *core.Call) (*conclavev1.CeremonyStatus, error) {

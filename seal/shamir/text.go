@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
@@ -106,66 +107,96 @@ func checksum(p []byte) []byte {
 	return h.Sum(nil)[:checkSize]
 }
 
-// ParseShare parses a share in its text form, or its binary form as hex or base64 (either alphabet, padded or not). It ignores
-// case and white space where they are not significant. For malformed input the error wraps ErrGarbled and includes none of the
-// input. Check tests whether the share belongs to this cluster, and Commitments.Verify whether it is valid.
+// ParseShare parses a share in any form: the text form, or the text or binary form as hex or base64 (either alphabet, padded or
+// not). It ignores case and white space where they are not significant. For malformed input the error wraps ErrGarbled and
+// includes none of the input. Check tests whether the share belongs to this cluster, and Commitments.Verify whether it is valid.
 func ParseShare(text string) (IssuedShare, error) {
-	compact := strings.Map(func(r rune) rune {
-		switch {
+	p := make([]byte, len(text))
+	defer redact.Wipe(p)
+	copy(p, text)
+	return parse(p)
+}
+
+// parse overwrites p. It makes no copy of a share that it does not wipe.
+func parse(p []byte) (IssuedShare, error) {
+	p = compact(p)
+	if len(p) >= len(textPrefix) && bytes.EqualFold(p[:len(textPrefix)], []byte(textPrefix)) {
+		for i, c := range p {
+			p[i] = byte(unicode.ToLower(rune(c)))
+		}
+		return parseText(p[len(textPrefix):])
+	}
+	buffer := make([]byte, len(p))
+	defer redact.Wipe(buffer)
+	switch raw := decode(buffer, p); len(raw) {
+	case 0:
+		return IssuedShare{}, fmt.Errorf("%w: it is not of the form %s…, nor a share in hex or base64; characters may be missing",
+			ErrGarbled, textPrefix)
+	case issuedSize:
+		return parseBinary(raw)
+	default:
+		return parse(raw) // this ends, because raw is shorter than p
+	}
+}
+
+// compact undoes, in place, what copying and pasting does to a share. The result is ASCII.
+func compact(p []byte) []byte {
+	out := p[:0]
+	for len(p) > 0 {
+		r, size := utf8.DecodeRune(p)
+		switch p = p[size:]; {
 		case unicode.IsSpace(r), unicode.Is(unicode.Cf, r), strings.ContainsRune("\"'\u201c\u201d\u2018\u2019", r):
-			return -1 // invisible characters and quotation marks are added by copying and pasting
+			// Drop invisible characters and quotation marks.
 		case unicode.Is(unicode.Pd, r):
-			return '-' // word processors turn hyphens into dashes
+			out = append(out, '-') // word processors turn hyphens into dashes
+		case r > unicode.MaxASCII:
+			out = append(out, '?') // no form has it
+		default:
+			out = append(out, byte(r))
 		}
-		return r
-	}, text)
-	if lower := strings.ToLower(compact); strings.HasPrefix(lower, textPrefix) {
-		return parseText(lower[len(textPrefix):])
 	}
-	raw, err := decodeBinary(compact)
-	if err != nil {
-		return IssuedShare{}, err
-	}
-	defer redact.Wipe(raw)
-	return parseBinary(raw)
+	return out
 }
 
-func decodeBinary(compact string) ([]byte, error) {
-	if len(compact) == hex.EncodedLen(issuedSize) {
-		if raw, err := hex.DecodeString(compact); err == nil {
-			return raw, nil
+// decode decodes hex or base64 into buffer, and returns nil if p is neither. It overwrites p.
+func decode(buffer, p []byte) []byte {
+	if n, err := hex.Decode(buffer, p); err == nil {
+		return buffer[:n]
+	}
+	for i, c := range p {
+		if at := strings.IndexByte("-_", c); at >= 0 {
+			p[i] = "+/"[at]
 		}
 	}
-	unpadded := strings.NewReplacer("-", "+", "_", "/").Replace(strings.TrimRight(compact, "="))
-	if len(unpadded) == base64.RawStdEncoding.EncodedLen(issuedSize) && len(compact)-len(unpadded) <= 1 {
-		if raw, err := base64.RawStdEncoding.Strict().DecodeString(unpadded); err == nil {
-			return raw, nil
-		}
+	encoding := base64.RawStdEncoding
+	if bytes.HasSuffix(p, []byte("=")) {
+		encoding = base64.StdEncoding
 	}
-	return nil, fmt.Errorf("%w: it is not of the form %s…, nor %d bytes in hex or base64; characters may be missing",
-		ErrGarbled, textPrefix, issuedSize)
+	if n, err := encoding.Strict().Decode(buffer, p); err == nil {
+		return buffer[:n]
+	}
+	return nil
 }
 
-func parseText(fields string) (IssuedShare, error) {
-	part := strings.SplitN(fields, "-", 4)
+// parseText overwrites fields.
+func parseText(fields []byte) (IssuedShare, error) {
+	part := bytes.SplitN(fields, []byte("-"), 4)
 	if len(part) != 4 {
 		return IssuedShare{}, fmt.Errorf("%w: parts are missing", ErrGarbled)
 	}
-	cluster, err := hex.DecodeString(part[0])
+	cluster, err := hex.AppendDecode(nil, part[0])
 	if err != nil || len(cluster) != len(ClusterPrefix{}) {
 		return IssuedShare{}, fmt.Errorf("%w: the cluster is not 8 hexadecimal digits", ErrGarbled)
 	}
-	generation, ok := parseNumber(part[1], 32)
+	generation, ok := parseNumber(string(part[1]), 32)
 	if !ok {
 		return IssuedShare{}, fmt.Errorf("%w: the generation is not a number", ErrGarbled)
 	}
-	index, ok := parseNumber(part[2], 8)
+	index, ok := parseNumber(string(part[2]), 8)
 	if !ok {
 		return IssuedShare{}, fmt.Errorf("%w: the index is not a number from 1 to %d", ErrGarbled, MaxShares)
 	}
-	buffer := []byte(part[3])
-	defer redact.Wipe(buffer)
-	payload := slices.DeleteFunc(buffer, func(b byte) bool { return b == '-' })
+	payload := slices.DeleteFunc(part[3], func(b byte) bool { return b == '-' })
 	if n := len(payload); n != valueLetters+checkLetters {
 		return IssuedShare{}, fmt.Errorf("%w: it has %d letters instead of %d", ErrGarbled, n, valueLetters+checkLetters)
 	}

@@ -36,20 +36,27 @@ func TestTextForms(t *testing.T) {
 	if !form.MatchString(text) {
 		t.Fatalf("the text has another form: %d letters", len(text))
 	}
+	asHex, asBase64 := shamir.EncodeKeys([]string{text})
 	for what, copied := range map[string]string{
-		"as printed":         text,
-		"upper case":         strings.ToUpper(text),
-		"wrapped":            "  " + text[:33] + "\r\n    " + text[33:] + "\n",
-		"non-breaking space": text[:33] + "\u00a0" + text[33:],
-		"from a word file":   "\ufeff\u201c" + strings.ReplaceAll(text, "-", "\u2013\u200b") + "\u201d",
-		"spaced":             strings.ReplaceAll(text, "-", " - "),
-		"groups run on":      text[:29] + strings.ReplaceAll(text[29:], "-", ""),
-		"hex":                hex.EncodeToString(raw),
-		"upper hex":          strings.ToUpper(hex.EncodeToString(raw)),
-		"base64":             base64.StdEncoding.EncodeToString(raw),
-		"raw base64":         base64.RawStdEncoding.EncodeToString(raw),
-		"url base64":         base64.URLEncoding.EncodeToString(raw),
-		"raw url base64":     base64.RawURLEncoding.EncodeToString(raw),
+		"keys":                asHex[0],
+		"keys in upper case":  strings.ToUpper(asHex[0]),
+		"keys_base64":         asBase64[0],
+		"keys_base64, copied": "\ufeff\"" + asBase64[0][:76] + "\r\n" + asBase64[0][76:] + "\"\n",
+		"base64 of a line":    base64.StdEncoding.EncodeToString([]byte(text + "\n")),
+		"base64, unpadded":    base64.RawStdEncoding.EncodeToString([]byte(text + "\n")),
+		"as printed":          text,
+		"upper case":          strings.ToUpper(text),
+		"wrapped":             "  " + text[:33] + "\r\n    " + text[33:] + "\n",
+		"non-breaking space":  text[:33] + "\u00a0" + text[33:],
+		"from a word file":    "\ufeff\u201c" + strings.ReplaceAll(text, "-", "\u2013\u200b") + "\u201d",
+		"spaced":              strings.ReplaceAll(text, "-", " - "),
+		"groups run on":       text[:29] + strings.ReplaceAll(text[29:], "-", ""),
+		"hex":                 hex.EncodeToString(raw),
+		"upper hex":           strings.ToUpper(hex.EncodeToString(raw)),
+		"base64":              base64.StdEncoding.EncodeToString(raw),
+		"raw base64":          base64.RawStdEncoding.EncodeToString(raw),
+		"url base64":          base64.URLEncoding.EncodeToString(raw),
+		"raw url base64":      base64.RawURLEncoding.EncodeToString(raw),
 	} {
 		if got, err := shamir.ParseShare(copied); err != nil || !same(got, s) {
 			t.Errorf("%s: %v, %v", what, got, err)
@@ -88,6 +95,27 @@ func TestEveryGarblingIsNoticed(t *testing.T) {
 	_, err := shamir.ParseShare(text[:40] + other(text[40]) + text[41:])
 	if err == nil || !strings.Contains(err.Error(), "checksum is wrong") {
 		t.Errorf("a wrong letter: got %v, want the checksum to be blamed", err)
+	}
+}
+
+// A typo in the hex or base64 of the text form never gives another share, and the error reveals nothing.
+func TestGarbledVaultKeys(t *testing.T) {
+	s := issued(t, randv2.NewChaCha8([32]byte{6}))
+	asHex, asBase64 := shamir.EncodeKeys([]string{s.ExposeText()})
+	for _, key := range []string{asHex[0], asBase64[0]} {
+		for i := range key {
+			for _, garbled := range []string{key[:i] + other(key[i]) + key[i+1:], key[:i] + key[i+1:], key[:i+1] + key[i:], key[:i]} {
+				got, err := shamir.ParseShare(garbled)
+				if err == nil && same(got, s) {
+					continue // it changed only the padding, or the case of a letter
+				}
+				if !errors.Is(err, shamir.ErrGarbled) {
+					t.Fatalf("letter %d: got %v, want ErrGarbled", i, err)
+				}
+				checkSilent(t, err, key)
+				checkSilent(t, err, s.ExposeText())
+			}
+		}
 	}
 }
 
@@ -141,6 +169,8 @@ func FuzzParseShare(f *testing.F) {
 	f.Add(s.ExposeText())
 	f.Add(hex.EncodeToString(s.ExposeBinary()))
 	f.Add(base64.StdEncoding.EncodeToString(s.ExposeBinary()))
+	f.Add(hex.EncodeToString([]byte(s.ExposeText())))
+	f.Add(base64.StdEncoding.EncodeToString([]byte(s.ExposeText())))
 	f.Add("conclave-share-")
 	f.Fuzz(func(t *testing.T, text string) {
 		got, err := shamir.ParseShare(text)

@@ -32,6 +32,7 @@ func messageBytes(text string) []byte {
 }
 
 // DecodeKey reverses EncodeKeys. A share in text form is returned unchanged. encoded reports whether key was encoded.
+// ParseShare reads all these forms itself, and leaves fewer copies in memory.
 func DecodeKey(key string) (text string, encoded bool) {
 	if raw, err := hex.DecodeString(key); err == nil {
 		return orAsItIs(raw, key), true

@@ -328,11 +328,12 @@ func (h *handler) unseal(w http.ResponseWriter, r *http.Request) {
 		err = bad("'key' must be specified in request body as JSON, or 'reset' set to true")
 	}
 	if err == nil {
-		text, encoded := shamir.DecodeKey(in.Key)
-		_, err = h.node.Unseal(r.Context(), caller(r), &conclavev1.UnsealRequest{Share: text, Reset_: in.Reset})
+		_, err = h.node.Unseal(r.Context(), caller(r), &conclavev1.UnsealRequest{Share: in.Key, Reset_: in.Reset})
 		var e *core.Error
-		if !encoded && errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_SHARE_GARBLED && !strings.Contains(in.Key, "-") {
-			err = bad("'key' must be a valid hex or base64 string")
+		if errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_SHARE_GARBLED && !strings.Contains(in.Key, "-") {
+			if _, encoded := shamir.DecodeKey(in.Key); !encoded {
+				err = bad("'key' must be a valid hex or base64 string") // Vault's wording
+			}
 		}
 	}
 	if err != nil {

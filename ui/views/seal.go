@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
-	"github.com/conclave-secrets/conclave/seal/shamir"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -27,11 +26,8 @@ func intendedNode(v *ui.Visit, page string) (answeringNode, error) {
 		Link: v.Form.Get("own") + page, Label: "Continue at the node's own address"}
 }
 
-// typedShare returns the key share in a form. Vault's clients print shares in hex or base64.
-func typedShare(v *ui.Visit) string {
-	share, _ := shamir.DecodeKey(strings.TrimSpace(v.Form.Get("share")))
-	return share
-}
+// typedShare returns the key share in a form.
+func typedShare(v *ui.Visit) string { return strings.TrimSpace(v.Form.Get("share")) }
 
 var errNoShare = ui.Invalid("Enter your key share.")
 
