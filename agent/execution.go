@@ -33,6 +33,7 @@ type execution struct {
 	files   map[string]string      // contents by path
 
 	text    []byte
+	trimmed bool     // text is a KRL, and the template has printed white space around it
 	others  []output // from writeToFile, and not written yet
 	deleted error    // a secret is deleted, and text has its last value
 	err     error
@@ -62,7 +63,8 @@ func (r *renderer) execute(ctx context.Context, t *parsedTemplate) *execution {
 		case err != nil:
 			e.err = withoutValues(err)
 		default:
-			e.text = text.buffer.Bytes()
+			e.text, e.err = trimKRL(text.buffer.Bytes())
+			e.trimmed = len(e.text) < text.buffer.Len()
 		}
 		return e
 	}

@@ -180,6 +180,9 @@ func (r *renderer) render(ctx context.Context, t *parsedTemplate) (changed bool,
 		if bytes.Contains(e.text, []byte("<no value>")) {
 			r.Tell(true, t.Path+` contains "<no value>": its template uses a field that a secret lacks`)
 		}
+		if e.trimmed {
+			r.Tell(true, t.Path+" is an SSH key revocation list, so the white space around it was omitted: end its template with -}}")
+		}
 		if len(e.omitted) > 0 {
 			r.Tell(true, t.Path+" omits deleted secrets: "+strings.Join(slices.Sorted(maps.Keys(e.omitted)), ", "))
 		}

@@ -5,11 +5,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 )
 
 // A recipe is a CI pipeline from the manual.
@@ -24,16 +25,10 @@ type recipeStep struct {
 	Env map[string]string
 }
 
-var yamlBlock = regexp.MustCompile("(?s)```yaml\n(.*?)```")
-
 // recipes reads the pipelines for GitHub and for GitLab out of the manual.
 func recipes(t *testing.T) (github, gitlab recipe) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/guides/secret-scanning.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, block := range yamlBlock.FindAllStringSubmatch(string(page), -1) {
+	for _, block := range testmanual.Open(t, "docs/guides/secret-scanning.md").Blocks("yaml") {
 		var file struct {
 			Permissions map[string]string
 			Jobs        struct {
@@ -50,8 +45,8 @@ func recipes(t *testing.T) (github, gitlab recipe) {
 				Script    []string
 			}
 		}
-		if err := yaml.Unmarshal([]byte(block[1]), &file); err != nil {
-			t.Fatalf("%v in\n%s", err, block[1])
+		if err := yaml.Unmarshal([]byte(block.Text(testmanual.Unix)), &file); err != nil {
+			t.Fatalf("%v in\n%s", err, block.Text(testmanual.Unix))
 		}
 		for _, s := range file.Jobs.Secrets.Steps {
 			if s.Run != "" {

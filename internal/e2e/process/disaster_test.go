@@ -14,13 +14,14 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
 // A page runs the commands of a manual page in a shell, exactly as written. Only the page's placeholders are substituted.
 type page struct {
+	testmanual.Page
 	t     *testing.T
-	text  string
 	names map[string]string // FILE, DIR, NODE, as the page writes them
 	env   []string
 	dir   string // where its files are
@@ -29,11 +30,7 @@ type page struct {
 
 func openPage(t *testing.T, name string) *page {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &page{t: t, text: string(text), names: map[string]string{}, dir: t.TempDir()}
+	p := &page{Page: testmanual.Open(t, "docs/"+name), t: t, names: map[string]string{}, dir: t.TempDir()}
 	if err := os.Symlink(binary, filepath.Join(p.dir, "conclave")); err != nil {
 		t.Fatal(err)
 	}
@@ -45,6 +42,7 @@ func (p *page) at(n *testprocess.Node, token client.Token) {
 	p.env = append(withoutSettings(os.Environ()), shellOf(p.t, n, token).env...)
 }
 
+// file writes a file that the page does not print. One that it prints is saved as a testmanual.File.
 func (p *page) file(name string, content []byte) string {
 	p.t.Helper()
 	path := filepath.Join(p.dir, name)
@@ -57,12 +55,7 @@ func (p *page) file(name string, content []byte) string {
 // commands are those below a heading.
 func (p *page) commands(heading string) (all []string) {
 	p.t.Helper()
-	_, section, found := strings.Cut(p.text, "\n## "+heading+"\n")
-	if !found {
-		p.t.Fatalf("the page has no section %q", heading)
-	}
-	section, _, _ = strings.Cut(section, "\n## ")
-	for line := range strings.Lines(strings.ReplaceAll(section, "\\\n", " ")) {
+	for line := range strings.Lines(strings.ReplaceAll(p.Section(heading).Text(), "\\\n", " ")) {
 		if command, ok := strings.CutPrefix(line, "$ "); ok {
 			all = append(all, strings.TrimSpace(command))
 		}

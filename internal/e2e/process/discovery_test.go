@@ -26,6 +26,7 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmoto"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
@@ -38,9 +39,7 @@ func base64Of(text string) string { return base64.StdEncoding.EncodeToString([]b
 // manualBlock returns the first code block of a kind in the page on discovery.
 func manualBlock(t *testing.T, kind string) string {
 	t.Helper()
-	_, rest, _ := strings.Cut(openPage(t, "guides/cloud-discovery.md").text, "\n```"+kind+"\n")
-	text, _, _ := strings.Cut(rest, "```")
-	return text
+	return testmanual.Open(t, "docs/guides/cloud-discovery.md").Block(kind).Text(testmanual.Unix)
 }
 
 // hasFindings checks a scan's exit code, and that its findings are those in want, each as "PATH RULE RISK".

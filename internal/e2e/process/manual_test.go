@@ -1,10 +1,12 @@
 package process_test
 
 import (
+	"crypto/tls"
 	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
@@ -20,9 +22,7 @@ func TestPeoplePage(t *testing.T) {
 	}
 	admin := openPage(t, "guides/rbac.md")
 	admin.at(c.Nodes[0], c.RootToken)
-	_, rules, _ := strings.Cut(admin.text, "\n```hcl\n")
-	rules, _, _ = strings.Cut(rules, "```\n")
-	admin.file("shop.hcl", []byte(rules))
+	admin.Block("hcl").Save(testmanual.Notepad, admin.dir, "shop.hcl")
 	link := admin.follow("Grant access")[0]
 
 	bob := openPage(t, "guides/rbac.md")
@@ -50,7 +50,7 @@ func TestPeoplePage(t *testing.T) {
 	}
 
 	commands := admin.commands("Why a request was denied")
-	_, explained, _ := strings.Cut(admin.text, "$ "+commands[0]+"\n")
+	_, explained, _ := strings.Cut(admin.Text(), "$ "+commands[0]+"\n")
 	explained, _, _ = strings.Cut(explained, "```\n")
 	if got := root.run(strings.Fields(commands[0])[1:]...); got.code != 3 || got.out != explained {
 		t.Errorf("the page explains\n%s\nand the command says %+v", explained, got)
@@ -75,12 +75,8 @@ func TestFindingsPage(t *testing.T) {
 	c := startCluster(t, testprocess.Options{Nodes: 1})
 	p := openPage(t, "guides/scan-findings.md")
 	p.at(c.Nodes[0], c.RootToken)
-	block := func(kind string, number int) []byte {
-		text, _, _ := strings.Cut(strings.Split(p.text, "\n```"+kind+"\n")[number], "```\n")
-		return []byte(text)
-	}
-	p.file("scanner.hcl", block("hcl", 1))
-	p.file("scan.json", block("json", 1))
+	p.Block("hcl").Save(testmanual.Unix, p.dir, "scanner.hcl")
+	p.Block("json").Save(testmanual.Notepad, p.dir, "scan.json")
 	scanner := client.NewToken(strings.TrimSpace(p.follow("Setup")[2]))
 	people := p.env
 	p.at(c.Nodes[0], scanner)
@@ -97,7 +93,7 @@ func TestFindingsPage(t *testing.T) {
 	}
 
 	root := shellOf(t, c.Nodes[0], c.RootToken)
-	if got := root.run("policy", "write", "shop", p.file("shop.hcl", block("hcl", 2))); got.code != 0 {
+	if got := root.run("policy", "write", "shop", p.Blocks("hcl")[1].Save(testmanual.Windows, p.dir, "shop.hcl")); got.code != 0 {
 		t.Fatalf("%+v", got)
 	}
 	made := root.run("token", "create", "--policy", "shop", "--ttl", "1h", "--field", "token")
@@ -135,5 +131,29 @@ func TestTutorial(t *testing.T) {
 	}
 	if got := last(p.follow("Back up and restore")); got != "second" {
 		t.Errorf("after the restore, the password is %q, want second", got)
+	}
+}
+
+// The templates of docs/guides/agent.md give usable files, whichever editor has saved them.
+func TestAgentPage(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t, 1, "")
+	m.root.input(`path "secret/*" { capabilities = ["read"] } path "pki/issue/web" { capabilities = ["update"] }`).shows("policy write web -")
+	m.root.shows("secrets enable pki")
+	m.root.shows("write pki/root/generate/internal common_name=root key_type=ec ttl=700h")
+	m.root.shows("write pki/roles/web allowed_domains=example.com allow_subdomains=true key_type=ec")
+	manual := testmanual.Open(t, "docs/guides/agent.md")
+	for _, editor := range testmanual.Editors() {
+		dir := t.TempDir()
+		db := manual.Cat("db.tmpl").Save(editor, dir, "db.tmpl")
+		www := manual.Section("Templates").Block("").Replace("/etc/nginx/tls", dir).Save(editor, dir, "www.tmpl")
+		m.nobody.run("agent", "--login", agentLogin, "--once", "--allow-write", dir, "--template", db+":db.conf",
+			"--template", www+":"+dir+"/www.pem").wants(t, 0)
+		m.awaits("db.conf", "^password=s3cret-1\r?\n$")
+		for certificate, key := range map[string]string{"www.pem": "www.pem", "www.crt": "www.key"} {
+			if pair, err := tls.LoadX509KeyPair(dir+"/"+certificate, dir+"/"+key); err != nil || len(pair.Certificate) != 2 {
+				t.Errorf("%s, %s: got %d certificates and %v, want the leaf and its CA", editor, certificate, len(pair.Certificate), err)
+			}
+		}
 	}
 }

@@ -27,6 +27,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 )
@@ -72,13 +73,7 @@ func (i issuer) token(subject string, claims map[string]any, audiences ...string
 // yamlOf reads the documents of a block of the page.
 func yamlOf[T any](p *page, section string) (all []T) {
 	p.t.Helper()
-	_, text, _ := strings.Cut(p.text, "\n## "+section+"\n")
-	_, text, _ = strings.Cut(text, "\n```yaml\n")
-	text, _, found := strings.Cut(text, "\n```")
-	if !found {
-		p.t.Fatalf("the section %q has no YAML", section)
-	}
-	for _, document := range strings.Split(text, "\n---\n") {
+	for _, document := range strings.Split(p.Section(section).Block("yaml").Text(testmanual.Unix), "\n---\n") {
 		var one T
 		if err := yaml.Unmarshal([]byte(document), &one); err != nil {
 			p.t.Fatalf("%v in\n%s", err, document)
@@ -286,7 +281,7 @@ func TestGitHubPage(t *testing.T) {
 	server.Start()
 	t.Cleanup(server.Close)
 	printed := p.run(p.commands("Create a role")[0] + " --issuer " + github.url)[0]
-	if _, workflow, _ := strings.Cut(printed, "\n"); !strings.Contains(p.text, "```yaml\n"+workflow+"```") {
+	if _, workflow, _ := strings.Cut(printed, "\n"); !strings.Contains(p.Text(), "```yaml\n"+workflow+"```") {
 		t.Errorf("the page shows another workflow than:\n%s", printed)
 	}
 

@@ -24,6 +24,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
@@ -37,17 +38,6 @@ const (
 	// front is the name by which clients know the proxies.
 	front = "vault.example.org"
 )
-
-// block returns the first block of a language on the page.
-func (p *page) block(language string) string {
-	p.t.Helper()
-	_, text, found := strings.Cut(p.text, "\n```"+language+"\n")
-	text, _, ended := strings.Cut(text, "\n```")
-	if !found || !ended {
-		p.t.Fatalf("the page has no block in %s", language)
-	}
-	return text + "\n"
-}
 
 // put replaces what the page has by what this test has. All of it must be there.
 func (p *page) put(text string, pairs ...string) string {
@@ -65,8 +55,8 @@ func (p *page) put(text string, pairs ...string) string {
 func TestProxiesPage(t *testing.T) {
 	t.Parallel()
 	p := openPage(t, "operations/load-balancers.md")
-	trust := p.put(p.block("hcl"), "10.0.0.9\"", "127.0.0.1\"", "10.0.0.10\"", ofNginx+"\"") // HAProxy asks from the address that it asks
-	c := startCluster(t, testprocess.Options{Nodes: 3, Args: []string{"--config", p.file("trust.hcl", []byte(trust))}})
+	trust := p.Block("hcl").Replace("10.0.0.9\"", "127.0.0.1\"", "10.0.0.10\"", ofNginx+"\"") // HAProxy asks from the address that it asks
+	c := startCluster(t, testprocess.Options{Nodes: 3, Args: []string{"--config", trust.Save(testmanual.Notepad, p.dir, "trust.hcl")}})
 	p.at(c.Nodes[0], c.RootToken)
 	p.names["10.0.0.9"] = ofHAProxy
 	p.follow("Certificate names")
@@ -92,7 +82,7 @@ func TestProxiesPage(t *testing.T) {
 			host := fmt.Sprintf("10.0.0.%d", i+1)
 			pairs = append(pairs, host+":8210 port 8200", n.API+" port "+portOf(n.HTTP), host+":8200", n.HTTP)
 		}
-		startProxy(t, program, "-db", "-f", p.file("haproxy.cfg", []byte(p.put(p.block("haproxy"), pairs...))))
+		startProxy(t, program, "-db", "-f", p.Block("haproxy").Replace(pairs...).Save(testmanual.Unix, p.dir, "haproxy.cfg"))
 		behind := behindProxy{t, c, overHTTP, c.CAFile()}
 		behind.works()
 
@@ -116,7 +106,7 @@ func TestProxiesPage(t *testing.T) {
 		for i, n := range c.Nodes {
 			pairs = append(pairs, fmt.Sprintf("10.0.0.%d:8200", i+1), n.HTTP)
 		}
-		snippet := p.file("conclave.conf", []byte(p.put(p.block("nginx"), pairs...)))
+		snippet := p.Block("nginx").Replace(pairs...).Save(testmanual.Unix, p.dir, "conclave.conf")
 		whole := fmt.Sprintf("daemon off; master_process off; pid %[1]s/nginx.pid; error_log stderr warn; events {}\n"+
 			"http { access_log off; client_body_temp_path %[1]s/body; proxy_temp_path %[1]s/proxy; fastcgi_temp_path %[1]s/f; "+
 			"uwsgi_temp_path %[1]s/u; scgi_temp_path %[1]s/s;\n"+

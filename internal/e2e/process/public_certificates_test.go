@@ -2,6 +2,7 @@ package process_test
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testacme"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 )
 
 // The leader is killed when Pebble has accepted its order, before it learns of that. The next leader finds the order, and finishes it with
@@ -65,7 +67,7 @@ func TestPublicCertificateOutlastsItsLeader(t *testing.T) {
 	}
 	release()
 
-	m.file("tls.tmpl", `{{ with secret "pki-external-ca/data/web/shop" }}{{ .Data.version }} {{ .Data.full_chain }}{{ end }}`)
+	testmanual.Open(t, "docs/guides/public-certificates.md").Cat("tls.tmpl").Save(testmanual.Notepad, m.dir, "tls.tmpl")
 	eventually(t, "the certificate is issued, and its records are removed", func(context.Context) error {
 		status := m.root.run(strings.Fields(command + "certificate status web shop --field state")...)
 		left, err := testacme.TXT(bind, "_acme-challenge.example.com")
@@ -78,10 +80,15 @@ func TestPublicCertificateOutlastsItsLeader(t *testing.T) {
 		t.Errorf("the CA has %d orders and %d certificates", ca.Orders.Load(), ca.Finalized.Load())
 	}
 	m.start("--template", "tls.tmpl:tls.pem")
-	m.awaits("tls.pem", "^1 -----BEGIN CERTIFICATE")
+	first := m.awaits("tls.pem", "^-----BEGIN CERTIFICATE")
 	m.root.run("run", "KEY=/pki-external-ca/data/web/shop#private_key", "--", "printenv", "KEY").wants(t, 0, "BEGIN PRIVATE KEY")
 	m.root.shows(command + "certificate renew web shop")
-	m.awaits("tls.pem", "^2 -----BEGIN CERTIFICATE")
+	for _, text := range []string{first, m.awaits("tls.pem", "^-----BEGIN CERTIFICATE", first)} {
+		if _, err := tls.X509KeyPair([]byte(text), []byte(text)); err != nil {
+			t.Errorf("the agent's file: %v", err)
+		}
+	}
+	m.root.run("read", "pki-external-ca/data/web/shop", "--field", "version").wants(t, 0, "2")
 	m.root.run(strings.Fields(command+"certificate list web")...).wants(t, 0, "shop", "issued")
 
 	m.root.shows("insight set-expiry secret/app/db " + time.Now().AddDate(0, 0, 9).Format(time.DateOnly))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 )
 
@@ -91,8 +92,9 @@ func TestSSHD(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	m.file("host-cert.pub", m.root.shows("ssh sign hosts --cert-type host --valid-principals web.example.com --public-key @host.pub --field signed_key"))
-	m.file("ca.tmpl", `{{ with secret "ssh/trust" }}{{ .Data.trusted_keys }}{{ end }}`)
-	m.file("krl.tmpl", `{{ with secret "ssh/trust" }}{{ .Data.krl | base64Decode }}{{ end }}`)
+	manual := testmanual.Open(t, "docs/guides/ssh.md")
+	manual.Cat("ca.tmpl").Save(testmanual.Unix, m.dir, "ca.tmpl")
+	manual.Cat("krl.tmpl").Save(testmanual.Unix, m.dir, "krl.tmpl")
 	m.start("--template", "ca.tmpl:ca.pub", "--template", "krl.tmpl:krl")
 	m.awaits("krl", "^SSHKRL")
 	m.file("known_hosts", "@cert-authority *.example.com "+m.awaits("ca.pub", "^ssh-ed25519"))
@@ -157,4 +159,55 @@ func TestSSHD(t *testing.T) {
 	m.file("deploy", string(public))
 	m.root.shows("scan ssh deploy --exit-code 0", "no owner", "deploy (deploy:1)")
 	m.root.shows("scan ann --authorized-keys deploy --exit-code 0 --format json", "deploy (deploy:1)")
+}
+
+// A host admits valid certificates and rejects revoked ones, whichever editor has saved the manual's templates. That includes the
+// line for the CA of a former Vault, and a KRL template that ends without "-}}".
+func TestSSHDWithEachEditor(t *testing.T) {
+	sshd, keygen := testenv.Program(t, "sshd", "/usr/sbin/sshd"), testenv.Program(t, "ssh-keygen")
+	t.Parallel()
+	me, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := newMachine(t, 1, "")
+	m.root.dir = m.dir
+	run := func(program string, args ...string) string {
+		cmd := exec.CommandContext(within(t, patience), program, args...)
+		cmd.Dir = m.dir
+		out, err := cmd.CombinedOutput()
+		return fmt.Sprintf("%s(%v)", out, err)
+	}
+	m.root.input(`path "ssh/trust" { capabilities = ["read"] }`).shows("policy write web -")
+	m.root.shows("ssh init --principal ann --domain example.com")
+	for _, name := range []string{"host", "valid", "revoked", "vault", "migrated"} {
+		run(keygen, "-t", "ed25519", "-N", "", "-f", name)
+	}
+	run(keygen, "-s", "vault", "-I", "ann", "-n", "ann", "migrated.pub")
+	m.file("host-cert.pub", m.root.shows("ssh sign hosts --cert-type host --valid-principals web.example.com --public-key @host.pub --field signed_key"))
+	for _, name := range []string{"valid", "revoked"} {
+		m.file(name+"-cert.pub", m.root.shows("ssh sign users --valid-principals ann --public-key @"+name+".pub --field signed_key"))
+	}
+	m.root.shows("ssh revoke --public-key @revoked.pub --yes")
+	server := m.startSSHD(sshd, me.Username)
+
+	manual := testmanual.Open(t, "docs/guides/ssh.md")
+	ca, krl := manual.Cat("ca.tmpl").Append(strings.TrimSpace(m.awaits("vault.pub", "^ssh-"))), manual.Cat("krl.tmpl")
+	for _, editor := range testmanual.Editors() {
+		for _, template := range []testmanual.File{krl, krl.Replace("-}}", "}}")} {
+			m.file("ca.pub", "")
+			m.file("krl", "")
+			m.nobody.run("agent", "--login", agentLogin, "--once", "--template", ca.Save(editor, m.dir, "ca.tmpl")+":ca.pub",
+				"--template", template.Save(editor, m.dir, "krl.tmpl")+":krl").wants(t, 0)
+			if got := run(keygen, "-Q", "-l", "-f", "krl"); !strings.HasSuffix(got, "(<nil>)") {
+				t.Errorf("%q: ssh-keygen says %s", template.Text(editor), got)
+			}
+			for key, want := range map[string]string{"valid": "admitted", "migrated": "admitted", "revoked": "Permission denied"} {
+				if got := run("ssh", "-F", "none", "-p", fmt.Sprint(server.Port), "-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=no",
+					"-o", "UserKnownHostsFile=known_hosts", "-o", "IdentityAgent=none", "-i", key, "-T", server.Network.Host); !strings.Contains(got, want) {
+					t.Errorf("%q, the %s key: got %s, want %q", template.Text(editor), key, got, want)
+				}
+			}
+		}
+	}
 }

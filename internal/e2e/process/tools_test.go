@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 )
@@ -24,15 +25,10 @@ func TestLogrotate(t *testing.T) {
 	c := startCluster(t, testprocess.Options{Nodes: 1})
 	log := filepath.Join(c.Nodes[0].DataDir, "audit", "audit.log")
 	p := openPage(t, "operations/audit-log.md")
-	_, config, found := strings.Cut(p.text, "\n/var/lib/conclave/audit/audit.log {\n")
-	config, _, ended := strings.Cut(config, "\n```")
-	if !found || !ended {
-		t.Fatal("the page has no configuration for logrotate")
-	}
+	config := p.Block("").Replace("/var/lib/conclave/audit/audit.log", log).Save(testmanual.Unix, p.dir, "logrotate.conf")
 	root := shellOf(t, c.Nodes[0], c.RootToken)
 	root.run("kv", "put", "app/db", "v=1")
-	said, err := exec.CommandContext(within(t, patience), program, "--force", "--state", filepath.Join(p.dir, "state"),
-		p.file("logrotate.conf", []byte(log+" {\n"+config+"\n"))).CombinedOutput()
+	said, err := exec.CommandContext(within(t, patience), program, "--force", "--state", filepath.Join(p.dir, "state"), config).CombinedOutput()
 	if err != nil || len(said) > 0 {
 		t.Fatalf("%v\n%s", err, said)
 	}
@@ -54,7 +50,7 @@ func TestWatchWithCurl(t *testing.T) {
 	root := shellOf(t, c.Nodes[0], c.RootToken)
 	root.run("kv", "put", "app/db", "v=1")
 	p := openPage(t, "guides/change-notifications.md")
-	_, block, _ := strings.Cut(p.text, "\n$ curl ")
+	_, block, _ := strings.Cut(p.Text(), "\n$ curl ")
 	command, shown, found := strings.Cut(block, "\n")
 	shown, _, _ = strings.Cut(shown, "\n```")
 	if !found {
@@ -107,7 +103,7 @@ func TestShareForAge(t *testing.T) {
 	made := nobody.run("operator", "init", "--shares", "1", "--threshold", "1", "--age-recipient", string(recipient[1]))
 	share := regexp.MustCompile(`(?s)-----BEGIN AGE.*END AGE ENCRYPTED FILE-----`).FindString(made.out)
 	p.file("my-share.age", []byte(share+"\n"))
-	command := regexp.MustCompile("`(age -d [^`]*)`").FindStringSubmatch(p.text)
+	command := regexp.MustCompile("`(age -d [^`]*)`").FindStringSubmatch(p.Text())
 	if share == "" || command == nil {
 		t.Fatalf("there is no share, or no command on the page:\n%s", made.out)
 	}

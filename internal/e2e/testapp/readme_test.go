@@ -20,6 +20,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 )
 
@@ -54,32 +55,18 @@ func run(m *testing.M) (code int, err error) {
 }
 
 // program returns the first block of a language below a heading of client/README.md.
-func program(t *testing.T, heading, language string) string {
+func program(t *testing.T, heading, language string) testmanual.File {
 	t.Helper()
-	page, err := os.ReadFile("../../../client/README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, found := strings.Cut(string(page), "\n## "+heading+"\n")
-	_, block, begun := strings.Cut(section, "\n```"+language+"\n")
-	text, _, ended := strings.Cut(block, "\n```\n")
-	if !found || !begun || !ended {
-		t.Fatalf("client/README.md has no program in %s below %q", language, heading)
-	}
-	return text + "\n"
+	return testmanual.Open(t, "client/README.md").Section(heading).Block(language)
 }
 
 // save writes a program into a file of its own.
-func save(t *testing.T, name, text string) string {
+func save(t *testing.T, name string, f testmanual.File) string {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return file
+	return f.Save(testmanual.Unix, t.TempDir(), name)
 }
 
-// job is the script of the pipeline, as a runner would run it.
+// job writes the script of the pipeline, as a runner would, and returns its path.
 func job(t *testing.T) string {
 	t.Helper()
 	var pipeline struct {
@@ -88,10 +75,14 @@ func job(t *testing.T) string {
 			AfterScript []string `yaml:"after_script"`
 		} `yaml:"deploy"`
 	}
-	if err := yaml.Unmarshal([]byte(program(t, "Pipeline", "yaml")), &pipeline); err != nil {
+	if err := yaml.Unmarshal([]byte(program(t, "Pipeline", "yaml").Text(testmanual.Unix)), &pipeline); err != nil {
 		t.Fatal(err)
 	}
-	return "set -euo pipefail\n" + strings.Join(append(pipeline.Deploy.Script, pipeline.Deploy.AfterScript...), "\n")
+	file, script := filepath.Join(t.TempDir(), "job.sh"), strings.Join(append(pipeline.Deploy.Script, pipeline.Deploy.AfterScript...), "\n")
+	if err := os.WriteFile(file, []byte("set -euo pipefail\n"+script), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
 }
 
 // Each program does its five tasks: it logs in, reads the secret, writes it under check-and-set, gets a user of the
@@ -106,7 +97,7 @@ func TestProgramsOfTheReadme(t *testing.T) {
 		{"node", []string{"node"}, func(t *testing.T) string { return save(t, "app.mjs", program(t, "Node", "js")) }},
 		{"java", []string{"java"}, func(t *testing.T) string { return save(t, "App.java", program(t, "Java", "java")) }},
 		{"shell", []string{"bash"}, func(t *testing.T) string { return save(t, "app.sh", program(t, "Shell", "bash")) }},
-		{"pipeline", []string{"bash"}, func(t *testing.T) string { return save(t, "job.sh", job(t)) }},
+		{"pipeline", []string{"bash"}, job},
 	} {
 		t.Run(c.from, func(t *testing.T) {
 			for _, tool := range append(c.command, map[string][]string{"shell": {"curl", "jq"}, "pipeline": {"jq"}}[c.from]...) {
@@ -152,7 +143,7 @@ func field(t *testing.T, name string) string {
 // is lost. It has at most 60 lines.
 func TestServiceInGo(t *testing.T) {
 	text := program(t, "Go", "go")
-	if n := strings.Count(text, "\n"); n > 60 {
+	if n := strings.Count(text.Text(testmanual.Unix), "\n"); n > 60 {
 		t.Errorf("the service has %d lines, want at most 60", n)
 	}
 	binary := filepath.Join(t.TempDir(), "service")

@@ -7,11 +7,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
 
@@ -26,9 +26,8 @@ func TestTheExampleOfTheManual(t *testing.T) {
 	for _, needed := range []string{"bash", "jq", "age", "age-keygen"} {
 		testenv.Program(t, needed)
 	}
-	page, err := os.ReadFile("../../../docs/operations/auto-unseal.md")
-	autotest.Must(t, err)
-	path := script(t, strings.TrimSuffix(regexp.MustCompile("(?s)#!/usr/bin/env bash.*?```").FindString(string(page)), "```"))
+	path := testmanual.Open(t, "docs/operations/auto-unseal.md").Block("bash").Save(testmanual.Unix, t.TempDir(), "program")
+	autotest.Must(t, os.Chmod(path, 0o700))
 	autotest.Test(t, autotest.Subject{Kind: Kind, NewKey: func(t *testing.T) autotest.Key {
 		identity := filepath.Join(t.TempDir(), "identity")
 		autotest.Must(t, exec.Command("age-keygen", "-o", identity).Run())

@@ -9,16 +9,12 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/agent"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 )
 
 // The file in the manual and its JSON form are equivalent.
 func TestFileOfTheManual(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/guides/agent.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, hcl, _ := strings.Cut(string(page), "```hcl\n")
-	hcl, _, _ = strings.Cut(hcl, "```")
+	hcl := testmanual.Open(t, "docs/guides/agent.md").Block("hcl")
 	const json = `{"vault": {"nodes": ["a.example:8210", "b.example:8210", "c.example:8210"], "ca_cert": "/etc/conclave/ca.pem", "tls_skip_verify": false},
 		"auto_auth": {"method": {"type": "approle", "mount_path": "auth/approle", "config": {"role_id_file_path": "/etc/web/role-id", "secret_id_file_path": "/etc/web/secret-id"}},
 			"sink": [{"type": "file", "config": {"path": "/run/web/token", "mode": 416}}]},
@@ -34,13 +30,18 @@ func TestFileOfTheManual(t *testing.T) {
 		login: "approle path=approle role_id=@/etc/web/role-id secret_id=@/etc/web/secret-id",
 		nodes: []string{"a.example:8210", "b.example:8210", "c.example:8210"}, caFile: "/etc/conclave/ca.pem",
 	}
-	for _, text := range []string{hcl, json, strings.Replace(hcl, "api_proxy", "#", 1)} {
+	for _, editor := range testmanual.Editors() {
+		if got, _, err := readFile(hcl.Save(editor, t.TempDir(), "agent.hcl")); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %v\ngot  %+v\nwant %+v", editor, err, got, want)
+		}
+	}
+	for _, text := range []string{json, hcl.Replace("api_proxy", "#").Text(testmanual.Unix)} {
 		top, err := parse("agent.hcl", []byte(text))
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got settings
-		want.NoToken = !strings.Contains(text, "api_proxy") && text != json
+		want.NoToken = text != json
 		if got.read(top); top.file.finish() != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%v\ngot  %+v\nwant %+v", top.file.finish(), got, want)
 		}

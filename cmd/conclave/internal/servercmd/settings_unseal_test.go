@@ -2,18 +2,19 @@ package servercmd
 
 import (
 	"maps"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/server"
 )
 
 func loadUnseal(file string, flags map[string]string) (server.UnsealConfig, error) {
+	rest := strings.TrimPrefix(file, "\ufeff")
+	mark := strings.TrimSuffix(file, rest) // a byte-order mark stays at the start
 	cfg, err := sources{
 		file:     "node.hcl",
-		readFile: func(string) ([]byte, error) { return []byte("data_dir = \"d\"\n" + file), nil },
+		readFile: func(string) ([]byte, error) { return []byte(mark + "data_dir = \"d\"\n" + rest), nil },
 		env:      func(string) (string, bool) { return "", false },
 		flags:    flags,
 	}.load()
@@ -61,14 +62,11 @@ func TestUnsealSettingsAreChecked(t *testing.T) {
 }
 
 func TestUnsealSettingsOfTheManual(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/operations/auto-unseal.md")
-	examples := regexp.MustCompile("(?s)```hcl\n(.*?)```").FindAllSubmatch(page, -1)
-	if len(examples) == 0 {
-		t.Fatal("the page has no example", err)
-	}
-	for _, example := range examples {
-		if _, err := loadUnseal(string(example[1]), nil); err != nil {
-			t.Errorf("%s: %v", example[1], err)
+	for _, example := range testmanual.Open(t, "docs/operations/auto-unseal.md").Blocks("hcl") {
+		for _, editor := range testmanual.Editors() {
+			if _, err := loadUnseal(example.Text(editor), nil); err != nil {
+				t.Errorf("%q: %v", example.Text(editor), err)
+			}
 		}
 	}
 }
