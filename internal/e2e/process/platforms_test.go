@@ -229,6 +229,11 @@ type httpAnswer struct {
 		Token string `json:"client_token"`
 	}
 	Data struct{ Data map[string]string }
+
+	// The response of sys/init.
+	Keys       []string
+	KeysBase64 []string `json:"keys_base64"`
+	RootToken  string   `json:"root_token"`
 }
 
 func overHTTP(t *testing.T, c *testprocess.Cluster, method, path, token string, body any) (answer httpAnswer) {
