@@ -147,7 +147,7 @@ func (m *mergedRule) denial(name string, value any) violation {
 	if c == nil {
 		return noViolation
 	}
-	if v, ok := canonical(value); ok && len(c.values) > 0 && !denies(c.values, v) {
+	if v, ok := canonical(value); ok && len(c.values) > 0 && !denies(c.values, v) && !deniesPolicyNames(name, c.values, v) {
 		return noViolation
 	}
 	return violation{ParameterDenied, c.policy, name}

@@ -210,6 +210,38 @@ func denies(listed []any, value any) bool {
 	return false
 }
 
+// deniesPolicyNames is denies for the other spellings of a list of policies, in a parameter such as policies or token_policies.
+// Handlers ignore the case of these names, and accept a JSON list in a string.
+func deniesPolicyNames(parameter string, listed []any, value any) bool {
+	if !strings.HasSuffix(parameter, "policies") {
+		return false
+	}
+	var list []any
+	if text, ok := value.(string); ok && json.Unmarshal([]byte(strings.TrimSpace(text)), &list) == nil {
+		value, _ = canonical(list) // it cannot fail for decoded JSON
+	}
+	return denies(loweredList(listed), loweredValue(value))
+}
+
+// loweredValue returns a canonical value with its strings in lower case.
+func loweredValue(value any) any {
+	switch v := value.(type) {
+	case string:
+		return lowered(v)
+	case []any:
+		return loweredList(v)
+	}
+	return value
+}
+
+func loweredList(values []any) []any {
+	out := make([]any, len(values))
+	for i, v := range values {
+		out[i] = loweredValue(v)
+	}
+	return out
+}
+
 func deniesScalar(listed, value any) bool {
 	text, ok := scalarText(value)
 	if !ok {

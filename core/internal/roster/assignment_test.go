@@ -173,6 +173,13 @@ func TestOtherWaysToChangeRoles(t *testing.T) {
 	g.must(projects.Assign(g.root, role("bank/viewer"), board.member))
 	g.refused(projects.Delete(a, "bank"), "permission to write the policies")
 
+	a = g.holder("speller", rule("*", writable+`denied_parameters = { policies = ["roles/admin"], token_policies = ["roles/admin"] }`))
+	for _, spelling := range []string{"ROLES/ADMIN", `["roles/admin"]`} {
+		g.refused(a.Write(board.path(), map[string]any{"policies": spelling}, nil), "permission denied")
+		g.refused(a.Write("auth/userpass/users/ann", map[string]any{"token_policies": spelling}, nil), "permission denied")
+	}
+	g.must(a.Write(board.path(), map[string]any{"policies": "Roles/Shop/Viewer"}, nil))
+
 	a = g.holder("author", rule("*", writable)+rule("sys/policies/acl/*", writable+`denied_parameters = { policy = ["*sudo*", "*destroy*"] }`))
 	g.refused(projects.Assign(a, role("auditor")), "changes the policy")
 	g.refused(projects.Create(a, projects.Project{Name: "wiki"}), "changes the policy")
