@@ -117,7 +117,7 @@ func rawOverHTTP(t *testing.T, f *testCluster, n *Node) {
 		{"PUT", "p/page", "", "Idempotency-Key: a", 200, derType, der, ""},
 		{"PUT", "p/page", `{"colour":1}`, "", 200, derType, der + der, `Warning: 299 - "Endpoint ignored these unrecognized parameters: [colour]"`},
 		{"GET", "p/page", "", "X-Vault-Wrap-TTL: 60", 200, json, `"creation_path":"p/page"`, ""},
-		{"GET", "p/page", "", "X-Vault-Token: wrong", 403, json, "permission denied", ""},
+		{"GET", "p/page", "", "X-Vault-Token: wrong", 403, json, `* permission denied\n\t* invalid token`, ""},
 		{"GET", "p/page?help=1", "", "", 200, json, "It returns " + derType, ""},
 		{"GET", "sys/internal/specs/openapi", "", "", 200, json, `"` + derType + `":{"schema":{"type":"string","format":"binary"}}`, ""},
 		{"HEAD", "sys/mounts", "", "", 405, json, "", ""},

@@ -220,5 +220,8 @@ func RefusedBatch(r fsm.RefusedReason) *Error {
 	return Refuse(conclavev1.Reason_REASON_INTERNAL, fmt.Sprintf("the state machine rejected the change: %v", r), "")
 }
 
+// ErrInvalidToken is the Cause of REASON_UNAUTHENTICATED if the request had a token.
+var ErrInvalidToken = errors.New("invalid token")
+
 // ErrNoMount: nothing is mounted at the path.
 var ErrNoMount = errors.New("no mount at the path")

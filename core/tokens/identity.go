@@ -157,8 +157,10 @@ func (t *Tx) readToken(key fsm.Key, r *fsm.Record, table *mounts.Table) (*knownT
 }
 
 func errBadToken() *fault.Error {
-	return fault.Refuse(conclavev1.Reason_REASON_UNAUTHENTICATED, "the token is not valid",
+	e := fault.Refuse(conclavev1.Reason_REASON_UNAUTHENTICATED, "the token is not valid",
 		"it may be mistyped, revoked or expired, or belong to another cluster")
+	e.Cause = fault.ErrInvalidToken
+	return e
 }
 
 // Use counts one use of a limited-use token. The last use revokes the token. A guard on the record ensures that no use is lost or

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
@@ -460,5 +461,26 @@ func TestTypedSecretsOfMounts(t *testing.T) {
 	}
 	for _, mount := range []string{"nosuch/", "team/", "team/a/b/", "secret/data/"} {
 		coretest.WantReason(t, put(mount), conclavev1.Reason_REASON_NOT_FOUND)
+	}
+}
+
+// Transports tell an invalid token from a missing one, and from one that lacks permission, by fault.ErrInvalidToken.
+func TestOnlyInvalidTokensAreMarked(t *testing.T) {
+	t.Parallel()
+	o := coretest.New(t)
+	valid, _ := o.CreateToken(`{"policies": ["default"]}`)
+	revoked, _ := o.CreateToken(`{"policies": ["default"]}`)
+	usedUp, _ := o.CreateToken(`{"policies": ["default"], "num_uses": 1}`)
+	expired, _ := o.CreateToken(`{"policies": ["default"], "ttl": "1m"}`)
+	batch, _ := o.CreateToken(`{"policies": ["default"], "ttl": "1m", "type": "batch"}`)
+	o.Must(revoked, write, "auth/token/revoke-self", "")
+	o.Must(usedUp, read, "auth/token/lookup-self", "")
+	o.State().Advance(time.Minute)
+	for name, c := range map[string]core.Caller{"missing": {}, "valid": valid, "revoked": revoked, "used up": usedUp, "expired": expired,
+		"expired batch": batch, "unknown": {Token: redact.New([]byte("hvs.000000000000000000000000"))}, "malformed": {Token: redact.New([]byte("hvb.!"))}} {
+		_, err := o.Send(c, read, "secret/data/x", "")
+		if want := name != "missing" && name != "valid"; err == nil || errors.Is(err, fault.ErrInvalidToken) != want {
+			t.Errorf("a token that is %s: got %v, want it marked as invalid: %t", name, err, want)
+		}
 	}
 }

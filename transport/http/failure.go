@@ -126,6 +126,8 @@ func formatError(e *core.Error) (code int, text string) {
 	switch {
 	case errors.Is(e, fault.ErrNoMount):
 		return code, "no handler for route. route entry not found."
+	case errors.Is(e, fault.ErrInvalidToken): // Vault Agent logs in again only if it finds both texts
+		return code, "2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n"
 	case errors.Is(e, core.ErrNoRoute):
 		return http.StatusNotFound, "1 error occurred:\n\t* unsupported path\n\n"
 	case errors.Is(e, core.ErrNoVerb):

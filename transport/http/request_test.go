@@ -345,8 +345,10 @@ func TestErrorsAsClientsKnowThem(t *testing.T) {
 		code int
 		text string
 	}{
-		"sealed":      {&core.Error{Reason: conclavev1.Reason_REASON_SEALED, Message: "x"}, 503, "Vault is sealed"},
-		"no token":    {&core.Error{Reason: conclavev1.Reason_REASON_UNAUTHENTICATED, Message: "no token was sent"}, 403, "permission denied"},
+		"sealed":   {&core.Error{Reason: conclavev1.Reason_REASON_SEALED, Message: "x"}, 503, "Vault is sealed"},
+		"no token": {&core.Error{Reason: conclavev1.Reason_REASON_UNAUTHENTICATED, Message: "no token was sent"}, 403, "permission denied"},
+		"an invalid token": {&core.Error{Reason: conclavev1.Reason_REASON_UNAUTHENTICATED, Message: "x", Cause: fault.ErrInvalidToken}, 403,
+			"2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n"},
 		"not allowed": {fault.Denied("permission denied"), 403, "1 error occurred:\n\t* permission denied\n\n"},
 		"not found":   {&core.Error{Reason: conclavev1.Reason_REASON_NOT_FOUND, Message: "x"}, 404, ""},
 		"check-and-set": {&core.Error{Reason: conclavev1.Reason_REASON_CAS_MISMATCH, Message: "x"}, 400,

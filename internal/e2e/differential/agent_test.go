@@ -1,6 +1,7 @@
 package differential
 
 import (
+	"bufio"
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
@@ -29,7 +30,7 @@ import (
 )
 
 // Vault Agent and conclave agent each run the configurations in testdata/agent.txtar against their own server. They write the same
-// files with the same modes.
+// files with the same modes. Vault Agent also recovers from a revoked token at Conclave.
 func TestAgents(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
@@ -55,6 +56,107 @@ func TestAgents(t *testing.T) {
 				t.Errorf("the agents write different files:\nVault:    %q\nConclave: %q", vault, conclave)
 			}
 		})
+	}
+	t.Run("a revoked token", func(t *testing.T) {
+		t.Parallel()
+		p.in(t).agentLogsInAgain()
+	})
+	t.Run("errors for tokens", func(t *testing.T) {
+		t.Parallel()
+		p.in(t).sameTokenErrors()
+	})
+}
+
+// agentLogsInAgain revokes the token of a Vault Agent that uses Conclave. The token has a long TTL, so no renewal reveals that it is gone.
+func (p *pair) agentLogsInAgain() {
+	s, dir := p.conclave, p.t.TempDir()
+	const config = `auto_auth {
+		  method "approle" { config = { role_id_file_path = "role-id" } }
+		  sink "file" { config = { path = "token" } }
+		}
+		template_config { static_secret_render_interval = "1s" }
+		template {
+		  contents = "{{ with secret \"secret/data/changing\" }}{{ .Data.data.value }}{{ end }}"
+		  destination = "value"
+		}`
+	if err := errors.Join(os.WriteFile(filepath.Join(dir, "agent.hcl"), []byte(config), 0o600),
+		os.WriteFile(filepath.Join(dir, "role-id"), []byte("host"), 0o600)); err != nil {
+		p.t.Fatal(err)
+	}
+	s.write("secret/data/changing", object{"data": object{"value": "first"}})
+	ctx, cancel := context.WithTimeout(p.t.Context(), 2*time.Minute)
+	defer cancel()
+	cmd := p.command(ctx, dir, testenv.Program(p.t, "vault"), "agent", "-config", "agent.hcl")
+	cmd.Env = append(cmd.Env, "VAULT_ADDR="+s.address, "VAULT_CACERT="+s.caFile)
+	out, err := cmd.StdoutPipe()
+	if cmd.Stderr = cmd.Stdout; err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	defer func() {
+		cancel()
+		_ = cmd.Wait() // it was killed
+	}()
+	// await reads the agent's log until it has written each text, and returns the token and the rendered value.
+	lines := bufio.NewScanner(out)
+	await := func(texts ...string) (token, value string) {
+		for len(texts) > 0 {
+			if !lines.Scan() {
+				p.t.Fatalf("the agent has not logged %q", texts)
+			}
+			p.t.Log(lines.Text())
+			texts = slices.DeleteFunc(texts, func(text string) bool { return strings.Contains(lines.Text(), text) })
+		}
+		sink, sinkErr := os.ReadFile(filepath.Join(dir, "token"))
+		rendered, err := os.ReadFile(filepath.Join(dir, "value"))
+		if err := errors.Join(sinkErr, err); err != nil {
+			p.t.Fatal(err)
+		}
+		return string(sink), string(rendered)
+	}
+	first, _ := await("token written", "(runner) rendered", "renewed auth token")
+	s.write("auth/token/revoke", object{"token": first})
+	s.write("secret/data/changing", object{"data": object{"value": "second"}})
+	if second, value := await("token written", "(runner) rendered"); second == first || value != "second" {
+		p.t.Errorf("the agent has rendered %q, want the new value with a new token", value)
+	}
+}
+
+// sameTokenErrors compares the errors by which clients tell an invalid token from a missing one, and from one that lacks permission.
+func (p *pair) sameTokenErrors() {
+	errorsOf := func(s server) map[string]string {
+		create := func(body object) string {
+			body["policies"] = "default"
+			return s.write("auth/token/create", body).Auth.Token
+		}
+		tokens := map[string]string{"missing": "", "valid": create(object{}), "revoked": create(object{}), "used up": create(object{"num_uses": 1}),
+			"expired": create(object{"ttl": "1s"}), "expired batch": create(object{"ttl": "1s", "type": "batch"}),
+			"unknown": "hvs.000000000000000000000000", "malformed": "wrong", "malformed batch": "hvb.AAAAAQ"}
+		s.write("auth/token/revoke", object{"token": tokens["revoked"]})
+		s.as(tokens["used up"]).read("auth/token/lookup-self")
+		tick := time.NewTicker(100 * time.Millisecond)
+		defer tick.Stop()
+		for _, name := range []string{"expired", "expired batch"} {
+			for deadline := time.Now().Add(time.Minute); s.as(tokens[name]).try(http.MethodGet, "auth/token/lookup-self", nil).ok(); <-tick.C {
+				if time.Now().After(deadline) {
+					s.t.Fatalf("%s: the token %q is still valid", s.name, name)
+				}
+			}
+		}
+		got := map[string]string{}
+		for name, token := range tokens {
+			r := s.as(token).try(http.MethodGet, "secret/data/app/db", nil)
+			got[name] = fmt.Sprint(r.Status, r.Errors)
+		}
+		return got
+	}
+	conclave := errorsOf(p.conclave)
+	for name, want := range errorsOf(p.vault) {
+		if conclave[name] != want {
+			p.t.Errorf("a token that is %s: got %q, Vault responds with %q", name, conclave[name], want)
+		}
 	}
 }
 
