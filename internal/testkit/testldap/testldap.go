@@ -2,7 +2,9 @@
 package testldap
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -66,30 +68,52 @@ overlay memberof
 // Start starts a server for a test, or skips the test. directives are further lines of slapd.conf for the database.
 func Start(t testing.TB, directives ...string) *Server {
 	t.Helper()
-	slapd, modify := testenv.Program(t, "slapd"), testenv.Program(t, "ldapmodify")
-	made, err := testserver.New("OpenLDAP")
+	testenv.Extended(t)
+	s, err := At(0, directives...)
 	testserver.Need(t, err)
 	t.Cleanup(func() {
-		if err := made.Stop(syscall.SIGTERM); err != nil {
+		if err := s.Stop(syscall.SIGTERM); err != nil {
 			t.Error(err)
 		}
 	})
-	secure, err := testport.Free(1)
-	testserver.Need(t, err)
+	return s
+}
+
+// At starts a server on a port of 127.0.0.1; 0: a free one. The caller stops it.
+func At(port int, directives ...string) (_ *Server, err error) {
+	slapd, errSlapd := testserver.Program("slapd")
+	modify, errModify := testserver.Program("ldapmodify")
+	secure, errPort := testport.Free(1)
+	if err := cmp.Or(errSlapd, errModify, errPort); err != nil {
+		return nil, err
+	}
+	made, err := testserver.New("OpenLDAP")
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, made.Stop(syscall.SIGTERM))
+		}
+	}()
 	s := &Server{made, "ldaps://" + secure[0], modify}
+	s.Port = cmp.Or(port, s.Port)
 	// The cleartext password of a server that lives for one test is in its folder, which only it can read.
-	testserver.Need(t, s.Write("slapd.conf", fmt.Appendf(nil, config, Base, Reader, s.Password, strings.Join(directives, "\n"))))
-	testserver.Need(t, s.Write("password", []byte(s.Password)))
-	testserver.Need(t, s.Server.Start(func(context.Context) error { return s.change(os.DevNull) },
-		slapd, "-d", "stats", "-f", s.Path("slapd.conf"), "-h", s.URL()+" "+s.SecureURL))
+	if err := errors.Join(s.Write("slapd.conf", fmt.Appendf(nil, config, Base, Reader, s.Password, strings.Join(directives, "\n"))),
+		s.Write("password", []byte(s.Password))); err != nil {
+		return nil, err
+	}
+	if err := s.Server.Start(func(context.Context) error { return s.change(os.DevNull) },
+		slapd, "-d", "stats", "-f", s.Path("slapd.conf"), "-h", s.URL()+" "+s.SecureURL); err != nil {
+		return nil, err
+	}
 	group := func(name string) string { return "cn=" + name + "," + Groups }
 	odd := `uid=o(d)d*\2C \5C\2Bone,` + People
-	s.Change(t, "dn: "+Base+"\nobjectClass: domain\n\ndn: "+People+"\nobjectClass: organizationalUnit\n\ndn: "+Groups+"\nobjectClass: organizationalUnit\n\n"+
-		Person("alice")+strings.Replace(Person("odd"), "uid=odd,"+People, odd, 1)+Group("odd", odd)+
-		Group("Developers", "uid=alice,"+People)+Group("engineering", group("Developers"), group("staff"))+Group("staff", group("engineering"))+
-		"dn: "+group("unix")+"\nobjectClass: posixGroup\ngidNumber: 1\nmemberUid: alice\n\n"+
-		"dn: "+group("trap")+"\nobjectClass: posixGroup\ngidNumber: 2\nmemberUid: developers\nmemberUid: Developers\n")
-	return s
+	return s, s.Apply("dn: " + Base + "\nobjectClass: domain\n\ndn: " + People + "\nobjectClass: organizationalUnit\n\ndn: " + Groups + "\nobjectClass: organizationalUnit\n\n" +
+		Person("alice") + strings.Replace(Person("odd"), "uid=odd,"+People, odd, 1) + Group("odd", odd) +
+		Group("Developers", "uid=alice,"+People) + Group("engineering", group("Developers"), group("staff")) + Group("staff", group("engineering")) +
+		"dn: " + group("unix") + "\nobjectClass: posixGroup\ngidNumber: 1\nmemberUid: alice\n\n" +
+		"dn: " + group("trap") + "\nobjectClass: posixGroup\ngidNumber: 2\nmemberUid: developers\nmemberUid: Developers\n")
 }
 
 // URL is the server's address with ldap://.
@@ -101,11 +125,18 @@ func (s *Server) Config() map[string]any {
 		"userdn": People, "userattr": "uid", "groupdn": Groups}
 }
 
-// Change applies LDIF. An entry without a changetype is added.
+// Change is Apply for a test.
 func (s *Server) Change(t testing.TB, ldif string) {
 	t.Helper()
-	testserver.Need(t, s.Write("change.ldif", []byte(ldif)))
-	testserver.Need(t, s.change(s.Path("change.ldif")))
+	testserver.Need(t, s.Apply(ldif))
+}
+
+// Apply applies LDIF. An entry without a changetype is added.
+func (s *Server) Apply(ldif string) error {
+	if err := s.Write("change.ldif", []byte(ldif)); err != nil {
+		return err
+	}
+	return s.change(s.Path("change.ldif"))
 }
 
 func (s *Server) change(file string) error {
