@@ -29,6 +29,12 @@ func save(t *testing.T, cl *client.Client) []byte {
 // restored begins a cluster with a snapshot of another.
 func restored(t *testing.T, snapshot []byte, of *testprocess.Cluster) *testprocess.Cluster {
 	t.Helper()
+	return restoredBy(t, binary, snapshot, of)
+}
+
+// restoredBy is restored with another release's binary.
+func restoredBy(t *testing.T, binary string, snapshot []byte, of *testprocess.Cluster) *testprocess.Cluster {
+	t.Helper()
 	c, err := testprocess.Restore(within(t, patience), testprocess.Options{Binary: binary, Dir: t.TempDir(), Threshold: 2}, bytes.NewReader(snapshot), of)
 	t.Cleanup(func() {
 		if err := c.Stop(); err != nil {

@@ -226,6 +226,11 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 func useRestoreOptions(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Node, level uint64) {
 	t.Helper()
 	file, root := string(save(t, clientOf(t, c, upgraded))), c.RootToken.Reveal()
+	if level >= fsm.LevelRevocation { // every node knows the options; restoreKeepingAccess does the real restore after the load
+		shellOf(t, upgraded, c.RootToken).input(file).run("operator", "snapshot", "restore", "-", "--yes", "--dry-run", "--keep-access").
+			wants(t, 0, "nothing has changed")
+		return
+	}
 	for _, option := range []string{"--dry-run", "--keep-access"} {
 		shellOf(t, upgraded, c.RootToken).input(file).run("operator", "snapshot", "restore", "-", "--yes", option).wants(t, 1, "upgrade all nodes first")
 	}
@@ -287,7 +292,7 @@ func restoreKeepingAccess(t *testing.T, c *testprocess.Cluster, file []byte) {
 	sh.run("read", "auth/userpass/users/late").wants(t, 0)
 }
 
-// backUpWithOldCLI has an earlier release's CLI save and check a snapshot, which that release's server must reject. It returns the file.
+// backUpWithOldCLI has an earlier release's CLI save and check a snapshot. It returns the file.
 func backUpWithOldCLI(t *testing.T, c *testprocess.Cluster, sh shell) []byte {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "old-cli.snap")
@@ -301,8 +306,13 @@ func backUpWithOldCLI(t *testing.T, c *testprocess.Cluster, sh shell) []byte {
 		fmt.Sprintf(`"feature_level": %d`, fsm.FeatureLevel)) {
 		t.Errorf("this release does not see the file's real level: %s%s", got.out, got.err)
 	}
+	return file
+}
 
-	empty := startEmpty(t, sh.binary)
+// rejectsSnapshot offers a snapshot to the server of a release with a lower feature level.
+func rejectsSnapshot(t *testing.T, c *testprocess.Cluster, old string, file []byte) {
+	t.Helper()
+	empty := startEmpty(t, old)
 	eventually(t, "the old server refuses the snapshot", func(ctx context.Context) error {
 		cl, err := empty.Client()
 		if err != nil {
@@ -317,5 +327,4 @@ func backUpWithOldCLI(t *testing.T, c *testprocess.Cluster, sh shell) []byte {
 		}
 		return errors.Join(err, cl.Close())
 	})
-	return file
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"strings"
 	"testing"
@@ -31,10 +32,11 @@ func release(t *testing.T, commit string) string {
 
 // A cluster of an earlier release is upgraded node by node under load, and one node is downgraded on the way. Half-way, each
 // newer feature works or is rejected, and no node fails. New features start once the last node supports them; from then on the
-// old binary rejects the data without changing it, and its CLI still works.
+// old binary rejects the data without changing it, and its CLI still works. A release that has this version's feature level rejects
+// nothing, and can use the data even then.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	from := map[string]uint64{testprocess.FirstRelease: fsm.LevelFirst, testprocess.LastRelease: testprocess.LastLevel}
+	from := maps.Clone(testprocess.UpgradeSources)
 	if *allReleases {
 		from["c3ef99d"] = 6
 	}
@@ -43,7 +45,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 }
 
-var allReleases = flag.Bool("all-releases", false, "TestRollingUpgrade also starts from the releases between the first and the last")
+var allReleases = flag.Bool("all-releases", false, "TestRollingUpgrade also starts from the releases that are not in testprocess.UpgradeSources")
 
 func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 	c := startCluster(t, testprocess.Options{Binary: old, Nodes: 3, Env: ownAWSCredentials,
@@ -108,8 +110,11 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 
 	if oldLevel < fsm.FeatureLevel {
 		rejectsDowngrade(t, c.Nodes[2], old)
-		step(c.Nodes[2], binary, "third up again")
+	} else {
+		step(c.Nodes[2], old, "third back")
+		useFeatures(t, c, c.Nodes[0], fsm.FeatureLevel, nil)
 	}
+	step(c.Nodes[2], binary, "third up again")
 
 	if err := l.stop(); err != nil {
 		t.Error(err)
@@ -117,8 +122,13 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 	awaitAgreement(t, c, 1)
 	l.acks.verify(t, c)
 
-	if oldLevel >= fsm.LegacyLevel && oldLevel < fsm.FeatureLevel { // the first release has no snapshots
+	if oldLevel >= fsm.LegacyLevel { // the first release has no snapshots
 		file := backUpWithOldCLI(t, c, oldCLI)
+		if oldLevel < fsm.FeatureLevel {
+			rejectsSnapshot(t, c, old, file)
+		} else {
+			l.acks.verify(t, restoredBy(t, old, file, c))
+		}
 		l.acks.verify(t, restored(t, file, c))
 		restoreKeepingAccess(t, c, file)
 	}

@@ -16,9 +16,13 @@ const FirstRelease = "d59486f"
 
 // LastRelease is the commit of the newest release, and LastLevel is its feature level.
 const (
-	LastRelease = "a57c83e2"
-	LastLevel   = 7
+	LastRelease = "bbeed3d9" // 0.4.0
+	LastLevel   = 8
 )
+
+// UpgradeSources are the releases from which the rolling upgrade test starts, with their feature levels. a57c83e2 is the only one that
+// has the features of level 7 and lacks their additions of level 8, and its CLI needs snapshots in the legacy form.
+var UpgradeSources = map[string]uint64{FirstRelease: 1, "a57c83e2": 7, LastRelease: LastLevel}
 
 // ErrNoHistory reports that the checkout's history lacks the commit.
 var ErrNoHistory = errors.New("the history of this checkout does not have the commit")
@@ -31,8 +35,12 @@ func BuildRelease(ctx context.Context, dir, commit string) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, "conclave-"+commit)
-	// Not all of Tags: the first release needs what the others leave out.
-	return path, buildOnce(ctx, source, path, []string{"-buildvcs=false", "-tags=pebblegozstd", noSymbols})
+	// With this version's tags, the build cache has every package that has not changed since.
+	tags := Tags
+	if commit == FirstRelease || commit == "c3ef99d" { // they need what the other tags leave out
+		tags = "pebblegozstd"
+	}
+	return path, buildOnce(ctx, source, path, []string{"-buildvcs=false", "-tags=" + tags, noSymbols})
 }
 
 // ReleaseSource returns a read-only directory with a commit's source. It is in the user's cache directory, because Go's build

@@ -1,5 +1,5 @@
 // Command prebuild compiles the binaries that tests start, so that no test's timeout has to cover the compiler: this
-// version, with and without an adjustable clock, and with -releases the first and the last release.
+// version, with and without an adjustable clock, and with -releases those of the rolling upgrade test.
 package main
 
 import (
@@ -39,7 +39,7 @@ func build(ctx context.Context) (err error) {
 	if !*releases {
 		return nil
 	}
-	for _, commit := range []string{testprocess.FirstRelease, testprocess.LastRelease} {
+	for commit := range testprocess.UpgradeSources {
 		// Without history, the tests that need a release report that they are skipped.
 		if _, err := testprocess.BuildRelease(ctx, dir, commit); err != nil && !errors.Is(err, testprocess.ErrNoHistory) {
 			return err
