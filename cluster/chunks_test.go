@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
-	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // A large batch is sent and logged in chunks, and is applied whole everywhere: on leader and followers, on replay after a
@@ -55,14 +53,7 @@ func TestLargeEntriesComeInPieces(t *testing.T) {
 		holds(last)
 		extra := c.Add("n3", nil)
 		c.Start(extra)
-		add := func() error {
-			return c.Leader().Node.AddNonvoter(timeout(time.Second), cluster.Peer{ID: "n3", Address: "n3"})
-		}
-		err := add()
-		if errors.Is(err, fsm.ErrUnknown) { // the leader may change again after the restart
-			err = add()
-		}
-		if err != nil {
+		if err := c.Leader().Node.AddNonvoter(timeout(time.Second), cluster.Peer{ID: "n3", Address: "n3"}); err != nil {
 			t.Fatal(err)
 		}
 		holds(extra)

@@ -91,3 +91,6 @@ func Belongs(n *Node, id string, index uint64, ids ...string) bool {
 	n.committed.update(c, index)
 	return n.Belongs(id)
 }
+
+// Campaign makes a node start an election at once.
+func Campaign(n *Node) error { return n.elector.campaign() }

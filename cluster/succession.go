@@ -170,6 +170,10 @@ func (el *elector) lost(leader, why string) {
 	if string(id) != leader || !voters[el.cfg.ID] || el.eligibility.abstains() || el.raft.State() != raft.Follower {
 		return
 	}
+	if leader == "" && len(voters) == 1 { // a sole voter that has just started has no leader to wait for
+		el.startElection()
+		return
+	}
 	lastTerm, lastIndex := el.raft.logEnd()
 	d := Departure{Voter: el.cfg.ID, Leader: leader, Term: term, LastTerm: lastTerm, LastIndex: lastIndex, Unsealed: el.cfg.Unsealed()}
 	if leader != "" {
@@ -221,14 +225,19 @@ func (el *elector) campaignInTurn(leader string, term uint64) {
 		}
 	}
 	backoff.Sleep(el.life.ctx, time.Duration(turn)*successionTurn)
-	// Each earlier candidate has started a new term.
+	// Each earlier candidate has started a new term. The lost leader may have restarted and won one, and then must not be deposed.
 	_, id := el.raft.LeaderWithID()
-	if id != "" && string(id) != leader || el.raft.CurrentTerm() > term+turn || el.raft.State() != raft.Follower || el.eligibility.abstains() {
+	now := el.raft.CurrentTerm()
+	if replaced := id != "" && (string(id) != leader || now > term); replaced || now > term+turn || el.raft.State() != raft.Follower || el.eligibility.abstains() {
 		return
 	}
 	if own.LastTerm, own.LastIndex = el.raft.logEnd(); !own.electable(heard, len(el.raft.votersExcept(leader))+1) {
 		return
 	}
+	el.startElection()
+}
+
+func (el *elector) startElection() {
 	el.life.awaitFuture(func() {
 		if err := el.campaign(); err != nil {
 			el.cfg.Logger.Warn("starting an immediate election failed; one follows after the election timeout", "error", err)

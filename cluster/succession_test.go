@@ -82,6 +82,46 @@ func TestMistakenQuorumLosesNothing(t *testing.T) {
 	})
 }
 
+// A lost leader that wins the next term is not deposed by a voter that was waiting for its turn.
+func TestReelectedLeaderStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 39, 3, nil)
+		defer c.Close()
+		awaitLeader(t, c, "n0")
+		l := c.Replicas[0]
+		term := l.Node.Stats().Term
+		c.Network.CutOneWay("n2", "n1") // n1 has the first turn, but sees no quorum of reports
+		for _, r := range c.Replicas[1:] {
+			cluster.SeeDeparted(r.Node, cluster.Peer{ID: l.ID, Address: l.ID})
+		}
+		<-time.After(10 * time.Millisecond)
+		if err := cluster.Campaign(l.Node); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(time.Second)
+		if now := c.Leader(); now != l || l.Node.Stats().Term != term+1 {
+			t.Errorf("%s leads in term %d, want %s in term %d", now.ID, now.Node.Stats().Term, l.ID, term+1)
+		}
+	})
+}
+
+// A sole voter leads as soon as it starts, without waiting for the election timeout.
+func TestSoleVoterLeadsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 40, 1, nil)
+		defer c.Close()
+		for range 2 {
+			began := time.Now()
+			l := c.Leader()
+			if took := time.Since(began); took > 100*time.Millisecond {
+				t.Errorf("it leads after %v", took)
+			}
+			c.Kill(l)
+			c.Start(l)
+		}
+	})
+}
+
 // Sealed voters let an unsealed one succeed the leader.
 func TestUnsealedVoterSucceeds(t *testing.T) {
 	for _, open := range []string{"n1", "n2", "n3", "n4"} {
