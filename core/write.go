@@ -61,7 +61,12 @@ const (
 const maxAttempts = 64
 
 // write runs a request to completion. Its first view reflects the index atLeast.
-func (p *Pipeline) write(ctx context.Context, keys *keys, r *request, account *auditTrail, atLeast uint64) (any, error) {
+func (p *Pipeline) write(ctx context.Context, keys *keys, r *request, account *auditTrail, atLeast uint64) (_ any, err error) {
+	defer func() {
+		if err != nil {
+			err = p.explainInterruption(ctx, r, err)
+		}
+	}()
 	waiting := span.Step(ctx, "wait for other writers")
 	turn, err := p.writeLocks.acquire(ctx, r.lockKey)
 	waiting.End(err != nil)
@@ -78,9 +83,6 @@ func (p *Pipeline) write(ctx context.Context, keys *keys, r *request, account *a
 	defer w.throttle.release()
 	for lost := 0; lost < maxAttempts; {
 		n, err := w.round(ctx)
-		if r.continued && ctx.Err() != nil && (errors.Is(err, fsm.ErrNotDone) || errors.Is(err, fsm.ErrUnknown) || errors.Is(err, ctx.Err())) {
-			return nil, errIncomplete()
-		}
 		if err != nil || n.do == stepDone {
 			return n.value, err
 		}
@@ -90,13 +92,6 @@ func (p *Pipeline) write(ctx context.Context, keys *keys, r *request, account *a
 		}
 	}
 	return nil, errOvertaken()
-}
-
-// errIncomplete returns the error for a multi-commit request that has timed out. Its earlier commits remain.
-func errIncomplete() error {
-	e := fault.Unknown()
-	e.Message, e.Hint = "the request timed out after a part of its steps", "send it again to complete it, or allow more time with --timeout"
-	return e
 }
 
 func errOvertaken() error {

@@ -3,10 +3,13 @@ package core
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"runtime"
 	"strconv"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/ledgertest"
@@ -197,6 +200,61 @@ func TestLostRoundsAreCounted(t *testing.T) {
 	}
 	if commits != 1 || rounds != 2*maxAttempts {
 		t.Errorf("%d commits after %d rounds, want 1 after %d", commits, rounds, 2*maxAttempts)
+	}
+}
+
+// A write reports "no leader" only if there is none, and "not done" only if none of its parts was committed.
+func TestInterruptedWrites(t *testing.T) {
+	t.Parallel()
+	const notDone, unknown = conclavev1.Outcome_OUTCOME_NOT_DONE, conclavev1.Outcome_OUTCOME_UNKNOWN
+	timedOut := errors.Join(fsm.ErrNotDone, context.DeadlineExceeded)
+	for name, c := range map[string]struct {
+		commits int           // before the failure
+		late    bool          // the request's deadline has passed
+		silent  time.Duration // since the node has heard from a leader
+		failure error
+		reason  conclavev1.Reason
+		outcome conclavev1.Outcome
+		message string
+	}{
+		"its deadline passes under a leader": {0, true, 0, fsm.ErrNotDone, conclavev1.Reason_REASON_OVERLOADED, notDone, "timed out"},
+		"one call times out under a leader":  {0, false, 0, timedOut, conclavev1.Reason_REASON_OVERLOADED, notDone, "timed out"},
+		"its deadline passes without one":    {0, true, recentContact, timedOut, conclavev1.Reason_REASON_NO_LEADER, notDone, "no leader"},
+		"its deadline passes during the commit": {0, true, 0, errors.Join(fsm.ErrUnknown, context.DeadlineExceeded),
+			conclavev1.Reason_REASON_UNKNOWN_OUTCOME, unknown, "did not respond"},
+		"its deadline passes between commits": {1, true, 0, timedOut, conclavev1.Reason_REASON_UNKNOWN_OUTCOME, unknown, "timed out after a part"},
+		"one call times out between commits":  {1, false, 0, timedOut, conclavev1.Reason_REASON_UNKNOWN_OUTCOME, unknown, "steps: the request timed out"},
+		"the leader is lost between commits": {1, false, time.Minute, timedOut, conclavev1.Reason_REASON_UNKNOWN_OUTCOME, unknown,
+			"steps: there is no leader"},
+		"the disk fills between commits": {1, false, 0, fsm.ErrNoRoom, conclavev1.Reason_REASON_UNKNOWN_OUTCOME, unknown, "steps: the disk"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHouse(t)
+			p := NewPipeline(Options{Gate: h.gate, Ledger: &cutOff{h.ledger, c.silent}, Clock: h.clock, Rand: rand.Reader, Writable: h.pipeline.writable})
+			ctx, commits := t.Context(), 0
+			if c.late { // the test's ledger commits regardless
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, 0)
+				defer cancel()
+			}
+			h.ledger.Hold = func(*fsm.Batch) error {
+				if commits == c.commits {
+					return c.failure
+				}
+				commits++
+				return nil
+			}
+			r := h.request(func(t *tx) (reply, error) {
+				t.Stage(fsm.Operation{Kind: fsm.OpPutRecord, Key: touched, Value: []byte("mine")})
+				return reply{again: true}, nil
+			})
+			r.lockKey = ""
+			_, err := p.do(ctx, r)
+			if e, ok := errors.AsType[*Error](err); !ok || commits != c.commits || e.Reason != c.reason || e.Outcome != c.outcome ||
+				!strings.Contains(e.Message, c.message) {
+				t.Errorf("after %d commits it ends with %#v, want %v, %v and %q after %d", commits, err, c.reason, c.outcome, c.message, c.commits)
+			}
+		})
 	}
 }
 

@@ -236,7 +236,7 @@ func requestJoin(ctx context.Context, addresses []string, token *core.JoinToken,
 			continue
 		}
 		if detail := errorDetail(err); detail != nil && detail.Reason != conclavev1.Reason_REASON_SEALED &&
-			detail.Reason != conclavev1.Reason_REASON_NO_LEADER {
+			detail.Reason != conclavev1.Reason_REASON_NO_LEADER && detail.Reason != conclavev1.Reason_REASON_OVERLOADED {
 			return nil, &JoinError{fmt.Sprintf("%s refused: %s", address, gstatus.Convert(err).Message()), detail.Hint}
 		}
 	}

@@ -177,5 +177,6 @@ func hasReason(err error, reasons ...conclavev1.Reason) bool {
 func (delegate) Missing(err error) bool { return hasReason(err, conclavev1.Reason_REASON_NOT_FOUND) }
 
 func (delegate) Passing(err error) bool {
-	return hasReason(err, conclavev1.Reason_REASON_NO_LEADER, conclavev1.Reason_REASON_UNKNOWN_OUTCOME, conclavev1.Reason_REASON_SEALED)
+	return hasReason(err, conclavev1.Reason_REASON_NO_LEADER, conclavev1.Reason_REASON_OVERLOADED, conclavev1.Reason_REASON_UNKNOWN_OUTCOME,
+		conclavev1.Reason_REASON_SEALED)
 }

@@ -44,7 +44,8 @@ func (a incidentAPI) Do(_ context.Context, verb engine.Verb, path string, fields
 func (incidentAPI) Missing(err error) bool { return ui.NotFound(err) }
 
 func (incidentAPI) Passing(err error) bool {
-	return ui.Is(err, conclavev1.Reason_REASON_NO_LEADER) || ui.Is(err, conclavev1.Reason_REASON_UNKNOWN_OUTCOME)
+	return ui.Is(err, conclavev1.Reason_REASON_NO_LEADER) || ui.Is(err, conclavev1.Reason_REASON_OVERLOADED) ||
+		ui.Is(err, conclavev1.Reason_REASON_UNKNOWN_OUTCOME)
 }
 
 func listIncidents(v *ui.Visit) error {
