@@ -41,6 +41,7 @@ type Request struct {
 
 	form     engine.Form                         // see Reply
 	identify func(*tx) (*tokens.Identity, error) // replaces the caller's token; see ServeAs
+	bound    *boundInput                         // nil: Input is decoded for each run
 }
 
 // ErrNoRoute: the path is in a mount, but matches none of its routes.
@@ -196,7 +197,7 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 	}
 	var in any = q.typed.message
 	if !sent {
-		in, out.missed = match.Bind(q.Input)
+		in, out.missed = q.bind(&match, rest)
 	}
 	out.match, out.input = match, in
 	if more, implies := in.(implying); implies && out.missed == nil {
@@ -222,6 +223,30 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 		return r, err
 	}
 	return out, nil
+}
+
+// constant is a request that its handler never modifies. It is decoded only once, which matters if it is large and takes many
+// commits.
+type constant interface{ Constant() }
+
+// boundInput is a decoded request and the match that has decoded it.
+type boundInput struct {
+	match engine.Match
+	path  string // relative to the mount
+	input constant
+}
+
+// bind decodes the input for a run of the route's handler.
+func (q *Request) bind(match *engine.Match, path string) (any, error) {
+	if q.bound != nil && q.bound.match.Route == match.Route && q.bound.path == path {
+		*match = q.bound.match
+		return q.bound.input, nil
+	}
+	in, err := match.Bind(q.Input)
+	if input, ok := in.(constant); ok && err == nil {
+		q.bound = &boundInput{*match, path, input}
+	}
+	return in, err
 }
 
 // implying is a request in which one field implies further values of another. Policy rules for that other field apply to those

@@ -20,6 +20,9 @@ type groupFields struct {
 	Remove   engine.Strings  `json:"remove_entities" doc:"entities to remove: by id, by name, or as MOUNT/NAME of a login"`
 }
 
+// Constant tells core to decode the request once. A write of 10,000 new members runs more than 200 times.
+func (groupFields) Constant() {}
+
 type groupRequest struct {
 	ID   engine.Text `json:"id" doc:"the group to update; if omitted, the one with the given name, or a new one"`
 	Name engine.Text `json:"name"`

@@ -2,6 +2,7 @@ package people_test
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -54,4 +55,25 @@ func TestManyMembersJoinTogether(t *testing.T) {
 	f.Must(f.Root, write, "identity/group/name/all", body)
 	f.WantReadable(ann, "a")
 	f.WantReadable(f.Login("sso", "u199", `{}`), "a")
+}
+
+// One request fills a group to its limit, and its work for each member does not grow with their number. The test is not parallel,
+// because it counts the process's allocations.
+func TestLargestGroupTakesLinearWork(t *testing.T) {
+	allocationsPerMember := func(members int) uint64 {
+		f := coretest.NewOrg(t)
+		names := make([]string, members)
+		for i := range names {
+			names[i] = fmt.Sprint("sso/u", i)
+		}
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		f.Must(f.Root, write, "identity/group/name/all", `{"policies": "a", "add_entities": ["`+strings.Join(names, `","`)+`"]}`)
+		runtime.ReadMemStats(&after)
+		f.WantReadable(f.Login("sso", fmt.Sprint("u", members-1), `{}`), "a")
+		return (after.Mallocs - before.Mallocs) / uint64(members)
+	}
+	if few, most := allocationsPerMember(1000), allocationsPerMember(10_000); most > few*5/4 {
+		t.Errorf("each of 10,000 members takes %d allocations, and each of 1,000 takes %d", most, few)
+	}
 }

@@ -118,13 +118,19 @@ func (d *Directory) entity(e *people.Entity) *Principal {
 
 // login adds a login. exact is false if the alias may have lost its case, so that its entity is unknown.
 func (d *Directory) login(i *storev1.Issuer, exact bool) (Match, error) {
+	return d.loginOf(nil, i, exact)
+}
+
+// loginOf is login for a caller that may already have the login's entity.
+func (d *Directory) loginOf(e *people.Entity, i *storev1.Issuer, exact bool) (_ Match, err error) {
 	mount := d.table.ByAccessor(i.MountAccessor)
 	m, known := d.logins[[2]string{i.MountAccessor, i.Alias}]
 	if !known {
 		m.Login = &Login{Issuer: &storev1.Issuer{MountAccessor: i.MountAccessor, Alias: i.Alias, AppRole: i.AppRole}, Display: issuer.Display(d.table, i)}
-		e, err := d.t.Rights.People.ByAlias(i.MountAccessor, i.Alias)
-		if err != nil {
-			return m, err
+		if e == nil {
+			if e, err = d.t.Rights.People.ByAlias(i.MountAccessor, i.Alias); err != nil {
+				return m, err
+			}
 		}
 		if exact {
 			m.Principal = d.entity(e)
@@ -286,7 +292,7 @@ func (d *Directory) addEntities() error {
 	for _, e := range all {
 		d.entity(e)
 		for _, a := range e.Aliases {
-			if _, err := d.login(&storev1.Issuer{MountAccessor: a.Accessor, Alias: a.Name}, true); err != nil {
+			if _, err := d.loginOf(e, &storev1.Issuer{MountAccessor: a.Accessor, Alias: a.Name}, true); err != nil {
 				return err
 			}
 		}

@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"math/big"
 	"net/http"
@@ -109,15 +108,8 @@ func awaitFeatureLevel(t *testing.T, c *client.Client) {
 }
 
 func (p limitProbe) members() {
-	add := func(n int) (err error) {
-		for range 30 { // on a slow machine the request times out, and the next one continues it
-			err = p.write(fmt.Sprint("identity/group/name/g", n), limitBody{"add_entities": manyNames(fmt.Sprintf("userpass/u%d-", n), n)})
-			// A timeout between two of its commits is reported as the lack of a leader.
-			if !errors.Is(err, client.ErrUnknownOutcome) && !errors.Is(err, client.ErrNoLeader) && !errors.Is(err, context.DeadlineExceeded) {
-				break
-			}
-		}
-		return err
+	add := func(n int) error {
+		return p.write(fmt.Sprint("identity/group/name/g", n), limitBody{"add_entities": manyNames(fmt.Sprintf("userpass/u%d-", n), n)})
 	}
 	var group struct {
 		IDs []string `json:"member_entity_ids"`
