@@ -33,9 +33,9 @@ type guided struct {
 	tab *testbrowser.Tab
 }
 
-// Each guide is applied in the browser, and its outcome is checked against the real system. No test leaves a mount behind.
+// Each guide is applied by clicking, and its outcome is checked against the real system. No test leaves a mount behind.
 func TestGuidedSetUp(t *testing.T) {
-	w := ownWorld(t, 3)
+	w := ownWorld(t, 1)
 	w.write("sys/projects/shop", object{})
 	w.put("shop/production/db", "password", "short")
 	w.put("shop/staging/db", "password", "staged")
@@ -71,13 +71,6 @@ func (g guided) open(title string, pairs ...string) {
 	g.tab.Click("Set-up")
 	g.tab.Eval(nil, `() => document.getElementById("menu").replaceChildren()`) // it has links of the same names
 	g.tab.Click(title)
-	g.fill(pairs...)
-}
-
-// visit is open without the detour through the list.
-func (g guided) visit(name string, pairs ...string) {
-	g.t.Helper()
-	g.tab.Go(g.origin + "/ui/setup/" + name)
 	g.fill(pairs...)
 }
 
@@ -154,9 +147,9 @@ func (g guided) sso() {
 	ann.Go(g.origin + "/ui/secrets/secret/shop/production/db")
 	ann.Lacks("Copy password")
 
-	g.visit("sso", "Provider", "Keycloak", "Issuer URL", p.Issuer, "Client ID", "post", "Client secret", secret)
+	g.open("Single sign-on", "Provider", "Keycloak", "Issuer URL", p.Issuer, "Client ID", "post", "Client secret", secret)
 	g.press("Set up", "Nothing was changed", "auth/oidc already exists")
-	g.visit("groups", "Auth method", "oidc", "Group", "group-7", "Gets the role", "viewer in shop, production")
+	g.open("Roles for SSO", "Auth method", "oidc", "Group", "group-7", "Gets the role", "viewer in shop, production")
 	g.press("Set up", "Members of group-7 join")
 	ann = g.anonymous()
 	annReads("production", "short")
@@ -190,7 +183,7 @@ func (g guided) halfWay() {
 
 func (g guided) ldap() {
 	s := testldap.Start(g.t)
-	g.visit("ldap", "Server URL", s.URL(), "Service account", testldap.Reader, "Password", "wrong", "Base DN of users", testldap.People,
+	g.open("LDAP", "Server URL", s.URL(), "Service account", testldap.Reader, "Password", "wrong", "Base DN of users", testldap.People,
 		"Base DN of groups", testldap.Groups, "User to look up", "alice", "Group", "Engineering", "Gets the role", "developer in shop, staging")
 	g.press("Test", "The test failed", "certificate")
 	g.tab.Tap("Advanced settings")
@@ -200,6 +193,9 @@ func (g guided) ldap() {
 	g.press("Test", "Groups: Developers, engineering, staff, unix", "alice would get shop/staging/developer")
 	g.press("Set up now", "It is set up")
 	g.reads(g.write("auth/ldap/login/alice", object{"password": testldap.Password}).Auth.Token, "staging", "production")
+	alice := g.anonymous()
+	alice.Go(g.origin + "/ui/")
+	alice.Sees("Company directory")
 	g.withdraw("ldap") // the form would choose it for the other users
 }
 
@@ -233,7 +229,7 @@ func (g guided) ci() {
 
 func (g guided) kubernetes() {
 	k := testkubernetes.Start(g.t)
-	g.visit("kubernetes")
+	g.open("Kubernetes")
 	var manifest string
 	g.tab.Eval(&manifest, `() => document.querySelector("pre").textContent`)
 	k.Kubectl(g.t, manifest, "create", "--filename", "-")
@@ -246,7 +242,7 @@ func (g guided) kubernetes() {
 	k.Kubectl(g.t, g.snippet(), "create", "--dry-run=server", "--filename", "-")
 	login := g.write("auth/kubernetes/login", object{"role": "default-web", "jwt": k.Token(g.t, "default", "web", "", "conclave")})
 	g.reads(login.Auth.Token, "production", "staging")
-	g.visit("kubernetes", "Kubernetes cluster", "One that is", "Namespace", "default", "Service account", "jobs", "Role", "viewer in shop, staging")
+	g.open("Kubernetes", "Kubernetes cluster", "One that is", "Namespace", "default", "Service account", "jobs", "Role", "viewer in shop, staging")
 	g.press("Set up", "Created the login role default-jobs")
 }
 
@@ -288,7 +284,7 @@ func (g guided) postgreSQL() {
 func (g guided) mariaDB() {
 	db := testmariadb.Own(g.t)
 	db.Exec(g.t, "CREATE DATABASE my_shop", "CREATE TABLE my_shop.orders (id int)")
-	g.visit("database", "Type", "MySQL", "Host", db.Address(), "Database", "my_shop", "User", testmariadb.Superuser, "Password", db.Password,
+	g.open("Database", "Type", "MySQL", "Host", db.Address(), "Database", "my_shop", "User", testmariadb.Superuser, "Password", db.Password,
 		"CA certificate", db.Authority, "Roles to create", "Read-only")
 	g.press("Set up", "It is set up")
 	var user struct{ Username, Password string }
@@ -302,7 +298,7 @@ func (g guided) mariaDB() {
 }
 
 func (g guided) pki() {
-	g.visit("pki", "Domains", "corp.example.com")
+	g.open("Private CA", "Domains", "corp.example.com")
 	g.press("Set up", "its chain verifies", "BEGIN CERTIFICATE")
 	var issued struct {
 		Chain []string `json:"ca_chain"`
@@ -314,7 +310,7 @@ func (g guided) pki() {
 }
 
 func (g guided) partner() {
-	g.visit("partner", "Name", "acme", "May read", "secret/shop/staging/", "Purpose", "load tests", "Sponsor", "boss", "Allowed networks", "nowhere")
+	g.open("Partner", "Name", "acme", "May read", "secret/shop/staging/", "Purpose", "load tests", "Sponsor", "boss", "Allowed networks", "nowhere")
 	g.press("Test", "The test failed", "networks")
 	g.fill("Allowed networks", "127.0.0.0/8")
 	g.press("Test", "The partner could read: db.")
@@ -347,20 +343,30 @@ func (g guided) alerts() {
 			}
 		}
 	}
-	g.visit("alerts", "Webhook URL", slack.URL+"/wrong")
+	g.open("Alert channel", "Webhook URL", slack.URL+"/wrong")
 	g.press("Set up", "Nothing was changed", "404")
 	g.fill("Webhook URL", slack.URL+"/hook")
 	g.press("Set up", "Created the channel slack")
 	receives("tests the channel slack")
 
-	g.visit("honeytoken", "Path", "secret/shop/staging/db")
+	for _, other := range [][]string{{"Send to", "Microsoft Teams", "Webhook URL", slack.URL + "/hook"},
+		{"Send to", "A webhook", "Webhook URL", slack.URL + "/hook", "Signing key", "sixteen characters"},
+		{"Send to", "PagerDuty", "Integration key", strings.Repeat("a", 32), "Events API", slack.URL + "/hook"}} {
+		g.open("Alert channel")
+		g.tab.Tap("Advanced settings")
+		g.fill(other...)
+		g.press("Test", "The test passed")
+		<-messages
+	}
+
+	g.open("Honeytoken", "Path", "secret/shop/staging/db")
 	g.press("Test", "path is in use")
 	g.fill("Path", "secret/legacy/aws")
 	g.press("Set up", "would send its alert: slack", "It is set up")
 	g.read("secret/data/legacy/aws", &object{})
 	receives("honeytoken")
 
-	g.visit("approvals", "Role that", "viewer in shop, production", "Approvals needed", "2")
+	g.open("Approval policy", "Role that", "viewer in shop, production", "Approvals needed", "2")
 	g.tab.Tap("leads#2")
 	g.press("Test", "No request could be approved")
 	g.fill("Approvals needed", "1")
@@ -371,7 +377,7 @@ func (g guided) alerts() {
 }
 
 func (g guided) rules() {
-	g.visit("rules", "Secrets", "shop, production", "When a weak", "Reject")
+	g.open("Compliance rule", "Secrets", "shop, production", "When a weak", "Reject")
 	g.press("Test", "Secrets that the rule covers: 1. In violation: 1.", "secret/shop/production/db:")
 	g.put("shop/production/db", "password", "tiny")
 	g.press("Set up now", "Created the rule baseline")
@@ -383,7 +389,7 @@ func (g guided) rules() {
 
 func (g guided) backups() {
 	bucket, dir := tests3.New(g.t), g.t.TempDir()
-	g.visit("backups", "Storage", "A directory", "Directory", dir+"/missing")
+	g.open("Backups", "Storage", "A directory", "Directory", dir+"/missing")
 	g.press("Test", "does not exist", "mount it")
 	g.fill("Directory", dir)
 	g.press("Test", "The test passed")
