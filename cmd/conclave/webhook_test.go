@@ -18,7 +18,8 @@ func startWebhook(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("usage: webhook FILE")
 	}
 	program := ts.MkAbs("webhook")
-	out, err := exec.Command("go", "build", "-o", program, "github.com/conclave-secrets/conclave/engine/database/webhook/example").CombinedOutput()
+	out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", program,
+		"github.com/conclave-secrets/conclave/engine/database/webhook/example").CombinedOutput()
 	if err != nil {
 		ts.Fatalf("building the service: %v\n%s", err, out)
 	}

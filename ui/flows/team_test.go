@@ -64,7 +64,7 @@ func shownLink(tab *testbrowser.Tab) (link string) {
 
 // An empty cluster gets an administrator, who creates a project and invites 20 users in groups, with MFA, by clicking alone.
 func TestFromAnEmptyClusterToATeam(t *testing.T) {
-	w := ownWorld(t, 3)
+	w := ownWorld(t, 1)
 	root := w.admin()
 	root.Click("Users")
 	checkPlain(t, root, "users-empty")

@@ -13,7 +13,7 @@ import (
 
 func TestRevokedCertificates(t *testing.T) {
 	t.Parallel()
-	p, ca := newPair(t), certtest.Holder{}.Authority("machines")
+	p, ca := sharedPair(t, "sys/auth/cert"), certtest.Holder{}.Authority("machines")
 	issue := func(name string) certtest.Holder {
 		template := certtest.Named(name)
 		template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}

@@ -51,6 +51,7 @@ func (p *pair) migrated(path string, body object) {
 
 // Credentials of the real Vault keep working at Conclave, within their limits, and only until they are revoked here.
 func TestCutover(t *testing.T) {
+	t.Parallel()
 	p := newPair(t)
 	p.write("sys/auth/userpass", object{"type": "userpass"})
 	p.write("sys/auth/team/approle", object{"type": "approle"})
@@ -267,7 +268,8 @@ func TestCutover(t *testing.T) {
 
 // With secret_id_metadata_in_templates, a deny on a secret id's metadata holds as in Vault. Ids may have surrounding whitespace.
 func TestSecretIDMetadataInTemplates(t *testing.T) {
-	p := newPair(t)
+	t.Parallel()
+	p := sharedPair(t, "sys/auth/approle")
 	p.write("sys/auth/approle", object{"type": "approle"})
 	p.conclave.write("auth/approle/config", object{"secret_id_metadata_in_templates": true})
 	p.write("auth/approle/role/r", object{"role_id": "rid", "token_policies": "reviewers"})

@@ -11,7 +11,7 @@ import (
 
 func TestGitHub(t *testing.T) {
 	t.Parallel()
-	p, api := newPair(t), githubtest.Start(t)
+	p, api := sharedPair(t, "sys/auth/github", "identity/group/name/ops"), githubtest.Start(t)
 	ann := githubtest.User{Login: "Ann", Teams: map[string][]string{"acme": {"a", "b", "Site Ops"}, "other": {"admins"}}}
 	api.Set("ann", ann)
 	api.Set("bob", githubtest.User{Login: "bob", Teams: map[string][]string{"acme": nil}})

@@ -16,7 +16,7 @@ import (
 
 func TestJWT(t *testing.T) {
 	t.Parallel()
-	p, signer := newPair(t), josetest.NewSigner("RS256", "a")
+	p, signer := sharedPair(t, "sys/auth/jwt", "identity/group/name/deployers"), josetest.NewSigner("RS256", "a")
 	p.write("sys/auth/jwt", object{"type": "jwt"})
 	p.write("auth/jwt/config", object{"jwt_validation_pubkeys": []string{josetest.PEM(signer.Key.Public())}, "bound_issuer": "ci", "default_role": "ci"})
 	p.write("auth/jwt/role/ci", object{"role_type": "jwt", "user_claim": "repository", "bound_audiences": "secrets", "groups_claim": "groups",
@@ -68,7 +68,7 @@ func TestJWT(t *testing.T) {
 // Vault's CLI logs in at both servers, and ours at Conclave, through a real provider. Vault ignores form_post in the code flow.
 func TestOIDCFormPost(t *testing.T) {
 	t.Parallel()
-	provider, p := testoidc.Start(t), newPair(t)
+	provider, p := testoidc.Start(t), sharedPair(t, "sys/auth/oidc")
 	config, role := provider.Config(), testoidc.Role("client")
 	config["oidc_response_mode"], config["provider_config"], role["token_policies"] = "form_post", object{"provider": "azure"}, "staff"
 	p.write("sys/auth/oidc", object{"type": "oidc"})

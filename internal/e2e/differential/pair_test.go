@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
-	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
 )
 
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 	if err == nil {
 		code = m.Run()
 	}
-	if err = errors.Join(err, os.RemoveAll(dir)); err != nil {
+	if err = errors.Join(err, shared.Stop(), os.RemoveAll(dir)); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = 1
 	}
@@ -55,33 +55,68 @@ type server struct {
 	client  *http.Client
 }
 
-// A pair is a fresh Vault and a fresh Conclave node. Both have kv 2 at secret/, and their clients have the root tokens.
+// A pair is a Vault and a Conclave node. Both have kv 2 at secret/, and their clients have the root tokens.
 type pair struct {
 	t               *testing.T
 	vault, conclave server
 	cluster         *testprocess.Cluster
 }
 
-// newPair starts both servers. The arguments go to "conclave server".
-func newPair(t *testing.T, args ...string) *pair {
-	t.Helper()
-	testenv.Program(t, "vault")
-	vault := testvault.Start(t, testvault.Options{Program: "vault", TLS: true})
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	cluster, err := testprocess.Start(ctx, testprocess.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: args})
-	if err != nil {
-		t.Fatal(err)
+// processes are the servers of a pair.
+type processes struct {
+	dir     string
+	vault   *testvault.Server
+	cluster *testprocess.Cluster
+}
+
+var shared = testserver.Share(startProcesses)
+
+func startProcesses() (_ *processes, err error) {
+	p := &processes{}
+	if p.dir, err = os.MkdirTemp("", "conclave-pair-"); err != nil {
+		return nil, err
 	}
-	t.Cleanup(func() {
-		if err := cluster.Stop(); err != nil {
-			t.Error(err)
+	if p.vault, err = testvault.Run(testvault.Options{Program: "vault", TLS: true}, p.dir, os.Stderr); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(p.dir))
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
+	if p.cluster, err = testprocess.Start(ctx, testprocess.Options{Binary: binary, Dir: p.dir, Nodes: 1}); err != nil {
+		p.vault.Stop()
+		return nil, errors.Join(err, os.RemoveAll(p.dir))
+	}
+	return p, nil
+}
+
+func (p *processes) Stop() error {
+	p.vault.Stop()
+	return errors.Join(p.cluster.Stop(), os.RemoveAll(p.dir))
+}
+
+// newPair starts both servers for a test that migrates them, lists their contents or changes their settings.
+func newPair(t *testing.T) *pair {
+	t.Helper()
+	return pairOf(t, shared.Own(t))
+}
+
+// sharedPair returns the servers that the other tests share. owned are the paths of the mounts and groups that this test creates,
+// and that no other test may use. They are deleted first, so that the test can be repeated.
+func sharedPair(t *testing.T, owned ...string) *pair {
+	t.Helper()
+	p := pairOf(t, shared.Get(t))
+	for _, s := range p.both() {
+		for _, path := range owned {
+			s.must(http.MethodDelete, path, nil)
 		}
-	})
-	return &pair{t: t, cluster: cluster,
-		vault: server{t: t, name: "Vault", address: vault.Address, caFile: vault.CAFile, token: testvault.Token}.presenting(),
-		conclave: server{t: t, name: "Conclave", address: "https://" + cluster.Nodes[0].HTTP, caFile: cluster.CAFile(),
-			token: cluster.RootToken.Reveal()}.presenting()}
+	}
+	return p
+}
+
+func pairOf(t *testing.T, p *processes) *pair {
+	return &pair{t: t, cluster: p.cluster,
+		vault: server{t: t, name: "Vault", address: p.vault.Address, caFile: p.vault.CAFile, token: testvault.Token}.presenting(),
+		conclave: server{t: t, name: "Conclave", address: "https://" + p.cluster.Nodes[0].HTTP, caFile: p.cluster.CAFile(),
+			token: p.cluster.RootToken.Reveal()}.presenting()}
 }
 
 // in returns the pair for a subtest.

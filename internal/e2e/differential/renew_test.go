@@ -23,7 +23,7 @@ const certificateTemplate = `{{ with pkiCert "pki/issue/web" "common_name=www.ex
 // Both agents' pkiCert, and 'conclave pki renew', keep a certificate fresh.
 func TestCertificateRenewal(t *testing.T) {
 	t.Parallel()
-	p := newPair(t)
+	p := sharedPair(t, "sys/mounts/pki")
 	p.write("sys/mounts/pki", object{"type": "pki"})
 	p.write("pki/root/generate/internal", object{"common_name": "Root", "key_type": "ec", "ttl": "720h"})
 	p.write("pki/roles/web", object{"allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec"})

@@ -53,7 +53,7 @@ func TestTerraformResources(t *testing.T) {
 
 func TestMountTypesAndVersions(t *testing.T) {
 	t.Parallel()
-	p := newPair(t)
+	p := sharedPair(t, "sys/mounts/generic", "sys/mounts/kv", "sys/mounts/kv-v1", "sys/mounts/transit")
 	for _, kind := range []string{"generic", "kv", "kv-v1"} {
 		p.write("sys/mounts/"+kind, object{"type": kind})
 		p.same("GET", "sys/mounts/"+kind, nil, "type")
@@ -73,7 +73,7 @@ func TestMountTypesAndVersions(t *testing.T) {
 // Clients delete an audit device that may not exist when they clean up. Both servers reject an Azure role without bindings, in the same words.
 func TestRequestsOfClientSuites(t *testing.T) {
 	t.Parallel()
-	p := newPair(t)
+	p := sharedPair(t, "sys/auth/azure")
 	p.write("sys/auth/azure", object{"type": "azure"})
 	for _, s := range p.both() {
 		s.must("DELETE", "sys/audit/absent", nil)

@@ -4,7 +4,7 @@ import "testing"
 
 func TestUserpass(t *testing.T) {
 	t.Parallel()
-	p := newPair(t)
+	p := sharedPair(t, "sys/auth/userpass")
 	p.write("sys/auth/userpass", object{"type": "userpass"})
 	p.write("auth/userpass/users/Ann", object{"password": "correct horse battery", "token_policies": "a,b", "token_ttl": "20m", "token_max_ttl": "1h"})
 	p.same("GET", "auth/userpass/users/ann", nil, "token_policies", "token_ttl", "token_max_ttl", "token_type", "token_num_uses")

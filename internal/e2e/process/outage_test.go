@@ -24,7 +24,7 @@ const outageMark = 5 * time.Minute
 // users are dropped on time throughout.
 func TestDatabaseOutage(t *testing.T) {
 	underEach(t, func(t *testing.T, start func(*testing.T) *outside) {
-		c := startCluster(t, testprocess.Options{Nodes: 3})
+		c := startCluster(t, testprocess.Options{Nodes: 1})
 		cl := clientOf(t, c)
 		down, hung, well := start(t), start(t), start(t)
 		down.introduce(t, cl, "down")

@@ -147,7 +147,7 @@ func TestServiceInGo(t *testing.T) {
 		t.Errorf("the service has %d lines, want at most 60", n)
 	}
 	binary := filepath.Join(t.TempDir(), "service")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, save(t, "main.go", text)).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", binary, save(t, "main.go", text)).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	address := testport.One(t)

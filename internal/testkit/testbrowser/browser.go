@@ -64,6 +64,8 @@ func Start(dir string) (*Browser, error) {
 	}
 	cmd := exec.Command(program, "--headless", "--disable-gpu", "--no-first-run", "--remote-debugging-pipe", "--user-data-dir="+dir,
 		"--disable-background-networking", "--disable-component-update", "--disable-extensions", "--no-proxy-server", "--hide-scrollbars",
+		// Each window would load the address bar's two pop-ups as pages, and each page would start a spare process.
+		"--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess",
 		"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost", "--ignore-certificate-errors", "about:blank")
 	if os.Geteuid() == 0 { // Chromium does not start its sandbox as root
 		cmd.Args = append(cmd.Args, "--no-sandbox")

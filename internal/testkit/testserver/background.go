@@ -11,6 +11,15 @@ import (
 // Background starts a program, which is killed when the test ends.
 func Background(t testing.TB, cmd *exec.Cmd) {
 	t.Helper()
+	stop, err := Spawn(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(stop)
+}
+
+// Spawn is Background for a program that outlives a test. The caller calls stop once.
+func Spawn(cmd *exec.Cmd) (stop func(), err error) {
 	cmd.SysProcAttr = child.Attributes()
 	started, ended := make(chan error), make(chan struct{})
 	go func() {
@@ -20,11 +29,11 @@ func Background(t testing.TB, cmd *exec.Cmd) {
 		started <- cmd.Start()
 		<-ended
 	}()
-	t.Cleanup(func() { close(ended) })
 	if err := <-started; err != nil {
-		t.Fatal(err)
+		close(ended)
+		return nil, err
 	}
-	t.Cleanup(func() { Kill(cmd) })
+	return func() { Kill(cmd); close(ended) }, nil
 }
 
 // Kill kills a program and waits for it. It ignores errors, because the program may have exited.

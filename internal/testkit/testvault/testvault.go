@@ -4,6 +4,8 @@ package testvault
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
+	"io"
 	"net/http"
 	"net/netip"
 	"os"
@@ -33,22 +35,36 @@ type Options struct {
 	TLS     bool
 }
 
-// A Server runs until its test ends.
+// A Server is a running server.
 type Server struct {
 	Address string // a URL without a path
 	CAFile  string // empty without TLS
 	PID     int
+	Stop    func()
 }
 
-// Start starts a server, and returns when its kv mount serves requests. The test is skipped if the program is not installed.
+// Start starts a server that runs until the test ends. The test is skipped if the program is not installed.
 func Start(t testing.TB, o Options) *Server {
 	t.Helper()
-	program, err := testserver.Program(o.Program)
+	s, err := Run(o, t.TempDir(), t.Output())
 	testserver.Need(t, err)
-	listen, dir := freePair(t), t.TempDir()
+	t.Cleanup(s.Stop)
+	return s
+}
+
+// Run starts a server that keeps its files in dir, and returns when its kv mount serves requests. The caller stops it.
+func Run(o Options, dir string, log io.Writer) (*Server, error) {
+	program, err := testserver.Program(o.Program)
+	if err != nil {
+		return nil, err
+	}
+	listen, err := freePair()
+	if err != nil {
+		return nil, err
+	}
 	config := filepath.Join(dir, "server.hcl") // OpenBao would copy all of its data for each transaction
 	if err := os.WriteFile(config, []byte(`storage "inmem" { disable_transactions = "true" }`), 0o600); err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
 	s := &Server{Address: "http://" + listen}
 	cmd := exec.Command(program, "server", "-config", config, "-dev", "-dev-no-store-token", "-dev-listen-address", listen, "-log-level", "error")
@@ -57,24 +73,31 @@ func Start(t testing.TB, o Options) *Server {
 		cmd.Args = append(cmd.Args, "-dev-tls", "-dev-tls-cert-dir", dir)
 	}
 	cmd.Env = append(Offline(), "GOGC=400", "HOME="+dir, "VAULT_DEV_ROOT_TOKEN_ID="+Token, "BAO_DEV_ROOT_TOKEN_ID="+Token)
-	cmd.Stderr = t.Output()
-	testserver.Background(t, cmd)
+	cmd.Stderr = log
+	if s.Stop, err = testserver.Spawn(cmd); err != nil {
+		return nil, err
+	}
 	s.PID = cmd.Process.Pid
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	for !s.ready(ctx) {
 		if backoff.Sleep(ctx, 50*time.Millisecond) != nil {
-			t.Fatalf("%s does not serve requests at %s", o.Program, s.Address)
+			s.Stop()
+			return nil, fmt.Errorf("%s does not serve requests at %s", o.Program, s.Address)
 		}
 	}
-	return s
+	return s, nil
 }
 
 // freePair returns a free address whose next port is free too, because the server listens on both.
-func freePair(t testing.TB) string {
-	for a, b := testport.One(t), testport.One(t); ; a, b = b, testport.One(t) {
-		if netip.MustParseAddrPort(b).Port()+1 == netip.MustParseAddrPort(a).Port() {
-			return b
+func freePair() (string, error) {
+	for {
+		free, err := testport.Free(2)
+		if err != nil {
+			return "", err
+		}
+		if netip.MustParseAddrPort(free[1]).Port()+1 == netip.MustParseAddrPort(free[0]).Port() {
+			return free[1], nil
 		}
 	}
 }
