@@ -89,7 +89,10 @@ func TestDocumentedLimits(t *testing.T) {
 		"system": limitProbe.system} {
 		t.Run(name, func(t *testing.T) {
 			c := startCluster(t, testprocess.Options{Nodes: 1})
-			p := limitProbe{t, clientOf(t, c), c.Nodes[0]}
+			root, err := c.Nodes[0].ClientWith(client.Config{Token: c.RootToken, Timeout: patience})
+			p := limitProbe{t, root, c.Nodes[0]}
+			p.must(err)
+			defer func() { p.must(root.Close()) }()
 			awaitFeatureLevel(t, p.root)
 			p.must(p.write("sys/auth/userpass", limitBody{"type": "userpass"}))
 			check(p)
