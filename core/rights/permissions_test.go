@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/catalogue"
-	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
