@@ -1,19 +1,27 @@
-# make test       format, vet, layering, in-process tests, compatibility, command scripts, a leader kill; needs only Go
-# make test-all   make test, then make test-rest: everything that CI runs
-# make test-rest  test-deps, lint, extended, race, process and jepsen, and a summary of what was skipped
+# make demo       builds conclave, starts three nodes, and kills the leader
+# make test       format, layering, in-process tests, compatibility, command scripts, a leader kill; needs only Go
 # make check      only the packages that differ from main: format, vet, layering and short tests
+# make ci         make test, lint, smoke, and one shard, which the commit's hash chooses; SHARD=NAME names another
+# make test-all   make test, lint, and all shards
 #
 # make test-deps  installs databases, the browser and third-party clients
 # make lint       gofmt, go vet, staticcheck, generated code
-# make extended   the tests that the last make test left out or shortened
-# make race       concurrent packages under the race detector
-# make process    real processes: upgrades, the browser, third-party clients, packaging
+# make smoke      a rolling upgrade, a restore, a browser flow, a comparison with Vault, and make jepsen
+#
+# The shards, each of which also runs alone:
+# make extended-1, extended-2   the tests that make test leaves out or shortens
+# make race-1, race-2           the tests of concurrent code under the race detector
+# make process-1, process-2     real processes: faults, operations, upgrades
+# make clients    third-party clients, and comparisons with Vault
+# make browser    the web UI in Chromium; packaging; jepsen's own tools
 # make jepsen     ten simulated days, and 90 seconds of real processes under faults
+#
 # make keeper     conclave-keeper with the clouds' KMS SDKs, against mocks; not part of test-all
 #
 # make build      ./conclave
+# make install    like go install, with the build cache of make demo and make test
 # make vuln       govulncheck; VULNDB=DIR or VULNDB=module uses a local database
-# make release    make vuln, then make dist
+# make release    make test-all, make vuln, then make dist
 # make dist       binaries, packages and the image in dist/; KEY=FILE signs them (docs/getting-started/installation.md)
 # make bench      the benchmarks (bench/README.md)
 # make generate   the code of the .proto files, the generated pages in docs/reference, and the manifests of the Helm chart
@@ -26,13 +34,18 @@ MODULE := github.com/conclave-secrets/conclave
 # The other two leave out unused code: pgx's table of Go's types, and gRPC's debug pages.
 TAGS := pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace
 
-# Tests compile with the flags of a release (scripts/release), so both run the same code and share the build cache.
+# Every target compiles with the flags of a release (scripts/release), so all run the same code and share the build cache.
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -tags=$(TAGS) -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
 
-# The compiler and in-process tests are faster with less garbage collection. Real nodes tune their own: see "process".
-TESTING := test test-rest check vet lint extended race process jepsen
-$(TESTING): export GOGC := 400
+# "smoke" includes the shard jepsen, so that one is not in the rotation.
+ROTATION := extended-1 extended-2 race-1 race-2 process-1 process-2 clients browser
+SHARDS := $(ROTATION) jepsen
+SHARD ?= $(word $(shell echo $$((0x$$(git rev-parse --short=7 HEAD) % $(words $(ROTATION)) + 1))),$(ROTATION))
+
+# The compiler and in-process tests are faster with less garbage collection. Real nodes tune their own: see REAL.
+TESTING := test check vet lint smoke $(SHARDS)
+$(TESTING) demo build install: export GOGC := 400
 
 # Results of the test stages, and the binaries that their packages share.
 OUT := $(CURDIR)/.test
@@ -43,12 +56,21 @@ export CONCLAVE_TEST_TOOLS ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/conclave-te
 export PATH := $(PATH):$(CONCLAVE_TEST_TOOLS)/bin
 export NODE_PATH := $(CONCLAVE_TEST_TOOLS)/dotenv/node_modules
 
-# Concurrent packages. The slowest come first, or one processor would wait for them at the end.
-RACE := ./core/... ./server/... ./cluster/... ./audit ./auth/... ./storage/state ./storage/raftlog ./seal ./seal/auto ./transport/... ./client/...
+# The packages with concurrent code. scripts/test/race.go selects their tests. The slowest come first, or one processor would wait for them at the end.
+RACE-1 := ./core/...
+RACE-2 := ./server/... ./cluster/... ./audit ./auth/... ./storage/state ./storage/raftlog ./seal ./seal/auto ./transport/... ./client/...
 
 # Packages whose tests need real processes, other programs or root. Their long forms are run by hand.
-PROCESS := ./internal/e2e/process ./internal/e2e/thirdparty ./internal/e2e/differential ./ui/flows ./internal/e2e/testapp \
-	./deploy ./scripts/release ./jepsen/faultfs ./jepsen/real ./jepsen/fabric
+CLIENTS := ./internal/e2e/thirdparty ./internal/e2e/differential ./internal/e2e/testapp
+BROWSER := ./ui/flows ./deploy ./scripts/release ./jepsen/faultfs ./jepsen/real ./jepsen/fabric
+PROCESS := ./internal/e2e/process $(CLIENTS) $(BROWSER)
+
+# Each second shard has all that the first has not, so a new test or package is always in one.
+PROCESS-1 := ^Test[A-L]
+EXTENDED-1 := ./core/... ./engine/... ./cmd/...
+
+# scripts/test checks that these exist.
+SMOKE := TestClusterGoesBack TestDailyWork TestRequestsOfClientSuites
 
 # The slowest packages of make test, which start first. They often wait for nodes, so more run at once than there are cores.
 FIRST := ./cmd/conclave ./server ./core ./core/rights ./core/leases ./cluster ./fsm
@@ -60,24 +82,41 @@ TREE := ./internal/compat/fixtures ./internal/compat/surface ./internal/deptest
 # Tests are linked without symbols and with invariant checks, and are vetted once, by "vet". CI uses no cached result.
 TEST := -vet=off -ldflags='-s -w -X $(MODULE)/internal/invariant.mode=on' -timeout 20m -parallel 4 \
 	$(if $(CI),-count=1) $(TESTFLAGS)
-STAGE := $(GO) run ./scripts/test '$(OUT)'
+REAL := $(TEST) -timeout 40m -exec='env -u GOGC' -short -count=1
+STAGE := $(GO) run -ldflags='-s -w' ./scripts/test '$(OUT)'
+PREBUILD := $(GO) run -ldflags='-s -w' ./internal/testkit/testprocess/prebuild
+LINK := -ldflags '-s -w $(if $(VERSION),-X $(MODULE)/server.Version=$(VERSION))'
 
-.PHONY: $(TESTING) test-all test-deps binaries build bench generate vuln dist release keeper
+# $(call except,A,B) lists the packages A that are not among B.
+except = $$($(GO) list $1 | grep -vxF "$$($(GO) list $2)")
+
+# $(call then,TARGETS,partial) runs them after make test. A failed stage does not hide the results of the others.
+then = $(MAKE) --no-print-directory --keep-going AFTER_TEST=1 $1; code=$$?; $(STAGE) summary $2 && exit $$code
+
+.PHONY: $(TESTING) demo ci ci-rest test-all test-rest test-deps extended race process format binaries build install bench generate vuln dist release keeper
 .NOTPARALLEL:
 
+demo:
+	$(GO) run $(LINK) -exec='env -u GOGC' ./cmd/conclave dev --demo
+
 test: export CONCLAVE_TEST_BASIC := 1
-test: binaries vet
+test: format binaries
 	@rm -f '$(OUT)'/*.json
-	@$(STAGE) run unit $(TEST) $(OVERLAP) $(FIRST) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(PROCESS) $(TREE))")
+	@$(STAGE) run unit $(TEST) $(OVERLAP) $(FIRST) $(call except,./...,$(PROCESS) $(TREE))
 	@$(STAGE) run compatibility $(TEST) $(OVERLAP) -count=1 $(TREE)
 	@$(STAGE) run failover $(TEST) -count=1 -short -run '^TestLeaderKills$$' ./internal/e2e/process
-	@$(STAGE) summary
+	@$(STAGE) summary partial
+
+ci: test ci-rest
+
+ci-rest:
+	@echo "== this commit's shard is $(SHARD), of: $(ROTATION)"
+	@$(call then,lint smoke $(SHARD),partial)
 
 test-all: test test-rest
 
-# A failed stage does not hide the results of the others.
 test-rest:
-	@$(MAKE) --no-print-directory --keep-going test-deps lint extended race process jepsen; code=$$?; $(STAGE) summary && exit $$code
+	@$(call then,lint $(SHARDS))
 
 check:
 	@CONCLAVE_TEST_BASIC=1 scripts/check $(TEST)
@@ -87,38 +126,68 @@ test-deps:
 
 binaries:
 	@rm -rf '$(OUT)/bin' && mkdir -p '$(OUT)/bin'
-	$(GO) run ./internal/testkit/testprocess/prebuild
+	@$(PREBUILD)
 
-vet:
+format:
 	@files=$$("$$($(GO) env GOROOT)/bin/gofmt" -l .) && test -z "$$files" || { echo "run gofmt -w on:" $$files; exit 1; }
+
+vet: format
 	$(GO) vet ./...
 
 lint: vet
 	$(GO) tool staticcheck ./...
 	$(GO) run ./proto/protogen -check
 
-extended: binaries
-	@$(STAGE) extended $(TEST) -count=1
+$(SHARDS) smoke: test-deps binaries
+
+smoke: jepsen
+	@last=$$($(PREBUILD) -last) && $(STAGE) run smoke $(REAL) -run "^TestRollingUpgrade\$$/^$$last\$$$(subst $() ,,$(SMOKE:%=|^%\$$))" \
+		./internal/e2e/process ./ui/flows ./internal/e2e/differential
+
+extended: extended-1 extended-2
+race: race-1 race-2
+process: process-1 process-2 clients browser
+
+# make test records which tests it has left out or shortened. Without that record, the shard runs all tests of its packages in full.
+extended-1: PACKAGES = $$($(GO) list $(EXTENDED-1))
+extended-2: PACKAGES = $(call except,./...,$(EXTENDED-1) $(PROCESS))
+extended-1 extended-2:
+	@$(STAGE) $(if $(AFTER_TEST),extended $@ "$(PACKAGES)" $(TEST) -count=1,run $@ $(TEST) -count=1 $(PACKAGES))
+
+race-1:
+	@CGO_ENABLED=1 $(STAGE) race $@ "$$($(GO) list $(RACE-1))" $(TEST) -race -tags=$(TAGS),faultclock -short
 
 # The state machine applies on one goroutine; only the named tests of fsm have concurrent readers.
-race: binaries
-	@CGO_ENABLED=1 $(STAGE) run race $(TEST) -race -tags=$(TAGS),faultclock -short $(RACE)
+race-2:
+	@CGO_ENABLED=1 $(STAGE) race $@ "$$($(GO) list $(RACE-2))" $(TEST) -race -tags=$(TAGS),faultclock -short
 	@CGO_ENABLED=1 $(STAGE) run race-fsm $(TEST) -race -short -run 'RowCache|ExactlyOnce|Cascade|Snapshot' ./fsm
 
-process: binaries
-	$(GO) run ./internal/testkit/testprocess/prebuild -releases
-	@$(STAGE) run process $(TEST) -timeout 40m -exec='env -u GOGC' -short -count=1 $(PROCESS)
+process-1:
+	@$(STAGE) run $@ $(REAL) -run '$(PROCESS-1)' ./internal/e2e/process
 
-jepsen: binaries
+process-2:
+	@$(PREBUILD) -releases
+	@$(STAGE) run $@ $(REAL) -skip '$(PROCESS-1)' ./internal/e2e/process
+
+clients:
+	@$(STAGE) run $@ $(REAL) $(CLIENTS)
+
+browser:
+	@$(STAGE) run $@ $(REAL) $(BROWSER)
+
+jepsen:
 	@scripts/jepsen
 
 build:
-	$(GO) build -ldflags '-s -w $(if $(VERSION),-X $(MODULE)/server.Version=$(VERSION))' -o conclave ./cmd/conclave
+	$(GO) build $(LINK) -o conclave ./cmd/conclave
+
+install:
+	$(GO) install $(LINK) ./cmd/conclave
 
 vuln:
 	@scripts/vuln $(if $(VULNDB),'$(VULNDB)')
 
-release: vuln dist
+release: test-all vuln dist
 
 dist:
 	$(GO) run ./scripts/release $(if $(KEY),-key '$(KEY)') $(if $(PLATFORMS),-platforms '$(PLATFORMS)') $(if $(MAINTAINER),-maintainer '$(MAINTAINER)')

@@ -3,7 +3,9 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -76,6 +78,31 @@ func TestConcurrentTests(t *testing.T) {
 			"plain_test.go": {Data: []byte(plain)}, "parallel_test.go": {Data: []byte(parallel)}})
 		if err != nil || strings.Join(got, " ") != c.want {
 			t.Errorf("%+v: got %q, %v", c, got, err)
+		}
+	}
+}
+
+// go test passes if its pattern matches nothing, so a renamed test would drop out of the smoke set unnoticed.
+func TestSmokeSetExists(t *testing.T) {
+	read := func(path string) string {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	var source strings.Builder
+	for _, pkg := range []string{"internal/e2e/process", "internal/e2e/differential", "ui/flows"} {
+		files, _ := filepath.Glob("../../" + pkg + "/*_test.go") // the pattern is well-formed
+		for _, file := range files {
+			source.WriteString(read(file))
+		}
+	}
+	_, rest, found := strings.Cut(read("../../Makefile"), "\nSMOKE := ")
+	names, _, _ := strings.Cut(rest, "\n")
+	for _, name := range append(strings.Fields(names), "TestLeaderKills", "TestRollingUpgrade") {
+		if !found || !strings.Contains(source.String(), "\nfunc "+name+"(") {
+			t.Errorf("the Makefile's smoke set has no test %s", name)
 		}
 	}
 }

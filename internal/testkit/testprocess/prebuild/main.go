@@ -13,7 +13,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
-var releases = flag.Bool("releases", false, "also build earlier releases")
+var (
+	releases = flag.Bool("releases", false, "also build earlier releases")
+	last     = flag.Bool("last", false, "also build the last release, and print its commit")
+)
 
 func main() {
 	flag.Parse()
@@ -36,10 +39,13 @@ func build(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if !*releases {
-		return nil
+	if *last {
+		fmt.Println(testprocess.LastRelease)
 	}
 	for commit := range testprocess.UpgradeSources {
+		if wanted := *releases || *last && commit == testprocess.LastRelease; !wanted {
+			continue
+		}
 		// Without history, the tests that need a release report that they are skipped.
 		if _, err := testprocess.BuildRelease(ctx, dir, commit); err != nil && !errors.Is(err, testprocess.ErrNoHistory) {
 			return err
