@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,8 +20,11 @@ import (
 // the node is stopped, so that none of them has the last one.
 const ownTail = 50
 
-// corruptTail appends entries that no other node has to a stopped node's log, as a leader does just before it dies. It corrupts the
-// last one on disk, and returns its index.
+const neverCommitted = "never committed"
+
+// corruptTail appends entries that no other node has to the log of a stopped leader, as if it had died before it could send them. It
+// corrupts the last one on disk, and returns its index. No other node may write in that leader's term afterwards: Raft would take these
+// entries for that node's, and never apply the real ones.
 func corruptTail(t *testing.T, dataDir string) uint64 {
 	t.Helper()
 	dir := filepath.Join(dataDir, raftDir)
@@ -39,7 +43,7 @@ func corruptTail(t *testing.T, dataDir string) uint64 {
 	var tail []*raft.Log
 	for range ownTail {
 		last++
-		tail = append(tail, &raft.Log{Index: last, Term: e.Term, Type: raft.LogNoop, Data: []byte("never committed")})
+		tail = append(tail, &raft.Log{Index: last, Term: e.Term, Type: raft.LogNoop, Data: []byte(neverCommitted)})
 	}
 	if err := errors.Join(log.StoreLogs(tail), log.Close()); err != nil {
 		t.Fatal(err)
@@ -76,11 +80,22 @@ func TestRottenTailIsGivenUp(t *testing.T) {
 		}
 		return nil
 	})
-	dir := third.cfg.DataDir
-	if err := third.Close(); err != nil {
+	// The leader stops last, so it has nobody to transfer its leadership to. From here on it is the third node.
+	nodes := []*Node{f.first, second, third}
+	f.eventually("one leads", func() error {
+		i := slices.IndexFunc(nodes, func(n *Node) bool { return n.member.node.IsLeader() })
+		if i < 0 {
+			return errNotYet
+		}
+		nodes[i], nodes[2] = nodes[2], nodes[i]
+		return nil
+	})
+	if err := errors.Join(nodes[0].Close(), nodes[1].Close(), nodes[2].Close()); err != nil {
 		t.Fatal(err)
 	}
-	index := corruptTail(t, dir)
+	index := corruptTail(t, nodes[2].cfg.DataDir)
+	f.first, second, third = startNode(t, restarted(nodes[0])), startNode(t, restarted(nodes[1])), nodes[2]
+	f.unseal(f.first)
 	third = startNode(t, restarted(third))
 	if note, err := third.member.log.GetUint64([]byte("ConclavePromised")); err != nil || note != index {
 		t.Errorf("it notes that it had promised up to %d, %v; want %d", note, err, index)
@@ -101,6 +116,10 @@ func TestRottenTailIsGivenUp(t *testing.T) {
 		}
 		return err
 	})
+	var kept raft.Log
+	if err := third.member.log.GetLog(index-1, &kept); err != nil || string(kept.Data) == neverCommitted {
+		t.Errorf("it has not replaced the intact part of its tail: %v", err)
+	}
 	at, sum := third.member.machine.StateHash()
 	if other, known := second.member.machine.HashAt(at); known && other != sum {
 		t.Errorf("its state differs at entry %d", at)

@@ -154,7 +154,7 @@ func TestTraceReachesTheLeader(t *testing.T) {
 	t.Cleanup(collector.Close)
 	tracing := TracingConfig{Endpoint: collector.URL, SampleRatio: -1}
 	f := foundClusterWith(t, withLogins(Config{NodeName: "leader", Tracing: tracing}))
-	follower := f.joinWith(withLogins(Config{Tracing: tracing}))
+	follower := f.joinWith(withLogins(Config{Tracing: tracing, Reader: true})) // a voter could become the leader on a busy machine
 	f.unseal(follower)
 	for _, sampled := range []string{"00", "01"} { // the first write also opens the node's session
 		if code := f.send(follower, "PUT", "secret/data/a", `{"data": {"a": "b"}}`, "traceparent", traceparent(1, sampled)); code != http.StatusOK {
