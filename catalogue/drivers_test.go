@@ -48,8 +48,8 @@ func TestResponsesWithoutContent(t *testing.T) {
 				}
 				defer client.Close()
 				for call, err := range callAll(t, driver, client) {
-					if !errors.As(err, new(*engine.OutsideError)) || engine.RefusedAlone(err) {
-						t.Errorf("%s: got %v, want an error whose outcome is unknown", call, err)
+					if !errors.As(err, new(*engine.OutsideError)) || engine.RefusedAlone(err) || !strings.Contains(err.Error(), "response") {
+						t.Errorf("%s: got %v, want an error about the response, whose outcome is unknown", call, err)
 					}
 				}
 			})
@@ -60,7 +60,7 @@ func TestResponsesWithoutContent(t *testing.T) {
 // callAll makes each call of a driver whose response must have content, and returns their errors.
 func callAll(t *testing.T, driver connection.Driver, client *connection.Client) map[string]error {
 	ctx, errs, hook := t.Context(), map[string]error{}, client.Type == connection.Webhook
-	if !hook { // its ping and put_secret need only a status
+	if !hook { // its ping, put_secret and delete_secret need only a status
 		_, errs["Identify"] = driver.Identify(ctx, client)
 	}
 	for _, place := range places[client.Type] {
@@ -69,6 +69,9 @@ func callAll(t *testing.T, driver connection.Driver, client *connection.Client) 
 			t.Fatal(err)
 		}
 		_, errs[fmt.Sprint("Get at ", place)] = to.Get(ctx, "a")
+		if !hook && place.Destination != "aws-ssm" { // Parameter Store's own response is empty
+			errs[fmt.Sprint("Delete at ", place)] = to.Delete(ctx, "a", destination.Remote{Exists: true, Version: "1"}, destination.Stamp{})
+		}
 		for _, was := range []destination.Remote{{}, {Exists: true, Version: "1"}} {
 			if !hook {
 				_, errs[fmt.Sprint("Put at ", place, " over ", was)] = to.Put(ctx, destination.Object{Name: "a", Value: `{"b":"c"}`}, was, destination.Stamp{})

@@ -126,6 +126,7 @@ type job struct {
 	act   func(context.Context) error
 	again time.Duration // undo the effect again after this time; 0: once is enough
 	err   error         // why it could not be prepared, or why its last attempt failed
+	wakes bool          // it is a wake-up, not a revocation
 	path  string        // path of the lease, for the log; without the secret last segment
 }
 
@@ -193,6 +194,10 @@ func (u *Undoer) postpone(apart map[string]*postponed, j *job) {
 		b = &postponed{Exponential: backoff.Exponential{First: u.timing.First, Max: u.timing.Most}}
 	}
 	switch {
+	case j.err != nil && j.wakes:
+		b.until = time.Now().Add(b.Next())
+		u.logger.Warn("a delivery, a rotation or another scheduled task has failed; retrying; "+
+			"'conclave sync list' and 'conclave rotation status' show which", "error", j.err)
 	case j.err != nil:
 		b.until = time.Now().Add(b.Next())
 		u.logger.Warn("the credential of a lease cannot be revoked; retrying until it succeeds, or the lease is removed with sys/leases/revoke-force",
@@ -255,7 +260,7 @@ func (u *Undoer) prepare(ctx context.Context, t *upkeep.Tx, j *job) error {
 		return err
 	}
 	j.path, _ = path.Split(data.Id)
-	if data.Wake != "" {
+	if j.wakes = data.Wake != ""; j.wakes {
 		j.act = func(ctx context.Context) error { return u.cluster.Wake(ctx, j.lease, data) }
 		return nil
 	}

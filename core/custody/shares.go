@@ -67,9 +67,9 @@ func ExplainShare(err error) error {
 	switch {
 	case errors.Is(err, shamir.ErrGarbled):
 		return fault.Refuse(conclavev1.Reason_REASON_SHARE_GARBLED, "the share is garbled: its checksum is wrong",
-			"type it again, or paste it whole; if it is encrypted with PGP or age, decrypt it first")
+			"type it again, or paste it whole and without its label; if it is encrypted with PGP or age, decrypt it first")
 	case errors.Is(err, shamir.ErrForeignCluster):
-		return fault.Refuse(conclavev1.Reason_REASON_SHARE_FOREIGN_CLUSTER, "the share belongs to another cluster", "check that this is the right node")
+		return fault.Refuse(conclavev1.Reason_REASON_SHARE_FOREIGN_CLUSTER, "the share belongs to another cluster", "check that this is the right node or snapshot")
 	case errors.As(err, &generation):
 		return fault.Refuse(conclavev1.Reason_REASON_SHARE_WRONG_GENERATION, generation.Error(), "use the shares of the last rekey")
 	case errors.As(err, &wrong):

@@ -2,8 +2,10 @@ package connection
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -48,8 +50,8 @@ func Explain(ctx context.Context, kind Type, doing string, err error, status int
 	}
 	e := &engine.OutsideError{System: systems[kind], Cause: statusError{err, status}}
 	switch {
-	case errors.Is(err, ErrIncomplete):
-		e.Why = doing + " got an empty or incomplete response: check the url, and any proxy"
+	case errors.Is(err, ErrIncomplete), err == io.EOF, errors.As(err, new(*json.SyntaxError)), errors.As(err, new(*json.UnmarshalTypeError)):
+		e.Why = doing + " got an empty or malformed response: check the url, and any proxy"
 	case status == 0:
 		e.Why = reach.Why(ctx, err)
 	case status == http.StatusTooManyRequests:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
@@ -38,6 +39,28 @@ func TestEmptyResponses(t *testing.T) {
 		w.settle(time.Minute)
 		w.wantCopies("broken", "1", "other", "2")
 	})
+}
+
+// A write or a deletion that gets status 200 from another server does not count, although the reads work.
+func TestChangesThatAreNotConfirmed(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"github", "gitlab"} {
+		t.Run(kind, func(t *testing.T) {
+			w := newWorld(t, kind)
+			w.Write("sys/syncs/s", w.settings(""))
+			w.put("app/a", "1")
+			w.put("app/b", "1")
+			w.settle()
+			w.respond(http.StatusOK, func(r *http.Request) bool { return r.Method != http.MethodGet })
+			w.put("app/a", "2")
+			w.Must(w.Root, engine.VerbDelete, "secret/data/app/b", "")
+			w.settle()
+			w.wantStatus("2 failing", "malformed response")
+			w.respond(0, nil)
+			w.settle(time.Minute)
+			w.wantCopies("a", "2")
+		})
+	}
 }
 
 // buggy is a driver that panics in one method, for the secret "broken".

@@ -92,7 +92,10 @@ func (d secretsManager) Put(ctx context.Context, o destination.Object, was desti
 
 // Delete leaves the shortest recovery window.
 func (d secretsManager) Delete(ctx context.Context, _ string, was destination.Remote, _ destination.Stamp) error {
-	_, err := d.api.DeleteSecret(ctx, &secretsmanager.DeleteSecretInput{SecretId: &was.Version, RecoveryWindowInDays: aws.Int64(7)})
+	deleted, err := d.api.DeleteSecret(ctx, &secretsmanager.DeleteSecretInput{SecretId: &was.Version, RecoveryWindowInDays: aws.Int64(7)})
+	if err == nil && deleted.ARN == nil {
+		err = connection.ErrIncomplete
+	}
 	if noSecret(err) {
 		return nil
 	}

@@ -90,9 +90,9 @@ func (d *gitHub) Put(ctx context.Context, o destination.Object, was destination.
 	}
 	secret := &github.EncryptedSecret{Name: o.Name, KeyID: d.key.GetKeyID(), EncryptedValue: base64.StdEncoding.EncodeToString(sealed)}
 	if d.environment == "" {
-		_, err = d.api.Actions.CreateOrUpdateRepoSecret(ctx, d.owner, d.repository, secret)
+		err = changed(d.api.Actions.CreateOrUpdateRepoSecret(ctx, d.owner, d.repository, secret))
 	} else {
-		_, err = d.api.Actions.CreateOrUpdateEnvSecret(ctx, d.id, d.environment, secret)
+		err = changed(d.api.Actions.CreateOrUpdateEnvSecret(ctx, d.id, d.environment, secret))
 	}
 	if err != nil {
 		return was, explain(ctx, "writing the secret", err)
@@ -109,9 +109,9 @@ func (d *gitHub) Delete(ctx context.Context, name string, _ destination.Remote, 
 		return err
 	}
 	if d.environment == "" {
-		_, err = d.api.Actions.DeleteRepoSecret(ctx, d.owner, d.repository, name)
+		err = changed(d.api.Actions.DeleteRepoSecret(ctx, d.owner, d.repository, name))
 	} else {
-		_, err = d.api.Actions.DeleteEnvSecret(ctx, d.id, d.environment, name)
+		err = changed(d.api.Actions.DeleteEnvSecret(ctx, d.id, d.environment, name))
 	}
 	if notFound(err) {
 		return nil

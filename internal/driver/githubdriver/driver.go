@@ -35,6 +35,14 @@ func newAPI(c *connection.Client) (*github.Client, error) {
 	return github.NewClient(github.WithHTTPClient(&own), github.WithURLs(&c.URL, nil), github.WithAuthToken(string(c.Token)))
 }
 
+// changed takes the results of a write or a deletion. GitHub answers those with 201 or 204, so any other success is from another server.
+func changed(r *github.Response, err error) error {
+	if err == nil && r.StatusCode != http.StatusCreated && r.StatusCode != http.StatusNoContent {
+		return connection.ErrIncomplete
+	}
+	return err
+}
+
 func status(err error) int {
 	if e, ok := errors.AsType[*github.ErrorResponse](err); ok && e.Response != nil {
 		return e.Response.StatusCode

@@ -3,6 +3,7 @@ package gitlabdriver
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"strings"
 	"unicode"
 
@@ -70,7 +71,10 @@ func (d gitLab) Put(ctx context.Context, o destination.Object, was destination.R
 }
 
 func (d gitLab) Delete(ctx context.Context, name string, _ destination.Remote, _ destination.Stamp) error {
-	_, err := d.api.ProjectVariables.RemoveVariable(d.Target, name, &gitlab.RemoveProjectVariableOptions{Filter: d.scope}, gitlab.WithContext(ctx))
+	response, err := d.api.ProjectVariables.RemoveVariable(d.Target, name, &gitlab.RemoveProjectVariableOptions{Filter: d.scope}, gitlab.WithContext(ctx))
+	if err == nil && response.StatusCode != http.StatusNoContent {
+		err = connection.ErrIncomplete
+	}
 	if notFound(err) {
 		return nil
 	}

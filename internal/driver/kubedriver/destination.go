@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
@@ -34,19 +35,12 @@ func (Driver) Destination(p syncapi.Place, c *connection.Client) (destination.Dr
 }
 
 // send sends a request about the namespace's Secrets. into may be nil.
-func (d kubernetes) send(ctx context.Context, into *corev1.Secret, request func(*rest.RESTClient) *rest.Request) error {
+func (d kubernetes) send(ctx context.Context, into runtime.Object, request func(*rest.RESTClient) *rest.Request) error {
 	api, err := d.api()
 	if err != nil {
 		return err
 	}
-	result := request(api).Namespace(d.namespace).Resource("secrets").MaxRetries(0).Do(ctx)
-	if into == nil {
-		return result.Error()
-	}
-	if err := result.Into(into); err != nil || into.ResourceVersion != "" {
-		return err
-	}
-	return connection.ErrIncomplete
+	return decode(request(api).Namespace(d.namespace).Resource("secrets").MaxRetries(0).Do(ctx), into)
 }
 
 func (d kubernetes) Get(ctx context.Context, name string) (destination.Remote, error) {
@@ -75,7 +69,7 @@ func (d kubernetes) Put(ctx context.Context, o destination.Object, was destinati
 		secret.Data[key] = []byte(value)
 	}
 	if !was.Exists {
-		err = d.send(ctx, &corev1.Secret{}, func(api *rest.RESTClient) *rest.Request { return api.Post().Body(&secret) })
+		err = d.send(ctx, nil, func(api *rest.RESTClient) *rest.Request { return api.Post().Body(&secret) })
 		return destination.Written(o, s), kube.Explain(ctx, "creating the Secret", err)
 	}
 	type operation struct {
@@ -85,7 +79,7 @@ func (d kubernetes) Put(ctx context.Context, o destination.Object, was destinati
 	}
 	patch, err := engine.MarshalJSON([]operation{{"replace", "/metadata/resourceVersion", was.Version}, {"add", "/data", secret.Data}})
 	if err == nil {
-		err = d.send(ctx, &corev1.Secret{}, func(api *rest.RESTClient) *rest.Request {
+		err = d.send(ctx, nil, func(api *rest.RESTClient) *rest.Request {
 			return api.Patch(types.JSONPatchType).Name(o.Name).Body(patch)
 		})
 	}

@@ -3,8 +3,12 @@ package kubedriver
 
 import (
 	"context"
+	"encoding/json"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/rest"
 
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
@@ -29,10 +33,23 @@ func (Driver) Identify(ctx context.Context, c *connection.Client) (connection.Id
 	api, err := cluster.Group(authenticationv1.SchemeGroupVersion, authenticationv1.AddToScheme)
 	var review authenticationv1.SelfSubjectReview
 	if err == nil {
-		err = api.Post().Resource("selfsubjectreviews").Body(&review).Do(ctx).Into(&review)
-	}
-	if err == nil && review.Status.UserInfo.Username == "" {
-		err = connection.ErrIncomplete
+		err = decode(api.Post().Resource("selfsubjectreviews").Body(&review).Do(ctx), &review)
 	}
 	return connection.Identity{Identity: review.Status.UserInfo.Username}, kube.Explain(ctx, connection.TestRequest, err)
+}
+
+// decode returns the error of a request, or decodes its response. into may be nil. Each response of the API server has a kind, and
+// the library takes one without it for an empty object.
+func decode(result rest.Result, into runtime.Object) error {
+	body, _ := result.Raw() // Error returns the API's own status instead
+	var object metav1.TypeMeta
+	switch {
+	case result.Error() != nil:
+		return result.Error()
+	case json.Unmarshal(body, &object) != nil || object.Kind == "":
+		return connection.ErrIncomplete
+	case into != nil:
+		return result.Into(into)
+	}
+	return nil
 }
