@@ -9,9 +9,10 @@
 # make smoke      a rolling upgrade, a restore, a browser flow, a comparison with Vault, and make jepsen
 #
 # The shards, each of which also runs alone:
-# make extended-1, extended-2   the tests that make test leaves out or shortens
-# make race-1, race-2           the tests of concurrent code under the race detector
-# make process-1, process-2     real processes: faults, operations, upgrades
+# make extended   the tests that make test leaves out or shortens
+# make race-1     the tests of concurrent code in core, under the race detector
+# make race-2     the same for all other packages
+# make process    real processes: faults, operations, upgrades
 # make clients    third-party clients, and comparisons with Vault
 # make browser    the web UI in Chromium; packaging; jepsen's own tools
 # make jepsen     ten simulated days, and 90 seconds of real processes under faults
@@ -39,7 +40,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -tags=$(TAGS) -gcflags=al
 export CGO_ENABLED := 0
 
 # "smoke" includes the shard jepsen, so that one is not in the rotation.
-ROTATION := extended-1 extended-2 race-1 race-2 process-1 process-2 clients browser
+ROTATION := extended race-1 race-2 process clients browser
 SHARDS := $(ROTATION) jepsen
 SHARD ?= $(word $(shell echo $$((0x$$(git rev-parse --short=7 HEAD) % $(words $(ROTATION)) + 1))),$(ROTATION))
 
@@ -65,10 +66,6 @@ CLIENTS := ./internal/e2e/thirdparty ./internal/e2e/differential ./internal/e2e/
 BROWSER := ./ui/flows ./deploy ./scripts/release ./jepsen/faultfs ./jepsen/real ./jepsen/fabric
 PROCESS := ./internal/e2e/process $(CLIENTS) $(BROWSER)
 
-# Each second shard has all that the first has not, so a new test or package is always in one.
-PROCESS-1 := ^Test[A-L]
-EXTENDED-1 := ./core/... ./engine/... ./cmd/...
-
 # scripts/test checks that these exist.
 SMOKE := TestClusterGoesBack TestDailyWork TestRequestsOfClientSuites
 
@@ -85,7 +82,7 @@ TEST := -vet=off -ldflags='-s -w -X $(MODULE)/internal/invariant.mode=on' -timeo
 REAL := $(TEST) -timeout 40m -exec='env -u GOGC' -short -count=1
 STAGE := $(GO) run -ldflags='-s -w' ./scripts/test '$(OUT)'
 PREBUILD := $(GO) run -ldflags='-s -w' ./internal/testkit/testprocess/prebuild
-LINK := -ldflags '-s -w $(if $(VERSION),-X $(MODULE)/server.Version=$(VERSION))'
+LINK := -ldflags='-s -w$(if $(VERSION), -X $(MODULE)/server.Version=$(VERSION))'
 
 # $(call except,A,B) lists the packages A that are not among B.
 except = $$($(GO) list $1 | grep -vxF "$$($(GO) list $2)")
@@ -93,7 +90,7 @@ except = $$($(GO) list $1 | grep -vxF "$$($(GO) list $2)")
 # $(call then,TARGETS,partial) runs them after make test. A failed stage does not hide the results of the others.
 then = $(MAKE) --no-print-directory --keep-going AFTER_TEST=1 $1; code=$$?; $(STAGE) summary $2 && exit $$code
 
-.PHONY: $(TESTING) demo ci ci-rest test-all test-rest test-deps extended race process format binaries build install bench generate vuln dist release keeper
+.PHONY: $(TESTING) demo ci ci-rest test-all test-rest test-deps race format binaries build install bench generate vuln dist release keeper
 .NOTPARALLEL:
 
 demo:
@@ -144,15 +141,11 @@ smoke: jepsen
 	@last=$$($(PREBUILD) -last) && $(STAGE) run smoke $(REAL) -run "^TestRollingUpgrade\$$/^$$last\$$$(subst $() ,,$(SMOKE:%=|^%\$$))" \
 		./internal/e2e/process ./ui/flows ./internal/e2e/differential
 
-extended: extended-1 extended-2
-race: race-1 race-2
-process: process-1 process-2 clients browser
+# make test records which tests it has left out or shortened. Without that record, the shard runs all in-process tests in full.
+extended:
+	@$(STAGE) $(if $(AFTER_TEST),extended $(TEST) -count=1,run $@ $(TEST) -count=1 $(call except,./...,$(PROCESS)))
 
-# make test records which tests it has left out or shortened. Without that record, the shard runs all tests of its packages in full.
-extended-1: PACKAGES = $$($(GO) list $(EXTENDED-1))
-extended-2: PACKAGES = $(call except,./...,$(EXTENDED-1) $(PROCESS))
-extended-1 extended-2:
-	@$(STAGE) $(if $(AFTER_TEST),extended $@ "$(PACKAGES)" $(TEST) -count=1,run $@ $(TEST) -count=1 $(PACKAGES))
+race: race-1 race-2
 
 race-1:
 	@CGO_ENABLED=1 $(STAGE) race $@ "$$($(GO) list $(RACE-1))" $(TEST) -race -tags=$(TAGS),faultclock -short
@@ -162,12 +155,9 @@ race-2:
 	@CGO_ENABLED=1 $(STAGE) race $@ "$$($(GO) list $(RACE-2))" $(TEST) -race -tags=$(TAGS),faultclock -short
 	@CGO_ENABLED=1 $(STAGE) run race-fsm $(TEST) -race -short -run 'RowCache|ExactlyOnce|Cascade|Snapshot' ./fsm
 
-process-1:
-	@$(STAGE) run $@ $(REAL) -run '$(PROCESS-1)' ./internal/e2e/process
-
-process-2:
+process:
 	@$(PREBUILD) -releases
-	@$(STAGE) run $@ $(REAL) -skip '$(PROCESS-1)' ./internal/e2e/process
+	@$(STAGE) run $@ $(REAL) ./internal/e2e/process
 
 clients:
 	@$(STAGE) run $@ $(REAL) $(CLIENTS)

@@ -1,7 +1,7 @@
 // Command test runs "go test" for the Makefile, and keeps the results of each stage in a directory.
 //
 //	test DIR run STAGE ARG...                  runs go test with the arguments
-//	test DIR extended STAGE PACKAGES FLAG...   runs the tests that "make test" marked as left out or shortened (internal/testkit/testenv)
+//	test DIR extended FLAG...                  runs the tests that "make test" marked as left out or shortened (internal/testkit/testenv)
 //	test DIR race STAGE PACKAGES FLAG...       runs the tests of concurrent code
 //	test DIR summary [partial]                 counts the results of all stages, and lists the slowest tests and those that ran in none
 //
@@ -27,14 +27,14 @@ func main() {
 	switch args := os.Args[1:]; {
 	case len(args) >= 3 && args[1] == "run":
 		err = run(args[0], args[2], args[3:])
-	case len(args) >= 4 && args[1] == "extended":
-		err = extended(args[0], args[2], strings.Fields(args[3]), args[4:])
+	case len(args) >= 2 && args[1] == "extended":
+		err = extended(args[0], args[2:])
 	case len(args) >= 4 && args[1] == "race":
 		err = race(args[0], args[2], strings.Fields(args[3]), args[4:])
 	case len(args) == 2 && args[1] == "summary", len(args) == 3 && args[1] == "summary" && args[2] == "partial":
 		err = summary(args[0], len(args) == 3)
 	default:
-		err = errors.New("usage: test DIR run STAGE ARG... | test DIR extended|race STAGE PACKAGES FLAG... | test DIR summary [partial]")
+		err = errors.New("usage: test DIR run STAGE ARG... | test DIR extended FLAG... | test DIR race STAGE PACKAGES FLAG... | test DIR summary [partial]")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)
@@ -65,16 +65,16 @@ func run(dir, stage string, args []string) error {
 	return nil
 }
 
-func extended(dir, stage string, among, flags []string) error {
+func extended(dir string, flags []string) error {
 	all, err := load(dir)
 	if err != nil {
 		return err
 	}
-	pattern, packages := all.extended(among)
+	pattern, packages := all.extended()
 	if len(packages) == 0 {
 		return errors.New(`run "make test" first: it records which tests it leaves out`)
 	}
-	return run(dir, stage, slices.Concat(flags, []string{"-run", pattern}, packages))
+	return run(dir, "extended", slices.Concat(flags, []string{"-run", pattern}, packages))
 }
 
 func summary(dir string, partial bool) error {

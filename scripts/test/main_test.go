@@ -41,7 +41,7 @@ func TestStages(t *testing.T) {
 	want(true, true, true, "3 passed, 0 failed, 2 skipped")
 	want(false, false, false, "did not run")
 
-	pattern, packages := all.extended([]string{"github.com/conclave-secrets/conclave/scripts/test/testdata/sample"})
+	pattern, packages := all.extended()
 	stage("SAMPLE_FAIL=1", append([]string{"-run", pattern}, packages...)...) // TestPlain must not run again
 	want(false, false, true, "4 passed, 0 failed, 1 skipped")
 	want(false, true, false, "skipped: no-such-database is not installed")

@@ -56,11 +56,11 @@ func (all results) add(e event) {
 	}
 }
 
-// extended returns a -run pattern for the marked tests of some packages, and the packages that have any.
-func (all results) extended(among []string) (pattern string, packages []string) {
+// extended returns a -run pattern for the marked tests, and their packages.
+func (all results) extended() (pattern string, packages []string) {
 	var tests []string
 	for id, r := range all {
-		if r.extended && slices.Contains(among, id.Package) {
+		if r.extended {
 			tests = append(tests, "^"+strings.ReplaceAll(regexp.QuoteMeta(id.Test), "/", "$/^")+"$")
 			packages = append(packages, id.Package)
 		}
