@@ -58,11 +58,13 @@ func TestSocket(t *testing.T) {
 		c.Close()
 		heard := make(chan error, 1)
 		go func() {
-			got, err := bufio.NewReader(<-conns).ReadString('\n')
+			lines := bufio.NewReader(<-conns)
+			got, err := lines.ReadString('\n')
 			if !strings.HasPrefix(got, "again ") {
 				err = fmt.Errorf("read %q, %w", got, err)
 			}
 			heard <- err
+			_, _ = io.Copy(io.Discard, lines) // until the sink closes; the loop below may have filled the socket's buffer by now
 		}()
 		// The hang-up is heard by another goroutine: write until it was.
 		for i, done := 0, false; !done; i++ {
