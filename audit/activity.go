@@ -31,7 +31,7 @@ type activity struct {
 
 func (a *activity) note(e *Entry, now time.Time) {
 	denied := e.Outcome == OutcomeDenied
-	if denied || e.Outcome == OutcomeOK && readsSecret(e.Operation, e.Path, e.Mount, e.MountType) {
+	if denied || e.Outcome == OutcomeOK && readsSecret(e.RouteClass, e.Operation, e.Path, e.Mount, e.MountType) {
 		a.add(now, denied)
 	}
 }

@@ -32,7 +32,7 @@ type Brief struct {
 func (r *Record) Brief() Brief {
 	b := Brief{Time: r.Time, Type: string(r.Type), Who: r.Auth.DisplayName, Operation: r.Operation, Path: r.Path, Outcome: string(r.Outcome),
 		Reason: r.Reason, Error: r.Error.Text, Remote: r.Remote, Node: r.Node, Seq: r.Seq, RequestID: r.RequestID, Headers: r.Headers}
-	b.noSecret = r.Operation == "read" && !readsSecret(r.Operation, r.Path, r.Mount, r.MountType)
+	b.noSecret = r.Operation == "read" && !readsSecret(r.RouteClass, r.Operation, r.Path, r.Mount, r.MountType)
 	if r.Rule != (Rule{}) {
 		b.Rule = r.Rule
 	}

@@ -46,6 +46,7 @@ func (e *Entry) envelope(dst []byte, node string, now time.Time, h Hasher) []byt
 	dst = appendField(dst, `,"path":`, e.Path, maxPath)
 	dst = appendField(dst, `,"mount":`, e.Mount, maxPath)
 	dst = appendField(dst, `,"mount_type":`, e.MountType, maxWord)
+	dst = appendField(dst, `,"route_class":`, e.RouteClass, maxWord)
 	dst = appendField(dst, `,"remote":`, e.Remote, maxWord)
 	dst = appendField(dst, `,"reason":`, e.Reason, maxReason)
 	dst = appendField(dst, `,"consistency":`, e.Consistency, maxWord)

@@ -54,7 +54,9 @@ type Entry struct {
 	Path      string
 	Mount     string
 	MountType string
-	Remote    string // the address of the client
+	// RouteClass says what the route does, such as "reads-secret,issues"; "": that is not declared.
+	RouteClass string
+	Remote     string // the address of the client
 	// Reason is the justification that the client gave. At most 512 bytes are kept.
 	Reason string
 	// Headers are the request headers that are configured for auditing.
@@ -167,6 +169,7 @@ type Record struct {
 	Path        string              `json:"path"`
 	Mount       string              `json:"mount"`
 	MountType   string              `json:"mount_type"`
+	RouteClass  string              `json:"route_class,omitempty"`
 	Remote      string              `json:"remote"`
 	Reason      string              `json:"reason"`
 	Headers     map[string][]string `json:"headers"`

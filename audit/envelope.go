@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // An envelope has the fields of a line that filters need, still escaped. Finding them is fifty times cheaper than decoding the line.
@@ -12,7 +14,7 @@ import (
 type envelope struct {
 	front                             []byte // up to the operation: the type, the time, the request's id and the caller
 	operation, path, mount, mountType []byte
-	rest                              []byte
+	routeClass, rest                  []byte
 }
 
 // peek reports false for a line that is not the record of a request.
@@ -28,6 +30,7 @@ func (e *envelope) peek(line []byte) bool {
 	}
 	e.front, e.rest = line[chain:chain+i], line[chain+i:]
 	e.operation, e.path, e.mount, e.mountType = e.cut(`,"operation":"`), e.cut(`,"path":"`), e.cut(`,"mount":"`), e.cut(`,"mount_type":"`)
+	e.routeClass = e.cut(`,"route_class":"`)
 	return true
 }
 
@@ -72,11 +75,15 @@ func (e *envelope) time() (t time.Time) {
 }
 
 func (e *envelope) readsSecret() bool {
-	return readsSecret(string(e.operation), string(e.path), string(e.mount), string(e.mountType))
+	return readsSecret(string(e.routeClass), string(e.operation), string(e.path), string(e.mount), string(e.mountType))
 }
 
-// readsSecret reports whether a request returns a stored secret or credentials if it succeeds.
-func readsSecret(operation, path, mount, mountType string) bool {
+// readsSecret reports whether a request returns a stored secret or credentials if it succeeds. Records of releases up to 0.4.0
+// have no class, so theirs follows from the path.
+func readsSecret(class, operation, path, mount, mountType string) bool {
+	if class != "" {
+		return strings.Contains(class, manifest.ReadsSecret.String())
+	}
 	rest, inside := strings.CutPrefix(path, mount)
 	first, _, more := strings.Cut(rest, "/")
 	issues := (mountType == "aws" || mountType == "kubernetes") && (first == "creds" || first == "sts") // also on a write

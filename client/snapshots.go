@@ -89,6 +89,9 @@ type Restored struct {
 	// SchedulesKept says that a running cluster keeps its current backup schedules. A node of an earlier release restores the
 	// snapshot's.
 	SchedulesKept bool
+	// DataChanges counts what a running cluster loses, and lists what stays deleted because of KeepAccess. A node of a release up to
+	// 0.4.0 lists nothing.
+	DataChanges []AccessChange
 }
 
 // An AccessChange is one way in which a restore may give access back.
@@ -100,7 +103,7 @@ type AccessChange struct {
 
 // RestoreOptions change what a restore of a running cluster does.
 type RestoreOptions struct {
-	DryRun     bool // change nothing, and return Restored.AccessChanges
+	DryRun     bool // change nothing, and return Restored.AccessChanges and DataChanges
 	KeepAccess bool // keep the current auth methods, users, tokens and permissions
 }
 
@@ -146,12 +149,15 @@ func (s Snapshots) restore(ctx context.Context, file io.ReadSeeker, first *concl
 	if err != nil {
 		return Restored{}, err
 	}
-	var changes []AccessChange
-	for _, c := range answer.GetAccessChanges() {
+	return Restored{answer.GetClusterId(), answer.GetIndex(), timeFromProto(answer.GetTakenAt()), answer.GetQuarantined(), answer.GetCaPem(),
+		changesFromProto(answer.GetAccessChanges()), answer.GetSchedulesKept(), changesFromProto(answer.GetDataChanges())}, nil
+}
+
+func changesFromProto(all []*conclavev1.AccessChange) (changes []AccessChange) {
+	for _, c := range all {
 		changes = append(changes, AccessChange{c.GetKind(), c.GetName(), c.GetDetail()})
 	}
-	return Restored{answer.GetClusterId(), answer.GetIndex(), timeFromProto(answer.GetTakenAt()), answer.GetQuarantined(), answer.GetCaPem(), changes,
-		answer.GetSchedulesKept()}, nil
+	return changes
 }
 
 // restorePiece is the size of a snapshot chunk, in bytes.

@@ -128,6 +128,9 @@ func (a *auditTrail) routed(p *plan) {
 	if p.mount != nil {
 		a.mounted(p.mount)
 	}
+	if e.RouteClass = ""; p.mount != nil && p.match.Route != nil {
+		e.RouteClass = p.mount.Manifest.ClassOf(p.match.Route).String()
+	}
 	if p.hashAll {
 		e.Request.Clear, e.Response.Clear = nil, nil
 	}

@@ -77,7 +77,7 @@ func (t callerAccess) successor(ctx context.Context, was *storev1.Token) (*store
 		return nil, err
 	}
 	m := table.ByAccessor(was.Alias.GetMountAccessor())
-	if m == nil || m.Type == "token" || was.Root || !table.Vouches(m.ID, was.CreatedAt.AsTime()) {
+	if m == nil || m.IsTokenStore() || was.Root || !table.Vouches(m.ID, was.CreatedAt.AsTime()) {
 		return nil, fault.Denied("the token has expired or was revoked")
 	}
 	login, next := txn.CloneMessage(was), txn.CloneMessage(was)

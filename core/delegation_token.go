@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -130,7 +131,7 @@ func (t callerAccess) missingCapability(token *storev1.Token, path string, verbs
 // CountAuthors counts, across all mounts, the background work done on behalf of users, and whether they still have permission for
 // it.
 func (p *Pipeline) CountAuthors(ctx context.Context) (sum engine.AuthorCounts, err error) {
-	err = eachBackend(ctx, p, func(b engine.Authored, c *engine.Call) error {
+	err = eachBackend(ctx, p, func(h *manifest.Hooks) engine.Authored { return h.Authored }, func(b engine.Authored, c *engine.Call) error {
 		n, err := b.CountAuthors(c)
 		sum.Standing, sum.Lost, sum.Unknown = sum.Standing+n.Standing, sum.Lost+n.Lost, sum.Unknown+n.Unknown
 		return err
@@ -140,7 +141,7 @@ func (p *Pipeline) CountAuthors(ctx context.Context) (sum engine.AuthorCounts, e
 
 // Exposure counts the leaked secrets that all mounts know of. Risks is nil if no mount tracks leaks.
 func (p *Pipeline) Exposure(ctx context.Context) (sum engine.Exposure, err error) {
-	err = eachBackend(ctx, p, func(b engine.Exposing, c *engine.Call) error {
+	err = eachBackend(ctx, p, func(h *manifest.Hooks) engine.Exposing { return h.Exposing }, func(b engine.Exposing, c *engine.Call) error {
 		one, err := b.Exposure(c)
 		if sum.Risks == nil {
 			sum.Risks = map[string]int{}
@@ -156,15 +157,15 @@ func (p *Pipeline) Exposure(ctx context.Context) (sum engine.Exposure, err error
 	return sum, err
 }
 
-// eachBackend calls visit for each mount whose backend is a B, on one view.
-func eachBackend[B any](ctx context.Context, p *Pipeline, visit func(B, *engine.Call) error) error {
+// eachBackend calls visit for each mount that has a hook, on one view.
+func eachBackend[B comparable](ctx context.Context, p *Pipeline, hook func(*manifest.Hooks) B, visit func(B, *engine.Call) error) error {
 	return p.readLocal(ctx, func(t *tx) error {
 		table, err := t.Mounts.Table()
 		if err != nil {
 			return err
 		}
 		for _, m := range table.ByPath {
-			if b, ok := m.Backend.(B); ok {
+			if b := hook(&m.Manifest.Hooks); b != *new(B) {
 				if err := visit(b, t.Mounts.Call(ctx, m)); err != nil {
 					return err
 				}

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
@@ -60,8 +61,8 @@ type requestMetrics struct {
 
 func newRequestMetrics(catalog Catalog) *requestMetrics {
 	t := &requestMetrics{logins: map[string]*byResult{}}
-	for kind := range catalog.Auth {
-		if kind != "token" { // the token store has no login
+	for kind, b := range catalog.Auth {
+		if manifest.Of(b, nil, nil).Login.Users != manifest.Tokens {
 			t.logins[kind] = new(byResult)
 		}
 	}
@@ -118,7 +119,7 @@ func (p *Pipeline) Numbers() metrics.Samples {
 
 // CountRotations counts the passwords that all mounts rotate.
 func (p *Pipeline) CountRotations(ctx context.Context) (sum engine.RotationCounts, err error) {
-	err = eachBackend(ctx, p, func(b engine.Rotating, c *engine.Call) error {
+	err = eachBackend(ctx, p, func(h *manifest.Hooks) engine.Rotating { return h.Rotating }, func(b engine.Rotating, c *engine.Call) error {
 		n, err := b.CountRotations(c)
 		sum.Well, sum.Failing = sum.Well+n.Well, sum.Failing+n.Failing
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/cached"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/invariant"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 	"github.com/conclave-secrets/conclave/policy"
 	"github.com/conclave-secrets/conclave/seal"
@@ -93,8 +94,17 @@ func (t *mounted) EncryptedRecord(p engine.Path) (key, ciphertext []byte, _ *cac
 	return key, r.Value, &t.keys.records, nil
 }
 
+// declared returns the key of a record that is about to be written.
+func (t *mounted) declared(p engine.Path) (fsm.Key, error) {
+	if table := t.keys.directory.Mounts.Load(); invariant.Enabled && table != nil && table.ByID[t.id] != nil {
+		m := table.ByID[t.id]
+		invariant.Check(m.Backend == nil || m.Manifest.DataAt(p) != nil, "the manifest of %s does not declare the records in %q", m.Type, p[:min(len(p), 1)])
+	}
+	return t.name(p)
+}
+
 func (t *mounted) PutRecord(p engine.Path, value []byte) error {
-	key, err := t.name(p)
+	key, err := t.declared(p)
 	if err != nil {
 		return err
 	}
@@ -104,7 +114,7 @@ func (t *mounted) PutRecord(p engine.Path, value []byte) error {
 // PutExpiring implements engine.Tx. Each put gets its own lease. The lease of an earlier put expires without effect, because it
 // no longer owns the record.
 func (t *mounted) PutExpiring(p engine.Path, value []byte, ttl time.Duration) error {
-	key, err := t.name(p)
+	key, err := t.declared(p)
 	if err != nil {
 		return err
 	}
@@ -112,7 +122,7 @@ func (t *mounted) PutExpiring(p engine.Path, value []byte, ttl time.Duration) er
 }
 
 func (t *mounted) PutOwned(p engine.Path, value []byte) error {
-	key, err := t.name(p)
+	key, err := t.declared(p)
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/factors"
@@ -14,6 +13,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/invariant"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // Reply is the response to a Request.
@@ -52,16 +53,10 @@ type Auth struct {
 // serve runs the handler and stages what its response calls for, such as a token, a lease or wake-ups.
 func (t *tx) serve(call *engine.Call, m *mounts.Mount, match engine.Match, in any, q *Request) (reply, error) {
 	answer, err := serveByRules(t, call, m, match, in, q)
-	if err != nil {
-		return reply{}, cmp.Or(t.checkExternalCall(m, q.Path, err), err)
+	if err := cmp.Or(t.checkCopy(m, match.Route, &answer, err), err); err != nil {
+		return reply{}, err
 	}
-	if len(answer.Before) > 0 {
-		if err := leases.OwnsOutside(t.View); err != nil {
-			return reply{}, err
-		}
-		t.First = append(t.First, answer.Before...)
-	}
-	t.Dated = t.Dated || answer.Timely
+	t.First, t.Dated = append(t.First, answer.Before...), t.Dated || answer.Timely
 	if err := t.wakeLater(m.ID, answer.Wakes); err != nil {
 		return reply{}, err
 	}
@@ -161,16 +156,19 @@ func (t *tx) warnOfRemainingTokens(warnings []string, m *mounts.Mount, names []s
 	return warnings, nil
 }
 
-// checkExternalCall returns an error if err requests a call to an external system and the cluster is a copy, which must not touch
-// such systems. Other routes of sys/ than those of connections and syncs check that themselves, because a rekey calls only other
-// members and must work on a copy.
-func (t *tx) checkExternalCall(m *mounts.Mount, path string, err error) error {
-	var question *engine.Question
-	connects := strings.HasPrefix(path, "sys/connections/") || strings.HasPrefix(path, "sys/syncs/")
-	if !errors.As(err, &question) || !question.Outside || m.Path == mounts.SystemPath && !connects {
-		return nil
+// checkCopy returns an error if the cluster is a restored copy, and a handler's result would reach an external system. failure is the
+// handler's error.
+func (t *tx) checkCopy(m *mounts.Mount, route *engine.Route, answer *engine.Answer, failure error) error {
+	class := m.Manifest.ClassOf(route)
+	question, asks := errors.AsType[*engine.Question](failure)
+	calls := asks && question.Outside && class&manifest.CallsMembers == 0 || failure == nil && (len(answer.Before) > 0 || answer.Intent != nil)
+	if calls {
+		invariant.Check(class == 0 || class&manifest.Calls != 0, "the manifest of %s does not say that %v %s calls an external system", m.Type, route.Verb, route.Path)
 	}
-	return leases.OwnsOutside(t.View)
+	if calls || class&manifest.Attests != 0 {
+		return leases.OwnsOutside(t.View)
+	}
+	return nil
 }
 
 // committed adds what is known only after the commit: the index and the time.

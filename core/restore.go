@@ -61,6 +61,15 @@ type RestoreOptions struct {
 // RestoreWith is Restore with options. It also lists who may regain access.
 func (p *Pipeline) RestoreWith(ctx context.Context, c Caller, old *fsm.Machine,
 	o RestoreOptions) (index uint64, changes []*conclavev1.AccessChange, err error) {
+	done, err := p.RestoreAndReport(ctx, c, old, o)
+	return done.GetIndex(), done.GetAccessChanges(), err
+}
+
+// RestoreAndReport is RestoreWith, and also lists what is lost. The caller completes the response with what the snapshot says about
+// itself.
+func (p *Pipeline) RestoreAndReport(ctx context.Context, c Caller, old *fsm.Machine, o RestoreOptions) (*conclavev1.RestoreSnapshotResponse, error) {
+	var index uint64
+	var err error
 	r := &restoreOp{p: p, caller: c, options: o}
 	if o.DryRun {
 		index, err = r.step(ctx, "dry run of restore", func(t *tx) error {
@@ -74,9 +83,9 @@ func (p *Pipeline) RestoreWith(ctx context.Context, c Caller, old *fsm.Machine,
 		index, err = r.run(ctx, old)
 	}
 	if err != nil {
-		return 0, nil, err
+		return nil, err
 	}
-	return index, r.changes, nil
+	return &conclavev1.RestoreSnapshotResponse{Index: index, AccessChanges: r.changes.Access, DataChanges: r.changes.Data, SchedulesKept: true}, nil
 }
 
 func (r *restoreOp) run(ctx context.Context, old *fsm.Machine) (index uint64, err error) {
@@ -167,7 +176,7 @@ type restoreOp struct {
 	under  fsm.Key // the lease that owns the chunks
 
 	options RestoreOptions
-	changes []*conclavev1.AccessChange // from the last call of plan
+	changes restorediff.Changes // from the last call of plan
 }
 
 // step commits one step as a request by the caller.

@@ -65,7 +65,10 @@ func checkReadRules(t *tx, m *mounts.Mount, q *Request) error {
 
 func checkWriteRules(t *tx, call *engine.Call, m *mounts.Mount, q *Request) (warnings []string, err error) {
 	rules, err := t.keys.rules.Heeded(&t.Tx)
-	backend, keeps := m.Backend.(ruling.Backend)
+	backend, keeps := struct {
+		engine.Inventory
+		engine.Keeper
+	}{m.Manifest.Inventory, m.Manifest.Keeper}, m.KeepsItems() && m.Manifest.Keeper != nil
 	if err != nil || !keeps || !rules.Writes() {
 		return nil, err
 	}

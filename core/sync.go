@@ -66,7 +66,7 @@ func (t *mounted) Delegate() (delegation []byte, lasting bool, err error) {
 	}
 	login := table.ByAccessor(t.Tokens.Who.Token.Alias.GetMountAccessor())
 	delegation, err = engine.EncodeRecord(t, d)
-	return delegation, login != nil && login.Type != "token", err
+	return delegation, login != nil && !login.IsTokenStore(), err
 }
 
 // rejections are the reasons for which repeating a read does not help.

@@ -97,8 +97,8 @@ func (t *tx) planWake(ctx context.Context, key fsm.Key, run func(engine.Waker, *
 		out.handle = func() (reply, error) { end(); return emptyReply(), nil }
 		return out, nil
 	}
-	waker, ok := m.Backend.(engine.Waker)
-	if !ok {
+	waker := m.Manifest.Waker
+	if waker == nil {
 		return nil, leases.ErrNoUndo
 	}
 	out.mount, out.access.Path = m, m.Path+data.Wake

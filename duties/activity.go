@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // This file translates between the usage journal, the anomaly detector and alerts.
@@ -23,9 +24,6 @@ type activity struct {
 	uses  []anomaly.Use
 	honey []anomaly.Use
 }
-
-// machineLogins are the auth method types that only applications use.
-var machineLogins = []string{"approle", "kubernetes", "aws", "gcp", "azure"}
 
 // markSlack allows for the error in a node's timestamps. In doubt, a read counts as later than the marking of the honeytoken.
 const markSlack = time.Second
@@ -47,7 +45,7 @@ func activityOf(t *upkeep.Tx, p *usage.Piece) (all []*activity, reports []alerts
 		if c == nil {
 			name := table.CurrentName(u.Who)
 			login, _ := alerts.LoginOf(table, name)
-			c = &activity{id: u.Who, who: anomaly.Identity{Name: name, Program: login != nil && slices.Contains(machineLogins, login.Type)}}
+			c = &activity{id: u.Who, who: anomaly.Identity{Name: name, Program: login != nil && login.Manifest.Login.Users == manifest.Machines}}
 			byName[u.Who], all = c, append(all, c)
 		}
 		use, item := useOf(table, u)

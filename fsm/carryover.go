@@ -17,6 +17,7 @@ import (
 //	          its owner, and the record under its own key. Leases with an effect on an external system are kept, even
 //	          if they are newer than the snapshot. Other new leases are dropped.
 //	records   Records below the prefixes that OpRestore names keep their current values, and the leases that own them.
+//	secrets   So do the secrets that it selects, with all their versions.
 //	the seal  The current configuration is kept, whatever OpRestore says: it has the keys for everything that is kept.
 //
 // Example: the snapshot has the tokens A and B. During the upload, B is revoked in entry 140, and A is used for the third of its
@@ -27,7 +28,18 @@ type Staying struct {
 	Prefix Key
 	// Deleted restores records of the snapshot that have since been deleted. Otherwise they stay deleted.
 	Deleted bool
+	// Secrets also keeps the current secrets there, with all their versions. Deleted ones always return.
+	Secrets bool
+	// Exact selects only the key Prefix, and nothing below it.
+	Exact bool
 }
+
+// The bits of a Staying in a row.
+const (
+	keptDeleted = 1 << iota
+	keptSecrets
+	keptExact
+)
 
 // EncodeStaying returns all as the Value of an OpRestore.
 func EncodeStaying(all []Staying) []byte {
@@ -35,19 +47,23 @@ func EncodeStaying(all []Staying) []byte {
 	w.uint(uint64(len(all)))
 	for _, s := range all {
 		w.bytes(s.Prefix)
-		w.uint(bit(s.Deleted))
+		w.uint(bit(s.Deleted)*keptDeleted | bit(s.Secrets)*keptSecrets | bit(s.Exact)*keptExact)
 	}
 	return w.p
 }
 
-func decodeKept(p []byte) (all []Staying, err error) {
+func decodeKept(p []byte, level uint64) (all []Staying, err error) {
 	r := openRow(p)
 	n := r.uint()
 	if n > uint64(len(p)) {
 		return nil, fmt.Errorf("list of kept data: %w", errRow)
 	}
 	for range n {
-		s := Staying{Prefix: r.bytes(), Deleted: r.uint() != 0}
+		prefix, bits := r.bytes(), r.uint()
+		if level < LevelKeptSecrets {
+			bits = bit(bits != 0)
+		}
+		s := Staying{prefix, bits&keptDeleted != 0, bits&keptSecrets != 0, bits&keptExact != 0}
 		if r.err == nil {
 			r.err = checkKey(s.Prefix)
 		}
@@ -72,6 +88,8 @@ type carryOver struct {
 	to   *state.Writer
 	then *tx   // the current step on the snapshot's state; nil after a store error
 	err  error // why then is nil
+
+	copied int // bytes of versions in the current step
 }
 
 // begin starts a step on a state with this meta row, in which the entry has touched the given spaces.
@@ -96,7 +114,7 @@ func (p *carryOver) step() bool {
 		p.then, p.err = nil, err
 		return false
 	}
-	p.now.rowsSeen = maps.Clone(p.seen)
+	p.now.rowsSeen, p.copied = maps.Clone(p.seen), 0
 	p.begin(t.meta, t.spaces)
 	return p.ok()
 }
@@ -126,7 +144,9 @@ func (t *tx) keepPresent(w *state.Writer, meta metaRow) error {
 	p.leasesOfSnapshot()
 	p.newEffects()
 	for _, s := range t.restoring.stay {
-		p.records(s)
+		if p.records(s); s.Secrets {
+			p.selected(p.ofPresent, tableHead, s, p.secret)
+		}
 	}
 	if meta.Level >= LevelRevocation {
 		p.relink()
@@ -167,6 +187,17 @@ func (p *carryOver) each(of func() *tx, table byte, prefix Key, do func(Key)) {
 			return
 		}
 		after = rests[len(rests)-1]
+	}
+}
+
+// selected is each for the keys that s selects. An exact key need not exist.
+func (p *carryOver) selected(of func() *tx, table byte, s Staying, do func(Key)) {
+	if !s.Exact {
+		p.each(of, table, s.Prefix, do)
+	} else if p.ok() {
+		if do(s.Prefix); p.ok() {
+			p.then.keep()
+		}
 	}
 }
 
@@ -270,16 +301,39 @@ func (p *carryOver) ownRecord(id Key) {
 	}
 }
 
+// bytesPerStep limits the versions that are in memory.
+const bytesPerStep = 8 << 20
+
+// secret replaces a secret of the snapshot with the current one, if there is one.
+func (p *carryOver) secret(k Key) {
+	h := p.now.head(k)
+	if h == nil {
+		return
+	}
+	p.then.secrets.purge(k) // the snapshot need not have it
+	p.then.keep()
+	p.then.set(headKey(k), encodeHead(h))
+	for n := h.Oldest; n != 0 && n <= h.Current && p.ok(); n++ {
+		if v := p.now.version(k, n); v != nil {
+			p.then.set(versionKey(k, n), p.then.secrets.versionRow(v))
+			if p.copied += len(v.Value); p.copied > bytesPerStep {
+				p.then.keep()
+				p.step()
+			}
+		}
+	}
+}
+
 // records carries over the records below a prefix.
 func (p *carryOver) records(s Staying) {
 	if !s.Deleted {
-		p.each(p.ofSnapshot, tableRecord, s.Prefix, func(k Key) {
-			if p.now.record(k) == nil {
+		p.selected(p.ofSnapshot, tableRecord, s, func(k Key) {
+			if p.now.record(k) == nil && (!s.Exact || p.then.record(k) != nil) {
 				p.then.records.delete(k)
 			}
 		})
 	}
-	p.each(p.ofPresent, tableRecord, s.Prefix, func(k Key) {
+	p.selected(p.ofPresent, tableRecord, s, func(k Key) {
 		r := p.now.record(k)
 		switch {
 		case r == nil: // its lease is no longer valid

@@ -28,10 +28,11 @@ import "fmt"
 //	   every leader can advance cluster time on request (package server); accessors from Vault, whose aliases match in any
 //	   case (package core/people); cheaper checksums of large versions (sum.go) and large log entries (package raftlog);
 //	   a record may count towards a tally (row.go)
+//	9  a restore can keep secrets with their versions (carryover.go)
 const (
 	LevelFirst uint64 = 1
 	// FeatureLevel is the highest level that this version supports.
-	FeatureLevel uint64 = 8
+	FeatureLevel uint64 = 9
 
 	levelLargeValues uint64 = 2
 	// LevelPieces is the first level at which a large entry may be split into chunks.
@@ -78,6 +79,8 @@ const (
 	LevelRecordTallies uint64 = 8
 	// LevelFastSums is the first level at which large versions and log entries are not hashed with SHA-256.
 	LevelFastSums uint64 = 8
+	// LevelKeptSecrets is the first level with Staying.Secrets and Staying.Exact.
+	LevelKeptSecrets uint64 = 9
 )
 
 // maxVersionName bounds the name of a version in the meta row, in bytes.

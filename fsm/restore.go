@@ -90,7 +90,7 @@ func (t *tx) restoreFrom(op *Operation) RefusedReason {
 	p := &chunkReader{tx: t, under: op.Key, count: op.Number}
 	if t.meta.Level >= LevelPresent {
 		var err error
-		if p.stay, err = decodeKept(op.Value); err != nil {
+		if p.stay, err = decodeKept(op.Value, t.meta.Level); err != nil {
 			return RefusedMalformed
 		}
 		p.stay = append(p.stay, Staying{Prefix: Key(SealKey)})

@@ -7,15 +7,8 @@ import (
 	"errors"
 
 	"github.com/conclave-secrets/conclave/core/upkeep"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/seal"
 )
-
-// A certificateLogin is an auth method that needs the listeners to ask for certificates.
-type certificateLogin interface {
-	// Issuers returns the DER-encoded names of the CAs whose certificates can log in.
-	Issuers(engine.Tx) ([][]byte, error)
-}
 
 // maxIssuerBytes limits the size of the names in a handshake, which allows 64 KiB.
 const maxIssuerBytes = 32 << 10
@@ -56,7 +49,7 @@ func issuersAt(ctx context.Context, n *Node) (pool *x509.CertPool, _ error) {
 			return err
 		}
 		for _, mount := range table.ByPath {
-			if login, ok := mount.Backend.(certificateLogin); ok {
+			if login := mount.Manifest.Certificates; login != nil {
 				more, err := login.Issuers(t.Leases.Mounts.Call(ctx, mount))
 				if err != nil {
 					return err

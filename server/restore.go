@@ -186,18 +186,15 @@ func (n *Node) restoreInPlace(ctx context.Context, m *member, c core.Caller, o c
 			return reject(conclavev1.Reason_REASON_INVALID, "the snapshot was sealed by another cluster, "+taken.about.Conclave.ClusterID+", or was altered",
 				"restore it on a node with an empty data directory, with its own shares")
 		}
-		index, changes, err := m.services.Pipeline.RestoreWith(ctx, c, old, o)
-		if err != nil {
+		if answer, err = m.services.Pipeline.RestoreAndReport(ctx, c, old, o); err != nil {
 			return err
 		}
 		if !o.DryRun {
 			n.logger.Warn("the cluster was restored from a snapshot; repeat any later changes that are still needed, which the audit log lists",
-				"taken", taken.about.Conclave.TakenAt, "index", index,
-				"keep_access", o.KeepAccess, "access_changes", len(changes))
+				"taken", taken.about.Conclave.TakenAt, "index", answer.Index,
+				"keep_access", o.KeepAccess, "access_changes", len(answer.AccessChanges))
 		}
-		answer = &conclavev1.RestoreSnapshotResponse{ClusterId: taken.about.Conclave.ClusterID, Index: index,
-			TakenAt:       timestamppb.New(taken.about.Conclave.TakenAt),
-			AccessChanges: changes, SchedulesKept: true}
+		answer.ClusterId, answer.TakenAt = taken.about.Conclave.ClusterID, timestamppb.New(taken.about.Conclave.TakenAt)
 		return nil
 	})
 	return answer, err

@@ -19,7 +19,6 @@
 package approle
 
 import (
-	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -29,7 +28,6 @@ type Backend struct{}
 var (
 	_ engine.Backend = Backend{}
 	_ engine.Renewer = Backend{}
-	_ engine.Outward = Backend{}
 )
 
 // Type implements engine.Backend.
@@ -56,9 +54,4 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 	routes = append(routes, roleRoutes()...)
 	routes = append(routes, fieldRoutes()...)
 	return append(routes, secretRoutes()...), nil
-}
-
-// Outward implements engine.Outward: a restore must not revive a secret ID that was destroyed or used up.
-func (Backend) Outward() []engine.Staying {
-	return append([]engine.Staying{{Dir: engine.Path{"secret"}}, {Dir: engine.Path{"accessor"}}}, cutover.Staying()...)
 }

@@ -77,8 +77,3 @@ func recordNonce(c *engine.Call, who *machine, name string, r *role, sent *engin
 	}
 	return drawn, instances.Put(c, who.name, now)
 }
-
-// Outward implements engine.Outward: if a restore forgot an instance's first login, a copy of its document would be valid again.
-func (*Backend) Outward() []engine.Staying {
-	return []engine.Staying{{Dir: engine.Path{instances.Dir}, Deleted: true}}
-}

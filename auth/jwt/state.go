@@ -128,8 +128,3 @@ func (p *pending) spend(tx engine.Tx) error {
 	}
 	return tx.PutExpiring(p.path(), value, usedStateTTL)
 }
-
-// Outward implements engine.Outward: a state that was used stays used after a restore.
-func (*Backend) Outward() []engine.Staying {
-	return []engine.Staying{{Dir: engine.Path{"spent"}, Deleted: true}}
-}

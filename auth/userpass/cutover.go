@@ -11,9 +11,6 @@ import (
 
 var cutoverMethod = cutover.Method{Dir: users.Dir, Setters: []string{"", "/password"}}
 
-// Outward implements engine.Outward: after a restore, a password that was replaced here must not come from the source again.
-func (*Backend) Outward() []engine.Staying { return cutover.Staying() }
-
 // waiting reports whether the user's password may still come from the source. The flag is not enough, because a restore can bring
 // it back. u may be nil.
 func (u *user) waiting(tx engine.Tx, name string) (bool, error) {

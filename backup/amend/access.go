@@ -1,22 +1,17 @@
 package amend
 
 import (
+	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
-
-// singleUser is an auth method that stores credentials with a limited number of uses.
-type singleUser interface {
-	// SingleUse returns the paths of such credentials in a snapshot.
-	SingleUse(snapshot engine.Tx, now time.Time) ([]engine.Path, error)
-}
 
 // KeepUsed makes the restore keep the current state of the snapshot's single-use credentials. It does not check whether they were
 // used, so it also covers a use just before the restore commits. then is a transaction on the snapshot.
@@ -30,23 +25,18 @@ func (p *Plan) KeepUsed(now, then *mounts.Tx) error {
 		return err
 	}
 	for _, m := range old.ByPath {
-		method, ok := m.Backend.(singleUser)
-		if !ok {
+		if m.Manifest.SingleUser == nil {
 			continue
 		}
-		records, err := method.SingleUse(then.Engines.Enter(m.ID), now.Now())
+		records, err := m.Manifest.SingleUser.SingleUse(then.Engines.Enter(m.ID), now.Now())
 		if err != nil {
 			return err
 		}
-		if outward, ok := m.Backend.(engine.Outward); ok && present.ByID[m.ID] != nil { // Present keeps these directories
-			for _, d := range outward.Outward() {
-				records = slices.DeleteFunc(records, func(r engine.Path) bool {
-					return !d.Deleted && slices.Equal(r[:min(len(r), len(d.Dir))], d.Dir)
-				})
-			}
-		}
 		for _, record := range records {
-			if err := p.keepBelow(now, m.ID, record); err != nil {
+			if d := m.Manifest.DataAt(record); d != nil && d.Class == manifest.External && !d.Cumulative && present.ByID[m.ID] != nil {
+				continue // Present keeps its directory
+			}
+			if err := p.stay(now, m.ID, record, fsm.Staying{}); err != nil {
 				return err
 			}
 		}
@@ -61,44 +51,35 @@ func (p *Plan) KeepUsed(now, then *mounts.Tx) error {
 	})
 }
 
-// keepBelow makes the restore keep the current records of a mount at and below a path.
-func (p *Plan) keepBelow(now *mounts.Tx, id string, path engine.Path) error {
-	prefix, err := now.Barrier.BlindPrefix(txn.SpaceSecret, append([]string{id}, path...))
-	p.Stay = append(p.Stay, fsm.Staying{Prefix: prefix})
-	return err
-}
-
-// accessSpaces are the key spaces that determine access, together with the data of the auth methods.
-var accessSpaces = []fsm.Space{txn.SpaceToken, txn.SpaceShared, txn.SpaceWrapping, txn.SpacePolicy, txn.SpaceEntity, txn.SpaceGroup, txn.SpaceFactor,
-	txn.SpaceQuota, txn.SpaceRule}
-
-// KeepAccess makes the restore keep the current auth methods, users, tokens and permissions. Secrets engines keep their current
-// paths and kv versions, because the current policies refer to those. A deleted engine whose path is in use is restored at
-// PATH-restored1/.
+// KeepAccess makes the restore keep the current auth methods, and all other data that lets someone in. Secrets engines keep their
+// current paths and kv versions, because the current policies refer to those. A disabled engine returns only with its content, and
+// at PATH-restored1/ if its path is in use.
 func (p *Plan) KeepAccess(now *mounts.Tx) error {
 	present, err := now.Table()
 	if err != nil {
 		return err
 	}
-	for _, space := range accessSpaces {
-		p.Stay = append(p.Stay, fsm.Staying{Prefix: fsm.Key{byte(space)}})
-	}
 	var rows, returning []*storev1.Mount
-	kept := []string{"identity"} // ids; that mount has the roles of identity tokens
 	for _, m := range present.ByPath {
 		if holdsAccess(m.Row) {
-			rows, kept = append(rows, m.Row), append(kept, m.ID)
+			rows, err = append(rows, m.Row), errors.Join(err, p.stay(now, m.ID, nil, fsm.Staying{}))
+		} else if m.ID == mounts.IdentityID {
+			err = errors.Join(err, p.keepAccessData(now, m))
 		}
 	}
 	for _, row := range p.Mounts.Mounts {
-		switch m := present.ByID[row.Id]; {
-		case holdsAccess(row) && m == nil:
-			kept = append(kept, row.Id) // so that its data stays deleted
-		case holdsAccess(row):
+		m := present.ByID[row.Id]
+		switch declared := now.Cache.Catalog.Manifest(row); {
+		case m != nil && holdsAccess(row):
 		case m != nil && !m.Row.Ending:
-			rows = append(rows, m.Row)
-		default:
-			returning = append(returning, row)
+			rows, err = append(rows, m.Row), errors.Join(err, p.keepAccessData(now, m))
+		case !holdsAccess(row) && (declared.Data == nil || declared.Has(manifest.Content)):
+			returning, err = append(returning, row), errors.Join(err, p.keepAccessData(now, &mounts.Mount{Mount: engine.Mount{ID: row.Id}, Manifest: declared}))
+		default: // its data stays deleted, or is still needed to revoke its credentials
+			if err = errors.Join(err, p.stay(now, row.Id, nil, fsm.Staying{})); m != nil {
+				rows = append(rows, m.Row)
+			}
+			p.Returned = slices.DeleteFunc(p.Returned, func(id string) bool { return id == row.Id })
 		}
 	}
 	for _, row := range returning {
@@ -106,15 +87,17 @@ func (p *Plan) KeepAccess(now *mounts.Tx) error {
 		rows = append(rows, row)
 	}
 	p.Mounts.Mounts = rows
-	for _, id := range kept {
-		if err := p.keepBelow(now, id, nil); err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }
 
-// holdsAccess reports whether a mount's data belongs to users or their tokens.
-func holdsAccess(row *storev1.Mount) bool {
-	return strings.HasPrefix(row.Path, mounts.AuthPrefix) || row.Type == "cubbyhole"
+func (p *Plan) keepAccessData(now *mounts.Tx, m *mounts.Mount) (err error) {
+	for _, d := range m.Manifest.Data {
+		if d.Class&manifest.Access != 0 {
+			err = errors.Join(err, p.keep(now, m, d, false))
+		}
+	}
+	return err
 }
+
+// holdsAccess reports whether a mount itself lets someone in.
+func holdsAccess(row *storev1.Mount) bool { return strings.HasPrefix(row.Path, mounts.AuthPrefix) }

@@ -1,17 +1,5 @@
 // Package amend decides what a restore into a running cluster must not roll back, because cluster members, applications and
-// external systems are not rolled back either:
-//
-//	the keys, the authority, the key of gossip     the members have them
-//	names that are switched off                    whoever has left must not be back
-//	who has used what                              or a grant that is in use would look unused
-//	incidents                                      a restore may be one of their steps
-//	approvals and partners                         what was used, refused or ended must not hold again
-//	alerts, honey secrets, channels                or a restore would wipe the traces of an attack
-//	backup schedules                               or a restore would stop the backups, and forget which files exist
-//	invitations, secret ids, MFA codes             what works once must not work twice (KeepUsed)
-//	credentials of outside systems                 they are what those systems have
-//	mounts with users in outside systems           without their configuration nobody could remove the users
-//	keys with which programs encrypt               the programs still have the ciphertexts
+// external systems are not rolled back either. It has no list of its own: each feature's manifest classifies its data.
 //
 // The state machine carries this data over in the restore's log entry (fsm/carryover.go). It always preserves the revocation of
 // tokens and leases.
@@ -23,6 +11,7 @@
 package amend
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -48,13 +38,6 @@ type Plan struct {
 // and guards its mount table.
 func Present(now *mounts.Tx, then *fsm.Machine) (*Plan, error) {
 	p := &Plan{}
-	for _, space := range []fsm.Space{txn.SpaceAuthority, txn.SpaceAnchor, txn.SpaceCeremony, txn.SpaceOff, txn.SpaceEnded, txn.SpaceRevoked,
-		txn.SpaceUse, txn.SpaceIncident,
-		txn.SpaceApproval, txn.SpacePartner,
-		txn.SpaceAlert, txn.SpaceSpent, txn.SpaceSchedule,
-	} {
-		p.Stay = append(p.Stay, fsm.Staying{Prefix: fsm.Key{byte(space)}})
-	}
 	old, err := then.View()
 	if err == nil {
 		err = errors.Join(p.mounts(now, old), old.Close())
@@ -65,8 +48,7 @@ func Present(now *mounts.Tx, then *fsm.Machine) (*Plan, error) {
 	return p, nil
 }
 
-// mounts plans the restore of each mount. A mount that is also in the snapshot keeps the current records that must match an
-// external system. A newer mount is kept with all its records if it changes external systems, or if all its data must match one.
+// mounts plans the restore of each mount: of those in the snapshot, and of newer ones.
 func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 	present, err := now.Table()
 	if err == nil {
@@ -75,68 +57,142 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 	if err != nil {
 		return err
 	}
-	both := map[string]bool{}
+	if system, _ := present.Find(mounts.SystemPath); system == nil || system.Manifest.Parts == nil {
+		return errors.New("the catalog lacks the system mount, which declares what a restore must keep")
+	}
+	both := map[string]bool{mounts.IdentityID: true} // that mount is in every snapshot, but in no stored table
 	for _, row := range p.Mounts.Mounts {
 		both[row.Id] = true
 		// A mount that was disabled after the snapshot is restored without its tokens, also by any later restore.
 		row.TokensEndedAt = txn.TimestampOf(now.Now())
-		if m := present.ByID[row.Id]; m != nil && !m.Row.Ending {
+		if m := present.ByID[row.Id]; m == nil {
+			err = errors.Join(err, p.returning(now, row))
+		} else if !m.Row.Ending {
 			row.TokensEndedAt, row.Synced = m.Row.TokensEndedAt, m.Row.Synced
 		}
 	}
 	for _, id := range present.IDs() {
-		m := present.ByID[id]
-		var dirs []engine.Staying
-		if outward, ok := m.Backend.(engine.Outward); ok {
-			dirs = outward.Outward()
+		if m := present.ByID[id]; err == nil && both[id] {
+			err = p.existing(now, old, m)
+		} else if err == nil {
+			err = p.newer(now, old, m)
 		}
-		if !both[id] && m.Type != "identity" { // that mount is in every snapshot, but in no stored table
-			whole := slices.ContainsFunc(dirs, func(d engine.Staying) bool { return len(d.Dir) == 0 })
-			if _, acts := m.Backend.(engine.Effects); !acts && !whole {
-				continue
-			}
-			dirs = []engine.Staying{{}}
-			row := txn.CloneMessage(m.Row)
-			row.Path = free(row.Path, "newer", p.Mounts.Mounts)
-			p.Mounts.Mounts = append(p.Mounts.Mounts, row)
+	}
+	return err
+}
+
+// existing keeps the external data of a mount that is also in the snapshot.
+func (p *Plan) existing(now *mounts.Tx, old *fsm.View, m *mounts.Mount) error {
+	for _, d := range m.Manifest.Data {
+		kept, deletedReturn := d.Kept(false)
+		if !kept {
+			continue
 		}
-		returns, err := p.keep(now, old, id, dirs)
-		if err != nil {
+		if err := p.keep(now, m, d, deletedReturn); err != nil {
 			return err
 		}
-		if _, wakes := m.Backend.(engine.Waker); returns && wakes {
-			p.Returned = append(p.Returned, id)
+		if d.InDir() && m.Manifest.Waker != nil && !slices.Contains(p.Returned, m.ID) {
+			if wakes, err := needsReconciling(now, old, m, d); err != nil {
+				return err
+			} else if wakes {
+				p.Returned = append(p.Returned, m.ID)
+			}
 		}
 	}
 	return nil
 }
 
-// keep preserves directories of a mount, and reports whether its backend must reconcile them after the restore.
-func (p *Plan) keep(now *mounts.Tx, old *fsm.View, id string, dirs []engine.Staying) (returns bool, err error) {
-	for _, d := range dirs {
-		prefix, err := now.Barrier.BlindPrefix(txn.SpaceSecret, append([]string{id}, d.Dir...))
-		if err != nil {
-			return false, err
-		}
-		p.Stay = append(p.Stay, fsm.Staying{Prefix: prefix, Deleted: d.Deleted})
-		if d.Wake {
-			if err := txn.Each(now.View, fsm.Records, prefix, func(fsm.Key) error { returns = true; return nil }); err != nil {
-				return false, err
+// newer keeps a secrets engine that is newer than the snapshot, with all its data, unless it has only content.
+func (p *Plan) newer(now *mounts.Tx, old *fsm.View, m *mounts.Mount) error {
+	needed := m.Manifest.Effects != nil || m.Manifest.Has(manifest.External) && !m.Manifest.Has(manifest.Content)
+	for _, d := range m.Manifest.Data {
+		if !needed && d.Class&manifest.External != 0 && d.InDir() {
+			var err error
+			if needed, err = holds(now, now.View, m.ID, d.Dir, func(fsm.Key) (bool, error) { return true, nil }); err != nil {
+				return err
 			}
 		}
-		if !d.Deleted {
-			continue
-		}
-		err = txn.Each(old, fsm.Records, prefix, func(key fsm.Key) error {
-			r, err := now.View.Record(key)
-			returns = returns || err == nil && r == nil
-			return err
-		})
-		if err != nil {
-			return false, err
+	}
+	if !needed || holdsAccess(m.Row) {
+		return nil
+	}
+	row := txn.CloneMessage(m.Row)
+	row.Path = free(row.Path, "newer", p.Mounts.Mounts)
+	p.Mounts.Mounts = append(p.Mounts.Mounts, row)
+	secrets := now.View.FeatureLevel() >= fsm.LevelKeptSecrets
+	if m.Manifest.KeyValue && !secrets { // only its rotators can be kept, which write their credentials again
+		return p.existing(now, old, m)
+	}
+	return p.stay(now, m.ID, nil, fsm.Staying{Secrets: secrets})
+}
+
+// returning plans for a mount that was disabled after the snapshot, which is all that is left of its data.
+func (p *Plan) returning(now *mounts.Tx, row *storev1.Mount) (err error) {
+	m := now.Cache.Catalog.Manifest(row)
+	for _, d := range m.Data {
+		if d.OnlyCurrent {
+			err = errors.Join(err, p.stay(now, row.Id, d.Dir, fsm.Staying{}))
 		}
 	}
-	return returns, nil
+	if m.Waker != nil && m.Has(manifest.External) {
+		p.Returned = append(p.Returned, row.Id)
+	}
+	return err
+}
+
+// keep makes the restore leave the current records of one kind.
+func (p *Plan) keep(now *mounts.Tx, m *mounts.Mount, d manifest.Data, deletedReturn bool) (err error) {
+	for _, space := range d.Spaces {
+		p.Stay = append(p.Stay, fsm.Staying{Prefix: fsm.Key{space}, Deleted: deletedReturn})
+	}
+	if d.InDir() {
+		return p.stay(now, m.ID, d.Dir, fsm.Staying{Deleted: deletedReturn})
+	}
+	if d.Select == nil || now.View.FeatureLevel() < fsm.LevelKeptSecrets {
+		return nil
+	}
+	defer func(writes bool) { now.Writes = writes }(now.Writes)
+	now.Writes = false // a guard on each secret would not fit into a batch
+	selecting := d.Select(now.Call(context.Background(), m), func(at engine.Path) {
+		err = errors.Join(err, p.stay(now, m.ID, at, fsm.Staying{Secrets: true, Exact: true}))
+	})
+	return errors.Join(err, selecting)
+}
+
+// stay adds s for a path of a mount.
+func (p *Plan) stay(now *mounts.Tx, id string, path engine.Path, s fsm.Staying) (err error) {
+	s.Prefix, err = now.Prefix(id, path)
+	p.Stay = append(p.Stay, s)
+	return err
+}
+
+// needsReconciling reports whether the backend must be woken after the restore, because of one kind of its records.
+func needsReconciling(now *mounts.Tx, old *fsm.View, m *mounts.Mount, d manifest.Data) (needs bool, err error) {
+	if d.Reconcile {
+		needs, err = holds(now, now.View, m.ID, d.Dir, func(fsm.Key) (bool, error) { return true, nil })
+	}
+	if _, deletedReturn := d.Kept(false); needs || err != nil || !deletedReturn {
+		return needs, err
+	}
+	return holds(now, old, m.ID, d.Dir, func(key fsm.Key) (bool, error) {
+		r, err := now.View.Record(key)
+		return r == nil, err
+	})
+}
+
+// holds reports whether a directory of a mount has a record that passes a test.
+func holds(now *mounts.Tx, view *fsm.View, id string, dir engine.Path, test func(fsm.Key) (bool, error)) (found bool, err error) {
+	prefix, err := now.Prefix(id, dir)
+	if err != nil {
+		return false, err
+	}
+	err = txn.Each(view, fsm.Records, prefix, func(key fsm.Key) (err error) {
+		if !found {
+			found, err = test(key)
+		}
+		return err
+	})
+	return found, err
 }
 
 // free returns path, or a similar path if it overlaps a mount in the snapshot. No path below another mount is free, so in that

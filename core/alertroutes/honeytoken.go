@@ -42,7 +42,7 @@ type HoneyList struct {
 
 // readPath returns the path in a mount that reads the named item, or "" if the name is not valid there.
 func readPath(m *mounts.Mount, name string) string {
-	if inventory, ok := m.Backend.(engine.Inventory); ok {
+	if inventory := m.Manifest.Inventory; inventory != nil {
 		if path := inventory.ReadPath(m.Options, name); m.ItemAt(path) == name {
 			return path
 		}
@@ -56,7 +56,7 @@ func describeHoney(c *core.Call, table *mounts.Table, h *alerts.Honey) (Honey, e
 	if m == nil || m.Row.Ending || !m.KeepsItems() {
 		return out, nil
 	}
-	item, err := m.Backend.(engine.Inventory).Item(c.Mounts.Call(c.Context, m), h.Name)
+	item, err := m.Manifest.Inventory.Item(c.Mounts.Call(c.Context, m), h.Name)
 	out.Path, out.Read, out.Exists = m.Path+h.Name, m.Path+readPath(m, h.Name), item != nil
 	return out, err
 }
@@ -145,7 +145,7 @@ func markHoney(c *core.Call, r *markRequest) (*Honey, error) {
 		return nil, err
 	case len(h.Path) > maxHoneyPath:
 		return nil, invalid("the path of a honeytoken can have at most %d bytes", maxHoneyPath)
-	case bool(r.Fresh) && (out.Exists || m.Type != "kv"):
+	case bool(r.Fresh) && (out.Exists || !m.Manifest.KeyValue):
 		return nil, invalid("the path is in use, or not in a kv mount: choose another, or use 'conclave honeytoken mark' for an existing secret")
 	case !bool(r.Fresh) && !out.Exists:
 		c.Warn("nothing is stored at this path; an attempt to read it still raises an alert")

@@ -65,7 +65,7 @@ func Orders(t *txn.Tx) ([]*Order, error) { return freezeOrders.All(t) }
 
 // LoginOf returns an identity's auth mount and its name there. m is nil for a token that does not come from a login.
 func LoginOf(table *mounts.Table, who string) (m *mounts.Mount, name string) {
-	if m, name = table.Find(mounts.AuthPrefix + who); m == nil || m.Type == "token" || name == "" {
+	if m, name = table.Find(mounts.AuthPrefix + who); m == nil || m.IsTokenStore() || name == "" {
 		return nil, ""
 	}
 	return m, name

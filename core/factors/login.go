@@ -154,7 +154,7 @@ func (t *Tx) demand(a *attempt) (d *Demand, err error) {
 
 // stamp returns a value that identifies the user's current password, or "" if the cluster stores none.
 func (t *Tx) stamp(m *mounts.Mount, l *engine.Login) (string, error) {
-	if method, ok := m.Backend.(auth.Stamper); ok {
+	if method := m.Manifest.Stamper; method != nil {
 		return method.Stamp(t.Engines.Enter(m.ID), l.Alias)
 	}
 	return "", nil

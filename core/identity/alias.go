@@ -38,7 +38,7 @@ type aliasByID struct {
 // normalizeAlias returns a name in the canonical form of an auth mount. m may be nil.
 func normalizeAlias(m *mounts.Mount, name string) string {
 	if m != nil {
-		if folder, ok := m.Backend.(engine.Folder); ok {
+		if folder := m.Manifest.Folder; folder != nil {
 			return folder.Fold(name)
 		}
 	}
@@ -75,7 +75,7 @@ func (q aliasFields) place(c *core.Call, a *people.Alias) error {
 	}
 	if a.FromVault() && written != a.Name {
 		a.Spelling = written
-	} else if speller, ok := m.Backend.(engine.Speller); ok {
+	} else if speller := m.Manifest.Speller; speller != nil {
 		if keeps, err := speller.KeepsSpelling(c.Engines.Enter(m.ID)); err != nil {
 			return err
 		} else if keeps {

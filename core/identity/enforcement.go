@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 type enforcementRequest struct {
@@ -175,7 +176,7 @@ func (i idsOf) mount(text string) (string, error) {
 }
 
 func (i idsOf) loginType(text string) (string, error) {
-	if text == "token" || i.c.Mounts.Cache.Catalog.Backend(mounts.AuthPrefix, text) == nil {
+	if b := i.c.Mounts.Cache.Catalog.Backend(mounts.AuthPrefix, text); b == nil || manifest.Of(b, nil, nil).Login.Users == manifest.Tokens {
 		return "", invalid("one of the types is not an auth method: 'conclave auth enable --help' shows them")
 	}
 	return text, nil

@@ -20,12 +20,8 @@ import (
 // These routes issue and check the identity tokens of callers. Package idtoken has the keys and roles.
 
 var (
-	_ engine.Outward = Backend{}
-	_ engine.Waker   = Backend{}
+	_ engine.Waker = Backend{}
 )
-
-// Outward implements engine.Outward: verifiers have the current issuer and keys.
-func (Backend) Outward() []engine.Staying { return idtoken.Staying() }
 
 // Wake implements engine.Waker.
 func (Backend) Wake(c *engine.Call, reason string) error { return idtoken.Wake(c, reason) }

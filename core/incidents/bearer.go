@@ -127,7 +127,7 @@ func nameOf(table *mounts.Table, who string) (name string, login bool) {
 	if m == nil {
 		return "", false
 	}
-	return name, m.Type != "token"
+	return name, !m.IsTokenStore()
 }
 
 func ofIdentity(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident.Bearer) (keys []string, err error) {

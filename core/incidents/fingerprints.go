@@ -56,12 +56,12 @@ func (e *evaluation) read(at location) (*secret, error) {
 		return nil, nil
 	}
 	c := e.tx.Call(e.ctx, m)
-	item, err := m.Backend.(engine.Inventory).Item(c, at.Name)
+	item, err := m.Manifest.Inventory.Item(c, at.Name)
 	if err != nil || item == nil {
 		return nil, err
 	}
 	s := &secret{at, item, map[string]string{}}
-	if history, ok := m.Backend.(credential.History); !ok {
+	if history := m.Manifest.History; history == nil {
 		for field := range item.Values {
 			s.rotated[field] = ""
 		}
@@ -203,8 +203,8 @@ func (e *evaluation) exposed(s *secret, until time.Time) (versions []map[string]
 		versions = append(versions, s.Values)
 	}
 	m := e.table.ByID[s.Mount]
-	keeper, versioned := m.Backend.(engine.Keeper)
-	for n, replaced := s.Version-1, s.Changed; versioned && n > 0 && s.Version-n < maxVersions && replaced.After(e.Since); n-- {
+	keeper := m.Manifest.Keeper
+	for n, replaced := s.Version-1, s.Changed; keeper != nil && n > 0 && s.Version-n < maxVersions && replaced.After(e.Since); n-- {
 		v, err := e.tx.Call(e.ctx, m).Version(strings.Split(s.Name, "/"), n)
 		if err != nil || v == nil {
 			return versions, err

@@ -176,8 +176,8 @@ func (t *Tx) Effects(ctx context.Context, mountID string) (engine.Effects, *engi
 	if m == nil {
 		return nil, nil, ErrNoUndo
 	}
-	backend, ok := m.Backend.(engine.Effects)
-	if !ok {
+	backend := m.Manifest.Effects
+	if backend == nil {
 		return nil, nil, ErrNoUndo
 	}
 	return backend, t.Mounts.Call(ctx, m), nil

@@ -59,7 +59,7 @@ func (t *Tx) revokeTokensBelow(prefix string) error {
 	switch {
 	case m == nil:
 		return &engine.InvalidError{Why: "no auth method is mounted at " + prefix + ", so nothing was revoked"}
-	case m.Type == "token":
+	case m.IsTokenStore():
 		return t.revokeTokensMadeBelow(prefix)
 	case rest == "" || rest == "login":
 		t.Stage(fsm.Operation{Kind: fsm.OpRevokeGroup, Key: mounts.Group(m.ID)})

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/memo"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -59,6 +60,8 @@ type Mount struct {
 	Row     *storev1.Mount
 	Backend engine.Backend // nil, like Routes: this binary does not know the type
 	Routes  *engine.Routes
+	// Manifest is all that the core knows about the type. It is empty if Backend is nil.
+	Manifest manifest.Manifest
 	// ClearOfRequests and ClearOfAnswers are the request and response fields that the audit log records unhashed.
 	ClearOfRequests, ClearOfAnswers []string
 	// Headers are the request headers that the audit log records. They are the same for all mounts.
@@ -66,15 +69,15 @@ type Mount struct {
 }
 
 // KeepsItems reports whether the mount is a secret engine from which applications read secrets.
-func (m *Mount) KeepsItems() bool {
-	_, is := m.Backend.(engine.Inventory)
-	return is
-}
+func (m *Mount) KeepsItems() bool { return m.Manifest.Inventory != nil }
+
+// IsTokenStore reports whether the mount is auth/token/, whose tokens come from no login.
+func (m *Mount) IsTokenStore() bool { return m.Manifest.Login.Users == manifest.Tokens }
 
 // ItemAt returns the secret or role that a read of a path in the mount returns, or "".
 func (m *Mount) ItemAt(path string) string {
-	if inventory, is := m.Backend.(engine.Inventory); is {
-		return inventory.ItemAt(m.Options, path)
+	if m.KeepsItems() {
+		return m.Manifest.Inventory.ItemAt(m.Options, path)
 	}
 	return ""
 }
@@ -112,9 +115,9 @@ func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTabl
 				if err != nil {
 					return nil, fmt.Errorf("mount of type %s: %w", row.Type, err)
 				}
-				alike[kind] = engine.CompileRoutes(routes)
+				alike[kind] = &Mount{Routes: engine.CompileRoutes(routes), Manifest: manifest.Of(m.Backend, row.Options, routes)}
 			}
-			m.Routes = alike[kind]
+			m.Routes, m.Manifest = alike[kind].Routes, alike[kind].Manifest
 			m.ClearOfRequests, m.ClearOfAnswers = exempted(m.Routes, row.AuditClearRequestKeys), exempted(m.Routes, row.AuditClearResponseKeys)
 		}
 		table.ByID[row.Id] = m
@@ -140,14 +143,15 @@ const IdentityPath = "identity/"
 // withIdentity returns the rows of a table plus one for IdentityPath. That row is never stored, because earlier releases would
 // not know it. They allowed mounting an engine at that path, and such a mount stays there.
 func (d *Directory) withIdentity(table *Table) []*storev1.Mount {
-	if d.Catalog.Engines[identityID] == nil || table.conflict(IdentityPath, "") != "" {
+	if d.Catalog.Engines[IdentityID] == nil || table.conflict(IdentityPath, "") != "" {
 		return table.rows.Mounts
 	}
-	return append(slices.Clone(table.rows.Mounts), &storev1.Mount{Id: identityID, Path: IdentityPath, Type: identityID, Accessor: identityID,
+	return append(slices.Clone(table.rows.Mounts), &storev1.Mount{Id: IdentityID, Path: IdentityPath, Type: IdentityID, Accessor: IdentityID,
 		Description: "entities and groups"})
 }
 
-const identityID = "identity"
+// IdentityID is the id and the type of the mount at IdentityPath.
+const IdentityID = "identity"
 
 // Uncovered returns the built-in mounts that the mount at from hides, and that appear when it moves; to is empty for its deletion.
 func (t *Tx) Uncovered(from, to string) ([]*Mount, error) {
@@ -166,13 +170,13 @@ func (t *Tx) Uncovered(from, to string) ([]*Mount, error) {
 	return slices.DeleteFunc(after.ByPath, func(m *Mount) bool { return m.Path == to || before.ByID[m.ID] != nil }), nil
 }
 
-// routesInUse returns the compiled routes of the last table. Mounts with the same type and options share them,
+// routesInUse returns a mount of each kind in the last table. Mounts with the same type and options share their routes,
 // because compiling routes takes a hundred times as long as everything else about a mount.
-func (d *Directory) routesInUse() map[string]*engine.Routes {
-	all := map[string]*engine.Routes{}
+func (d *Directory) routesInUse() map[string]*Mount {
+	all := map[string]*Mount{}
 	if last := d.Mounts.Load(); last != nil {
 		for _, m := range last.ByID {
-			all[kindOf(m.Row)] = m.Routes
+			all[kindOf(m.Row)] = m
 		}
 	}
 	return all
@@ -236,6 +240,11 @@ func (m *Table) ByAccessor(accessor string) *Mount {
 // Call prepares a call to a mount's engine that the cluster makes on its own, without a request.
 func (t *Tx) Call(ctx context.Context, m *Mount) *engine.Call {
 	return &engine.Call{Tx: t.Engines.Enter(m.ID), Context: ctx, Mount: m.Mount, Rand: t.Rand, Path: m.Path, Answers: t.Answers, Clock: t.WallClock}
+}
+
+// Prefix returns the beginning of the keys at and below a path of a mount.
+func (t *Tx) Prefix(id string, dir engine.Path) (fsm.Key, error) {
+	return t.Barrier.BlindPrefix(txn.SpaceSecret, append([]string{id}, dir...))
 }
 
 // Mounts lists the mounts by path. Callers must not change the rows.
@@ -387,11 +396,11 @@ func (t *Tx) Disable(path string) error {
 	if m == nil || rest != "" || m.Path != path {
 		return fault.ErrNoMount
 	}
-	if m.ID == identityID {
+	if m.ID == IdentityID {
 		return &engine.InvalidError{Why: IdentityPath + " cannot be unmounted"}
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpRevokeGroup, Key: Group(m.ID)})
-	if _, acts := m.Backend.(engine.Effects); acts {
+	if m.Manifest.Effects != nil {
 		return t.Change(path, func(row *storev1.Mount) error {
 			row.Ending = true
 			return nil
@@ -402,7 +411,7 @@ func (t *Tx) Disable(path string) error {
 
 // purge stages the removal of a mount and of all its data.
 func (t *Tx) purge(table *Table, id string) error {
-	below, err := t.Barrier.BlindPrefix(txn.SpaceSecret, []string{id})
+	below, err := t.Prefix(id, nil)
 	if err != nil {
 		return err
 	}
@@ -498,6 +507,14 @@ func (c Catalog) Backend(path, kind string) engine.Backend {
 		return c.Auth[kind]
 	}
 	return c.Engines[kind]
+}
+
+// Manifest returns the manifest of a mount that is not in the table, without the classes of its routes. It is empty for an unknown type.
+func (c Catalog) Manifest(row *storev1.Mount) manifest.Manifest {
+	if b := c.Backend(row.Path, row.Type); b != nil {
+		return manifest.Of(b, row.Options, nil)
+	}
+	return manifest.Manifest{}
 }
 
 // exempted returns the wanted fields that the audit log may record unhashed. Secret fields are never among them, because whoever

@@ -5,13 +5,12 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
-	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
 // credentials returns the credentials of an item, the oldest first.
 func (l reader) credentials(p itemLocation, item *engine.Item) (all []insight.Credential, err error) {
-	history, ok := p.mount.Backend.(credential.History)
-	if !ok {
+	history := p.mount.Manifest.History
+	if history == nil {
 		return nil, nil
 	}
 	c := l.Mounts.Call(l.ctx, p.mount)

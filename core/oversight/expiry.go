@@ -158,9 +158,9 @@ func (w *expiryWalk) run() (err error) {
 		} else if !inside {
 			rest = ""
 		}
-		if _, is := m.Backend.(engine.Issuer); is && !w.undated {
+		if m.Manifest.Expiries != nil && !w.undated {
 			issuers = append(issuers, m)
-		} else if !is && m.KeepsItems() {
+		} else if m.Manifest.Expiries == nil && m.KeepsItems() {
 			stores = append(stores, itemLocation{m, strings.TrimSuffix(rest, "/")})
 		}
 	}
@@ -182,7 +182,7 @@ func (w *expiryWalk) issued(m *mounts.Mount, limit int) error {
 	seen := map[[2]string]bool{}
 	for _, q := range queries {
 		call := w.Mounts.Call(w.ctx, m)
-		found, more, err := m.Backend.(engine.Issuer).Expiring(call, q)
+		found, more, err := m.Manifest.Expiries.Expiring(call, q)
 		if err != nil {
 			return err
 		}

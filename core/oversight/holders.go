@@ -167,8 +167,8 @@ func (m *nodeCache) readPrincipals(l reader) (all []policyHolder, err error) {
 	}
 	next := make(decoded[account], len(m.accounts))
 	for _, mount := range table.ByPath {
-		keeper, ok := mount.Backend.(engine.AccountKeeper)
-		if !ok {
+		keeper := mount.Manifest.Accounts
+		if keeper == nil {
 			continue
 		}
 		for _, dir := range keeper.AccountDirs() {
@@ -260,7 +260,7 @@ func (d *directory) appendAccount(all []policyHolder, m *mounts.Mount, dir engin
 }
 
 // needsAccount reports whether only stored users or roles can log in at a mount.
-func needsAccount(m *mounts.Mount) bool { return m.Type == "userpass" || m.Type == "approle" }
+func needsAccount(m *mounts.Mount) bool { return m.Manifest.Login.Local }
 
 // loginName is the display name of a login whose mount exists.
 func loginName(table *mounts.Table, a *storev1.Alias) string {

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -37,7 +38,7 @@ func reportSafeguards(a *query, q *limited) (*insight.Safeguards, error) {
 
 // forPeople reports whether users log in at a mount, as opposed to applications.
 func forPeople(m *mounts.Mount) bool {
-	return m != nil && slices.Contains([]string{"userpass", "ldap", "oidc", "github"}, m.Type)
+	return m != nil && m.Manifest.Login.Users == manifest.People
 }
 
 // enforced reports whether a login at a mount needs MFA. With a nil Person, it reports whether every login there does.
@@ -77,7 +78,7 @@ func (a *query) mfaCoverage(rows int) (*insight.MFA, error) {
 		}
 		u.Who = h.who
 		users.add(u)
-		out.Enforced, out.Enrolled, out.Local = out.Enforced+one(u.Enforced), out.Enrolled+one(u.Enrolled), out.Local+one(m.Type == "userpass")
+		out.Enforced, out.Enrolled, out.Local = out.Enforced+one(u.Enforced), out.Enrolled+one(u.Enrolled), out.Local+one(m.Manifest.Login.Passwords)
 	}
 	out.Users = users.list().First(rows)
 	return out, nil

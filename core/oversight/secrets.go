@@ -26,7 +26,7 @@ type itemLocation struct {
 
 func (p itemLocation) path() string { return p.mount.Path + p.name }
 
-func (p itemLocation) inventory() engine.Inventory { return p.mount.Backend.(engine.Inventory) }
+func (p itemLocation) inventory() engine.Inventory { return p.mount.Manifest.Inventory }
 
 func (p itemLocation) readPath() string {
 	return p.mount.Path + p.inventory().ReadPath(p.mount.Options, p.name)
@@ -90,7 +90,7 @@ func (l reader) items(dir itemLocation, after fsm.Key, visit func(itemLocation, 
 		}
 		return visit(p, item)
 	}
-	if roster, ok := dir.mount.Backend.(engine.Roster); ok {
+	if roster := dir.mount.Manifest.Roster; roster != nil {
 		names, err := roster.ItemNames(l.Mounts.Call(l.ctx, dir.mount))
 		for _, name := range names {
 			if err == nil && (dir.name == "" || strings.HasPrefix(name+"/", dir.name+"/")) {
@@ -232,7 +232,7 @@ func (a *query) countTokens(r *insight.Reader, all []usage.Token, changed time.T
 		return err
 	}
 	login, _ := table.Find(mounts.AuthPrefix + r.Who)
-	r.Person = r.Who == "token/root" || login != nil && slices.Contains([]string{"userpass", "ldap", "oidc"}, login.Type)
+	r.Person = r.Who == "token/root" || forPeople(login)
 	for _, t := range all {
 		alive, err := t.Alive(a.Tx)
 		if err != nil {

@@ -117,7 +117,7 @@ func (s *scanner) begin() error {
 			if m.KeepsItems() {
 				s.mounts = append(s.mounts, m.ID)
 			}
-			if keeper, ok := m.Backend.(engine.LeakKeeper); ok {
+			if keeper := m.Manifest.Leaks; keeper != nil {
 				if err := keeper.Leaks(l.Mounts.Call(l.ctx, m), s.addLeak); err != nil {
 					return err
 				}

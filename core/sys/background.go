@@ -4,7 +4,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/internal/connection"
 )
 
 // Wake implements engine.Waker: a sync has work to do.
@@ -13,11 +12,6 @@ func (Backend) Wake(c *engine.Call, reason string) error { return secretsync.Wak
 // WakeFailed implements engine.Waker.
 func (Backend) WakeFailed(c *engine.Call, reason, why string) error {
 	return secretsync.WakeFailed(c, reason, why)
-}
-
-// Outward implements engine.Outward. A restore rolls back neither other services' credentials nor what syncs have delivered.
-func (Backend) Outward() []engine.Staying {
-	return []engine.Staying{{Dir: engine.Path{connection.Records.Dir}, Deleted: true}, {Dir: engine.Path{secretsync.Dir}, Wake: true}}
 }
 
 // usersOfConnection names the syncs and mounts that depend on a connection.
@@ -31,10 +25,10 @@ func usersOfConnection(c *engine.Call, name string) ([]string, error) {
 	t.Writes = false // a guard on each record would not fit into a batch
 	names, err := secretsync.Using(c, name)
 	for _, m := range table.ByPath {
-		if user, ok := m.Backend.(connection.User); ok && err == nil {
+		if user := m.Manifest.Connections; user != nil && err == nil {
 			var uses bool
 			if uses, err = user.UsesConnection(t.Call(c.Context, m), name); uses {
-				names = append(names, map[bool]string{true: "a rotator in ", false: "the mount "}[m.Type == "kv"]+m.Path)
+				names = append(names, map[bool]string{true: "a rotator in ", false: "the mount "}[m.Manifest.KeyValue]+m.Path)
 			}
 		}
 	}

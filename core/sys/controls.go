@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // controlRoutes need sudo, because they quote policies.
@@ -45,7 +46,7 @@ func dependentControls(c *core.Call, q *dependentsRequest) (*dependentsResponse,
 	switch {
 	case q.Change == "delete":
 		change = controls.DeleteMount(row)
-	case q.Change == "convert" && isKV1(row):
+	case q.Change == "convert" && isKV1(c.Mounts.Cache.Catalog.Manifest(row)):
 		change = controls.ConvertKV(row)
 	case q.Change == "move":
 		to, err := h.path(strings.TrimPrefix(string(q.To), h.prefix))
@@ -71,12 +72,6 @@ type unverifiedConnection struct {
 	Loopback bool   `json:"loopback" doc:"the traffic stays on the node"`
 }
 
-// A connector is an engine that connects to other systems.
-type connector interface {
-	// UnverifiedHosts returns the hosts whose TLS certificates it does not verify, by the path of their configuration in the mount.
-	UnverifiedHosts(engine.Tx) (map[string][]string, error)
-}
-
 func checkControls(c *core.Call, _ *struct{}) (*controlCheck, error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
@@ -84,8 +79,8 @@ func checkControls(c *core.Call, _ *struct{}) (*controlCheck, error) {
 	}
 	out := &controlCheck{Unverified: []unverifiedConnection{}}
 	for _, m := range table.ByPath {
-		backend, connects := m.Backend.(connector)
-		if !connects {
+		backend := m.Manifest.Connector
+		if backend == nil {
 			continue
 		}
 		hosts, err := backend.UnverifiedHosts(c.Mounts.Engines.Enter(m.ID))
@@ -102,3 +97,5 @@ func checkControls(c *core.Call, _ *struct{}) (*controlCheck, error) {
 	out.Dangling, err = controls.Dangling(c)
 	return out, err
 }
+
+func isKV1(m manifest.Manifest) bool { return m.KeyValue && !m.Versioned }

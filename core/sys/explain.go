@@ -91,7 +91,7 @@ func warnOfNoMount(c *core.Call, path string) error {
 		return nil
 	}
 	const usual = "secret/" // where the command line looks for secrets
-	if m, _ := table.Find(usual); m != nil && m.Type == "kv" && m.Options["version"] == "2" {
+	if m, _ := table.Find(usual); m != nil && m.Manifest.Versioned {
 		c.Warn("nothing is mounted at %q: the secret of this name in %s is read and written at %q", path, usual, kvapi.DataPath(usual, path))
 		return nil
 	}

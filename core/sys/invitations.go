@@ -12,7 +12,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/alerts"
-	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
@@ -110,8 +109,8 @@ func letterFor(c *core.Call, link string) (l invitationLetter, _ error) {
 	if m == nil || rest != "" || engine.CheckName("user", strings.NewReplacer("@", "-", "+", "-").Replace(i.Name)) != nil {
 		return l, nil
 	}
-	inviter, ok := m.Backend.(roster.Inviter)
-	if !ok {
+	inviter := m.Manifest.Inviter
+	if inviter == nil {
 		return l, nil
 	}
 	until, hasPassword, matches, err := inviter.Invited(c.Tokens.Engines.Enter(m.ID), i.Name, i.Code)

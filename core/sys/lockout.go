@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -28,7 +29,7 @@ type lockoutData struct {
 
 // apply copies the request's fields to the mount's options. It rejects them for mounts without lockout, so that nobody relies on
 // a protection that does not exist.
-func (l *lockoutConfig) apply(row *storev1.Mount) error {
+func (l *lockoutConfig) apply(row *storev1.Mount, login manifest.Login) error {
 	if l == nil {
 		return nil
 	}
@@ -38,7 +39,7 @@ func (l *lockoutConfig) apply(row *storev1.Mount) error {
 		if sent == "" {
 			continue
 		}
-		if row.Type != "userpass" || !mountKinds[1].has(row) {
+		if !login.Passwords {
 			return &engine.InvalidError{Why: fmt.Sprintf("user_lockout_config applies only to userpass auth methods, and this one has the type %q", row.Type)}
 		}
 		row.Options = with(row.Options, option, string(sent))

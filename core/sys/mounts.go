@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -149,7 +150,7 @@ func (r *enableMount) checkAccessor(c *core.Call) error {
 	return nil
 }
 
-func (m *mountConfig) apply(row *storev1.Mount) error {
+func (m *mountConfig) apply(row *storev1.Mount, declared manifest.Traits) error {
 	if err := setTTL(&row.DefaultTtl, "default_lease_ttl", m.DefaultLeaseTTL); err != nil {
 		return err
 	}
@@ -174,7 +175,7 @@ func (m *mountConfig) apply(row *storev1.Mount) error {
 		}
 		row.TokenType = *m.TokenType
 	}
-	if err := m.Lockout.apply(row); err != nil {
+	if err := m.Lockout.apply(row, declared.Login); err != nil {
 		return err
 	}
 	if m.AuditRequestKeys != nil {
@@ -192,36 +193,20 @@ func (m *mountConfig) apply(row *storev1.Mount) error {
 	if m.ForceNoCache != nil {
 		row.ForceNoCache = bool(*m.ForceNoCache)
 	}
-	return m.applyOptions(row)
-}
-
-// applyOptions changes options of a mount. A kv mount can go from version 1 to 2, but not back.
-func (m *mountConfig) applyOptions(row *storev1.Mount) error {
 	for k, v := range m.Options {
-		if row.Options[k] == v {
-			continue
+		if row.Options[k] != v {
+			row.Options = with(row.Options, k, v)
 		}
-		if row.Type == "kv" && k == "version" && v != "2" && (v != "1" || !isKV1(row)) {
-			return &engine.InvalidError{Why: "a kv mount can be upgraded from version 1 to 2, but not downgraded"}
-		}
-		if err := checkMatch(row.Type, map[string]string{k: v}); err != nil {
-			return err
-		}
-		if row.Options == nil {
-			row.Options = map[string]string{}
-		}
-		row.Options[k] = v
 	}
 	return nil
 }
 
-// checkMatch validates the option "match" in a request. Backend.Routes cannot, because a mount from an earlier release may have
-// any value there, and must keep working.
-func checkMatch(kind string, options map[string]string) error {
-	if v, sent := options["match"]; kind == "kv" && sent && v != "on" && v != "off" {
-		return &engine.InvalidError{Why: `the option "match" of a kv mount must be on or off`}
+// checkOptions validates the options of a request. current is nil for a new mount.
+func checkOptions(c *core.Call, declared manifest.Traits, current, sent map[string]string) error {
+	if declared.CheckOptions == nil {
+		return nil
 	}
-	return nil
+	return declared.CheckOptions(c.Call, current, sent)
 }
 
 // mountData is a mount as responses show it.
@@ -407,23 +392,21 @@ func (h mountKind) tune(c *core.Call, r *tuneMount) (*none, error) {
 	if err != nil {
 		return nil, err
 	}
-	warnOfOptions(c, row.Type, r.Options)
-	if err := c.Mounts.Change(row.Path, r.apply); err != nil || !isKV1(row) || r.Options["version"] != "2" {
+	declared, current := c.Mounts.Cache.Catalog.Manifest(row).Traits, map[string]string{}
+	maps.Copy(current, row.Options)
+	if err := checkOptions(c, declared, current, r.Options); err != nil {
+		return nil, err
+	}
+	converted := false
+	err = c.Mounts.Change(row.Path, func(row *storev1.Mount) error {
+		err := r.apply(row, declared)
+		converted = !declared.Versioned && c.Mounts.Cache.Catalog.Manifest(row).Versioned
+		return err
+	})
+	if err != nil || !converted {
 		return nil, err
 	}
 	return nil, controls.Apply(c, controls.ConvertKV(row))
-}
-
-func isKV1(row *storev1.Mount) bool { return row.Type == "kv" && row.Options["version"] != "2" }
-
-// warnOfOptions warns about options that a kv mount does not know. They are still stored, because clients may send options that
-// other servers use. Other engines may have their own options.
-func warnOfOptions(c *core.Call, kind string, options map[string]string) {
-	for _, name := range slices.Sorted(maps.Keys(options)) {
-		if kind == "kv" && name != "version" && name != "match" {
-			c.Warn("a kv mount has no option %q: it has no effect", name)
-		}
-	}
 }
 
 func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
@@ -451,7 +434,8 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 	case "":
 		return nil, &engine.InvalidError{Why: "backend type must be specified as a string"}
 	}
-	if err := cmp.Or(r.checkAccessor(c), checkMatch(row.Type, row.Options)); err != nil {
+	declared := c.Mounts.Cache.Catalog.Manifest(row).Traits
+	if err := cmp.Or(r.checkAccessor(c), checkOptions(c, declared, nil, row.Options)); err != nil {
 		return nil, err
 	}
 	if !Mountable(row.Type) {
@@ -459,10 +443,9 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 	}
 	config := r.Config
 	config.Options = nil
-	if err := config.apply(row); err != nil {
+	if err := config.apply(row, declared); err != nil {
 		return nil, err
 	}
-	warnOfOptions(c, row.Type, r.Options)
 	conflict, err := c.Mounts.Enable(row)
 	switch {
 	case errors.Is(err, mounts.ErrPathInUse):

@@ -234,7 +234,7 @@ func idle(c *core.Call, path string) (why string, err error) {
 	switch {
 	case m.Routes.Meets(rest):
 		return "", nil
-	case m.Type == "kv" && m.Options["version"] == "2":
+	case m.Manifest.Versioned:
 		return fmt.Sprintf("secrets of %s are read and written at %q, and listed at %q", m.Path, kvapi.DataPath(m.Path, rest),
 			kvapi.MetadataPath(m.Path, rest)), nil
 	}

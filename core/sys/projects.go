@@ -123,7 +123,7 @@ func versionedMount(c *core.Call, path string) (bool, error) {
 		return false, err
 	}
 	m, _ := table.Find(path + kvapi.Data)
-	return m != nil && m.Path == path && m.Type == "kv" && m.Options["version"] == "2", nil
+	return m != nil && m.Path == path && m.Manifest.Versioned, nil
 }
 
 // updateAdmin keeps the projects' patterns in the policy of the role admin, if that exists.

@@ -122,8 +122,8 @@ func (t *Tx) AskLogin(ctx context.Context, m *mounts.Mount, token *storev1.Token
 }
 
 func (t *Tx) askLogin(ctx context.Context, m *mounts.Mount, token *storev1.Token, renewal bool) (*engine.Login, error) {
-	renewer, ok := m.Backend.(engine.Renewer)
-	if !ok {
+	renewer := m.Manifest.Renewer
+	if renewer == nil {
 		return nil, nil
 	}
 	c := t.Mounts.Call(ctx, m)

@@ -25,7 +25,6 @@ type backend struct {
 var _ interface {
 	engine.Effects
 	engine.Waker
-	engine.Outward
 	engine.Roster
 	engine.Rotating
 	engine.Holder
@@ -91,9 +90,4 @@ func (backend) WakeFailed(c *engine.Call, reason, why string) error {
 		return rootFailed(c, why)
 	}
 	return statics.WakeFailed(c, reason, why)
-}
-
-// Outward implements engine.Outward.
-func (backend) Outward() []engine.Staying {
-	return append(statics.Staying(), provision.Staying(), engine.Staying{Dir: configPath[:1]})
 }

@@ -128,10 +128,3 @@ func (b *Backend) pooled(ctx context.Context, m engine.Mount, name string, c *co
 		return f(ctx, pool)
 	})
 }
-
-// Outward implements engine.Outward: these records hold passwords that must match the databases. Deleted records are restored
-// without their passwords (afterRestore).
-func (b *Backend) Outward() []engine.Staying {
-	return []engine.Staying{{Dir: engine.Path{"config"}, Deleted: true}, {Dir: engine.Path{"retired"}},
-		{Dir: engine.Path{"static-role"}, Deleted: true}, {Dir: engine.Path{"static-user"}, Deleted: true}, {Dir: engine.Path{"static-state"}}}
-}

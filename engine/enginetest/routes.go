@@ -244,7 +244,7 @@ func (d *harness) do(a Ask) (s served) {
 // TestRoutes checks everything that engine.Route promises of a backend's table:
 //
 //   - Routes are declared well, none hides another, and all fields are documented. Variables of the path are bound.
-//   - A route stages something only if it says so.
+//   - A route stages something only if it says so. If the backend has a manifest, that declares its records and external calls.
 //   - A run depends only on its view, its request and the results of its external calls. It makes the same calls on equal views,
 //     and does not change its request.
 //   - An error of the transaction ends the run and comes back unchanged.
@@ -263,6 +263,7 @@ func TestRoutes(t *testing.T, b engine.Backend, o RouteOptions, asks ...Ask) {
 		t.Run(strings.ReplaceAll(strings.TrimSpace(a.method+" "+a.Verb.String()+" "+a.Path), "/", "|"), func(t *testing.T) {
 			s := &routeSuite{t, d, a}
 			s.pure()
+			s.declared()
 			s.errors()
 			s.commits()
 			s.concurrent()

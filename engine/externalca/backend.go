@@ -20,7 +20,6 @@ type Backend struct{ now func() time.Time }
 var (
 	_ engine.Waker     = Backend{}
 	_ engine.Issuer    = Backend{}
-	_ engine.Outward   = Backend{}
 	_ engine.Commander = Backend{}
 )
 
@@ -39,10 +38,6 @@ func (Backend) Summary() string {
 func (b Backend) Routes(map[string]string) ([]engine.Route, error) {
 	return slices.Concat(accountRoutes(), providerRoutes(), roleRoutes(), b.certificateRoutes()), nil
 }
-
-// Outward implements engine.Outward. A restore keeps the whole mount, because the CA does not roll back accounts, orders or
-// revocations.
-func (Backend) Outward() []engine.Staying { return []engine.Staying{{Deleted: true}} }
 
 // Commands implements engine.Commander.
 func (Backend) Commands() []engine.Command {

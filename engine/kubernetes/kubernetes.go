@@ -21,7 +21,6 @@ type backend struct{ roleitems.Kinds }
 var _ interface {
 	engine.Effects
 	engine.Waker
-	engine.Outward
 	engine.Roster
 } = backend{}
 
@@ -59,11 +58,6 @@ func (b backend) Wake(c *engine.Call, reason string) error { return provision.Wa
 
 // WakeFailed implements engine.Waker. The wake-up is retried, and there is no status to update.
 func (backend) WakeFailed(*engine.Call, string, string) error { return nil }
-
-// Outward implements engine.Outward. The configuration has the token that the API server accepts now.
-func (backend) Outward() []engine.Staying {
-	return []engine.Staying{provision.Staying(), {Dir: configPath[:1], Deleted: true}}
-}
 
 func invalid(format string, args ...any) error {
 	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}

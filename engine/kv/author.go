@@ -79,7 +79,7 @@ var (
 )
 
 func eachRotator(c *engine.Call, visit func(engine.Path, *rotator) error) error {
-	dir := engine.Path{ownSegment, "rotator"}
+	dir := rotatorDir
 	for name, err := range engine.RecordsIn(c, dir) {
 		if err != nil {
 			return err

@@ -36,6 +36,9 @@ func (t *rotated) target(c *engine.Call, supplied keys.Key) (rotation.Target[pas
 
 // advance takes the next step of a rotation, and the ones after it in further commits.
 func (t *rotated) advance(c *engine.Call, supplied keys.Key) error {
+	if returned(t.state) {
+		return errReturned
+	}
 	if t.by.issued() {
 		if err := t.adoptWrittenKey(c); err != nil {
 			return err
@@ -175,16 +178,38 @@ func (e *Engine) noteReader(c *engine.Call, p engine.Path, s *storev1.SecretSett
 	return state.Read(c, wakeFor(p), r.Rule, readersOf(p))
 }
 
-// Outward implements engine.Outward. A restore rolls back a secret, but not the service in which its credentials are valid.
-func (Backend) Outward() []engine.Staying {
-	return []engine.Staying{{Dir: engine.Path{ownSegment, "rotator"}, Deleted: true, Wake: true}, {Dir: engine.Path{ownSegment, "rotation"}, Deleted: true}}
+// rotatedSecrets visits what a restore must keep of each rotated secret. Rolling back some of its fields would deliver them to its
+// consumers with the next key. A secret that is deleted now is restored, and reconcile gives it the current key.
+func rotatedSecrets(c *engine.Call, visit func(engine.Path)) error {
+	for name, err := range engine.RecordsIn(c, rotatorDir) {
+		if err != nil {
+			return err
+		}
+		p := engine.Path(strings.Split(name, flatSlash))
+		_, v, err := version(c, p, 0)
+		if err != nil && !errors.As(err, new(*engine.NotFoundError)) {
+			return err
+		}
+		if err == nil && !v.Deleted && !v.Destroyed {
+			visit(p)
+			visit(fingerprintPath(p))
+		}
+	}
+	return nil
 }
+
+// errReturned is the failure of a rotator without a state. What it knew about the provider was deleted with it.
+var errReturned = &engine.InvalidError{Why: "a restore has brought back this rotator after it was deleted, so it does nothing: " +
+	"check that the secret has the credential that is valid now and write the rotator again, or delete it"}
+
+// returned reports whether a restore has brought back a deleted rotator.
+func returned(s *rotatorState) bool { return s.Since.IsZero() }
 
 const restoredPrefix = "restored/"
 
 // wakeRotators has the rotators after a name reconciled.
 func wakeRotators(c *engine.Call, after string) error {
-	names, more, err := c.Records(engine.Path{ownSegment, "rotator"}, after, 100)
+	names, more, err := c.Records(rotatorDir, after, 100)
 	for _, name := range names {
 		c.Wake(engine.Wake{System: engine.WentBack, For: restoredPrefix + strings.ReplaceAll(name, flatSlash, "/")})
 	}

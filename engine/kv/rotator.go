@@ -37,6 +37,8 @@ type rotatorState = rotation.Rotation[passwords]
 // slashes of the secret's path.
 const flatSlash = "\x02"
 
+var rotatorDir = engine.Path{ownSegment, "rotator"}
+
 func flat(p engine.Path) string { return strings.Join(p, flatSlash) }
 
 func (e *Engine) rotators() engine.Records[rotator] {
@@ -164,9 +166,12 @@ func (e *Engine) changeRotator(c *engine.Call, q *rotatorWrite, name string, r *
 	}
 	created := r == nil
 	if created {
-		r, s = &rotator{}, &rotatorState{Since: c.Now()}
+		r = &rotator{}
 	}
 	before := *r
+	if created || returned(s) {
+		s, before.Fields = &rotatorState{Since: c.Now()}, nil // so that the secret's key is adopted
+	}
 	if err := q.apply(r); err != nil {
 		return nil, err
 	}
@@ -252,7 +257,7 @@ func (k v2) stopRotator(c *engine.Call, q *deleteRotatorRequest, name string, r 
 func (k v2) listRotators(c *engine.Call, q *engine.PageRequest) (*engine.ListAnswer, error) {
 	page := engine.ListRequest{After: strings.ReplaceAll(string(q.After), "/", flatSlash), Limit: q.Limit}
 	names, err := page.Page(c, k.maxKeys(), func(after string, limit int) ([]string, bool, error) {
-		return c.Records(engine.Path{ownSegment, "rotator"}, after, limit)
+		return c.Records(rotatorDir, after, limit)
 	})
 	for i, name := range names {
 		names[i] = strings.ReplaceAll(name, flatSlash, "/")
@@ -312,6 +317,10 @@ func (b Backend) Wake(c *engine.Call, reason string) error {
 	p, r, s, err := b.engine().rotatorAt(c, path)
 	if err != nil || r == nil {
 		return err
+	}
+	if returned(s) {
+		s.Failed(c.Now(), errReturned.Why)
+		return engine.PutJSON(c, rotatorStatePath(p), s)
 	}
 	if kind+"/" == restoredPrefix {
 		return (&rotated{b.engine(), p, r, s}).reconcile(c)

@@ -20,7 +20,6 @@ type backend struct {
 
 var _ interface {
 	engine.Waker
-	engine.Outward
 	engine.Roster
 	engine.Rotating
 	engine.Holder
@@ -60,11 +59,6 @@ func (backend) Commands() []engine.Command {
 			Danger: "replaces the password of binddn, and nobody can read the new one"},
 		{Name: "static-cred", Verb: engine.VerbRead, Path: "static-cred/{name}", Example: "backup"},
 	}, engine.RecordCommands("static-role", "static-role", "backup --username svc-backup --rotation-period 720h", "username", "rotation_period")...)
-}
-
-// Outward implements engine.Outward.
-func (backend) Outward() []engine.Staying {
-	return append(statics.Staying(), engine.Staying{Dir: configPath[:1], Deleted: true})
 }
 
 func invalid(format string, args ...any) error {

@@ -23,7 +23,6 @@ var (
 	_ engine.Backend   = (*Backend)(nil)
 	_ engine.Commander = (*Backend)(nil)
 	_ engine.Issuer    = (*Backend)(nil)
-	_ engine.Outward   = (*Backend)(nil)
 	_ engine.Waker     = (*Backend)(nil)
 )
 
@@ -35,10 +34,6 @@ func (*Backend) Type() string { return "pki" }
 
 // Summary implements engine.Backend.
 func (*Backend) Summary() string { return "a certificate authority for TLS, with CRLs, OCSP and ACME" }
-
-// Outward implements engine.Outward. A restore keeps the whole mount, because the certificates that were issued or revoked since
-// are not rolled back.
-func (*Backend) Outward() []engine.Staying { return []engine.Staying{{Deleted: true}} }
 
 // Routes implements engine.Backend. There are no options.
 func (b *Backend) Routes(map[string]string) ([]engine.Route, error) {

@@ -26,7 +26,6 @@ type Backend struct {
 
 var (
 	_ engine.Backend = (*Backend)(nil)
-	_ engine.Outward = (*Backend)(nil)
 	_ engine.Issuer  = (*Backend)(nil)
 	_ issued.Signer  = (*Backend)(nil)
 )
@@ -44,10 +43,6 @@ func (*Backend) Type() string { return "ssh" }
 func (*Backend) Summary() string {
 	return "SSH certificates for users and hosts, with a key revocation list"
 }
-
-// Outward implements engine.Outward. A restore keeps the whole mount, because hosts still trust its CA keys, and users still have
-// its certificates.
-func (*Backend) Outward() []engine.Staying { return []engine.Staying{{Deleted: true}} }
 
 // Routes implements engine.Backend. There are no options.
 func (b *Backend) Routes(map[string]string) ([]engine.Route, error) {

@@ -20,7 +20,6 @@ type Backend struct{}
 
 var (
 	_ engine.Backend   = Backend{}
-	_ engine.Outward   = Backend{}
 	_ engine.Commander = Backend{}
 )
 
@@ -31,10 +30,6 @@ func (Backend) Type() string { return "totp" }
 func (Backend) Summary() string {
 	return "time-based one-time passwords, for shared accounts and for applications' users"
 }
-
-// Outward implements engine.Outward. A restore keeps the whole mount, because the other side of each key is not rolled back, and a
-// used code must stay used.
-func (Backend) Outward() []engine.Staying { return []engine.Staying{{Deleted: true}} }
 
 // Routes implements engine.Backend. There are no options.
 func (Backend) Routes(map[string]string) ([]engine.Route, error) {

@@ -19,7 +19,6 @@ type Backend struct{}
 
 var (
 	_ engine.Backend = Backend{}
-	_ engine.Outward = Backend{}
 	_ engine.Waker   = Backend{}
 )
 
@@ -30,10 +29,6 @@ func (Backend) Type() string { return "transit" }
 func (Backend) Summary() string {
 	return "encryption and signatures for applications, with keys that stay in the cluster"
 }
-
-// Outward implements engine.Outward. A restore keeps the whole mount, because the ciphertexts that applications have stored are
-// not rolled back.
-func (Backend) Outward() []engine.Staying { return []engine.Staying{{Deleted: true}} }
 
 // Routes implements engine.Backend. There are no options.
 func (Backend) Routes(map[string]string) ([]engine.Route, error) {

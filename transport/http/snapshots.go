@@ -60,5 +60,6 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request, o core.Restore
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	write(w, http.StatusOK, envelope{Data: map[string]any{"dry_run": o.DryRun, "access_changes": changes, "schedules_kept": done.GetSchedulesKept()}})
+	write(w, http.StatusOK, envelope{Data: map[string]any{"dry_run": o.DryRun, "access_changes": changes,
+		"data_changes": append([]*conclavev1.AccessChange{}, done.GetDataChanges()...), "schedules_kept": done.GetSchedulesKept()}})
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // A Tombstone is the path of a record whose existence bars something from coming from the source. It is never deleted. It is
@@ -45,9 +46,10 @@ func Admit(c *engine.Call, name string, sent *engine.Bool) (bool, error) {
 	return !retired, err
 }
 
-// Staying is for engine.Outward: a restore neither removes a tombstone, nor restarts a cut-over that has ended.
-func Staying() []engine.Staying {
-	return []engine.Staying{{Dir: engine.Path{sourcePath[0]}}, {Dir: engine.Path{retiredDir}, Deleted: true}}
+// Data declares the records of a cut-over. A restore neither removes a tombstone, nor restarts a cut-over that has ended.
+func Data() []manifest.Data {
+	return []manifest.Data{manifest.In("a cut-over from Vault", manifest.External, sourcePath[0]),
+		{Name: "what a cut-over no longer accepts", Class: manifest.External, Dir: engine.Path{retiredDir}, Cumulative: true}}
 }
 
 // SingleUse returns the record that must not return when a restore brings back a disabled mount, because the tombstones since the

@@ -40,7 +40,7 @@ func Dangling(c *core.Call) ([]Finding, error) {
 // changes.
 func (k *check) served(pattern string) bool {
 	return slices.ContainsFunc(k.table.ByPath, func(m *mounts.Mount) bool {
-		if _, matches := below(pattern, trimmed(m.Path)); !matches || m.Type != "kv" || m.Options["version"] != "2" {
+		if _, matches := below(pattern, trimmed(m.Path)); !matches || !m.Manifest.Versioned {
 			return matches
 		}
 		r := converted(m.Path)

@@ -58,12 +58,6 @@ func (f Filter) Overlaps(pattern string) bool {
 	return slices.ContainsFunc(f.patterns, func(denied string) bool { return slices.ContainsFunc(policy.Examples(pattern, denied), f.Read) })
 }
 
-// A describer is an engine.Inventory that serves an item's metadata at a different path than its values.
-type describer interface {
-	// MetadataPath returns the path dir+rest in the mount that describes an item. Listings from dir downwards lead to it.
-	MetadataPath(options map[string]string, name string) (dir, rest string)
-}
-
 // Secret reports whether a secret or database role, such as secret/app/db, is hidden: a deny covers its values, its metadata, or a
 // listing that shows a part of its name.
 func (f Filter) Secret(path string) bool {
@@ -74,12 +68,12 @@ func (f Filter) Secret(path string) bool {
 	if m == nil {
 		return f.unmounted(path)
 	}
-	inventory, ok := m.Backend.(engine.Inventory)
-	if !ok {
+	inventory := m.Manifest.Inventory
+	if inventory == nil {
 		return f.Read(path)
 	}
 	dir, rest := "", name
-	if d, ok := m.Backend.(describer); ok {
+	if d := m.Manifest.Describer; d != nil {
 		dir, rest = d.MetadataPath(m.Options, name)
 	}
 	return f.hides(m.Path+inventory.ReadPath(m.Options, name), m.Path+dir, rest)
@@ -130,7 +124,7 @@ func (f Filter) Request(path string) bool {
 		return false
 	case !m.KeepsItems():
 		return false
-	case m.Type == "kv" && m.Options["version"] == "2":
+	case m.Manifest.Versioned:
 		_, rest, _ = strings.Cut(rest, "/")
 	}
 	return f.Read(path) || f.Secret(m.Path+rest)
@@ -181,8 +175,8 @@ func (f Filter) Account(who string) bool {
 	if m == nil {
 		return false
 	}
-	keeper, ok := m.Backend.(engine.AccountKeeper)
-	return ok && slices.ContainsFunc(keeper.AccountDirs(), func(d engine.AccountDir) bool {
+	keeper := m.Manifest.Accounts
+	return keeper != nil && slices.ContainsFunc(keeper.AccountDirs(), func(d engine.AccountDir) bool {
 		return f.Read(m.Path+d.Dir+"/"+name) || f.List(m.Path+d.Dir+"/")
 	})
 }
@@ -198,8 +192,7 @@ func (f Filter) Lease(id string) bool { return f.Leases(id[:max(strings.LastInde
 // Finding reports whether a finding of a scan is hidden.
 func (f Filter) Finding(l engine.Leak) bool {
 	return f.Active() && slices.ContainsFunc(f.table.ByPath, func(m *mounts.Mount) bool {
-		_, keeps := m.Backend.(engine.LeakKeeper)
-		return keeps && f.Read(m.Path+"finding/"+l.Source+"/"+l.ID)
+		return m.Manifest.Leaks != nil && f.Read(m.Path+"finding/"+l.Source+"/"+l.ID)
 	})
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 const (
@@ -37,9 +38,10 @@ type config struct {
 	Issuer string `json:"issuer" doc:"scheme, host and port at which verifiers find the cluster, such as https://conclave.example.com"`
 }
 
-// Staying is for engine.Outward.
-func Staying() []engine.Staying {
-	return []engine.Staying{{Dir: configPath}, {Dir: strings.Split(keys.Dir, "/"), Wake: true}}
+// Data declares the records. Verifiers have cached the issuer and the keys.
+func Data() []manifest.Data {
+	return []manifest.Data{manifest.Records(Roles, manifest.Access), manifest.In("the issuer of identity tokens", manifest.External, configPath...),
+		{Name: "signing keys", Class: manifest.External, Dir: strings.Split(keys.Dir, "/"), Reconcile: true}}
 }
 
 // Routes returns the routes of the configuration, the keys, the roles and the public documents.

@@ -18,8 +18,7 @@ func deletedKey(mountID, name string) string {
 func StageDeleted(t *txn.Tx, table *mounts.Table, mountID string, names []string) error {
 	signs := false
 	for _, m := range table.ByID {
-		_, ok := m.Backend.(issued.Signer)
-		signs = signs || ok
+		signs = signs || m.Manifest.Signer != nil
 	}
 	for i := 0; signs && i < len(names); i++ {
 		if err := StageCutoff(t, issued.Personal, deletedKey(mountID, names[i]), 0); err != nil {

@@ -162,7 +162,7 @@ func (d *Directory) loginOf(e *people.Entity, i *storev1.Issuer, exact bool) (_ 
 // usedBy records the user or role that a login used.
 func (d *Directory) usedBy(m Match, mount *mounts.Mount, by string) {
 	switch {
-	case by == "" || mount.Type == "token":
+	case by == "" || mount.IsTokenStore():
 	case slices.ContainsFunc(accountDirs(mount), func(dir engine.AccountDir) bool { return dir.Named }):
 		// LDAP's alias is an attribute, which need not be the name that the user types.
 		if by != issuer.Name(m.Login.Issuer) {
@@ -197,7 +197,7 @@ func (d *Directory) withoutLogin(display string) {
 }
 
 func accountDirs(m *mounts.Mount) []engine.AccountDir {
-	if keeper, ok := m.Backend.(engine.AccountKeeper); ok && !m.Row.Ending {
+	if keeper := m.Manifest.Accounts; keeper != nil && !m.Row.Ending {
 		return slices.DeleteFunc(keeper.AccountDirs(), func(dir engine.AccountDir) bool { return dir.Unseen })
 	}
 	return nil
@@ -271,9 +271,8 @@ func (d *Directory) addTokens() error {
 		if err == nil {
 			m.Login.loggedIn(token.Token)
 		}
-		if d.logged(m, token.LogName()); mount.Type == "kubernetes" {
-			namespace, name := token.Metadata["service_account_namespace"], token.Metadata["service_account_name"]
-			d.index(m, byOther, namespace+"/"+name, prefix(mount)+namespace+"/"+name, "system:serviceaccount:"+namespace+":"+name)
+		if d.logged(m, token.LogName()); mount.Manifest.Login.OtherNames != nil {
+			d.index(m, byOther, mount.Manifest.Login.OtherNames(prefix(mount), token.Metadata)...)
 		}
 		return err
 	})
@@ -327,7 +326,7 @@ func (d *Directory) addUsage() error {
 	return usage.Identities().Each(d.t.Tx, func(i *usage.Identity) error {
 		i.FollowMoves(d.table)
 		mount, name := d.table.Find(mounts.AuthPrefix + i.Who)
-		if mount == nil || name == "" || mount.Type == "token" && i.Entity == "" {
+		if mount == nil || name == "" || mount.IsTokenStore() && i.Entity == "" {
 			d.withoutLogin(i.Who)
 			return nil
 		}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -33,7 +32,7 @@ func (c *comparison) authMethods() error {
 			return err
 		}
 		dirs := []engine.AccountDir{{Dir: "role"}} // of the token store
-		if keeper, ok := m.Backend.(engine.AccountKeeper); ok {
+		if keeper := m.Manifest.Accounts; keeper != nil {
 			dirs = keeper.AccountDirs()
 		}
 		for _, dir := range dirs {
@@ -99,7 +98,7 @@ func accountOf(m *mounts.Mount, record []byte) (a account, _ error) {
 		return a, err
 	}
 	a.policies = slices.Compact(slices.Sorted(slices.Values(slices.Concat(granted.Policies, granted.Further))))
-	if _, keeps := m.Backend.(auth.Stamper); keeps {
+	if m.Manifest.Stamper != nil {
 		a.password = strings.Trim(string(a.settings["password"]), `"`)
 	}
 	for _, field := range []string{"token_policies", "policies", "password", "invitation"} {

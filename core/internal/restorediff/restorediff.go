@@ -1,5 +1,5 @@
-// Package restorediff compares a snapshot with the current state, and lists who may regain access if it is restored. It also
-// lists changes whose effect it cannot determine, such as a different policy text. It never quotes a credential. Start at
+// Package restorediff compares a snapshot with the current state, and lists what is lost and who may regain access if it is
+// restored. It also lists changes whose effect it cannot determine, such as a different policy text. It never quotes a credential. Start at
 // Compare.
 package restorediff
 
@@ -34,28 +34,62 @@ type state struct {
 func (s state) factors() *factors.Tx { return &factors.Tx{Tx: s.Tx.Tx, Tokens: s.Tx} }
 
 type comparison struct {
-	now, then state
-	plan      *amend.Plan
+	now, then  state
+	plan       *amend.Plan
+	keepAccess bool
 
-	restricting map[string]bool   // names of the current policies that deny something or set conditions
-	names       map[string]string // display names by entity id
-	counts      map[string]int    // by kind
-	changes     []*conclavev1.AccessChange
+	restricting  map[string]bool   // names of the current policies that deny something or set conditions
+	names        map[string]string // display names by entity id
+	access, data list
 }
 
-// Compare lists the changes, sorted. Both transactions must be read-only. With keepAccess, the plan keeps users and permissions.
+// Changes are the effects of a restore, sorted.
+type Changes struct {
+	Access []*conclavev1.AccessChange // who may regain access
+	Data   []*conclavev1.AccessChange // what is lost, or stays deleted
+}
+
+// A list has a limited number of changes of each kind.
+type list struct {
+	counts  map[string]int // by kind
+	changes []*conclavev1.AccessChange
+}
+
+func (l *list) add(kind, name, format string, args ...any) {
+	if l.counts == nil {
+		l.counts = map[string]int{}
+	}
+	if l.counts[kind]++; l.counts[kind] <= maxPerKind {
+		l.changes = append(l.changes, &conclavev1.AccessChange{Kind: kind, Name: name, Detail: fmt.Sprintf(format, args...)})
+	}
+}
+
+func (l *list) sorted() []*conclavev1.AccessChange {
+	for kind, n := range l.counts {
+		if n > maxPerKind {
+			l.changes = append(l.changes, &conclavev1.AccessChange{Kind: kind, Name: "…", Detail: fmt.Sprintf("and %d more", n-maxPerKind)})
+		}
+	}
+	slices.SortFunc(l.changes, func(a, b *conclavev1.AccessChange) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Detail, b.Detail))
+	})
+	return l.changes
+}
+
+// Compare lists the changes. Both transactions must be read-only. With keepAccess, the plan keeps users and permissions.
 //
 // An unreadable record may be the very reason for the restore, so it yields an entry of the kind "unknown" instead of an error.
-func Compare(now, then *tokens.Tx, plan *amend.Plan, keepAccess bool) ([]*conclavev1.AccessChange, error) {
-	c := &comparison{now: state{Tx: now}, then: state{Tx: then}, plan: plan,
-		restricting: map[string]bool{}, names: map[string]string{}, counts: map[string]int{}}
+func Compare(now, then *tokens.Tx, plan *amend.Plan, keepAccess bool) (Changes, error) {
+	c := &comparison{now: state{Tx: now}, then: state{Tx: then}, plan: plan, keepAccess: keepAccess,
+		restricting: map[string]bool{}, names: map[string]string{}}
 	for _, s := range []*state{&c.now, &c.then} {
 		var err error
 		if s.table, err = s.Mounts.Table(); err != nil {
-			return nil, err
+			return Changes{}, err
 		}
 	}
 	c.displacedMounts()
+	c.declaredData()
 	if err := c.incidents(); err != nil {
 		c.add("unknown", "incidents", "could not be read: %v", err)
 	}
@@ -72,21 +106,11 @@ func Compare(now, then *tokens.Tx, plan *amend.Plan, keepAccess bool) ([]*concla
 			}
 		}
 	}
-	for kind, n := range c.counts {
-		if n > maxPerKind {
-			c.changes = append(c.changes, &conclavev1.AccessChange{Kind: kind, Name: "…", Detail: fmt.Sprintf("and %d more", n-maxPerKind)})
-		}
-	}
-	slices.SortFunc(c.changes, func(a, b *conclavev1.AccessChange) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Detail, b.Detail))
-	})
-	return c.changes, nil
+	return Changes{c.access.sorted(), c.data.sorted()}, nil
 }
 
 func (c *comparison) add(kind, name, format string, args ...any) {
-	if c.counts[kind]++; c.counts[kind] <= maxPerKind {
-		c.changes = append(c.changes, &conclavev1.AccessChange{Kind: kind, Name: name, Detail: fmt.Sprintf(format, args...)})
-	}
+	c.access.add(kind, name, format, args...)
 }
 
 // without returns the elements of all that are not in some.

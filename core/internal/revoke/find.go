@@ -93,11 +93,11 @@ func find(t *leases.Tx, target Target, only []fsm.Key) (*Found, error) {
 	for _, id := range table.IDs() {
 		m := table.ByID[id]
 		var each func(*engine.Call, func(issued.Credential) error) error
-		switch b := m.Backend.(type) {
-		case issued.Lister:
-			each = b.EachIssued
-		case issued.Signer:
-			each = b.EachSigned
+		switch {
+		case m.Manifest.Lister != nil:
+			each = m.Manifest.Lister.EachIssued
+		case m.Manifest.Signer != nil:
+			each = m.Manifest.Signer.EachSigned
 		}
 		if each != nil && !m.Row.Ending {
 			if err := each(t.Mounts.Call(context.Background(), m), func(c issued.Credential) error { return f.inMount(m, c) }); err != nil {

@@ -18,12 +18,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
-
-// An Inviter is an auth method whose users choose their passwords with invitations.
-type Inviter interface {
-	Invited(tx engine.Tx, name, code string) (until time.Time, hasPassword, matches bool, err error)
-}
 
 // A Roster is everyone who can log in. It omits what the caller's deny rules cover.
 type Roster struct {
@@ -110,9 +106,6 @@ func below(m *mounts.Mount) string {
 	return strings.Trim(strings.TrimPrefix(m.Path, mounts.AuthPrefix), "/")
 }
 
-// forPeople are the auth methods whose logins are users. At jwt, only logins with an e-mail address are.
-var forPeople = []string{"userpass", "ldap", "oidc", "github"}
-
 // user returns nil for a principal that is hidden, or is known only from its past.
 func (l *loader) user(p *principal.Principal) (*users.User, error) {
 	e := cmp.Or(p.Entity, &people.Entity{})
@@ -156,17 +149,22 @@ func (l *loader) user(p *principal.Principal) (*users.User, error) {
 	return u, l.addMFA(u, p, &people.Person{Entity: e, Groups: l.groups.WithParents(direct)})
 }
 
+// storesUsers reports whether the accounts of an auth method are users, and not roles.
+func storesUsers(m *mounts.Mount) bool {
+	return m.Manifest.Accounts != nil && m.Manifest.Accounts.AccountDirs()[0].Noun == "user"
+}
+
 // addLogin also raises the user's status to that of the login.
 func (l *loader) addLogin(u *users.User, m *mounts.Mount, login *principal.Login) error {
 	out, status := users.Login{Mount: below(m), Type: m.Type, Name: cmp.Or(login.AppRole, login.Alias)}, users.Active
-	if m.Type == "userpass" || m.Type == "ldap" {
+	if storesUsers(m) {
 		var account engine.Account
 		tx := l.c.Tokens.Engines.Enter(m.ID)
-		found, err := engine.GetJSON(tx, engine.Path{m.Backend.(engine.AccountKeeper).AccountDirs()[0].Dir, strings.ToLower(out.Name)}, &account)
+		found, err := engine.GetJSON(tx, engine.Path{m.Manifest.Accounts.AccountDirs()[0].Dir, strings.ToLower(out.Name)}, &account)
 		if found {
-			out.Account, out.Policies = m.Path+"users/"+out.Name, account.Policies
+			out.Account, out.Policies = m.Path+m.Manifest.Login.Accounts+out.Name, account.Policies
 		}
-		if inviter, ok := m.Backend.(Inviter); ok && err == nil {
+		if inviter := m.Manifest.Inviter; inviter != nil && err == nil {
 			status, err = l.passwordStatus(inviter, tx, out)
 		}
 		if err != nil {
@@ -177,7 +175,7 @@ func (l *loader) addLogin(u *users.User, m *mounts.Mount, login *principal.Login
 		u.Status = status
 	}
 	u.Logins, u.Email = append(u.Logins, out), cmp.Or(u.Email, login.Email)
-	u.Machine = u.Machine && !slices.Contains(forPeople, m.Type) && (m.Type != "jwt" || u.Email == "")
+	u.Machine = u.Machine && m.Manifest.Login.Users != manifest.People && (m.Manifest.Login.Users != manifest.Mixed || u.Email == "")
 	u.LastLogin = latest(u.LastLogin, login.Latest)
 	u.LastActive = latest(u.LastActive, login.Latest, login.Used)
 	return nil
@@ -185,7 +183,7 @@ func (l *loader) addLogin(u *users.User, m *mounts.Mount, login *principal.Login
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-func (l *loader) passwordStatus(inviter Inviter, tx engine.Tx, login users.Login) (users.Status, error) {
+func (l *loader) passwordStatus(inviter manifest.Inviter, tx engine.Tx, login users.Login) (users.Status, error) {
 	if login.Account == "" {
 		return users.Offboarded, nil
 	}
@@ -245,14 +243,11 @@ func (l *loader) machines() ([]users.Machine, error) {
 	all := []users.Machine{}
 	for _, id := range l.table.IDs() {
 		m, tx := l.table.ByID[id], l.c.Tokens.Engines.Enter(id)
-		keeper, ok := m.Backend.(engine.AccountKeeper)
-		if !ok || m.Row.Ending || m.Type == "token" || keeper.AccountDirs()[0].Noun == "user" {
+		keeper := m.Manifest.Accounts
+		if keeper == nil || m.Row.Ending || storesUsers(m) {
 			continue
 		}
-		dir, route := keeper.AccountDirs()[0].Dir, "role/"
-		if m.Type == "cert" {
-			route = "certs/"
-		}
+		dir, route := keeper.AccountDirs()[0].Dir, m.Manifest.Login.Accounts
 		for name, err := range engine.RecordsIn(tx, engine.Path{dir}) {
 			var account engine.Account
 			if err == nil {

@@ -63,7 +63,7 @@ func sourceOf(c *engine.Call, m *mounts.Mount, secret string) (source, error) {
 }
 
 func readPath(m *mounts.Mount, secret string) string {
-	return m.Path + m.Backend.(engine.Inventory).ReadPath(m.Options, secret)
+	return m.Path + m.Manifest.Inventory.ReadPath(m.Options, secret)
 }
 
 // endpoint identifies the service and account that a connection leads to.
@@ -158,7 +158,7 @@ func (s *session) readFields(ctx context.Context, secret string) (map[string]str
 	var v2 struct {
 		Data map[string]json.RawMessage `json:"data"`
 	}
-	if s.mount.Options["version"] == "2" {
+	if s.mount.Manifest.Versioned {
 		err = json.Unmarshal(data, &v2)
 		v1 = v2.Data
 	} else {
@@ -257,6 +257,8 @@ func (e *entry) rolledBack(from source) string {
 	switch {
 	case from.Version == 0 && !e.Purged && len(e.Objects) > 0:
 		return "the secret is missing, although nobody has deleted it, as after a restore" + advice
+	case from.Version != 0 && from.Created.Before(e.Newest) && len(e.Objects) == 0:
+		return "the secret was deleted with its copy, and has returned with a restore" + advice
 	case from.Version != 0 && from.Created.Before(e.Newest):
 		return "the secret is older than its copy, as after a restore" + advice
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/panics"
@@ -35,6 +36,8 @@ type passOptions struct {
 	All      bool `json:"all,omitempty"`
 	Repair   bool `json:"repair,omitempty"`
 	Rollback bool `json:"rollback,omitempty"`
+	// Restored means that a secret without an entry has returned with a restore, because an earlier pass has added all others.
+	Restored bool `json:"restored,omitempty"`
 }
 
 // page is how many secrets a wake-up looks at, and pageNames after how many names at the destination it stops early.
@@ -59,7 +62,9 @@ func (s *sync) start(c *engine.Call, o passOptions) error {
 	if err != nil {
 		return err
 	}
-	p.Running, p.Adding, p.Cursor, p.passOptions = true, false, nil, passOptions{p.All || o.All, p.Repair || o.Repair, p.Rollback || o.Rollback}
+	o.Restored = o.Restored && !p.Checked.IsZero() && levels.Check(host(c).MountsTx().View.FeatureLevel(), o) == nil
+	p.Running, p.Adding, p.Cursor = true, false, nil
+	p.passOptions = passOptions{p.All || o.All, p.Repair || o.Repair, p.Rollback || o.Rollback, p.Restored || o.Restored}
 	s.wakePass(c, 0)
 	return engine.PutJSON(c, passPath(s.name), p)
 }
@@ -70,14 +75,14 @@ func (s *sync) continuePass(c *engine.Call) error {
 	if err != nil || !p.Running && c.Now().Before(p.Due) {
 		return err
 	} else if s.Paused && s.Ending == "" { // resuming starts a pass
-		return engine.PutJSON(c, passPath(s.name), pass{Checked: p.Checked})
+		return engine.PutJSON(c, passPath(s.name), pass{Checked: p.Checked, passOptions: passOptions{Restored: p.Restored}})
 	}
 	if err := s.markMount(c); err != nil { // a restore may have brought back a mount that was disabled
 		return err
 	}
 	p.Running, p.Failure = true, ""
 	if p.Adding {
-		p.Cursor, err = s.add(c, p.Cursor)
+		p.Cursor, err = s.add(c, p)
 	} else {
 		p.Cursor, err = s.check(c, p)
 	}
@@ -134,18 +139,20 @@ func (s *sync) secrets(c *engine.Call, after fsm.Key, n int, visit func(secret s
 }
 
 // add queues the readable secrets that have no entry.
-func (s *sync) add(c *engine.Call, after fsm.Key) (fsm.Key, error) {
+func (s *sync) add(c *engine.Call, p *pass) (fsm.Key, error) {
 	m, err := s.sourceMount(c)
 	if err != nil {
 		return nil, err
 	}
-	return s.secrets(c, after, page, func(secret string) error {
+	return s.secrets(c, p.Cursor, page, func(secret string) error {
 		e, found, err := s.entry(c, secret)
 		if err != nil || found {
 			return err
 		}
 		if from, err := sourceOf(c, m, secret); err != nil || !from.Readable {
 			return err
+		} else if p.Restored && !p.Rollback {
+			e.Newest = from.Created.Add(1) // its deletion was delivered
 		}
 		return s.queue(c, e)
 	})
@@ -312,7 +319,7 @@ func checkAll(c *engine.Call, after string) error {
 	names, more, err := c.Records(engine.Path{Dir, "settings"}, after, page)
 	for _, name := range names {
 		if err == nil {
-			err = (&sync{name: name}).start(c, passOptions{})
+			err = (&sync{name: name}).start(c, passOptions{Restored: true})
 		}
 	}
 	if more {

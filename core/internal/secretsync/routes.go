@@ -157,7 +157,7 @@ func (s *sync) resolve(c *engine.Call, old *sync) (*mounts.Mount, error) {
 	if old != nil && old.Source == s.Source {
 		m, within = table.ByID[old.Mount], old.Path
 	}
-	if m == nil || m.Type != "kv" || m.Row.Ending {
+	if m == nil || !m.Manifest.KeyValue || m.Row.Ending {
 		return nil, invalid("source must be in a kv mount, such as secret/app/api for one secret, or secret/app/ for a directory")
 	}
 	if _, err := engine.ParseDirectory(within, 0); err != nil {

@@ -145,16 +145,16 @@ func loginOf(c *core.Call, partner, identity string) (l partners.Login, err erro
 		return l, principal.Ambiguous(best)
 	} else if len(best) == 1 && len(best[0].Logins) > 0 {
 		login := cmp.Or(best[0].Login, best[0].Logins[0])
-		if m = table.ByAccessor(login.MountAccessor); m != nil && m.Type == "approle" {
+		if m = table.ByAccessor(login.MountAccessor); m != nil && m.Manifest.Login.ByRole {
 			name = login.AppRole
 		} else if !strings.EqualFold(name, login.Alias) || name == strings.ToLower(name) {
 			name = login.Alias
 		}
 	}
-	if m == nil || m.ID == tokenMount || name == "" || !fit(name) {
+	if m == nil || m.IsTokenStore() || name == "" || !fit(name) {
 		return l, invalid("the identity must be an auth mount and a name in it, such as userpass/acme or approle/acme%s", d.Suggest(identity))
 	}
-	if l = (partners.Login{Accessor: m.Accessor, Name: name, Role: m.Type == "approle", Folded: m.LoginHasName()}); l.Role || l.Folded {
+	if l = (partners.Login{Accessor: m.Accessor, Name: name, Role: m.Manifest.Login.ByRole, Folded: m.LoginHasName()}); l.Role || l.Folded {
 		l.Name = strings.ToLower(name) // as these auth methods do
 	}
 	if c.Tokens.Who.Token.IsOf(name) {
@@ -182,7 +182,7 @@ func warnIfUnmatched(c *core.Call, n named) error {
 	switch best, _ := d.Find(who); {
 	case len(best) > 0 && best[0].RoleKey != "":
 		c.Warn("the terms apply to the login %s, and not to everybody who uses %s", who, best[0].Name())
-	case len(best) == 0 && m != nil && (m.Type == "userpass" || p.Login.Role): // other methods get their names from an identity provider
+	case len(best) == 0 && m != nil && m.Manifest.Login.Local: // other methods get their names from an identity provider
 		c.Warn("there is no login %s yet%s: the terms apply once it exists, so check the spelling", who, d.Suggest(who))
 	}
 	return nil

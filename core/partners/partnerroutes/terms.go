@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/timed"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // termFields are the request fields that change the terms. Omitted fields are unchanged.
@@ -120,14 +120,7 @@ func readable(c *core.Call, paths []string) ([]string, error) {
 		if !fit(path) || strings.Contains(path, "{{") || m == nil || !m.KeepsItems() || rest == "" {
 			return nil, invalid("the path %.80q is not in a kv or database mount: write it as secret/data/acme/*, or database/creds/acme", path)
 		}
-		fronts := []string{""}
-		if slices.Contains([]string{"database", "aws", "kubernetes"}, m.Type) {
-			fronts = []string{"creds/", "static-creds/"}
-		} else if m.Type == "ldap" {
-			fronts = []string{"static-cred/"}
-		} else if m.Options["version"] == "2" {
-			fronts = []string{kvapi.Data}
-		}
+		fronts := m.Manifest.Routes.Dirs(manifest.ReadsSecret)
 		if !slices.ContainsFunc(fronts, func(front string) bool { return strings.HasPrefix(rest, front) }) {
 			return nil, invalid("the path %.80q names no secrets: in this mount they are below %s", path, m.Path+strings.Join(fronts, " and "+m.Path))
 		}

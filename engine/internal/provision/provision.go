@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 const (
@@ -120,8 +121,10 @@ func (a *attempt[A]) undoIn(c *engine.Call, in time.Duration) error {
 	return engine.PutJSON(c, engine.Path{pendingDir, a.id}, pending{a.plan.System, a.plan.Undo, c.Now().Add(in)})
 }
 
-// Staying is for the backend's engine.Outward: a restore does not remove the external objects of a pending record.
-func Staying() engine.Staying { return engine.Staying{Dir: engine.Path{pendingDir}, Wake: true} }
+// Data declares the records of credentials that may exist without a lease.
+func Data() manifest.Data {
+	return manifest.Data{Name: "credentials that are being created", Class: manifest.External, Dir: engine.Path{pendingDir}, Reconcile: true}
+}
 
 // Wake is for the backend's engine.Waker. It undoes a pending record that has not become a lease, and ignores the reasons of others.
 func Wake(c *engine.Call, effects engine.Effects, reason string) error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/roleitems"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -245,9 +246,10 @@ func (all Roles[R, C]) WakeFailed(c *engine.Call, reason, why string) error {
 	return engine.PutJSON(c, statePath(name), s)
 }
 
-// Staying is for engine.Outward. A restore brings back no deleted role, because its account may be managed elsewhere by now.
-func (all Roles[R, C]) Staying() []engine.Staying {
-	return []engine.Staying{{Dir: engine.Path{all.Records.Dir}}, {Dir: engine.Path{stateDir}}, {Dir: engine.Path{ownerDir}}}
+// Data declares the records of static roles. A deleted role does not return, because somebody else may manage its account by now.
+func (all Roles[R, C]) Data() []manifest.Data {
+	return []manifest.Data{manifest.Records(all.Records, manifest.External), manifest.In("rotated credentials", manifest.External, stateDir),
+		manifest.In("the accounts of static roles", manifest.External, ownerDir), manifest.In("their readers", manifest.Access, readers("")[0])}
 }
 
 // CountRotations implements engine.Rotating.

@@ -7881,6 +7881,8 @@ type RestoreSnapshotResponse struct {
 	CaPem         []byte          `protobuf:"bytes,5,opt,name=ca_pem,json=caPem,proto3" json:"ca_pem,omitempty"`                          // of a newly initialized cluster
 	AccessChanges []*AccessChange `protobuf:"bytes,6,rep,name=access_changes,json=accessChanges,proto3" json:"access_changes,omitempty"`  // of a running cluster
 	SchedulesKept bool            `protobuf:"varint,7,opt,name=schedules_kept,json=schedulesKept,proto3" json:"schedules_kept,omitempty"` // a running cluster keeps its present backup schedules
+	// What a running cluster loses, and what stays deleted because access is kept.
+	DataChanges   []*AccessChange `protobuf:"bytes,8,rep,name=data_changes,json=dataChanges,proto3" json:"data_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7962,6 +7964,13 @@ func (x *RestoreSnapshotResponse) GetSchedulesKept() bool {
 		return x.SchedulesKept
 	}
 	return false
+}
+
+func (x *RestoreSnapshotResponse) GetDataChanges() []*AccessChange {
+	if x != nil {
+		return x.DataChanges
+	}
+	return nil
 }
 
 type AdoptRequest struct {
@@ -9378,7 +9387,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\fAccessChange\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\tR\x06detail\"\xa7\x02\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\"\xe5\x02\n" +
 	"\x17RestoreSnapshotResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -9387,7 +9396,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\vquarantined\x18\x04 \x01(\bR\vquarantined\x12\x15\n" +
 	"\x06ca_pem\x18\x05 \x01(\fR\x05caPem\x12@\n" +
 	"\x0eaccess_changes\x18\x06 \x03(\v2\x19.conclave.v1.AccessChangeR\raccessChanges\x12%\n" +
-	"\x0eschedules_kept\x18\a \x01(\bR\rschedulesKept\"?\n" +
+	"\x0eschedules_kept\x18\a \x01(\bR\rschedulesKept\x12<\n" +
+	"\fdata_changes\x18\b \x03(\v2\x19.conclave.v1.AccessChangeR\vdataChanges\"?\n" +
 	"\fAdoptRequest\x12/\n" +
 	"\x05write\x18\x01 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"8\n" +
 	"\rAdoptResponse\x12'\n" +
@@ -9835,143 +9845,144 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	5,   // 113: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
 	127, // 114: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
 	106, // 115: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
-	8,   // 116: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
-	6,   // 117: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
-	127, // 118: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
-	127, // 119: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
-	4,   // 120: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
-	112, // 121: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
-	127, // 122: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
-	127, // 123: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
-	10,  // 124: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 125: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 126: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 127: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
-	54,  // 128: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	54,  // 129: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	13,  // 130: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
-	15,  // 131: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
-	19,  // 132: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
-	21,  // 133: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
-	23,  // 134: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
-	25,  // 135: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
-	27,  // 136: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
-	29,  // 137: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
-	32,  // 138: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
-	34,  // 139: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
-	36,  // 140: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
-	17,  // 141: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
-	52,  // 142: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
-	49,  // 143: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
-	39,  // 144: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
-	41,  // 145: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
-	43,  // 146: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
-	45,  // 147: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
-	47,  // 148: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
-	55,  // 149: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
-	55,  // 150: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
-	55,  // 151: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
-	60,  // 152: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
-	65,  // 153: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
-	62,  // 154: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
-	62,  // 155: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
-	62,  // 156: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
-	62,  // 157: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
-	62,  // 158: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
-	67,  // 159: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
-	62,  // 160: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 161: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
-	62,  // 162: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 163: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
-	69,  // 164: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
-	62,  // 165: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 166: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
-	62,  // 167: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 168: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
-	73,  // 169: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	62,  // 170: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	75,  // 171: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	77,  // 172: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	79,  // 173: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	81,  // 174: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	83,  // 175: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	86,  // 176: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	90,  // 177: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	88,  // 178: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
-	92,  // 179: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	93,  // 180: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	99,  // 181: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	100, // 182: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	101, // 183: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	102, // 184: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	103, // 185: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	105, // 186: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	108, // 187: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	110, // 188: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	14,  // 189: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	16,  // 190: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	20,  // 191: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	22,  // 192: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	24,  // 193: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	26,  // 194: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	28,  // 195: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	30,  // 196: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	33,  // 197: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	35,  // 198: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	37,  // 199: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	18,  // 200: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	53,  // 201: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	51,  // 202: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	40,  // 203: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	42,  // 204: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	44,  // 205: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	46,  // 206: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	48,  // 207: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	58,  // 208: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	58,  // 209: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	58,  // 210: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
-	61,  // 211: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	64,  // 212: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	66,  // 213: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	63,  // 214: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	64,  // 215: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	64,  // 216: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	64,  // 217: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	64,  // 218: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	68,  // 219: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	63,  // 220: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	64,  // 221: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	71,  // 222: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	64,  // 223: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	70,  // 224: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	63,  // 225: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	64,  // 226: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	72,  // 227: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	64,  // 228: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	74,  // 229: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	76,  // 230: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	78,  // 231: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	80,  // 232: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	82,  // 233: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	84,  // 234: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	87,  // 235: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	91,  // 236: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	89,  // 237: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
-	95,  // 238: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	94,  // 239: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	98,  // 240: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	98,  // 241: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	98,  // 242: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	98,  // 243: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	104, // 244: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	107, // 245: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	109, // 246: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	111, // 247: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	189, // [189:248] is the sub-list for method output_type
-	130, // [130:189] is the sub-list for method input_type
-	130, // [130:130] is the sub-list for extension type_name
-	130, // [130:130] is the sub-list for extension extendee
-	0,   // [0:130] is the sub-list for field type_name
+	106, // 116: conclave.v1.RestoreSnapshotResponse.data_changes:type_name -> conclave.v1.AccessChange
+	8,   // 117: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
+	6,   // 118: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
+	127, // 119: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
+	127, // 120: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
+	4,   // 121: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
+	112, // 122: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
+	127, // 123: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
+	127, // 124: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
+	10,  // 125: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 126: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 127: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 128: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
+	54,  // 129: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	54,  // 130: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	13,  // 131: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
+	15,  // 132: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
+	19,  // 133: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
+	21,  // 134: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
+	23,  // 135: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
+	25,  // 136: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
+	27,  // 137: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
+	29,  // 138: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
+	32,  // 139: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
+	34,  // 140: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
+	36,  // 141: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
+	17,  // 142: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
+	52,  // 143: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
+	49,  // 144: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
+	39,  // 145: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
+	41,  // 146: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
+	43,  // 147: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
+	45,  // 148: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
+	47,  // 149: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
+	55,  // 150: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
+	55,  // 151: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
+	55,  // 152: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
+	60,  // 153: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
+	65,  // 154: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
+	62,  // 155: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
+	62,  // 156: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
+	62,  // 157: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
+	62,  // 158: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
+	62,  // 159: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
+	67,  // 160: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
+	62,  // 161: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 162: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
+	62,  // 163: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 164: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
+	69,  // 165: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
+	62,  // 166: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 167: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
+	62,  // 168: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 169: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
+	73,  // 170: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
+	62,  // 171: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	75,  // 172: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	77,  // 173: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	79,  // 174: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	81,  // 175: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	83,  // 176: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	86,  // 177: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	90,  // 178: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	88,  // 179: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	92,  // 180: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	93,  // 181: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	99,  // 182: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	100, // 183: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	101, // 184: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	102, // 185: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	103, // 186: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	105, // 187: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	108, // 188: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	110, // 189: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	14,  // 190: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	16,  // 191: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	20,  // 192: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	22,  // 193: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	24,  // 194: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	26,  // 195: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	28,  // 196: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	30,  // 197: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	33,  // 198: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	35,  // 199: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	37,  // 200: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	18,  // 201: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	53,  // 202: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	51,  // 203: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	40,  // 204: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	42,  // 205: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	44,  // 206: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	46,  // 207: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	48,  // 208: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	58,  // 209: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	58,  // 210: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	58,  // 211: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
+	61,  // 212: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	64,  // 213: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	66,  // 214: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	63,  // 215: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	64,  // 216: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	64,  // 217: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	64,  // 218: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	64,  // 219: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	68,  // 220: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	63,  // 221: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	64,  // 222: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	71,  // 223: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	64,  // 224: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	70,  // 225: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	63,  // 226: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	64,  // 227: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	72,  // 228: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	64,  // 229: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	74,  // 230: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	76,  // 231: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	78,  // 232: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	80,  // 233: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	82,  // 234: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	84,  // 235: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	87,  // 236: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	91,  // 237: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	89,  // 238: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	95,  // 239: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	94,  // 240: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	98,  // 241: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	98,  // 242: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	98,  // 243: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	98,  // 244: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	104, // 245: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	107, // 246: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	109, // 247: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	111, // 248: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	190, // [190:249] is the sub-list for method output_type
+	131, // [131:190] is the sub-list for method input_type
+	131, // [131:131] is the sub-list for extension type_name
+	131, // [131:131] is the sub-list for extension extendee
+	0,   // [0:131] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_conclave_proto_init() }

@@ -200,11 +200,11 @@ func (f Found) Describe(ctx context.Context, t *mounts.Tx) (all []Match, err err
 		if m == nil || m.Row.Ending {
 			continue
 		}
-		if keeper, ok := m.Backend.(engine.Keeper); ok && !keeper.Matched(m.Options) {
+		if keeper := m.Manifest.Keeper; keeper != nil && !keeper.Matched(m.Options) {
 			continue
 		}
-		locator, ok := m.Backend.(engine.Locator)
-		if !ok {
+		locator := m.Manifest.Locator
+		if locator == nil {
 			continue
 		}
 		at, told, err := locator.Where(t.Call(ctx, m), s.Kept)

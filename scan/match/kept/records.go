@@ -28,8 +28,8 @@ func (w *walk) readRecords(ctx context.Context) error {
 			return err
 		}
 		for _, m := range table.ByPath {
-			holder, ok := m.Backend.(engine.Holder)
-			if !ok || m.Row.Ending {
+			holder := m.Manifest.Holder
+			if holder == nil || m.Row.Ending {
 				continue
 			}
 			if err := holder.Held(t.Call(ctx, m), func(k engine.Kept, value []byte) {

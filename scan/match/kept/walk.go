@@ -124,8 +124,8 @@ func (w *walk) mounts(ctx context.Context) (all []*source, err error) {
 			return err
 		}
 		for _, m := range table.ByPath {
-			keeper, ok := m.Backend.(engine.Keeper)
-			if !ok || !keeper.Matched(m.Options) {
+			keeper := m.Manifest.Keeper
+			if keeper == nil || !keeper.Matched(m.Options) {
 				continue
 			}
 			prefix, err := t.Barrier.BlindPrefix(txn.SpaceSecret, []string{m.ID})

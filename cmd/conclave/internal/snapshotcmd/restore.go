@@ -60,7 +60,7 @@ For a new cluster, put the key shares before the snapshot, one per line, or use 
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation before restoring a running cluster")
 	cmd.Flags().StringVar(&sharesFile, "shares-file", "", "for a new cluster, read the key shares from `FILE`, one per line")
 	cmd.Flags().BoolVar(&o.KeepAccess, "keep-access", false, "restore secrets, and keep the current users, tokens and permissions (recommended)")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list who would regain access")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list what would be lost and who would regain access")
 	return offer.OfferFiles(TakesLong(inv, cmd))
 }
 
@@ -131,9 +131,10 @@ func renderRestored(inv *cli.Invocation, r client.Restored, o client.RestoreOpti
 		DryRun        bool                  `json:"dry_run"`
 		KeepAccess    bool                  `json:"keep_access"`
 		AccessChanges []client.AccessChange `json:"access_changes"`
+		DataChanges   []client.AccessChange `json:"data_changes"`
 		SchedulesKept bool                  `json:"schedules_kept"`
 	}{r.ClusterID, r.Index, show.Stamp(r.TakenAt), r.Quarantined, string(r.CAPEM), o.DryRun, o.KeepAccess,
-		append([]client.AccessChange{}, r.AccessChanges...), r.SchedulesKept}
+		append([]client.AccessChange{}, r.AccessChanges...), append([]client.AccessChange{}, r.DataChanges...), r.SchedulesKept}
 	return inv.Render(view, func(out io.Writer) {
 		switch taken := show.ShortStamp(r.TakenAt); {
 		case o.DryRun:
@@ -145,6 +146,9 @@ func renderRestored(inv *cli.Invocation, r client.Restored, o client.RestoreOpti
 		}
 		if r.SchedulesKept {
 			show.Row(out, "Backup schedules are not restored: the current ones stay in effect.")
+		}
+		if len(r.DataChanges) > 0 {
+			tableChanges(out, "This data is lost, or does not return:", r.DataChanges)
 		}
 		tableAccessChanges(out, r.AccessChanges, o)
 		if len(r.CAPEM) > 0 {
@@ -159,6 +163,14 @@ func renderRestored(inv *cli.Invocation, r client.Restored, o client.RestoreOpti
 	})
 }
 
+func tableChanges(out io.Writer, title string, changes []client.AccessChange) {
+	show.Row(out, title)
+	show.Row(out, "KIND", "NAME", "CHANGE")
+	for _, c := range changes {
+		show.Row(out, c.Kind, c.Name, c.Detail)
+	}
+}
+
 func tableAccessChanges(out io.Writer, changes []client.AccessChange, o client.RestoreOptions) {
 	if len(changes) == 0 {
 		if o.DryRun {
@@ -166,11 +178,7 @@ func tableAccessChanges(out io.Writer, changes []client.AccessChange, o client.R
 		}
 		return
 	}
-	show.Row(out, "These changes can restore access:")
-	show.Row(out, "KIND", "NAME", "CHANGE")
-	for _, c := range changes {
-		show.Row(out, c.Kind, c.Name, c.Detail)
-	}
+	tableChanges(out, "These changes can restore access:", changes)
 	if !o.DryRun {
 		show.Row(out, "Review each one, and revoke again what must stay revoked.")
 	} else if !o.KeepAccess {

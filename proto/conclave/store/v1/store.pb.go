@@ -822,6 +822,7 @@ type Mount struct {
 	UsageId                   string           `protobuf:"bytes,22,opt,name=usage_id,json=usageId,proto3" json:"usage_id,omitempty"`                      // replaces the path in usage records; empty: it equals the path. From feature level 8
 	WrittenType               string           `protobuf:"bytes,23,opt,name=written_type,json=writtenType,proto3" json:"written_type,omitempty"`          // the alias of type that the mount was created with: generic. From feature level 8
 	Synced                    bool             `protobuf:"varint,24,opt,name=synced,proto3" json:"synced,omitempty"`                                      // it has had a sync, so its writes look for one. From feature level 8
+	FormerPaths               []string         `protobuf:"bytes,25,rep,name=former_paths,json=formerPaths,proto3" json:"former_paths,omitempty"`          // where it was mounted before, the oldest first. From feature level 9
 	unknownFields             protoimpl.UnknownFields
 	sizeCache                 protoimpl.SizeCache
 }
@@ -1022,6 +1023,13 @@ func (x *Mount) GetSynced() bool {
 		return x.Synced
 	}
 	return false
+}
+
+func (x *Mount) GetFormerPaths() []string {
+	if x != nil {
+		return x.FormerPaths
+	}
+	return nil
 }
 
 // AuditedHeader is a header of HTTP that the audit log shows.
@@ -2948,7 +2956,7 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x06parent\x18\x03 \x01(\fR\x06parent\">\n" +
 	"\n" +
 	"MountTable\x120\n" +
-	"\x06mounts\x18\x01 \x03(\v2\x18.conclave.store.v1.MountR\x06mounts\"\xb7\b\n" +
+	"\x06mounts\x18\x01 \x03(\v2\x18.conclave.store.v1.MountR\x06mounts\"\xda\b\n" +
 	"\x05Mount\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -2977,7 +2985,8 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x0faudited_headers\x18\x15 \x03(\v2 .conclave.store.v1.AuditedHeaderR\x0eauditedHeaders\x12\x19\n" +
 	"\busage_id\x18\x16 \x01(\tR\ausageId\x12!\n" +
 	"\fwritten_type\x18\x17 \x01(\tR\vwrittenType\x12\x16\n" +
-	"\x06synced\x18\x18 \x01(\bR\x06synced\x1a:\n" +
+	"\x06synced\x18\x18 \x01(\bR\x06synced\x12!\n" +
+	"\fformer_paths\x18\x19 \x03(\tR\vformerPaths\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +

@@ -1,0 +1,32 @@
+package approle
+
+import (
+	"github.com/conclave-secrets/conclave/auth/internal/cutover"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Machines, Accounts: "role/", Local: true, ByRole: true}},
+		Data: append(cutover.Data(),
+			manifest.In("roles", manifest.Access, roles.Dir),
+			manifest.In("role IDs", manifest.Access, "role-id"),
+			manifest.In("the list of live roles", manifest.Access, "live"),
+			manifest.In("settings", manifest.Access, "config"),
+			manifest.In("secret IDs", manifest.External, "secret"),
+			manifest.In("their accessors", manifest.External, "accessor"),
+		),
+		Routes: manifest.Routes{
+			manifest.Configures:                  {"role", "role/+/secret-id/destroy", "config", "tidy"},
+			manifest.Configures | manifest.Calls: {"cutover"},
+			manifest.Issues:                      {"write role/+/secret-id", "role/+/custom-secret-id"},
+			manifest.Other:                       {"role/+/secret-id/lookup", "role/+/secret-id-accessor/lookup"},
+			manifest.Issues | manifest.Calls:     {"login"},
+		},
+	}
+}
+
+// Outward implements engine.Outward.
+func (b Backend) Outward() []engine.Staying { return manifest.Outward(b) }

@@ -1,0 +1,27 @@
+package aws
+
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (*Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Machines, Accounts: "role/"}},
+		Data: []manifest.Data{
+			manifest.In("the configuration", manifest.Access, "config"),
+			manifest.In("roles", manifest.Access, "role"),
+			manifest.In("the choice of aliases", manifest.Access, identityPath...),
+			manifest.In("AWS's certificates", manifest.Access, certificateDir),
+			manifest.In("the nonces of instances", manifest.Access|manifest.External, instances.Dir),
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:              {"config", "role", "roles", "identity-accesslist"},
+			manifest.Issues | manifest.Calls: {"login"},
+		},
+	}
+}
+
+// Outward implements engine.Outward.
+func (b *Backend) Outward() []engine.Staying { return manifest.Outward(b) }

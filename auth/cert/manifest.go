@@ -1,0 +1,24 @@
+package cert
+
+import (
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Mixed, Accounts: "certs/"}},
+		Data: []manifest.Data{
+			manifest.In("the configuration", manifest.Access, "config"),
+			manifest.In("roles", manifest.Access, roles.Dir),
+			manifest.In("the names of their CAs", manifest.Access, issuersPath...),
+			manifest.In("CRLs", manifest.Access, crls.Dir),
+			manifest.In("the chains of logins", manifest.Access, "chains"),
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:                  {"config", "certs"},
+			manifest.Configures | manifest.Calls: {"crls"},
+			manifest.Issues | manifest.Calls:     {"login"},
+		},
+	}
+}

@@ -1,0 +1,20 @@
+package gcp
+
+import (
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (*Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Machines, Accounts: "role/"}},
+		Data: []manifest.Data{
+			manifest.In("the configuration", manifest.Access, "config"),
+			manifest.In("roles", manifest.Access, "role"),
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:              {"config", "role", "roles"},
+			manifest.Issues | manifest.Calls: {"login"},
+		},
+	}
+}

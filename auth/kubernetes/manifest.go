@@ -1,0 +1,27 @@
+package kubernetes
+
+import (
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (*Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Machines, Accounts: "role/", OtherNames: otherNames}},
+		Data: []manifest.Data{
+			manifest.In("the configuration", manifest.Access, "config"),
+			manifest.In("roles", manifest.Access, "role"),
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:                  {"role"},
+			manifest.Configures | manifest.Calls: {"config"},
+			manifest.Issues | manifest.Calls:     {"login"},
+		},
+	}
+}
+
+// otherNames returns the usual spellings of a service account.
+func otherNames(mount string, metadata map[string]string) []string {
+	namespace, name := metadata["service_account_namespace"], metadata["service_account_name"]
+	return []string{namespace + "/" + name, mount + namespace + "/" + name, "system:serviceaccount:" + namespace + ":" + name}
+}

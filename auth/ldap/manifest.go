@@ -1,0 +1,23 @@
+package ldap
+
+import (
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (*Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People, Accounts: "users/"}},
+		Data: []manifest.Data{
+			manifest.In("the configuration", manifest.Access, "config"),
+			manifest.In("users", manifest.Access, users.Dir),
+			manifest.In("groups", manifest.Access, groups.Dir),
+			manifest.In("failed logins", manifest.Access, "failures"),
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:                  {"users", "groups"},
+			manifest.Configures | manifest.Calls: {"config"},
+			manifest.Issues | manifest.Calls:     {"login"},
+		},
+	}
+}

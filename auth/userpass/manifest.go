@@ -1,0 +1,27 @@
+package userpass
+
+import (
+	"github.com/conclave-secrets/conclave/auth/internal/cutover"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (*Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People, Accounts: "users/", Local: true, Passwords: true}},
+		Data: append(cutover.Data(),
+			manifest.In("users", manifest.Access, users.Dir),
+			manifest.In("failed logins", manifest.Access, "failures"),
+		),
+		Routes: manifest.Routes{
+			manifest.Configures:                  {"users", "password"},
+			manifest.Configures | manifest.Calls: {"cutover"},
+			manifest.Issues:                      {"invite", "invitation"},
+			manifest.Issues | manifest.Calls:     {"login"},
+		},
+	}
+}
+
+// Outward implements engine.Outward.
+func (b *Backend) Outward() []engine.Staying { return manifest.Outward(b) }

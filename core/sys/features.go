@@ -1,0 +1,224 @@
+package sys
+
+import (
+	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// This file has the manifests of the core's own features. Together they declare each key space and each route of sys/.
+
+// Manifest implements manifest.Declarer.
+func (Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Join(clusterFeature(), backupFeature(), mountFeature(), policyFeature(), tokenFeature(), identityFeature(), quotaFeature(),
+		auditFeature(), insightFeature(), ruleFeature(), alertFeature(), incidentFeature(), approvalFeature(), partnerFeature(), connectionFeature(),
+		syncFeature())
+}
+
+// Outward implements engine.Outward.
+func (b Backend) Outward() []engine.Staying { return manifest.Outward(b) }
+
+// spaces declares key spaces.
+func spaces(name string, class manifest.Class, all ...fsm.Space) manifest.Data {
+	d := manifest.Data{Name: name, Class: class}
+	for _, s := range all {
+		d.Spaces = append(d.Spaces, byte(s))
+	}
+	return d
+}
+
+// countedSpace declares a key space that has one record for each thing of a kind, so that a restore can count those that are lost.
+func countedSpace(name, kind string, class manifest.Class, space fsm.Space) manifest.Data {
+	d := spaces(name, class, space)
+	d.Kind = kind
+	return d
+}
+
+func clusterFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name: "cluster and keys",
+		Data: []manifest.Data{
+			spaces("data keys, the cluster's CA and the gossip key", manifest.External, txn.SpaceAuthority, txn.SpaceCeremony),
+			spaces("join tokens", manifest.Access, txn.SpaceAdmission),
+			spaces("idempotency records", manifest.Content, txn.SpaceReceipt),
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:                         {"adopt", "config/names", "members", "rewrap", "rotate"},
+			manifest.Configures | manifest.CallsMembers: {"rekey", "rotate/root", "peer-unseal"},
+			manifest.Issues:                             {"generate-root", "generate-root-token"},
+			manifest.Other:                              {"config", "internal", "key-status", "namespaces", "plugins", "tools", "version-history"},
+		},
+	}
+}
+
+func backupFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name: "backups",
+		Data: []manifest.Data{
+			spaces("backup schedules", manifest.External, txn.SpaceSchedule),
+			spaces("the chunks of a restore", manifest.Content, txn.SpaceRestore, txn.SpaceBackup),
+		},
+		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"storage/raft/snapshot-auto"}},
+	}
+}
+
+func mountFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name: "mounts and leases",
+		Data: []manifest.Data{
+			spaces("the mount table", manifest.Content, txn.SpaceMount, txn.SpaceSecret),
+			spaces("leases and wake-ups", manifest.Content, txn.SpaceLease, txn.SpaceExpiry, txn.SpaceWake),
+			countedSpace("password policies", "password-policy", manifest.Content, txn.SpacePassword),
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:             {"mounts", "auth", "remount", "policies/password"},
+			manifest.Other:                  {"leases", "revoke", "revoke-force", "revoke-prefix"},
+			manifest.Other | manifest.Calls: {"leases/renew", "renew"},
+		},
+	}
+}
+
+func policyFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name: "policies and projects",
+		Data: []manifest.Data{countedSpace("policies", "policy", manifest.Access, txn.SpacePolicy)},
+		Routes: manifest.Routes{
+			manifest.Configures: {"policies/acl", "policy", "projects"},
+			manifest.Other:      {"capabilities", "capabilities-accessor", "capabilities-self", "controls", "policies/explain"},
+		},
+	}
+}
+
+func tokenFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name: "tokens and share links",
+		Data: []manifest.Data{
+			spaces("tokens", manifest.Access, txn.SpaceToken, txn.SpaceShared, txn.SpaceBatch),
+			spaces("wrapped responses", manifest.Access, txn.SpaceWrapping),
+		},
+		Routes: manifest.Routes{manifest.Other: {"wrapping"}},
+	}
+}
+
+func identityFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name: "users, MFA and suspensions",
+		Data: []manifest.Data{
+			spaces("entities", manifest.Access, txn.SpaceEntity),
+			spaces("groups", manifest.Access, txn.SpaceGroup),
+			spaces("MFA methods and enrollments", manifest.Access, txn.SpaceFactor),
+			spaces("used MFA codes", manifest.External, txn.SpaceSpent),
+			spaces("suspensions and revocations", manifest.External, txn.SpaceOff, txn.SpaceEnded, txn.SpaceRevoked),
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:             {"identity", "mfa/self"},
+			manifest.Issues:                 {"mfa/validate"},
+			manifest.Other:                  {"mfa/prove"},
+			manifest.Other | manifest.Calls: {"invitations"},
+		},
+	}
+}
+
+func quotaFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name: "quotas",
+		Data: []manifest.Data{
+			spaces("quotas", manifest.Access, txn.SpaceQuota),
+			spaces("their usage", manifest.Content, txn.SpacePlace, txn.SpaceRate),
+		},
+		Routes: manifest.Routes{manifest.Configures: {"quotas"}},
+	}
+}
+
+func auditFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name:   "audit log",
+		Data:   []manifest.Data{spaces("the anchors of audit logs", manifest.External, txn.SpaceAnchor)},
+		Routes: manifest.Routes{manifest.Configures: {"audit", "config/auditing"}, manifest.Other: {"audit-hash"}},
+	}
+}
+
+func insightFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name: "insight and leak matching",
+		Data: []manifest.Data{
+			spaces("usage", manifest.External, txn.SpaceUse),
+			spaces("the last inventory, and the owners of secrets", manifest.Content, txn.SpaceInsight),
+			manifest.In("the settings of leak matching", manifest.Content, matchConfigPath...),
+		},
+		Routes: manifest.Routes{manifest.Configures: {"insight/owners", "match/config"}, manifest.Other: {"insight", "match"}},
+	}
+}
+
+func ruleFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name:   "compliance rules",
+		Data:   []manifest.Data{spaces("rules and exceptions", manifest.Access, txn.SpaceRule)},
+		Routes: manifest.Routes{manifest.Configures: {"rules"}},
+	}
+}
+
+func alertFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name:   "alerts",
+		Data:   []manifest.Data{spaces("alerts, channels and honeytokens", manifest.External, txn.SpaceAlert)},
+		Routes: manifest.Routes{manifest.Configures: {"alerts"}, manifest.Configures | manifest.Calls: {"alerts/channels"}},
+	}
+}
+
+func incidentFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name:   "incidents",
+		Data:   []manifest.Data{spaces("incidents", manifest.External, txn.SpaceIncident)},
+		Routes: manifest.Routes{manifest.Other: {"incidents"}},
+	}
+}
+
+func approvalFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name:   "approvals",
+		Data:   []manifest.Data{spaces("requests and temporary grants", manifest.External, txn.SpaceApproval)},
+		Routes: manifest.Routes{manifest.Configures: {"config/control-group", "control-group/offers"}, manifest.Other: {"control-group"}},
+	}
+}
+
+func partnerFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name:   "partners",
+		Data:   []manifest.Data{spaces("partners", manifest.External, txn.SpacePartner)},
+		Routes: manifest.Routes{manifest.Configures: {"partners"}, manifest.Issues: {"partners/+/token"}},
+	}
+}
+
+func connectionFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name:   "connections",
+		Data:   []manifest.Data{manifest.Records(connection.Records, manifest.Access|manifest.External)},
+		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"connections"}, manifest.Other | manifest.Calls: {"connections/+/read"}},
+	}
+}
+
+func syncFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name:   "syncs",
+		Data:   []manifest.Data{{Name: "syncs and their deliveries", Class: manifest.External, Dir: engine.Path{secretsync.Dir}, Reconcile: true}},
+		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"syncs"}},
+	}
+}
+
+// Manifest implements manifest.Declarer. Tokens themselves are declared by tokenFeature.
+func (Tokens) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Tokens}},
+		Data:   []manifest.Data{manifest.In("token roles", manifest.Access, tokenRoles.Dir)},
+		Routes: manifest.Routes{
+			manifest.Configures:             {"roles"},
+			manifest.Issues:                 {"create", "create-orphan"},
+			manifest.Other:                  {"accessors", "lookup", "lookup-accessor", "lookup-self", "revoke", "revoke-accessor", "revoke-orphan", "revoke-self", "tidy"},
+			manifest.Other | manifest.Calls: {"renew", "renew-accessor", "renew-self"},
+		},
+	}
+}

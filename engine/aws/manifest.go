@@ -1,0 +1,26 @@
+package aws
+
+import (
+	"github.com/conclave-secrets/conclave/engine/internal/provision"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Data: append(statics.Data(),
+			provision.Data(),
+			manifest.Records(roles, manifest.Access),
+			manifest.Data{Name: "the root credential", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config/root"},
+			manifest.In("its rotation", manifest.External, rootPath...),
+			manifest.In("the TTLs of IAM users", manifest.Access, leasePath...),
+		),
+		Routes: manifest.Routes{
+			manifest.Configures:                                     {"roles", "config/lease"},
+			manifest.Configures | manifest.Calls:                    {"config", "static-roles", "rotate-role"},
+			manifest.Issues | manifest.ReadsSecret | manifest.Calls: {"creds", "sts"},
+			manifest.ReadsSecret:                                    {"static-creds"},
+			manifest.Other:                                          {"rotation"},
+		},
+	}
+}

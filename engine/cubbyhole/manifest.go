@@ -1,0 +1,17 @@
+package cubbyhole
+
+import (
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Data: []manifest.Data{
+			manifest.In("the values of each token", manifest.Access),
+		},
+		Routes: manifest.Routes{
+			manifest.Other: {"+"},
+		},
+	}
+}

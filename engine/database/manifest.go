@@ -1,0 +1,32 @@
+package database
+
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (*Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Data: []manifest.Data{
+			manifest.Records(configs, manifest.Access|manifest.External),
+			manifest.In("deleted configs that still have users", manifest.External, "retired"),
+			{Name: "roles", Class: manifest.Access, Dir: engine.Path{"role"}, Kind: "role", Path: "roles"},
+			manifest.Records(statics, manifest.Access|manifest.External),
+			manifest.In("the users of static roles", manifest.Access|manifest.External, "static-user"),
+			manifest.In("rotated passwords", manifest.External, "static-state"),
+			manifest.In("their readers", manifest.Access, "static-reader"),
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:                                     {"roles"},
+			manifest.Configures | manifest.Calls:                    {"config", "static-roles", "rotate-role", "rotate-root", "reset", "roles/+/test"},
+			manifest.Other | manifest.Calls:                         {"reconcile"},
+			manifest.Issues | manifest.ReadsSecret | manifest.Calls: {"creds"},
+			manifest.ReadsSecret:                                    {"static-creds"},
+			manifest.Other:                                          {"rotation"},
+		},
+	}
+}
+
+// Outward implements engine.Outward.
+func (b *Backend) Outward() []engine.Staying { return manifest.Outward(b) }

@@ -1,0 +1,19 @@
+package findings
+
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Data: []manifest.Data{
+			{Name: "scanned sources", Class: manifest.Content, Dir: engine.Path{dirSources}, Kind: "source", Path: "sources"},
+			manifest.In("findings", manifest.Content, dirPages),
+		},
+		Routes: manifest.Routes{
+			manifest.Other: {"finding", "report", "search", "sources", "summary"},
+		},
+	}
+}

@@ -1,0 +1,22 @@
+package kubernetes
+
+import (
+	"github.com/conclave-secrets/conclave/engine/internal/provision"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Data: []manifest.Data{
+			provision.Data(),
+			manifest.Records(roles, manifest.Access),
+			{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config"},
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:                                     {"roles"},
+			manifest.Configures | manifest.Calls:                    {"config"},
+			manifest.Issues | manifest.ReadsSecret | manifest.Calls: {"creds"},
+		},
+	}
+}

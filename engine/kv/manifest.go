@@ -1,0 +1,55 @@
+package kv
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (Backend) Manifest(options map[string]string) manifest.Manifest {
+	m := manifest.Manifest{
+		Traits: manifest.Traits{KeyValue: true, Versioned: options["version"] == "2", CheckOptions: checkOptions},
+		Data: []manifest.Data{
+			{Name: "secrets", Class: manifest.Content},
+			{Name: "rotated secrets", Class: manifest.External, Select: rotatedSecrets},
+			{Name: "rotators", Class: manifest.Access | manifest.External, Dir: rotatorDir, Kind: "rotator", Path: "rotators", Reconcile: true},
+			{Name: "the state of rotations", Class: manifest.External, Dir: engine.Path{ownSegment, "rotation"}, OnlyCurrent: true},
+			manifest.In("the readers of rotated secrets", manifest.Access, ownSegment, "readers"),
+			manifest.In("settings", manifest.Content, configPath...),
+			manifest.In("limits of secrets", manifest.Content, ownSegment, "limit"),
+			manifest.In("the ages of credentials", manifest.Content, ownSegment, "fingerprints"),
+		},
+		Routes: manifest.Routes{
+			manifest.ReadsSecret:                 {"read data"},
+			manifest.Configures:                  {"config"},
+			manifest.Configures | manifest.Calls: {"rotators", "rotate"},
+			manifest.Other:                       {"data", "metadata", "detailed-metadata", "subkeys", "delete", "undelete", "destroy", "browse", "find", "rotation"},
+		},
+	}
+	if !m.Versioned {
+		m.Routes = manifest.Routes{manifest.ReadsSecret: {"read +"}, manifest.Other: {"+", ""}}
+	}
+	return m
+}
+
+// Outward implements engine.Outward.
+func (b Backend) Outward() []engine.Staying { return manifest.Outward(b) }
+
+// checkOptions warns about unknown options. They are still stored, because clients may send options that other servers use.
+func checkOptions(c *engine.Call, current, sent map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(sent)) {
+		switch value := sent[name]; {
+		case name != "version" && name != "match":
+			c.Warn("a kv mount has no option %q: it has no effect", name)
+		case current != nil && value == current[name]:
+		case name == "match" && value != "on" && value != "off":
+			return &engine.InvalidError{Why: `the option "match" of a kv mount must be on or off`}
+		case name == "version" && current != nil && value != "2" && (value != "1" || current[name] == "2"):
+			return &engine.InvalidError{Why: "a kv mount can be upgraded from version 1 to 2, but not downgraded"}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,19 @@
+package ldap
+
+import (
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Data: append(statics.Data(),
+			manifest.Data{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath[:1], Kind: "config", Path: "config"},
+		),
+		Routes: manifest.Routes{
+			manifest.Configures | manifest.Calls: {"config", "static-role", "rotate-role", "rotate-root"},
+			manifest.ReadsSecret:                 {"static-cred"},
+			manifest.Other:                       {"rotation"},
+		},
+	}
+}

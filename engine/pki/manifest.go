@@ -1,0 +1,36 @@
+package pki
+
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (*Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Data: []manifest.Data{
+			manifest.Records(roles, manifest.Access|manifest.External),
+			{Name: "issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{issuerDir}, Kind: "issuer", Path: "issuer"},
+			{Name: "keys of issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{keyDir}, Kind: "key", Path: "key"},
+			manifest.In("settings", manifest.Access|manifest.External, "config"),
+			{Name: "certificates", Class: manifest.External, Dir: engine.Path{certificateDir}, Cumulative: true},
+			{Name: "the index by expiry", Class: manifest.External, Dir: engine.Path(byExpiry), Cumulative: true},
+			{Name: "the index by name", Class: manifest.External, Dir: engine.Path{"name"}, Cumulative: true},
+			{Name: "revocations", Class: manifest.External, Dir: engine.Path{revokedDir}, Cumulative: true},
+			{Name: "CRL numbers", Class: manifest.External, Dir: engine.Path{crlDir}, Cumulative: true},
+			manifest.In("the progress of tidy", manifest.External, "tidy"),
+			manifest.In("ACME accounts, orders and nonces", manifest.External, "acme"),
+			{Name: "unused EAB keys", Class: manifest.External, Dir: engine.Path{"acme", "eab"}, OnlyCurrent: true},
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:                        {"config", "roles", "issuer", "issuers", "key", "keys", "root", "intermediate", "eab", "early-renewals", "revoke", "revoke-with-key", "tidy", "acme/mgmt"},
+			manifest.Configures | manifest.ReadsSecret: {"root/generate", "root/rotate", "intermediate/generate", "issuers/generate", "keys/generate"},
+			manifest.Issues:                            {"*/sign/+", "*/sign-verbatim", "*/sign-intermediate", "*/sign-self-issued", "*/acme/+", "*/acme/new-eab"},
+			manifest.Issues | manifest.ReadsSecret:     {"*/issue/+"},
+			manifest.Other:                             {"ca", "ca_chain", "cert", "certs", "crl", "ocsp", "tidy-status", "*/acme/directory", "*/acme/new-nonce", "*/acme/renewal-info"},
+		},
+	}
+}
+
+// Outward implements engine.Outward.
+func (b *Backend) Outward() []engine.Staying { return manifest.Outward(b) }

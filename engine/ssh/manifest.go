@@ -1,0 +1,32 @@
+package ssh
+
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Manifest implements manifest.Declarer.
+func (*Backend) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Data: []manifest.Data{
+			manifest.Records(roles, manifest.Access|manifest.External),
+			manifest.Records(issuers, manifest.Access|manifest.External),
+			manifest.In("public keys of issuers", manifest.Access|manifest.External, "public"),
+			manifest.In("settings", manifest.Access|manifest.External, configPath...),
+			{Name: "certificates", Class: manifest.External, Dir: engine.Path{"cert"}, Cumulative: true},
+			manifest.In("the newest certificate of each subject", manifest.External, "subject"),
+			{Name: "revoked certificates", Class: manifest.External, Dir: revokedDir, Cumulative: true},
+			{Name: "revoked keys", Class: manifest.External, Dir: revokedKeyDir, Cumulative: true},
+			manifest.In("the version of the KRL", manifest.External, revisionPath...),
+		},
+		Routes: manifest.Routes{
+			manifest.Configures:                    {"config", "issuers", "roles", "revoke"},
+			manifest.Issues:                        {"sign"},
+			manifest.Issues | manifest.ReadsSecret: {"issue"},
+			manifest.Other:                         {"certs", "krl", "public_key", "trust", "trusted_keys"},
+		},
+	}
+}
+
+// Outward implements engine.Outward.
+func (b *Backend) Outward() []engine.Staying { return manifest.Outward(b) }

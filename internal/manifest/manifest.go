@@ -1,0 +1,98 @@
+// Package manifest is how a secrets engine, an auth method or a feature of sys/ tells the core what it is. The core derives from
+// that what a restore, a restored copy, a move, a suspension and an incident do to it, and never asks for a mount's type.
+//
+// Invariant: a manifest has no defaults. Check fails for a missing part, and builds with invariants panic on a record or an external
+// call that is not declared.
+//
+// Start at Manifest. engine/DESIGN.md has an example.
+package manifest
+
+import (
+	"slices"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// A Declarer is a backend with a manifest. Every backend in the catalogue is one.
+type Declarer interface {
+	// Manifest describes a mount with these options.
+	Manifest(options map[string]string) Manifest
+}
+
+// A Manifest describes one feature. An empty list says that the feature has none of its kind, and nil is an omission.
+type Manifest struct {
+	// Name is that of a feature of sys/, as in the manual. A backend has its type instead.
+	Name string
+	// Data has every kind of record.
+	Data []Data
+	// Routes classifies every route.
+	Routes Routes
+	Traits
+	// Hooks are set by Of.
+	Hooks
+	// Parts are the features that Join has combined.
+	Parts []Manifest
+
+	classes map[routeKey]RouteClass
+}
+
+// Traits are the properties on which the core's treatment of a whole mount depends.
+type Traits struct {
+	// Login describes an auth method. A secrets engine has the zero value.
+	Login Login
+	// KeyValue means that users write secrets at paths of their choice. With Versioned, those paths are below data/.
+	KeyValue, Versioned bool
+	// CheckOptions, if set, validates the options of a request that creates or tunes a mount, and may warn. A new mount has nil as
+	// its current options. Backend.Routes cannot do that, because it must accept what earlier releases have stored.
+	CheckOptions func(c *engine.Call, current, sent map[string]string) error
+}
+
+// Login describes who logs in at an auth method.
+type Login struct {
+	Users Users
+	// Accounts is the path of the users or roles, such as "role/"; "": it has none.
+	Accounts string
+	// Local means that only a stored account can log in. Otherwise an identity provider supplies the names.
+	Local bool
+	// Passwords means that the mount stores passwords, and locks out users who fail to log in.
+	Passwords bool
+	// ByRole means that a login is known by the name of its role, because its alias is a credential.
+	ByRole bool
+	// OtherNames, if set, returns further names of a login from its metadata. mount is the mount's name, such as "kubernetes/".
+	OtherNames func(mount string, metadata map[string]string) []string
+}
+
+// Users says what kind of identity logs in.
+type Users uint8
+
+const (
+	People   Users = iota + 1
+	Machines       // applications
+	Mixed          // people if the login has an e-mail address, otherwise machines
+	Tokens         // nobody: this is the token store
+)
+
+// Join combines the features of one mount.
+func Join(parts ...Manifest) Manifest {
+	m := Manifest{Data: []Data{}, Routes: Routes{}, Parts: parts}
+	for _, p := range parts {
+		m.Data = append(m.Data, p.Data...)
+		for class, patterns := range p.Routes {
+			m.Routes[class] = slices.Concat(m.Routes[class], patterns)
+		}
+	}
+	return m
+}
+
+// Of returns the manifest of a mount with these options and routes. A backend without one, such as a third party's, gets what its
+// optional interfaces imply.
+func Of(b engine.Backend, options map[string]string, routes []engine.Route) Manifest {
+	var m Manifest
+	if d, ok := b.(Declarer); ok {
+		m = d.Manifest(options)
+	} else {
+		m.Data = impliedData(b)
+	}
+	m.Hooks, m.classes = hooksOf(b), m.Routes.classify(routes)
+	return m
+}
