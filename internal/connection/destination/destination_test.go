@@ -1,0 +1,138 @@
+package destination
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+)
+
+type (
+	place  = syncapi.Place
+	fields = map[string]string
+)
+
+// wantInvalid checks for an InvalidError with a text, or for no error if that is "".
+func wantInvalid(t *testing.T, what any, err error, want string) {
+	t.Helper()
+	if want == "" && err != nil || want != "" && (!errors.As(err, new(*engine.InvalidError)) || !strings.Contains(err.Error(), want)) {
+		t.Errorf("%.100v: got %.200v, want %q", what, err, want)
+	}
+}
+
+func TestAPlaceMustFitItsConnection(t *testing.T) {
+	for _, c := range []struct {
+		via   connection.Type
+		place place
+		want  string
+	}{
+		{"aws", place{KMSKey: "key"}, ""},
+		{"aws", place{Destination: "s3"}, "destination must be"},
+		{"aws", place{Destination: "webhook"}, "needs a connection of type webhook"},
+		{"aws", place{Target: "shop"}, "has no target"},
+		{"aws", place{Environment: "prod"}, "only for github and gitlab"},
+		{"webhook", place{KMSKey: "key"}, "only for aws"},
+		{"webhook", place{Prefix: strings.Repeat("p", 2047), Name: "n"}, ""},
+		{"webhook", place{Prefix: strings.Repeat("p", 2048), Name: "n"}, "at most 2048 bytes"},
+		{"kubernetes", place{Target: "shop"}, ""},
+		{"kubernetes", place{}, "must be a namespace"},
+		{"github", place{Target: "acme/shop", Environment: "prod"}, ""},
+		{"github", place{Target: "acme/.."}, "OWNER/REPOSITORY"},
+		{"github", place{Target: "acme/shop", Unprotected: true}, "only for gitlab"},
+		{"github", place{Target: "acme/shop", Environment: "a?b"}, "has a character"},
+		{"github", place{Target: "acme/shop", Environment: "a/../b"}, "has a character"},
+		{"gitlab", place{Target: "acme/team/shop", Environment: "review/*", Unprotected: true}, ""},
+	} {
+		wantInvalid(t, c.place, Check(&c.place, c.via), c.want)
+	}
+	var p place
+	if err := Check(&p, connection.AWS); err != nil || p.Destination != "aws-sm" {
+		t.Errorf("got the default %q, %v", p.Destination, err)
+	}
+	_, err := Open(p, &connection.Client{})
+	wantInvalid(t, p, err, "no driver")
+}
+
+func TestEachDestinationSpellsNamesInItsOwnWay(t *testing.T) {
+	secret := fields{"user": "ann", "Pass.1": "a<b"}
+	const whole = `={"Pass.1":"a<b","user":"ann"}`
+	for _, c := range []struct {
+		place       place
+		below, want string
+	}{
+		{place{Destination: "aws-sm", Prefix: "p/"}, "Dé 1/a+b\x7f", "p/D--1/a+b-" + whole},
+		{place{Destination: "aws-sm", Name: "other"}, "", "other" + whole},
+		{place{Destination: "aws-ssm"}, "", "/app/Pass.1=a<b /app/user=ann"},
+		{place{Destination: "aws-ssm", Prefix: "/p/"}, "a+b", "/p/a-b/Pass.1=a<b /p/a-b/user=ann"},
+		{place{Destination: "kubernetes"}, "Shop/DB", "shop-db" + whole},
+		{place{Destination: "github"}, "", "PASS_1=a<b USER=ann"},
+		{place{Destination: "github", Name: "db"}, "", "DB_PASS_1=a<b DB_USER=ann"},
+		{place{Destination: "gitlab", Prefix: "github_"}, "db", "GITHUB_DB_PASS_1=a<b GITHUB_DB_USER=ann"},
+		{place{Destination: "webhook"}, "a b/é", "a b/é" + whole},
+	} {
+		objects, err := Objects(c.place, c.below, "app", secret)
+		var got []string
+		for _, o := range objects {
+			got = append(got, o.Name+"="+string(o.Value))
+		}
+		if strings.Join(got, " ") != c.want || err != nil {
+			t.Errorf("%s: got %s, %v; want %s", c.place.Destination, got, err, c.want)
+		}
+	}
+	if got, err := Objects(place{Destination: "aws-sm"}, "", "app", nil); got != nil || err != nil {
+		t.Errorf("a secret without fields: got %v, %v", got, err)
+	}
+}
+
+func TestWhatADestinationCannotTakeIsRejected(t *testing.T) {
+	many := func(n int) fields {
+		all := fields{}
+		for i := range n {
+			all[fmt.Sprint("f", i)] = "v"
+		}
+		return all
+	}
+	for _, c := range []struct {
+		destination, below string
+		secret             fields
+		want               string
+	}{
+		{"kubernetes", "app", fields{"a b": "v"}, `the field "a b"`},
+		{"aws-sm", "app", fields{"a b": "v"}, ""},
+		{"kubernetes", "_app", fields{"a": "v"}, "does not allow the name -app"},
+		{"aws-sm", "app", many(101), ""},
+		{"gitlab", "", many(100), ""},
+		{"gitlab", "", many(101), "more than 100 fields"},
+		{"gitlab", "", fields{"A": "v", "B": "v", "a": "v"}, "would both be A"},
+		{"github", "", fields{"1st": "v"}, "does not allow the name"},
+		{"github", "", fields{"github_token": "v"}, "does not allow the name"},
+		{"github", "", fields{strings.Repeat("n", 255): ""}, ""},
+		{"github", "", fields{strings.Repeat("n", 256): ""}, "does not allow the name"},
+		{"aws-ssm", "", fields{"a": strings.Repeat("v", 4096)}, ""},
+		{"aws-ssm", "", fields{"a": strings.Repeat("v", 4097)}, "at most 4096"},
+		{"aws-ssm", "", fields{"a": ""}, "would be empty"},
+	} {
+		_, err := Objects(place{Destination: c.destination}, c.below, "app", c.secret)
+		wantInvalid(t, c.destination, err, c.want)
+	}
+}
+
+func TestValuesAreEncodedAndIdentified(t *testing.T) {
+	secret := fields{"a": "\"é\n"}
+	if got, err := DecodeFields(EncodeFields(secret)); err != nil || !maps.Equal(got, secret) {
+		t.Errorf("got %v, %v; want %v", got, err, secret)
+	}
+	if _, err := DecodeFields("[]"); err == nil {
+		t.Error("a list was decoded")
+	}
+	// Stored revisions are compared with this digest, so it must not change: it is the first half of SHA-256.
+	want := Remote{Exists: true, Owner: "sync", Revision: "ba7816bf8f01cfea414140de5dae2223"}
+	if got := Written(Object{Value: "abc"}, Stamp{Owner: "sync"}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
