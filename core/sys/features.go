@@ -147,7 +147,7 @@ func insightFeature() manifest.Manifest {
 		Data: []manifest.Data{
 			spaces("usage", manifest.External, txn.SpaceUse),
 			spaces("the last inventory, and the owners of secrets", manifest.Content, txn.SpaceInsight),
-			manifest.In("the settings of leak matching", manifest.Content, matchConfigPath...),
+			manifest.In("the settings and budgets of leak matching", manifest.Content, matchConfigPath[0]),
 		},
 		Routes: manifest.Routes{manifest.Configures: {"insight/owners", "match/config"}, manifest.Other: {"insight", "match"}},
 	}
