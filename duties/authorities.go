@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -39,8 +40,12 @@ const authorityNotice = 120
 
 // ChangeAuthority takes the leader's steps in a CA rotation, each when the members are ready for it.
 func (d *Duties) ChangeAuthority(ctx context.Context, members Followers, pace time.Duration) {
+	d.runner().RunOne(ctx, jobs.ClusterCA.At(pace), d.authorityStep(members))
+}
+
+func (d *Duties) authorityStep(members Followers) jobs.Step {
 	waited := 0
-	d.runEvery(ctx, pace, "CA rotation failed", func() error { return d.AdvanceAuthority(ctx, members, &waited) })
+	return jobs.Plain(func(ctx context.Context) error { return d.AdvanceAuthority(ctx, members, &waited) })
 }
 
 // AdvanceAuthority takes the next step if there is one and no member is behind.

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -186,7 +187,7 @@ func (l *Lookout) store(ctx context.Context, names []string) error {
 
 // Run calls Tend at the interval pace until ctx ends.
 func (l *Lookout) Run(ctx context.Context, pace time.Duration) {
-	l.d.runEvery(ctx, pace, "the baselines of identities could not be stored", func() error { return l.Tend(ctx) })
+	l.d.runner().RunOne(ctx, jobs.Baselines.At(pace), jobs.Plain(l.Tend))
 }
 
 // Tend does the detector's periodic work: it learns from false positives, stores baselines, and removes old ones.

@@ -2,21 +2,20 @@
 // re-encrypts old values, records the leader's version, aggregates usage, and raises and sends alerts. All their state is
 // replicated, so a new leader continues where the last one stopped.
 //
-// That state and its operations are in core/upkeep, core/custody, core/leases, core/usage and core/alerts. Start at Duties and
-// Undoer.
+// That state and its operations are in core/upkeep, core/custody, core/leases, core/usage and core/alerts. Package internal/jobs
+// runs the jobs. Start at Duties.Steps.
 package duties
 
 import (
 	"context"
-	"errors"
 	"log/slog"
+	"maps"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/network/backoff"
-	"github.com/conclave-secrets/conclave/internal/panics"
-	"github.com/conclave-secrets/conclave/seal"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 )
 
 // Duties are the background jobs of one cluster's leader. Each runs until its context ends.
@@ -42,43 +41,67 @@ type Followers interface {
 	Revisions(ctx context.Context) map[string]fsm.Revision
 }
 
-// runEvery calls step at the interval pace until ctx ends. failure is the log message when a step fails, unless the node is
-// sealed.
-func (d *Duties) runEvery(ctx context.Context, pace time.Duration, failure string, step func() error) {
-	for ctx.Err() == nil {
-		backoff.Sleep(ctx, pace)
-		if err := panics.Catch(step); err != nil && ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
-			d.logger.Warn(failure+"; retrying; if this persists, run 'conclave operator diagnose'", "error", err)
-			backoff.Sleep(ctx, min(30*pace, 30*time.Second))
-		}
-	}
+func (d *Duties) runner() *jobs.Runner {
+	return &jobs.Runner{Cluster: d.cluster, Now: d.now, Logger: d.logger}
+}
+
+// A Term is what the jobs of one leader's term need from their node.
+type Term struct {
+	Version       string
+	Gossip, Trust Followers                   // with the revisions of the gossip keys, and of the trusted CAs
+	Urgent        func(*txn.Tx) (bool, error) // see FoldUses
+	Undoer        *Undoer
+}
+
+// Steps returns the jobs of this package for one term. After r has run them, wait returns once all that they have started has ended.
+func (d *Duties) Steps(r *jobs.Runner, t Term) (steps jobs.Steps, wait func()) {
+	detector, notifier := d.Lookout(), d.Courier()
+	steps, undone := t.Undoer.steps(r)
+	maps.Copy(steps, jobs.Steps{
+		jobs.DataKey.Name:       jobs.Plain(d.rotateKey),
+		jobs.Rewrap.Name:        jobs.Plain(d.RewrapAll),
+		jobs.GossipKey.Name:     d.gossipKeyStep(t.Gossip),
+		jobs.ClusterCA.Name:     d.authorityStep(t.Trust),
+		jobs.Version.Name:       d.versionStep(t.Version),
+		jobs.Usage.Name:         d.usageStep(t.Urgent, detector.See),
+		jobs.Baselines.Name:     jobs.Plain(detector.Tend),
+		jobs.Freeze.Name:        jobs.Plain(d.Freeze),
+		jobs.Notifications.Name: notifier.step,
+	})
+	return steps, func() { undone(); notifier.Wait() }
 }
 
 // RotateKeys rotates the data key when it is too old. Random 24-byte nonces never run out, but some compliance regimes require
 // periodic rotation anyway.
 func (d *Duties) RotateKeys(ctx context.Context, pace time.Duration) {
-	d.runEvery(ctx, pace, "automatic rotation of the data key failed", func() error {
-		due := false
-		err := d.cluster.Look(ctx, func(t *upkeep.Tx) (err error) {
-			due, err = t.RotationDue(d.now())
-			return err
-		})
+	d.runner().RunOne(ctx, jobs.DataKey.At(pace), jobs.Plain(d.rotateKey))
+}
+
+func (d *Duties) rotateKey(ctx context.Context) error {
+	due := false
+	err := d.cluster.Look(ctx, func(t *upkeep.Tx) (err error) {
+		due, err = t.RotationDue(d.now())
+		return err
+	})
+	if err != nil || !due {
+		return err
+	}
+	return d.cluster.Step(ctx, "rotate", "sys/rotate", func(t *upkeep.Tx) error {
+		due, err := t.RotationDue(d.now()) // another leader may have rotated it
 		if err != nil || !due {
 			return err
 		}
-		return d.cluster.Step(ctx, "rotate", "sys/rotate", func(t *upkeep.Tx) error {
-			due, err := t.RotationDue(d.now()) // another leader may have rotated it
-			if err != nil || !due {
-				return err
-			}
-			return t.Custody.RotateKey()
-		})
+		return t.Custody.RotateKey()
 	})
 }
 
 // NoteVersion adds the leader's version to the version history, if it is new. It retries until it succeeds.
 func (d *Duties) NoteVersion(ctx context.Context, version string) {
-	for ; ctx.Err() == nil; backoff.Sleep(ctx, time.Second) {
+	d.runner().RunOne(ctx, jobs.Version, d.versionStep(version))
+}
+
+func (d *Duties) versionStep(version string) jobs.Step {
+	return func(ctx context.Context) (time.Duration, error) {
 		known := false
 		err := d.cluster.Look(ctx, func(t *upkeep.Tx) error {
 			err := t.AddVersion(version, d.now())
@@ -88,12 +111,6 @@ func (d *Duties) NoteVersion(ctx context.Context, version string) {
 		if err == nil && !known {
 			err = d.cluster.Step(ctx, "version", "sys/version-history", func(t *upkeep.Tx) error { return t.AddVersion(version, d.now()) })
 		}
-		if err == nil {
-			return
-		}
-		if ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
-			d.logger.Warn("the leader's version could not be recorded; retrying; if this persists, run 'conclave operator diagnose'",
-				"error", err)
-		}
+		return jobs.Done, err
 	}
 }

@@ -7,11 +7,12 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 )
 
 // FreezeByRule suspends the identities that the freeze rule of alerts selects.
 func (d *Duties) FreezeByRule(ctx context.Context, pace time.Duration) {
-	d.runEvery(ctx, pace, "an identity could not be frozen", func() error { return d.Freeze(ctx) })
+	d.runner().RunOne(ctx, jobs.Freeze.At(pace), jobs.Plain(d.Freeze))
 }
 
 // Freeze executes the pending freeze orders.

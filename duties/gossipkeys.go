@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 )
 
 // All members encrypt their gossip with the same key. Whoever steals it from a node could eavesdrop indefinitely and forge
@@ -40,8 +41,12 @@ func GossipKeys(ctx context.Context, c upkeep.Cluster) (revision fsm.Revision, a
 
 // ChangeGossipKey takes each step of a gossip key rotation when it is due and the members are ready for it.
 func (d *Duties) ChangeGossipKey(ctx context.Context, members Followers, pace time.Duration) {
+	d.runner().RunOne(ctx, jobs.GossipKey.At(pace), d.gossipKeyStep(members))
+}
+
+func (d *Duties) gossipKeyStep(members Followers) jobs.Step {
 	var watch GossipWatch
-	d.runEvery(ctx, pace, "gossip key rotation failed", func() error { return d.AdvanceGossipKey(ctx, members, &watch) })
+	return jobs.Plain(func(ctx context.Context) error { return d.AdvanceGossipKey(ctx, members, &watch) })
 }
 
 // AdvanceGossipKey takes the next step if there is one and no member is behind.

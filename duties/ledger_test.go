@@ -80,8 +80,8 @@ func TestVersionsAreNotedInTheEnd(t *testing.T) {
 		ledger := &fakeCluster{answers: []error{fmt.Errorf("looking: %w", seal.ErrSealed), errors.New("no view"), nil, errors.New("no leader"), nil, nil}}
 		began := time.Now()
 		New(ledger, time.Now, slog.New(slog.NewTextHandler(&log, nil))).NoteVersion(t.Context(), "1.0.0")
-		if got := strings.Count(log.String(), "could not be recorded"); ledger.done != "look look look step look step " ||
-			got != 2 || time.Since(began) != 3*time.Second {
+		if got := strings.Count(log.String(), "job=version"); ledger.done != "look look look step look step " ||
+			got != 2 || time.Since(began) > 6*time.Second {
 			t.Errorf("it was asked to %q in %v, and the log tells of %d failures, want 2", ledger.done, time.Since(began), got)
 		}
 	})

@@ -1,6 +1,7 @@
 package duties
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -8,8 +9,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/approvals"
-	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/notify"
 	"github.com/conclave-secrets/conclave/seal"
@@ -29,17 +30,31 @@ func (d *Duties) Courier() *Courier { return &Courier{d: d} }
 // Run calls Dispatch at the interval pace until ctx ends.
 func (c *Courier) Run(ctx context.Context, pace time.Duration) {
 	defer c.Wait()
-	c.d.runEvery(ctx, pace, "alerts could not be sent", func() error { return c.Dispatch(ctx) })
+	c.d.runner().RunOne(ctx, jobs.Notifications.At(pace), c.step)
 }
 
-// Dispatch starts sending what is due on each idle channel, without waiting for it.
+// Dispatch starts sending what is due on each idle channel, without waiting for it. A restored copy sends nothing.
 func (c *Courier) Dispatch(ctx context.Context) error {
+	runs, err := jobs.Runs(ctx, c.d.cluster, jobs.Notifications)
+	if runs {
+		_, err = c.step(ctx)
+	}
+	if errors.Is(err, jobs.ErrItems) {
+		return nil
+	}
+	return err
+}
+
+func (c *Courier) step(ctx context.Context) (time.Duration, error) {
 	var all []*alerts.Channel
 	err := c.d.cluster.Look(ctx, func(t *upkeep.Tx) (err error) {
 		all, err = alerts.Channels(t.Tx)
 		return err
 	})
 	for _, channel := range all {
+		if channel.Failures > 0 {
+			err = cmp.Or(err, jobs.ErrItems)
+		}
 		if _, busy := c.busy.LoadOrStore(channel.Name, true); busy {
 			continue
 		}
@@ -56,19 +71,11 @@ func (c *Courier) Dispatch(ctx context.Context) error {
 			}
 		})
 	}
-	return err
+	return 0, err
 }
 
 // Wait blocks until no channel is sending.
 func (c *Courier) Wait() { c.sending.Wait() }
-
-// activeChannel returns nil in a restored copy, because the original cluster may still be running and sending its own messages.
-func activeChannel(t *upkeep.Tx, name string) (*alerts.Channel, error) {
-	if copied, err := leases.CopiedAt(t.View); err != nil || !copied.IsZero() {
-		return nil, err
-	}
-	return alerts.ChannelNamed(t.Tx, name)
-}
 
 func (c *Courier) deliver(ctx context.Context, name string) error {
 	var (
@@ -77,7 +84,7 @@ func (c *Courier) deliver(ctx context.Context, name string) error {
 		sent    time.Time // webhook receivers compare it with their clocks
 	)
 	err := c.d.cluster.Look(ctx, func(t *upkeep.Tx) (err error) {
-		if channel, err = activeChannel(t, name); err != nil || channel == nil {
+		if channel, err = alerts.ChannelNamed(t.Tx, name); err != nil || channel == nil {
 			return err
 		}
 		load, err = channel.Due(t.Tx, c.d.now())
@@ -105,7 +112,7 @@ func (c *Courier) announce(ctx context.Context, name string) error {
 		sent    time.Time
 	)
 	err := c.d.cluster.Look(ctx, func(t *upkeep.Tx) (err error) {
-		if channel, err = activeChannel(t, name); err != nil || channel == nil || c.d.now().Before(channel.Retry) {
+		if channel, err = alerts.ChannelNamed(t.Tx, name); err != nil || channel == nil || c.d.now().Before(channel.Retry) {
 			return err
 		}
 		notice, err = approvals.NextNotice(t.Tx, channel.Announced)

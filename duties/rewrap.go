@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
@@ -36,7 +37,7 @@ const (
 
 // Rewrap re-encrypts old values with the newest data key whenever that is requested.
 func (d *Duties) Rewrap(ctx context.Context, pace time.Duration) {
-	d.runEvery(ctx, pace, "re-encrypting old values failed", func() error { return d.RewrapAll(ctx) })
+	d.runner().RunOne(ctx, jobs.Rewrap.At(pace), jobs.Plain(d.RewrapAll))
 }
 
 // RewrapAll scans all values until none has an older key.

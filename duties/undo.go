@@ -9,11 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/core/leases"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/panics"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -61,7 +62,7 @@ type UndoCounts struct {
 // NewUndoer returns the Undoer of a cluster. now returns the current cluster time.
 func NewUndoer(c EffectCluster, now func() time.Time, logger *slog.Logger, pace Pace) *Undoer {
 	return &Undoer{cluster: c, now: now, logger: logger, timing: Pace{
-		Look: cmp.Or(pace.Look, 200*time.Millisecond), Parallel: cmp.Or(pace.Parallel, 8), Attempt: cmp.Or(pace.Attempt, 20*time.Second),
+		Look: cmp.Or(pace.Look, jobs.Revocation.Every), Parallel: cmp.Or(pace.Parallel, 8), Attempt: cmp.Or(pace.Attempt, 20*time.Second),
 		First: cmp.Or(pace.First, 500*time.Millisecond), Most: cmp.Or(pace.Most, 30*time.Second),
 	}}
 }
@@ -75,43 +76,37 @@ func (u *Undoer) Counts() UndoCounts {
 
 // Run works until ctx ends, and returns when every attempt has ended.
 func (u *Undoer) Run(ctx context.Context) {
-	var working sync.WaitGroup
-	defer working.Wait()
-	var mu sync.Mutex
-	busy := map[string]bool{} // systems with a goroutine; guarded by mu
-	for ctx.Err() == nil {
-		systems, err := u.waiting(ctx)
-		if err != nil {
-			u.logger.Debug("listing credentials to revoke failed", "error", err) // sealed, or closing
-		}
-		for _, system := range systems {
-			mu.Lock()
-			begun := busy[string(system)]
-			busy[string(system)] = true
-			mu.Unlock()
-			if begun {
-				continue
-			}
-			working.Go(func() {
-				panics.Restart(ctx, u.logger, func(ctx context.Context) { u.clear(ctx, system) })
-				mu.Lock()
-				defer mu.Unlock()
-				delete(busy, string(system))
-			})
-		}
-		if err == nil {
-			u.removeDisabledMounts(ctx)
-		}
-		backoff.Sleep(ctx, u.timing.Look)
-	}
+	r := &jobs.Runner{Cluster: u.cluster, Now: u.now, Logger: u.logger}
+	steps, wait := u.steps(r)
+	defer wait()
+	r.Run(ctx, steps, jobs.Revocation.At(u.timing.Look), jobs.DisabledMounts.At(u.timing.Look))
 }
 
-// waiting returns the external systems with pending revocations. A copy has none; see leases/copied.go.
+// steps returns the Undoer's jobs. wait returns when every attempt has ended.
+func (u *Undoer) steps(r *jobs.Runner) (_ jobs.Steps, wait func()) {
+	var working sync.WaitGroup
+	var busy sync.Map // systems with a goroutine
+	start := func(ctx context.Context) error {
+		systems, err := u.waiting(ctx)
+		for _, system := range systems {
+			if _, begun := busy.LoadOrStore(string(system), true); !begun {
+				working.Go(func() {
+					defer busy.Delete(string(system))
+					panics.Restart(ctx, u.logger, func(ctx context.Context) { u.clear(ctx, r, system) })
+				})
+			}
+		}
+		return err
+	}
+	purge := func(ctx context.Context) error {
+		return u.cluster.Commit(ctx, func(t *upkeep.Tx) error { return t.Leases.Mounts.PurgeEnding() })
+	}
+	return jobs.Steps{jobs.Revocation.Name: jobs.Plain(start), jobs.DisabledMounts.Name: jobs.Plain(purge)}, working.Wait
+}
+
+// waiting returns the external systems with pending revocations.
 func (u *Undoer) waiting(ctx context.Context) (systems []fsm.Key, err error) {
 	err = u.cluster.Look(ctx, func(t *upkeep.Tx) error {
-		if since, err := leases.CopiedAt(t.View); err != nil || !since.IsZero() {
-			return err
-		}
 		return txn.Each(t.View, fsm.Effects, nil, func(system fsm.Key) error {
 			systems = append(systems, system)
 			return nil
@@ -128,10 +123,11 @@ type job struct {
 	err   error         // why it could not be prepared, or why its last attempt failed
 	wakes bool          // it is a wake-up, not a revocation
 	path  string        // path of the lease, for the log; without the secret last segment
+	about jobs.Subject
 }
 
 // clear undoes all pending effects at one system.
-func (u *Undoer) clear(ctx context.Context, system fsm.Key) {
+func (u *Undoer) clear(ctx context.Context, r *jobs.Runner, system fsm.Key) {
 	pauses := &backoff.Exponential{First: u.timing.First, Max: u.timing.Most}
 	apart := map[string]*postponed{} // leases that fail although the system works
 	failing := false
@@ -167,6 +163,9 @@ func (u *Undoer) clear(ctx context.Context, system fsm.Key) {
 		if ctx.Err() != nil {
 			return
 		}
+		for _, j := range l.jobs {
+			r.Report(ctx, j.about, string(j.lease), j.err)
+		}
 		if down {
 			u.logger.Warn("an external system is failing, so its dynamic users are not revoked and its passwords not rotated; "+
 				"check that it is running and accepts the configured login; retrying", "failed", len(l.jobs), "path", l.jobs[0].path, "error", l.jobs[0].err)
@@ -197,7 +196,7 @@ func (u *Undoer) postpone(apart map[string]*postponed, j *job) {
 	case j.err != nil && j.wakes:
 		b.until = time.Now().Add(b.Next())
 		u.logger.Warn("a delivery, a rotation or another scheduled task has failed; retrying; "+
-			"'conclave sync list' and 'conclave rotation status' show which", "error", j.err)
+			"'conclave sync list' and 'conclave rotation status' show which", "job", j.about.Job, "mount", j.about.Mount, "error", j.err)
 	case j.err != nil:
 		b.until = time.Now().Add(b.Next())
 		u.logger.Warn("the credential of a lease cannot be revoked; retrying until it succeeds, or the lease is removed with sys/leases/revoke-force",
@@ -239,7 +238,7 @@ func (u *Undoer) scan(ctx context.Context, system, from fsm.Key, apart map[strin
 				passed++
 				continue
 			}
-			j := &job{lease: key}
+			j := &job{lease: key, about: jobs.Subject{Job: jobs.Revocation.Name}}
 			j.err = panics.Catch(func() error { return u.prepare(ctx, t, j) })
 			l.jobs = append(l.jobs, j)
 		}
@@ -260,7 +259,14 @@ func (u *Undoer) prepare(ctx context.Context, t *upkeep.Tx, j *job) error {
 		return err
 	}
 	j.path, _ = path.Split(data.Id)
+	table, err := t.Leases.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	m := cmp.Or(table.ByID[data.Mount], &mounts.Mount{})
+	j.about.Mount = m.Path
 	if j.wakes = data.Wake != ""; j.wakes {
+		j.about.Job = cmp.Or(m.Manifest.JobOf(data.Wake).Name, j.about.Job)
 		j.act = func(ctx context.Context) error { return u.cluster.Wake(ctx, j.lease, data) }
 		return nil
 	}
@@ -292,9 +298,9 @@ const unconfirmed = 2
 // attempt runs the jobs concurrently. It returns how many succeeded, and whether the system seems to be down: a full set was
 // tried, all failed, and none was rejected individually or has panicked. If the removal of a lease does not commit, its effect is
 // undone again, which is harmless.
-func (u *Undoer) attempt(ctx context.Context, jobs []*job) (done int, down bool) {
+func (u *Undoer) attempt(ctx context.Context, some []*job) (done int, down bool) {
 	var all sync.WaitGroup
-	for _, j := range jobs {
+	for _, j := range some {
 		if j.err != nil {
 			continue
 		}
@@ -305,8 +311,8 @@ func (u *Undoer) attempt(ctx context.Context, jobs []*job) (done int, down bool)
 		})
 	}
 	all.Wait()
-	down = len(jobs) == u.timing.Parallel
-	for _, j := range jobs {
+	down = len(some) == u.timing.Parallel
+	for _, j := range some {
 		if j.err == nil {
 			done++
 		}
@@ -325,18 +331,5 @@ func (u *Undoer) note(undone, failed int, wasFailing, isFailing bool) {
 	}
 	if isFailing {
 		u.counts.Failing++
-	}
-}
-
-// removeDisabledMounts removes disabled mounts that have no effects left to undo.
-func (u *Undoer) removeDisabledMounts(ctx context.Context) {
-	err := u.cluster.Commit(ctx, func(t *upkeep.Tx) error {
-		if since, err := leases.CopiedAt(t.View); err != nil || !since.IsZero() { // a copy that is adopted later needs the mounts' configuration for undoing
-			return err
-		}
-		return t.Leases.Mounts.PurgeEnding()
-	})
-	if err != nil && ctx.Err() == nil {
-		u.logger.Debug("removing a disabled mount failed; retrying", "error", err)
 	}
 }

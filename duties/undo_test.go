@@ -115,7 +115,7 @@ func TestSystemsAreLeftAlone(t *testing.T) {
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
 		ledger := &fakeCluster{}
-		NewUndoer(outside{ledger}, time.Now, slog.New(slog.DiscardHandler), Pace{}).clear(ctx, fsm.Key("pg"))
+		NewUndoer(outside{ledger}, time.Now, slog.New(slog.DiscardHandler), Pace{}).clear(ctx, nil, fsm.Key("pg"))
 		if ledger.done != "look " || ctx.Err() != nil {
 			t.Errorf("at a system without work it was asked to %q", ledger.done)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 )
 
 // A Witness observes the usage of the whole cluster, chunk by chunk, before it is aggregated. It sees a chunk again if it
@@ -17,7 +18,11 @@ type Witness func(context.Context, *usage.Piece) error
 // FoldUses aggregates the usage journal into its tables. While urgent returns true, repeats do not wait for the end of their
 // window.
 func (d *Duties) FoldUses(ctx context.Context, pace time.Duration, urgent func(*txn.Tx) (bool, error), witnesses ...Witness) {
-	d.runEvery(ctx, pace, "usage data could not be aggregated", func() error {
+	d.runner().RunOne(ctx, jobs.Usage.At(pace), d.usageStep(urgent, witnesses...))
+}
+
+func (d *Duties) usageStep(urgent func(*txn.Tx) (bool, error), witnesses ...Witness) jobs.Step {
+	return jobs.Plain(func(ctx context.Context) error {
 		for {
 			if err := Fold(ctx, d.cluster, witnesses...); err != nil {
 				return err

@@ -2,12 +2,12 @@ package server
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/duties"
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
 const (
@@ -49,26 +49,15 @@ func (m *member) startAnchors(p *core.Pipeline) {
 	if m.cfg.Audit.Disable {
 		return
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	var loop sync.WaitGroup
-	loop.Go(func() {
-		tick := time.NewTicker(anchorInterval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-				m.anchorer.repairAudit(ctx)
-				m.anchorer.anchor(ctx, anchorTimeout)
-			}
-		}
-	})
-	m.closeLater(func() error {
-		stop()
-		loop.Wait()
+	m.closeLater(func() error { // runs after the loop has ended
 		m.anchorer.anchor(context.Background(), finalAnchorTimeout)
 		return nil
+	})
+	m.runUntilClosed(func(ctx context.Context) {
+		for backoff.Sleep(ctx, anchorInterval) == nil {
+			m.anchorer.repairAudit(ctx)
+			m.anchorer.anchor(ctx, anchorTimeout)
+		}
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -26,8 +27,10 @@ import (
 	"github.com/conclave-secrets/conclave/core/inquiry"
 	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/core/peers"
+	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
@@ -76,6 +79,7 @@ type member struct {
 	// Callbacks of earlier components use these later ones; nil: not open yet.
 	nodeNow   atomic.Pointer[cluster.Node]
 	gossipNow atomic.Pointer[gossip.Gossip]
+	jobs      *jobs.Runner
 	undoer    *duties.Undoer
 	backups   *keeper.Keeper
 	serving   chan struct{} // closed once undoer, rooms and byPeers are set
@@ -162,11 +166,12 @@ func openMember(ctx context.Context, cfg Config, dir *dataDir, id *identity, c *
 // closeLater registers the close function of a component that was just opened.
 func (m *member) closeLater(f func() error) { m.opened = append(m.opened, f) }
 
-// runUntilClosed runs work in a goroutine until the member is closed or stop is called. Both wait for it to return.
+// runUntilClosed runs work in a goroutine until the member is closed or stop is called. Both wait for it to return. After a
+// panic, work starts again.
 func (m *member) runUntilClosed(work func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { work(ctx) })
+	running.Go(func() { panics.Restart(ctx, m.logger, work) })
 	stop = func() {
 		cancel()
 		running.Wait()
@@ -334,10 +339,7 @@ func (m *member) self() cluster.Peer {
 	return cluster.Peer{ID: m.id.NodeID, Address: string(m.transport.LocalAddr())}
 }
 
-// keyRotationInterval is how often the leader checks the age of the data key.
-const keyRotationInterval = time.Minute
-
-// lead runs the leader's background jobs until ctx is done. A job that panics starts again.
+// lead runs the leader's background jobs until ctx is done.
 func (m *member) lead(ctx context.Context) {
 	for _, ready := range []chan struct{}{m.serving, m.begun} {
 		select {
@@ -346,36 +348,18 @@ func (m *member) lead(ctx context.Context) {
 			return
 		}
 	}
-	duty := func(part string) *duties.Duties {
-		return duties.New(m.services.Pipeline, m.now, m.logger.With("part", part))
-	}
-	detector := duty("alerts").Lookout()
-	var work sync.WaitGroup
-	for _, job := range []func(context.Context){
-		m.undoer.Run,
-		func(ctx context.Context) { duty("rewrap").Rewrap(ctx, time.Second) },
-		func(ctx context.Context) {
-			duty("gossip").ChangeGossipKey(ctx, followers{m.members, revisionOfGossipKeys}, followInterval)
-		},
-		func(ctx context.Context) {
-			duty("certificate").ChangeAuthority(ctx, followers{m.members, revisionOfTrust}, followInterval)
-		},
-		func(ctx context.Context) { duty("rotate").RotateKeys(ctx, keyRotationInterval) },
-		func(ctx context.Context) { duty("version").NoteVersion(ctx, Version) },
-		func(ctx context.Context) { duty("usage").FoldUses(ctx, time.Second, incidentIsOpen, detector.See) },
-		func(ctx context.Context) { detector.Run(ctx, time.Second) },
-		func(ctx context.Context) { duty("alerts").FreezeByRule(ctx, time.Second) },
-		func(ctx context.Context) { duty("alerts").Courier().Run(ctx, time.Second) },
-		m.stateMetrics.surveys.Run,
-		m.stateMetrics.surveys.WatchExpiry,
-		func(ctx context.Context) {
-			incidents.NewDriver(m.services.Pipeline, m.now).Run(ctx, m.logger.With("part", "incidents"))
-		},
-		m.backups.Run,
-	} {
-		work.Go(func() { panics.Restart(ctx, m.logger, job) })
-	}
-	work.Wait()
+	steps, wait := m.jobSteps()
+	defer wait()
+	m.jobs.Run(ctx, steps, sys.Backend{}.Manifest(nil).Jobs...)
+}
+
+// jobSteps implements the polled jobs of the manifests, for one term.
+func (m *member) jobSteps() (steps jobs.Steps, wait func()) {
+	steps, wait = duties.New(m.services.Pipeline, m.now, m.jobs.Logger).Steps(m.jobs, duties.Term{Version: Version, Undoer: m.undoer,
+		Gossip: followers{m.members, revisionOfGossipKeys}, Trust: followers{m.members, revisionOfTrust}, Urgent: incidentIsOpen})
+	maps.Copy(steps, m.stateMetrics.surveys.Steps())
+	steps[jobs.Incidents.Name], steps[jobs.Snapshots.Name] = incidents.NewDriver(m.services.Pipeline, m.now).Job(), m.backups.Job()
+	return steps, wait
 }
 
 // minJobInterval is the shortest interval of the leader's jobs.
@@ -582,6 +566,7 @@ func (m *member) openComponents() {
 		Pipeline:  p,
 		Admission: core.NewAdmission(p, m.wallTime),
 	}
+	m.jobs = &jobs.Runner{Cluster: p, Now: m.now, Logger: m.logger.With("part", "jobs")}
 	m.undoer = duties.NewUndoer(p, m.now, m.logger.With("part", "undo"), duties.Pace{})
 	m.backups = &keeper.Keeper{Schedules: keeper.NewSchedules(p, m.now), NodeID: m.id.NodeID, Save: m.writeSnapshot,
 		Open: m.openTarget, Logger: m.logger.With("part", "backup")}

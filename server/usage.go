@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/incidents"
@@ -19,21 +18,17 @@ const usesPollInterval = time.Second
 
 // startUses periodically commits this node's usage records until the member closes, and then once more.
 func startUses(m *member) {
-	ctx, stop := context.WithCancel(context.Background())
-	var loop sync.WaitGroup
-	loop.Go(func() {
+	m.closeLater(func() error { // runs after the loop has ended
+		commitUses(context.Background(), m, finalAnchorTimeout, usage.Leaving)
+		return nil
+	})
+	m.runUntilClosed(func(ctx context.Context) {
 		for last := time.Now(); ctx.Err() == nil; backoff.Sleep(ctx, usesPollInterval) {
 			if time.Since(last) >= usage.Pace || m.services.Pipeline.UsesCrowded() {
 				last = time.Now()
 				commitUses(ctx, m, usage.Pace, urgencyOf(ctx, m))
 			}
 		}
-	})
-	m.closeLater(func() error {
-		stop()
-		loop.Wait()
-		commitUses(context.Background(), m, finalAnchorTimeout, usage.Leaving)
-		return nil
 	})
 }
 

@@ -20,6 +20,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures:              {"config", "role", "roles", "identity-accesslist"},
 			manifest.Issues | manifest.Calls: {"login"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }
 

@@ -16,5 +16,6 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures:              {"config", "role"},
 			manifest.Issues | manifest.Calls: {"login"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }

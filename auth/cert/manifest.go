@@ -20,5 +20,6 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"crls"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }

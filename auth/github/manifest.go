@@ -19,5 +19,6 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"config"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }

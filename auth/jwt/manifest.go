@@ -24,6 +24,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other | manifest.Calls:      {"explain", "oidc/auth_url"},
 			manifest.Issues | manifest.Calls:     {"login", "oidc"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }
 

@@ -17,6 +17,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"config"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }
 

@@ -20,6 +20,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Issues:                      {"invite", "invitation"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/backup/contents"
 	"github.com/conclave-secrets/conclave/backup/target"
 	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/panics"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -41,9 +42,7 @@ type Keeper struct {
 }
 
 const (
-	// pollInterval is how often the schedules are checked.
-	pollInterval = 2 * time.Second
-	maxDuration  = 12 * time.Hour
+	maxDuration = 12 * time.Hour
 	// shutdownGrace is how long a canceled attempt may take to record its result.
 	shutdownGrace = time.Minute
 )
@@ -51,22 +50,23 @@ const (
 // Run starts the snapshots that are due, until ctx is done. It runs on the leader. It does not wait for attempts, so a hung
 // target delays neither other schedules nor a step-down; see Wait.
 func (k *Keeper) Run(ctx context.Context) {
-	look := time.NewTicker(pollInterval)
-	defer look.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-look.C:
+	(&jobs.Runner{Cluster: k.Schedules.cluster, Now: k.Schedules.now, Logger: k.Logger}).RunOne(ctx, jobs.Snapshots, k.Job())
+}
+
+// Job returns the job that Run repeats.
+func (k *Keeper) Job() jobs.Step {
+	return jobs.Plain(func(ctx context.Context) error {
+		all, err := k.Schedules.All(ctx)
+		for _, s := range all {
+			if s.Runs.GetFailures() > 0 {
+				err = cmp.Or(err, jobs.ErrItems)
+			}
+			if due(s, k.Schedules.now()) {
+				k.work.Go(func() { panics.Log(k.Logger, func() { k.Make(ctx, s) }) })
+			}
 		}
-		due, err := k.Schedules.Due(ctx)
-		if err != nil && ctx.Err() == nil {
-			k.Logger.Warn("cannot read the snapshot schedules; retrying; if this persists, run 'conclave operator diagnose'", "error", err)
-		}
-		for _, s := range due {
-			k.work.Go(func() { panics.Log(k.Logger, func() { k.Make(ctx, s) }) })
-		}
-	}
+		return err
+	})
 }
 
 // Wait waits, after Run, until all attempts have finished or ctx is done. A system call on a dead mount may never return.

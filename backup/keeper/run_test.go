@@ -39,16 +39,16 @@ func (l *lost) Step(context.Context, string, string, func(*upkeep.Tx) error) err
 	return errAway
 }
 
-// The leader looks at the schedules every two seconds for as long as it leads, also after it could not read them.
+// The leader looks at the schedules for as long as it leads, with a backoff after it could not read them.
 func TestSchedulesAreLookedAt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
 		ledger := &lost{}
 		k := &Keeper{Schedules: NewSchedules(ledger, time.Now), Logger: slog.New(slog.NewTextHandler(&said, nil))}
-		ctx, end := context.WithTimeout(t.Context(), 7*time.Second)
+		ctx, end := context.WithTimeout(t.Context(), 12500*time.Millisecond) // the third look is after 9 to 12 seconds, and the fourth after 15 or more
 		defer end()
 		k.Run(ctx)
-		if got := strings.Count(said.String(), "cannot read the snapshot schedules"); ledger.looks != 3 || got != 3 {
+		if got := strings.Count(said.String(), "job=snapshots"); ledger.looks != 3 || got != 3 {
 			t.Errorf("it looked %d times, and warned %d times, want 3", ledger.looks, got)
 		}
 	})

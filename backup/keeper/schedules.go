@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -63,16 +64,9 @@ func (s *Schedules) All(ctx context.Context) (all []*storev1.SnapshotSchedule, e
 // Due lists the schedules that are due. It returns none on a sealed node, and on a restored copy, whose targets belong to the
 // original cluster.
 func (s *Schedules) Due(ctx context.Context) ([]*storev1.SnapshotSchedule, error) {
-	copied := false
-	err := s.cluster.Look(ctx, func(t *upkeep.Tx) error {
-		since, err := leases.CopiedAt(t.View)
-		copied = !since.IsZero()
-		return err
-	})
-	if errors.Is(err, seal.ErrSealed) || copied {
+	if runs, err := jobs.Runs(ctx, s.cluster, jobs.Snapshots); errors.Is(err, seal.ErrSealed) {
 		return nil, nil
-	}
-	if err != nil {
+	} else if !runs {
 		return nil, err
 	}
 	all, err := s.All(ctx)

@@ -184,9 +184,6 @@ func testChannel(c *core.Call, r *channelName) (*none, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := leases.OwnsOutside(c.View); err != nil {
-		return nil, err
-	}
 	by, err := signature(c, "")
 	if err != nil {
 		return nil, err

@@ -67,6 +67,9 @@ const KindHoney = "honey"
 // KindExpiry is the kind of alert about a certificate or key that expires.
 const KindExpiry = "expiry"
 
+// KindJob is the kind of alert about a background job that keeps failing.
+const KindJob = "job"
+
 // An Alert is an alert as users and channels see it.
 type Alert struct {
 	ID        uint64     `json:"id"`

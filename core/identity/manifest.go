@@ -16,6 +16,10 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Issues | manifest.Attests:         {"oidc/token"},
 			manifest.Other:                             {"directory", "lookup", "oidc/introspect"},
 		},
+		Jobs: []manifest.Job{
+			{Name: "identity-keys", Reach: manifest.Inside, When: "when a rotation is due",
+				Does: "rotates the keys that sign identity tokens"},
+		},
 	}
 }
 

@@ -17,10 +17,9 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
-	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/panics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
-	"github.com/conclave-secrets/conclave/seal"
 )
 
 // A Driver is the leader's job that evaluates open incidents and continues confirmed ones. It keeps only its schedule in memory,
@@ -42,15 +41,15 @@ func NewDriver(p *core.Pipeline, now func() time.Time) *Driver { return &Driver{
 
 // Run works until ctx ends.
 func (d *Driver) Run(ctx context.Context, logger *slog.Logger) {
-	for ctx.Err() == nil {
+	(&jobs.Runner{Cluster: d.pipeline, Now: d.now, Logger: logger}).RunOne(ctx, jobs.Incidents, d.Job())
+}
+
+// Job returns the job that Run repeats. It pauses for ten times as long as it has worked.
+func (d *Driver) Job() jobs.Step {
+	return func(ctx context.Context) (time.Duration, error) {
 		began := time.Now()
 		err := d.Step(ctx)
-		rest := min(time.Second+10*time.Since(began), 30*time.Second)
-		if err != nil && ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
-			logger.Warn("an open incident could not be evaluated; the leader retries; if this persists, run 'conclave operator diagnose'", "error", err)
-			rest = max(rest, 10*time.Second)
-		}
-		backoff.Sleep(ctx, rest)
+		return min(jobs.Incidents.Every+10*time.Since(began), 30*time.Second), err
 	}
 }
 

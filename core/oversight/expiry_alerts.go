@@ -3,7 +3,6 @@ package oversight
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,19 +16,15 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
-	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
-	"github.com/conclave-secrets/conclave/seal"
 )
 
 // This file turns the expiry inventory into alerts and counts.
 
-const (
-	expiryInterval = 5 * time.Minute
-	// maxOwnAlerts is how many CAs of a mount get an alert of their own, and how many of its other credentials. If there are more,
-	// they share one.
-	maxOwnAlerts = 3
-)
+// maxOwnAlerts is how many CAs of a mount get an alert of their own, and how many of its other credentials. If there are more, they
+// share one.
+const maxOwnAlerts = 3
 
 // An expiryGroup is the credentials that may share an alert.
 type expiryGroup struct {
@@ -65,13 +60,7 @@ func (k Keeper) CountExpiring(ctx context.Context) (map[insight.ExpiryState]int,
 }
 
 // WatchExpiry raises expiry alerts until ctx ends.
-func (k Keeper) WatchExpiry(ctx context.Context) {
-	for backoff.Sleep(ctx, time.Minute); ctx.Err() == nil; backoff.Sleep(ctx, expiryInterval) {
-		if err := k.AlertOnExpiry(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
-			k.Logger.Warn("checking for expiring credentials failed; the leader retries; 'conclave expiry' may show the cause", "error", err)
-		}
-	}
-}
+func (k Keeper) WatchExpiry(ctx context.Context) { k.run(ctx, jobs.Expiry) }
 
 // AlertOnExpiry raises alerts for the credentials that need attention. Calling it again changes nothing until their state does.
 func (k Keeper) AlertOnExpiry(ctx context.Context) error {

@@ -14,6 +14,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/jobs"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -165,7 +167,6 @@ const (
 	pauseAfter        = 200
 	pauseBetween      = 4
 	minPause          = time.Minute
-	scanInterval      = 2 * time.Second
 	smallScanInterval = 10 * time.Second
 )
 
@@ -173,21 +174,27 @@ func (k Keeper) poll(ctx context.Context, read func(reader) error) error {
 	return k.Cluster.Look(ctx, func(t *upkeep.Tx) error { return unguarded(ctx, t.Leases.Tokens, read) })
 }
 
-// Run works until ctx ends.
-func (k Keeper) Run(ctx context.Context) {
-	for forgot := k.Now(); ctx.Err() == nil; {
+// Steps returns the Keeper's jobs for one leader's term.
+func (k Keeper) Steps() jobs.Steps {
+	forgot := k.Now()
+	return jobs.Steps{jobs.Expiry.Name: jobs.Plain(k.AlertOnExpiry), jobs.Inventory.Name: func(ctx context.Context) (time.Duration, error) {
 		wait, err := k.Step(ctx)
 		if now := k.Now(); err == nil && now.Sub(forgot) > 24*time.Hour {
 			forgot, err = now, k.Forget(ctx)
 		}
-		if err != nil && ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
-			k.Logger.Warn("the inventory scan for 'conclave insight' failed; the leader retries; if this persists, run 'conclave operator diagnose'",
-				"error", err)
+		if err != nil && !errors.Is(err, seal.ErrSealed) {
 			wait = minPause
 		}
-		backoff.Sleep(ctx, wait)
-	}
+		return wait, err
+	}}
 }
+
+func (k Keeper) run(ctx context.Context, job manifest.Job) {
+	(&jobs.Runner{Cluster: k.Cluster, Now: k.Now, Logger: k.Logger}).RunOne(ctx, job, k.Steps()[job.Name])
+}
+
+// Run works until ctx ends.
+func (k Keeper) Run(ctx context.Context) { k.run(ctx, jobs.Inventory) }
 
 // Step runs a survey and stores it, if one is due. It returns how long to wait before the next call.
 func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
@@ -205,7 +212,7 @@ func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
 	case err != nil || needless:
 		return smallScanInterval, err
 	case began.Before(h.Due) && !h.Wanted.After(h.Began):
-		return scanInterval, nil
+		return jobs.Inventory.Every, nil
 	}
 	var worked time.Duration
 	s, err := runScan(func(read func(reader) error) error {

@@ -6,6 +6,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -51,6 +52,7 @@ func clusterFeature() manifest.Manifest {
 			manifest.Issues:                             {"generate-root", "generate-root-token"},
 			manifest.Other:                              {"config", "internal", "key-status", "namespaces", "plugins", "tools", "version-history"},
 		},
+		Jobs: []manifest.Job{jobs.DataKey, jobs.Rewrap, jobs.GossipKey, jobs.ClusterCA, jobs.Version},
 	}
 }
 
@@ -62,6 +64,7 @@ func backupFeature() manifest.Manifest {
 			spaces("the chunks of a restore", manifest.Content, txn.SpaceRestore, txn.SpaceBackup),
 		},
 		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"storage/raft/snapshot-auto"}},
+		Jobs:   []manifest.Job{jobs.Snapshots},
 	}
 }
 
@@ -78,6 +81,7 @@ func mountFeature() manifest.Manifest {
 			manifest.Other:                  {"leases", "revoke", "revoke-force", "revoke-prefix"},
 			manifest.Other | manifest.Calls: {"leases/renew", "renew"},
 		},
+		Jobs: []manifest.Job{jobs.Revocation, jobs.DisabledMounts},
 	}
 }
 
@@ -89,6 +93,7 @@ func policyFeature() manifest.Manifest {
 			manifest.Configures: {"policies/acl", "policy", "projects"},
 			manifest.Other:      {"capabilities", "capabilities-accessor", "capabilities-self", "controls", "policies/explain"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }
 
@@ -100,6 +105,7 @@ func tokenFeature() manifest.Manifest {
 			spaces("wrapped responses", manifest.Access, txn.SpaceWrapping),
 		},
 		Routes: manifest.Routes{manifest.Other: {"wrapping"}},
+		Jobs:   []manifest.Job{},
 	}
 }
 
@@ -119,6 +125,7 @@ func identityFeature() manifest.Manifest {
 			manifest.Other:                  {"mfa/prove"},
 			manifest.Other | manifest.Calls: {"invitations"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }
 
@@ -130,6 +137,7 @@ func quotaFeature() manifest.Manifest {
 			spaces("their usage", manifest.Content, txn.SpacePlace, txn.SpaceRate),
 		},
 		Routes: manifest.Routes{manifest.Configures: {"quotas"}},
+		Jobs:   []manifest.Job{},
 	}
 }
 
@@ -138,6 +146,7 @@ func auditFeature() manifest.Manifest {
 		Name:   "audit log",
 		Data:   []manifest.Data{spaces("the anchors of audit logs", manifest.External, txn.SpaceAnchor)},
 		Routes: manifest.Routes{manifest.Configures: {"audit", "config/auditing"}, manifest.Other: {"audit-hash"}},
+		Jobs:   []manifest.Job{},
 	}
 }
 
@@ -150,6 +159,7 @@ func insightFeature() manifest.Manifest {
 			manifest.In("the settings and budgets of leak matching", manifest.Content, matchConfigPath[0]),
 		},
 		Routes: manifest.Routes{manifest.Configures: {"insight/owners", "match/config"}, manifest.Other: {"insight", "match"}},
+		Jobs:   []manifest.Job{jobs.Usage, jobs.Inventory, jobs.Expiry},
 	}
 }
 
@@ -158,6 +168,7 @@ func ruleFeature() manifest.Manifest {
 		Name:   "compliance rules",
 		Data:   []manifest.Data{spaces("rules and exceptions", manifest.Access, txn.SpaceRule)},
 		Routes: manifest.Routes{manifest.Configures: {"rules"}},
+		Jobs:   []manifest.Job{},
 	}
 }
 
@@ -166,6 +177,7 @@ func alertFeature() manifest.Manifest {
 		Name:   "alerts",
 		Data:   []manifest.Data{spaces("alerts, channels and honeytokens", manifest.External, txn.SpaceAlert)},
 		Routes: manifest.Routes{manifest.Configures: {"alerts"}, manifest.Configures | manifest.Calls: {"alerts/channels"}},
+		Jobs:   []manifest.Job{jobs.Baselines, jobs.Freeze, jobs.Notifications},
 	}
 }
 
@@ -174,6 +186,7 @@ func incidentFeature() manifest.Manifest {
 		Name:   "incidents",
 		Data:   []manifest.Data{spaces("incidents", manifest.External, txn.SpaceIncident)},
 		Routes: manifest.Routes{manifest.Other: {"incidents"}},
+		Jobs:   []manifest.Job{jobs.Incidents},
 	}
 }
 
@@ -182,6 +195,7 @@ func approvalFeature() manifest.Manifest {
 		Name:   "approvals",
 		Data:   []manifest.Data{spaces("requests and temporary grants", manifest.External, txn.SpaceApproval)},
 		Routes: manifest.Routes{manifest.Configures: {"config/control-group", "control-group/offers"}, manifest.Other: {"control-group"}},
+		Jobs:   []manifest.Job{},
 	}
 }
 
@@ -190,6 +204,7 @@ func partnerFeature() manifest.Manifest {
 		Name:   "partners",
 		Data:   []manifest.Data{spaces("partners", manifest.External, txn.SpacePartner)},
 		Routes: manifest.Routes{manifest.Configures: {"partners"}, manifest.Issues: {"partners/+/token"}},
+		Jobs:   []manifest.Job{},
 	}
 }
 
@@ -198,6 +213,7 @@ func connectionFeature() manifest.Manifest {
 		Name:   "connections",
 		Data:   []manifest.Data{manifest.Records(connection.Records, manifest.Access|manifest.External)},
 		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"connections"}, manifest.Other | manifest.Calls: {"connections/+/read"}},
+		Jobs:   []manifest.Job{},
 	}
 }
 
@@ -206,6 +222,10 @@ func syncFeature() manifest.Manifest {
 		Name:   "syncs",
 		Data:   []manifest.Data{{Name: "syncs and their deliveries", Class: manifest.External, Dir: engine.Path{secretsync.Dir}, Reconcile: true}},
 		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"syncs"}},
+		Jobs: []manifest.Job{
+			{Name: "sync", Reach: manifest.Outside, When: "when a secret changes, and at the interval of each sync",
+				Does: "delivers secrets, and checks destinations for drift"},
+		},
 	}
 }
 
@@ -220,5 +240,6 @@ func (Tokens) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                  {"accessors", "lookup", "lookup-accessor", "lookup-self", "revoke", "revoke-accessor", "revoke-orphan", "revoke-self", "tidy"},
 			manifest.Other | manifest.Calls: {"renew", "renew-accessor", "renew-self"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }

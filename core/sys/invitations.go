@@ -12,7 +12,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/alerts"
-	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/authz"
@@ -66,7 +65,7 @@ func mailInvitations(c *core.Call, r *mailRequest) (*users.Deliveries, error) {
 
 func (r *mailRequest) prepare(c *core.Call) (m mailing, err error) {
 	channel, err := alerts.ChannelNamed(c.Upkeep.Tx, string(r.Channel))
-	if err := cmp.Or(err, leases.OwnsOutside(c.View)); err != nil {
+	if err != nil {
 		return m, err
 	}
 	kind := ""

@@ -22,5 +22,11 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.ReadsSecret:                                    {"static-creds"},
 			manifest.Other:                                          {"rotation"},
 		},
+		Jobs: []manifest.Job{
+			{Name: "aws-rotation", Reach: manifest.Outside, When: "when a rotation is due",
+				Does: "rotates the root key and the keys of static roles"},
+			{Name: "aws-cleanup", Reach: manifest.Outside, Reason: provision.WakePrefix, When: "after a request that did not finish",
+				Does: "removes what an interrupted request has created"},
+		},
 	}
 }

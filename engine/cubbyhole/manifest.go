@@ -13,5 +13,6 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		Routes: manifest.Routes{
 			manifest.Other: {"+"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }

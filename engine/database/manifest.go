@@ -25,6 +25,10 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.ReadsSecret:                                    {"static-creds"},
 			manifest.Other:                                          {"rotation"},
 		},
+		Jobs: []manifest.Job{
+			{Name: "database-rotation", Reach: manifest.Outside, When: "when a rotation is due",
+				Does: "rotates the passwords of static roles"},
+		},
 	}
 }
 

@@ -23,6 +23,10 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"config", "certificates"},
 			manifest.ReadsSecret:                 {"data"},
 		},
+		Jobs: []manifest.Job{
+			{Name: "externalca-renewal", Reach: manifest.Outside, When: "when a certificate is requested or due for renewal",
+				Does: "orders and renews certificates"},
+		},
 	}
 }
 

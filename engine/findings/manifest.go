@@ -15,5 +15,6 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		Routes: manifest.Routes{
 			manifest.Other: {"finding", "report", "search", "sources", "summary"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }

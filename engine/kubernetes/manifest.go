@@ -18,5 +18,9 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls:                    {"config"},
 			manifest.Issues | manifest.ReadsSecret | manifest.Calls: {"creds"},
 		},
+		Jobs: []manifest.Job{
+			{Name: "kubernetes-cleanup", Reach: manifest.Outside, When: "after a request that did not finish",
+				Does: "removes what an interrupted request has created"},
+		},
 	}
 }

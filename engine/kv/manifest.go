@@ -28,6 +28,10 @@ func (Backend) Manifest(options map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"rotators", "rotate"},
 			manifest.Other:                       {"data", "metadata", "detailed-metadata", "subkeys", "delete", "undelete", "destroy", "browse", "find", "rotation"},
 		},
+		Jobs: []manifest.Job{
+			{Name: "kv-rotation", Reach: manifest.Outside, When: "when a rotation is due or a grace period ends",
+				Does: "rotates secrets, and revokes their previous keys"},
+		},
 	}
 	if !m.Versioned {
 		m.Routes = manifest.Routes{manifest.ReadsSecret: {"read +"}, manifest.Other: {"+", ""}}

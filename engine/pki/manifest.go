@@ -29,6 +29,12 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Issues | manifest.ReadsSecret:     {"*/issue/+"},
 			manifest.Other:                             {"ca", "ca_chain", "cert", "certs", "crl", "ocsp", "tidy-status", "*/acme/directory", "*/acme/new-nonce", "*/acme/renewal-info"},
 		},
+		Jobs: []manifest.Job{
+			{Name: "pki-tidy", Reach: manifest.Inside, When: "on request, at the interval of auto-tidy, and after a restore",
+				Does: "removes expired certificates, and updates CRLs and chains"},
+			{Name: "pki-acme", Reach: manifest.Outside, Reason: wakeChallenge, When: "when a client responds to a challenge",
+				Does: "validates ACME challenges"},
+		},
 	}
 }
 

@@ -25,6 +25,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Issues | manifest.ReadsSecret: {"issue"},
 			manifest.Other:                         {"certs", "krl", "public_key", "trust", "trusted_keys"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }
 

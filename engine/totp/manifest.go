@@ -16,6 +16,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.ReadsSecret: {"read code"},
 			manifest.Other:       {"write code"},
 		},
+		Jobs: []manifest.Job{},
 	}
 }
 

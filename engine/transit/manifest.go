@@ -18,6 +18,10 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.ReadsSecret: {"export", "backup"},
 			manifest.Other:       {"encrypt", "decrypt", "rewrap", "datakey", "sign", "verify", "hmac", "hash", "random", "wrapping_key"},
 		},
+		Jobs: []manifest.Job{
+			{Name: "transit-rotation", Reach: manifest.Inside, When: "when a rotation is due",
+				Does: "rotates keys that have auto_rotate_period"},
+		},
 	}
 }
 

@@ -12,7 +12,8 @@ import (
 )
 
 // jobCode has the code of the leader's jobs, and of what they call.
-var jobCode = []string{"auth", "backup", "core", "duties", "engine", "notify", "rotation", "internal/connection", "internal/driver", "internal/provider"}
+var jobCode = []string{"auth", "backup", "core", "duties", "engine", "notify", "rotation", "internal/jobs",
+	"internal/connection", "internal/driver", "internal/provider"}
 
 // unguarded lists the files whose goroutines need no guard of their own, with the reason.
 var unguarded = map[string]string{

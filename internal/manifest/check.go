@@ -25,6 +25,7 @@ func Check(b engine.Backend, options map[string]string) error {
 	m.checkData(f)
 	m.checkRoutes(f, routes)
 	m.checkLogin(f, routes)
+	m.checkJobs(f)
 	return errors.Join(*f...)
 }
 

@@ -27,6 +27,8 @@ type Manifest struct {
 	Data []Data
 	// Routes classifies every route.
 	Routes Routes
+	// Jobs has all background work.
+	Jobs []Job
 	Traits
 	// Hooks are set by Of.
 	Hooks
@@ -74,9 +76,10 @@ const (
 
 // Join combines the features of one mount.
 func Join(parts ...Manifest) Manifest {
-	m := Manifest{Data: []Data{}, Routes: Routes{}, Parts: parts}
+	m := Manifest{Data: []Data{}, Routes: Routes{}, Jobs: []Job{}, Parts: parts}
 	for _, p := range parts {
 		m.Data = append(m.Data, p.Data...)
+		m.Jobs = append(m.Jobs, p.Jobs...)
 		for class, patterns := range p.Routes {
 			m.Routes[class] = slices.Concat(m.Routes[class], patterns)
 		}

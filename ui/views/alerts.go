@@ -96,7 +96,7 @@ const alertsTemplates = `
   </dl>
   {{if and $d.Acknowledges (eq .State "open")}}<form method="post">{{$page.Hidden}}<input type="hidden" name="id" value="{{.ID}}">
     <label>Note <input name="note{{.ID}}" maxlength="512" value="{{$page.Typed (print "note" .ID) ""}}"></label>
-    <div class="row">{{if and $d.Responds (ne .Kind "expiry")}}{{with call $d.Incident .Identity .Paths -}}
+    <div class="row">{{if and $d.Responds (ne .Kind "expiry") (ne .Kind "job")}}{{with call $d.Incident .Identity .Paths -}}
       <a class="button primary" href="{{.}}">Open incident</a>
       {{- end}}{{end}}<button>Acknowledge</button>{{if not (eq .Kind "honey" "left")}}<button name="fine" value="yes">False positive</button>{{end}}</div>
   </form>{{end}}

@@ -30,7 +30,8 @@ const (
 	settleTime = 2*Timeout + 10*time.Second
 
 	pendingDir = "pending"
-	wakePrefix = pendingDir + "/"
+	// WakePrefix begins the reasons of this package's wake-ups.
+	WakePrefix = pendingDir + "/"
 )
 
 // A Plan describes a credential that does not exist yet.
@@ -117,7 +118,7 @@ func Run[A any](c *engine.Call, plan func() (*Plan[A], *A, error)) (*A, error) {
 }
 
 func (a *attempt[A]) undoIn(c *engine.Call, in time.Duration) error {
-	c.Wake(engine.Wake{In: in, System: a.plan.System, For: wakePrefix + a.id})
+	c.Wake(engine.Wake{In: in, System: a.plan.System, For: WakePrefix + a.id})
 	return engine.PutJSON(c, engine.Path{pendingDir, a.id}, pending{a.plan.System, a.plan.Undo, c.Now().Add(in)})
 }
 
@@ -131,7 +132,7 @@ func Wake(c *engine.Call, effects engine.Effects, reason string) error {
 	if reason == engine.WentBack {
 		return reschedule(c)
 	}
-	id, ours := strings.CutPrefix(reason, wakePrefix)
+	id, ours := strings.CutPrefix(reason, WakePrefix)
 	if !ours {
 		return nil
 	}
@@ -157,7 +158,7 @@ func reschedule(c *engine.Call) error {
 		if err != nil {
 			return err
 		}
-		c.Wake(engine.Wake{In: settleTime, System: p.System, For: wakePrefix + id})
+		c.Wake(engine.Wake{In: settleTime, System: p.System, For: WakePrefix + id})
 	}
 	return nil
 }

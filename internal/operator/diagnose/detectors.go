@@ -366,5 +366,23 @@ func sinks(m *metrics.Metric, strictness string, wrong func(float64) bool, forma
 	})
 }
 
+// failingJobs finds the background jobs that have been failing for more than a minute.
+func failingJobs(c *nodestatus.Cluster) (all []found, checked bool) {
+	for _, n := range c.Nodes {
+		for _, s := range n.Numbers.Of(metrics.JobFailing) {
+			if checked = true; s.Value <= 60 {
+				continue
+			}
+			name, last := s.Labels["name"], "It has not succeeded on this leader."
+			if at, ok := n.Numbers.Value(metrics.JobSucceeded, name); ok {
+				last = fmt.Sprintf("Its last success was at %s UTC.", time.Unix(int64(at), 0).UTC().Format(time.DateTime))
+			}
+			failing := approximate(time.Duration(s.Value) * time.Second)
+			all = append(all, found{problem: fmt.Sprintf("The background job %s has been failing for %s. %s", name, failing, last)})
+		}
+	}
+	return all, checked
+}
+
 func zero(v float64) bool     { return v == 0 }
 func positive(v float64) bool { return v > 0 }

@@ -31,6 +31,7 @@ func healthy(nodes int) *nodestatus.Cluster {
 				metrics.ScrubRounds.Is(0), metrics.StartTime.At(now.Add(-day)),
 				metrics.Certificates.At(now.Add(9*day), "node"), metrics.Certificates.At(now.Add(1000*day), "authority"), metrics.AuditEnabled.Is(1),
 				metrics.AuditSinkUp.Is(1, "file", "required"), metrics.Rotations.Is(0, "failing"), metrics.Rotations.Is(3, "ok"), metrics.SystemsFailing.Is(0),
+				metrics.JobFailing.Is(60, "usage"),
 				metrics.OpenFiles.Is(50), metrics.OpenFilesLimit.Is(65536), metrics.Connections.Is(5), metrics.ConnectionsLimit.Is(100), metrics.Memory.Is(gib),
 				metrics.MemoryLimit.Is(2 * gib), metrics.KeysLocked.Is(1), metrics.Swap.Is(0), metrics.ReloadFailed.Is(0), metrics.ClusterTimeOffset.Is(30),
 				metrics.FailureTolerance.Is(float64(nodes - nodes/2 - 1)), metrics.Members.Is(float64(nodes), "voter")}})
@@ -158,6 +159,8 @@ var troubles = []struct {
 	{on(func(n *nodestatus.Node) { n.Status.Hindrance, n.Numbers = client.HindranceAudit, nil }, 2), "critical audit n2", "rejects requests"},
 	{has(metrics.AuditSinkUp.Is(0, "siem", "best-effort"), metrics.AuditDropped.Is(9, "siem", "best-effort")), "warning audit n2; note audit n2", "to siem"},
 	{has(metrics.Rotations.Is(2, "failing"), metrics.Rotators.Is(1, "lost")), "warning rotations; warning rotations", "fails: 2"},
+	{has(metrics.JobFailing.Is(600, "snapshots")), "warning jobs", "snapshots has been failing for 10 minutes. It has not succeeded"},
+	{has(metrics.JobFailing.Is(600, "snapshots"), metrics.JobSucceeded.Is(86400, "snapshots")), "warning jobs", "last success was at 1970-01-02"},
 	{has(metrics.SystemsFailing.Is(1)), "warning outside", "Databases"},
 	{on(func(n *nodestatus.Node) { n.Status.CopiedAt = now }, 1), "warning outside", "copy"},
 	{has(metrics.OpenFilesLimit.Is(1024), metrics.OpenFiles.Is(1000)), "critical open-files n2; warning open-files n2", "1000 of 1024"},

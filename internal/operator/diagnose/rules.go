@@ -173,6 +173,7 @@ var rules = []rule{
 	{"outside", Warning, replicatedStatuses(func(_ time.Time, s *client.NodeStatus) string {
 		return when(!s.CopiedAt.IsZero(), "The cluster is a restored copy, so it neither revokes dynamic credentials nor rotates passwords.")
 	}), "If it replaces the original: 'conclave operator adopt'."},
+	{"jobs", Warning, failingJobs, "The leader's log has the reason. The leader keeps retrying, so no restart is needed."},
 
 	{"controls", Warning, danglingControls, "Point it at what it should protect, or remove it."},
 	{"policies", Warning, widenedPolicies, nextWidened},
