@@ -20,7 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testacme"
 )
 
-// The tests of whole orders need wake-ups, so they are in core/public_certificates_test.go and internal/e2e/process.
+// The tests of whole orders against Pebble are in core/public_certificates_test.go and internal/e2e/process.
 
 func must(t testing.TB, err error) {
 	t.Helper()
