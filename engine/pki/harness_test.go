@@ -29,6 +29,8 @@ type testMount struct {
 	routes  *engine.Routes
 	caller  string
 	wakes   []engine.Wake
+	// serve, if set, runs the handlers instead of run.
+	serve func(handle func(*engine.Call) (engine.Answer, error)) (engine.Answer, error)
 }
 
 func mountOn(t testing.TB, store *enginetest.Store) *testMount {
@@ -59,6 +61,9 @@ func (m *testMount) call(tx engine.Tx, answers *engine.Answers) *engine.Call {
 }
 
 func (m *testMount) run(handle func(*engine.Call) (engine.Answer, error)) (engine.Answer, error) {
+	if m.serve != nil {
+		return m.serve(handle)
+	}
 	for answers := new(engine.Answers); ; {
 		tx := m.store.Begin(enginetest.Mount)
 		answer, err := handle(m.call(tx, answers))
