@@ -38,7 +38,8 @@ func TestEachKindOfSessionGetsItsRolesLimits(t *testing.T) {
 			[]string{"Action=AssumeRole", "RoleArn=" + deployARN, "RoleSessionName=mine", "Policy={}", "PolicyArns.member.1.arn=" + readARN,
 				"PolicyArns.member.2.arn=" + writeARN, "PolicyArns.member.3.arn=", "ExternalId=x", "SerialNumber=device", "TokenCode=123456",
 				"Tags.member.1.Key=a", "Tags.member.2.Value=2"}},
-		{object{"credential_type": federationToken, "policy_arns": readARN}, nil, []string{"Action=GetFederationToken", "PolicyArns.member.1.arn=" + readARN, "Policy="}},
+		{object{"credential_type": federationToken, "policy_arns": readARN}, nil,
+			[]string{"Action=GetFederationToken", "PolicyArns.member.1.arn=" + readARN, "Policy="}},
 		{object{"credential_type": sessionToken}, nil, []string{"Action=GetSessionToken", "SerialNumber=", "TokenCode="}},
 	} {
 		m.Delete("roles/r").OK()

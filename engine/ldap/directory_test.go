@@ -53,13 +53,14 @@ func TestPasswordsAreSentOnlyAfterTheHandshake(t *testing.T) {
 		server  *tls.Config
 		want    string
 	}{
-		"ldaps":              {true, object{"certificate": cert, "starttls": true}, &tls.Config{}, ""},
-		"StartTLS":           {false, object{"certificate": cert, "starttls": true}, &tls.Config{MaxVersion: tls.VersionTLS12}, ""},
-		"insecure":           {true, object{"insecure_tls": true}, &tls.Config{}, ""},
-		"client certificate": {true, object{"certificate": cert, "client_tls_cert": cert, "client_tls_key": key}, &tls.Config{ClientAuth: tls.RequireAnyClientCert}, ""},
-		"unknown CA":         {true, nil, &tls.Config{}, "the CA in the field certificate"},
-		"old version":        {true, object{"certificate": cert, "tls_min_version": "tls13"}, &tls.Config{MaxVersion: tls.VersionTLS12}, "server 1"},
-		"no StartTLS":        {false, object{"starttls": true}, nil, "server 1: it returned LDAP result 2"},
+		"ldaps":    {true, object{"certificate": cert, "starttls": true}, &tls.Config{}, ""},
+		"StartTLS": {false, object{"certificate": cert, "starttls": true}, &tls.Config{MaxVersion: tls.VersionTLS12}, ""},
+		"insecure": {true, object{"insecure_tls": true}, &tls.Config{}, ""},
+		"client certificate": {true, object{"certificate": cert, "client_tls_cert": cert, "client_tls_key": key}, &tls.Config{ClientAuth: tls.RequireAnyClientCert},
+			""},
+		"unknown CA":  {true, nil, &tls.Config{}, "the CA in the field certificate"},
+		"old version": {true, object{"certificate": cert, "tls_min_version": "tls13"}, &tls.Config{MaxVersion: tls.VersionTLS12}, "server 1"},
+		"no StartTLS": {false, object{"starttls": true}, nil, "server 1: it returned LDAP result 2"},
 	} {
 		m, s := newDirectory(t)
 		if c.server != nil {
@@ -113,6 +114,16 @@ func TestTheNextServerIsTriedOnlyIfOneFails(t *testing.T) {
 	}
 }
 
+func TestASilentServerDoesNotUseUpTheTimeOfTheNext(t *testing.T) {
+	t.Parallel() // it waits for failoverTimeout
+	m, first := newDirectory(t)
+	second := testdirectory.New(t, "app")
+	m.Write("config", object{"url": first.URL + "," + second.URL, "bindpass": testdirectory.AdminPassword, "connection_timeout": "1h"}).OK()
+	first.Fail("", -1, testfault.Slow)
+	m.Write("static-role/app", importedRole).OK()
+	wantActions(t, second, "bind search")
+}
+
 func TestAFailureNamesEachServer(t *testing.T) {
 	m, first := newDirectory(t)
 	second := testdirectory.New(t)
@@ -123,12 +134,13 @@ func TestAFailureNamesEachServer(t *testing.T) {
 }
 
 func TestASilentServerEndsTheRequest(t *testing.T) {
-	for action, timeout := range map[string]string{"bind": "connection_timeout", "search": "request_timeout"} {
+	const short, long = engine.Duration(time.Millisecond), engine.Duration(time.Hour)
+	for action, timeouts := range map[string][2]engine.Duration{"bind": {short, long}, "search": {long, short}} {
 		m, s := newDirectory(t)
 		f := &config{}
 		f.URL, f.BindDN, f.BindPass, f.UserDN = s.URL, testdirectory.Admin, testdirectory.AdminPassword, testdirectory.People
 		f.complete()
-		*map[string]*engine.Duration{"connection_timeout": &f.ConnectWithin, "request_timeout": &f.AnswerWithin}[timeout] = engine.Duration(time.Millisecond)
+		f.ConnectWithin, f.AnswerWithin = timeouts[0], timeouts[1]
 		m.Call(func(c *engine.Call) error { return engine.PutJSON(c, configPath, f) }).OK() // a request cannot set less than a second
 		s.Fail(action, -1, testfault.Slow)
 		m.Write("static-role/app", appRole).Outside("does not respond in time")

@@ -245,7 +245,8 @@ func TestTheInventoryDescribesARole(t *testing.T) {
 	m.Write("roles/imported", `{"imported": true, "rotation_period": "24h"}`).OK()
 	v.outage = &rotation.Waiting{For: "the vendor"}
 	m.Write("roles/waiting", `{"rotation_period": "24h"}`).OK()
-	if imported, waiting := item("imported"), item("waiting"); imported.Values != nil || waiting.Values != nil || waiting.Waits != "the vendor" || item("missing") != nil {
+	if imported, waiting := item("imported"), item("waiting"); imported.Values != nil || waiting.Values != nil || waiting.Waits != "the vendor" ||
+		item("missing") != nil {
 		t.Errorf("got %+v and %+v", imported, waiting)
 	}
 }

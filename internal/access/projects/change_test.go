@@ -203,6 +203,7 @@ func TestARoleIsWrittenOnlyAsOftenAsNecessary(t *testing.T) {
 		"assign to many":        {func(api steps.API) error { return Assign(api, viewer, many...) }, 3},
 		"assign to a machine":   {func(api steps.API) error { return Assign(api, viewer, everyone[3]) }, 1}, // it checks that the role exists
 		"remove from a machine": {func(api steps.API) error { return Remove(api, viewer, everyone[3]) }, 0},
+		"delete the project":    {func(api steps.API) error { return Delete(api, "shop") }, 1},
 		"undo no change": {func(api steps.API) error {
 			return steps.Try(api, func(t *steps.Tx) error { return Assign(t, viewer, everyone[0]) })
 		}, 1},

@@ -17,7 +17,8 @@ func wantInvalid(t *testing.T, err error, want string) {
 }
 
 func TestARoleHasOneTextForm(t *testing.T) {
-	for text, label := range map[string]string{"admin": "admin", "auditor": "auditor", "shop/viewer": "viewer in shop", "shop/qa/maintainer": "maintainer in shop, qa"} {
+	for text, label := range map[string]string{"admin": "admin", "auditor": "auditor", "shop/viewer": "viewer in shop",
+		"shop/qa/maintainer": "maintainer in shop, qa"} {
 		var r Role
 		if err := json.Unmarshal([]byte(`"`+text+`"`), &r); err != nil || r.String() != text || r.Label() != label {
 			t.Errorf("%s: got %s (%s), %v", text, r, r.Label(), err)

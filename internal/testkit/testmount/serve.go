@@ -22,7 +22,8 @@ const maxRuns = 100
 // serve runs a handler until it has neither a question nor a further commit.
 func (m *Mount) serve(path string, caller engine.Caller, handle handler) (engine.Answer, error) {
 	m.t.Helper()
-	call := engine.Call{Context: m.Context, Caller: caller, Mount: m.Info, Path: m.Info.Path + path, Watched: m.Watched, Answers: new(engine.Answers), Clock: m.Now}
+	call := engine.Call{Context: m.Context, Caller: caller, Mount: m.Info, Path: m.Info.Path + path, Watched: m.Watched, Answers: new(engine.Answers),
+		Clock: m.Now}
 	for range maxRuns {
 		tx, answer, err := m.runChecked(call, handle)
 		if question, ok := errors.AsType[*engine.Question](err); ok {
