@@ -2,6 +2,7 @@ package core
 
 import (
 	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/alerting"
 	"github.com/conclave-secrets/conclave/internal/connection"
 )
@@ -24,6 +25,9 @@ func (t *tx) system() (*mounted, error) {
 func (t *mounted) ConnectionRecord(name string) ([]byte, error) {
 	sys, err := t.system()
 	if err != nil {
+		return nil, err
+	}
+	if err := connection.CheckRunning(&engine.Call{Tx: sys}, name); err != nil {
 		return nil, err
 	}
 	return sys.Record(connection.Records.At(name))

@@ -64,8 +64,7 @@ func readHoneyMarks(t *txn.Tx, revision fsm.Revision) (*honeyMarks, error) {
 
 // reads reports whether a request reads, or writes in order to get dynamic credentials.
 func (d *accessEvent) reads() bool {
-	access := d.plan.access
-	return access.Capability == policy.CapabilityRead || access.Capability == policy.CapabilityUpdate && issuesOnWrite(d.plan.mount, access.Path)
+	return d.plan.access.Capability == policy.CapabilityRead || returnsSecret(d.plan.mount, d.plan.match.Route) && d.plan.mount.KeepsItems()
 }
 
 // requested reports whether a request tries to read a honeytoken.

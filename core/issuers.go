@@ -1,12 +1,17 @@
 package core
 
 import (
+	"crypto/x509"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
@@ -63,4 +68,50 @@ func (t *mounted) RevocationState() (string, error) {
 	}
 	t.revoked = slices.Max(revisions)
 	return fmt.Sprint(revisions), nil
+}
+
+var _ issued.Host = (*mounted)(nil)
+
+func (t *mounted) ServiceIssuers() (issued.Chain, error) {
+	if !issuer.AllRecorded(&t.Tx) {
+		return nil, nil
+	}
+	return t.Issuers(issued.Service)
+}
+
+func (t *mounted) Irrevocable(c *engine.Call, kind issued.Kind, ttl time.Duration) error {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	return revoke.NoteIrrevocable(&t.Tokens, table.ByID[t.id], strings.TrimSuffix(c.Path, "/"), kind, ttl)
+}
+
+func (t *mounted) Stopped(a *engine.Author) (bool, error) {
+	chain, err := issuer.OfAuthor(a)
+	if err != nil {
+		return true, err
+	}
+	return issuer.Revoked(&t.People, chain)
+}
+
+func (t *mounted) Certified(c *engine.Call, certificate *x509.Certificate) (by issued.Chain, revoked bool, err error) {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return nil, false, err
+	}
+	defer func(writes bool) { t.Writes = writes }(t.Writes)
+	t.Writes = false // guards on the issuers of all mounts would not fit into a batch
+	for _, m := range table.ByPath {
+		if m.Manifest.CA == nil {
+			continue
+		}
+		chain, revoked, err := m.Manifest.CA.Certified(t.Mounts.Call(c.Context, m), certificate)
+		if err != nil || revoked {
+			return nil, true, err
+		} else if chain != nil {
+			by = chain
+		}
+	}
+	return by, false, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/ruling"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -24,14 +25,14 @@ type appended struct {
 // itemAt returns the name of the secret that a path returns, or "".
 func itemAt(m *mounts.Mount, path string) string { return m.ItemAt(strings.TrimPrefix(path, m.Path)) }
 
-// issuesOnWrite reports whether a write to a path returns dynamic credentials, and so counts as a read.
-func issuesOnWrite(m *mounts.Mount, path string) bool {
-	return m != nil && m.IssuingWrites(strings.Trim(strings.TrimPrefix(path, m.Path), "/")) != nil
+// returnsSecret reports whether a route, which may be nil, has the class ReadsSecret.
+func returnsSecret(m *mounts.Mount, r *engine.Route) bool {
+	return m != nil && r != nil && m.Manifest.ClassOf(r)&manifest.ReadsSecret != 0
 }
 
 // serveByRules runs a handler, unless a compliance rule denies the read. Then it checks the versions that the handler has staged.
 func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match, in any, q *Request) (engine.Answer, error) {
-	if q.Verb == engine.VerbRead && m.KeepsItems() || q.Verb == engine.VerbWrite && issuesOnWrite(m, q.Path) {
+	if m.KeepsItems() && (q.Verb == engine.VerbRead || returnsSecret(m, match.Route)) {
 		if err := checkReadRules(t, m, q); err != nil {
 			return engine.Answer{}, err
 		}

@@ -40,7 +40,7 @@ func (d *accessEvent) noteLeft(t *tokens.Tx) {
 const maxUsedPath = 512
 
 // Place sets the path of an access. All spellings of a secret's path count as one, or a trailing slash could hide a read. A path
-// below sys/ or auth/ may contain a token or password, so only its route pattern is kept.
+// below sys/ or auth/ may contain a token or password, so only its route pattern is kept, as for other routes that return no secret.
 func (d *accessEvent) Place(act usage.Act) usage.Act {
 	path, m := d.plan.access.Path, d.plan.mount
 	act.Mount = ""
@@ -53,7 +53,7 @@ func (d *accessEvent) Place(act usage.Act) usage.Act {
 	case m == nil:
 	case !m.KeepsItems() && route == nil:
 		path = m.Path + "…"
-	case !m.KeepsItems():
+	case !m.KeepsItems() && !returnsSecret(m, route):
 		path = m.Path + route.Path
 	case route != nil:
 		if !route.Verb.Lists() {

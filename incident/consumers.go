@@ -33,7 +33,9 @@ func (x *attempt) lateReaders(d *insight.Detail) string {
 		}
 	}
 	for _, to := range d.Destinations {
-		if to.State != "synced" {
+		if to.State == "stopped" {
+			unchecked = append(unchecked, "the stopped sync "+to.Sync)
+		} else if to.State != "synced" {
 			late = append(late, "the sync "+to.Sync+" ("+to.State+")")
 		}
 	}

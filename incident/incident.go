@@ -16,11 +16,13 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
 // Mount is the API path of the incidents.
@@ -51,6 +53,8 @@ type Incident struct {
 	Opened   Stamp     `json:"opened,omitzero"`
 	Closed   Stamp     `json:"closed,omitzero"`
 	Evidence *Evidence `json:"evidence,omitempty"`
+	// StillValid is set by Runner.Load and Runner.Gather. That of a closed incident is as of its closing.
+	StillValid *issued.Report `json:"still_valid,omitempty" doc:"the credentials that still work, and what is stopped"`
 
 	// The cluster sets these in responses about an open incident, from feature level 8 on.
 	Tracked   bool  `json:"tracked,omitempty" doc:"the cluster evaluates it by fingerprints, and the leader can continue it"`
@@ -203,6 +207,16 @@ var States = []State{Planned, Begun, Waiting, Failed, Done, Skipped, Undone}
 
 // Settled reports whether nothing is left to do for the step.
 func (s Step) Settled() bool { return s.State == Done || s.State == Skipped || s.State == Undone }
+
+// forRemoval begins the note of a step that has revoked, and waits only for its leases.
+const forRemoval = "for external systems to remove the credentials of revoked leases"
+
+func (s Step) awaitsRemoval() bool {
+	return s.State == Waiting && strings.HasPrefix(s.Stamp.Note, forRemoval)
+}
+
+// HasRevoked reports, for a step that revokes access, whether that has taken effect in the cluster.
+func (s Step) HasRevoked() bool { return s.State == Done || s.awaitsRemoval() }
 
 // Left counts the steps that are not settled.
 func (i *Incident) Left() (n int) {

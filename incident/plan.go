@@ -134,7 +134,9 @@ func (p *planner) ofSecret(path string) error {
 	p.Target = Target{OfSecret, d.Secret.Path}
 	p.noteSpan(d.Basis)
 	if d.Secret.Kind == engine.KindDynamic {
-		p.add(Step{Kind: RevokeLeases, Target: d.Secret.Path})
+		for _, prefix := range append([]string{d.Secret.Path}, d.LeasePaths...) {
+			p.add(Step{Kind: RevokeLeases, Target: prefix})
+		}
 	}
 	p.addSecret(d)
 	for i := range p.Scope.Readers[:min(len(p.Scope.Readers), alsoOf)] {
@@ -185,6 +187,9 @@ func (p *planner) addSecret(d *insight.Detail) {
 	}
 	switch {
 	case s.Kind == engine.KindDynamic: // its credentials are revoked with their leases
+		return
+	case d.Honeytoken:
+		p.gap("%s is a honeytoken, so it needs no new value. Reading or patching it would raise an alert about you.", s.Path)
 		return
 	case s.Rotate == "":
 		p.add(Step{Kind: Replace, Target: s.Path})

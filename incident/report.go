@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 )
@@ -18,7 +19,8 @@ import (
 // searchedSecrets limits the secrets for which the logs are searched, because each search may take ten seconds.
 const searchedSecrets = 10
 
-// Gather copies the audit records that concern an open incident from all nodes, and stores them with the incident.
+// Gather copies the audit records that concern an open incident from all nodes, and stores them with the incident. It also
+// finds out which credentials still work.
 func (r Runner) Gather(ctx context.Context, i *Incident) error {
 	if !i.Open() {
 		return nil
@@ -48,7 +50,7 @@ func (r Runner) Gather(ctx context.Context, i *Incident) error {
 		return err
 	}
 	i.Evidence = e
-	return nil
+	return r.refresh(ctx, i)
 }
 
 // search adds the matching records, or the reason why the search failed.
@@ -135,7 +137,31 @@ func (i *Incident) Sheet() *sheet.Sheet {
 	for n, step := range i.Steps {
 		t.Row(n+1, step.Words(), string(step.State), step.Stamp.Note)
 	}
+	if r := i.StillValid; r != nil {
+		s.Notes = append(s.Notes, slices.DeleteFunc(r.Gaps(), func(line string) bool { return slices.Contains(s.Notes, line) })...)
+		addStillValid(s, r)
+	}
 	return s
+}
+
+func addStillValid(s *sheet.Sheet, r *issued.Report) {
+	t := s.Add("Credentials that still work", "None is known, apart from what unfinished or skipped steps cover.", "credential", "until", "what to do")
+	for _, item := range r.Left {
+		until := "it is revoked or replaced"
+		if !item.Until.IsZero() {
+			until = humanize.ShortStamp(item.Until)
+		}
+		t.Row(item.String(), until, item.Why)
+	}
+	for _, id := range r.Pending {
+		t.Row("lease "+id, "its external system removes it", "the leader retries: check that system, or remove the credential there")
+	}
+	if len(r.Stopped) > 0 {
+		t = s.Add("Stopped until someone writes them again", "", "what", "what to do")
+		for _, item := range r.Stopped {
+			t.Row(item.String(), item.Why)
+		}
+	}
 }
 
 func (i *Incident) readers(t *sheet.Section) {

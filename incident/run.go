@@ -110,7 +110,7 @@ func (i *Incident) blocker(n int) int {
 	s := i.Steps[n]
 	earlier := slices.IndexFunc(i.Steps[:n], func(before Step) bool {
 		switch {
-		case before.Settled() || i.Drill || s.Kind == Freeze || s.Kind == RevokeToken:
+		case before.Settled() || before.awaitsRemoval() || i.Drill || s.Kind == Freeze || s.Kind == RevokeToken:
 			return false
 		case before.Kind == Freeze || before.Kind == RevokeToken: // otherwise the attacker would get the new value
 			return true
@@ -277,16 +277,12 @@ func (x *attempt) begin(version uint64) error {
 
 func (x *attempt) do() (state State, note string, err error) {
 	switch s := x.step; s.Kind {
-	case Freeze:
-		err = x.freeze()
-	case RevokeToken:
-		err = x.revokeToken()
+	case Freeze, RevokeToken, RevokeLeases:
+		note, err = x.revokeAccess()
 	case Recheck:
 		note, err = x.recheck()
 	case RenewEarly, AwaitRenewals, RevokeCertificates:
 		note, err = x.onCertificates()
-	case RevokeLeases:
-		err = x.write("sys/leases/revoke-prefix/"+s.Target, nil, "sudo")
 	default:
 		var d *insight.Detail
 		if d, err = detailOf(x.ctx, x.API, s.Target); x.API.Missing(err) {
@@ -305,6 +301,39 @@ func (x *attempt) do() (state State, note string, err error) {
 		return Waiting, note, err
 	}
 	return Done, x.result, err
+}
+
+// revokeAccess revokes once, and then waits until external systems have removed the credentials. Other steps do not wait for that.
+func (x *attempt) revokeAccess() (waits string, err error) {
+	switch s := x.step; {
+	case s.awaitsRemoval():
+		_, x.result, _ = strings.Cut(s.Stamp.Note, "; ")
+		x.again = true
+	case s.Kind == Freeze:
+		err = x.freeze()
+	case s.Kind == RevokeToken:
+		err = x.revokeToken()
+	default:
+		err = x.write("sys/leases/revoke-prefix/"+s.Target, nil, "sudo")
+		x.again = err == nil && !x.incident.Drill
+	}
+	if err != nil || !x.again {
+		return "", err
+	}
+	err = x.refresh(x.ctx, x.incident)
+	if x.again = x.API.Passing(err) || err == nil && x.incident.StillValid != nil && len(x.incident.StillValid.Pending) > 0; x.again {
+		return strings.TrimSuffix(forRemoval+"; "+x.result, "; "), nil
+	}
+	return "", err
+}
+
+// refresh updates Incident.StillValid.
+func (r Runner) refresh(ctx context.Context, i *Incident) error {
+	stored, err := r.Load(ctx, fmt.Sprint(i.ID))
+	if err == nil {
+		i.StillValid = stored.StillValid
+	}
+	return err
 }
 
 func (x *attempt) freeze() error {
@@ -333,10 +362,10 @@ func (x *attempt) revoke(path string, fields map[string]any, capabilities ...str
 	if n := len(report.Left) + report.More; n > 0 {
 		notes = append(notes, fmt.Sprintf("not revoked: %d, such as %.120s", n, report.Left[0]))
 	}
-	if n := len(report.Pending); n > 0 {
-		notes = append(notes, humanize.Count(n, "lease")+" not yet removed from external systems")
+	if n := len(report.Stopped); n > 0 {
+		notes = append(notes, fmt.Sprintf("stopped: %d, such as %.120s", n, report.Stopped[0]))
 	}
-	x.result = strings.Join(notes, "; ")
+	x.result, x.again = strings.Join(notes, "; "), len(report.Pending) > 0
 	return err
 }
 
@@ -399,6 +428,8 @@ func (x *attempt) onSecret(d *insight.Detail) (waits string, err error) {
 		}
 	}
 	switch {
+	case kind == Replace && d.Advice != "":
+		return "for a person: " + d.Advice, nil
 	case kind == Replace: // in a drill, or without fingerprints
 		return "for a person: rotate the value at the provider, and write it with 'conclave kv put'", nil
 	case s.Rotate == "":

@@ -178,6 +178,10 @@ type Detail struct {
 	Copies  List[Field]   `json:"copies" doc:"other secrets that have one of its values"`
 	Leaks   []engine.Leak `json:"findings"`
 
+	Advice     string   `json:"advice,omitempty" doc:"of a key that was exported: how to replace it"`
+	LeasePaths []string `json:"lease_paths,omitempty" doc:"of a role: the prefixes of its leases, if it has several"`
+	Honeytoken bool     `json:"honeytoken,omitempty" doc:"only for callers who may list honeytokens; once it was read, also for those who may open incidents"`
+
 	Violations  []rule.Verdict `json:"violations" doc:"violations of compliance rules, with or without an exception"`
 	Credentials []Credential   `json:"credential_fields,omitempty" doc:"of a kv secret, the oldest first"`
 

@@ -3,6 +3,7 @@ package approle
 import (
 	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -10,6 +11,12 @@ import (
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Machines, Accounts: "role/", Local: true, ByRole: true}},
+		Credentials: []manifest.Credential{
+			manifest.LoginToken("login"),
+			cutover.Credential(),
+			{Name: issued.SecretID, Routes: []string{"write role/+/secret-id", "role/+/custom-secret-id"},
+				Cause: manifest.Service, Expiry: manifest.AfterTTL, Revocation: manifest.ByMount, Storage: manifest.NotStored},
+		},
 		Data: append(cutover.Data(),
 			manifest.In("roles", manifest.Access, roles.Dir),
 			manifest.In("role IDs", manifest.Access, "role-id"),

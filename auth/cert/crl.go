@@ -2,12 +2,14 @@ package cert
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"math/big"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
 // revoked is what one CRL says. Its signature and validity period are not checked: an administrator wrote it, and it can only
@@ -98,16 +100,22 @@ func showCRL(_ *engine.Call, _ string, l *list) (*crlResponse, error) {
 	return out, nil
 }
 
-// unrevoked returns the first of the chains that has no revoked certificate; nil: there is none.
-func unrevoked(tx engine.Tx, chains [][]*x509.Certificate) ([]*x509.Certificate, error) {
-	err := each(tx, crls, func(_ string, l *list) bool {
+// unrevoked returns the first of the chains in which neither a CRL nor a PKI mount has revoked a certificate; nil: there is none.
+func unrevoked(c *engine.Call, chains [][]*x509.Certificate) ([]*x509.Certificate, error) {
+	err := each(c, crls, func(_ string, l *list) bool {
 		chains = slices.DeleteFunc(chains, func(chain []*x509.Certificate) bool { return slices.ContainsFunc(chain, l.has) })
 		return len(chains) > 0
 	})
-	if err != nil || len(chains) == 0 {
+	revokedHere := func(certificate *x509.Certificate) bool {
+		_, revoked, failure := issued.Certified(c, certificate)
+		err = cmp.Or(err, failure)
+		return revoked
+	}
+	first := slices.IndexFunc(chains, func(chain []*x509.Certificate) bool { return !slices.ContainsFunc(chain, revokedHere) })
+	if err != nil || first < 0 {
 		return nil, err
 	}
-	return chains[0], nil
+	return chains[first], nil
 }
 
 func (l *list) has(c *x509.Certificate) bool {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
 type loginRequest struct {
@@ -51,6 +52,9 @@ func (b Backend) login(c *engine.Call, q *loginRequest) (*struct{}, error) {
 		return nil, err
 	}
 	if l.Metadata[chainKey], err = keep(c, m.chain, c.Wall(b.now)); err != nil {
+		return nil, err
+	}
+	if l.Issuers, _, err = issued.Certified(c, m.chain[0]); err != nil { // so that an incident of its requester revokes the token too
 		return nil, err
 	}
 	c.Login(*l)

@@ -1,6 +1,7 @@
 package github
 
 import (
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -8,6 +9,10 @@ import (
 func (*Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People}},
+		Credentials: []manifest.Credential{
+			manifest.LoginToken("login"),
+			manifest.Configured("user's personal access token", "have its user revoke it at GitHub", userTokens),
+		},
 		Data: []manifest.Data{
 			manifest.In("the configuration", manifest.Access, "config"),
 			manifest.Records(teams, manifest.Access),
@@ -21,4 +26,9 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 		},
 		Jobs: []manifest.Job{},
 	}
+}
+
+// userTokens reports them all at the path login, because no route has their records.
+func userTokens(c *engine.Call, visit func(path, field, value string)) error {
+	return manifest.Fields(credentialPath("")[:1], "/", "token")(c, func(_, field, value string) { visit("login", field, value) })
 }

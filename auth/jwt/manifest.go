@@ -13,6 +13,11 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 	}
 	return manifest.Manifest{
 		Traits: manifest.Traits{Login: manifest.Login{Users: users, Accounts: "role/"}},
+		Credentials: []manifest.Credential{
+			manifest.LoginToken("login", "oidc"),
+			manifest.Configured("client secret or service account key", manifest.Reconfigure,
+				manifest.Fields(configPath, "config", "oidc_client_secret", "provider_config.gsuite_service_account")),
+		},
 		Data: []manifest.Data{
 			manifest.In("the configuration", manifest.Access, "config"),
 			manifest.In("roles", manifest.Access, "role"),

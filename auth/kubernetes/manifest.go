@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -8,6 +9,10 @@ import (
 func (*Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Machines, Accounts: "role/", OtherNames: otherNames}},
+		Credentials: []manifest.Credential{
+			manifest.LoginToken("login"),
+			manifest.Configured("token reviewer's JWT", manifest.Reconfigure, manifest.Fields(platform.ConfigPath, "config", "token_reviewer_jwt")),
+		},
 		Data: []manifest.Data{
 			manifest.In("the configuration", manifest.Access, "config"),
 			manifest.In("roles", manifest.Access, "role"),

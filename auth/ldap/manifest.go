@@ -8,6 +8,11 @@ import (
 func (*Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People, Accounts: "users/"}},
+		Credentials: []manifest.Credential{
+			manifest.LoginToken("login"),
+			manifest.Configured("bind password or client key", manifest.Reconfigure,
+				manifest.Fields(configPath, "config", "bindpass", "client_tls_key")),
+		},
 		Data: []manifest.Data{
 			manifest.In("the configuration", manifest.Access, "config"),
 			manifest.In("users", manifest.Access, users.Dir),

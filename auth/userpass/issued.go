@@ -20,8 +20,7 @@ func (*Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) 
 			err = visit(issued.Credential{Kind: issued.Invitation, Path: "users/" + name, Issuers: u.Invitation.Issuers})
 		}
 		if err == nil && u != nil && len(u.SetBy) > 0 {
-			err = visit(issued.Credential{Kind: issued.Password, Path: "users/" + name, Issuers: u.SetBy,
-				Manual: "it set this password or invited this user: reset the password if it may know it"})
+			err = visit(issued.Credential{Kind: issued.Password, Path: "users/" + name, Issuers: u.SetBy})
 		}
 		if err != nil {
 			return err

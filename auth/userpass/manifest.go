@@ -3,6 +3,7 @@ package userpass
 import (
 	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -10,6 +11,14 @@ import (
 func (*Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People, Accounts: "users/", Local: true, Passwords: true}},
+		Credentials: []manifest.Credential{
+			manifest.LoginToken("login"),
+			{Name: issued.Invitation, Routes: []string{"invite"},
+				Cause: manifest.Personal, Expiry: manifest.AfterTTL, Revocation: manifest.ByMount, Storage: manifest.NotStored},
+			{Name: issued.Password, Routes: []string{"invitation"},
+				Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.NotStored,
+				Advice: "it set this password or invited this user: reset the password if it may know it"},
+		},
 		Data: append(cutover.Data(),
 			manifest.In("users", manifest.Access, users.Dir),
 			manifest.In("failed logins", manifest.Access, "failures"),

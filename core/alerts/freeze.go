@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
@@ -163,7 +164,14 @@ func (o *Order) spared(t *leases.Tx, table *mounts.Table, name string, lately in
 			return "the tokens of " + bearer + ", which is exempt, would be revoked too", err
 		}
 	}
-	return "", err
+	d, err := principal.Load(t.Tokens, name)
+	if err != nil {
+		return "", err
+	}
+	if last, err := d.LastAdministrator(strings.ToLower(name)); err != nil || !last {
+		return "", err
+	}
+	return "it is the last administrator, so nobody could lift the suspension", nil
 }
 
 // close stages the end of the order. If action is new information, the alert is sent to the channels again.

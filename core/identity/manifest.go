@@ -6,9 +6,18 @@ import (
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
+const kindIdentityToken = "identity token"
+
 // Manifest implements manifest.Declarer.
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{
+			manifest.Irrevocable(kindIdentityToken, "only introspection rejects it: deny its subject at each verifier, or rotate its key with verification_ttl=0",
+				"oidc/token"),
+			manifest.Configured("signing key of identity tokens", "rotate it with verification_ttl=0", nil),
+			manifest.Configured("TOTP secret for MFA", "remove the enrollment, and have the user enroll again",
+				nil, "*/totp/generate", "*/totp/admin-generate", "*/totp/self-enroll"),
+		},
 		Data: idtoken.Data(),
 		Routes: manifest.Routes{
 			manifest.Configures:                        {"entity", "entity-alias", "group", "group-alias", "mfa", "oidc", "role"},

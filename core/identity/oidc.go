@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -78,7 +79,7 @@ func issueToken(c *core.Call, q *tokenRequest) (*tokenResponse, error) {
 		return nil, err
 	}
 	token, err := signer.Sign(subject, now, ttl, claims)
-	return &tokenResponse{token, role.ClientID, engine.Duration(ttl)}, err
+	return &tokenResponse{token, role.ClientID, engine.Duration(ttl)}, cmp.Or(err, issued.Irrevocable(c.Call, kindIdentityToken, ttl))
 }
 
 func subjectOf(name string, role *idtoken.Role, t *tokens.Token) (string, error) {

@@ -195,14 +195,14 @@ func (e *evaluation) set(n int, state incident.State, note string) {
 
 // stepChanged follows a caller's change of a step's state. Values that were written before the attacker was locked out have leaked
 // too, and so have those of a secret whose step is repeated.
-func (e *evaluation) stepChanged(n int, before incident.State) error {
+func (e *evaluation) stepChanged(n int, before incident.Step) error {
 	if !e.enabled {
 		return nil
 	}
 	locks := func(s incident.Step) bool { return s.Kind == incident.Freeze || s.Kind == incident.RevokeToken }
 	step := e.Steps[n]
-	lockedOut := locks(step) && step.State == incident.Done && before != incident.Done
-	repeated := step.State == incident.Planned && before == incident.Done
+	lockedOut := locks(step) && step.HasRevoked() && !before.HasRevoked()
+	repeated := step.State == incident.Planned && before.State == incident.Done
 	for other, s := range e.Steps {
 		if s.ByValue && (lockedOut || repeated && other == n) && e.isSource(s) {
 			if _, err := e.capture(other, time.Time{}); err != nil {

@@ -167,7 +167,7 @@ func (e *evaluation) track(visible func(path string) bool, until time.Time) (err
 // credential, any might be one, so all are marked, but only within this secret.
 func (e *evaluation) capture(n int, until time.Time) (complete bool, err error) {
 	s, err := e.read(e.Locations[n])
-	if err != nil || s == nil {
+	if err != nil || s == nil || s.Values == nil && s.Rotate == "" { // the items of exported keys have no values
 		return false, err
 	}
 	versions, err := e.exposed(s, until)

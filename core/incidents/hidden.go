@@ -88,7 +88,7 @@ func masked(c *core.Call, whole *incident.Incident) (*incident.Incident, error) 
 		i.Steps[n] = s
 	}
 	i.Why, i.Closed.Note, i.Confirmed.Note = f.Text(i.Why, hidden...), f.Text(i.Closed.Note, hidden...), f.Text(i.Confirmed.Note, hidden...)
-	i.Scope = maskedScope(f, i.Scope, hidden)
+	i.Scope, i.StillValid = maskedScope(f, i.Scope, hidden), maskedReport(f, i.StillValid)
 	if e := i.Evidence; e != nil {
 		i.Evidence = &incident.Evidence{Taken: e.Taken, Gaps: maskedTexts(f, e.Gaps, hidden),
 			Uses: without(e.Uses, func(u audit.Use) bool { return f.Request(u.Path) }),

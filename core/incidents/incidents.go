@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/incidentlist"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
@@ -166,7 +167,7 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 	}
 	l.Last++
 	i.ID, i.Opened, i.Closed, i.Evidence = l.Last, stamp(c, ""), incident.Stamp{}, nil
-	i.Tracked, i.Confirmed = false, incident.Stamp{}
+	i.Tracked, i.Confirmed, i.StillValid = false, incident.Stamp{}, nil
 	for n, s := range i.Steps {
 		i.Steps[n] = incident.Step{Kind: s.Kind, Target: s.Target, Of: s.Of, Progress: incident.Progress{State: incident.Planned}}
 	}
@@ -219,7 +220,7 @@ func load(c *core.Call, id string) (*incident.Incident, error) {
 	if e.Evidence, err = evidences.Get(c.Tokens.Tx, id); err != nil {
 		return nil, err
 	}
-	if err := e.checkSteps(); err != nil {
+	if err := cmp.Or(e.checkSteps(), e.findStillValid(c)); err != nil {
 		return nil, err
 	}
 	return e.response(c)
@@ -276,7 +277,7 @@ func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
 		return nil, err
 	}
 	p := &i.Steps[n-1].Progress
-	before := p.State
+	before := i.Steps[n-1]
 	p.State, p.Stamp, p.Version = state, stamp(c, string(q.Note)), cmp.Or(p.Version, uint64(q.Version))
 	if state == incident.Planned && i.Steps[n-1].Kind != incident.Freeze { // a freeze step must remember the identity's earlier state
 		p.Version = 0
@@ -351,6 +352,12 @@ func closeIncident(c *core.Call, q *closeRequest) (*incident.Stamp, error) {
 		return nil, invalid("steps are left: run them, or say in a note why not")
 	case i.Leaks() && q.Note == "":
 		return nil, invalid("skipped steps have left leaked values: replace them, or say in a note why not")
+	}
+	if err := i.findStillValid(c); err != nil {
+		return nil, err
+	}
+	if i.StillValid != nil && !issuer.AllRecorded(i.tx.Tx) { // the field cannot be stored yet
+		i.Scope.Gaps, i.StillValid = append(i.Scope.Gaps, i.StillValid.Remaining()...), nil
 	}
 	i.Closed = stamp(c, string(q.Note))
 	return &i.Closed, cmp.Or(i.save(), withdraw(c, q.ID, true))

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
@@ -204,7 +205,30 @@ func reportSecret(a *query, q *secretPath) (*insight.Detail, error) {
 	out.Credentials = credentials[:min(len(credentials), maxRows)]
 	destinations, unlisted := a.destinations(p)
 	out.Destinations = destinations
-	return out, errors.Join(err, failure, unjudged, undated, unlisted)
+	return out, errors.Join(err, failure, unjudged, undated, unlisted, a.advise(out, p))
+}
+
+// advise adds what an incident must know about an item.
+func (a *query) advise(out *insight.Detail, p itemLocation) error {
+	if d := p.mount.Manifest.Exported(); d != nil {
+		out.Advice = d.Advice
+	}
+	if paths := p.mount.IssuingWrites(p.name); len(paths) > 1 {
+		for _, path := range paths {
+			out.LeasePaths = append(out.LeasePaths, p.mount.Path+path)
+		}
+	}
+	table, err := a.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	sys, _ := table.Find(mounts.SystemPath)
+	if a.could(sys, "alerts/honey", engine.VerbRead) || out.Secret.Readers > 0 && a.could(sys, "incidents", engine.VerbWrite) {
+		mark, err := alerts.HoneyAt(a.Tx, p.mount.ID, p.name)
+		out.Honeytoken = mark != nil
+		return err
+	}
+	return nil
 }
 
 // destinations lists the syncs of a secret.

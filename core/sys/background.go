@@ -1,9 +1,16 @@
 package sys
 
 import (
+	"cmp"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // Wake implements engine.Waker: a sync has work to do.
@@ -37,5 +44,31 @@ func usersOfConnection(c *engine.Call, name string) ([]string, error) {
 
 // EachIssued implements issued.Lister.
 func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
-	return secretsync.EachIssued(c, visit)
+	return cmp.Or(secretsync.EachIssued(c, visit), connection.EachIssued(c, visit))
+}
+
+func scheduleKeys(c *engine.Call, visit func(path, field, value string)) error {
+	t := c.Tx.(secretsync.Host).MountsTx()
+	names, err := t.NamesIn(txn.SpaceSchedule)
+	for i := 0; err == nil && i < len(names); i++ {
+		s, path := &storev1.SnapshotSchedule{}, "storage/raft/snapshot-auto/config/"+names[i]
+		_, err = t.Named(txn.SpaceSchedule, s, names[i])
+		visit(path, "aws_secret_access_key", s.Target.GetAwsSecretAccessKey())
+		visit(path, "aws_session_token", s.Target.GetAwsSessionToken())
+	}
+	return err
+}
+
+func channelCredentials(c *engine.Call, visit func(path, field, value string)) error {
+	all, err := alerts.Channels(c.Tx.(secretsync.Host).MountsTx().Tx)
+	for _, ch := range all {
+		path, to := "alerts/channels/"+ch.Name, ch.Target
+		if strings.HasPrefix(string(to.URL), "http") && to.RoutingKey == "" { // other URLs are no secret
+			visit(path, "url", string(to.URL))
+		}
+		visit(path, "signing_key", string(to.SigningKey))
+		visit(path, "password", string(to.Password))
+		visit(path, "routing_key", string(to.RoutingKey))
+	}
+	return err
 }

@@ -5,6 +5,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/manifest"
@@ -41,6 +42,14 @@ func countedSpace(name, kind string, class manifest.Class, space fsm.Space) mani
 func clusterFeature() manifest.Manifest {
 	return manifest.Manifest{
 		Name: "cluster and keys",
+		Credentials: []manifest.Credential{
+			{Name: "root token", Routes: []string{"generate-root", "generate-root-token"},
+				Cause: manifest.Unrecorded, Expiry: manifest.NoExpiry, Revocation: manifest.ByCore, Storage: manifest.NotStored},
+			{Name: "unseal key share", Cause: manifest.Unrecorded, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.NotStored,
+				Advice: "run 'conclave operator rekey'"},
+			{Name: "join token", Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
+				Advice: "remove any member that has joined with it"},
+		},
 		Data: []manifest.Data{
 			spaces("data keys, the cluster's CA and the gossip key", manifest.External, txn.SpaceAuthority, txn.SpaceCeremony),
 			spaces("join tokens", manifest.Access, txn.SpaceAdmission),
@@ -58,7 +67,8 @@ func clusterFeature() manifest.Manifest {
 
 func backupFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name: "backups",
+		Name:        "backups",
+		Credentials: []manifest.Credential{manifest.Configured("access key of a bucket", manifest.Reconfigure, scheduleKeys)},
 		Data: []manifest.Data{
 			spaces("backup schedules", manifest.External, txn.SpaceSchedule),
 			spaces("the chunks of a restore", manifest.Content, txn.SpaceRestore, txn.SpaceBackup),
@@ -70,7 +80,8 @@ func backupFeature() manifest.Manifest {
 
 func mountFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name: "mounts and leases",
+		Name:        "mounts and leases",
+		Credentials: []manifest.Credential{},
 		Data: []manifest.Data{
 			spaces("the mount table", manifest.Content, txn.SpaceMount, txn.SpaceSecret),
 			spaces("leases and wake-ups", manifest.Content, txn.SpaceLease, txn.SpaceExpiry, txn.SpaceWake),
@@ -87,8 +98,9 @@ func mountFeature() manifest.Manifest {
 
 func policyFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name: "policies and projects",
-		Data: []manifest.Data{countedSpace("policies", "policy", manifest.Access, txn.SpacePolicy)},
+		Name:        "policies and projects",
+		Credentials: []manifest.Credential{},
+		Data:        []manifest.Data{countedSpace("policies", "policy", manifest.Access, txn.SpacePolicy)},
 		Routes: manifest.Routes{
 			manifest.Configures: {"policies/acl", "policy", "projects"},
 			manifest.Other:      {"capabilities", "capabilities-accessor", "capabilities-self", "controls", "policies/explain"},
@@ -100,6 +112,9 @@ func policyFeature() manifest.Manifest {
 func tokenFeature() manifest.Manifest {
 	return manifest.Manifest{
 		Name: "tokens and share links",
+		Credentials: []manifest.Credential{
+			{Name: issued.Link, Cause: manifest.Personal, Expiry: manifest.AfterTTL, Revocation: manifest.ByCore, Storage: manifest.Unmatched},
+		},
 		Data: []manifest.Data{
 			spaces("tokens", manifest.Access, txn.SpaceToken, txn.SpaceShared, txn.SpaceBatch),
 			spaces("wrapped responses", manifest.Access, txn.SpaceWrapping),
@@ -111,7 +126,8 @@ func tokenFeature() manifest.Manifest {
 
 func identityFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name: "users, MFA and suspensions",
+		Name:        "users, MFA and suspensions",
+		Credentials: []manifest.Credential{manifest.LoginToken("mfa/validate")},
 		Data: []manifest.Data{
 			spaces("entities", manifest.Access, txn.SpaceEntity),
 			spaces("groups", manifest.Access, txn.SpaceGroup),
@@ -131,7 +147,8 @@ func identityFeature() manifest.Manifest {
 
 func quotaFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name: "quotas",
+		Name:        "quotas",
+		Credentials: []manifest.Credential{},
 		Data: []manifest.Data{
 			spaces("quotas", manifest.Access, txn.SpaceQuota),
 			spaces("their usage", manifest.Content, txn.SpacePlace, txn.SpaceRate),
@@ -143,16 +160,18 @@ func quotaFeature() manifest.Manifest {
 
 func auditFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name:   "audit log",
-		Data:   []manifest.Data{spaces("the anchors of audit logs", manifest.External, txn.SpaceAnchor)},
-		Routes: manifest.Routes{manifest.Configures: {"audit", "config/auditing"}, manifest.Other: {"audit-hash"}},
-		Jobs:   []manifest.Job{},
+		Name:        "audit log",
+		Credentials: []manifest.Credential{},
+		Data:        []manifest.Data{spaces("the anchors of audit logs", manifest.External, txn.SpaceAnchor)},
+		Routes:      manifest.Routes{manifest.Configures: {"audit", "config/auditing"}, manifest.Other: {"audit-hash"}},
+		Jobs:        []manifest.Job{},
 	}
 }
 
 func insightFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name: "insight and leak matching",
+		Name:        "insight and leak matching",
+		Credentials: []manifest.Credential{},
 		Data: []manifest.Data{
 			spaces("usage", manifest.External, txn.SpaceUse),
 			spaces("the last inventory, and the owners of secrets", manifest.Content, txn.SpaceInsight),
@@ -165,43 +184,51 @@ func insightFeature() manifest.Manifest {
 
 func ruleFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name:   "compliance rules",
-		Data:   []manifest.Data{spaces("rules and exceptions", manifest.Access, txn.SpaceRule)},
-		Routes: manifest.Routes{manifest.Configures: {"rules"}},
-		Jobs:   []manifest.Job{},
+		Name:        "compliance rules",
+		Credentials: []manifest.Credential{},
+		Data:        []manifest.Data{spaces("rules and exceptions", manifest.Access, txn.SpaceRule)},
+		Routes:      manifest.Routes{manifest.Configures: {"rules"}},
+		Jobs:        []manifest.Job{},
 	}
 }
 
 func alertFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name:   "alerts",
-		Data:   []manifest.Data{spaces("alerts, channels and honeytokens", manifest.External, txn.SpaceAlert)},
-		Routes: manifest.Routes{manifest.Configures: {"alerts"}, manifest.Configures | manifest.Calls: {"alerts/channels"}},
-		Jobs:   []manifest.Job{jobs.Baselines, jobs.Freeze, jobs.Notifications},
+		Name:        "alerts",
+		Credentials: []manifest.Credential{manifest.Configured("URL, password or key of a channel", manifest.Reconfigure, channelCredentials)},
+		Data:        []manifest.Data{spaces("alerts, channels and honeytokens", manifest.External, txn.SpaceAlert)},
+		Routes:      manifest.Routes{manifest.Configures: {"alerts"}, manifest.Configures | manifest.Calls: {"alerts/channels"}},
+		Jobs:        []manifest.Job{jobs.Baselines, jobs.Freeze, jobs.Notifications},
 	}
 }
 
 func incidentFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name:   "incidents",
-		Data:   []manifest.Data{spaces("incidents", manifest.External, txn.SpaceIncident)},
-		Routes: manifest.Routes{manifest.Other: {"incidents"}},
-		Jobs:   []manifest.Job{jobs.Incidents},
+		Name:        "incidents",
+		Credentials: []manifest.Credential{},
+		Data:        []manifest.Data{spaces("incidents, and the list of credentials that cannot be revoked", manifest.External, txn.SpaceIncident)},
+		Routes:      manifest.Routes{manifest.Other: {"incidents"}},
+		Jobs:        []manifest.Job{jobs.Incidents},
 	}
 }
 
 func approvalFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name:   "approvals",
-		Data:   []manifest.Data{spaces("requests and temporary grants", manifest.External, txn.SpaceApproval)},
-		Routes: manifest.Routes{manifest.Configures: {"config/control-group", "control-group/offers"}, manifest.Other: {"control-group"}},
-		Jobs:   []manifest.Job{},
+		Name:        "approvals",
+		Credentials: []manifest.Credential{},
+		Data:        []manifest.Data{spaces("requests and temporary grants", manifest.External, txn.SpaceApproval)},
+		Routes:      manifest.Routes{manifest.Configures: {"config/control-group", "control-group/offers"}, manifest.Other: {"control-group"}},
+		Jobs:        []manifest.Job{},
 	}
 }
 
 func partnerFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name:   "partners",
+		Name: "partners",
+		Credentials: []manifest.Credential{
+			{Name: "partner token", Routes: []string{"partners/+/token"},
+				Cause: manifest.Service, Expiry: manifest.AfterTTL, Revocation: manifest.ByCore, Storage: manifest.NotStored},
+		},
 		Data:   []manifest.Data{spaces("partners", manifest.External, txn.SpacePartner)},
 		Routes: manifest.Routes{manifest.Configures: {"partners"}, manifest.Issues: {"partners/+/token"}},
 		Jobs:   []manifest.Job{},
@@ -210,8 +237,14 @@ func partnerFeature() manifest.Manifest {
 
 func connectionFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name:   "connections",
-		Data:   []manifest.Data{manifest.Records(connection.Records, manifest.Access|manifest.External)},
+		Name: "connections",
+		Credentials: []manifest.Credential{
+			{Name: issued.Connection, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByStopping, Storage: manifest.Matched,
+				Advice: "its author chose its address and its credential: check both, and write the connection again or delete it",
+				Values: manifest.Fields(engine.Path{connection.Records.Dir}, connection.Records.Path+"/", "secret_access_key", "token", "password")},
+		},
+		Data: []manifest.Data{manifest.Records(connection.Records, manifest.Access|manifest.External),
+			manifest.In("who wrote them", manifest.Access|manifest.External, connection.IssuersDir)},
 		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"connections"}, manifest.Other | manifest.Calls: {"connections/+/read"}},
 		Jobs:   []manifest.Job{},
 	}
@@ -219,7 +252,11 @@ func connectionFeature() manifest.Manifest {
 
 func syncFeature() manifest.Manifest {
 	return manifest.Manifest{
-		Name:   "syncs",
+		Name: "syncs",
+		Credentials: []manifest.Credential{
+			{Name: issued.Sync, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByStopping, Storage: manifest.NotStored,
+				Advice: "it stops with its author, but its copies stay: check the destination, and write the sync again or delete it"},
+		},
 		Data:   []manifest.Data{{Name: "syncs and their deliveries", Class: manifest.External, Dir: engine.Path{secretsync.Dir}, Reconcile: true}},
 		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"syncs"}},
 		Jobs: []manifest.Job{
@@ -233,7 +270,12 @@ func syncFeature() manifest.Manifest {
 func (Tokens) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Tokens}},
-		Data:   []manifest.Data{manifest.In("token roles", manifest.Access, tokenRoles.Dir)},
+		Credentials: []manifest.Credential{
+			manifest.LoginToken("create", "create-orphan"),
+			{Name: "orphan token created with sudo or a role", Routes: []string{"create", "create-orphan"},
+				Cause: manifest.Service, Expiry: manifest.AfterTTL, Revocation: manifest.ByCore, Storage: manifest.NotStored},
+		},
+		Data: []manifest.Data{manifest.In("token roles", manifest.Access, tokenRoles.Dir)},
 		Routes: manifest.Routes{
 			manifest.Configures:             {"roles"},
 			manifest.Issues:                 {"create", "create-orphan"},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/fsm"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -28,6 +29,9 @@ func (t *Tx) IdentifyDelegate(key fsm.Key, was *storev1.Token, successor func() 
 	}
 	if ended, err := batchRevoked(t, who.Token); err != nil || ended {
 		return nil, cmp.Or[error](err, fault.Denied("the user was suspended"))
+	}
+	if leaked, err := issuer.RevokedSince(t.Tx, []string{issuer.TokenKey(key)}, was.CreatedAt.AsTime().UnixNano()); err != nil || leaked {
+		return nil, cmp.Or[error](err, fault.Denied("the token was revoked with everything that it has issued"))
 	}
 	return t.admit(who, t.Caller)
 }

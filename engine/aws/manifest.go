@@ -5,9 +5,19 @@ import (
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
+const kindSession = "STS session"
+
 // Manifest implements manifest.Declarer.
 func (backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{
+			manifest.Leased("IAM user", "creds", "sts"),
+			manifest.Irrevocable(kindSession, "AWS cannot revoke it: deny it in IAM with a policy on aws:TokenIssueTime, as 'Revoke active sessions' does",
+				"creds", "sts"),
+			manifest.Rotated("access key of a static role", "static-creds"),
+			manifest.Configured("root access key", "rotate it at config/rotate-root", manifest.Fields(configPath, "config/root", "secret_key")).
+				RotatedAt("config/rotate-root"),
+		},
 		Data: append(statics.Data(),
 			provision.Data(),
 			manifest.Records(roles, manifest.Access),

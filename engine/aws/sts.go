@@ -73,9 +73,9 @@ func issueSession(c *engine.Call, a *api, q *credsRequest, r *role) (*credential
 	}
 	out := got.credentials
 	out.TTL = int64(ttl / time.Second)
-	return provision.Issued[credentials]{Response: &out, TTL: ttl, MaxTTL: ttl, Warnings: []string{
+	return provision.Issued[credentials]{Response: &out, TTL: ttl, MaxTTL: ttl, Irrevocable: kindSession, Warnings: []string{
 		"AWS cannot revoke these credentials: they stay valid until " + got.expires.UTC().Format(time.RFC3339) + ", even if the lease is revoked."},
-	}.Lease(c, "STS", []byte("{}")), nil
+	}.Lease(c, "STS", []byte("{}"))
 }
 
 type startedSession struct {

@@ -7,6 +7,9 @@ import (
 // Manifest implements manifest.Declarer.
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{
+			{Name: "value", Cause: manifest.Personal, Expiry: manifest.AfterTTL, Revocation: manifest.ByCore, Storage: manifest.Unmatched},
+		},
 		Data: []manifest.Data{
 			manifest.In("the values of each token", manifest.Access),
 		},

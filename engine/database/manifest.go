@@ -8,6 +8,13 @@ import (
 // Manifest implements manifest.Declarer.
 func (*Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{
+			manifest.Leased("database user", "creds"),
+			manifest.Rotated("password of a static role", "static-creds"),
+			{Name: "root password or client key",
+				Cause: manifest.Unrecorded, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Matched,
+				Advice: "rotate it at rotate-root/NAME, or write a new key"},
+		},
 		Data: []manifest.Data{
 			manifest.Records(configs, manifest.Access|manifest.External),
 			manifest.In("deleted configs that still have users", manifest.External, "retired"),

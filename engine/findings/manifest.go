@@ -8,6 +8,7 @@ import (
 // Manifest implements manifest.Declarer.
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{},
 		Data: []manifest.Data{
 			{Name: "scanned sources", Class: manifest.Content, Dir: engine.Path{dirSources}, Kind: "source", Path: "sources"},
 			manifest.In("findings", manifest.Content, dirPages),

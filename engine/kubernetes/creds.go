@@ -196,6 +196,7 @@ func (o *order) create(ctx context.Context, client *connection.Client) (out prov
 	out.MaxTTL = out.TTL
 	out.Response = &credentials{account, o.namespace, engine.Secret(request.Status.Token), client.URL, client.Authority, !o.role.Unbound}
 	if o.role.Unbound {
+		out.Irrevocable = kindUnbound
 		out.Warnings = []string{"This token is unbound: it stays valid until it expires, even if the lease is revoked."}
 	}
 	return out, nil

@@ -5,9 +5,16 @@ import (
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
+const kindUnbound = "unbound Kubernetes token"
+
 // Manifest implements manifest.Declarer.
 func (backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{
+			manifest.Leased("service account token", "creds"),
+			manifest.Irrevocable(kindUnbound, "Kubernetes cannot revoke it: delete and recreate its service account, or remove its role bindings", "creds"),
+			manifest.Configured("engine's token", manifest.Reconfigure, manifest.Fields(configPath, "config", "service_account_jwt")),
+		},
 		Data: []manifest.Data{
 			provision.Data(),
 			manifest.Records(roles, manifest.Access),

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -13,7 +14,7 @@ import (
 
 // A rotator sends a secret to a service with the permissions of the user who wrote it, its author. It keeps running if the author
 // loses those permissions, because stopping would lock out the secret's consumers. Instead its status shows whether the author
-// still has them.
+// still has them. Only the revocation of the author's service credentials, as in an incident, stops it.
 
 // sending are the verbs that a rotator uses on its secret.
 var sending = []engine.Verb{engine.VerbRead, engine.VerbWrite}
@@ -99,11 +100,25 @@ func eachRotator(c *engine.Call, visit func(engine.Path, *rotator) error) error 
 // EachIssued visits all rotators.
 func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
 	return eachRotator(c, func(p engine.Path, r *rotator) error {
-		if r.Connection != "" { // its author has not chosen where the key goes
-			return nil
-		}
-		return visit(issued.Credential{Kind: issued.Rotator, Path: p.String(), Author: r.Author,
-			Manual: "it sends each new value to an address that its author chose: check the address, and write the rotator again or delete it"})
+		return visit(issued.Credential{Kind: issued.Rotator, Path: p.String(), Author: r.Author})
+	})
+}
+
+const checkRotator = "it sends each new value to an address that its author chose: check the address, and write the rotator again or delete it"
+
+// checkRunning returns an engine.InvalidError if a revocation has stopped the rotator.
+func (t *rotated) checkRunning(c *engine.Call) error {
+	if stopped, err := issued.Stopped(c, t.by.Author); err != nil || stopped {
+		return cmp.Or(err, invalidRotator("the rotator is stopped, because the credentials of its author %s were revoked: check its url or connection, "+
+			"then resume it with 'conclave rotation setup %s', or delete it with force=true", t.by.Author.Name, c.Mount.Path+t.path.String()))
+	}
+	return nil
+}
+
+func rotatorPasswords(c *engine.Call, visit func(path, field, value string)) error {
+	return eachRotator(c, func(p engine.Path, r *rotator) error {
+		visit("rotators/"+p.String(), "password", string(r.Password))
+		return nil
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -12,6 +13,13 @@ import (
 func (Backend) Manifest(options map[string]string) manifest.Manifest {
 	m := manifest.Manifest{
 		Traits: manifest.Traits{KeyValue: true, Versioned: options["version"] == "2", CheckOptions: checkOptions},
+		Credentials: []manifest.Credential{
+			{Name: "secret", Routes: []string{"read data"},
+				Cause: manifest.Reader, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Matched,
+				Advice: "unless it has a rotator, replace it at the provider, and write the new value"},
+			{Name: issued.Rotator, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByStopping, Storage: manifest.Matched,
+				Advice: checkRotator, Values: rotatorPasswords},
+		},
 		Data: []manifest.Data{
 			{Name: "secrets", Class: manifest.Content},
 			{Name: "rotated secrets", Class: manifest.External, Select: rotatedSecrets},
@@ -34,6 +42,7 @@ func (Backend) Manifest(options map[string]string) manifest.Manifest {
 		},
 	}
 	if !m.Versioned {
+		m.Credentials[0].Routes = []string{"read +"}
 		m.Routes = manifest.Routes{manifest.ReadsSecret: {"read +"}, manifest.Other: {"+", ""}}
 	}
 	return m

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -39,6 +40,9 @@ func (t *rotated) advance(c *engine.Call, supplied keys.Key) error {
 	if returned(t.state) {
 		return errReturned
 	}
+	if err := t.checkRunning(c); err != nil {
+		return err
+	}
 	if t.by.issued() {
 		if err := t.adoptWrittenKey(c); err != nil {
 			return err
@@ -57,7 +61,7 @@ func (t *rotated) advance(c *engine.Call, supplied keys.Key) error {
 // revokeFirst revokes a credential before the commit.
 func (t *rotated) revokeFirst(c *engine.Call, old passwords) error {
 	to, err := t.target(c, nil)
-	if err != nil {
+	if err := cmp.Or(t.checkRunning(c), err); err != nil {
 		return err
 	}
 	act, err := to.Revoke(c, old, t.state.Current)

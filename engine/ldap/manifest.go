@@ -7,6 +7,12 @@ import (
 // Manifest implements manifest.Declarer.
 func (backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{
+			manifest.Rotated("password of a static role", "static-cred"),
+			manifest.Configured("bind password", "rotate it at rotate-root",
+				manifest.Fields(configPath, "config", "bindpass")).RotatedAt("rotate-root"),
+			manifest.Configured("client key", manifest.Reconfigure, manifest.Fields(configPath, "config", "client_tls_key")),
+		},
 		Data: append(statics.Data(),
 			manifest.Data{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath[:1], Kind: "config", Path: "config"},
 		),

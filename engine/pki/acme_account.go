@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	origin "github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
 // The states of ACME objects.
@@ -30,14 +31,15 @@ const (
 )
 
 type account struct {
-	ID        string    `json:"id"`
-	Directory string    `json:"directory"`
-	Key       []byte    `json:"key"` // public, in PKIX
-	Status    string    `json:"status"`
-	Contact   []string  `json:"contact,omitempty"`
-	Created   time.Time `json:"created"`
-	Owner     string    `json:"owner"`
-	Bound     bool      `json:"bound,omitempty"` // it registered with external account binding
+	ID        string       `json:"id"`
+	Directory string       `json:"directory"`
+	Key       []byte       `json:"key"` // public, in PKIX
+	Status    string       `json:"status"`
+	Contact   []string     `json:"contact,omitempty"`
+	Created   time.Time    `json:"created"`
+	Owner     string       `json:"owner"`
+	Bound     bool         `json:"bound,omitempty"` // it registered with external account binding
+	Issuers   origin.Chain `json:"issuers,omitempty"`
 }
 
 func accountPath(id string) engine.Path { return engine.Path{"acme", "account", id} }
@@ -170,7 +172,7 @@ func (s *signedRequest) newAccount() (*engine.Raw, error) {
 		return nil, err
 	}
 	if a.Bound {
-		a.Owner, err = s.bind(q.Binding)
+		err = s.bind(a, q.Binding)
 	} else {
 		err = countAgainst(s.c, "new accounts from this address", auth.Host(s.c.Caller.Address), s.config.MaxAccounts)
 	}
@@ -183,29 +185,30 @@ func (s *signedRequest) newAccount() (*engine.Raw, error) {
 	return s.accountResponse(http.StatusCreated, a)
 }
 
-// bind verifies an external account binding and uses its key up. It returns who created the key.
-func (s *signedRequest) bind(binding *flattenedJWS) (creator string, _ error) {
+// bind verifies an external account binding and uses its key up. The account then belongs to the key's creator.
+func (s *signedRequest) bind(a *account, binding *flattenedJWS) error {
 	jws, header, err := binding.parse(s.requestURL, eabAlgorithms)
 	if err != nil {
-		return "", err
+		return err
 	}
 	k, err := loadByID[eabKey](s.c, eabPath, header.KeyID)
 	if err != nil {
-		return "", err
+		return err
 	}
 	rejected := newProblem("unauthorized", "the key for external account binding is wrong, used, or for another directory: create a new one")
 	if k == nil || k.Key == nil || k.Directory != s.path {
-		return "", rejected
+		return rejected
 	}
 	payload, err := jws.Verify(k.Key)
 	if err != nil {
-		return "", rejected
+		return rejected
 	}
 	var bound jose.JSONWebKey
 	if json.Unmarshal(payload, &bound) != nil || !sameKey(s.key, bound.Key) {
-		return "", malformed("the external account binding is for another account key")
+		return malformed("the external account binding is for another account key")
 	}
-	return k.Creator, k.spend(s.c)
+	a.Owner, a.Issuers = k.Creator, k.Issuers
+	return k.spend(s.c)
 }
 
 // countAgainst counts an event against a limit for each hour of the clock.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/pki/internal/challenge"
+	origin "github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
 type acmeConfig struct {
@@ -81,11 +82,12 @@ func (r *acmeConfig) network() (challenge.Network, error) {
 // An eabKey lets one ACME account register (RFC 8555, 7.3.4). A key that is used or deleted keeps its record without the secret, so
 // that a restore does not bring it back.
 type eabKey struct {
-	ID        string    `json:"id"`
-	Key       []byte    `json:"key,omitempty" secret:"true"`
-	Directory string    `json:"directory"`
-	Created   time.Time `json:"created"`
-	Creator   string    `json:"creator"`
+	ID        string       `json:"id"`
+	Key       []byte       `json:"key,omitempty" secret:"true"`
+	Directory string       `json:"directory"`
+	Created   time.Time    `json:"created"`
+	Creator   string       `json:"creator"`
+	Issuers   origin.Chain `json:"issuers,omitempty"`
 }
 
 func eabPath(id string) engine.Path { return engine.Path{"acme", "eab", id} }
@@ -127,8 +129,9 @@ type accountInfo struct {
 	Owner     string    `json:"owner" doc:"owner of its certificates: who created its external account binding, or else its id"`
 }
 
+const accountsPath = "acme/mgmt/account/keyid"
+
 func acmeAdminRoutes() []engine.Route {
-	const accounts = "acme/mgmt/account/keyid"
 	all := append(acmeSetting.routes(),
 		engine.NewRoute(listRoute("eab", "List the unused keys for external account binding"), listEAB),
 		engine.NewRoute(deleteRoute("eab/{id}", "Delete an unused key for external account binding"), func(c *engine.Call, q *idRef) (*none, error) {
@@ -138,17 +141,17 @@ func acmeAdminRoutes() []engine.Route {
 			}
 			return nil, k.spend(c)
 		}),
-		engine.NewRoute(listRoute(accounts, "List the ACME accounts"), func(c *engine.Call, q *engine.PageRequest) (*engine.ListAnswer, error) {
+		engine.NewRoute(listRoute(accountsPath, "List the ACME accounts"), func(c *engine.Call, q *engine.PageRequest) (*engine.ListAnswer, error) {
 			return q.List(c, accountPath("")[:2], "ACME account")
 		}),
-		engine.NewRoute(readRoute(accounts+"/{id}", "Read an ACME account"), func(c *engine.Call, q *idRef) (*accountInfo, error) {
+		engine.NewRoute(readRoute(accountsPath+"/{id}", "Read an ACME account"), func(c *engine.Call, q *idRef) (*accountInfo, error) {
 			a, err := q.account(c)
 			if err != nil {
 				return nil, err
 			}
 			return &accountInfo{a.ID, a.Status, a.Contact, a.Directory, a.Created, a.Owner}, nil
 		}),
-		engine.NewRoute(writeRoute(accounts+"/{id}", "Revoke an ACME account, or make it valid again; its certificates stay valid"), setAccountStatus))
+		engine.NewRoute(writeRoute(accountsPath+"/{id}", "Revoke an ACME account, or make it valid again; its certificates stay valid"), setAccountStatus))
 	for _, prefix := range directoryPrefixes {
 		route := writeRoute(prefix+"acme/new-eab", "Create a key with which one ACME account can register at this directory")
 		route.Parallel = true
@@ -183,6 +186,11 @@ func setAccountStatus(c *engine.Call, q *accountStatusRequest) (*none, error) {
 	case a.Status == statusDeactivated:
 		return nil, invalid("its client has deactivated the account, which is permanent")
 	}
+	if a.Status == statusRevoked && q.Status == statusValid { // an earlier revocation of its issuers must no longer cover it
+		if a.Issuers, err = origin.ByService(c); err != nil {
+			return nil, err
+		}
+	}
 	a.Status = string(q.Status)
 	return nil, a.put(c)
 }
@@ -197,6 +205,9 @@ func createEAB(c *engine.Call, q *directoryRef) (*newEAB, error) {
 	k := &eabKey{Directory: q.path(), Created: wall(c), Creator: c.Caller.DisplayName}
 	var err error
 	if k.ID, err = newID(c); err != nil {
+		return nil, err
+	}
+	if k.Issuers, err = origin.ByService(c); err != nil {
 		return nil, err
 	}
 	if k.Key, err = random(c, 33); err != nil {

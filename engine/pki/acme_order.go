@@ -304,6 +304,7 @@ func (s *signedRequest) finalize(o *order) (*engine.Raw, error) {
 	}
 	record := newCertificate(s.c, i, signed) // also with no_store: the client has yet to download it
 	record.Role, record.Owner, record.Account, record.Renewer = s.roleName, s.account.Owner, s.account.ID, "acme"
+	record.Issuers = s.account.Issuers
 	if o.Certificate = record.serial(); o.Replaces != "" {
 		if err := s.markReplaced(o); err != nil {
 			return nil, err

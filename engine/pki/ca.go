@@ -215,7 +215,7 @@ func generateRoot(c *engine.Call, q *rootRequest) (*newRoot, error) {
 	if err := a.store(); err != nil {
 		return nil, err
 	}
-	if err := newCertificate(c, i, root).add(c); err != nil {
+	if err := newCertificate(c, i, root).addForCaller(c); err != nil {
 		return nil, err
 	}
 	out, err := q.respond(root, i.Chain, true, exported)
@@ -309,7 +309,7 @@ func signIntermediate(c *engine.Call, q *intermediateRequest) (*issued, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := newCertificate(c, i, signed).add(c); err != nil {
+	if err := newCertificate(c, i, signed).addForCaller(c); err != nil {
 		return nil, err
 	}
 	out, err := q.respond(signed, i.Chain, false, nil)

@@ -11,18 +11,20 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	origin "github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
 // A certificate is the record of one that was issued or revoked here.
 type certificate struct {
-	DER       []byte    `json:"der"`
-	IssuerID  string    `json:"issuer_id"`
-	Authority string    `json:"authority"` // see issuer.authority
-	Issued    time.Time `json:"issued"`
-	Role      string    `json:"role,omitempty"`
-	Owner     string    `json:"owner,omitempty"`   // the caller's display name, or the ACME account's
-	Renewer   string    `json:"renewer,omitempty"` // see engine.Expiry
-	Account   string    `json:"account,omitempty"` // the ACME account
+	DER       []byte       `json:"der"`
+	IssuerID  string       `json:"issuer_id"`
+	Authority string       `json:"authority"` // see issuer.authority
+	Issued    time.Time    `json:"issued"`
+	Role      string       `json:"role,omitempty"`
+	Owner     string       `json:"owner,omitempty"`   // the caller's display name, or the ACME account's
+	Renewer   string       `json:"renewer,omitempty"` // see engine.Expiry
+	Account   string       `json:"account,omitempty"` // the ACME account
+	Issuers   origin.Chain `json:"issuers,omitempty"` // who requested it; see credentials.go
 	// ReplacedBy is set only by ACME orders. See replacement.
 	ReplacedBy serial    `json:"replaced_by,omitempty"`
 	RevokedAt  time.Time `json:"revoked_at,omitzero"`

@@ -155,7 +155,7 @@ func (q *leafFields) finish(c *engine.Call, r *role, i *issuer, t *x509.Certific
 	if !r.NoStore {
 		record := newCertificate(c, i, signed)
 		record.Role, record.Renewer = q.Role, string(q.Renewer)
-		if err := record.add(c); err != nil {
+		if err := record.addForCaller(c); err != nil {
 			return nil, err
 		}
 	}

@@ -8,6 +8,25 @@ import (
 // Manifest implements manifest.Declarer.
 func (*Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{
+			{Name: kindCertificate, Routes: []string{"*/issue/+", "*/sign/+", "*/sign-verbatim"},
+				Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByMount, Storage: manifest.NotStored,
+				Advice: "'conclave pki revoke' revokes it alone"},
+			{Name: kindUnstored, Routes: []string{"*/issue/+", "*/sign/+"},
+				Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
+				Advice: "its role has no_store: revoke it by its PEM, or replace its issuer"},
+			{Name: kindCA, Routes: []string{"*/sign-intermediate", "*/sign-self-issued"},
+				Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByHand, Storage: manifest.NotStored,
+				Advice: "all certificates below it depend on it: revoke it if someone else may have its key"},
+			{Name: kindAccount, Routes: []string{"*/acme/+"},
+				Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByMount, Storage: manifest.NotStored,
+				Advice: "writing status=revoked there revokes it alone"},
+			{Name: kindEAB, Routes: []string{"*/acme/new-eab"},
+				Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByMount, Storage: manifest.Unmatched,
+				Advice: "deleting it there revokes it alone"},
+			manifest.Configured("CA's private key", "replace the issuer with 'conclave pki rotate', and open an incident for the old one", nil,
+				"root/generate", "root/rotate", "intermediate/generate", "issuers/generate", "keys/generate"),
+		},
 		Data: []manifest.Data{
 			manifest.Records(roles, manifest.Access|manifest.External),
 			{Name: "issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{issuerDir}, Kind: "issuer", Path: "issuer"},

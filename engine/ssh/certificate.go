@@ -202,6 +202,6 @@ func (*Backend) EachSigned(c *engine.Call, visit func(issued.Credential) error) 
 		if revoked, err := revokedByRequest(c, s, cert); err != nil || revoked || !cert.Expires.After(now) {
 			return err
 		}
-		return visit(issued.Credential{Kind: issued.SSHCertificate, Path: "certs/" + s.String(), Issuers: cert.Chain})
+		return visit(issued.Credential{Kind: issued.SSHCertificate, Path: "certs/" + s.String(), Until: cert.Expires, Issuers: cert.Chain})
 	})
 }

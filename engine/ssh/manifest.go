@@ -2,12 +2,20 @@ package ssh
 
 import (
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // Manifest implements manifest.Declarer.
 func (*Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{
+			{Name: issued.SSHCertificate, Routes: []string{"sign", "issue"},
+				Cause: manifest.Personal, Expiry: manifest.AfterTTL, Revocation: manifest.ByMount, Storage: manifest.NotStored},
+			{Name: "SSH host certificate", Routes: []string{"sign", "issue"},
+				Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByMount, Storage: manifest.NotStored},
+			manifest.Configured("CA's private key", "create another issuer, and delete this one", nil),
+		},
 		Data: []manifest.Data{
 			manifest.Records(roles, manifest.Access|manifest.External),
 			manifest.Records(issuers, manifest.Access|manifest.External),

@@ -8,6 +8,13 @@ import (
 // Manifest implements manifest.Declarer.
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{
+			manifest.Configured("TOTP secret", "enroll again at the service, and write the new key",
+				manifest.Fields(engine.Path{keys.Dir}, keys.Path+"/", "secret")),
+			{Name: "TOTP code", Routes: []string{"read code"},
+				Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
+				Advice: "end the sessions that it has opened at the service"},
+		},
 		Data: []manifest.Data{
 			manifest.Records(keys, manifest.Access|manifest.External),
 		},

@@ -1,6 +1,9 @@
 package transit
 
 import (
+	"strings"
+	"time"
+
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
@@ -8,6 +11,12 @@ import (
 // Manifest implements manifest.Declarer.
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
+		Credentials: []manifest.Credential{
+			{Name: "exported transit key", Routes: []string{"export", "backup"},
+				Cause: manifest.Reader, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Unmatched,
+				Advice: "rotate the key, rewrap or sign its data again, and raise min_decryption_version; whoever has the old versions can still decrypt old ciphertexts",
+				Items:  &manifest.Items{Dirs: []string{"backup/", "export/encryption-key/", "export/signing-key/", "export/hmac-key/"}, Describe: describeExport}},
+		},
 		Data: []manifest.Data{
 			manifest.Records(keys, manifest.Access|manifest.External),
 			manifest.In("settings", manifest.External, settingsPath...),
@@ -27,3 +36,16 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 
 // Outward implements engine.Outward.
 func (b Backend) Outward() []engine.Staying { return manifest.Outward(b) }
+
+// describeExport describes the key in NAME or NAME/VERSION.
+func describeExport(c *engine.Call, rest string) (*engine.Item, error) {
+	name, _, _ := strings.Cut(rest, "/")
+	if engine.CheckName(keys.What, name) != nil {
+		return nil, nil
+	}
+	k, err := keys.Get(c, name)
+	if err != nil || k == nil {
+		return nil, err
+	}
+	return &engine.Item{Version: uint64(k.latest()), Changed: time.Unix(k.at(k.latest()).Created, 0)}, nil
+}

@@ -1,6 +1,7 @@
 package connection
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -28,7 +29,7 @@ func Routes(users func(c *engine.Call, name string) ([]string, error)) []engine.
 			if err == nil && len(names) > 0 {
 				err = invalid("the connection is in use by %.500s: delete or change that first", strings.Join(names, ", "))
 			}
-			return err
+			return cmp.Or(err, c.DeleteRecord(engine.Path{IssuersDir, name}))
 		})),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: Records.Path + "/{name}/use", Summary: "Test a connection",
 			Description: "The capability update on this path also allows using the connection in syncs, rotators, scans and mounts."}, test))
@@ -55,6 +56,9 @@ func checkWrite(c *engine.Call, name string, r *Connection) error {
 			return &engine.DeniedError{Why: "the stored " + field + " would be sent to a new url: " +
 				"send another one, or use a token with the capability sudo on this path"}
 		}
+	}
+	if err := recordIssuers(c, name); err != nil {
+		return err
 	}
 	if r.Account = ""; r.Type != AWS {
 		return nil

@@ -19,9 +19,11 @@ func Check(b engine.Backend, options map[string]string) error {
 	}
 	m, f := Of(b, options, routes), &faults{}
 	for _, part := range append([]Manifest{m}, m.Parts...) {
+		f.unless(part.Credentials != nil, "%s does not declare Credentials", part.Name)
 		f.unless(part.Data != nil, "%s does not declare Data", part.Name)
 		f.unless(part.Routes != nil, "%s does not declare Routes", part.Name)
 	}
+	m.checkCredentials(f)
 	m.checkData(f)
 	m.checkRoutes(f, routes)
 	m.checkLogin(f, routes)

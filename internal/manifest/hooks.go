@@ -29,6 +29,7 @@ type Hooks struct {
 	// For credentials.
 	Lister   issued.Lister
 	Signer   issued.Signer
+	CA       issued.Authority
 	Expiries engine.Issuer
 	Keeper   engine.Keeper
 	Holder   engine.Holder
@@ -55,7 +56,8 @@ func hooksOf(b engine.Backend) Hooks {
 	return Hooks{
 		as[engine.Effects](b), as[engine.Waker](b), as[connection.User](b), as[Connector](b),
 		as[engine.Inventory](b), as[engine.Roster](b), as[Describer](b), as[IssuingWriter](b), as[credential.History](b),
-		as[issued.Lister](b), as[issued.Signer](b), as[engine.Issuer](b), as[engine.Keeper](b), as[engine.Holder](b), as[engine.Locator](b),
+		as[issued.Lister](b), as[issued.Signer](b), as[issued.Authority](b), as[engine.Issuer](b),
+		as[engine.Keeper](b), as[engine.Holder](b), as[engine.Locator](b),
 		as[engine.Rotating](b), as[engine.Authored](b), as[engine.Exposing](b), as[engine.LeakKeeper](b),
 		as[engine.AccountKeeper](b), as[engine.Renewer](b), as[engine.Folder](b), as[engine.Speller](b), as[auth.Stamper](b), as[Inviter](b),
 		as[SingleUser](b), as[CertificateLogin](b),

@@ -23,6 +23,8 @@ type Declarer interface {
 type Manifest struct {
 	// Name is that of a feature of sys/, as in the manual. A backend has its type instead.
 	Name string
+	// Credentials has every kind that the feature issues, stores or lets someone read.
+	Credentials []Credential
 	// Data has every kind of record.
 	Data []Data
 	// Routes classifies every route.
@@ -76,8 +78,9 @@ const (
 
 // Join combines the features of one mount.
 func Join(parts ...Manifest) Manifest {
-	m := Manifest{Data: []Data{}, Routes: Routes{}, Jobs: []Job{}, Parts: parts}
+	m := Manifest{Credentials: []Credential{}, Data: []Data{}, Routes: Routes{}, Jobs: []Job{}, Parts: parts}
 	for _, p := range parts {
+		m.Credentials = append(m.Credentials, p.Credentials...)
 		m.Data = append(m.Data, p.Data...)
 		m.Jobs = append(m.Jobs, p.Jobs...)
 		for class, patterns := range p.Routes {
@@ -97,5 +100,8 @@ func Of(b engine.Backend, options map[string]string, routes []engine.Route) Mani
 		m.Data = impliedData(b)
 	}
 	m.Hooks, m.classes = hooksOf(b), m.Routes.classify(routes)
+	if c := m.Exported(); c != nil {
+		m.Inventory = c.Items
+	}
 	return m
 }

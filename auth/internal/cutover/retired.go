@@ -52,6 +52,11 @@ func Data() []manifest.Data {
 		{Name: "what a cut-over no longer accepts", Class: manifest.External, Dir: engine.Path{retiredDir}, Cumulative: true}}
 }
 
+// Credential declares the token of a cut-over.
+func Credential() manifest.Credential {
+	return manifest.Configured("token for a cut-over from Vault", manifest.Reconfigure, manifest.Fields(sourcePath, "cutover", "token"))
+}
+
 // SingleUse returns the record that must not return when a restore brings back a disabled mount, because the tombstones since the
 // snapshot were deleted with that mount.
 func SingleUse(snapshot engine.Tx) ([]engine.Path, error) {

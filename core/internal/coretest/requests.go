@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"net/url"
@@ -86,8 +87,13 @@ func (o *Harness) SendHTTP(c core.Caller, method, target, kind, body string) (co
 	r, w := httptest.NewRequest(method, target, strings.NewReader(body)), httptest.NewRecorder()
 	r.Header.Set("X-Vault-Token", string(c.Token.Expose()))
 	r.Header.Set("Content-Type", kind)
-	vaulthttp.Handler(vaulthttp.Options{Node: httpNode{harness: o}, Logger: slog.New(slog.DiscardHandler)}).ServeHTTP(w, r)
+	o.Handler().ServeHTTP(w, r)
 	return w.Code, w.Body.String()
+}
+
+// Handler serves the HTTP API.
+func (o *Harness) Handler() http.Handler {
+	return vaulthttp.Handler(vaulthttp.Options{Node: httpNode{harness: o}, Logger: slog.New(slog.DiscardHandler)})
 }
 
 // DataJSON returns the data of a reply as JSON.

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -29,6 +30,27 @@ type Chain = []*storev1.Issuer
 
 // Recorded reports whether all members keep and check issuers.
 func Recorded(t *txn.Tx) bool { return t.View.FeatureLevel() >= fsm.LevelRevocation }
+
+// AllRecorded reports whether that includes TLS certificates, ACME accounts, connections and credentials that cannot be revoked.
+func AllRecorded(t *txn.Tx) bool { return t.View.FeatureLevel() >= 9 }
+
+// OfAuthor returns the chain of something that an author has set up. It counts as a service credential.
+func OfAuthor(a *engine.Author) (Chain, error) {
+	known := &storev1.Token{}
+	if proto.Unmarshal(a.Known, known) != nil {
+		return nil, errors.New("reading an author: the record is damaged")
+	}
+	chain := known.Issuers
+	if len(chain) == 0 {
+		chain = Chain{Of(nil, known)}
+	}
+	for _, i := range chain {
+		if !i.Service {
+			i.Service, i.At = true, chain[len(chain)-1].At
+		}
+	}
+	return chain, nil
+}
 
 // Of describes a token as of its creation. For a token of an earlier release, role and e-mail address come from its metadata.
 func Of(key fsm.Key, token *storev1.Token) *storev1.Issuer {

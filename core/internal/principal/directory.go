@@ -234,6 +234,9 @@ func (d *Directory) addAccount(tx engine.Tx, mount *mounts.Mount, dir engine.Acc
 		i.AppRole = name
 	}
 	m, err := d.login(i, true)
+	if err == nil {
+		m.Login.account, m.Login.policies = true, slices.Concat(account.Policies, account.Further)
+	}
 	d.index(m, byOther, prefix(mount)+dir.Dir+"/"+name)
 	return err
 }
@@ -332,7 +335,7 @@ func (d *Directory) addUsage() error {
 		}
 		m, err := d.named(mount, name, i.Entity, name, i.Name[max(0, len(i.Name)-len(name)):])
 		if err == nil {
-			m.Login.Used = i.Last
+			m.Login.Used, m.Login.usedPolicies = i.Last, i.Policies
 			d.logged(m, i.Name)
 			d.usedBy(m, mount, i.Role)
 		}

@@ -40,12 +40,18 @@ type Login struct {
 	Latest time.Time // when its newest stored token logged in
 	Groups []string  // that the identity provider reported for that token
 	Used   time.Time // the hour of its last request
+
+	account      bool     // its auth method stores it
+	policies     []string // of that account, or else of that token
+	usedPolicies []string // of its last request
 }
 
 // loggedIn records a stored token of the login.
 func (l *Login) loggedIn(token *storev1.Token) {
 	if at := token.CreatedAt.AsTime(); !token.Alias.Apart && !at.Before(l.Latest) {
-		l.Latest, l.Groups = at, token.Alias.Groups
+		if l.Latest, l.Groups = at, token.Alias.Groups; !l.account {
+			l.policies = token.Policies
+		}
 	}
 }
 

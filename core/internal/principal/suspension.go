@@ -9,6 +9,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -84,6 +86,31 @@ func (d *Directory) Obstacles(s *Scope) (lines []string, err error) {
 func (d *Directory) Covered(key string) []Match {
 	best, others := d.Find(key)
 	return slices.DeleteFunc(append(best, others...), func(m Match) bool { return len(m.Logins) == 0 || !slices.Contains(m.Keys(), key) })
+}
+
+// LastAdministrator reports whether a key suspends someone who could lift that suspension, and leaves no user who can. Root tokens and
+// applications do not count as such users, because nobody may be at hand who has their credentials.
+func (d *Directory) LastAdministrator(key string) (last bool, err error) {
+	defer func(writes bool) { d.t.Writes = writes }(d.t.Writes)
+	d.t.Writes = false // as in read
+	mayResume := func(l *Login, policies []string) bool {
+		now := txn.CloneMessage(l.Issuer)
+		now.At = int64(d.t.View.Time()) + 1 // only a current suspension counts
+		off, errOff := issuer.Invalid(d.t.Rights.People, issuer.Chain{now})
+		acl, errACL := d.t.Rights.AccessOf(&storev1.Token{Policies: policies, Alias: &storev1.Alias{MountAccessor: l.MountAccessor, Name: l.Alias, Groups: l.Groups}})
+		err = cmp.Or(err, errOff, errACL)
+		return err == nil && !off &&
+			acl.Decide(policy.Request{Path: "sys/identity/off/" + key, Capability: policy.CapabilityDelete, Sudo: true}).Why > policy.CapabilityMissing
+	}
+	last = slices.ContainsFunc(d.Covered(key), func(m Match) bool {
+		return slices.ContainsFunc(m.Logins, func(l *Login) bool { return mayResume(l, l.policies) || mayResume(l, l.usedPolicies) })
+	}) && !slices.ContainsFunc(d.All(), func(p *Principal) bool {
+		return !slices.Contains(p.Keys(), key) && slices.ContainsFunc(p.Logins, func(l *Login) bool {
+			m := d.table.ByAccessor(l.MountAccessor)
+			return m != nil && m.Manifest.Login.Users != manifest.Machines && (l.account || !m.Manifest.Login.Local) && mayResume(l, l.policies)
+		})
+	})
+	return last, err
 }
 
 // Scope decides what suspending a text does.

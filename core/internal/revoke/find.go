@@ -7,13 +7,14 @@ package revoke
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/leases"
@@ -24,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -33,6 +35,8 @@ type Target struct {
 	// Services also revokes the service credentials that were issued at Since or later.
 	Services bool
 	Since    time.Time
+	// Roles only adds to the report: their pending leases, and their credentials that cannot be revoked.
+	Roles []Role
 }
 
 func (g Target) from() int64 {
@@ -46,7 +50,7 @@ func (g Target) from() int64 {
 type login struct{ accessor, alias, appRole, by, email string }
 
 func newFound(t *leases.Tx, target Target) *Found {
-	return &Found{t: t, target: target, relevant: []fsm.Key{}, covered: map[login]bool{}}
+	return &Found{t: t, target: target, relevant: []fsm.Key{}, covered: map[login]bool{}, outlasting: map[string]bool{}}
 }
 
 // covers reports whether an issuer is the target.
@@ -71,11 +75,19 @@ type Found struct {
 	issued.Report
 	Tokens []*tokens.Token
 
-	t        *leases.Tx
-	target   Target
-	batches  []*fsm.Batch // each revokes one credential other than a token
-	relevant []fsm.Key    // the tokens and leases that are revoked or reported
-	covered  map[login]bool
+	t          *leases.Tx
+	target     Target
+	batches    []*fsm.Batch // each revokes one credential other than a token
+	relevant   []fsm.Key    // the tokens and leases that are revoked or reported
+	covered    map[login]bool
+	calls      []mountCall     // each revokes one credential
+	outlasting map[string]bool // the paths whose credentials outlast their leases
+}
+
+// A mountCall is an issued.Credential's Revoke.
+type mountCall struct {
+	mount  string // its id
+	revoke func(*engine.Call) error
 }
 
 // Find scans all credentials. It changes nothing, and needs a view that a quorum has confirmed.
@@ -90,6 +102,9 @@ func find(t *leases.Tx, target Target, only []fsm.Key) (*Found, error) {
 	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	t.Writes, t.Bare = false, true // a guard on each record would not fit into a batch
 	f := newFound(t, target)
+	if err := f.irrevocables(table); err != nil || len(target.Keys) == 0 {
+		return f, cmp.Or(err, txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, f.lease))
+	}
 	for _, id := range table.IDs() {
 		m := table.ByID[id]
 		var each func(*engine.Call, func(issued.Credential) error) error
@@ -170,15 +185,19 @@ func (f *Found) report(v verdict, chain issuer.Chain, item issued.Item) {
 	case v == kept && len(f.Left) == issued.MaxItems:
 		f.More++
 	case v == kept:
-		if item.Why == "" && slices.ContainsFunc(chain, f.spared) {
-			item.Why = "it belongs to whoever requested the revocation"
-		} else if item.Why == "" && f.target.Services {
-			item.Why = "a service credential from before " + f.target.Since.UTC().Format(time.RFC3339)
-		} else if item.Why == "" {
-			item.Why = "a service credential: replace it, or revoke all of them with --service-credentials"
-		}
+		item.Why = cmp.Or(item.Why, f.whyKept(chain))
 		f.Left = append(f.Left, item)
 	}
+}
+
+func (f *Found) whyKept(chain issuer.Chain) string {
+	switch {
+	case slices.ContainsFunc(chain, f.spared):
+		return "it belongs to whoever requested the revocation"
+	case f.target.Services:
+		return "a service credential from before " + f.target.Since.UTC().Format(time.RFC3339)
+	}
+	return "a service credential: replace it, or revoke all of them with --service-credentials"
 }
 
 func (f *Found) stage(v verdict, operations ...fsm.Operation) {
@@ -187,27 +206,41 @@ func (f *Found) stage(v verdict, operations ...fsm.Operation) {
 	}
 }
 
+// inMount treats a credential as its mount's manifest declares.
 func (f *Found) inMount(m *mounts.Mount, c issued.Credential) error {
+	d, item := m.Manifest.Credential(c.Kind), issued.Item{Kind: c.Kind, Path: m.Path + c.Path, ID: c.ID, Until: c.Until.UTC()}
+	switch {
+	case d == nil:
+		return fmt.Errorf("the manifest of %s does not declare the credential %q", m.Type, c.Kind)
+	case d.Cause == manifest.Unrecorded:
+		f.notListed(item.Kind, item.Path, d.Advice)
+		return nil
+	}
 	chain, err := issuer.Decode(c.Issuers)
+	if c.Author != nil {
+		chain, err = issuer.OfAuthor(c.Author)
+	}
 	if err != nil {
 		return err
-	}
-	if c.Author != nil {
-		author := &storev1.Token{}
-		if proto.Unmarshal(c.Author.Known, author) != nil {
-			return errors.New("reading an author: the record is damaged")
-		}
-		chain = append(author.Issuers, issuer.Of(nil, author))
 	}
 	v, err := f.classify(chain)
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
-	}
-	if c.Manual != "" {
-		v = min(v, kept)
-	}
-	if f.report(v, chain, issued.Item{Kind: c.Kind, Path: m.Path + c.Path, ID: c.ID, Why: c.Manual}); v != revocable {
+	case v == revocable && d.Revocation == manifest.ByStopping && issuer.Recorded(f.t.Tx): // the cutoff stops it
+		item.Why = d.Advice
+		f.Stopped = union(f.Stopped, []issued.Item{item})
 		return nil
+	case d.Revocation != manifest.ByMount:
+		v, item.Why = min(v, kept), d.Advice
+	case v == kept && d.Advice != "":
+		item.Why = f.whyKept(chain) + "; " + d.Advice
+	}
+	if f.report(v, chain, item); v != revocable {
+		return nil
+	}
+	if c.Revoke != nil && len(f.calls) < perStep {
+		f.calls = append(f.calls, mountCall{m.ID, c.Revoke})
 	}
 	var deletes []fsm.Operation
 	for _, p := range c.Records {
@@ -283,11 +316,11 @@ func (f *Found) lease(key fsm.Key) error {
 	}
 	switch {
 	case usable || l.State == fsm.LeasePending && l.Owner == nil:
-		if v == revocable || l.Owner == nil {
+		if (v == revocable || l.Owner == nil) && !f.outlasting[path.Dir(data.Id)] {
 			f.report(v, data.Issuers, issued.Item{Kind: issued.Lease, Path: data.Id})
 		}
 		f.stage(v, fsm.Operation{Kind: fsm.OpRevokeLease, Key: bytes.Clone(key)})
-	case v == revocable && len(f.Pending) < issued.MaxItems:
+	case (v == revocable || f.target.ofRole(data.Mount, data.Id, time.Time{})) && len(f.Pending) < issued.MaxItems:
 		f.Pending = append(f.Pending, data.Id)
 	}
 	return err

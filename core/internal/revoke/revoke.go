@@ -56,7 +56,8 @@ type Progress struct {
 
 	tokens   map[string]int // revoked, by mount id
 	revoked  []issued.Item
-	relevant []fsm.Key // see Found; nil before the first step
+	relevant []fsm.Key   // see Found; nil before the first step
+	calls    []mountCall // left from the last scan
 }
 
 // sparedFor is far longer than a commit takes.
@@ -107,6 +108,9 @@ func (f *Found) Preview() *Result { return &Result{f.Report, count(nil, f.Tokens
 // Step revokes what a scan finds. It returns nil if it must be called again, on a view that shows this step's effects.
 // It needs the transaction of a request or of upkeep.Cluster.Step, because credentials are revoked before the batch commits.
 func (p *Progress) Step(t *leases.Tx) (*Result, error) {
+	if len(p.calls) > 0 {
+		return nil, p.callMounts(t, p.calls)
+	}
 	found, err := find(t, p.Target, p.relevant)
 	if err != nil {
 		return nil, err
@@ -124,9 +128,32 @@ func (p *Progress) Step(t *leases.Tx) (*Result, error) {
 		})
 		return nil, tokens.Remember(t.Tokens, p.Target.Keys[0], others)
 	}
+	if len(found.calls) > 0 {
+		p.revoked, p.relevant = union(p.revoked, found.Revoked), found.relevant
+		return nil, p.callMounts(t, found.calls)
+	}
 	r := &Result{found.Report, count(p.tokens, callers)}
 	r.Revoked = union(p.revoked, found.Revoked)
 	return r, t.EndWith(callers) // the caller's own token must last until the request ends
+}
+
+// callsPerStep is how many of a mount's revocations fit into a batch.
+const callsPerStep = fsm.MaxOperations / 5
+
+// callMounts stages some of the calls, and keeps the rest. If the batch is not committed, the next scan finds those credentials again.
+func (p *Progress) callMounts(t *leases.Tx, calls []mountCall) error {
+	table, err := t.Mounts.Table()
+	n := min(len(calls), callsPerStep)
+	for i := 0; err == nil && i < n; i++ {
+		if m := table.ByID[calls[i].mount]; m != nil {
+			err = calls[i].revoke(t.Mounts.Call(context.Background(), m))
+		}
+	}
+	t.First = append(t.First, func(context.Context) error {
+		p.calls = calls[n:]
+		return nil
+	})
+	return err
 }
 
 func count(before map[string]int, all []*tokens.Token) map[string]int {

@@ -1,6 +1,7 @@
 package secretsync
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
@@ -82,6 +84,10 @@ type session struct {
 
 // open returns an engine.InvalidError if the sync must not contact its destination.
 func (s *sync) open(c *engine.Call) (*session, error) {
+	if stopped, err := issued.Stopped(c, s.Author); err != nil || stopped && s.Ending == "" {
+		return nil, cmp.Or(err, invalid("the sync is stopped, because the credentials of its author %s were revoked: "+
+			"check the destination, then resume it with: conclave sync write %s", s.Author.Name, s.name))
+	}
 	client, err := connection.Open(c, s.Connection)
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -104,13 +105,15 @@ func Changed(tx engine.Tx, mount string, secret engine.Path, purged bool) (wakes
 	return wakes, err
 }
 
-// Undelivered names the syncs that had not delivered a secret's current version at a time.
+// Undelivered names the syncs that had not delivered a secret's current version at a time. Stopped ones do not count, or an attacker's
+// sync would keep a leaked key valid.
 func Undelivered(tx engine.Tx, mount string, secret engine.Path, at time.Time) (names []string, err error) {
 	err = covering(tx, mount, secret, func(s *sync, e *entry, found bool) error {
-		if !found || e.Pending || e.Problem != "" || e.Delivered.After(at) {
+		stopped, err := issued.Stopped(tx, s.Author)
+		if !stopped && (!found || e.Pending || e.Problem != "" || e.Delivered.After(at)) {
 			names = append(names, "sync "+s.name)
 		}
-		return nil
+		return err
 	})
 	return names, err
 }
@@ -120,11 +123,14 @@ func Destinations(tx engine.Tx, mount string, secret engine.Path) (all []insight
 	err = covering(tx, mount, secret, func(s *sync, e *entry, found bool) error {
 		d := insight.Destination{Sync: s.name, Place: s.Place.String(), Names: slices.Sorted(maps.Keys(e.Objects)), Author: s.Author.Name,
 			State: string(e.state()), Delivered: e.Delivered}
-		if !found {
+		stopped, err := issued.Stopped(tx, s.Author)
+		if stopped {
+			d.State = "stopped"
+		} else if !found {
 			d.State = string(syncapi.Pending)
 		}
 		all = append(all, d)
-		return nil
+		return err
 	})
 	return all, err
 }

@@ -263,7 +263,6 @@ func Using(c *engine.Call, connection string) (names []string, err error) {
 // EachIssued implements issued.Lister for the system mount.
 func EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
 	return each(c, func(s *sync) error {
-		return visit(issued.Credential{Kind: issued.Sync, Path: settingsRecords.Path + "/" + s.name, Author: s.Author,
-			Manual: "it stops with its author, but its copies stay: check the destination, and write the sync again or delete it"})
+		return visit(issued.Credential{Kind: issued.Sync, Path: settingsRecords.Path + "/" + s.name, Author: s.Author})
 	})
 }

@@ -117,7 +117,7 @@ func readable(c *core.Call, paths []string) ([]string, error) {
 	}
 	for _, path := range paths {
 		m, rest := table.Find(path)
-		if !fit(path) || strings.Contains(path, "{{") || m == nil || !m.KeepsItems() || rest == "" {
+		if !fit(path) || strings.Contains(path, "{{") || m == nil || !m.KeepsItems() || m.Manifest.Exported() != nil || rest == "" {
 			return nil, invalid("the path %.80q is not in a kv or database mount: write it as secret/data/acme/*, or database/creds/acme", path)
 		}
 		fronts := m.Manifest.Routes.Dirs(manifest.ReadsSecret)

@@ -11,6 +11,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -20,6 +21,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -49,16 +51,21 @@ type Issued[A any] struct {
 	TTL, MaxTTL time.Duration
 	Renewable   bool
 	Warnings    []string
+	// Irrevocable is the kind of a credential that stays valid for TTL even if its lease is revoked.
+	Irrevocable issued.Kind
 }
 
 // Lease returns the credential with a lease. Call it directly only for a credential that leaves nothing to remove.
-func (i Issued[A]) Lease(c *engine.Call, system string, undo []byte) *A {
+func (i Issued[A]) Lease(c *engine.Call, system string, undo []byte) (*A, error) {
 	for _, warning := range i.Warnings {
 		c.Warn("%s", warning)
 	}
 	c.Intend(engine.Intent{System: system, Undo: undo, Within: time.Second, TTL: i.TTL, MaxTTL: i.MaxTTL, Renewable: i.Renewable,
 		Act: func(context.Context) error { return nil }})
-	return i.Response
+	if i.Irrevocable != "" {
+		return i.Response, issued.Irrevocable(c, i.Irrevocable, i.TTL)
+	}
+	return i.Response, nil
 }
 
 type pending struct {
@@ -92,7 +99,7 @@ func Run[A any](c *engine.Call, plan func() (*Plan[A], *A, error)) (*A, error) {
 		c.Again()
 		return nil, a.undoIn(c, settleTime)
 	}
-	issued, err := engine.Ask(c, creation{a.id}, func(ctx context.Context, _ creation) (Issued[A], error) {
+	created, err := engine.Ask(c, creation{a.id}, func(ctx context.Context, _ creation) (Issued[A], error) {
 		ctx, cancel := context.WithTimeout(ctx, Timeout)
 		defer cancel()
 		return a.plan.Create(ctx)
@@ -114,7 +121,8 @@ func Run[A any](c *engine.Call, plan func() (*Plan[A], *A, error)) (*A, error) {
 		c.Refuse(&engine.OutsideError{System: a.plan.System, Why: "creating the credential took too long, so it is revoked: try again"})
 		return nil, a.undoIn(c, 0)
 	}
-	return issued.Lease(c, a.plan.System, a.plan.Undo), c.DeleteRecord(engine.Path{pendingDir, a.id})
+	response, err := created.Lease(c, a.plan.System, a.plan.Undo)
+	return response, cmp.Or(err, c.DeleteRecord(engine.Path{pendingDir, a.id}))
 }
 
 func (a *attempt[A]) undoIn(c *engine.Call, in time.Duration) error {

@@ -2,7 +2,11 @@
 // follow it. Package core/internal/issuer has the rules.
 package issued
 
-import "github.com/conclave-secrets/conclave/engine"
+import (
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
 
 // A Chain identifies the caller and the identities that issued the caller's token. It is opaque, and empty if the issuer is
 // unknown.
@@ -54,21 +58,23 @@ const (
 	Password   Kind = "password"
 	Rotator    Kind = "rotator"
 	Sync       Kind = "sync"
+	Connection Kind = "connection"
 
 	SSHCertificate Kind = "SSH certificate"
 )
 
-// A Credential is an issued credential that a mount stores.
+// A Credential is an issued credential that a mount stores. The mount's manifest declares its Kind.
 type Credential struct {
-	Kind Kind
-	Path string // of the route that manages it, within the mount
-	ID   string // its accessor, if it has one
+	Kind  Kind
+	Path  string    // of the route that manages it, within the mount
+	ID    string    // its accessor or name, if it has one
+	Until time.Time // when it expires; zero: never
 	// Either Issuers or Author says who issued it.
 	Issuers Chain
 	Author  *engine.Author
 	Records []engine.Path // deleted when it is revoked
-	// Manual says what to do about something that is never revoked automatically.
-	Manual string
+	// Revoke, if set, revokes it in a later transaction, with at most four changes.
+	Revoke func(*engine.Call) error
 }
 
 // A Lister is a backend that stores credentials.

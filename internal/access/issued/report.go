@@ -12,8 +12,9 @@ import (
 type Item struct {
 	Kind   Kind      `json:"kind"`
 	Path   string    `json:"path" doc:"where it was issued, or is managed"`
-	ID     string    `json:"id,omitempty" doc:"its accessor"`
+	ID     string    `json:"id,omitempty" doc:"its accessor or name"`
 	Issued time.Time `json:"issued,omitzero"`
+	Until  time.Time `json:"valid_until,omitzero" doc:"when it expires"`
 	Why    string    `json:"why,omitempty" doc:"why it stays valid, and what to do"`
 }
 
@@ -31,18 +32,35 @@ type Report struct {
 	More    int          `json:"more_left,omitempty" doc:"how many more stay valid than the 1000 that are listed"`
 	Pending []string     `json:"pending_leases,omitempty" doc:"revoked leases whose credentials the external system has not removed yet"`
 	Unknown map[Kind]int `json:"unknown_issuer,omitempty" doc:"how many credentials stay valid because an earlier release did not record their issuer"`
+
+	Stopped   []Item `json:"stopped,omitempty" doc:"syncs, rotators and connections that do nothing until someone writes them again"`
+	NotListed []Item `json:"not_listed,omitempty" doc:"kinds of credentials that may stay valid, but of which the cluster has no record"`
 }
 
-// Remaining returns one sentence for each credential that stays valid.
+// Remaining returns one sentence for each credential that stays valid, or is stopped.
 func (r *Report) Remaining() (lines []string) {
 	for _, i := range r.Left {
+		if !i.Until.IsZero() {
+			i.Why += "; valid until " + i.Until.UTC().Format(time.RFC3339)
+		}
 		lines = append(lines, fmt.Sprintf("Not revoked: %s (%s).", i, i.Why))
-	}
-	if r.More > 0 {
-		lines = append(lines, fmt.Sprintf("Not revoked: %d more.", r.More))
 	}
 	for _, id := range r.Pending {
 		lines = append(lines, fmt.Sprintf("Not removed from its external system yet: lease %s. The leader retries until it is.", id))
+	}
+	for _, i := range r.Stopped {
+		lines = append(lines, fmt.Sprintf("Stops until someone writes it again: %s (%s).", i, i.Why))
+	}
+	return append(lines, r.Gaps()...)
+}
+
+// Gaps returns the part of Remaining that names no single credential.
+func (r *Report) Gaps() (lines []string) {
+	if r.More > 0 {
+		lines = append(lines, fmt.Sprintf("Not revoked: %d more.", r.More))
+	}
+	for _, i := range r.NotListed {
+		lines = append(lines, fmt.Sprintf("Neither revoked nor listed: any %s of %s (%s).", i.Kind, i.Path, i.Why))
 	}
 	for _, kind := range slices.Sorted(maps.Keys(r.Unknown)) {
 		lines = append(lines,

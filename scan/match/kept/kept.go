@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/secret/candidate"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 	"github.com/conclave-secrets/conclave/seal"
@@ -108,6 +109,7 @@ type Sighting struct {
 	Output  string // of the value
 	MountID string
 	engine.Kept
+	declared *manifest.Credential // see recordValue
 }
 
 // Found holds the locations of matched values.
@@ -203,11 +205,7 @@ func (f Found) Describe(ctx context.Context, t *mounts.Tx) (all []Match, err err
 		if keeper := m.Manifest.Keeper; keeper != nil && !keeper.Matched(m.Options) {
 			continue
 		}
-		locator := m.Manifest.Locator
-		if locator == nil {
-			continue
-		}
-		at, told, err := locator.Where(t.Call(ctx, m), s.Kept)
+		at, told, err := s.where(t.Call(ctx, m), m.Manifest.Locator)
 		if err != nil {
 			return nil, err
 		}
@@ -217,6 +215,22 @@ func (f Found) Describe(ctx context.Context, t *mounts.Tx) (all []Match, err err
 		}
 	}
 	return all, nil
+}
+
+func (s Sighting) where(c *engine.Call, locator engine.Locator) (at *secretloc.Place, told bool, err error) {
+	if s.declared == nil && locator != nil {
+		return locator.Where(c, s.Kept)
+	} else if s.declared == nil {
+		return nil, false, nil
+	}
+	at = &secretloc.Place{State: secretloc.Current}
+	if s.declared.Items != nil {
+		at.Read = s.Path.String()
+	}
+	if rotate := s.declared.Rotate; rotate != "" && c.May(rotate, engine.VerbWrite) {
+		at.Rotate = rotate
+	}
+	return at, c.May(s.Path.String(), engine.VerbRead), nil
 }
 
 // Record returns the audit entry for a match, under the secret's path.

@@ -1,22 +1,26 @@
 package kept
 
 import (
+	"cmp"
 	"context"
 	"maps"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/secret/candidate"
 )
 
-// A recordValue is a value that an engine stores in a record; see engine.Holder.
+// A recordValue is a value that an engine stores in a record; see engine.Holder and manifest.Values.
 type recordValue struct {
 	mountID string
 	engine.Kept
-	form   string
-	prefix uint64
+	declared *manifest.Credential // nil: a Holder has it
+	form     string
+	prefix   uint64
 }
 
 // readRecords collects the values in the engines' records. There are few, so it reads them on each walk and caches only their
@@ -28,24 +32,35 @@ func (w *walk) readRecords(ctx context.Context) error {
 			return err
 		}
 		for _, m := range table.ByPath {
-			holder := m.Manifest.Holder
-			if holder == nil || m.Row.Ending {
-				continue
-			}
-			if err := holder.Held(t.Call(ctx, m), func(k engine.Kept, value []byte) {
-				for _, form := range candidate.Within(value) {
-					w.recordValues = append(w.recordValues, recordValue{mountID: m.ID, Kept: k, form: string(form)})
-				}
-			}); err != nil {
-				return err
+			if keeper := m.Manifest.Keeper; !m.Row.Ending && (keeper == nil || keeper.Matched(m.Options)) {
+				err = cmp.Or(err, w.readMount(t.Call(ctx, m), m))
 			}
 		}
-		return nil
+		return err
 	})
 	if err != nil {
 		return err
 	}
 	return w.matchRecords(ctx)
+}
+
+func (w *walk) readMount(c *engine.Call, m *mounts.Mount) (err error) {
+	add := func(d *manifest.Credential, k engine.Kept, value []byte) {
+		for _, form := range candidate.Within(value) {
+			w.recordValues = append(w.recordValues, recordValue{mountID: m.ID, Kept: k, declared: d, form: string(form)})
+		}
+	}
+	if holder := m.Manifest.Holder; holder != nil {
+		err = holder.Held(c, func(k engine.Kept, value []byte) { add(nil, k, value) })
+	}
+	for _, d := range m.Manifest.Credentials {
+		if d.Values != nil && err == nil {
+			err = d.Values(c, func(path, field, value string) {
+				add(&d, engine.Kept{Path: strings.Split(path, "/"), Field: field}, []byte(value))
+			})
+		}
+	}
+	return err
 }
 
 // matchRecords computes the outputs of the values in records.
@@ -91,7 +106,7 @@ func (w *walk) sightings(whole map[string]bool) (found []Sighting, err error) {
 		}
 		if whole[string(output)] {
 			w.wanted[v.prefix]++
-			found = append(found, Sighting{string(output), v.mountID, v.Kept})
+			found = append(found, Sighting{string(output), v.mountID, v.Kept, v.declared})
 		}
 	}
 	return found, nil

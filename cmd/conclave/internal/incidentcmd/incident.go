@@ -95,6 +95,12 @@ func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, r incident.
 		err = inv.Render(i, nil)
 	}
 	inv.Warn(i.Warnings())
+	done := "All steps are done."
+	if r := i.StillValid; r != nil {
+		if inv.Warn(r.Remaining()); len(r.Left)+r.More > 0 {
+			done = fmt.Sprintf("All steps are done. Still valid: %s, listed above.", show.Count(len(r.Left)+r.More, "credential"))
+		}
+	}
 	switch {
 	case err != nil:
 		return err
@@ -110,7 +116,7 @@ func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, r incident.
 			fmt.Sprintf("No step is left, but leaked values are still in use. Rotate them, or record why not: conclave incident close %d --note TEXT", i.ID))
 	default:
 		show.Tell(inv.Err, "",
-			fmt.Sprintf("All steps are done. Read 'conclave incident report %d', then close it with 'conclave incident close %d'.", i.ID, i.ID))
+			fmt.Sprintf("%s Read 'conclave incident report %d', then close it with 'conclave incident close %d'.", done, i.ID, i.ID))
 	}
 	return nil
 }

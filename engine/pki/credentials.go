@@ -1,0 +1,128 @@
+package pki
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/x509"
+	"slices"
+
+	"golang.org/x/crypto/ocsp"
+
+	"github.com/conclave-secrets/conclave/engine"
+	origin "github.com/conclave-secrets/conclave/internal/access/issued"
+)
+
+// Certificates, ACME accounts and their binding keys are service credentials, so that production keeps running when the user who
+// requested them leaves. An account has the issuers of its binding key, and passes them on to its certificates.
+
+const (
+	kindCertificate origin.Kind = "TLS certificate"
+	kindUnstored    origin.Kind = "unstored TLS certificate"
+	kindCA          origin.Kind = "CA certificate"
+	kindAccount     origin.Kind = "ACME account"
+	kindEAB         origin.Kind = "unused EAB key"
+)
+
+// addForCaller is add for a certificate that the caller has requested.
+func (r *certificate) addForCaller(c *engine.Call) (err error) {
+	if r.Issuers, err = origin.ByService(c); err != nil {
+		return err
+	}
+	return r.add(c)
+}
+
+// EachIssued implements issued.Lister.
+func (*Backend) EachIssued(c *engine.Call, visit func(origin.Credential) error) error {
+	var all []origin.Credential
+	names, errRoles := engine.RecordNames(c, engine.Path{roles.Dir})
+	for _, name := range names {
+		if r, err := roles.Get(c, name); err != nil {
+			return err
+		} else if r != nil && r.NoStore {
+			all = append(all, origin.Credential{Kind: kindUnstored, Path: "roles/" + name})
+		}
+	}
+	keys, errKeys := loadAll[eabKey](c, eabPath("")[:2]...)
+	for _, k := range keys {
+		if k.Key != nil {
+			all = append(all, origin.Credential{Kind: kindEAB, Path: "eab/" + k.ID, Issuers: k.Issuers, Revoke: revoker(eabPath(k.ID), (*eabKey).spend)})
+		}
+	}
+	accounts, errAccounts := loadAll[account](c, accountPath("")[:2]...)
+	for _, a := range accounts {
+		if a.Status == statusValid && a.Bound {
+			all = append(all, origin.Credential{Kind: kindAccount, Path: accountsPath + "/" + a.ID, Issuers: a.Issuers,
+				Revoke: revoker(accountPath(a.ID), (*account).revoke)})
+		}
+	}
+	err := cmp.Or(errRoles, errKeys, errAccounts)
+	for i := 0; err == nil && i < len(all); i++ {
+		err = visit(all[i])
+	}
+	return cmp.Or(err, eachValidCertificate(c, visit))
+}
+
+// revoker returns a function that reads a record again, and revokes it.
+func revoker[R any](at engine.Path, revoke func(*R, engine.Tx) error) func(*engine.Call) error {
+	return func(c *engine.Call) error {
+		r, err := load[R](c, at...)
+		if err != nil || r == nil {
+			return err
+		}
+		return revoke(r, c)
+	}
+}
+
+func (a *account) revoke(tx engine.Tx) error {
+	a.Status = statusRevoked
+	return a.put(tx)
+}
+
+func eachValidCertificate(c *engine.Call, visit func(origin.Credential) error) error {
+	for r, err := range byExpiry.after(c, positionAt(wall(c))) {
+		if err != nil {
+			return err
+		}
+		if r.revoked() || r.Account != "" && r.Issuers == nil { // no user is known to be behind that account
+			continue
+		}
+		s, kind := r.serial(), kindCertificate
+		if r.parsed.IsCA {
+			kind = kindCA
+		}
+		if err := visit(origin.Credential{Kind: kind, Path: "cert/" + s.colons(), ID: mainName(r.parsed), Until: r.parsed.NotAfter, Issuers: r.Issuers,
+			Revoke: func(c *engine.Call) error {
+				r, err := findCertificate(c, s)
+				if err != nil || r == nil {
+					return err
+				}
+				return revokeAll(c, ocsp.PrivilegeWithdrawn, r)
+			}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Certified implements issued.Authority. A revoked issuer counts, even if no CRL of this mount can list it.
+func (*Backend) Certified(c *engine.Call, sent *x509.Certificate) (by origin.Chain, revoked bool, _ error) {
+	if sent.IsCA {
+		all, err := loadIssuers(c)
+		if err != nil || slices.ContainsFunc(all, func(i *issuer) bool { return !i.RevokedAt.IsZero() && sameContent(i.certificate, sent) }) {
+			return nil, true, err
+		}
+	}
+	if len(sent.SerialNumber.Bytes()) > maxSerialBytes {
+		return nil, false, nil
+	}
+	r, err := findCertificate(c, serialOf(sent.SerialNumber))
+	if err != nil || r == nil || !sameContent(r.parsed, sent) {
+		return nil, false, err
+	}
+	return r.Issuers, r.revoked(), nil
+}
+
+// sameContent ignores the signatures, because anyone can turn an ECDSA signature into another valid one.
+func sameContent(a, b *x509.Certificate) bool {
+	return bytes.Equal(a.RawTBSCertificate, b.RawTBSCertificate)
+}

@@ -1,0 +1,58 @@
+package issued
+
+import (
+	"crypto/x509"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Host is implemented by the core's transactions. The functions below describe its methods, and do nothing without it.
+type Host interface {
+	ServiceIssuers() (Chain, error)
+	Irrevocable(c *engine.Call, kind Kind, ttl time.Duration) error
+	Stopped(*engine.Author) (bool, error)
+	Certified(*engine.Call, *x509.Certificate) (by Chain, revoked bool, err error)
+}
+
+// ByService is By with Service, for records that have an issuer from feature level 9 on. Below that level it returns nil.
+func ByService(c *engine.Call) (Chain, error) {
+	if h, ok := c.Tx.(Host); ok {
+		return h.ServiceIssuers()
+	}
+	return nil, nil
+}
+
+// Irrevocable records that the caller gets a credential which stays valid for ttl, whatever is revoked.
+func Irrevocable(c *engine.Call, kind Kind, ttl time.Duration) error {
+	if h, ok := c.Tx.(Host); ok {
+		return h.Irrevocable(c, kind, ttl)
+	}
+	return nil
+}
+
+// Stopped reports whether the revocation of an author's service credentials covers what the author has set up. Check it before
+// each use. The author may be nil.
+func Stopped(tx engine.Tx, a *engine.Author) (bool, error) {
+	if c, ok := tx.(*engine.Call); ok {
+		tx = c.Tx
+	}
+	if h, ok := tx.(Host); ok && a != nil {
+		return h.Stopped(a)
+	}
+	return false, nil
+}
+
+// An Authority is a backend that issues X.509 certificates.
+type Authority interface {
+	// Certified returns who requested a certificate, and whether it is revoked. It returns zero values for an unknown one.
+	Certified(*engine.Call, *x509.Certificate) (by Chain, revoked bool, err error)
+}
+
+// Certified asks each Authority of the cluster.
+func Certified(c *engine.Call, certificate *x509.Certificate) (by Chain, revoked bool, err error) {
+	if h, ok := c.Tx.(Host); ok {
+		return h.Certified(c, certificate)
+	}
+	return nil, false, nil
+}
