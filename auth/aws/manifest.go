@@ -18,8 +18,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("the nonces of instances", manifest.Access|manifest.External, instances.Dir),
 		},
 		Routes: manifest.Routes{
-			manifest.Configures:              {"config", "role", "roles", "identity-accesslist"},
-			manifest.Issues | manifest.Calls: {"login"},
+			manifest.Configures:                 {"config", "role", "roles", "identity-accesslist"},
+			manifest.Issues | manifest.Verifies: {"login"},
 		},
 		Jobs: []manifest.Job{},
 	}

@@ -14,8 +14,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("roles", manifest.Access, "role"),
 		},
 		Routes: manifest.Routes{
-			manifest.Configures:              {"config", "role"},
-			manifest.Issues | manifest.Calls: {"login"},
+			manifest.Configures:                 {"config", "role"},
+			manifest.Issues | manifest.Verifies: {"login"},
 		},
 		Jobs: []manifest.Job{},
 	}

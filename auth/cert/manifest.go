@@ -19,7 +19,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		Routes: manifest.Routes{
 			manifest.Configures:                  {"config", "certs"},
 			manifest.Configures | manifest.Calls: {"crls"},
-			manifest.Issues | manifest.Calls:     {"login"},
+			manifest.Issues:                      {"login"},
 		},
 		Jobs: []manifest.Job{},
 	}

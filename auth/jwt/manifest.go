@@ -27,7 +27,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures:                  {"role"},
 			manifest.Configures | manifest.Calls: {"config"},
 			manifest.Other | manifest.Calls:      {"explain", "oidc/auth_url"},
-			manifest.Issues | manifest.Calls:     {"login", "oidc"},
+			manifest.Issues | manifest.Verifies:  {"login", "oidc"},
 		},
 		Jobs: []manifest.Job{},
 	}

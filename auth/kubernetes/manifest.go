@@ -20,7 +20,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 		Routes: manifest.Routes{
 			manifest.Configures:                  {"role"},
 			manifest.Configures | manifest.Calls: {"config"},
-			manifest.Issues | manifest.Calls:     {"login"},
+			manifest.Issues | manifest.Verifies:  {"login"},
 		},
 		Jobs: []manifest.Job{},
 	}

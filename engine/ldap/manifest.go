@@ -14,7 +14,7 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configured("client key", manifest.Reconfigure, manifest.Fields(configPath, "config", "client_tls_key")),
 		},
 		Data: append(statics.Data(),
-			manifest.Data{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath[:1], Kind: "config", Path: "config"},
+			manifest.Data{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config"},
 		),
 		Routes: manifest.Routes{
 			manifest.Configures | manifest.Calls: {"config", "static-role", "rotate-role", "rotate-root"},

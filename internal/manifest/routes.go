@@ -23,14 +23,16 @@ const (
 	Calls
 	// CallsMembers routes call only the cluster's members, which a restored copy may do.
 	CallsMembers
+	// Verifies routes ask an identity provider about a login, through engine.Work. A restored copy does too, so that operators can log in.
+	Verifies
 	// Attests routes assert an identity to systems that cannot tell a restored copy from the original, so a copy rejects them.
 	Attests
 )
 
 // classNames are in the order of the bits. The audit log has them, so they never change.
-var classNames = []string{"other", "configures", "reads-secret", "issues", "calls-external", "calls-members", "attests"}
+var classNames = []string{"other", "configures", "reads-secret", "issues", "calls-external", "calls-members", "verifies", "attests"}
 
-var classTexts = func() (texts [1 << 7]string) {
+var classTexts = func() (texts [1 << 8]string) {
 	for c := range texts {
 		var names []string
 		for bit, name := range classNames {

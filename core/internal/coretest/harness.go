@@ -49,13 +49,18 @@ func New(t *testing.T) *Harness { return NewWith(t, nil) }
 // NewWith is like New, and adds backends to the catalog, both as engines and as auth methods.
 func NewWith(t *testing.T, more map[string]engine.Backend) *Harness {
 	t.Helper()
-	o := &Harness{T: t, Ledger: &Ledger{Ledger: ledgertest.New(t)}, Audit: &AuditLog{}, Clock: &ledgertest.Clock{},
-		Drivers: map[connection.Type]connection.Driver{}}
 	catalog := core.Catalog{Engines: map[string]engine.Backend{"system": sys.Backend{}, "kv": kv.Backend{}, "cubbyhole": cubbyhole.Backend{}},
 		Auth: map[string]engine.Backend{"token": sys.Tokens{}, "door": OpenAuth{}, "userpass": userpass.New(),
-			"approle": approle.Backend{}, "jwt": jwt.New(time.Now)}, Drivers: o.Drivers}
+			"approle": approle.Backend{}, "jwt": jwt.New(time.Now)}, Drivers: map[connection.Type]connection.Driver{}}
 	maps.Copy(catalog.Engines, more)
 	maps.Copy(catalog.Auth, more)
+	return NewWithCatalog(t, catalog)
+}
+
+// NewWithCatalog returns a Harness with exactly these backends and drivers.
+func NewWithCatalog(t *testing.T, catalog core.Catalog) *Harness {
+	t.Helper()
+	o := &Harness{T: t, Ledger: &Ledger{Ledger: ledgertest.New(t)}, Audit: &AuditLog{}, Clock: &ledgertest.Clock{}, Drivers: catalog.Drivers}
 	f, err := core.Found(rand.Reader, time.Unix(1_767_225_600, 0), "n1", catalog, 1, 1, nil)
 	if err != nil {
 		t.Fatal(err)

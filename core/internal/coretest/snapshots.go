@@ -74,6 +74,13 @@ func (o *Harness) RestoreAs(c core.Caller, image []byte) error {
 
 func (o *Harness) RestoreWith(c core.Caller, image []byte, options core.RestoreOptions) ([]*conclavev1.AccessChange, error) {
 	o.T.Helper()
+	done, err := o.RestoreAndReport(c, image, options)
+	return done.GetAccessChanges(), err
+}
+
+// RestoreAndReport restores a snapshot, and returns all that the cluster says about it.
+func (o *Harness) RestoreAndReport(c core.Caller, image []byte, options core.RestoreOptions) (*conclavev1.RestoreSnapshotResponse, error) {
+	o.T.Helper()
 	store, err := state.Open("aside", vfs.NewMem(), state.Options{})
 	if err != nil {
 		o.T.Fatal(err)
@@ -85,11 +92,11 @@ func (o *Harness) RestoreWith(c core.Caller, image []byte, options core.RestoreO
 	if err = aside.Restore(bytes.NewReader(image)); err != nil {
 		o.T.Fatal(err)
 	}
-	_, changes, err := o.Pipeline.RestoreWith(o.T.Context(), c, aside, options)
+	done, err := o.Pipeline.RestoreAndReport(o.T.Context(), c, aside, options)
 	if cerr := errors.Join(aside.Close(), store.Close()); cerr != nil {
 		o.T.Fatal(cerr)
 	}
-	return changes, err
+	return done, err
 }
 
 // RestoreChanges restores a snapshot, and returns the access changes as lines.

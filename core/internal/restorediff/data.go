@@ -40,7 +40,7 @@ func (c *comparison) declaredData() {
 			c.add("mount", m.Path, "was disabled and returns, without the rotations and revocations since the snapshot")
 		}
 		for _, d := range m.Manifest.Data {
-			if d.Kind == "" || d.Class&manifest.Access == 0 || !d.InDir() {
+			if d.Kind == "" || !d.InDir() || d.Class == manifest.Content || d.Class == manifest.External && now != nil {
 				continue
 			}
 			if err := c.returning(m, d); err != nil {

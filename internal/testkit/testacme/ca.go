@@ -37,6 +37,7 @@ type CA struct {
 	Intercept atomic.Pointer[func(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc)]
 
 	server *httptest.Server
+	store  *db.MemoryStore
 }
 
 // StartCA starts a CA at an address, which validates challenges at a name server.
@@ -54,7 +55,7 @@ func StartCA(address, nameserver string) (*CA, error) {
 	}
 	issuer := ca.New(logger, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {}})
 	front := wfe.New(logger, store, va.New(logger, 0, 0, true, nameserver, store), issuer, []string{"ca.example"}, true, true, 1, 1)
-	c, pebble := &CA{Roots: x509.NewCertPool()}, front.Handler()
+	c, pebble := &CA{Roots: x509.NewCertPool(), store: store}, front.Handler()
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		counted := &statusWriter{ResponseWriter: w, seen: func(status int) {
 			if r.URL.Path == OrderPath && status == http.StatusCreated {
@@ -98,6 +99,11 @@ func (w *statusWriter) WriteHeader(status int) {
 // Account returns the body that registers an account at the CA.
 func (c *CA) Account() map[string]any {
 	return map[string]any{"directory_url": c.Directory, "trusted_ca": c.TrustedCA, "email_contacts": "ops@example.com", "eab_kid": EABKeyID, "eab_key": EABKey}
+}
+
+// Revoked reports whether the CA has revoked a certificate.
+func (c *CA) Revoked(certificate *x509.Certificate) bool {
+	return c.store.GetRevokedCertificateByDER(certificate.Raw) != nil
 }
 
 // Stop ends the CA.

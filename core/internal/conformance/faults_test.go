@@ -1,0 +1,103 @@
+package conformance_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
+)
+
+// interrupt uses and retires a credential once for each step at which something can go wrong. arm prepares a fault at the given step,
+// and calls hit when that comes. After each, a new leader must hand out credentials that work, and leave no others behind.
+func (w *world) interrupt(counted bool, arm func(step int32, hit func()), disarm func()) {
+	for step := int32(1); ; step++ {
+		live := w.count()
+		var reached atomic.Bool
+		arm(step, func() { reached.Store(true) })
+		c, err := w.try()
+		if err == nil && w.retire != nil && w.retire(c) == nil {
+			w.work(time.Second)
+			w.work(35 * time.Second)
+		}
+		disarm()
+		w.newLeader()
+		w.settle(2 * time.Hour)
+		w.noting(fmt.Sprint("after a fault in step ", step), func() {
+			w.replace(w.obtain())
+			if w.count() != live && counted {
+				w.T.Fatalf("the counterpart has %d credentials, want %d", w.count(), live)
+			}
+		})
+		if !reached.Load() {
+			return
+		}
+	}
+}
+
+// noting adds a note to the failures of check.
+func (w *world) noting(note string, check func()) {
+	defer func() {
+		if w.T.Failed() {
+			w.T.Log(note)
+		}
+	}()
+	check()
+}
+
+func TestLeaderChangeAtEachStep(t *testing.T) {
+	t.Parallel()
+	for name, committed := range map[string]bool{"before the commit": false, "after the commit": true} {
+		t.Run(name, func(t *testing.T) {
+			forAll(t, func(w *world) {
+				w.setUp()
+				reject := func(f func(*fsm.Batch) error) {
+					w.Ledger.Mu.Lock()
+					defer w.Ledger.Mu.Unlock()
+					w.Ledger.Reject = f
+				}
+				w.interrupt(true, func(step int32, hit func()) {
+					var commits atomic.Int32
+					die := w.cancel
+					reject(func(b *fsm.Batch) (err error) {
+						if n := commits.Add(1); n < step {
+							return nil
+						} else if n == step && committed {
+							_, err = w.Ledger.Ledger.Propose(context.WithoutCancel(w.T.Context()), b)
+						}
+						hit()
+						die()
+						return fmt.Errorf("the leader has died (%v): %w", err, fsm.ErrUnknown)
+					})
+				}, func() { reject(nil) })
+			})
+		})
+	}
+}
+
+func TestFaultyResponseAtEachStep(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]testfault.Fault{"empty": testfault.Empty, "null": testfault.Null, "truncated": testfault.Truncated,
+		"slow": testfault.Slow, "throttled": testfault.Throttled} {
+		t.Run(name, func(t *testing.T) {
+			forAll(t, func(w *world) {
+				w.setUp()
+				w.interrupt(fault.Kind != testfault.Replace || !w.confirmsNothing, func(step int32, hit func()) {
+					timeOut := w.cancel
+					w.hook.Inject(func(string) testfault.Fault {
+						if step--; step != 0 {
+							return testfault.Fault{}
+						}
+						if hit(); fault == testfault.Slow {
+							timeOut()
+						}
+						return fault
+					})
+				}, func() { w.hook.Inject(nil) })
+			})
+		})
+	}
+}

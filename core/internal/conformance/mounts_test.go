@@ -1,0 +1,86 @@
+package conformance_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// disable disables the mount, and reports whether that is possible.
+func (w *world) disable() bool {
+	w.T.Helper()
+	err := w.do(remove, "/"+w.mountedBy(), "")
+	if w.settle(); (err == nil) != w.mountable() {
+		w.T.Fatalf("disabling %s: %v", w.path, err)
+	}
+	return w.mountable()
+}
+
+// move moves the mount, and reports whether that is possible.
+func (w *world) move() bool {
+	w.T.Helper()
+	to := strings.TrimSuffix(w.path, "m/") + "moved/"
+	err := w.do(write, "/sys/remount", `{"from": %q, "to": %q}`, w.path, to)
+	if w.settle(); (err == nil) != w.mountable() {
+		w.T.Fatalf("moving %s: %v", w.path, err)
+	}
+	if err == nil {
+		w.path = to
+	}
+	return w.mountable()
+}
+
+// After a move, earlier credentials work and can be revoked at the new path, and their verifiers learn of that.
+func TestMove(t *testing.T) {
+	forAll(t, func(w *world) {
+		w.setUp()
+		first := w.obtain()
+		if !w.move() {
+			return
+		}
+		if !w.works(first) {
+			w.T.Fatal("the move has invalidated a credential")
+		}
+		if first.LeaseID != "" && w.retire != nil {
+			w.must(w.do(write, "/sys/leases/revoke-prefix/"+w.full(w.get.path), ""))
+			if w.settle(); w.works(first) {
+				w.T.Error("revoking the leases of the new path has missed an earlier one")
+			}
+		} else {
+			w.replace(first)
+		}
+		w.replace(w.obtain())
+	})
+}
+
+// Disabling a mount leaves no leased credential or token, and of a rotated one only the current.
+func TestDisable(t *testing.T) {
+	forAll(t, func(w *world) {
+		w.setUp()
+		live := w.count()
+		first := w.obtain()
+		if w.overlap != nil {
+			w.must(w.overlap())
+			if w.settle(); !w.works(first) || w.count() != live+1 {
+				w.T.Fatal("there is no grace period")
+			}
+		}
+		if !w.disable() {
+			return
+		}
+		w.settle(2 * time.Hour)
+		if w.count() != live {
+			w.T.Errorf("the counterpart has %d credentials, want %d", w.count(), live)
+		}
+		if _, err := w.try(); err == nil || (w.overlap != nil || first.LeaseID != "" || w.login != "") && w.works(first) {
+			w.T.Errorf("a request returns %v; the earlier credential works: %v", err, w.works(first))
+		}
+	})
+}
+
+func (w *world) count() int {
+	if w.live == nil {
+		return 0
+	}
+	return w.live()
+}
