@@ -13,11 +13,11 @@ import (
 
 // interrupt uses and retires a credential once for each step at which something can go wrong. arm prepares a fault at the given step,
 // and calls hit when that comes. After each, a new leader must hand out credentials that work, and leave no others behind.
-func (w *world) interrupt(counted bool, arm func(step int32, hit func()), disarm func()) {
+func (w *world) interrupt(arm func(step int32, hit func(what string)), disarm func()) {
 	for step := int32(1); ; step++ {
 		live := w.count()
-		var reached atomic.Bool
-		arm(step, func() { reached.Store(true) })
+		var reached atomic.Pointer[string]
+		arm(step, func(what string) { reached.Store(&what) })
 		c, err := w.try()
 		if err == nil && w.retire != nil && w.retire(c) == nil {
 			w.work(time.Second)
@@ -25,16 +25,16 @@ func (w *world) interrupt(counted bool, arm func(step int32, hit func()), disarm
 		}
 		disarm()
 		w.newLeader()
-		w.settle(2 * time.Hour)
-		w.noting(fmt.Sprint("after a fault in step ", step), func() {
+		w.settle(7 * time.Hour)
+		if reached.Load() == nil {
+			return
+		}
+		w.noting(fmt.Sprintf("after a fault in step %d, %s", step, *reached.Load()), func() {
 			w.replace(w.obtain())
-			if w.count() != live && counted {
+			if w.count() != live {
 				w.T.Fatalf("the counterpart has %d credentials, want %d", w.count(), live)
 			}
 		})
-		if !reached.Load() {
-			return
-		}
 	}
 }
 
@@ -59,7 +59,7 @@ func TestLeaderChangeAtEachStep(t *testing.T) {
 					defer w.Ledger.Mu.Unlock()
 					w.Ledger.Reject = f
 				}
-				w.interrupt(true, func(step int32, hit func()) {
+				w.interrupt(func(step int32, hit func(what string)) {
 					var commits atomic.Int32
 					die := w.cancel
 					reject(func(b *fsm.Batch) (err error) {
@@ -68,7 +68,7 @@ func TestLeaderChangeAtEachStep(t *testing.T) {
 						} else if n == step && committed {
 							_, err = w.Ledger.Ledger.Propose(context.WithoutCancel(w.T.Context()), b)
 						}
-						hit()
+						hit("a commit")
 						die()
 						return fmt.Errorf("the leader has died (%v): %w", err, fsm.ErrUnknown)
 					})
@@ -85,13 +85,13 @@ func TestFaultyResponseAtEachStep(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			forAll(t, func(w *world) {
 				w.setUp()
-				w.interrupt(fault.Kind != testfault.Replace || !w.confirmsNothing, func(step int32, hit func()) {
+				w.interrupt(func(step int32, hit func(what string)) {
 					timeOut := w.cancel
-					w.hook.Inject(func(string) testfault.Fault {
+					w.hook.Inject(func(action string) testfault.Fault {
 						if step--; step != 0 {
 							return testfault.Fault{}
 						}
-						if hit(); fault == testfault.Slow {
+						if hit(action); fault == testfault.Slow {
 							timeOut()
 						}
 						return fault

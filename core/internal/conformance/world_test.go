@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -58,7 +59,7 @@ type subject struct {
 	content, ofToken bool
 	// attests means that other systems would accept a restored copy's credential as the original's.
 	attests bool
-	// confirmsNothing means that the counterpart's protocol has empty responses, so that one without effect cannot be noticed.
+	// confirmsNothing means that the counterpart's protocol confirms changes with empty responses, so those must be true.
 	confirmsNothing bool
 	// login is the name of the identity that get logs in, and caller whoever sends it, for an auth method.
 	login  string
@@ -97,6 +98,7 @@ type world struct {
 	ann     core.Caller
 	hook    *testfault.Hook // of the counterpart
 	setUps  []request
+	auth map[string]engine.Backend // of the catalog
 
 	// ctx is that of the leader. A fault cancels it, and a new leader has a new one.
 	ctx    context.Context
@@ -106,6 +108,7 @@ type world struct {
 // forAll runs a test for each fixture of each entry in the catalogue, in a world in which it is not set up yet.
 func forAll(t *testing.T, test func(*world)) {
 	t.Parallel()
+	var running sync.WaitGroup
 	all := engineFixtures()
 	maps.Copy(all, authFixtures())
 	for i, e := range catalogue.Entries(catalogue.Limits{}) {
@@ -113,17 +116,17 @@ func forAll(t *testing.T, test func(*world)) {
 			t.Errorf("%s has no fixture", e.Path)
 		}
 		for _, name := range slices.Sorted(maps.Keys(all[e.Path])) {
-			t.Run(strings.ReplaceAll(e.Path, "/", "-")+name, func(t *testing.T) {
-				t.Parallel()
-				test(newWorld(t, i, all[e.Path][name]))
+			running.Go(func() { // without the limit of t.Parallel, because rotations wait for their providers in real time
+				t.Run(strings.ReplaceAll(e.Path, "/", "-")+name, func(t *testing.T) { test(newWorld(t, i, all[e.Path][name])) })
 			})
 		}
 	}
+	running.Wait()
 }
 
 func newWorld(t *testing.T, entry int, f fixture) *world {
 	catalog := catalogue.Builtin(catalogue.Limits{})
-	w := &world{entry: catalogue.Entries(catalogue.Limits{})[entry], fixture: f, hook: &testfault.Hook{}}
+	w := &world{entry: catalogue.Entries(catalogue.Limits{})[entry], fixture: f, hook: &testfault.Hook{}, auth: catalog.Auth}
 	w.Harness = coretest.NewWithCatalog(t, catalog)
 	t.Cleanup(func() {
 		for _, b := range catalog.Engines {
@@ -142,7 +145,7 @@ func newWorld(t *testing.T, entry int, f fixture) *world {
 	w.Write("auth/staff/config", w.json(fields{"jwt_validation_pubkeys": josetest.PEM(idp.Key.Public())}))
 	w.PutPolicy("ann", w.grants())
 	w.Write("auth/staff/role/staff", `{"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann", "token_policies": "ann"}`)
-	login := fields{"role": "staff", "jwt": idp.Token(t, fields{"sub": "ann", "exp": time.Now().Add(time.Hour).Unix()})}
+	login := fields{"role": "staff", "jwt": idp.Token(t, fields{"sub": "ann", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()})}
 	w.ann = coretest.CallerOf(w.Must(core.Caller{}, write, "auth/staff/login", w.json(login)).Auth)
 	return w
 }
@@ -277,7 +280,11 @@ func (w *world) revokeLease(c credential) error {
 func (w *world) intercept(out http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
 	body, _ := io.ReadAll(r.Body) // a client that is gone sends nothing
 	r.Body = io.NopCloser(strings.NewReader(string(body)))
-	w.hook.Next(r.URL.Path).Respond(out, r, w.T.Context().Done(), func(out http.ResponseWriter) { serve(out, r) },
+	fault := w.hook.Next(r.URL.Path)
+	if fault.Kind == testfault.Replace && w.confirmsNothing {
+		serve(httptest.NewRecorder(), r)
+	}
+	fault.Respond(out, r, w.T.Context().Done(), func(out http.ResponseWriter) { serve(out, r) },
 		func(out http.ResponseWriter, status int, _ string) { out.WriteHeader(status) })
 }
 
@@ -288,7 +295,9 @@ func (w *world) serve(h http.HandlerFunc) string {
 	return server.URL
 }
 
+// newLeader starts a node, which has nothing cached from identity providers.
 func (w *world) newLeader() {
+	maps.Copy(w.auth, catalogue.Builtin(catalogue.Limits{}).Auth)
 	w.ctx, w.cancel = context.WithCancel(w.T.Context())
 	w.T.Cleanup(w.cancel)
 	w.Pipeline = w.NewNode()
