@@ -266,3 +266,47 @@ func TestManyStay(t *testing.T) {
 		t.Errorf("%d users are counted, want %d: %v", n, many, err)
 	}
 }
+
+// Selected secrets keep all their current versions, even if they take several steps. Below their feature level, they are rolled back.
+func TestSelectedSecretsStay(t *testing.T) {
+	for level, want := range map[uint64]string{
+		LevelFastSums:    "a/changed=1 a/deleted=1 a/purged=1-3 b=1 b/below=1 other=1",
+		LevelKeptSecrets: "a/changed=1-4 a/deleted=1 a/new=1 a/purged=1 b=1-2 b/below=1 other=1",
+	} {
+		r := newReturning(t)
+		r.must(Operation{Kind: OpSetFeatureLevel, Number: level})
+		next := map[string]uint64{}
+		write := func(size int, keys ...string) {
+			for _, key := range keys {
+				next[key]++
+				r.must(Operation{Kind: OpAppendVersion, Key: []byte(key), Number: next[key], Value: bytes.Repeat([]byte{byte(next[key])}, size)})
+			}
+		}
+		write(1, "a/changed", "a/deleted", "a/purged", "a/purged", "a/purged", "b", "b/below", "other")
+		r.snapshot()
+		r.must(Operation{Kind: OpPurgeSecret, Key: []byte("a/deleted")}, Operation{Kind: OpPurgeSecret, Key: []byte("a/purged")})
+		delete(next, "a/purged")
+		write(bytesPerStep/2-1000, "a/changed", "a/changed", "a/changed")
+		write(1, "a/new", "a/purged", "b", "b/below", "other")
+		r.goBack([]Staying{{Prefix: []byte("a/"), Secrets: true}, {Prefix: []byte("b"), Secrets: true, Exact: true},
+			{Prefix: []byte("missing"), Secrets: true, Exact: true}})
+
+		var got []string
+		view := r.view()
+		for _, key := range []string{"a/changed", "a/deleted", "a/new", "a/purged", "b", "b/below", "other", "missing"} {
+			h, err := view.Head([]byte(key))
+			if err != nil {
+				t.Fatal(err)
+			} else if h == nil {
+				continue
+			}
+			if v, err := view.Version([]byte(key), h.Current); err != nil || v.Value[0] != byte(h.Current) {
+				t.Errorf("%s has a wrong version: %v", key, err)
+			}
+			got = append(got, strings.TrimSuffix(fmt.Sprintf("%s=%d-%d", key, h.Oldest, h.Current), "-1"))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("level %d:\ngot  %s\nwant %s", level, strings.Join(got, " "), want)
+		}
+	}
+}

@@ -1,8 +1,12 @@
 package aws
 
 import (
+	"bufio"
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
+	"io"
 	"net/http"
 
 	sdk "github.com/aws/aws-sdk-go-v2/aws"
@@ -49,8 +53,28 @@ func (f *config) open(c *engine.Call) (_ *api, err error) {
 		return nil, invalid("the connection is not of type aws")
 	}
 	shared := awsapi.Config(a.Client)
+	shared.HTTPClient = confirming{a.HTTP}
 	a.sts, a.iam = sts.NewFromConfig(shared), iam.NewFromConfig(shared, a.atIAM)
 	return a, nil
+}
+
+// confirming rejects a success without a response document. The SDK accepts any body for an action without a result, such as DeleteUser.
+type confirming struct{ *http.Client }
+
+func (c confirming) Do(r *http.Request) (*http.Response, error) {
+	response, err := c.Client.Do(r)
+	if err != nil || response.StatusCode != http.StatusOK {
+		return response, err
+	}
+	body := bufio.NewReader(response.Body)
+	if start, _ := body.Peek(256); !bytes.Contains(start, []byte("Response")) { // a short body is all there is
+		return nil, errors.Join(errors.New("the response is not that of an AWS API"), response.Body.Close())
+	}
+	response.Body = struct {
+		io.Reader
+		io.Closer
+	}{body, response.Body}
+	return response, nil
 }
 
 // atIAM applies the mount's own settings for IAM.
@@ -103,7 +127,10 @@ func (a *api) accountID(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return sdk.ToString(caller.Account), nil
+	if sdk.ToString(caller.Account) == "" {
+		return "", incomplete("sts:GetCallerIdentity")
+	}
+	return *caller.Account, nil
 }
 
 func incomplete(action string) error {

@@ -2,6 +2,8 @@ package kubernetes
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"net/http"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -66,10 +68,15 @@ func (a *api) request(method string, o object) *rest.Request {
 func (a *api) send(ctx context.Context, doing string, request *rest.Request, into runtime.Object) error {
 	err := provision.Retry(ctx, 6, func(err error) bool { return hasStatus(err, http.StatusTooManyRequests) }, func() error {
 		result := request.Do(ctx)
-		if into == nil {
-			return result.Error()
+		if into != nil {
+			return result.Into(into)
 		}
-		return result.Into(into)
+		var confirmation runtime.TypeMeta
+		body, err := result.Raw()
+		if err == nil && (json.Unmarshal(body, &confirmation) != nil || confirmation.Kind == "") {
+			return errors.New("the response is not that of an API server")
+		}
+		return result.Error()
 	})
 	return kube.Explain(ctx, doing, err)
 }

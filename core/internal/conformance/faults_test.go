@@ -19,12 +19,16 @@ func (w *world) interrupt(arm func(step int32, hit func(what string)), disarm fu
 		var reached atomic.Pointer[string]
 		arm(step, func(what string) { reached.Store(&what) })
 		c, err := w.try()
-		if err == nil && w.retire != nil && w.retire(c) == nil {
+		var failure error
+		if err == nil && w.retire != nil {
+			failure = w.retire(c)
 			w.work(time.Second)
 			w.work(35 * time.Second)
 		}
 		disarm()
-		w.newLeader()
+		if w.newLeader(); failure != nil && w.mustRepeat {
+			w.must(w.retire(c))
+		}
 		w.settle(7 * time.Hour)
 		if reached.Load() == nil {
 			return

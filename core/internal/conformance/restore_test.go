@@ -176,9 +176,6 @@ func TestRestoredCopyIsSilent(t *testing.T) {
 		if w.retire != nil {
 			_ = w.retire(first) // it may be rejected, or wait
 		}
-		for _, r := range w.setUps {
-			_, _ = w.send(w.Root, r) // likewise
-		}
 		w.Advance(31 * coretest.Day)
 		w.Advance(time.Millisecond)
 		ctx, stop := context.WithCancel(w.ctx)
@@ -193,6 +190,15 @@ func TestRestoredCopyIsSilent(t *testing.T) {
 		}))
 		if w.settle(); w.due() > 0 {
 			w.T.Error("the adopted cluster does not complete its work")
+		}
+
+		w.BecomeCopy()
+		w.hook.Actions()
+		for _, r := range w.setUps {
+			_, _ = w.send(w.Root, r) // likewise
+		}
+		if sent := w.hook.Actions(); sent != nil && w.login == "" {
+			w.T.Errorf("configuring the copy has sent %q", sent)
 		}
 	})
 }

@@ -61,6 +61,8 @@ type subject struct {
 	attests bool
 	// confirmsNothing means that the counterpart's protocol confirms changes with empty responses, so those must be true.
 	confirmsNothing bool
+	// mustRepeat means that a failed retire may have taken effect at the counterpart alone, so the client has to send it again.
+	mustRepeat bool
 	// login is the name of the identity that get logs in, and caller whoever sends it, for an auth method.
 	login  string
 	caller core.Caller
@@ -98,7 +100,7 @@ type world struct {
 	ann     core.Caller
 	hook    *testfault.Hook // of the counterpart
 	setUps  []request
-	auth map[string]engine.Backend // of the catalog
+	auth    map[string]engine.Backend // of the catalog
 
 	// ctx is that of the leader. A fault cancels it, and a new leader has a new one.
 	ctx    context.Context

@@ -30,6 +30,9 @@ func (c *comparison) declaredData() {
 	}
 	for _, m := range c.then.table.ByPath {
 		now := c.now.table.ByID[m.ID]
+		if now != nil && now.Row.Ending {
+			now = nil
+		}
 		switch auth := strings.HasPrefix(m.Path, mounts.AuthPrefix); {
 		case !after[m.ID] && !auth:
 			c.data.add("mount", m.Path, "stays disabled, because all its data lets someone in: only a full restore brings it back")
@@ -37,7 +40,7 @@ func (c *comparison) declaredData() {
 		case auth && (c.keepAccess || now == nil): // authMethod reports that it returns
 			continue
 		case now == nil && !c.keepAccess && m.Manifest.Has(manifest.External):
-			c.add("mount", m.Path, "was disabled and returns, without the rotations and revocations since the snapshot")
+			c.add("mount", m.Path, "was disabled and returns; its rotations and revocations since the snapshot may be lost")
 		}
 		for _, d := range m.Manifest.Data {
 			if d.Kind == "" || !d.InDir() || d.Class == manifest.Content || d.Class == manifest.External && now != nil {
