@@ -201,7 +201,8 @@ func (p *planner) addSecret(d *insight.Detail) {
 	}
 	p.add(Step{Kind: Await, Target: s.Path})
 	for _, to := range d.Destinations {
-		p.gap("The sync %s copies %s to %s. Whoever can read it there gets the new value too, and its consumers there are not waited for.", to.Sync, s.Path, to.Place)
+		p.gap("The sync %s copies %s to %s. Whoever can read it there gets the new value too, and its consumers there are not waited for. "+
+			"A stopped sync delivers nothing.", to.Sync, s.Path, to.Place)
 	}
 	var manual []string
 	for _, c := range d.Credentials {

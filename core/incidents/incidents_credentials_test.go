@@ -290,6 +290,7 @@ func (l leak) irrevocables() (work func() bool) {
 // Credentials that cannot be revoked are listed until they expire, even when their leases are gone.
 func TestIrrevocableCredentialsAreListed(t *testing.T) {
 	l := newLeak(t, fsm.FeatureLevel, "aws", "kubernetes")
+	image := l.Snapshot()
 	work, expiry := l.irrevocables(), l.Now().Add(time.Hour)
 	const all = "STS session, identity token, unbound Kubernetes token"
 	if r := l.suspend(); kinds(r.Left) != all || len(r.Revoked) > 0 || !work() {
@@ -311,6 +312,9 @@ func TestIrrevocableCredentialsAreListed(t *testing.T) {
 	l.PutPolicy("blind", `path "sys/incidents/*" { capabilities = ["read"] }`+"\n"+`path "aws/*" { capabilities = ["deny"] }`)
 	blind, _ := l.CreateToken(`{"policies": ["blind"]}`)
 	coretest.WantText(t, coretest.DataJSON(t, l.Must(blind, engine.VerbRead, i.Path(), "")), "kubernetes/creds/web", "!aws/sts/deploy")
+	if l.Restore(image); kinds(l.Load(i.ID).StillValid.Left) != all {
+		t.Errorf("after a restore: %v", l.Load(i.ID).StillValid.Left)
+	}
 	if l.Elapse(62 * time.Minute); len(l.Load(i.ID).StillValid.Left) > 0 || work() {
 		t.Errorf("after they have expired: %v", l.Load(i.ID).StillValid.Left)
 	}
