@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,6 +56,7 @@ func TestEachKindOfSessionGetsItsRolesLimits(t *testing.T) {
 		m.Revoke(r.Intent).OK()
 		wantList(t, "requests of the revocation", s.Actions())
 	}
+	wantList(t, "irrevocable credentials", m.Irrevocable, slices.Repeat([]string{"STS session 1h0m0s"}, 3)...)
 	m.Read("sts/missing").Invalid("no role of that name")
 }
 

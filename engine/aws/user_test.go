@@ -131,6 +131,14 @@ func TestARevocationSucceedsOnlyIfTheUserIsGone(t *testing.T) {
 			t.Errorf("after a denied %s, the key works: %v", action, works)
 		}
 	}
+	for _, fault := range []testfault.Fault{testfault.Empty, testfault.Null} {
+		s.Fail("DeleteUser", 1, fault)
+		m.Revoke(r.Intent).Outside("AWS")
+	}
+	s.Fail("GetCallerIdentity", 1, result("GetCallerIdentity", ""))
+	m.Revoke(r.Intent).Outside("incomplete response")
+	s.Fail("DeleteUser", 1, testfault.Rejected(http.StatusForbidden, ""))
+	m.Revoke(r.Intent).Outside("was denied")
 	var account string
 	s.Change(func() { account, s.Account = s.Account, "210987654321" })
 	m.Revoke(r.Intent).Outside("is in the account " + account)

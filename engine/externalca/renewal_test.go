@@ -3,13 +3,16 @@ package externalca
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmount"
 )
 
@@ -247,4 +250,23 @@ func TestTheInventoryShowsExpiriesAndLastingFailures(t *testing.T) {
 	}
 	w.Store.Advance(91 * day)
 	w.wantInventory(90*day, 9, "false")
+}
+
+func TestScansAndIncidentsKnowOnlyIssuedCertificates(t *testing.T) {
+	w := newWorld(t, "directory").obtain()
+	w.Write("certificates/web/a", `{"identifiers": "a.example.com"}`).OK()
+	w.Write("certificates/web/z", `{"identifiers": "z.example.com"}`).OK()
+	for rest, want := range map[string]bool{"web/shop": true, "web/a": false, "a:b/shop": false, "web/a:b": false} {
+		var item *engine.Item
+		if w.Call(func(c *engine.Call) (err error) { item, err = describeData(c, rest); return err }).OK(); (item != nil) != want {
+			t.Errorf("%s: got %+v", rest, item)
+		}
+	}
+	values := map[string]string{}
+	for _, each := range []manifest.Values{newestKeys, providerValues(webhookProviders)} {
+		w.Call(func(c *engine.Call) error { return each(c, func(path, field, value string) { values[path+" "+field] = value }) }).OK()
+	}
+	if values[shopData+" private_key"] != w.Read(shopData).Get("private_key") || values["config/dns/webhook/dns password"] != "secret" {
+		t.Errorf("got values for %v", slices.Sorted(maps.Keys(values)))
+	}
 }

@@ -67,6 +67,9 @@ func TestATokenAndItsObjectsLiveAsLongAsTheLease(t *testing.T) {
 		if len(created) != len(c.want) || !s.Accepts(token) || tokenOf(s, r).Account != "serviceaccounts/shop/"+r.Get("service_account_name") {
 			t.Errorf("%v: got the objects %v, and the token %+v", c.role, created, tokenOf(s, r))
 		}
+		if len(m.Irrevocable) > 0 {
+			t.Errorf("%v: the token counts as irrevocable", c.role)
+		}
 		m.Renew(r.Intent).Invalid("cannot be renewed")
 		if m.Revoke(r.Intent).OK(); s.Accepts(token) {
 			t.Errorf("%v: the token works after its revocation", c.role)
@@ -81,7 +84,9 @@ func TestAnUnboundTokenSaysThatItCannotBeRevoked(t *testing.T) {
 	m.Write("roles/web", `{"unbound_tokens": true}`).Warns("cannot be revoked")
 	m.Write("creds/web", `{"ttl": "599s"}`).Invalid("at least 10 minutes")
 	r := m.Write("creds/web", `{"ttl": "10m"}`).Warns("unbound").Has("revocable=false")
-	wantNothingLeft(t, s)
+	if wantNothingLeft(t, s); !slices.Equal(m.Irrevocable, []string{"unbound Kubernetes token 10m0s"}) {
+		t.Errorf("got the irrevocable credentials %v", m.Irrevocable)
+	}
 	m.Delete("config").OK()
 	m.Revoke(r.Intent).OK()
 }
@@ -197,6 +202,10 @@ func TestARevocationTriesEveryObjectAndReportsTheFirstFailure(t *testing.T) {
 	m, s := newCluster(t)
 	m.Write("roles/r", generatedRole).OK()
 	r := m.Write("creds/r", nil).OK()
+	for _, fault := range []testfault.Fault{testfault.Empty, testfault.Null, testfault.Body(`{"kind": "Status", "apiVersion": 1}`)} {
+		s.Fail("", -1, fault)
+		m.Revoke(r.Intent).Outside("Kubernetes")
+	}
 	s.Fail("", 2, testfault.Denied)
 	if m.Revoke(r.Intent).Outside("delete serviceaccounts was denied"); len(s.Keys()) != 3 {
 		t.Errorf("got the objects %v, want all but the binding", s.Keys())

@@ -149,6 +149,11 @@ func TestMalformedACMERequestsAreRejected(t *testing.T) {
 			t.Errorf("got %q, want %q", r.Detail, want)
 		}
 	}
+	nonce := a.read("acme/new-nonce", nil).raw.Header["Replay-Nonce"][0]
+	for _, forged := range []string{nonce[:48], nonce[:48] + strings.Repeat("0", macDigits)} {
+		jws := signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key}, with(header, object{"nonce": forged}), object{})
+		a.equal("badNonce", a.send("new-account", jws).Type)
+	}
 	last := a.signed("orders", nil)
 	a.store.Advance(nonceLifetime)
 	a.equal("2", len(a.send("orders", last).object["orders"].([]any)))

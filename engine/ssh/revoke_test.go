@@ -157,6 +157,9 @@ func TestCertificatesAreFoundByTextAndInPages(t *testing.T) {
 	for _, text := range []string{"requester", "principal", "label", ssh.FingerprintSHA256(ca.parse(otherKey))} {
 		ca.Send(engine.VerbList, "certs", object{"search": text}).Warns().Has(`keys=["` + wanted + `"]`)
 	}
+	if got := ca.List("certs").Get("key_info"); !strings.Contains(got, `"key_id":"label"`) {
+		t.Errorf("the list has no descriptions: %s", got)
+	}
 	ca.Send(engine.VerbList, "certs", object{"limit": 1}).Warns("more than 1 certificates").Has(`keys=["` + wanted + `"]`)
 	number, _ := strconv.ParseUint(later, 16, 64)
 	for _, after := range []string{wanted, strconv.FormatUint(number-1, 16)} {

@@ -295,6 +295,8 @@ func TestRolesAreChecked(t *testing.T) {
 	ca.role(object{"allowed_users": "{{name}}"}).Warns("unless you set allowed_users_template")
 	ca.Write("roles/r", `{"ttl": 5, "update_fields": "ttl"}`).OK()
 	ca.Read("roles/r").Has("allowed_users={{name}}", "ttl=5", "key_type=ca", "algorithm_signer=default", "default_extensions={}")
+	ca.role(object{"default_extensions": object{"permit-pty": ""}, "allow_subdomains": ""}).OK()
+	ca.Read("roles/r").Has(`default_extensions={"permit-pty":""}`, "default_critical_options={}", "allowed_user_key_lengths={}")
 	ca.Write("roles/ann@example.com", `{"allow_user_certificates": true}`).Warns()
 	ca.List("roles").Has(`key_info={"ann@example.com":{"key_type":"ca"},"r":{"key_type":"ca"}}`)
 }

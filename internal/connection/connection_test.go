@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmount"
 )
@@ -232,4 +233,34 @@ func TestUsingAConnectionNeedsPermission(t *testing.T) {
 	m.Denied = []string{"sys/connections/prod/use"}
 	m.Call(func(c *engine.Call) error { return connection.CheckUse(c, "prod") }).Denied("update on sys/connections/prod/use")
 	m.Call(func(c *engine.Call) error { return connection.CheckUse(c, "dev") }).OK()
+}
+
+func TestARevocationOfItsAuthorStopsAConnectionUntilItIsWrittenAgain(t *testing.T) {
+	m, _ := newSystem(t)
+	running := func(name string) *testmount.Reply {
+		return m.Call(func(c *engine.Call) error { return connection.CheckRunning(c, name) })
+	}
+	for _, name := range []string{"a", "b"} {
+		m.Write("connections/"+name, with("github", nil)).OK()
+	}
+	running("a").OK()
+	m.Suspended, m.Caller.DisplayName = []string{"service of ann"}, "bob"
+	running("a").Invalid("conclave connection write a")
+	m.Write("connections/a", nil).OK()
+	running("a").OK()
+
+	var got []string
+	m.Call(func(c *engine.Call) error {
+		got = nil
+		return connection.EachIssued(c, func(one issued.Credential) error {
+			got = append(got, one.Path+" "+string(one.Issuers))
+			_, err := c.Record(engine.Path{"report"})
+			return err
+		})
+	}).OK()
+	if want := "connections/a service of bob, connections/b service of ann"; strings.Join(got, ", ") != want {
+		t.Errorf("got %v, want %s", got, want)
+	}
+	m.Delete("connections/b").OK()
+	running("b").OK()
 }

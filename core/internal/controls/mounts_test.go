@@ -32,6 +32,7 @@ func TestAMoveCarriesOrNamesEachControl(t *testing.T) {
 	c.policy("wild", `["read"], required_reason = true`, "s*")
 	c.rule("ready", "new/b", "secret/b")
 	c.quota("wild", "sec*")
+	c.policy("templated", denies, "sec{{identity.entity.name}}/a")
 	for _, exception := range [][2]string{{"secret", "1s"}, {"secret", "1d"}, {"other", "1d"}} {
 		c.AdminWrite("sys/rules/exceptions/"+exception[0], `{"path": "%s/a", "checks": "max_age", "until": %q, "reason": "r", "owner": "ann"}`, exception[0],
 			exception[1])
@@ -40,6 +41,7 @@ func TestAMoveCarriesOrNamesEachControl(t *testing.T) {
 	want := []string{
 		"policy grants: these grants do not extend to new/: secret/data/1, secret/data/2, secret/data/3, secret/data/4, secret/data/5, and 1 more",
 		"+policy secret: extended to new/ for secret/data/a (deny), sys/leases/lookup/secret/* (deny);",
+		"policy templated: not carried along",
 		"policy wild: not carried along, so add rules for new/ yourself: s* (required_reason)",
 		"+rule secret: extended to new/a;", "rule secret: the exception 2 does not extend to new/a",
 		"+quota secret: moves to new", "quota wild: sec* does not cover new",
@@ -55,7 +57,8 @@ func TestAMoveCarriesOrNamesEachControl(t *testing.T) {
 	c.move("secret", "new", want...)
 	coretest.WantText(t, c.Field("sys/policies/acl/secret", "policy"), `"new/data/a"`, `"sys/leases/lookup/new/*"`, `"secret/data/a"`, `!"sys/new`)
 	coretest.WantText(t, c.Field("sys/quotas/rate-limit/secret", "path"), "new")
-	c.dangling("policy ready: no mount serves secret/data/a (deny)", "quota wild: no mount serves sec*")
+	c.dangling("policy ready: no mount serves secret/data/a (deny)", "policy templated: no mount serves",
+		"quota wild: no mount serves sec*")
 }
 
 func TestADeletionNamesWhatStaysBehind(t *testing.T) {

@@ -44,6 +44,7 @@ func TestEachBlockIsCopiedOnlyIfItKeepsItsMeaning(t *testing.T) {
 		{"team/new", "team/* read; team/kv/a list, team/kv/b write, +/kv/c list, team/kv/d/* reason", "unaffected copied left left copied"},
 		{"team/new", "team/* read; team/kv/a/* list; team/kv/a/b read", "unaffected copied copied"},
 		{"new", "team/kv/* reason; team/kv/a list", "copied copied"},
+		{"new", "team/kv/* read; team/kv/a list", "left left"},
 		{"new", "new/* read; team/kv/a list", "unaffected left"},
 		{"new", "* read, team/kv/a list; team/kv/b list", "unaffected copied left"},
 		{"", "team/kv/a read, team/kv/data/a read, team/kv/data/a deny, team/kv/a reason, team/kv/a fields", "left unaffected copied copied denied"},

@@ -1,16 +1,18 @@
 package testmount
 
 import (
+	"crypto/x509"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/internal/alerting"
 	"github.com/conclave-secrets/conclave/internal/connection"
 )
 
@@ -58,7 +60,7 @@ func (m *Mount) commit(tx *transaction, answer engine.Answer) error {
 	if err := tx.inner.Commit(); err != nil {
 		return err
 	}
-	m.Alerts = append(m.Alerts, tx.alerts...)
+	m.Irrevocable = append(m.Irrevocable, tx.irrevocable...)
 	for _, w := range answer.Wakes {
 		m.wakes = append(m.wakes, wake{m.Now().Add(w.In), w.For})
 	}
@@ -108,7 +110,8 @@ type transaction struct {
 	caller engine.Caller
 	random *rand.ChaCha8
 	reads  int
-	alerts []alerting.Alert
+
+	irrevocable []string
 }
 
 var _ interface {
@@ -119,7 +122,7 @@ var _ interface {
 	connection.TokenIssuer
 	issued.Tracker
 	issued.Withdrawals
-	alerting.Raiser
+	issued.Host
 } = (*transaction)(nil)
 
 // count counts a call that the Probe does not know.
@@ -215,7 +218,17 @@ func (t *transaction) RevocationState() (string, error) {
 
 func (*transaction) CallerIs(string) bool { return false }
 
-func (t *transaction) RaiseAlert(a alerting.Alert) error {
-	t.alerts = append(t.alerts, a)
+func (t *transaction) ServiceIssuers() (issued.Chain, error) { return t.Issuers(issued.Service) }
+
+func (t *transaction) Irrevocable(_ *engine.Call, kind issued.Kind, ttl time.Duration) error {
+	t.irrevocable = append(t.irrevocable, fmt.Sprint(kind, " ", ttl))
 	return t.count()
+}
+
+// Stopped knows no author, because the transaction is no engine.Authors.
+func (t *transaction) Stopped(*engine.Author) (bool, error) { return false, t.count() }
+
+// Certified knows no other mount.
+func (t *transaction) Certified(*engine.Call, *x509.Certificate) (issued.Chain, bool, error) {
+	return nil, false, t.count()
 }

@@ -19,7 +19,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
-	"github.com/conclave-secrets/conclave/internal/alerting"
 	"github.com/conclave-secrets/conclave/internal/connection"
 )
 
@@ -42,7 +41,7 @@ type Mount struct {
 	Watched bool
 	// Identity has the caller's values for templates, by names such as "identity.entity.name".
 	Identity map[string]string
-	// Suspended lists the display names of callers whose personal credentials are withdrawn.
+	// Suspended lists whose credentials are revoked: a display name for personal ones, and "service of NAME" for the others.
 	Suspended []string
 
 	// Connections has the JSON of each connection, and Driver is the driver of all types.
@@ -50,8 +49,8 @@ type Mount struct {
 	Driver           connection.Driver
 	PasswordPolicies map[string]string
 
-	// Alerts are those that were committed.
-	Alerts []alerting.Alert
+	// Irrevocable has the kind and the TTL of each credential that was recorded as such, such as "STS session 1h0m0s".
+	Irrevocable []string
 
 	t       testing.TB
 	backend engine.Backend
