@@ -75,6 +75,8 @@ type Credential struct {
 	Records []engine.Path // deleted when it is revoked
 	// Revoke, if set, revokes it in a later transaction, with at most four changes.
 	Revoke func(*engine.Call) error
+	// Deprecated: nothing reads it. The manifest declares the advice.
+	Manual string
 }
 
 // A Lister is a backend that stores credentials.
