@@ -264,7 +264,9 @@ func TestScansAndIncidentsKnowOnlyIssuedCertificates(t *testing.T) {
 	}
 	values := map[string]string{}
 	for _, each := range []manifest.Values{newestKeys, providerValues(webhookProviders)} {
-		w.Call(func(c *engine.Call) error { return each(c, func(path, field, value string) { values[path+" "+field] = value }) }).OK()
+		w.Call(func(c *engine.Call) error {
+			return each(c, func(path, field, value string) { values[path+" "+field] = value })
+		}).OK()
 	}
 	if values[shopData+" private_key"] != w.Read(shopData).Get("private_key") || values["config/dns/webhook/dns password"] != "secret" {
 		t.Errorf("got values for %v", slices.Sorted(maps.Keys(values)))

@@ -95,7 +95,10 @@ func TestALoginLearnsWhoRequestedACertificateAndWhetherItIsRevoked(t *testing.T)
 	} {
 		var by origin.Chain
 		var isRevoked bool
-		m.core.Call(func(call *engine.Call) (err error) { by, isRevoked, err = m.backend.Certified(call, c.sent); return err }).OK()
+		m.core.Call(func(call *engine.Call) (err error) {
+			by, isRevoked, err = m.backend.Certified(call, c.sent)
+			return err
+		}).OK()
 		m.equal(fmt.Sprint(i, " ", c.want), i, string(by), isRevoked)
 	}
 }
