@@ -144,7 +144,7 @@ func (p *Pipeline) predictRoute(ctx context.Context, keys *keys, q *Request) *en
 			return nil // the request will run into the same error
 		}
 	}
-	m, rest := table.Find(q.Path)
+	m, rest := table.Serving(q.Verb, q.Path)
 	if m == nil || m.Routes == nil {
 		return nil
 	}
@@ -172,7 +172,7 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, rest := table.Find(q.Path)
+	m, rest := table.Serving(q.Verb, q.Path)
 	if m == nil || m.Routes == nil || sent && m.Path != q.typed.mount {
 		out.missed = fault.ErrNoMount
 		return out, nil
@@ -193,7 +193,10 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 	out.hashAll, out.free, out.form = !sent && match.Route.Untold(), match.Route.Unmetered, match.Route.Form
 	out.filtered = match.Route.Filtered
 	if out.open {
-		out.shown = m.Path + match.Route.Path // the route's pattern, with {username} instead of the name
+		out.shown = m.Path + match.Route.Path       // the route's pattern, with {username} instead of the name
+		if !strings.HasPrefix(q.Path+"/", m.Path) { // a former path must not bypass the mount's rate limits
+			out.access.Path = m.Path + rest
+		}
 	}
 	var in any = q.typed.message
 	if !sent {

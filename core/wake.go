@@ -93,13 +93,16 @@ func (t *tx) planWake(ctx context.Context, key fsm.Key, run func(engine.Waker, *
 		}
 	}
 	m := table.ByID[data.Mount]
-	if m == nil || m.Row.Ending { // the mount is gone, so there is nothing to do
+	if m == nil || m.Row.Ending && !(ends && m.Manifest.Retires()) { // the mount is gone, so there is nothing to do
 		out.handle = func() (reply, error) { end(); return emptyReply(), nil }
 		return out, nil
 	}
 	waker := m.Manifest.Waker
 	if waker == nil {
 		return nil, leases.ErrNoUndo
+	}
+	if m.Row.Ending {
+		run = func(_ engine.Waker, c *engine.Call, reason string) error { return m.Manifest.Retire(c, reason) }
 	}
 	out.mount, out.access.Path = m, m.Path+data.Wake
 	out.handle = func() (reply, error) {

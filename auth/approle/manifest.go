@@ -32,7 +32,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                       {"role/+/secret-id/lookup", "role/+/secret-id-accessor/lookup"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
-		Jobs: []manifest.Job{},
+		Jobs:  []manifest.Job{},
+		Paths: []manifest.Path{},
 	}
 }
 

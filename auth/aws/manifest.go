@@ -21,7 +21,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures:                 {"config", "role", "roles", "identity-accesslist"},
 			manifest.Issues | manifest.Verifies: {"login"},
 		},
-		Jobs: []manifest.Job{},
+		Jobs:  []manifest.Job{},
+		Paths: []manifest.Path{},
 	}
 }
 

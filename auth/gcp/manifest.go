@@ -17,6 +17,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures:                 {"config", "role", "roles"},
 			manifest.Issues | manifest.Verifies: {"login"},
 		},
-		Jobs: []manifest.Job{},
+		Jobs:  []manifest.Job{},
+		Paths: []manifest.Path{},
 	}
 }

@@ -1,6 +1,9 @@
 package jwt
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
@@ -30,8 +33,29 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Issues | manifest.Verifies:  {"login", "oidc"},
 		},
 		Jobs: []manifest.Job{},
+		Paths: []manifest.Path{
+			{Name: "redirect URIs with the mount's path", OnMove: manifest.Named, OnDisable: manifest.Deleted, Moved: nameRedirects},
+		},
 	}
 }
 
 // Outward implements engine.Outward.
 func (b *Backend) Outward() []engine.Staying { return manifest.Outward(b) }
+
+// nameRedirects does not rewrite the URIs, because the identity provider must allow the new ones first.
+func nameRedirects(c *engine.Call, change manifest.Change) (all []manifest.Reference, _ error) {
+	for name, err := range engine.RecordsIn(c, engine.Path{roles.Dir}) {
+		var r role
+		if err == nil {
+			_, err = engine.GetJSON(c, engine.Path{roles.Dir, name}, &r)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if i := slices.IndexFunc(r.Redirects, func(uri string) bool { return strings.Contains(uri, "/"+change.From) }); i >= 0 {
+			all = append(all, manifest.Reference{Kind: "role", Path: roles.Path + "/" + name,
+				Detail: "the redirect URI " + r.Redirects[i] + " has the old path: change it in the role and at the identity provider"})
+		}
+	}
+	return all, nil
+}

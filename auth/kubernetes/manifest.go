@@ -22,7 +22,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"config"},
 			manifest.Issues | manifest.Verifies:  {"login"},
 		},
-		Jobs: []manifest.Job{},
+		Jobs:  []manifest.Job{},
+		Paths: []manifest.Path{},
 	}
 }
 

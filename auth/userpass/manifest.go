@@ -29,7 +29,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Issues:                      {"invite", "invitation"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
-		Jobs: []manifest.Job{},
+		Jobs:  []manifest.Job{},
+		Paths: []manifest.Path{},
 	}
 }
 

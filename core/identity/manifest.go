@@ -29,6 +29,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "identity-keys", Reach: manifest.Inside, When: "when a rotation is due",
 				Does: "rotates the keys that sign identity tokens"},
 		},
+		Paths: []manifest.Path{},
 	}
 }
 

@@ -59,6 +59,9 @@ func (t *Tx) usableLease(id string) (fsm.Key, *fsm.Lease, error) {
 		return nil, nil, err
 	}
 	l, usable, err := t.View.Lease(key)
+	if err == nil && l == nil {
+		key, l, usable, err = t.byAlias(id)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -255,8 +258,11 @@ func (t *Tx) RevokeLease(r *conclavev1.RevokeLeaseRequest) (*conclavev1.RevokeLe
 	switch {
 	case err != nil:
 	case r.Prefix:
-		op.Kind = fsm.OpRevokePrefix
-		if op.Key, err = t.leasesBelow(r.Id); err == nil && ofTokens(r.Id) {
+		var below selection
+		if below, err = t.leasesBelow(r.Id); err == nil {
+			op.Kind, op.Key, err = fsm.OpRevokePrefix, below.own, t.revokeAliases(below)
+		}
+		if err == nil && ofTokens(r.Id) {
 			err = t.revokeTokensBelow(r.Id)
 		}
 	case token != nil:
@@ -271,14 +277,14 @@ func (t *Tx) RevokeLease(r *conclavev1.RevokeLeaseRequest) (*conclavev1.RevokeLe
 	return &conclavev1.RevokeLeaseResponse{}, nil
 }
 
-// leasesBelow returns the key prefix of all leases below a path. The path must not be empty, because all leases of a mount are
+// leasesBelow selects all leases below a path. The path must not be empty, because all leases of a mount are
 // revoked only by disabling it.
-func (t *Tx) leasesBelow(prefix string) (fsm.Key, error) {
+func (t *Tx) leasesBelow(prefix string) (selection, error) {
 	p, err := engine.ParsePath(strings.TrimSuffix(prefix, "/"), 0)
 	if err != nil {
-		return nil, err
+		return selection{}, err
 	}
-	return t.Barrier.BlindPrefix(txn.SpaceLease, p)
+	return t.selectLeases(p, nil)
 }
 
 // maxForgotten limits the leases that one run force-revokes, and proposalConcurrency the batches that it proposes at once.
@@ -297,14 +303,14 @@ func (t *Tx) ForgetLeases(prefix string) (some bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	keys, err := t.View.Keys(fsm.Leases, below)
+	keys, err := t.View.Keys(fsm.Leases, below.scan)
 	if err != nil {
 		return false, err
 	}
 	var ends []*fsm.Batch
 	for len(ends) < maxForgotten && keys.Next() {
 		key := keys.Key()
-		l, _, err := t.View.Lease(key)
+		l, _, _, err := below.lease(t.View, key)
 		if err != nil {
 			return false, cmp.Or(err, keys.Close())
 		}
@@ -344,14 +350,14 @@ func (t *Tx) RemainingLeases(r *conclavev1.RemainingLeasesRequest) (*conclavev1.
 	if err != nil {
 		return nil, err
 	}
-	prefix, err := t.Barrier.BlindPrefix(txn.SpaceLease, dir)
+	below, err := t.selectLeases(dir, r.Cursor)
 	if err != nil {
 		return nil, err
 	}
-	if len(r.Cursor) > 0 && !bytes.HasPrefix(r.Cursor, prefix) {
+	if len(r.Cursor) > 0 && !bytes.HasPrefix(r.Cursor, below.scan) {
 		return nil, &engine.InvalidError{Why: "the cursor does not belong to this prefix"}
 	}
-	keys, err := t.View.Keys(fsm.Leases, prefix)
+	keys, err := t.View.Keys(fsm.Leases, below.scan)
 	if err != nil {
 		return nil, err
 	}
@@ -363,7 +369,7 @@ func (t *Tx) RemainingLeases(r *conclavev1.RemainingLeasesRequest) (*conclavev1.
 			break
 		}
 		resp.Cursor = keys.Key()
-		l, _, err := t.View.Lease(resp.Cursor)
+		l, _, _, err := below.lease(t.View, resp.Cursor)
 		switch {
 		case err != nil:
 			return nil, cmp.Or(err, keys.Close())
@@ -435,7 +441,7 @@ func (t *Tx) ListLeases(r *conclavev1.ListLeasesRequest) (*conclavev1.ListLeases
 	if err != nil {
 		return nil, err
 	}
-	prefix, err := t.Barrier.BlindPrefix(txn.SpaceLease, dir)
+	below, err := t.selectLeases(dir, r.Cursor)
 	if err != nil {
 		return nil, err
 	}
@@ -454,29 +460,26 @@ func (t *Tx) ListLeases(r *conclavev1.ListLeasesRequest) (*conclavev1.ListLeases
 		if err != nil {
 			return nil, err
 		}
-		return t.leasePage(keys, r.Cursor, limit, func(k fsm.Key) (fsm.Key, bool) {
-			id, ok := fsm.SplitExpiring(k)
-			return id, ok && bytes.HasPrefix(id, prefix)
-		})
+		return t.leasePage(below, keys, r.Cursor, limit, fsm.SplitExpiring)
 	case r.Unsorted:
-		if len(r.Cursor) > 0 && !bytes.HasPrefix(r.Cursor, prefix) {
+		if len(r.Cursor) > 0 && !bytes.HasPrefix(r.Cursor, below.scan) {
 			return nil, &engine.InvalidError{Why: "the cursor does not belong to this listing"}
 		}
-		keys, err := t.View.Keys(fsm.Leases, prefix)
+		keys, err := t.View.Keys(fsm.Leases, below.scan)
 		if err != nil {
 			return nil, err
 		}
-		return t.leasePage(keys, r.Cursor, limit, func(k fsm.Key) (fsm.Key, bool) { return k, true })
+		return t.leasePage(below, keys, r.Cursor, limit, func(k fsm.Key) (fsm.Key, bool) { return k, true })
 	}
-	return t.leasesByID(prefix, r.After, limit)
+	return t.leasesByID(below, r.After, limit)
 }
 
-// leasesByID lists leases sorted by id. It has to read every lease below prefix, because stored keys are blinded and sort
+// leasesByID lists leases sorted by id. It has to read every selected lease, because stored keys are blinded and sort
 // differently.
-func (t *Tx) leasesByID(prefix fsm.Key, after string, limit int) (*conclavev1.ListLeasesResponse, error) {
+func (t *Tx) leasesByID(below selection, after string, limit int) (*conclavev1.ListLeasesResponse, error) {
 	found := txn.NewPage(after, limit, (*conclavev1.Lease).GetId)
-	err := txn.Each(t.View, fsm.Leases, prefix, func(key fsm.Key) error {
-		l, err := t.listed(key)
+	err := txn.Each(t.View, fsm.Leases, below.scan, func(key fsm.Key) error {
+		l, err := t.listed(below, key)
 		if l != nil {
 			found.Add(l)
 		}
@@ -494,8 +497,9 @@ func (t *Tx) leasesByID(prefix fsm.Key, after string, limit int) (*conclavev1.Li
 const maxLeaseWalked = 20_000
 
 // leasePage lists leases in the order of keys, from a cursor on, and closes keys. id returns the lease that a
-// key belongs to, and whether the listing includes it.
-func (t *Tx) leasePage(keys *fsm.Keys, cursor fsm.Key, limit int, id func(fsm.Key) (fsm.Key, bool)) (*conclavev1.ListLeasesResponse, error) {
+// key belongs to, if it belongs to one.
+func (t *Tx) leasePage(below selection, keys *fsm.Keys, cursor fsm.Key, limit int,
+	id func(fsm.Key) (fsm.Key, bool)) (*conclavev1.ListLeasesResponse, error) {
 	resp := &conclavev1.ListLeasesResponse{}
 	walked := 0
 	for there := startAfter(keys, cursor); there; there = keys.Next() {
@@ -508,7 +512,7 @@ func (t *Tx) leasePage(keys *fsm.Keys, cursor fsm.Key, limit int, id func(fsm.Ke
 		if !ok {
 			continue
 		}
-		l, err := t.listed(key)
+		l, err := t.listed(below, key)
 		if err != nil {
 			return nil, cmp.Or(err, keys.Close())
 		}
@@ -519,9 +523,9 @@ func (t *Tx) leasePage(keys *fsm.Keys, cursor fsm.Key, limit int, id func(fsm.Ke
 	return resp, keys.Close()
 }
 
-// listed describes the lease at key. It returns nil if the lease has expired or was revoked.
-func (t *Tx) listed(key fsm.Key) (*conclavev1.Lease, error) {
-	l, usable, err := t.View.Lease(key)
+// listed describes the lease at key. It returns nil if the lease is not selected, has expired or was revoked.
+func (t *Tx) listed(below selection, key fsm.Key) (*conclavev1.Lease, error) {
+	l, usable, via, err := below.lease(t.View, key)
 	if err != nil || l == nil || (!usable && l.State != fsm.LeaseRevoking) {
 		return nil, err
 	}
@@ -529,5 +533,9 @@ func (t *Tx) listed(key fsm.Key) (*conclavev1.Lease, error) {
 	if err != nil {
 		return nil, err
 	}
-	return describe(engine.Path(segments).String(), l), nil
+	id := engine.Path(segments).String()
+	if via != nil {
+		id = via.mount.Path + strings.TrimPrefix(id, via.former)
+	}
+	return describe(id, l), nil
 }

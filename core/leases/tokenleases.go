@@ -32,7 +32,10 @@ func (t *Tx) tokenOfLease(id string) (*tokens.Token, error) {
 		return nil, nil
 	}
 	token, err := t.Tokens.TokenByAccessor(accessor)
-	if err != nil || token == nil || token.Path != path {
+	if err != nil || token == nil {
+		return nil, err
+	}
+	if table, err := t.Mounts.Table(); err != nil || !slices.Contains(tokenPaths(table.ByID[token.Mount], token.Path), path) {
 		return nil, err
 	}
 	return token, nil
@@ -148,13 +151,19 @@ func ownersOf(view *fsm.View, key fsm.Key) (all []fsm.Key, err error) {
 
 // eachTokenLease visits the expiring tokens below a prefix. id is the id of the token's lease.
 func (t *Tx) eachTokenLease(prefix string, visit func(id string, token *tokens.Token)) error {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return err
+	}
 	return txn.Each(t.View, fsm.Records, fsm.Key{byte(txn.SpaceToken)}, func(key fsm.Key) error {
 		token, err := t.Tokens.LookUp(t.Tokens.IdentityAt(key))
-		if err != nil || token == nil || token.Lease == nil || !strings.HasPrefix(token.Path+"/", prefix+"/") {
+		if err != nil || token == nil || token.Lease == nil {
 			return err
 		}
-		if _, _, expires := token.Times(); expires {
-			visit(token.Path+"/"+token.Accessor, token)
+		paths := tokenPaths(table.ByID[token.Mount], token.Path)
+		i := slices.IndexFunc(paths, func(path string) bool { return strings.HasPrefix(path+"/", prefix+"/") })
+		if _, _, expires := token.Times(); expires && i >= 0 {
+			visit(paths[i]+"/"+token.Accessor, token)
 		}
 		return nil
 	})

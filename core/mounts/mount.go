@@ -299,7 +299,7 @@ func (t *Tx) Enable(row *storev1.Mount) (conflict string, err error) {
 		return "", &engine.InvalidError{Why: "another mount has this accessor"}
 	}
 	table.assignUsageID(row)
-	return "", t.PutMounts(&storev1.MountTable{Mounts: append(slices.Clone(table.rows.Mounts), row)})
+	return "", t.PutMounts(table.with(row))
 }
 
 // Christen assigns a new mount its accessor and creation time.
@@ -374,14 +374,19 @@ func (t *Tx) Move(from, to string) (id, conflict string, err error) {
 	if conflict, err := t.checkConflict(table, to, from); err != nil {
 		return "", conflict, err
 	}
-	err = t.Change(from, func(row *storev1.Mount) error {
-		if t.View.FeatureLevel() >= fsm.LevelRevocation {
-			row.UsageId = usageID(row)
-		}
-		row.Path, id = to, row.Id
-		return nil
-	})
-	return id, "", err
+	m, _ := table.Find(from)
+	if m == nil || m.Path != from || m.ID == IdentityID {
+		return "", "", fault.ErrNoMount
+	}
+	row := txn.CloneMessage(m.Row)
+	if t.View.FeatureLevel() >= fsm.LevelRevocation {
+		row.UsageId = usageID(row)
+	}
+	if t.KeepsFormerPaths() {
+		row.FormerPaths = FormerPaths(row, to)
+	}
+	row.Path = to
+	return row.Id, "", t.PutMounts(table.with(row))
 }
 
 // Disable stages disabling a mount. The mount, its tokens and its leases become invalid at once. Its data becomes unreachable,
@@ -400,7 +405,11 @@ func (t *Tx) Disable(path string) error {
 		return &engine.InvalidError{Why: IdentityPath + " cannot be unmounted"}
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpRevokeGroup, Key: Group(m.ID)})
-	if m.Manifest.Effects != nil {
+	busy, err := t.busy(m.ID)
+	if err != nil {
+		return err
+	}
+	if m.Manifest.Effects != nil || busy && m.Manifest.Retires() {
 		return t.Change(path, func(row *storev1.Mount) error {
 			row.Ending = true
 			return nil
@@ -430,15 +439,23 @@ func (t *Tx) PurgeEnding() error {
 		if !row.Ending {
 			continue
 		}
-		left, err := t.CountOf(row.Id, false)
+		busy, err := t.busy(row.Id)
 		if err != nil {
 			return err
 		}
-		if left == 0 {
+		if !busy {
 			return t.purge(table, row.Id)
 		}
 	}
 	return nil
+}
+
+// busy reports whether a mount has leases or wake-ups, whether they are due or not.
+func (t *Tx) busy(id string) (bool, error) {
+	if left, err := t.CountOf(id, false); err != nil || left > 0 {
+		return true, err
+	}
+	return txn.Any(t.View.Grouped(Group(id)))
 }
 
 // Group returns the name of the group of a mount's leases. It is stored in each lease's row and in an index, so it is a short

@@ -31,7 +31,8 @@ func usersOfConnection(c *engine.Call, name string) ([]string, error) {
 	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	t.Writes = false // a guard on each record would not fit into a batch
 	names, err := secretsync.Using(c, name)
-	for _, m := range table.ByPath {
+	for _, id := range table.IDs() { // a disabled mount may still have to revoke a key
+		m := table.ByID[id]
 		if user := m.Manifest.Connections; user != nil && err == nil {
 			var uses bool
 			if uses, err = user.UsesConnection(t.Call(c.Context, m), name); uses {

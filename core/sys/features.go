@@ -61,7 +61,8 @@ func clusterFeature() manifest.Manifest {
 			manifest.Issues:                             {"generate-root", "generate-root-token"},
 			manifest.Other:                              {"config", "internal", "key-status", "namespaces", "plugins", "tools", "version-history"},
 		},
-		Jobs: []manifest.Job{jobs.DataKey, jobs.Rewrap, jobs.GossipKey, jobs.ClusterCA, jobs.Version},
+		Jobs:  []manifest.Job{jobs.DataKey, jobs.Rewrap, jobs.GossipKey, jobs.ClusterCA, jobs.Version},
+		Paths: []manifest.Path{},
 	}
 }
 
@@ -75,6 +76,7 @@ func backupFeature() manifest.Manifest {
 		},
 		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"storage/raft/snapshot-auto"}},
 		Jobs:   []manifest.Job{jobs.Snapshots},
+		Paths:  []manifest.Path{},
 	}
 }
 
@@ -93,6 +95,9 @@ func mountFeature() manifest.Manifest {
 			manifest.Other | manifest.Calls: {"leases/renew", "renew"},
 		},
 		Jobs: []manifest.Job{jobs.Revocation, jobs.DisabledMounts},
+		Paths: []manifest.Path{
+			{Name: "leases", OnMove: manifest.Follows, OnDisable: manifest.Revoked},
+		},
 	}
 }
 
@@ -106,6 +111,10 @@ func policyFeature() manifest.Manifest {
 			manifest.Other:      {"capabilities", "capabilities-accessor", "capabilities-self", "controls", "policies/explain"},
 		},
 		Jobs: []manifest.Job{},
+		Paths: []manifest.Path{
+			{Name: "policy rules that deny or set conditions", OnMove: manifest.Rewritten, OnDisable: manifest.Named},
+			{Name: "policy rules that grant", OnMove: manifest.Named, OnDisable: manifest.Unaffected},
+		},
 	}
 }
 
@@ -121,6 +130,9 @@ func tokenFeature() manifest.Manifest {
 		},
 		Routes: manifest.Routes{manifest.Other: {"wrapping"}},
 		Jobs:   []manifest.Job{},
+		Paths: []manifest.Path{
+			{Name: "the tokens of an auth method", OnMove: manifest.Follows, OnDisable: manifest.Revoked},
+		},
 	}
 }
 
@@ -142,6 +154,9 @@ func identityFeature() manifest.Manifest {
 			manifest.Other | manifest.Calls: {"invitations"},
 		},
 		Jobs: []manifest.Job{},
+		Paths: []manifest.Path{
+			{Name: "MFA enforcements, and the aliases of entities and groups", OnMove: manifest.Follows, OnDisable: manifest.Named},
+		},
 	}
 }
 
@@ -155,6 +170,9 @@ func quotaFeature() manifest.Manifest {
 		},
 		Routes: manifest.Routes{manifest.Configures: {"quotas"}},
 		Jobs:   []manifest.Job{},
+		Paths: []manifest.Path{
+			{Name: "the paths of quotas", OnMove: manifest.Rewritten, OnDisable: manifest.Named},
+		},
 	}
 }
 
@@ -165,6 +183,7 @@ func auditFeature() manifest.Manifest {
 		Data:        []manifest.Data{spaces("the anchors of audit logs", manifest.External, txn.SpaceAnchor)},
 		Routes:      manifest.Routes{manifest.Configures: {"audit", "config/auditing"}, manifest.Other: {"audit-hash"}},
 		Jobs:        []manifest.Job{},
+		Paths:       []manifest.Path{},
 	}
 }
 
@@ -179,6 +198,10 @@ func insightFeature() manifest.Manifest {
 		},
 		Routes: manifest.Routes{manifest.Configures: {"insight/owners", "match/config"}, manifest.Other: {"insight", "match"}},
 		Jobs:   []manifest.Job{jobs.Usage, jobs.Inventory, jobs.Expiry},
+		Paths: []manifest.Path{
+			{Name: "usage and baselines", OnMove: manifest.Follows, OnDisable: manifest.Unaffected},
+			{Name: "the owners of secrets", OnMove: manifest.Rewritten, OnDisable: manifest.Unaffected},
+		},
 	}
 }
 
@@ -189,6 +212,10 @@ func ruleFeature() manifest.Manifest {
 		Data:        []manifest.Data{spaces("rules and exceptions", manifest.Access, txn.SpaceRule)},
 		Routes:      manifest.Routes{manifest.Configures: {"rules"}},
 		Jobs:        []manifest.Job{},
+		Paths: []manifest.Path{
+			{Name: "the paths of compliance rules", OnMove: manifest.Rewritten, OnDisable: manifest.Named},
+			{Name: "exceptions", OnMove: manifest.Named, OnDisable: manifest.Unaffected},
+		},
 	}
 }
 
@@ -199,6 +226,10 @@ func alertFeature() manifest.Manifest {
 		Data:        []manifest.Data{spaces("alerts, channels and honeytokens", manifest.External, txn.SpaceAlert)},
 		Routes:      manifest.Routes{manifest.Configures: {"alerts"}, manifest.Configures | manifest.Calls: {"alerts/channels"}},
 		Jobs:        []manifest.Job{jobs.Baselines, jobs.Freeze, jobs.Notifications},
+		Paths: []manifest.Path{
+			{Name: "honeytokens", OnMove: manifest.Follows, OnDisable: manifest.Named},
+			{Name: "exemptions from automatic suspension", OnMove: manifest.Named, OnDisable: manifest.Unaffected},
+		},
 	}
 }
 
@@ -209,6 +240,9 @@ func incidentFeature() manifest.Manifest {
 		Data:        []manifest.Data{spaces("incidents, and the list of credentials that cannot be revoked", manifest.External, txn.SpaceIncident)},
 		Routes:      manifest.Routes{manifest.Other: {"incidents"}},
 		Jobs:        []manifest.Job{jobs.Incidents},
+		Paths: []manifest.Path{
+			{Name: "the steps of open incidents", OnMove: manifest.Follows, OnDisable: manifest.Unaffected},
+		},
 	}
 }
 
@@ -219,6 +253,7 @@ func approvalFeature() manifest.Manifest {
 		Data:        []manifest.Data{spaces("requests and temporary grants", manifest.External, txn.SpaceApproval)},
 		Routes:      manifest.Routes{manifest.Configures: {"config/control-group", "control-group/offers"}, manifest.Other: {"control-group"}},
 		Jobs:        []manifest.Job{},
+		Paths:       []manifest.Path{},
 	}
 }
 
@@ -232,6 +267,9 @@ func partnerFeature() manifest.Manifest {
 		Data:   []manifest.Data{spaces("partners", manifest.External, txn.SpacePartner)},
 		Routes: manifest.Routes{manifest.Configures: {"partners"}, manifest.Issues: {"partners/+/token"}},
 		Jobs:   []manifest.Job{},
+		Paths: []manifest.Path{
+			{Name: "the paths of partners", OnMove: manifest.Named, OnDisable: manifest.Unaffected},
+		},
 	}
 }
 
@@ -247,6 +285,7 @@ func connectionFeature() manifest.Manifest {
 			manifest.In("who wrote them", manifest.Access|manifest.External, connection.IssuersDir)},
 		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"connections"}, manifest.Other | manifest.Calls: {"connections/+/read"}},
 		Jobs:   []manifest.Job{},
+		Paths:  []manifest.Path{},
 	}
 }
 
@@ -262,6 +301,10 @@ func syncFeature() manifest.Manifest {
 		Jobs: []manifest.Job{
 			{Name: "sync", Reach: manifest.Outside, When: "when a secret changes, and at the interval of each sync",
 				Does: "delivers secrets, and checks destinations for drift"},
+		},
+		Paths: []manifest.Path{
+			{Name: "the sources of syncs", OnMove: manifest.Follows, OnDisable: manifest.Named,
+				Moved: secretsync.From, Disabled: secretsync.From},
 		},
 	}
 }
@@ -282,6 +325,7 @@ func (Tokens) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                  {"accessors", "lookup", "lookup-accessor", "lookup-self", "revoke", "revoke-accessor", "revoke-orphan", "revoke-self", "tidy"},
 			manifest.Other | manifest.Calls: {"renew", "renew-accessor", "renew-self"},
 		},
-		Jobs: []manifest.Job{},
+		Jobs:  []manifest.Job{},
+		Paths: []manifest.Path{},
 	}
 }

@@ -452,7 +452,7 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 		return nil, inUse(strings.TrimPrefix(conflict, h.prefix))
 	case errors.Is(err, mounts.ErrUnknownType):
 		return nil, &engine.InvalidError{Why: "plugin not found in the catalog: " + strconv.QuoteToASCII(r.Type)}
-	case err != nil || h.prefix == "":
+	case err != nil:
 		return nil, err
 	}
 	return nil, controls.Apply(c, controls.CreateMount(row))

@@ -397,3 +397,12 @@ func Wall(t fsm.LogTime) time.Time {
 	}
 	return t.Time()
 }
+
+// Any reports whether a new iterator has a key, and closes it.
+func Any(keys *fsm.Keys, err error) (bool, error) {
+	if err != nil {
+		return false, err
+	}
+	found := keys.Next()
+	return found, keys.Close()
+}

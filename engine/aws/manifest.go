@@ -8,7 +8,7 @@ import (
 const kindSession = "STS session"
 
 // Manifest implements manifest.Declarer.
-func (backend) Manifest(map[string]string) manifest.Manifest {
+func (b backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Credentials: []manifest.Credential{
 			manifest.Leased("IAM user", "creds", "sts"),
@@ -38,5 +38,6 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "aws-cleanup", Reach: manifest.Outside, Reason: provision.WakePrefix, When: "after a request that did not finish",
 				Does: "removes what an interrupted request has created"},
 		},
+		Paths: append(manifest.Rotations(eachRotation, retire), provision.Path(b)),
 	}
 }

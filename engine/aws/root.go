@@ -98,16 +98,21 @@ func (t rootTarget) Promoted(c *engine.Call, next keys.Key) error {
 	return engine.PutJSON(c, configPath, f)
 }
 
-func (s *rootRotation) advance(c *engine.Call) error {
+func (s *rootRotation) target(c *engine.Call) (rotation.Target[keys.Key], error) {
 	configured := ""
 	if s.Previous != nil {
 		configured = string((*s.Previous)[accessKeyField])
 	}
 	to, err := newKeyTarget(c, s.User, configured)
+	return rootTarget{to}, err
+}
+
+func (s *rootRotation) advance(c *engine.Call) error {
+	to, err := s.target(c)
 	if err != nil {
 		return err
 	}
-	if err := s.Advance(c, rootWake, rootRule, rootTarget{to}, nil); err != nil {
+	if err := s.Advance(c, rootWake, rootRule, to, nil); err != nil {
 		return err
 	}
 	return engine.PutJSON(c, rootPath, s)
@@ -119,6 +124,32 @@ func wakeRoot(c *engine.Call) error {
 		return err
 	}
 	return s.advance(c)
+}
+
+// eachRotation includes the mount's own key once that was rotated, because nobody else knows it then.
+func eachRotation(c *engine.Call, visit func(path string, surplus, manual bool)) error {
+	s, err := loadRoot(c)
+	if err != nil {
+		return err
+	}
+	if s != nil {
+		visit("config/root", s.Surplus(), false)
+	}
+	return statics.EachRotation(c, visit)
+}
+
+func retire(c *engine.Call, reason string) error {
+	if reason != rootWake.For {
+		return statics.Retire(c, reason)
+	}
+	s, err := loadRoot(c)
+	if err != nil || s == nil {
+		return err
+	}
+	if err := s.Retire(c, rootWake, func() (rotation.Target[keys.Key], error) { return s.target(c) }); err != nil {
+		return err
+	}
+	return engine.PutJSON(c, rootPath, s)
 }
 
 func rootFailed(c *engine.Call, why string) error {

@@ -16,6 +16,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		Routes: manifest.Routes{
 			manifest.Other: {"+"},
 		},
-		Jobs: []manifest.Job{},
+		Jobs:  []manifest.Job{},
+		Paths: []manifest.Path{},
 	}
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // Manifest implements manifest.Declarer.
-func (*Backend) Manifest(map[string]string) manifest.Manifest {
+func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Credentials: []manifest.Credential{
 			manifest.Leased("database user", "creds"),
@@ -36,6 +36,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "database-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the passwords of static roles"},
 		},
+		Paths: manifest.Rotations(eachRotation, b.retire),
 	}
 }
 

@@ -203,3 +203,32 @@ func (b *Backend) WakeFailed(c *engine.Call, reason, why string) error {
 	}
 	return engine.PutJSON(c, statePath(name), s)
 }
+
+func eachRotation(c *engine.Call, visit func(path string, surplus, manual bool)) error {
+	for name, err := range engine.RecordsIn(c, engine.Path{statics.Dir}) {
+		if err != nil {
+			return err
+		}
+		s, err := stateOf(c, name)
+		if err != nil {
+			return err
+		}
+		visit("static-creds/"+name, s.Surplus(), false)
+	}
+	return nil
+}
+
+func (b *Backend) retire(c *engine.Call, reason string) error {
+	name, ours := strings.CutPrefix(reason, rotationPrefix)
+	if !ours {
+		return nil
+	}
+	r, s, err := staticAt(c, name)
+	if err != nil || r == nil {
+		return err
+	}
+	if err := s.Retire(c, wakeFor(name, r, 0), func() (rotation.Target[account], error) { return b.target(c, name, r, s) }); err != nil {
+		return err
+	}
+	return engine.PutJSON(c, statePath(name), s)
+}

@@ -39,6 +39,11 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "externalca-renewal", Reach: manifest.Outside, When: "when a certificate is requested or due for renewal",
 				Does: "orders and renews certificates"},
 		},
+		Paths: []manifest.Path{
+			{Name: "certificates, which stay valid", OnMove: manifest.Unaffected, OnDisable: manifest.Named,
+				Disabled: manifest.IfAny(certificateDir, manifest.Reference{Kind: "certificates", Path: "certificates",
+					Detail: "they stay valid until they expire, and are no longer renewed: revoke them at their CA"})},
+		},
 	}
 }
 

@@ -16,6 +16,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		Routes: manifest.Routes{
 			manifest.Other: {"finding", "report", "search", "sources", "summary"},
 		},
-		Jobs: []manifest.Job{},
+		Jobs:  []manifest.Job{},
+		Paths: []manifest.Path{},
 	}
 }

@@ -8,7 +8,7 @@ import (
 const kindUnbound = "unbound Kubernetes token"
 
 // Manifest implements manifest.Declarer.
-func (backend) Manifest(map[string]string) manifest.Manifest {
+func (b backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Credentials: []manifest.Credential{
 			manifest.Leased("service account token", "creds"),
@@ -29,5 +29,6 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "kubernetes-cleanup", Reach: manifest.Outside, When: "after a request that did not finish",
 				Does: "removes what an interrupted request has created"},
 		},
+		Paths: []manifest.Path{provision.Path(b)},
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // Manifest implements manifest.Declarer.
-func (Backend) Manifest(options map[string]string) manifest.Manifest {
+func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 	m := manifest.Manifest{
 		Traits: manifest.Traits{KeyValue: true, Versioned: options["version"] == "2", CheckOptions: checkOptions},
 		Credentials: []manifest.Credential{
@@ -40,6 +40,7 @@ func (Backend) Manifest(options map[string]string) manifest.Manifest {
 			{Name: "kv-rotation", Reach: manifest.Outside, When: "when a rotation is due or a grace period ends",
 				Does: "rotates secrets, and revokes their previous keys"},
 		},
+		Paths: manifest.Rotations(eachRotation, b.retire),
 	}
 	if !m.Versioned {
 		m.Credentials[0].Routes = []string{"read +"}

@@ -336,3 +336,30 @@ func (b Backend) WakeFailed(c *engine.Call, reason, why string) error {
 	}
 	return engine.PutJSON(c, rotatorStatePath(p), s)
 }
+
+func eachRotation(c *engine.Call, visit func(path string, surplus, manual bool)) error {
+	return eachRotator(c, func(p engine.Path, r *rotator) error {
+		_, s, err := stateOf(c, flat(p))
+		writtenBack := false
+		if err == nil && s.Previous != nil && r.issued() {
+			writtenBack, err = (&rotated{path: p, by: r}).has(c, *s.Previous)
+		}
+		visit(p.String(), s.Surplus(), r.Guided || writtenBack)
+		return err
+	})
+}
+
+func (b Backend) retire(c *engine.Call, reason string) error {
+	if after, ok := strings.CutPrefix(reason, engine.WentBack); ok {
+		return wakeRotators(c, after)
+	}
+	_, path, _ := strings.Cut(reason, "/")
+	p, r, s, err := b.engine().rotatorAt(c, path)
+	if err != nil || r == nil || r.Guided {
+		return err
+	}
+	if err := s.Retire(c, wakeFor(p), func() (rotation.Target[passwords], error) { return (&rotated{b.engine(), p, r, s}).target(c, nil) }); err != nil {
+		return err
+	}
+	return engine.PutJSON(c, rotatorStatePath(p), s)
+}

@@ -57,7 +57,11 @@ func (q directoryRef) open(c *engine.Call) (*directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &directory{c: c, config: config, path: q.path(), url: string(cluster.Path) + "/" + q.path(), roleName: q.Role}
+	base := string(cluster.Path)
+	if i := strings.LastIndex(c.Path, "/"+q.path()); i > 0 { // a client at a former path of the mount has its account's URL there
+		base = relocated(base, c.Mount.Path, c.Path[:i+1])
+	}
+	d := &directory{c: c, config: config, path: q.path(), url: base + "/" + q.path(), roleName: q.Role}
 	switch name, byRole := strings.CutPrefix(string(config.DefaultPolicy), "role:"); {
 	case !bool(config.Enabled) || cluster.Path == "" || q.IssuerRef != "" && engine.CheckName("issuer", q.IssuerRef) != nil:
 		return nil, errNoDirectory

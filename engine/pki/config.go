@@ -23,6 +23,10 @@ func (s setting[R]) load(tx engine.Tx) (*R, error) {
 	return cmp.Or(r, new(s.defaults)), err
 }
 
+func (s setting[R]) put(tx engine.Tx, r *R) error {
+	return engine.PutJSON(tx, engine.Path{"config", s.name}, r)
+}
+
 func (s setting[R]) routes() []engine.Route {
 	path := "config/" + s.name
 	return []engine.Route{
@@ -36,7 +40,7 @@ func (s setting[R]) routes() []engine.Route {
 			if err := s.check(c, r); err != nil {
 				return nil, err
 			}
-			return r, engine.PutJSON(c, engine.Path{"config", s.name}, r)
+			return r, s.put(c, r)
 		}),
 	}
 }

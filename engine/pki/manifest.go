@@ -54,6 +54,13 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "pki-acme", Reach: manifest.Outside, Reason: wakeChallenge, When: "when a client responds to a challenge",
 				Does: "validates ACME challenges"},
 		},
+		Paths: []manifest.Path{
+			{Name: "the URLs for new certificates and for ACME", OnMove: manifest.Rewritten, OnDisable: manifest.Deleted, Moved: moveURLs},
+			{Name: "the CRL, OCSP, CA and ACME URLs that certificates and clients have", OnMove: manifest.Served, OnDisable: manifest.Named,
+				Serves: func(r *engine.Route) bool { return r.Open },
+				Disabled: manifest.IfAny(issuerDir, manifest.Reference{Kind: "CA", Path: "issuers",
+					Detail: "certificates stay valid until they expire, but cannot be revoked, and their CRL and OCSP URLs stop working: remove the CA from trust stores"})},
+		},
 	}
 }
 

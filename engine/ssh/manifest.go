@@ -34,6 +34,12 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                         {"certs", "krl", "public_key", "trust", "trusted_keys"},
 		},
 		Jobs: []manifest.Job{},
+		Paths: []manifest.Path{
+			{Name: "the paths from which hosts get the CA keys and the KRL", OnMove: manifest.Served, OnDisable: manifest.Named,
+				Serves: func(r *engine.Route) bool { return r.Public || r.Path == "trust" }, // it needs a token only because a watch does
+				Disabled: manifest.IfAny(issuers.Dir, manifest.Reference{Kind: "CA", Path: "issuers",
+					Detail: "hosts keep the last CA keys and KRL, so certificates stay valid until they expire: remove the keys from TrustedUserCAKeys"})},
+		},
 	}
 }
 

@@ -23,7 +23,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.ReadsSecret: {"read code"},
 			manifest.Other:       {"write code"},
 		},
-		Jobs: []manifest.Job{},
+		Jobs:  []manifest.Job{},
+		Paths: []manifest.Path{},
 	}
 }
 

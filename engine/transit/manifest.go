@@ -31,6 +31,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "transit-rotation", Reach: manifest.Inside, When: "when a rotation is due",
 				Does: "rotates keys that have auto_rotate_period"},
 		},
+		Paths: []manifest.Path{},
 	}
 }
 

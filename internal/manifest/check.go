@@ -28,6 +28,7 @@ func Check(b engine.Backend, options map[string]string) error {
 	m.checkRoutes(f, routes)
 	m.checkLogin(f, routes)
 	m.checkJobs(f)
+	m.checkPaths(f, routes)
 	return errors.Join(*f...)
 }
 

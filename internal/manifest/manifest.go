@@ -31,6 +31,8 @@ type Manifest struct {
 	Routes Routes
 	// Jobs has all background work.
 	Jobs []Job
+	// Paths has what a move or a disable of a mount affects.
+	Paths []Path
 	Traits
 	// Hooks are set by Of.
 	Hooks
@@ -78,11 +80,11 @@ const (
 
 // Join combines the features of one mount.
 func Join(parts ...Manifest) Manifest {
-	m := Manifest{Credentials: []Credential{}, Data: []Data{}, Routes: Routes{}, Jobs: []Job{}, Parts: parts}
+	m := Manifest{Credentials: []Credential{}, Data: []Data{}, Routes: Routes{}, Jobs: []Job{}, Paths: []Path{}, Parts: parts}
 	for _, p := range parts {
 		m.Credentials = append(m.Credentials, p.Credentials...)
 		m.Data = append(m.Data, p.Data...)
-		m.Jobs = append(m.Jobs, p.Jobs...)
+		m.Jobs, m.Paths = append(m.Jobs, p.Jobs...), append(m.Paths, p.Paths...)
 		for class, patterns := range p.Routes {
 			m.Routes[class] = slices.Concat(m.Routes[class], patterns)
 		}

@@ -364,8 +364,8 @@ func (w *world) due() (n int) {
 		}
 		for more := waiting.Seek(nil); more && err == nil; more = waiting.Next() {
 			var l *fsm.Lease
-			// A credential whose creation was not confirmed is revoked for good only at its deadline.
-			if l, _, err = view.Lease(waiting.Key()); l != nil && (l.Generation != 2 || l.Expires <= view.Time()) {
+			// A credential whose creation was not confirmed is revoked for good only at its deadline. A wake-up is due once its mount is disabled.
+			if l, _, err = view.Lease(waiting.Key()); l != nil && (l.Generation != 2 || l.Expires <= view.Time() || waiting.Key()[0] == byte(txn.SpaceWake)) {
 				n++
 			}
 		}

@@ -1,5 +1,5 @@
 // Package controls finds the controls that depend on something that is about to be moved, converted, renamed or deleted: policy rules
-// that deny or set conditions, MFA enforcements and factors, compliance rules, quotas, and so on.
+// that deny or set conditions, MFA enforcements and factors, compliance rules, quotas, and what the manifests declare.
 //
 // Invariant: a dependent control is carried along in the batch of the change, or the response names it.
 //

@@ -30,7 +30,8 @@ func MoveMount(m *storev1.Mount, to string) Change {
 		if err == nil && len(k.writes) > 0 && strings.HasPrefix(to, mounts.IdentityPath) { // copied rules would later apply to entities and groups
 			return &engine.InvalidError{Why: "controls cannot be carried to " + mounts.IdentityPath + ": choose another path"}
 		}
-		return err
+		k.ceded(m.Id, to)
+		return cmp.Or(err, k.declared(k.table.ByID[m.Id], to), k.formerPaths(k.table.ByID[m.Id], to))
 	}
 }
 
@@ -45,13 +46,18 @@ func ConvertKV(m *storev1.Mount) Change {
 
 // CreateMount is a new mount, which may replace a deleted one.
 func CreateMount(m *storev1.Mount) Change {
-	return func(k *check) error { return k.rebind(m.Path, m.Accessor) }
+	return func(k *check) error {
+		if k.ceded(m.Id, m.Path); !strings.HasPrefix(m.Path, mounts.AuthPrefix) {
+			return nil
+		}
+		return k.rebind(m.Path, m.Accessor)
+	}
 }
 
 // DeleteMount is the deletion of a mount.
 func DeleteMount(m *storev1.Mount) Change {
 	return func(k *check) error {
-		err := cmp.Or(k.uncovered(m.Path, ""), k.pathControls(trimmed(m.Path)))
+		err := cmp.Or(k.uncovered(m.Path, ""), k.pathControls(trimmed(m.Path)), k.declared(k.table.ByID[m.Id], ""))
 		if strings.HasPrefix(m.Path, mounts.AuthPrefix) {
 			return cmp.Or(err, k.deleteAuthMethod(m))
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -131,6 +132,21 @@ func Destinations(tx engine.Tx, mount string, secret engine.Path) (all []insight
 		}
 		all = append(all, d)
 		return err
+	})
+	return all, err
+}
+
+// From names the syncs whose source is in a mount that is moved or disabled.
+func From(c *engine.Call, change manifest.Change) (all []manifest.Reference, err error) {
+	err = each(c, func(s *sync) error {
+		detail := "stops, and its copies stay at the destination: delete the sync"
+		if change.To != "" {
+			detail = "follows the mount, but is blocked unless its author may read " + change.To + s.Path
+		}
+		if s.Mount == change.MountID {
+			all = append(all, manifest.Reference{Kind: "sync", Path: settingsRecords.Path + "/" + s.name, Detail: detail})
+		}
+		return nil
 	})
 	return all, err
 }

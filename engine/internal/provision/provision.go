@@ -135,6 +135,24 @@ func Data() manifest.Data {
 	return manifest.Data{Name: "credentials that are being created", Class: manifest.External, Dir: engine.Path{pendingDir}, Reconcile: true}
 }
 
+// Path declares that disabling the mount undoes the pending records too. That begins early, so it waits for their requests.
+func Path(effects engine.Effects) manifest.Path {
+	return manifest.Path{Name: "credentials that are being created", OnMove: manifest.Unaffected, OnDisable: manifest.Revoked,
+		Retire: func(c *engine.Call, reason string) error {
+			var p pending
+			if id, ours := strings.CutPrefix(reason, WakePrefix); ours {
+				if _, err := engine.GetJSON(c, engine.Path{pendingDir, id}, &p); err != nil {
+					return err
+				}
+			}
+			if c.Now().Before(p.Until) {
+				c.Wake(engine.Wake{In: p.Until.Sub(c.Now()), System: p.System, For: reason})
+				return nil
+			}
+			return Wake(c, effects, reason)
+		}}
+}
+
 // Wake is for the backend's engine.Waker. It undoes a pending record that has not become a lease, and ignores the reasons of others.
 func Wake(c *engine.Call, effects engine.Effects, reason string) error {
 	if reason == engine.WentBack {

@@ -252,6 +252,37 @@ func (all Roles[R, C]) Data() []manifest.Data {
 		manifest.In("the accounts of static roles", manifest.External, ownerDir), manifest.In("their readers", manifest.Access, readers("")[0])}
 }
 
+// EachRotation is for manifest.Rotations.
+func (all Roles[R, C]) EachRotation(c *engine.Call, visit func(path string, surplus, manual bool)) error {
+	for name, err := range engine.RecordsIn(c, engine.Path{stateDir}) {
+		if err != nil {
+			return err
+		}
+		s, err := all.State(c, name)
+		if err != nil {
+			return err
+		}
+		visit(all.Creds+"/"+name, s.Surplus(), false)
+	}
+	return nil
+}
+
+// Retire is for manifest.Rotations. It ignores the reasons of others.
+func (all Roles[R, C]) Retire(c *engine.Call, reason string) error {
+	name, ours := strings.CutPrefix(reason, wakePrefix)
+	if !ours {
+		return nil
+	}
+	r, s, err := all.load(c, name)
+	if err != nil || r == nil {
+		return err
+	}
+	if err := s.Retire(c, wake(name, 0), func() (rotation.Target[C], error) { return all.Target(c, r, s) }); err != nil {
+		return err
+	}
+	return engine.PutJSON(c, statePath(name), s)
+}
+
 // CountRotations implements engine.Rotating.
 func (Roles[R, C]) CountRotations(c *engine.Call) (engine.RotationCounts, error) {
 	return rotation.Count(c, engine.Path{stateDir})
