@@ -1,10 +1,12 @@
 package aws
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
 	"github.com/conclave-secrets/conclave/internal/testkit/testiam"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmount"
@@ -88,4 +90,32 @@ func TestRotateRootNeedsTheKeyOfAUser(t *testing.T) {
 	m.Write("config/rotate-root", nil).Invalid("does not belong to an IAM user")
 	m.Write("config/root", `{"secret_key": ""}`).OK()
 	m.Write("config/rotate-root", nil).Invalid("no access key of its own")
+}
+
+func TestADisabledMountDeletesTheKeysOfUnfinishedRotations(t *testing.T) {
+	m, s := newAccount(t)
+	s.AddUser("app")
+	disable := func(reason, want string) {
+		t.Helper()
+		var got string
+		m.Call(func(c *engine.Call) error { return retire(c, reason) }).OK()
+		m.Store.Advance(time.Minute)
+		m.Call(func(c *engine.Call) error { return retire(c, reason) }).OK()
+		m.Call(func(c *engine.Call) error {
+			got = ""
+			return eachRotation(c, func(path string, surplus, _ bool) { got += fmt.Sprint(path, ":", surplus, " ") })
+		}).OK()
+		if got != want {
+			t.Errorf("got the rotations %q, want %q", got, want)
+		}
+	}
+	disable(rootWake.For, "")
+	m.CrashAfter(2) // the new key is stored
+	m.Write("config/rotate-root", nil).Fails("crashed")
+	m.CrashAfter(3)
+	m.Write("static-roles/app", appRole).Fails("crashed")
+	disable("rotation/app", "config/root:true static-creds/app:false ")
+	wantList(t, "the keys of the role", s.KeyIDs("app"))
+	disable(rootWake.For, "config/root:false static-creds/app:false ")
+	wantList(t, "the engine's keys", s.KeyIDs(testiam.AdminUser), s.Admin.ID)
 }

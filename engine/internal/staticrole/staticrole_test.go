@@ -292,3 +292,24 @@ func TestScansFindTheValidCredentials(t *testing.T) {
 		}
 	}
 }
+
+func TestADisabledMountLeavesOnlyTheCurrentCredential(t *testing.T) {
+	m, v := newVendor(t)
+	m.Write("roles/app", daily).OK()
+	m.Write("rotate-role/app", nil).OK()
+	want := func(rotations string, valid ...engine.Secret) {
+		t.Helper()
+		got := get(m, func(c *engine.Call) (all string, _ error) {
+			err := v.EachRotation(c, func(path string, surplus, _ bool) { all += fmt.Sprint(path, " ", surplus) })
+			return all, err
+		})
+		if v.wantValid(t, valid...); got != rotations {
+			t.Errorf("got the rotations %q, want %q", got, rotations)
+		}
+	}
+	for _, reason := range []string{"app", "rotation/deleted", "rotation/app"} {
+		want("creds/app true", "p1", "p2")
+		m.Call(func(c *engine.Call) error { return v.Retire(c, reason) }).OK()
+	}
+	want("creds/app false", "p2")
+}
