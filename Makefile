@@ -191,4 +191,5 @@ bench:
 generate:
 	$(GO) run ./proto/protogen
 	$(GO) test ./cmd/conclave -run TestReferencePages -update
+	$(GO) test ./catalogue -run TestEventsPage -update
 	$(GO) test ./deploy -run TestManifests -update

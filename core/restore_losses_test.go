@@ -60,20 +60,21 @@ func TestRestoreKeepsARotatedPasswordAtLevel8(t *testing.T) {
 	vendor := &coretest.Vendor{Passwords: []string{"first"}}
 	server := httptest.NewServer(vendor)
 	t.Cleanup(server.Close)
+	o.Must(o.Root, engine.VerbDelete, "sys/mounts/secret", "")
 	image := o.Snapshot()
-	o.Write("sys/mounts/team", `{"type": "kv", "options": {"version": "2"}}`)
-	o.Write("team/data/api", `{"data": {"user": "billing", "key": "first"}}`)
-	o.Write("team/rotators/api", fmt.Sprintf(`{"url": %q, "username": "conclave", "password": "Hook0password", "fields": "key", "rotation_period": "240h"}`,
+	o.Write("sys/mounts/secret", `{"type": "kv", "options": {"version": "2"}}`)
+	o.Write("secret/data/app/api", `{"data": {"user": "billing", "key": "first"}}`)
+	o.Write("secret/rotators/app/api", fmt.Sprintf(`{"url": %q, "username": "conclave", "password": "Hook0password", "fields": "key", "rotation_period": "240h"}`,
 		server.URL))
-	o.Write("team/rotate/api", `{"now": true}`)
-	key := coretest.Data(t, o.Must(o.Root, engine.VerbRead, "team/data/api", ""))["data"].(map[string]any)["key"].(string)
+	o.Write("secret/rotate/app/api", `{"now": true}`)
+	key := coretest.Data(t, o.Must(o.Root, engine.VerbRead, "secret/data/app/api", ""))["data"].(map[string]any)["key"].(string)
 
-	if got := dataChanges(o.Harness, image, core.RestoreOptions{}); !slices.Equal(got, []string{"secret team/: newer than the snapshot, and lost: 1"}) {
+	if got := dataChanges(o.Harness, image, core.RestoreOptions{}); !slices.Equal(got, []string{"secret secret/: newer than the snapshot, and lost: 1"}) {
 		t.Errorf("the restore says %q", got)
 	}
 	o.StartRevoker()
 	for deadline := time.Now().Add(coretest.Timeout); ; o.Advance(time.Millisecond) {
-		reply, err := o.Send(o.Root, engine.VerbRead, "team/data/api", "")
+		reply, err := o.Send(o.Root, engine.VerbRead, "secret/data/app/api", "")
 		if err == nil {
 			coretest.WantText(t, coretest.DataJSON(t, reply), key)
 			return

@@ -13,7 +13,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("the configuration", manifest.Access, "config"),
 			manifest.In("roles", manifest.Access, roles.Dir),
 			manifest.In("the names of their CAs", manifest.Access, issuersPath...),
-			manifest.In("CRLs", manifest.Access, crls.Dir),
+			manifest.In("CRLs", manifest.Access|manifest.External, crls.Dir),
 			manifest.In("the chains of logins", manifest.Access, "chains"),
 		},
 		Routes: manifest.Routes{

@@ -104,7 +104,7 @@ func (p *Plan) existing(now *mounts.Tx, old *fsm.View, m *mounts.Mount) error {
 
 // newer keeps a secrets engine that is newer than the snapshot, with all its data, unless it has only content.
 func (p *Plan) newer(now *mounts.Tx, old *fsm.View, m *mounts.Mount) error {
-	needed := m.Manifest.Effects != nil || m.Manifest.Has(manifest.External) && !m.Manifest.Has(manifest.Content)
+	needed := m.Manifest.Irreplaceable()
 	for _, d := range m.Manifest.Data {
 		if !needed && d.Class&manifest.External != 0 && d.InDir() {
 			var err error

@@ -2,9 +2,13 @@ package conformance_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 )
 
@@ -38,4 +42,67 @@ func (w *world) suspect() string {
 		return "staff/ann"
 	}
 	return strings.TrimPrefix(w.path, "auth/") + w.login
+}
+
+// wantLockedOut checks that the suspect gets nothing new.
+func (w *world) wantLockedOut() {
+	w.T.Helper()
+	if _, err := w.try(); err == nil {
+		w.T.Error("the suspect still gets credentials")
+	}
+}
+
+// names reports whether a report has something of the fixture's mount.
+func (w *world) names(r *issued.Report) bool {
+	return r != nil && slices.ContainsFunc(slices.Concat(r.Left, r.NotListed), func(i issued.Item) bool {
+		return strings.HasPrefix(i.Path, w.path) && i.Why != ""
+	})
+}
+
+// A credential that was issued to a suspended identity is revoked, or the response names it. One that all readers share is for an incident.
+func TestSuspension(t *testing.T) {
+	forAll(t, func(w *world) {
+		w.setUp()
+		first, second := w.obtain(), w.obtain()
+		var done issued.Suspension
+		w.must((&coretest.Responder{Usage: w.Usage, Caller: w.Root}).Do(w.ctx, write, "sys/identity/off/"+w.suspect(), nil, &done))
+		w.settle()
+		w.wantLockedOut()
+		if shared := w.login == "" && w.json(first.data) == w.json(second.data); !shared && !w.grantsNothing && w.works(first) && !w.names(&done.Report) {
+			w.T.Errorf("the credential still works, and the response is %+v", done)
+		}
+	})
+}
+
+// After an incident, nothing that the suspect has obtained works, unless the incident names it or waits for a person to replace it.
+func TestIncident(t *testing.T) {
+	t.Parallel()
+	for name, moved := range map[string]bool{"in place": false, "after a move": true} {
+		t.Run(name, func(t *testing.T) {
+			forAll(t, func(w *world) {
+				w.setUp()
+				leaked := w.obtain()
+				if w.Elapse(time.Second); moved && !w.move() {
+					return
+				}
+				r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+				id := r.Open(incident.Wish{Identity: w.suspect(), Now: true}).ID
+				for range 3 {
+					r.Run(id)
+					w.settle()
+				}
+				w.wantLockedOut()
+				i := r.Load(id)
+				manual := slices.ContainsFunc(i.Steps, func(s incident.Step) bool {
+					return s.Kind == incident.Replace && !s.Settled() && strings.HasPrefix(s.Target, w.path)
+				})
+				if !manual && i.Left() > 0 {
+					w.T.Errorf("the incident does not end: %+v", i.Steps)
+				}
+				if w.caller, w.ann = w.Root, w.Root; !w.grantsNothing && w.works(leaked) && !manual && !w.names(i.StillValid) {
+					w.T.Errorf("the credential still works after %+v, with %+v", i.Steps, i.StillValid)
+				}
+			})
+		})
+	}
 }

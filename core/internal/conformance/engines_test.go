@@ -68,13 +68,13 @@ func cubbyhole(w *world) subject {
 		return err
 	}
 	w.must(put(credential{}))
-	return subject{get: request{read, "note", ""}, ofToken: true, works: w.isCurrent("value"), retire: put}
+	return subject{get: request{read, "note", ""}, ofToken: true, grantsNothing: true, works: w.isCurrent("value"), retire: put}
 }
 
 func finding(w *world) subject {
 	const path = "finding/git:shop/3fa94c1b7d20e6a5"
 	w.set("report/git:shop", `{"complete": true, "findings": [{"id": "3fa94c1b7d20e6a5", "rule": "password", "place": {"path": "old.txt"}}]}`)
-	return subject{get: request{read, path, ""}, content: true, works: w.isCurrent("owner"),
+	return subject{get: request{read, path, ""}, content: true, grantsNothing: true, works: w.isCurrent("owner"),
 		retire: func(credential) error { return w.do(write, path, `{"owner": "team-%d"}`, w.Index()) }}
 }
 
@@ -247,7 +247,7 @@ func ciphertext(w *world) subject {
 	w.set("config/keys", `{"disable_upsert": true}`)
 	w.set("keys/orders", `{}`)
 	w.set("keys/orders/config", `{"deletion_allowed": true}`)
-	return subject{get: request{write, "encrypt/orders", `{"plaintext": "b3JkZXI="}`}, access: []string{"keys/orders"},
+	return subject{get: request{write, "encrypt/orders", `{"plaintext": "b3JkZXI="}`}, grantsNothing: true, access: []string{"keys/orders"},
 		works: func(c credential) bool {
 			plain, _ := w.send(w.Root, request{write, "decrypt/orders", fmt.Sprintf(`{"ciphertext": %q}`, c.text("ciphertext"))})
 			return plain.text("plaintext") == "b3JkZXI="

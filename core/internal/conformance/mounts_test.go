@@ -41,15 +41,38 @@ func TestMove(t *testing.T) {
 		if !w.works(first) {
 			w.T.Fatal("the move has invalidated a credential")
 		}
-		if first.LeaseID != "" && w.retire != nil {
-			w.must(w.do(write, "/sys/leases/revoke-prefix/"+w.full(w.get.path), ""))
-			if w.settle(); w.works(first) {
-				w.T.Error("revoking the leases of the new path has missed an earlier one")
-			}
-		} else {
-			w.replace(first)
-		}
+		w.revokeAtCurrentPath(first)
 		w.replace(w.obtain())
+	})
+}
+
+func (w *world) revokeAtCurrentPath(c credential) {
+	w.T.Helper()
+	if c.LeaseID == "" || w.retire == nil {
+		w.replace(c)
+		return
+	}
+	w.must(w.do(write, "/sys/leases/revoke-prefix/"+w.full(w.get.path), ""))
+	if w.settle(); w.works(c) {
+		w.T.Error("revoking the leases of the current path has missed one from another path")
+	}
+}
+
+// A full restore moves the mount back. What was issued meanwhile can still be revoked.
+func TestRestoreAfterAMove(t *testing.T) {
+	forBothRestores(t, func(w *world, keepAccess bool) {
+		w.setUp()
+		image, before := w.Snapshot(), w.path
+		if !w.move() {
+			return
+		}
+		issued := w.obtain()
+		if w.restore(image, keepAccess); !keepAccess {
+			w.path = before
+		}
+		if w.obtain(); keepAccess || w.login == "" {
+			w.revokeAtCurrentPath(issued)
+		}
 	})
 }
 

@@ -57,6 +57,8 @@ type subject struct {
 
 	// content means that a restore rolls it back, and ofToken that only a full restore does.
 	content, ofToken bool
+	// grantsNothing means that the response is no credential or secret of others, so a leak of it needs no response.
+	grantsNothing bool
 	// attests means that other systems would accept a restored copy's credential as the original's.
 	attests bool
 	// confirmsNothing means that the counterpart's protocol confirms changes with empty responses, so those must be true.

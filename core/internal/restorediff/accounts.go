@@ -71,17 +71,6 @@ func (c *comparison) authMethod(m *mounts.Mount) error {
 	if then != nil && !bytes.Equal(now, then) {
 		c.add("auth-method", m.Path, "gets its earlier configuration back")
 	}
-	for name, err := range engine.RecordsIn(c.now.Engines.Enter(m.ID), engine.Path{"crls"}) {
-		if err == nil {
-			now, then, err = c.record(m, "crls", name)
-		}
-		if err != nil {
-			return err
-		}
-		if !bytes.Equal(now, then) {
-			c.add("auth-method", m.Path, "accepts the certificates that the CRL %s has revoked since", name)
-		}
-	}
 	return nil
 }
 
