@@ -90,7 +90,9 @@ func (m *Manifest) Has(c Class) bool {
 }
 
 // Irreplaceable reports whether a restore keeps a secrets engine that is newer than the snapshot, whatever it has stored.
-func (m *Manifest) Irreplaceable() bool { return m.Effects != nil || m.Has(External) && !m.Has(Content) }
+func (m *Manifest) Irreplaceable() bool {
+	return m.Effects != nil || m.Has(External) && !m.Has(Content)
+}
 
 // Outward implements engine.Outward for a Declarer whose released API has that method. The core does not use it.
 func Outward(b Declarer) (all []engine.Staying) {

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
+	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
 // A deny holds below a wildcard that grants the mount, and the counterpart hears nothing of the request. A login needs no permission, so

@@ -1,0 +1,31 @@
+package deptest_test
+
+import (
+	"io/fs"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// The core learns about a mount only from its manifest. Otherwise the next engine would silently be left out.
+func TestTheCoreAsksOnlyManifests(t *testing.T) {
+	special := regexp.MustCompile(`\.Backend\.\(|\b(m|mount|row|login|Row)\.Type [!=]= "|, (m|mount|row|login)\.Type\)( &&| \|\|| \{|\})`)
+	tree := os.DirFS("../..")
+	for _, dir := range []string{"backup", "core", "duties", "server", "scan/match/kept"} {
+		err := fs.WalkDir(tree, dir, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+				return err
+			}
+			source, err := fs.ReadFile(tree, path)
+			// routes.txt lists the routes of kv under the paths of two mounts.
+			if found := special.Find(source); found != nil && path != "core/internal/widening/widening.go" {
+				t.Errorf("%s has %s: declare the property in internal/manifest instead", path, found)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
