@@ -111,6 +111,7 @@ func TestIncidentOfARotatedSecret(t *testing.T) {
 	driveIncidents(r)
 	wantKeys(r, 1)
 	r.WantLines(r.Run(id, "rotate done", "await done", "end-grace done", "replace waiting", "await waiting"), "rotate STRIPE_KEY at the provider")
+	r.Must(r.Root, engine.VerbDelete, "secret/data/app/api", "") // otherwise the restore would keep it
 	r.Restore(image)
 	patchSecret(r.Usage, "app/api", `"STRIPE_KEY": "s3cret-2"`)
 	if i := r.Load(id); i.Steps[0].Settled() || i.Steps[0].Leaked != "key" {

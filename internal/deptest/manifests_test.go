@@ -1,4 +1,4 @@
-package deptest_test
+package deptest
 
 import (
 	"io/fs"

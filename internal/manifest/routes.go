@@ -110,6 +110,9 @@ func cutVerb(pattern string) (verb, path string) {
 
 // Dirs returns the sorted beginnings of the paths that have a class, such as "creds/". "" is the whole mount.
 func (all Routes) Dirs(class RouteClass) (dirs []string) {
+	if all == nil { // a backend without a manifest
+		return []string{""}
+	}
 	for c, patterns := range all {
 		for _, p := range patterns {
 			if _, path := cutVerb(p); c&class == class {

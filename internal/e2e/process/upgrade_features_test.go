@@ -94,6 +94,12 @@ func features(t *testing.T) []feature {
 		{8, `POST sys/mounts/kubernetes {"type": "kubernetes"}`},
 		{8, `POST sys/mounts/ldap {"type": "ldap"}`},
 		{8, `POST sys/mounts/pki {"type": "pki"}`},
+		// From level 9 on, these also store their requester and the former path.
+		{8, `POST pki/root/generate/internal {"common_name": "Root", "key_type": "ec"}`},
+		{8, `POST pki/roles/web {"allow_any_name": true, "key_type": "ec", "ttl": "1h"}`},
+		{8, `POST pki/issue/web {"common_name": "shop.example.com"}`},
+		{8, `POST sys/mounts/old-ssh {"type": "ssh"}`},
+		{8, `POST sys/remount {"from": "old-ssh", "to": "new-ssh"}`},
 		{8, `POST auth/approle/role/migrated {"cutover": true}`},
 		{8, `POST auth/approle/config {"secret_id_metadata_in_templates": true}`},
 		{8, `POST auth/userpass/cutover {"address": "` + bucket.URL + `", "ttl": "1h"}`},
