@@ -28,7 +28,8 @@ import "fmt"
 //	   every leader can advance cluster time on request (package server); accessors from Vault, whose aliases match in any
 //	   case (package core/people); cheaper checksums of large versions (sum.go) and large log entries (package raftlog);
 //	   a record may count towards a tally (row.go)
-//	9  a restore can keep secrets with their versions (carryover.go)
+//	9  a restore can keep secrets with their versions (carryover.go); the former paths of mounts (package core/mounts);
+//	   who is behind TLS certificates, ACME accounts, connections and credentials that cannot be revoked (package core)
 const (
 	LevelFirst uint64 = 1
 	// FeatureLevel is the highest level that this version supports.
@@ -81,6 +82,8 @@ const (
 	LevelFastSums uint64 = 8
 	// LevelKeptSecrets is the first level with Staying.Secrets and Staying.Exact.
 	LevelKeptSecrets uint64 = 9
+	// LevelRequesters is the first level at which TLS certificates, ACME accounts and connections record their issuer.
+	LevelRequesters uint64 = 9
 )
 
 // maxVersionName bounds the name of a version in the meta row, in bytes.

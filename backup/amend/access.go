@@ -73,7 +73,7 @@ func (p *Plan) KeepAccess(now *mounts.Tx) error {
 		case m != nil && holdsAccess(row):
 		case m != nil && !m.Row.Ending:
 			rows, err = append(rows, m.Row), errors.Join(err, p.keepAccessData(now, m))
-		case !holdsAccess(row) && (declared.Data == nil || declared.Has(manifest.Content)):
+		case m == nil && !holdsAccess(row) && (declared.Data == nil || declared.Has(manifest.Content)):
 			returning, err = append(returning, row), errors.Join(err, p.keepAccessData(now, &mounts.Mount{Mount: engine.Mount{ID: row.Id}, Manifest: declared}))
 		default: // its data stays deleted, or is still needed to revoke its credentials
 			if err = errors.Join(err, p.stay(now, row.Id, nil, fsm.Staying{})); m != nil {

@@ -78,7 +78,27 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 			err = p.newer(now, old, m)
 		}
 	}
+	if now.KeepsFormerPaths() {
+		p.keepFormerPaths(present)
+	}
 	return err
+}
+
+// keepFormerPaths treats a change of a mount's path as a move, because lease ids and URLs with its current path remain.
+func (p *Plan) keepFormerPaths(present *mounts.Table) {
+	for _, row := range p.Mounts.Mounts {
+		m := present.ByID[row.Id]
+		if m == nil {
+			continue
+		}
+		row.FormerPaths = mounts.FormerPaths(m.Row, row.Path)
+		restored := &mounts.Mount{Row: row, Manifest: m.Manifest}
+		for _, other := range p.Mounts.Mounts {
+			if ceded := restored.Cedes(other.Path); other != row && !other.Ending {
+				row.FormerPaths = slices.DeleteFunc(row.FormerPaths, func(path string) bool { return slices.Contains(ceded, path) })
+			}
+		}
+	}
 }
 
 // existing keeps the external data of a mount that is also in the snapshot.

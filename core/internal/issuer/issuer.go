@@ -32,7 +32,7 @@ type Chain = []*storev1.Issuer
 func Recorded(t *txn.Tx) bool { return t.View.FeatureLevel() >= fsm.LevelRevocation }
 
 // AllRecorded reports whether that includes TLS certificates, ACME accounts, connections and credentials that cannot be revoked.
-func AllRecorded(t *txn.Tx) bool { return t.View.FeatureLevel() >= 9 }
+func AllRecorded(t *txn.Tx) bool { return t.View.FeatureLevel() >= fsm.LevelRequesters }
 
 // OfAuthor returns the chain of something that an author has set up. It counts as a service credential.
 func OfAuthor(a *engine.Author) (Chain, error) {

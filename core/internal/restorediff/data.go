@@ -34,6 +34,9 @@ func (c *comparison) declaredData() {
 			now = nil
 		}
 		switch auth := strings.HasPrefix(m.Path, mounts.AuthPrefix); {
+		case !after[m.ID] && !auth && m.Manifest.Has(manifest.Content):
+			c.data.add("mount", m.Path, "stays disabled until its previous credentials are revoked: restore again then, or without keeping access")
+			continue
 		case !after[m.ID] && !auth:
 			c.data.add("mount", m.Path, "stays disabled, because all its data lets someone in: only a full restore brings it back")
 			continue
