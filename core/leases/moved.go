@@ -136,12 +136,8 @@ func (t *Tx) byAlias(id string) (key fsm.Key, l *fsm.Lease, usable bool, err err
 
 // tokenPaths returns the path at which a token was created, and its alias if its auth method has moved since.
 func tokenPaths(m *mounts.Mount, path string) []string {
-	if m != nil {
-		for _, former := range m.LeasePaths() {
-			if rest, in := strings.CutPrefix(path, former); in {
-				return []string{path, m.Path + rest}
-			}
-		}
+	if m == nil {
+		return []string{path}
 	}
-	return []string{path}
+	return []string{path, m.Current(path)}
 }

@@ -37,6 +37,16 @@ func (m *Mount) LeasePaths() []string {
 	return m.Row.FormerPaths
 }
 
+// Current returns a path that may begin with one of LeasePaths as it is now.
+func (m *Mount) Current(path string) string {
+	for _, former := range m.LeasePaths() {
+		if rest, in := strings.CutPrefix(path, former); in {
+			return m.Path + rest
+		}
+	}
+	return path
+}
+
 // Cedes returns the former paths at which the mount is no longer served once another one is at path.
 func (m *Mount) Cedes(path string) []string {
 	return slices.DeleteFunc(slices.Clone(m.Row.FormerPaths), func(former string) bool {

@@ -273,7 +273,7 @@ func exportedKey(w *world) subject {
 func totpCode(w *world) subject {
 	seed := []byte("twenty bytes of seed")
 	w.set("keys/bank", `{"key": %q}`, base32.StdEncoding.EncodeToString(seed))
-	return subject{get: request{read, "code/bank", ""}, access: []string{"keys/bank"}, works: func(c credential) bool {
+	return subject{get: request{read, "code/bank", ""}, access: []string{"keys/bank"}, grantsNothing: true, works: func(c credential) bool {
 		mac := hmac.New(sha1.New, seed)
 		mac.Write(binary.BigEndian.AppendUint64(nil, uint64(c.at.Unix()/30)))
 		sum := mac.Sum(nil)

@@ -57,7 +57,7 @@ type subject struct {
 
 	// content means that a restore rolls it back, and ofToken that only a full restore does.
 	content, ofToken bool
-	// grantsNothing means that the response is no credential or secret of others, so a leak of it needs no response.
+	// grantsNothing means that the response is no lasting credential or secret of others, so its leak needs no incident.
 	grantsNothing bool
 	// attests means that other systems would accept a restored copy's credential as the original's.
 	attests bool

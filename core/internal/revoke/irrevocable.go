@@ -79,12 +79,15 @@ func (f *Found) irrevocables(table *mounts.Table) error {
 		if v, err := f.classify(chain); err != nil || v == unrelated && !f.target.ofRole(r.Mount, r.Item.Path, r.Item.Issued) {
 			return err
 		}
+		f.outlasting[r.Item.Path] = true
+		if m := table.ByID[r.Mount]; m != nil {
+			r.Item.Path = m.Current(r.Item.Path)
+		}
 		if n := slices.IndexFunc(f.Left, func(i issued.Item) bool { return i.Kind == r.Item.Kind && i.Path == r.Item.Path }); n < 0 {
 			f.report(kept, chain, r.Item)
 		} else if f.Left[n].Until.Before(r.Item.Until) {
 			f.Left[n] = r.Item
 		}
-		f.outlasting[r.Item.Path] = true
 		return nil
 	})
 }
