@@ -104,7 +104,7 @@ func credentialRows(f feature) (rows [][]string) {
 func jobRows(f feature) (rows [][]string) {
 	for _, j := range f.Jobs {
 		onCopy := map[bool]string{true: "waits", false: "runs"}[j.Reach == manifest.Outside || j.When != ""]
-		rows = append(rows, []string{"`" + j.Name + "`", j.Does, cmp.Or(j.When, fmt.Sprint("checks every ", j.Every)), onCopy})
+		rows = append(rows, []string{"`" + j.Name + "`", j.Does, cmp.Or(j.When, strings.Replace(fmt.Sprint("checks every ", j.Every), "m0s", "m", 1)), onCopy})
 	}
 	return rows
 }
@@ -115,7 +115,7 @@ func table(all []feature, heading string, rows func(feature) [][]string) string 
 		name := f.name
 		for _, row := range rows(f) {
 			if strings.Join(row, "") != "" {
-				text, name = text+strings.ReplaceAll("| "+name+" | "+strings.Join(row, " | ")+" |\n", "|  |", "| |"), ""
+				text, name = text+strings.Join(strings.Fields("| "+name+" | "+strings.Join(row, " | ")+" |"), " ")+"\n", ""
 			}
 		}
 	}

@@ -17,9 +17,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("the chains of logins", manifest.Access, "chains"),
 		},
 		Routes: manifest.Routes{
-			manifest.Configures:                  {"config", "certs"},
-			manifest.Configures | manifest.Calls: {"crls"},
-			manifest.Issues:                      {"login"},
+			manifest.Configures: {"config", "certs", "crls"},
+			manifest.Issues:     {"login"},
 		},
 		Jobs:  []manifest.Job{},
 		Paths: []manifest.Path{},

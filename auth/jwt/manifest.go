@@ -29,7 +29,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 		Routes: manifest.Routes{
 			manifest.Configures:                  {"role"},
 			manifest.Configures | manifest.Calls: {"config"},
-			manifest.Other | manifest.Calls:      {"explain", "oidc/auth_url"},
+			manifest.Other | manifest.Verifies:   {"explain", "oidc/auth_url"},
 			manifest.Issues | manifest.Verifies:  {"login", "oidc"},
 		},
 		Jobs: []manifest.Job{},

@@ -166,7 +166,7 @@ func quotaFeature() manifest.Manifest {
 		Credentials: []manifest.Credential{},
 		Data: []manifest.Data{
 			spaces("quotas", manifest.Access, txn.SpaceQuota),
-			spaces("their usage", manifest.Content, txn.SpacePlace, txn.SpaceRate),
+			spaces("the usage of quotas", manifest.Content, txn.SpacePlace, txn.SpaceRate),
 		},
 		Routes: manifest.Routes{manifest.Configures: {"quotas"}},
 		Jobs:   []manifest.Job{},
@@ -282,7 +282,7 @@ func connectionFeature() manifest.Manifest {
 				Values: manifest.Fields(engine.Path{connection.Records.Dir}, connection.Records.Path+"/", "secret_access_key", "token", "password")},
 		},
 		Data: []manifest.Data{manifest.Records(connection.Records, manifest.Access|manifest.External),
-			manifest.In("who wrote them", manifest.Access|manifest.External, connection.IssuersDir)},
+			manifest.In("the authors of connections", manifest.Access|manifest.External, connection.IssuersDir)},
 		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"connections"}, manifest.Other | manifest.Calls: {"connections/+/read"}},
 		Jobs:   []manifest.Job{},
 		Paths:  []manifest.Path{},

@@ -22,7 +22,7 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			provision.Data(),
 			manifest.Records(roles, manifest.Access),
 			manifest.Data{Name: "the root credential", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config/root"},
-			manifest.In("its rotation", manifest.External, rootPath...),
+			manifest.In("the rotation of the root key", manifest.External, rootPath...),
 			manifest.In("the TTLs of IAM users", manifest.Access, leasePath...),
 		),
 		Routes: manifest.Routes{

@@ -22,7 +22,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Records(statics, manifest.Access|manifest.External),
 			manifest.In("the users of static roles", manifest.Access|manifest.External, "static-user"),
 			manifest.In("rotated passwords", manifest.External, "static-state"),
-			manifest.In("their readers", manifest.Access, "static-reader"),
+			manifest.In("the readers of static roles", manifest.Access, "static-reader"),
 		},
 		Routes: manifest.Routes{
 			manifest.Configures:                                     {"roles"},

@@ -21,8 +21,7 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config"},
 		},
 		Routes: manifest.Routes{
-			manifest.Configures:                                     {"roles"},
-			manifest.Configures | manifest.Calls:                    {"config"},
+			manifest.Configures: {"config", "roles"},
 			manifest.Issues | manifest.ReadsSecret | manifest.Calls: {"creds"},
 		},
 		Jobs: []manifest.Job{

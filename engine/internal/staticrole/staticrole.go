@@ -249,7 +249,7 @@ func (all Roles[R, C]) WakeFailed(c *engine.Call, reason, why string) error {
 // Data declares the records of static roles. A deleted role does not return, because somebody else may manage its account by now.
 func (all Roles[R, C]) Data() []manifest.Data {
 	return []manifest.Data{manifest.Records(all.Records, manifest.External), manifest.In("rotated credentials", manifest.External, stateDir),
-		manifest.In("the accounts of static roles", manifest.External, ownerDir), manifest.In("their readers", manifest.Access, readers("")[0])}
+		manifest.In("the accounts of static roles", manifest.External, ownerDir), manifest.In("the readers of static roles", manifest.Access, readers("")[0])}
 }
 
 // EachRotation is for manifest.Rotations.
