@@ -124,7 +124,7 @@ func table(all []feature, heading string, rows func(feature) [][]string) string 
 
 func TestEventsPage(t *testing.T) {
 	const path = "../docs/reference/events.md"
-	frame, err := os.ReadFile("testdata/events.md")
+	frame, err := os.ReadFile("testdata/events.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

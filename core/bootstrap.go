@@ -109,7 +109,7 @@ func Refound(rand io.Reader, now time.Time, cfg seal.Config) (*Founding, error) 
 // TakeOver commits the first change of a cluster that Refound initialized. It also rotates the data key, so that the original
 // does not mistake the copy's later snapshots for its own.
 func (p *Pipeline) TakeOver(ctx context.Context, f *Founding, founder string, now time.Time) error {
-	return p.commitSystemChange(ctx, "restore", "sys/adopt", func(t *tx) error {
+	return p.commitSystemChange(ctx, "restore", SnapshotPath, func(t *tx) error {
 		err := cmp.Or(
 			t.Custody.PutAuthority(f.Authority),
 			t.Custody.ForgetTrust(),

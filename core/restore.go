@@ -1,8 +1,10 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -137,10 +139,10 @@ func (r *restoreOp) plan(t *tx, old *fsm.Machine) (plan *amend.Plan, err error) 
 	} else {
 		err = plan.KeepUsed(&t.Mounts, &then.Mounts)
 	}
-	if err != nil {
+	now := newTx(t.View, t.keys, t.Rand, false) // it reads more records than a batch can guard
+	if err = cmp.Or(err, plan.KeepSelected(&now.Mounts, &then.Mounts)); err != nil {
 		return nil, err
 	}
-	now := newTx(t.View, t.keys, t.Rand, false) // it reads more records than a batch can guard
 	r.changes, err = restorediff.Compare(&now.Tokens, &then.Tokens, plan, r.options.KeepAccess)
 	return plan, err
 }
@@ -161,12 +163,23 @@ func (t *tx) stageRestore(under fsm.Key, count uint64, plan *amend.Plan) error {
 	if err := t.Upkeep.RepeatRewrap(); err != nil {
 		return err
 	}
-	for _, id := range plan.Returned[:min(len(plan.Returned), wakeUpsPerBatch)] {
-		if err := t.wakeLater(id, []engine.Wake{{System: engine.WentBack, For: engine.WentBack}}); err != nil {
-			return err
+	present, err := t.Mounts.Table()
+	woken := 0
+	wake := func(id, reason string) {
+		if woken++; err == nil && woken <= wakeUpsPerBatch {
+			err = t.wakeLater(id, []engine.Wake{{System: engine.WentBack, For: reason}})
 		}
 	}
-	return nil
+	for _, id := range plan.Returned {
+		wake(id, engine.WentBack)
+	}
+	for i := 0; err == nil && i < len(plan.Mounts.Mounts); i++ {
+		row := plan.Mounts.Mounts[i]
+		if m := present.ByID[row.Id]; m != nil && m.Path != row.Path && m.Manifest.Rewrites() {
+			wake(m.ID, movedPrefix+m.Path)
+		}
+	}
+	return err
 }
 
 // restoreOp is a restore in progress.
@@ -181,8 +194,13 @@ type restoreOp struct {
 
 // step commits one step as a request by the caller.
 func (r *restoreOp) step(ctx context.Context, name string, change func(*tx) error) (index uint64, err error) {
-	answer, err := r.p.do(ctx, &request{caller: r.caller, name: name, writes: true, lockKey: SnapshotPath, route: func(t *tx) (*plan, error) {
-		return &plan{access: policy.Request{Path: SnapshotPath, Capability: policy.CapabilityUpdate, Sudo: true},
+	shown, options := SnapshotPath, fmt.Appendf(nil, `{"keep_access": %t}`, r.options.KeepAccess) // for the audit log
+	if r.options.DryRun {
+		shown += "-dry-run"
+	}
+	answer, err := r.p.do(ctx, &request{caller: r.caller, name: name, body: options, writes: true, lockKey: SnapshotPath, route: func(t *tx) (*plan, error) {
+		t.trail.entry.Request.Clear = []string{"keep_access"}
+		return &plan{access: policy.Request{Path: SnapshotPath, Capability: policy.CapabilityUpdate, Sudo: true}, shown: shown,
 			handle: func() (reply, error) { return emptyReply(), change(t) }}, nil
 	}})
 	if err != nil {

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -22,6 +24,9 @@ import (
 //
 // Invariant: a wake-up is removed in the batch that commits the backend's work. If two nodes wake a backend at the same time, the
 // state machine accepts only one of the batches.
+
+// movedPrefix begins the reason of a wake-up after a restore has changed a mount's path. The former path follows.
+const movedPrefix = "moved from "
 
 // wakeLater stages wake-ups of the backend of a mount.
 func (t *tx) wakeLater(mount string, all []engine.Wake) error {
@@ -57,6 +62,9 @@ func (p *Pipeline) Wake(ctx context.Context, key fsm.Key, data *storev1.LeaseDat
 	err := request(engine.Waker.Wake, true)
 	var pending *Error
 	if errors.As(err, &pending) && (slices.Contains(reportedReasons, pending.Reason) || errors.As(err, new(*panics.Error))) {
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) { // a system that hangs has used up the time; the request has its own limit
+			ctx = context.WithoutCancel(ctx)
+		}
 		err = errors.Join(err, request(func(w engine.Waker, c *engine.Call, reason string) error {
 			return w.WakeFailed(c, reason, pending.Message)
 		}, false))
@@ -101,7 +109,11 @@ func (t *tx) planWake(ctx context.Context, key fsm.Key, run func(engine.Waker, *
 	if waker == nil {
 		return nil, leases.ErrNoUndo
 	}
-	if m.Row.Ending {
+	if from, moved := strings.CutPrefix(data.Wake, movedPrefix); moved {
+		run = func(_ engine.Waker, c *engine.Call, _ string) error {
+			return m.Manifest.Rewrite(c, manifest.Change{MountID: m.ID, From: from, To: m.Path})
+		}
+	} else if m.Row.Ending {
 		run = func(_ engine.Waker, c *engine.Call, reason string) error { return m.Manifest.Retire(c, reason) }
 	}
 	out.mount, out.access.Path = m, m.Path+data.Wake

@@ -7,11 +7,10 @@
 // Example: someone deleted a mount at noon, and the snapshot of 11:00 has it. A database was configured at 11:30, and
 // its root password rotated. After the restore both are there, and the password is the one that the database has.
 //
-// Start at Present. KeepAccess extends a plan to all users and permissions.
+// Start at Present, which KeepSelected completes. KeepAccess extends a plan to all users and permissions.
 package amend
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -161,22 +160,35 @@ func (p *Plan) returning(now *mounts.Tx, row *storev1.Mount) (err error) {
 }
 
 // keep makes the restore leave the current records of one kind.
-func (p *Plan) keep(now *mounts.Tx, m *mounts.Mount, d manifest.Data, deletedReturn bool) (err error) {
+func (p *Plan) keep(now *mounts.Tx, m *mounts.Mount, d manifest.Data, deletedReturn bool) error {
 	for _, space := range d.Spaces {
 		p.Stay = append(p.Stay, fsm.Staying{Prefix: fsm.Key{space}, Deleted: deletedReturn})
 	}
 	if d.InDir() {
 		return p.stay(now, m.ID, d.Dir, fsm.Staying{Deleted: deletedReturn})
 	}
-	if d.Select == nil || now.View.FeatureLevel() < fsm.LevelKeptSecrets {
-		return nil
+	return nil
+}
+
+// KeepSelected makes the restore keep the single secrets that manifests select, such as rotated ones. then is a transaction on the
+// snapshot. now must be read-only, because a guard on each secret would not fit into a batch.
+func (p *Plan) KeepSelected(now, then *mounts.Tx) error {
+	present, err := now.Table()
+	if err != nil || now.View.FeatureLevel() < fsm.LevelKeptSecrets {
+		return err
 	}
-	defer func(writes bool) { now.Writes = writes }(now.Writes)
-	now.Writes = false // a guard on each secret would not fit into a batch
-	selecting := d.Select(now.Call(context.Background(), m), func(at engine.Path) {
-		err = errors.Join(err, p.stay(now, m.ID, at, fsm.Staying{Secrets: true, Exact: true}))
-	})
-	return errors.Join(err, selecting)
+	for _, row := range p.Mounts.Mounts {
+		m := present.ByID[row.Id]
+		for i := 0; m != nil && i < len(m.Manifest.Data); i++ {
+			if each := m.Manifest.Data[i].Select; each != nil {
+				selecting := each(now.Engines.Enter(m.ID), then.Engines.Enter(m.ID), func(at engine.Path) {
+					err = errors.Join(err, p.stay(now, m.ID, at, fsm.Staying{Secrets: true, Exact: true}))
+				})
+				err = errors.Join(err, selecting)
+			}
+		}
+	}
+	return err
 }
 
 // stay adds s for a path of a mount.

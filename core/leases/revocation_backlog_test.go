@@ -82,7 +82,7 @@ func TestSystemsWithThousandsOfStuckAccounts(t *testing.T) {
 		defer close(done)
 		u.Run(ctx)
 	}()
-	for cluster.times.Load() < 4 { // the list of systems, the work, and twice that everything is waiting
+	for cluster.times.Load() < 6 { // for both jobs whether it is a copy, the list of systems, the work, and twice that everything is waiting
 		runtime.Gosched()
 	}
 	if got, want := u.Counts(), (duties.UndoCounts{Undone: 1, Failed: stuck}); got != want {

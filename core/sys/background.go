@@ -2,14 +2,17 @@ package sys
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -31,16 +34,34 @@ func usersOfConnection(c *engine.Call, name string) ([]string, error) {
 	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	t.Writes = false // a guard on each record would not fit into a batch
 	names, err := secretsync.Using(c, name)
-	for _, id := range table.IDs() { // a disabled mount may still have to revoke a key
+	for _, id := range table.IDs() {
 		m := table.ByID[id]
-		if user := m.Manifest.Connections; user != nil && err == nil {
-			var uses bool
-			if uses, err = user.UsesConnection(t.Call(c.Context, m), name); uses {
-				names = append(names, map[bool]string{true: "a rotator in ", false: "the mount "}[m.Manifest.KeyValue]+m.Path)
-			}
+		if m.Manifest.Connections == nil || err != nil {
+			continue
+		}
+		var uses bool
+		if uses, err = m.Manifest.Connections.UsesConnection(t.Call(c.Context, m), name); uses && m.Row.Ending {
+			uses, err = stillRevokes(c, t, m)
+		}
+		if uses {
+			names = append(names, map[bool]string{true: "a rotator in ", false: "the mount "}[m.Manifest.KeyValue]+m.Path)
 		}
 	}
 	return names, err
+}
+
+// stillRevokes reports whether a disabled mount has leases or previous credentials left.
+func stillRevokes(c *engine.Call, t *mounts.Tx, m *mounts.Mount) (bool, error) {
+	leases, err := t.CountOf(m.ID, false)
+	left := leases > 0 && m.Manifest.Effects != nil
+	for _, p := range m.Manifest.Paths {
+		if p.Disabled != nil && !left && err == nil {
+			var found []manifest.Reference
+			found, err = p.Disabled(t.Call(c.Context, m), manifest.Change{MountID: m.ID, From: m.Path})
+			left = slices.ContainsFunc(found, func(r manifest.Reference) bool { return r.Carried })
+		}
+	}
+	return left, err
 }
 
 // EachIssued implements issued.Lister.

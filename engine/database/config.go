@@ -20,8 +20,9 @@ type config struct {
 	URL              string          `json:"connection_url"`
 	Username         string          `json:"username"`
 	Password         engine.Secret   `json:"password"`
-	Next             engine.Secret   `json:"next"`             // the new password of an unfinished rotation; see rotate.go
-	Former           []engine.Secret `json:"former,omitempty"` // earlier values of Next, which a late request may still set
+	Next             engine.Secret   `json:"next"`                // the new password of an unfinished rotation; see rotate.go
+	Former           []engine.Secret `json:"former,omitempty"`    // earlier values of Next, which a late request may still set
+	Generated        string          `json:"generated,omitempty"` // the hash of the last password that a rotation has set
 	AllowedRoles     engine.Strings  `json:"allowed_roles"`
 	Verify           bool            `json:"verify_connection"`
 	PasswordPolicy   string          `json:"password_policy"`

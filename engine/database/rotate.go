@@ -52,5 +52,11 @@ func (b *Backend) rotateRoot(c *engine.Call, q *configName) (*struct{}, error) {
 		})
 	})
 	found.Password, found.Next, found.Former = found.Next, "", nil
+	if found.Generated, err = c.Hash(string(found.Password)); err != nil {
+		return nil, err
+	}
+	if _, err := engine.EncodeRecord(c, found); err != nil { // the feature level does not allow the field yet
+		found.Generated = ""
+	}
 	return nil, configs.Put(c, q.Name, found)
 }

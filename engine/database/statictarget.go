@@ -204,7 +204,22 @@ func (b *Backend) WakeFailed(c *engine.Call, reason, why string) error {
 	return engine.PutJSON(c, statePath(name), s)
 }
 
+// eachRotation includes a config's own password if that was rotated, because nobody else knows it then.
 func eachRotation(c *engine.Call, visit func(path string, surplus, manual bool)) error {
+	for name, err := range engine.RecordsIn(c, engine.Path{configs.Dir}) {
+		if err != nil {
+			return err
+		}
+		found, err := configs.Get(c, name)
+		if err != nil {
+			return err
+		}
+		if hash, err := c.Hash(string(found.Password)); err != nil {
+			return err
+		} else if hash == found.Generated {
+			visit("config/"+name, false, false)
+		}
+	}
 	for name, err := range engine.RecordsIn(c, engine.Path{statics.Dir}) {
 		if err != nil {
 			return err

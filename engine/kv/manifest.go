@@ -23,7 +23,8 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 		Data: []manifest.Data{
 			{Name: "secrets", Class: manifest.Content},
 			{Name: "rotated secrets", Class: manifest.External, Select: rotatedSecrets},
-			{Name: "rotators", Class: manifest.Access | manifest.External, Dir: rotatorDir, Kind: "rotator", Path: "rotators", Reconcile: true},
+			{Name: "rotators", Class: manifest.Access | manifest.External, Dir: rotatorDir, Kind: "rotator", Path: "rotators", Reconcile: true,
+				OnReturn: "it does nothing until you write it again"},
 			{Name: "the state of rotations", Class: manifest.External, Dir: engine.Path{ownSegment, "rotation"}, OnlyCurrent: true},
 			manifest.In("the readers of rotated secrets", manifest.Access, ownSegment, "readers"),
 			manifest.In("settings", manifest.Content, configPath...),

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -182,15 +183,18 @@ func (e *Engine) noteReader(c *engine.Call, p engine.Path, s *storev1.SecretSett
 	return state.Read(c, wakeFor(p), r.Rule, readersOf(p))
 }
 
-// rotatedSecrets visits what a restore must keep of each rotated secret. Rolling back some of its fields would deliver them to its
-// consumers with the next key. A secret that is deleted now is restored, and reconcile gives it the current key.
-func rotatedSecrets(c *engine.Call, visit func(engine.Path)) error {
-	for name, err := range engine.RecordsIn(c, rotatorDir) {
-		if err != nil {
-			return err
-		}
+// rotatedSecrets visits what a restore must keep of each secret that has a rotator, now or in the snapshot. Rolling back some of its
+// fields would deliver them to its consumers with the next key. A secret that is deleted now is restored, and reconcile gives it the
+// current key.
+func rotatedSecrets(now, snapshot engine.Tx, visit func(engine.Path)) error {
+	present, errNow := engine.RecordNames(now, rotatorDir)
+	old, errThen := engine.RecordNames(snapshot, rotatorDir)
+	if err := cmp.Or(errNow, errThen); err != nil {
+		return err
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(present, old...)))) {
 		p := engine.Path(strings.Split(name, flatSlash))
-		_, v, err := version(c, p, 0)
+		_, v, err := version(now, p, 0)
 		if err != nil && !errors.As(err, new(*engine.NotFoundError)) {
 			return err
 		}

@@ -25,6 +25,6 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "ldap-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the passwords of static roles"},
 		},
-		Paths: manifest.Rotations(statics.EachRotation, statics.Retire),
+		Paths: manifest.Rotations(eachRotation, statics.Retire),
 	}
 }

@@ -63,3 +63,15 @@ func changeOwnPassword(ctx context.Context, f config) (unchanged bool, _ error) 
 	})
 	return unchanged, err
 }
+
+// eachRotation includes the password of binddn once that was rotated, because nobody else knows it then.
+func eachRotation(c *engine.Call, visit func(path string, surplus, manual bool)) error {
+	var f config
+	if _, err := engine.GetJSON(c, configPath, &f); err != nil {
+		return err
+	}
+	if !f.Rotated.IsZero() {
+		visit("config", false, false)
+	}
+	return statics.EachRotation(c, visit)
+}

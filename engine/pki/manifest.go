@@ -29,7 +29,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 		},
 		Data: []manifest.Data{
 			manifest.Records(roles, manifest.Access|manifest.External),
-			{Name: "issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{issuerDir}, Kind: "issuer", Path: "issuer"},
+			{Name: "issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{issuerDir}, Kind: "issuer", Path: "issuer",
+				OnReturn: "if it was the default issuer, write it to config/issuers again"},
 			{Name: "keys of issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{keyDir}, Kind: "key", Path: "key"},
 			manifest.In("settings", manifest.Access|manifest.External, "config"),
 			{Name: "certificates", Class: manifest.External, Dir: engine.Path{certificateDir}, Cumulative: true},
@@ -42,11 +43,13 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "unused EAB keys", Class: manifest.External, Dir: engine.Path{"acme", "eab"}, OnlyCurrent: true},
 		},
 		Routes: manifest.Routes{
-			manifest.Configures:                        {"config", "roles", "issuer", "issuers", "key", "keys", "root", "intermediate", "eab", "early-renewals", "revoke", "revoke-with-key", "tidy", "acme/mgmt"},
+			manifest.Configures: {"config", "roles", "issuer", "issuers", "key", "keys", "root", "intermediate", "eab",
+				"early-renewals", "revoke", "revoke-with-key", "tidy", "acme/mgmt"},
 			manifest.Configures | manifest.ReadsSecret: {"root/generate", "root/rotate", "intermediate/generate", "issuers/generate", "keys/generate"},
-			manifest.Issues:                            {"*/sign/+", "*/sign-verbatim", "*/sign-intermediate", "*/sign-self-issued", "*/acme/+", "*/acme/new-eab"},
-			manifest.Issues | manifest.ReadsSecret:     {"*/issue/+"},
-			manifest.Other:                             {"ca", "ca_chain", "cert", "certs", "crl", "ocsp", "tidy-status", "*/acme/directory", "*/acme/new-nonce", "*/acme/renewal-info"},
+			manifest.Issues:                        {"*/sign/+", "*/sign-verbatim", "*/sign-intermediate", "*/sign-self-issued", "*/acme/+", "*/acme/new-eab"},
+			manifest.Issues | manifest.ReadsSecret: {"*/issue/+"},
+			manifest.Other: {"ca", "ca_chain", "cert", "certs", "crl", "ocsp", "tidy-status",
+				"*/acme/directory", "*/acme/new-nonce", "*/acme/renewal-info"},
 		},
 		Jobs: []manifest.Job{
 			{Name: "pki-tidy", Reach: manifest.Inside, When: "on request, at the interval of auto-tidy, and after a restore",

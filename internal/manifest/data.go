@@ -35,11 +35,13 @@ type Data struct {
 	// Spaces are key spaces of the state machine, for features of the core.
 	Spaces []byte
 	// Select visits the paths of single secrets and records that are External in a directory of Content.
-	Select func(c *engine.Call, visit func(engine.Path)) error
+	Select func(now, snapshot engine.Tx, visit func(engine.Path)) error
 
 	// Kind, such as "role", makes a restore report each record that returns and count those that are lost. Path is where the API has
 	// them in the mount. Records that only support others have neither.
 	Kind, Path string
+	// OnReturn says what the operator must do about a record that returns.
+	OnReturn string
 
 	// Cumulative records are External, and the snapshot's always return too, because a missing one would grant access.
 	Cumulative bool

@@ -85,6 +85,30 @@ func (m *Manifest) Serves(r *engine.Route) bool {
 	return slices.ContainsFunc(m.Paths, func(p Path) bool { return p.Serves != nil && (r == nil || p.Serves(r)) })
 }
 
+// Rewrites reports whether a move changes some of the mount's records.
+func (m *Manifest) Rewrites() bool {
+	return slices.ContainsFunc(m.Paths, func(p Path) bool { return p.OnMove == Rewritten && p.Moved != nil })
+}
+
+// Rewrite stages those changes, for a move that no request has made.
+func (m *Manifest) Rewrite(c *engine.Call, change Change) error {
+	for _, p := range m.Paths {
+		if p.Moved == nil {
+			continue
+		}
+		found, err := p.Moved(c, change)
+		for _, r := range found {
+			if err == nil && r.Write != nil {
+				err = r.Write()
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Retires reports whether the mount may have something to revoke after it is disabled, besides its leases.
 func (m *Manifest) Retires() bool {
 	return slices.ContainsFunc(m.Paths, func(p Path) bool { return p.Retire != nil })
@@ -112,6 +136,7 @@ func (m *Manifest) checkPaths(f *faults, routes []engine.Route) {
 		f.unless(core || (p.OnDisable == Revoked) == (p.Retire != nil), "%s: OnDisable does not match the hook Retire", p.Name)
 		f.unless((p.OnMove == Served) == (p.Serves != nil), "%s: OnMove does not match the hook Serves", p.Name)
 	}
+	f.unless(core || !m.Rewrites() || m.Waker != nil, "Rewritten needs engine.Waker, because a restore can move the mount")
 	f.unless(m.Rotating == nil || m.Retires(), "engine.Rotating needs manifest.Rotations, or disabling the mount leaves two credentials valid")
 	f.unless(m.Effects == nil || !m.Serves(nil), "a mount with leases cannot be Served, because it would lose them with a former path")
 	for _, r := range routes {

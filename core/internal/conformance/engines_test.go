@@ -198,6 +198,8 @@ func sshCertificate(w *world) subject {
 	return subject{
 		get:    request{write, "issue/admins", `{"key_type": "ed25519"}`},
 		access: []string{"roles/admins"},
+
+		reconfigure: func() { at = w.path + "krl" },
 		retire: func(c credential) error {
 			return w.do(write, "revoke", `{"serial_number": %q}`, c.text("serial_number"))
 		},
@@ -316,7 +318,7 @@ func accessKey(w *world) subject {
 // static is the subject of a static role.
 func (w *world) static(creds, role string, works func(credential) bool, live func() int) subject {
 	rotate := "rotate-role/" + role[strings.Index(role, "/")+1:]
-	s := subject{get: request{read, creds, ""}, works: works, access: []string{role}, live: live,
+	s := subject{get: request{read, creds, ""}, sole: []string{creds}, works: works, access: []string{role}, live: live,
 		retire: func(credential) error { return w.do(write, rotate, `{"now": true}`) }}
 	if live != nil {
 		s.overlap = func() error { return w.do(write, rotate, "") }
@@ -340,8 +342,10 @@ func directoryPassword(w *world) subject {
 	w.set("config", "%s", s.Config())
 	w.set("rotate-root", "")
 	w.set("static-role/backup", `{"username": "backup", "rotation_period": "720h"}`)
-	return w.static("static-cred/backup", "static-role/backup",
+	password := w.static("static-cred/backup", "static-role/backup",
 		func(c credential) bool { return s.Accepts(testdirectory.Person("backup"), c.text("password")) }, nil)
+	password.sole = append(password.sole, "config")
+	return password
 }
 
 func (w *world) database() *userService {
@@ -366,6 +370,7 @@ func databasePassword(w *world) subject {
 	s := w.database()
 	w.set("static-roles/app", `{"db_name": "shop", "username": "app", "rotation_period": "720h", "overlap": "passwords", "grace_period": "1h"}`)
 	password := w.static("static-creds/app", "static-roles/app", logsInAt(s), s.Passwords)
-	password.confirmsNothing = true
+	w.must(w.do(write, "rotate-root/shop", ""))
+	password.sole, password.confirmsNothing = append(password.sole, "config/shop"), true
 	return password
 }

@@ -9,7 +9,12 @@ import (
 // disable disables the mount, and reports whether that is possible.
 func (w *world) disable() bool {
 	w.T.Helper()
-	err := w.do(remove, "/"+w.mountedBy(), "")
+	response, err := w.send(w.Root, request{remove, "/" + w.mountedBy(), ""})
+	for _, path := range w.sole {
+		if err == nil && !strings.Contains(strings.Join(response.Warnings, "\n"), w.path+path) {
+			w.T.Errorf("the only copy of %s is deleted, and the response says %q", path, response.Warnings)
+		}
+	}
 	if w.settle(); (err == nil) != w.mountable() {
 		w.T.Fatalf("disabling %s: %v", w.path, err)
 	}
@@ -67,11 +72,37 @@ func TestRestoreAfterAMove(t *testing.T) {
 			return
 		}
 		issued := w.obtain()
-		if w.restore(image, keepAccess); !keepAccess {
+		if said := w.restore(image, keepAccess); strings.Contains(said.data, w.path+": moves to "+before) == keepAccess {
+			w.T.Errorf("the dry run says:\n%s", said.data)
+		} else if !keepAccess {
 			w.path = before
 		}
 		if w.obtain(); keepAccess || w.login == "" {
 			w.revokeAtCurrentPath(issued)
+		}
+	})
+}
+
+// A newer mount gives way to the snapshot's at its path, and its new credentials can be verified and revoked where it is then.
+func TestRestoreDisplacesANewerMount(t *testing.T) {
+	forAll(t, func(w *world) {
+		if !w.mountable() || w.entry.IsLogin() {
+			return
+		}
+		w.Write(w.mountedBy(), `{"type": "kv"}`)
+		w.PutPolicy("ann", w.grants()+`path "m-newer1/*" { capabilities = ["create", "read", "update"] }`)
+		image := w.Snapshot()
+		w.must(w.do(remove, "/"+w.mountedBy(), ""))
+		w.setUp()
+		if said := w.restore(image, false); !w.content {
+			w.path = "m-newer1/"
+			if !strings.Contains(said.data, "m/: moves to "+w.path) {
+				w.T.Errorf("the dry run says:\n%s", said.data)
+			}
+			if w.reconfigure != nil {
+				w.reconfigure()
+			}
+			w.replace(w.obtain())
 		}
 	})
 }

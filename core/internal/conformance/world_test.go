@@ -47,11 +47,15 @@ type subject struct {
 
 	// access are the records that get depends on, in an order in which they can be deleted.
 	access []string
+	// sole are the paths of credentials that only the cluster knows.
+	sole []string
 	// live counts the credentials at the counterpart; nil: it stores none.
 	live func() int
 	// overlap begins a rotation with a grace period; nil: there is none.
 	overlap func() error
 
+	// reconfigure points verifiers that do not read a URL from the credential at the mount's current path; nil: there are none.
+	reconfigure func()
 	// busy reports whether the counterpart, which works in real time, still has to complete something; nil: never.
 	busy func() bool
 

@@ -19,6 +19,9 @@ func (c *comparison) declaredData() {
 	after := map[string]bool{mounts.IdentityID: true}
 	for _, row := range c.plan.Mounts.Mounts {
 		after[row.Id] = !row.Ending
+		if m := c.now.table.ByID[row.Id]; m != nil && !m.Row.Ending && m.Path != row.Path {
+			c.data.add("mount", m.Path, "moves to %s: clients must use that path", row.Path)
+		}
 	}
 	for _, m := range c.now.table.ByPath {
 		if !after[m.ID] {
@@ -74,7 +77,7 @@ func (c *comparison) returning(m *mounts.Mount, d manifest.Data) error {
 		case (now == nil || present.Row.Ending) && c.keepAccess:
 			c.data.add(kind, name, "stays deleted: only a full restore brings it back")
 		case now == nil || present.Row.Ending:
-			c.add(kind, name, "was deleted and returns")
+			c.add(kind, name, "%s", strings.TrimSuffix("was deleted and returns; "+d.OnReturn, "; "))
 		case d.Class == manifest.Access && !c.keepAccess && !bytes.Equal(now, then):
 			c.add(kind, name, "gets earlier settings back")
 		}
@@ -123,12 +126,14 @@ func (c *comparison) count(kind, name string, table fsm.Table, prefix fsm.Key) e
 			return nil
 		}
 	}
-	var newer, changed int
+	var newer, changed, spared int
 	err := txn.Each(c.now.View, table, prefix, func(key fsm.Key) error {
 		now, errNow := revision(c.now.View, table, key)
 		then, errThen := revision(c.then.View, table, key)
 		switch {
-		case kept[string(key)] || now == then:
+		case now == then:
+		case kept[string(key)]:
+			spared++
 		case then == 0:
 			newer++
 		default:
@@ -142,6 +147,9 @@ func (c *comparison) count(kind, name string, table fsm.Table, prefix fsm.Key) e
 	}
 	if changed > 0 {
 		c.data.add(kind, name, "changed since the snapshot, and rolled back: %d", changed)
+	}
+	if spared > 0 && table == fsm.Secrets {
+		c.data.add(kind, name, "rotated, so not rolled back: %d", spared)
 	}
 	return err
 }

@@ -1,13 +1,15 @@
 package secretsync_test
 
 import (
-	"slices"
+	"context"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
+	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -51,12 +53,15 @@ func TestARestoredRotatorLeavesTheProviderAlone(t *testing.T) {
 			w.setUpRotator("")
 			image := w.Snapshot()
 			w.Must(w.Root, engine.VerbDelete, stop, "")
-			w.settle(time.Minute)
 			w.Must(w.Root, engine.VerbDelete, "sys/connections/to", "")
+			w.settle(time.Minute)
+			if err := w.Pipeline.Commit(t.Context(), func(t *upkeep.Tx) error { return t.Leases.Mounts.PurgeEnding() }); err != nil {
+				t.Fatal(err)
+			}
 
 			said := w.RestoreChanges(image, core.RestoreOptions{})
 			for _, want := range []string{"connection sys/connections/to: was deleted and returns", "rotator secret/rotators/app/api: was deleted and returns"} {
-				if !slices.Contains(said, want) {
+				if !strings.Contains(strings.Join(said, "\n"), want) {
 					t.Errorf("want %q in\n%s", want, strings.Join(said, "\n"))
 				}
 			}
@@ -71,4 +76,66 @@ func TestARestoredRotatorLeavesTheProviderAlone(t *testing.T) {
 			w.wantKeys("2")
 		})
 	}
+}
+
+// The secret has the only copy of its key, even if its rotator was stopped meanwhile.
+func TestARestoreKeepsTheKeyOfAStoppedRotator(t *testing.T) {
+	for _, keepAccess := range []bool{false, true} {
+		t.Run("", func(t *testing.T) {
+			w := newWorld(t, "webhook")
+			w.setUpRotator("")
+			image := w.Snapshot()
+			w.Write(rotate, `{"now": true}`)
+			w.settle(time.Minute)
+			w.Must(w.Root, engine.VerbDelete, rotator, "")
+			w.RestoreChanges(image, core.RestoreOptions{KeepAccess: keepAccess})
+			if w.settle(time.Minute); !w.Accepts(w.key(w.Root)) {
+				t.Error("the secret has a deleted key")
+			}
+		})
+	}
+}
+
+func TestADisabledMountKeepsItsConnectionDuringAGracePeriod(t *testing.T) {
+	w := newWorld(t, "webhook")
+	w.setUpRotator("")
+	w.Write(rotate, "")
+	w.Must(w.Root, engine.VerbDelete, "sys/mounts/secret", "")
+	w.WantError(w.Root, engine.VerbDelete, "sys/connections/to", "", "in use by a rotator in secret/")
+	w.settle(time.Minute)
+	w.wantKeys("2")
+	w.Must(w.Root, engine.VerbDelete, "sys/connections/to", "")
+}
+
+// timedOut is a context whose cancellation is a timeout.
+type timedOut struct {
+	context.Context
+	done <-chan struct{}
+}
+
+func (c timedOut) Done() <-chan struct{} { return c.done }
+
+func (c timedOut) Err() error {
+	select {
+	case <-c.done:
+		return context.DeadlineExceeded
+	default:
+		return nil
+	}
+}
+
+// The attempt has used up its time, but its failure must still be stored.
+func TestADestinationThatHangsShowsAsFailing(t *testing.T) {
+	w := newWorld(t, "webhook")
+	w.Write("sys/syncs/s", w.settings(""))
+	w.settle()
+	w.put("app/a", "1")
+	expired := make(chan struct{})
+	hang := func(_ http.ResponseWriter, r *http.Request, _ http.HandlerFunc) {
+		close(expired)
+		<-t.Context().Done()
+	}
+	w.Intercept.Store(&hang)
+	w.wakeIn(timedOut{context.Background(), expired})
+	coretest.WantText(t, w.read("sys/syncs/s/status"), "does not respond in time")
 }

@@ -1,6 +1,7 @@
 package secretsync_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -44,7 +45,9 @@ func newWorld(t *testing.T, kind string) *world {
 }
 
 // wake runs each wake-up that is due once, and returns how many have succeeded.
-func (w *world) wake() (done int) {
+func (w *world) wake() (done int) { return w.wakeIn(w.T.Context()) }
+
+func (w *world) wakeIn(ctx context.Context) (done int) {
 	w.T.Helper()
 	w.Advance(time.Millisecond)
 	type job struct {
@@ -69,7 +72,7 @@ func (w *world) wake() (done int) {
 		w.T.Fatal(err)
 	}
 	for _, j := range due {
-		if w.Pipeline.Wake(w.T.Context(), j.key, j.data) == nil {
+		if w.Pipeline.Wake(ctx, j.key, j.data) == nil {
 			done++
 		}
 	}

@@ -148,7 +148,7 @@ func renderRestored(inv *cli.Invocation, r client.Restored, o client.RestoreOpti
 			show.Row(out, "Backup schedules are not restored: the current ones stay in effect.")
 		}
 		if len(r.DataChanges) > 0 {
-			tableChanges(out, "This data is lost, or does not return:", r.DataChanges)
+			tableChanges(out, "This data is lost, moves, or does not return:", r.DataChanges)
 		}
 		tableAccessChanges(out, r.AccessChanges, o)
 		if len(r.CAPEM) > 0 {
@@ -257,6 +257,8 @@ leases have expired in the copy, and changes passwords that the original's appli
 				}{was}, func(out io.Writer) {
 					if was {
 						show.Row(out, "The cluster now manages its credentials in external systems.")
+						show.Row(out, "Passwords and keys that the original rotated after the snapshot are out of date here, although no status shows it.")
+						show.Row(out, "Rotate them, or write the valid ones, before you repair the copies of a sync.")
 						return
 					}
 					show.Row(out, "There was nothing to do: the cluster is not a copy, or was already adopted.")
