@@ -114,6 +114,10 @@ func TestMalformedACMERequestsAreRejected(t *testing.T) {
 	for _, resource := range []string{"new-account", "new-order", "key-change", "revoke-cert", a.kid, order + "/finalize", order + "/authorization/0"} {
 		a.shows(a.post(resource, []int{}, "malformed"), "status=400")
 	}
+	for _, resource := range []string{"new-order", "key-change", "revoke-cert", a.kid, order + "/finalize"} {
+		a.equal("the payload is not the JSON object that this resource takes", a.post(resource, []int{}, "malformed").Detail)
+	}
+	a.post(order+"/authorization/0", json.RawMessage(`{"status": "deactivated", "Status": 1}`), "malformed")
 	names := func(n int) (all []identifier) {
 		for _, name := range numbered("n%d.example.com", n) {
 			all = append(all, identifier{"dns", name})
@@ -154,6 +158,10 @@ func TestMalformedACMERequestsAreRejected(t *testing.T) {
 		jws := signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key}, with(header, object{"nonce": forged}), object{})
 		a.equal("badNonce", a.send("new-account", jws).Type)
 	}
+	early := a.signed("orders", nil)
+	a.store.Advance(-nonceMemory) // its record would expire before it does
+	a.equal("badNonce", a.send("orders", early).Type)
+	a.store.Advance(nonceMemory)
 	last := a.signed("orders", nil)
 	a.store.Advance(nonceLifetime)
 	a.equal("2", len(a.send("orders", last).object["orders"].([]any)))

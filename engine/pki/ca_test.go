@@ -388,3 +388,26 @@ func TestCertificatesNameTheURLsOfTheirIssuerOrTheMount(t *testing.T) {
 	c = m.leaf("a", "1h")
 	m.equal("[] [http://own]", c.CRLDistributionPoints, c.OCSPServer)
 }
+
+func TestCAsThatCrossSignEachOtherHaveFiniteChains(t *testing.T) {
+	m := newMount(t)
+	other := m.write("root/generate/internal", with(ecRoot, object{"issuer_name": "other"})).text("key_id")
+	var ids []string
+	for _, c := range [][3]string{{"Test Root", "root", "other"}, {"Other Root", other, "root"}} {
+		csr := m.write("intermediate/cross-sign", object{"common_name": c[0], "key_ref": c[1]}).text("csr")
+		signed := m.write("issuer/"+c[2]+"/sign-intermediate", object{"csr": csr}).text("certificate")
+		ids = append(ids, m.importCA("intermediate/set-signed", object{"certificate": signed}))
+	}
+	m.must(engine.VerbDelete, "issuer/root", nil)
+	m.must(engine.VerbDelete, "issuer/other", nil)
+	m.equal("[Test Root Other Root] [Other Root Test Root]", m.chainOf(ids[0]), m.chainOf(ids[1]))
+}
+
+func TestAMountHas64IssuersAtMost(t *testing.T) {
+	m, key, all := newMount(t), newKey(t), ""
+	for range maxAuthorities - 1 {
+		all += foreignCA(t, key, nil)
+	}
+	m.write("issuers/import/cert", object{"pem_bundle": all})
+	m.rejects("issuers/import/cert", object{"pem_bundle": foreignCA(t, key, nil)}, "has 64 issuers")
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/base64"
 	"fmt"
 	"math/big"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/crypto/ocsp"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/enginetest"
 )
 
 // askOCSP returns the response for a certificate, or the HTTP status of a rejection.
@@ -61,7 +63,13 @@ func TestOCSPAnswersOnlyForItsOwnIssuers(t *testing.T) {
 	wantStatus(401, c, root)
 	m.write("config/crl", object{"ocsp_disable": true})
 	wantStatus(401, c, other)
-	m.equal("400", m.read("ocsp/MA", nil).raw.Status)
+	request, err := ocsp.CreateRequest(c, root, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, sent := range []string{"MA", base64.RawURLEncoding.EncodeToString(request) + "!"} {
+		m.equal("400", m.read("ocsp/"+sent, nil).raw.Status)
+	}
 }
 
 func TestACRLFollowsItsSettingsAndTheClock(t *testing.T) {
@@ -300,7 +308,7 @@ func TestAnEarlyRenewalCoversExactlyItsCertificates(t *testing.T) {
 	m.must(engine.VerbDelete, "roles/gone", nil)
 	expired, a, b := m.leaf("a", "1s"), m.leaf("a", "1h"), m.leaf("b", "2h")
 	m.store.Advance(time.Minute)
-	m.leaf("a", "1h") // it is issued before the early renewals, so it replaces nothing
+	later := m.leaf("a", "1h") // it is issued before the early renewals, so it replaces nothing
 	for name, c := range map[string]struct {
 		fields object
 		want   string
@@ -315,6 +323,11 @@ func TestAnEarlyRenewalCoversExactlyItsCertificates(t *testing.T) {
 		m.write("early-renewals/"+name, c.fields)
 		m.equal(c.want, found(m.testMount, m.has(m.read("early-renewals/"+name, nil), "next=")))
 	}
+	for _, name := range []string{"all", "issuer", "role"} {
+		m.must(engine.VerbDelete, "early-renewals/"+name, nil)
+	}
+	m.has(m.read("cert/"+numberOf(later), nil), "renew_early=<nil>")
+	m.has(m.read("cert/"+numberOf(a), nil), "renew_early=true")
 	m.has(m.write("early-renewals/serials/revoke", nil), "revoked=0", "pending=2")
 	m.store.Advance(time.Second)
 	fresh := m.leaf("b", "2h")
@@ -322,7 +335,7 @@ func TestAnEarlyRenewalCoversExactlyItsCertificates(t *testing.T) {
 	m.has(m.write("early-renewals/serials/revoke", nil), "revoked=1", "pending=1")
 	m.has(m.write("early-renewals/serials/revoke", nil), "revoked=0", "pending=1")
 	m.equal("true", m.crl("root").RevokedCertificateEntries[0].ReasonCode == ocsp.Superseded)
-	for _, name := range []string{"all", "serials", "name"} {
+	for _, name := range []string{"serials", "name"} {
 		m.must(engine.VerbDelete, "early-renewals/"+name, nil)
 	}
 	m.has(m.read("cert/"+numberOf(b), nil), "renew_early=<nil>")
@@ -380,4 +393,40 @@ func TestTidyDeletesOnlyWhatItIsAskedTo(t *testing.T) {
 	next()
 	left("[]")
 	m.equal("1 0", len(m.wakes), m.crl("root").Number.Cmp(before))
+}
+
+func TestOnlyAFewLaterCertificatesAreSearchedForAReplacement(t *testing.T) {
+	m := newMount(t)
+	first := m.leaf("a", "1h")
+	m.store.Advance(time.Second)
+	m.leaf("a", "3h")
+	m.caller = "bob"
+	for range maxSuccessors - 2 {
+		m.leaf("a", "2h")
+	}
+	for _, want := range []bool{true, false} {
+		tx := m.store.Begin(enginetest.Mount)
+		r, err := findCertificate(tx, serialOf(first.SerialNumber))
+		if err == nil {
+			r, err = r.replacement(tx, time.Time{})
+		}
+		if m.leaf("a", "2h"); err != nil || (r != nil) != want {
+			t.Errorf("it is replaced: %v, %v; want %v", r != nil, err, want)
+		}
+	}
+}
+
+func TestAnyCertificateOfSignVerbatimCanBeIndexed(t *testing.T) {
+	m := newCheckedMount(t)
+	long := padded("a/", 300)
+	for _, csr := range []x509.CertificateRequest{{}, {DNSNames: numbered("n%d", 150)}, {Subject: pkix.Name{CommonName: long}}} {
+		m.write("sign-verbatim", object{"csr": csrPEM(t, &csr), "ttl": "1h"})
+		m.store.Advance(time.Second)
+	}
+	for name, want := range map[string]int{"n100": 1, "n101": 0, long[:253]: 1, long[:252]: 0} {
+		m.equal(fmt.Sprint(want), len(found(m.testMount, m.read("certs/search", object{"name": name}))))
+	}
+	m.equal(" n0 "+long+" false", m.inventory(engine.ExpiryQuery{To: m.now().Add(2 * time.Hour)}))
+	malformed := pkix.Extension{Id: []int{2, 5, 29, 37}, Value: []byte{1}}
+	m.rejects("sign-verbatim", object{"csr": csrPEM(t, &x509.CertificateRequest{ExtraExtensions: []pkix.Extension{malformed}})}, "cannot be encoded")
 }
