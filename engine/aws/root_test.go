@@ -119,3 +119,17 @@ func TestADisabledMountDeletesTheKeysOfUnfinishedRotations(t *testing.T) {
 	disable(rootWake.For, "config/root:false static-creds/app:false ")
 	wantList(t, "the engine's keys", s.KeyIDs(testiam.AdminUser), s.Admin.ID)
 }
+
+func TestConcurrentRequestsRotateTheRootOnce(t *testing.T) {
+	t.Parallel()
+	m, s := newAccount(t)
+	commits := 0
+	m.OnCommit = func() error {
+		if commits++; commits == 2 { // the new key is stored
+			m.Write("config/rotate-root", nil).OK()
+		}
+		return nil
+	}
+	m.Write("config/rotate-root", nil).OK()
+	wantOwnKeyReplaced(t, m, s)
+}

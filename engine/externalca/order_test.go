@@ -224,6 +224,15 @@ func TestASlowCAIsAskedLessAndLessOftenForTwoDays(t *testing.T) {
 	w.wantFailure("did not finish the order within two days", 5*time.Minute)
 }
 
+func TestANameThatIsValidatedAlreadyGetsNoRecord(t *testing.T) {
+	w := newWorld(t, "directory")
+	w.edit("new-order", func(object, *response) { w.orders[0].statuses[0] = "valid" })
+	w.order("a.example.com,b.example.com").OK()
+	w.Advance(issued).OK()
+	w.wantVersion(1, "a.example.com", "b.example.com")
+	w.wantRequests("present", 1)
+}
+
 func TestAnOrderThatIsStillProcessedIsNoFailure(t *testing.T) {
 	w := newWorld(t, "directory")
 	w.edit("finalize", func(o object, _ *response) { o["status"] = "processing" })

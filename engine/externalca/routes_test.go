@@ -177,7 +177,7 @@ func TestRoute53(t *testing.T) {
 		for _, c := range batch.Changes {
 			if c.Action == "DELETE" && slices.Equal(c.Values, stored) {
 				stored = nil
-			} else if c.Action == "CREATE" && stored == nil {
+			} else if c.Action == "CREATE" && stored == nil && len(c.Values) > 0 {
 				stored = c.Values
 			} else {
 				refuse("InvalidChangeBatch")

@@ -173,7 +173,7 @@ func TestAFailedRequestLeavesNoObject(t *testing.T) {
 		for _, fault := range []testfault.Fault{testfault.Denied, testfault.Failed, testfault.Truncated, testfault.Empty} {
 			s.Fail(action, 1, fault)
 			if action != "create secrets" {
-				m.Write("creds/r", nil).Outside("Kubernetes")
+				m.Write("creds/r", nil).Outside(map[testfault.Fault]string{testfault.Denied: action + " was denied", testfault.Failed: action + " failed"}[fault])
 			} else if r := m.Write("creds/web", nil); strings.Contains(r.Err.Error(), "unbound_tokens=true") != (fault == testfault.Denied) {
 				t.Errorf("%+v: got %v", fault, r.Err)
 			}

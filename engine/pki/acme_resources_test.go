@@ -135,6 +135,7 @@ func TestMalformedACMERequestsAreRejected(t *testing.T) {
 			a.post("new-order", payload, want)
 		}
 	}
+	a.equal("this request must have jwk, and no kid", a.post("new-account", object{}, "malformed").Detail)
 	stranger := a.another()
 	stranger.post("orders", nil, "malformed")
 	stranger.post("new-account", []int{}, "malformed")
@@ -147,7 +148,8 @@ func TestMalformedACMERequestsAreRejected(t *testing.T) {
 		"has 1024 bits":    signJWS(t, jose.SigningKey{Algorithm: jose.RS256, Key: weakKey(t)}, header, object{}),
 		"either jwk or kid": signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key},
 			with(header, object{"kid": a.kid, "jwk": jose.JSONWebKey{Key: stranger.key.Public()}}), object{}),
-		"no such account": signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key}, with(header, object{"kid": mountURL + "acme/account/0"}), object{}),
+		"must have either": signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key}, with(header, object{"kid": ""}), object{}),
+		"no such account":  signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key}, with(header, object{"kid": mountURL + "acme/account/0"}), object{}),
 	} {
 		if r := a.send("new-account", jws); !strings.Contains(r.Detail, want) {
 			t.Errorf("got %q, want %q", r.Detail, want)
@@ -414,5 +416,8 @@ func TestAnOrderReplacesOnlyACertificateOfItsAccountAndNames(t *testing.T) {
 	for _, c := range []*x509.Certificate{a.issuer("root"), a.parse(foreignCA(t, a.key, nil)), a.parse(twin)} {
 		a.shows(a.post("revoke-cert", request(c), "malformed"), "status=404")
 	}
-	a.shows(a.post("revoke-cert", object{"certificate": "MA"}, "malformed"), "status=400")
+	tooLong := a.parse(foreignCA(t, a.key, func(c *x509.Certificate) { c.SerialNumber.Lsh(c.SerialNumber, 8*maxSerialBytes) }))
+	for _, sent := range []object{{"certificate": "MA"}, request(tooLong)} {
+		a.shows(a.post("revoke-cert", sent, "malformed"), "status=400")
+	}
 }

@@ -189,7 +189,7 @@ func TestAConnectionInUseIsNotDeleted(t *testing.T) {
 
 func TestOpenReturnsTheClientOfAStoredConnection(t *testing.T) {
 	m, _ := newSystem(t)
-	m.Connections = map[string]string{"damaged": "{", "plain": `{"type": "github", "url": "http://github.example.com"}`,
+	m.Connections = map[string]string{"damaged": "{", "plain": `{"type": "kubernetes", "url": "http://k8s.example.com", "identity_token_audience": "k8s"}`,
 		"identity": testmount.JSON(with("kubernetes", object{"identity_token_audience": "k8s"}))}
 	var client *connection.Client
 	open := func(name string) *testmount.Reply {

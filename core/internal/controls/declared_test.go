@@ -26,21 +26,24 @@ func (publisher) Routes(map[string]string) ([]engine.Route, error) {
 		out := &response{}
 		_, err := engine.GetJSON(c, urlPath, &out.URL)
 		return out, err
+	}), engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "url", Writes: true}, func(c *engine.Call, q *response) (*struct{}, error) {
+		return nil, engine.PutJSON(c, urlPath, q.URL)
 	})}, nil
 }
 
 func (publisher) Manifest(map[string]string) manifest.Manifest {
 	find := func(c *engine.Call, change manifest.Change) ([]manifest.Reference, error) {
 		r := manifest.Reference{Kind: "URL", Path: "url", Detail: "is removed", Carried: true}
+		var old string
+		_, err := engine.GetJSON(c, urlPath, &old)
 		if change.To != "" {
-			r.Detail, r.Write = "is rewritten", func() error { return engine.PutJSON(c, urlPath, change.To) }
+			r.Detail, r.Write = fmt.Sprintf("is rewritten from %q", old), func() error { return engine.PutJSON(c, urlPath, change.To) }
 		}
-		_, err := c.Record(urlPath)
 		return []manifest.Reference{r}, err
 	}
 	return manifest.Manifest{Data: []manifest.Data{{Name: "the URL", Class: manifest.Content, Dir: urlPath}}, Paths: []manifest.Path{
 		{Name: "stored URLs", Moved: find, Disabled: find},
-		{Name: "published URLs", Serves: func(*engine.Route) bool { return true }, Disabled: func(*engine.Call, manifest.Change) ([]manifest.Reference, error) {
+		{Name: "published URLs", Serves: func(r *engine.Route) bool { return r.Open }, Disabled: func(*engine.Call, manifest.Change) ([]manifest.Reference, error) {
 			return []manifest.Reference{{Kind: "clients", Path: "clients", Detail: "stop working"}}, nil
 		}},
 	}}
@@ -78,6 +81,13 @@ func TestWhatAManifestDeclaresIsCarriedOrNamed(t *testing.T) {
 	caller := c.CallerWith("mover", `path "sys/*" { capabilities = ["read", "sudo"] } path "c/url" { capabilities = ["deny"] }`)
 	got := c.findings(c.Must(caller, read, "sys/controls/dependents", `{"mount": "c", "change": "delete"}`), "controls")
 	c.compare("the preview", got, []string{"policy mover", "+URL (denied): it is affected", "stop working"})
+}
+
+// A move must conflict with a concurrent change of what it rewrites.
+func TestAMoveGuardsTheRecordsOfItsOwnMount(t *testing.T) {
+	c := newPublisher(t, fsm.FeatureLevel)
+	c.Interleave(write, "a/url", `{"url": "by hand"}`)
+	c.compare("the move", c.Must(c.Root, write, "sys/remount", `{"from": "a", "to": "b"}`).Warnings, []string{`is rewritten from "by hand"`, "keep working"})
 }
 
 func TestAPathThatIsNotRememberedIsNamed(t *testing.T) {

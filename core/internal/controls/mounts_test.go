@@ -100,7 +100,7 @@ func TestAConversionCarriesOrNamesEachControl(t *testing.T) {
 func TestAMoveOfAnAuthMethodNamesItsExemptions(t *testing.T) {
 	c := newCluster(t)
 	c.AdminWrite("sys/alerts/freeze", `{"exempt": "SSO/ann,staff/bob,secret/x"}`)
-	c.policy("admin", denies, "sys/auth/sso")
+	c.policy("admin", denies, "sys/auth/sso", "sys/secret")
 	c.move("auth/sso", "auth/new", "policy admin: extended to auth/new/ for sys/auth/sso (deny)", "freeze exemption SSO/ann: names the old path")
 	c.move("secret", "new")
 }

@@ -140,10 +140,10 @@ func (s *Server) find(matches func(*Entry) bool) *Entry {
 	return nil
 }
 
-// binds takes a DN or, as Active Directory does, a userPrincipalName, NAME@DOMAIN or DOMAIN\NAME.
+// binds takes a DN or, as Active Directory does, a userPrincipalName, NAME@example.com or DOMAIN\NAME.
 func (s *Server) binds(name, password string) bool {
 	e := s.entry(name)
-	logon, _, _ := strings.Cut(name[strings.LastIndexByte(name, '\\')+1:], "@")
+	logon := strings.TrimSuffix(name[strings.LastIndexByte(name, '\\')+1:], "@example.com")
 	for _, by := range [][2]string{{"userPrincipalName", name}, {"sAMAccountName", logon}} {
 		if e == nil {
 			e = s.find(func(e *Entry) bool { return e.has(by[0], by[1]) })
