@@ -366,6 +366,7 @@ type Bearer struct {
 	Logins    []string  `json:"logins,omitempty" doc:"all logins of its entity; of a role, those that are known to have used it"`
 	Issued    []string  `json:"issued,omitempty" doc:"what it has issued, and whether that is revoked with it"`
 	Through   []string  `json:"through,omitempty" doc:"other identities for which it has issued credentials since the leak"`
+	Sent      []string  `json:"sent,omitempty" doc:"the secrets that its syncs, rotators and connections have sent since the leak"`
 }
 
 // Limits of an incident.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 )
@@ -70,10 +71,16 @@ func (p *planner) order() {
 	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Compare(slices.Index(Kinds, a.Kind), slices.Index(Kinds, b.Kind)) })
 }
 
-// beyond plans steps for the secrets that the attacker has read, and that the incident does not cover yet.
+// beyond plans steps for the secrets that the attacker has read or was sent, and that the incident does not cover yet.
 func beyond(ctx context.Context, api API, i *Incident, who string) (*Incident, error) {
 	p := &planner{Incident: &Incident{Since: i.Since, Now: i.Now}, ctx: ctx, api: api}
-	err := p.addReads(&Bearer{Who: who}, i.knows)
+	var sent []string
+	for _, item := range cmp.Or(i.StillValid, &issued.Report{}).Left {
+		if item.Kind == issued.SentSecret {
+			sent = append(sent, item.Path)
+		}
+	}
+	err := p.addReads(&Bearer{Who: who, Sent: sent}, i.knows)
 	p.order()
 	return p.Incident, err
 }
@@ -295,7 +302,10 @@ func (p *planner) ofToken() error {
 	return p.addAttacker(b)
 }
 
-const maxLogins = 50
+const (
+	maxLogins     = 50
+	unnamedTokens = "token/token"
+)
 
 // addAttacker adds what the attacker has read. They may read more until they are locked out, so a last step checks again.
 func (p *planner) addAttacker(b *Bearer) error {
@@ -309,10 +319,17 @@ func (p *planner) addAttacker(b *Bearer) error {
 	if len(logins) > maxLogins {
 		p.gap("Reads are known only for %d of the %d logins of %s.", maxLogins, len(logins), b.Who)
 	}
+	if slices.Contains(logins, unnamedTokens) {
+		p.gap("%s stands for all tokens without a display name, including other people's, so secrets that only those have read get steps too. "+
+			"Skip the steps of a secret that no leaked token was allowed to read.", unnamedTokens)
+	}
+	if len(b.Sent) > 0 {
+		p.gap("Its syncs, rotators or connections have sent %s, which counts as a read.", someOf(b.Sent))
+	}
 	logName := b.LogName
 	for _, who := range logins[:min(len(logins), maxLogins)] {
 		p.add(Step{Kind: Recheck, Target: who})
-		if err := p.addReads(&Bearer{Who: who}, p.knows); err != nil {
+		if err := p.addReads(&Bearer{Who: who, Sent: b.Sent}, p.knows); err != nil {
 			return err
 		}
 		if who == b.Who {
@@ -323,7 +340,7 @@ func (p *planner) addAttacker(b *Bearer) error {
 	return nil
 }
 
-// addReads adds the secrets that an identity has read, except for the known ones.
+// addReads adds the secrets that an identity has read or was sent, except for the known ones.
 func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 	p.Scope.Who, p.Scope.LogName = b.Who, b.LogName
 	did, err := p.identity(b.Who)
@@ -336,7 +353,9 @@ func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 	if err == nil {
 		p.noteSpan(did.Basis)
 	}
-	secrets := slices.DeleteFunc(p.readSince(did, p.Since), known)
+	read := p.readSince(did, p.Since)
+	sent := slices.DeleteFunc(slices.Clone(b.Sent), func(secret string) bool { return slices.Contains(read, secret) })
+	secrets := slices.DeleteFunc(append(read, sent...), known)
 	for _, path := range secrets[:min(len(secrets), max(0, MaxSecrets-len(p.Scope.Secrets)))] {
 		d, err := detailOf(p.ctx, p.api, path)
 		if p.api.Missing(err) {

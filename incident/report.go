@@ -154,7 +154,7 @@ func addStillValid(s *sheet.Sheet, r *issued.Report) {
 		t.Row(item.String(), until, item.Why)
 	}
 	for _, id := range r.Pending {
-		t.Row("lease "+id, "its external system removes it", "the leader retries: check that system, or remove the credential there")
+		t.Row("lease "+id, "its external system removes it", r.PendingAdvice())
 	}
 	if len(r.Stopped) > 0 {
 		t = s.Add("Stopped until someone writes them again", "", "what", "what to do")

@@ -322,7 +322,10 @@ func (x *attempt) revokeAccess() (waits string, err error) {
 	}
 	err = x.refresh(x.ctx, x.incident)
 	if x.again = x.API.Passing(err) || err == nil && x.incident.StillValid != nil && len(x.incident.StillValid.Pending) > 0; x.again {
-		return strings.TrimSuffix(forRemoval+"; "+x.result, "; "), nil
+		if waits = forRemoval; err == nil && x.incident.StillValid.OnCopy {
+			waits += ", but " + x.incident.StillValid.PendingAdvice()
+		}
+		return strings.TrimSuffix(waits+"; "+x.result, "; "), nil
 	}
 	return "", err
 }
@@ -393,6 +396,9 @@ func (x *attempt) recheck() (waits string, err error) {
 			return forNodes, nil
 		}
 	}
+	if err := x.refresh(x.ctx, i); err != nil {
+		return "", err
+	}
 	more, err := beyond(x.ctx, x.API, i, x.step.Target)
 	if err != nil || len(more.Scope.Secrets) == 0 {
 		return "", err
@@ -407,7 +413,7 @@ func (x *attempt) recheck() (waits string, err error) {
 		return "", errAdded
 	}
 	i.Scope, i.Steps, x.again = stored.Scope, append(i.Steps, added...), true
-	return "", nil
+	return "", x.refresh(x.ctx, i)
 }
 
 var errAdded = errors.New("someone else has added steps meanwhile: review them, and run the incident again")

@@ -3,13 +3,17 @@ package cert
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"crypto/x509"
+	"fmt"
+	"maps"
 	"math/big"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // revoked is what one CRL says. Its signature and validity period are not checked: an administrator wrote it, and it can only
@@ -126,4 +130,26 @@ func (l *list) has(c *x509.Certificate) bool {
 	}
 	_, found := slices.BinarySearch(l.AnyIssuer, serial)
 	return found || in(revoked{l.Issuer, l.Serials}) || slices.ContainsFunc(l.More, in)
+}
+
+// KeepRevocations implements manifest.RevocationKeeper. It does not ask whether a role trusts the CA, because a later one may. The list
+// is named after its content, so it replaces no other.
+func (Backend) KeepRevocations(c *engine.Call, disabled manifest.Change, all []*x509.Certificate) (manifest.Reference, error) {
+	names, err := engine.RecordNames(c, engine.Path{crls.Dir})
+	if err != nil || len(all) > maxSerials || len(names) >= maxRecords {
+		return manifest.Reference{Kind: "roles", Path: roles.Path, Detail: fmt.Sprintf("the certificates that %s has revoked (%d) can log in again at each "+
+			"that trusts its CA, because they do not fit into a revocation list here: delete those roles", disabled.From, len(all))}, err
+	}
+	l, byIssuer, sum := &list{}, map[string][]string{}, sha256.New()
+	for _, one := range all {
+		byIssuer[string(one.RawIssuer)] = append(byIssuer[string(one.RawIssuer)], one.SerialNumber.String())
+		sum.Write(one.Raw)
+	}
+	for _, issuer := range slices.Sorted(maps.Keys(byIssuer)) {
+		l.More = append(l.More, revoked{[]byte(issuer), slices.Sorted(slices.Values(byIssuer[issuer]))})
+	}
+	name := fmt.Sprintf("disabled-%x", sum.Sum(nil)[:8])
+	return manifest.Reference{Kind: "revocation list", Path: crls.Path + "/" + name, Carried: true,
+		Detail: fmt.Sprintf("gets the certificates that %s has revoked (%d), so that they still cannot log in", disabled.From, len(all)),
+		Write:  func() error { return engine.PutJSON(c, crls.At(name), l) }}, nil
 }

@@ -81,7 +81,7 @@ func describeBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 			err = addOwned(c, token.LeaseKey, seen, b)
 		}
 	}
-	b.Leases, b.Issued = without(b.Leases, f.Lease), maskedTexts(f, b.Issued, nil)
+	b.Leases, b.Issued, b.Sent = without(b.Leases, f.Lease), maskedTexts(f, b.Issued, nil), without(all.Sent, f.Secret)
 	return b, err
 }
 

@@ -143,6 +143,15 @@ func (l leak) inCRL(all ...*x509.Certificate) (n int) {
 	return n
 }
 
+func (l leak) revocationRecords(below string) (n int) {
+	for _, e := range l.Audit.Entries {
+		if e.Operation == "revoke" && strings.HasPrefix(e.Path, below) && e.Auth.DisplayName == "root" {
+			n++
+		}
+	}
+	return n
+}
+
 // Offboarding lists a user's certificates. An incident revokes those from after the leak, in as many batches as that takes.
 func TestCertificatesOfALeakedLogin(t *testing.T) {
 	l := newLeak(t, fsm.FeatureLevel, "pki")
@@ -175,6 +184,9 @@ func TestCertificatesOfALeakedLogin(t *testing.T) {
 	}
 	l.WantLines(i, "revoked 120 credentials", "Credentials that still work", old.NotAfter.Format("2006-01-02 15:04"),
 		"any unstored TLS certificate of pki/roles/bulk")
+	if n := l.revocationRecords("pki/cert/"); n != len(hers) {
+		t.Errorf("the audit log has %d revocations of certificates", n)
+	}
 
 	l.Write("pki/revoke", fmt.Sprintf(`{"serial_number": "%x"}`, old.SerialNumber.Bytes()))
 	if err := l.Runner().Close(t.Context(), i, "enough"); err != nil {
@@ -212,7 +224,9 @@ func TestACMEOfALeakedLogin(t *testing.T) {
 	if r := l.suspend(); err != nil || kinds(r.Left) != "ACME account, unused EAB key" || !orders(client) {
 		t.Fatalf("after a suspension: %v, %v", err, r.Left)
 	}
-	l.respond()
+	if l.respond(); l.revocationRecords("pki/eab/"+unused["id"]) != 1 {
+		t.Error("the audit log does not have the revocation of her binding key")
+	}
 	if _, err := register(unused); err == nil || orders(client) {
 		t.Errorf("after an incident, her binding key gives %v, and her account can order: %v", err, orders(client))
 	}
@@ -236,6 +250,9 @@ func TestRevokedCertificatesDoNotLogIn(t *testing.T) {
 	token, goodToken, herToken := login(revoked), login(good), login(hers)
 	l.Write("pki/revoke", fmt.Sprintf(`{"serial_number": "%x"}`, revoked.SerialNumber.Bytes()))
 	l.WantError(with(revoked), engine.VerbWrite, "auth/cert/login", "", "invalid certificate")
+	if why := l.Audit.Last().Error.Text; why != "the certificate is revoked" {
+		t.Errorf("the audit log says %q", why)
+	}
 	l.WantError(token, engine.VerbWrite, "auth/token/renew-self", "", "the certificate is revoked")
 
 	if l.respond(); l.TokenValid(herToken) {
@@ -245,6 +262,71 @@ func TestRevokedCertificatesDoNotLogIn(t *testing.T) {
 	login(good)
 	l.Write("pki/issuer/default/revoke", "")
 	l.WantError(with(good), engine.VerbWrite, "auth/cert/login", "", "invalid certificate")
+}
+
+// The revocations of a PKI mount, of certificates and of issuers, outlast it.
+func TestRevocationsOutlastTheirMount(t *testing.T) {
+	for _, level := range []uint64{8, fsm.FeatureLevel} {
+		t.Run(fmt.Sprint(level), func(t *testing.T) {
+			l := newLeak(t, level)
+			l.Advance(time.Since(l.Now())) // the auth method has the wall clock
+			l.Write("sys/auth/cert", `{"type": "cert"}`)
+			with := func(c *x509.Certificate) core.Caller { return core.Caller{Certificates: []*x509.Certificate{c}} }
+			for _, what := range []string{"certificate", "issuer"} {
+				l.Write("sys/mounts/pki", `{"type": "pki"}`)
+				l.Write("auth/cert/certs/"+what, fmt.Sprintf(`{"certificate": %q}`, l.setUpPKI()))
+				revoked, good := l.issue(l.Root, "pki/issue/web"), l.issue(l.Root, "pki/issue/web")
+				l.Must(with(revoked), engine.VerbWrite, "auth/cert/login", "")
+				if what == "issuer" {
+					l.Write("pki/issuer/default/revoke", "")
+				} else {
+					l.Write("pki/revoke", fmt.Sprintf(`{"serial_number": "%x"}`, revoked.SerialNumber.Bytes()))
+				}
+				reply := l.Must(l.Root, engine.VerbDelete, "sys/mounts/pki", "")
+				coretest.WantText(t, fmt.Sprint(reply.Warnings, reply.Data), "auth/cert/crls/disabled-", "still cannot log in")
+				l.WantError(with(revoked), engine.VerbWrite, "auth/cert/login", "", "invalid certificate")
+				if what == "certificate" {
+					l.Must(with(good), engine.VerbWrite, "auth/cert/login", "")
+				}
+			}
+		})
+	}
+}
+
+// The credentials of a mount that uses a suspect's connection are listed.
+func TestMountsOfAStoppedConnectionAreListed(t *testing.T) {
+	l := newLeak(t, fsm.FeatureLevel, "kubernetes", "aws")
+	l.Must(l.ann, engine.VerbWrite, "sys/connections/k", `{"type": "kubernetes", "url": "https://127.0.0.1:1", "token": "t"}`)
+	l.Write("kubernetes/config", `{"connection": "k"}`)
+	l.WantLines(l.respond(), "token kubernetes/ it is revoked or replaced any that was issued through the connection k", "!aws/")
+}
+
+// A plan says when it counts the reads of a name that unrelated tokens share.
+func TestUnnamedTokensAreShared(t *testing.T) {
+	l := newLeak(t, fsm.FeatureLevel)
+	leaked, auth := l.CreateToken(`{"policies": ["all"], "display_name": "ci"}`)
+	for _, want := range []string{"!other people's", "token/token stands for all tokens without a display name, including other people's"} {
+		plan, err := incident.Plan(t.Context(), l, incident.Wish{Accessor: auth.Token.Accessor})
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.WantLines(plan, want)
+		l.Must(leaked, engine.VerbWrite, "auth/token/create", "{}")
+	}
+}
+
+// On a restored copy, a step that waits for leases says what they wait for.
+func TestLeasesOfACopyWaitForAdoption(t *testing.T) {
+	l := newLeak(t, fsm.FeatureLevel, "aws")
+	l.Write("aws/config/root", testiam.New(t, l.Now).Config())
+	l.Write("aws/roles/app", `{"credential_type": "iam_user", "policy_arns": "arn:aws:iam::aws:policy/ReadOnlyAccess"}`)
+	l.Must(l.ann, engine.VerbRead, "aws/creds/app", "")
+	l.BecomeCopy()
+	i := l.respond()
+	l.WantLines(i, "revoked leases, but this cluster is a restored copy", "removes it this cluster is a restored copy", "operator adopt", "!leader retries")
+	if err := l.Runner().Close(t.Context(), i, "enough"); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // An exported key is a leaked secret, and its old versions stay on the list after it is rotated. A public key is none.
@@ -393,6 +475,7 @@ func TestRotatorOfALeakedLoginStops(t *testing.T) {
 	got.Reset()
 	i := l.respond()
 	l.WantLines(i, "Stopped until someone writes them again", "rotator secret/app/api", "failed the rotator is stopped")
+	coretest.WantText(t, l.as(l.Root, engine.VerbRead, "secret/rotation/app/api", "")["failure"], "the rotator is stopped")
 	l.WantError(l.Root, engine.VerbDelete, "secret/rotators/app/api", "", "force=true")
 	if got.Len() > 0 {
 		t.Fatal("her service has received a request")

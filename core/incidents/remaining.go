@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -25,12 +26,22 @@ func (e *evaluation) findStillValid(c *core.Call) error {
 	if err != nil {
 		return err
 	}
-	if target.Keys != nil || target.Roles != nil {
+	if target.Since = e.Since; target.Keys != nil || target.Roles != nil {
 		found, err := revoke.Find(&c.Leases, target)
 		if err != nil {
 			return err
 		}
 		*r = found.Report
+		for _, path := range found.Sent {
+			switch {
+			case slices.ContainsFunc(e.Scope.Secrets, func(s insight.Secret) bool { return s.Path == path }):
+			case len(r.Left) >= issued.MaxItems:
+				r.More++
+			default:
+				r.Left = append(r.Left, issued.Item{Kind: issued.SentSecret, Path: path, Why: "a sync, rotator or connection that is now stopped " +
+					"has sent it, and it has no step: replace it at the provider, or open an incident for it"})
+			}
+		}
 	}
 	r.Revoked, r.NotListed = nil, append(r.NotListed, unresolved...)
 	for _, s := range e.Scope.Secrets {
@@ -77,7 +88,9 @@ func maskedReport(f deny.Filter, whole *issued.Report) *issued.Report {
 	if whole == nil {
 		return nil
 	}
-	r, hidden := *whole, func(i issued.Item) bool { return f.Request(i.Path) || f.Mentions(i.Path) }
+	r, hidden := *whole, func(i issued.Item) bool {
+		return f.Request(i.Path) || f.Mentions(i.Path) || i.Kind == issued.SentSecret && f.Secret(i.Path)
+	}
 	r.Left, r.Stopped, r.NotListed, r.Pending = without(r.Left, hidden), without(r.Stopped, hidden), without(r.NotListed, hidden), slices.Clone(r.Pending)
 	r.More += len(whole.Left) - len(r.Left)
 	for n, id := range r.Pending {

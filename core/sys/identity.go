@@ -184,6 +184,7 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 		c.Again()
 		return nil, err
 	}
+	c.RecordAlso(result.Records)
 	return s.response(c, result)
 }
 

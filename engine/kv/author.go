@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -100,17 +101,25 @@ func eachRotator(c *engine.Call, visit func(engine.Path, *rotator) error) error 
 // EachIssued visits all rotators.
 func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
 	return eachRotator(c, func(p engine.Path, r *rotator) error {
-		return visit(issued.Credential{Kind: issued.Rotator, Path: p.String(), Author: r.Author})
+		return visit(issued.Credential{Kind: issued.Rotator, Path: p.String(), Author: r.Author, Via: r.Connection,
+			Sent: func(_ time.Time, visit func(string)) error { // its setup and failed rotations send too, and leave no date
+				visit(c.Mount.Path + p.String())
+				return nil
+			}})
 	})
 }
 
 const checkRotator = "it sends each new value to an address that its author chose: check the address, and write the rotator again or delete it"
 
-// checkRunning returns an engine.InvalidError if a revocation has stopped the rotator.
+// checkRunning returns an engine.InvalidError if a revocation has stopped the rotator or its connection.
 func (t *rotated) checkRunning(c *engine.Call) error {
 	if stopped, err := issued.Stopped(c, t.by.Author); err != nil || stopped {
 		return cmp.Or(err, invalidRotator("the rotator is stopped, because the credentials of its author %s were revoked: check its url or connection, "+
 			"then resume it with 'conclave rotation setup %s', or delete it with force=true", t.by.Author.Name, c.Mount.Path+t.path.String()))
+	}
+	if host, ok := c.Tx.(connection.Host); ok && t.by.Connection != "" {
+		_, err := host.ConnectionRecord(t.by.Connection)
+		return err
 	}
 	return nil
 }

@@ -1,12 +1,14 @@
 package kv
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
@@ -201,7 +203,7 @@ func (e *Engine) changeRotator(c *engine.Call, q *rotatorWrite, name string, r *
 			return nil, err
 		}
 	}
-	if err := trackReaders(c, p, r.Patience != 0); err != nil {
+	if err := cmp.Or((&rotated{e, p, r, s}).checkRunning(c), trackReaders(c, p, r.Patience != 0)); err != nil {
 		return nil, err
 	}
 	if err := s.Reschedule(c, wakeFor(p), r.Rule); err != nil {
@@ -272,6 +274,10 @@ func (k v2) readRotation(c *engine.Call, q *secretPath) (*rotatorStatus, error) 
 	}
 	how, err := s.Status(c, readersOf(p))
 	if err != nil {
+		return nil, err
+	}
+	stopped, err := issued.WhyStopped((&rotated{k.Engine, p, r, s}).checkRunning(c))
+	if how.Failure = cmp.Or(stopped, how.Failure); err != nil {
 		return nil, err
 	}
 	status, err := r.status(c, p, how)

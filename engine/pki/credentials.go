@@ -122,6 +122,24 @@ func (*Backend) Certified(c *engine.Call, sent *x509.Certificate) (by origin.Cha
 	return r.Issuers, r.revoked(), nil
 }
 
+// RevokedCertificates implements issued.Authority.
+func (*Backend) RevokedCertificates(c *engine.Call) (all []*x509.Certificate, _ error) {
+	for r, err := range byExpiry.after(c, positionAt(wall(c))) {
+		if err != nil {
+			return nil, err
+		} else if r.revoked() {
+			all = append(all, r.parsed)
+		}
+	}
+	issuers, err := loadIssuers(c)
+	for _, i := range issuers {
+		if !i.RevokedAt.IsZero() {
+			all = append(all, i.certificate)
+		}
+	}
+	return all, err
+}
+
 // sameContent ignores the signatures, because anyone can turn an ECDSA signature into another valid one.
 func sameContent(a, b *x509.Certificate) bool {
 	return bytes.Equal(a.RawTBSCertificate, b.RawTBSCertificate)

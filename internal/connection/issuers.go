@@ -40,7 +40,7 @@ func CheckRunning(c *engine.Call, name string) error {
 func EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
 	names, err := engine.RecordNames(c, engine.Path{Records.Dir})
 	for i := 0; err == nil && i < len(names); i++ {
-		one := issued.Credential{Kind: issued.Connection, Path: Records.Path + "/" + names[i]}
+		one := issued.Credential{Kind: issued.Connection, Path: Records.Path + "/" + names[i], Via: names[i]}
 		if one.Issuers, err = issuersOf(c, names[i]); err == nil {
 			err = visit(one)
 		}

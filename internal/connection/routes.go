@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
 type named struct {
@@ -23,7 +24,7 @@ type User interface {
 func Routes(users func(c *engine.Call, name string) ([]string, error)) []engine.Route {
 	records := Records
 	records.Check = checkWrite
-	return append(records.Routes(
+	return append(records.Routes(engine.OnRead(records, "Read a connection", show),
 		engine.OnDelete(records, "Remove a connection", func(c *engine.Call, _ *named, name string, _ *Connection) error {
 			names, err := users(c, name)
 			if err == nil && len(names) > 0 {
@@ -33,6 +34,18 @@ func Routes(users func(c *engine.Call, name string) ([]string, error)) []engine.
 		})),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: Records.Path + "/{name}/use", Summary: "Test a connection",
 			Description: "The capability update on this path also allows using the connection in syncs, rotators, scans and mounts."}, test))
+}
+
+// A View is a connection without its credential.
+type View struct {
+	Connection
+	Stopped string `json:"stopped,omitempty" doc:"why it does nothing, and how to resume it"`
+}
+
+func show(c *engine.Call, name string, r *Connection) (*View, error) {
+	r.SecretAccessKey, r.Token, r.Password = "", "", ""
+	why, err := issued.WhyStopped(CheckRunning(c, name))
+	return &View{*r, why}, err
 }
 
 // checkWrite also finds out the AWS account. A connection that fails is stored with a warning, because its service may be set up later.
@@ -85,6 +98,9 @@ type Identity struct {
 func test(c *engine.Call, q *named) (*Identity, error) {
 	name, r, err := Records.Need(c, q.Name, "there is no such connection")
 	if err != nil {
+		return nil, err
+	}
+	if err := CheckRunning(c, name); err != nil {
 		return nil, err
 	}
 	return identify(c, name, *r)

@@ -180,9 +180,15 @@ func (r *Runner) record(about Subject, item string, failure error, now time.Time
 	s := cmp.Or(r.results[about], &results{})
 	r.results[about] = s
 	if failure == nil {
-		if s.succeeded = now; s.item == item {
+		if s.item == item {
 			s.since = time.Time{}
 		}
+		for other, of := range r.results {
+			if other.Job == about.Job && of.failingFor(now) > 0 { // the job as a whole has not succeeded
+				return s.since, false
+			}
+		}
+		s.succeeded = now
 		return s.since, false
 	}
 	if s.failingFor(now) == 0 {

@@ -116,7 +116,9 @@ func TestWhenAFailureLasts(t *testing.T) {
 			case letter == ".":
 			case letter == strings.ToLower(letter):
 				r.Report(t.Context(), Subject{"example", "db/"}, item, nil)
-				succeeded = float64(now.Unix())
+				if r.Metrics().Sum(metrics.JobFailing) == 0 {
+					succeeded = float64(now.Unix())
+				}
 			default:
 				r.Report(t.Context(), Subject{"example", "db/"}, item, errAway)
 				failed = float64(now.Unix())
@@ -126,6 +128,30 @@ func TestWhenAFailureLasts(t *testing.T) {
 		if cluster.n != c.alerts || all.Sum(metrics.JobFailing, "example") != 60*c.minutes || all.Sum(metrics.JobSucceeded) != succeeded ||
 			all.Sum(metrics.JobFailed) != failed {
 			t.Errorf("%.30s: %d alerts and %v, want %d alerts after %v minutes", c.script, cluster.n, all, c.alerts, c.minutes)
+		}
+	}
+}
+
+// While an item fails, neither the poll nor another item is a success of the job.
+func TestLastSuccessPrecedesAFailure(t *testing.T) {
+	now := time.Unix(1000, 0)
+	r := &Runner{Now: func() time.Time { return now }}
+	for _, c := range []struct {
+		about Subject
+		item  string
+		err   error
+		want  float64
+	}{
+		{Subject{"example", ""}, "", nil, 1001},
+		{Subject{"example", "db/"}, "a", errAway, 1001},
+		{Subject{"example", ""}, "", nil, 1001},
+		{Subject{"example", "db/"}, "b", nil, 1001},
+		{Subject{"other", "db/"}, "a", errAway, 1001},
+		{Subject{"example", "db/"}, "a", nil, 1006},
+	} {
+		now = now.Add(time.Second)
+		if r.Report(t.Context(), c.about, c.item, c.err); r.Metrics().Sum(metrics.JobSucceeded, "example") != c.want {
+			t.Errorf("after %+v: %v", c, r.Metrics())
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"crypto/x509"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth"
@@ -50,6 +51,7 @@ type Hooks struct {
 	Inviter      Inviter
 	SingleUser   SingleUser
 	Certificates CertificateLogin
+	Revocations  RevocationKeeper
 }
 
 func hooksOf(b engine.Backend) Hooks {
@@ -60,7 +62,7 @@ func hooksOf(b engine.Backend) Hooks {
 		as[engine.Keeper](b), as[engine.Holder](b), as[engine.Locator](b),
 		as[engine.Rotating](b), as[engine.Authored](b), as[engine.Exposing](b), as[engine.LeakKeeper](b),
 		as[engine.AccountKeeper](b), as[engine.Renewer](b), as[engine.Folder](b), as[engine.Speller](b), as[auth.Stamper](b), as[Inviter](b),
-		as[SingleUser](b), as[CertificateLogin](b),
+		as[SingleUser](b), as[CertificateLogin](b), as[RevocationKeeper](b),
 	}
 }
 
@@ -102,4 +104,10 @@ type SingleUser interface {
 type CertificateLogin interface {
 	// Issuers returns the DER-encoded names of the CAs whose certificates can log in.
 	Issuers(engine.Tx) ([][]byte, error)
+}
+
+// A RevocationKeeper is an auth method that rejects what an issued.Authority has revoked, even after that one's mount is disabled.
+type RevocationKeeper interface {
+	// KeepRevocations stages nothing itself. The Reference's Write does.
+	KeepRevocations(c *engine.Call, disabled Change, revoked []*x509.Certificate) (Reference, error)
 }

@@ -51,7 +51,7 @@ func showRecords[T any](v *ui.Visit, dir, suffix, template, title string) error 
 }
 
 func showConnections(v *ui.Visit) error {
-	return showRecords[connection.Connection](v, "sys/connections", "", "connections", "Connections")
+	return showRecords[connection.View](v, "sys/connections", "", "connections", "Connections")
 }
 
 func showSyncs(v *ui.Visit) error {
@@ -187,7 +187,7 @@ const connectionsTemplates = `
 {{if $d.Rows}}<form method="post">{{.Hidden}}<div class="scroll" role="region" aria-label="Connections" tabindex="0"><table>
 <thead><tr><th scope="col">Name</th><th scope="col">Type</th><th scope="col">Address or account</th><th scope="col">Action</th></tr></thead>
 <tbody>{{range $d.Rows}}<tr><td>{{text .Name}}</td><td>{{text .Record.Type}}</td>
-  <td>{{with .Record}}{{text .Account}} {{text .Region}} {{text .URL}}{{end}}</td>
+  <td>{{with .Record}}{{text .Account}} {{text .Region}} {{text .URL}}{{with .Stopped}}<p class="note bad">{{text .}}</p>{{end}}{{end}}</td>
   <td><button name="test" value="{{.Name}}" aria-label="Test {{.Name}}">Test</button></td></tr>{{end}}</tbody>
 </table></div></form>{{with $d.Next}}<p><a href="?after={{.}}">Next page</a></p>{{end}}
 {{else if $d.Unlisted}}<p class="card empty">You may not list the connections.</p>

@@ -17,14 +17,20 @@ func (k *check) declared(m *mounts.Mount, to string) error {
 		return err
 	}
 	system, _ := k.table.Find(mounts.SystemPath)
-	for _, owner := range []*mounts.Mount{m, system} {
+	owners := []*mounts.Mount{m, system}
+	for _, other := range k.table.ByPath {
+		if to == "" && m.Manifest.CA != nil && other.Manifest.Revocations != nil {
+			owners = append(owners, other)
+		}
+	}
+	for _, owner := range owners {
 		found, err := k.references(owner, manifest.Change{MountID: m.ID, From: m.Path, To: to})
 		if err != nil {
 			return err
 		}
 		for _, r := range found {
 			name := owner.Path + r.Path
-			if to == "" && r.Carried && !k.c.Mounts.KeepsFormerPaths() { // a leader of that release does not call Retire
+			if to == "" && r.Carried && r.Write == nil && !k.c.Mounts.KeepsFormerPaths() { // a leader of that release does not call Retire
 				r.Carried, r.Detail = false, r.Detail+"; check that, because a node runs an earlier release"
 			}
 			if denied.Secret(name) {
@@ -46,6 +52,15 @@ func (k *check) references(owner *mounts.Mount, change manifest.Change) (all []m
 	t := &k.c.Mounts
 	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	t.Writes = t.Writes && owner.ID == change.MountID && change.To != ""
+	if keeper := owner.Manifest.Revocations; keeper != nil && owner.ID != change.MountID {
+		m := k.table.ByID[change.MountID]
+		revoked, err := m.Manifest.CA.RevokedCertificates(t.Call(k.c.Context, m))
+		if err != nil || len(revoked) == 0 {
+			return nil, err
+		}
+		r, err := keeper.KeepRevocations(t.Call(k.c.Context, owner), change, revoked)
+		return []manifest.Reference{r}, err
+	}
 	for _, p := range owner.Manifest.Paths {
 		find := p.Moved
 		if change.To == "" {

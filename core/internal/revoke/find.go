@@ -74,6 +74,7 @@ const perStep = 10_000
 type Found struct {
 	issued.Report
 	Tokens []*tokens.Token
+	Sent   []string // the secrets that have gone to an address which the target chose, sorted
 
 	t          *leases.Tx
 	target     Target
@@ -82,6 +83,8 @@ type Found struct {
 	covered    map[login]bool
 	calls      []mountCall     // each revokes one credential
 	outlasting map[string]bool // the paths whose credentials outlast their leases
+	senders    []sender
+	stoppedVia []string // the names of the stopped connections
 }
 
 // A mountCall is an issued.Credential's Revoke.
@@ -102,6 +105,10 @@ func find(t *leases.Tx, target Target, only []fsm.Key) (*Found, error) {
 	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	t.Writes, t.Bare = false, true // a guard on each record would not fit into a batch
 	f := newFound(t, target)
+	copied, err := leases.CopiedAt(t.View)
+	if f.OnCopy = !copied.IsZero(); err != nil {
+		return nil, err
+	}
 	if err := f.irrevocables(table); err != nil || len(target.Keys) == 0 {
 		return f, cmp.Or(err, txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, f.lease))
 	}
@@ -120,7 +127,7 @@ func find(t *leases.Tx, target Target, only []fsm.Key) (*Found, error) {
 			}
 		}
 	}
-	if err := wrapped.Each(t.Tx, f.link); err != nil {
+	if err := cmp.Or(f.findSent(), f.findConnected(table), wrapped.Each(t.Tx, f.link)); err != nil {
 		return nil, err
 	}
 	if only == nil {
@@ -224,10 +231,16 @@ func (f *Found) inMount(m *mounts.Mount, c issued.Credential) error {
 		return err
 	}
 	v, err := f.classify(chain)
+	stopped := v == revocable && d.Revocation == manifest.ByStopping && issuer.Recorded(f.t.Tx) // by the cutoff
+	if c.Sent != nil {
+		f.senders = append(f.senders, sender{c, stopped})
+	} else if stopped && c.Via != "" {
+		f.stoppedVia = append(f.stoppedVia, c.Via)
+	}
 	switch {
 	case err != nil:
 		return err
-	case v == revocable && d.Revocation == manifest.ByStopping && issuer.Recorded(f.t.Tx): // the cutoff stops it
+	case stopped:
 		item.Why = d.Advice
 		f.Stopped = union(f.Stopped, []issued.Item{item})
 		return nil

@@ -1,17 +1,20 @@
 package revoke
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // Suspend stages a suspension, so that the target can neither log in nor issue anything. Progress.Step follows after the commit.
@@ -100,10 +103,12 @@ func (f *Found) WithoutCaller() []*tokens.Token {
 type Result struct {
 	issued.Report
 	Tokens map[string]int // how many were revoked, by mount id
+	// Records are for the audit log: one for each of Revoked that its mount has revoked, under its own path.
+	Records []audit.Entry
 }
 
 // Preview is the result that revoking would have.
-func (f *Found) Preview() *Result { return &Result{f.Report, count(nil, f.Tokens)} }
+func (f *Found) Preview() *Result { return &Result{Report: f.Report, Tokens: count(nil, f.Tokens)} }
 
 // Step revokes what a scan finds. It returns nil if it must be called again, on a view that shows this step's effects.
 // It needs the transaction of a request or of upkeep.Cluster.Step, because credentials are revoked before the batch commits.
@@ -132,8 +137,17 @@ func (p *Progress) Step(t *leases.Tx) (*Result, error) {
 		p.revoked, p.relevant = union(p.revoked, found.Revoked), found.relevant
 		return nil, p.callMounts(t, found.calls)
 	}
-	r := &Result{found.Report, count(p.tokens, callers)}
+	r := &Result{Report: found.Report, Tokens: count(p.tokens, callers)}
 	r.Revoked = union(p.revoked, found.Revoked)
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	for _, item := range r.Revoked {
+		if m, _ := table.Find(item.Path); m != nil && cmp.Or(m.Manifest.Credential(item.Kind), &manifest.Credential{}).Revocation == manifest.ByMount {
+			r.Records = append(r.Records, audit.Entry{Operation: "revoke", Path: item.Path, Mount: m.Path, MountType: m.Type})
+		}
+	}
 	return r, t.EndWith(callers) // the caller's own token must last until the request ends
 }
 

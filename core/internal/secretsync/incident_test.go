@@ -1,6 +1,7 @@
 package secretsync_test
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -69,4 +70,82 @@ func TestSyncEndsWithItsRevokedToken(t *testing.T) {
 	w.put("app/a", "two")
 	w.settle(time.Minute)
 	w.wantCopies("a", "one")
+}
+
+// suspect logs in a user who may write connections, but read no secret.
+func (w *world) suspect() core.Caller {
+	w.Write("sys/auth/userpass", `{"type": "userpass"}`)
+	w.PutPolicy("eve", `path "sys/connections/*" { capabilities = ["create", "read", "update"] }`)
+	w.Write("auth/userpass/users/eve", `{"password": "p", "token_policies": "eve"}`)
+	return coretest.CallerOf(w.Must(core.Caller{}, engine.VerbWrite, "auth/userpass/login/eve", `{"password": "p"}`).Auth)
+}
+
+// What other users' rotators and syncs have sent through a suspect's connection has leaked, even if that was after the plan.
+func TestSecretsSentThroughAStoppedConnectionHaveLeaked(t *testing.T) {
+	w := newWorld(t, "webhook")
+	eve, theirs := w.suspect(), testprovider.New(t, w.Now)
+	w.Write("sys/connections/theirs", theirs.Connection("webhook"))
+	w.Write("sys/syncs/theirs", `{"source": "secret/t/", "connection": "theirs"}`)
+	w.Write("sys/syncs/safe", `{"source": "secret/safe/", "connection": "to"}`)
+	w.put("t/before", "value-0")
+	w.settle(time.Minute)
+	w.Elapse(time.Minute)
+	since := w.Now()
+	w.Elapse(time.Minute)
+	w.Must(eve, engine.VerbWrite, "sys/connections/theirs", "{}")
+	w.Must(eve, engine.VerbWrite, "sys/connections/hers", w.Connection("webhook"))
+	w.store(w.NewKey())
+	w.Write(rotator, `{"connection": "hers", "rotation_period": "720h"}`)
+	w.put("t/sent", "value-1")
+	w.put("safe/a", "value-2")
+	w.settle(time.Second)
+
+	r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+	plan, err := incident.Plan(t.Context(), r, incident.Wish{Identity: "userpass/eve", Since: since})
+	if err == nil {
+		plan, err = r.Runner().Open(t.Context(), plan)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.WantLines(plan, "rotate secret/app/api", "manually rotate secret/t/sent", "!No secret is known", "!secret/safe", "!secret/t/before")
+	w.put("t/late", "value-3")
+	w.settle(time.Second)
+	w.Elapse(time.Second)
+	r.Run(plan.ID)
+	coretest.WantText(t, theirs.Values(), "value-1", "value-3")
+	w.WantLines(r.Load(plan.ID), "sent secret secret/t/late", "!sent secret secret/t/sent")
+	w.Elapse(time.Minute)
+	r.Run(plan.ID)
+	w.WantLines(r.Load(plan.ID), "manually rotate secret/t/late", "!sent secret secret/", "!secret/safe", "!secret/t/before")
+}
+
+// A stopped connection and its rotators say so everywhere, and its address gets no request.
+func TestAStoppedConnectionDoesNotLookHealthy(t *testing.T) {
+	w := newWorld(t, "webhook")
+	w.Must(w.suspect(), engine.VerbWrite, "sys/connections/to", "{}")
+	w.setUpRotator("")
+	want := func(text string, counts engine.RotationCounts) {
+		t.Helper()
+		coretest.WantText(t, w.read("sys/connections/to"), text, "!"+testprovider.Admin)
+		coretest.WantText(t, w.read(rotation), text)
+		if n, err := w.Pipeline.CountRotations(t.Context()); err != nil || n != counts {
+			t.Errorf("rotations: %+v, %v", n, err)
+		}
+	}
+	const stopped = "the connection to is stopped"
+	want("!"+stopped, engine.RotationCounts{Well: 1})
+	w.Elapse(time.Second)
+	w.Write("sys/identity/off/eve", `{"service_credentials": true}`)
+	want(stopped, engine.RotationCounts{Failing: 1})
+	w.respond(http.StatusForbidden, func(*http.Request) bool {
+		t.Error("the connection's address has received a request")
+		return true
+	})
+	w.WantError(w.Root, engine.VerbWrite, "sys/connections/to/use", "", stopped)
+	w.WantError(w.Root, engine.VerbWrite, rotator, "{}", stopped)
+	w.respond(0, nil)
+	w.Write("sys/connections/to", "{}")
+	w.Write("sys/connections/to/use", "")
+	want("!"+stopped, engine.RotationCounts{Well: 1})
 }

@@ -112,7 +112,8 @@ type entry struct {
 
 	// Newest is the creation time of the newest version that may have been sent.
 	Newest time.Time `json:"newest,omitzero"`
-	// Sequence grows with each attempt to send. Until Hold, a request with the values that Sent identifies may still arrive.
+	// Sequence grows with each attempt to send, and is at least its time in Unix microseconds. Until Hold, a request with the values that Sent
+	// identifies may still arrive.
 	Sequence int64     `json:"sequence,omitempty"`
 	Sent     string    `json:"sent,omitempty"`
 	Hold     time.Time `json:"hold,omitzero"`

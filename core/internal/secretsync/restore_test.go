@@ -139,3 +139,15 @@ func TestADestinationThatHangsShowsAsFailing(t *testing.T) {
 	w.wakeIn(timedOut{context.Background(), expired})
 	coretest.WantText(t, w.read("sys/syncs/s/status"), "does not respond in time")
 }
+
+// A restored copy says at once that it delivers nothing.
+func TestACopyNamesItself(t *testing.T) {
+	w := newWorld(t, "webhook")
+	w.Write("sys/syncs/s", w.settings(""))
+	w.settle()
+	w.BecomeCopy()
+	w.WantError(w.Root, engine.VerbWrite, "sys/syncs/s/run", "", "this cluster is a copy")
+	coretest.WantText(t, w.read("sys/syncs/s/status"), "!operator adopt")
+	w.put("app/a", "1")
+	coretest.WantText(t, w.read("sys/syncs/s/status"), "restored copy", "operator adopt")
+}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
@@ -56,6 +57,9 @@ func Routes() []engine.Route {
 				s, err := load(c, q.Name)
 				if err != nil || s == nil {
 					return nil, cmp.Or(err, invalid("there is no such sync"))
+				}
+				if err := leases.OwnsOutside(host(c).MountsTx().View); err != nil {
+					return nil, err
 				}
 				return nil, s.start(c, passOptions{Repair: bool(q.Repair), Rollback: bool(q.Rollback)})
 			}))
@@ -242,6 +246,10 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 		}
 		return nil
 	})
+	copied, failure := leases.CopiedAt(host(c).MountsTx().View)
+	if err = cmp.Or(err, failure); !copied.IsZero() && (out.Checking || out.Removing || out.Counts[syncapi.Pending] > 0) {
+		out.Failure = "this cluster is a restored copy, and continues the sync only after 'conclave operator adopt'"
+	}
 	slices.SortFunc(out.Secrets, func(a, b syncapi.Secret) int {
 		return cmp.Or(slices.Index(syncapi.States, a.State)-slices.Index(syncapi.States, b.State), cmp.Compare(a.Path, b.Path))
 	})
@@ -263,6 +271,19 @@ func Using(c *engine.Call, connection string) (names []string, err error) {
 // EachIssued implements issued.Lister for the system mount.
 func EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
 	return each(c, func(s *sync) error {
-		return visit(issued.Credential{Kind: issued.Sync, Path: settingsRecords.Path + "/" + s.name, Author: s.Author})
+		return visit(issued.Credential{Kind: issued.Sync, Path: settingsRecords.Path + "/" + s.name, Author: s.Author, Via: s.Connection,
+			Sent: func(since time.Time, visit func(string)) error {
+				m, err := s.sourceMount(c)
+				if err != nil || m == nil {
+					return err
+				}
+				_, err = s.entries(c, nil, math.MaxInt, func(e *entry) error {
+					if e.Sequence > max(since.UnixMicro(), 0) {
+						visit(m.Path + e.Path)
+					}
+					return nil
+				})
+				return err
+			}})
 	})
 }

@@ -285,7 +285,7 @@ func TestACopyOfTheClusterIsSilent(t *testing.T) {
 		w.WantError(w.Root, engine.VerbWrite, path, "{}", "copy")
 	}
 	w.settle(time.Hour)
-	w.wantStatus("1 pending")
+	w.wantStatus("its check fails (this cluster is a restored copy, and continues the sync only after 'conclave operator adopt'), 1 pending")
 }
 
 func TestMountsAndPauses(t *testing.T) {

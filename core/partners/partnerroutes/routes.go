@@ -339,6 +339,7 @@ func revokeIssued(c *core.Call, p *partners.Partner) (done bool, err error) {
 	if p.Token != nil { // it never had permission to issue anything but leases
 		result.Unknown = nil
 	}
+	c.RecordAlso(result.Records)
 	for _, line := range result.Remaining() {
 		c.Warn("%s", line)
 	}

@@ -2,6 +2,7 @@ package issued
 
 import (
 	"crypto/x509"
+	"errors"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -43,10 +44,20 @@ func Stopped(tx engine.Tx, a *engine.Author) (bool, error) {
 	return false, nil
 }
 
+// WhyStopped separates the engine.InvalidError of something that is stopped from a failure to find that out.
+func WhyStopped(check error) (string, error) {
+	if stopped, ok := errors.AsType[*engine.InvalidError](check); ok {
+		return stopped.Why, nil
+	}
+	return "", check
+}
+
 // An Authority is a backend that issues X.509 certificates.
 type Authority interface {
 	// Certified returns who requested a certificate, and whether it is revoked. It returns zero values for an unknown one.
 	Certified(*engine.Call, *x509.Certificate) (by Chain, revoked bool, err error)
+	// RevokedCertificates returns all unexpired ones that Certified reports as revoked.
+	RevokedCertificates(*engine.Call) ([]*x509.Certificate, error)
 }
 
 // Certified asks each Authority of the cluster.

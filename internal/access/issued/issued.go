@@ -61,6 +61,8 @@ const (
 	Connection Kind = "connection"
 
 	SSHCertificate Kind = "SSH certificate"
+	// SentSecret is a secret that a stopped sync, rotator or connection has sent.
+	SentSecret Kind = "sent secret"
 )
 
 // A Credential is an issued credential that a mount stores. The mount's manifest declares its Kind.
@@ -75,6 +77,10 @@ type Credential struct {
 	Records []engine.Path // deleted when it is revoked
 	// Revoke, if set, revokes it in a later transaction, with at most four changes.
 	Revoke func(*engine.Call) error
+	// Via is the connection that it is or uses, and Sent visits the full paths of the secrets that it may have sent since a time. If it
+	// or that connection is stopped, they count as leaked.
+	Via  string
+	Sent func(since time.Time, visit func(secret string)) error
 	// Deprecated: nothing reads it. The manifest declares the advice.
 	Manual string
 }

@@ -35,6 +35,15 @@ type Report struct {
 
 	Stopped   []Item `json:"stopped,omitempty" doc:"syncs, rotators and connections that do nothing until someone writes them again"`
 	NotListed []Item `json:"not_listed,omitempty" doc:"kinds of credentials that may stay valid, but of which the cluster has no record"`
+	OnCopy    bool   `json:"on_copy,omitempty" doc:"the cluster is a restored copy, so pending leases wait until it is adopted"`
+}
+
+// PendingAdvice says what becomes of the pending leases.
+func (r *Report) PendingAdvice() string {
+	if r.OnCopy {
+		return "this cluster is a restored copy, and removes nothing until you run 'conclave operator adopt'"
+	}
+	return "the leader retries: check that system, or remove the credential there"
 }
 
 // Remaining returns one sentence for each credential that stays valid, or is stopped.
@@ -46,7 +55,7 @@ func (r *Report) Remaining() (lines []string) {
 		lines = append(lines, fmt.Sprintf("Not revoked: %s (%s).", i, i.Why))
 	}
 	for _, id := range r.Pending {
-		lines = append(lines, fmt.Sprintf("Not removed from its external system yet: lease %s. The leader retries until it is.", id))
+		lines = append(lines, fmt.Sprintf("Not removed from its external system yet: lease %s (%s).", id, r.PendingAdvice()))
 	}
 	for _, i := range r.Stopped {
 		lines = append(lines, fmt.Sprintf("Stops until someone writes it again: %s (%s).", i, i.Why))

@@ -96,7 +96,7 @@ var (
 	AlertsOpen      = gauge("alerts_open", "unacknowledged alerts; absent while the node is sealed", "severity")
 	ChannelsFailing = gauge("alert_channels_failing", "alert channels whose last delivery failed")
 
-	JobSucceeded = gauge("job_last_success_seconds", "when a background job last succeeded in this leader's term, in Unix seconds; reported by the leader", "name")
+	JobSucceeded = gauge("job_last_success_seconds", "when a background job last succeeded in this term with no item failing, in Unix seconds; reported by the leader", "name")
 	JobFailed    = gauge("job_last_failure_seconds", "when it last failed, in Unix seconds; absent if it has not", "name")
 	JobFailing   = gauge("job_failing_seconds", "for how long it has been failing, in any mount; 0 if it works", "name")
 

@@ -22,7 +22,7 @@ const connectionsPath = "sys/connections"
 
 type connectionRow struct {
 	Name string `json:"name"`
-	connection.Connection
+	connection.View
 }
 
 // ConnectionCommand is "conclave connection".
@@ -31,13 +31,14 @@ func ConnectionCommand(inv *cli.Invocation) *cobra.Command {
 		"A connection is an account at another service. Key rotation, sync and discovery use it, and its credential never leaves the cluster.",
 		row.Table[connectionRow]{
 			Use: "list", Short: "List the connections", Example: "  conclave connection list",
-			Below: []string{connectionsPath}, Key: "connections", Columns: []any{"NAME", "TYPE", "URL", "REGION", "ACCOUNT"},
+			Below: []string{connectionsPath}, Key: "connections", Columns: []any{"NAME", "TYPE", "URL", "REGION", "ACCOUNT", "STATE"},
 			Paths: func(name string, r *connectionRow) []string {
 				r.Name = name
 				return []string{connectionsPath + "/" + name}
 			},
 			Cells: func(r connectionRow) []any {
-				return []any{r.Name, r.Type, show.Cell(r.URL), show.Cell(r.Region), show.Cell(r.Account)}
+				return []any{r.Name, r.Type, show.Cell(r.URL), show.Cell(r.Region), show.Cell(r.Account),
+					map[bool]string{true: "active", false: "stopped"}[r.Stopped == ""]}
 			},
 		}.For(inv))
 	addNamed(inv, group, connectionsPath,
