@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -113,6 +114,9 @@ type world struct {
 	cancel context.CancelFunc
 }
 
+// worlds limits how many run at once. t.Parallel would allow too few, because rotations wait for their providers in real time.
+var worlds = make(chan struct{}, 4*runtime.GOMAXPROCS(0))
+
 // forAll runs a test for each fixture of each entry in the catalogue, in a world in which it is not set up yet.
 func forAll(t *testing.T, test func(*world)) {
 	t.Parallel()
@@ -124,7 +128,9 @@ func forAll(t *testing.T, test func(*world)) {
 			t.Errorf("%s has no fixture", e.Path)
 		}
 		for _, name := range slices.Sorted(maps.Keys(all[e.Path])) {
-			running.Go(func() { // without the limit of t.Parallel, because rotations wait for their providers in real time
+			running.Go(func() {
+				worlds <- struct{}{}
+				defer func() { <-worlds }()
 				t.Run(strings.ReplaceAll(e.Path, "/", "-")+name, func(t *testing.T) { test(newWorld(t, i, all[e.Path][name])) })
 			})
 		}
