@@ -163,7 +163,8 @@ func (t *tx) checkCopy(m *mounts.Mount, route *engine.Route, answer *engine.Answ
 	question, asks := errors.AsType[*engine.Question](failure)
 	calls := asks && question.Outside && class&manifest.CallsMembers == 0 || failure == nil && (len(answer.Before) > 0 || answer.Intent != nil)
 	if calls {
-		invariant.Check(class == 0 || class&manifest.Calls != 0, "the manifest of %s does not say that %v %s calls an external system", m.Type, route.Verb, route.Path)
+		invariant.Check(class == 0 || class&manifest.Calls != 0,
+			"the manifest of %s does not say that %v %s calls an external system", m.Type, route.Verb, route.Path)
 	} else if class&manifest.Attests == 0 {
 		return nil
 	} else if mark, err := t.View.Record(leases.CopiedKey); err != nil || mark == nil || mark.Lease != nil { // a lease: the original is being restored

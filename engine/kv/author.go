@@ -115,7 +115,8 @@ const checkRotator = "it sends each new value to an address that its author chos
 func (t *rotated) checkRunning(c *engine.Call) error {
 	if stopped, err := issued.Stopped(c, t.by.Author); err != nil || stopped {
 		return cmp.Or(err, invalidRotator("the rotator is stopped, because the credentials of its author %s were revoked: check its url or connection, "+
-			"then resume it with 'conclave rotation setup %s', or delete it with force=true", t.by.Author.Name, c.Mount.Path+t.path.String()))
+			"then resume it with 'conclave rotation setup %s --mount %s', or delete it with force=true",
+			t.by.Author.Name, t.path, strings.TrimSuffix(c.Mount.Path, "/")))
 	}
 	if host, ok := c.Tx.(connection.Host); ok && t.by.Connection != "" {
 		_, err := host.ConnectionRecord(t.by.Connection)

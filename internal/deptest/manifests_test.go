@@ -10,7 +10,11 @@ import (
 
 // The core learns about a mount only from its manifest. Otherwise the next engine would silently be left out.
 func TestTheCoreAsksOnlyManifests(t *testing.T) {
-	special := regexp.MustCompile(`\.Backend\.\(|\b(m|mount|row|login|Row)\.Type [!=]= "|, (m|mount|row|login)\.Type\)( &&| \|\|| \{|\})`)
+	special := regexp.MustCompile(`\.Backend\.\(|\b(m|mount|row|login|Row)\.Type [!=]= "|Contains\(\[\]string\{.*\}, \w+\.Type\)`)
+	exempt := map[string]string{
+		"backup/contents/extract.go":         "it reads kv's own format from a file, without a catalogue",
+		"core/internal/widening/widening.go": "it maps types to the paths under which routes.txt lists them",
+	}
 	tree := os.DirFS("../..")
 	for _, dir := range []string{"backup", "core", "duties", "server", "scan/match/kept"} {
 		err := fs.WalkDir(tree, dir, func(path string, _ fs.DirEntry, err error) error {
@@ -18,8 +22,7 @@ func TestTheCoreAsksOnlyManifests(t *testing.T) {
 				return err
 			}
 			source, err := fs.ReadFile(tree, path)
-			// routes.txt lists the routes of kv under the paths of two mounts.
-			if found := special.Find(source); found != nil && path != "core/internal/widening/widening.go" {
+			if found := special.Find(source); found != nil && exempt[path] == "" {
 				t.Errorf("%s has %s: declare the property in internal/manifest instead", path, found)
 			}
 			return err

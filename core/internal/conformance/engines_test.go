@@ -135,7 +135,7 @@ func identityToken(w *world) subject {
 			published, err := w.send(core.Caller{}, request{read, "oidc/.well-known/keys", ""})
 			w.must(err)
 			w.must(json.Unmarshal(published.body(w), &keys))
-			token, err := jose.ParseSigned(c.text("token"), []jose.SignatureAlgorithm{jose.ES256})
+			token, err := jose.ParseSignedCompact(c.text("token"), []jose.SignatureAlgorithm{jose.ES256})
 			if err == nil {
 				_, err = token.Verify(keys)
 			}
