@@ -302,11 +302,21 @@ func restoreKeepingAccess(t *testing.T, c *testprocess.Cluster, file []byte) {
 }
 
 // backUpWithOldCLI has an earlier release's CLI save and check a snapshot. It returns the file.
-func backUpWithOldCLI(t *testing.T, c *testprocess.Cluster, sh shell) []byte {
+func backUpWithOldCLI(t *testing.T, c *testprocess.Cluster, sh shell, level uint64) []byte {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "old-cli.snap")
-	sh.run("operator", "snapshot", "save", path).wants(t, 0)
-	sh.input(c.Shares[0].Reveal()+"\n"+c.Shares[1].Reveal()+"\n").run("operator", "snapshot", "verify", "--open", path).wants(t, 0)
+	verify := func(sh shell) said {
+		return sh.input(c.Shares[0].Reveal()+"\n"+c.Shares[1].Reveal()+"\n").run("operator", "snapshot", "verify", "--open", path)
+	}
+	saved := sh.run("operator", "snapshot", "save", path)
+	if level >= fsm.LevelLegacyForm && level < fsm.FeatureLevel { // such a CLI gets the real level, and says what it cannot check
+		saved.wants(t, 0, "only its checksums")
+		verify(sh).wants(t, 1, "is from a newer release", "install release")
+	} else {
+		saved.wants(t, 0)
+		verify(sh).wants(t, 0)
+	}
+	verify(shell{t: t}).wants(t, 0)
 	file, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -123,7 +123,7 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 	l.acks.verify(t, c)
 
 	if oldLevel >= fsm.LegacyLevel { // the first release has no snapshots
-		file := backUpWithOldCLI(t, c, oldCLI)
+		file := backUpWithOldCLI(t, c, oldCLI, oldLevel)
 		if oldLevel < fsm.FeatureLevel {
 			rejectsSnapshot(t, c, old, file)
 		} else {
