@@ -25,14 +25,14 @@ type Brief struct {
 	// Headers are the request headers that are configured for auditing.
 	Headers map[string][]string `json:"headers,omitempty" doc:"the audited request headers"`
 
-	noSecret bool
+	secret bool // the route returns a secret
 }
 
 // Brief returns the summary of the record.
 func (r *Record) Brief() Brief {
 	b := Brief{Time: r.Time, Type: string(r.Type), Who: r.Auth.DisplayName, Operation: r.Operation, Path: r.Path, Outcome: string(r.Outcome),
 		Reason: r.Reason, Error: r.Error.Text, Remote: r.Remote, Node: r.Node, Seq: r.Seq, RequestID: r.RequestID, Headers: r.Headers}
-	b.noSecret = r.Operation == "read" && !readsSecret(r.RouteClass, r.Operation, r.Path, r.Mount, r.MountType)
+	b.secret = readsSecret(r.RouteClass, r.Operation, r.Path, r.Mount, r.MountType)
 	if r.Rule != (Rule{}) {
 		b.Rule = r.Rule
 	}
@@ -50,6 +50,7 @@ type Use struct {
 	Last      time.Time `json:"last"`
 	Reasons   []string  `json:"reasons,omitempty" doc:"the most recent distinct reasons"`
 	NoSecret  bool      `json:"no_secret,omitempty" doc:"it reads something other than a stored secret or credentials, such as metadata"`
+	Reveals   bool      `json:"reveals,omitempty" doc:"it is a write that returns a secret, such as a certificate with its private key"`
 }
 
 // maxReasons is how many reasons a Use keeps.
@@ -65,7 +66,8 @@ func (u *Uses) Add(b Brief) {
 	if b.Type == string(TypeRequest) {
 		return
 	}
-	one := Use{Who: b.Who, Operation: b.Operation, Path: b.Path, Outcome: b.Outcome, Times: 1, First: b.Time, Last: b.Time, NoSecret: b.noSecret}
+	one := Use{Who: b.Who, Operation: b.Operation, Path: b.Path, Outcome: b.Outcome, Times: 1, First: b.Time, Last: b.Time,
+		NoSecret: b.Operation == "read" && !b.secret, Reveals: b.Operation != "read" && b.secret}
 	if b.Reason != "" {
 		one.Reasons = []string{b.Reason}
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/audit"
 )
 
 // Gaps in the audit logs are reported, and incidents count if they were open during the period.
@@ -36,5 +38,17 @@ func TestGapsAndPeriod(t *testing.T) {
 		if absent, not := strings.CutPrefix(want, "!"); strings.Contains(text.String(), absent) == not {
 			t.Errorf("want %q in\n%s", want, &text)
 		}
+	}
+}
+
+// The report counts the same requests as the dashboard: those that returned a secret, whatever their operation.
+func TestSecretReads(t *testing.T) {
+	r := &Report{
+		Reads:  &Search{Uses: []audit.Use{{Path: "secret/data/a"}, {Path: "secret/metadata/a", NoSecret: true}}},
+		Writes: &Search{Uses: []audit.Use{{Path: "pki/sign/web"}, {Path: "pki/issue/web", Reveals: true}}, More: true},
+	}
+	got := r.secretReads()
+	if len(got.Uses) != 2 || got.Uses[0].Path != "secret/data/a" || got.Uses[1].Path != "pki/issue/web" || !got.More {
+		t.Errorf("the secret reads are %+v", got)
 	}
 }

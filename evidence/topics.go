@@ -157,13 +157,17 @@ func usesOf(match func(path string) bool, searches ...*Search) (all []audit.Use)
 	return all
 }
 
-// secretReads returns the reads that the dashboard counts too, or nil.
+// secretReads returns the requests that returned a secret, which the dashboard counts too, or nil.
 func (r *Report) secretReads() *Search {
 	if r.Reads == nil {
 		return nil
 	}
 	s := *r.Reads
 	s.Uses = where(s.Uses, func(u audit.Use) bool { return !u.NoSecret })
+	if r.Writes != nil {
+		s.Uses = append(s.Uses, where(r.Writes.Uses, func(u audit.Use) bool { return u.Reveals })...)
+		s.More = s.More || r.Writes.More
+	}
 	return &s
 }
 

@@ -29,7 +29,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures:                  {"role", "role/+/secret-id/destroy", "config", "tidy"},
 			manifest.Configures | manifest.Calls: {"cutover"},
 			manifest.Issues:                      {"write role/+/secret-id", "role/+/custom-secret-id"},
-			manifest.Other:                       {"role/+/secret-id/lookup", "role/+/secret-id-accessor/lookup"},
+			manifest.Other | manifest.Calls:      {"role/+/secret-id/lookup", "role/+/secret-id-accessor/lookup"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
 		Jobs:  []manifest.Job{},

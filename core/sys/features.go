@@ -148,10 +148,10 @@ func identityFeature() manifest.Manifest {
 			spaces("suspensions and revocations", manifest.External, txn.SpaceOff, txn.SpaceEnded, txn.SpaceRevoked),
 		},
 		Routes: manifest.Routes{
-			manifest.Configures:             {"identity", "mfa/self"},
-			manifest.Issues:                 {"mfa/validate"},
-			manifest.Other:                  {"mfa/prove"},
-			manifest.Other | manifest.Calls: {"invitations"},
+			manifest.Configures:              {"identity", "mfa/self"},
+			manifest.Issues | manifest.Calls: {"mfa/validate"},
+			manifest.Other:                   {"mfa/prove"},
+			manifest.Other | manifest.Calls:  {"invitations"},
 		},
 		Jobs: []manifest.Job{},
 		Paths: []manifest.Path{

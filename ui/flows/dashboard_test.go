@@ -147,6 +147,7 @@ func (l *workload) addPeople() (ann, bob []*client.Client) {
 	l.administer("identity/mfa/method/totp", object{"method_name": "app", "issuer": "Conclave"})
 	l.administer("identity/mfa/login-enforcement/cleo", object{"mfa_method_ids": "app", "identity_entity_ids": "cleo"})
 	l.administer("identity/mfa/method/totp/admin-generate", object{"method_id": "app", "entity_id": "cleo"})
+	l.reads++ // the response has the TOTP secret
 	l.administer("sys/identity/off/dan", object{})
 	l.administer("sys/control-group/offers/lent", object{"approvers": "leads", "approvals": 1})
 	ann, bob = l.logIn("ann"), l.logIn("bob")
@@ -425,7 +426,7 @@ func (l *workload) checkIncident(tab *testbrowser.Tab) {
 	}
 	tab.Click("Dashboard")
 	tab.Click("Open incident")
-	tab.Sees("userpass/bob", "manually rotate secret/shop/s98")
+	tab.Sees("userpass/bob", "secret/shop/s98 is a honeytoken, so it needs no new value")
 	tab.Click("Run ")
 	progress := regexp.MustCompile(`(\d+ of \d+) steps are done`).FindStringSubmatch(tab.Text())
 	if progress == nil {
