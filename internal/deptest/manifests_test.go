@@ -10,7 +10,8 @@ import (
 
 // The core learns about a mount only from its manifest. Otherwise the next engine would silently be left out.
 func TestTheCoreAsksOnlyManifests(t *testing.T) {
-	special := regexp.MustCompile(`\.Backend\.\(|\b(m|mount|row|login|Row)\.Type [!=]= "|Contains\(\[\]string\{.*\}, \w+\.Type\)`)
+	const mountType = `\b(m|mount|row|login|Row)\.Type`
+	special := regexp.MustCompile(`\.Backend\.\(|` + mountType + ` [!=]= "|Contains\(\[\]string\{.*\}, .*` + mountType + `\)`)
 	exempt := map[string]string{
 		"backup/contents/extract.go":         "it reads kv's own format from a file, without a catalogue",
 		"core/internal/widening/widening.go": "it maps types to the paths under which routes.txt lists them",
