@@ -311,7 +311,7 @@ func backUpWithOldCLI(t *testing.T, c *testprocess.Cluster, sh shell, level uint
 	saved := sh.run("operator", "snapshot", "save", path)
 	if level >= fsm.LevelLegacyForm && level < fsm.FeatureLevel { // such a CLI gets the real level, and says what it cannot check
 		saved.wants(t, 0, "only its checksums")
-		verify(sh).wants(t, 1, "is from a newer release", "install release")
+		verify(sh).wants(t, 1, "is from a newer release", "Install release")
 	} else {
 		saved.wants(t, 0)
 		verify(sh).wants(t, 0)
