@@ -155,3 +155,21 @@ func TestLastSuccessPrecedesAFailure(t *testing.T) {
 		}
 	}
 }
+
+// A step that fails because the node has lost leadership is neither logged nor repeated.
+func TestLossOfLeadership(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer stop()
+		runs, r := 0, &Runner{Now: time.Now, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		r.RunOne(ctx, example, Plain(func(ctx context.Context) error {
+			runs++
+			stop()
+			return ctx.Err()
+		}))
+		if runs != 1 || log.Len() > 0 {
+			t.Errorf("%d runs, want 1; the log has %q", runs, &log)
+		}
+	})
+}
