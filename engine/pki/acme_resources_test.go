@@ -136,20 +136,20 @@ func TestMalformedACMERequestsAreRejected(t *testing.T) {
 		}
 	}
 	a.equal("this request must have jwk, and no kid", a.post("new-account", object{}, "malformed").Detail)
-	stranger := a.another()
-	stranger.post("orders", nil, "malformed")
-	stranger.post("new-account", []int{}, "malformed")
-	stranger.post("new-account", object{"padding": padded("", maxJWSBytes)}, "malformed")
+	unregistered := a.another()
+	unregistered.post("orders", nil, "malformed")
+	unregistered.post("new-account", []int{}, "malformed")
+	unregistered.post("new-account", object{"padding": padded("", maxJWSBytes)}, "malformed")
 	header := object{"url": mountURL + "acme/new-account"}
-	forged := stranger.signed("new-account", object{})
+	forged := unregistered.signed("new-account", object{})
 	forged.Signature = a.signed("new-account", object{}).Signature
 	for want, jws := range map[string]flattenedJWS{"not a JWS": {Protected: "!"}, "signature of the JWS is invalid": forged,
-		"nonce is invalid": signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key}, header, object{}),
+		"nonce is invalid": signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: unregistered.key}, header, object{}),
 		"has 1024 bits":    signJWS(t, jose.SigningKey{Algorithm: jose.RS256, Key: weakKey(t)}, header, object{}),
-		"either jwk or kid": signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key},
-			with(header, object{"kid": a.kid, "jwk": jose.JSONWebKey{Key: stranger.key.Public()}}), object{}),
-		"must have either": signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key}, with(header, object{"kid": ""}), object{}),
-		"no such account":  signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key}, with(header, object{"kid": mountURL + "acme/account/0"}), object{}),
+		"either jwk or kid": signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: unregistered.key},
+			with(header, object{"kid": a.kid, "jwk": jose.JSONWebKey{Key: unregistered.key.Public()}}), object{}),
+		"must have either": signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: unregistered.key}, with(header, object{"kid": ""}), object{}),
+		"no such account":  signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: unregistered.key}, with(header, object{"kid": mountURL + "acme/account/0"}), object{}),
 	} {
 		if r := a.send("new-account", jws); !strings.Contains(r.Detail, want) {
 			t.Errorf("got %q, want %q", r.Detail, want)
@@ -157,7 +157,7 @@ func TestMalformedACMERequestsAreRejected(t *testing.T) {
 	}
 	nonce := a.read("acme/new-nonce", nil).raw.Header["Replay-Nonce"][0]
 	for _, forged := range []string{nonce[:48], nonce[:48] + strings.Repeat("0", macDigits)} {
-		jws := signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: stranger.key}, with(header, object{"nonce": forged}), object{})
+		jws := signJWS(t, jose.SigningKey{Algorithm: jose.ES256, Key: unregistered.key}, with(header, object{"nonce": forged}), object{})
 		a.equal("badNonce", a.send("new-account", jws).Type)
 	}
 	early := a.signed("orders", nil)

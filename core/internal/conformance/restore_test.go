@@ -59,7 +59,7 @@ func forBothRestores(t *testing.T, test func(w *world, keepAccess bool)) {
 
 func (w *world) rollsBack(keepAccess bool) bool { return w.content || w.ofToken && !keepAccess }
 
-// Content goes back, and the dry run counts it. External data does not: what was retired stays so, and what replaced it works.
+// Content is restored, and the dry run counts it. External data is not: a revoked credential stays revoked, and its replacement works.
 func TestRestoreOfAnOlderMount(t *testing.T) {
 	forBothRestores(t, func(w *world, keepAccess bool) {
 		w.setUp()
