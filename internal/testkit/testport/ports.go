@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -79,6 +80,9 @@ func Free(n int) (addresses []string, err error) {
 
 // free reports whether an address is unused. Other programs do not follow the reservations.
 func free(address string) bool {
+	// A child process has a copy of each socket until its exec. If it were forked now, it would keep the port in use after Close.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	tcp, err := net.Listen("tcp", address)
 	if err != nil {
 		return false

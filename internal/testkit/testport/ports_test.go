@@ -1,9 +1,12 @@
 package testport
 
 import (
+	"context"
+	"net"
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -59,6 +62,33 @@ func TestPortsAreGivenOnce(t *testing.T) {
 			if seen[a] {
 				t.Errorf("%s is given to two processes", a)
 			}
+		}
+	}
+}
+
+// A port can be used at once, although other goroutines start processes, which briefly inherit the sockets that probe it.
+func TestPortsAreFreeWhileProcessesStart(t *testing.T) {
+	ctx, stop := context.WithCancel(t.Context())
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	defer stop()
+	for range 4 {
+		starting.Go(func() {
+			for ctx.Err() == nil {
+				if err := exec.Command("true").Run(); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	for range 1500 {
+		l, err := net.Listen("tcp", One(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
 		}
 	}
 }
