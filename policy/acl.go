@@ -116,6 +116,9 @@ type ACL struct {
 	factors []string      // the methods that any rule names
 	denials []string      // the patterns of the rules with deny
 	depth   int           // the most slashes in a pattern
+
+	roles      *ACL // the rules of built-in roles, which the fields above omit; nil: none
+	overriding bool // see Policy.Overriding
 }
 
 // Compile builds an ACL from policies, skipping nil ones. If Root is among them, the rest are ignored. Their order only
@@ -123,12 +126,24 @@ type ACL struct {
 //
 // Templates must already be filled by Expand. A rule that still has one is dropped, like a rule whose value is missing.
 func Compile(policies ...*Policy) *ACL {
+	var own, roles []*Policy
+	for _, p := range policies {
+		if p != nil && p.role {
+			roles = append(roles, p)
+		} else if p != nil {
+			own = append(own, p)
+		}
+	}
+	a := compile(own)
+	a.roles, a.overriding = compileRoles(roles), slices.ContainsFunc(roles, func(p *Policy) bool { return p.overriding })
+	return a
+}
+
+// compile merges the rules of policies, of which the most specific decides.
+func compile(policies []*Policy) *ACL {
 	a := &ACL{exact: map[string]*mergedRule{}}
 	byPattern := map[string]*mergedRule{}
 	for _, p := range policies {
-		if p == nil {
-			continue
-		}
 		a.root = a.root || p.root
 		for _, r := range p.rules {
 			if r.templated {
@@ -154,9 +169,11 @@ func Compile(policies ...*Policy) *ACL {
 // Factors returns the MFA methods that any rule requires.
 func (a *ACL) Factors() []string { return a.factors }
 
+func byPrecedence(m, n *mergedRule) int { return n.pattern.precedence(m.pattern) }
+
 // index orders the rules and makes them quick to find.
 func (a *ACL) index() {
-	slices.SortFunc(a.rules, func(m, n *mergedRule) int { return n.pattern.precedence(m.pattern) })
+	slices.SortFunc(a.rules, byPrecedence)
 	var wild []*mergedRule
 	for rank, m := range a.rules {
 		m.rank = rank
@@ -195,11 +212,7 @@ func (a *ACL) Decide(req Request) Decision {
 	if a.root {
 		return Decision{Allowed: true, Why: Granted, Policy: "root", Sudo: true}
 	}
-	m := a.find(strings.TrimLeft(req.Path, "/"), req.Capability.lists())
-	if m == nil {
-		return Decision{Why: NoRule}
-	}
-	return m.evaluate(&req)
+	return a.match(strings.TrimLeft(req.Path, "/"), req.Capability.lists()).evaluate(&req)
 }
 
 // Capabilities lists what the policies grant on a path, sorted, as Vault's
@@ -209,11 +222,11 @@ func (a *ACL) Capabilities(path string) []string {
 	if a.root {
 		return []string{"root"}
 	}
-	m := a.find(strings.TrimLeft(path, "/"), true)
-	if m == nil || !m.capabilities.grants() {
+	c := a.match(strings.TrimLeft(path, "/"), true).capabilities()
+	if !c.grants() {
 		return []string{"deny"}
 	}
-	names := m.capabilities.names()
+	names := c.names()
 	slices.Sort(names)
 	return names
 }
@@ -224,8 +237,16 @@ func (a *ACL) Each(visit func(path string, exact bool, capabilities []string)) (
 	if a.root {
 		return true
 	}
-	for _, m := range a.rules {
+	rules := a.rules
+	if a.roles != nil {
+		rules = slices.SortedFunc(slices.Values(slices.Concat(rules, a.roles.rules)), byPrecedence)
+		rules = slices.CompactFunc(rules, func(m, n *mergedRule) bool { return byPrecedence(m, n) == 0 })
+	}
+	for _, m := range rules {
 		names := m.capabilities.names()
+		if a.roles != nil {
+			names = a.match(m.pattern.text, false).capabilities().names() // as a path, a pattern matches itself
+		}
 		slices.Sort(names)
 		visit(strings.TrimSuffix(m.pattern.text, "*"), m.pattern.exact(), names)
 	}
@@ -235,7 +256,7 @@ func (a *ACL) Each(visit func(path string, exact bool, capabilities []string)) (
 // MayAny reports whether any rule grants something at or below a mount's path, with or without its trailing slash. Vault uses the
 // same test to decide whether a caller may see a mount: a granting rule counts even if another rule always overrides it.
 func (a *ACL) MayAny(mount string) bool {
-	if a.root {
+	if a.root || a.roles != nil && a.roles.MayAny(mount) {
 		return true
 	}
 	mount = composed(strings.Trim(mount, "/"))

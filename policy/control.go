@@ -59,7 +59,7 @@ func (a *ACL) Awaits(req Request) bool {
 	if a.root {
 		return false
 	}
-	m := a.find(strings.TrimLeft(req.Path, "/"), req.Capability.lists())
+	m := a.match(strings.TrimLeft(req.Path, "/"), req.Capability.lists()).own
 	return m != nil && m.checkControls(&req).why != Granted
 }
 
@@ -81,6 +81,9 @@ func (a *ACL) ShedBy(part *ACL) bool {
 		if !m.controlled() {
 			continue
 		}
+		if part.roles != nil && slices.ContainsFunc(part.roles.rules, func(role *mergedRule) bool { return a.shedByRole(m, kept[m.pattern.key()], role) }) {
+			return true
+		}
 		for _, lower := range a.rules[rank:] {
 			heir := kept[lower.pattern.key()]
 			if heir == nil || !mayOverlap(m.pattern.text, heir.pattern.text) {
@@ -95,6 +98,21 @@ func (a *ACL) ShedBy(part *ACL) bool {
 		}
 	}
 	return false
+}
+
+// shedByRole reports whether a role would grant something without the requirements of m, if only heir, which may be nil, had m's
+// pattern.
+func (a *ACL) shedByRole(m, heir, role *mergedRule) bool {
+	if !mayOverlap(m.pattern.text, role.pattern.text) || a.overriding && role.overrides(m) {
+		return false
+	}
+	before, after := *m.constraints, constraints{}
+	if heir != nil {
+		after = *heir.constraints
+	}
+	before.capabilities |= role.capabilities
+	after.capabilities |= role.capabilities
+	return after.capabilities.grants() && after.requiresLess(&before)
 }
 
 // requiresLess reports whether m grants one of other's capabilities without a requirement that other has for it.

@@ -20,18 +20,23 @@ func (m *mergedRule) evaluate(req *Request) Decision {
 		d.Why, d.NeedsSudo, d.Policy = CapabilityMissing, true, m.grantor(req.Capability)
 	default:
 		d.Why, d.Policy = Granted, m.grantor(req.Capability)
-		if m.constrained {
-			f := m.violation(req)
-			if f.why == Granted {
-				f = m.checkControls(req)
-			}
-			if f.why != Granted {
-				d.Why, d.Policy, d.Parameter = f.why, f.policy, f.parameter
-			}
+		if f := m.unmet(req); f.why != Granted {
+			d.Why, d.Policy, d.Parameter = f.why, f.policy, f.parameter
 		}
 	}
 	d.Allowed = d.Why == Granted
 	return d
+}
+
+// unmet returns the first condition that a request does not meet. Approvals come last.
+func (m *mergedRule) unmet(req *Request) violation {
+	if !m.constrained {
+		return noViolation
+	}
+	if f := m.violation(req); f.why != Granted {
+		return f
+	}
+	return m.checkControls(req)
 }
 
 // grantor is the policy that a capability comes from.

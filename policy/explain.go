@@ -37,13 +37,40 @@ type RuleSource struct {
 // use it.
 func (a *ACL) Explain(req Request) Explanation {
 	e := Explanation{Path: req.Path, Capability: req.Capability.String(), Sudo: req.Sudo, Decision: a.Decide(req), Rules: []ExplainedRule{}}
-	if !a.root {
-		a.matching(strings.TrimLeft(req.Path, "/"), req.Capability.lists(), func(m *mergedRule, path string) {
-			e.Rules = append(e.Rules, explainRule(m, path, len(e.Rules) == 0))
-		})
+	if e.Sentence = e.sentence(); a.root {
+		return e
 	}
-	e.Sentence = e.sentence()
+	path, directory := strings.TrimLeft(req.Path, "/"), req.Capability.lists()
+	decided := false
+	visit := func(m *mergedRule, path string) {
+		r := explainRule(m, path)
+		if !decided && r.Pattern == e.Decision.Pattern && slices.ContainsFunc(r.Sources, func(s RuleSource) bool { return s.Policy == e.Decision.Policy }) {
+			r.Decided, decided = true, true
+			e.Rules = slices.Insert(e.Rules, 0, r)
+		} else {
+			e.Rules = append(e.Rules, r)
+		}
+	}
+	if a.matching(path, directory, visit); a.roles != nil {
+		a.roles.matching(path, directory, visit)
+		e.Sentence += a.match(path, directory).remark(&req, e.Decision)
+	}
 	return e
+}
+
+// remark says what a role has to do with a decision, as a continuation of its sentence.
+func (m match) remark(req *Request, d Decision) string {
+	if m.role == nil {
+		return ""
+	}
+	switch role := m.role.grant(req); {
+	case role.Allowed && !d.Allowed:
+		return fmt.Sprintf("; the policy %q grants it, but a built-in role lifts no deny or condition", role.Policy)
+	case m.replaced != nil:
+		return fmt.Sprintf("; the role overrides the rule for %q in policy %q, because that is for the whole mount", m.replaced.pattern.text,
+			m.replaced.sources[0].policy)
+	}
+	return ""
 }
 
 // matching visits the rules that match a path, in the order of find.
@@ -70,9 +97,12 @@ func (a *ACL) matching(path string, directory bool, visit func(m *mergedRule, pa
 	}
 }
 
-func explainRule(m *mergedRule, path string, decided bool) ExplainedRule {
-	r := ExplainedRule{Pattern: m.pattern.text, Matched: path, Decided: decided, Capabilities: m.capabilities.names()}
-	for _, s := range m.sources {
+func explainRule(m *mergedRule, path string) ExplainedRule {
+	written := constraintsOf(slices.DeleteFunc(slices.Clone(m.sources), func(s source) bool { // a role's rule also has those that cover it
+		return s.rule.pattern.text != m.pattern.text
+	})...)
+	r := ExplainedRule{Pattern: m.pattern.text, Matched: path, Capabilities: written.capabilities.names()}
+	for _, s := range written.sources {
 		r.Sources = append(r.Sources, RuleSource{s.policy, s.rule.at.line, s.rule.capabilities.names()})
 	}
 	return r

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -53,13 +54,20 @@ func Narrow(texts map[string]string, used map[string]Capability, keep func(patte
 		if err != nil {
 			return "", err
 		}
+		p.markRole(texts[name])
 		for _, r := range p.rules {
 			n.rules, n.blocks[r] = append(n.rules, r), blockAt(&node{kind: nodeObject, body: root}, r.at)
 			n.kept[r.pattern.text] = n.kept[r.pattern.text] || r.templated || r.capabilities&CapabilityDeny != 0 || keep(r.pattern.text)
 		}
 		policies = append(policies, p)
 	}
-	n.write(Compile(policies...), used)
+	acl := Compile(policies...)
+	for _, o := range acl.RoleOverlaps() {
+		if o.Restricts { // in one policy, the role's rule might take precedence
+			return "", fmt.Errorf("a rule in the policy %s restricts the built-in role %s", o.Policy, o.Role)
+		}
+	}
+	n.write(acl, used)
 	out := &printer{}
 	out.body(&n.out, 0)
 	_, err := Parse("", out.out.String())
@@ -76,7 +84,7 @@ type narrowing struct {
 func (n *narrowing) write(acl *ACL, used map[string]Capability) {
 	deciding := map[string]*mergedRule{}
 	for path, c := range used {
-		m := acl.find(composed(path), c.lists())
+		m := acl.match(path, c.lists()).merged()
 		templated := slices.ContainsFunc(n.rules, func(r *rule) bool { return r.templated && strings.HasPrefix(path, r.front()) })
 		switch {
 		case m == nil:
@@ -102,6 +110,15 @@ func (n *narrowing) write(acl *ACL, used map[string]Capability) {
 			n.add(text, granting(CapabilityDeny))
 		}
 	}
+}
+
+// merged returns the matching rules as one, with the more specific pattern, or nil.
+func (m match) merged() *mergedRule {
+	if m.own == nil || m.role == nil {
+		return cmp.Or(m.own, m.role)
+	}
+	both := slices.SortedStableFunc(slices.Values([]*mergedRule{m.own, m.role}), byPrecedence)
+	return &mergedRule{constraints: constraintsOf(slices.Concat(both[0].sources, both[1].sources)...)}
 }
 
 // exact adds the rules for one path. One with conditions is copied whole.

@@ -31,7 +31,11 @@ func Parse(name, text string) (*Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	return readPolicy(name, root, isJSON)
+	p, err := readPolicy(name, root, isJSON)
+	if err == nil {
+		p.markRole(text)
+	}
+	return p, err
 }
 
 // A reader turns a syntax tree into a policy.

@@ -10,13 +10,14 @@ import (
 // A Policy is a parsed set of rules under a name. It is immutable and safe for
 // concurrent use.
 type Policy struct {
-	name      string
-	root      bool
-	templated bool
-	slashes   bool // see WithSlashes
-	rules     []*rule
-	warnings  []Warning
-	keywords  []string
+	name             string
+	root             bool
+	templated        bool
+	slashes          bool // see WithSlashes
+	role, overriding bool // see roles.go
+	rules            []*rule
+	warnings         []Warning
+	keywords         []string
 }
 
 // A rule is one path block. It is never changed once its policy is made.
@@ -25,6 +26,7 @@ type rule struct {
 	pattern   pattern
 	templated bool
 	alone     *constraints // the constraints of this rule alone; nil if it has or had a template
+	mount     string       // in a built-in role: see mountOf
 
 	capabilities     Capability
 	minWrap, maxWrap time.Duration // 0 is no limit

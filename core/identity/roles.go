@@ -21,10 +21,11 @@ import (
 // The exception is a maintainer, who assigns the roles of one project and may not change identities in any other way.
 
 type roleRequest struct {
-	Role   string         `path:"role" doc:"admin, auditor, PROJECT/LEVEL or PROJECT/ENVIRONMENT/LEVEL"`
-	Users  engine.Strings `json:"users" doc:"by login such as userpass/ann, name, e-mail address or entity id"`
-	Groups engine.Strings `json:"groups" doc:"by name or id"`
-	Remove engine.Bool    `json:"remove" doc:"take the role from them instead"`
+	Role     string         `path:"role" doc:"admin, auditor, security, PROJECT/LEVEL or PROJECT/ENVIRONMENT/LEVEL"`
+	Users    engine.Strings `json:"users" doc:"by login such as userpass/ann, name, e-mail address or entity id"`
+	Groups   engine.Strings `json:"groups" doc:"by name or id"`
+	Remove   engine.Bool    `json:"remove" doc:"take the role from them instead"`
+	Accounts engine.Strings `json:"accounts" doc:"API paths of machines to whose token_policies the caller will add the role; this only adds warnings"`
 }
 
 func roleRoutes() []engine.Route {
@@ -40,8 +41,9 @@ func writeRole(c *core.Call, q *roleRequest) (*projects.Changed, error) {
 	case len(q.Users)+len(q.Groups) > projects.MaxPerRequest:
 		return nil, invalid(fmt.Sprintf("one request can change %d users and groups", projects.MaxPerRequest))
 	}
+	var text string
 	if !q.Remove {
-		if err := provide(c, role); err != nil {
+		if text, err = roster.Provide(c, role); err != nil {
 			return nil, err
 		}
 	}
@@ -60,7 +62,10 @@ func writeRole(c *core.Call, q *roleRequest) (*projects.Changed, error) {
 	for _, g := range groups {
 		out.Groups = append(out.Groups, g.Name)
 	}
-	return out, nil
+	if q.Remove {
+		return out, nil
+	}
+	return out, roster.WarnOfOverlaps(c, role, text, out.Users, out.Groups, q.Accounts)
 }
 
 // mayChange rejects a caller who may not change a role of an entity or group, so that it has these policies. kind says which it is.
@@ -100,24 +105,6 @@ func borrowed(c *core.Call, role projects.Role) bool {
 		own, ok := projects.RoleOf(g.Policy)
 		return ok && own.Level == projects.Maintainer && own.Project == role.Project && (own.Environment == "" || own.Environment == role.Environment)
 	})
-}
-
-// provide checks that a role's policy exists. Those of admin and auditor are created when they are first assigned.
-func provide(c *core.Call, role projects.Role) error {
-	if _, exists, err := c.Rights.PolicyText(role.Policy()); err != nil || exists {
-		return err
-	}
-	switch role.Level {
-	case projects.Auditor:
-		return roster.PutPolicy(c, role.Policy(), projects.AuditorText())
-	case projects.Admin:
-		all, err := roster.Projects(c)
-		if err != nil {
-			return err
-		}
-		return roster.PutPolicy(c, role.Policy(), projects.AdminText(all))
-	}
-	return invalid("the project or the environment of the role " + role.String() + " does not exist: 'conclave project list' shows them")
 }
 
 // change attaches or detaches the role's policy, and reports whether that was necessary.

@@ -3,6 +3,7 @@ package oversight_test
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"html"
 	"log/slog"
@@ -31,7 +32,7 @@ import (
 )
 
 // After random changes, 'conclave access' lists exactly the identities whose real requests get a secret, with a new login or an
-// earlier token. The web UI shows the same rows.
+// earlier token. The web UI shows the same rows, and no built-in role lifts a deny or a condition.
 func TestAccessAgreesWithRequests(t *testing.T) {
 	t.Parallel()
 	site, kinds := views.Site(), map[string]int{}
@@ -71,7 +72,7 @@ type accessLogin struct {
 	tokens  []core.Caller
 }
 
-var accessPolicies = []string{"all", "one", "deny", "reason", "own", "deny-own", "none"}
+var accessPolicies = []string{"all", "one", "deny", "reason", "own", "deny-own", "none", "deny-all", "roles/p/viewer", "roles/p/e/developer", "roles/admin"}
 
 func newAccessModel(t *testing.T, seed uint64) *accessModel {
 	o := coretest.NewWith(t, map[string]engine.Backend{"identity": identity.Backend{}, "provider": coretest.SSO{}})
@@ -79,12 +80,14 @@ func newAccessModel(t *testing.T, seed uint64) *accessModel {
 	m.RaiseLevel()
 	m.AdminWrite("sys/auth/sso", `{"type": "provider"}`)
 	m.AdminWrite("sys/auth/apps", `{"type": "approle"}`)
-	const own = "{{identity.entity.metadata.team}}"
-	for name, rule := range map[string][2]string{"all": {"*", `["read"]`}, "one": {"a", `["read"]`}, "deny": {"a", `["deny"]`},
-		"reason": {"a*", `["read"] required_reason = true`}, "own": {own, `["read"]`}, "deny-own": {own, `["deny"]`}} {
+	const own = "p/e/{{identity.entity.metadata.team}}"
+	for name, rule := range map[string][2]string{"all": {"*", `["read"]`}, "one": {"p/e/a", `["read"]`}, "deny": {"p/e/a", `["deny"]`},
+		"deny-all": {"*", `["deny"]`}, "reason": {"+/e/a*", `["read"] required_reason = true`}, "own": {own, `["read"]`}, "deny-own": {own, `["deny"]`}} {
 		m.PutPolicy(name, fmt.Sprintf(`path "secret/data/%s" { capabilities = %s }`, rule[0], rule[1]))
 	}
-	m.AdminWrite("secret/data/a", `{"data": {"k": "v"}}`)
+	m.AdminWrite("secret/data/p/e/a", `{"data": {"k": "v"}}`)
+	m.AdminWrite("sys/projects/p", `{"environments": ["e"]}`)
+	m.AdminWrite("identity/role/admin", `{}`)
 	m.AdminWrite("identity/group/name/inner", `{"policies": %q}`, m.somePolicy())
 	m.AdminWrite("identity/group/name/outer", `{"member_group_ids": "inner"}`)
 	m.users = []*accessLogin{{name: "web"}, {name: "job"}, {name: "web", sso: true}, {name: "bob@example.com", sso: true}}
@@ -154,7 +157,7 @@ func (m *accessModel) step() {
 		if m.logIn(u) != "" {
 			u.partner = true
 			m.try(write, fmt.Sprint("sys/partners/p", m.steps),
-				`{"identity": %q, "paths": "secret/data/%c", "until": "1h", "purpose": "p", "sponsor": "s"}`, m.who(u), 'a'+m.IntN(2))
+				`{"identity": %q, "paths": "secret/data/p/e/%c", "until": "1h", "purpose": "p", "sponsor": "s"}`, m.who(u), 'a'+m.IntN(2))
 		}
 	case 11:
 		m.try(write, "identity/entity/merge", `{"from_entity_ids": %q, "to_entity_id": %q}`, m.logIn(u), m.logIn(m.users[m.IntN(len(m.users))]))
@@ -166,7 +169,7 @@ func (m *accessModel) step() {
 		m.T.Log("40 minutes pass")
 		m.Advance(40 * time.Minute)
 	case 14:
-		m.Must(m.Root, read, "sys/insight/access/secret/a", "") // fills the node's caches
+		m.Must(m.Root, read, "sys/insight/access/secret/p/e/a", "") // fills the node's caches
 	}
 }
 
@@ -183,7 +186,7 @@ func (m *accessModel) grant(u *accessLogin) {
 }
 
 func (m *accessModel) check(site *ui.Site) []insight.Holder {
-	rows := coretest.Insight[insight.Access](coretest.Usage{Harness: m.Harness}, "access/secret/a", "").Holders.Rows
+	rows := coretest.Insight[insight.Access](coretest.Usage{Harness: m.Harness}, "access/secret/p/e/a", "").Holders.Rows
 	var want []string
 	for _, h := range rows {
 		want = append(want, h.Who+": "+h.Can)
@@ -196,7 +199,7 @@ func (m *accessModel) check(site *ui.Site) []insight.Holder {
 		can := map[string]bool{}
 		for _, c := range u.tokens {
 			for _, c.Reason = range []string{"", " with a reason"} {
-				if _, err := m.Send(c, read, "secret/data/a", ""); err == nil {
+				if _, err := m.Send(c, read, "secret/data/p/e/a", ""); err == nil {
 					can["read"+c.Reason] = true
 					break
 				}
@@ -205,11 +208,39 @@ func (m *accessModel) check(site *ui.Site) []insight.Holder {
 		listed := slices.DeleteFunc(slices.Clone(rows), func(h insight.Holder) bool { return h.Who != m.who(u) })
 		wrong := slices.ContainsFunc(listed, func(h insight.Holder) bool { return !can[h.Can] && !(u.sso && strings.HasPrefix(h.Can, "perhaps")) })
 		understated := can["read"] && !slices.ContainsFunc(listed, func(h insight.Holder) bool { return h.Can != "read with a reason" })
+		if len(can) > 0 && m.restricted(u, can["read"]) {
+			m.T.Errorf("the requests of %s (%v) succeed only because a role lifts a deny or a condition", m.who(u), can)
+		}
 		if wrong || understated || len(can) > 0 && len(listed) == 0 {
 			m.T.Errorf("the requests of %s: %v; its rows: %+v", m.who(u), can, listed)
 		}
 	}
 	return rows
+}
+
+// restricted reports whether each token of a user would be denied by a rule, or need a reason that it has not given, without its roles.
+func (m *accessModel) restricted(u *accessLogin, withoutReason bool) bool {
+	return !slices.ContainsFunc(u.tokens, func(c core.Caller) bool {
+		reply, err := m.Send(c, read, "auth/token/lookup-self", "")
+		if err != nil {
+			return u.partner
+		}
+		var token struct {
+			Policies []string
+			Identity []string `json:"identity_policies"`
+		}
+		if err := json.Unmarshal([]byte(coretest.DataJSON(m.T, reply)), &token); err != nil {
+			m.T.Fatal(err)
+		}
+		own := slices.DeleteFunc(append(token.Policies, token.Identity...), func(name string) bool { return strings.HasPrefix(name, "roles/") })
+		if slices.Contains(own, "own") { // its template is not filled below
+			return true
+		}
+		reply = m.Must(m.Root, write, "sys/policies/explain",
+			fmt.Sprintf(`{"capability": "read", "path": "secret/data/p/e/a", "policies": %q}`, strings.Join(append(own, "default"), ",")))
+		why := coretest.DataJSON(m.T, reply)
+		return u.partner || !strings.Contains(why, `"why":"denied"`) && (!withoutReason || !strings.Contains(why, `"why":"reason-required"`))
+	})
 }
 
 // pipelineNode serves the web UI from a pipeline.
@@ -236,7 +267,7 @@ func (m *accessModel) rowsOfWebUI(site *ui.Site) (rows []string) {
 	session, page := httptest.NewRecorder(), httptest.NewRecorder()
 	form := url.Values{"by": {"token"}, "token": {string(m.Root.Token.Expose())}}
 	web.ServeHTTP(session, httptest.NewRequest(http.MethodPost, "/ui/sign-in", strings.NewReader(form.Encode())))
-	r := httptest.NewRequest(http.MethodGet, "/ui/access/secret/secret/a", nil)
+	r := httptest.NewRequest(http.MethodGet, "/ui/access/secret/secret/p/e/a", nil)
 	for _, cookie := range session.Result().Cookies() {
 		r.AddCookie(cookie)
 	}

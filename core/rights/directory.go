@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/memo"
 	"github.com/conclave-secrets/conclave/internal/version"
 	"github.com/conclave-secrets/conclave/policy"
@@ -36,6 +37,7 @@ type accessTable struct {
 	revision fsm.Revision
 	lists    memo.Map[string, accessList]     // by the sorted policy names and, with templates, by identity
 	parsed   memo.Map[string, *policy.Policy] // by name, so that the lists share their rules
+	projects atomic.Pointer[[]projects.Project]
 }
 
 // accessList is either a compiled ACL, or a set of templated policies, which must be compiled for each identity.
@@ -59,9 +61,9 @@ func (a *accessTable) policy(t *Tx, name string) (*policy.Policy, error) {
 // maxAccessLists bounds the table. Tokens with the same policies share a list, so few combinations are in use.
 const maxAccessLists = 4096
 
-// acl compiles the named policies for a token's identity, and skips those that do not exist. One guard covers all policies, so a
-// change to any of them makes the batch conflict.
-func (t *Tx) acl(names []string, of templateData) (*policy.ACL, error) {
+// table returns the cache for the policies as the transaction sees them. One guard covers all policies, so a change to any of them
+// makes the batch conflict.
+func (t *Tx) table() (*accessTable, error) {
 	revision, err := t.GuardSpace(txn.SpacePolicy)
 	if err != nil {
 		return nil, err
@@ -72,6 +74,15 @@ func (t *Tx) acl(names []string, of templateData) (*policy.ACL, error) {
 		// A request with an older view may store an older table here. That does no harm: each table is right
 		// for its revision, and the next request with a newer view replaces it.
 		t.Lists.Store(table)
+	}
+	return table, nil
+}
+
+// acl compiles the named policies for a token's identity, and skips those that do not exist.
+func (t *Tx) acl(names []string, of templateData) (*policy.ACL, error) {
+	table, err := t.table()
+	if err != nil {
+		return nil, err
 	}
 	if !slices.IsSorted(names) {
 		names = slices.Sorted(slices.Values(names))
@@ -150,10 +161,18 @@ func (t *Tx) Policy(name string) (*policy.Policy, error) {
 		return nil, err
 	}
 	p, err := policy.Parse(name, stored.Text)
-	if err == nil && stored.TemplateSlashes {
+	if err != nil {
+		return nil, err
+	}
+	if stored.TemplateSlashes {
 		p = p.WithSlashes()
 	}
-	return p, err
+	if p.Role() {
+		if overrides, err := t.RolesOverride(); err != nil || overrides {
+			return p.Overriding(), err
+		}
+	}
+	return p, nil
 }
 
 // TemplateSlashes reports whether the values of a policy's templates may contain slashes.
@@ -201,8 +220,18 @@ func (t *Tx) PutPolicy(name, text string) error { return t.PutTemplatedPolicy(na
 // PutTemplatedPolicy is PutPolicy with the setting that TemplateSlashes returns.
 func (t *Tx) PutTemplatedPolicy(name, text string, slashes bool) error {
 	p := &storev1.Policy{Name: name, Text: text, TemplateSlashes: slashes}
-	if t.View == nil || t.View.FeatureLevel() >= fsm.LevelRevocation { // there is no view while the cluster is initialized
+	founding := t.View == nil
+	if founding || t.View.FeatureLevel() >= fsm.LevelRevocation {
 		p.ReviewedOn = version.Source
+	}
+	if name == rolesSetting && founding {
+		p.RolesOnlyAdd = true
+	} else if name == rolesSetting && t.View.FeatureLevel() >= levelRolesOnlyAdd {
+		overrides, err := t.RolesOverride()
+		if err != nil {
+			return err
+		}
+		p.RolesOnlyAdd = !overrides
 	}
 	return t.PutNamed(txn.SpacePolicy, p, name)
 }
@@ -213,7 +242,8 @@ func (t *Tx) ExtendPolicy(name, text string) error {
 	if err != nil {
 		return err
 	}
-	return t.PutNamed(txn.SpacePolicy, &storev1.Policy{Name: name, Text: text, ReviewedOn: p.ReviewedOn, TemplateSlashes: p.TemplateSlashes}, name)
+	p.Name, p.Text, p.RolesOnlyAdd = name, text, p.RolesOnlyAdd && t.View.FeatureLevel() >= levelRolesOnlyAdd
+	return t.PutNamed(txn.SpacePolicy, p, name)
 }
 
 // ReviewedOn returns the release on which an administrator last wrote a policy; "" means one before 0.4.0.

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -64,6 +65,7 @@ func dependentControls(c *core.Call, q *dependentsRequest) (*dependentsResponse,
 type controlCheck struct {
 	Dangling   []controls.Finding     `json:"dangling"`
 	Widened    []controls.Finding     `json:"widened_policies" doc:"their wildcards grant routes that were added after they were last written"`
+	Roles      []projects.Overlap     `json:"role_overlaps" doc:"in an upgraded cluster whose roles still override rules for a whole mount"`
 	Unverified []unverifiedConnection `json:"unverified_connections"`
 }
 
@@ -92,6 +94,9 @@ func checkControls(c *core.Call, _ *struct{}) (*controlCheck, error) {
 		}
 	}
 	if out.Widened, err = controls.Widened(c); err != nil {
+		return nil, err
+	}
+	if out.Roles, err = changedByUpgrade(c); err != nil {
 		return nil, err
 	}
 	out.Dangling, err = controls.Dangling(c)

@@ -107,7 +107,7 @@ func policyFeature() manifest.Manifest {
 		Credentials: []manifest.Credential{},
 		Data:        []manifest.Data{countedSpace("policies", "policy", manifest.Access, txn.SpacePolicy)},
 		Routes: manifest.Routes{
-			manifest.Configures: {"policies/acl", "policy", "projects"},
+			manifest.Configures: {"policies/acl", "policies/role-overrides", "policy", "projects"},
 			manifest.Other:      {"capabilities", "capabilities-accessor", "capabilities-self", "controls", "policies/explain"},
 		},
 		Jobs: []manifest.Job{},

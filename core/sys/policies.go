@@ -60,10 +60,11 @@ type policyCondition struct {
 }
 
 type policyText struct {
-	Name    string       `json:"name"`
-	Policy  string       `json:"policy"`
-	Version fsm.Revision `json:"version,omitempty" doc:"the version for cas; each write increases it"`
-	Slashes bool         `json:"allow_slashes_in_identity_templates,omitempty"`
+	Name      string       `json:"name"`
+	Policy    string       `json:"policy"`
+	Version   fsm.Revision `json:"version,omitempty" doc:"the version for cas; each write increases it"`
+	Slashes   bool         `json:"allow_slashes_in_identity_templates,omitempty"`
+	Overrides bool         `json:"overrides_mount_rules,omitempty" doc:"it is a built-in role that replaces rules for a whole mount"`
 }
 
 type policyRules struct {
@@ -131,7 +132,8 @@ func policyRoutes() []engine.Route {
 						return nil, err
 					}
 					slashes, err := c.Rights.TemplateSlashes(name)
-					return &policyText{name, text, version, slashes}, err
+					overrides, errRoles := c.Rights.RolesOverride()
+					return &policyText{name, text, version, slashes, overrides && strings.HasPrefix(text, projects.Heading)}, cmp.Or(err, errRoles)
 				}))
 		}
 		routes = append(routes, engine.Each(table, func(r *engine.Route) {
@@ -140,7 +142,7 @@ func policyRoutes() []engine.Route {
 			}
 		})...)
 	}
-	return routes
+	return append(routes, overrideRoutes()...)
 }
 
 func putPolicy(c *core.Call, r *writePolicy) (*none, error) {

@@ -52,14 +52,8 @@ func seesProject(c *core.Call, name string) bool {
 }
 
 func listProjects(c *core.Call, _ *struct{}) (*projectList, error) {
-	all, err := roster.Projects(c)
+	all, err := c.Rights.Projects()
 	return &projectList{slices.DeleteFunc(append([]projects.Project{}, all...), func(p projects.Project) bool { return !seesProject(c, p.Name) })}, err
-}
-
-// find returns all projects, and the index of this one, or -1.
-func (r projectName) find(c *core.Call) ([]projects.Project, int, error) {
-	all, err := roster.Projects(c)
-	return all, slices.IndexFunc(all, func(p projects.Project) bool { return p.Name == r.Name }), err
 }
 
 func (r projectName) members(c *core.Call) ([]projects.Assignment, error) {
@@ -74,32 +68,30 @@ func readProject(c *core.Call, r *projectName) (*projects.Details, error) {
 	if !seesProject(c, r.Name) {
 		return nil, &engine.DeniedError{Why: "permission denied: you have no role in a project of this name"}
 	}
-	all, i, err := r.find(c)
-	if err != nil || i < 0 {
+	p, exists, err := c.Rights.Project(r.Name)
+	if err != nil || !exists {
 		return nil, cmp.Or[error](err, &engine.NotFoundError{What: "project"})
 	}
 	members, err := r.members(c)
-	return &projects.Details{Project: all[i], Members: members}, err
+	return &projects.Details{Project: p, Members: members}, err
 }
 
 func writeProject(c *core.Call, r *projectRequest) (*projects.Project, error) {
-	all, i, err := r.find(c)
+	p, exists, err := c.Rights.Project(r.Name)
 	if err != nil {
 		return nil, err
 	}
 	mount := strings.Trim(cmp.Or(string(r.Mount), projects.DefaultMount), "/") + "/"
-	if i < 0 {
-		i, all = len(all), append(all, projects.Project{Name: r.Name, Mount: mount})
-		if len(r.Environments) == 0 {
-			all[i].Environments = projects.DefaultEnvironments()
+	if !exists {
+		if p = (projects.Project{Name: r.Name, Mount: mount}); len(r.Environments) == 0 {
+			p.Environments = projects.DefaultEnvironments()
 		}
-	} else if r.Mount != "" && mount != all[i].Mount {
-		if m, err := versionedMount(c, all[i].Mount); err != nil || m {
-			return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project exists in the mount " + all[i].Mount + ": choose another name"})
+	} else if r.Mount != "" && mount != p.Mount {
+		if m, err := versionedMount(c, p.Mount); err != nil || m {
+			return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project exists in the mount " + p.Mount + ": choose another name"})
 		}
-		all[i].Mount = mount // the old mount was moved
+		p.Mount = mount // the old mount was moved
 	}
-	p := &all[i]
 	p.Environments = projects.SortEnvironments(slices.Concat(p.Environments, r.Environments))
 	if err := p.Check(); err != nil {
 		return nil, &engine.InvalidError{Why: err.Error()}
@@ -114,7 +106,7 @@ func writeProject(c *core.Call, r *projectRequest) (*projects.Project, error) {
 			return nil, err
 		}
 	}
-	return p, updateAdmin(c, all)
+	return &p, roster.UpdateAdmin(c, p.Name, p)
 }
 
 func versionedMount(c *core.Call, path string) (bool, error) {
@@ -126,29 +118,21 @@ func versionedMount(c *core.Call, path string) (bool, error) {
 	return m != nil && m.Path == path && m.Manifest.Versioned, nil
 }
 
-// updateAdmin keeps the projects' patterns in the policy of the role admin, if that exists.
-func updateAdmin(c *core.Call, all []projects.Project) error {
-	if _, exists, err := c.Rights.PolicyText(projects.AdminPolicy); err != nil || !exists {
-		return err
-	}
-	return roster.PutPolicy(c, projects.AdminPolicy, projects.AdminText(all))
-}
-
 // deleteProject insists that the members are removed first, because they would have their roles in the next project of this name.
 func deleteProject(c *core.Call, r *projectName) (*none, error) {
-	all, i, err := r.find(c)
-	if err != nil || i < 0 {
+	p, exists, err := c.Rights.Project(r.Name)
+	if err != nil || !exists {
 		return nil, err
 	}
 	if members, err := r.members(c); err != nil || len(members) > 0 {
 		return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project still has members: remove them first, as 'conclave project delete' does"})
 	}
-	for _, role := range all[i].Roles() {
+	for _, role := range p.Roles() {
 		name := role.Policy()
 		err := cmp.Or(roster.MayDeletePolicy(c, name), c.Rights.DeletePolicy(name), controls.Apply(c, controls.DeletePolicy(name)))
 		if err != nil {
 			return nil, err
 		}
 	}
-	return nil, updateAdmin(c, slices.Delete(all, i, i+1))
+	return nil, roster.UpdateAdmin(c, p.Name)
 }

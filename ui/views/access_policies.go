@@ -30,6 +30,7 @@ var policyPages = []ui.Page{
 type storedPolicy struct {
 	Name, Policy string
 	Version      int64 // -1 if the policy does not exist
+	Overrides    bool  `json:"overrides_mount_rules"`
 }
 
 func readStoredPolicy(v *ui.Visit, name string) (storedPolicy, error) {

@@ -57,6 +57,9 @@ func (s *policyCache) read(name string) error {
 	if s.parsed[name], err = policy.Parse(name, stored.Policy); err != nil {
 		return errors.New("a stored policy cannot be parsed") // the parser's error quotes the policy
 	}
+	if stored.Overrides {
+		s.parsed[name] = s.parsed[name].Overriding()
+	}
 	return nil
 }
 
@@ -132,13 +135,16 @@ func (set policySet) reach(v *ui.Visit) reachList {
 		request := policy.Request{Path: pattern, Capability: policy.CapabilityRead} // used as a path, a pattern matches itself
 		for _, rule := range set.acl.Explain(request).Rules {
 			if rule.Pattern == pattern {
-				row.Capabilities, row.Sources = append([]string{}, rule.Capabilities...), rule.Sources
+				row.Capabilities, row.Sources = append([]string{}, rule.Capabilities...), append(row.Sources, rule.Sources...)
 			}
+		}
+		if row.Sources != nil && slices.ContainsFunc(set.policies, (*policy.Policy).Role) { // rules with other patterns count too
+			row.Capabilities = set.acl.Capabilities(pattern)
 		}
 		if len(row.Capabilities) > 0 {
 			request.Capability, _ = policy.ParseCapability(row.Capabilities[0]) // the name comes from package policy
 			decision := set.acl.Decide(request)
-			row.Reason = decision.Pattern == pattern && decision.Why == policy.ReasonRequired
+			row.Reason = decision.Why == policy.ReasonRequired
 		}
 		return row
 	})

@@ -157,6 +157,7 @@ const roleTemplates = `
   <option value="{{.}}"{{if eq .String $chosen}} selected{{end}}>{{.Label}}</option>{{end}}</optgroup>{{end}}
 <optgroup label="Whole cluster">
   <option value="auditor"{{if eq $chosen "auditor"}} selected{{end}}>auditor: logs and reports, no secret values</option>
+  <option value="security"{{if eq $chosen "security"}} selected{{end}}>security: also alerts, incidents and suspensions</option>
   <option value="admin"{{if eq $chosen "admin"}} selected{{end}}>admin: everything</option>
 </optgroup>
 {{end}}

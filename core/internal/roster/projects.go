@@ -1,6 +1,7 @@
 package roster
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -11,39 +12,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/policy"
 )
-
-// Projects derives all projects from the policies of their viewers, and returns them by name.
-func Projects(c *core.Call) (all []projects.Project, _ error) {
-	names, err := c.Rights.Policies()
-	if err != nil {
-		return nil, err
-	}
-	environments := map[string][]string{}
-	for _, name := range names {
-		role, ok := projects.RoleOf(name)
-		if !ok || role.Level != projects.Viewer {
-			continue
-		}
-		if role.Environment != "" {
-			environments[role.Project] = append(environments[role.Project], role.Environment)
-			continue
-		}
-		p, err := c.Rights.Policy(name)
-		if err != nil {
-			return nil, err
-		} else if p == nil {
-			continue
-		}
-		if mount := projects.MountOf(role.Project, p.Paths()); mount != "" {
-			all = append(all, projects.Project{Name: role.Project, Mount: mount})
-		}
-	}
-	for i := range all {
-		all[i].Environments = append([]string{}, projects.SortEnvironments(environments[all[i].Name])...)
-	}
-	slices.SortFunc(all, func(a, b projects.Project) int { return strings.Compare(a.Name, b.Name) })
-	return all, nil
-}
 
 const policiesPath = "sys/policies/acl/"
 
@@ -72,9 +40,53 @@ func PutPolicy(c *core.Call, name, text string) error {
 		return &engine.InvalidError{Why: "the policy " + name + " exists, and is not a built-in role: copy it to another name, and delete it"}
 	}
 	if len(text) > policy.MaxText {
-		return &engine.InvalidError{Why: "the policy " + name + " would be too large: delete a project first"}
+		return &engine.InvalidError{Why: "the policy " + name + " would be too large: choose a mount with a shorter path"}
 	}
 	return c.Rights.PutPolicy(name, text)
+}
+
+// Provide returns the text of a role's policy. It creates that of a cluster-wide role if it does not exist yet.
+func Provide(c *core.Call, role projects.Role) (string, error) {
+	text, exists, err := c.Rights.PolicyText(role.Policy())
+	if err != nil || exists {
+		return text, err
+	}
+	switch role.Level {
+	case projects.Auditor:
+		text = projects.AuditorText()
+	case projects.Security:
+		text = projects.SecurityText()
+	case projects.Admin:
+		if text, err = adminText(c, ""); err != nil {
+			return "", err
+		}
+	default:
+		return "", &engine.InvalidError{Why: "the project or the environment of the role " + role.String() + " does not exist: 'conclave project list' shows them"}
+	}
+	return text, PutPolicy(c, role.Policy(), text)
+}
+
+// UpdateAdmin replaces the rules for a project in the policy of the role admin, if that exists, needs such rules and has room for them.
+func UpdateAdmin(c *core.Call, name string, with ...projects.Project) error {
+	overrides, errSetting := c.Rights.RolesOverride()
+	text, exists, err := c.Rights.PolicyText(projects.AdminPolicy)
+	if err := cmp.Or(errSetting, err); err != nil || !overrides || !exists || len(text) >= projects.AdminRoom {
+		return err
+	}
+	if text, err = adminText(c, name, with...); err != nil {
+		return err
+	}
+	return PutPolicy(c, projects.AdminPolicy, text)
+}
+
+// adminText returns the policy of the role admin after the project of a name is replaced.
+func adminText(c *core.Call, name string, with ...projects.Project) (string, error) {
+	if overrides, err := c.Rights.RolesOverride(); err != nil || !overrides {
+		return projects.AdminText(nil), err
+	}
+	all, err := c.Rights.Projects()
+	all = slices.DeleteFunc(append([]projects.Project{}, all...), func(p projects.Project) bool { return p.Name == name })
+	return projects.AdminText(append(all, with...)), err
 }
 
 // IsAdmin reports whether a token has the role admin.

@@ -117,7 +117,7 @@ func Delete(api steps.API, name string) error {
 }
 
 // Assign gives a role to members, or to none of them if it fails. Users and groups have it at once, and machines from their next
-// login. Without members, it only checks that the role exists, and creates the policy of admin or auditor if necessary.
+// login. Without members, it only checks that the role exists, and creates the policy of a cluster-wide role if necessary.
 func Assign(api steps.API, role Role, members ...Member) error {
 	return change(api, role, members, true)
 }
@@ -140,11 +140,22 @@ func change(api steps.API, role Role, members []Member, add bool) error {
 	if _, err := ParseRole(role.String()); err != nil {
 		return err
 	}
-	isAccount := func(m Member) bool { return m.Kind == Machine || m.Kind == Account }
-	identities := slices.DeleteFunc(slices.Clone(members), isAccount)
+	var identities []Member
+	var accounts []string
+	for _, m := range members {
+		if m.Kind == Machine || m.Kind == Account {
+			accounts = append(accounts, m.Name)
+		} else {
+			identities = append(identities, m)
+		}
+	}
 	return steps.Run(api, func(t *steps.Tx) error {
-		if add && len(identities) == 0 {
-			if err := t.Write(rolesPath+role.String(), map[string]any{}, nil); err != nil {
+		if add && (len(identities) == 0 || len(accounts) > 0) {
+			body := map[string]any{}
+			if len(accounts) > 0 {
+				body["accounts"] = accounts
+			}
+			if err := t.Write(rolesPath+role.String(), body, nil); err != nil {
 				return err
 			}
 		}
@@ -153,15 +164,12 @@ func change(api steps.API, role Role, members []Member, add bool) error {
 				return err
 			}
 		}
-		for _, m := range members {
-			if !isAccount(m) {
-				continue
-			}
-			if changed, err := changeAccount(t, m.Name, role.Policy(), add); err != nil {
+		for _, path := range accounts {
+			if changed, err := changeAccount(t, path, role.Policy(), add); err != nil {
 				return err
 			} else if changed {
-				t.Undo(m.Name, func(api steps.API) error {
-					_, err := changeAccount(api, m.Name, role.Policy(), !add)
+				t.Undo(path, func(api steps.API) error {
+					_, err := changeAccount(api, path, role.Policy(), !add)
 					return err
 				})
 			}

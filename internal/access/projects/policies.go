@@ -26,7 +26,7 @@ func (t *text) allow(capabilities string, patterns ...string) {
 	}
 }
 
-// ranked are the kv routes on which the levels have different capabilities. Data is first; see MountOf.
+// ranked are the kv routes on which the levels have different capabilities. Data is first; see FromPatterns.
 var ranked = []struct {
 	route string
 	of    map[Level]string
@@ -46,7 +46,8 @@ var unranked = []struct {
 	{"destroy/", "update", Maintainer}, {"rotate/", "update", Maintainer},
 }
 
-// allowRanked adds the ranked rules of a scope. Those of a whole project are repeated for each environment.
+// allowRanked adds the ranked rules of a scope. Those of a whole project are repeated for each environment: that records the
+// environments, and nodes of 0.4.0 apply only the most specific rule.
 func (t *text) allowRanked(p Project, environment string, level Level) {
 	scopes := []string{environment}
 	if environment == "" {
@@ -79,14 +80,22 @@ func (p Project) Policies() map[string]string {
 	return all
 }
 
-// MountOf returns the mount of a project, given the path patterns of its viewer policy. It is "" if they have no rule for the project.
-func MountOf(name string, patterns []string) string {
+// FromPatterns returns a project, given the path patterns of its viewer policy. Its mount is "" if they have no rule for it.
+func FromPatterns(name string, patterns []string) Project {
+	p := Project{Name: name}
 	for _, pattern := range patterns {
-		if mount, ok := strings.CutSuffix(pattern, "/"+kvapi.Data+name+"/*"); ok {
-			return mount + "/"
+		if p.Mount == "" {
+			if mount, ok := strings.CutSuffix(pattern, "/"+kvapi.Data+name+"/*"); ok {
+				p.Mount = mount + "/"
+			}
+		} else if rest, ok := strings.CutPrefix(pattern, p.Mount+kvapi.Data+name+"/"); ok {
+			if environment, ok := strings.CutSuffix(rest, "/*"); ok && isName(environment) {
+				p.Environments = append(p.Environments, environment)
+			}
 		}
 	}
-	return ""
+	p.Environments = append([]string{}, SortEnvironments(p.Environments)...)
+	return p
 }
 
 // audited are the paths that an auditor reads. None returns a secret's value or a credential.
@@ -94,7 +103,7 @@ var audited = []string{
 	"sys/audit", "sys/audit/*", "sys/insight/*", "sys/alerts/*", "sys/incidents", "sys/incidents/*", "sys/rules", "sys/rules/*", "findings/*",
 	"sys/members", "sys/metrics", "sys/metrics/others", "sys/controls/*", "sys/key-status", "sys/storage/raft/snapshot-auto/config",
 	"sys/storage/raft/snapshot-auto/status/*", "sys/auth", "sys/mounts", "sys/mounts/*",
-	"sys/policies/acl", "sys/policies/acl/*", "sys/projects/*",
+	"sys/policies/acl", "sys/policies/acl/*", OverridesPath, "sys/projects/*",
 	"sys/partners", "sys/partners/*", "sys/identity/off", "sys/identity/off/*",
 	"identity/directory", "identity/directory/*", "identity/group/*", "identity/mfa/*", "pki/certs", "pki/certs/",
 }
@@ -106,16 +115,40 @@ func AuditorText() string {
 	return t.String()
 }
 
-// AdminText returns the policy of the role admin, given all projects.
+// SecurityText returns the policy of the role security: an auditor who also handles alerts and incidents, and revokes access. It can
+// neither grant access, nor change where alerts go.
+func SecurityText() string {
+	t := newText(Role{Level: Security})
+	t.allow("read list sudo", audited...)
+	t.allow("read list update sudo", "sys/alerts/id/*", "sys/alerts/freeze", "sys/alerts/honey", "sys/alerts/honey/*", "sys/incidents", "sys/incidents/*",
+		"sys/insight/survey", "findings/finding/*", "sys/leases/revoke-prefix/*", "sys/leases/revoke/*", "sys/leases/revoke", "sys/wrapping/links",
+		"sys/wrapping/revoke", "auth/token/revoke-accessor", "auth/token/lookup-accessor")
+	t.allow("read list update delete sudo", "sys/identity/off/*")
+	// An incident rotates what has leaked. These routes return no value.
+	t.allow("update", DefaultMount+"rotate/*", "database/rotate-role/*", "aws/rotate-role/*", "ldap/rotate-role/*", "pki/revoke")
+	t.allow("read", DefaultMount+"rotation/*", "database/rotation/*", "aws/rotation/*", "ldap/rotation/*")
+	return t.String()
+}
+
+// AdminRoom is the size up to which the policy of the role admin takes further projects. One more fits into a policy.
+const AdminRoom = 240 << 10
+
+// AdminText returns the policy of the role admin. In a cluster whose roles override rules for a whole mount, the caller passes all
+// projects, because that needs a rule for each. Those that do not fit are left out.
 func AdminText(all []Project) string {
 	t := newText(Role{Level: Admin})
 	const everything = "create read update patch delete list scan sudo"
 	t.allow(everything, "*")
-	t.WriteString("\n# The most specific rule decides, so the patterns of the default policy and of the other roles are repeated.\n")
+	if all == nil {
+		return t.String()
+	}
+	t.WriteString("\n# These patterns are more specific than a rule for a whole mount, so that they override it.\n")
 	t.allow(everything, "sys/leases/lookup", "sys/leases/lookup/*", "sys/wrapping/links", "sys/wrapping/revoke")
 	t.allow(everything, audited...)
 	for _, p := range all {
-		t.allowRanked(p, "", Maintainer)
+		if t.Len() < AdminRoom {
+			t.allowRanked(p, "", Maintainer)
+		}
 	}
 	return t.String()
 }

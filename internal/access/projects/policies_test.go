@@ -1,6 +1,7 @@
 package projects
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -13,11 +14,12 @@ var shop = Project{Name: "shop", Mount: "kv/", Environments: []string{"qa", "pro
 func parsed(t *testing.T, role string) *policy.Policy {
 	t.Helper()
 	all := shop.Policies()
-	all["roles/admin"], all["roles/auditor"] = AdminText([]Project{shop}), AuditorText()
-	all["roles/default"] = Heading + "\n" + `path "sys/wrapping/links" { capabilities = ["list"] }`
+	all["roles/admin"], all["roles/auditor"] = AdminText(nil), AuditorText()
+	all["roles/security"] = SecurityText()
+	all["roles/default"] = `path "sys/wrapping/links" { capabilities = ["list"] }`
 	text := all["roles/"+role]
-	p, err := policy.Parse(role, text)
-	if err != nil || !strings.HasPrefix(text, Heading) {
+	p, err := policy.Parse("roles/"+role, text)
+	if err != nil || p.Role() != (role != "default") {
 		t.Fatalf("%s: got %v, and the text %s", role, err, text)
 	}
 	return p
@@ -46,7 +48,10 @@ func TestRolesGrantTheirLevelAndAddUp(t *testing.T) {
 		{"admin", "anything", everything},
 		{"admin auditor", "sys/audit/file", everything},
 		{"admin default", "sys/wrapping/links", everything},
-		{"admin shop/qa/viewer", "kv/data/shop/qa/db", edit},
+		{"admin shop/qa/viewer", "kv/data/shop/qa/db", everything},
+		{"security", "sys/identity/off/ann", "delete list read sudo update"},
+		{"security", "secret/data/shop/db", "deny"},
+		{"security auditor", "sys/alerts/channels/mail", "list read sudo"},
 	} {
 		var policies []*policy.Policy
 		for role := range strings.FieldsSeq(c[0]) {
@@ -58,9 +63,9 @@ func TestRolesGrantTheirLevelAndAddUp(t *testing.T) {
 	}
 }
 
-func TestTheViewersPolicyTellsTheMount(t *testing.T) {
+func TestTheViewersPolicyTellsTheProject(t *testing.T) {
 	patterns := parsed(t, "shop/viewer").Paths()
-	if got, other := MountOf("shop", patterns), MountOf("bank", patterns); got != "kv/" || other != "" {
-		t.Errorf("got %q, and %q for another project", got, other)
+	if got, other := FromPatterns("shop", patterns), FromPatterns("bank", patterns); !reflect.DeepEqual(got, shop) || other.Mount != "" {
+		t.Errorf("got %v, and %v for another project", got, other)
 	}
 }

@@ -3,7 +3,7 @@
 // Invariant: there is no second permission system. A project is a folder in a kv mount, and an environment is a subfolder. A role is
 // a generated policy, and to assign it is to attach that policy. Nothing else is stored: a project exists because its policies do.
 //
-// Invariant: roles add up. Only the most specific rule decides a request, so a wider role repeats the patterns of all narrower ones.
+// Invariant: a role only adds capabilities. Package policy recognizes its policy by its name and Heading, and sees to that.
 //
 // Start reading at Role, then at Policies and Assign.
 package projects
@@ -20,10 +20,11 @@ import (
 // A Level is what a role allows.
 type Level string
 
-// The levels. Admin and Auditor apply to the whole cluster, and the others to a project or to one of its environments.
+// The levels. Admin, Auditor and Security apply to the whole cluster, and the others to a project or to one of its environments.
 const (
 	Admin      Level = "admin"
 	Auditor    Level = "auditor"
+	Security   Level = "security"
 	Viewer     Level = "viewer"
 	Developer  Level = "developer"
 	Maintainer Level = "maintainer"
@@ -32,9 +33,12 @@ const (
 // Levels returns the levels of a project, the lowest first.
 func Levels() []Level { return []Level{Viewer, Developer, Maintainer} }
 
-// A Role is a level in a scope. Its text form is admin, auditor, PROJECT/LEVEL or PROJECT/ENVIRONMENT/LEVEL.
+// ClusterLevels returns the levels of the whole cluster, the lowest first.
+func ClusterLevels() []Level { return []Level{Auditor, Security, Admin} }
+
+// A Role is a level in a scope. Its text form is admin, auditor, security, PROJECT/LEVEL or PROJECT/ENVIRONMENT/LEVEL.
 type Role struct {
-	Project     string // empty for Admin and Auditor
+	Project     string // empty for a role of the whole cluster
 	Environment string // empty: all environments
 	Level       Level
 }
@@ -67,11 +71,11 @@ func (r Role) Label() string {
 func ParseRole(text string) (Role, error) {
 	parts := strings.Split(text, "/")
 	r, scope := Role{Level: Level(parts[len(parts)-1])}, parts[:len(parts)-1]
-	if len(scope) == 0 && (r.Level == Admin || r.Level == Auditor) {
+	if len(scope) == 0 && slices.Contains(ClusterLevels(), r.Level) {
 		return r, nil
 	}
 	if len(scope) == 0 || len(scope) > 2 || !slices.Contains(Levels(), r.Level) || slices.ContainsFunc(scope, func(s string) bool { return !isName(s) }) {
-		return Role{}, &InvalidError{"a role is admin, auditor, PROJECT/LEVEL or PROJECT/ENVIRONMENT/LEVEL, and LEVEL is viewer, developer or maintainer"}
+		return Role{}, &InvalidError{"a role is admin, auditor, security, PROJECT/LEVEL or PROJECT/ENVIRONMENT/LEVEL, and LEVEL is viewer, developer or maintainer"}
 	}
 	r.Project, r.Environment = scope[0], strings.Join(scope[1:], "")
 	return r, nil
@@ -119,7 +123,8 @@ const MaxEnvironments = 16
 
 var namePattern = lazyregexp.New(`^[a-z0-9]([a-z0-9_-]{0,38}[a-z0-9])?$`)
 
-// isName excludes the levels, so that no prefix of one role's path is another role.
+// isName excludes the levels, so that no prefix of one role's path is another role. Security is allowed, because projects
+// may be older than that role.
 func isName(name string) bool {
 	return namePattern.MatchString(name) && !slices.Contains(append(Levels(), Admin, Auditor), Level(name))
 }

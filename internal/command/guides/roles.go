@@ -33,7 +33,10 @@ func roleOptions(api steps.API) (all []Option, _ error) {
 	for _, p := range list {
 		roles = append(roles, p.Roles()...)
 	}
-	for _, role := range append(roles, projects.Role{Level: projects.Auditor}, projects.Role{Level: projects.Admin}) {
+	for _, level := range projects.ClusterLevels() {
+		roles = append(roles, projects.Role{Level: level})
+	}
+	for _, role := range roles {
 		all = append(all, Option{role.String(), role.Label()})
 	}
 	policies, err := policyOptions(api)
@@ -54,7 +57,7 @@ func policyOf(option string) string {
 	return strings.TrimPrefix(option, asPolicy)
 }
 
-// policiesOf is policyOf for a change. The policies of admin and auditor exist only once they are needed.
+// policiesOf is policyOf for a change. The policies of cluster-wide roles exist only once they are needed.
 func (r *run) policiesOf(options ...string) (policies []string, _ error) {
 	for _, option := range options {
 		if role, err := projects.ParseRole(option); err == nil && role.Project == "" {

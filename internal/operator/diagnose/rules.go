@@ -177,6 +177,7 @@ var rules = []rule{
 
 	{"controls", Warning, danglingControls, "Point it at what it should protect, or remove it."},
 	{"policies", Warning, widenedPolicies, nextWidened},
+	{"roles", Warning, roleOverlaps, nextRoles},
 	{"database-tls", Warning, unverified(false), nextTLS},
 	{"database-tls", Note, unverified(true), nextTLS},
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 )
 
 // ControlsPath is the route that checks the cluster's security controls. Reading it needs sudo.
@@ -14,6 +15,7 @@ const ControlsPath = "sys/controls/check"
 type Controls struct {
 	Dangling   []DanglingControl      `json:"dangling"`
 	Widened    []WidenedPolicy        `json:"widened_policies"`
+	Roles      []projects.Overlap     `json:"role_overlaps"`
 	Unverified []UnverifiedConnection `json:"unverified_connections"`
 }
 

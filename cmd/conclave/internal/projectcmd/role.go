@@ -16,9 +16,9 @@ import (
 // RoleCommand is "conclave role".
 func RoleCommand(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("role", "Assign built-in roles to users, groups and machines",
-		"A role is admin, auditor, PROJECT/LEVEL or PROJECT/ENVIRONMENT/LEVEL. The levels are viewer (reads secrets),\n"+
+		"A role is admin, auditor, security, PROJECT/LEVEL or PROJECT/ENVIRONMENT/LEVEL. The levels are viewer (reads secrets),\n"+
 			"developer (also writes them) and maintainer (also destroys them, and assigns the roles of that scope).\n"+
-			"Each role is the policy "+projects.PolicyPrefix+"ROLE.",
+			"Each role is the policy "+projects.PolicyPrefix+"ROLE. It only adds capabilities: a deny or condition in another policy holds.",
 		change(inv, projects.Assign, "Assigned", &cobra.Command{Use: "assign ROLE", Short: "Assign a role",
 			Long: "Assign a role. Users and groups have it at once, and machines from their next login.",
 			Example: "  conclave role assign admin --user ann@example.com\n" +
@@ -26,7 +26,7 @@ func RoleCommand(inv *cli.Invocation) *cobra.Command {
 		change(inv, projects.Remove, "Removed", &cobra.Command{Use: "remove ROLE", Short: "Remove a role",
 			Long:    "Remove a role. Users and groups lose it at once. A machine's tokens keep it until they expire or are revoked.",
 			Example: "  conclave role remove shop/developer --user bob"}),
-		listRoles(inv))
+		listRoles(inv), overrides(inv))
 }
 
 func change(inv *cli.Invocation, do func(steps.API, projects.Role, ...projects.Member) error, done string, cmd *cobra.Command) *cobra.Command {

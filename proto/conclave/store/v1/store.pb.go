@@ -1093,8 +1093,10 @@ type Policy struct {
 	// The release on which an administrator last wrote an ACL policy; empty: one before 0.4.0. Feature level 8.
 	ReviewedOn      string `protobuf:"bytes,3,opt,name=reviewed_on,json=reviewedOn,proto3" json:"reviewed_on,omitempty"`
 	TemplateSlashes bool   `protobuf:"varint,4,opt,name=template_slashes,json=templateSlashes,proto3" json:"template_slashes,omitempty"` // the values of its templates may contain slashes. Feature level 8.
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Only in the policy named default: built-in roles do not override rules for a whole mount. Feature level 9.
+	RolesOnlyAdd  bool `protobuf:"varint,5,opt,name=roles_only_add,json=rolesOnlyAdd,proto3" json:"roles_only_add,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -1151,6 +1153,13 @@ func (x *Policy) GetReviewedOn() string {
 func (x *Policy) GetTemplateSlashes() bool {
 	if x != nil {
 		return x.TemplateSlashes
+	}
+	return false
+}
+
+func (x *Policy) GetRolesOnlyAdd() bool {
+	if x != nil {
+		return x.RolesOnlyAdd
 	}
 	return false
 }
@@ -2992,13 +3001,14 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +
 	"\rAuditedHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06hashed\x18\x02 \x01(\bR\x06hashed\"|\n" +
+	"\x06hashed\x18\x02 \x01(\bR\x06hashed\"\xa2\x01\n" +
 	"\x06Policy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1f\n" +
 	"\vreviewed_on\x18\x03 \x01(\tR\n" +
 	"reviewedOn\x12)\n" +
-	"\x10template_slashes\x18\x04 \x01(\bR\x0ftemplateSlashes\"\x82\x03\n" +
+	"\x10template_slashes\x18\x04 \x01(\bR\x0ftemplateSlashes\x12$\n" +
+	"\x0eroles_only_add\x18\x05 \x01(\bR\frolesOnlyAdd\"\x82\x03\n" +
 	"\x05Quota\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x19\n" +
