@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
@@ -20,7 +21,7 @@ const gib = 1 << 30
 
 // healthy is a cluster in which nothing is wrong. Its nodes are n1, which leads, n2 and so on.
 func healthy(nodes int) *nodestatus.Cluster {
-	c := &nodestatus.Cluster{Time: now, Listed: true, Controls: &nodestatus.Controls{Widened: []nodestatus.WidenedPolicy{}}}
+	c := &nodestatus.Cluster{Time: now, Listed: true, Controls: &nodestatus.Controls{Widened: []nodestatus.WidenedPolicy{}, Roles: []projects.Overlap{}}}
 	for i := range nodes {
 		name := fmt.Sprint("n", i+1)
 		c.Nodes = append(c.Nodes, nodestatus.Node{Name: name, Address: name + ":8210",
@@ -94,6 +95,9 @@ var troubles = []struct {
 }{
 	{and(unlisted, on(unreached, 1, 2, 3)), "critical reach n1 n2 n3", "refused"},
 	{func(c *nodestatus.Cluster) { c.Controls.Widened = []nodestatus.WidenedPolicy{{Name: "ops"}} }, "warning policies", "policy ops"},
+	{func(c *nodestatus.Cluster) {
+		c.Controls.Roles = []projects.Overlap{{Role: projects.Role{Level: projects.Admin}, Effect: projects.Overridden, Holders: []string{"sso/ann"}}}
+	}, "warning roles", "For sso/ann, the role admin overrides"},
 	{func(c *nodestatus.Cluster) {
 		c.Controls.Dangling = []nodestatus.DanglingControl{{Kind: "quota", Name: "q"}}
 	}, "warning controls", "quota q"},
