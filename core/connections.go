@@ -33,6 +33,8 @@ func (t *mounted) ConnectionRecord(name string) ([]byte, error) {
 	return sys.Record(connection.Records.At(name))
 }
 
+func (t *mounted) SystemTx() (engine.Tx, error) { return t.system() }
+
 func (t *mounted) ConnectionDriver(kind connection.Type) connection.Driver {
 	return t.Mounts.Cache.Catalog.Drivers[kind]
 }

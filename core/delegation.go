@@ -44,19 +44,24 @@ func (c *Call) Delegation() (*Delegation, error) {
 
 // ServeAs is Serve for a delegation. valid runs in the request's transaction, and fails if the delegation was withdrawn.
 func (p *Pipeline) ServeAs(ctx context.Context, d *Delegation, valid func(*txn.Tx) error, q Request) (*Reply, error) {
+	return p.serveAs(ctx, d, q, func(t *tx, _ *tokens.Identity) error { return valid(&t.Tx) })
+}
+
+func (p *Pipeline) serveAs(ctx context.Context, d *Delegation, q Request, valid func(*tx, *tokens.Identity) error) (*Reply, error) {
 	was := &storev1.Token{}
 	if proto.Unmarshal(d.Token, was) != nil {
 		return nil, errors.New("reading a delegation: the record is damaged")
 	}
 	q.identify = func(t *tx) (*tokens.Identity, error) {
-		if err := valid(&t.Tx); err != nil {
+		who, err := t.Tokens.IdentifyDelegate(d.Key, was, func() (*storev1.Token, error) { return callerAccess{t}.successor(ctx, was) })
+		if err != nil {
 			return nil, err
 		}
-		who, err := t.Tokens.IdentifyDelegate(d.Key, was, func() (*storev1.Token, error) { return callerAccess{t}.successor(ctx, was) })
-		if err == nil {
-			who.Proved = d.Proved
+		if err := valid(t, who); err != nil {
+			return nil, err
 		}
-		return who, err
+		who.Proved = d.Proved
+		return who, nil
 	}
 	return p.Serve(ctx, Caller{Address: d.Address, Reason: d.Reason}, q)
 }

@@ -7,11 +7,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/core/mounts"
-	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -72,14 +74,21 @@ func (t *mounted) Delegate() (delegation []byte, lasting bool, err error) {
 // rejections are the reasons for which repeating a read does not help.
 var rejections = []conclavev1.Reason{conclavev1.Reason_REASON_DENIED, conclavev1.Reason_REASON_UNAUTHENTICATED, conclavev1.Reason_REASON_INVALID}
 
-func (t *mounted) ReadAs(delegation []byte) func(context.Context, string) ([]byte, error) {
+func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, string) ([]byte, error) {
 	p := t.pipeline
 	return func(ctx context.Context, path string) ([]byte, error) {
 		var d Delegation
 		if err := engine.DecodeJSON(delegation, &d); err != nil {
 			return nil, err
 		}
-		reply, err := p.ServeAs(ctx, &d, func(*txn.Tx) error { return nil }, Request{Verb: engine.VerbRead, Path: path})
+		d.Proved = nil // a proof is valid for minutes, and a sync runs for years
+		reply, err := p.serveAs(ctx, &d, Request{Verb: engine.VerbRead, Path: path}, func(_ *tx, who *tokens.Identity) error {
+			// The conditions of that rule were met when the sync was written.
+			if who.ACL.Decide(policy.Request{Path: use, Capability: policy.CapabilityUpdate}).Why <= policy.CapabilityMissing {
+				return fault.Denied("the capability update on " + use + " is missing")
+			}
+			return nil
+		})
 		refusal, refused := errors.AsType[*Error](err)
 		switch {
 		case err == nil && reply.Missing, refused && refusal.Reason == conclavev1.Reason_REASON_NOT_FOUND:

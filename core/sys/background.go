@@ -24,8 +24,8 @@ func (Backend) WakeFailed(c *engine.Call, reason, why string) error {
 	return secretsync.WakeFailed(c, reason, why)
 }
 
-// usersOfConnection names the syncs and mounts that depend on a connection.
-func usersOfConnection(c *engine.Call, name string) ([]string, error) {
+// usersOfConnection returns the syncs, rotators and mounts that depend on a connection.
+func usersOfConnection(c *engine.Call, name string) ([]connection.Use, error) {
 	t := c.Tx.(secretsync.Host).MountsTx()
 	table, err := t.Table()
 	if err != nil {
@@ -33,21 +33,23 @@ func usersOfConnection(c *engine.Call, name string) ([]string, error) {
 	}
 	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	t.Writes = false // a guard on each record would not fit into a batch
-	names, err := secretsync.Using(c, name)
+	all, err := secretsync.Using(c, name)
 	for _, id := range table.IDs() {
 		m := table.ByID[id]
 		if m.Manifest.Connections == nil || err != nil {
 			continue
 		}
-		var uses bool
-		if uses, err = m.Manifest.Connections.UsesConnection(t.Call(c.Context, m), name); uses && m.Row.Ending {
-			uses, err = stillRevokes(c, t, m)
+		var uses []connection.Use
+		uses, err = m.Manifest.Connections.ConnectionUses(t.Call(c.Context, m), name)
+		active := len(uses) > 0
+		if active && m.Row.Ending && err == nil {
+			active, err = stillRevokes(c, t, m)
 		}
-		if uses {
-			names = append(names, map[bool]string{true: "a rotator in ", false: "the mount "}[m.Manifest.KeyValue]+m.Path)
+		if active {
+			all = append(all, uses...)
 		}
 	}
-	return names, err
+	return all, err
 }
 
 // stillRevokes reports whether a disabled mount has leases or previous credentials left.

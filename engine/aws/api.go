@@ -42,7 +42,7 @@ func (f *config) open(c *engine.Call) (_ *api, err error) {
 	case !f.hasCredential():
 		return nil, errNoCredential
 	case f.Connection != "":
-		a.Client, err = connection.Open(c, f.Connection)
+		a.Client, err = connection.OpenFor(c, f.Connection, "")
 	default:
 		a.Client, err = f.account(f.STSEndpoint, f.STSRegion).Open(c, "mount:"+c.Mount.Accessor)
 	}

@@ -103,7 +103,7 @@ func (f *config) check(c *engine.Call) error {
 	case f.Connection != "" && f.AccessKey+string(f.SecretKey)+f.RoleARN+f.Audience+f.Region+f.STSRegion+f.IAMEndpoint+f.STSEndpoint != "":
 		return invalid("connection replaces the fields for credentials, regions and endpoints: set them to empty values")
 	case f.Connection != "":
-		if err := cmp.Or(engine.CheckName("connection", f.Connection), connection.CheckUse(c, f.Connection)); err != nil {
+		if _, err := connection.Accept(c, f.Connection, ""); err != nil {
 			return err
 		}
 		_, err := f.open(c)
@@ -216,8 +216,10 @@ func writeLease(c *engine.Call, _ string, apply func(*leaseConfig)) (*struct{}, 
 
 var _ connection.User = backend{}
 
-func (backend) UsesConnection(c *engine.Call, name string) (bool, error) {
+func (backend) ConnectionUses(c *engine.Call, name string) ([]connection.Use, error) {
 	var f config
-	_, err := engine.GetJSON(c, configPath, &f)
-	return f.Connection == name, err
+	if _, err := engine.GetJSON(c, configPath, &f); err != nil || f.Connection != name {
+		return nil, err
+	}
+	return connection.MountUse(c, "config/root"), nil
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
 	"github.com/conclave-secrets/conclave/internal/testkit/testiam"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmount"
@@ -57,11 +58,20 @@ func TestAConnectionNeedsPermissionAndIsInUse(t *testing.T) {
 		t.Error("the key does not work")
 	}
 	for name, want := range map[string]bool{"prod": true, "other": false} {
-		var used bool
-		if m.Call(func(c *engine.Call) (err error) { used, err = backend{}.UsesConnection(c, name); return err }).OK(); used != want {
-			t.Errorf("the mount uses %s: got %v, want %v", name, used, want)
+		var uses []connection.Use
+		if m.Call(func(c *engine.Call) (err error) { uses, err = backend{}.ConnectionUses(c, name); return err }).OK(); len(uses) > 0 != want {
+			t.Errorf("the mount uses %s: got %v, want %v", name, uses, want)
 		}
 	}
+	m.Call(func(c *engine.Call) error { // as if the connection had led elsewhere when the mount was configured
+		return engine.PutJSON(c, engine.Path{connection.TargetsDir, "prod"}, map[string]string{"first": "other"})
+	}).OK()
+	m.Read("creds/user").Invalid("now leads to another address")
+	m.Write("config/root", nil).Warns("This write confirms that")
+	m.Read("creds/user").OK()
+	m.Connections["limited"] = strings.Replace(m.Connections["prod"], "{", `{"allowed_prefixes": ["shop"], `, 1)
+	m.Write("config/root", `{"connection": "limited"}`).Invalid("has limits")
+	m.Write("config/root", `{"connection": "prod"}`).OK()
 }
 
 func TestASecretKeyStaysWithItsAccessKey(t *testing.T) {

@@ -1,7 +1,6 @@
 package kubernetes
 
 import (
-	"cmp"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -73,7 +72,7 @@ func (f *config) check(c *engine.Call) error {
 		if f.Host+f.CA+string(f.Token) != "" {
 			return invalid("connection replaces kubernetes_host, kubernetes_ca_cert and service_account_jwt: set them to empty values")
 		}
-		if err := cmp.Or(engine.CheckName("connection", f.Connection), connection.CheckUse(c, f.Connection)); err != nil {
+		if _, err := connection.Accept(c, f.Connection, ""); err != nil {
 			return err
 		}
 		_, err := f.open(c)
@@ -107,7 +106,7 @@ func (f *config) open(c *engine.Call) (*connection.Client, error) {
 	case f.Connection == "":
 		return f.account().Open(c, "")
 	}
-	client, err := connection.Open(c, f.Connection)
+	client, err := connection.OpenFor(c, f.Connection, "")
 	if err == nil && client.Type != connection.Kubernetes {
 		return nil, invalid("the connection is not of type kubernetes")
 	}
@@ -125,8 +124,10 @@ func openCluster(c *engine.Call) (*connection.Client, error) {
 
 var _ connection.User = backend{}
 
-func (backend) UsesConnection(c *engine.Call, name string) (bool, error) {
+func (backend) ConnectionUses(c *engine.Call, name string) ([]connection.Use, error) {
 	var f config
-	_, err := engine.GetJSON(c, configPath, &f)
-	return f.Connection == name, err
+	if _, err := engine.GetJSON(c, configPath, &f); err != nil || f.Connection != name {
+		return nil, err
+	}
+	return connection.MountUse(c, "config"), nil
 }

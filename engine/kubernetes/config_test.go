@@ -3,9 +3,11 @@ package kubernetes
 import (
 	"encoding/pem"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubeapi"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmount"
 )
@@ -76,11 +78,20 @@ func TestAConnectionNeedsPermissionAndIsInUse(t *testing.T) {
 		t.Error("the token does not work")
 	}
 	for name, want := range map[string]bool{"prod": true, "other": false} {
-		var used bool
-		if m.Call(func(c *engine.Call) (err error) { used, err = backend{}.UsesConnection(c, name); return err }).OK(); used != want {
-			t.Errorf("the mount uses %s: got %v, want %v", name, used, want)
+		var uses []connection.Use
+		if m.Call(func(c *engine.Call) (err error) { uses, err = backend{}.ConnectionUses(c, name); return err }).OK(); len(uses) > 0 != want {
+			t.Errorf("the mount uses %s: got %v, want %v", name, uses, want)
 		}
 	}
+	m.Call(func(c *engine.Call) error { // as if the connection had led elsewhere when the mount was configured
+		return engine.PutJSON(c, engine.Path{connection.TargetsDir, "prod"}, map[string]string{"first": "other"})
+	}).OK()
+	m.Write("creds/web", nil).Invalid("now leads to another address")
+	m.Write("config", nil).Warns("This write confirms that")
+	m.Write("creds/web", nil).OK()
+	m.Connections["limited"] = strings.Replace(m.Connections["prod"], "{", `{"allowed_prefixes": ["shop"], `, 1)
+	m.Write("config", `{"connection": "limited"}`).Invalid("has limits")
+	m.Write("config", `{"connection": "prod"}`).OK()
 	m.Delete("config").Warns("leases cannot be revoked")
 	m.Revoke(r.Intent).Invalid("has no credential")
 }

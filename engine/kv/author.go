@@ -111,15 +111,15 @@ func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) e
 
 const checkRotator = "it sends each new value to an address that its author chose: check the address, and write the rotator again or delete it"
 
-// checkRunning returns an engine.InvalidError if a revocation has stopped the rotator or its connection.
+// checkRunning returns an engine.InvalidError if a revocation has stopped the rotator or its connection, or if that leads elsewhere.
 func (t *rotated) checkRunning(c *engine.Call) error {
 	if stopped, err := issued.Stopped(c, t.by.Author); err != nil || stopped {
 		return cmp.Or(err, invalidRotator("the rotator is stopped, because the credentials of its author %s were revoked: check its url or connection, "+
 			"then resume it with 'conclave rotation setup %s --mount %s', or delete it with force=true",
 			t.by.Author.Name, t.path, strings.TrimSuffix(c.Mount.Path, "/")))
 	}
-	if host, ok := c.Tx.(connection.Host); ok && t.by.Connection != "" {
-		_, err := host.ConnectionRecord(t.by.Connection)
+	if t.by.Connection != "" {
+		_, err := connection.OpenFor(c, t.by.Connection, t.path.String())
 		return err
 	}
 	return nil

@@ -54,6 +54,13 @@ func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 		return invalidRotator("set either connection and account, or guided with url, header and tls_ca")
 	case len(r.Account) > 1024 || len(r.Fields) > 16:
 		return invalidRotator("account or fields is too long")
+	}
+	if !r.Guided && maySend(c, t.path) && connection.CheckUse(c, r.Connection) == nil { // others can change only the schedule
+		if _, err := connection.Accept(c, r.Connection, t.path.String()); err != nil {
+			return err
+		}
+	}
+	switch {
 	case r.keySettings == before.keySettings && slices.Equal(r.Fields, before.Fields) && r.URL == before.URL && r.Authority == before.Authority:
 		return nil
 	case (t.state.Intent != nil || t.state.Next != nil || t.state.Previous != nil) && (!r.Guided || !slices.Equal(r.Fields, before.Fields)):
@@ -61,10 +68,7 @@ func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 	}
 	kind := ""
 	if !r.Guided {
-		if err := connection.CheckUse(c, r.Connection); err != nil {
-			return err
-		}
-		client, err := connection.Open(c, r.Connection)
+		client, err := connection.Try(c, r.Connection, t.path.String())
 		if err != nil {
 			return err
 		}
@@ -137,7 +141,7 @@ func (t *rotated) chooseFields(c *engine.Call, kind connection.Type) (keys.Key, 
 
 // provider returns the provider of a rotator with a connection.
 func (t *rotated) provider(c *engine.Call) (keys.Provider, *connection.Client, error) {
-	client, err := connection.Open(c, t.by.Connection)
+	client, err := connection.OpenFor(c, t.by.Connection, t.path.String())
 	if err != nil {
 		return nil, nil, err
 	}
@@ -275,11 +279,23 @@ func awaitCurrentKey(context.Context) error {
 	return &rotation.Waiting{Person: true, For: "a person to write the current key back: the secret has the previous one again"}
 }
 
-// UsesConnection implements connection.User.
-func (Backend) UsesConnection(c *engine.Call, name string) (uses bool, err error) {
-	err = eachRotator(c, func(_ engine.Path, r *rotator) error {
-		uses = uses || r.Connection == name
+// ConnectionUses implements connection.User.
+func (Backend) ConnectionUses(c *engine.Call, name string) (uses []connection.Use, err error) {
+	err = eachRotator(c, func(p engine.Path, r *rotator) error {
+		if r.Connection == name {
+			use := connection.Use{Name: "a rotator in " + c.Mount.Path, Needs: []connection.Need{{Path: c.Mount.Path + "rotators/" + p.String(), Verb: engine.VerbWrite}}}
+			for _, verb := range sending {
+				use.Needs = append(use.Needs, connection.Need{Path: c.Mount.Path + dataPath(p), Verb: verb})
+			}
+			uses = append(uses, use)
+		}
 		return nil
 	})
 	return uses, err
+}
+
+// UsesConnection reports whether a rotator of the mount uses a connection.
+func (b Backend) UsesConnection(c *engine.Call, name string) (bool, error) {
+	uses, err := b.ConnectionUses(c, name)
+	return len(uses) > 0, err
 }

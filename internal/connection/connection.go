@@ -46,6 +46,8 @@ type Connection struct {
 	Username string        `json:"username" doc:"webhook: the user name"`
 	Password engine.Secret `json:"password,omitzero" secret:"true" doc:"webhook: the password"`
 
+	Limits
+
 	Account string `json:"account" doc:"aws: the account's ID; the cluster sets it"`
 }
 
@@ -83,7 +85,7 @@ func (c *Connection) Check() error {
 		return invalid("url or tls_ca is too long")
 	}
 	c.URL = cmp.Or(c.URL, map[Type]string{GitHub: "https://api.github.com", GitLab: "https://gitlab.com"}[c.Type])
-	if err := c.checkCredential(); err != nil {
+	if err := cmp.Or(c.checkCredential(), c.check(c.Type)); err != nil {
 		return err
 	}
 	_, err := c.httpClient()
@@ -129,6 +131,8 @@ var Records = engine.Records[Connection]{What: "connection", Path: "connections"
 type Host interface {
 	// ConnectionRecord returns the value of Records.At(name) in the system mount, or nil.
 	ConnectionRecord(name string) ([]byte, error)
+	// SystemTx returns the transaction as the system mount sees it.
+	SystemTx() (engine.Tx, error)
 	// ConnectionDriver returns the driver of a type, or nil.
 	ConnectionDriver(Type) Driver
 }
@@ -139,7 +143,8 @@ type TokenIssuer interface {
 	ClusterToken(subject, audience string) (func() (string, error), error)
 }
 
-// Open returns the client of a stored connection. It does not check the caller's permission: see CheckUse.
+// Open returns the client of a stored connection. It does not check the caller's permission: see CheckUse. What keeps using a
+// connection calls Accept and OpenFor instead.
 func Open(c *engine.Call, name string) (*Client, error) {
 	if err := engine.CheckName(Records.What, name); err != nil {
 		return nil, err

@@ -19,7 +19,8 @@ type object = map[string]any
 
 // A system is a backend with the routes of connections, and the driver of all types. It sends no request.
 type system struct {
-	users   []string
+	users   []connection.Use
+	account string // follows 123
 	failure error
 	tested  []connection.Connection
 }
@@ -28,14 +29,14 @@ func (*system) Type() string    { return "sys" }
 func (*system) Summary() string { return "" }
 
 func (s *system) Routes(map[string]string) ([]engine.Route, error) {
-	return connection.Routes(func(c *engine.Call, _ string) ([]string, error) {
+	return connection.Routes(func(c *engine.Call, _ string) ([]connection.Use, error) {
 		_, err := c.Record(engine.Path{"users"})
 		return s.users, err
 	}), nil
 }
 
 func (s *system) Identify(_ context.Context, c *connection.Client) (who connection.Identity, err error) {
-	s.tested, who.Account = append(s.tested, c.Connection), "123"
+	s.tested, who.Account = append(s.tested, c.Connection), "123"+s.account
 	if c.IdentityToken != nil {
 		who.Identity, err = c.IdentityToken()
 	}
@@ -92,6 +93,10 @@ func TestSettingsAreChecked(t *testing.T) {
 		{"kubernetes", object{"url": ""}, "url must have"},
 		{"kubernetes", object{"identity_token_audience": "k8s"}, "set either token"},
 		{"webhook", nil, ""},
+		{"webhook", object{"allowed_targets": "shop"}, "has no allowed_targets"},
+		{"webhook", object{"allowed_prefixes": "shop*"}, "only at the end"},
+		{"github", object{"allowed_targets": "*/shop"}, "only at the end"},
+		{"github", object{"allowed_prefixes": padded("", 16<<10+1)}, "bytes together"},
 		{"webhook", object{"username": ""}, "username is missing"},
 		{"webhook", object{"password": ""}, "password is missing"},
 		{"aws", identity, ""},
@@ -160,6 +165,8 @@ func TestOnlyAWSSetsTheAccount(t *testing.T) {
 
 	s.failure = &engine.OutsideError{System: "AWS", Why: "it is down"}
 	m.Write("connections/aws", nil).Warns("does not work yet: AWS: it is down")
+	m.Read("connections/aws").Has("account=123") // an outage does not change the target
+	m.Write("connections/aws", `{"secret_access_key": "other"}`).Warns("does not work yet")
 	m.Read("connections/aws").Has("account=")
 	s.failure = errors.New("a bug")
 	m.Write("connections/aws", nil).Fails("a bug")
@@ -180,11 +187,33 @@ func TestAConnectionIsTestedWithItsOwnIdentity(t *testing.T) {
 func TestAConnectionInUseIsNotDeleted(t *testing.T) {
 	m, s := newSystem(t)
 	m.Write("connections/c", with("github", nil)).OK()
-	s.users = []string{"the sync a"}
+	s.users = []connection.Use{{Name: "the sync a"}}
 	m.Delete("connections/c").Invalid("in use by the sync a")
 	s.users = nil
 	m.Delete("connections/c").OK()
 	m.Read("connections/c").NotFound()
+}
+
+func TestChangingTheTargetNeedsThePermissionsOfEachUse(t *testing.T) {
+	for _, change := range []object{{"url": "https://elsewhere.example.com"}, {"region": "us-east-1"}, {"tls_ca": testCA()}} {
+		m, s := newSystem(t)
+		m.Sudo = true
+		m.Write("connections/c", with("aws", object{"url": "https://aws.example.com"})).OK()
+		s.users, s.tested = []connection.Use{{Name: "a rotator", Needs: []connection.Need{{Path: "kv/data/key"}}}}, nil
+		for _, m.Denied = range [][]string{{"kv/data/key"}, {connection.UsePath("c")}} {
+			if m.Write("connections/c", change).Denied("would redirect a rotator"); len(s.tested) > 0 {
+				t.Errorf("the denied change %v was tested", change)
+			}
+		}
+		m.Write("connections/c", `{"secret_access_key": "renewed"}`).Warns()
+		m.Denied = nil
+		m.Write("connections/c", change).Warns("stopped until it is written again: a rotator")
+	}
+	m, s := newSystem(t)
+	m.Write("connections/c", with("aws", nil)).OK()
+	s.users, s.account, m.Denied = []connection.Use{{Name: "the mount aws/", Unlimited: true}}, "4", []string{connection.UsePath("c")}
+	m.Write("connections/c", `{"secret_access_key": "of another account"}`).Denied("would redirect the mount aws/")
+	m.Write("connections/c", `{"allowed_prefixes": "shop/"}`).Invalid("cannot keep to limits")
 }
 
 func TestOpenReturnsTheClientOfAStoredConnection(t *testing.T) {

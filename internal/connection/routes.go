@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
@@ -14,23 +14,17 @@ type named struct {
 	Name string `path:"name" doc:"name of the connection"`
 }
 
-// A User is a backend whose records can name connections.
-type User interface {
-	// UsesConnection reports whether a mount depends on a connection.
-	UsesConnection(c *engine.Call, name string) (bool, error)
-}
-
-// Routes returns the routes below sys/connections. users names what depends on a connection, so that it cannot be deleted.
-func Routes(users func(c *engine.Call, name string) ([]string, error)) []engine.Route {
+// Routes returns the routes below sys/connections. uses returns what depends on a connection.
+func Routes(uses func(c *engine.Call, name string) ([]Use, error)) []engine.Route {
 	records := Records
-	records.Check = checkWrite
+	records.Check = func(c *engine.Call, name string, r *Connection) error { return checkWrite(c, name, r, uses) }
 	return append(records.Routes(engine.OnRead(records, "Read a connection", show),
 		engine.OnDelete(records, "Remove a connection", func(c *engine.Call, _ *named, name string, _ *Connection) error {
-			names, err := users(c, name)
-			if err == nil && len(names) > 0 {
-				err = invalid("the connection is in use by %.500s: delete or change that first", strings.Join(names, ", "))
+			all, err := uses(c, name)
+			if err == nil && len(all) > 0 {
+				err = invalid("the connection is in use by %s: delete or change that first", namesOf(all))
 			}
-			return cmp.Or(err, c.DeleteRecord(engine.Path{IssuersDir, name}))
+			return cmp.Or(err, c.DeleteRecord(engine.Path{IssuersDir, name}), c.DeleteRecord(targetsPath(name)))
 		})),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: Records.Path + "/{name}/use", Summary: "Test a connection",
 			Description: "The capability update on this path also allows using the connection in syncs, rotators, scans and mounts."}, test))
@@ -48,8 +42,8 @@ func show(c *engine.Call, name string, r *Connection) (*View, error) {
 	return &View{*r, why}, err
 }
 
-// checkWrite also finds out the AWS account. A connection that fails is stored with a warning, because its service may be set up later.
-func checkWrite(c *engine.Call, name string, r *Connection) error {
+// checkWrite also finds out the AWS account, and stops the uses of a connection whose target changes.
+func checkWrite(c *engine.Call, name string, r *Connection, usesOf func(*engine.Call, string) ([]Use, error)) error {
 	old, err := Records.Get(c, name)
 	if err != nil {
 		return err
@@ -57,6 +51,31 @@ func checkWrite(c *engine.Call, name string, r *Connection) error {
 	if err := r.Check(); err != nil {
 		return err
 	}
+	if err := cmp.Or(maySend(c, old, r), recordIssuers(c, name)); err != nil {
+		return err
+	}
+	if r.Account = ""; old == nil {
+		return verify(c, name, old, r)
+	}
+	uses, err := usesOf(c, name)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(uses, func(u Use) bool { return u.Unlimited }); i >= 0 && r.Limited() {
+		return invalid("%s uses the connection, and cannot keep to limits: give it another connection first", uses[i].Name)
+	}
+	denied := mayRedirect(c, name, uses)
+	if r.Account = old.Account; r.target() != old.target() && denied != nil { // before any request goes there
+		return denied
+	}
+	if err := verify(c, name, old, r); err != nil || r.target() == old.target() {
+		return err
+	}
+	return cmp.Or(denied, recordRedirection(c, name, old, uses))
+}
+
+// maySend rejects a caller who may not send the connection's own credential to its address. old may be nil.
+func maySend(c *engine.Call, old, r *Connection) error {
 	moved := old == nil || old.URL != r.URL || old.Authority != r.Authority
 	field, credential := r.Credential()
 	switch {
@@ -70,20 +89,45 @@ func checkWrite(c *engine.Call, name string, r *Connection) error {
 				"send another one, or use a token with the capability sudo on this path"}
 		}
 	}
-	if err := recordIssuers(c, name); err != nil {
-		return err
-	}
-	if r.Account = ""; r.Type != AWS {
+	return nil
+}
+
+// login returns the settings with which a connection authenticates.
+func (c *Connection) login() [5]string {
+	_, credential := c.Credential()
+	return [5]string{string(credential), c.AccessKeyID, c.RoleARN, c.Audience, c.Username}
+}
+
+// verify tests a changed credential, and sets the account of any AWS connection. A connection that fails is stored with a warning,
+// because its service may be set up later, unless it would replace one that works. old may be nil.
+func verify(c *engine.Call, name string, old, r *Connection) error {
+	replaces := old != nil && old.login() != r.login()
+	if r.Type != AWS && !replaces {
 		return nil
 	}
-	who, err := identify(c, name, *r)
-	if errors.As(err, new(*engine.OutsideError)) || errors.As(err, new(*engine.InvalidError)) {
-		c.Warn("The connection is stored, but does not work yet: %v. Write it again when it does.", err)
-		return nil
-	} else if err == nil {
-		r.Account = who.Account
+	failed := func(err error) bool {
+		return errors.As(err, new(*engine.OutsideError)) || errors.As(err, new(*engine.InvalidError))
 	}
-	return err
+	who, failure := identify(c, name, *r)
+	if !failed(failure) {
+		if failure == nil && r.Type == AWS {
+			r.Account = who.Account
+		}
+		return failure
+	}
+	if replaces && (r.URL == old.URL || Status(failure) != 0) { // a new address may not be reachable yet
+		if _, err := identify(c, name, *old); err == nil {
+			return invalid("the connection is unchanged, because it works and the new credential does not (%v): check the credential, "+
+				"and give a new one a minute to become valid", failure)
+		} else if !failed(err) {
+			return err
+		}
+	}
+	if replaces || old != nil && old.URL != r.URL {
+		r.Account = ""
+	}
+	c.Warn("The connection is stored, but does not work yet: %v. Write it again when it does.", failure)
+	return nil
 }
 
 // TestRequest names the request of Driver.Identify in errors.

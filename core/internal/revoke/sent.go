@@ -35,12 +35,12 @@ func (f *Found) findConnected(table *mounts.Table) error {
 			if m.Manifest.Connections == nil {
 				continue
 			}
-			uses, err := m.Manifest.Connections.UsesConnection(f.t.Mounts.Call(context.Background(), m), name)
+			uses, err := m.Manifest.Connections.ConnectionUses(f.t.Mounts.Call(context.Background(), m), name)
 			if err != nil {
 				return err
 			}
 			for _, d := range m.Manifest.Credentials {
-				if uses && d.Cause == manifest.Personal {
+				if len(uses) > 0 && d.Cause == manifest.Personal {
 					f.Left = append(f.Left, issued.Item{Kind: d.Name, Path: m.Path, Why: "any that was issued through the connection " + name +
 						" may be known to its author: correct the connection, and open an incident for each role of the mount"})
 				}

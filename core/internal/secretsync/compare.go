@@ -88,19 +88,20 @@ func (s *sync) open(c *engine.Call) (*session, error) {
 		return nil, cmp.Or(err, invalid("the sync is stopped, because the credentials of its author %s were revoked: "+
 			"check the destination, then resume it with: conclave sync write %s", s.Author.Name, s.name))
 	}
-	client, err := connection.Open(c, s.Connection)
+	client, err := connection.OpenFor(c, s.Connection, s.item())
 	if err != nil {
 		return nil, err
 	}
 	if endpoint(client.Connection) != s.Endpoint {
-		return nil, invalid("the connection %s now leads to another address, region or account: change it back, or create a new sync", s.Connection)
+		return nil, invalid("the connection %s now leads to another address, region or account: change it back, or confirm that with: conclave sync write %s",
+			s.Connection, s.name)
 	}
 	driver, err := destination.Open(s.Place, client)
 	if err != nil {
 		return nil, err
 	}
 	m, err := s.sourceMount(c)
-	return &session{s, m, client, driver, host(c).ReadAs(s.Delegation)}, err
+	return &session{s, m, client, driver, host(c).ReadAs(s.Delegation, connection.UsePath(s.Connection))}, err
 }
 
 // A snapshot is a secret's values and the destination's state, as they were read outside of the transaction.
@@ -230,7 +231,8 @@ func (s *sync) compare(tx engine.Tx, e *entry, now snapshot) (changes []change, 
 			ch.action, ch.why = syncapi.Foreign, name+" exists at the destination, and this sync has not created it: delete it there, or add it to adopt"
 		case !live:
 			ch.action = syncapi.Create
-		case ch.was.Revision == digest || o != nil && o.Digest == digest && o.Revision == ch.was.Revision:
+		// A foreign value is never compared with the secret, or a plan would confirm guesses of it.
+		case ours && ch.was.Revision == digest || o != nil && o.Digest == digest && o.Revision == ch.was.Revision:
 			ch.action = syncapi.Unchanged
 		default:
 			ch.action = syncapi.Update

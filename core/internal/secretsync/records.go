@@ -4,6 +4,7 @@
 package secretsync
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -24,7 +25,8 @@ type Host interface {
 	Delegate() (delegation []byte, lasting bool, err error)
 	// ReadAs returns a function that reads an API path for a delegation, outside of the transaction. It is a request like any other. The
 	// data is nil if there is none, and the error is an *engine.DeniedError if the request was rejected.
-	ReadAs(delegation []byte) func(ctx context.Context, path string) (data []byte, err error)
+	// The delegation must also still have update on the path use, and its MFA does not count.
+	ReadAs(delegation []byte, use string) func(ctx context.Context, path string) (data []byte, err error)
 }
 
 func host(c *engine.Call) Host { return c.Tx.(Host) }
@@ -42,7 +44,9 @@ type binding struct {
 	Mount string `json:"mount"`
 	Path  string `json:"path"`
 	// Endpoint identifies where the connection led. If that changes, the author has not agreed to it.
-	Endpoint   string         `json:"endpoint"`
+	Endpoint string `json:"endpoint"`
+	// ClaimedAt is the first Endpoint, if the author has confirmed another since. The sync's claims stay under it.
+	ClaimedAt  string         `json:"claimed_at,omitempty"`
 	Author     *engine.Author `json:"author"`
 	Delegation []byte         `json:"delegation"`
 	Ending     ending         `json:"ending,omitempty"`
@@ -57,6 +61,11 @@ const (
 )
 
 func (b *binding) single() bool { return b.Path != "" && !strings.HasSuffix(b.Path, "/") }
+
+func (b *binding) claimedAt() string { return cmp.Or(b.ClaimedAt, b.Endpoint) }
+
+// item names the sync among the uses of its connection.
+func (s *sync) item() string { return settingsRecords.Path + "/" + s.name }
 
 func bindingPath(name string) engine.Path { return engine.Path{Dir, "binding", name} }
 
@@ -209,7 +218,7 @@ type claim struct {
 }
 
 func (s *sync) claimPath(tx engine.Tx, name string) (engine.Path, error) {
-	return hashed(tx, engine.Path{Dir, "claim"}, fmt.Sprintf("%q", []string{s.Endpoint, s.Destination, strings.ToLower(s.Target), s.Environment, name}))
+	return hashed(tx, engine.Path{Dir, "claim"}, fmt.Sprintf("%q", []string{s.claimedAt(), s.Destination, strings.ToLower(s.Target), s.Environment, name}))
 }
 
 // release forgets an object.

@@ -87,6 +87,9 @@ func write(c *engine.Call, name string, settings *syncapi.Settings) error {
 	if *settings = s.Settings; !lasting {
 		c.Warn("The sync reads with your token, and stops when that expires or is revoked. Write it as a user who logs in with an auth method to avoid that.")
 	}
+	if _, err := connection.Accept(c, s.Connection, s.item()); err != nil {
+		return err
+	}
 	if err := cmp.Or(s.link(c, true), s.markMount(c)); err != nil {
 		return err
 	}
@@ -102,10 +105,7 @@ func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, las
 	if s.Source == "" || s.Connection == "" {
 		return nil, false, invalid("source and connection are required")
 	}
-	if err := connection.CheckUse(c, s.Connection); err != nil {
-		return nil, false, err
-	}
-	client, err := connection.Open(c, s.Connection)
+	client, err := connection.Try(c, s.Connection, s.item())
 	if err != nil {
 		return nil, false, err
 	}
@@ -129,10 +129,12 @@ func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, las
 		s.ID = hex.EncodeToString(id[:])
 	case old.Ending != "":
 		return nil, false, invalid("the sync is being deleted: wait until it is gone")
-	case old.Place != s.Place || old.Mount != s.Mount || old.Path != s.Path || old.Endpoint != s.Endpoint:
+	case old.Place != s.Place || old.Mount != s.Mount || old.Path != s.Path:
 		return nil, false, invalid("the source, the destination and the names of a sync cannot change: create another one, and delete this one")
 	default:
-		s.ID = old.ID
+		if s.ID = old.ID; old.claimedAt() != s.Endpoint {
+			s.ClaimedAt = old.claimedAt()
+		}
 	}
 	lasting, err = s.authorize(c, m)
 	return s, lasting, err
@@ -148,7 +150,7 @@ func (s *sync) checkSettings(via connection.Connection) error {
 	case via.Type == connection.AWS && via.Account == "":
 		return invalid("the connection %s did not work when it was written: write it again", s.Connection)
 	}
-	return destination.Check(&s.Place, via.Type)
+	return cmp.Or(destination.Check(&s.Place, via.Type), via.CheckTarget(s.Target))
 }
 
 // resolve finds the source's mount. An unchanged source keeps its mount, even if that has moved.
@@ -181,12 +183,17 @@ func listPath(m *mounts.Mount, dir string) string {
 	return m.Path + dir
 }
 
+// permission returns what the author needs for the source as a whole.
+func (s *sync) permission(m *mounts.Mount) (path string, verb engine.Verb) {
+	if s.single() {
+		return readPath(m, s.Path), engine.VerbRead
+	}
+	return listPath(m, s.Path), engine.VerbList
+}
+
 // authorize makes the caller the author. Each delivery checks the permission again, for its secret.
 func (s *sync) authorize(c *engine.Call, m *mounts.Mount) (lasting bool, err error) {
-	at, verb := listPath(m, s.Path), engine.VerbList
-	if s.single() {
-		at, verb = readPath(m, s.Path), engine.VerbRead
-	}
+	at, verb := s.permission(m)
 	if !c.Tx.(engine.Rights).May(at, verb) {
 		return false, &engine.DeniedError{Why: fmt.Sprintf("a sync reads with its author's permissions: you need %s on %s, without an approval", verb, at)}
 	}
@@ -257,15 +264,22 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 	return out, err
 }
 
-// Using names the syncs that use a connection.
-func Using(c *engine.Call, connection string) (names []string, err error) {
+// Using returns the syncs that use a connection.
+func Using(c *engine.Call, name string) (uses []connection.Use, err error) {
 	err = each(c, func(s *sync) error {
-		if s.Connection == connection {
-			names = append(names, "the sync "+s.name)
+		if s.Connection != name {
+			return nil
 		}
-		return nil
+		use := connection.Use{Name: "the sync " + s.name, Needs: []connection.Need{{Path: syncapi.Path + "/" + s.name, Verb: engine.VerbWrite}}}
+		m, err := s.sourceMount(c)
+		if m != nil {
+			at, verb := s.permission(m)
+			use.Needs = append(use.Needs, connection.Need{Path: at, Verb: verb}, connection.Need{Path: readPath(m, s.Path), Verb: engine.VerbRead})
+		}
+		uses = append(uses, use)
+		return err
 	})
-	return names, err
+	return uses, err
 }
 
 // EachIssued implements issued.Lister for the system mount.

@@ -32,7 +32,11 @@ type world struct {
 
 func newWorld(t *testing.T, kind string) *world {
 	t.Parallel()
-	w := &world{Usage: coretest.NewUsage(t), kind: kind}
+	return worldIn(t, coretest.NewUsage(t), kind)
+}
+
+func worldIn(t *testing.T, cluster coretest.Usage, kind string) *world {
+	w := &world{Usage: cluster, kind: kind}
 	maps.Copy(w.Drivers, catalogue.Builtin(catalogue.Limits{}).Drivers)
 	w.Service = testprovider.New(t, w.Now)
 	w.Write("sys/connections/to", w.Connection(kind))

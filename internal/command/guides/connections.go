@@ -38,6 +38,10 @@ var connectionGuide = &Guide{Name: "connection", Title: "Connection", Task: task
 		{Name: "username", Label: "User", When: forHook},
 		{Name: "password", Label: "Password", Kind: Secret, When: forHook},
 		caField("the service", When{}),
+		{Name: "allowed-prefixes", Label: "Allowed prefixes", Help: "Syncs may write only names that start with one of these, separated by commas.",
+			Optional: true, Advanced: true},
+		{Name: "allowed-targets", Label: "Allowed namespaces, repositories or projects", Help: "Separated by commas, such as shop or acme/shop-*.",
+			Optional: true, Advanced: true, When: withToken},
 	},
 	Configured: keysOf(connectionsPath),
 	check: func(r *run) error {
@@ -62,7 +66,8 @@ var connectionGuide = &Guide{Name: "connection", Title: "Connection", Task: task
 func createConnection(r *run, path string) error {
 	return r.Create(path, object{"type": r.get("type"), "url": cmp.Or(r.get("url"), r.get("api-url")), "tls_ca": r.get("ca"), "region": r.get("region"),
 		"access_key_id": r.get("access-key-id"), "secret_access_key": r.get("secret-key"), "role_arn": r.get("role-arn"), "token": r.get("access-token"),
-		"username": r.get("username"), "password": r.get("password")}, nil)
+		"username": r.get("username"), "password": r.get("password"), "allowed_prefixes": r.get("allowed-prefixes"),
+		"allowed_targets": r.get("allowed-targets")}, nil)
 }
 
 var guided, automatic = when("method", "guided"), when("method", "automatic")

@@ -5,6 +5,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -73,10 +74,28 @@ type Opener interface {
 // Open returns the driver of a place that Check has accepted. It sends no request.
 func Open(p syncapi.Place, c *connection.Client) (Driver, error) {
 	opener, err := connection.DriverAs[Opener](c, "be the destination of a sync")
-	if err != nil {
+	if err := cmp.Or(err, c.CheckTarget(p.Target)); err != nil {
 		return nil, err
 	}
-	return opener.Destination(p, c)
+	driver, err := opener.Destination(p, c)
+	if err != nil || len(c.Prefixes) == 0 {
+		return driver, err
+	}
+	return limited{driver, c.Limits, kinds[p.Destination].spell}, nil
+}
+
+// limited keeps a driver to the prefixes of its connection. Put and Delete need the result of Get, so they need no check of their own.
+type limited struct {
+	Driver
+	limits connection.Limits
+	spell  func(string) string
+}
+
+func (l limited) Get(ctx context.Context, name string) (Remote, error) {
+	if err := l.limits.CheckName(name, l.spell); err != nil {
+		return Remote{}, err
+	}
+	return l.Driver.Get(ctx, name)
 }
 
 // Check fills in the default destination, and returns an engine.InvalidError if a place does not fit its connection.

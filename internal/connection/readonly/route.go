@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -80,6 +81,9 @@ func read(c *engine.Call, r *Request) (*Response, error) {
 	if !found || o.Type() != client.Type {
 		return nil, invalid("this is not a read-only operation of a connection of type %s", client.Type)
 	}
+	if err := withinLimits(client.Limits, o, r); err != nil {
+		return nil, err
+	}
 	forwarder, err := connection.DriverAs[Forwarder](client, "be scanned")
 	if err != nil {
 		return nil, err
@@ -93,6 +97,18 @@ func read(c *engine.Call, r *Request) (*Response, error) {
 		response, err := forward(ctx, send)
 		return response, connection.Explain(ctx, client.Type, o.Name, err, 0, "")
 	})
+}
+
+// withinLimits allows a limited connection only those reads that cannot return anything outside its limits.
+func withinLimits(l connection.Limits, o Operation, r *Request) error {
+	if !l.Limited() {
+		return nil
+	}
+	query, err := url.ParseQuery(r.Parameters)
+	if err != nil || len(l.Prefixes) > 0 || o.Type() != connection.Kubernetes || len(query["namespace"]) != 1 {
+		return invalid("the connection has limits, so it can read only whole namespaces that they allow: name one, or use another connection")
+	}
+	return l.CheckTarget(query.Get("namespace"))
 }
 
 func forward(ctx context.Context, send Sender) (*Response, error) {

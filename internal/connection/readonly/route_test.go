@@ -4,6 +4,8 @@ import (
 	"encoding/base64"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/connection"
 )
 
 func TestCredentialIsMasked(t *testing.T) {
@@ -20,5 +22,27 @@ func TestCredentialIsMasked(t *testing.T) {
 	r := Response{Body: []byte(credential + " " + strings.ReplaceAll(credential, "/", `\/`))}
 	if r.mask(credential); strings.Trim(string(r.Body), "* ") != "" {
 		t.Errorf("got %s", r.Body)
+	}
+}
+
+func TestALimitedConnectionReadsOnlyItsNamespaces(t *testing.T) {
+	namespaces, prefixes := connection.Limits{Targets: []string{"shop"}}, connection.Limits{Prefixes: []string{"shop"}}
+	for _, c := range []struct {
+		limits                connection.Limits
+		operation, parameters string
+		allowed               bool
+	}{
+		{connection.Limits{}, "kubernetes:secrets", "", true},
+		{namespaces, "kubernetes:secrets", "namespace=shop", true},
+		{namespaces, "kubernetes:secrets", "namespace=bank", false},
+		{namespaces, "kubernetes:secrets", "namespace=shop&namespace=bank", false},
+		{namespaces, "kubernetes:secrets", "", false},
+		{prefixes, "kubernetes:secrets", "namespace=shop", false},
+		{prefixes, "secretsmanager:GetSecretValue", `{"SecretId": "bank"}`, false},
+	} {
+		o, _ := Find(c.operation)
+		if err := withinLimits(c.limits, o, &Request{Parameters: c.parameters}); (err == nil) != c.allowed {
+			t.Errorf("%+v: got %v", c, err)
+		}
 	}
 }

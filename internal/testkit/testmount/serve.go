@@ -188,6 +188,8 @@ func (t *transaction) ConnectionRecord(name string) ([]byte, error) {
 	return append([]byte{1}, text...), nil // the format of engine.PutJSON
 }
 
+func (t *transaction) SystemTx() (engine.Tx, error) { return t, nil }
+
 func (t *transaction) ConnectionDriver(connection.Type) connection.Driver { return t.m.Driver }
 
 // ClusterToken signs nothing: its token is "SUBJECT for AUDIENCE".

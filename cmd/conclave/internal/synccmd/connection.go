@@ -85,7 +85,10 @@ func connectionWrite(inv *cli.Invocation) row.Command {
 	return row.Command{
 		Use: "write NAME", Short: "Create or update a connection, and test it",
 		Long: `Create or update a connection, and test it. Omitted settings are unchanged. A connection that
-fails its test stays stored.`,
+fails its test stays stored, but a credential that fails does not replace one that works.
+
+Changing its address, CA, region or AWS account needs the permissions of each sync, rotator and mount that
+uses it, and stops those until they are written again.`,
 		Example: `  conclave connection write prod --type aws --region eu-central-1 --access-key-id AKIAEXAMPLE --secret-access-key @secret.txt
   conclave connection write prod --type aws --region eu-central-1 --role-arn arn:aws:iam::123456789012:role/conclave \
       --identity-token-audience sts.amazonaws.com
@@ -104,6 +107,8 @@ fails its test stays stored.`,
 			{Flag: "identity-token-audience", Default: "", Help: "aws, kubernetes: use the cluster's identity token, with this `AUDIENCE`"},
 			{Flag: "username", Default: "", Help: "webhook: the user's `NAME`"},
 			{Flag: "password", Default: "", Help: "webhook: `@FILE` or - with the password"},
+			{Flag: "allowed-prefixes", Default: []string{}, Help: "limit syncs to names that start with one of these `PREFIXES`"},
+			{Flag: "allowed-targets", Default: []string{}, Help: "kubernetes, github, gitlab: limit it to these `TARGETS`, such as shop or acme/shop-*"},
 		},
 		Prepare: func(r *row.Request) (err error) {
 			for _, field := range []string{"secret_access_key", "token", "password", "tls_ca"} {
