@@ -106,6 +106,28 @@ func TestIdentityTemplates(t *testing.T) {
 	}
 }
 
+func TestLoginThatResemblesAnotherGetsNoCertificate(t *testing.T) {
+	r := defaultRole()
+	r.AllowedDomains, r.DomainTemplates, r.AllowBareDomains, r.EnforceHostnames = []string{"{{name}}"}, true, true, false
+	for _, c := range []struct {
+		login, name string
+		allowed     bool
+	}{
+		{"\uff53am", "sam", false}, {"\u017fam", "sam", false}, {"s\u00adam", "sam", false}, {"s\u200bam", "sam", false}, {"\u212aim", "kim", false},
+		{"sam.", "sam", false}, {"sam\u3002lee", "sam.lee", false}, {"\u017fam lee", "sam lee", false}, {"ju\u0308rgen", "jürgen", false},
+		{"sam@\uff45xample.com", "sam@example.com", false}, {"\u212aim@example.com", "kim@example.com", false},
+		{"Sam", "sam", true}, {"jürgen", "jürgen", true}, {"Jürgen Roe", "Jürgen Roe", true}, {"sam@example.com", "sam@example.com", true},
+	} {
+		n := &names{common: c.name}
+		if err := n.normalize(false); err != nil {
+			t.Fatal(err)
+		}
+		if err := r.checkNames(&engine.Call{Tx: identities{value: c.login}}, n); (err == nil) != c.allowed {
+			t.Errorf("%+q asks for %s: got %v, want allowed: %v", c.login, c.name, err, c.allowed)
+		}
+	}
+}
+
 func TestBadCSRs(t *testing.T) {
 	m := newMount(t)
 	named := pkix.Name{CommonName: "a.example.com"}

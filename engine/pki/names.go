@@ -17,6 +17,7 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/net/idna"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
@@ -241,12 +242,24 @@ func expandAll(c *engine.Call, patterns []string, templates engine.Bool) (out []
 				continue
 			} else if err != nil {
 				return nil, err
+			} else if resemblesOther(expanded) || strings.HasSuffix(expanded, ".") && !strings.HasSuffix(pattern, ".") {
+				continue
 			}
 			pattern = expanded
 		}
 		out = append(out, pattern)
 	}
 	return out, nil
+}
+
+// resemblesOther reports whether IDNA or case folding would take a name for a different one, as they take a full-width letter for the
+// ASCII letter. Auth methods tell such names apart, so they belong to different users.
+func resemblesOther(name string) bool {
+	_, host := splitEmail(name)
+	return !norm.NFKC.IsNormalString(name) || slices.ContainsFunc(strings.Split(host, "."), func(label string) bool {
+		mapped, err := idna.Lookup.ToUnicode(label)
+		return !isASCII(label) && err == nil && mapped != strings.ToLower(label)
+	})
 }
 
 func matchesAny(patterns []string, s string) bool {
