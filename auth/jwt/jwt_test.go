@@ -199,3 +199,14 @@ func TestRolesForEverybody(t *testing.T) {
 		}
 	}
 }
+
+func TestRoleThatTrustsUnverifiedAddresses(t *testing.T) {
+	m := authtest.NewMount(t, frozen(), nil)
+	for claims, warns := range map[string]bool{`{"groups":"staff"}`: true, `{"groups":"staff","email_verified":true}`: false} {
+		got := m.Must(t, authtest.Dice(1), authtest.Write("role/people",
+			`{"role_type":"oidc","user_claim":"email","allowed_redirect_uris":"https://x.test/back","bound_claims":`+claims+`}`)).Warnings
+		if (len(got) == 1 && strings.Contains(got[0], "may be unverified")) != warns {
+			t.Errorf("%s: %v", claims, got)
+		}
+	}
+}

@@ -123,6 +123,9 @@ func (r *role) login(c *engine.Call, name string, said jose.Claims) (_ *engine.L
 			metadata[groupsKey] = strings.Join(groups, ",")
 		}
 	}
+	if verified, ok := jose.Text(said.At(verifiedKey)); ok && l.Email != "" && metadata[verifiedKey] == "" {
+		metadata[verifiedKey] = verified
+	}
 	metadata[roleKey], l.By = name, name
 	if metadata.Check() != nil {
 		return nil, jose.Denied("the mapped claims are too long for metadata")
@@ -131,10 +134,11 @@ func (r *role) login(c *engine.Call, name string, said jose.Claims) (_ *engine.L
 	return l, nil
 }
 
-// Keys in the metadata of a token: the role, and those groups that the role knows.
+// Keys in the metadata of a token: the role, those groups that the role knows, and whether the provider has verified the e-mail address.
 const (
-	roleKey   = "role"
-	groupsKey = "groups"
+	roleKey     = "role"
+	groupsKey   = "groups"
+	verifiedKey = "email_verified"
 )
 
 // Standing implements engine.Renewer. It looks at the role only: the issuer is not asked again.

@@ -189,8 +189,12 @@ func (r *role) warn(c *engine.Call, name string) {
 		c.Warn("the role %s also accepts Buildkite's builds of a tag that is named like its branch. "+
 			"Run 'conclave auth buildkite' again, or bind sub to organization:ORG:pipeline:PIPELINE:ref:refs/heads/BRANCH:commit:*", name)
 	}
+	if r.Type == typeOIDC && r.UserClaim == "email" && r.Claims[verifiedKey] == nil {
+		c.Warn("the role %s identifies users by an e-mail address that may be unverified, so one user can sign in as another. "+
+			"Add email_verified=true to bound_claims", name)
+	}
 	switch {
-	case r.Subject != "" || len(r.Claims) > 0:
+	case r.Subject != "" || len(r.Claims) > 0 && (len(r.Claims) > 1 || r.Claims[verifiedKey] == nil):
 	case r.Type == typeOIDC:
 		c.Warn("the role %s binds neither a subject nor a claim, so it accepts every user whom the provider allows to use the client. "+
 			"Unless the provider limits that, set bound_claims", name)

@@ -78,7 +78,7 @@ func TestPresetsOfProviders(t *testing.T) {
 		"keycloak": "https://id.example.com/staff {}",
 		"auth0":    `https://id.example.com/ {"email_verified":"true"}`,
 		"gitlab":   `https://gitlab.com {"email_verified":"true","groups":"acme"}`,
-		"generic":  "https://id.example.com/staff {}",
+		"generic":  `https://id.example.com/staff {"email_verified":"true"}`,
 	} {
 		in, err := sso.read(Cluster{UI: "https://secrets.example.com"}, url.Values{"provider": {name}, "tenant": {tenant}, "domain": {"id.example.com"},
 			"workspace": {"example.com"}, "issuer": {"https://id.example.com/staff"}, "gitlab-group": {"acme"}, "client-id": {"id"},

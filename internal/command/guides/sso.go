@@ -18,8 +18,6 @@ type provider struct {
 	name, title, howTo   string
 	issuer               func(*run) string
 	scopes, user, groups string // user and groups name claims
-	// verified requires email_verified, because users choose their own address at this provider.
-	verified bool
 }
 
 func issuerURL(r *run) string { return r.get("issuer") }
@@ -34,18 +32,18 @@ var providers = []provider{
 	{name: "okta", title: "Okta", scopes: "profile,email,groups", user: "preferred_username", groups: "groups",
 		issuer: func(r *run) string { return "https://" + r.get("domain") },
 		howTo:  "Create an OIDC Web Application, and assign users to it. Under Sign On, set the groups claim filter to groups, Matches regex, .*"},
-	{name: "google", title: "Google", scopes: "profile,email", user: "email", groups: "groups", verified: true,
+	{name: "google", title: "Google", scopes: "profile,email", user: "email", groups: "groups",
 		issuer: func(*run) string { return "https://accounts.google.com" },
 		howTo: "Create an OAuth client of the type Web application. To use groups, enable the Admin SDK, and give a service account domain-wide " +
 			"delegation for the scope admin.directory.group.readonly. Groups are named by their e-mail addresses."},
 	{name: "keycloak", title: "Keycloak", scopes: "profile,email", user: "preferred_username", groups: "groups", issuer: issuerURL,
 		howTo: "Create a client with Client authentication on. In its dedicated scope, add a Group Membership mapper with the claim name groups, " +
 			"and turn Full group path off."},
-	{name: "auth0", title: "Auth0", scopes: "profile,email", user: "email", groups: "conclave_groups", verified: true,
+	{name: "auth0", title: "Auth0", scopes: "profile,email", user: "email", groups: "conclave_groups",
 		issuer: func(r *run) string { return "https://" + r.get("domain") + "/" },
 		howTo: "Create a Regular Web Application. Add a post-login Action that calls " +
 			`api.idToken.setCustomClaim("conclave_groups", event.authorization.roles). Below, the names of Auth0's roles are the groups.`},
-	{name: "gitlab", title: "GitLab", scopes: "profile,email", user: "email", groups: "groups", verified: true,
+	{name: "gitlab", title: "GitLab", scopes: "profile,email", user: "email", groups: "groups",
 		issuer: func(r *run) string { return r.address("gitlab-url") },
 		howTo:  "Create a confidential application with the scopes openid, profile and email. Groups are named by their full paths."},
 	{name: "generic", title: "Another OpenID Connect provider", issuer: issuerURL,
@@ -79,7 +77,8 @@ func ssoFields() []Field {
 			When: google},
 		Field{Name: "google-admin", Label: "Administrator to impersonate", Help: "A user who may read groups.", Optional: true, When: google},
 		Field{Name: "scopes", Label: "Scopes", Default: "profile, email, groups", When: generic},
-		Field{Name: "user-claim", Label: "User claim", Help: "Choose one that users cannot change at the provider.", Default: "email", When: generic},
+		Field{Name: "user-claim", Label: "User claim", Help: "With email, only verified addresses can sign in. Any other must be one that users cannot change.",
+			Default: "email", When: generic},
 		Field{Name: "groups-claim", Label: "Groups claim", Default: "groups", When: generic},
 		mappingField,
 		Field{Name: "title", Label: "Name on the sign-in form", Help: "By default, the provider's name.", Optional: true, Advanced: true},
@@ -144,6 +143,10 @@ var sso = &Guide{Name: "sso", Title: "Single sign-on", Task: taskUsers, Page: "/
 		if role["groups_claim"] != "" {
 			r.next("A sign-in is denied if the provider sends no claim %q, which some do for users without a group.", role["groups_claim"])
 		}
+		if role["user_claim"] == "email" {
+			r.next("A sign-in is denied unless the provider reports the e-mail address as verified, in the claim email_verified.")
+		}
+		r.next("An invited user who signs in with SSO appears twice. The list of users then offers to join the two.")
 		r.snippet("Sign in with the CLI", "conclave login oidc --path "+r.get("path"))
 		return r.mapGroups(r.get("path"))
 	},
@@ -174,7 +177,7 @@ func ssoSettings(r *run) (title string, config, role object) {
 	}
 	if r.get("identify") == "subject" {
 		p.user = "sub"
-	} else if p.verified {
+	} else if p.user == "email" { // at many providers, users choose their own address
 		bound["email_verified"] = "true"
 	}
 	return cmp.Or(r.get("title"), p.title), config, object{"user_claim": p.user, "oidc_scopes": p.scopes, "groups_claim": p.groups, "bound_claims": bound,
