@@ -14,8 +14,38 @@ const Hold = 10 * time.Second
 // Confirm is Run for steps that the caller has approved. The leader continues them with the caller's permissions once Confirm
 // returns, or after Hold if the caller dies.
 func (r Runner) Confirm(ctx context.Context, i *Incident) error {
-	if !i.Tracked {
-		return r.Run(ctx, i)
+	return r.holding(ctx, i, i.Tracked, func(before func() error) error { return r.run(ctx, i, before) })
+}
+
+// RunStep tries step n once, counting from 0, and no other step. If the leader was continuing the incident, it waits meanwhile, and then
+// goes on with the caller's permissions.
+func (r Runner) RunStep(ctx context.Context, i *Incident, n int) error {
+	return r.holding(ctx, i, i.Tracked && i.Confirmed.By != "", func(before func() error) error {
+		if err := before(); err != nil {
+			return err
+		}
+		if err := r.evaluate(ctx, i); err != nil || i.Steps[n].Settled() || i.Steps[n].manual() {
+			return err
+		}
+		if _, err := r.try(ctx, i, n); err != nil || i.Left() > 0 {
+			return err
+		}
+		return r.evaluate(ctx, i)
+	})
+}
+
+// Skip skips step n, counting from 0, and runs no other step.
+func (r Runner) Skip(ctx context.Context, i *Incident, n int) error {
+	if err := r.Set(ctx, i, n, Skipped, ""); err != nil {
+		return err
+	}
+	return r.RunStep(ctx, i, n) // for a settled step, it only evaluates the incident
+}
+
+// holding calls run. With leader set, it keeps the leader away for as long as run calls before, and then confirms the remaining steps.
+func (r Runner) holding(ctx context.Context, i *Incident, leader bool, run func(before func() error) error) error {
+	if !leader {
+		return run(func() error { return nil })
 	}
 	confirm := func(hold bool) error {
 		var stamp Stamp
@@ -27,7 +57,7 @@ func (r Runner) Confirm(ctx context.Context, i *Incident) error {
 	}
 	// The leader may have advanced i since it was read. Each pass begins by reading it again, so the hold must come first.
 	var renewed time.Time
-	err := r.run(ctx, i, func() error {
+	err := run(func() error {
 		if time.Since(renewed) < Hold/3 {
 			return nil
 		}

@@ -45,6 +45,9 @@ func (r Runner) Run(ctx context.Context, i *Incident) error {
 	return r.run(ctx, i, func() error { return nil })
 }
 
+// WaitsFor returns the number of a step that must be settled before step n, or 0. n counts from 0, and the result from 1.
+func (i *Incident) WaitsFor(n int) int { return i.blocker(n) + 1 }
+
 // run calls before ahead of each pass and each step.
 func (r Runner) run(ctx context.Context, i *Incident, before func() error) error {
 	for retry := true; ; {

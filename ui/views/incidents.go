@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -19,7 +20,7 @@ const incidentsPage = "/ui/incidents/"
 
 // incidents plans an incident response, runs its steps on request, and shows its report.
 var incidents = &ui.View{Title: "Incidents", Home: incidentsPage, Group: ui.GroupSecurity, Needs: []ui.Need{{Path: "sys/incidents", Capability: "read"}},
-	Templates: incidentTemplates, Pages: []ui.Page{
+	Templates: incidentTemplates + checklistTemplates, Pages: []ui.Page{
 		{Path: incidentsPage + "{$}", Get: listIncidents},
 		{Path: incidentsPage + "new", Get: planIncident, Post: openIncident},
 		{Path: incidentsPage + "{id}", Get: showIncident, Post: changeIncident},
@@ -79,7 +80,7 @@ func planIncident(v *ui.Visit) error {
 		return err
 	}
 	return v.Show("incident-plan", plan.Title(),
-		map[string]any{"Title": plan.Title(), "Sheet": linked(plan.Sheet()), "Print": plan.Print(), "Steps": len(plan.Steps)})
+		map[string]any{"Title": plan.Title(), "Checklist": checklistOf(plan, plan.Sheet()), "Print": plan.Print(), "Steps": len(plan.Steps)})
 }
 
 func stepsChanged() error {
@@ -101,12 +102,18 @@ func openIncident(v *ui.Visit) error {
 	}
 	if !i.Covers(plan) {
 		return v.Redirect(incidentsPage+strconv.Itoa(i.ID), "This incident was already open, and has other steps left. Nothing was done.")
+	} else if v.Form.Has("single") {
+		return v.Redirect(incidentsPage+strconv.Itoa(i.ID), "The incident is open. Run each step with its button.")
 	}
 	return advanceIncident(v, r, i)
 }
 
 func advanceIncident(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
-	err := r.Confirm(v.Context(), i)
+	return showProgress(v, r, i, r.Confirm(v.Context(), i))
+}
+
+// showProgress follows a run of steps, whose error it takes.
+func showProgress(v *ui.Visit, r incident.Runner, i *incident.Incident, err error) error {
 	if err == nil && i.Drill {
 		err = r.Close(v.Context(), i, "")
 	} else if err == nil && i.Left() == 0 {
@@ -123,7 +130,7 @@ func showIncident(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	return v.Show("incident", i.Title(), map[string]any{"Incident": i, "Sheet": linked(i.Report())})
+	return v.Show("incident", i.Title(), map[string]any{"Incident": i, "Checklist": checklistOf(i, i.Report())})
 }
 
 func changeIncident(v *ui.Visit) error {
@@ -138,8 +145,8 @@ func changeIncident(v *ui.Visit) error {
 		done, err = "See the steps for who can log in again.", r.Undo(v.Context(), i)
 	case !i.ApprovedBy(v.Form.Get("plan")):
 		err = stepsChanged()
-	case v.Form.Get("skip") != "":
-		return skipStep(v, r, i)
+	case v.Form.Get("skip") != "" || v.Form.Has("run"):
+		return changeStep(v, r, i)
 	default:
 		return advanceIncident(v, r, i)
 	}
@@ -149,15 +156,19 @@ func changeIncident(v *ui.Visit) error {
 	return v.Redirect(incidentsPage+v.Part("id"), done)
 }
 
-func skipStep(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
-	n, err := strconv.Atoi(v.Form.Get("skip"))
-	if err != nil || n < 1 || n > len(i.Steps) || i.Steps[n-1].Settled() {
-		return ui.Invalid("Enter the number of a remaining step.")
+// changeStep runs or skips one step.
+func changeStep(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
+	n, err := strconv.Atoi(cmp.Or(v.Form.Get("skip"), v.Form.Get("run")))
+	switch {
+	case err != nil || n < 1 || n > len(i.Steps) || !i.Open():
+		return ui.Invalid("The incident has no such step left.")
+	case i.Steps[n-1].Settled(): // the leader was faster
+	case v.Form.Has("run"):
+		err = r.RunStep(v.Context(), i, n-1)
+	default:
+		err = r.Skip(v.Context(), i, n-1)
 	}
-	if err := r.Set(v.Context(), i, n-1, incident.Skipped, ""); err != nil {
-		return err
-	}
-	return advanceIncident(v, r, i)
+	return showProgress(v, r, i, err)
 }
 
 const incidentTemplates = `
@@ -173,20 +184,31 @@ const incidentTemplates = `
 </form>
 {{template "sheet" .Data}}{{end}}
 
-{{define "incident-plan"}}{{$d := .Data}}<h1>{{lines $d.Title}}</h1>
-{{template "sheet" $d.Sheet}}
-<form method="post">{{.Hidden}}<input type="hidden" name="plan" value="{{$d.Print}}">
-<div class="row"><button class="danger">Run {{count $d.Steps "step"}}</button><button name="drill" value="1">Only as a drill</button></div></form>{{end}}
-
-{{define "incident"}}{{$i := .Data.Incident}}
+{{define "incident-plan"}}{{$d := .Data}}
 <nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/incidents/">Incidents</a> /</nav>
-<h1>{{lines $i.Title}}</h1>
-{{if not $i.Drill}}<form method="post" class="card">{{.Hidden}}<input type="hidden" name="plan" value="{{$i.Pending}}">
-{{if $i.Open}}{{if $i.Left}}<p>{{count $i.Left "step"}} left. Reads take about 20 seconds to be recorded.</p>
-<label>Skip step (optional) <input name="skip" type="number" min="1" max="{{len $i.Steps}}"></label><p><button class="primary">Continue</button></p>{{end}}
-<label>Conclusion <input name="note" maxlength="1024" value="{{.Typed "note" ""}}"></label>{{end}}
-<div class="row">{{if $i.Open}}<button name="close" value="1">Close</button>{{end}}{{if $i.Freezes}}<button name="undo" value="1">Allow logins again</button>
-  {{- end}}</div>
+<h1>{{lines $d.Title}}</h1>
+{{template "incident-facts" $d.Checklist}}
+<form method="post">{{.Hidden}}<input type="hidden" name="plan" value="{{$d.Print}}">
+<div class="top"><h2>Steps</h2><div class="row"><button class="danger">Run {{count $d.Steps "step"}}</button>
+  <button name="single" value="1">Run them one by one</button><button name="drill" value="1">Only as a drill</button></div></div></form>
+{{template "incident-steps" $d.Checklist}}
+{{template "incident-details" $d.Checklist}}{{end}}
+
+{{define "incident"}}{{$i := .Data.Incident}}{{$c := .Data.Checklist}}
+<nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/incidents/">Incidents</a> /</nav>
+<h1>{{lines $i.Title}} <span class="tag {{if $i.Open}}warn{{end}}">{{if $i.Open}}open{{else}}closed{{end}}</span></h1>
+{{template "incident-facts" $c}}
+<form method="post">{{.Hidden}}<input type="hidden" name="plan" value="{{$i.Pending}}">
+<div class="top"><h2>Steps: {{$c.Settled}} of {{len $i.Steps}} finished</h2>
+  {{if and $c.Acts $i.Left}}<button class="primary">Run all remaining steps</button>{{end}}</div>
+{{with $c.Continuation}}<p class="quiet">{{lines .}}</p>{{end}}
+{{template "incident-steps" $c}}</form>
+{{template "sheet" $c.Outstanding}}
+{{if and (not $i.Drill) (or $i.Open $i.Freezes)}}<form method="post" class="card">{{.Hidden}}
+{{if $i.Open}}<label>Conclusion <small>Required if steps are left.</small>
+  <input name="note" maxlength="1024" value="{{.Typed "note" ""}}"></label>{{end}}
+<div class="row">{{if $i.Open}}<button name="close" value="1"{{if not $i.Left}} class="primary"{{end}}>Close the incident</button>{{end}}
+  {{if $i.Freezes}}<button name="undo" value="1">Allow logins again</button>{{end}}</div>
 </form>{{end}}
-{{template "sheet" .Data.Sheet}}{{end}}
+{{template "incident-details" $c}}{{end}}
 `

@@ -1,0 +1,139 @@
+package views
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/format/sheet"
+)
+
+// An incidentChecklist is an incident or a plan, arranged for someone who works through it.
+type incidentChecklist struct {
+	Facts        [][]any // a name and a sheetCell each
+	Steps        []checklistStep
+	Settled      int
+	Acts         bool // the steps have buttons
+	Continuation string
+	Warnings     []string
+	Outstanding  *sheet.Sheet     // what the steps leave to do
+	Details      []*sheet.Section // they are collapsed
+	Notes        []string
+}
+
+// A checklistStep is a step with its number, from 1.
+type checklistStep struct {
+	incident.Step
+	Number, WaitsFor int
+}
+
+// checklistOf takes the incident's sheet or report.
+func checklistOf(i *incident.Incident, s *sheet.Sheet) *incidentChecklist {
+	c := &incidentChecklist{Settled: len(i.Steps) - i.Left(), Acts: i.ID > 0 && i.Open() && !i.Drill, Warnings: i.Warnings(), Outstanding: &sheet.Sheet{}}
+	for n, step := range i.Steps {
+		c.Steps = append(c.Steps, checklistStep{step, n + 1, i.WaitsFor(n)})
+	}
+	for _, section := range linked(s).Sections {
+		switch section.Title {
+		case "":
+			c.Facts = section.Rows
+		case "Steps":
+		case "Credentials that still work", "Stopped until someone writes them again":
+			c.Outstanding.Sections = append(c.Outstanding.Sections, section)
+		default:
+			c.Details = append(c.Details, section)
+		}
+	}
+	c.Notes = slices.DeleteFunc(s.Notes, func(note string) bool { return note == i.Continuation() || slices.Contains(c.Warnings, note) })
+	switch by := i.Confirmed; {
+	case !c.Acts || i.Left() == 0:
+	case by.By == "":
+		c.Continuation = "Steps run only when you press a button."
+	case by.Note != "":
+		c.Continuation = "The leader cannot run the remaining steps as " + by.By + " (" + by.Note + "), so run them here."
+	default:
+		c.Continuation = "The leader runs the remaining steps with the permissions of " + by.By + ". Reload the page to see its progress."
+	}
+	return c
+}
+
+// Title is what the step does, as a sentence.
+func (s checklistStep) Title() string { return capitalized(s.Words()) }
+
+func capitalized(text string) string {
+	_, size := utf8.DecodeRuneInString(text)
+	return strings.ToUpper(text[:size]) + text[size:]
+}
+
+// Button is the label of the button that runs the step.
+func (s checklistStep) Button() string {
+	switch {
+	case s.State == incident.Failed:
+		return "Retry"
+	case s.State == incident.Waiting && !strings.HasPrefix(s.Stamp.Note, "for step "), s.Kind == incident.Replace, s.Kind == incident.Await,
+		s.Kind == incident.AwaitRenewals, s.Kind == incident.Recheck:
+		return "Check"
+	case s.Kind == incident.Freeze:
+		return "Suspend"
+	case s.Kind == incident.Rotate, s.Kind == incident.RotateNow:
+		return "Rotate"
+	case s.Kind == incident.RenewEarly:
+		return "Request renewal"
+	}
+	return "Revoke"
+}
+
+// Note is what the step waits for, why it failed, or what it did.
+func (s checklistStep) Note() string {
+	note := strings.Replace(s.Stamp.Note, " with 'conclave kv put'", " to the secret", 1)
+	switch {
+	case !s.Settled() && s.WaitsFor > 0:
+		return "Waits for step " + strconv.Itoa(s.WaitsFor) + "."
+	case note == "" || strings.HasPrefix(note, "for step "):
+		return ""
+	case s.State == incident.Waiting && strings.HasPrefix(note, "for "):
+		note = "waits " + note
+	}
+	return capitalized(strings.TrimSuffix(note, ".")) + "."
+}
+
+// Sheet returns one of the Details without its title, which the page shows already.
+func (*incidentChecklist) Sheet(section *sheet.Section) *sheet.Sheet {
+	untitled := *section
+	untitled.Title = ""
+	return &sheet.Sheet{Title: section.Title, Sections: []*sheet.Section{&untitled}}
+}
+
+const checklistTemplates = `
+{{define "incident-facts"}}
+<dl class="card record incident-facts">{{range .Facts}}<dt>{{(index . 0).Text}}</dt>
+  <dd>{{with index . 1}}{{if .Time}}{{time .Time}}{{else if .Link}}<a href="{{.Link}}"><bdi>{{.Text}}</bdi></a>
+    {{- else}}{{sentence (print " " .Text)}}{{end}}{{end}}</dd>
+{{end}}</dl>
+{{range .Warnings}}<p class="note warn">{{lines .}}</p>{{end}}
+{{end}}
+
+{{define "incident-steps"}}
+{{if .Steps}}<ol class="list incident-steps">{{range .Steps}}<li id="step-{{.Number}}"{{if eq .State "done"}} class="done"{{end}}>
+  <div><span class="number">{{.Number}}</span> <strong>{{lines .Title}}</strong>
+    {{if ne .State "planned"}}<span class="tag {{if eq .State "done"}}good{{else if eq .State "failed"}}bad{{else if not .Settled}}warn{{end}}">
+      {{- .State}}</span>{{end}}
+    <div class="quiet">{{with .Note}}{{sentence .}}{{end}}
+      {{if and .Settled .Stamp.By}}By {{text .Stamp.By}}, {{time .Stamp.At}}.{{end}}</div></div>
+  {{if and $.Acts (not .Settled)}}<div class="row">
+    {{if eq .Kind "replace"}}<a class="button small" href="{{link "/ui/secrets/" .Target}}"
+      aria-label="Open the secret of step {{.Number}}">Open the secret</a>{{end}}
+    <button class="small" name="run" value="{{.Number}}" aria-label="{{.Button}}: step {{.Number}}"{{if .WaitsFor}} disabled{{end}}>{{.Button}}</button>
+    <button class="small" name="skip" value="{{.Number}}" aria-label="Skip: step {{.Number}}">Skip</button>
+  </div>{{end}}
+</li>{{end}}</ol>{{else}}{{empty "There is nothing to do."}}{{end}}
+{{end}}
+
+{{define "incident-details"}}
+<h2>Details</h2>
+{{range .Details}}<details class="card"><summary>{{.Title}} ({{len .Rows}})</summary>{{template "sheet" $.Sheet .}}</details>{{end}}
+{{range .Notes}}<p class="quiet">{{sentence .}}</p>{{end}}
+{{end}}
+`
