@@ -3,6 +3,7 @@ package views
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +21,39 @@ var insightView = &ui.View{Title: "Insight", Home: insightPage, Group: ui.GroupS
 	Pages:     []ui.Page{{Path: insightPage + "{path...}", Get: showInsight}},
 	Templates: insightTemplates}
 
+// An insightTab groups the reports of one subject.
+type insightTab struct {
+	Title   string
+	Reports []insightReport
+}
+
+// An insightReport has the name of one of insight.Questions, and its label within a tab.
+type insightReport struct{ Name, Label string }
+
+// insightTabs have each question once.
+var insightTabs = []insightTab{
+	{"Overview", []insightReport{{"summary", "Overview"}}},
+	{"Secrets", []insightReport{{"old", "Old"}, {"changed", "Recently changed"}, {"copies", "Duplicates"}, {"bounds", "Violations"},
+		{"secret", "Readers of a secret"}}},
+	{"Expiry", []insightReport{{"expiry", "Certificates and keys"}, {"rotations", "Coming rotations"}}},
+	{"Access", []insightReport{{"holders", "Access review"}, {"unused", "Unused"}, {"broad", "Over-privileged"}, {"safeguards", "MFA and approvals"},
+		{"access", "Who can read a secret"}}},
+	{"Activity", []insightReport{{"active", "Active identities"}, {"outside", "External access"}, {"piles", "Token sprawl"}, {"identity", "One identity"}}},
+}
+
+// An insightPlace is a report's name. It is the data of the template "insight-nav", which every page of a report begins with.
+type insightPlace string
+
+// Tabs returns all tabs.
+func (insightPlace) Tabs() []insightTab { return insightTabs }
+
+// Tab returns the tab that has the report.
+func (p insightPlace) Tab() insightTab {
+	return insightTabs[max(0, slices.IndexFunc(insightTabs, func(tab insightTab) bool {
+		return slices.ContainsFunc(tab.Reports, func(r insightReport) bool { return r.Name == string(p) })
+	}))]
+}
+
 func showInsight(v *ui.Visit) error {
 	name, about, _ := strings.Cut(v.Part("path"), "/")
 	if name == "" {
@@ -36,7 +70,7 @@ func showInsight(v *ui.Visit) error {
 	if q.About == "WHO" {
 		about = pathname.Unescape(about)
 	}
-	data := map[string]any{"Questions": insight.Questions, "Question": q, "About": about}
+	data := map[string]any{"Place": insightPlace(q.Name), "Question": q, "About": about}
 	if q.About == "" || about != "" {
 		query := url.Values{}
 		for _, o := range q.Options {
@@ -112,10 +146,16 @@ func linked(s *sheet.Sheet) *sheet.Sheet {
 }
 
 const insightTemplates = `
+{{define "insight-nav"}}{{$tab := .Tab}}
+<nav class="tabs" aria-label="Subjects">{{range .Tabs}}<a href="/ui/insight/{{(index .Reports 0).Name}}"
+  {{- if eq .Title $tab.Title}} aria-current="true"{{end}}>{{.Title}}</a>{{end}}</nav>
+{{if gt (len $tab.Reports) 1}}<nav class="segments reports" aria-label="Reports">{{range $tab.Reports}}<a href="/ui/insight/{{.Name}}"
+  {{- if eq .Name (print $)}} aria-current="page"{{end}}>{{.Label}}</a>{{end}}</nav>{{end}}
+{{end}}
+
 {{define "insight"}}{{$d := .Data}}{{$q := $d.Question}}
-<h1>{{$q.Asks}}</h1>
-<nav class="tabs" aria-label="Reports">{{range $d.Questions}}<a href="/ui/insight/{{.Name}}"{{if eq .Name $q.Name}} aria-current="page"{{end}}>{{.Command}}</a>
-  {{- end}}<a href="/ui/report">report</a></nav>
+<div class="top"><h1>{{$q.Asks}}</h1><a class="button" href="/ui/report">Compliance report</a></div>
+{{template "insight-nav" $d.Place}}
 {{if $q.About}}<form class="row" action="/ui/insight/{{$q.Name}}"><label>{{if eq $q.About "WHO"}}Identity{{else}}Secret{{end}}
   <input name="about" value="{{plain $d.About}}" placeholder="{{$q.Example}}" required autocomplete="off" autocapitalize="none"></label><button
     class="primary">Show</button></form>
