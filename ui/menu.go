@@ -116,3 +116,10 @@ func (v *Visit) menu() (items []MenuItem) {
 	}
 	return items
 }
+
+// Offers reports whether the sidebar has the view with this Home.
+func (v *Visit) Offers(home string) bool {
+	v.refreshMenu()
+	_, allowed := cmp.Or(v.session.Menu, &menuState{}).Entries[home]
+	return allowed
+}

@@ -58,6 +58,8 @@ func (f *finder) either(text string) (*people.Entity, error) {
 			(len(best) > 1 || name != strings.ToLower(name)))
 	})
 	switch {
+	case len(best) == 1 && best[0].Unverified(text):
+		return nil, invalid("only " + best[0].Name() + " has this e-mail address, and its provider has not verified it: if you mean that login, name it")
 	case len(best) == 1:
 		return entityOf(best[0])
 	case len(best) > 1:

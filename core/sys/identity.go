@@ -3,6 +3,7 @@ package sys
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -46,7 +47,29 @@ func (f issuedFields) begin(c *core.Call, p *revoke.Progress, keys []string) (er
 type suspendRequest struct {
 	personRequest
 	issuedFields
+	Emails engine.Strings `json:"emails" doc:"also suspend every login that reports one of these e-mail addresses, now or later"`
 }
+
+// scope is resolve, with the addresses added.
+func (r *suspendRequest) scope(c *core.Call) (*principal.Directory, *principal.Scope, error) {
+	d, scope, err := r.resolve(c)
+	if err != nil {
+		return nil, nil, err
+	} else if len(r.Emails) > maxEmails {
+		return nil, nil, &engine.InvalidError{Why: fmt.Sprintf("emails can have %d addresses at most", maxEmails)}
+	}
+	for _, address := range r.Emails {
+		if address = strings.ToLower(address); !strings.Contains(address, "@") || strings.Contains(address, "/") || len(address) > issuer.MaxEmailBytes {
+			return nil, nil, &engine.InvalidError{Why: "emails has a value that is not an e-mail address"}
+		} else if !c.MayAlsoAt(suspensionPath + address) {
+			return nil, nil, &engine.DeniedError{Why: "permission denied: your policies do not allow this for one of the e-mail addresses"}
+		}
+		d.AddAddress(scope, address)
+	}
+	return d, scope, nil
+}
+
+const maxEmails = 32
 
 type personNames struct {
 	Keys []string `json:"keys"`
@@ -140,7 +163,7 @@ func (s *suspension) response(c *core.Call, r *revoke.Result) (*issued.Suspensio
 }
 
 func previewSuspension(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
-	d, scope, err := r.resolve(c)
+	d, scope, err := r.scope(c)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +184,7 @@ func previewSuspension(c *core.Call, r *suspendRequest) (*issued.Suspension, err
 func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 	s := engine.Memory[suspension](c.Call)
 	if !c.Continued {
-		d, scope, err := r.resolve(c)
+		d, scope, err := r.scope(c)
 		if err != nil {
 			return nil, err
 		}

@@ -68,6 +68,11 @@ func mayLogIn(t *Tx, token *Token) error {
 	if token.Person != nil && token.Person.Disabled {
 		return refuse("this entity is disabled", "the entity is disabled")
 	}
+	// Whoever types this address at the provider would get the permissions of the entity's other logins.
+	if verified, known := issuer.Verified(token.Token); known && !verified && token.Person != nil && len(token.Person.Aliases) > 1 &&
+		strings.EqualFold(token.Alias.Name, token.Email) {
+		return refuse("the identity provider has not verified your e-mail address", "the address is unverified, and its entity has other logins")
+	}
 	return nil
 }
 

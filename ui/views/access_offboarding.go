@@ -10,7 +10,9 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -46,18 +48,47 @@ func showOffboarding(v *ui.Visit) error {
 	} else if !ui.Denied(err) {
 		return err
 	}
-	reads, err := searchPastReads(v, "who", name, func(path string) bool {
-		if m, _, err := v.MountOf(path); err == nil && m.Versioned() { // its other routes reveal only names and versions
-			_, values := secretRefOfData(v, path)
-			return values
-		}
-		return !aboutConclave(path)
-	})
+	// A role, a name that several people have, or one that is blocked in advance has only the preview.
+	holdings, err := users.Holdings(v.API(), name)
+	if ui.Denied(err) || ui.NotFound(err) || ui.Is(err, conclavev1.Reason_REASON_INVALID) {
+		holdings = nil
+	} else if err != nil {
+		return err
+	}
+	reads, err := leaverReads(v, name, holdings)
 	if err != nil {
 		return err
 	}
 	return v.Show("leaver", "Suspend "+name, map[string]any{"Name": name, "Off": !preview.Since.IsZero() || slices.Contains(off, name),
-		"Preview": &preview, "Warnings": warnings, "Reads": reads})
+		"Preview": &preview, "Warnings": warnings, "Reads": reads, "Holdings": holdings})
+}
+
+// maxLeaverSearches bounds the searches of one page, because each may read all audit logs.
+const maxLeaverSearches = 4
+
+// leaverReads searches the audit log for each login, or for the name if no login is known. It returns the results by what it searched for.
+func leaverReads(v *ui.Visit, name string, holdings []users.Holding) (map[string]*pastReads, error) {
+	var names []string
+	for _, h := range holdings {
+		names = append(names, h.Logins...)
+	}
+	if len(names) < 2 || len(names) > maxLeaverSearches {
+		names = []string{name}
+	}
+	all := map[string]*pastReads{}
+	for _, who := range names {
+		reads, err := searchPastReads(v, "who", who, func(path string) bool {
+			if m, _, err := v.MountOf(path); err == nil && m.Versioned() { // its other routes reveal only names and versions
+				_, values := secretRefOfData(v, path)
+				return values
+			}
+			return !aboutConclave(path)
+		})
+		if all[who] = reads; err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
 }
 
 func offboardedName(v *ui.Visit) (string, error) {
@@ -114,7 +145,8 @@ const offboardingTemplates = `
 {{if $d.May.Users}}{{template "access-top" $d}}{{else}}<nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/users/">Users</a> /</nav>
 <h1>Suspend a name</h1>{{end}}
 <form action="/ui/access/leave" class="card">
-  <p>Suspend a user or an application at all auth methods, and see which secrets they have read. Nothing changes until you confirm on the next page.</p>
+  <p>Suspend a user or an application at all auth methods, and see what they still hold and have read.
+    Nothing changes until you confirm on the next page.</p>
   <label>Name <small>A user name, a login such as userpass/ann, an e-mail address, an entity id or a role.</small>
     <input name="name" maxlength="600" required autocomplete="off" autocapitalize="none"></label>
   <button class="primary">Continue</button>
@@ -128,11 +160,18 @@ const offboardingTemplates = `
 <nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/access/leave">Offboarding</a> /</nav>
 <h1>{{text $d.Name}} {{if $d.Off}}<span class="tag bad">suspended</span>{{end}}</h1>
 {{range $d.Warnings}}<p class="note warn">Note: {{text .}}.</p>{{end}}
+{{with $d.Holdings}}<h2>What they still hold</h2>
+{{range .}}<section class="card" aria-label="{{plain .Login}}">
+  <h3><a href="{{link "/ui/user/" .Login}}">{{text .Login}}</a> {{template "user-status" .Status}}</h3>
+  <ul>{{range .Lines}}<li>{{sentence .}}</li>{{end}}</ul>
+  {{if and (gt (len $d.Holdings) 1) (ne .Login $d.Name)}}<a href="/ui/access/leave?name={{.Login}}">Revoke what {{text .Login}} holds</a>{{end}}
+</section>{{end}}
+<h2>Suspension</h2>{{end}}
 <form method="post">{{.Hidden}}<div class="card">
   {{with $d.Preview.Identities}}<p>The name belongs to {{range $i, $h := .}}{{if $i}} and {{end}}<strong>{{text $h}}</strong>{{end}}.</p>{{end}}
   {{if not $d.Off}}{{with $d.Preview.Revoked}}<p>This also revokes:</p><ul>{{range .}}<li>{{text .String}}</li>{{end}}</ul>{{end}}{{end}}
-  {{with $d.Preview.Remaining}}<ul>{{range .}}<li>{{text .}}</li>{{end}}</ul>{{end}}
-  {{with $d.Preview.Unlisted}}<p>Not listed: {{text .}}.</p>
+  {{if not $d.Holdings}}{{with $d.Preview.Remaining}}<ul>{{range .}}<li>{{text .}}</li>{{end}}</ul>{{end}}{{end}}
+  {{with $d.Preview.Unlisted}}{{if not $d.Holdings}}<p>Not listed: {{text .}}.</p>{{end}}
   <label><input type="checkbox" name="services"> Also revoke the service credentials that they issued</label>{{end}}
   {{if $d.Off}}<p>All logins by this name are denied. If the suspension was interrupted, some tokens may remain.</p>
   <div class="row"><button name="off" value="1">Revoke remaining tokens</button><button name="on" value="1">Allow logins again</button></div>
@@ -141,6 +180,6 @@ const offboardingTemplates = `
 </div></form>
 <h2>What {{text $d.Name}} has read</h2>
 <p>They still know the values that they have read. Rotate those that matter.</p>
-{{template "past-reads" $d.Reads}}
+{{range $who, $reads := $d.Reads}}{{if gt (len $d.Reads) 1}}<h3>As {{text $who}}</h3>{{end}}{{template "past-reads" $reads}}{{end}}
 {{end}}
 `

@@ -152,6 +152,7 @@ func memberChoices(v *ui.Visit, allowed bool) (*users.Directory, error) {
 		return nil, err
 	}
 	d.Users, d.Groups = slices.DeleteFunc(d.Users, func(u users.User) bool { return u.Status == users.Offboarded }), teamGroups(d)
+	d.Machines = slices.DeleteFunc(d.Machines, func(m users.Machine) bool { return m.SSO })
 	return &d, nil
 }
 

@@ -5,10 +5,11 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
-// search finds secrets in all mounts. Paths are searched first, because matching field names requires decrypting each secret.
+// search finds users, and secrets in all mounts. Paths are searched first, because matching field names requires decrypting each secret.
 var search = &ui.View{Home: secretsPage, Pages: []ui.Page{{Path: "/ui/search", Get: showSearch}}, Templates: searchTemplates}
 
 const resultsPerPage = "50"
@@ -67,10 +68,35 @@ func showSearch(v *ui.Visit) error {
 		}
 	}
 	data := map[string]any{"Words": words, "Found": all, "InFields": next.Get("in") == "fields"}
+	if v.Query("in") == "" && !v.Scripted("more") { // reading the directory is too slow for each keystroke
+		if err := searchUsers(v, words, data); err != nil {
+			return err
+		}
+	}
 	if next != nil {
 		data["Next"] = "/ui/search?" + next.Encode()
 	}
 	return v.Show("search", "Search for "+words, data)
+}
+
+// searchUsers adds the first users who match to the page's data. It asks only if the sidebar has Users, so that searching records no denials.
+func searchUsers(v *ui.Visit, words string, data map[string]any) error {
+	if !v.Offers(usersPage) {
+		return nil
+	}
+	d, err := readDirectory(v, url.Values{"search": {words}, "limit": {"5"}})
+	if ui.Denied(err) || ui.Is(err, conclavev1.Reason_REASON_INVALID) { // the words may be too long for a name
+		return nil
+	} else if err != nil || len(d.Users) == 0 {
+		return err
+	}
+	var rows []userRow
+	for _, u := range d.Users {
+		rows = append(rows, userRow{u})
+	}
+	rights, err := v.Rights(suspendedPath + anyName)
+	data["Users"], data["Holdings"] = rows, rights.Has(suspendedPath+anyName, "read")
+	return err
 }
 
 // searchMount searches a KV mount, and also returns the page that shows its secrets.
@@ -86,7 +112,10 @@ func searchMount(v *ui.Visit, m ui.Mount, query url.Values) (list listing, page 
 const searchTemplates = `
 {{define "search"}}
 <h1>Search for “{{text .Data.Words}}”</h1>
-<ul class="list" id="found">{{range .Data.Found}}<li>
+<ul class="list" id="found">{{range .Data.Users}}<li>
+  <span><a href="{{.Link}}">{{text .Name}}</a> <span class="quiet">{{text .Login}}</span> {{template "user-status" .Status}}</span>
+  {{if $.Data.Holdings}}<a href="{{.Holdings}}" aria-label="What they hold: {{plain .Login}}">What they hold</a>{{end}}
+</li>{{end}}{{range .Data.Found}}<li>
   <span><a href="{{.Link}}">{{text .Path}}</a>{{range .Matched}} <mark class="mono"><span class="unseen">has the field </span>{{text .}}</mark>{{end}}</span>
   {{if .Fields}}<form class="row" method="post" action="{{.Link}}" data-script hidden>{{$.Hidden}}
     {{range $i, $f := .Fields}}{{if and (lt $i 6) (ne .Kind "binary")}}<button class="small" name="copy" value="{{.Name}}" data-copy>Copy {{text .Name -}}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
@@ -46,7 +47,18 @@ type userRow struct{ users.User }
 // Link returns the URL of the user's page.
 func (u userRow) Link() string { return memberLink(u.member()) }
 
+// Holdings returns the URL of the page that shows what the user still holds.
+func (u userRow) Holdings() string { return offboardingPage + "?name=" + url.QueryEscape(u.Login) }
+
 func (u userRow) member() projects.Member { return projects.Member{Kind: projects.User, Name: u.Login} }
+
+// OtherEmail returns the e-mail address, unless the login shows it.
+func (u userRow) OtherEmail() string {
+	if strings.HasSuffix(strings.ToLower(u.Login), "/"+strings.ToLower(u.Email)) {
+		return ""
+	}
+	return u.Email
+}
 
 // Teams omits the group that only stands for MFA, which has its own column.
 func (u userRow) Teams() []string {
@@ -117,7 +129,7 @@ func showUser(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	rights, err := v.Rights(adminRolePath, invitePath, resetPath, suspendedPath+anyName, groupsPath+anyName)
+	rights, err := v.Rights(adminRolePath, invitePath, resetPath, suspendedPath+anyName, groupsPath+anyName, users.MergePath)
 	if err != nil {
 		return err
 	}
@@ -141,7 +153,8 @@ func showUser(v *ui.Visit) error {
 	return v.Show("user", u.Name, map[string]any{"User": u, "Roles": roles, "Joined": joined, "Others": others,
 		"Invites": u.Password() != nil && u.Status != users.Suspended && rights.Has(invitePath, "update"),
 		"Resets":  u.MFA == users.MFAEnrolled && rights.Has(resetPath, "update"), "Suspends": rights.Has(suspendedPath+anyName, "update"),
-		"Groups": rights.Has(groupsPath+anyName, "update")})
+		"Groups": rights.Has(groupsPath+anyName, "update"), "Joins": rights.Has(users.MergePath, "update"),
+		"Offboards": rights.Has(suspendedPath+anyName, "update") && (rights.Has(groupsPath+anyName, "update") || rights.Has(invitePath, "update"))})
 }
 
 // userActions are the buttons of a user's page. Those with a question ask first.
@@ -156,11 +169,6 @@ var userActions = map[string]struct {
 	"reset-mfa": {func(v *ui.Visit, u users.User) error { return users.ResetMFA(v.API(), u) },
 		"This deletes their authenticator app and their passkeys. Until they enrol again, only their password protects them, so first verify who asks.",
 		"Reset the MFA of", "The user's MFA is reset."},
-	"offboard": {func(v *ui.Visit, u users.User) error {
-		_, err := users.Offboard(v.API(), u.Login)
-		return err
-	}, "This suspends them, revokes their tokens and database users, and removes their roles, groups, MFA and password. It cannot be undone.",
-		"Offboard", "The user is offboarded. Review what they have read, and rotate what matters."},
 }
 
 func changeUser(v *ui.Visit) error {
@@ -180,6 +188,10 @@ func changeUser(v *ui.Visit) error {
 		return changeMembers(v, v.Form.Get("leave"), "remove_entities", []string{u.Login}, u.Link())
 	case v.Form.Has("reset-password"):
 		return resetUserPassword(v, u.User)
+	case v.Form.Has("same"):
+		return joinUsers(v, u)
+	case v.Form.Get("do") == "offboard":
+		return offboardUser(v, u)
 	case !known:
 		return ui.Invalid("There is no such action.")
 	case action.question != "" && !v.Form.Has("sure"):
@@ -189,10 +201,38 @@ func changeUser(v *ui.Visit) error {
 	if err := action.do(v, u.User); err != nil {
 		return err
 	}
-	if v.Form.Get("do") == "offboard" {
-		return v.Redirect(offboardingPage+"?name="+url.QueryEscape(u.Login), action.done)
-	}
 	return v.Redirect(u.Link(), action.done)
+}
+
+func joinUsers(v *ui.Visit, u userRow) error {
+	pair, err := users.FindPair(v.API(), u.Login, v.Form.Get("same"))
+	if err != nil {
+		return err
+	} else if !v.Form.Has("sure") {
+		return confirmation{Text: "This " + pair.Effect() + ".", Button: "Join the two users", Back: u.Link(),
+			Fields: map[string][]string{"same": v.Form["same"]}}.ask(v, "Are they one person?")
+	}
+	if err := pair.Join(v.API()); err != nil {
+		return err
+	}
+	return v.Redirect(userRow{pair.Kept}.Link(), "The two users are joined.")
+}
+
+// offboardUser asks again if the logins that it covers have changed since the question.
+func offboardUser(v *ui.Visit, u userRow) error {
+	leaver, err := users.FindLeaver(v.API(), u.Login, v.Form.Has("only"))
+	if err != nil {
+		return err
+	}
+	if effect := leaver.Effect(); !v.Form.Has("sure") || v.Form.Has("effect") && v.Form.Get("effect") != effect {
+		label := "Offboard " + u.Name
+		return confirmation{Text: "This " + effect + ". It cannot be undone.", Button: label, Back: u.Link(),
+			Fields: map[string][]string{"do": v.Form["do"], "only": v.Form["only"], "effect": {effect}}}.ask(v, label+"?")
+	}
+	if err := leaver.Offboard(v.API()); err != nil {
+		return err
+	}
+	return v.Redirect(u.Holdings(), "The user is offboarded. Review what they still hold and have read, and rotate what matters.")
 }
 
 const userTemplates = `
@@ -207,7 +247,8 @@ const userTemplates = `
   <thead><tr><th>Name</th><th>Groups</th><th>MFA</th><th>Last active</th><th>Status</th>{{if .Removes}}<td></td>{{end}}</tr></thead>
   <tbody>{{range .Rows}}<tr>
     <th scope="row"><a href="{{.Link}}">{{text .Name}}</a>
-      <small>{{if and .Email (ne .Email .Name)}}{{text .Email}} · {{end}}{{range $i, $l := .Logins}}{{if $i}}, {{end}}{{text $l.Mount}}{{end}}</small></th>
+      {{if .Joinable}}<a class="tag warn" href="{{.Link}}#same-address" aria-label="Listed twice: join {{plain .Login}}">listed twice: join</a>{{end}}
+      <small>{{text .Login}}{{with .OtherEmail}} · {{text .}}{{end}}{{if gt (len .Logins) 1}} · {{count (len .Logins) "login"}}{{end}}</small></th>
     <td>{{range $i, $g := .Teams}}{{if $i}}, {{end}}<a href="{{link "/ui/group/" $g}}">{{text $g}}</a>{{end}}</td>
     <td>{{if not .Machine}}{{template "user-mfa" .MFA}}{{end}}</td>
     <td>{{time .LastActive}}</td>
@@ -252,17 +293,26 @@ const userTemplates = `
     {{if $d.Resets}}<button name="do" value="reset-mfa">Reset MFA</button>{{end}}
     {{if and $d.Suspends (not $gone)}}
     {{if eq $u.Status "suspended"}}<button name="do" value="resume">Resume</button>{{else}}<button name="do" value="suspend">Suspend</button>{{end}}
-    <button class="danger" name="do" value="offboard">Offboard</button>{{end}}
+    {{if $d.Offboards}}<button class="danger" name="do" value="offboard">Offboard</button>{{end}}{{end}}
   </form>
 </div>
+{{with $u.Namesakes}}<form method="post" id="same-address">{{$.Hidden}}<ul class="list">{{range .}}<li>
+  <span><a href="{{link "/ui/user/" .Login}}">{{text .Login}}</a> {{template "user-status" .Status}} also has the address {{text .Email}}.
+    {{with .Obstacle}}<span class="quiet">The two cannot be joined, because {{text .}}.</span>{{else}}It is verified for both.{{end}}</span>
+  {{if and $d.Joins (not .Obstacle)}}<button class="primary" name="same" value="{{.ID}}" aria-label="Join with {{plain .Login}}">Join</button>{{end}}
+</li>{{end}}</ul></form>
+{{if and $d.Offboards (not $gone)}}<form method="post">{{$.Hidden}}<input type="hidden" name="only" value="1">
+  <p class="quiet">Offboarding covers every login with this user's verified address.
+    <button class="small" name="do" value="offboard">Offboard only this user</button></p></form>{{end}}{{end}}
 <dl class="card record">
+  <dt>Shown as</dt><dd>{{text $u.Login}}</dd>
   {{with $u.Email}}<dt>E-mail</dt><dd>{{text .}}</dd>{{end}}
   <dt>Signs in as</dt><dd>{{range $u.Logins}}<div>{{text .Name}} <span class="quiet">at {{text .Mount}}</span>
     {{if and .Account (eq .Type "userpass")}} · <a href="{{link "/ui/access/login/" .Account}}">Account settings</a>{{end}}</div>{{else}}–{{end}}</dd>
   <dt>MFA</dt><dd>{{template "user-mfa" $u.MFA}}{{if eq $u.MFA "required"}} They enrol at their next login.{{end}}</dd>
   {{if not $u.LastLogin.IsZero}}<dt>Last login</dt><dd>{{time $u.LastLogin}}</dd>{{end}}
   <dt>Last active</dt><dd>{{if $u.LastActive.IsZero}}never{{else}}{{time $u.LastActive}}{{end}} ·
-    <a href="/ui/audit?user={{$u.Login}}">Audit log</a></dd>
+    <a href="/ui/audit?user={{$u.Login}}">Audit log</a>{{if $d.Suspends}} · <a href="{{$u.Holdings}}">What they hold</a>{{end}}</dd>
   {{with $d.Roles.Others}}<dt>Other policies</dt><dd>{{template "policy-links" .}}</dd>{{end}}
 </dl>
 {{template "role-list" .With $d.Roles}}

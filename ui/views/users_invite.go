@@ -147,7 +147,7 @@ const inviteTemplates = `
   <div class="pair team-fields">
     <label>New groups <small>Optional, comma-separated.</small>
       <input name="new-groups" value="{{.Typed "new-groups" ""}}" autocomplete="off" autocapitalize="none"></label>
-    {{with $d.Roles}}<label>Role <small>For each of these users. A group gets roles on its own page.</small>
+    {{with $d.Roles}}<label>Role <small>It goes to the new or empty groups above. Without a group, it goes to each user.</small>
       <select name="role"><option value="">none</option>{{template "role-options" .}}</select></label>{{end}}
   </div>
   {{with $d.Roles}}<details{{if or .Next.Chosen .Next.Next.Chosen}} open{{end}}><summary>More roles</summary><div class="pair team-fields">

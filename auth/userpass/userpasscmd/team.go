@@ -3,6 +3,7 @@ package userpasscmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/url"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
@@ -25,7 +27,7 @@ func TeamCommand(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("team", "List, invite and offboard the users of all auth methods",
 		"List, invite and offboard users. 'conclave identity suspend' and 'resume' pause a user, 'conclave mfa reset' resets\n"+
 			"their MFA, and 'conclave group write' changes a group's members.",
-		teamList(inv), teamGroups(inv), teamInvite(inv), teamReset(inv), teamOffboard(inv))
+		teamList(inv), teamGroups(inv), teamInvite(inv), teamReset(inv), teamJoin(inv), teamOffboard(inv))
 }
 
 // withTeam runs a task, and reports rejected input as a usage error.
@@ -55,6 +57,7 @@ func teamList(inv *cli.Invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				defer offerJoins(inv, d.Users)
 				return inv.Render(d.Users, func(w io.Writer) {
 					show.Row(w, "LOGIN", "NAME", "E-MAIL", "GROUPS", "MFA", "LAST ACTIVE", "STATUS")
 					for _, u := range d.Users {
@@ -180,7 +183,7 @@ missing groups and an MFA method. If a step fails, the earlier ones are undone.`
 		},
 	}
 	cmd.Flags().StringSliceVar(&in.Groups, "group", nil, "`GROUPS` to add them to")
-	cmd.Flags().StringSliceVar(&roles, "role", nil, "`ROLES` to assign, such as admin or shop/staging/developer")
+	cmd.Flags().StringSliceVar(&roles, "role", nil, "`ROLES` for the new or empty groups, or without --group for each user, such as shop/developer")
 	cmd.Flags().BoolVar(&in.MFA, "require-mfa", true, "make them enroll an authenticator app when they accept")
 	cmd.Flags().DurationVar(&in.ValidFor, "valid-for", 72*time.Hour, "how long the links can be used: a `DURATION` of 30 days at most")
 	mountFlag(cmd, &in.Mount)
@@ -234,29 +237,106 @@ func teamReset(inv *cli.Invocation) *cobra.Command {
 	})
 }
 
-func teamOffboard(inv *cli.Invocation) *cobra.Command {
+func teamJoin(inv *cli.Invocation) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:     "offboard WHO",
-		Short:   "Suspend a user, and remove their roles, groups, MFA and password",
-		Long:    "Suspend a user and revoke their tokens, and then remove their roles, groups, MFA and password.\nIf it fails, repeat it.",
-		Example: "  conclave team offboard ann@example.com --yes",
-		Args:    cli.ExactArgs("WHO"),
+		Use:   "join WHO [OTHER]",
+		Short: "Join two users of one person, such as an invited one and an SSO one",
+		Long: "Join two users who have the same verified e-mail address. Both logins keep working, with the roles and\n" +
+			"groups of both users. Name OTHER if several users have the address.",
+		Example: "  conclave team join ann@example.com",
+		Args:    cobra.RangeArgs(1, 2),
 		RunE: func(_ *cobra.Command, args []string) error {
-			if err := inv.Confirm(yes, "removes the roles, groups, MFA and password of "+args[0]); err != nil {
+			var pair users.Pair
+			err := withTeam(inv, func(ctx context.Context, c *client.Client) (err error) {
+				pair, err = users.FindPair(cli.API(ctx, inv, c), args[0], strings.Join(args[1:], ""))
+				return err
+			})
+			if err == nil {
+				err = inv.Confirm(yes, pair.Effect())
+			}
+			if err != nil {
 				return err
 			}
 			return withTeam(inv, func(ctx context.Context, c *client.Client) error {
-				u, err := users.Offboard(cli.API(ctx, inv, c), args[0])
-				if err != nil {
+				if err := pair.Join(cli.API(ctx, inv, c)); err != nil {
 					return err
 				}
-				return inv.Render(map[string]string{"offboarded": u.Login}, func(w io.Writer) {
-					show.Row(w, "Offboarded "+u.Login+". 'conclave audit query --who "+show.ShellWord(u.Login)+"' lists what they have read.")
+				return inv.Render(map[string]string{"user": pair.Kept.Login, "joined": pair.Joined.Login}, func(w io.Writer) {
+					show.Row(w, "Joined "+pair.Joined.Login+" to "+pair.Kept.Login+".")
 				})
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
+}
+
+// offerJoins names each pair of users that can be joined.
+func offerJoins(inv *cli.Invocation, all []users.User) {
+	named := map[string]bool{}
+	for _, u := range all {
+		named[u.ID()] = true
+		for _, n := range u.Joinable() {
+			if !named[n.ID] {
+				show.Tell(inv.Err, "", u.Login+" and "+n.Login+" have the same verified e-mail address. If they are one person, run 'conclave team join "+
+					show.ShellWord(u.Login)+" "+show.ShellWord(n.Login)+"'.")
+			}
+		}
+	}
+}
+
+func teamOffboard(inv *cli.Invocation) *cobra.Command {
+	var yes, only, services bool
+	cmd := &cobra.Command{
+		Use:   "offboard WHO",
+		Short: "Suspend a person's logins, and remove their roles, groups, MFA and password",
+		Long: "Suspend a user and revoke their tokens, and then remove their roles, groups, MFA and password. Every other\n" +
+			"login with their verified e-mail address is suspended too. The result lists what still works. If it fails, repeat it.",
+		Example: "  conclave team offboard ann@example.com --yes",
+		Args:    cli.ExactArgs("WHO"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			var leaver *users.Leaver
+			err := withTeam(inv, func(ctx context.Context, c *client.Client) (err error) {
+				leaver, err = users.FindLeaver(cli.API(ctx, inv, c), args[0], only)
+				return err
+			})
+			if err == nil {
+				err = inv.Confirm(yes, leaver.Effect())
+			}
+			if err != nil {
+				return err
+			}
+			leaver.ServiceCredentials = services
+			return withTeam(inv, func(ctx context.Context, c *client.Client) error { return offboard(inv, cli.API(ctx, inv, c), leaver) })
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&only, "only", false, "leave other users with the same e-mail address as they are")
+	cmd.Flags().BoolVar(&services, "service-credentials", false, "also revoke the secret ids and service tokens that they have issued")
+	return cmd
+}
+
+func offboard(inv *cli.Invocation, api steps.API, leaver *users.Leaver) error {
+	if err := leaver.Offboard(api); err != nil {
+		return err
+	}
+	login := leaver.Users[0].Login
+	holdings, err := users.Holdings(api, login)
+	if err != nil {
+		return fmt.Errorf("%s is offboarded, but listing what they still hold failed: %w", login, err)
+	}
+	return inv.Render(map[string]any{"offboarded": login, "suspended_emails": append([]string{}, leaver.Addresses...), "holdings": holdings}, func(w io.Writer) {
+		show.Row(w, "Offboarded "+login+".")
+		for _, address := range leaver.Addresses {
+			show.Row(w, "Every login with the address "+address+" is suspended.")
+		}
+		for _, h := range holdings {
+			show.Row(w, h.Login+" ("+string(h.Status)+")")
+			for _, line := range h.Lines() {
+				show.Row(w, "  "+line)
+			}
+			show.Row(w, "  'conclave audit query --who "+show.ShellWord(h.Login)+"' lists what they have read.")
+		}
+	})
 }

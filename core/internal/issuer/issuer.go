@@ -13,6 +13,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"unicode"
 
 	"google.golang.org/protobuf/proto"
 
@@ -155,4 +156,12 @@ func Person(t *people.Tx, i *storev1.Issuer) (*people.Person, error) {
 		alias.Metadata = map[string]string{people.RoleKey: i.AppRole}
 	}
 	return t.Of(alias)
+}
+
+// Verified reports whether the identity provider has verified the e-mail address of a login's token. known is false if it did not say.
+func Verified(token *storev1.Token) (verified, known bool) {
+	said := token.Metadata["email_verified"]
+	// Addresses are compared in lower case, in which a few other letters, such as the Kelvin sign, become ASCII.
+	resembles := strings.ContainsFunc(token.Email, func(r rune) bool { return r > unicode.MaxASCII && unicode.ToLower(r) <= unicode.MaxASCII })
+	return said == "true" && token.Email != "" && !resembles, said != "" && token.Email != ""
 }

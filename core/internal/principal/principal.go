@@ -40,6 +40,8 @@ type Login struct {
 	Latest time.Time // when its newest stored token logged in
 	Groups []string  // that the identity provider reported for that token
 	Used   time.Time // the hour of its last request
+	// Verified has the e-mail addresses of which its stored tokens say whether the provider has verified them.
+	Verified map[string]bool
 
 	account      bool     // its auth method stores it
 	policies     []string // of that account, or else of that token
@@ -48,6 +50,14 @@ type Login struct {
 
 // loggedIn records a stored token of the login.
 func (l *Login) loggedIn(token *storev1.Token) {
+	if verified, known := issuer.Verified(token); known {
+		if l.Verified == nil {
+			l.Verified = map[string]bool{}
+		}
+		address := strings.ToLower(token.Email)
+		before, seen := l.Verified[address]
+		l.Verified[address] = verified && (before || !seen)
+	}
 	if at := token.CreatedAt.AsTime(); !token.Alias.Apart && !at.Before(l.Latest) {
 		if l.Latest, l.Groups = at, token.Alias.Groups; !l.account {
 			l.policies = token.Policies
@@ -115,6 +125,19 @@ func (m Match) Name() string {
 
 // Exact reports whether the text was an id or a display name.
 func (m Match) Exact() bool { return m.rank <= byDisplay }
+
+// Unverified reports whether a text names the match only through an e-mail address that its provider has reported as unverified.
+func (m Match) Unverified(text string) bool {
+	if m.Login == nil || m.Exact() {
+		return false
+	}
+	for address, verified := range m.Login.Verified {
+		if !verified && strings.HasSuffix("/"+strings.TrimSpace(Normalize(text)), "/"+address) {
+			return true
+		}
+	}
+	return false
+}
 
 // Normalize returns a text in the form in which it is compared.
 func Normalize(text string) string { return strings.ToLower(pathname.Unescape(text)) }

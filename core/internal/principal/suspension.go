@@ -170,6 +170,19 @@ func (d *Directory) Scope(text string) (*Scope, error) {
 	return s, nil
 }
 
+// AddAddress extends a scope to every login that has a lower-case e-mail address as its name, or reports it.
+func (d *Directory) AddAddress(s *Scope, address string) {
+	if !slices.Contains(s.Keys, address) {
+		s.Keys = append(s.Keys, address)
+	}
+	for _, m := range d.Covered(address) {
+		if !s.Has(m.Principal) {
+			s.Matches = append(s.Matches, m)
+		}
+	}
+	s.Others = slices.DeleteFunc(s.Others, func(m Match) bool { return s.Has(m.Principal) })
+}
+
 func (d *Directory) keyOf(s *Scope, accessor, name string) string {
 	if issuer.Recorded(d.t.Tx) && slices.ContainsFunc(d.Covered(name), func(m Match) bool { return !s.Has(m.Principal) }) {
 		return issuer.LoginKey(accessor, name)

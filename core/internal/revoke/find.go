@@ -294,7 +294,8 @@ func (f *Found) token(key fsm.Key) error {
 	}
 	// A child is reported through its parent.
 	if !own && token.Alone() {
-		item := issued.Item{Kind: issued.Token, Path: token.Path, ID: token.Accessor, Issued: token.CreatedAt.AsTime()}
+		item := issued.Item{Kind: issued.Token, Path: token.Path, ID: token.Accessor, Issued: token.CreatedAt.AsTime(),
+			Policies: strings.Join(token.AllPolicies(), ", ")}
 		if created {
 			item.Kind = issued.Orphan
 		}

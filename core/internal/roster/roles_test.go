@@ -280,8 +280,7 @@ func TestLastAdministrator(t *testing.T) {
 	g.refused(ann.Write("identity/entity/id/"+u.EntityID, map[string]any{"policies": "a"}, nil), last)
 	g.refused(ann.Delete("identity/entity/id/"+u.EntityID), last)
 	g.refused(users.Suspend(ann, u), self)
-	_, err = users.Offboard(ann, "ann")
-	g.refused(err, self)
+	g.refused(offboard(ann, "ann", false), self)
 	for _, path := range []string{"auth/userpass/users/ann", "sys/auth/userpass", "sys/policies/acl/roles/admin"} {
 		g.refused(ann.Delete(path), self)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
@@ -35,6 +36,8 @@ type loader struct {
 	groups *people.Groups
 	rules  *factors.Rules
 	denied deny.Filter
+	// verifiesNames has, by accessor, whether each role of a mount names its users by a verified e-mail address.
+	verifiesNames map[string]bool
 }
 
 // Load reads the roster, including the applications that have entities. It guards only entities, groups and mounts as a whole.
@@ -69,7 +72,7 @@ type version struct {
 }
 
 func load(c *core.Call, denied deny.Filter) (r *Roster, err error) {
-	l, r := &loader{c: c, denied: denied}, &Roster{}
+	l, r := &loader{c: c, denied: denied, verifiesNames: map[string]bool{}}, &Roster{}
 	var errs [4]error
 	r.Names, errs[0] = principal.Load(&c.Tokens, "")
 	l.table, errs[1] = c.Mounts.Table()
@@ -98,8 +101,11 @@ func load(c *core.Call, denied deny.Filter) (r *Roster, err error) {
 		}
 	}
 	r.Groups = l.describeGroups(members)
-	r.Machines, err = l.machines()
-	return r, err
+	if r.Machines, err = l.machines(); err != nil {
+		return nil, err
+	}
+	l.addNamesakes(r)
+	return r, nil
 }
 
 func below(m *mounts.Mount) string {
@@ -239,6 +245,15 @@ func (l *loader) describeGroups(members map[string]int) []users.Group {
 	return all
 }
 
+// A loginRole is the record of an auth method's role. Only jwt and oidc have the fields after Account.
+type loginRole struct {
+	engine.Account
+	Type      string                    `json:"role_type"`
+	UserClaim string                    `json:"user_claim"`
+	Claims    map[string]engine.Strings `json:"bound_claims"`
+}
+
+// machines also fills l.verifiesNames.
 func (l *loader) machines() ([]users.Machine, error) {
 	all := []users.Machine{}
 	for _, id := range l.table.IDs() {
@@ -249,15 +264,21 @@ func (l *loader) machines() ([]users.Machine, error) {
 		}
 		dir, route := keeper.AccountDirs()[0].Dir, m.Manifest.Login.Accounts
 		for name, err := range engine.RecordsIn(tx, engine.Path{dir}) {
-			var account engine.Account
+			var role loginRole
 			if err == nil {
-				_, err = engine.GetJSON(tx, engine.Path{dir, name}, &account)
+				_, err = engine.GetJSON(tx, engine.Path{dir, name}, &role)
 			}
 			if err != nil {
 				return nil, err
 			}
+			others, seen := l.verifiesNames[m.Accessor]
+			l.verifiesNames[m.Accessor] = (others || !seen) && role.UserClaim == "email" && slices.Equal(role.Claims["email_verified"], engine.Strings{"true"})
+			sso := role.Type == "oidc"
+			if sso && !slices.ContainsFunc(role.Policies, func(policy string) bool { _, is := projects.RoleOf(policy); return is }) {
+				continue
+			}
 			if path := m.Path + route + name; !l.denied.Read(path) && !l.denied.List(m.Path+route) {
-				all = append(all, users.Machine{Name: below(m) + "/" + name, Type: m.Type, Path: path, Policies: append([]string{}, account.Policies...)})
+				all = append(all, users.Machine{Name: below(m) + "/" + name, Type: m.Type, Path: path, Policies: append([]string{}, role.Policies...), SSO: sso})
 			}
 		}
 	}

@@ -35,7 +35,7 @@ func TestFromInvitationToOffboarding(t *testing.T) {
 	g := newTeam(t)
 	links, err := users.Invite(g.root, g.invitation("Bob Roe <bob@example.com>, cat"))
 	g.must(err)
-	const bob, has = "bob@example.com", "Bob Roe [devs mfa-required] [roles/shop/viewer] "
+	const bob, has = "bob@example.com", "Bob Roe [devs mfa-required] [] "
 	g.wantUser(bob, has+"required invited")
 	i, err := invitation.Parse(links[0].Link)
 	g.must(err)
@@ -46,14 +46,13 @@ func TestFromInvitationToOffboarding(t *testing.T) {
 	g.AdminWrite("identity/mfa/method/totp/admin-generate", `{"method_id": "second-factor", "entity_id": %q}`, bob)
 	u := g.wantUser(bob, has+"enrolled active")
 	g.Advance(73 * time.Hour)
-	g.wantUser("cat", "cat [devs mfa-required] [roles/shop/viewer] required expired")
+	g.wantUser("cat", "cat [devs mfa-required] [] required expired")
 
 	g.must(users.Suspend(g.root, u))
 	g.wantUser(bob, has+"enrolled suspended")
 	g.must(users.Resume(g.root, u))
 	for range 2 {
-		_, err = users.Offboard(g.root, bob)
-		g.must(err)
+		g.must(offboard(g.root, bob, false))
 	}
 	u = g.wantUser(bob, "Bob Roe [mfa-required] [] required offboarded")
 	_, err = users.Invite(g.root, g.invitation("ann, dan, "+bob))
@@ -61,6 +60,34 @@ func TestFromInvitationToOffboarding(t *testing.T) {
 	_, err = users.ResetPassword(g.root, site, u)
 	g.must(err)
 	g.wantUser(bob, "Bob Roe [mfa-required] [] required invited")
+}
+
+func TestInvitedRoleEndsWithTheGroup(t *testing.T) {
+	g := newTeam(t)
+	invite := func(name, text string, groups ...string) error {
+		_, err := users.Invite(g.root, users.Invitation{Invitees: []users.Invitee{{Login: name}}, Groups: groups, Roles: []projects.Role{role(text)}})
+		return err
+	}
+	g.must(invite("bob", "shop/viewer", "devs"))
+	g.must(invite("cat", "shop/viewer", "devs", "staff"))
+	g.refused(invite("dan", "admin", "devs"), "its current members too")
+	g.must(invite("dan", "admin", "devs", "leads"))
+	g.must(invite("eve", "bank/viewer"))
+	d, err := users.Read(g.root)
+	g.must(err)
+	var got []string
+	for _, a := range d.Assignments() {
+		got = append(got, a.Label+"="+a.Role.String())
+	}
+	if want := "[leads=admin eve=bank/viewer devs=shop/viewer]"; fmt.Sprint(got) != want {
+		t.Errorf("got %v, want %s", got, want)
+	}
+
+	g.AdminWrite("auth/userpass/users/bob/password", `{"password": "p"}`)
+	bob := api{g.Org, coretest.CallerOf(g.Login("userpass", "bob", `{"password": "p"}`))}
+	g.must(bob.Read("secret/data/shop/staging/db", nil))
+	g.AdminWrite("identity/group/name/devs", `{"remove_entities": "bob"}`)
+	g.refused(bob.Read("secret/data/shop/staging/db", nil), "denied")
 }
 
 // The last step fails, after a mount, users, groups, an MFA method and an enforcement were created.

@@ -10,12 +10,13 @@ import (
 
 // An Item is a credential in a Report.
 type Item struct {
-	Kind   Kind      `json:"kind"`
-	Path   string    `json:"path" doc:"where it was issued, or is managed"`
-	ID     string    `json:"id,omitempty" doc:"its accessor or name"`
-	Issued time.Time `json:"issued,omitzero"`
-	Until  time.Time `json:"valid_until,omitzero" doc:"when it expires"`
-	Why    string    `json:"why,omitempty" doc:"why it stays valid, and what to do"`
+	Kind     Kind      `json:"kind"`
+	Path     string    `json:"path" doc:"where it was issued, or is managed"`
+	ID       string    `json:"id,omitempty" doc:"its accessor or name"`
+	Issued   time.Time `json:"issued,omitzero"`
+	Until    time.Time `json:"valid_until,omitzero" doc:"when it expires"`
+	Why      string    `json:"why,omitempty" doc:"why it stays valid, and what to do"`
+	Policies string    `json:"policies,omitempty" doc:"of a token, comma-separated"`
 }
 
 func (i Item) String() string {
@@ -49,6 +50,9 @@ func (r *Report) PendingAdvice() string {
 // Remaining returns one sentence for each credential that stays valid, or is stopped.
 func (r *Report) Remaining() (lines []string) {
 	for _, i := range r.Left {
+		if i.Policies != "" {
+			i.Why += "; it has the policies " + i.Policies
+		}
 		if !i.Until.IsZero() {
 			i.Why += "; valid until " + i.Until.UTC().Format(time.RFC3339)
 		}

@@ -201,12 +201,15 @@ func changeIdentities(t *steps.Tx, role Role, members []Member, add bool) error 
 func changeAccount(api steps.API, path, policy string, add bool) (changed bool, err error) {
 	var has struct {
 		Policies []string `json:"token_policies"`
+		Type     string   `json:"role_type"`
 	}
 	if strings.HasPrefix(path, "auth/") {
 		err = api.Read(path, &has)
 	}
 	if !strings.HasPrefix(path, "auth/") || api.Missing(err) {
 		return false, &InvalidError{fmt.Sprintf("there is no machine at %q: name an auth method's role, such as auth/approle/role/web", path)}
+	} else if add && has.Type == "oidc" {
+		return false, &InvalidError{path + " is not a machine, and every SSO user would get the role: assign it to a group or a user"}
 	} else if err != nil || slices.Contains(has.Policies, policy) == add {
 		return false, err
 	}

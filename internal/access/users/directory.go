@@ -5,6 +5,7 @@
 package users
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -50,18 +51,38 @@ const (
 
 // A User is an entity with its logins.
 type User struct {
-	Login      string    `json:"login" doc:"the first login, such as userpass/ann; it identifies the user in requests"`
-	Name       string    `json:"name" doc:"the entity's metadata 'name', or else its name or that of the login"`
-	Email      string    `json:"email,omitempty"`
-	EntityID   string    `json:"entity_id,omitempty"`
-	Logins     []Login   `json:"logins"`
-	Groups     []string  `json:"groups" doc:"direct memberships; external ones as far as stored tokens show them"`
-	Policies   []string  `json:"policies" doc:"of the entity, including its roles"`
-	MFA        string    `json:"mfa" doc:"enrolled, required (at the next login) or none"`
-	LastLogin  time.Time `json:"last_login,omitzero" doc:"of the newest stored token"`
-	LastActive time.Time `json:"last_active,omitzero" doc:"the last login, or the hour of a later request"`
-	Status     Status    `json:"status" doc:"active, invited, expired (the invitation), suspended or offboarded"`
-	Machine    bool      `json:"machine,omitempty" doc:"it is an application; those are listed only by name, or as members of a group"`
+	Login      string     `json:"login" doc:"its display name, such as userpass/ann, which also identifies the user in requests"`
+	Name       string     `json:"name" doc:"the entity's metadata 'name', or else its name or that of the login"`
+	Email      string     `json:"email,omitempty"`
+	EntityID   string     `json:"entity_id,omitempty"`
+	Logins     []Login    `json:"logins"`
+	Groups     []string   `json:"groups" doc:"direct memberships; external ones as far as stored tokens show them"`
+	Policies   []string   `json:"policies" doc:"of the entity, including its roles"`
+	MFA        string     `json:"mfa" doc:"enrolled, required (at the next login) or none"`
+	LastLogin  time.Time  `json:"last_login,omitzero" doc:"of the newest stored token"`
+	LastActive time.Time  `json:"last_active,omitzero" doc:"the last login, or the hour of a later request"`
+	Status     Status     `json:"status" doc:"active, invited, expired (the invitation), suspended or offboarded"`
+	Machine    bool       `json:"machine,omitempty" doc:"it is an application; those are listed only by name, or as members of a group"`
+	Addresses  []string   `json:"verified_emails,omitempty" doc:"the e-mail addresses that an administrator has set, or a provider has verified"`
+	Namesakes  []Namesake `json:"same_email,omitempty" doc:"other users with one of its e-mail addresses"`
+}
+
+// ID returns the name that identifies the user most precisely.
+func (u User) ID() string { return cmp.Or(u.EntityID, u.Login) }
+
+// A Namesake is another user with the same e-mail address, who may be the same person.
+type Namesake struct {
+	Login    string `json:"login"`
+	ID       string `json:"id" doc:"its entity id, or else its login"`
+	Email    string `json:"email" doc:"the address that both have"`
+	Status   Status `json:"status"`
+	Same     bool   `json:"same_person" doc:"the address is verified for both, and they have no auth method in common"`
+	Obstacle string `json:"obstacle,omitempty" doc:"why the two cannot be joined"`
+}
+
+// Joinable returns the namesakes that Join accepts.
+func (u User) Joinable() []Namesake {
+	return slices.DeleteFunc(slices.Clone(u.Namesakes), func(n Namesake) bool { return n.Obstacle != "" })
 }
 
 // A Login is a user's name at an auth method.
@@ -100,6 +121,7 @@ type Machine struct {
 	Type     string   `json:"type"`
 	Path     string   `json:"path"`
 	Policies []string `json:"policies" doc:"including its roles"`
+	SSO      bool     `json:"sso,omitempty" doc:"users sign in with it, so it is no machine; it is listed only while it has a built-in role"`
 }
 
 // Read returns the whole directory.
@@ -157,6 +179,9 @@ func (d Directory) Assignments() []projects.Assignment {
 		add(projects.Group, g.Name, g.Name, g.Policies)
 	}
 	for _, m := range d.Machines {
+		if m.SSO {
+			m.Name = "all SSO users of " + m.Name
+		}
 		add(projects.Machine, m.Path, m.Name, m.Policies)
 	}
 	projects.SortAssignments(all)
@@ -174,7 +199,7 @@ func MachinePath(api steps.API, name string) (string, error) {
 	}
 	i := slices.IndexFunc(d.Machines, func(m Machine) bool { return strings.EqualFold(m.Name, name) })
 	if i < 0 {
-		return "", invalid("there is no machine %q: name an auth method and its role, such as approle/web", name)
+		return "", invalid("there is no machine %q: name an auth method and its role, such as approle/web; SSO users get roles through groups", name)
 	}
 	return d.Machines[i].Path, nil
 }

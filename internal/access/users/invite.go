@@ -91,11 +91,11 @@ type Site struct {
 type Invitation struct {
 	Site
 	Invitees []Invitee
-	Mount    string   // below auth/; default: userpass, which is enabled if necessary
-	Groups   []string // missing ones are created
-	Roles    []projects.Role
-	MFA      bool          // they must enrol an authenticator app when they accept
-	ValidFor time.Duration // zero: the auth method's default
+	Mount    string          // below auth/; default: userpass, which is enabled if necessary
+	Groups   []string        // missing ones are created
+	Roles    []projects.Role // they go to the groups, if there are any
+	MFA      bool            // they must enrol an authenticator app when they accept
+	ValidFor time.Duration   // zero: the auth method's default
 }
 
 // A Link is one user's invitation. Whoever has it can take over the account.
@@ -124,6 +124,10 @@ func Invite(api steps.API, in Invitation) (links []Link, err error) {
 	if err := in.check(api, d); err != nil {
 		return nil, err
 	}
+	holders, err := in.roleGroups(d)
+	if err != nil {
+		return nil, err
+	}
 	err = steps.Run(api, func(t *steps.Tx) error {
 		if _, err := t.Mount("auth/"+in.Mount, map[string]any{"type": "userpass"}); err != nil {
 			return err
@@ -147,7 +151,11 @@ func Invite(api steps.API, in Invitation) (links []Link, err error) {
 			}
 		}
 		for _, role := range in.Roles {
-			if err := projects.Assign(t, role, members...); err != nil {
+			to, byGroup := holders[role]
+			if !byGroup {
+				to = members
+			}
+			if err := projects.Assign(t, role, to...); err != nil {
 				return err
 			}
 		}
@@ -190,6 +198,35 @@ func (in Invitation) check(api steps.API, d Directory) error {
 		}
 	}
 	return nil
+}
+
+// roleGroups returns, for each role, the groups that must get it, so that leaving them ends it. It returns nil for an invitation without
+// groups. A group that has members never gets a role here, because that would change the access of people who are not being invited.
+func (in Invitation) roleGroups(d Directory) (map[projects.Role][]projects.Member, error) {
+	names := slices.DeleteFunc(slices.Clone(in.Groups), func(name string) bool { return strings.EqualFold(name, MFAGroup) })
+	if len(names) == 0 {
+		return nil, nil
+	}
+	var empty []projects.Member
+	for _, name := range names {
+		g := d.Group(name)
+		if g == nil || g.Members == 0 && !slices.ContainsFunc(d.Groups, func(inner Group) bool { return slices.Contains(inner.Parents, g.Name) }) {
+			empty = append(empty, projects.Member{Kind: projects.Group, Name: name})
+		}
+	}
+	all := map[projects.Role][]projects.Member{}
+	for _, role := range in.Roles {
+		switch {
+		case slices.ContainsFunc(d.WithParents(names), func(g Group) bool { return slices.Contains(g.Policies, role.Policy()) }):
+			all[role] = nil
+		case empty == nil:
+			return nil, invalid("the role %s would go to the group %s, and so to its current members too: assign it to that group first, "+
+				"or add a new group for it", role, names[0])
+		default:
+			all[role] = empty
+		}
+	}
+	return all, nil
 }
 
 // create creates the account, and stores its entity.
