@@ -23,7 +23,7 @@ type costWorkload struct {
 }
 
 // costParts are the parts that against runs.
-var costParts = []string{"put", "plain-put", "get", "values", "login"}
+var costParts = []string{"put", "plain-put", "get", "roles", "values", "login"}
 
 // against compares the CPU time that a request costs the three nodes of two binaries. Both clusters are loaded at the same time,
 // because a shared machine's speed changes more from second to second than most optimisations gain.
@@ -47,6 +47,7 @@ func against(ctx context.Context, s settings, r *report) (err error) {
 	}
 	large := &point{secrets: 100, name: path, size: s.value}
 	for _, w := range []costWorkload{
+		{"roles", "get with 20 roles", func(ctx context.Context, c *client.Client, _, n int) error { return get(ctx, c, n) }},
 		{"put", "put", func(ctx context.Context, c *client.Client, _, n int) error { return put(ctx, c, n) }},
 		{"plain-put", "put without a key", func(ctx context.Context, c *client.Client, _, n int) error { return putWith(ctx, c, n, withoutKey) }},
 		{"get", "get", func(ctx context.Context, c *client.Client, _, n int) error { return get(ctx, c, n) }},
@@ -59,8 +60,14 @@ func against(ctx context.Context, s settings, r *report) (err error) {
 		if !s.wants(w.part) {
 			continue
 		}
+		var tokens [2]client.Token // empty: root
+		if w.part == "roles" {
+			if err := share(2, 2, func(side, _ int) (err error) { tokens[side], err = withRoles(ctx, clusters[side], 20); return err }); err != nil {
+				return err
+			}
+		}
 		for _, clients := range s.clients {
-			if err := w.compare(ctx, s, clusters, clients, r); err != nil {
+			if err := w.compare(ctx, s, clusters, tokens, clients, r); err != nil {
 				return fmt.Errorf("%s: %w", w.what, err)
 			}
 		}
@@ -68,11 +75,32 @@ func against(ctx context.Context, s settings, r *report) (err error) {
 	return nil
 }
 
+// withRoles returns a token with a role in each of n projects. The last one has the secrets.
+func withRoles(ctx context.Context, cluster *testprocess.Cluster, n int) (token client.Token, err error) {
+	var policies []string
+	err = each(ctx, cluster, 1, n, func(ctx context.Context, c *client.Client, i int) error {
+		project := fmt.Sprint("bench", i)
+		if i == n-1 {
+			project = "bench"
+		}
+		policies = append(policies, "roles/"+project+"/developer")
+		if _, err := c.Paths.Write(ctx, "sys/projects/"+project, nil, client.PathOptions{}); err != nil || i < n-1 {
+			return err
+		}
+		made, err := c.Paths.Write(ctx, "auth/token/create", map[string]any{"policies": policies}, client.PathOptions{})
+		if err == nil {
+			token = made.Auth.Token
+		}
+		return err
+	})
+	return token, err
+}
+
 // costSecrets is the number of secrets that the workloads use. It is small, so that the inventory scan costs little.
 const costSecrets = 1000
 
 // compare runs the turns of one workload.
-func (w costWorkload) compare(ctx context.Context, s settings, clusters [2]*testprocess.Cluster, clients int, r *report) error {
+func (w costWorkload) compare(ctx context.Context, s settings, clusters [2]*testprocess.Cluster, tokens [2]client.Token, clients int, r *report) error {
 	var cost [2][]float64 // microseconds per request, by turn
 	var ratios []float64
 	for turn := range s.turns {
@@ -80,7 +108,7 @@ func (w costWorkload) compare(ctx context.Context, s settings, clusters [2]*test
 			var out outcome
 			took, err := processorTime(clusters[side], func() (err error) {
 				// The last requests are not cancelled, so that all the work is counted.
-				out, err = load{clients: clients, length: s.length, do: func(_ context.Context, c *client.Client, worker, n int) error {
+				out, err = load{clients: clients, length: s.length, token: tokens[side], do: func(_ context.Context, c *client.Client, worker, n int) error {
 					return w.do(ctx, c, side, spread(worker, n)%costSecrets)
 				}}.run(ctx, clusters[side])
 				return cmp.Or(err, out.first)

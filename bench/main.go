@@ -129,7 +129,7 @@ func parse() settings {
 	flag.IntVar(&s.lineMB, "line", 20, "link speed in megabytes per second, for the part join")
 	flag.StringVar(&s.out, "out", "", "directory for the results as JSON and text; empty: print only")
 	flag.StringVar(&s.binary, "binary", "", "conclave binary to measure; empty: build this source")
-	flag.StringVar(&s.against, "against", "", "another conclave binary: only compare what the parts put, plain-put, get, login and values cost it, "+
+	flag.StringVar(&s.against, "against", "", "another conclave binary: only compare what the parts put, plain-put, get, roles, login and values cost it, "+
 		"in CPU time, and how many reads over HTTP it answers; with compare: http://HOST:PORT, https://HOST:PORT or etcd://HOST:PORT,…")
 	flag.IntVar(&s.turns, "turns", 8, "with -against and -repository: turns of each")
 	flag.StringVar(&s.repository, "repository", "", "git repository whose history the part scan reads")

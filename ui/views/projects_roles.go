@@ -66,6 +66,9 @@ type roleChoices struct {
 	typed    []string
 }
 
+// TooMany reports whether the roles of all projects would make a list unusable.
+func (c roleChoices) TooMany() bool { return len(c.Projects) > 300 }
+
 // Chosen returns the submitted role.
 func (c roleChoices) Chosen() string { return at(c.typed, 0) }
 
@@ -153,8 +156,8 @@ const roleTemplates = `
   aria-label="Remove {{plain .Label}} as {{.Role.Label}}">Remove</button>{{end}}{{end}}
 
 {{define "role-options"}}{{$chosen := .Chosen}}
-{{range .Projects}}<optgroup label="{{.Name}}">{{range .Roles}}
-  <option value="{{.}}"{{if eq .String $chosen}} selected{{end}}>{{.Label}}</option>{{end}}</optgroup>{{end}}
+{{if .TooMany}}<option disabled>Assign a project's roles on the project's page</option>{{else}}{{range .Projects}}<optgroup label="{{.Name}}">{{range .Roles}}
+  <option value="{{.}}"{{if eq .String $chosen}} selected{{end}}>{{.Label}}</option>{{end}}</optgroup>{{end}}{{end}}
 <optgroup label="Whole cluster">
   <option value="auditor"{{if eq $chosen "auditor"}} selected{{end}}>auditor: logs and reports, no secret values</option>
   <option value="security"{{if eq $chosen "security"}} selected{{end}}>security: also alerts, incidents and suspensions</option>

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -125,6 +126,16 @@ func (k *check) policies() ([]storedPolicy, error) {
 	if err != nil {
 		return nil, err
 	}
+	return k.named(names)
+}
+
+// written returns the names of all policies but those of the projects' roles. Those are generated, and there may be 60,000.
+func (k *check) written() ([]string, error) {
+	names, err := k.c.Rights.Policies()
+	return slices.DeleteFunc(names, func(name string) bool { role, ok := projects.RoleOf(name); return ok && role.Project != "" }), err
+}
+
+func (k *check) named(names []string) (_ []storedPolicy, err error) {
 	all := make([]storedPolicy, len(names))
 	for i, name := range names {
 		if all[i], err = k.policy(name); err != nil {

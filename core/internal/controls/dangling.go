@@ -58,7 +58,11 @@ func (k *check) danglingPolicies(mfa *factors.Rules, groups *people.Groups) erro
 	noID := func(id string) bool { return groups.ByID(id) == nil }
 	missing := map[string]func(string) bool{"groups.names": noName, "groups.ids": noID,
 		"entity.aliases": func(accessor string) bool { return k.table.ByAccessor(accessor) == nil }}
-	all, err := k.policies()
+	names, err := k.written()
+	if err != nil {
+		return err
+	}
+	all, err := k.named(names)
 	for _, p := range all {
 		carried := map[string]bool{}
 		for _, b := range p.blocks {

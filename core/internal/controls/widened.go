@@ -19,7 +19,7 @@ func Widened(c *core.Call) ([]Finding, error) {
 			all = append(all, m.Mount)
 		}
 		routes := widening.In(all)
-		names, err := c.Rights.Policies()
+		names, err := k.written()
 		if err != nil {
 			return err
 		}
