@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/auditevent"
 )
 
 // A Brief summarizes a record: who did what, when and why. It contains no hashes, except for hashed headers.
@@ -24,6 +26,9 @@ type Brief struct {
 	RequestID string    `json:"request_id,omitempty"`
 	// Headers are the request headers that are configured for auditing.
 	Headers map[string][]string `json:"headers,omitempty" doc:"the audited request headers"`
+	// User is empty in records of releases before 0.5.0.
+	User   string             `json:"user,omitempty" doc:"the caller as the rest of the product names it, such as userpass/ann"`
+	Events []auditevent.Event `json:"events,omitempty" doc:"what the request changed, or how a login ended"`
 
 	secret bool // the route returns a secret
 }
@@ -31,13 +36,17 @@ type Brief struct {
 // Brief returns the summary of the record.
 func (r *Record) Brief() Brief {
 	b := Brief{Time: r.Time, Type: string(r.Type), Who: r.Auth.DisplayName, Operation: r.Operation, Path: r.Path, Outcome: string(r.Outcome),
-		Reason: r.Reason, Error: r.Error.Text, Remote: r.Remote, Node: r.Node, Seq: r.Seq, RequestID: r.RequestID, Headers: r.Headers}
+		Reason: r.Reason, Error: r.Error.Text, Remote: r.Remote, Node: r.Node, Seq: r.Seq, RequestID: r.RequestID, Headers: r.Headers,
+		User: r.Auth.Name, Events: r.Events}
 	b.secret = readsSecret(r.RouteClass, r.Operation, r.Path, r.Mount, r.MountType)
 	if r.Rule != (Rule{}) {
 		b.Rule = r.Rule
 	}
 	return b
 }
+
+// Caller returns the name to show for the caller.
+func (b Brief) Caller() string { return cmp.Or(b.User, b.Who) }
 
 // A Use counts how often a caller performed one operation on one path, since when, and why.
 type Use struct {
@@ -51,12 +60,16 @@ type Use struct {
 	Reasons   []string  `json:"reasons,omitempty" doc:"the most recent distinct reasons"`
 	NoSecret  bool      `json:"no_secret,omitempty" doc:"it reads something other than a stored secret or credentials, such as metadata"`
 	Reveals   bool      `json:"reveals,omitempty" doc:"it is a write that returns a secret, such as a certificate with its private key"`
+	User      string    `json:"user,omitempty" doc:"the caller as the rest of the product names it, such as userpass/ann"`
 }
+
+// Caller returns the name to show for the caller.
+func (u Use) Caller() string { return cmp.Or(u.User, u.Who) }
 
 // maxReasons is how many reasons a Use keeps.
 const maxReasons = 5
 
-type useKey struct{ who, operation, path, outcome string }
+type useKey struct{ who, user, operation, path, outcome string }
 
 // Uses aggregates records by caller, operation, path and outcome. The zero value is ready to use.
 type Uses struct{ by map[useKey]*Use }
@@ -66,7 +79,7 @@ func (u *Uses) Add(b Brief) {
 	if b.Type == string(TypeRequest) {
 		return
 	}
-	one := Use{Who: b.Who, Operation: b.Operation, Path: b.Path, Outcome: b.Outcome, Times: 1, First: b.Time, Last: b.Time,
+	one := Use{Who: b.Who, User: b.User, Operation: b.Operation, Path: b.Path, Outcome: b.Outcome, Times: 1, First: b.Time, Last: b.Time,
 		NoSecret: b.Operation == "read" && !b.secret, Reveals: b.Operation != "read" && b.secret}
 	if b.Reason != "" {
 		one.Reasons = []string{b.Reason}
@@ -76,7 +89,7 @@ func (u *Uses) Add(b Brief) {
 
 // Join merges a Use from another node's log.
 func (u *Uses) Join(more Use) {
-	key := useKey{more.Who, more.Operation, more.Path, more.Outcome}
+	key := useKey{more.Who, more.User, more.Operation, more.Path, more.Outcome}
 	have := u.by[key]
 	if have == nil {
 		if u.by == nil {
@@ -121,7 +134,7 @@ func (u *Uses) All() []Use {
 	}
 	slices.SortFunc(all, func(a, b Use) int {
 		return cmp.Or(b.Last.Compare(a.Last), strings.Compare(a.Who, b.Who), strings.Compare(a.Path, b.Path),
-			strings.Compare(a.Operation, b.Operation), strings.Compare(a.Outcome, b.Outcome))
+			strings.Compare(a.Operation, b.Operation), strings.Compare(a.Outcome, b.Outcome), strings.Compare(a.User, b.User))
 	})
 	return all
 }

@@ -65,7 +65,8 @@ func (e *Entry) envelope(dst []byte, node string, now time.Time, h Hasher) []byt
 		dst = appendField(dst, `,"text":`, e.Error.Text, maxError)
 		dst = append(dst, '}')
 	}
-	return appendWrap(dst, &e.Wrap, h)
+	dst, _ = appendEvents(appendWrap(dst, &e.Wrap, h), e.Events)
+	return dst
 }
 
 // appendStart begins a body of any type.
@@ -96,6 +97,7 @@ func appendAuth(dst []byte, a *Auth, h Hasher) []byte {
 	dst = appendText(dst, a.TokenType, maxWord)
 	dst = appendHashedField(dst, `,"accessor":`, a.Accessor, h)
 	dst = appendField(dst, `,"display_name":`, a.DisplayName, maxWord)
+	dst = appendField(dst, `,"name":`, a.Name, maxWord)
 	dst = appendField(dst, `,"entity":`, a.Entity, maxWord)
 	dst = appendField(dst, `,"issued_by":`, a.IssuedBy, maxWord)
 	if len(a.Policies) > 0 {

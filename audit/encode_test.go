@@ -44,7 +44,7 @@ func TestEntryRoundTrip(t *testing.T) {
 	got := decode(t, e.body(nil, "n1", testTime, testHasher))
 	want := Record{
 		Type: TypeAccess, Time: testTime, Node: "n1", RequestID: "r1",
-		Auth:      RecordAuth{shownHash([]byte("acc-r1")), "userpass-ada", []string{"default", "team"}, "service", "e-1", ""},
+		Auth:      RecordAuth{shownHash([]byte("acc-r1")), "userpass-ada", []string{"default", "team"}, "service", "e-1", "", ""},
 		Operation: "read", Path: "secret/data/r1", Mount: "secret/", MountType: "kv", Remote: "192.0.2.1:4711",
 		Headers: map[string][]string{"x-id": {"7", "a\n"}, "cookie": {HashAt(HashValue(testHasher, []byte("c")), e.Path)}},
 		Reason:  "TICKET-123", Consistency: "linearizable", Index: 42, Rule: Rule{Policy: "team", Pattern: "secret/data/*"},
@@ -199,7 +199,7 @@ func TestEntryBounds(t *testing.T) {
 	e := Entry{
 		Type: TypeRequest, RequestID: huge, Operation: huge, Path: huge, Mount: huge, MountType: huge, Remote: huge, Reason: huge,
 		Consistency: huge, Rule: Rule{Policy: huge, Pattern: huge}, Outcome: Outcome(huge), Error: Failure{huge, huge},
-		Wrap: Wrap{Accessor: huge, CreationPath: huge}, Auth: Auth{huge, huge, make([]string, 1000), huge, huge, huge},
+		Wrap: Wrap{Accessor: huge, CreationPath: huge}, Auth: Auth{huge, huge, make([]string, 1000), huge, huge, huge, huge},
 	}
 	for i := range e.Auth.Policies {
 		e.Auth.Policies[i] = huge

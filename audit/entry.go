@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/internal/auditevent"
 )
 
 // Type is the stage of a request at which a record was written.
@@ -69,6 +71,9 @@ type Entry struct {
 	Error   Failure
 	Wrap    Wrap
 
+	// Events say what the request changed, or how a login ended. A request record has those that are about to happen.
+	Events []auditevent.Event
+
 	Request  Data
 	Response Data
 
@@ -92,6 +97,7 @@ type Auth struct {
 	TokenType   string
 	Entity      string
 	IssuedBy    string // for a child or orphan token: the display name of the login that it descends from
+	Name        string // the name that the rest of the product shows, such as userpass/ann
 }
 
 // Rule is the policy rule that allowed or denied the request. The zero Rule means that nothing was decided (a login, a malformed
@@ -181,6 +187,7 @@ type Record struct {
 	Wrap        RecordWrap          `json:"wrap"`
 	Request     json.RawMessage     `json:"request"`
 	Response    json.RawMessage     `json:"response"`
+	Events      []auditevent.Event  `json:"events,omitempty"`
 
 	// Line is the record's exact bytes, without the newline. The receiver owns it.
 	Line []byte `json:"-"`
@@ -196,6 +203,7 @@ type RecordAuth struct {
 	TokenType   string   `json:"token_type"`
 	Entity      string   `json:"entity"`
 	IssuedBy    string   `json:"issued_by,omitempty"`
+	Name        string   `json:"name,omitempty"`
 }
 
 // RecordWrap is Wrap as recorded: the accessor is "hmac-sha256:HEX", the TTL in seconds.

@@ -71,6 +71,9 @@ func newPager(files *snapshot, q PageQuery) *pager {
 // candidate rejects most lines that do not match, without decoding them.
 func (p *pager) candidate(e *envelope) bool {
 	q, f := &p.query, &p.query.Filter
+	if f.wantsEvents() && !bytes.Contains(e.rest, []byte(eventsField)) {
+		return false
+	}
 	for _, segment := range p.segments {
 		if !bytes.Contains(e.path, segment) {
 			return false

@@ -31,6 +31,9 @@ type Filter struct {
 	RequestID string
 	// Value is the HashValue of a value or accessor in the data of the request or response.
 	Value string
+	// Event has actions of events and their categories, separated by commas, such as "access.grant,policy"; "all" stands for any.
+	// Target is an event's target, group or policy: "admin" finds roles/admin. A record that passes keeps only the events that match.
+	Event, Target string
 
 	NewestFirst bool
 	Limit       int // 0 means all
@@ -199,6 +202,9 @@ func (f *Filter) needles() [][]byte {
 	}
 	add(`,"outcome":`, string(f.Outcome), maxWord, `"`)
 	add(`,"request_id":`, f.RequestID, maxWord, `"`)
+	if f.wantsEvents() {
+		all = append(all, []byte(eventsField))
+	}
 	// A filter may omit the mount or "data/", but each of its segments occurs in a matching record.
 	longest := ""
 	for segment := range strings.SplitSeq(f.Path, "/") {
@@ -235,6 +241,11 @@ func (f *Filter) names() []string {
 }
 
 func (f *Filter) pass(r *Record) bool {
+	if f.wantsEvents() {
+		if r.Events = f.matching(r.Events); len(r.Events) == 0 {
+			return false
+		}
+	}
 	return f.isOperation(r.Operation) &&
 		(f.Outcome == "" || f.Outcome == r.Outcome) &&
 		(f.RequestID == "" || f.RequestID == r.RequestID) &&
@@ -242,7 +253,8 @@ func (f *Filter) pass(r *Record) bool {
 		(f.Until.IsZero() || r.Time.Before(f.Until)) &&
 		f.isPath(r) &&
 		(f.Who == "" || slices.ContainsFunc(f.names(), func(who string) bool {
-			return called(who, r.Auth.DisplayName) || r.Auth.IssuedBy != "" && called(who, r.Auth.IssuedBy)
+			return called(who, r.Auth.DisplayName) || r.Auth.IssuedBy != "" && called(who, r.Auth.IssuedBy) ||
+				r.Auth.Name != "" && (wildcard.Match(who, r.Auth.Name) || wildcard.Match("*/"+who, r.Auth.Name))
 		}) ||
 			wildcard.Match(f.Who, r.Auth.Entity) || slices.Contains(pathForms(f.Who, nil), r.Auth.Accessor))
 }

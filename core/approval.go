@@ -15,9 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/events"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/auditevent"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -246,7 +248,10 @@ func (a *approvalState) consume(t *tx, p *plan, r *approvals.Request, approvers 
 		}
 		by := strings.Join(approvers.Names(), ", ")
 		used, err := engine.MarshalJSON(map[string]string{"approval": r.ID, "request_path": r.Path, "approved_by": by})
+		event := events.OfApproval(auditevent.ApprovalUse, r)
+		event.Approved = approvers.Names()
 		t.trail.approval = []audit.Entry{{Operation: "update", Path: mounts.SystemPath + ApprovalsPath + "use", Mount: mounts.SystemPath, MountType: "system",
+			Events: []auditevent.Event{event},
 			Reason: "approved by " + by, Request: audit.Data{JSON: used, Clear: []string{"approval", "request_path", "approved_by"}}}}
 		t.Dated = true // the batch has an operation, but must still be decided on a current view
 		return answer, cmp.Or(err, approvals.End(&t.Tx, r))

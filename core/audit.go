@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/auditevent"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
 	"github.com/conclave-secrets/conclave/policy"
@@ -51,16 +52,16 @@ func AuditHasher(b *seal.Barrier) (audit.Hasher, error) {
 // auditTrail collects the audit records of one request. A read has one record, written before its response. A write has two: one
 // before it takes effect, and one before its response.
 type auditTrail struct {
-	recorder    Recorder         // nil: there is no audit log
-	batcher     batchingRecorder // nil: the recorder does not batch records
-	under       bool             // Enter was called, and Leave was not
-	entry       audit.Entry
-	requested   bool
-	public      bool                       // the response is public
-	pendingUser *tokens.Token              // the user who is completing an MFA login; anonymous until the last record is complete
-	header      func(name string) []string // the request's headers; see Caller
-	also        []audit.Entry              // additional records, set by the last run of the handler
-	approval    []audit.Entry              // an additional record if the request consumed approvals
+	recorder  Recorder         // nil: there is no audit log
+	batcher   batchingRecorder // nil: the recorder does not batch records
+	under     bool             // Enter was called, and Leave was not
+	entry     audit.Entry
+	requested bool
+	public    bool                       // the response is public
+	header    func(name string) []string // the request's headers; see Caller
+	also      []audit.Entry              // additional records, set by the last run of the handler
+	approval  []audit.Entry              // an additional record if the request consumed approvals
+	eventTrail
 }
 
 // batchingRecorder is a Recorder that writes the records of concurrent requests together. audit.Log implements it.
@@ -161,8 +162,8 @@ func (a *auditTrail) named(path string, refusal error) {
 }
 
 // identified records the caller.
-func (a *auditTrail) identified(who *tokens.Identity) {
-	a.entry.Auth = audit.Auth{Accessor: who.Token.Accessor, DisplayName: who.Token.LogName(), Policies: who.Token.AllPolicies(),
+func (t *tx) identified(who *tokens.Identity) {
+	t.trail.entry.Auth = audit.Auth{Accessor: who.Token.Accessor, DisplayName: who.Token.LogName(), Name: t.nameOf(who.Token), Policies: who.Token.AllPolicies(),
 		TokenType: who.Token.Type(), Entity: who.Token.EntityID,
 		IssuedBy: issuer.LogName(issuer.Origin(who.Token.Token))}
 }
@@ -178,7 +179,7 @@ func (a *auditTrail) invalidToken(b *seal.Barrier, text redact.Bytes) error {
 }
 
 // bySystem records that the cluster itself makes this request.
-func (a *auditTrail) bySystem() { a.entry.Auth = audit.Auth{DisplayName: "conclave"} }
+func (a *auditTrail) bySystem() { a.entry.Auth = audit.Auth{DisplayName: "conclave", Name: "conclave"} }
 
 // decided records which policy rule decided.
 func (a *auditTrail) decided(p *plan, d policy.Decision) {
@@ -214,6 +215,7 @@ func (a *auditTrail) request(ctx context.Context) error {
 	}
 	a.requested = true
 	a.entry.Type = audit.TypeRequest
+	a.setEvents(actedBy(cmp.Or(a.entrant, &a.entry.Auth).Name, a.staged...)) // the response record has all of them
 	err := a.append(ctx)
 	a.leave() // the commit comes next, which takes longer
 	return err
@@ -255,24 +257,34 @@ func (a *auditTrail) response(ctx context.Context, value any, refusal *Error) er
 				e.Index = r.GetIndex()
 			}
 		}
-		if err := a.recordAlso(context.WithoutCancel(ctx)); err != nil {
-			return err
-		}
 	}
-	if a.pendingUser != nil && a.anonymous() {
-		e.Auth = audit.Auth{DisplayName: a.pendingUser.LogName(), Entity: a.pendingUser.EntityID}
+	if a.entrant != nil && a.anonymous() { // only now, because the body of a failed login is left out
+		e.Auth = *a.entrant
+	}
+	also := a.setEvents(a.finalEvents(refusal))
+	if refusal == nil {
+		also = slices.Concat(a.also, a.approval, also)
+	}
+	if err := a.recordAlso(context.WithoutCancel(ctx), also); err != nil {
+		return err
 	}
 	return a.append(context.WithoutCancel(ctx))
 }
 
 // recordAlso writes a request's additional records, all at once.
-func (a *auditTrail) recordAlso(ctx context.Context) error {
-	also := slices.Concat(a.also, a.approval)
+func (a *auditTrail) recordAlso(ctx context.Context, also []audit.Entry) error {
+	if len(also) == 0 {
+		return nil
+	}
 	failures := make([]error, len(also))
 	var group sync.WaitGroup
 	for i, e := range also {
-		e.Type, e.Outcome, e.RequestID, e.Auth, e.Remote, e.Reason, e.Index = audit.TypeAccess, audit.OutcomeOK, a.entry.RequestID,
+		e.Type, e.Outcome, e.RequestID, e.Auth, e.Remote, e.Reason, e.Index = audit.TypeAccess, cmp.Or(e.Outcome, audit.OutcomeOK), a.entry.RequestID,
 			a.entry.Auth, a.entry.Remote, cmp.Or(e.Reason, a.entry.Reason), a.entry.Index
+		if e.Operation == "revoke" {
+			e.Events = []auditevent.Event{{Action: auditevent.CredentialRevoke, Kind: auditevent.Path, Target: e.Path}}
+		}
+		e.Events = actedBy(e.Auth.Name, e.Events...)
 		group.Go(func() { failures[i] = (&auditTrail{recorder: a.recorder, entry: e}).append(ctx) })
 	}
 	group.Wait()

@@ -342,10 +342,10 @@ func (t *tx) handle(plan *plan) (reply, error) {
 	// needs a current view, even if the batch later gets an idempotency record or a token use.
 	t.Bare = len(t.Batch.Operations) == 0 || t.View.Walked()
 	if t.Tokens.Who != nil && plan.open { // the handler has identified the caller
-		t.trail.identified(t.Tokens.Who)
+		t.identified(t.Tokens.Who)
 	}
-	t.trail.public, t.trail.pendingUser = t.Glance, t.Factors.Entrant
-	if err != nil {
+	t.trail.public = t.Glance
+	if err := cmp.Or(err, t.noteEvents(plan, answer, err)); err != nil {
 		return t.countFailedUse(err)
 	}
 	if answer.again { // only the last run counts a use and wraps
@@ -395,7 +395,7 @@ func (t *tx) routeAndIdentify(r *request) (*plan, error) {
 		}
 	} else {
 		if t.Tokens.Who, unknown = t.identify(r); unknown == nil {
-			t.trail.identified(t.Tokens.Who)
+			t.identified(t.Tokens.Who)
 			r.access.token = t.Tokens.Who.Token
 		}
 	}
@@ -493,6 +493,7 @@ func dependsOnView(err error) bool {
 // evaluate runs the request on the view of t.
 func (a *attempt) evaluate(t *tx, r *request, recordLease fsm.Key, look bool) (err error) {
 	defer r.access.noteLeft(&t.Tokens)
+	t.trail.staged, t.trail.login = nil, nil
 	if r.idempotency != nil {
 		return a.runIdempotent(t, r, recordLease, look)
 	}

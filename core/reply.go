@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/invariant"
 	"github.com/conclave-secrets/conclave/internal/manifest"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // Reply is the response to a Request.
@@ -129,6 +130,7 @@ func logIn(t *tx, m *mounts.Mount, path string, l *engine.Login, out *Reply) err
 	made, demand, err := t.Factors.Admit(m, path, l)
 	switch {
 	case err != nil:
+		t.noteEntrant(&tokens.Token{Token: &storev1.Token{Name: l.DisplayName, Alias: tokens.AliasOf(m, l)}})
 		return err
 	case demand != nil:
 		out.Demand, out.Warnings = demand, append(out.Warnings, "this login needs a second factor: send it to sys/mfa/validate")

@@ -38,7 +38,7 @@ func (p *Pipeline) commitSystemChange(ctx context.Context, name, path string, ch
 
 // StepFor is Step on behalf of another, authenticated member that calls from an address. The audit log names both.
 func (p *Pipeline) StepFor(ctx context.Context, member string, from netip.Addr, path string, change func(*upkeep.Tx) error) error {
-	sign := func(a *auditTrail) { a.entry.Auth = audit.Auth{DisplayName: "node-" + member} }
+	sign := func(a *auditTrail) { a.entry.Auth = audit.Auth{DisplayName: "node-" + member, Name: "node-" + member} }
 	return p.commitSystemChangeAs(ctx, &request{name: path, caller: Caller{Address: from}}, sign, path, func(t *tx) error { return change(&t.Upkeep) })
 }
 

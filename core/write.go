@@ -237,6 +237,7 @@ func (w *writeOp) read(ctx context.Context, a *attempt) (stepResult, error) {
 	if err := w.act(ctx, a); err != nil {
 		return stepResult{}, err
 	}
+	w.trail.commit()
 	if a.reply.again {
 		w.r.continued = true
 		return w.confirmed(ctx, stepNextPart)
@@ -314,6 +315,7 @@ func (w *writeOp) commit(ctx context.Context, a *attempt) (stepResult, error) {
 // responds.
 func (w *writeOp) applied(ctx context.Context, a *attempt, result fsm.Result) (stepResult, error) {
 	w.lock.wrote(result.Index)
+	w.trail.commit()
 	if a.reply.again {
 		w.r.continued = true
 		return stepResult{do: stepNextPart, index: result.Index}, nil

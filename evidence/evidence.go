@@ -48,10 +48,11 @@ type Report struct {
 	Bounds    *insight.Bounds  `json:"bounds"`
 	Incidents *incident.Lines  `json:"incidents"`
 
-	Reads     *Search `json:"audit_reads"`
-	Writes    *Search `json:"audit_writes"`
-	Deletions *Search `json:"audit_deletions"`
-	Refusals  *Search `json:"audit_refusals"`
+	Reads     *Search   `json:"audit_reads"`
+	Writes    *Search   `json:"audit_writes"`
+	Deletions *Search   `json:"audit_deletions"`
+	Refusals  *Search   `json:"audit_refusals"`
+	Events    *eventLog `json:"audit_events"`
 
 	Alerts     *Alerts             `json:"alerts"`
 	Safeguards *insight.Safeguards `json:"safeguards"`
@@ -135,6 +136,7 @@ func Gather(ask Ask, f *Framework, since, now time.Time) (*Report, error) {
 	}
 	g.Writes, g.Deletions, g.Refusals = g.search("writes", "write", audit.OutcomeOK), g.search("deletions", "delete",
 		audit.OutcomeOK), g.search("refusals", "", audit.OutcomeDenied)
+	g.events()
 	if !g.answered {
 		return nil, g.first
 	}

@@ -52,3 +52,33 @@ func TestSecretReads(t *testing.T) {
 		t.Errorf("the secret reads are %+v", got)
 	}
 }
+
+// The report names who got access, and finds "no gap" only if the audit logs can tell.
+func TestChangesOfAccess(t *testing.T) {
+	const grant = `{"type": "response", "outcome": "ok", "events": [{"action": "access.grant", "actor": "userpass/lea", "target": "userpass/quentin",
+		"policies": ["roles/admin"]}]}`
+	const use = `{"who": "userpass-lea", "operation": "update", "path": "identity/role/admin", "times": 1`
+	for answer, want := range map[string]string{
+		`{"records": [` + grant + `], "uses": [` + use + `, "user": "userpass/lea"}]}`:               "",
+		`{"records": [` + grant + `], "uses": [` + use + `}]}`:                                       "do not say who got access",
+		`{"records": [` + grant + `, {"outcome": "ok", "events": [{"action": "cluster.restore"}]}]}`: "1 restore of a snapshot",
+		`{"records": [` + grant + `], "more": true}`:                                                 "Not all records were searched",
+	} {
+		r, err := Gather(func(path string, _ url.Values, out any) error {
+			if path != "sys/audit/search" {
+				return errors.New("permission denied")
+			}
+			return json.Unmarshal([]byte(answer), out)
+		}, Find("soc2"), time.Unix(0, 0), time.Unix(1, 0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := r.Controls[len(r.Controls)-1]
+		if got := strings.Join(c.Unmeasured, " "); !strings.Contains(got, want) || (want == "") != (c.result().Text == "no gap found") {
+			t.Errorf("%s: the result is %q with %q, want %q", answer, c.result().Text, got, want)
+		}
+		if rows := r.List("access-changes").Rows; len(rows) != 1 || rows[0][1] != "userpass/lea" || rows[0][4] != "granted the role admin to userpass/quentin" {
+			t.Errorf("the list has %v", rows)
+		}
+	}
+}

@@ -30,6 +30,9 @@ var lists = []list{
 	{"suspended", "Suspended identities", func(r *Report) *sheet.Section { return section(r.Safeguards, 4) }},
 	{"offboarding", "Suspensions made and lifted", func(r *Report) *sheet.Section { return usesList(suspending, r.Writes, r.Deletions) }},
 	{"administration", "Administrative changes", func(r *Report) *sheet.Section { return usesList(administers, r.Writes, r.Deletions) }},
+	{"access-changes", "Who got and lost access", func(r *Report) *sheet.Section { return r.eventList("access") }},
+	{"policy-changes", "Changes to policies", func(r *Report) *sheet.Section { return r.eventList("policy") }},
+	{"approval-events", "Who approved what, and why", func(r *Report) *sheet.Section { return r.eventList("approval") }},
 	{"reads", "Secret reads", func(r *Report) *sheet.Section { return usesList(anyPath, r.secretReads()) }},
 	{"writes", "Writes in secrets engines", func(r *Report) *sheet.Section { return usesList(inEngine, r.Writes) }},
 	{"deletions", "Deletions in secrets engines", func(r *Report) *sheet.Section { return usesList(inEngine, r.Deletions) }},
@@ -116,7 +119,7 @@ func usesList(match func(string) bool, searches ...*Search) *sheet.Section {
 	}
 	t := &sheet.Section{Columns: []string{"who", "operation", "path", "times", "first", "last", "reasons"}}
 	for _, u := range usesOf(match, searches...) {
-		t.Row(u.Who, u.Operation, u.Path, u.Times, u.First, u.Last, strings.Join(u.Reasons, "; "))
+		t.Row(u.Caller(), u.Operation, u.Path, u.Times, u.First, u.Last, strings.Join(u.Reasons, "; "))
 	}
 	return t
 }

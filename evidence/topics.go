@@ -73,9 +73,9 @@ var topics = map[topic]struct {
 	incidents:      {assessor.incidents, []string{"incidents"}},
 	mfa:            {assessor.mfa, []string{"mfa"}},
 	userPasswords:  {assessor.userPasswords, nil},
-	approvals:      {assessor.approvals, []string{"approval-policies", "approval-rules", "approvals"}},
+	approvals:      {assessor.approvals, []string{"approval-policies", "approval-rules", "approvals", "approval-events"}},
 	offboarding:    {assessor.offboarding, []string{"suspended", "offboarding"}},
-	administration: {assessor.administration, []string{"administration"}},
+	administration: {assessor.administration, []string{"access-changes", "policy-changes", "administration"}},
 	integrity:      {assessor.integrity, []string{"audit-logs"}},
 	alerts:         {assessor.alerts, []string{"alerts"}},
 	leaks:          {assessor.leaks, nil},
@@ -348,6 +348,7 @@ func (a assessor) approvals() {
 	a.times("requests for temporary access", below("sys/control-group/access"), a.Writes)
 	a.times("approvals given", below("sys/control-group/authorize"), a.Writes)
 	a.times("requests rejected", below("sys/control-group/refuse"), a.Writes)
+	a.noteUntyped()
 }
 
 func (a assessor) offboarding() {
@@ -365,6 +366,7 @@ func (a assessor) offboarding() {
 
 func (a assessor) administration() {
 	a.times("changes to accounts, tokens, policies, rules and mounts", administers, a.Writes, a.Deletions)
+	a.accessChanges()
 }
 
 func (a assessor) integrity() {

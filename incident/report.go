@@ -80,9 +80,9 @@ func (r Runner) search(ctx context.Context, e *Evidence, since time.Time, fields
 
 // tidy drops duplicate records, and those of the incident's own bookkeeping.
 func (e *Evidence) tidy() {
-	seen := map[[4]string]bool{}
+	seen := map[[5]string]bool{}
 	e.Uses = slices.DeleteFunc(e.Uses, func(u audit.Use) bool {
-		key := [4]string{u.Who, u.Operation, u.Path, u.Outcome}
+		key := [5]string{u.Who, u.User, u.Operation, u.Path, u.Outcome}
 		defer func() { seen[key] = true }()
 		return seen[key]
 	})

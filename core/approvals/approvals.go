@@ -10,6 +10,7 @@
 package approvals
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -69,6 +70,9 @@ const (
 	maxOpen     = 50 // open requests per login
 	idLetters   = 12
 )
+
+// IsKey reports whether the record at key is a Request, in JSON.
+func IsKey(key fsm.Key) bool { return bytes.HasPrefix(key, requests.Prefix()) }
 
 // Wait returns how long a request may stay pending: the shortest time in its rules and the settings.
 func Wait(t *txn.Tx, needs []policy.Control) (time.Duration, error) {

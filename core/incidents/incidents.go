@@ -330,6 +330,7 @@ func keepEvidence(c *core.Call, q *evidenceRequest) (*incident.Evidence, error) 
 		return nil, errClosed
 	}
 	e.Taken = stamp(c, "").At
+	trimEvidence(e, c.Tokens.View.FeatureLevel())
 	return e, evidences.Put(c.Tokens.Tx, q.ID, e)
 }
 

@@ -23,6 +23,8 @@ type auditRecordsRequest struct {
 	Who         string      `json:"who" doc:"only this caller, such as bob or userpass/bob; * matches any text"`
 	Operation   string      `json:"operation" doc:"only this operation: read, list, write, delete, and others"`
 	Outcome     string      `json:"outcome" doc:"only this outcome: ok, denied, failed, unknown"`
+	Event       string      `json:"event" doc:"only records with such an event: actions such as access.grant, categories such as login, or all; separated by commas"`
+	Target      string      `json:"target" doc:"only events with this target, group or policy, such as userpass/ann or admin; * matches any text"`
 	Since       string      `json:"since" doc:"start of the period: a time such as 2026-03-01T12:00:00Z, or how long ago, such as 24h"`
 	Until       string      `json:"until" doc:"end of the period: a time, or how long ago"`
 	SecretReads engine.Bool `json:"secret_reads" doc:"only requests that returned a stored secret or credentials"`
@@ -34,7 +36,8 @@ type auditRecordsRequest struct {
 const maxAuditFilter = 4096
 
 func pageAudit(c *core.Call, r *auditRecordsRequest) (*auditlog.Records, error) {
-	f := audit.Filter{Path: r.Path, Operation: r.Operation, Outcome: audit.Outcome(r.Outcome), Limit: int(cmp.Or(r.Limit, 100))}
+	f := audit.Filter{Path: r.Path, Operation: r.Operation, Outcome: audit.Outcome(r.Outcome), Limit: int(cmp.Or(r.Limit, 100)),
+		Event: r.Event, Target: r.Target}
 	after, err := auditlog.ParseCursor(r.After)
 	switch {
 	case err != nil:
@@ -47,6 +50,9 @@ func pageAudit(c *core.Call, r *auditRecordsRequest) (*auditlog.Records, error) 
 		return nil, &engine.InvalidError{Why: fmt.Sprintf("path, who and operation must have at most %d bytes together", maxAuditFilter)}
 	}
 	if f.Who, err = nameInAuditLog(c, r.Who); err != nil {
+		return nil, err
+	}
+	if err := checkEventFilter(f); err != nil {
 		return nil, err
 	}
 	if f, err = (auditQuery{filter: f, since: r.Since, until: r.Until}).within(c.Wall(c.Now)); err != nil {

@@ -2,6 +2,7 @@ package sys
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/inquiry"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/auditevent"
 )
 
 type auditSearchRequest struct {
@@ -21,6 +23,8 @@ type auditSearchRequest struct {
 	Outcome   string       `json:"outcome" doc:"only this outcome: ok, denied, failed, unknown"`
 	RequestID string       `json:"request_id" doc:"only the request of this id"`
 	ValueHash string       `json:"value_hash" doc:"only requests that sent or received the value with this hash; see sys/audit-hash"`
+	Event     string       `json:"event" doc:"only records with such an event: actions such as access.grant, categories such as login, or all; separated by commas"`
+	Target    string       `json:"target" doc:"only events with this target, group or policy, such as userpass/ann or admin; * matches any text"`
 	Since     string       `json:"since" doc:"start of the period: a time such as 2026-03-01T12:00:00Z, or how long ago, such as 24h"`
 	Until     string       `json:"until" doc:"end of the period: a time, or how long ago"`
 	Limit     *engine.Int  `json:"limit" doc:"maximum number of records; default 1000, at most 10000"`
@@ -76,6 +80,16 @@ func parseTime(field, text string, now time.Time) (time.Time, error) {
 	return now.Add(-ago), nil
 }
 
+func checkEventFilter(f audit.Filter) error {
+	if len(f.Event)+len(f.Target) > maxAuditFilter {
+		return &engine.InvalidError{Why: fmt.Sprintf("event and target must have at most %d bytes together", maxAuditFilter)}
+	}
+	if err := auditevent.Check(f.Event); err != nil {
+		return &engine.InvalidError{Why: err.Error()}
+	}
+	return nil
+}
+
 // nameInAuditLog translates any name of an identity into the one that its records have.
 func nameInAuditLog(c *core.Call, who string) (string, error) {
 	if who == "" || strings.Contains(who, "*") || audit.IsHash(who) {
@@ -97,7 +111,7 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, err
 		return nil, &engine.InvalidError{Why: "this node has no audit log to search"}
 	}
 	f := audit.Filter{Path: r.Path, Who: r.Who, Operation: r.Operation, Outcome: audit.Outcome(r.Outcome), RequestID: r.RequestID,
-		Value: r.ValueHash, Limit: auditSearchLimit}
+		Value: r.ValueHash, Limit: auditSearchLimit, Event: r.Event, Target: r.Target}
 	if r.Limit != nil {
 		f.Limit = int(*r.Limit)
 	}
@@ -110,7 +124,10 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, err
 	if f.Value != "" && !audit.IsHash(f.Value) {
 		return nil, &engine.InvalidError{Why: "value_hash is not an audit hash: compute one with sys/audit-hash"}
 	}
-	var err error
+	err := checkEventFilter(f)
+	if err != nil {
+		return nil, err
+	}
 	if f.Who, err = nameInAuditLog(c, f.Who); err != nil {
 		return nil, err
 	}
@@ -141,6 +158,7 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, err
 			if r.Err != nil {
 				missing[r.Node] = r.Err.Error()
 			} else {
+				r.Answer.Records = within.WithEvents(r.Answer.Records)
 				found.Join(r.Answer, within.Limit)
 			}
 		}

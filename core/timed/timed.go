@@ -36,6 +36,9 @@ func (g *Grant) Leases() fsm.Key { return append(slices.Clone(key), g.ID...) }
 // key is the key of the record. Package approvals uses the other kinds of this space.
 var key = fsm.Key{byte(txn.SpaceApproval), 0}
 
+// IsKey reports whether the record at k is the list of grants, in JSON.
+func IsKey(k fsm.Key) bool { return slices.Equal(k, key) }
+
 // maxGrants bounds the record.
 const maxGrants = 2000
 

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
@@ -22,12 +23,22 @@ const MaxPage = 5000
 // ErrTooMany reports that an export has more records than its limit.
 var ErrTooMany = errors.New("too many records match")
 
+// A Format is that of an export.
+type Format string
+
+// The formats.
+const (
+	JSONLines Format = "jsonl"
+	CSV       Format = "csv"
+	OCSF      Format = "ocsf" // JSON lines in the Open Cybersecurity Schema Framework
+)
+
 // An Export writes all records that match a filter.
 type Export struct {
 	Read   func(query url.Values, out *Records) error // reads RecordsPath
 	Filter url.Values                                 // with absolute times, because it is sent repeatedly
-	CSV    bool                                       // otherwise JSON lines
-	Limit  int                                        // 0: none
+	Format Format
+	Limit  int // 0: none
 
 	// The results:
 	Written, Damaged int
@@ -38,8 +49,8 @@ type Export struct {
 func (e *Export) Run(w io.Writer) error {
 	query := url.Values{"limit": {strconv.Itoa(MaxPage)}}
 	maps.Copy(query, e.Filter)
-	if e.CSV { // the byte-order mark makes spreadsheets read UTF-8
-		if _, err := io.WriteString(w, "\ufefftime,who,operation,path,outcome,reason,policy,error,address,node,seq,request_id\n"); err != nil {
+	if e.Format == CSV { // the byte-order mark makes spreadsheets read UTF-8
+		if _, err := io.WriteString(w, "\ufefftime,who,operation,path,outcome,reason,policy,error,address,node,seq,request_id,user,actions,events\n"); err != nil {
 			return err
 		}
 	}
@@ -64,19 +75,36 @@ func (e *Export) Run(w io.Writer) error {
 }
 
 func (e *Export) write(w io.Writer, page *Records) error {
-	if !e.CSV {
-		lines := json.NewEncoder(w)
-		for _, r := range page.Records {
+	if e.Format == CSV {
+		return writeCSV(w, page)
+	}
+	lines := json.NewEncoder(w)
+	for _, r := range page.Records {
+		if e.Format != OCSF {
 			if err := lines.Encode(r); err != nil {
 				return err
 			}
+			continue
 		}
-		return nil
+		for _, event := range ocsfOf(r, page.Nodes.NameOf(r.Node)) {
+			if err := lines.Encode(event); err != nil {
+				return err
+			}
+		}
 	}
+	return nil
+}
+
+func writeCSV(w io.Writer, page *Records) error {
 	rows := make([][]string, len(page.Records))
 	for i, r := range page.Records {
+		var actions, events []string
+		for _, e := range r.Events {
+			actions, events = append(actions, string(e.Action)), append(events, e.String())
+		}
 		rows[i] = []string{r.Time.UTC().Format(time.RFC3339Nano), r.Who, r.Operation, r.Path, r.Outcome, r.Reason, PolicyOf(r), r.Error, r.Remote,
-			page.Nodes.NameOf(r.Node), strconv.FormatUint(r.Seq, 10), r.RequestID}
+			page.Nodes.NameOf(r.Node), strconv.FormatUint(r.Seq, 10), r.RequestID, r.User,
+			strings.Join(slices.Compact(actions), " "), strings.Join(events, " | ")}
 		for j, cell := range rows[i] {
 			rows[i][j] = sheet.Inert(humanize.Lines(cell))
 		}

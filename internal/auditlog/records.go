@@ -71,6 +71,7 @@ func (q PageQuery) Merge(replies []Reply[*audit.Page]) *Records {
 	out, pages := &Records{Records: []audit.Brief{}}, map[string]*audit.Page{}
 	for _, r := range replies {
 		if out.Nodes = append(out.Nodes, r.Node); r.Error == "" {
+			r.Answer.Records = q.Filter.WithEvents(r.Answer.Records)
 			pages[r.ID], out.Damaged = r.Answer, out.Damaged+r.Answer.Damaged
 		}
 	}

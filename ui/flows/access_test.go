@@ -106,7 +106,7 @@ func TestGrantAndWhoReads(t *testing.T) {
 	tab.Click(`"secret/data/clinic/<b>`)
 	tab.Click("Who can read it")
 	tab.Sees("userpass/gina user read with a reason", "userpass/gus user read The rule for secret/data/clinic/* decides: gus, line 1",
-		"in the group <i>doctors read", "warning the role staff binds neither", "1 node did not respond", "userpass-gus 2 times", "<u>nurses group read")
+		"in the group <i>doctors read", "warning the role staff binds neither", "1 node did not respond", "userpass/gus 2 times", "<u>nurses group read")
 	tab.Lacks("canary", "<b>", "<i>", "\u202e", "gwen", "gerd") // her template does not match, and he has no login
 	tab.Check("access-readers")
 
@@ -280,7 +280,7 @@ func TestComeAndLeave(t *testing.T) {
 	tab.Click("Continue")
 	works(user, true)
 	tab.Click("Suspend access")
-	tab.Sees("Revoked 1 token, 1 from auth/userpass/", "suspended", "secret/data/mill/db as userpass-max 4 times")
+	tab.Sees("Revoked 1 token, 1 from auth/userpass/", "suspended", "secret/data/mill/db as userpass/max 4 times")
 	tab.Check("access-leaver")
 	works(user, false)
 	tab.Click("Allow logins again")

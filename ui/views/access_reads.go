@@ -61,7 +61,7 @@ const pastReadsTemplate = `
 {{if .More}}The search stopped before it had read all records.{{end}} {{with .Damaged}}The logs have {{count . "damaged line"}}.{{end}}</p>{{end}}
 {{if not .Back.IsZero}}<p class="quiet">From the logs of {{if .Missing}}the other{{else}}all{{end}} nodes, back to {{time .Back}}.</p>{{end}}
 {{if .Uses}}<ul class="list">{{range .Uses}}<li>
-  <span>{{if $.ByPath}}{{text .Who}}{{else}}<span class="mono">{{text .Path}}</span> <span class="quiet">as {{text .Who}}</span>{{end}}</span>
+  <span>{{if $.ByPath}}{{text .Caller}}{{else}}<span class="mono">{{text .Path}}</span> <span class="quiet">as {{text .Caller}}</span>{{end}}</span>
   <span class="quiet">{{count .Times "time"}}, last {{time .Last}}</span>
   {{with .Reasons}}<span class="wide quiet">Reasons: {{range $i, $reason := .}}{{if $i}}; {{end}}{{text $reason}}{{end}}</span>{{end}}
 </li>{{end}}</ul>{{else}}<p class="card empty">No reads are recorded.</p>{{end}}

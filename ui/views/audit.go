@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -36,6 +37,9 @@ type auditChoice struct{ Value, Label string }
 var (
 	auditShows = []auditChoice{{"", "all but system reads"}, {"secrets", "secret reads"}, {"write", "writes and logins"}, {"delete", "deletions"},
 		{"all", "everything"}}
+	auditEvents = []auditChoice{{"", "any request"}, {"all", "all events"}, {"access.grant", "access granted"}, {"access", "changes of access"},
+		{"login", "sign-ins"}, {"login.failure", "failed sign-ins"}, {"approval", "approvals"}, {"policy", "policy changes"},
+		{"credential", "credentials issued or revoked"}, {"review", "access reviews"}, {"config,cluster", "configuration"}, {"incident", "incidents"}}
 	auditOutcomes = []auditChoice{{"", "any"}, {"ok", "ok"}, {"denied", "denied"}, {"failed", "failed"}, {"unknown", "unknown"}}
 	auditPeriods  = []auditChoice{{"1h", "Last hour"}, {"24h", "24 hours"}, {"7d", "7 days"}, {"30d", "30 days"}}
 )
@@ -49,7 +53,7 @@ type auditFilter struct {
 // auditFilterOf resolves ages such as 24h, so that all pages and exports cover the same period.
 func auditFilterOf(v *ui.Visit) (f auditFilter, err error) {
 	f.Values = url.Values{}
-	for _, name := range []string{"user", "path", "outcome", "show"} {
+	for _, name := range []string{"user", "path", "outcome", "show", "event", "target"} {
 		if value := strings.TrimSpace(v.Query(name)); value != "" {
 			f.Set(name, value)
 		}
@@ -83,6 +87,8 @@ func parseAuditTime(text string) time.Time {
 // query returns the parameters of the API.
 func (f auditFilter) query() url.Values {
 	q := url.Values{"who": {f.Get("user")}, "path": {f.Get("path")}, "outcome": {f.Get("outcome")}, "since": {f.Get("since")}, "until": {f.Get("until")}}
+	q.Set("event", f.Get("event"))
+	q.Set("target", f.Get("target"))
 	switch show := f.Get("show"); {
 	case show == "secrets":
 		q.Set("secret_reads", "true")
@@ -107,11 +113,11 @@ func (f auditFilter) Link(page string, pairs ...string) string {
 }
 
 type auditPage struct {
-	Filter                   auditFilter
-	Found                    *auditlog.Records
-	Chains                   *auditlog.Status
-	Paged                    bool
-	Shows, Outcomes, Periods []auditChoice
+	Filter                           auditFilter
+	Found                            *auditlog.Records
+	Chains                           *auditlog.Status
+	Paged                            bool
+	Shows, Events, Outcomes, Periods []auditChoice
 }
 
 // Time returns a record's time, with seconds.
@@ -122,7 +128,10 @@ func (*auditPage) Policy(r audit.Brief) string { return auditlog.PolicyOf(r) }
 
 func showAudit(v *ui.Visit) error {
 	f, err := auditFilterOf(v)
-	p := &auditPage{Filter: f, Paged: v.Query("after") != "", Shows: auditShows, Outcomes: auditOutcomes, Periods: auditPeriods}
+	p := &auditPage{Filter: f, Paged: v.Query("after") != "", Shows: auditShows, Events: auditEvents, Outcomes: auditOutcomes, Periods: auditPeriods}
+	if event := f.Get("event"); !slices.ContainsFunc(p.Events, func(c auditChoice) bool { return c.Value == event }) { // from a link
+		p.Events = append(slices.Clone(p.Events), auditChoice{event, event})
+	}
 	if err != nil {
 		v.Warn("The period is invalid: choose a date and a time.")
 		return v.ShowWithStatus(http.StatusBadRequest, "audit", "Audit log", p)
@@ -159,12 +168,18 @@ func showAuditChains(v *ui.Visit) error {
 	return v.Show("audit-chains-page", "Hash chains", map[string]any{"Status": &s, "Sheet": linked(s.Sheet())})
 }
 
+var auditEndings = map[auditlog.Format]string{auditlog.CSV: ".csv", auditlog.JSONLines: ".jsonl", auditlog.OCSF: ".ocsf.jsonl"}
+
 func exportAudit(v *ui.Visit) error {
 	f, err := auditFilterOf(v)
 	if err != nil {
 		return err
 	}
-	e := &auditlog.Export{Filter: f.query(), CSV: v.Query("as") != "jsonl", Limit: maxAuditExport, Read: func(query url.Values, out *auditlog.Records) error {
+	format := auditlog.Format(v.Query("as"))
+	if auditEndings[format] == "" {
+		format = auditlog.CSV
+	}
+	e := &auditlog.Export{Filter: f.query(), Format: format, Limit: maxAuditExport, Read: func(query url.Values, out *auditlog.Records) error {
 		_, err := v.Do(ui.Request{Verb: engine.VerbRead, Path: auditlog.RecordsPath, Query: query}, out)
 		return err
 	}}
@@ -182,10 +197,7 @@ func exportAudit(v *ui.Visit) error {
 	if e.Damaged > 0 {
 		name += "-without-altered-records"
 	}
-	if e.CSV {
-		return v.Send(file.Bytes(), name+".csv")
-	}
-	return v.Send(file.Bytes(), name+".jsonl")
+	return v.Send(file.Bytes(), name+auditEndings[format])
 }
 
 const auditTemplates = `
@@ -207,14 +219,23 @@ const auditTemplates = `
 
 {{define "audit-instant"}}{{if not .IsZero}}{{.Format "2006-01-02T15:04"}}{{end}}{{end}}
 
+{{define "audit-event"}}<div class="event"><strong>{{text .Sentence}}</strong>{{if not .Until.IsZero}} until {{time .Until}}{{end}}
+{{- range .Details}}<small>{{text .}}</small>{{end}}
+{{- range $i, $c := .Changes}}{{if eq $i 6}}<details><summary>More changes</summary>{{end}}<small class="mono">{{text $c.String}}</small>{{end}}
+{{- if gt (len .Changes) 6}}</details>{{end}}</div>{{end}}
+
 {{define "audit"}}{{$d := .Data}}{{$f := $d.Filter}}
 <div class="top"><h1>Audit log</h1>{{if and $d.Found $d.Found.Records}}<div class="row">
   <a class="button" href="{{$f.Link "/export" "as" "csv"}}">Export CSV</a>
-  <a class="button" href="{{$f.Link "/export" "as" "jsonl"}}">Export JSON lines</a></div>{{end}}
+  <a class="button" href="{{$f.Link "/export" "as" "jsonl"}}">Export JSON lines</a>
+  <a class="button" href="{{$f.Link "/export" "as" "ocsf"}}">Export OCSF</a></div>{{end}}
 </div>
 {{with $d.Chains}}{{template "audit-chains" .}}{{end}}
 <form class="card" action="/ui/audit"><div class="filters">
   <label>User <input name="user" value="{{$f.Get "user"}}" placeholder="anyone" maxlength="256" autocomplete="off" autocapitalize="none"></label>
+  <label>Event <select name="event">{{range $d.Events}}<option value="{{.Value}}"{{if eq .Value ($f.Get "event")}} selected{{end}}>{{text .Label}}</option>
+    {{- end}}</select></label>
+  <label>Target, role or policy <input name="target" value="{{$f.Get "target"}}" placeholder="ann, or admin" maxlength="256" autocapitalize="none"></label>
   <label>Secret or path <input name="path" value="{{$f.Get "path"}}" placeholder="shop/db, or shop/" maxlength="1024" autocapitalize="none"></label>
   <label>Outcome <select name="outcome">{{range $d.Outcomes}}<option value="{{.Value}}"{{if eq .Value ($f.Get "outcome")}} selected{{end}}>{{.Label}}</option>
     {{- end}}</select></label>
@@ -232,11 +253,13 @@ const auditTemplates = `
   see <a href="/ui/cluster">the cluster</a>. <small>{{text .Error}}</small></p>{{end}}
 {{with .Damaged}}<p class="note bad">Left out, because altered: {{count . "matching record"}}.</p>{{end}}
 {{if .Records}}<div class="scroll" role="region" aria-label="Records" tabindex="0"><table class="records" data-unsorted>
-<thead><tr><th scope="col">Time</th><th scope="col">User</th><th scope="col">Operation</th><th scope="col">Path</th><th scope="col">Outcome</th>
+<thead><tr><th scope="col">Time</th><th scope="col">User</th><th scope="col">Operation</th><th scope="col">Event or path</th><th scope="col">Outcome</th>
   <th scope="col">Address</th><th scope="col">Node</th></tr></thead>
 <tbody>{{range .Records}}<tr><td>{{template "chart-label" $d.Time .}}</td>
-<td>{{if .Who}}<a href="{{$f.Link "" "user" .Who}}">{{text .Who}}</a>{{else}}<span class="quiet">anonymous</span>{{end}}</td><td>{{text .Operation}}</td>
-<td>{{if .Path}}<a class="mono" href="{{$f.Link "" "path" .Path}}">{{text .Path}}</a>{{end}}{{with .Reason}}<small>Reason: {{text .}}</small>{{end}}
+<td>{{with .Caller}}<a href="{{$f.Link "" "user" .}}">{{text .}}</a>{{else}}<span class="quiet">anonymous</span>{{end}}</td><td>{{text .Operation}}</td>
+<td>{{range $i, $e := .Events}}{{if eq $i 5}}<details><summary>More events</summary>{{end}}{{template "audit-event" $e}}{{end}}
+  {{- if gt (len .Events) 5}}</details>{{end}}
+  {{- if .Path}}<a class="mono{{if .Events}} quiet{{end}}" href="{{$f.Link "" "path" .Path}}">{{text .Path}}</a>{{end}}{{with .Reason}}<small>Reason: {{text .}}</small>{{end}}
   {{- with .Error}}<small>{{text .}}</small>{{end}}</td>
 <td><span class="tag {{if eq .Outcome "ok"}}good{{else if eq .Outcome "denied"}}bad{{else}}warn{{end}}"{{with $d.Policy .}} title="Policy: {{plain .}}"{{end -}}
   >{{or .Outcome "no response"}}</span></td>

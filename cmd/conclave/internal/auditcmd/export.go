@@ -37,24 +37,36 @@ func read(inv *cli.Invocation, path string, query url.Values, out any) error {
 
 func auditExport(inv *cli.Invocation) *cobra.Command {
 	var file string
+	var ocsf bool
 	var since, until instant
-	cmd := &cobra.Command{Use: "export", Short: "Export the audit records of all nodes as CSV or JSON lines", Args: cli.ExactArgs(),
+	cmd := &cobra.Command{Use: "export", Short: "Export the audit records of all nodes as CSV, JSON lines or OCSF", Args: cli.ExactArgs(),
 		Long: `Writes one line for each matching request, newest first, without a limit. Without --output it prints JSON lines.
-CSV is safe to open in a spreadsheet. The token needs 'read' and 'sudo' on sys/audit/records.
+CSV is safe to open in a spreadsheet. --ocsf writes JSON lines in the Open Cybersecurity Schema Framework 1.1.0, for
+a SIEM. The token needs 'read' and 'sudo' on sys/audit/records.
 
 If a node's log is missing, the command names the node, writes the rest, and fails.`,
 		Example: "  conclave audit export --path shop/db --since 2026-07-07 --until 2026-07-08 --output tuesday.csv\n" +
-			"  conclave audit export --outcome denied --since 30d",
+			"  conclave audit export --outcome denied --since 30d\n" +
+			"  conclave audit export --event all --since 24h --ocsf --output events.jsonl",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ending := strings.ToLower(filepath.Ext(file))
 			if file != "" && ending != ".csv" && ending != ".jsonl" {
 				return exit.UsageError("Use a file name that ends in .csv or .jsonl.", "cannot determine the output format from the name %s", file)
 			}
-			e := &auditlog.Export{CSV: ending == ".csv", Filter: url.Values{"since": {stampOf(since.Time)}, "until": {stampOf(until.Time)}},
+			format := auditlog.JSONLines
+			switch {
+			case ocsf && ending == ".csv":
+				return exit.UsageError("Use a file name that ends in .jsonl.", "OCSF is a JSON format")
+			case ocsf:
+				format = auditlog.OCSF
+			case ending == ".csv":
+				format = auditlog.CSV
+			}
+			e := &auditlog.Export{Format: format, Filter: url.Values{"since": {stampOf(since.Time)}, "until": {stampOf(until.Time)}},
 				Read: func(query url.Values, out *auditlog.Records) error {
 					return read(inv, auditlog.RecordsPath, query, out)
 				}}
-			for _, name := range []string{"path", "who", "operation", "outcome", "secret-reads", "hide-routine"} {
+			for _, name := range []string{"path", "who", "operation", "outcome", "event", "target", "secret-reads", "hide-routine"} {
 				e.Filter.Set(strings.ReplaceAll(name, "-", "_"), cmd.Flags().Lookup(name).Value.String())
 			}
 			return export(inv, e, file)
@@ -67,6 +79,8 @@ If a node's log is missing, the command names the node, writes the rest, and fai
 	flags.Bool("secret-reads", false, "only requests that returned a stored secret or credentials")
 	flags.Bool("hide-routine", false, "omit reads below sys/ and lookups of the caller's own token, unless they were denied")
 	flags.StringVar(&file, "output", "", "write to `FILE`.csv or FILE.jsonl")
+	flags.BoolVar(&ocsf, "ocsf", false, "write OCSF events instead of records")
+	addEventFlags(cmd, new(string), new(string))
 	addPeriod(flags, &since, &until)
 	cli.Complete(cmd, "operation", operations...)
 	cli.Complete(cmd, "outcome", "ok", "denied", "failed", "unknown")

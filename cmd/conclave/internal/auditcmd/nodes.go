@@ -119,6 +119,7 @@ func (q AuditQuestion) parameters() map[string][]string {
 		limit = maxNodeRecords
 	}
 	for name, value := range map[string]string{"path": f.Path, "who": f.Who, "operation": f.Operation, "outcome": string(f.Outcome), "request_id": f.RequestID,
+		"event": f.Event, "target": f.Target,
 		"value_hash": f.Value, "since": stampOf(f.Since), "until": stampOf(f.Until), "limit": strconv.Itoa(limit), "summary": strconv.FormatBool(q.Summary)} {
 		if value != "" {
 			out[name] = []string{value}
@@ -139,7 +140,7 @@ func stampOf(t time.Time) string {
 
 // join merges one node's result.
 func (f *auditFound) join(node string, n nodeFound, q AuditQuestion) {
-	for _, r := range n.Records {
+	for _, r := range q.Filter.WithEvents(n.Records) {
 		f.add(r, q)
 	}
 	for _, u := range n.Uses {

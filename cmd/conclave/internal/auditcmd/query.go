@@ -1,6 +1,7 @@
 package auditcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/auditevent"
 )
 
 // An AuditQuestion is an audit log query.
@@ -53,6 +55,7 @@ func auditQuery(inv *cli.Invocation) *cobra.Command {
 			"standard input or the prompt, has a node hash it, and shows who sent or received it.",
 		Example: `  conclave audit query --path shop/db --summary
   conclave audit query --who bob --since 24h
+  conclave audit query --event access.grant --target admin
   conclave audit query --path shop/db --since 2026-07-07 --until 2026-07-08
   conclave audit query data/audit/audit.log --who 'approle*' --outcome denied --format json
   printf %s "$LEAKED" | conclave audit query --value`,
@@ -65,7 +68,7 @@ func auditQuery(inv *cli.Invocation) *cobra.Command {
 			if f.Operation != "" && f.Operation != "none" && !slices.Contains(operations, f.Operation) { // none: the request needed no capability
 				return exit.UsageError("Use "+strings.Join(operations, ", ")+".", "%q is not an operation", f.Operation)
 			}
-			if err := checkValueFlags(value, f.Value); err != nil {
+			if err := cmp.Or(checkValueFlags(value, f.Value), q.checkEventFlags()); err != nil {
 				return err
 			}
 			if value {
@@ -86,6 +89,7 @@ func auditQuery(inv *cli.Invocation) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	q.addFlags(flags)
+	addEventFlags(cmd, &f.Event, &f.Target)
 	flags.StringVar(&outcome, "outcome", "", "only this `OUTCOME`: ok, denied, failed, unknown")
 	flags.BoolVar(&value, "value", false, "only requests that sent or received a value, which is read from the prompt or standard input")
 	addPeriod(flags, &since, &until)
@@ -99,13 +103,33 @@ func (q *AuditQuestion) addFlags(flags *pflag.FlagSet) {
 	f := &q.Filter
 	flags.StringVar(&f.Path, "path", "", "only paths that match `PATTERN`: a kv path (shop/db) or an API path (secret/data/shop/db); "+
 		"* matches any characters, + one segment, and a trailing slash everything below")
-	flags.StringVar(&f.Who, "who", "", "only display names that match `PATTERN`: bob finds userpass-bob; * matches any characters")
+	flags.StringVar(&f.Who, "who", "", "only display names that match `PATTERN`: bob finds userpass/bob; * matches any characters")
 	flags.StringVar(&f.Operation, "operation", "", "only this `OPERATION`: "+strings.Join(operations, ", "))
 	flags.StringVar(&f.RequestID, "request-id", "", "only the request with this `ID`")
 	flags.StringVar(&f.Value, "value-hash", "", "like --value, with a `HASH` from 'conclave audit hash'")
 	flags.BoolVar(&f.NewestFirst, "newest-first", false, "sort newest first")
 	flags.IntVar(&f.Limit, "limit", 1000, "at most `N` records; 0 for all")
 	flags.BoolVar(&q.Summary, "summary", false, "summarise who did what, how often, since when and why, instead of listing records")
+}
+
+func addEventFlags(cmd *cobra.Command, event, target *string) {
+	cmd.Flags().StringVar(event, "event", "", "only records with these `EVENTS`, separated by commas: an action such as access.grant, "+
+		"a category such as login, or all")
+	cmd.Flags().StringVar(target, "target", "", "only events whose target, group or policy matches `PATTERN`: admin finds the role admin")
+	cli.Complete(cmd, "event", auditevent.Names()...)
+}
+
+// wantsEvents reports whether the query asks for events.
+func (q *AuditQuestion) wantsEvents() bool { return q.Filter.Event != "" || q.Filter.Target != "" }
+
+func (q *AuditQuestion) checkEventFlags() error {
+	if err := auditevent.Check(q.Filter.Event); err != nil {
+		return exit.UsageError("The manual of the audit log lists all actions.", "--event is invalid: %v", err)
+	}
+	if q.Summary && q.wantsEvents() {
+		return exit.UsageError("Leave out --summary.", "a summary counts requests, and does not show events")
+	}
+	return nil
 }
 
 // checkValueFlags validates --value and --value-hash.
@@ -186,6 +210,9 @@ func backTo(t time.Time) string {
 func showFound(inv *cli.Invocation, q AuditQuestion, found *auditFound) error {
 	var view any = slices.Concat([]audit.Brief{}, found.records)
 	table := func(w io.Writer) { tableRecords(w, found.records) }
+	if q.wantsEvents() {
+		table = func(w io.Writer) { tableEvents(w, found.records) }
+	}
 	empty := len(found.records) == 0
 	if q.Summary {
 		uses := found.Uses.All()
@@ -204,27 +231,51 @@ func showFound(inv *cli.Invocation, q AuditQuestion, found *auditFound) error {
 	return nil
 }
 
-func tableRecords(w io.Writer, records []audit.Brief) {
+// oncePerRequest leaves out the request records that have a response, and gives the others an outcome.
+func oncePerRequest(records []audit.Brief, otherwise string) (all []audit.Brief) {
 	answered := map[string]bool{}
 	for _, r := range records {
 		answered[r.RequestID] = answered[r.RequestID] || r.Type == string(audit.TypeResponse)
 	}
-	show.Row(w, "TIME", "WHO", "OPERATION", "PATH", "OUTCOME", "REASON", "REMOTE", "ERROR")
 	for _, r := range records {
 		if r.Type == string(audit.TypeRequest) {
 			if answered[r.RequestID] {
 				continue
 			}
-			r.Outcome = "not answered"
+			r.Outcome = otherwise
 		}
-		show.Row(w, r.Time.Format(time.RFC3339), r.Who, r.Operation, r.Path, r.Outcome, r.Reason, r.Remote, r.Error)
+		all = append(all, r)
+	}
+	return all
+}
+
+func tableRecords(w io.Writer, records []audit.Brief) {
+	show.Row(w, "TIME", "WHO", "OPERATION", "PATH", "OUTCOME", "REASON", "REMOTE", "EVENTS", "ERROR")
+	for _, r := range oncePerRequest(records, "not answered") {
+		var events []string
+		for _, e := range r.Events[:min(len(r.Events), 2)] {
+			events = append(events, e.Sentence())
+		}
+		if more := len(r.Events) - len(events); more > 0 {
+			events = append(events, fmt.Sprintf("%d more", more))
+		}
+		show.Row(w, r.Time.Format(time.RFC3339), r.Caller(), r.Operation, r.Path, r.Outcome, r.Reason, r.Remote, strings.Join(events, "; "), r.Error)
+	}
+}
+
+func tableEvents(w io.Writer, records []audit.Brief) {
+	show.Row(w, "TIME", "WHO", "ACTION", "OUTCOME", "REMOTE", "WHAT HAPPENED")
+	for _, r := range oncePerRequest(records, "not confirmed") {
+		for _, e := range r.Events {
+			show.Row(w, r.Time.Format(time.RFC3339), r.Caller(), string(e.Action), r.Outcome, r.Remote, strings.TrimSuffix(e.String()+"; "+r.Error, "; "))
+		}
 	}
 }
 
 func tableUses(w io.Writer, uses []audit.Use) {
 	show.Row(w, "WHO", "OPERATION", "PATH", "OUTCOME", "TIMES", "FIRST", "LAST", "REASONS")
 	for _, u := range uses {
-		show.Row(w, show.Cell(u.Who), u.Operation, u.Path, u.Outcome, u.Times, show.ShortStamp(u.First), show.ShortStamp(u.Last),
+		show.Row(w, show.Cell(u.Caller()), u.Operation, u.Path, u.Outcome, u.Times, show.ShortStamp(u.First), show.ShortStamp(u.Last),
 			show.Cell(strings.Join(u.Reasons, "; ")))
 	}
 }

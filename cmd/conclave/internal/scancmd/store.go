@@ -159,8 +159,8 @@ func replacement(p secretloc.Place) string {
 func readersOf(uses []audit.Use) []scan.Reader {
 	last := map[string]time.Time{}
 	for _, u := range uses {
-		if u.Last.After(last[u.Who]) {
-			last[u.Who] = u.Last
+		if u.Last.After(last[u.Caller()]) {
+			last[u.Caller()] = u.Last
 		}
 	}
 	var all []scan.Reader

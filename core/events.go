@@ -1,0 +1,192 @@
+package core
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/core/internal/events"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/auditevent"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/policy"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+// This file adds typed events to a request's audit records. Package events derives them from each run of the handler.
+
+// eventTrail is the part of an auditTrail for events.
+type eventTrail struct {
+	staged    []auditevent.Event // of the current run, which may never be committed
+	committed []auditevent.Event // of the request's batches so far
+	login     *auditevent.Event  // the outcome of a login, unless it is denied
+	entrant   *audit.Auth        // who is logging in, if the name is known to be a user's
+}
+
+// commit notes that the current run has taken effect.
+func (e *eventTrail) commit() { e.committed, e.staged = append(e.committed, e.staged...), nil }
+
+// nameOf returns the display name of a token's holder.
+func (t *tx) nameOf(token *tokens.Token) string {
+	if table := t.Mounts.Cache.Mounts.Load(); table != nil {
+		return token.Bearer(table)
+	}
+	return ""
+}
+
+// noteEntrant records who is logging in.
+func (t *tx) noteEntrant(token *tokens.Token) {
+	t.trail.entrant = &audit.Auth{DisplayName: token.LogName(), Name: t.nameOf(token), Entity: token.EntityID}
+}
+
+// noteClaimant records the user in the path of a request without a token, once that is known to be a user's name. It adds no
+// guard, because the entity only labels the record.
+func (t *tx) noteClaimant(p *plan) error {
+	if t.trail.entry.Path != p.access.Path || t.trail.entrant != nil {
+		return nil
+	}
+	front, variable, _ := strings.Cut(p.match.Route.Path, "{")
+	name, has := strings.CutPrefix(p.access.Path, p.mount.Path+front)
+	if !has || variable == "" || !strings.HasPrefix(p.mount.Path, mounts.AuthPrefix) {
+		return nil
+	}
+	if folder := p.mount.Manifest.Folder; folder != nil {
+		name = folder.Fold(name)
+	}
+	defer func(writes bool) { t.Writes = writes }(t.Writes)
+	t.Writes = false
+	entity, err := t.People.ByAlias(p.mount.Accessor, name)
+	if err == nil {
+		t.noteEntrant(&tokens.Token{EntityID: entity.ID,
+			Token: &storev1.Token{Name: auth.DisplayName(p.mount.Mount, name), Alias: &storev1.Alias{MountAccessor: p.mount.Accessor, Name: name}}})
+	}
+	return err
+}
+
+// noteEvents derives the events of a handler's run. It must precede what the pipeline adds to the batch.
+func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
+	a := t.trail
+	if a.recorder == nil || !t.Writes && p.mount != nil && !p.open {
+		return nil
+	}
+	out, _ := answer.value.(*Reply)
+	if p.open && p.match.Route != nil {
+		t.noteLogin(p, out)
+		if err := t.noteClaimant(p); err != nil {
+			return err
+		}
+	}
+	if failure != nil || a.login != nil {
+		return nil
+	}
+	if !t.Writes { // an Act, which the node performs once it is permitted
+		if p.mount == nil && p.access.Capability == policy.CapabilityUpdate && p.access.Path != SnapshotPath {
+			a.committed = []auditevent.Event{{Action: auditevent.ClusterOperate, Kind: auditevent.Path, Target: p.access.Path}}
+		}
+		return nil
+	}
+	if len(t.Batch.Operations) == 0 && !t.continued {
+		return nil
+	}
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	if a.staged, err = events.Staged(&t.Tokens, table, p.mount != nil && !p.mount.KeepsItems() && p.mount.ID != cubbyholeID); err != nil {
+		return err
+	}
+	if answer.rejection != nil || answer.again || out != nil && out.Waits {
+		return nil
+	}
+	own, err := t.routeEvents(p, table, out)
+	a.staged = append(a.staged, own...)
+	return err
+}
+
+// noteLogin records a login that has returned a token, or that waits for MFA.
+func (t *tx) noteLogin(p *plan, out *Reply) {
+	if t.Factors.Entrant != nil {
+		t.noteEntrant(t.Factors.Entrant)
+	}
+	switch {
+	case out == nil || p.mount.Manifest.ClassOf(p.match.Route)&manifest.Issues == 0:
+	case out.Auth != nil:
+		t.noteEntrant(out.Auth.Token)
+		t.trail.login = &auditevent.Event{Action: auditevent.LoginSuccess, Policies: out.Auth.Token.AllPolicies()}
+	case out.Demand != nil:
+		t.trail.login = &auditevent.Event{Action: auditevent.LoginPending}
+	}
+}
+
+// routeEvents returns the events that follow from the route of a request that has succeeded.
+func (t *tx) routeEvents(p *plan, table *mounts.Table, out *Reply) ([]auditevent.Event, error) {
+	a := t.trail
+	switch {
+	case slices.ContainsFunc(t.Batch.Operations, func(op fsm.Operation) bool { return op.Kind == fsm.OpRestore }):
+		return []auditevent.Event{{Action: auditevent.ClusterRestore}}, nil
+	case p.mount == nil && p.access.Path != SnapshotPath && p.access.Path != "" && len(a.staged) == 0:
+		return []auditevent.Event{{Action: auditevent.ClusterOperate, Kind: auditevent.Path, Target: p.access.Path}}, nil
+	case p.match.Route == nil:
+		return nil, nil
+	}
+	r := events.Request{Mount: p.mount, Route: p.match.Route, Path: a.entry.Path, Fields: p.access.Parameters, Clear: a.entry.Request.Clear,
+		HashAll: p.hashAll, Described: len(a.staged)+len(a.committed) > 0}
+	if out != nil && out.Auth != nil {
+		r.Token = out.Auth.Token
+	}
+	return events.OfRoute(&t.Tokens, table, r)
+}
+
+// loginEvent returns the event of a request that checked a credential, or nil.
+func (a *auditTrail) loginEvent(refusal *Error) *auditevent.Event {
+	e := a.login
+	if refusal != nil {
+		if !errors.As(refusal, new(*auth.CredentialError)) && e == nil {
+			return nil
+		}
+		e = &auditevent.Event{Action: auditevent.LoginFailure}
+	}
+	if e == nil {
+		return nil
+	}
+	if e.Kind, e.Target = auditevent.User, a.entry.Auth.Name; e.Target == "" {
+		e.Kind, e.Target = auditevent.Path, a.entry.Mount
+	}
+	return e
+}
+
+// finalEvents returns the events of the last record: what was committed, or may have been, and the outcome of a login.
+func (a *auditTrail) finalEvents(refusal *Error) []auditevent.Event {
+	all := a.committed
+	if a.entry.Outcome == audit.OutcomeUnknown {
+		all = slices.Concat(all, a.staged)
+	} else if login := a.loginEvent(refusal); login != nil {
+		all = append(all, *login)
+	}
+	return actedBy(a.entry.Auth.Name, all...)
+}
+
+// setEvents gives the next record its events, and returns further entries for those that do not fit.
+func (a *auditTrail) setEvents(all []auditevent.Event) (more []audit.Entry) {
+	e := &a.entry
+	e.Events = all
+	for rest := e.SplitEvents(); len(rest) > 0; {
+		next := audit.Entry{Operation: "events", Path: e.Path, Mount: e.Mount, MountType: e.MountType, Outcome: e.Outcome, Events: rest}
+		rest = next.SplitEvents()
+		more = append(more, next)
+	}
+	return more
+}
+
+// actedBy returns a copy of events with their actor.
+func actedBy(actor string, all ...auditevent.Event) []auditevent.Event {
+	all = slices.Clone(all)
+	for i := range all {
+		all[i].Actor = actor
+	}
+	return all
+}

@@ -1,0 +1,180 @@
+package events
+
+import (
+	"cmp"
+	"encoding/json"
+	"iter"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/core/approvals"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/auditevent"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+	"github.com/conclave-secrets/conclave/seal"
+)
+
+// systemActions are the routes of sys/ whose class does not say what they do.
+var systemActions = map[string]auditevent.Action{
+	"control-group/access": auditevent.ApprovalRequest, "control-group/authorize": auditevent.ApprovalApprove,
+	"control-group/refuse": auditevent.ApprovalReject, "control-group/withdraw": auditevent.ApprovalWithdraw,
+	"incidents": auditevent.IncidentUpdate,
+}
+
+// ActionOf returns the action of a route that has succeeded, or "" if it changes no access and no configuration. The login routes
+// return CredentialIssue.
+func ActionOf(mount string, class manifest.RouteClass, r *engine.Route) auditevent.Action {
+	if !r.Writes && (r.Verb == engine.VerbRead || r.Verb.Lists()) {
+		return ""
+	}
+	if mount == mounts.SystemPath {
+		first, _, _ := strings.Cut(r.Path, "/")
+		if action := cmp.Or(systemActions[r.Path], systemActions[first]); action != "" {
+			return action
+		}
+	}
+	switch configures := class&manifest.Configures != 0; {
+	case strings.HasPrefix(r.Path, "revoke"), strings.Contains(r.Path, "/revoke"), configures && strings.HasSuffix(r.Path, "destroy"):
+		return auditevent.CredentialRevoke
+	case configures && r.Verb == engine.VerbDelete:
+		return auditevent.ConfigDelete
+	case configures:
+		return auditevent.ConfigWrite
+	case class&manifest.Issues != 0 && r.Verb != engine.VerbRead:
+		return auditevent.CredentialIssue
+	}
+	return ""
+}
+
+// described are the paths at which the events of the batch say all that the route's own would.
+var described = []string{"sys/policies/acl/", "sys/policy/", "identity/role/", "sys/identity/off/", "sys/control-group/access",
+	"sys/control-group/authorize", "sys/control-group/refuse"}
+
+// A Request is what OfRoute needs to know about a request that has succeeded.
+type Request struct {
+	Mount  *mounts.Mount
+	Route  *engine.Route
+	Path   string
+	Fields iter.Seq2[string, any]
+	// Clear are the fields that the audit log does not hash. With HashAll it hashes all of them.
+	Clear   []string
+	HashAll bool
+	// Token is the token that it has created, if the response has one.
+	Token *tokens.Token
+	// Described means that its batches have events.
+	Described bool
+}
+
+// OfRoute returns the events that follow from a request's route, without their actor.
+func OfRoute(t *tokens.Tx, table *mounts.Table, r Request) ([]auditevent.Event, error) {
+	action := ActionOf(r.Mount.Path, r.Mount.Manifest.ClassOf(r.Route), r.Route)
+	if action == "" || r.Described && slices.ContainsFunc(described, func(prefix string) bool { return strings.HasPrefix(r.Path, prefix) }) {
+		return nil, nil
+	}
+	return describe(t, table, r, event{Action: action, Kind: auditevent.Path, Target: r.Path})
+}
+
+// describe adds the request's fields to an event, or what they name.
+func describe(t *tokens.Tx, table *mounts.Table, r Request, e event) ([]event, error) {
+	var accessor string
+	for name, value := range r.Fields {
+		if name == "accessor" {
+			accessor, _ = value.(string)
+		}
+		e.Changes = append(e.Changes, auditevent.Change{Field: name, To: r.show(name, value)})
+	}
+	slices.SortFunc(e.Changes, func(a, b auditevent.Change) int { return strings.Compare(a.Field, b.Field) })
+	switch e.Action {
+	case auditevent.ApprovalWithdraw:
+		if request, err := approvals.Find(t.Tx, accessor); err != nil {
+			return nil, err
+		} else if request != nil {
+			e = OfApproval(e.Action, request)
+		}
+	case auditevent.CredentialIssue:
+		return issued(t, table, e, r.Token)
+	case auditevent.CredentialRevoke:
+		return revoked(t, table, e)
+	}
+	return []event{e}, nil
+}
+
+// Text can be a secret even in a field that is not declared as one, such as a URL or an SQL statement. So an event has the text only
+// of fields whose names begin or end like these.
+var (
+	plainPrefixes = []string{"allowed_", "disallowed_", "bound_", "member_"}
+	plainSuffixes = []string{"policies", "type", "ttl", "period", "cidrs", "groups", "users", "path", "paths", "from", "to", "common_name", "names",
+		"environments", "lease_id", "serial_number"}
+)
+
+// show returns a field's value, unless it may be a secret.
+func (r Request) show(name string, value any) string {
+	_, flag := value.(bool)
+	_, number := value.(float64)
+	plain := flag || number || slices.ContainsFunc(plainPrefixes, func(p string) bool { return strings.HasPrefix(name, p) }) ||
+		slices.ContainsFunc(plainSuffixes, func(s string) bool { return name == s || strings.HasSuffix(name, "_"+s) })
+	if r.HashAll || !slices.Contains(r.Clear, name) && !(plain && r.Mount.Routes.MayShow(name)) {
+		return auditevent.Hidden
+	}
+	if text, is := value.(string); is {
+		return text
+	}
+	text, err := json.Marshal(value)
+	if err != nil {
+		return auditevent.Hidden
+	}
+	return string(text)
+}
+
+// issued describes a new credential. A token with a policy that its creator lacks is a grant, too.
+func issued(t *tokens.Tx, table *mounts.Table, e event, token *tokens.Token) ([]event, error) {
+	if token == nil { // a root token from a ceremony, which the response has only in encoded form
+		i := slices.IndexFunc(t.Batch.Operations, func(op fsm.Operation) bool {
+			return op.Kind == fsm.OpPutRecord && op.Key[0] == byte(txn.SpaceToken) && (t.Who == nil || !slices.Equal(op.Key, t.Who.Key))
+		})
+		if i < 0 {
+			return []event{e}, nil
+		}
+		op := t.Batch.Operations[i]
+		value, err := t.OpenSealed(seal.TableRecord, op.Key, 0, op.Value)
+		token = &tokens.Token{Token: &storev1.Token{}}
+		if err := cmp.Or(err, proto.Unmarshal(value, token.Token)); err != nil {
+			return nil, err
+		}
+	}
+	e.Kind, e.Target, e.Policies = auditevent.Token, token.Bearer(table), token.Policies
+	known := []string{"default"}
+	if t.Who != nil {
+		known = append(known, t.Who.Token.AllPolicies()...)
+	}
+	if gained := without(token.Policies, known); len(gained) > 0 {
+		return []event{e, {Action: auditevent.AccessGrant, Kind: e.Kind, Target: e.Target, Policies: gained}}, nil
+	}
+	return []event{e}, nil
+}
+
+// revoked names the holder of a token that is revoked.
+func revoked(t *tokens.Tx, table *mounts.Table, e event) (all []event, _ error) {
+	for _, op := range t.Batch.Operations {
+		if op.Kind != fsm.OpRevokeLease && op.Kind != fsm.OpReleaseLease || op.Key[0] != byte(txn.SpaceToken) {
+			continue
+		}
+		token := &tokens.Token{Token: &storev1.Token{}}
+		if found, err := t.Peek(op.Key, token.Token); err != nil {
+			return nil, err
+		} else if found {
+			all = append(all, event{Action: e.Action, Kind: auditevent.Token, Target: token.Bearer(table), Policies: token.Policies})
+		}
+	}
+	if all == nil {
+		return []event{e}, nil
+	}
+	return all, nil
+}
