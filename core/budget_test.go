@@ -25,7 +25,7 @@ func TestAllocationBudgets(t *testing.T) {
 	}{
 		{"read", 162, 13_500, func() { f.ReadSecret(web, "app/db") }},
 		{"write", 395, 31_500, func() { f.PutSecret("app/db", "s3cret") }},
-		{"login", 445, 40_000, func() { f.LoginApp("web") }},
+		{"login", 455, 41_500, func() { f.LoginApp("web") }},
 	} {
 		// The median does not see a map that grows, or work in the background.
 		var allocations, bytes []uint64

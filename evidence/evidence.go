@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/access/review"
 	"github.com/conclave-secrets/conclave/internal/auditlog"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/rule"
@@ -53,6 +54,10 @@ type Report struct {
 	Deletions *Search   `json:"audit_deletions"`
 	Refusals  *Search   `json:"audit_refusals"`
 	Events    *eventLog `json:"audit_events"`
+
+	// Grants are the current ones, and Decisions those of the period.
+	Grants    *review.Grants    `json:"grants"`
+	Decisions []review.Decision `json:"review_decisions"`
 
 	Alerts     *Alerts             `json:"alerts"`
 	Safeguards *insight.Safeguards `json:"safeguards"`
@@ -121,6 +126,7 @@ func Gather(ask Ask, f *Framework, since, now time.Time) (*Report, error) {
 	g.Safeguards = question[insight.Safeguards](g, "safeguards", "MFA, approvals and suspensions", all())
 	g.findings()
 	g.holders()
+	g.review()
 	g.Unused = question[insight.Unused](g, "unused", "unused grants, accounts and secrets", all())
 	g.Active = question[insight.Active](g, "active", "the active identities", all())
 	g.Changes = question[insight.Changes](g, "changed", "the changed secrets", all("within", fmt.Sprint(max(int64(g.Until.Sub(since)/time.Second), 1))))

@@ -19,6 +19,8 @@ type list struct {
 var lists = []list{
 	{"access-review", "Access review", func(r *Report) *sheet.Section { return section(r.Holders, 0) }},
 	{"policies", "What the policies allow", func(r *Report) *sheet.Section { return section(r.Holders, 1) }},
+	{"review-decisions", "Decisions of the access review", (*Report).decisionList},
+	{"review-due", "Grants that await a review", (*Report).dueList},
 	{"unused-grants", "Policy rules unused for 90 days", func(r *Report) *sheet.Section { return r.unusedList(0) }},
 	{"unused-accounts", "Accounts unused for 90 days", func(r *Report) *sheet.Section { return r.unusedList(1) }},
 	{"unused-secrets", "Secrets unread for 90 days", func(r *Report) *sheet.Section { return r.unusedList(2) }},

@@ -61,7 +61,7 @@ var topics = map[topic]struct {
 	assess func(assessor)
 	lists  []string
 }{
-	whoCan:         {assessor.access, []string{"access-review", "policies"}},
+	whoCan:         {assessor.access, []string{"access-review", "policies", "review-decisions", "review-due"}},
 	unused:         {assessor.privileges, []string{"unused-grants", "unused-secrets"}},
 	unusedAccounts: {assessor.accounts, []string{"unused-accounts"}},
 	whoDid:         {assessor.activity, []string{"reads", "active-identities"}},
@@ -207,6 +207,7 @@ func names[T any](all []T, name func(T) string) (names []string) {
 }
 
 func (a assessor) access() {
+	defer a.reviewed()
 	if !a.has(a.Holders != nil) {
 		return
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/projectcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/quotacmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/reportcmd"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/reviewcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/rotationcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/rulecmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/runcmd"
@@ -93,6 +94,7 @@ func commands(inv *cli.Invocation) *cobra.Command {
 		insightcmd.ExpiryCommand(inv),
 		rulecmd.Command(inv),
 		reportcmd.Command(inv),
+		reviewcmd.Command(inv),
 		incidentcmd.Command(inv),
 		alertcmd.Command(inv),
 		alertcmd.HoneyCommand(inv),

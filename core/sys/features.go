@@ -17,7 +17,7 @@ import (
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Join(clusterFeature(), backupFeature(), mountFeature(), policyFeature(), tokenFeature(), identityFeature(), quotaFeature(),
 		auditFeature(), insightFeature(), ruleFeature(), alertFeature(), incidentFeature(), approvalFeature(), partnerFeature(), connectionFeature(),
-		syncFeature())
+		syncFeature(), reviewFeature())
 }
 
 // Outward implements engine.Outward.
@@ -202,6 +202,20 @@ func insightFeature() manifest.Manifest {
 			{Name: "usage and baselines", OnMove: manifest.Follows, OnDisable: manifest.Unaffected},
 			{Name: "the owners of secrets", OnMove: manifest.Rewritten, OnDisable: manifest.Unaffected},
 		},
+	}
+}
+
+func reviewFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name:        "access reviews",
+		Credentials: []manifest.Credential{},
+		Data:        []manifest.Data{spaces("the decisions of reviewers", manifest.External, txn.SpaceReview)},
+		Routes: manifest.Routes{
+			manifest.Configures:                         {"access-review"},
+			manifest.Configures | manifest.CallsMembers: {"access-review/revoke", "access-review/projects/+/revoke"},
+		},
+		Jobs:  []manifest.Job{},
+		Paths: []manifest.Path{{Name: "the confirmations of users and roles", OnMove: manifest.Follows, OnDisable: manifest.Unaffected}},
 	}
 }
 

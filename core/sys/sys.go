@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
 	"github.com/conclave-secrets/conclave/core/incidents"
+	"github.com/conclave-secrets/conclave/core/internal/reviews"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
@@ -31,7 +32,7 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 		policyExplainRoutes(), rotateRoutes(), ceremonyRoutes(), peerUnsealRoutes(), counterRoutes(), openapiRoutes(),
 		auditRoutes(), quotaRoutes(), pluginRoutes(), tools.Routes("tools/"), versionRoutes(), scheduleRoutes(), memberRoutes(),
 		nameRoutes(), uiRoutes(), headerRoutes(), unsupportedRoutes(), identityRoutes(), factorRoutes(), matchRoutes(),
-		oversight.Routes(), incidents.Routes(),
+		oversight.Routes(), incidents.Routes(), reviews.Routes(),
 		approvalroutes.Routes(), partnerroutes.Routes(),
 		alertroutes.Routes(), readonly.Routes(),
 		controlRoutes(), projectRoutes(), invitationRoutes(),

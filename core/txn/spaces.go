@@ -54,6 +54,7 @@ const (
 	SpaceIncident fsm.Space = 0x32 // incidents, with their evidence
 	SpaceSpent    fsm.Space = 0x36 // MFA codes and passkey challenges that were used, by keyed hash
 	SpaceRevoked  fsm.Space = 0x34 // periods in which credentials issued by an identity or token are revoked
+	SpaceReview   fsm.Space = 0x39 // decisions of access reviews, by keyed hash; feature level 9
 )
 
 // This table fails to compile if two spaces have the same number.
@@ -65,6 +66,7 @@ var _ = map[fsm.Space]bool{
 	SpaceUse: true, SpaceInsight: true, SpaceRule: true, SpaceAlert: true, SpaceApproval: true, SpacePartner: true, SpaceIncident: true,
 	SpaceSpent:   true,
 	SpaceRevoked: true,
+	SpaceReview:  true,
 }
 
 // The records of SpaceAuthority have fixed keys. The numbers are part of the format on disk, so a new one comes

@@ -37,6 +37,7 @@ func Site() *ui.Site {
 		auditView,
 		leaks,
 		insightView,
+		reviewView,
 		reports,
 		incidents,
 		alertsView,

@@ -40,9 +40,11 @@ func Dirs(m *mounts.Mount) (dirs []engine.AccountDir) {
 // An Account is a record that grants policies.
 type Account struct {
 	engine.Account
-	Mapped string `json:"value"` // the policies of a mapping, separated by commas
+	Mapped string   `json:"value"`  // the policies of a mapping, separated by commas
+	Groups []string `json:"groups"` // of a user, beside those at the provider
 
-	Path string `json:"-"` // in the API
+	Key  fsm.Key `json:"-"` // only from Each
+	Path string  `json:"-"` // in the API
 	// Name is the display name of a user, such as userpass/ann, and otherwise the path without auth/, such as jwt/role/ci.
 	Name string `json:"-"`
 	User bool   `json:"-"` // it stands for one login
@@ -86,6 +88,7 @@ func Each(t *txn.Tx, m *mounts.Mount, visit func(*Account)) error {
 		err = txn.Each(t.View, fsm.Records, prefix, func(key fsm.Key) error {
 			a, err := at(t, m, key)
 			if a != nil && err == nil {
+				a.Key = slices.Clone(key)
 				visit(a)
 			}
 			return err

@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/review"
 	"github.com/conclave-secrets/conclave/internal/auditevent"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -92,6 +93,8 @@ func comparer(op fsm.Operation, mounted bool) func(*batch, fsm.Operation) error 
 		return (*batch).suspendedLogin
 	case space == txn.SpaceApproval:
 		return (*batch).approval
+	case space == txn.SpaceReview:
+		return (*batch).decision
 	case space == txn.SpaceSecret && mounted:
 		return (*batch).account
 	case people.IsEntityKey(op.Key):
@@ -225,6 +228,18 @@ func (b *batch) suspend(name string, begins bool) {
 	if !slices.ContainsFunc(b.events, func(other event) bool { return covers(other, e) }) {
 		b.events = append(slices.DeleteFunc(b.events, func(other event) bool { return covers(e, other) }), e)
 	}
+}
+
+func (b *batch) decision(op fsm.Operation) error {
+	c, err := decoded[review.Decision](b, op)
+	if d := c.after; err == nil && d != nil {
+		e := d.Event(auditevent.ReviewConfirm)
+		if e.Comment = d.Note; d.Verdict == review.Revoked {
+			e.Action = auditevent.ReviewRevoke
+		}
+		b.add(e)
+	}
+	return err
 }
 
 func (b *batch) account(op fsm.Operation) error {

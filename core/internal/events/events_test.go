@@ -94,7 +94,7 @@ func TestEachWayToBecomeAdmin(t *testing.T) {
 // GitHub's mappings are not accounts, but grant policies too.
 func TestMappings(t *testing.T) {
 	t.Parallel()
-	o := coretest.NewWith(t, map[string]engine.Backend{"identity": identity.Backend{}, "github": &github.Backend{}})
+	o := coretest.NewWith(t, map[string]engine.Backend{"identity": identity.Backend{}, "github": github.New()})
 	o.RaiseLevel()
 	o.Must(o.Root, write, "sys/auth/github", `{"type": "github"}`)
 	want(o, o.Root, write, "auth/github/map/teams/ops", `{"value": "roles/admin"}`, "granted the role admin to logins with github/map/teams/ops")

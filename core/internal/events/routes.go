@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/review"
 	"github.com/conclave-secrets/conclave/internal/auditevent"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -55,7 +56,7 @@ func ActionOf(mount string, class manifest.RouteClass, r *engine.Route) auditeve
 
 // described are the paths at which the events of the batch say all that the route's own would.
 var described = []string{"sys/policies/acl/", "sys/policy/", "identity/role/", "sys/identity/off/", "sys/control-group/access",
-	"sys/control-group/authorize", "sys/control-group/refuse"}
+	"sys/control-group/authorize", "sys/control-group/refuse", "sys/" + review.Base}
 
 // A Request is what OfRoute needs to know about a request that has succeeded.
 type Request struct {

@@ -1,0 +1,199 @@
+package reviews_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/auth/github"
+	"github.com/conclave-secrets/conclave/auth/ldap"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/identity"
+	"github.com/conclave-secrets/conclave/core/internal/coretest"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/review"
+	"github.com/conclave-secrets/conclave/internal/auditevent"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+const read, write = engine.VerbRead, engine.VerbWrite
+
+const reviewer = `path "sys/access-review/*" { capabilities = ["read", "update", "sudo"] }`
+
+type org struct{ coretest.Org }
+
+func (f org) decode(c core.Caller, path string, out any) {
+	f.T.Helper()
+	if err := json.Unmarshal([]byte(coretest.DataJSON(f.T, f.Must(c, read, path, ""))), out); err != nil {
+		f.T.Fatal(err)
+	}
+}
+
+// grants returns the grants by their holder and access.
+func (f org) grants(c core.Caller, project string) map[string]review.Grant {
+	f.T.Helper()
+	var page review.Grants
+	f.decode(c, review.Path(project, "grants"), &page)
+	all := map[string]review.Grant{}
+	for _, g := range page.Rows {
+		all[g.Holder+" has "+g.What()] = g
+	}
+	return all
+}
+
+func (f org) decide(c core.Caller, project, route, grant string) error {
+	f.T.Helper()
+	g, listed := f.grants(f.Root, "")[grant]
+	if !listed {
+		f.T.Fatalf("%q is not among %v", grant, f.grants(f.Root, ""))
+	}
+	_, err := f.Send(c, write, review.Path(project, route), fmt.Sprintf(`{"id": %q, "note": "Q3"}`, g.ID))
+	return err
+}
+
+func (f org) decisions() []review.Decision {
+	var all review.Decisions
+	f.decode(f.Root, review.DecisionsPath, &all)
+	return all.Rows
+}
+
+// Revoking a grant of any kind removes that one, and no other.
+func TestRevokeEachKind(t *testing.T) {
+	t.Parallel()
+	o := coretest.NewWith(t, map[string]engine.Backend{"identity": identity.Backend{}, "github": github.New(), "ldap": ldap.New(time.Now)})
+	o.RaiseLevel()
+	f := org{coretest.Org{Harness: o}}
+	for _, method := range []string{"userpass", "approle", "jwt", "github", "ldap"} {
+		f.AdminWrite("sys/auth/"+method, `{"type": %q}`, method)
+	}
+	f.AdminWrite("auth/userpass/users/ann", `{"password": "p", "policies": "old,older"}`)
+	f.AdminWrite("auth/approle/role/web", `{"token_policies": "a,b"}`)
+	f.AdminWrite("auth/jwt/role/ci", `{"role_type": "jwt", "user_claim": "sub", "bound_subject": "x", "groups_claim": "g", "token_policies": "a",
+		"group_policies": {"eng": ["b", "c"]}}`)
+	f.AdminWrite("auth/github/map/teams/ops", `{"value": "a, b"}`)
+	f.AdminWrite("auth/ldap/users/bob", `{"policies": "a,b", "groups": "eng"}`)
+	f.AdminWrite("auth/ldap/groups/eng", `{"policies": "a"}`)
+	f.AdminWrite("identity/role/auditor", `{"users": "userpass/ann"}`)
+	f.AdminWrite("identity/entity", `{"name": "spare", "policies": "a,b"}`)
+	f.AdminWrite("identity/group/name/inner", `{"member_entity_ids": "userpass/ann,spare", "policies": "a,roles/auditor"}`)
+	f.AdminWrite("identity/group/name/outer", `{"member_group_ids": "inner"}`)
+	all := f.grants(f.Root, "")
+	if len(all) != 20 {
+		t.Fatalf("there are %d grants: %v", len(all), all)
+	}
+	left := len(all)
+	for name := range all {
+		err := f.decide(f.Root, "", "revoke", name)
+		now := f.grants(f.Root, "")
+		if _, stays := now[name]; err != nil || stays || len(now) != left-1 {
+			t.Fatalf("revoking that %s: %v; of %d grants, these are left: %v", name, err, left, now)
+		}
+		left--
+	}
+	if n, groups := len(f.decisions()), f.Field("auth/ldap/users/bob", "groups"); n != len(all) || groups != "eng" {
+		t.Errorf("there are %d decisions, and bob has the groups %q", n, groups)
+	}
+}
+
+// The review gives no permission to remove a grant, and no decision is stored without the removal.
+func TestRevokingNeedsThePermissionToRemove(t *testing.T) {
+	t.Parallel()
+	f := org{coretest.NewOrg(t)}
+	f.AdminWrite("identity/group/name/team", `{"member_entity_ids": "userpass/ann", "policies": "a"}`)
+	const grant = "userpass/ann has membership of the group team"
+	ann := f.LoginAnn()
+	if err := f.decide(f.CallerWith("reviewer", reviewer), "", "revoke", grant); !coretest.IsDenied(err) || len(f.decisions()) > 0 {
+		t.Errorf("a reviewer without the permission gets %v, and the decisions are %v", err, f.decisions())
+	}
+	f.WantReadable(ann, "a")
+	if err := f.decide(f.CallerWith("lead", reviewer+` path "identity/group/*" { capabilities = ["update"] }`), "", "revoke", grant); err != nil {
+		t.Fatal(err)
+	}
+	if last := f.Audit.Last(); len(last.Events) != 1 || last.Events[0].Action != auditevent.ReviewRevoke || last.Events[0].Comment != "Q3" {
+		t.Errorf("the events are %+v", last.Events)
+	}
+	f.WantReadable(ann, "")
+}
+
+// A removal that was computed from an old list of members must not bring a member back.
+func TestRevokingKeepsConcurrentChanges(t *testing.T) {
+	t.Parallel()
+	f := org{coretest.NewOrg(t)}
+	f.AdminWrite("identity/entity", `{"name": "leaver"}`)
+	f.AdminWrite("identity/group/name/team", `{"member_entity_ids": "userpass/ann,leaver"}`)
+	id := f.grants(f.Root, "")["userpass/ann has membership of the group team"].ID
+	f.Interleave(write, "identity/group/name/team", `{"member_entity_ids": "userpass/ann"}`)
+	f.Must(f.Root, write, review.Path("", "revoke"), fmt.Sprintf(`{"id": %q}`, id))
+	if all := f.grants(f.Root, ""); len(all) > 0 || len(f.decisions()) != 1 {
+		t.Errorf("the grants are %v, and the decisions %v", all, f.decisions())
+	}
+}
+
+func TestConfirmation(t *testing.T) {
+	t.Parallel()
+	f := org{coretest.NewOrg(t)}
+	f.PutPolicy("reviewer", reviewer)
+	f.AdminWrite("auth/userpass/users/ann/policies", `{"policies": "reviewer"}`)
+	const grant = "userpass/ann has the policy reviewer"
+	wantDue := func(when string, due bool) {
+		t.Helper()
+		if g := f.grants(f.Root, "")[grant]; g.ID == "" || g.Due != due {
+			t.Errorf("%s, the grant is %+v", when, g)
+		}
+	}
+	if err := f.decide(coretest.CallerOf(f.LoginAnn()), "", "confirm", grant); !coretest.IsDenied(err) {
+		t.Errorf("confirming one's own access: %v", err)
+	}
+	wantDue("at first", true)
+	decide := func(route string) {
+		t.Helper()
+		if err := f.decide(f.Root, "", route, grant); err != nil {
+			t.Fatal(err)
+		}
+	}
+	decide("confirm")
+	f.Advance(review.Interval - time.Hour)
+	wantDue("within the interval", false)
+	f.Advance(2 * time.Hour)
+	wantDue("after the interval", true)
+	decide("confirm")
+	decide("revoke")
+	f.AdminWrite("auth/userpass/users/ann/policies", `{"policies": "reviewer"}`)
+	wantDue("when it was revoked and granted again", true)
+}
+
+// A project's routes reach only its roles, and a deny hides an account.
+func TestScope(t *testing.T) {
+	t.Parallel()
+	f := org{coretest.NewOrg(t)}
+	f.AdminWrite("auth/userpass/users/ann/policies", `{"policies": "roles/shop/viewer,roles/bank/viewer,a"}`)
+	if all := f.grants(f.Root, "shop"); len(all) != 1 || f.decide(f.Root, "shop", "confirm", "userpass/ann has the role shop/viewer") != nil {
+		t.Errorf("the project has the grants %v", all)
+	}
+	coretest.WantReason(t, f.decide(f.Root, "shop", "confirm", "userpass/ann has the role bank/viewer"), conclavev1.Reason_REASON_NOT_FOUND)
+	blind := f.CallerWith("blind", reviewer+` path "auth/userpass/users/*" { capabilities = ["deny"] }`)
+	if text := coretest.DataJSON(t, f.Must(blind, read, review.DecisionsPath, "")); len(f.grants(blind, "")) > 0 || strings.Contains(text, "ann") {
+		t.Errorf("despite the deny, the caller sees %v and %s", f.grants(blind, ""), text)
+	}
+	f.MustFail(f.CallerWith("old", `path "sys/*" { capabilities = ["read"] }`), read, review.Path("", "grants"), "")
+	f.MustFail(f.CallerWith("denied", reviewer+` path "sys/insight/*" { capabilities = ["deny"] }`), read, review.Path("", "grants"), "")
+}
+
+// Below feature level 9 the review changes nothing.
+func TestEarlierLevel(t *testing.T) {
+	t.Parallel()
+	f := org{coretest.Org{Harness: coretest.New(t)}}
+	if _, err := f.Ledger.Propose(t.Context(), &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpSetFeatureLevel, Number: 8}}}); err != nil {
+		t.Fatal(err)
+	}
+	f.AdminWrite("sys/auth/userpass", `{"type": "userpass"}`)
+	f.AdminWrite("auth/userpass/users/ann", `{"password": "p", "policies": "a"}`)
+	for _, route := range []string{"confirm", "revoke"} {
+		if err := f.decide(f.Root, "", route, "userpass/ann has the policy a"); err == nil || !strings.Contains(err.Error(), "upgrade all nodes") {
+			t.Errorf("%s: %v", route, err)
+		}
+	}
+}

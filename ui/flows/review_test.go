@@ -1,0 +1,37 @@
+//go:build unix
+
+package flows
+
+import "testing"
+
+// An administrator reviews access, and the report cites the decisions.
+func TestAccessReview(t *testing.T) {
+	w := newTeam(t, 1)
+	w.write("identity/group/name/ops", object{"policies": "roles/admin", "member_entity_ids": "userpass/cat,userpass/bob"})
+	w.write("auth/userpass/users/ann/policies", object{"policies": "billing"})
+	tab := w.person("lea")
+	tab.Click("Access review")
+	tab.Sees("Confirmed: 0 of 6 grants", "Another reviewer decides about your own access", "It gives roles/admin")
+	tab.Check("review")
+	tab.Fill("Note on the role auditor of userpass/sam", "external audit until March")
+	tab.Click("Confirm the role auditor of userpass/sam")
+	tab.Click("Revoke membership of the group ops of userpass/cat")
+	tab.Sees("You have revoked membership of the group ops of userpass/cat", "Confirmed: 1 of 5 grants")
+	tab.Lacks("userpass/sam")
+	var ops struct {
+		Members []string `json:"member_entity_ids"`
+	}
+	if w.read("identity/group/name/ops", &ops); len(ops.Members) != 1 {
+		t.Errorf("the group has the members %v", ops.Members)
+	}
+	tab.Click("All grants")
+	tab.Sees("Confirmed by userpass/lea", "external audit until March")
+	tab.Check("review-all")
+	tab.Click("Decisions")
+	tab.Sees("userpass/lea revoked userpass/cat")
+	tab.Check("review-decisions")
+	tab.Click("Reports")
+	tab.Click("Show the report")
+	tab.Sees("4 grants that no reviewer has confirmed", "grants revoked in a review 1", "external audit until March")
+	tab.Check("report-review")
+}
