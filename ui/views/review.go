@@ -56,7 +56,7 @@ func showReview(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	return v.Show("review", "Access review", map[string]any{"Page": page, "All": all, "Project": project, "Search": v.Query("search"),
+	return v.Show("access-review", "Access review", map[string]any{"Page": page, "All": all, "Project": project, "Search": v.Query("search"),
 		"Confirmed": page.Total - page.Due, "MayConfirm": rights.Has(confirm, "update"), "MayRevoke": rights.Has(revoke, "update"),
 		"DueLink": reviewLink(v, "all", ""), "AllLink": reviewLink(v, "all", "1"), "NextLink": reviewLink(v, "after", page.Next)})
 }
@@ -87,7 +87,7 @@ func showDecisions(v *ui.Visit) error {
 }
 
 const reviewTemplates = `
-{{define "review"}}{{$d := .Data}}{{$p := $d.Page}}
+{{define "access-review"}}{{$d := .Data}}{{$p := $d.Page}}
 <div class="top"><h1>Access review{{with $d.Project}} of {{text .}}{{end}}</h1>
   {{- if not $d.Project}}<a class="button" href="/ui/review/decisions">Decisions</a>{{end}}</div>
 <p class="quiet">Confirm each grant that is still needed, and revoke the others. A confirmation lasts 90 days.
