@@ -142,6 +142,11 @@ func (t *mounted) Hash(value string) (string, error) {
 
 func (t *mounted) StoresFingerprints() bool { return t.View.FeatureLevel() >= fsm.LevelRevocation }
 
+// levelReuse is the first feature level at which fingerprints record whether a credential was replaced.
+const levelReuse = 9
+
+func (t *mounted) TracksReuse() bool { return t.View.FeatureLevel() >= levelReuse }
+
 // VersionAuthor implements kvapi.Authored. A background job, such as a rotation, writes as "conclave".
 func (t *mounted) VersionAuthor() (string, error) {
 	if t.View.FeatureLevel() < fsm.LevelAuthors {

@@ -79,7 +79,11 @@ func checkWriteRules(t *tx, call *engine.Call, m *mounts.Mount, q *Request) (war
 		}
 		return sent
 	})
+	var returning func() ([][]string, error)
+	if history := m.Manifest.History; history != nil {
+		returning = func() ([][]string, error) { return history.Returning(call, t.appended.name, t.appended.versions) }
+	}
 	return rules.Write(&t.Tx, ruling.Write{Call: call, Backend: backend, Name: t.appended.name, Versions: t.appended.versions,
 		MayRead:   callerAccess{t}.May(m.Path+backend.ReadPath(m.Options, t.appended.name.String()), engine.VerbRead) && checkReadRules(t, m, q) == nil,
-		Untouched: func(field string) bool { return patch() != nil && patch()[field] == nil }})
+		Untouched: func(field string) bool { return patch() != nil && patch()[field] == nil }, Returning: returning})
 }

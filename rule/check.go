@@ -21,6 +21,9 @@ type Secret struct {
 	Values map[string][]byte
 	// Copies is the number of other secrets with the same value, by field, or nil if unknown.
 	Copies map[string]int
+	// Reused has the fields with a credential that the secret had replaced before. ReuseKnown means that there are no others.
+	Reused     []string
+	ReuseKnown bool
 	// Life is nil for values that are not stored yet.
 	Life *Life
 }
@@ -116,7 +119,7 @@ func verdict(o Outcome, format string, args ...any) []Verdict {
 func (r *Rule) check(c Check, s *Secret, now time.Time) []Verdict {
 	dynamic := s.Kind == engine.KindDynamic
 	switch {
-	case dynamic && (c == Dynamic || c == MaxAge || c == Unique || c == MinValidity || c == MustExpire):
+	case dynamic && (c == Dynamic || c == MaxAge || c == Unique || c == NoReuse || c == MinValidity || c == MustExpire):
 		return verdict(Kept, "each reader gets a new credential")
 	case dynamic && (c == MinLength || c == MinStrength):
 		return verdict(Unknown, "its passwords are generated for each reader, by its database's password policy")
@@ -130,6 +133,8 @@ func (r *Rule) check(c Check, s *Secret, now time.Time) []Verdict {
 			func(text string) bool { return Strength(text, r.MinStrength) < r.MinStrength })
 	case c == Unique:
 		return checkUnique(s.Copies)
+	case c == NoReuse:
+		return checkReuse(s)
 	case s.Life == nil:
 		return verdict(Unknown, "this check applies only to secrets stored in the cluster")
 	case c == MaxAge:
@@ -180,6 +185,20 @@ func checkUnique(copies map[string]int) (broken []Verdict) {
 		return verdict(Unknown, "it was not compared with all other secrets")
 	}
 	return verdict(Kept, "no other secret has one of its credentials")
+}
+
+func checkReuse(s *Secret) (broken []Verdict) {
+	for _, field := range slices.Compact(slices.Sorted(slices.Values(s.Reused))) {
+		broken = append(broken, Verdict{Field: field, Outcome: Broken,
+			Why: fmt.Sprintf("the field %s reuses a value that this secret had replaced", shortened(field))})
+	}
+	switch {
+	case broken != nil:
+		return broken
+	case !s.ReuseKnown:
+		return verdict(Unknown, "not all of its earlier values are known")
+	}
+	return verdict(Kept, "it reuses none of its recent values")
 }
 
 func (r *Rule) checkAge(l *Life, now time.Time) []Verdict {

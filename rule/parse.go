@@ -167,8 +167,8 @@ func ruleOf(block *hclsyntax.Block, text string) (*Rule, error) {
 
 // otherWords maps common mistakes to the intended key.
 var otherWords = map[string]string{"path": "paths", "owner": string(Owner), "has_owner": string(Owner), "rotate": string(MustRotate),
-	"dynamic": string(Dynamic),
-	"age":     string(MaxAge), "length": string(MinLength), "strength": string(MinStrength), "min_entropy": string(MinStrength), "cidrs": string(Networks)}
+	"dynamic": string(Dynamic), "history": string(NoReuse), "reuse": string(NoReuse),
+	"age": string(MaxAge), "length": string(MinLength), "strength": string(MinStrength), "min_entropy": string(MinStrength), "cidrs": string(Networks)}
 
 // complete rejects a rule that would not do what it appears to.
 func (r *Rule) complete(block *hclsyntax.Block) error {
@@ -182,7 +182,7 @@ func (r *Rule) complete(block *hclsyntax.Block) error {
 		return errorAt(at(string(MustRotate)), "a secret cannot be both dynamic and rotated: remove one of them")
 	case r.OnWrite != "" && !slices.ContainsFunc(r.Checks(), Check.AtWrite):
 		return errorAt(at("on_write"),
-			"a write can be checked only for min_length, min_strength and must_be_dynamic, and the rule has none of them: remove on_write")
+			"a write can be checked only for min_length, min_strength, no_reuse and must_be_dynamic, and the rule has none of them: remove on_write")
 	case r.OnRead != "" && r.Networks == nil:
 		return errorAt(at("on_read"), "a read can be checked only for networks: add them, or remove on_read")
 	case r.Fields != nil && r.MinLength+r.MinStrength == 0:
@@ -208,6 +208,7 @@ func (r *Rule) keys() map[string]reader {
 		string(MustRotate):  boolean(&r.Rotate),
 		string(Dynamic):     boolean(&r.Dynamic),
 		string(Unique):      boolean(&r.Unique),
+		string(NoReuse):     boolean(&r.NoReuse),
 		string(Owner):       boolean(&r.Owner),
 		string(Networks):    list(&r.Networks, network),
 		"on_write":          one(&r.OnWrite, action(Refuse, Warn)),

@@ -39,6 +39,7 @@ type Rule struct {
 
 	MinValidity time.Duration
 	Expires     bool
+	NoReuse     bool
 }
 
 // An Action is what happens to a request that violates a rule. Without one the request proceeds, and the periodic scan reports
@@ -67,14 +68,17 @@ const (
 	Networks    Check = "networks"
 	MinValidity Check = "min_validity"
 	MustExpire  Check = "must_expire"
+	NoReuse     Check = "no_reuse"
 )
 
 // Checks lists all checks in display order.
-var Checks = []Check{MaxAge, MustRotate, Dynamic, MinLength, MinStrength, Unique, Owner, MaxUnread, Networks, MinValidity, MustExpire}
+var Checks = []Check{MaxAge, MustRotate, Dynamic, MinLength, MinStrength, Unique, NoReuse, Owner, MaxUnread, Networks, MinValidity, MustExpire}
 
 // AtWrite reports whether the check can be evaluated on a write. The others depend on time, other secrets, readers, or settings
 // made by another request.
-func (c Check) AtWrite() bool { return c == Dynamic || c == MinLength || c == MinStrength }
+func (c Check) AtWrite() bool {
+	return c == Dynamic || c == MinLength || c == MinStrength || c == NoReuse
+}
 
 // Demand describes the rule's requirement for a check, or returns "" if it has none.
 func (r *Rule) Demand(c Check) string {
@@ -94,7 +98,8 @@ func (r *Rule) Demand(c Check) string {
 	case c == Networks:
 		return "read only from " + joined(r.Networks, " ")
 	}
-	return map[Check]string{MustRotate: "rotated", Dynamic: "dynamic", Unique: "unique", Owner: "has an owner", MustExpire: "has an expiry"}[c]
+	return map[Check]string{MustRotate: "rotated", Dynamic: "dynamic", Unique: "unique", NoReuse: "no earlier value reused", Owner: "has an owner",
+		MustExpire: "has an expiry"}[c]
 }
 
 func (r *Rule) has(c Check) bool {
@@ -111,6 +116,8 @@ func (r *Rule) has(c Check) bool {
 		return r.MinStrength > 0
 	case Unique:
 		return r.Unique
+	case NoReuse:
+		return r.NoReuse
 	case Owner:
 		return r.Owner
 	case MaxUnread:

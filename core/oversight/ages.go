@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
 // credentials returns the credentials of an item, the oldest first.
@@ -25,6 +26,14 @@ func (l reader) credentials(p itemLocation, item *engine.Item) (all []insight.Cr
 	}
 	slices.SortStableFunc(all, func(a, b insight.Credential) int { return a.Changed.Compare(b.Changed) })
 	return all, err
+}
+
+// reuse returns the credentials that an item has gone back to. An engine without a history generates each of its credentials.
+func (l reader) reuse(p itemLocation, item *engine.Item) (credential.Reuse, error) {
+	if history := p.mount.Manifest.History; history != nil {
+		return history.Reuse(l.Mounts.Call(l.ctx, p.mount), p.name, item)
+	}
+	return credential.Reuse{}, nil
 }
 
 // setAge dates a secret by its credentials, or by its current version if it has none.

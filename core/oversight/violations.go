@@ -44,6 +44,7 @@ func newRuleChecker(book *rule.Book, now, usesSince time.Time) *ruleChecker {
 type checkedSecret struct {
 	insight.Secret
 	item    *engine.Item
+	at      itemLocation
 	readers *usage.Readers
 	copies  func() map[string]int // see rule.Secret
 }
@@ -64,6 +65,13 @@ func (t *ruleChecker) check(l reader, d checkedSecret) (_ []rule.Verdict, err er
 	}
 	if slices.ContainsFunc(rules, func(r *rule.Rule) bool { return r.Unique }) {
 		s.Copies = d.copies()
+	}
+	if slices.ContainsFunc(rules, func(r *rule.Rule) bool { return r.NoReuse }) {
+		reuse, err := l.reuse(d.at, d.item)
+		if err != nil {
+			return nil, err
+		}
+		s.Reused, s.ReuseKnown = reuse.Fields, !reuse.Unknown
 	}
 	if slices.ContainsFunc(rules, func(r *rule.Rule) bool { return r.MinValidity > 0 || r.Expires }) {
 		now := l.wall()
@@ -154,8 +162,8 @@ func (s *scanner) loadRules() error {
 }
 
 // checkRules checks one secret during a survey.
-func (s *scanner) checkRules(l reader, secret insight.Secret, item *engine.Item, readers *usage.Readers) error {
-	verdicts, err := s.checker.check(l, checkedSecret{secret, item, readers, func() map[string]int { return s.fingerprints.copiesIn(item) }})
+func (s *scanner) checkRules(l reader, p itemLocation, secret insight.Secret, item *engine.Item, readers *usage.Readers) error {
+	verdicts, err := s.checker.check(l, checkedSecret{secret, item, p, readers, func() map[string]int { return s.fingerprints.copiesIn(item) }})
 	if slices.ContainsFunc(verdicts, func(v rule.Verdict) bool { return v.Outcome == rule.Broken }) {
 		s.Counts.OutOfBounds++
 		if _, known := s.Violators[secret.Owner]; known || len(s.Violators) < maxRows {
@@ -224,7 +232,7 @@ func (h *liveCheck) of(p itemLocation, item *engine.Item) ([]rule.Verdict, error
 	if err != nil {
 		return nil, err
 	}
-	all, err := h.check(h.look, checkedSecret{secret, item, readers, func() map[string]int { return h.copies(secret) }})
+	all, err := h.check(h.look, checkedSecret{secret, item, p, readers, func() map[string]int { return h.copies(secret) }})
 	return all[:min(len(all), maxVerdicts)], err
 }
 

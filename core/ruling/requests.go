@@ -46,6 +46,8 @@ type Write struct {
 	MayRead bool
 	// Untouched reports whether the request leaves a field unchanged, as a patch can.
 	Untouched func(field string) bool
+	// Returning returns, for each version, the fields in which it brings back a credential that the secret had replaced. It may be nil.
+	Returning func() ([][]string, error)
 }
 
 // A Backend is an engine with versioned secrets.
@@ -61,7 +63,8 @@ const maxReported = 10
 //
 // An existing violation does not block a write: whoever replaces a leaked password in an emergency cannot also fix the field next
 // to it, or make the secret dynamic. But only a caller who may read the secret learns that a value equals the current one,
-// because anyone else could use the errors to guess it.
+// because anyone else could use the errors to guess it. For the same reason, anyone else is told of a reused value only if nothing
+// else rejects the write, and not in which field: so each wrong guess at an earlier value leaves a new version.
 func (h *Heeded) Write(t *txn.Tx, w Write) (warnings []string, err error) {
 	path := w.Call.Mount.Path + w.Name.String()
 	if h.writes.For(path) == nil {
@@ -75,15 +78,21 @@ func (h *Heeded) Write(t *txn.Tx, w Write) (warnings []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	var refusals []string
-	for _, version := range w.Versions {
-		s := &rule.Secret{Path: path, Kind: engine.KindStored, Values: map[string][]byte{}}
+	returning := make([][]string, len(w.Versions))
+	if w.Returning != nil && slices.ContainsFunc(h.writes.For(path), func(r *rule.Rule) bool { return r.NoReuse }) {
+		if returning, err = w.Returning(); err != nil {
+			return nil, err
+		}
+	}
+	var refusals, unnamed []string
+	for n, version := range w.Versions {
+		s := &rule.Secret{Path: path, Kind: engine.KindStored, Values: map[string][]byte{}, Reused: returning[n], ReuseKnown: true}
 		if err := w.Backend.Values(version, func(field string, value []byte) { s.Values[field] = value }); err != nil {
 			return nil, err
 		}
 		for _, v := range h.writes.Judge(s, t.View.Time().Time()) {
 			said, old := fmt.Sprintf("%s (rule %s)", v.Why, v.Rule), v.Check == rule.Dynamic && head != nil && head.Current > 0
-			if v.Field != "" && before != nil && (w.MayRead || w.Untouched(v.Field)) {
+			if v.Field != "" && v.Check != rule.NoReuse && before != nil && (w.MayRead || w.Untouched(v.Field)) {
 				value, had := before.Values[v.Field]
 				old = had && bytes.Equal(value, s.Values[v.Field])
 			}
@@ -91,12 +100,19 @@ func (h *Heeded) Write(t *txn.Tx, w Write) (warnings []string, err error) {
 			case v.Outcome == rule.Excepted:
 				timed.GuardUntil(t, v.Until)
 			case v.Outcome != rule.Broken, old && v.Field != "" && !w.MayRead: // it would reveal something about a value that the caller may not read
+			case v.Check == rule.NoReuse && !w.MayRead:
+				if h.writes.Find(v.Rule).OnWrite == rule.Refuse {
+					unnamed = []string{"it reuses a value that this secret had replaced (rule " + v.Rule + ")"}
+				}
 			case old || h.writes.Find(v.Rule).OnWrite == rule.Warn:
 				warnings = once(warnings, path+" violates a compliance rule: "+said)
 			default:
 				refusals = once(refusals, said)
 			}
 		}
+	}
+	if refusals == nil {
+		refusals = unnamed
 	}
 	if refusals != nil {
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "a compliance rule rejects this secret: "+strings.Join(refusals, "; "),

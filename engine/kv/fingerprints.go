@@ -24,10 +24,13 @@ type fingerprint struct {
 	// current version. The next write replaces that.
 	since   int64
 	unknown bool // the credential may be older
+	use     use
+	field   string // where a version has it; not stored
 }
 
 const (
 	fingerprintFormat = 1
+	formatWithUses    = 2 // from feature level 9 on
 	fingerprintBytes  = 17
 	maxFingerprints   = 1000 // of one version; the age of further credentials is unknown
 	minRetired        = 10   // replaced credentials that are remembered, so that a rollback does not reset their age
@@ -38,12 +41,17 @@ func fingerprintPath(p engine.Path) engine.Path {
 	return engine.Path{ownSegment, "fingerprints", flat(p)}
 }
 
-func storesFingerprints(tx engine.Tx) bool {
+// gateOf returns nil outside a node.
+func gateOf(tx engine.Tx) credential.Gate {
 	if c, ok := tx.(*engine.Call); ok {
 		tx = c.Tx
 	}
-	gate, ok := tx.(credential.Gate)
-	return ok && gate.StoresFingerprints()
+	gate, _ := tx.(credential.Gate)
+	return gate
+}
+
+func storesFingerprints(tx engine.Tx) bool {
+	return gateOf(tx) != nil && gateOf(tx).StoresFingerprints()
 }
 
 func hashOf(tx engine.Tx, v credential.Value) (uint64, error) {
@@ -71,18 +79,24 @@ func fingerprintsOf(tx engine.Tx, version []byte) (all []fingerprint, err error)
 			return nil, err
 		}
 		if indexOf(all, hash) < 0 {
-			all = append(all, fingerprint{hash: hash})
+			all = append(all, fingerprint{hash: hash, field: v.Field})
 		}
 	}
 	return all, nil
 }
 
-func encodeFingerprints(all []fingerprint) []byte {
+func encodeFingerprints(all []fingerprint, withUses bool) []byte {
 	record := append(make([]byte, 0, 1+len(all)*fingerprintBytes), fingerprintFormat)
+	if withUses {
+		record[0] = formatWithUses
+	}
 	for _, f := range all {
 		record = append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(record, f.hash), uint64(f.since)), 0)
 		if f.unknown {
 			record[len(record)-1] = 1
+		}
+		if withUses {
+			record[len(record)-1] |= byte(f.use) << 1
 		}
 	}
 	return record
@@ -96,12 +110,12 @@ func loadFingerprints(tx engine.Tx, p engine.Path, current uint64) (all []finger
 	case record == nil:
 		all, err = deriveFingerprints(tx, p, current)
 		return all, nil, err
-	case len(record)%fingerprintBytes != 1 || record[0] != fingerprintFormat:
+	case len(record)%fingerprintBytes != 1 || record[0] != fingerprintFormat && record[0] != formatWithUses:
 		return nil, nil, errors.New("reading the fingerprints of a secret: unknown format")
 	}
 	var latest *engine.Version
 	for b := range slices.Chunk(record[1:], fingerprintBytes) {
-		f := fingerprint{binary.BigEndian.Uint64(b), int64(binary.BigEndian.Uint64(b[8:])), b[16] == 1}
+		f := fingerprint{hash: binary.BigEndian.Uint64(b), since: int64(binary.BigEndian.Uint64(b[8:])), unknown: b[16]&1 == 1, use: use(b[16] >> 1)}
 		if f.since == 0 && latest == nil {
 			if latest, err = known(tx, p, current); err != nil {
 				return nil, nil, err
@@ -142,49 +156,57 @@ func deriveFingerprints(tx engine.Tx, p engine.Path, current uint64) (all []fing
 	return all, nil
 }
 
-// recordFingerprints stages the record for a version that the transaction makes the current one. A first version needs none
-// while it stays readable, which saves a row for each secret that is written once.
-func recordFingerprints(tx engine.Tx, p engine.Path, version []byte, staysReadable bool) error {
+// recordFingerprints stages the record for the versions that the transaction appends. A first version needs none while it stays
+// readable, which saves a row for each secret that is written once.
+func recordFingerprints(tx engine.Tx, p engine.Path, staysReadable bool, versions ...[]byte) error {
 	head, err := tx.Head(p)
 	if err != nil || !storesFingerprints(tx) {
 		return err
 	}
-	var before []fingerprint
+	var all []fingerprint
 	var stored []byte
 	if head != nil && head.Current > 0 {
-		if before, stored, err = loadFingerprints(tx, p, head.Current); err != nil {
+		if all, stored, err = loadForWrite(tx, p, head.Current); err != nil {
 			return err
 		}
-	} else if staysReadable {
+	} else if staysReadable && len(versions) == 1 {
 		return nil
 	}
-	all, err := fingerprintsOf(tx, version)
-	if err != nil {
-		return err
-	}
-	for n, f := range all {
-		if i := indexOf(before, f.hash); i >= 0 {
-			all[n] = before[i]
-			before = slices.Delete(before, i, i+1)
+	for _, version := range versions {
+		found, err := fingerprintsOf(tx, version)
+		if err != nil {
+			return err
 		}
+		all, _ = advance(all, found)
 	}
-	all = append(all, before[:min(len(before), minRetired+len(all))]...)
-	if record := encodeFingerprints(all); len(all) > 0 && !bytes.Equal(record, stored) {
-		return tx.PutRecord(fingerprintPath(p), record)
-	}
-	return nil
+	return putFingerprints(tx, p, all, stored)
 }
 
-// preserveFingerprints stages the record of a secret that has none, before its versions become unreadable.
+// preserveFingerprints stages what only the versions of a secret show, before they become unreadable.
 func preserveFingerprints(tx engine.Tx, p engine.Path, current uint64) error {
 	if !storesFingerprints(tx) {
 		return nil
 	}
-	all, stored, err := loadFingerprints(tx, p, current)
-	if err != nil || stored != nil || all == nil {
+	all, stored, err := loadForWrite(tx, p, current)
+	if err != nil || stored != nil && (stored[0] == formatWithUses || !gateOf(tx).TracksReuse()) {
 		return err
 	}
-	return tx.PutRecord(fingerprintPath(p), encodeFingerprints(all))
+	return putFingerprints(tx, p, all, stored)
+}
+
+// loadForWrite derives the uses only if they can be stored.
+func loadForWrite(tx engine.Tx, p engine.Path, current uint64) ([]fingerprint, []byte, error) {
+	if gateOf(tx).TracksReuse() {
+		return history(tx, p, current)
+	}
+	return loadFingerprints(tx, p, current)
+}
+
+func putFingerprints(tx engine.Tx, p engine.Path, all []fingerprint, stored []byte) error {
+	if record := encodeFingerprints(all, gateOf(tx).TracksReuse()); len(all) > 0 && !bytes.Equal(record, stored) {
+		return tx.PutRecord(fingerprintPath(p), record)
+	}
+	return nil
 }
 
 // CredentialAges implements credential.History.

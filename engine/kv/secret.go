@@ -55,14 +55,11 @@ func (e *Engine) append(tx engine.Tx, path string, cas *uint64, ttl time.Duratio
 		return nil, err
 	}
 	out := &appended{ttl: expiry(ttl, s, c), settings: s}
-	last := value
-	if len(later) > 0 {
-		last = later[len(later)-1]
-	}
-	if err := recordFingerprints(tx, p, last, out.ttl == 0 && len(later) == 0); err != nil {
+	values := append([][]byte{value}, later...)
+	if err := recordFingerprints(tx, p, out.ttl == 0, values...); err != nil {
 		return nil, err
 	}
-	for _, value := range append([][]byte{value}, later...) {
+	for _, value := range values {
 		if value, err = withAuthor(tx, value); err != nil {
 			return nil, err
 		}

@@ -100,7 +100,7 @@ func (k v1) write(c *engine.Call, r *v1Write) (*struct{}, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := recordFingerprints(c, p, value, true); err != nil {
+	if err := recordFingerprints(c, p, true, value); err != nil {
 		return nil, err
 	}
 	_, err = c.AppendVersion(p, value, 0)

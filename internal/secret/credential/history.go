@@ -13,10 +13,20 @@ type Age struct {
 	Unknown     bool // it may be older than Since
 }
 
+// Reuse says which credentials a secret has gone back to, after it had replaced them.
+type Reuse struct {
+	Fields  []string // as in Value
+	Unknown bool     // there may be more
+}
+
 // History is implemented by engines in which a new version can keep old credentials.
 type History interface {
 	// CredentialAges returns the age of each credential of an item that the same call has read.
 	CredentialAges(c *engine.Call, name string, item *engine.Item) ([]Age, error)
+	// Reuse returns the reused credentials of an item that the same call has read.
+	Reuse(c *engine.Call, name string, item *engine.Item) (Reuse, error)
+	// Returning returns, for each version that a call appends to a secret, the fields in which it brings back a replaced credential.
+	Returning(c *engine.Call, name engine.Path, versions [][]byte) (fields [][]string, err error)
 	// RotatedFields returns the fields that a secret's rotator replaces, each with the previous value if that is still valid.
 	RotatedFields(c *engine.Call, name string) (map[string]string, error)
 }
@@ -25,4 +35,6 @@ type History interface {
 type Gate interface {
 	// StoresFingerprints reports whether every node maintains fingerprints when it writes a secret.
 	StoresFingerprints() bool
+	// TracksReuse reports whether every node also records there which credentials were replaced.
+	TracksReuse() bool
 }

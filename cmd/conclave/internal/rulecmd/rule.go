@@ -30,7 +30,8 @@ const help = `A compliance rule sets requirements for the secrets at some paths:
     max_age         = "90d"
     min_length      = 20
     min_strength    = 80                 # bits
-    unique          = true
+    unique          = true               # no other secret has its values
+    no_reuse        = true               # it does not return to its own earlier values
     must_have_owner = true
     must_rotate     = true               # or must_be_dynamic
     max_unread      = "365d"
@@ -40,7 +41,7 @@ const help = `A compliance rule sets requirements for the secrets at some paths:
   }
 
 The cluster checks all secrets continuously: 'conclave insight violations' lists the violations. A write
-is checked only against min_length, min_strength and must_be_dynamic.`
+is checked only against min_length, min_strength, no_reuse and must_be_dynamic.`
 
 // Command is "conclave rule".
 func Command(inv *cli.Invocation) *cobra.Command {
