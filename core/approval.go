@@ -131,7 +131,8 @@ func heldBy(t *tx, p *plan) (*heldRequest, error) {
 func (a *approvalState) decide(t *tx, p *plan, lacking policy.Decision) (policy.Decision, error) {
 	if a.approvers != nil {
 		p.access.Approved = a.approvers.Meet
-		return t.decide(p), nil
+		d, _ := t.decideAll(p)
+		return d, nil
 	}
 	needs, d := requiredControls(t, p)
 	switch {
@@ -165,7 +166,7 @@ func requiredControls(t *tx, p *plan) (needs []policy.Control, d policy.Decision
 		}
 		return true
 	}
-	d = t.decide(&approved)
+	d, _ = t.decideAll(&approved)
 	return needs, d
 }
 

@@ -39,18 +39,7 @@ func (t *mounted) MayWrite(path string, creates bool, changes map[string]any) bo
 	}
 	other := *t.asked
 	other.access.Path, other.access.Capability = path, policy.CapabilityUpdate
-	other.access.Parameters = func(yield func(string, any) bool) {
-		for name, value := range t.asked.access.Parameters {
-			if _, changed := changes[name]; !changed && !yield(name, value) {
-				return
-			}
-		}
-		for name, value := range changes {
-			if value != nil && !yield(name, value) {
-				return
-			}
-		}
-	}
+	other.access.Parameters = withChanges(t.asked.access.Parameters, changes)
 	if creates {
 		other.access.Capability = policy.CapabilityCreate
 	}
@@ -67,9 +56,7 @@ func (t *mounted) CheckWrite(path string, parameters map[string]any, why string)
 	if d.Allowed {
 		return true, nil
 	}
-	e := denied(d)
-	e.Message += ": " + why
-	return d.Why != policy.NoRule, e
+	return d.Why != policy.NoRule, deniedBecause(d, why)
 }
 
 func (t *mounted) Rule() string {

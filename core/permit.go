@@ -21,7 +21,7 @@ type Act struct {
 	Quorum bool
 	// Unmetered: see engine.Route.
 	Unmetered bool
-	// Like is the path of an older operation that reveals or changes the same thing. A deny rule for it applies to this one too.
+	// Like is the path of an older operation that reveals or changes the same thing. Its denies and conditions apply to this one too.
 	Like string
 
 	denied *deny.Filter // if not nil, it receives the caller's filter
@@ -60,11 +60,8 @@ func (p *Pipeline) PermitReport(ctx context.Context, c Caller, a Act) (hides fun
 
 func (p *Pipeline) permit(ctx context.Context, c Caller, a Act, read *conclavev1.ReadOptions) (id string, err error) {
 	r := &request{caller: c, name: a.Path, read: read, route: func(t *tx) (*plan, error) {
-		return &plan{access: policy.Request{Path: a.Path, Capability: a.Capability, Sudo: a.Sudo}, free: a.Unmetered,
+		return &plan{access: policy.Request{Path: a.Path, Capability: a.Capability, Sudo: a.Sudo}, free: a.Unmetered, shortcuts: a.shortcuts,
 			handle: func() (_ reply, err error) {
-				if d := t.Tokens.Who.ACL.Decide(policy.Request{Path: a.Like, Capability: a.Capability}); a.Like != "" && d.Why == policy.Denied {
-					return reply{}, denied(d)
-				}
 				if a.denied != nil {
 					*a.denied, err = deny.For(&t.Tokens)
 				}

@@ -155,6 +155,9 @@ type plan struct {
 	input   any          // the decoded request, as the route takes it
 	// unwrapped means that this is a held request, which the caller resumed by sending its wrapping token.
 	unwrapped bool
+	// shortcuts returns what else the request amounts to; nil: nothing. authorize derives the obstacles from it.
+	shortcuts func() ([]shortcut, error)
+	obstacles []obstacle
 }
 
 // reply is the result of a handler's run.
@@ -428,13 +431,22 @@ func (t *tx) authorize(r *request, plan *plan) error {
 		d = policy.Decision{Allowed: true, Why: policy.Granted}
 	}
 	var err error
+	why := ""
+	if plan.shortcuts != nil && plan.missed == nil && (d.Allowed || d.Why == policy.ApprovalRequired) {
+		if err := t.findObstacles(plan); err != nil {
+			return err
+		}
+		if plan.obstacles != nil {
+			d, why = t.decideAll(plan)
+		}
+	}
 	if d.Why == policy.ApprovalRequired || plan.unwrapped {
 		d, err = r.approval.decide(t, plan, d)
 	}
 	t.trail.decided(plan, d)
 	r.access.decision = d
 	if err == nil && !d.Allowed {
-		return denied(d)
+		return deniedBecause(d, why)
 	}
 	t.Tokens.Who.AllowedBy(d.Policy)
 	return err
@@ -453,6 +465,15 @@ func denied(d policy.Decision) *Error {
 	if d.Why == policy.ApprovalRequired {
 		e.Message, e.NeedsApproval = "permission denied: this needs approval, and a request of this kind cannot wait for one", true
 		e.Hint = "read or write the path with a separate command, or request temporary access: conclave approval request"
+	}
+	return e
+}
+
+// deniedBecause is denied with an explanation, which may be empty.
+func deniedBecause(d policy.Decision, why string) *Error {
+	e := denied(d)
+	if why != "" {
+		e.Message += ": " + why
 	}
 	return e
 }

@@ -216,6 +216,9 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 			return out.match.Creates(call, in)
 		}
 	}
+	if m.Manifest.ShortcutsOf(match.Route) != nil {
+		out.shortcuts = func() ([]shortcut, error) { return shortcutsOf(out, call) }
+	}
 	out.handle = func() (reply, error) {
 		t.setCaller(call)
 		t.Glance = t.Glance || out.match.Route.Public

@@ -16,6 +16,13 @@ type policyText struct {
 	Slashes bool   `json:"allow_slashes_in_identity_templates"`
 }
 
+// A policyWrite also keeps the policy's wildcards from granting more than they do at the source. That setting is never compared, so
+// that an administrator can turn it off.
+type policyWrite struct {
+	policyText
+	ForVault bool `json:"written_for_vault"`
+}
+
 // notCopied are Vault's policy for registered agents, and the one that "conclave migrate cutover" creates at the source.
 var notCopied = []string{"root", "default-ceiling", "conclave-cutover"}
 
@@ -74,7 +81,7 @@ func (p *pass) policy(ctx context.Context, name string) (bool, error) {
 	default:
 		differs = "rules"
 	}
-	return p.settle(path, differs, func() error { return p.target.write(ctx, path, from) })
+	return p.settle(path, differs, func() error { return p.target.write(ctx, path, policyWrite{from, true}) })
 }
 
 const (

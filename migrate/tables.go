@@ -70,7 +70,8 @@ var tables = map[string][]row{
 		{path: "role/", kind: Roles, admits: true, login: func(_ string, f fields) string { return f.text("role_id") }, shape: withRoleID, lacks: secretIDs,
 			first: func() fields { return fields{"cutover": true} }}},
 	"auth/userpass": {{path: "users/", kind: Roles, admits: true, login: func(name string, _ fields) string { return name },
-		first: func() fields { return fields{"cutover": true} },
+		// At the source, knowing a password is not enough to change it, and any account may be shared.
+		first: func() fields { return fields{"cutover": true, "disable_password_change": true} },
 		lacks: passwords}},
 	"auth/jwt": {config("config", withheld("oidc_client_secret", "oidc_client_id")), {path: "role/", kind: Roles, admits: true, shape: jwtRole}},
 	"auth/github": {{path: "config", kind: Settings, admits: true}, {path: "map/teams/", kind: Roles, admits: true, shape: mapping},

@@ -6,15 +6,15 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/access/authz"
 )
 
 // A secret ID gets its tombstones when it is stored, not when it is removed. So they also cover expiry, revocation with its
 // issuer, and any other way in which its record disappears.
 
+var cutoverMethod = cutover.Method{Dir: roles.Dir, Setters: []string{"", "/secret-id", "/custom-secret-id"}, NeedsToken: true}
+
 func cutoverRoutes() []engine.Route {
-	method := cutover.Method{Dir: roles.Dir, Setters: []string{"", "/secret-id", "/custom-secret-id"}, NeedsToken: true}
-	return append(method.Routes(), engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "cutover/role/{role_name}", Sudo: true,
+	return append(cutoverMethod.Routes(), engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "cutover/role/{role_name}", Sudo: true,
 		Summary: "List the accessors of the source's secret ids that have moved here, or were destroyed here"}, listRetired))
 }
 
@@ -22,9 +22,6 @@ func listRetired(c *engine.Call, q *listAccessorsRequest) (*engine.ListAnswer, e
 	name, _, err := roles.Need(c, q.Name, "")
 	if err != nil {
 		return nil, err
-	}
-	if authz.Denied(c, roles.Path+"/"+name+"/secret-id", engine.VerbList) {
-		return nil, &engine.DeniedError{Why: "permission denied: you may not list this role's secret ids"}
 	}
 	return q.List(c, cutover.Accessors(name), "secret id")
 }

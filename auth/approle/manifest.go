@@ -32,6 +32,9 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other | manifest.Calls:      {"role/+/secret-id/lookup", "role/+/secret-id-accessor/lookup"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
+		Shortcuts: []manifest.Shortcut{cutoverMethod.Shortcut(),
+			{Routes: []string{"cutover/role"}, Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "role/{role_name}/secret-id"}}},
+		},
 		Jobs:  []manifest.Job{},
 		Paths: []manifest.Path{},
 	}

@@ -24,7 +24,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"config"},
 			manifest.Issues | manifest.Verifies:  {"login"},
 		},
-		Jobs:  []manifest.Job{},
-		Paths: []manifest.Path{},
+		Shortcuts: []manifest.Shortcut{manifest.Unlock()},
+		Jobs:      []manifest.Job{},
+		Paths:     []manifest.Path{},
 	}
 }

@@ -29,8 +29,9 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Issues:                      {"invite", "invitation"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
-		Jobs:  []manifest.Job{},
-		Paths: []manifest.Path{},
+		Shortcuts: []manifest.Shortcut{cutoverMethod.Shortcut(), manifest.Unlock(), {Routes: []string{"invite"}, Of: inviteOperations}},
+		Jobs:      []manifest.Job{},
+		Paths:     []manifest.Path{},
 	}
 }
 

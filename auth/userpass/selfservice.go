@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // Users choose their own passwords: the first with an invitation, and each later one with the previous password. So no
@@ -77,25 +78,49 @@ func invite(c *engine.Call, q *inviteRequest) (*inviteResponse, error) {
 	return out, users.Put(c, name, u)
 }
 
-// mayInvite keeps an invitation within the caller's permissions on the user. A rule that names invite/ explicitly is enough for a
-// new user and for settings, unless a deny covers them. A wildcard is not, because it may be older than this route.
+// inviteChanges turn the parameters of an invitation into those of a write that sets the password.
+var inviteChanges = map[string]any{"valid_for": nil, "password": ""}
+
+// inviteOperations returns the writes below users/ that an invitation amounts to.
+func inviteOperations(c *engine.Call, request any) (all []manifest.Operation, _ error) {
+	q := request.(*inviteRequest)
+	name, u, err := users.Find(c, q.Name)
+	if err != nil {
+		return nil, err
+	}
+	path := users.Path + "/" + name
+	if u == nil || q.TokenFields != (auth.TokenFields{}) {
+		all = append(all, manifest.Operation{Verb: engine.VerbWrite, Path: path, Creates: u == nil, Parameters: inviteChanges, Forwards: true})
+	}
+	if u == nil {
+		return all, nil
+	}
+	for field, policies := range map[string]*engine.Strings{"token_policies": q.Policies, "policies": q.OldPolicies} {
+		if policies != nil {
+			all = append(all, manifest.Operation{Verb: engine.VerbWrite, Path: path + "/policies", Parameters: map[string]any{field: []string(*policies)}})
+		}
+	}
+	return append(all, manifest.Operation{Verb: engine.VerbWrite, Path: path + "/password", Parameters: inviteChanges}), nil
+}
+
+// mayInvite requires a grant on the user, which inviteOperations does not, because either of two paths will do. A rule that names
+// invite/ explicitly is enough for a new user and for settings. A wildcard is not, because it may be older than this route.
 func mayInvite(c *engine.Call, q *inviteRequest, name string, exists bool) error {
 	k, ok := c.Tx.(authz.Checker)
 	if !ok {
 		return nil
 	}
-	path, changes := c.Mount.Path+users.Path+"/"+name, map[string]any{"valid_for": nil, "password": ""}
-	denied := func(below string) bool { return k.Denied(path+below, engine.VerbWrite) }
+	path := c.Mount.Path + users.Path + "/" + name
 	rule, depth := strings.Split(k.Rule(), "/"), strings.Count(c.Mount.Path, "/")
-	mayWrite := k.MayWrite(path, !exists, changes)
-	mayConfigure := mayWrite || len(rule) > depth && strings.HasPrefix(rule[depth], "invite") && !denied("")
+	mayWrite := k.MayWrite(path, !exists, inviteChanges)
+	mayConfigure := mayWrite || len(rule) > depth && strings.HasPrefix(rule[depth], "invite")
 	switch {
 	case !exists && !mayConfigure:
 		return &engine.DeniedError{Why: "permission denied: inviting a new user needs the permission to create that user"}
 	case !exists:
-	case denied("/password") || !mayWrite && !k.MayWrite(path+"/password", false, changes):
+	case !mayWrite && !k.MayWrite(path+"/password", false, inviteChanges):
 		return &engine.DeniedError{Why: "permission denied: inviting an existing user needs the permission to set that user's password"}
-	case q.TokenFields != auth.TokenFields{} && !mayConfigure, (q.Policies != nil || q.OldPolicies != nil) && denied("/policies"):
+	case q.TokenFields != auth.TokenFields{} && !mayConfigure:
 		return &engine.DeniedError{Why: "permission denied: you may not change this user's settings: invite without them"}
 	}
 	return nil

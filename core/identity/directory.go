@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/users"
@@ -30,20 +29,6 @@ func directoryRoutes() []engine.Route {
 			readDirectory),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "directory/{name...}", AnyCase: true, Summary: "Show one user, and all groups"}, readUser),
 	}
-}
-
-// loadRoster obeys a deny on the lists of entities and groups, which show the same names.
-func loadRoster(c *core.Call) (*roster.Roster, error) {
-	denied, err := deny.For(&c.Tokens)
-	if err != nil {
-		return nil, err
-	}
-	for _, list := range []string{"entity/id/", "entity/name/", "group/id/", "group/name/"} {
-		if denied.List(c.Mount.Path + list) {
-			return nil, &engine.DeniedError{Why: "permission denied: your policies deny listing entities or groups"}
-		}
-	}
-	return roster.Load(c)
 }
 
 func (q *directoryRequest) matches(u users.User) bool {
@@ -71,7 +56,7 @@ func readDirectory(c *core.Call, q *directoryRequest) (*users.Directory, error) 
 	case !slices.Contains([]engine.Text{"", users.MFAEnrolled, users.MFARequired, users.MFANone}, q.MFA):
 		return nil, invalid("mfa must be enrolled, required or none")
 	}
-	r, err := loadRoster(c)
+	r, err := roster.Load(c)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +78,7 @@ func readDirectory(c *core.Call, q *directoryRequest) (*users.Directory, error) 
 }
 
 func readUser(c *core.Call, q *userRequest) (*users.Directory, error) {
-	r, err := loadRoster(c)
+	r, err := roster.Load(c)
 	if err != nil {
 		return nil, err
 	}

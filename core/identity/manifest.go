@@ -25,6 +25,9 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Issues | manifest.Attests:         {"oidc/token"},
 			manifest.Other:                             {"directory", "lookup", "oidc/introspect"},
 		},
+		Shortcuts: []manifest.Shortcut{{Routes: []string{"directory"}, Operations: []manifest.Operation{
+			{Verb: engine.VerbList, Path: "entity/id"}, {Verb: engine.VerbList, Path: "entity/name"},
+			{Verb: engine.VerbList, Path: "group/id"}, {Verb: engine.VerbList, Path: "group/name"}}}},
 		Jobs: []manifest.Job{
 			{Name: "identity-keys", Reach: manifest.Inside, When: "when a rotation is due",
 				Does: "rotates the keys that sign identity tokens"},

@@ -117,12 +117,14 @@ func TestDenyHoldsOnEveryReport(t *testing.T) {
 		{"sys/insight/owners/secret/hr", `{"owner": "me"}`}, {"sys/alerts/honey", `{"secret_path": "secret/hr/other"}`},
 		{"sys/alerts/honey/unmark", `{"secret_path": "secret/data/hr/payroll"}`}, {"sys/incidents/2/close", `{"note": "done"}`},
 		{"sys/rules/exceptions/strict", `{"path": "secret/hr/*", "reason": "r", "owner": "o", "until": "1d"}`},
-		{"sys/partners/acme/token", ""}, {"sys/partners/mine", `{"paths": ["secret/data/h*"], "until": "1h", "purpose": "p", "sponsor": "s"}`},
 	} {
 		r.WantError(c, write, q[0], q[1], "your policies deny")
 	}
+	const reads = "permission denied: this request amounts to read on secret/data/"
+	r.WantError(c, write, "sys/partners/acme/token", "", reads)
+	r.WantError(c, write, "sys/partners/mine", `{"paths": ["secret/data/h*"], "until": "1h", "purpose": "p", "sponsor": "s"}`, reads)
 	r.Must(c, write, "sys/partners/mine", `{"paths": ["secret/data/app/*"], "until": "1h", "purpose": "p", "sponsor": "s"}`)
-	r.WantError(c, engine.VerbPatch, "sys/partners/mine", `{"paths": ["secret/data/+/payroll"]}`, "your policies deny")
+	r.WantError(c, engine.VerbPatch, "sys/partners/mine", `{"paths": ["secret/data/+/payroll"]}`, reads)
 
 	// A rule with a higher precedence overrides the deny, as it does for a read.
 	team := r.CallerWith("team", hcl("sys/* read; secret/* deny; secret/data/app/* read; secret/metadata/app/* read,list"))

@@ -219,10 +219,18 @@ func (t *Tx) PutPolicy(name, text string) error { return t.PutTemplatedPolicy(na
 
 // PutTemplatedPolicy is PutPolicy with the setting that TemplateSlashes returns.
 func (t *Tx) PutTemplatedPolicy(name, text string, slashes bool) error {
+	return t.PutMigratedPolicy(name, text, slashes, false)
+}
+
+// PutMigratedPolicy is PutTemplatedPolicy with the setting that WrittenForVault returns.
+func (t *Tx) PutMigratedPolicy(name, text string, slashes, vault bool) error {
 	p := &storev1.Policy{Name: name, Text: text, TemplateSlashes: slashes}
 	founding := t.View == nil
 	if founding || t.View.FeatureLevel() >= fsm.LevelRevocation {
 		p.ReviewedOn = version.Source
+	}
+	if vault {
+		p.ReviewedOn = version.Source + forVault
 	}
 	if name == rolesSetting && founding {
 		p.RolesOnlyAdd = true

@@ -11,7 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/inquiry"
-	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/auditlog"
 )
@@ -104,12 +103,6 @@ type auditMerger[A, Out any] interface {
 
 // askAllLogs sends a query to all nodes at once, and merges their answers.
 func askAllLogs[Q auditMerger[A, Out], A, Out any](c *core.Call, topic auditlog.Topic[Q, A], q Q) (*Out, error) {
-	denied, err := deny.For(&c.Tokens)
-	if err != nil {
-		return nil, err
-	} else if denied.Read("sys/audit/search") {
-		return nil, &engine.DeniedError{Why: "permission denied: your policies deny sys/audit/search"}
-	}
 	log, others := c.AuditLog(), c.Others()
 	if log == nil {
 		return nil, &engine.InvalidError{Why: "this node has no audit log"}

@@ -1,6 +1,7 @@
 package sys
 
 import (
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -15,9 +16,11 @@ import (
 
 // Manifest implements manifest.Declarer.
 func (Backend) Manifest(map[string]string) manifest.Manifest {
-	return manifest.Join(clusterFeature(), backupFeature(), mountFeature(), policyFeature(), tokenFeature(), identityFeature(), quotaFeature(),
+	m := manifest.Join(clusterFeature(), backupFeature(), mountFeature(), policyFeature(), tokenFeature(), identityFeature(), quotaFeature(),
 		auditFeature(), insightFeature(), ruleFeature(), alertFeature(), incidentFeature(), approvalFeature(), partnerFeature(), connectionFeature(),
 		syncFeature(), reviewFeature())
+	m.Shortcuts = shortcuts()
+	return m
 }
 
 // Outward implements engine.Outward.
@@ -340,7 +343,8 @@ func (Tokens) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                  {"accessors", "lookup", "lookup-accessor", "lookup-self", "revoke", "revoke-accessor", "revoke-orphan", "revoke-self", "tidy"},
 			manifest.Other | manifest.Calls: {"renew", "renew-accessor", "renew-self"},
 		},
-		Jobs:  []manifest.Job{},
-		Paths: []manifest.Path{},
+		Shortcuts: []manifest.Shortcut{{Routes: []string{"revoke-accessor"}, Of: core.Operations(certificateRevocations)}},
+		Jobs:      []manifest.Job{},
+		Paths:     []manifest.Path{},
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
@@ -47,9 +46,6 @@ type invitationLetter struct {
 func mailInvitations(c *core.Call, r *mailRequest) (*users.Deliveries, error) {
 	if len(r.Links) == 0 || len(r.Links) > users.MaxInvitees {
 		return nil, &engine.InvalidError{Why: fmt.Sprintf("send 1 to %d links", users.MaxInvitees)}
-	}
-	if authz.Denied(c.Call, "alerts/channels/"+string(r.Channel)+"/test", engine.VerbWrite) {
-		return nil, &engine.DeniedError{Why: "permission denied: your policies deny sending through this channel"}
 	}
 	// Once the messages are sent, a user who accepts at once must not make them go out again.
 	m := engine.Memory[mailing](c.Call)

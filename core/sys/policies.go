@@ -45,6 +45,7 @@ type writePolicy struct {
 	Policy  engine.Text  `json:"policy" doc:"the policy, in HCL or JSON"`
 	Rules   engine.Text  `json:"rules" doc:"older name of paths"`
 	Slashes *engine.Bool `json:"allow_slashes_in_identity_templates" doc:"let a template's value span segments, as in owner/repo; omitted: unchanged"`
+	Vault   *engine.Bool `json:"written_for_vault" doc:"its wildcards reveal and change no more than they do in Vault; omitted: unchanged"`
 	_       struct{}     `refuse:"ttl" why:"a policy stays until it is deleted"`
 	_       struct{}     `refuse:"expiration" why:"a policy stays until it is deleted"`
 	policyCondition
@@ -65,6 +66,7 @@ type policyText struct {
 	Version   fsm.Revision `json:"version,omitempty" doc:"the version for cas; each write increases it"`
 	Slashes   bool         `json:"allow_slashes_in_identity_templates,omitempty"`
 	Overrides bool         `json:"overrides_mount_rules,omitempty" doc:"it is a built-in role that replaces rules for a whole mount"`
+	Vault     bool         `json:"written_for_vault,omitempty"`
 }
 
 type policyRules struct {
@@ -133,7 +135,8 @@ func policyRoutes() []engine.Route {
 					}
 					slashes, err := c.Rights.TemplateSlashes(name)
 					overrides, errRoles := c.Rights.RolesOverride()
-					return &policyText{name, text, version, slashes, overrides && strings.HasPrefix(text, projects.Heading)}, cmp.Or(err, errRoles)
+					vault, errVault := c.Rights.WrittenForVault(name)
+					return &policyText{name, text, version, slashes, overrides && strings.HasPrefix(text, projects.Heading), vault}, cmp.Or(err, errRoles, errVault)
 				}))
 		}
 		routes = append(routes, engine.Each(table, func(r *engine.Route) {
@@ -187,8 +190,13 @@ func putPolicy(c *core.Call, r *writePolicy) (*none, error) {
 	if err != nil {
 		return nil, err
 	}
+	vault, err := c.Rights.WrittenForVault(name)
+	if err != nil {
+		return nil, err
+	}
 	engine.Set((*engine.Bool)(&slashes), r.Slashes)
-	return nil, c.Rights.PutTemplatedPolicy(name, text, slashes)
+	engine.Set((*engine.Bool)(&vault), r.Vault)
+	return nil, c.Rights.PutMigratedPolicy(name, text, slashes, vault)
 }
 
 // expected checks that nobody has changed the policy since the caller has read it.

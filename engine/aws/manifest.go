@@ -32,6 +32,7 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.ReadsSecret:                                    {"static-creds"},
 			manifest.Other:                                          {"rotation"},
 		},
+		Shortcuts: manifest.RotationStatus("static-roles"),
 		Jobs: []manifest.Job{
 			{Name: "aws-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the root key and the keys of static roles"},

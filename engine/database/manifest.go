@@ -32,6 +32,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.ReadsSecret:                                    {"static-creds"},
 			manifest.Other:                                          {"rotation"},
 		},
+		Shortcuts: manifest.RotationStatus("static-roles"),
 		Jobs: []manifest.Job{
 			{Name: "database-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the passwords of static roles"},

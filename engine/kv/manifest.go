@@ -37,6 +37,7 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"rotators", "rotate"},
 			manifest.Other:                       {"data", "metadata", "detailed-metadata", "subkeys", "delete", "undelete", "destroy", "browse", "find", "rotation"},
 		},
+		Shortcuts: v2{b.engine()}.shortcuts(),
 		Jobs: []manifest.Job{
 			{Name: "kv-rotation", Reach: manifest.Outside, When: "when a rotation is due or a grace period ends",
 				Does: "rotates secrets, and revokes their previous keys"},
@@ -45,7 +46,7 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 	}
 	if !m.Versioned {
 		m.Credentials[0].Routes = []string{"read +"}
-		m.Routes = manifest.Routes{manifest.ReadsSecret: {"read +"}, manifest.Other: {"+", ""}}
+		m.Routes, m.Shortcuts = manifest.Routes{manifest.ReadsSecret: {"read +"}, manifest.Other: {"+", ""}}, nil
 	}
 	return m
 }

@@ -188,8 +188,7 @@ func (k v2) patchMetadata(c *engine.Call, r *metadataPatch) (*struct{}, error) {
 	if head == nil {
 		return nil, &engine.NotFoundError{What: "secret"}
 	}
-	change, err := changeOf(orZero(r, "cas_required", r.CASRequired), orZero(r, "delete_version_after", r.DeleteVersionAfter),
-		orZero(r, "max_versions", r.MaxVersions))
+	change, err := r.change()
 	if err != nil {
 		return nil, err
 	}
@@ -200,6 +199,11 @@ func (k v2) patchMetadata(c *engine.Call, r *metadataPatch) (*struct{}, error) {
 		change.custom = r.mergeCustom
 	}
 	return nil, k.changeSettings(c, p, change)
+}
+
+func (r *metadataPatch) change() (metadataChange, error) {
+	return changeOf(orZero(r, "cas_required", r.CASRequired), orZero(r, "delete_version_after", r.DeleteVersionAfter),
+		orZero(r, "max_versions", r.MaxVersions))
 }
 
 func (r *metadataPatch) isNull(field string) bool { return string(r.Body[field]) == "null" }

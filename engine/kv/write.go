@@ -82,6 +82,10 @@ func (e *Engine) putMetadata(c *engine.Call, r *conclavev1.PutMetadataRequest) (
 	if err != nil {
 		return nil, err
 	}
+	return &conclavev1.PutMetadataResponse{}, changeMetadata(c, p, changeIn(r))
+}
+
+func changeIn(r *conclavev1.PutMetadataRequest) metadataChange {
 	change := metadataChange{maxVersions: r.MaxVersions, casRequired: r.CasRequired}
 	if r.DeleteVersionAfter != nil {
 		change.deleteVersionAfter = new(r.DeleteVersionAfter.AsDuration())
@@ -89,7 +93,7 @@ func (e *Engine) putMetadata(c *engine.Call, r *conclavev1.PutMetadataRequest) (
 	if r.SetCustomMetadata {
 		change.custom = func(map[string]string) map[string]string { return r.CustomMetadata }
 	}
-	return &conclavev1.PutMetadataResponse{}, changeMetadata(c, p, change)
+	return change
 }
 
 // deleteMetadata removes a secret with all its versions and settings.

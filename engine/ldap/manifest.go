@@ -21,6 +21,7 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.ReadsSecret:                 {"static-cred"},
 			manifest.Other:                       {"rotation"},
 		},
+		Shortcuts: manifest.RotationStatus("static-role"),
 		Jobs: []manifest.Job{
 			{Name: "ldap-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the passwords of static roles"},

@@ -51,6 +51,12 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other: {"ca", "ca_chain", "cert", "certs", "crl", "ocsp", "tidy-status",
 				"*/acme/directory", "*/acme/new-nonce", "*/acme/renewal-info"},
 		},
+		Shortcuts: []manifest.Shortcut{
+			{Routes: []string{"early-renewals/+/revoke"}, Operations: []manifest.Operation{
+				{Verb: engine.VerbWrite, Path: "revoke", Parameters: map[string]any{"serial_number": manifest.AnyValue{}}}}},
+			{Routes: []string{"certs/search", "read early-renewals/+"}, Scope: manifest.UnlessNamed,
+				Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "certs"}}},
+		},
 		Jobs: []manifest.Job{
 			{Name: "pki-tidy", Reach: manifest.Inside, When: "on request, at the interval of auto-tidy, and after a restore",
 				Does: "removes expired certificates, and updates CRLs and chains"},

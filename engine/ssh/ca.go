@@ -300,19 +300,7 @@ func showIssuer(c *engine.Call, id string, key *issuer) (*issuerResponse, error)
 	return describeIssuer(config, id, key), err
 }
 
-// mayChangeCA requires the permission that Vault requires for changing the CA key. Otherwise the routes below issuers would bypass
-// a migrated policy that grants the whole mount and denies config/ca.
-func mayChangeCA(c *engine.Call, verb engine.Verb) error {
-	if _, known := c.Tx.(engine.Rights); !known || c.May("config/ca", verb) {
-		return nil
-	}
-	return &engine.DeniedError{Why: "permission denied: your policies must also allow this on " + c.Mount.Path + "config/ca"}
-}
-
 func (b *Backend) addIssuer(c *engine.Call, q *caRequest) (*issuerResponse, error) {
-	if err := mayChangeCA(c, engine.VerbWrite); err != nil {
-		return nil, err
-	}
 	config, err := loadConfig(c)
 	if err != nil {
 		return nil, err
@@ -325,9 +313,6 @@ type issuerName struct {
 }
 
 func setDefault(c *engine.Call, q *issuerName) (*struct{}, error) {
-	if err := mayChangeCA(c, engine.VerbWrite); err != nil {
-		return nil, err
-	}
 	id, key, err := issuers.Need(c, q.Name, "there is no such issuer: 'conclave ssh issuer list' shows them")
 	if err != nil {
 		return nil, err
@@ -348,9 +333,6 @@ func setDefault(c *engine.Call, q *issuerName) (*struct{}, error) {
 }
 
 func deleteIssuer(c *engine.Call, _ *issuerName, id string, key *issuer) error {
-	if err := mayChangeCA(c, engine.VerbDelete); err != nil {
-		return err
-	}
 	config, err := loadConfig(c)
 	if err != nil || key == nil {
 		return err

@@ -104,12 +104,6 @@ func TestACAKeyIsTrustedBeforeItSignsAndUntilItIsDeleted(t *testing.T) {
 	ca.certificate(ca.sign(nil))
 	ca.Delete("issuers/" + old).Invalid("this CA key signs")
 
-	ca.Denied = []string{"ssh/config/ca"}
-	ca.Write("issuers", nil).Denied("ssh/config/ca")
-	ca.Write("issuers/"+id+"/default", nil).Denied("ssh/config/ca")
-	ca.Delete("issuers/" + id).Denied("ssh/config/ca")
-	ca.Denied = nil
-
 	ca.Write("issuers/missing/default", nil).Invalid("no such issuer")
 	ca.Write("issuers/"+id+"/default", nil).OK()
 	ca.Read("issuers/"+id).Has("default=true", "public_key="+key)

@@ -33,6 +33,11 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Issues | manifest.ReadsSecret: {"issue"},
 			manifest.Other:                         {"certs", "krl", "public_key", "trust", "trusted_keys"},
 		},
+		Shortcuts: []manifest.Shortcut{ // Vault changes the CA key only at config/ca
+			{Routes: []string{"write issuers"}, Scope: manifest.Granted,
+				Operations: []manifest.Operation{{Verb: engine.VerbWrite, Path: "config/ca", Forwards: true}}},
+			{Routes: []string{"delete issuers"}, Scope: manifest.Granted, Operations: []manifest.Operation{{Verb: engine.VerbDelete, Path: "config/ca"}}},
+		},
 		Jobs: []manifest.Job{},
 		Paths: []manifest.Path{
 			{Name: "the paths from which hosts get the CA keys and the KRL", OnMove: manifest.Served, OnDisable: manifest.Named,

@@ -26,6 +26,7 @@ func Check(b engine.Backend, options map[string]string) error {
 	m.checkCredentials(f)
 	m.checkData(f)
 	m.checkRoutes(f, routes)
+	m.checkShortcuts(f, routes)
 	m.checkLogin(f, routes)
 	m.checkJobs(f)
 	m.checkPaths(f, routes)

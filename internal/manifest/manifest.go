@@ -29,6 +29,8 @@ type Manifest struct {
 	Data []Data
 	// Routes classifies every route.
 	Routes Routes
+	// Shortcuts has the routes that amount to other operations. It may be nil.
+	Shortcuts []Shortcut
 	// Jobs has all background work.
 	Jobs []Job
 	// Paths has what a move or a disable of a mount affects.
@@ -39,7 +41,8 @@ type Manifest struct {
 	// Parts are the features that Join has combined.
 	Parts []Manifest
 
-	classes map[routeKey]RouteClass
+	classes   map[routeKey]RouteClass
+	shortcuts map[routeKey][]*Shortcut
 }
 
 // Traits are the properties on which the core's treatment of a whole mount depends.
@@ -101,7 +104,7 @@ func Of(b engine.Backend, options map[string]string, routes []engine.Route) Mani
 	} else {
 		m.Data = impliedData(b)
 	}
-	m.Hooks, m.classes = hooksOf(b), m.Routes.classify(routes)
+	m.Hooks, m.classes, m.shortcuts = hooksOf(b), m.Routes.classify(routes), shortcutsByRoute(m.Shortcuts, routes)
 	if c := m.Exported(); c != nil {
 		m.Inventory = c.Items
 	}

@@ -11,15 +11,13 @@ package cutover
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 const (
@@ -127,9 +125,6 @@ func (m Method) write(c *engine.Call, q *request) (*struct{}, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := m.mayStart(c); err != nil {
-		return nil, err
-	}
 	found, err := engine.Ask(c, *s, identify)
 	if err != nil {
 		return nil, err
@@ -168,23 +163,12 @@ func isPath(text string) bool {
 	return err == nil && len(text) <= maxFieldBytes
 }
 
-// mayStart requires the permission to set each user's or role's credential, because whoever chooses the source can log in as
-// them. So a wildcard that is older than this route grants nothing new, and a deny on one name holds.
-func (m Method) mayStart(c *engine.Call) error {
-	k, ok := c.Tx.(authz.Checker)
-	if !ok {
-		return nil
+// Shortcut declares that starting a cut-over needs the permission to set the credential of each user or role, because whoever
+// chooses the source can log in as them.
+func (m Method) Shortcut() manifest.Shortcut {
+	s := manifest.Shortcut{Routes: []string{"write cutover"}, Scope: manifest.Granted}
+	for _, below := range m.Setters {
+		s.Operations = append(s.Operations, manifest.Operation{Verb: engine.VerbWrite, Path: m.Dir + "/+" + below, Forwards: true})
 	}
-	names, err := engine.RecordNames(c, engine.Path{m.Dir})
-	if err != nil {
-		return err
-	}
-	for _, name := range append(names, auth.NoName) { // NoName stands for those that are created later
-		for _, below := range m.Setters {
-			if path := c.Mount.Path + m.Dir + "/" + name + below; !k.MayWrite(path, false, nil) {
-				return &engine.DeniedError{Why: fmt.Sprintf("permission denied: a cut-over needs the permission to update all of %s%s/*", c.Mount.Path, m.Dir)}
-			}
-		}
-	}
-	return nil
+	return s
 }

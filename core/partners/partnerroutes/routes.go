@@ -256,9 +256,6 @@ func replaceToken(c *core.Call, q *named) (*core.Reply, error) {
 	if p.Token == nil {
 		return nil, invalid("this partner has its own login, and gets tokens by logging in")
 	}
-	if err := mayShare(c, p); err != nil {
-		return nil, err
-	}
 	if err := partners.RevokeToken(c.Tokens.Tx, p); err != nil {
 		return nil, err
 	}

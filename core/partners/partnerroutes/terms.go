@@ -10,7 +10,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/timed"
 	"github.com/conclave-secrets/conclave/engine"
@@ -70,17 +69,40 @@ func (f termFields) apply(c *core.Call, p *partners.Partner) (err error) {
 	if _, err := p.Policy(); err != nil {
 		return invalid("a path is not a valid policy pattern: * is allowed only at the end, and + only as a whole segment")
 	}
-	return mayShare(c, p)
+	return nil
 }
 
-// mayShare rejects terms that reach a path which the caller's policies deny, because the caller could read there as the partner.
-func mayShare(c *core.Call, p *partners.Partner) error {
-	denied, err := deny.For(&c.Tokens)
-	if err == nil && slices.ContainsFunc(p.Paths, denied.Overlaps) {
-		err = &engine.DeniedError{Why: "permission denied: your policies deny some of the secrets at the partner's paths: " +
-			"narrow the paths, or ask somebody else"}
+// Shortcuts declares that giving a partner access amounts to reading its paths, because the caller could read there as the partner.
+func Shortcuts() []manifest.Shortcut {
+	return []manifest.Shortcut{
+		{Routes: []string{"write partners", "patch partners"}, Of: core.Operations(func(c *core.Call, request any) ([]manifest.Operation, error) {
+			switch q := request.(type) {
+			case *addRequest:
+				return q.reads(c, q.Paths)
+			case *patchRequest:
+				return q.reads(c, q.Paths)
+			}
+			return nil, nil
+		})},
+		{Routes: []string{"partners/+/token"}, Of: core.Operations(func(c *core.Call, request any) ([]manifest.Operation, error) {
+			return request.(*named).reads(c, nil)
+		})},
 	}
-	return err
+}
+
+// reads returns the reads of the paths that a request sends, or else of the partner's present ones.
+func (n named) reads(c *core.Call, paths *engine.Strings) (all []manifest.Operation, _ error) {
+	if paths == nil {
+		p, err := partners.Find(c.Tokens.Tx, strings.ToLower(n.Name))
+		if err != nil || p == nil {
+			return nil, err
+		}
+		paths = (*engine.Strings)(&p.Paths)
+	}
+	for _, path := range (*paths)[:min(len(*paths), maxPaths)] { // the handler rejects more
+		all = append(all, manifest.Operation{Verb: engine.VerbRead, Path: "/" + path})
+	}
+	return all, nil
 }
 
 func setEnd(c *core.Call, field string, sent *engine.Text, to *time.Time) (err error) {

@@ -1,5 +1,5 @@
-// Package authz lets an engine apply the caller's policies for other paths than that of the request. A route needs this if it reveals
-// or changes the same thing as another route, because a deny on that route must hold for both. Package core implements Checker.
+// Package authz lets an engine apply the caller's policies for other paths than that of the request. A route needs this to omit parts
+// of a response, or if any of several permissions will do. For all else it declares a manifest.Shortcut. Package core implements Checker.
 package authz
 
 import "github.com/conclave-secrets/conclave/engine"

@@ -314,3 +314,30 @@ func TestOverwriteKeepsSecrets(t *testing.T) {
 	p.same("GET", "auth/kubernetes/config", nil, "issuer", "token_reviewer_jwt_set")
 	p.same("GET", "auth/ldap/config", nil, "groupdn", "binddn", "userattr")
 }
+
+// Conclave's own routes give a migrated user nothing that Vault denies them, and Vault's routes give the same as there.
+func TestMigrationGrantsNoShortcuts(t *testing.T) {
+	t.Parallel()
+	p := newPair(t)
+	v, login := p.vault, object{"password": "known to the team"}
+	v.write("sys/auth/userpass", object{"type": "userpass"})
+	v.write("sys/mounts/k", object{"type": "kv", "options": object{"version": "2"}})
+	v.policy("operator", "sys/* read", "k/metadata/app/* update", "k/destroy/* deny")
+	v.write("auth/userpass/users/shared", object{"password": login["password"], "token_policies": "operator"})
+	v.write("k/data/app/db", object{"data": object{"password": "p"}})
+	p.migrates(0, nil)
+	p.conclave.write("auth/userpass/users/shared/password", login)
+	for _, s := range p.both() {
+		_, token := s.login("auth/userpass/login/shared", login)
+		s.as(token).read("sys/mounts")
+		s.as(token).write("k/metadata/app/db", object{"max_versions": 1})
+		if r := s.as(token).try("GET", "sys/insight/changed", nil); r.ok() {
+			t.Errorf("%s lists the secrets: %v", s.name, r.Data)
+		}
+		if s.as("").try("POST", "auth/userpass/password/shared", object{"password": login["password"], "new_password": "only mine now"}).ok() {
+			t.Errorf("%s lets anyone who knows the password change it", s.name)
+		}
+	}
+	p.conclave.write("auth/userpass/users/shared", object{"disable_password_change": false})
+	p.migrates(0, nil)
+}
