@@ -86,11 +86,11 @@ func (a assessor) accessChanges() {
 		})
 		return n
 	}
-	a.count("grants of roles and policies", count(string(auditevent.AccessGrant), nil))
+	a.count("roles and policies granted", count(string(auditevent.AccessGrant), nil))
 	a.count("of which admin or root", count(string(auditevent.AccessGrant), func(e auditevent.Event) bool {
 		return slices.Contains(e.Policies, projects.AdminPolicy) || slices.Contains(e.Policies, "root")
 	}))
-	a.count("removals of roles and policies", count(string(auditevent.AccessRemove), nil))
+	a.count("roles and policies removed", count(string(auditevent.AccessRemove), nil))
 	a.count("changes to policies", count("policy", nil))
 	if l := a.Events; l.More || l.Damaged > 0 || len(l.Missing) > 0 {
 		a.unknown("Not all records were searched: see the limits of this report.")

@@ -13,7 +13,7 @@ var sections = []struct{ title, commands string }{
 	{"Secret commands:", "secrets database pki pki-external-ca ssh transit totp rotation sync connection lease import export inject env agent share unwrap"},
 	{"Access control commands:", "project role team policy token user group identity invite accept password mfa approval partner access quota"},
 	{"Auth method commands:", "auth userpass oidc jwt approle ldap github cert kubernetes aws gcp azure"},
-	{"Security and compliance commands:", "dashboard audit insight expiry rule report scan findings alert honeytoken incident"},
+	{"Security and compliance commands:", "dashboard audit insight expiry rule review report scan findings alert honeytoken incident"},
 	{"Cluster commands:", "server setup operator backup migrate ca"},
 	{"API path commands:", "read write patch list delete path-help"},
 }

@@ -328,6 +328,8 @@ func (l *workload) checkReports(tab *testbrowser.Tab) {
 		"secret reads": l.reads, "login requests that succeeded": l.logins, "denied requests": l.denials, "of which logins": 1,
 		"changes to accounts, tokens, policies, rules and mounts": l.changes, "nodes": 3, "audit logs whose hash chain verifies": 3,
 		"alerts": -1, "alerts that were acknowledged": 0, "incidents": 0, "drills": 0, "unresolved findings of secret scanning": 7,
+		"grants of roles, policies and group memberships": 4 + 1, "grants confirmed in a review": 0, "grants revoked in a review": 0,
+		"roles and policies granted": 4 + 1, "of which admin or root": 0, "roles and policies removed": 0, "changes to policies": 2,
 	}
 	printer := l.anonymous()
 	for _, framework := range evidence.Names() {

@@ -15,7 +15,7 @@ func TestBoundsAndReport(t *testing.T) {
 	w.write("sys/rules", object{"text": "rule \"long\" {\npaths = [\"secret/shop/*\"]\nmin_length = 20\n}"})
 	tab := w.admin()
 	tab.Click("Insight")
-	tab.Click("violations")
+	tab.Click("Violations")
 	tab.Sees("the field password is shorter than 20 characters", "<img src=x>")
 	tab.Check("insight-bounds")
 	tab.Click("Reports")

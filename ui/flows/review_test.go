@@ -34,4 +34,11 @@ func TestAccessReview(t *testing.T) {
 	tab.Click("Show the report")
 	tab.Sees("4 grants that no reviewer has confirmed", "grants revoked in a review 1", "external audit until March")
 	tab.Check("report-review")
+
+	w.write("sys/projects/shop", object{})
+	w.write("identity/role/shop/viewer", object{"users": "userpass/ann"})
+	tab.Go(w.origin + "/ui/project/shop")
+	tab.Click("Review access")
+	tab.Click("Revoke the role shop/viewer of userpass/ann")
+	tab.Sees("Access review of shop", "You have revoked the role shop/viewer", "Confirmed: 0 of 0 grants")
 }

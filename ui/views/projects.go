@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	accessreview "github.com/conclave-secrets/conclave/internal/access/review"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -93,7 +94,7 @@ func showProject(v *ui.Visit) error {
 	for _, environment := range p.Environments {
 		paths = append(paths, probe(environment), assigns(environment))
 	}
-	rights, err := v.Rights(append(paths, assigns(""))...)
+	rights, err := v.Rights(append(paths, assigns(""), accessreview.Path(p.Name, "grants"))...)
 	if err != nil {
 		return err
 	}
@@ -124,6 +125,7 @@ func showProject(v *ui.Visit) error {
 		members = append(members, m)
 	}
 	return v.Show("project", p.Name, map[string]any{"Project": p, "Cards": cards, "Filled": filled, "Members": members, "Scopes": scopes, "Choices": choices,
+		"Reviews":  rights.Has(accessreview.Path(p.Name, "grants"), "sudo"),
 		"Machines": seesAll, "Changes": rights.Has(projectsPath+p.Name, "update"), "Deletes": rights.Has(projectsPath+p.Name, "delete")})
 }
 
@@ -238,6 +240,7 @@ const projectTemplates = `
     {{else}}<a class="button" href="{{link "/ui/secrets/" $p.Mount}}">All secrets</a>
     <button disabled title="Add a secret first">Compare environments</button>{{end}}
     <a class="button" href="#members">Who has access</a>
+    {{if $d.Reviews}}<a class="button" href="/ui/review?project={{$d.Project.Name}}">Review access</a>{{end}}
   </div>
 </div>
 <ul class="cards project-environments">{{range $d.Cards}}<li class="card">

@@ -92,7 +92,7 @@ const reviewTemplates = `
   {{- if not $d.Project}}<a class="button" href="/ui/review/decisions">Decisions</a>{{end}}</div>
 <p class="quiet">Confirm each grant that is still needed, and revoke the others. A confirmation lasts 90 days.
   Confirmed: {{$d.Confirmed}} of {{count $p.Total "grant"}}.</p>
-<div class="top"><form class="row" action="/ui/review">{{with $d.Project}}<input type="hidden" name="project" value="{{.}}">{{end}}
+<div class="top"><form class="row review" action="/ui/review">{{with $d.Project}}<input type="hidden" name="project" value="{{.}}">{{end}}
   {{- if $d.All}}<input type="hidden" name="all" value="1">{{end}}
   <input name="search" value="{{$d.Search}}" aria-label="User, group, role or policy" placeholder="User, group, role or policy" autocapitalize="none">
   <button>Filter</button></form>
@@ -103,7 +103,7 @@ const reviewTemplates = `
     {{- with .Gives}}<br><small class="quiet">It gives {{template "policy-links" .}}.</small>{{end}}
     {{- with .Confirmed}}<br><small class="quiet">Confirmed by {{text .By}}, {{time .At}}{{with .Note}}: {{text .}}{{end}}</small>{{end}}</span>
   {{if .Own}}<span class="quiet">Another reviewer decides about your own access.</span>
-  {{else if or $d.MayConfirm $d.MayRevoke}}<form method="post" class="row">{{$.Hidden}}<input type="hidden" name="id" value="{{.ID}}">
+  {{else if or $d.MayConfirm $d.MayRevoke}}<form method="post" class="row review">{{$.Hidden}}<input type="hidden" name="id" value="{{.ID}}">
     <button hidden disabled aria-hidden="true"></button>
     <input name="note" maxlength="512" placeholder="Note" aria-label="Note on {{plain .What}} of {{plain .Holder}}">
     {{if $d.MayConfirm}}<button name="confirm" value="1" aria-label="Confirm {{plain .What}} of {{plain .Holder}}">Confirm</button>{{end}}

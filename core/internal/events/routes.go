@@ -151,6 +151,7 @@ func issued(t *tokens.Tx, table *mounts.Table, e event, token *tokens.Token) ([]
 		}
 	}
 	e.Kind, e.Target, e.Policies = auditevent.Token, token.Bearer(table), token.Policies
+	e.Changes = slices.DeleteFunc(e.Changes, func(c auditevent.Change) bool { return c.Field == "policies" })
 	known := []string{"default"}
 	if t.Who != nil {
 		known = append(known, t.Who.Token.AllPolicies()...)
