@@ -115,3 +115,11 @@ func (t *mounted) Certified(c *engine.Call, certificate *x509.Certificate) (by i
 	}
 	return by, false, nil
 }
+
+// CallerName lets an engine record who did something under the name that the rest of the product shows.
+func (t *mounted) CallerName() (string, error) {
+	if t.Tokens.Who == nil {
+		return "", nil
+	}
+	return t.Tokens.CallerName()
+}

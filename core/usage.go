@@ -111,7 +111,7 @@ func (p *Pipeline) describeAccess(s *usage.Sight, r *request, value any, refusal
 	if left {
 		act.Who, act.Outcome = d.left, usage.Refused
 	} else {
-		act.Who, s.Token = d.token.Bearer(d.table), usage.MarkOf(d.token.Key, d.token.Expires)
+		act.Who, s.Token = d.token.LoginName(d.table), usage.MarkOf(d.token.Key, d.token.Expires)
 	}
 	act.Who = d.table.UsageName(act.Who)
 	s.From, s.At = r.caller.Address, p.views.clock.Monotonic()

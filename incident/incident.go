@@ -64,7 +64,7 @@ type Incident struct {
 // A Stamp records who did something, and when. The cluster sets it.
 type Stamp struct {
 	At   time.Time `json:"at"`
-	By   string    `json:"by"` // the caller's display name in the audit log
+	By   string    `json:"by"` // the caller's display name, such as userpass/ann
 	Note string    `json:"note,omitempty"`
 }
 

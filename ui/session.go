@@ -150,7 +150,7 @@ func (v *Visit) keepSession() error {
 func (v *Visit) begin(token string, own bool) error {
 	v.session = &session{Token: token, Own: own, Forms: rand.Text()}
 	var self struct {
-		Name string `json:"display_name"`
+		Name string `json:"identity"`
 	}
 	err := v.Read("auth/token/lookup-self", &self)
 	if err == nil {

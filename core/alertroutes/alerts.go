@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -82,11 +83,16 @@ func search(c *core.Call, r *searchRequest) (*Found, error) {
 	meant := func(who string) bool {
 		return slices.Contains(resolved, who) || engine.Glob(cmp.Or(string(r.Identity), "*"), who)
 	}
+	persons, err := issuer.PersonNames(&c.People, table)
+	if err != nil {
+		return nil, err
+	}
 	for _, a := range all {
 		a.FollowMoves(table)
 		mask(denied, &a)
+		login := namePerson(&a, persons)
 		if (state == "all" || a.State == state) && a.Severity.Rank() >= least.Rank() && (r.Kind == "" || a.Kind == string(r.Kind)) &&
-			(meant(a.Identity) || slices.ContainsFunc(a.Others, meant)) {
+			(meant(a.Identity) || meant(login) || slices.ContainsFunc(a.Others, meant)) {
 			out.Alerts = append(out.Alerts, a)
 		}
 	}
@@ -120,9 +126,20 @@ func readAlert(c *core.Call, r *alertNumber) (*alerts.Alert, error) {
 	if err := cmp.Or(err, failure); err != nil {
 		return nil, err
 	}
+	persons, err := issuer.PersonNames(&c.People, table)
 	a.FollowMoves(table)
 	mask(denied, a)
-	return a, nil
+	namePerson(a, persons)
+	return a, err
+}
+
+// namePerson makes an alert name the person who has its login, which it returns. The text keeps that login, because it may have leaked.
+func namePerson(a *alerts.Alert, persons map[string]string) (login string) {
+	login = a.Identity
+	if name := persons[login]; name != "" {
+		a.Identity, a.Sentence = name, strings.Replace(a.Sentence, login, name+" (signed in as "+login+")", 1)
+	}
+	return login
 }
 
 // mask removes the secrets that the caller's policies deny from an alert. The alert stays, because it is about an identity.
@@ -180,11 +197,7 @@ func signature(c *core.Call, note engine.Text) (string, error) {
 		return "", invalid("note is longer than %d bytes", maxNote)
 	}
 	c.Timely()
-	table, err := c.Mounts.Table()
-	if err != nil {
-		return "", err
-	}
-	return c.Tokens.Who.Token.Bearer(table), nil
+	return c.Tokens.CallerName()
 }
 
 type identityName struct {

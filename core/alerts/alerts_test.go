@@ -40,6 +40,20 @@ func reportAbout(who string, s alerts.Severity) alerts.Report {
 	return alerts.Report{Kind: "trial", Severity: s, Identity: who, Sentence: who + " did it."}
 }
 
+func TestAlertNamesThePersonAndTheLogin(t *testing.T) {
+	t.Parallel()
+	g := coretest.NewAlerts(t)
+	ann := g.NewUser("ann", "")
+	g.Must(g.Root, write, "sys/auth/staff", `{"type": "userpass"}`)
+	g.Must(g.Root, write, "auth/staff/users/lee", `{"password": "p"}`)
+	g.Must(g.Root, write, "identity/entity/merge", `{"to_entity_id": "staff/lee", "from_entity_ids": "userpass/ann"}`)
+	g.Must(ann, read, "secret/data/prod/aws", "")
+	g.RunJobs()
+	if a := g.AlertFor("staff/lee", "honey"); !strings.HasPrefix(a.Sentence, "staff/lee (signed in as userpass/ann) read the honeytoken") {
+		t.Errorf("got %+v", a)
+	}
+}
+
 // Each read of a honeytoken raises an alert with who, from where and when. Neither the response nor the audit log reveals the
 // mark.
 func TestHoneyAlarms(t *testing.T) {

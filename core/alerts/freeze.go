@@ -158,9 +158,9 @@ func (o *Order) spared(t *leases.Tx, table *mounts.Table, name string, lately in
 		return "", err
 	}
 	for _, token := range ending.Tokens {
-		if bearer := token.Bearer(table); token.Root {
+		if bearer := token.LoginName(table); token.Root {
 			return "that would revoke a root token", err
-		} else if rule.exempts(bearer) {
+		} else if rule.exempts(bearer) || rule.exempts(token.Bearer(table)) {
 			return "the tokens of " + bearer + ", which is exempt, would be revoked too", err
 		}
 	}

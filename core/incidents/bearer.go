@@ -74,7 +74,7 @@ func describeBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 	b.Issued, b.Through = all.Summary(), through(table, b, found, all.Revoked)
 	seen := map[string]bool{}
 	for _, token := range found {
-		if b.Root = b.Root || token.Root; token.Bearer(table) == b.Who {
+		if b.Root = b.Root || token.Root; token.LoginName(table) == b.Who {
 			b.LogName = token.LogName()
 		}
 		if err == nil && token.LeaseKey != nil {
@@ -88,7 +88,7 @@ func describeBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 // through returns the other identities whose credentials the bearer has issued since the leak, and so may have used.
 func through(table *mounts.Table, b *incident.Bearer, found []*tokens.Token, revoked []issued.Item) (names []string) {
 	for _, token := range found {
-		names = append(names, token.Bearer(table))
+		names = append(names, token.LoginName(table))
 	}
 	for _, item := range revoked {
 		if m, rest := table.Find(item.Path); item.Kind == issued.SecretID && m != nil {
@@ -109,7 +109,7 @@ func ofToken(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident.Be
 	if err != nil || token == nil {
 		return nil, cmp.Or[error](err, &engine.NotFoundError{What: "token"})
 	}
-	b.Who, b.Made = token.Bearer(table), token.CreatedAt.AsTime()
+	b.Who, b.Made = token.LoginName(table), token.CreatedAt.AsTime()
 	b.Name, b.Login = nameOf(table, b.Who)
 	if token.Batch() {
 		if b.LogName = token.LogName(); b.Login {
@@ -165,7 +165,7 @@ func ofIdentity(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident
 // ofTokensNamed is ofIdentity for tokens that do not come from a login.
 func ofTokensNamed(c *core.Call, table *mounts.Table, b *incident.Bearer) (keys []string, err error) {
 	b.Name, _ = nameOf(table, b.Who)
-	found, err := tokens.Where(&c.Tokens, maxAccessors+1, func(t *tokens.Token) bool { return t.Bearer(table) == b.Who })
+	found, err := tokens.Where(&c.Tokens, maxAccessors+1, func(t *tokens.Token) bool { return t.LoginName(table) == b.Who })
 	if len(found) > maxAccessors {
 		return nil, invalid("more than 100 tokens have this name: open the incident for one of them, by its accessor")
 	}

@@ -44,7 +44,10 @@ func confirm(c *core.Call, q *confirmRequest) (*incident.Stamp, error) {
 		return &incident.Stamp{}, cmp.Or(err, withdraw(c, q.ID, true))
 	}
 	d.Reason = cmp.Or(d.Reason, "incident "+q.ID+", continued by the leader")
-	record := &confirmation{Stamp: stamp(c, ""), Delegation: d}
+	record := &confirmation{Delegation: d}
+	if record.Stamp, err = stamp(c, ""); err != nil {
+		return nil, err
+	}
 	if q.Hold {
 		record.HeldUntil = record.Stamp.At.Add(incident.Hold)
 	}

@@ -107,9 +107,10 @@ type byID struct {
 
 func invalid(why string) error { return &engine.InvalidError{Why: why} }
 
-func stamp(c *core.Call, note string) incident.Stamp {
+func stamp(c *core.Call, note string) (incident.Stamp, error) {
 	c.Timely()
-	return incident.Stamp{At: c.Now().UTC(), By: c.Tokens.Who.Token.LogName(), Note: strings.ToValidUTF8(note[:min(len(note), maxText)], "")}
+	by, err := c.Tokens.CallerName()
+	return incident.Stamp{At: c.Now().UTC(), By: by, Note: strings.ToValidUTF8(note[:min(len(note), maxText)], "")}, err
 }
 
 // decode reads an object of a request.
@@ -166,7 +167,10 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 		return nil, err
 	}
 	l.Last++
-	i.ID, i.Opened, i.Closed, i.Evidence = l.Last, stamp(c, ""), incident.Stamp{}, nil
+	if i.Opened, err = stamp(c, ""); err != nil {
+		return nil, err
+	}
+	i.ID, i.Closed, i.Evidence = l.Last, incident.Stamp{}, nil
 	i.Tracked, i.Confirmed, i.StillValid = false, incident.Stamp{}, nil
 	for n, s := range i.Steps {
 		i.Steps[n] = incident.Step{Kind: s.Kind, Target: s.Target, Of: s.Of, Progress: incident.Progress{State: incident.Planned}}
@@ -278,7 +282,10 @@ func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
 	}
 	p := &i.Steps[n-1].Progress
 	before := i.Steps[n-1]
-	p.State, p.Stamp, p.Version = state, stamp(c, string(q.Note)), cmp.Or(p.Version, uint64(q.Version))
+	if p.Stamp, err = stamp(c, string(q.Note)); err != nil {
+		return nil, err
+	}
+	p.State, p.Version = state, cmp.Or(p.Version, uint64(q.Version))
 	if state == incident.Planned && i.Steps[n-1].Kind != incident.Freeze { // a freeze step must remember the identity's earlier state
 		p.Version = 0
 	}
@@ -329,7 +336,8 @@ func keepEvidence(c *core.Call, q *evidenceRequest) (*incident.Evidence, error) 
 	if !i.Open() {
 		return nil, errClosed
 	}
-	e.Taken = stamp(c, "").At
+	c.Timely()
+	e.Taken = c.Now().UTC()
 	trimEvidence(e, c.Tokens.View.FeatureLevel())
 	return e, evidences.Put(c.Tokens.Tx, q.ID, e)
 }
@@ -360,7 +368,9 @@ func closeIncident(c *core.Call, q *closeRequest) (*incident.Stamp, error) {
 	if i.StillValid != nil && !issuer.AllRecorded(i.tx.Tx) { // the field cannot be stored yet
 		i.Scope.Gaps, i.StillValid = append(i.Scope.Gaps, i.StillValid.Remaining()...), nil
 	}
-	i.Closed = stamp(c, string(q.Note))
+	if i.Closed, err = stamp(c, string(q.Note)); err != nil {
+		return nil, err
+	}
 	return &i.Closed, cmp.Or(i.save(), withdraw(c, q.ID, true))
 }
 

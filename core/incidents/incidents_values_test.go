@@ -215,7 +215,7 @@ func TestLeaderActsForTheConfirmer(t *testing.T) {
 		keys   int
 		says   string
 	}{
-		"nothing changes": {func(*coretest.Responder) {}, 1, "by approle-officer"},
+		"nothing changes": {func(*coretest.Responder) {}, 1, "by approle/officer"},
 		"logged out":      {logOut, 1, "!cannot continue"},
 		"suspended":       {func(r *coretest.Responder) { r.Write("sys/identity/off/officer", "") }, 2, "cannot continue"},
 		"suspended and let in again": {func(r *coretest.Responder) {

@@ -105,7 +105,10 @@ func addException(c *core.Call, q *exceptionRequest) (*rule.Exception, error) {
 	for _, other := range all {
 		e.ID, holding = other.ID, holding+one(other.Rule == r.Name && other.Holds(e.Made))
 	}
-	e.ID, e.By = e.ID+1, c.Tokens.Who.Token.LogName()
+	e.ID++
+	if e.By, err = c.Tokens.CallerName(); err != nil {
+		return nil, err
+	}
 	if holding >= maxHolding || len(all) >= maxExceptions {
 		return nil, invalid("the limits are %d active exceptions per rule, and %d in total within 400 days: change the paths of the rule instead",
 			maxHolding, maxExceptions)
@@ -130,10 +133,14 @@ func revokeException(c *core.Call, q *exceptionID) (*struct{}, error) {
 
 func revokeExceptions(c *core.Call, stored *ruling.Shelf, name string, meant func(rule.Exception) bool) error {
 	c.Timely()
+	by, err := c.Tokens.CallerName()
+	if err != nil {
+		return err
+	}
 	all := stored.Exceptions[name]
 	for i, e := range all {
 		if e.Holds(c.Now()) && meant(e) {
-			all[i].Until, all[i].EndedBy = c.Now().UTC(), c.Tokens.Who.Token.LogName()
+			all[i].Until, all[i].EndedBy = c.Now().UTC(), by
 		}
 	}
 	return ruling.PutExceptions(c.Tokens.Tx, name, all)

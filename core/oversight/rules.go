@@ -164,10 +164,14 @@ const maxWarnings = 50
 
 // putRules skips unchanged rules, so that CI/CD can write the same file on each run.
 func putRules(c *core.Call, stored *ruling.Shelf, rules []*rule.Rule) error {
+	by, err := c.Tokens.CallerName()
+	if err != nil {
+		return err
+	}
 	changed := false
 	for _, r := range rules {
 		if old := stored.Find(r.Name); old == nil || old.Text != r.Text {
-			if err := ruling.Put(c.Tokens.Tx, r, c.Tokens.Who.Token.LogName()); err != nil {
+			if err := ruling.Put(c.Tokens.Tx, r, by); err != nil {
 				return err
 			}
 			changed = true

@@ -57,7 +57,13 @@ func listLinks(c *core.Call, _ *struct{}) (*issued.Links, error) {
 			l.Path, l.Reason = deny.Mask, ""
 		}
 		if len(w.Issuers) > 0 {
-			l.By = issuer.Display(table, w.Issuers[len(w.Issuers)-1])
+			by := w.Issuers[len(w.Issuers)-1]
+			person, err := issuer.Person(&c.People, by)
+			if l.By = issuer.Display(table, by); err != nil {
+				return err
+			} else if person != nil {
+				l.By = issuer.NameOf(table, person.Entity, by.MountAccessor, l.By)
+			}
 		}
 		out.Links = append(out.Links, l)
 		return nil

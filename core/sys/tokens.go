@@ -341,6 +341,7 @@ type tokenData struct {
 	ExpireTime       *string           `json:"expire_time"`
 	ExplicitMaxTTL   int64             `json:"explicit_max_ttl"`
 	ID               string            `json:"id" secret:"true"`
+	Identity         string            `json:"identity,omitempty" doc:"who has it, as the rest of the product names them, such as userpass/ann"`
 	IdentityPolicies []string          `json:"identity_policies,omitempty"`
 	IssueTime        *string           `json:"issue_time,omitempty"`
 	LastRenewal      *string           `json:"last_renewal,omitempty"`
@@ -358,8 +359,13 @@ type tokenData struct {
 }
 
 // describe returns the response form of a token. id is the token itself if the caller already knows it.
-func describe(c *core.Call, token *tokens.Token, id string) *tokenData {
+func describe(c *core.Call, token *tokens.Token, id string) (*tokenData, error) {
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
 	d := &tokenData{
+		Identity: token.Bearer(table),
 		Accessor: token.Accessor, CreationTime: token.CreatedAt.AsTime().Unix(), CreationTTL: seconds(token.CreationTtl),
 		DisplayName: token.Name, ExplicitMaxTTL: seconds(token.ExplicitMaxTtl), ID: id, Meta: token.Metadata, NumUses: token.UsesLeft,
 		Orphan: token.Alone(), Path: token.Path, Period: seconds(token.Period), Policies: token.Policies, Renewable: token.Renewable,
@@ -370,7 +376,7 @@ func describe(c *core.Call, token *tokens.Token, id string) *tokenData {
 		d.TTL = int64(max(expires.Sub(c.Now()), 0) / time.Second)
 		d.ExpireTime, d.IssueTime = instant(expires), instant(issued)
 	}
-	return d
+	return d, nil
 }
 
 // describeWrapping returns the response form of a wrapping token. Clients look one up to learn whether it is still unused.
@@ -397,7 +403,7 @@ func lookupSelf(c *core.Call, _ *struct{}) (*tokenData, error) {
 	if err != nil || token == nil {
 		return nil, cmp.Or[error](err, errBadToken)
 	}
-	return describe(c, token, string(c.CallerToken().Expose())), nil
+	return describe(c, token, string(c.CallerToken().Expose()))
 }
 
 func lookup(c *core.Call, r *namedToken) (*tokenData, error) {
@@ -412,7 +418,7 @@ func lookup(c *core.Call, r *namedToken) (*tokenData, error) {
 	if err != nil || token == nil {
 		return nil, cmp.Or[error](err, errBadToken)
 	}
-	return describe(c, token, r.Token), nil
+	return describe(c, token, r.Token)
 }
 
 func lookupAccessor(c *core.Call, r *namedToken) (*tokenData, error) {
@@ -423,7 +429,7 @@ func lookupAccessor(c *core.Call, r *namedToken) (*tokenData, error) {
 	if err != nil || token == nil {
 		return nil, cmp.Or[error](err, errBadAccessor)
 	}
-	return describe(c, token, ""), nil
+	return describe(c, token, "")
 }
 
 type renewToken struct {

@@ -31,7 +31,7 @@ func Remember(t *Tx, name string, ending []*Token) error {
 		return err
 	}
 	for _, token := range ending[:min(len(ending), maxFormers)] {
-		if err := Formers.Put(t.Tx, string(token.Key), &Former{token.Bearer(table), name}); err != nil {
+		if err := Formers.Put(t.Tx, string(token.Key), &Former{token.LoginName(table), name}); err != nil {
 			return err
 		}
 	}
@@ -45,7 +45,7 @@ func noteLeft(t *Tx, token *Token) error {
 	}
 	table, err := t.Mounts.Table()
 	if err == nil {
-		t.Left = token.Bearer(table)
+		t.Left = token.LoginName(table)
 	}
 	return err
 }

@@ -143,17 +143,35 @@ func (t *Token) LogName() string {
 	return t.Name
 }
 
-// Bearer returns the token's identity in insight and alerts: its auth mount and its name there, such as userpass/ann or
+// Bearer returns the display name of whoever has the token, for everything that says who did something. It is LoginName, except that
+// all logins of one person have the same.
+func (t *Token) Bearer(table *mounts.Table) string {
+	if t.Person == nil {
+		return t.LoginName(table)
+	}
+	return issuer.NameOf(table, t.Person.Entity, t.Alias.GetMountAccessor(), t.LoginName(table))
+}
+
+// CallerName returns the Bearer of the caller's token.
+func (t *Tx) CallerName() (string, error) {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return "", err
+	}
+	return t.Who.Token.Bearer(table), nil
+}
+
+// LoginName returns the name under which the token's usage is recorded: its auth mount and its name there, such as userpass/ann or
 // approle/web. An orphan counts as the login that created it, and a service credential without a login by its display name, such
 // as token/root.
-func (t *Token) Bearer(table *mounts.Table) string {
+func (t *Token) LoginName(table *mounts.Table) string {
 	if t.bearer.holdsFor(table) {
 		return t.bearer.name
 	}
 	return t.formatBearer(table)
 }
 
-// A bearerName caches Bearer for one revision of the mount table, because an auth method may move.
+// A bearerName caches LoginName for one revision of the mount table, because an auth method may move.
 type bearerName struct {
 	table fsm.Revision
 	name  string

@@ -98,10 +98,21 @@ func (b Backend) change(c *engine.Call, r *changeRequest) (*finding, error) {
 	return &shown, cmp.Or(shown.hideSecret(c), s.save())
 }
 
+// callerName prefers the name that the cluster has for the caller to that of their token.
+func callerName(c *engine.Call) (string, error) {
+	if t, ok := c.Tx.(interface{ CallerName() (string, error) }); ok {
+		return t.CallerName()
+	}
+	return c.Caller.DisplayName, nil
+}
+
 // decision validates the requested change.
 func (r *changeRequest) decision(c *engine.Call) (done change, err error) {
 	invalid := func(why string) (change, error) { return change{}, &engine.InvalidError{Why: why} }
-	done = change{Time: c.Now(), Who: c.Caller.DisplayName, State: r.State, Owner: r.Owner, Why: strings.TrimSpace(r.Reason)}
+	done = change{Time: c.Now(), State: r.State, Owner: r.Owner, Why: strings.TrimSpace(r.Reason)}
+	if done.Who, err = callerName(c); err != nil {
+		return change{}, err
+	}
 	if problem := checkText(done.Why, maxWhy); problem != "" {
 		return invalid("reason " + problem)
 	}

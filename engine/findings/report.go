@@ -55,8 +55,12 @@ func (b Backend) report(c *engine.Call, r *reportRequest) (*reportResponse, erro
 	if err != nil {
 		return nil, err
 	}
+	who, err := callerName(c)
+	if err != nil {
+		return nil, err
+	}
 	c.Timely()
-	run := &report{reportRequest: r, who: c.Caller.DisplayName, now: c.Now(), began: c.Now().Add(-time.Duration(r.Took)).Add(timeLag),
+	run := &report{reportRequest: r, who: who, now: c.Now(), began: c.Now().Add(-time.Duration(r.Took)).Add(timeLag),
 		answer: reportResponse{New: []string{}, Back: []string{}, Accepted: []string{}}}
 	if err := run.settle(s); err != nil {
 		return nil, err

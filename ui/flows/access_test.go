@@ -112,7 +112,7 @@ func TestGrantAndWhoReads(t *testing.T) {
 
 	gina := w.person("gina")
 	gina.Click("Access")
-	gina.Sees("userpass-gina", "gina, grants/gina", "secret/data/clinic/menu read")
+	gina.Sees("userpass/gina", "gina, grants/gina", "secret/data/clinic/menu read")
 	gina.Lacks("/ui/access/tokens", "/ui/access/policies")
 	gina.Check("access-own")
 	gina.Click(`"secret/data/clinic/<b>`)
@@ -269,7 +269,7 @@ func TestComeAndLeave(t *testing.T) {
 	tab.Tap("Find a token")
 	tab.Fill("Accessor", about.Accessor) // other flows leave tokens, so it may be on a later page
 	tab.Click("Look it up")
-	tab.Sees(fmt.Sprintf("a token of %q", "token-sack"))
+	tab.Sees(fmt.Sprintf("a token of %q", "token/sack"))
 	tab.Click("Revoke the token")
 	works(client.NewToken(token), false)
 

@@ -27,10 +27,9 @@ var tokenPages = []ui.Page{
 // tokenAbout is a token's metadata.
 type tokenAbout struct {
 	Accessor string
-	Name     string `json:"display_name"`
+	Bearer   string `json:"identity"`
 	Policies []string
-	More     []string `json:"identity_policies"`
-	Meta     map[string]string
+	More     []string  `json:"identity_policies"`
 	End      time.Time `json:"expire_time"` // zero if it never expires
 }
 
@@ -38,9 +37,6 @@ type tokenAbout struct {
 func (t tokenAbout) All() []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(t.Policies, t.More))))
 }
-
-// Bearer returns the name to display. It includes the role, because all applications of a mount have the same display name.
-func (t tokenAbout) Bearer() string { return strings.TrimSpace(t.Name + " " + t.Meta["role_name"]) }
 
 func lookUpAccessor(v *ui.Visit, accessor string) (about tokenAbout, err error) {
 	_, err = v.Do(ui.Request{Verb: engine.VerbWrite, Path: "auth/token/lookup-accessor", Body: map[string]string{"accessor": accessor}}, &about)
@@ -71,7 +67,7 @@ func listTokens(v *ui.Visit) error {
 			return err
 		}
 	}
-	slices.SortStableFunc(tokens, func(a, b tokenAbout) int { return strings.Compare(a.Bearer(), b.Bearer()) })
+	slices.SortStableFunc(tokens, func(a, b tokenAbout) int { return strings.Compare(a.Bearer, b.Bearer) })
 	var own tokenAbout
 	if err := v.Read("auth/token/lookup-self", &own); err != nil {
 		return err
@@ -91,7 +87,7 @@ func revokeListedToken(v *ui.Visit) error {
 	text := "It is revoked immediately, with its child tokens and their leases, such as database users. This cannot be undone."
 	switch about, err := lookUpAccessor(v, accessor); {
 	case err == nil:
-		text = fmt.Sprintf("This is a token of %q, with the policies %s. %s", about.Bearer(), strings.Join(about.Policies, ", "), text)
+		text = fmt.Sprintf("This is a token of %q, with the policies %s. %s", about.Bearer, strings.Join(about.Policies, ", "), text)
 	case ui.Is(err, conclavev1.Reason_REASON_INVALID):
 		return ui.Invalid("No token has this accessor. It may have expired or been revoked.")
 	case !ui.Denied(err):
@@ -142,7 +138,7 @@ const tokenTemplates = `
 <form method="post">{{.Hidden}}
 <ul class="list">{{range $d.Tokens}}<li>
   <span>{{text .Bearer}} {{if eq .Accessor $d.Own}}<span class="tag good">yours</span>{{end}}<br><span class="quiet mono">{{.Accessor}}</span></span>
-  {{if .Name}}<span>{{template "policy-links" .Policies}}</span>
+  {{if .Bearer}}<span>{{template "policy-links" .Policies}}</span>
   <span class="quiet">{{if .End.IsZero}}never expires{{else}}expires {{time .End}}{{end}}</span>{{end}}
   {{if ne .Accessor $d.Own}}<button class="small danger" name="accessor" value="{{.Accessor}}">Revoke<span class="unseen"> {{text .Bearer}} {{.Accessor -}}
     </span></button>{{end}}

@@ -128,7 +128,11 @@ func (k *check) relocateRules(r relocation) error {
 			if err != nil {
 				return errNotCarried("rule", old.Name, err)
 			}
-			k.carry(func() error { return ruling.Put(t, extended, k.c.Tokens.Who.Token.LogName()) }, "rule", old.Name,
+			by, err := k.c.Tokens.CallerName()
+			if err != nil {
+				return err
+			}
+			k.carry(func() error { return ruling.Put(t, extended, by) }, "rule", old.Name,
 				"extended to %s; update your own copy of the rule, too", strings.Join(more, ", "))
 		}
 		for _, e := range stored.Exceptions[old.Name] { // an exception is evidence of someone's decision, so it is not edited

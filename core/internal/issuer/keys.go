@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -77,12 +78,52 @@ func AllKeys(t *people.Tx, i *storev1.Issuer) ([]string, error) {
 // Name is an issuer's name at its auth method.
 func Name(i *storev1.Issuer) string { return strings.ToLower(cmp.Or(i.AppRole, i.Alias)) }
 
-// Display is the name that all output has for an issuer, such as userpass/ann, approle/web or token/root.
+// Display is the name of an issuer's login, such as userpass/ann, approle/web or token/root.
 func Display(table *mounts.Table, i *storev1.Issuer) string {
 	if i.Alias == "" {
 		return "token/" + strings.TrimPrefix(i.DisplayName, "token-")
 	}
 	return DisplayKey(table, LoginKey(i.MountAccessor, Name(i)))
+}
+
+// PersonName returns the one display name of a person with several logins, which is that of their first login at an auth method for people.
+// It returns "" for any other entity, whose logins go by their own names.
+func PersonName(table *mounts.Table, e *people.Entity) string {
+	if e == nil || len(e.Aliases) < 2 {
+		return ""
+	}
+	for _, a := range e.Aliases {
+		if m := table.ByAccessor(a.Accessor); m != nil && !m.Row.Ending && m.Manifest.Login.Users == manifest.People {
+			return DisplayKey(table, LoginKey(a.Accessor, a.Name))
+		}
+	}
+	return ""
+}
+
+// NameOf returns the display name of whoever has a login at a mount, given the login's own name and its entity, which may be nil. An
+// application keeps its own name, even if it shares an entity with a person.
+func NameOf(table *mounts.Table, e *people.Entity, accessor, login string) string {
+	if name := PersonName(table, e); name != "" {
+		if m := table.ByAccessor(accessor); m != nil && m.Manifest.Login.Users != manifest.Machines {
+			return name
+		}
+	}
+	return login
+}
+
+// PersonNames returns NameOf by the display name of a login, for all logins where the two differ.
+func PersonNames(t *people.Tx, table *mounts.Table) (map[string]string, error) {
+	all, err := t.Entities()
+	names := map[string]string{}
+	for _, e := range all {
+		for _, a := range e.Aliases {
+			login := DisplayKey(table, LoginKey(a.Accessor, a.Name))
+			if name := NameOf(table, e, a.Accessor, login); name != login {
+				names[login] = name
+			}
+		}
+	}
+	return names, err
 }
 
 // DisplayKey replaces the accessor in a key with the current path of its mount.

@@ -88,6 +88,22 @@ func TestUsersAreJoinedOnlyOnRequest(t *testing.T) {
 	g.refused(err, "has not verified")
 }
 
+func TestOnePersonHasOneName(t *testing.T) {
+	g, password := withProvider(t)
+	sso := g.signIn("mail", "u1", dana, true)
+	pair, err := users.FindPair(g.root, "mail/"+dana, "")
+	g.must(err)
+	g.must(pair.Join(g.root))
+	g.must(projects.Assign(g.root, role("admin"), user(dana)))
+	for _, as := range []api{password, sso} {
+		var token struct{ Identity string }
+		g.must(as.Read("auth/token/lookup-self", &token))
+		if u, _, err := users.Find(as, "mail/"+dana); err != nil || token.Identity != "userpass/"+dana || u.Login != token.Identity {
+			t.Errorf("the token says %q, and the directory %q, %v", token.Identity, u.Login, err)
+		}
+	}
+}
+
 func TestUnverifiedAddressJoinsNobody(t *testing.T) {
 	g, _ := withProvider(t)
 	g.AdminWrite("auth/userpass/users/kim@example.com", `{"password": "p"}`)

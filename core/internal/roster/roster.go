@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
@@ -144,7 +145,7 @@ func (l *loader) user(p *principal.Principal) (*users.User, error) {
 	} else if !e.Stored {
 		return nil, nil
 	}
-	u.Name = cmp.Or(e.Metadata["name"], u.Name)
+	u.Login, u.Name = cmp.Or(issuer.PersonName(l.table, e), u.Login), cmp.Or(e.Metadata["name"], u.Name)
 	for _, g := range direct {
 		if !l.hidden(g) {
 			u.Groups = append(u.Groups, g.Name)
