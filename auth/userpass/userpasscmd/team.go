@@ -334,9 +334,9 @@ func offboard(inv *cli.Invocation, api steps.API, leaver *users.Leaver) error {
 		for _, h := range holdings {
 			show.Row(w, h.Login+" ("+string(h.Status)+")")
 			for _, line := range h.Lines() {
-				show.Row(w, "  "+line)
+				show.Row(w, "- "+line)
 			}
-			show.Row(w, "  'conclave audit query --who "+show.ShellWord(h.Login)+"' lists what they have read.")
+			show.Row(w, "- 'conclave audit query --who "+show.ShellWord(h.Login)+"' lists what they have read.")
 		}
 	})
 }
