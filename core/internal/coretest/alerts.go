@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/duties"
@@ -27,7 +28,7 @@ type Alerts struct {
 }
 
 func NewAlerts(t *testing.T) *Alerts {
-	g := &Alerts{Harness: New(t)}
+	g := &Alerts{Harness: NewWith(t, map[string]engine.Backend{"identity": identity.Backend{}})}
 	g.RaiseLevel()
 	g.Must(g.Root, engine.VerbWrite, "sys/auth/userpass", `{"type": "userpass"}`)
 	g.PutPolicy("prod", `path "secret/data/prod/*" { capabilities = ["read"] }`)
