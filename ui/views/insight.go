@@ -36,7 +36,7 @@ var insightTabs = []insightTab{
 	{"Secrets", []insightReport{{"old", "Old"}, {"changed", "Recently changed"}, {"copies", "Duplicates"}, {"bounds", "Violations"},
 		{"secret", "Readers of a secret"}}},
 	{"Expiry", []insightReport{{"expiry", "Certificates and keys"}, {"rotations", "Coming rotations"}}},
-	{"Access", []insightReport{{"holders", "Access review"}, {"unused", "Unused"}, {"broad", "Over-privileged"}, {"safeguards", "MFA and approvals"},
+	{"Access", []insightReport{{"holders", "All holders"}, {"unused", "Unused"}, {"broad", "Over-privileged"}, {"safeguards", "MFA and approvals"},
 		{"access", "Who can read a secret"}}},
 	{"Activity", []insightReport{{"active", "Active identities"}, {"outside", "External access"}, {"piles", "Token sprawl"}, {"identity", "One identity"}}},
 }
