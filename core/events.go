@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/internal/events"
 	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/auditevent"
@@ -61,7 +62,7 @@ func (t *tx) noteClaimant(p *plan) error {
 	t.Writes = false
 	entity, err := t.People.ByAlias(p.mount.Accessor, name)
 	if err == nil {
-		t.noteEntrant(&tokens.Token{EntityID: entity.ID,
+		t.noteEntrant(&tokens.Token{EntityID: entity.ID, Person: &people.Person{Entity: entity},
 			Token: &storev1.Token{Name: auth.DisplayName(p.mount.Mount, name), Alias: &storev1.Alias{MountAccessor: p.mount.Accessor, Name: name}}})
 	}
 	return err

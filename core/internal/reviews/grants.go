@@ -60,7 +60,12 @@ func grantsOf(c *core.Call, project string) ([]grant, error) {
 		l.stored[g.ID] = true
 		l.addIdentity(review.Grant{Subject: review.Subject{Kind: auditevent.Group, Holder: g.Name}}, "group", &g.About)
 	}
-	caller := c.Tokens.Who.Token.Bearer(table)
+	caller := []string{c.Tokens.Who.Token.LoginName(table)}
+	if person := c.Tokens.Who.Token.Person; person != nil {
+		for _, a := range person.Aliases {
+			caller = append(caller, l.names.Login(a))
+		}
+	}
 	for _, m := range table.ByPath {
 		err := accounts.Each(c.Tokens.Tx, m, func(a *accounts.Account) { l.addAccount(m.ID+strings.TrimPrefix(a.Path, m.Path), a, caller) })
 		l.err = cmp.Or(l.err, err)
@@ -139,12 +144,12 @@ func (l *lister) hides(kind string, a *people.About) bool {
 	return l.denied.Active() && (l.denied.Read("identity/"+kind+"/id/"+a.ID) || l.denied.Read("identity/"+kind+"/name/"+a.Name))
 }
 
-// addAccount adds the policies of a user or role. id identifies it wherever its auth method is mounted.
-func (l *lister) addAccount(id string, a *accounts.Account, caller string) {
+// addAccount adds the policies of a user or role. id identifies it wherever its auth method is mounted. caller has the reviewer's logins.
+func (l *lister) addAccount(id string, a *accounts.Account, caller []string) {
 	if l.denied.Read(a.Path) {
 		return
 	}
-	base := review.Grant{Subject: review.Subject{Kind: auditevent.Role, Holder: a.Name}, Own: a.Name == caller}
+	base := review.Grant{Subject: review.Subject{Kind: auditevent.Role, Holder: a.Name}, Own: slices.Contains(caller, a.Name)}
 	if a.User {
 		base.Kind = auditevent.User
 	}
