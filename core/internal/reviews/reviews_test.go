@@ -197,3 +197,21 @@ func TestEarlierLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestAccountOfAnotherLoginIsTheReviewersOwn(t *testing.T) {
+	f := org{coretest.NewOrg(t)}
+	f.PutPolicy("reviewer", reviewer)
+	f.AdminWrite("sys/auth/staff", `{"type": "userpass"}`)
+	f.AdminWrite("auth/staff/users/lee", `{"password": "p", "token_policies": "a"}`)
+	f.AdminWrite("auth/userpass/users/ann", `{"token_policies": "reviewer"}`)
+	f.AdminWrite("identity/entity/merge", `{"to_entity_id": "userpass/ann", "from_entity_ids": "staff/lee"}`)
+	all := f.grants(coretest.CallerOf(f.LoginAnn()), "")
+	for name, g := range all {
+		if !g.Own {
+			t.Errorf("the reviewer may decide that %s", name)
+		}
+	}
+	if len(all) != 2 {
+		t.Errorf("got %v, want the grants of both accounts", all)
+	}
+}
