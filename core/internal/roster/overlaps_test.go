@@ -126,3 +126,16 @@ func TestTheSecurityOfficer(t *testing.T) {
 		g.refused(officer.Write(path, map[string]any{}, nil), "permission denied")
 	}
 }
+
+func TestAnAssignmentUpdatesThePolicyOfAnEarlierRelease(t *testing.T) {
+	g := newTeam(t)
+	current := projects.AuditorText()
+	older := current[:strings.LastIndex(current, "path ")]
+	for stored, want := range map[string]string{older: current, older + rule("own", readOnly): older + rule("own", readOnly)} {
+		g.PutPolicy("roles/auditor", stored)
+		g.must(projects.Assign(g.root, role("auditor")))
+		if got := g.Field("sys/policies/acl/roles/auditor", "policy"); got != want {
+			t.Errorf("got\n%s\nwant\n%s", got, want)
+		}
+	}
+}

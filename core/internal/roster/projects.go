@@ -45,23 +45,34 @@ func PutPolicy(c *core.Call, name, text string) error {
 	return c.Rights.PutPolicy(name, text)
 }
 
-// Provide returns the text of a role's policy. It creates that of a cluster-wide role if it does not exist yet.
+// Provide returns the text of a role's policy. It creates that of a cluster-wide role if it does not exist yet, and adds what this
+// release grants to one that an earlier release has generated.
 func Provide(c *core.Call, role projects.Role) (string, error) {
-	text, exists, err := c.Rights.PolicyText(role.Policy())
-	if err != nil || exists {
-		return text, err
-	}
-	switch role.Level {
-	case projects.Auditor:
+	stored, exists, err := c.Rights.PolicyText(role.Policy())
+	var text string
+	switch {
+	case err != nil:
+		return "", err
+	case role.Level == projects.Auditor:
 		text = projects.AuditorText()
-	case projects.Security:
+	case role.Level == projects.Security:
 		text = projects.SecurityText()
-	case projects.Admin:
+	case exists:
+		return stored, nil
+	case role.Level == projects.Admin:
 		if text, err = adminText(c, ""); err != nil {
 			return "", err
 		}
 	default:
 		return "", &engine.InvalidError{Why: "the project or the environment of the role " + role.String() + " does not exist: 'conclave project list' shows them"}
+	}
+	for line := range strings.Lines(stored) {
+		if !strings.Contains(text, line) { // somebody has edited it
+			return stored, nil
+		}
+	}
+	if exists && !c.MayAt(policiesPath+role.Policy(), engine.VerbWrite) {
+		return stored, nil
 	}
 	return text, PutPolicy(c, role.Policy(), text)
 }

@@ -105,6 +105,8 @@ func features(t *testing.T) []feature {
 		{8, `POST auth/userpass/cutover {"address": "` + bucket.URL + `", "ttl": "1h"}`},
 		{8, `POST sys/clock/advance {}`},
 		{8, `POST sys/connections/hook {"type": "webhook", "url": "https://127.0.0.1:1", "username": "u", "password": "p"}`},
+		{9, `POST sys/connections/limited {"type": "webhook", "url": "https://127.0.0.1:1", "username": "u", "password": "p", "allowed_prefixes": "shop/"}`},
+		{9, `DELETE sys/policies/role-overrides`},
 		{8, `POST sys/mounts/public {"type": "pki-external-ca"}`},
 		{8, `POST sys/rules {"text": "rule \"fresh\" {\n paths = [\"secret/*\"]\n min_validity = \"30d\"\n}"}`},
 		{8, `POST sys/auth/github {"type": "github"}`},
