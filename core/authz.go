@@ -47,16 +47,28 @@ func (t *mounted) MayWrite(path string, creates bool, changes map[string]any) bo
 }
 
 func (t *mounted) CheckWrite(path string, parameters map[string]any, why string) (matched bool, _ error) {
-	d := policy.Decision{Why: policy.NoRule}
-	if t.asked != nil {
-		other := *t.asked
-		other.access.Path, other.access.Capability, other.access.Parameters = path, policy.CapabilityUpdate, maps.All(parameters)
-		d = t.decide(&other)
-	}
+	d := t.decideUpdate(path, parameters)
 	if d.Allowed {
 		return true, nil
 	}
 	return d.Why != policy.NoRule, deniedBecause(d, why)
+}
+
+func (t *mounted) CheckConditions(path string, parameters map[string]any, why string) error {
+	if d := t.decideUpdate(path, parameters); !d.Allowed && d.Why > policy.CapabilityMissing {
+		return deniedBecause(d, why)
+	}
+	return nil
+}
+
+// decideUpdate decides the current request as an update of another path, with other parameters.
+func (t *mounted) decideUpdate(path string, parameters map[string]any) policy.Decision {
+	if t.asked == nil {
+		return policy.Decision{Why: policy.NoRule}
+	}
+	other := *t.asked
+	other.access.Path, other.access.Capability, other.access.Parameters = path, policy.CapabilityUpdate, maps.All(parameters)
+	return t.decide(&other)
 }
 
 func (t *mounted) Rule() string {

@@ -193,6 +193,23 @@ func TestExpandWarns(t *testing.T) {
 	}
 }
 
+// A name that becomes another one in NFC gets none of its grants, and escapes no deny.
+func TestExpandWithAResemblingName(t *testing.T) {
+	p, err := Parse("p", `path "own/{{identity.entity.name}}" { capabilities = ["read"] }
+		path "all/*" { capabilities = ["read"] }
+		path "all/{{identity.entity.name}}" { capabilities = ["deny"] }`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const kelvin = "\u212Aim"
+	acl := Compile(p.Expand(func(string) (string, bool) { return kelvin, true }))
+	for _, path := range []string{"own/Kim", "all/" + kelvin} {
+		if acl.Decide(Request{Path: path, Capability: CapabilityRead}).Allowed {
+			t.Errorf("%s is allowed", path)
+		}
+	}
+}
+
 // TestExplanationIsJSON: an Explanation survives encoding and decoding.
 func TestExplanationIsJSON(t *testing.T) {
 	p, err := Parse("ops", `path "a/*" { capabilities = ["read"] }`)

@@ -83,8 +83,8 @@ func (p *Policy) Paths() []string {
 // one; the name is one that Vault documents. A rule one of whose values is
 // missing is dropped, as in Vault.
 //
-// Unlike Vault, Expand rejects a value that contains '*', '+', '/' or a control character, or is empty, "." or "..", because
-// users often choose their own names and metadata. The rule is then dropped with a warning. A deny rule is kept instead, and
+// Unlike Vault, Expand rejects a value that contains '*', '+', '/' or a control character, is empty, "." or "..", or is not in NFC,
+// because users often choose their own names and metadata. The rule is then dropped with a warning. A deny rule is kept instead, and
 // matches the value literally, so that a user cannot escape a deny by choosing a name. After WithSlashes, each segment of a value is
 // checked instead.
 //

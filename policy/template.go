@@ -91,7 +91,8 @@ func safeValue(value string, slashes bool) bool {
 	if slashes {
 		return !slices.ContainsFunc(strings.Split(value, "/"), func(segment string) bool { return !safeValue(segment, false) })
 	}
-	return value != "" && value != "." && value != ".." &&
+	// Paths are compared in NFC, in which a name with the Kelvin sign is that of the user with a K.
+	return value == composed(value) && value != "" && value != "." && value != ".." &&
 		!strings.ContainsAny(value, "*+/") &&
 		!strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == 0x7f || r == '\uFFFD' })
 }

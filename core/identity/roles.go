@@ -80,6 +80,11 @@ func mayChange(c *core.Call, role projects.Role, kind string, a *people.About, p
 	case borrowed(c, role):
 		why = "a temporary role cannot assign roles, because they would outlast it"
 	case role.Project != "" && strings.HasPrefix(k.Rule(), c.Mount.Path+"role/"+role.Project+"/"): // a maintainer's rule names the project
+		for _, path := range paths {
+			if err := k.CheckConditions(path, map[string]any{"policies": policies}, "your policies set conditions for changing this "+kind); err != nil {
+				return err
+			}
+		}
 		return nil
 	}
 	// A rule for one of the record's paths holds for the others too.

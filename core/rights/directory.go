@@ -149,7 +149,7 @@ func (t *Tx) accessList(table *accessTable, key string, names []string) (accessL
 func expand(policies []*policy.Policy, of templateData) *policy.ACL {
 	filled := make([]*policy.Policy, len(policies))
 	for i, p := range policies {
-		filled[i] = p.Expand(of.pathValue)
+		filled[i] = p.Expand(of.value)
 	}
 	return policy.Compile(filled...)
 }

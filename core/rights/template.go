@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/text/unicode/norm"
-
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -74,13 +72,6 @@ func TemplateValue(token *storev1.Token, person *people.Person, name string) str
 type templateData struct {
 	token  *storev1.Token
 	person *people.Person
-}
-
-// pathValue is value for a policy. Paths are compared in NFC, so a value in another form would match the paths of a different user: the
-// Kelvin sign becomes a K, for example.
-func (b templateData) pathValue(name string) (string, bool) {
-	value, ok := b.value(name)
-	return value, ok && norm.NFC.IsNormalString(value)
 }
 
 // value returns the value of a template parameter.

@@ -144,6 +144,7 @@ func TestReuseBeforeTheUpgrade(t *testing.T) {
 	putAll(f, "again", "ABAA")
 	putAll(f, "fresh", "ABB")
 	putAll(f, "trimmed", "ABA")
+	f.WantError(f.Root, engine.VerbWrite, "sys/rules", coretest.RuleBody("fresh", "secret/*", refusesReuse), "upgrade all nodes")
 	f.RaiseLevel()
 	f.PutRule("fresh", "secret/*", refusesReuse)
 	f.WantError(f.Root, engine.VerbWrite, "secret/data/trimmed", password("B"), reused)

@@ -131,14 +131,15 @@ func TestRolesWithReasonsAndApprovals(t *testing.T) {
 	}
 }
 
-// A maintainer assigns the roles of their project whatever other rules restrict, except for a deny. That right extends to no other
+// A maintainer assigns the roles of their project without a permission on identities, but a deny or a condition there holds. That right extends to no other
 // role, and a temporary maintainer does not have it.
 func TestMaintainersWithRestrictedPolicies(t *testing.T) {
 	g := newTeam(t)
 	subjects := g.subjects()
-	restricted := rule("identity/*", writable+`denied_parameters = { policies = [] }`)
+	restricted := rule("identity/*", writable) + rule("identity/entity*", readOnly) + rule("identity/group*", readOnly)
+	limited := g.holder("kim", rule("identity/*", writable+`denied_parameters = { policies = [] }`))
 	a, barred := g.holder("max", restricted), g.holder("sam", rule("identity/+/name/board", `capabilities = ["deny"]`))
-	g.must(projects.Assign(g.root, role("shop/maintainer"), user("sso/max"), user("sso/sam")))
+	g.must(projects.Assign(g.root, role("shop/maintainer"), user("sso/max"), user("sso/sam"), user("sso/kim")))
 	g.must(projects.Assign(g.root, role("auditor"), user("sso/max")))
 	for _, s := range subjects {
 		g.must(projects.Assign(a, role("shop/staging/developer"), s.member))
@@ -146,6 +147,7 @@ func TestMaintainersWithRestrictedPolicies(t *testing.T) {
 		g.refused(projects.Assign(a, role("admin"), s.member), "permission to write the policies")
 		g.refused(projects.Assign(a, role("bank/viewer"), s.member), "permission to write the policies")
 		g.refused(projects.Assign(barred, role("shop/viewer"), s.member), "deny")
+		g.refused(projects.Assign(limited, role("shop/viewer"), s.member), "set conditions")
 	}
 
 	g.AdminWrite("identity/group/name/leads", `{"add_entities": "sso/sam"}`)

@@ -16,6 +16,8 @@ type Checker interface {
 	// CheckWrite returns the error that the policies would give an update of another path with exactly these parameters, followed by
 	// why. The update has this request's reason, MFA and approvals. matched is false if no rule matches the path.
 	CheckWrite(path string, parameters map[string]any, why string) (matched bool, err error)
+	// CheckConditions is CheckWrite for a caller who needs no permission at the path: it fails only for a condition that is not met.
+	CheckConditions(path string, parameters map[string]any, why string) error
 	// Rule returns the pattern of the rule that has allowed the request. It is empty for root.
 	Rule() string
 }

@@ -74,6 +74,9 @@ func (p Project) Policies() map[string]string {
 		if role.Level == Maintainer {
 			t.allow("read", "sys/insight/access/"+p.Mount+below)
 			t.allow("update", rolesPath+below)
+			if role.Environment == "" {
+				t.allow("read update sudo", "sys/access-review/projects/"+below)
+			}
 		}
 		all[role.Policy()] = t.String()
 	}
@@ -106,6 +109,7 @@ var audited = []string{
 	"sys/policies/acl", "sys/policies/acl/*", OverridesPath, "sys/projects/*",
 	"sys/partners", "sys/partners/*", "sys/identity/off", "sys/identity/off/*",
 	"identity/directory", "identity/directory/*", "identity/group/*", "identity/mfa/*", "pki/certs", "pki/certs/",
+	"sys/access-review/grants", "sys/access-review/decisions",
 }
 
 // AuditorText returns the policy of the role auditor. It has no deny rule, so an auditor can have project roles too.
@@ -122,7 +126,7 @@ func SecurityText() string {
 	t.allow("read list sudo", audited...)
 	t.allow("read list update sudo", "sys/alerts/id/*", "sys/alerts/freeze", "sys/alerts/honey", "sys/alerts/honey/*", "sys/incidents", "sys/incidents/*",
 		"sys/insight/survey", "findings/finding/*", "sys/leases/revoke-prefix/*", "sys/leases/revoke/*", "sys/leases/revoke", "sys/wrapping/links",
-		"sys/wrapping/revoke", "auth/token/revoke-accessor", "auth/token/lookup-accessor")
+		"sys/wrapping/revoke", "auth/token/revoke-accessor", "auth/token/lookup-accessor", "sys/access-review/confirm", "sys/access-review/revoke")
 	t.allow("read list update delete sudo", "sys/identity/off/*")
 	// An incident rotates what has leaked. These routes return no value.
 	t.allow("update", DefaultMount+"rotate/*", "database/rotate-role/*", "aws/rotate-role/*", "ldap/rotate-role/*", "pki/revoke")

@@ -106,6 +106,7 @@ func features(t *testing.T) []feature {
 		{8, `POST sys/clock/advance {}`},
 		{8, `POST sys/connections/hook {"type": "webhook", "url": "https://127.0.0.1:1", "username": "u", "password": "p"}`},
 		{9, `POST sys/connections/limited {"type": "webhook", "url": "https://127.0.0.1:1", "username": "u", "password": "p", "allowed_prefixes": "shop/"}`},
+		{9, `POST sys/rules {"text": "rule \"reuse\" {\n paths = [\"secret/*\"]\n no_reuse = true\n}"}`},
 		{9, `DELETE sys/policies/role-overrides`},
 		{8, `POST sys/mounts/public {"type": "pki-external-ca"}`},
 		{8, `POST sys/rules {"text": "rule \"fresh\" {\n paths = [\"secret/*\"]\n min_validity = \"30d\"\n}"}`},
