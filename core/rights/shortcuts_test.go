@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -161,5 +162,33 @@ func TestWildcardsFromVaultGrantNoMore(t *testing.T) {
 		wantDecision(t, c[0]+c[1], err, c[2])
 		f.Must(both, engine.VerbRead, "sys/insight/old", "")
 		f.Must(alone, engine.VerbRead, "sys/mounts", "")
+	}
+}
+
+// A deny at the path where Vault does the same holds for a wildcard, and a rule that names the route is enough.
+func TestDeniesAtVaultsPathsHold(t *testing.T) {
+	t.Parallel()
+	f := coretest.NewUsage(t)
+	f.Write("sys/auth/userpass", `{"type": "userpass"}`)
+	f.Write("auth/userpass/users/ann", `{"cutover": true}`)
+	f.Write("identity/group/name/ops", "")
+	f.PutPolicy("offered", policyOf("secret/* read"))
+	for _, c := range [][4]string{
+		{"auth/userpass/users/ann/unlock", "", "sys/locked-users/*", "auth/userpass/users/+/unlock"},
+		{"sys/control-group/offers/offered", `{"approvers": "ops", "approvals": 1}`, "identity/*", "sys/control-group/offers/*"},
+		{"sys/members/transfer", "", "sys/step-down", "sys/members/*"},
+		{"sys/members/remove", "", "sys/storage/raft/*", "sys/members/remove"},
+		{"sys/clock/advance", "", "sys/leases/revoke-prefix/database/*", "sys/clock/*"},
+	} {
+		for grant, want := range map[string]string{"*": "amounts to update", c[3]: ""} {
+			caller := f.CallerWith("tested", policyOf(grant+" update,sudo; "+c[2]+" deny"))
+			var err error
+			if strings.HasPrefix(c[0], "sys/members/") || strings.HasPrefix(c[0], "sys/clock/") {
+				_, err = f.Pipeline.Permit(t.Context(), caller, core.Act{Path: c[0], Capability: policy.CapabilityUpdate, Sudo: true})
+			} else {
+				_, err = f.Send(caller, engine.VerbWrite, c[0], c[1])
+			}
+			wantDecision(t, c[0]+" with "+grant, err, want)
+		}
 	}
 }
