@@ -141,7 +141,7 @@ const accessTemplates = `
 {{define "own-access"}}{{$t := .Data.Token}}
 {{template "access-top" .Data}}
 <dl class="card">
-  <dt>Signed in as</dt><dd>{{text $t.Name}}</dd>
+  <dt>Signed in as</dt><dd>{{text $t.Bearer}}</dd>
   <dt>Policies</dt><dd>{{if .Data.May.Policies}}{{template "policy-links" $t.All}}{{else}}{{range $i, $name := $t.All}}{{if $i}}, {{end -}}
     {{text $name}}{{end}}{{end}}</dd>
   <dt>Your token expires</dt><dd>{{if $t.End.IsZero}}never{{else}}{{time $t.End}}{{end}}</dd>
