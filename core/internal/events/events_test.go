@@ -204,6 +204,19 @@ func TestConflictsAndLostResponses(t *testing.T) {
 	}
 }
 
+// A restore can bring access back, so a report must be able to find it. A dry run changes nothing.
+func TestRestore(t *testing.T) {
+	t.Parallel()
+	o := coretest.NewOrg(t).Harness
+	image := o.Snapshot()
+	if got := recorded(o, func() { o.RestoreChanges(image, core.RestoreOptions{DryRun: true}) }); got != "" {
+		t.Errorf("a dry run has the events\n%s", got)
+	}
+	if got := recorded(o, func() { o.Restore(image) }); strings.Count(got, "token/root restored a snapshot") != 1 {
+		t.Errorf("a restore has the events\n%s", got)
+	}
+}
+
 // Events that do not fit into one record continue in others.
 func TestLargeGroup(t *testing.T) {
 	t.Parallel()
