@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -39,13 +40,23 @@ func (t *tx) nameOf(token *tokens.Token) string {
 	return ""
 }
 
-// noteEntrant records who is logging in.
-func (t *tx) noteEntrant(token *tokens.Token) {
+// noteEntrant records who is logging in. The token may be only a name and an alias. Finding its entity adds no guard, because that
+// only labels the record.
+func (t *tx) noteEntrant(token *tokens.Token) error {
+	if token.Person == nil && token.Alias != nil {
+		defer func(writes bool) { t.Writes = writes }(t.Writes)
+		t.Writes = false
+		entity, err := t.People.ByAlias(token.Alias.MountAccessor, token.Alias.Name)
+		if err != nil {
+			return err
+		}
+		token = &tokens.Token{Token: token.Token, EntityID: entity.ID, Person: &people.Person{Entity: entity}}
+	}
 	t.trail.entrant = &audit.Auth{DisplayName: token.LogName(), Name: t.nameOf(token), Entity: token.EntityID}
+	return nil
 }
 
-// noteClaimant records the user in the path of a request without a token, once that is known to be a user's name. It adds no
-// guard, because the entity only labels the record.
+// noteClaimant records the user in the path of a request without a token, once that is known to be a user's name.
 func (t *tx) noteClaimant(p *plan) error {
 	if t.trail.entry.Path != p.access.Path || t.trail.entrant != nil {
 		return nil
@@ -58,14 +69,8 @@ func (t *tx) noteClaimant(p *plan) error {
 	if folder := p.mount.Manifest.Folder; folder != nil {
 		name = folder.Fold(name)
 	}
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
-	t.Writes = false
-	entity, err := t.People.ByAlias(p.mount.Accessor, name)
-	if err == nil {
-		t.noteEntrant(&tokens.Token{EntityID: entity.ID, Person: &people.Person{Entity: entity},
-			Token: &storev1.Token{Name: auth.DisplayName(p.mount.Mount, name), Alias: &storev1.Alias{MountAccessor: p.mount.Accessor, Name: name}}})
-	}
-	return err
+	return t.noteEntrant(&tokens.Token{Token: &storev1.Token{Name: auth.DisplayName(p.mount.Mount, name),
+		Alias: &storev1.Alias{MountAccessor: p.mount.Accessor, Name: name}}})
 }
 
 // noteEvents derives the events of a handler's run. It must precede what the pipeline adds to the batch.
@@ -76,8 +81,7 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 	}
 	out, _ := answer.value.(*Reply)
 	if p.open && p.match.Route != nil {
-		t.noteLogin(p, out)
-		if err := t.noteClaimant(p); err != nil {
+		if err := cmp.Or(t.noteLogin(p, out), t.noteClaimant(p)); err != nil {
 			return err
 		}
 	}
@@ -109,18 +113,20 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 }
 
 // noteLogin records a login that has returned a token, or that waits for MFA.
-func (t *tx) noteLogin(p *plan, out *Reply) {
-	if t.Factors.Entrant != nil {
-		t.noteEntrant(t.Factors.Entrant)
-	}
+func (t *tx) noteLogin(p *plan, out *Reply) error {
+	entrant := t.Factors.Entrant
 	switch {
-	case out == nil || p.mount.Manifest.ClassOf(p.match.Route)&manifest.Issues == 0:
+	case out == nil, out.Login == nil && p.mount.Manifest.ClassOf(p.match.Route)&manifest.Issues == 0: // unwrapping returns a token too
 	case out.Auth != nil:
-		t.noteEntrant(out.Auth.Token)
+		entrant = out.Auth.Token
 		t.trail.login = &auditevent.Event{Action: auditevent.LoginSuccess, Policies: out.Auth.Token.AllPolicies()}
 	case out.Demand != nil:
 		t.trail.login = &auditevent.Event{Action: auditevent.LoginPending}
 	}
+	if entrant == nil {
+		return nil
+	}
+	return t.noteEntrant(entrant)
 }
 
 // routeEvents returns the events that follow from the route of a request that has succeeded.

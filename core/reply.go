@@ -130,8 +130,7 @@ func logIn(t *tx, m *mounts.Mount, path string, l *engine.Login, out *Reply) err
 	made, demand, err := t.Factors.Admit(m, path, l)
 	switch {
 	case err != nil:
-		t.noteEntrant(&tokens.Token{Token: &storev1.Token{Name: l.DisplayName, Alias: tokens.AliasOf(m, l)}})
-		return err
+		return cmp.Or(t.noteEntrant(&tokens.Token{Token: &storev1.Token{Name: l.DisplayName, Alias: tokens.AliasOf(m, l)}}), err)
 	case demand != nil:
 		out.Demand, out.Warnings = demand, append(out.Warnings, "this login needs a second factor: send it to sys/mfa/validate")
 	default:

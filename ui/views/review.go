@@ -100,6 +100,7 @@ const reviewTemplates = `
   href="{{$d.AllLink}}"{{if $d.All}} aria-current="page"{{end}}>All grants</a></nav></div>
 {{if $p.Rows}}<ul class="list">{{range $p.Rows}}<li>
   <span><strong>{{text .Holder}}</strong> <span class="tag">{{.Kind}}</span> has {{text .What}}
+    {{- with .Logins}}<br><small class="quiet">Logins: {{range $i, $name := .}}{{if $i}}, {{end}}{{text $name}}{{end}}</small>{{end}}
     {{- with .Gives}}<br><small class="quiet">It gives {{template "policy-links" .}}.</small>{{end}}
     {{- with .Confirmed}}<br><small class="quiet">Confirmed by {{text .By}}, {{time .At}}{{with .Note}}: {{text .}}{{end}}</small>{{end}}</span>
   {{if .Own}}<span class="quiet">Another reviewer decides about your own access.</span>

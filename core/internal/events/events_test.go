@@ -91,6 +91,23 @@ func TestEachWayToBecomeAdmin(t *testing.T) {
 		"granted the role admin to the group sso/eng through the group idp")
 }
 
+// A person has one name, whichever login they use. A login that is added to them is named itself.
+func TestOnePerson(t *testing.T) {
+	t.Parallel()
+	f := coretest.NewOrg(t)
+	o := f.Harness
+	f.AdminWrite("identity/role/auditor", `{"users": "userpass/ann"}`)
+	want(o, o.Root, write, "identity/entity-alias", fmt.Sprintf(`{"name": "7f3", "canonical_id": %q, "mount_accessor": "sso"}`, f.LoginAnn().Token.EntityID),
+		"granted the role auditor to sso/7f3", "!to userpass/ann")
+	if got := recorded(o, func() { f.AdminWrite("identity/role/admin", `{"users": "sso/7f3"}`) }); strings.Count(got, "granted") != 1 ||
+		!strings.Contains(got, "granted the role admin to userpass/ann") {
+		t.Errorf("the events are\n%s", got)
+	}
+	want(o, coretest.CallerAt("192.0.2.7"), write, "auth/sso/login/7f3", `{}`, "userpass/ann signed in")
+	f.AdminWrite("sys/identity/off/userpass/ann", "")
+	want(o, coretest.CallerAt("192.0.2.7"), write, "auth/sso/login/7f3", `{}`, "userpass/ann failed to sign in")
+}
+
 // GitHub's mappings are not accounts, but grant policies too.
 func TestMappings(t *testing.T) {
 	t.Parallel()

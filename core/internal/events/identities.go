@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/internal/auditevent"
 )
@@ -41,13 +42,15 @@ func (d directory) parents(id string) []*people.Group {
 type holder struct {
 	kind    auditevent.Kind
 	name    string
+	id      string // of the entity or group
+	person  string // for a login: the name that all logins of its person share
 	own     []string
 	parents []*people.Group
 	above   []*people.Group // the parents and all their ancestors
 }
 
 func (d directory) holder(kind auditevent.Kind, name string, a *people.About) *holder {
-	h := &holder{kind: kind, name: name, own: a.Policies, parents: d.parents(a.ID)}
+	h := &holder{kind: kind, name: name, id: a.ID, own: a.Policies, parents: d.parents(a.ID)}
 	for next := slices.Clone(h.parents); len(next) > 0; next = next[1:] {
 		if g := next[0]; !slices.Contains(h.above, g) {
 			h.above, next = append(h.above, g), append(next, d.parents(g.ID)...)
@@ -90,9 +93,7 @@ func (b *batch) identities() error {
 		b.addHolders(old, before, e.before, g.before)
 		b.addHolders(now, after, e.after, g.after)
 	}
-	for _, key := range keysOf(old, now) {
-		b.compareHolder(old[key], now[key], after)
-	}
+	b.compareAll(old, now, after)
 	b.describeRecords()
 	return b.names.Err
 }
@@ -141,11 +142,28 @@ func (b *batch) addHolders(to map[string]*holder, d directory, e *people.Entity,
 		to["3"+e.ID] = d.holder(auditevent.Entity, e.Name, &e.About)
 	}
 	for _, a := range e.Aliases {
-		to["4"+b.login(a)+"\x00"+a.Name] = d.holder(auditevent.User, b.login(a), &e.About)
+		h := d.holder(auditevent.User, b.login(a), &e.About)
+		h.person = issuer.NameOf(b.table, e, a.Accessor, h.name)
+		to["4"+h.name+"\x00"+a.Name] = h
 	}
 }
 
 func (b *batch) login(a people.Alias) string { return b.names.Login(a) }
+
+// compareAll adds the events of all holders. A person's logins appear once, under the person's name. But one that joins or leaves
+// an entity appears under its own name, because it may be someone else's.
+func (b *batch) compareAll(old, now map[string]*holder, after directory) {
+	done := map[[2]string]bool{}
+	for _, key := range keysOf(old, now) {
+		if h := now[key]; h != nil && h.person != "" && old[key] != nil && old[key].id == h.id {
+			if done[[2]string{h.id, h.person}] {
+				continue
+			}
+			h.name, done[[2]string{h.id, h.person}] = h.person, true
+		}
+		b.compareHolder(old[key], now[key], after)
+	}
+}
 
 // compareHolder adds the events of a holder, which may be new or gone. A group that was renamed has its new name on both sides.
 func (b *batch) compareHolder(old, now *holder, after directory) {

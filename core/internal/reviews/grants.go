@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/accounts"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -104,7 +105,10 @@ func (l *lister) addEntity(e *people.Entity) {
 		}
 	}
 	if logins != nil {
-		base.Kind, base.Holder = auditevent.User, strings.Join(logins, ", ")
+		base.Kind, base.Holder = auditevent.User, cmp.Or(issuer.PersonName(l.names.Table, e), logins[0])
+	}
+	if len(logins) > 1 {
+		base.Logins = logins
 	}
 	l.addIdentity(base, "entity", &e.About)
 }

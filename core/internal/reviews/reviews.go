@@ -72,7 +72,7 @@ func list(c *core.Call, q *listRequest) (*review.Grants, error) {
 		if g.Due {
 			out.Due++
 		}
-		text := strings.ToLower(strings.Join(append([]string{g.Holder, g.Policy, g.Group}, g.Gives...), "\n"))
+		text := strings.ToLower(strings.Join(slices.Concat([]string{g.Holder, g.Policy, g.Group}, g.Gives, g.Logins), "\n"))
 		switch {
 		case cmp.Or(strings.Compare(g.Holder, afterHolder), strings.Compare(g.ID, afterID)) <= 0:
 		case bool(q.Due) && !g.Due, !strings.Contains(text, strings.ToLower(q.Search)):
@@ -182,7 +182,7 @@ func listDecisions(c *core.Call, _ *struct{}) (*review.Decisions, error) {
 	}
 	out := &review.Decisions{Rows: []review.Decision{}}
 	err = decisions.Each(c.Tokens.Tx, func(d *review.Decision) error {
-		hidden := slices.ContainsFunc(strings.Split(d.Holder, ", "), denied.Account) || denied.Read("auth/"+d.Holder) ||
+		hidden := denied.Account(d.Holder) || denied.Read("auth/"+d.Holder) ||
 			d.Kind != auditevent.User && denied.Read("identity/"+string(d.Kind)+"/name/"+d.Holder)
 		if !hidden {
 			out.Rows = append(out.Rows, *d)

@@ -60,6 +60,7 @@ func (s Subject) What() string {
 // A Grant is access that someone has been given directly, and that can be removed alone.
 type Grant struct {
 	Subject
+	Logins    []string  `json:"logins,omitempty" doc:"of a holder that has several"`
 	Gives     []string  `json:"gives,omitempty" doc:"for a membership: the policies of the group and its ancestors"`
 	Confirmed *Decision `json:"confirmed,omitempty" doc:"the last confirmation"`
 	Due       bool      `json:"due" doc:"nobody has confirmed it within 90 days"`
