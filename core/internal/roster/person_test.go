@@ -48,7 +48,8 @@ func (g team) trySignIn(mount, subject, email string, verified any) (api, error)
 	if verified != nil {
 		claims["email_verified"] = verified
 	}
-	reply, err := g.Send(coretest.CallerAt("192.0.2.7"), write, "auth/"+mount+"/login", fmt.Sprintf(`{"jwt": %q}`, josetest.NewSigner("EdDSA", "").Token(g.T, claims)))
+	token := josetest.NewSigner("EdDSA", "").Token(g.T, claims)
+	reply, err := g.Send(coretest.CallerAt("192.0.2.7"), write, "auth/"+mount+"/login", fmt.Sprintf(`{"jwt": %q}`, token))
 	if err != nil {
 		return api{}, err
 	}

@@ -39,8 +39,8 @@ server.listen(0, "127.0.0.1", () => {
     jwks: { keys: [generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" })] },
     cookies: { keys: [process.env.SECRET] },
     pkce: { required: () => true },
-    claims: { email: ["email"], groups: ["groups"] },
-    findAccount: (_, accountId) => ({ accountId, claims: () => ({ sub: accountId, email: `${accountId}@example.com`, groups }) }),
+    claims: { email: ["email", "email_verified"], groups: ["groups"] },
+    findAccount: (_, accountId) => ({ accountId, claims: () => ({ sub: accountId, email: `${accountId}@example.com`, email_verified: true, groups }) }),
     renderError: (ctx, out) => void (ctx.body = JSON.stringify(out)),
     features: {
       devInteractions: { enabled: false },
