@@ -49,7 +49,7 @@ func TestSignInAtAProvider(t *testing.T) {
 	tab.Sees("Account")
 	tab.Fill("Account", "ann")
 	tab.Click("Allow")
-	tab.Sees("oidc-ann@example.com", "wanted")
+	tab.Sees("oidc/ann@example.com", "wanted")
 	traffic, _ := tab.Traffic()
 	at := slices.IndexFunc(traffic, func(address string) bool { return strings.HasPrefix(address, w.origin+"/ui/sign-in/oidc?") })
 	if at < 0 {
@@ -74,7 +74,7 @@ func TestSignInAtAProvider(t *testing.T) {
 	posted.Sees("Account")
 	posted.Fill("Account", "ann")
 	posted.Click("Allow")
-	posted.Sees("oidc-ann@example.com")
+	posted.Sees("oidc/ann@example.com")
 }
 
 func TestSignInByADirectory(t *testing.T) {
@@ -89,5 +89,5 @@ func TestSignInByADirectory(t *testing.T) {
 	tab.Fill("Name", "Alice")
 	tab.Fill("Password", testldap.Password)
 	tab.Click("Sign in")
-	tab.Sees("ldap-alice")
+	tab.Sees("ldap/alice")
 }
