@@ -59,7 +59,7 @@ func (t callerAccess) Author(c *engine.Call, path string, verbs ...engine.Verb) 
 	if err != nil {
 		return nil, fmt.Errorf("encoding an author: %w", err)
 	}
-	return &engine.Author{Name: known.Name, Known: raw}, nil
+	return &engine.Author{Name: own.Bearer(table), Known: raw}, nil
 }
 
 func (t callerAccess) Lost(c *engine.Call, a *engine.Author, path string, verbs ...engine.Verb) (string, error) {

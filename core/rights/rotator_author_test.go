@@ -48,13 +48,13 @@ func TestRotatorsTellOfTheirAuthor(t *testing.T) {
 		enter func(o *coretest.Harness) core.Caller
 		name  string
 	}{
-		"a user": {login, "userpass-ann"},
+		"a user": {login, "userpass/ann"},
 		"a child of a user's token": {func(o *coretest.Harness) core.Caller {
 			return coretest.CallerOf(o.Must(login(o), write, "auth/token/create", `{"display_name": "terraform"}`).Auth)
-		}, "userpass-ann"},
+		}, "userpass/ann"},
 		"a batch token of a user": {func(o *coretest.Harness) core.Caller {
 			return coretest.CallerOf(o.Must(login(o), write, "auth/token/create", `{"type": "batch"}`).Auth)
-		}, "userpass-ann"},
+		}, "userpass/ann"},
 	}
 	user := "auth/userpass/users/ann"
 	for what, c := range map[string]struct {

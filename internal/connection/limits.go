@@ -44,6 +44,9 @@ func (l Limits) CheckTarget(target string) error {
 
 // CheckName returns an engine.InvalidError unless a name at a destination is allowed. spell gives a prefix the destination's spelling.
 func (l Limits) CheckName(name string, spell func(string) string) error {
+	if len(l.Prefixes) > 0 && slices.Contains(strings.Split(name, "/"), "..") { // a destination may resolve it
+		return invalid("the connection is limited to prefixes, so a name must not contain the segment ..: choose another prefix or name")
+	}
 	if len(l.Prefixes) == 0 || slices.ContainsFunc(l.Prefixes, func(prefix string) bool { return strings.HasPrefix(name, spell(prefix)) }) {
 		return nil
 	}

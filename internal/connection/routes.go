@@ -92,6 +92,9 @@ func maySend(c *engine.Call, old, r *Connection) error {
 	return nil
 }
 
+// Untested starts the warning for a connection that has failed its test.
+const Untested = "The connection is stored, but does not work yet"
+
 // login returns the settings with which a connection authenticates.
 func (c *Connection) login() [5]string {
 	_, credential := c.Credential()
@@ -126,7 +129,7 @@ func verify(c *engine.Call, name string, old, r *Connection) error {
 	if replaces || old != nil && old.URL != r.URL {
 		r.Account = ""
 	}
-	c.Warn("The connection is stored, but does not work yet: %v. Write it again when it does.", failure)
+	c.Warn(Untested+": %v. Write it again when it does.", failure)
 	return nil
 }
 

@@ -102,7 +102,7 @@ func Accept(c *engine.Call, name, item string) (*Client, error) {
 		known.Accepted = map[string]string{}
 	}
 	known.Accepted[key] = now
-	c.Warn("The connection %s has been changed, and now leads to %s. This write confirms that.", name, client.describe())
+	c.Warn("The connection %s leads to %s, and has led elsewhere before. This write confirms that target.", name, client.describe())
 	return client, engine.PutJSON(system, targetsPath(name), known)
 }
 
@@ -122,7 +122,8 @@ func OpenFor(c *engine.Call, name, item string) (*Client, error) {
 	_, known, err := targetsOf(c, name)
 	if err == nil && known.First != "" && cmp.Or(known.Accepted[useKey(c, item)], known.First) != client.target() {
 		err = invalid("this is stopped, because the connection %s now leads to another address, region or account, or trusts another CA: "+
-			"check it with 'conclave connection read %[1]s', then change it back, or confirm it by writing this sync, rotator or mount configuration again", name)
+			"check it with 'conclave connection read %[1]s', then write this sync, rotator or mount configuration again, "+
+			"which confirms the connection as it is then", name)
 	}
 	return client, err
 }

@@ -55,7 +55,7 @@ func incidentAbout(identity string, paths []string) string {
 	switch {
 	case identity != "":
 		return incidentsPage + "new?" + url.Values{"kind": {"identity"}, "name": {identity}}.Encode()
-	case len(paths) > 0:
+	case len(paths) > 0 && !aboutConclave(paths[0]): // such as a sync, which cannot leak
 		return incidentsPage + "new?" + url.Values{"kind": {"secret"}, "name": {paths[0]}}.Encode()
 	}
 	return ""

@@ -174,6 +174,9 @@ func rulesOf(p *storev1.Policy) map[string]string {
 	if err != nil {
 		return map[string]string{"(all rules)": "unreadable"}
 	}
+	if p.RolesOnlyAdd {
+		rules["(built-in roles)"] = "only add capabilities"
+	}
 	if p.TemplateSlashes {
 		rules["(templates)"] = "values may contain slashes"
 	}

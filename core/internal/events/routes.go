@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"iter"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -121,6 +122,11 @@ func (r Request) show(name string, value any) string {
 	_, number := value.(float64)
 	plain := flag || number || slices.ContainsFunc(plainPrefixes, func(p string) bool { return strings.HasPrefix(name, p) }) ||
 		slices.ContainsFunc(plainSuffixes, func(s string) bool { return name == s || strings.HasSuffix(name, "_"+s) })
+	if text, is := value.(string); is && name == "url" && !r.HashAll && r.Mount.Routes.MayShow(name) {
+		if u, err := url.Parse(text); err == nil && (u.Scheme == "https" || u.Scheme == "http") && !strings.Contains(u.Path, "@") {
+			return u.Scheme + "://" + u.Host // the rest may be a credential
+		}
+	}
 	if r.HashAll || !slices.Contains(r.Clear, name) && !(plain && r.Mount.Routes.MayShow(name)) {
 		return auditevent.Hidden
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/quotas"
 	"github.com/conclave-secrets/conclave/core/ruling"
 	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -181,7 +182,12 @@ func (c *comparison) policies() error {
 			c.add("policy", name, "is removed with its restrictions")
 		}
 	}
-	return nil
+	now, errNow := c.now.Rights.RolesOverride()
+	then, errThen := c.then.Rights.RolesOverride()
+	if then && !now && slices.ContainsFunc(old, func(name string) bool { return strings.HasPrefix(name, projects.PolicyPrefix) }) {
+		c.add("policy", projects.PolicyPrefix+"*", "overrides rules for a whole mount again: repeat 'conclave role overrides --off'")
+	}
+	return cmp.Or(errNow, errThen)
 }
 
 func (c *comparison) rules() error {

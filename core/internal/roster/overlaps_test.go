@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
@@ -86,10 +87,13 @@ func TestAnUpgradedClusterOverridesRulesForAWholeMount(t *testing.T) {
 	coretest.WantText(t, g.Field("sys/controls/check", "role_overlaps"), "sso/wide", "sso/narrow", "sso/boss")
 
 	g.refused(g.holder("ops", rule("sys/*", writable)).Delete(projects.OverridesPath), "permission denied")
+	snapshot := g.Snapshot()
 	g.must(g.root.Delete(projects.OverridesPath))
+	coretest.WantText(t, g.Audit.Text(), "only add capabilities")
 	if got := state(); got != "false false false false false false" || g.Field("sys/controls/check", "role_overlaps") != "[]" {
 		t.Errorf("after switching overrides off: %s", got)
 	}
+	coretest.WantText(t, fmt.Sprint(g.RestoreChanges(snapshot, core.RestoreOptions{DryRun: true})), "overrides rules for a whole mount again")
 }
 
 // In an upgraded cluster, the policy of admin has rules for as many projects as fit.

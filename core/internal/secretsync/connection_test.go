@@ -59,9 +59,10 @@ func TestRedirectingASyncNeedsItsPermissionsAndAConfirmation(t *testing.T) {
 
 	warnings := w.Must(w.Root, engine.VerbWrite, "sys/connections/to", settings).Warnings
 	coretest.WantText(t, fmt.Sprint(warnings), "stopped until it is written again: the sync s")
+	coretest.WantText(t, w.read("sys/syncs/s/status"), `"failure":"this is stopped`)
+	coretest.WantText(t, w.Audit.Text(), `"to":"`+other.URL+`"`)
 	w.put("app/a", "2")
 	w.settle()
-	w.wantStatus("1 blocked", "now leads to another address")
 	if w.wantCopies("a", "1"); *requests > 0 {
 		t.Fatal("a stopped sync has sent a request")
 	}
@@ -110,6 +111,9 @@ func TestALimitedConnection(t *testing.T) {
 			w.Write("sys/connections/to", `{"allowed_targets": "ACME/sh*"}`)
 		}
 		coretest.WantText(w.T, w.text(w.Root, engine.VerbWrite, "sys/syncs/s/plan", w.settings("")), "limited to names that start with shop/")
+		if w.kind == "webhook" {
+			coretest.WantText(w.T, w.text(w.Root, engine.VerbWrite, "sys/syncs/s/plan", w.settings(`, "prefix": "shop/../"`)), "the segment ..", "!create")
+		}
 		w.Write("sys/syncs/s", w.settings(""))
 		w.settle()
 		if got := w.Values(); !strings.HasSuffix(got, "=1") || strings.Contains(got, " ") {

@@ -258,7 +258,7 @@ func (s *sync) forget(c *engine.Call, e *entry) error {
 // blockOn blocks an entry if an error needs a person. It returns any other, so that the wake-up is repeated.
 func (s *sync) blockOn(c *engine.Call, e *entry, err error) error {
 	if denied, ok := errors.AsType[*engine.DeniedError](err); ok {
-		return s.block(c, e, s.Author.Name+", the sync's author, may not read it ("+denied.Why+"): somebody who may must write the sync again")
+		return s.block(c, e, s.Author.Name+", the sync's author, may not read it or use the connection ("+denied.Why+"): somebody who may must write the sync again")
 	} else if errors.As(err, new(*engine.InvalidError)) || engine.RefusedAlone(err) {
 		return s.block(c, e, err.Error())
 	}

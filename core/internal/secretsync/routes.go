@@ -241,6 +241,11 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 		Counts: map[syncapi.State]int{}, Secrets: []syncapi.Secret{}}
 	if m == nil {
 		out.Failure = "the source's mount is disabled: delete the sync"
+	} else if out.Failure == "" && s.Ending == "" {
+		_, stop := connection.OpenFor(c, s.Connection, s.item())
+		if out.Failure, err = issued.WhyStopped(stop); err != nil {
+			return nil, err
+		}
 	}
 	_, err = s.entries(c, nil, math.MaxInt, func(e *entry) error {
 		state := e.state()

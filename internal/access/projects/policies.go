@@ -120,7 +120,7 @@ func AuditorText() string {
 }
 
 // SecurityText returns the policy of the role security: an auditor who also handles alerts and incidents, and revokes access. It can
-// neither grant access, nor change where alerts go.
+// neither assign roles, nor change where alerts go.
 func SecurityText() string {
 	t := newText(Role{Level: Security})
 	t.allow("read list sudo", audited...)
@@ -130,7 +130,7 @@ func SecurityText() string {
 	t.allow("read list update delete sudo", "sys/identity/off/*")
 	// An incident rotates what has leaked. These routes return no value.
 	t.allow("update", DefaultMount+"rotate/*", "database/rotate-role/*", "aws/rotate-role/*", "ldap/rotate-role/*", "pki/revoke")
-	t.allow("read", DefaultMount+"rotation/*", "database/rotation/*", "aws/rotation/*", "ldap/rotation/*")
+	t.allow("read list", DefaultMount+"rotation/*", "database/rotation/*", "aws/rotation/*", "ldap/rotation/*", "sys/syncs/*", "sys/connections/*")
 	return t.String()
 }
 

@@ -3,6 +3,7 @@ package synccmd
 import (
 	"context"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -119,9 +120,11 @@ uses it, and stops those until they are written again.`,
 			return err
 		},
 		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
-			if _, err := row.Write(ctx, p, r); err != nil {
+			written, err := row.Write(ctx, p, r)
+			if err != nil {
 				return nil, err
 			}
+			inv.Warn(slices.DeleteFunc(written.Warnings, func(w string) bool { return strings.HasPrefix(w, connection.Untested) })) // the test says that
 			answer, err := p.Write(ctx, r.Path+"/use", nil, client.PathOptions{})
 			if err != nil {
 				return nil, exit.Fail(exit.Code(err), err, "The connection is stored, but its test has failed. Write it again with the corrected settings.")
