@@ -97,7 +97,7 @@ func TestRotatorsTellOfTheirAuthor(t *testing.T) {
 				}
 				o.Must(o.Root, write, "secret/rotate/app/api", "") // it still works
 				o.Must(o.Root, write, "secret/rotators/app/api", "")
-				if got := newAuthor(o); got.Author != "root" || got.State != "stands" {
+				if got := newAuthor(o); got.Author != "token/root" || got.State != "stands" {
 					t.Errorf("after root has written it again: %+v", got)
 				}
 			})
