@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/internal/events"
+	"github.com/conclave-secrets/conclave/core/internal/regrant"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -196,4 +197,15 @@ func actedBy(actor string, all ...auditevent.Event) []auditevent.Event {
 		all[i].Actor = actor
 	}
 	return all
+}
+
+// markRegrants makes the grants that a handler has given again due in the access review.
+func (t *tx) markRegrants(p *plan) error {
+	switch {
+	case !t.Writes || p.open:
+		return nil
+	case p.mount != nil && strings.HasPrefix(p.mount.Path, mounts.AuthPrefix):
+		return regrant.Mark(t.Tokens.Tx, p.mount)
+	}
+	return regrant.Mark(t.Tokens.Tx, nil)
 }

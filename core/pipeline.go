@@ -351,6 +351,9 @@ func (t *tx) handle(plan *plan) (reply, error) {
 	if err := cmp.Or(err, t.noteEvents(plan, answer, err)); err != nil {
 		return t.countFailedUse(err)
 	}
+	if err := t.markRegrants(plan); err != nil {
+		return reply{}, err
+	}
 	if answer.again { // only the last run counts a use and wraps
 		return answer, nil
 	}

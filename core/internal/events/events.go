@@ -8,6 +8,7 @@
 package events
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -19,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/accounts"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
+	"github.com/conclave-secrets/conclave/core/internal/regrant"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -31,6 +33,8 @@ import (
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
+
+var decisionPrefix = regrant.Decisions.Prefix()
 
 type event = auditevent.Event
 
@@ -93,7 +97,7 @@ func comparer(op fsm.Operation, mounted bool) func(*batch, fsm.Operation) error 
 		return (*batch).suspendedLogin
 	case space == txn.SpaceApproval:
 		return (*batch).approval
-	case space == txn.SpaceReview:
+	case bytes.HasPrefix(op.Key, decisionPrefix):
 		return (*batch).decision
 	case space == txn.SpaceSecret && mounted:
 		return (*batch).account

@@ -2,21 +2,24 @@ package reviews
 
 import (
 	"cmp"
-	"encoding/hex"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/core/internal/accounts"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/regrant"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/review"
 	"github.com/conclave-secrets/conclave/internal/auditevent"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // A grant is a review.Grant with the request that removes it.
@@ -24,20 +27,24 @@ type grant struct {
 	review.Grant
 	removal func() (path string, body object)
 	record  fsm.Key // of an account, which listing does not guard
+	key     regrant.Key
 }
 
 type object = map[string]any
 
 // A lister collects the grants that a caller may see.
 type lister struct {
-	c       *core.Call
-	project string // "": all grants
-	denied  deny.Filter
-	names   accounts.Names
-	groups  *people.Groups
-	stored  map[string]bool // the ids of all entities and groups
-	all     []grant
-	err     error
+	c        *core.Call
+	project  string // "": all grants
+	denied   deny.Filter
+	names    accounts.Names
+	groups   *people.Groups
+	stored   map[string]bool // the ids of all entities and groups
+	mfa      *factors.Rules
+	effects  map[string]effect // by policy
+	reviewer reviewer
+	all      []grant
+	err      error
 }
 
 // grantsOf returns the grants in the order of position.
@@ -48,11 +55,16 @@ func grantsOf(c *core.Call, project string) ([]grant, error) {
 	}
 	table, errTable := c.Mounts.Table()
 	groups, errGroups := c.People.Groups()
+	mfa, errMFA := c.Factors.Rules()
 	entities, err := c.People.Entities()
-	if err := cmp.Or(errTable, errGroups, err); err != nil {
+	if err := cmp.Or(errTable, errGroups, errMFA, err); err != nil {
 		return nil, err
 	}
-	l := &lister{c: c, project: project, denied: denied, names: accounts.Names{Tx: c.Tokens.Tx, Table: table}, groups: groups, stored: map[string]bool{}}
+	l := &lister{c: c, project: project, denied: denied, names: accounts.Names{Tx: c.Tokens.Tx, Table: table}, groups: groups, stored: map[string]bool{},
+		mfa: mfa, effects: map[string]effect{}}
+	if err := l.findReviewer(); err != nil {
+		return nil, err
+	}
 	for _, e := range entities {
 		l.stored[e.ID] = true
 		l.addEntity(e)
@@ -61,14 +73,8 @@ func grantsOf(c *core.Call, project string) ([]grant, error) {
 		l.stored[g.ID] = true
 		l.addIdentity(review.Grant{Subject: review.Subject{Kind: auditevent.Group, Holder: g.Name}}, "group", &g.About)
 	}
-	caller := []string{c.Tokens.Who.Token.LoginName(table)}
-	if person := c.Tokens.Who.Token.Person; person != nil {
-		for _, a := range person.Aliases {
-			caller = append(caller, l.names.Login(a))
-		}
-	}
 	for _, m := range table.ByPath {
-		err := accounts.Each(c.Tokens.Tx, m, func(a *accounts.Account) { l.addAccount(m.ID+strings.TrimPrefix(a.Path, m.Path), a, caller) })
+		err := accounts.Each(c.Tokens.Tx, m, func(a *accounts.Account) { l.addAccount(m, a) })
 		l.err = cmp.Or(l.err, err)
 	}
 	slices.SortFunc(l.all, func(a, b grant) int { return cmp.Or(strings.Compare(a.Holder, b.Holder), strings.Compare(a.ID, b.ID)) })
@@ -84,20 +90,20 @@ func filterOf(c *core.Call) (deny.Filter, error) {
 	return denied, err
 }
 
-// add adds a grant if it is in the review's scope. Its id is a hash of parts that renaming does not change.
-func (l *lister) add(g grant, parts ...string) {
-	if role, _ := projects.RoleOf(g.Policy); l.project != "" && role.Project != l.project || l.denied.Account(g.Holder) {
+// add adds a grant if it is in the review's scope. What only restricts is no grant.
+func (l *lister) add(g grant, key regrant.Key, e effect) {
+	if role, _ := projects.RoleOf(g.Policy); l.project != "" && role.Project != l.project || l.denied.Account(g.Holder) || e.onlyRestricts() {
 		return
 	}
-	hash, err := l.c.Barrier.ID("access review", []byte(strings.Join(parts, "\x00")))
+	id, err := key.ID(l.c.Tokens.Tx)
 	if l.err = cmp.Or(l.err, err); err == nil {
-		g.ID = hex.EncodeToString(hash[:8])
+		g.ID, g.key, g.Restricts = id, key, e.restricts
 		l.all = append(l.all, g)
 	}
 }
 
 func (l *lister) addEntity(e *people.Entity) {
-	base := review.Grant{Subject: review.Subject{Kind: auditevent.Entity, Holder: e.Name}, Own: l.c.Tokens.Who.Token.EntityID == e.ID}
+	base := review.Grant{Subject: review.Subject{Kind: auditevent.Entity, Holder: e.Name}}
 	var logins []string
 	for _, a := range e.Aliases {
 		if logins = append(logins, l.names.Login(a)); l.denied.Account(logins[len(logins)-1]) {
@@ -107,10 +113,17 @@ func (l *lister) addEntity(e *people.Entity) {
 	if logins != nil {
 		base.Kind, base.Holder = auditevent.User, cmp.Or(issuer.PersonName(l.names.Table, e), logins[0])
 	}
+	if !slices.ContainsFunc(e.Aliases, func(a people.Alias) bool { return !forMachines(l.names.Table.ByAccessor(a.Accessor)) }) {
+		base.Kind = auditevent.Entity
+	}
 	if len(logins) > 1 {
 		base.Logins = logins
 	}
 	l.addIdentity(base, "entity", &e.About)
+}
+
+func forMachines(m *mounts.Mount) bool {
+	return m != nil && m.Manifest.Login.Users == manifest.Machines
 }
 
 // addIdentity adds the policies and memberships of an entity or group. kind says which it is.
@@ -118,6 +131,7 @@ func (l *lister) addIdentity(base review.Grant, kind string, a *people.About) {
 	if l.hides(kind, a) {
 		return
 	}
+	base.Own = l.reviewer.ids[a.ID]
 	for _, name := range a.Policies {
 		g := grant{Grant: base, removal: func() (string, object) {
 			if role, is := projects.RoleOf(name); is { // the route that maintainers may use
@@ -126,7 +140,7 @@ func (l *lister) addIdentity(base review.Grant, kind string, a *people.About) {
 			return "identity/" + kind + "/id/" + a.ID, object{"policies": without(a.Policies, name)}
 		}}
 		g.Policy = name
-		l.add(g, a.ID, "policy", name)
+		l.add(g, regrant.OfPolicy(a.ID, name), l.effectOf(name))
 	}
 	for _, parent := range l.groups.Around(a.ID) {
 		g := grant{Grant: base, removal: func() (string, object) {
@@ -134,12 +148,9 @@ func (l *lister) addIdentity(base review.Grant, kind string, a *people.About) {
 			rest := slices.DeleteFunc(without(members, a.ID), func(id string) bool { return !l.stored[id] })
 			return "identity/group/id/" + parent.ID, object{"member_" + kind + "_ids": rest}
 		}}
-		g.Group = parent.Name
-		for _, above := range l.groups.WithParents([]*people.Group{parent}) {
-			g.Gives = append(g.Gives, above.Policies...)
-		}
-		if g.Gives = slices.Compact(slices.Sorted(slices.Values(g.Gives))); !l.hides("group", &parent.About) {
-			l.add(g, a.ID, "group", parent.ID)
+		e, gives := l.membership(parent)
+		if g.Group, g.Gives = parent.Name, gives; !l.hides("group", &parent.About) {
+			l.add(g, regrant.OfMember(a.ID, parent.ID), e)
 		}
 	}
 }
@@ -148,19 +159,20 @@ func (l *lister) hides(kind string, a *people.About) bool {
 	return l.denied.Active() && (l.denied.Read("identity/"+kind+"/id/"+a.ID) || l.denied.Read("identity/"+kind+"/name/"+a.Name))
 }
 
-// addAccount adds the policies of a user or role. id identifies it wherever its auth method is mounted. caller has the reviewer's logins.
-func (l *lister) addAccount(id string, a *accounts.Account, caller []string) {
+// addAccount adds the policies of a user or role.
+func (l *lister) addAccount(m *mounts.Mount, a *accounts.Account) {
 	if l.denied.Read(a.Path) {
 		return
 	}
-	base := review.Grant{Subject: review.Subject{Kind: auditevent.Role, Holder: a.Name}, Own: slices.Contains(caller, a.Name)}
-	if a.User {
+	base := review.Grant{Subject: review.Subject{Kind: auditevent.Role, Holder: a.Name}}
+	if a.User && !forMachines(m) {
 		base.Kind = auditevent.User
 	}
 	for _, name := range a.Own() {
 		g := grant{Grant: base, record: a.Key, removal: func() (string, object) { return a.Path, fieldsWithout(a, name) }}
 		g.Policy = name
-		l.add(g, id, name)
+		g.Own = l.reviewer.gets(m, a, name)
+		l.add(g, regrant.OfAccount(m, a, name, ""), l.effectOf(name))
 	}
 	for group, names := range a.ByGroup {
 		for _, name := range names {
@@ -170,7 +182,8 @@ func (l *lister) addAccount(id string, a *accounts.Account, caller []string) {
 				return a.Path, object{"group_policies": rest}
 			}}
 			g.Policy, g.Group = name, group
-			l.add(g, id, name, group)
+			g.Own = l.reviewer.gets(m, a, name)
+			l.add(g, regrant.OfAccount(m, a, name, group), l.effectOf(name))
 		}
 	}
 }

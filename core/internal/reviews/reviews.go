@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/regrant"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -22,9 +23,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/auditevent"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
-
-// decisions are keyed by verdict and grant.
-var decisions = txn.Table[review.Decision]{Space: txn.SpaceReview, Kind: 1}
 
 // Routes returns the routes of the system mount. They need sudo, so that no older wildcard policy gains them.
 func Routes() []engine.Route {
@@ -65,8 +63,9 @@ func list(c *core.Call, q *listRequest) (*review.Grants, error) {
 	}
 	out := &review.Grants{Rows: []review.Grant{}, Total: len(all)}
 	afterID, afterHolder, _ := strings.Cut(q.After, ".")
+	marks := map[string][]string{}
 	for _, g := range all {
-		if err := addConfirmation(c, &g.Grant); err != nil {
+		if err := addConfirmation(c, &g, marks); err != nil {
 			return nil, err
 		}
 		if g.Due {
@@ -85,14 +84,24 @@ func list(c *core.Call, q *listRequest) (*review.Grants, error) {
 	return out, nil
 }
 
-func addConfirmation(c *core.Call, g *review.Grant) error {
-	confirmed, errConfirmed := decisions.Peek(c.Tokens.Tx, string(review.Confirmed)+g.ID)
-	revoked, err := decisions.Peek(c.Tokens.Tx, string(review.Revoked)+g.ID)
-	if confirmed != nil && (revoked == nil || revoked.At.Before(confirmed.At)) { // otherwise it was granted again
-		g.Confirmed = confirmed
+// addConfirmation ignores a confirmation if the grant was given again since, or gives more than the reviewer saw. marks caches regrant.Marked.
+func addConfirmation(c *core.Call, g *grant, marks map[string][]string) error {
+	confirmed, err := regrant.Decisions.Peek(c.Tokens.Tx, string(review.Confirmed)+g.ID)
+	if g.Due = true; err != nil || confirmed == nil {
+		return err
 	}
-	g.Due = g.Confirmed == nil || c.Now().Sub(g.Confirmed.At) > review.Interval
-	return cmp.Or(errConfirmed, err)
+	if _, known := marks[g.key.Record]; !known {
+		if marks[g.key.Record], err = regrant.Marked(c.Tokens.Tx, g.key.Record); err != nil {
+			return err
+		}
+	}
+	revoked, err := regrant.Decisions.Peek(c.Tokens.Tx, string(review.Revoked)+g.ID)
+	restored := revoked != nil && revoked.At.After(confirmed.At) // a restore brings a grant back without a mark
+	widened := slices.ContainsFunc(g.Gives, func(name string) bool { return !slices.Contains(confirmed.Gives, name) })
+	if !restored && !widened && !slices.Contains(marks[g.key.Record], g.ID) {
+		g.Confirmed, g.Due = confirmed, c.Now().Sub(confirmed.At) > review.Interval
+	}
+	return err
 }
 
 type decisionRequest struct {
@@ -132,12 +141,15 @@ func confirm(c *core.Call, q *decisionRequest) (*review.Decision, error) {
 	case g.Own:
 		return nil, &engine.DeniedError{Why: "permission denied: this is your own access, so another reviewer must confirm it"}
 	}
-	return q.store(c, g.Subject, review.Confirmed)
+	if err := regrant.Clear(c.Tokens.Tx, g.key.Record, g.ID); err != nil {
+		return nil, err
+	}
+	return q.store(c, g.Grant, review.Confirmed)
 }
 
 // A removal is a grant that the request has removed.
 type removal struct {
-	review.Subject
+	review.Grant
 	keptByTokens bool
 }
 
@@ -151,7 +163,11 @@ func revoke(c *core.Call, q *decisionRequest) (*review.Decision, error) {
 		if removed.keptByTokens {
 			c.Warn("tokens from earlier logins keep the policy until they expire; to revoke them now, suspend the identity")
 		}
-		return q.store(c, removed.Subject, review.Revoked)
+		if len(removed.Restricts) > 0 {
+			c.Warn("this also lifted restrictions (%s), so %s may have more access than before: apply them again if they are still needed",
+				strings.Join(removed.Restricts, "; "), removed.Holder)
+		}
+		return q.store(c, removed.Grant, review.Revoked)
 	case g.Own:
 		return nil, &engine.DeniedError{Why: "permission denied: this is your own access, so another reviewer must revoke it"}
 	case removed.ID != "":
@@ -162,17 +178,17 @@ func revoke(c *core.Call, q *decisionRequest) (*review.Decision, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, c.WriteAsCaller(core.Write{Path: path, Body: body}, func() { *removed = removal{g.Subject, g.record != nil} })
+	return nil, c.WriteAsCaller(core.Write{Path: path, Body: body}, func() { *removed = removal{g.Grant, g.record != nil} })
 }
 
-func (q *decisionRequest) store(c *core.Call, s review.Subject, v review.Verdict) (*review.Decision, error) {
+func (q *decisionRequest) store(c *core.Call, g review.Grant, v review.Verdict) (*review.Decision, error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
 		return nil, err
 	}
 	c.Dated = true
-	d := &review.Decision{Subject: s, Verdict: v, By: c.Tokens.Who.Token.Bearer(table), At: c.Now().UTC(), Note: cmp.Or(q.Note, c.Tokens.Caller.Reason)}
-	return d, decisions.Put(c.Tokens.Tx, string(v)+s.ID, d)
+	d := &review.Decision{Subject: g.Subject, Gives: g.Gives, Verdict: v, By: reviewerName(c, table), At: c.Now().UTC(), Note: cmp.Or(q.Note, c.Tokens.Caller.Reason)}
+	return d, regrant.Decisions.Put(c.Tokens.Tx, string(v)+g.ID, d)
 }
 
 func listDecisions(c *core.Call, _ *struct{}) (*review.Decisions, error) {
@@ -181,7 +197,7 @@ func listDecisions(c *core.Call, _ *struct{}) (*review.Decisions, error) {
 		return nil, err
 	}
 	out := &review.Decisions{Rows: []review.Decision{}}
-	err = decisions.Each(c.Tokens.Tx, func(d *review.Decision) error {
+	err = regrant.Decisions.Each(c.Tokens.Tx, func(d *review.Decision) error {
 		hidden := denied.Account(d.Holder) || denied.Read("auth/"+d.Holder) ||
 			d.Kind != auditevent.User && denied.Read("identity/"+string(d.Kind)+"/name/"+d.Holder)
 		if !hidden {

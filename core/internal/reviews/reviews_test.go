@@ -215,3 +215,101 @@ func TestAccountOfAnotherLoginIsTheReviewersOwn(t *testing.T) {
 		t.Errorf("got %v, want the grants of both accounts", all)
 	}
 }
+
+func TestRestrictionIsNoGrant(t *testing.T) {
+	t.Parallel()
+	f := org{coretest.NewOrg(t)}
+	f.PutPolicy("noprod", `path "secret/data/b" { capabilities = ["deny"] }`)
+	f.AdminWrite("auth/userpass/users/ann", `{"token_policies": "noprod"}`)
+	for name, policies := range map[string]string{"contractors": "noprod", "mfa": "", "mixed": "a,noprod"} {
+		f.AdminWrite("identity/group/name/"+name, `{"member_entity_ids": "userpass/ann", "policies": %q}`, policies)
+	}
+	f.AdminWrite("identity/mfa/method/totp", `{"method_name": "app"}`)
+	f.AdminWrite("identity/mfa/login-enforcement/people", `{"mfa_method_ids": "app", "identity_group_ids": "mfa,mixed"}`)
+	all := f.grants(f.Root, "")
+	g := all["userpass/ann has membership of the group mixed"]
+	if len(all) != 2 || fmt.Sprint(g.Gives, g.Restricts) != "[a] [MFA at login deny in the policy noprod]" {
+		t.Fatalf("the grants are %+v", all)
+	}
+	reply := f.Must(f.Root, write, review.Path("", "revoke"), fmt.Sprintf(`{"id": %q}`, g.ID))
+	coretest.WantText(t, fmt.Sprint(reply.Warnings), "lifted restrictions", "noprod", "MFA")
+}
+
+func TestChangedGrantIsDue(t *testing.T) {
+	t.Parallel()
+	f := org{coretest.NewOrg(t)}
+	const member = "userpass/ann has membership of the group team"
+	wantDue := func(grant string, due bool) {
+		t.Helper()
+		if g := f.grants(f.Root, "")[grant]; g.ID == "" || g.Due != due || due != (g.Confirmed == nil) {
+			t.Errorf("%s: got %+v, want due=%v", grant, g, due)
+		}
+	}
+	confirm := func(grant string) {
+		t.Helper()
+		if err := f.decide(f.Root, "", "confirm", grant); err != nil {
+			t.Fatal(err)
+		}
+		wantDue(grant, false)
+	}
+	for _, c := range []struct{ grant, path, give, take string }{
+		{"userpass/ann has the role auditor", "identity/role/auditor", `{"users": "userpass/ann"}`, `{"users": "userpass/ann", "remove": true}`},
+		{"userpass/ann has the policy a", "auth/userpass/users/ann", `{"token_policies": "a"}`, `{"token_policies": "b"}`},
+		{member, "identity/group/name/team", `{"member_entity_ids": "userpass/ann"}`, `{"member_entity_ids": []}`},
+	} {
+		f.Must(f.Root, write, c.path, c.give)
+		confirm(c.grant)
+		f.Must(f.Root, write, c.path, c.give)
+		wantDue(c.grant, false)
+		f.Must(f.Root, write, c.path, c.take)
+		f.Must(f.Root, write, c.path, c.give)
+		wantDue(c.grant, true)
+		confirm(c.grant)
+	}
+	f.AdminWrite("identity/group/name/outer", `{"member_group_ids": "team", "policies": "a,b"}`)
+	wantDue(member, true)
+	confirm(member)
+	f.AdminWrite("identity/group/name/outer", `{"policies": "a"}`)
+	wantDue(member, false)
+}
+
+func TestOwnGrantsOfGroupsAndIssuers(t *testing.T) {
+	t.Parallel()
+	f := org{coretest.NewOrg(t)}
+	f.PutPolicy("reviewer", reviewer+` path "auth/*" { capabilities = ["create", "update", "sudo"] }`)
+	f.AdminWrite("auth/userpass/users/ann", `{"token_policies": "reviewer"}`)
+	f.AdminWrite("identity/group/name/ops", `{"member_entity_ids": "userpass/ann", "policies": "a"}`)
+	f.AdminWrite("identity/group/name/outer", `{"member_group_ids": "ops", "policies": "b"}`)
+	ann := coretest.CallerOf(f.LoginAnn())
+	orphan := coretest.CallerOf(f.Must(ann, write, "auth/token/create", `{"no_parent": true, "policies": "reviewer"}`).Auth)
+	own := f.grants(f.Root, "")
+	for name := range own {
+		for _, c := range []core.Caller{ann, orphan} {
+			if err := f.decide(c, "", "confirm", name); !coretest.IsDenied(err) {
+				t.Errorf("ann confirms that %s: %v", name, err)
+			}
+		}
+	}
+	f.Must(ann, write, "auth/userpass/users/sec", `{"password": "p", "token_policies": "reviewer"}`)
+	if err := f.decide(orphan, "", "confirm", "userpass/sec has the policy reviewer"); err != nil || !strings.Contains(f.decisions()[0].By, "userpass/ann") {
+		t.Errorf("got %v and %+v, want a decision that names the token's issuer", err, f.decisions())
+	}
+	sec := coretest.CallerOf(f.Login("userpass", "sec", `{"password": "p"}`))
+	for name := range own {
+		if err := f.decide(sec, "", "confirm", name); err != nil {
+			t.Errorf("a user whom ann has created confirms that %s: %v", name, err)
+		}
+	}
+}
+
+func TestAppRoleIsNoUser(t *testing.T) {
+	t.Parallel()
+	f := org{coretest.NewOrg(t)}
+	f.AdminWrite("sys/auth/approle", `{"type": "approle"}`)
+	f.AdminWrite("auth/approle/role/w", `{"token_policies": "a"}`)
+	f.AdminWrite("identity/group/name/apps", `{"member_entity_ids": "approle/w"}`)
+	if all := f.grants(f.Root, ""); all["approle/w has the policy a"].Kind != auditevent.Role ||
+		all["approle/w has membership of the group apps"].Kind != auditevent.Entity {
+		t.Errorf("the grants are %+v", all)
+	}
+}

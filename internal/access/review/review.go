@@ -61,9 +61,10 @@ func (s Subject) What() string {
 type Grant struct {
 	Subject
 	Logins    []string  `json:"logins,omitempty" doc:"of a holder that has several"`
-	Gives     []string  `json:"gives,omitempty" doc:"for a membership: the policies of the group and its ancestors"`
+	Gives     []string  `json:"gives,omitempty" doc:"for a membership: the policies of the group and its ancestors, unless they only deny"`
+	Restricts []string  `json:"restricts,omitempty" doc:"the restrictions that revoking it would lift"`
 	Confirmed *Decision `json:"confirmed,omitempty" doc:"the last confirmation"`
-	Due       bool      `json:"due" doc:"nobody has confirmed it within 90 days"`
+	Due       bool      `json:"due" doc:"nobody has confirmed it within 90 days, or it has changed since"`
 	Own       bool      `json:"own,omitempty" doc:"it is the caller's, who cannot confirm it"`
 }
 
@@ -112,6 +113,7 @@ type Decision struct {
 	By      string    `json:"by"`
 	At      time.Time `json:"at"`
 	Note    string    `json:"note,omitempty"`
+	Gives   []string  `json:"gives,omitempty" doc:"what a membership gave at that time"`
 }
 
 // Decisions has the last confirmation and the last revocation of each grant. The audit log has the earlier ones.

@@ -66,6 +66,9 @@ func list(inv *cli.Invocation) *cobra.Command {
 				if len(g.Gives) > 0 {
 					what += ": " + strings.Join(g.Gives, ", ")
 				}
+				if len(g.Restricts) > 0 {
+					what += "; it also restricts: " + strings.Join(g.Restricts, ", ")
+				}
 				if d := g.Confirmed; d != nil {
 					confirmed = show.ShortStamp(d.At) + " by " + d.By
 				}
