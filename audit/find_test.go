@@ -33,6 +33,12 @@ func TestFilterSpellings(t *testing.T) {
 			t.Errorf("%+v passes: %v", c.f, got)
 		}
 	}
+	r.Auth = RecordAuth{DisplayName: "userpass-ann@example.com", Name: "userpass/ann@example.com"}
+	for who, want := range map[string]bool{"ann@example.com": true, "ann@*": true, "ann": false} {
+		if got := (&Filter{Who: who}).pass(&r); got != want {
+			t.Errorf("%s passes: %v", who, got)
+		}
+	}
 	r.MountType = "database"
 	if (&Filter{Path: "shop/db"}).pass(&r) {
 		t.Error("data/ is cut off the path of an engine that is not kv")

@@ -28,7 +28,7 @@ import (
 // An incident has several records, so that updating a step does not rewrite the evidence.
 var (
 	lists     = incidentlist.Table // kind 1
-	plans     = txn.Table[incident.Incident]{Space: txn.SpaceIncident, Kind: 2}
+	plans     = incidentlist.Plans // kind 2
 	progress  = txn.Table[[]incident.Progress]{Space: txn.SpaceIncident, Kind: 3}
 	evidences = txn.Table[incident.Evidence]{Space: txn.SpaceIncident, Kind: 4}
 

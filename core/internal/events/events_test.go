@@ -291,3 +291,17 @@ func TestEachMutatingRouteHasAnEvent(t *testing.T) {
 		}
 	}
 }
+
+func TestIncidents(t *testing.T) {
+	t.Parallel()
+	o := coretest.NewOrg(t).Harness
+	const plan = `{"incident": {"target": {"kind": %q, "name": %q}, "why": "canary", "since": "2020-01-01T00:00:00Z", "affected": {"who": "userpass/ann"},
+		"steps": [{"kind": %q, "target": %[2]q}]}}`
+	want(o, o.Root, write, "sys/incidents", fmt.Sprintf(plan, "secret", "secret/a", "replace"), "incident 1: the secret secret/a", "!canary", "!hidden")
+	for _, state := range []string{"failed", "skipped"} {
+		want(o, o.Root, write, "sys/incidents/1/steps/1", `{"note": "canary", "state": "`+state+`"}`,
+			"incident 1: the secret secret/a; step: replace secret/a; state: "+state, "!canary")
+	}
+	want(o, o.Root, write, "sys/incidents", fmt.Sprintf(plan, "token", "canary", "revoke-token"), "incident 2: a token of userpass/ann", "!canary")
+	want(o, o.Root, write, "sys/incidents/2/steps/1", `{"state": "done"}`, "step: revoke-token; state: done", "!canary")
+}

@@ -100,6 +100,8 @@ func describe(t *tokens.Tx, table *mounts.Table, r Request, e event) ([]event, e
 		} else if request != nil {
 			e = OfApproval(e.Action, request)
 		}
+	case auditevent.IncidentUpdate:
+		return aboutIncident(t.Tx, r, e)
 	case auditevent.CredentialIssue:
 		return issued(t, table, e, r.Token)
 	case auditevent.CredentialRevoke:

@@ -14,3 +14,6 @@ type List struct {
 
 // Table stores the List under the empty name.
 var Table = txn.Table[List]{Space: txn.SpaceIncident, Kind: 1}
+
+// Plans stores each incident without the progress of its steps, by id. Audit events read it.
+var Plans = txn.Table[incident.Incident]{Space: txn.SpaceIncident, Kind: 2}
