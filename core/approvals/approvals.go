@@ -183,13 +183,18 @@ func save(t *txn.Tx, r *Request) error {
 	return t.Put(key, value, r.Lease)
 }
 
-// End stages the removal of a request, along with its wrapping token or the access that it granted.
-func End(t *txn.Tx, r *Request) error {
-	t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: r.Lease})
-	if r.Given.IsZero() {
+// End stages the removal of requests, along with their wrapping tokens or the access that they granted.
+func End(t *txn.Tx, all ...*Request) error {
+	var given []string
+	for _, r := range all {
+		if t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: r.Lease}); !r.Given.IsZero() {
+			given = append(given, r.ID)
+		}
+	}
+	if given == nil {
 		return nil
 	}
-	return timed.End(t, r.ID)
+	return timed.End(t, given...)
 }
 
 // Demands describes the required approvals in words, such as "2 of ops or security, and 1 of leads".

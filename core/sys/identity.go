@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
@@ -104,6 +105,8 @@ func listSuspended(c *core.Call, _ *struct{}) (*personNames, error) {
 type suspension struct {
 	revoke.Progress
 	identities, warnings []string
+	entities             []string      // the ids of those that it covers
+	access               []issued.Item // their temporary access
 }
 
 // resolve finds the identities that a request means. Policies name identities by their plain names, so any other form also needs
@@ -136,9 +139,47 @@ func (s *suspension) describe(d *principal.Directory, scope *principal.Scope, te
 	if s.identities, s.warnings = scope.Names(), nil; len(scope.Matches) == 0 {
 		s.warnings = []string{"nobody matched this name" + d.Suggest(text) + ", so a suspension only blocks it in advance"}
 	}
+	s.entities = nil
+	for _, m := range scope.Matches {
+		if m.Entity != nil {
+			s.entities = append(append(s.entities, m.Entity.ID), m.Entity.Merged...)
+		}
+	}
 	for _, m := range scope.Others[:min(len(scope.Others), 5)] {
 		s.warnings = append(s.warnings, "the name also matches "+m.Name()+", which this does not suspend")
 	}
+}
+
+// findAccess returns the identities' requests for temporary access, granted or not, and adds them to the response.
+func (s *suspension) findAccess(c *core.Call) ([]*approvals.Request, error) {
+	all, err := approvals.All(c.Tokens.Tx)
+	all = slices.DeleteFunc(all, func(r *approvals.Request) bool {
+		return r.Policy == "" || r.Refusal != nil || !slices.Contains(s.entities, r.Asker.Entity)
+	})
+	for _, r := range all {
+		item := issued.Item{Kind: issued.TemporaryAccess, Path: r.Policy, ID: r.ID, Issued: r.Given, Until: r.Expires}
+		if r.Given.IsZero() {
+			item.Kind = issued.AccessRequest
+		}
+		s.access = append(slices.DeleteFunc(s.access, func(i issued.Item) bool { return i.ID == r.ID }), item)
+	}
+	return all, err
+}
+
+// endAccess stages the end of some of what findAccess returns, and reports whether there was any.
+func (s *suspension) endAccess(c *core.Call) (bool, error) {
+	const perBatch = 50
+	all, err := s.findAccess(c)
+	if err != nil || len(all) == 0 {
+		return false, err
+	}
+	all = all[:min(len(all), perBatch)]
+	for _, r := range all {
+		if _, err := approvals.Find(c.Tokens.Tx, r.ID); err != nil { // its guard conflicts with a concurrent approval
+			return false, err
+		}
+	}
+	return true, approvals.End(c.Tokens.Tx, all...)
 }
 
 func (s *suspension) response(c *core.Call, r *revoke.Result) (*issued.Suspension, error) {
@@ -147,6 +188,7 @@ func (s *suspension) response(c *core.Call, r *revoke.Result) (*issued.Suspensio
 		return nil, err
 	}
 	out := &issued.Suspension{Name: issuer.DisplayKey(table, s.Target.Keys[0]), Identities: s.identities, Mounts: map[string]int{}, Report: r.Report}
+	out.Revoked = slices.Concat(s.access, out.Revoked)
 	if len(s.identities) > 0 && (!s.Target.Services || !s.Target.Since.IsZero()) {
 		out.Unlisted = "batch tokens from its service credentials, if any: they are not stored, and stay valid until they expire"
 	}
@@ -173,7 +215,8 @@ func previewSuspension(c *core.Call, r *suspendRequest) (*issued.Suspension, err
 		return nil, err
 	}
 	found, err := revoke.Find(&c.Leases, s.Target)
-	if err := cmp.Or(err, warnOfObstacles(c, d, scope)); err != nil {
+	_, errAccess := s.findAccess(c)
+	if err := cmp.Or(err, errAccess, warnOfObstacles(c, d, scope)); err != nil {
 		return nil, err
 	}
 	s.Target.Keys = scope.AllKeys() // it may be suspended under another name
@@ -201,6 +244,10 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 		s.Progress = revoke.Progress{Target: s.Target}
 		c.Again()
 		return nil, cmp.Or(err, revoke.Suspend(&c.Leases, s.Target))
+	}
+	if ended, err := s.endAccess(c); err != nil || ended {
+		c.Again()
+		return nil, err
 	}
 	result, err := s.Step(&c.Leases)
 	if err != nil || result == nil {

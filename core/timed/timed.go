@@ -142,15 +142,24 @@ func Add(t *txn.Tx, g Grant) error {
 	return store(t, append(all, g))
 }
 
-// End stages the revocation of a grant, and of the leases that were obtained through it.
-func End(t *txn.Tx, id string) error {
+// End stages the revocation of grants, and of the leases that were obtained through them. A batch can have only one call.
+func End(t *txn.Tx, ids ...string) error {
 	all, err := InForce(t)
-	i := slices.IndexFunc(all, func(g Grant) bool { return g.ID == id })
-	if err != nil || i < 0 {
+	if err != nil {
 		return err
 	}
-	t.Stage(fsm.Operation{Kind: fsm.OpRevokeGroup, Key: all[i].Leases()})
-	return store(t, slices.Delete(all, i, i+1))
+	kept := []Grant{}
+	for _, g := range all {
+		if slices.Contains(ids, g.ID) {
+			t.Stage(fsm.Operation{Kind: fsm.OpRevokeGroup, Key: g.Leases()})
+		} else {
+			kept = append(kept, g)
+		}
+	}
+	if len(kept) == len(all) {
+		return nil
+	}
+	return store(t, kept)
 }
 
 func store(t *txn.Tx, all []Grant) error {

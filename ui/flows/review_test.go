@@ -42,3 +42,21 @@ func TestAccessReview(t *testing.T) {
 	tab.Click("Revoke the role shop/viewer of userpass/ann")
 	tab.Sees("Access review of shop", "You have revoked the role shop/viewer", "Confirmed: 0 of 0 grants")
 }
+
+// The review says what a grant restricts, and a security officer learns how far their offboarding came.
+func TestRestrictionsAndIncompleteOffboarding(t *testing.T) {
+	w := newTeam(t, 1)
+	w.write("sys/policies/acl/noprod", object{"policy": `path "secret/data/production/*" { capabilities = ["deny"] }`})
+	w.write("identity/group/name/contractors", object{"policies": "noprod,roles/auditor", "member_entity_ids": "userpass/cat"})
+	w.write("identity/role/security", object{"users": "userpass/quentin"})
+	w.write("sys/policies/acl/groups", object{"policy": `path "identity/group/*" { capabilities = ["update"] }`})
+	w.write("auth/userpass/users/quentin/policies", object{"policies": "groups"})
+	tab := w.person("quentin")
+	tab.Click("Access review")
+	tab.Sees("Revoking it lifts: deny in the policy noprod")
+	tab.Click("Users")
+	tab.Click("cat")
+	tab.Click("Offboard")
+	tab.Click("Offboard cat")
+	tab.Sees("Offboarding is incomplete", "Still to do: delete the account userpass/cat", "Cannot sign in as userpass/cat")
+}

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -163,7 +164,7 @@ var userActions = map[string]struct {
 	question, button, done string
 }{
 	"suspend": {func(v *ui.Visit, u users.User) error { return users.Suspend(v.API(), u) },
-		"This denies all their logins, and revokes their tokens and database users. Their roles and groups stay, so you can resume them later.",
+		"This denies all their logins, and revokes their tokens, database users and temporary access. Their roles and groups stay, so you can resume them later.",
 		"Suspend", "The user is suspended, and their tokens are revoked."},
 	"resume": {func(v *ui.Visit, u users.User) error { return users.Resume(v.API(), u) }, "", "", "The user can sign in again."},
 	"reset-mfa": {func(v *ui.Visit, u users.User) error { return users.ResetMFA(v.API(), u) },
@@ -229,7 +230,10 @@ func offboardUser(v *ui.Visit, u userRow) error {
 		return confirmation{Text: "This " + effect + ". It cannot be undone.", Button: label, Back: u.Link(),
 			Fields: map[string][]string{"do": v.Form["do"], "only": v.Form["only"], "effect": {effect}}}.ask(v, label+"?")
 	}
-	if err := leaver.Offboard(v.API()); err != nil {
+	var incomplete *users.IncompleteError
+	if err := leaver.Offboard(v.API()); errors.As(err, &incomplete) {
+		return v.Redirect(u.Holdings(), incomplete.Error())
+	} else if err != nil {
 		return err
 	}
 	return v.Redirect(u.Holdings(), "The user is offboarded. Review what they still hold and have read, and rotate what matters.")
@@ -248,7 +252,8 @@ const userTemplates = `
   <tbody>{{range .Rows}}<tr>
     <th scope="row"><a href="{{.Link}}">{{text .Name}}</a>
       {{if .Joinable}}<a class="tag warn" href="{{.Link}}#same-address" aria-label="Listed twice: join {{plain .Login}}">listed twice: join</a>{{end}}
-      <small>{{text .Login}}{{with .OtherEmail}} · {{text .}}{{end}}{{if gt (len .Logins) 1}} · {{count (len .Logins) "login"}}{{end}}</small></th>
+      <small>{{text .Login}}{{with .OtherEmail}} · {{text .}}{{end}}{{if gt (len .Logins) 1}} · {{count (len .Logins) "login"}}{{end}}
+        {{- with .OnlyAs}} · signs in only as {{text .}}{{end}}</small></th>
     <td>{{range $i, $g := .Teams}}{{if $i}}, {{end}}<a href="{{link "/ui/group/" $g}}">{{text $g}}</a>{{end}}</td>
     <td>{{if not .Machine}}{{template "user-mfa" .MFA}}{{end}}</td>
     <td>{{time .LastActive}}</td>

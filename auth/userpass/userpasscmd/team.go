@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/access/users"
@@ -65,7 +66,11 @@ func teamList(inv *cli.Invocation) *cobra.Command {
 						if !u.LastActive.IsZero() {
 							active = show.ShortStamp(u.LastActive)
 						}
-						show.Row(w, u.Login, u.Name, show.Cell(u.Email), show.Cell(strings.Join(u.Groups, ", ")), u.MFA, active, string(u.Status))
+						state := string(u.Status)
+						if only := u.OnlyAs(); only != "" {
+							state += ", only as " + only
+						}
+						show.Row(w, u.Login, u.Name, show.Cell(u.Email), show.Cell(strings.Join(u.Groups, ", ")), u.MFA, active, state)
 					}
 				})
 			})
@@ -326,10 +331,14 @@ func offboard(inv *cli.Invocation, api steps.API, leaver *users.Leaver) error {
 	if err != nil {
 		return fmt.Errorf("%s is offboarded, but listing what they still hold failed: %w", login, err)
 	}
-	return inv.Render(map[string]any{"offboarded": login, "suspended_emails": append([]string{}, leaver.Addresses...), "holdings": holdings}, func(w io.Writer) {
+	return inv.Render(map[string]any{"offboarded": login, "suspended_emails": append([]string{}, leaver.Addresses...), "holdings": holdings,
+		"ended_access": append([]issued.Item{}, leaver.Ended...)}, func(w io.Writer) {
 		show.Row(w, "Offboarded "+login+".")
 		for _, address := range leaver.Addresses {
 			show.Row(w, "Every login with the address "+address+" is suspended.")
+		}
+		for _, item := range leaver.Ended {
+			show.Row(w, "Ended the temporary access to "+item.Path+".")
 		}
 		for _, h := range holdings {
 			show.Row(w, h.Login+" ("+string(h.Status)+")")

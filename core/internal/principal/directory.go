@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
@@ -346,7 +347,9 @@ func (d *Directory) addUsage() error {
 func (d *Directory) addRemembered() error {
 	return remembered.Each(d.t.Tx, func(i *storev1.Issuer) error {
 		m, err := d.login(i, true)
-		d.logged(m, i.DisplayName)
+		if d.logged(m, i.DisplayName); i.At != 0 {
+			m.Login.lastBeforeSuspension = time.Unix(0, i.At).UTC()
+		}
 		return err
 	})
 }

@@ -46,6 +46,13 @@ type Login struct {
 	account      bool     // its auth method stores it
 	policies     []string // of that account, or else of that token
 	usedPolicies []string // of its last request
+
+	lastBeforeSuspension time.Time
+}
+
+// LastActive returns the time of the last login or request, as far as it is known.
+func (l *Login) LastActive() time.Time {
+	return slices.MaxFunc([]time.Time{l.Latest, l.Used, l.lastBeforeSuspension}, time.Time.Compare)
 }
 
 // loggedIn records a stored token of the login.

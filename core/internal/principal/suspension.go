@@ -44,7 +44,7 @@ func (s *Scope) Has(p *Principal) bool {
 	return slices.ContainsFunc(s.Matches, func(m Match) bool { return m.Principal == p })
 }
 
-// remembered stores the names of suspended logins by key, because the tokens that had them are gone.
+// remembered stores the names of suspended logins by key, because the tokens that had them are gone. At is the last activity.
 var remembered = txn.Table[storev1.Issuer]{Space: txn.SpaceRevoked, Kind: 3}
 
 // Remember stages storing the names of the matches if suspended is set, and otherwise removing them.
@@ -55,6 +55,9 @@ func (s *Scope) Remember(t *txn.Tx, suspended bool) (err error) {
 		}
 		for _, l := range m.Logins {
 			key, row := issuer.LoginKey(l.MountAccessor, l.Alias), txn.CloneMessage(l.Issuer)
+			if last := l.LastActive(); !last.IsZero() {
+				row.At = last.UnixNano()
+			}
 			if row.DisplayName = l.LogName; suspended {
 				err = cmp.Or(err, remembered.Put(t, key, row))
 			} else {

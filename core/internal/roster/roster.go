@@ -184,7 +184,7 @@ func (l *loader) addLogin(u *users.User, m *mounts.Mount, login *principal.Login
 	u.Logins, u.Email = append(u.Logins, out), cmp.Or(u.Email, login.Email)
 	u.Machine = u.Machine && m.Manifest.Login.Users != manifest.People && (m.Manifest.Login.Users != manifest.Mixed || u.Email == "")
 	u.LastLogin = latest(u.LastLogin, login.Latest)
-	u.LastActive = latest(u.LastActive, login.Latest, login.Used)
+	u.LastActive = latest(u.LastActive, login.LastActive())
 	return nil
 }
 

@@ -61,6 +61,9 @@ const (
 	Connection Kind = "connection"
 
 	SSHCertificate Kind = "SSH certificate"
+	// TemporaryAccess is a policy that was approved for a limited time, and AccessRequest a request for one that is not approved.
+	TemporaryAccess Kind = "temporary access"
+	AccessRequest   Kind = "request for temporary access"
 	// SentSecret is a secret that a stopped sync, rotator or connection has sent.
 	SentSecret Kind = "sent secret"
 )

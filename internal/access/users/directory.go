@@ -96,6 +96,23 @@ type Login struct {
 
 func (l Login) String() string { return l.Mount + "/" + l.Name }
 
+// removed reports whether the login's account was deleted, while its entity still has the alias.
+func (l Login) removed() bool { return l.Type == "userpass" && l.Account == "" }
+
+// OnlyAs names the logins that still work, if an active user has another whose account was deleted. Otherwise it returns "".
+func (u User) OnlyAs() string {
+	var names []string
+	for _, l := range u.Logins {
+		if !l.removed() {
+			names = append(names, l.String())
+		}
+	}
+	if u.Status != Active || len(names) == len(u.Logins) {
+		return ""
+	}
+	return strings.Join(names, " or ")
+}
+
 // Password returns the login whose password the cluster stores, or nil.
 func (u User) Password() *Login {
 	if i := slices.IndexFunc(u.Logins, func(l Login) bool { return l.Type == "userpass" }); i >= 0 {

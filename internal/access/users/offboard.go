@@ -2,9 +2,11 @@ package users
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
 )
@@ -52,6 +54,8 @@ type Leaver struct {
 	Suspended []Namesake
 	// ServiceCredentials also revokes the service credentials that they have issued.
 	ServiceCredentials bool
+	// Ended is the temporary access that Offboard has ended.
+	Ended []issued.Item
 
 	directory Directory
 }
@@ -107,49 +111,86 @@ func (l *Leaver) Effect() string {
 
 // Offboard suspends all logins, and then removes the users' groups, roles, second factors and accounts. The entities stay, with their names
 // and e-mail addresses. Nothing is undone after a failure, because each step only takes access away; the call can be repeated.
+// A failure after the first suspension is an *IncompleteError.
 func (l *Leaver) Offboard(api steps.API) error {
-	suspend := func(login string, body map[string]any) error {
-		return api.Write(suspendedPath+pathname.Escape(login), body, nil)
+	var all []step
+	var logins []string
+	suspend := func(login string, body map[string]any) {
+		logins = append(logins, login)
+		all = append(all, step{"suspend " + login, func() error {
+			var done issued.Suspension
+			err := api.Write(suspendedPath+pathname.Escape(login), body, &done)
+			l.Ended = append(l.Ended, slices.DeleteFunc(done.Revoked, func(i issued.Item) bool { return i.Kind != issued.TemporaryAccess })...)
+			return err
+		}})
 	}
 	for i, u := range l.Users {
 		body := map[string]any{"service_credentials": l.ServiceCredentials}
 		if i == 0 && len(l.Addresses) > 0 { // if the caller has one of them too, this fails before anything has changed
 			body["emails"] = l.Addresses
 		}
-		if err := suspend(u.Login, body); err != nil {
-			return err
-		}
+		suspend(u.Login, body)
 	}
 	for _, n := range l.Suspended {
-		if err := suspend(n.Login, map[string]any{}); err != nil {
-			return err
-		}
+		suspend(n.Login, map[string]any{})
 	}
 	for _, u := range l.Users {
-		if err := removeAccess(api, u, l.directory); err != nil {
+		all = append(all, removals(api, u, l.directory)...)
+	}
+	for n, s := range all {
+		if err := s.do(); err != nil && n == 0 {
 			return err
+		} else if err != nil {
+			e := &IncompleteError{suspended: logins[:min(n, len(logins))], cause: err}
+			for _, rest := range all[n:] {
+				e.left = append(e.left, rest.what)
+			}
+			return e
 		}
 	}
 	return nil
 }
 
-func removeAccess(api steps.API, u User, d Directory) (err error) {
+// An IncompleteError says how far Offboard came.
+type IncompleteError struct {
+	suspended, left []string
+	cause           error
+}
+
+func (e *IncompleteError) Error() string {
+	return fmt.Sprintf("Offboarding is incomplete. Suspended, with tokens and temporary access revoked: %s. "+
+		"Have an administrator offboard the user again, and do not resume them before. Still to do: %s. Cause: %v",
+		strings.Join(e.suspended, ", "), strings.Join(e.left, "; "), e.cause)
+}
+
+func (e *IncompleteError) Unwrap() error { return e.cause }
+
+// A step is one part of offboarding.
+type step struct {
+	what string
+	do   func() error
+}
+
+func removals(api steps.API, u User, d Directory) (all []step) {
+	write := func(what, path string, body map[string]any) {
+		all = append(all, step{what, func() error { return api.Write(path, body, nil) }})
+	}
 	for _, name := range u.Groups {
 		// The user must still enrol in MFA if they return.
-		if g := d.Group(name); err == nil && g != nil && !g.External && name != MFAGroup {
-			err = api.Write(groupsPath+name, map[string]any{"remove_entities": []string{u.EntityID}}, nil)
+		if g := d.Group(name); g != nil && !g.External && name != MFAGroup {
+			write("remove "+u.Login+" from the group "+name, groupsPath+name, map[string]any{"remove_entities": []string{u.EntityID}})
 		}
 	}
-	if err == nil && len(u.Policies) > 0 {
-		err = api.Write(entitiesPath+u.EntityID, map[string]any{"policies": []string{}}, nil)
+	if len(u.Policies) > 0 {
+		write("remove "+strings.Join(u.Policies, ", ")+" from "+u.Login, entitiesPath+u.EntityID, map[string]any{"policies": []string{}})
 	}
-	if err == nil {
-		err = ResetMFA(api, u)
+	if u.MFA == MFAEnrolled {
+		all = append(all, step{"reset the MFA of " + u.Login, func() error { return ResetMFA(api, u) }})
 	}
 	for _, l := range u.Logins {
-		if err == nil && l.Account != "" {
-			err = api.Delete(l.Account)
+		if l.Account != "" {
+			all = append(all, step{"delete the account " + l.String(), func() error { return api.Delete(l.Account) }})
 		}
 	}
-	return err
+	return all
 }

@@ -1,6 +1,7 @@
 package users
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -85,6 +86,7 @@ type Holding struct {
 	Login    string   `json:"login"`
 	Logins   []string `json:"logins"`
 	Status   Status   `json:"status"`
+	OnlyAs   string   `json:"only_as,omitempty" doc:"the logins that still work, if the account of another was deleted"`
 	Groups   []string `json:"groups"`
 	Policies []string `json:"policies" doc:"including roles, and those of groups and accounts"`
 	// Credentials says what a suspension would revoke, and what it leaves.
@@ -110,7 +112,7 @@ func Holdings(api steps.API, name string) ([]Holding, error) {
 }
 
 func holdingOf(api steps.API, u User, d Directory) (Holding, error) {
-	h := Holding{Login: u.Login, Status: u.Status, Logins: []string{}, Policies: append([]string{}, u.Policies...),
+	h := Holding{Login: u.Login, Status: u.Status, OnlyAs: u.OnlyAs(), Logins: []string{}, Policies: append([]string{}, u.Policies...),
 		Groups: slices.DeleteFunc(slices.Clone(u.Groups), func(name string) bool { return name == MFAGroup })}
 	for _, l := range u.Logins {
 		h.Logins, h.Policies = append(h.Logins, l.String()), append(h.Policies, l.Policies...)
@@ -135,7 +137,7 @@ func (h Holding) Lines() (lines []string) {
 	case h.Status == Suspended || !h.Credentials.Since.IsZero():
 		lines = append(lines, "Cannot sign in as "+logins+".")
 	case h.Status == Active:
-		lines = append(lines, "Can sign in as "+logins+".")
+		lines = append(lines, "Can sign in as "+cmp.Or(h.OnlyAs, logins)+".")
 	case h.Status == Invited:
 		lines = append(lines, "Can accept an invitation as "+logins+".")
 	}
