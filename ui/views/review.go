@@ -102,7 +102,8 @@ const reviewTemplates = `
   <span><strong>{{text .Holder}}</strong> <span class="tag">{{.Kind}}</span> has {{text .What}}
     {{- with .Logins}}<br><small class="quiet">Logins: {{range $i, $name := .}}{{if $i}}, {{end}}{{text $name}}{{end}}</small>{{end}}
     {{- with .Gives}}<br><small class="quiet">It gives {{template "policy-links" .}}.</small>{{end}}
-    {{- with .Restricts}}<br><small><span class="tag warn">also restricts</span> Revoking it lifts: {{range $i, $r := .}}{{if $i}}; {{end}}{{text $r}}{{end}}.</small>{{end}}
+    {{- with .Restricts}}<br><small><span class="tag warn">also restricts</span>
+      Revoking it lifts: {{range $i, $r := .}}{{if $i}}; {{end}}{{text $r}}{{end}}.</small>{{end}}
     {{- with .Confirmed}}<br><small class="quiet">Confirmed by {{text .By}}, {{time .At}}{{with .Note}}: {{text .}}{{end}}</small>{{end}}</span>
   {{if .Own}}<span class="quiet">Another reviewer decides about your own access.</span>
   {{else if or $d.MayConfirm $d.MayRevoke}}<form method="post" class="row review">{{$.Hidden}}<input type="hidden" name="id" value="{{.ID}}">

@@ -187,7 +187,8 @@ func (q *decisionRequest) store(c *core.Call, g review.Grant, v review.Verdict) 
 		return nil, err
 	}
 	c.Dated = true
-	d := &review.Decision{Subject: g.Subject, Gives: g.Gives, Verdict: v, By: reviewerName(c, table), At: c.Now().UTC(), Note: cmp.Or(q.Note, c.Tokens.Caller.Reason)}
+	d := &review.Decision{Subject: g.Subject, Gives: g.Gives, Verdict: v, By: reviewerName(c, table), At: c.Now().UTC(),
+		Note: cmp.Or(q.Note, c.Tokens.Caller.Reason)}
 	return d, regrant.Decisions.Put(c.Tokens.Tx, string(v)+g.ID, d)
 }
 
