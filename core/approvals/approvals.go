@@ -183,8 +183,11 @@ func save(t *txn.Tx, r *Request) error {
 	return t.Put(key, value, r.Lease)
 }
 
-// End stages the removal of requests, along with their wrapping tokens or the access that they granted.
-func End(t *txn.Tx, all ...*Request) error {
+// End stages the removal of a request, along with its wrapping token or the access that it granted.
+func End(t *txn.Tx, r *Request) error { return EndAll(t, []*Request{r}) }
+
+// EndAll is End for several requests.
+func EndAll(t *txn.Tx, all []*Request) error {
 	var given []string
 	for _, r := range all {
 		if t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: r.Lease}); !r.Given.IsZero() {
@@ -194,7 +197,7 @@ func End(t *txn.Tx, all ...*Request) error {
 	if given == nil {
 		return nil
 	}
-	return timed.End(t, given...)
+	return timed.EndAll(t, given)
 }
 
 // Demands describes the required approvals in words, such as "2 of ops or security, and 1 of leads".

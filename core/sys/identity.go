@@ -179,7 +179,7 @@ func (s *suspension) endAccess(c *core.Call) (bool, error) {
 			return false, err
 		}
 	}
-	return true, approvals.End(c.Tokens.Tx, all...)
+	return true, approvals.EndAll(c.Tokens.Tx, all)
 }
 
 func (s *suspension) response(c *core.Call, r *revoke.Result) (*issued.Suspension, error) {

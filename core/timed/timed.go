@@ -142,8 +142,11 @@ func Add(t *txn.Tx, g Grant) error {
 	return store(t, append(all, g))
 }
 
-// End stages the revocation of grants, and of the leases that were obtained through them. A batch can have only one call.
-func End(t *txn.Tx, ids ...string) error {
+// End stages the revocation of a grant, and of the leases that were obtained through it.
+func End(t *txn.Tx, id string) error { return EndAll(t, []string{id}) }
+
+// EndAll is End for several grants. A batch can have only one call of either.
+func EndAll(t *txn.Tx, ids []string) error {
 	all, err := InForce(t)
 	if err != nil {
 		return err
