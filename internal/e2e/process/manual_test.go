@@ -126,7 +126,7 @@ func TestTutorial(t *testing.T) {
 		t.Errorf("with its own token, the application got the user %q, want app", got)
 	}
 	shellOf(t, c.Nodes[0], client.Token{}).run("--token-file", p.dir+"/app.token", "kv", "put", "app/db", "user=other").wants(t, 3)
-	if got := last(p.follow("See who used it")); !strings.Contains(got, "token-app") {
+	if got := last(p.follow("See who used it")); !strings.Contains(got, "token/app") {
 		t.Errorf("the audit log does not name the application:\n%s", got)
 	}
 	if got := last(p.follow("Back up and restore")); got != "second" {
