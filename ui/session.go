@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -146,13 +147,19 @@ func (v *Visit) keepSession() error {
 	return nil
 }
 
+// ReadOwnToken looks up the session's token, with the display name of its holder.
+func (v *Visit) ReadOwnToken(out any) error {
+	_, err := v.Do(Request{Verb: engine.VerbRead, Path: "auth/token/lookup-self", Query: url.Values{"with_identity": {"true"}}}, out)
+	return err
+}
+
 // begin starts a session for a token.
 func (v *Visit) begin(token string, own bool) error {
 	v.session = &session{Token: token, Own: own, Forms: rand.Text()}
 	var self struct {
 		Name string `json:"identity"`
 	}
-	err := v.Read("auth/token/lookup-self", &self)
+	err := v.ReadOwnToken(&self)
 	if err == nil {
 		v.session.Who = clip(self.Name, 64)
 		v.session.Handle, err = v.Wrap(struct{}{}, maxSessionAge)

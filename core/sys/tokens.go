@@ -341,7 +341,7 @@ type tokenData struct {
 	ExpireTime       *string           `json:"expire_time"`
 	ExplicitMaxTTL   int64             `json:"explicit_max_ttl"`
 	ID               string            `json:"id" secret:"true"`
-	Identity         string            `json:"identity,omitempty" doc:"who has it, as the rest of the product names them, such as userpass/ann"`
+	Identity         string            `json:"identity,omitempty" doc:"only for with_identity: the display name of its holder, such as userpass/ann"`
 	IdentityPolicies []string          `json:"identity_policies,omitempty"`
 	IssueTime        *string           `json:"issue_time,omitempty"`
 	LastRenewal      *string           `json:"last_renewal,omitempty"`
@@ -358,14 +358,19 @@ type tokenData struct {
 	Type             string            `json:"type"`
 }
 
+// lookupOptions are off by default, so that a response has exactly Vault's fields.
+type lookupOptions struct {
+	WithIdentity engine.Bool `json:"with_identity" doc:"also return the display name of its holder"`
+}
+
+type lookupRequest struct {
+	namedToken
+	lookupOptions
+}
+
 // describe returns the response form of a token. id is the token itself if the caller already knows it.
-func describe(c *core.Call, token *tokens.Token, id string) (*tokenData, error) {
-	table, err := c.Mounts.Table()
-	if err != nil {
-		return nil, err
-	}
+func (o lookupOptions) describe(c *core.Call, token *tokens.Token, id string) (*tokenData, error) {
 	d := &tokenData{
-		Identity: token.Bearer(table),
 		Accessor: token.Accessor, CreationTime: token.CreatedAt.AsTime().Unix(), CreationTTL: seconds(token.CreationTtl),
 		DisplayName: token.Name, ExplicitMaxTTL: seconds(token.ExplicitMaxTtl), ID: id, Meta: token.Metadata, NumUses: token.UsesLeft,
 		Orphan: token.Alone(), Path: token.Path, Period: seconds(token.Period), Policies: token.Policies, Renewable: token.Renewable,
@@ -375,6 +380,13 @@ func describe(c *core.Call, token *tokens.Token, id string) (*tokenData, error) 
 	if issued, expires, ok := token.Times(); ok {
 		d.TTL = int64(max(expires.Sub(c.Now()), 0) / time.Second)
 		d.ExpireTime, d.IssueTime = instant(expires), instant(issued)
+	}
+	if o.WithIdentity {
+		table, err := c.Mounts.Table()
+		if err != nil {
+			return nil, err
+		}
+		d.Identity = token.Bearer(table)
 	}
 	return d, nil
 }
@@ -398,17 +410,17 @@ func instant(t time.Time) *string {
 	return &s
 }
 
-func lookupSelf(c *core.Call, _ *struct{}) (*tokenData, error) {
+func lookupSelf(c *core.Call, r *lookupOptions) (*tokenData, error) {
 	token, err := c.Tokens.OwnToken()
 	if err != nil || token == nil {
 		return nil, cmp.Or[error](err, errBadToken)
 	}
-	return describe(c, token, string(c.CallerToken().Expose()))
+	return r.describe(c, token, string(c.CallerToken().Expose()))
 }
 
-func lookup(c *core.Call, r *namedToken) (*tokenData, error) {
+func lookup(c *core.Call, r *lookupRequest) (*tokenData, error) {
 	if r.Token == "" {
-		return lookupSelf(c, nil)
+		return lookupSelf(c, &r.lookupOptions)
 	}
 	text := redact.New([]byte(r.Token))
 	if w, err := c.Wrapped.FindWrapped(text); err != nil || w != nil {
@@ -418,10 +430,10 @@ func lookup(c *core.Call, r *namedToken) (*tokenData, error) {
 	if err != nil || token == nil {
 		return nil, cmp.Or[error](err, errBadToken)
 	}
-	return describe(c, token, r.Token)
+	return r.describe(c, token, r.Token)
 }
 
-func lookupAccessor(c *core.Call, r *namedToken) (*tokenData, error) {
+func lookupAccessor(c *core.Call, r *lookupRequest) (*tokenData, error) {
 	if w, err := c.Wrapped.WrappedByAccessor(r.Accessor); err != nil || w != nil {
 		return describeWrapping(c, w, "", err)
 	}
@@ -429,7 +441,7 @@ func lookupAccessor(c *core.Call, r *namedToken) (*tokenData, error) {
 	if err != nil || token == nil {
 		return nil, cmp.Or[error](err, errBadAccessor)
 	}
-	return describe(c, token, "")
+	return r.describe(c, token, "")
 }
 
 type renewToken struct {

@@ -41,7 +41,7 @@ func showAccessTab(v *ui.Visit, name, title string, data map[string]any) error {
 
 func showOwnAccess(v *ui.Visit) error {
 	var token tokenAbout
-	if err := v.Read("auth/token/lookup-self", &token); err != nil {
+	if err := v.ReadOwnToken(&token); err != nil {
 		return err
 	}
 	var rules struct {

@@ -39,7 +39,8 @@ func (t tokenAbout) All() []string {
 }
 
 func lookUpAccessor(v *ui.Visit, accessor string) (about tokenAbout, err error) {
-	_, err = v.Do(ui.Request{Verb: engine.VerbWrite, Path: "auth/token/lookup-accessor", Body: map[string]string{"accessor": accessor}}, &about)
+	_, err = v.Do(ui.Request{Verb: engine.VerbWrite, Path: "auth/token/lookup-accessor",
+		Body: map[string]any{"accessor": accessor, "with_identity": true}}, &about)
 	return about, err
 }
 

@@ -124,7 +124,8 @@ func (r Request) show(name string, value any) string {
 	_, number := value.(float64)
 	plain := flag || number || slices.ContainsFunc(plainPrefixes, func(p string) bool { return strings.HasPrefix(name, p) }) ||
 		slices.ContainsFunc(plainSuffixes, func(s string) bool { return name == s || strings.HasSuffix(name, "_"+s) })
-	if text, is := value.(string); is && name == "url" && !r.HashAll && r.Mount.Routes.MayShow(name) {
+	if text, is := value.(string); is && name == "url" && !r.HashAll &&
+		engine.CompileRoutes([]engine.Route{*r.Route}).MayShow(name) { // other routes of the mount may have a secret of this name
 		if u, err := url.Parse(text); err == nil && (u.Scheme == "https" || u.Scheme == "http") && !strings.Contains(u.Path, "@") {
 			return u.Scheme + "://" + u.Host // the rest may be a credential
 		}

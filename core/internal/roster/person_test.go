@@ -98,7 +98,10 @@ func TestOnePersonHasOneName(t *testing.T) {
 	g.must(projects.Assign(g.root, role("admin"), user(dana)))
 	for _, as := range []api{password, sso} {
 		var token struct{ Identity string }
-		g.must(as.Read("auth/token/lookup-self", &token))
+		if g.must(as.Read("auth/token/lookup-self", &token)); token.Identity != "" {
+			t.Error("a plain lookup has a field that Vault's lacks")
+		}
+		g.must(as.do(read, "auth/token/lookup-self", map[string]any{"with_identity": true}, &token))
 		if u, _, err := users.Find(as, "mail/"+dana); err != nil || token.Identity != "userpass/"+dana || u.Login != token.Identity {
 			t.Errorf("the token says %q, and the directory %q, %v", token.Identity, u.Login, err)
 		}

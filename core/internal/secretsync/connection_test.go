@@ -60,7 +60,7 @@ func TestRedirectingASyncNeedsItsPermissionsAndAConfirmation(t *testing.T) {
 	warnings := w.Must(w.Root, engine.VerbWrite, "sys/connections/to", settings).Warnings
 	coretest.WantText(t, fmt.Sprint(warnings), "stopped until it is written again: the sync s")
 	coretest.WantText(t, w.read("sys/syncs/s/status"), `"failure":"this is stopped`)
-	coretest.WantText(t, w.Audit.Text(), "To:"+other.URL+"}")
+	coretest.WantText(t, w.Audit.Text(), "url: "+other.URL+";")
 	w.put("app/a", "2")
 	w.settle()
 	if w.wantCopies("a", "1"); *requests > 0 {
