@@ -5,6 +5,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/alerting"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
 var _ interface {
@@ -37,6 +38,11 @@ func (t *mounted) SystemTx() (engine.Tx, error) { return t.system() }
 
 func (t *mounted) ConnectionDriver(kind connection.Type) connection.Driver {
 	return t.Mounts.Cache.Catalog.Drivers[kind]
+}
+
+func (t *mounted) ConnectionPool() (*connection.Pool, throttle.Clock) {
+	clock, _ := t.clock.(throttle.Clock) // only that of a test can sleep
+	return &t.keys.connections, clock
 }
 
 // RaiseAlert implements alerting.Raiser.

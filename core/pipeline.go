@@ -265,7 +265,7 @@ func (p *Pipeline) answer(ctx context.Context, keys *keys, r *request, a *auditT
 // newTx begins a transaction that has the node's sources of randomness and wall time.
 func (p *Pipeline) newTx(view *fsm.View, keys *keys, writes bool) *tx {
 	t := newTx(view, keys, p.rand, writes)
-	t.WallClock = p.wall
+	t.WallClock, t.clock = p.wall, p.views.clock
 	return t
 }
 

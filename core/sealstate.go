@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/cached"
+	"github.com/conclave-secrets/conclave/internal/connection"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/scan/match/kept"
 	"github.com/conclave-secrets/conclave/seal"
@@ -47,20 +48,21 @@ type Gate struct {
 
 // keys is everything that exists only while a node is unsealed.
 type keys struct {
-	barrier   *seal.Barrier
-	followed  *atomic.Uint64 // revision of the seal configuration that the barrier last adopted
-	directory *mounts.Directory
-	people    *people.Cache
-	lists     *rights.Cache
-	bounds    *quotas.Cache
-	tokens    *tokens.Known
-	kept      *kept.Memory
-	rules     ruling.Cache
-	uses      *usage.Gatherer
-	honey     honeytokens
-	records   cached.Cache
-	memories  sync.Map // by type; see Remembered
-	recorder  Recorder // nil: there is no audit log
+	barrier     *seal.Barrier
+	followed    *atomic.Uint64 // revision of the seal configuration that the barrier last adopted
+	directory   *mounts.Directory
+	people      *people.Cache
+	lists       *rights.Cache
+	bounds      *quotas.Cache
+	tokens      *tokens.Known
+	kept        *kept.Memory
+	rules       ruling.Cache
+	uses        *usage.Gatherer
+	honey       honeytokens
+	records     cached.Cache
+	connections connection.Pool
+	memories    sync.Map // by type; see Remembered
+	recorder    Recorder // nil: there is no audit log
 }
 
 // NewGate returns a sealed Gate. catalog lists the types that can be mounted. openLog, unless nil, opens the audit log on each

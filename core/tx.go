@@ -36,6 +36,7 @@ type tx struct {
 	trail      *auditTrail // never nil while a request is executed
 	pipeline   *Pipeline   // executes the request; Kept needs it, and keys
 	keys       *keys
+	clock      Clock          // nil outside of a pipeline
 	continued  bool           // see engine.Call
 	delegated  bool           // the cluster acts for the caller, whose token must not own the records that result
 	unanswered engine.Answers // for a transaction that is never rerun

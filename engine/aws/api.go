@@ -52,6 +52,7 @@ func (f *config) open(c *engine.Call) (_ *api, err error) {
 	if a.Type != connection.AWS {
 		return nil, invalid("the connection is not of type aws")
 	}
+	a.WithoutRetries() // call follows max_retries
 	shared := awsapi.Config(a.Client)
 	shared.HTTPClient = confirming{a.HTTP}
 	a.sts, a.iam = sts.NewFromConfig(shared), iam.NewFromConfig(shared, a.atIAM)

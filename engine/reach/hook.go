@@ -60,7 +60,12 @@ func NewHook(s HookSettings) (*Hook, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Hook{url: s.URL, username: s.Username, password: s.Password, client: client}, nil
+	return s.Hook(client), nil
+}
+
+// Hook returns a hook that uses a client which was made from Client.
+func (s HookSettings) Hook(client *http.Client) *Hook {
+	return &Hook{url: s.URL, username: s.Username, password: s.Password, client: client}
 }
 
 // Client returns an HTTP client for the service, whatever its API. Its errors are those of NewHook.

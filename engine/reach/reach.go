@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
 
@@ -97,10 +98,13 @@ func Why(ctx context.Context, err error) string {
 		name        *net.DNSError
 		proxy       *httpclient.ProxyError
 		tooLarge    *httpclient.TooLargeError
+		throttled   *throttle.Error
 	)
 	switch {
 	case errors.As(err, &proxy):
 		return proxy.Error()
+	case errors.As(err, &throttled):
+		return throttled.Error()
 	case errors.As(err, &tooLarge):
 		return tooLarge.Error()
 	case errors.As(err, &certificate) && errors.As(certificate.Err, new(x509.HostnameError)):

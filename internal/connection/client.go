@@ -3,38 +3,49 @@ package connection
 import (
 	"cmp"
 	"net/http"
+	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/network/errtext"
+	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
-// A Client has what a driver or an engine needs to make the SDK clients of a connection. Use it outside the transaction, and close it.
+// A Client has what a driver or an engine needs to make the SDK clients of a connection. Use it outside the transaction.
 // The question of an engine.Ask has its Connection, not the Client.
 type Client struct {
 	Connection
+	// HTTP keeps to the provider's rate limit and pause, repeats a throttled request, and redacts the messages of errors.
 	HTTP *http.Client
 	// IdentityToken signs a short-lived token of the cluster. It is nil if the connection has a stored credential.
 	IdentityToken func() (string, error)
 
-	hook   *reach.Hook
-	driver Driver // nil: this binary has none for the type
+	account   *account
+	transport *throttle.Transport
+	driver    Driver // nil: this binary has none for the type
 }
 
 // Open returns a client, which connects to nothing yet. subject is that of its identity tokens, if it uses them.
-func (c Connection) Open(call *engine.Call, subject string) (*Client, error) {
-	http, err := c.httpClient()
-	if err != nil {
-		return nil, err
-	}
-	client := &Client{Connection: c, HTTP: http}
+func (c Connection) Open(call *engine.Call, subject string) (_ *Client, err error) {
+	client, pool, clock := &Client{Connection: c}, &Pool{}, throttle.Clock(nil)
 	if host, ok := call.Tx.(Host); ok {
 		client.driver = host.ConnectionDriver(c.Type)
+		pool, clock = host.ConnectionPool()
 	}
-	if c.Type == Webhook {
-		client.hook, err = reach.NewHook(c.hookSettings())
+	if client.account, err = pool.account(c, subject, clock); err != nil {
+		return nil, err
 	}
-	if c.Audience == "" || err != nil {
-		return client, err
+	_, credential := c.Credential()
+	client.HTTP = new(*client.account.http)
+	client.transport = &throttle.Transport{Gate: client.account.gate,
+		Next: &errtext.Transport{Next: client.HTTP.Transport, Secrets: []string{string(credential), c.AccessKeyID}}}
+	client.HTTP.Transport = client.transport
+	if throttled, ok := client.driver.(Throttler); ok {
+		client.transport.Rules = throttled.Rules()
+	}
+	if c.Audience == "" {
+		return client, nil
 	}
 	issuer, ok := call.Tx.(TokenIssuer)
 	if !ok {
@@ -44,8 +55,19 @@ func (c Connection) Open(call *engine.Call, subject string) (*Client, error) {
 	return client, err
 }
 
+// WithoutRetries makes the client return throttled responses, for a caller with a retry policy of its own.
+func (c *Client) WithoutRetries() { c.transport.Once = true }
+
+// Paused returns what is left of a pause that the provider has asked for, and the error that a request would get meanwhile.
+func (c *Client) Paused() (left time.Duration, why error) {
+	left, until := c.account.gate.Paused()
+	return left, &engine.OutsideError{System: systems[c.Type], Why: (&throttle.Error{Until: until}).Error()}
+}
+
 func (c *Connection) hookSettings() reach.HookSettings {
-	return reach.HookSettings{Field: "url", URL: c.URL, Username: cmp.Or(c.Username, c.Type), Password: c.Password.Bytes(), TLS: reach.TLS{Authority: c.Authority}}
+	return reach.HookSettings{Field: "url", URL: c.URL, Username: cmp.Or(c.Username, c.Type), Password: c.Password.Bytes(), TLS: reach.TLS{Authority: c.Authority},
+		// A request must not wait for a network connection after the gate has let it pass. Providers close idle ones after 20 seconds or more.
+		MaxOpen: httpclient.Unlimited, MaxIdle: 16, Idle: 15 * time.Second}
 }
 
 func (c *Connection) httpClient() (*http.Client, error) {
@@ -59,12 +81,8 @@ func (c *Connection) httpClient() (*http.Client, error) {
 	return settings.Client()
 }
 
-// Close closes idle network connections.
-func (c *Client) Close() {
-	if c.HTTP.CloseIdleConnections(); c.hook != nil {
-		c.hook.Close()
-	}
-}
+// Close does nothing, because the node's Pool has the network connections.
+func (c *Client) Close() {}
 
 // Hook returns the webhook.
-func (c *Client) Hook() *reach.Hook { return c.hook }
+func (c *Client) Hook() *reach.Hook { return c.hookSettings().Hook(c.HTTP) }

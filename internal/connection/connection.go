@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
 // A Type is a kind of service.
@@ -135,6 +136,8 @@ type Host interface {
 	SystemTx() (engine.Tx, error)
 	// ConnectionDriver returns the driver of a type, or nil.
 	ConnectionDriver(Type) Driver
+	// ConnectionPool returns the node's pool, and its clock if that is not real time.
+	ConnectionPool() (*Pool, throttle.Clock)
 }
 
 // A TokenIssuer is a transaction that signs identity tokens for the cluster itself.

@@ -226,7 +226,7 @@ func TestOpenReturnsTheClientOfAStoredConnection(t *testing.T) {
 	}
 	for kind := range valid {
 		m.Connections[kind] = testmount.JSON(with(kind, object{"url": "https://example.com"}))
-		if open(kind).OK(); client.Type != kind || client.IdentityToken != nil || (client.Hook() != nil) != (kind == "webhook") {
+		if open(kind).OK(); client.Type != kind || client.IdentityToken != nil {
 			t.Errorf("%s: got %+v", kind, client)
 		}
 		client.Close()

@@ -10,9 +10,10 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
-func TestErrorsAreExplainedWithoutTheAPIsMessage(t *testing.T) {
+func TestErrorsAreExplainedWithoutAnUnredactedMessage(t *testing.T) {
 	const malformed = "put got an empty or malformed response: check the url, and any proxy"
 	quoting := errors.New("the value cAnArY is wrong")
 	for _, c := range []struct {
@@ -32,6 +33,8 @@ func TestErrorsAreExplainedWithoutTheAPIsMessage(t *testing.T) {
 		{quoting, 400, "Invalid.Name", "put was rejected (Invalid.Name)", true},
 		{quoting, 400, "the value cAnArY", "put was rejected (status 400)", true},
 		{quoting, 499, "UnknownError", "put was rejected (status 499)", true},
+		{errors.New("api error: «a rule is broken»"), 400, "Invalid", "put was rejected (Invalid: a rule is broken)", true},
+		{&throttle.Error{}, 429, "", "put was throttled: its rate limit allows no more requests for now", false},
 		{quoting, 500, "Internal", "put failed (Internal)", false},
 		{quoting, 401, "", "put was denied (status 401): check the credential and its permissions", true},
 		{quoting, 403, "", "put was denied (status 403): check the credential and its permissions", true},

@@ -61,6 +61,7 @@ func NewWith(t *testing.T, more map[string]engine.Backend) *Harness {
 func NewWithCatalog(t *testing.T, catalog core.Catalog) *Harness {
 	t.Helper()
 	o := &Harness{T: t, Ledger: &Ledger{Ledger: ledgertest.New(t)}, Audit: &AuditLog{}, Clock: &ledgertest.Clock{}, Drivers: catalog.Drivers}
+	o.Clock.OnSleep = o.Ledger.Ledger.(*ledgertest.Ledger).Advance
 	f, err := core.Found(rand.Reader, time.Unix(1_767_225_600, 0), "n1", catalog, 1, 1, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -216,8 +216,11 @@ func (s *Ledger) Stale(v *fsm.View) {
 	s.stale = v
 }
 
-// Clock is a monotonic clock that only Advance moves.
+// Clock is a monotonic clock that only Advance and Sleep move.
 type Clock struct {
+	// OnSleep, if set, moves other clocks along.
+	OnSleep func(time.Duration)
+
 	mu sync.Mutex
 	d  time.Duration
 }
@@ -226,6 +229,17 @@ func (c *Clock) Monotonic() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.d
+}
+
+// Now implements throttle.Clock.
+func (c *Clock) Now() time.Time { return time.Unix(0, 0).Add(c.Monotonic()) }
+
+// Sleep implements throttle.Clock. It returns at once.
+func (c *Clock) Sleep(ctx context.Context, d time.Duration) error {
+	if c.Advance(d); c.OnSleep != nil {
+		c.OnSleep(d)
+	}
+	return ctx.Err()
 }
 
 func (c *Clock) Advance(d time.Duration) {

@@ -156,7 +156,7 @@ func TestFailingDestination(t *testing.T) {
 		w.settle(6 * time.Minute)
 		coretest.WantText(w.T, w.alerts(), "has been failing")
 		w.respond(0, nil)
-		w.settle()
+		w.settle(time.Minute) // GitHub's pause
 		w.wantCopies("a", "1")
 		if w.kind == "webhook" {
 			return

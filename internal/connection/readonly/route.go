@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
 // Describe takes the place of an operation, and returns only the connection's type, region and URL.
@@ -88,6 +89,7 @@ func read(c *engine.Call, r *Request) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	client.WithoutRetries() // the scanner's SDK repeats a throttled request
 	send, err := forwarder.Forward(client, o, r, c.Wall(time.Now))
 	if err != nil {
 		return nil, err
@@ -113,7 +115,9 @@ func withinLimits(l connection.Limits, o Operation, r *Request) error {
 
 func forward(ctx context.Context, send Sender) (*Response, error) {
 	got, credentials, err := send(ctx)
-	if err != nil {
+	if throttle.Is(err) {
+		return &Response{Status: http.StatusTooManyRequests}, nil
+	} else if err != nil {
 		return nil, err
 	}
 	defer got.Body.Close()

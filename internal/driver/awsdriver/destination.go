@@ -20,9 +20,9 @@ import (
 // Destination implements destination.Opener.
 func (Driver) Destination(p syncapi.Place, c *connection.Client) (destination.Driver, error) {
 	if p.Destination == "aws-ssm" {
-		return parameterStore{ssm.NewFromConfig(awsapi.Config(c)), optional(p.KMSKey)}, nil
+		return parameterStore{ssm.NewFromConfig(awsapi.SharedConfig(c)), optional(p.KMSKey)}, nil
 	}
-	return secretsManager{secretsmanager.NewFromConfig(awsapi.Config(c)), optional(p.KMSKey)}, nil
+	return secretsManager{secretsmanager.NewFromConfig(awsapi.SharedConfig(c)), optional(p.KMSKey)}, nil
 }
 
 func optional(s string) *string {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
@@ -17,20 +19,44 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
 // Config returns the configuration for the clients of AWS services. They do not retry, because a repeated request could create a second key.
+// The connection repeats only throttled ones.
 func Config(c *connection.Client) aws.Config {
 	config := ConfigAs(c, c.AccessKeyID, c.SecretAccessKey)
-	const session = "conclave"
+	const name = "conclave"
 	switch {
 	case c.IdentityToken != nil:
 		config.Credentials = aws.NewCredentialsCache(stscreds.NewWebIdentityRoleProvider(sts.NewFromConfig(config), c.RoleARN, identityToken(c.IdentityToken),
-			func(o *stscreds.WebIdentityRoleOptions) { o.RoleSessionName = session }))
+			func(o *stscreds.WebIdentityRoleOptions) { o.RoleSessionName = name }))
 	case c.RoleARN != "":
 		config.Credentials = aws.NewCredentialsCache(stscreds.NewAssumeRoleProvider(sts.NewFromConfig(config), c.RoleARN,
-			func(o *stscreds.AssumeRoleOptions) { o.RoleSessionName = session }))
+			func(o *stscreds.AssumeRoleOptions) { o.RoleSessionName = name }))
 	}
+	return config
+}
+
+// A session has the temporary credentials of a connection's role.
+type session struct {
+	key atomic.Pointer[aws.Credentials]
+}
+
+// SharedConfig is like Config, but assumes the role only when the credentials of the last time are about to expire.
+func SharedConfig(c *connection.Client) aws.Config {
+	config, shared := Config(c), connection.Kept[session](c)
+	own := config.Credentials
+	config.Credentials = aws.CredentialsProviderFunc(func(ctx context.Context) (aws.Credentials, error) {
+		if key := shared.key.Load(); key != nil && time.Until(key.Expires) > 5*time.Minute {
+			return *key, nil
+		}
+		key, err := own.Retrieve(ctx)
+		if err == nil {
+			shared.key.Store(&key)
+		}
+		return key, err
+	})
 	return config
 }
 
@@ -72,6 +98,9 @@ func Status(err error) (status int, code string) {
 			status = http.StatusTooManyRequests
 		}
 		code = e.ErrorCode()
+	}
+	if throttle.Is(err) {
+		status = http.StatusTooManyRequests
 	}
 	return status, code
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
 type handler = func(*engine.Call) (engine.Answer, error)
@@ -191,6 +192,10 @@ func (t *transaction) ConnectionRecord(name string) ([]byte, error) {
 func (t *transaction) SystemTx() (engine.Tx, error) { return t, nil }
 
 func (t *transaction) ConnectionDriver(connection.Type) connection.Driver { return t.m.Driver }
+
+func (t *transaction) ConnectionPool() (*connection.Pool, throttle.Clock) {
+	return &connection.Pool{}, nil
+}
 
 // ClusterToken signs nothing: its token is "SUBJECT for AUDIENCE".
 func (t *transaction) ClusterToken(subject, audience string) (func() (string, error), error) {

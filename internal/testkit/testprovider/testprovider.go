@@ -1,5 +1,6 @@
 // Package testprovider has stand-ins for services that issue API keys and store secrets: GitHub, GitLab, a user's webhook, a service
-// without a key API, and IAM's access keys on a fake clock. They follow the services' API documents, and share one state. Start at New.
+// without a key API, Parameter Store, Secrets Manager and IAM's access keys, on a test's clock. They follow the services' API documents,
+// including the default quotas, and share one state. Start at New.
 package testprovider
 
 import (
@@ -48,7 +49,14 @@ type Service struct {
 	Lag time.Duration
 	// OnWrite is called before a secret changes. old or next is nil if it is created or deleted.
 	OnWrite func(name string, old, next *Secret)
+	// Unlimited lifts the quotas, and Denied lists the AWS operations that the credential lacks.
+	Unlimited bool
+	Denied    []string
+	// Requests counts all requests, Throttled those that a quota has rejected, and DuringPause those that have ignored a Retry-After.
+	Requests, Throttled, DuringPause int
 
+	windows map[string]window
+	paid    map[string]time.Time // until when a token bucket is empty
 	now     func() time.Time
 	serial  int
 	deleted map[*Key]time.Time
@@ -56,19 +64,25 @@ type Service struct {
 
 // New starts a service, until the test ends.
 func New(t testing.TB, now func() time.Time) *Service {
-	s := &Service{Secrets: map[string]*Secret{}, now: now, deleted: map[*Key]time.Time{}}
+	s := &Service{Secrets: map[string]*Secret{}, now: now, deleted: map[*Key]time.Time{}, windows: map[string]window{}, paid: map[string]time.Time{}}
 	mux := http.NewServeMux()
 	s.serveGitHub(t, mux)
 	s.serveGitLab(mux)
 	mux.HandleFunc("POST /hook", s.serveHook)
-	mux.HandleFunc("POST /iam", s.serveIAM)
-	mux.HandleFunc("POST /iam/", s.serveIAM)
+	mux.HandleFunc("POST /iam", s.serveAWS)
+	mux.HandleFunc("POST /iam/", s.serveAWS)
 	mux.HandleFunc("GET /balance", func(w http.ResponseWriter, r *http.Request) {
 		if s.use(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")) == nil {
 			w.WriteHeader(http.StatusUnauthorized)
 		}
 	})
-	serve := func(w http.ResponseWriter, r *http.Request) { s.Change(func() { mux.ServeHTTP(w, r) }) }
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		s.Change(func() {
+			if s.admit(w, r) {
+				mux.ServeHTTP(w, r)
+			}
+		})
+	}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if intercept := s.Intercept.Load(); intercept != nil {
 			(*intercept)(w, r, serve)

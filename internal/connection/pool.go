@@ -1,0 +1,65 @@
+package connection
+
+import (
+	"crypto/sha256"
+	"maps"
+	"net/http"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
+)
+
+// A Pool has what outlasts a Client: network connections, the provider's rate limit and pause, and a driver's caches. A node has one
+// while it is unsealed. The zero value is empty.
+type Pool struct {
+	mu       sync.Mutex
+	accounts map[[sha256.Size]byte]*account
+}
+
+// An account is shared by all connections with the same address and credential, because they share the provider's quota.
+type account struct {
+	http *http.Client
+	gate *throttle.Gate
+	kept sync.Map  // by type; see Kept
+	used time.Time // guarded by the pool
+}
+
+// poolIdle is how long an unused account is kept. No pause is longer.
+const poolIdle = time.Hour
+
+// account returns the account of a connection. clock may be nil.
+func (p *Pool) account(c Connection, subject string, clock throttle.Clock) (*account, error) {
+	if c.Limits, c.Account = (Limits{}), ""; c.Audience == "" {
+		subject = ""
+	}
+	settings, err := engine.MarshalJSON(c)
+	if err != nil {
+		return nil, err
+	}
+	key := sha256.Sum256(append(settings, subject...))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.accounts[key] == nil {
+		client, err := c.httpClient()
+		if err != nil {
+			return nil, err
+		}
+		if p.accounts == nil {
+			p.accounts = map[[sha256.Size]byte]*account{}
+		}
+		maps.DeleteFunc(p.accounts, func(_ [sha256.Size]byte, a *account) bool { return time.Since(a.used) > poolIdle })
+		p.accounts[key] = &account{http: client, gate: &throttle.Gate{Clock: clock}}
+	}
+	p.accounts[key].used = time.Now()
+	return p.accounts[key], nil
+}
+
+// Kept returns a driver's value of the type T, which is zero at first. All clients with the same address and credential share it, so it must be
+// safe for concurrent use. It must not keep a Client, whose IdentityToken may become outdated.
+func Kept[T any](c *Client) *T {
+	kept, _ := c.account.kept.LoadOrStore(reflect.TypeFor[T](), new(T))
+	return kept.(*T)
+}

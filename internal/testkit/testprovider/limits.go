@@ -1,0 +1,106 @@
+package testprovider
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// The documented default quotas. GitHub counts a read as one point, and a write as five.
+const (
+	GitHubPointsPerMinute   = 900
+	GitLabRequestsPerMinute = 2000
+	ParameterReadsPerSecond = 40
+	// ParameterWritesPerSecond also limits deletions.
+	ParameterWritesPerSecond = 3
+	SecretWritesPerSecond    = 50
+)
+
+// A window counts what a minute has used of a quota. A client that exceeds it has to pause.
+type window struct {
+	start, pausedAt, pausedUntil time.Time
+	used                         int
+}
+
+// inFlight is how long after a pause has begun requests may arrive that were sent before.
+const inFlight = time.Second
+
+// admit applies the quota of a request's API. It answers the request if that is used up.
+func (s *Service) admit(w http.ResponseWriter, r *http.Request) bool {
+	s.Requests++
+	api, operation, _ := strings.Cut(r.Header.Get("X-Amz-Target"), ".")
+	switch {
+	case s.Unlimited:
+	case strings.HasPrefix(r.URL.Path, "/github/"):
+		if pause := s.count("github", map[bool]int{true: 1, false: 5}[r.Method == http.MethodGet], GitHubPointsPerMinute, time.Minute); pause > 0 {
+			return s.throttle(w, http.StatusForbidden, pause, object{"message": "You have exceeded a secondary rate limit.",
+				"documentation_url": "https://docs.example.com/rest#about-secondary-rate-limits"})
+		}
+	case strings.HasPrefix(r.URL.Path, "/api/v4/"):
+		if pause := s.count("gitlab", 1, GitLabRequestsPerMinute, 0); pause > 0 {
+			return s.throttle(w, http.StatusTooManyRequests, pause, object{"message": "Retry later"})
+		}
+	case api != "" && !s.draw(awsQuota(api, operation)):
+		return s.throttle(w, http.StatusBadRequest, 0, object{"__type": "ThrottlingException", "message": "Rate exceeded"})
+	}
+	return true
+}
+
+// awsQuota returns the name and the rate of an operation's quota.
+func awsQuota(api, operation string) (name string, perSecond int) {
+	reads := strings.HasPrefix(operation, "Get") || strings.HasPrefix(operation, "Describe")
+	switch {
+	case api != "AmazonSSM":
+		return operation, map[bool]int{true: 10_000, false: SecretWritesPerSecond}[reads]
+	case reads:
+		return "GetParameter", ParameterReadsPerSecond
+	case operation == "ListTagsForResource": // AWS publishes no rate
+		return operation, ParameterReadsPerSecond / 4
+	}
+	return operation, ParameterWritesPerSecond
+}
+
+func (s *Service) throttle(w http.ResponseWriter, status int, pause time.Duration, body object) (admitted bool) {
+	if s.Throttled++; pause > 0 {
+		w.Header().Set("Retry-After", fmt.Sprint(int((pause+time.Second-1)/time.Second)))
+	}
+	respond(w, status, body)
+	return false
+}
+
+// count adds a request to the current minute, and returns what is left of a pause. A pause lasts for penalty, or else until the minute ends.
+func (s *Service) count(quota string, cost, limit int, penalty time.Duration) time.Duration {
+	now, w := s.now(), s.windows[quota]
+	defer func() { s.windows[quota] = w }()
+	if now.Before(w.pausedUntil) {
+		if now.Sub(w.pausedAt) > inFlight {
+			s.DuringPause++
+		}
+		return w.pausedUntil.Sub(now)
+	} else if now.Sub(w.start) >= time.Minute {
+		w = window{start: now}
+	}
+	if w.used += cost; w.used > limit {
+		w.pausedAt, w.pausedUntil = now, now.Add(max(penalty, w.start.Add(time.Minute).Sub(now)))
+	}
+	return max(w.pausedUntil.Sub(now), 0)
+}
+
+// UseUp uses up the quota "github" or "gitlab" for a minute, as another client of the account would.
+func (s *Service) UseUp(quota string) {
+	s.Change(func() { s.windows[quota] = window{start: s.now(), used: 1 << 30} })
+}
+
+// draw takes a request from a token bucket, which holds those of one second.
+func (s *Service) draw(quota string, perSecond int) bool {
+	paid := s.paid[quota]
+	if paid.Before(s.now()) {
+		paid = s.now()
+	}
+	if paid = paid.Add(time.Second / time.Duration(perSecond)); paid.Sub(s.now()) > time.Second {
+		return false
+	}
+	s.paid[quota] = paid
+	return true
+}
