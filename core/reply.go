@@ -29,6 +29,8 @@ type Reply struct {
 	MountType string
 	Form      engine.Form // how HTTP must present the response
 	Index     uint64      // a view at this index shows everything that the request saw or did
+
+	response any // the handler's Data, which the audit log replaces with its JSON
 }
 
 // Raw returns the response if it is not JSON, and nil otherwise.
@@ -77,7 +79,7 @@ func (t *tx) serve(call *engine.Call, m *mounts.Mount, match engine.Match, in an
 	if answer.Warnings, err = t.warnOfRemainingTokens(answer.Warnings, m, answer.TellOf); err != nil {
 		return reply{}, err
 	}
-	out := &Reply{Answer: answer, MountType: m.Type}
+	out := &Reply{Answer: answer, MountType: m.Type, response: answer.Data}
 	if answer.Login != nil {
 		if err := logIn(t, m, q.Path, answer.Login, out); errors.As(err, new(factors.Refusal)) {
 			return reply{rejection: err}, nil

@@ -2,8 +2,8 @@ package core
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -71,12 +71,21 @@ func (t *mounted) Delegate() (delegation []byte, lasting bool, err error) {
 	return delegation, login != nil && !login.IsTokenStore(), err
 }
 
+func (t *mounted) MaySend(path string, exists bool, body map[string]any) bool {
+	capability, who := policy.CapabilityCreate, t.Tokens.Who
+	if exists {
+		capability = policy.CapabilityUpdate
+	}
+	return who != nil &&
+		who.ACL.Decide(policy.Request{Path: path, Capability: capability, Parameters: maps.All(body), Reason: t.Caller.Reason, Proved: who.Proved}).Allowed
+}
+
 // rejections are the reasons for which repeating a read does not help.
 var rejections = []conclavev1.Reason{conclavev1.Reason_REASON_DENIED, conclavev1.Reason_REASON_UNAUTHENTICATED, conclavev1.Reason_REASON_INVALID}
 
-func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, string) ([]byte, error) {
+func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, string) (any, error) {
 	p := t.pipeline
-	return func(ctx context.Context, path string) ([]byte, error) {
+	return func(ctx context.Context, path string) (any, error) {
 		var d Delegation
 		if err := engine.DecodeJSON(delegation, &d); err != nil {
 			return nil, err
@@ -94,7 +103,7 @@ func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, st
 		case err == nil && reply.Missing, refused && refusal.Reason == conclavev1.Reason_REASON_NOT_FOUND:
 			return nil, nil
 		case err == nil && reply.Data != nil:
-			return json.Marshal(reply.Data)
+			return reply.response, nil
 		case err == nil:
 			return nil, &engine.DeniedError{Why: "the read needs an approval"}
 		case refused && slices.Contains(rejections, refusal.Reason):

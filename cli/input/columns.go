@@ -152,7 +152,7 @@ func (r *csvReader) byField(path, key, value int) (secrets []FileSecret, _ error
 		}
 		if byName[name] == nil {
 			byName[name] = map[string]json.RawMessage{}
-			secrets = append(secrets, FileSecret{name, byName[name]})
+			secrets = append(secrets, FileSecret{Name: name, Fields: byName[name]})
 		}
 		if byName[name][field] != nil {
 			return nil, fmt.Errorf("line %d repeats the name of an earlier line; remove one of them", row.line)
@@ -202,7 +202,7 @@ func (r *csvReader) byRow() ([]FileSecret, error) {
 			return nil, fmt.Errorf("line %d has values, but no name", row.line)
 		}
 		own = cleanName(strings.ReplaceAll(row.at(folder), `\`, "/") + "/" + own)
-		entries = append(entries, entry{FileSecret{own, fields}, row})
+		entries = append(entries, entry{FileSecret{Name: own, Fields: fields}, row})
 		uses[own]++
 	}
 	return r.distinct(entries, uses)

@@ -64,6 +64,7 @@ func FormatOf(file string, text []byte) string {
 type FileSecret struct {
 	Name   string // "" where the file has none
 	Fields map[string]json.RawMessage
+	Type   string // of a Kubernetes Secret; "" in other files
 }
 
 // A fieldFile is a parsed file: one object of fields, or Kubernetes Secrets.

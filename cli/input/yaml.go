@@ -2,6 +2,7 @@ package input
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -218,7 +219,7 @@ func (y *yamlReader) manifest(node *yaml.Node) ([]FileSecret, error) {
 			return nil, err
 		}
 	}
-	return []FileSecret{{name, fields}}, nil
+	return []FileSecret{{name, fields, cmp.Or(yamlTextOf(node, "type"), "Opaque")}}, nil
 }
 
 // bytesJSON encodes bytes as @FILE.json accepts them: as a string if they are valid text.

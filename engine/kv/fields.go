@@ -77,6 +77,10 @@ func objectOf(v *engine.Version) (engine.Object, error) {
 	if err != nil {
 		return nil, err
 	}
+	return objectFrom(data)
+}
+
+func objectFrom(data fields) (engine.Object, error) {
 	out := make(engine.Object, len(data))
 	for name, f := range data {
 		raw, err := jsonOf(f)

@@ -52,6 +52,13 @@ type dataResponse struct {
 	Metadata versionResponse `json:"metadata"`
 	// Later has those of the versions that up_to asks for which can be read and fit, by their numbers.
 	Later map[string]engine.Object `json:"later,omitempty" secret:"true"`
+
+	typed fields
+}
+
+// Typed returns the fields with their kinds, and the custom metadata. A sync needs them, because a binary field is base64 in Data.
+func (r *dataResponse) Typed() (map[string]*conclavev1.Field, map[string]string) {
+	return r.typed, r.Metadata.CustomMetadata
 }
 
 type writeOptions struct {
@@ -135,12 +142,16 @@ func (k v2) readData(c *engine.Call, r *dataRead) (*dataResponse, error) {
 	if err != nil || v.Deleted || v.Destroyed {
 		return &dataResponse{Metadata: about}, err
 	}
-	object, err := objectOf(v)
+	data, err := open(v)
+	if err != nil {
+		return nil, err
+	}
+	object, err := objectFrom(data)
 	if err != nil {
 		return nil, err
 	}
 	later, err := k.readLater(c, r)
-	return &dataResponse{Data: object, Metadata: about, Later: later}, err
+	return &dataResponse{Data: object, Metadata: about, Later: later, typed: data}, err
 }
 
 // errNoData has the text that Vault's clients show.

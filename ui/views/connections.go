@@ -100,6 +100,11 @@ func postSync(v *ui.Visit) error {
 		err = v.Write(path+"/run", map[string]any{"repair": action == "repair"}, nil)
 	case "pause", "resume":
 		err, notice = v.Write(path, map[string]any{"paused": action == "pause"}, nil), "Saved. The sync now reads with your permissions."
+	case "auto":
+		if !v.Form.Has("sure") {
+			return ui.Invalid("Tick the box to confirm that the copies change.")
+		}
+		err, notice = v.Write(path, map[string]any{"value_format": syncapi.Auto}, nil), "Saved. The sync now reads with your permissions."
 	case "delete":
 		if !v.Form.Has("sure") {
 			return ui.Invalid("Tick the box to confirm that you delete this sync.")
@@ -194,8 +199,8 @@ const connectionsTemplates = `
 {{else}}{{empty "A connection is an account at AWS, Kubernetes, GitHub or GitLab, or a webhook." "Connect an account" "/ui/setup/connection"}}{{end}}
 {{end}}
 
-{{define "sync-state"}}{{if .}}<span class="tag {{if or .Failure (.Count "blocked") (.Count "drifted") (.Count "failing")}}bad
-{{- else if or .Paused .Removing (.Count "pending")}}warn{{else}}good{{end}}">{{text .Summary}}</span>{{end}}{{end}}
+{{define "sync-state"}}{{if .}}<span class="tag {{if or .Failure (.Count "blocked") (.Count "incomplete") (.Count "drifted") (.Count "failing")}}bad
+{{- else if or .Paused .Removing .WrongEncoding (.Count "pending")}}warn{{else}}good{{end}}">{{text .Summary}}</span>{{end}}{{end}}
 
 {{define "syncs"}}{{$d := .Data}}
 <div class="top"><h1>Syncs</h1><a class="button" href="/ui/setup/sync">Add a sync</a></div>{{template "connection-tabs" "syncs"}}
@@ -211,6 +216,8 @@ const connectionsTemplates = `
 {{define "sync"}}{{$s := .Data.Record}}
 <h1>Sync {{text .Data.Name}}</h1>{{template "connection-tabs" "syncs"}}
 <dl class="record"><dt>Source</dt><dd>{{text $s.Source}}</dd><dt>Destination</dt><dd>{{text $s.Place.String}}</dd><dt>Reads as</dt><dd>{{text $s.Author}}</dd>
+<dt>Value format</dt><dd>{{$s.Format}}</dd>{{with $s.SecretType}}<dt>Type of the Secrets</dt><dd>{{text .}}</dd>{{end}}
+{{with $s.KeyNames}}<dt>Renamed fields</dt><dd>{{range .}}{{text .}} {{end}}</dd>{{end}}
 <dt>State</dt><dd>{{template "sync-state" $s}}</dd>
 <dt>Last check</dt><dd>{{if $s.Checking}}running{{else if $s.Checked.IsZero}}never{{else}}{{time $s.Checked}}{{end}}</dd></dl>
 <form method="post" class="row">{{.Hidden}}<button name="action" value="check">Check now</button>
@@ -218,8 +225,12 @@ const connectionsTemplates = `
 {{if $s.Paused}}<button name="action" value="resume">Resume</button>{{else}}<button name="action" value="pause">Pause</button>{{end}}</form>
 {{if $s.Secrets}}<div class="scroll" role="region" aria-label="Secrets" tabindex="0"><table>
 <thead><tr><th scope="col">Secret</th><th scope="col">State</th><th scope="col">Names at the destination</th><th scope="col">Delivered</th></tr></thead>
-<tbody>{{range $s.Secrets}}<tr><td>{{text .Path}}</td><td>{{.State}}{{with .Why}}: {{text .}}{{end}}</td><td>{{range .Names}}{{text .}} {{end}}</td>
+<tbody>{{range $s.Secrets}}<tr><td>{{text .Path}}</td><td>{{.State}}{{with .Remark}}: {{text .}}{{end}}</td><td>{{range .Names}}{{text .}} {{end}}</td>
   <td>{{if .Delivered.IsZero}}-{{else}}{{time .Delivered}}{{end}}</td></tr>{{end}}</tbody></table></div>{{end}}
+{{if $s.WrongEncoding}}<form method="post">{{.Hidden}}<p class="note warn">This sync has the value format legacy, which changes some values or names.
+Check that their consumers expect the exact ones.</p>
+<label><input type="checkbox" name="sure" required> Yes, rewrite these copies</label>
+<button name="action" value="auto">Use the value format auto</button></form>{{end}}
 <details><summary>Delete this sync</summary><form method="post">{{.Hidden}}
 <label><input type="checkbox" name="remove"> Also delete what it has created at the destination</label>
 <label><input type="checkbox" name="sure" required> Yes, delete the sync</label>

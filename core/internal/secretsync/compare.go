@@ -3,10 +3,8 @@ package secretsync
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -79,7 +77,7 @@ type session struct {
 	mount  *mounts.Mount // nil: it is disabled
 	client *connection.Client
 	driver destination.Driver
-	read   func(ctx context.Context, path string) ([]byte, error)
+	read   func(ctx context.Context, path string) (any, error)
 }
 
 // open returns an engine.InvalidError if the sync must not contact its destination.
@@ -106,8 +104,14 @@ func (s *sync) open(c *engine.Call) (*session, error) {
 
 // A snapshot is a secret's values and the destination's state, as they were read outside of the transaction.
 type snapshot struct {
+	secret  destination.Source
 	wanted  []destination.Object
 	remotes map[string]destination.Remote
+
+	// A plan sets the fields below. planned counts the names that its earlier steps would create.
+	planned int
+	// blind means that the caller may not adopt names. A foreign value is then not compared, or the plan would confirm guesses of it.
+	blind bool
 }
 
 // parallel limits the concurrent requests for one secret or page.
@@ -116,15 +120,14 @@ const parallel = 4
 // fetch reads a secret as the author, and then the destination. known are the names that the secret had there.
 func (s *session) fetch(ctx context.Context, secret string, from source, known []string) (out snapshot, err error) {
 	if s.Ending == "" {
-		fields, err := s.readFields(ctx, secret)
+		out.secret, err = s.readSecret(ctx, secret)
 		switch {
 		case err != nil:
 			return out, err
-		case fields == nil && from.Readable:
+		case out.secret.Fields == nil && from.Readable:
 			return out, &engine.OutsideError{System: "the source", Why: "it changed while it was read"}
 		}
-		below := strings.TrimPrefix(secret, s.Path)
-		if out.wanted, err = destination.Objects(s.Place, below, path.Base(secret), fields); err != nil {
+		if out.wanted, err = destination.Objects(s.Settings, out.secret); err != nil {
 			return out, err
 		}
 	}
@@ -155,44 +158,15 @@ func (s *session) get(ctx context.Context, names []string) (map[string]destinati
 	return byName, err
 }
 
-// readFields returns the selected fields of a secret as text, or nil if it is deleted.
-func (s *session) readFields(ctx context.Context, secret string) (map[string]string, error) {
-	data, err := s.read(ctx, readPath(s.mount, secret))
-	if err != nil || data == nil {
-		return nil, err
-	}
-	var v1 map[string]json.RawMessage
-	var v2 struct {
-		Data map[string]json.RawMessage `json:"data"`
-	}
-	if s.mount.Manifest.Versioned {
-		err = json.Unmarshal(data, &v2)
-		v1 = v2.Data
-	} else {
-		err = json.Unmarshal(data, &v1)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("reading the source of the sync %s: the response is not a secret", s.name) // err might quote it
-	}
-	fields := map[string]string{}
-	for name, raw := range v1 {
-		if text := string(raw); len(s.Fields) == 0 || slices.Contains(s.Fields, name) {
-			if raw[0] == '"' && json.Unmarshal(raw, &text) != nil {
-				return nil, fmt.Errorf("reading the source of the sync %s: a field is not valid JSON", s.name)
-			}
-			fields[name] = text
-		}
-	}
-	return fields, nil
-}
-
 // A change is what to do with one name.
 type change struct {
 	destination.Object
-	wanted bool // the secret has it
-	action syncapi.Action
-	why    string
-	was    destination.Remote
+	wanted    bool // the secret has it
+	action    syncapi.Action
+	why       string
+	was       destination.Remote
+	wrapped   bool      // see object.Wrapped
+	notBefore time.Time // the name was deleted just now, and cannot be created until then
 }
 
 // created reports whether the sync has created what the destination has. A destination without labels is known by the creation
@@ -210,40 +184,66 @@ func (s *sync) compare(tx engine.Tx, e *entry, now snapshot) (changes []change, 
 	for _, w := range now.wanted {
 		wanted[w.Name] = w
 	}
+	created := now.planned
 	for _, name := range slices.Sorted(maps.Keys(now.remotes)) {
-		ch, o := change{Object: destination.Object{Name: name}, was: now.remotes[name]}, e.Objects[name]
-		live, ours := ch.was.Exists && !ch.was.Trashed, s.created(o, ch.was)
-		w, isWanted := wanted[name]
+		ch := change{was: now.remotes[name]}
+		ch.Object, ch.wanted = wanted[name]
+		ch.Name = name
 		holder, err := s.holder(tx, name, e.Path)
 		if err != nil {
 			return nil, err
 		}
-		switch digest := destination.Digest(w.Value); {
-		case !isWanted && live && ours && holder == "" && (!s.KeepDeleted || s.Ending != ""):
-			ch.action = syncapi.Delete
-		case !isWanted:
-			ch.action = syncapi.Unchanged
-		case holder != "":
-			ch.action, ch.why = syncapi.Refuse, name+" already has another source, in the sync "+holder+": rename a secret, or use a prefix"
-		case ch.was.Trashed && !ours && !slices.Contains(s.Adopt, name):
-			ch.action, ch.why = syncapi.Foreign, name+" is deleted at the destination, but keeps its name while it can be recovered: add it to adopt, or purge it there"
-		case ch.was.Exists && !ours && !slices.Contains(s.Adopt, name):
-			ch.action, ch.why = syncapi.Foreign, name+" exists at the destination, and this sync has not created it: delete it there, or add it to adopt"
-		case !live:
-			ch.action = syncapi.Create
-		// A foreign value is never compared with the secret, or a plan would confirm guesses of it.
-		case ours && ch.was.Revision == digest || o != nil && o.Digest == digest && o.Revision == ch.was.Revision:
-			ch.action = syncapi.Unchanged
-		default:
-			ch.action = syncapi.Update
+		s.chooseAction(&ch, e.Objects[name], holder, now.blind)
+		if ch.action == syncapi.Create {
+			ch.refuse(destination.Full(s.Place, name, ch.was, created))
+			if ch.notBefore, err = s.reusable(tx, name); err != nil {
+				return nil, err
+			}
+			created++
 		}
-		if isWanted {
-			ch.Object = w
-		}
-		ch.wanted = isWanted
 		changes = append(changes, ch)
 	}
 	return changes, nil
+}
+
+// chooseAction decides what to do with one name. o is nil if the secret has not had it.
+func (s *sync) chooseAction(ch *change, o *object, holder string, blind bool) {
+	name, live, ours := ch.Name, ch.was.Exists && !ch.was.Trashed, s.created(o, ch.was)
+	ch.wrapped = s.Format() == syncapi.Auto && (o != nil && o.Wrapped || o == nil && !ours && ch.was.Wrapped)
+	if ch.wanted && !ours || ch.wrapped {
+		ch.Object = ch.Adopting(s.Settings, ch.was, ch.wrapped)
+	}
+	switch {
+	case !ch.wanted && live && ours && holder == "" && (!s.KeepDeleted || s.Ending != ""):
+		ch.action = syncapi.Delete
+	case !ch.wanted:
+		ch.action = syncapi.Unchanged
+	case holder != "":
+		ch.refuse(name + " already has another source, in the sync " + holder + ": rename a secret, or use a prefix")
+	case ch.was.Trashed && !ours && !slices.Contains(s.Adopt, name):
+		ch.action, ch.why = syncapi.Foreign, name+" is deleted at the destination, but keeps its name while it can be recovered: add it to adopt, or purge it there"
+	case ch.was.Exists && !ours && !slices.Contains(s.Adopt, name):
+		ch.action, ch.why = syncapi.Foreign, name+" exists at the destination, and this sync has not created it: delete it there, or add it to adopt"
+	case !live:
+		ch.action = syncapi.Create
+	case (ours || !blind) && ch.was.Holds(ch.Object), o != nil && o.Digest == destination.Digest(ch.Value) && o.Revision == ch.was.Revision:
+		ch.action = syncapi.Unchanged
+	default:
+		ch.action = syncapi.Update
+	}
+	if ch.wanted && ch.why == "" {
+		ch.refuse(destination.TypeConflict(s.Settings, ch.Object, ch.was, ours))
+	}
+	if ch.action == syncapi.Create || ch.action == syncapi.Update {
+		ch.refuse(destination.Rejects(s.Settings, ch.Object, ch.was))
+	}
+}
+
+// refuse blocks a change, unless why is "".
+func (ch *change) refuse(why string) {
+	if why != "" {
+		ch.action, ch.why = syncapi.Refuse, why
+	}
 }
 
 // holder returns the sync in which another secret has claimed a name, or "".

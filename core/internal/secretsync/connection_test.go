@@ -135,13 +135,17 @@ func TestAPlanConfirmsNoGuessOfAForeignValue(t *testing.T) {
 		w.settle()
 		w.Must(w.Root, engine.VerbDelete, "sys/syncs/s", "") // the copy stays, and belongs to no sync
 		w.settle()
-		plans := map[string]bool{}
-		for _, guess := range []string{"wrong", "right"} {
-			w.put("app/a", guess)
-			plans[w.text(w.Root, engine.VerbWrite, "sys/syncs/other/plan", w.settings(fmt.Sprintf(`, "adopt": %q`, w.name("a"))))] = true
-		}
-		if len(plans) != 1 {
-			w.T.Errorf("the plans differ: %v", plans)
+		const mayPlan = `path "sys/syncs/other/plan" { capabilities = ["update"] } path "secret/metadata/app/" { capabilities = ["list"] } ` + mayUse + mayRead
+		for i, sync := range []string{`capabilities = ["read"]`, `capabilities = ["update"]`,
+			`capabilities = ["create", "update"] denied_parameters = { "adopt" = [] }`, `capabilities = ["create", "update"] ` + coretest.TwoApprovers} {
+			caller, plans := w.CallerWith(fmt.Sprint("planner", i), mayPlan+`path "sys/syncs/other" { `+sync+" }"), map[string]bool{}
+			for _, guess := range []string{"wrong", "right"} {
+				w.put("app/a", guess)
+				plans[w.text(caller, engine.VerbWrite, "sys/syncs/other/plan", w.settings(fmt.Sprintf(`, "adopt": %q`, w.name("a"))))] = true
+			}
+			if len(plans) != 1 {
+				w.T.Errorf("with %s, the plans differ: %v", sync, plans)
+			}
 		}
 	})
 }

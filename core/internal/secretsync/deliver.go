@@ -118,6 +118,10 @@ func (s *sync) decide(c *engine.Call, e *entry, a *attempt, seen snapshot, now s
 		c.Wake(s.deliveryWake(e.Path, map[bool]time.Duration{true: e.Hold.Sub(c.Now())}[held]))
 		return nil
 	}
+	if wait := reuseWait(changes, c.Now()); wait > 0 {
+		c.Wake(s.deliveryWake(e.Path, wait))
+		return nil
+	}
 	if err := s.record(c, e, changes); err != nil {
 		return err
 	}
@@ -163,7 +167,7 @@ func (s *sync) record(c *engine.Call, e *entry, changes []change) error {
 				return err
 			}
 		}
-		o = &object{Created: ch.was.Created, Adopted: ch.was.Exists && !ours}
+		o = &object{Created: ch.was.Created, Adopted: ch.was.Exists && !ours, Wrapped: ch.wrapped}
 		if e.Objects[ch.Name] = o; ch.action == syncapi.Unchanged {
 			o.Digest, o.Revision = destination.Digest(ch.Value), ch.was.Revision
 		}
@@ -213,6 +217,9 @@ func (s *session) send(c *engine.Call, e *entry, a *attempt, now source) error {
 				return err
 			}
 		}
+	}
+	if err := s.noteDeletions(c, a.changes[:len(out.done)]); err != nil {
+		return err
 	}
 	if e.Hold = a.hold; len(out.done) > 0 {
 		c.Timely()

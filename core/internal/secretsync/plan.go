@@ -1,15 +1,23 @@
 package secretsync
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/panics"
 )
@@ -22,20 +30,50 @@ type planRequest struct {
 // planPage is how many secrets one request compares.
 const planPage = 20
 
+// A planCursor is what the earlier pages of a plan have found. The client carries it, and can mislead only itself with it.
+type planCursor struct {
+	after   fsm.Key
+	planned int  // how many names would be created
+	some    bool // a secret was read
+	// missing has a byte for each of Settings.NamedFields: 1 if no secret had it.
+	missing []byte
+}
+
+func (p *planCursor) String() string {
+	return fmt.Sprintf("%x.%d.%t.%x", []byte(p.after), p.planned, p.some, p.missing)
+}
+
+func parseCursor(text string, fields int) (*planCursor, error) {
+	p := &planCursor{missing: bytes.Repeat([]byte{1}, fields)}
+	parts := strings.Split(text, ".")
+	var errs [4]error
+	if text != "" {
+		p.after, errs[0] = hex.DecodeString(parts[0])
+	}
+	if len(parts) == 4 { // a node of an earlier release sends only the first
+		p.planned, errs[1] = strconv.Atoi(parts[1])
+		p.some, errs[2] = strconv.ParseBool(parts[2])
+		p.missing, errs[3] = hex.DecodeString(parts[3])
+	}
+	if errors.Join(errs[:]...) != nil || len(p.missing) != fields {
+		return nil, invalid("after must be the next of the previous page")
+	}
+	return p, nil
+}
+
 // plan compares a page of the source with the destination, as deliveries would. It reads the secrets as the caller.
 func plan(c *engine.Call, name string, apply func(*planRequest)) (*syncapi.Plan, error) {
 	var q planRequest
-	if stored, err := settingsRecords.Get(c, name); err != nil {
+	stored, err := settingsRecords.Get(c, name)
+	if err != nil {
 		return nil, err
 	} else if stored != nil {
 		q.Settings = *stored
 	}
 	apply(&q)
-	after, err := hex.DecodeString(q.After)
+	cursor, err := parseCursor(q.After, len(q.NamedFields()))
 	if err != nil {
-		return nil, invalid("after must be the next of the previous page")
-	} else if len(after) == 0 {
-		after = nil
+		return nil, err
 	}
 	s, _, err := bind(c, name, &q.Settings)
 	if err != nil {
@@ -45,9 +83,13 @@ func plan(c *engine.Call, name string, apply func(*planRequest)) (*syncapi.Plan,
 	if err != nil {
 		return nil, err
 	}
+	mayAdopt, err := s.mayWrite(c, q.Settings, stored != nil)
+	if err != nil {
+		return nil, err
+	}
 	out := &syncapi.Plan{Place: s.Place, Steps: []syncapi.Step{}}
 	var rows []planRow
-	next, err := s.secrets(c, after, planPage, func(secret string) error {
+	cursor.after, err = s.secrets(c, cursor.after, planPage, func(secret string) error {
 		from, err := sourceOf(c, x.mount, secret)
 		if err != nil || !from.Readable {
 			return err
@@ -59,7 +101,7 @@ func plan(c *engine.Call, name string, apply func(*planRequest)) (*syncapi.Plan,
 		rows = append(rows, planRow{entry: e, from: from})
 		return err
 	})
-	if out.Next = hex.EncodeToString(next); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	type question string
@@ -68,13 +110,57 @@ func plan(c *engine.Call, name string, apply func(*planRequest)) (*syncapi.Plan,
 		return nil, err
 	}
 	for _, row := range fetched {
+		row.seen.blind, row.seen.planned = !mayAdopt, cursor.planned
 		steps, err := x.steps(c, row)
 		if err != nil {
 			return nil, err
 		}
+		cursor.note(s.NamedFields(), row.seen.secret, steps)
 		out.Steps = append(out.Steps, steps...)
 	}
+	cursor.finish(s, out)
 	return out, nil
+}
+
+// mayWrite reports whether the caller could write the sync with these settings, and so overwrite the names that they adopt.
+func (s *sync) mayWrite(c *engine.Call, settings syncapi.Settings, exists bool) (bool, error) {
+	var body map[string]any
+	text, err := json.Marshal(settings)
+	if err == nil {
+		err = json.Unmarshal(text, &body)
+	}
+	maps.DeleteFunc(body, func(_ string, v any) bool { return v == nil || v == "" || v == false || v == 0.0 })
+	return err == nil && host(c).MaySend(syncapi.Path+"/"+s.name, exists, body), err
+}
+
+// note adds a secret and its steps.
+func (p *planCursor) note(named []string, secret destination.Source, steps []syncapi.Step) {
+	p.some = p.some || secret.Fields != nil
+	for i, name := range named {
+		if _, found := secret.Fields[name]; found {
+			p.missing[i] = 0
+		}
+	}
+	for _, step := range steps {
+		if step.Action == syncapi.Create {
+			p.planned++
+		}
+	}
+}
+
+// finish ends a page. The last one reports the fields that no secret has.
+func (p *planCursor) finish(s *sync, out *syncapi.Plan) {
+	var missing []string
+	for i, name := range s.NamedFields() {
+		if p.missing[i] != 0 {
+			missing = append(missing, name)
+		}
+	}
+	if p.after != nil {
+		out.Next = p.String()
+	} else if p.some && missing != nil {
+		out.Steps = append(out.Steps, syncapi.Step{Path: s.Source, Action: syncapi.Refuse, Why: noSuchFields(missing)})
+	}
 }
 
 type planRow struct {
@@ -86,19 +172,39 @@ type planRow struct {
 
 func (s *session) fetchAll(ctx context.Context, rows []planRow) error {
 	defer s.client.Close()
-	group, ctx := errgroup.WithContext(ctx)
+	group, each := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
 	for i := range rows {
 		group.Go(panics.Wrap(func() (err error) {
 			row := &rows[i]
-			row.seen, err = s.fetch(ctx, row.Path, row.from, slices.Collect(maps.Keys(row.Objects)))
+			row.seen, err = s.fetch(each, row.Path, row.from, slices.Collect(maps.Keys(row.Objects)))
 			if errors.As(err, new(*engine.DeniedError)) || errors.As(err, new(*engine.InvalidError)) {
 				row.blocked, err = err, nil
 			}
 			return err
 		}))
 	}
-	return group.Wait()
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	return s.probe(ctx, rows)
+}
+
+// probe blocks the secrets that have a new name, if nothing can be created at the destination.
+func (s *session) probe(ctx context.Context, rows []planRow) error {
+	creates := func(row planRow) bool {
+		return row.blocked == nil && slices.ContainsFunc(row.seen.wanted, func(o destination.Object) bool { return !row.seen.remotes[o.Name].Exists })
+	}
+	if !slices.ContainsFunc(rows, creates) {
+		return nil
+	}
+	why, err := destination.Probe(ctx, s.driver)
+	for i, row := range rows {
+		if why != "" && creates(row) {
+			rows[i].blocked = invalid("%s", why)
+		}
+	}
+	return err
 }
 
 func (s *session) steps(c *engine.Call, row planRow) (steps []syncapi.Step, err error) {
@@ -110,10 +216,27 @@ func (s *session) steps(c *engine.Call, row planRow) (steps []syncapi.Step, err 
 	if why := row.rolledBack(row.from); why != "" && slices.ContainsFunc(changes, change.writes) {
 		return []syncapi.Step{{Path: path, Action: syncapi.Refuse, Why: why}}, err
 	}
+	if len(changes) == 0 {
+		return []syncapi.Step{{Path: path, Action: syncapi.Skip, Warning: nothingSelected}}, err
+	}
 	for _, ch := range changes {
 		o := row.Objects[ch.Name]
 		drift := ch.wanted && ch.writes() && ch.why == "" && o != nil && o.Revision != "" && o.Revision != ch.was.Revision
-		steps = append(steps, syncapi.Step{Path: path, Name: ch.Name, Action: ch.action, Why: ch.why, Drift: drift})
+		steps = append(steps, syncapi.Step{Path: path, Name: ch.Name, Action: ch.action, Why: ch.why, Drift: drift, Warning: s.warning(c, row, ch)})
 	}
 	return steps, err
+}
+
+// warning returns what a person should know about a change that can be made, or "".
+func (s *session) warning(c *engine.Call, row planRow, ch change) string {
+	adopted := ch.was.Exists && !s.created(row.Objects[ch.Name], ch.was)
+	switch {
+	case !ch.wanted || ch.why != "":
+		return ""
+	case ch.notBefore.After(c.Now()):
+		return fmt.Sprintf("it was deleted just now, so it is created when %v have passed since then", destination.ReuseDelay(s.Place))
+	case adopted && row.seen.blind && ch.action == syncapi.Update:
+		return "its value was not compared, because you may not write this sync; a delivery writes only if it differs"
+	}
+	return cmp.Or(destination.WrongEncoding(s.Settings, row.seen.secret, adopted), destination.Warning(s.Settings, ch.Object, ch.was))
 }

@@ -26,7 +26,9 @@ type Host interface {
 	// ReadAs returns a function that reads an API path for a delegation, outside of the transaction. It is a request like any other. The
 	// data is nil if there is none, and the error is an *engine.DeniedError if the request was rejected.
 	// The delegation must also still have update on the path use, and its MFA does not count.
-	ReadAs(delegation []byte, use string) func(ctx context.Context, path string) (data []byte, err error)
+	ReadAs(delegation []byte, use string) func(ctx context.Context, path string) (data any, err error)
+	// MaySend reports whether the caller could write a body to an API path now, without an approval.
+	MaySend(path string, exists bool, body map[string]any) bool
 }
 
 func host(c *engine.Call) Host { return c.Tx.(Host) }
@@ -137,6 +139,8 @@ type object struct {
 	Created  string `json:"created,omitempty"`
 	Adopted  bool   `json:"adopted,omitempty"`
 	Kept     bool   `json:"kept,omitempty"` // its field or secret is deleted
+	// Wrapped means that it was a JSON object when it was adopted, and stays one even if its only field is "value".
+	Wrapped bool `json:"wrapped,omitempty"`
 }
 
 func (e *entry) state() syncapi.State {

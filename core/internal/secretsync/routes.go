@@ -65,12 +65,13 @@ func Routes() []engine.Route {
 			}))
 }
 
-// existing loads a sync, with the current path of its source. The mount is nil if it is disabled.
+// existing loads a sync, with the current path of its source and the name of its format. The mount is nil if it is disabled.
 func existing(c *engine.Call, name string) (*sync, *mounts.Mount, error) {
 	s, err := load(c, name)
 	if err != nil || s == nil {
 		return nil, nil, cmp.Or[error](err, &engine.NotFoundError{What: "sync"})
 	}
+	s.ValueFormat = s.Format()
 	m, err := s.sourceMount(c)
 	if m != nil {
 		s.Source = m.Path + s.Path
@@ -114,6 +115,9 @@ func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, las
 	}
 	old, err := load(c, name)
 	if err != nil {
+		return nil, false, err
+	}
+	if err := s.chooseOutput(c, old); err != nil {
 		return nil, false, err
 	}
 	m, err := s.resolve(c, old)
@@ -247,17 +251,22 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 			return nil, err
 		}
 	}
+	review := s.review(m)
 	_, err = s.entries(c, nil, math.MaxInt, func(e *entry) error {
-		state := e.state()
+		state, warning, err := review.visit(c, e)
+		if warning != "" {
+			out.WrongEncoding++
+		}
 		if out.Counts[state]++; out.Counts[state] <= maxRows && visible(c, m, e.Path) {
 			row := syncapi.Secret{Path: m.Path + e.Path, State: state, Names: slices.Sorted(maps.Keys(e.Objects)), Version: e.Source.Version, Delivered: e.Delivered}
-			if state == e.Problem {
+			if row.Warning = warning; state == e.Problem {
 				row.Why = e.Why
 			}
 			out.Secrets = append(out.Secrets, row)
 		}
-		return nil
+		return err
 	})
+	review.finish(out)
 	copied, failure := leases.CopiedAt(host(c).MountsTx().View)
 	if err = cmp.Or(err, failure); !copied.IsZero() && (out.Checking || out.Removing || out.Counts[syncapi.Pending] > 0) {
 		out.Failure = "this cluster is a restored copy, and continues the sync only after 'conclave operator adopt'"

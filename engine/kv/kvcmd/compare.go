@@ -33,6 +33,8 @@ type difference struct {
 	Gone    []string `json:"gone,omitempty"`
 	Error   string   `json:"error,omitempty"`
 	Warning string   `json:"warning,omitempty"` // about compliance rules
+	// TypeWarning says why the type of an imported Kubernetes Secret was lost.
+	TypeWarning string `json:"type_warning,omitempty"`
 }
 
 // compare returns the effect of writing the fields now over the secret before.
@@ -109,6 +111,9 @@ func renderDifferences(inv *cli.Invocation, all []difference, dry bool) error {
 	for _, d := range all {
 		count[d.Result]++
 		warnOfRules(inv, d.Warning)
+		if d.TypeWarning != "" {
+			show.Tell(inv.Err, "warning", show.Printable(d.TypeWarning))
+		}
 	}
 	view := struct {
 		DryRun  bool           `json:"dry_run"`

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/format/dotenv"
+	"github.com/conclave-secrets/conclave/internal/format/kubesecret"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
@@ -119,10 +120,10 @@ func export(inv *cli.Invocation, path, file, as string) error {
 }
 
 // secretsAt reads one secret, under the name "", or all secrets below a directory, by their relative paths.
-func secretsAt(ctx context.Context, inv *cli.Invocation, s client.Secrets, path string) (map[string]client.Data, error) {
+func secretsAt(ctx context.Context, inv *cli.Invocation, s client.Secrets, path string) (map[string]client.Secret, error) {
 	if !isDirectory(path) {
 		got, err := s.Get(ctx, path, client.GetOptions{})
-		return map[string]client.Data{"": got.Data}, err
+		return map[string]client.Secret{"": got}, err
 	}
 	withheld := false
 	page, err := allNames(ctx, strings.Trim(path, "/"), func(ctx context.Context, path string, o client.ListOptions) (client.Page, error) {
@@ -136,40 +137,40 @@ func secretsAt(ctx context.Context, inv *cli.Invocation, s client.Secrets, path 
 	if withheld {
 		show.Tell(inv.Err, "warning", "directories that the token may not scan are skipped")
 	}
-	found := make([]client.Data, len(page.Names))
+	found := make([]client.Secret, len(page.Names))
 	shown := showCount(inv, "secrets", len(page.Names))
 	err = eachConcurrently(ctx, len(page.Names), func(ctx context.Context, i int) error {
 		got, err := s.Get(ctx, strings.TrimPrefix(path+page.Names[i], "/"), client.GetOptions{})
 		if errors.Is(err, client.ErrNotFound) { // its current version is deleted
 			err = nil
 		}
-		found[i] = got.Data
+		found[i] = got
 		shown.add()
 		return err
 	})
 	shown.End()
-	out := map[string]client.Data{}
-	for i, data := range found {
-		if data != nil {
-			out[page.Names[i]] = data
+	out := map[string]client.Secret{}
+	for i, secret := range found {
+		if secret.Data != nil {
+			out[page.Names[i]] = secret
 		}
 	}
 	return out, err
 }
 
 // formatSecrets returns the contents of the export file.
-func formatSecrets(inv *cli.Invocation, path string, secrets map[string]client.Data, as string) ([]byte, error) {
+func formatSecrets(inv *cli.Invocation, path string, secrets map[string]client.Secret, as string) ([]byte, error) {
 	switch as {
 	case input.FileEnv:
-		return formatEnv(inv, secrets[""])
+		return formatEnv(inv, secrets[""].Data)
 	case input.FileKubernetes:
 		return formatManifests(inv, path, secrets)
 	}
-	var view any = input.DataView(secrets[""])
+	var view any = input.DataView(secrets[""].Data)
 	if isDirectory(path) {
 		all := map[string]any{}
-		for name, data := range secrets {
-			all[name] = input.DataView(data)
+		for name, secret := range secrets {
+			all[name] = input.DataView(secret.Data)
 		}
 		view = all
 	}
@@ -215,12 +216,7 @@ func asText(inv *cli.Invocation, name string, v client.Value) []byte {
 	return v.Reveal()
 }
 
-// kubernetesName and kubernetesKey match valid names of a Kubernetes Secret and of its keys.
-var (
-	notInName      = lazyregexp.New(`[^a-z0-9.-]+`)
-	kubernetesName = lazyregexp.New(`^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$`)
-	kubernetesKey  = lazyregexp.New(`^[A-Za-z0-9._-]{1,253}$`)
-)
+var notInName = lazyregexp.New(`[^a-z0-9.-]+`)
 
 // A manifestView is a Kubernetes Secret.
 type manifestView struct {
@@ -234,7 +230,7 @@ type manifestView struct {
 }
 
 // formatManifests formats Kubernetes Secrets. Each is named after its path, or a single one after the path's last segment.
-func formatManifests(inv *cli.Invocation, path string, secrets map[string]client.Data) ([]byte, error) {
+func formatManifests(inv *cli.Invocation, path string, secrets map[string]client.Secret) ([]byte, error) {
 	var out bytes.Buffer
 	taken := map[string]string{}
 	for _, at := range slices.Sorted(maps.Keys(secrets)) {
@@ -242,9 +238,9 @@ func formatManifests(inv *cli.Invocation, path string, secrets map[string]client
 		if from == "" {
 			from = path[strings.LastIndexByte(path, '/')+1:]
 		}
-		m := manifestView{APIVersion: "v1", Kind: "Secret", Type: "Opaque", Data: map[string]string{}}
+		m := manifestView{APIVersion: "v1", Kind: "Secret", Data: map[string]string{}}
 		m.Metadata.Name = strings.Trim(notInName.ReplaceAllString(strings.ToLower(from), "-"), "-.")
-		if !kubernetesName.MatchString(m.Metadata.Name) {
+		if !kubesecret.ValidName(m.Metadata.Name) {
 			return nil, exit.UsageError("Use --as json or yaml.", "%q cannot be turned into a Kubernetes Secret name", from)
 		}
 		if other, twice := taken[m.Metadata.Name]; twice {
@@ -252,12 +248,17 @@ func formatManifests(inv *cli.Invocation, path string, secrets map[string]client
 				other, from, m.Metadata.Name)
 		}
 		taken[m.Metadata.Name] = from
-		for _, name := range slices.Sorted(maps.Keys(secrets[at])) {
-			if !kubernetesKey.MatchString(name) {
+		data := texts(secrets[at].Data)
+		m.Type = kubesecret.Type(data, secrets[at].CustomMetadata)
+		if err := kubesecret.Check(m.Type, data); err != nil {
+			return nil, exit.UsageError("Change its fields or its custom metadata "+kubesecret.TypeKey+", or use --as json or yaml.", "Kubernetes would reject %q: %w", from, err)
+		}
+		for _, name := range slices.Sorted(maps.Keys(data)) {
+			if !kubesecret.ValidKey(name) {
 				return nil, exit.UsageError("Use --as json or yaml.",
 					"the field %q is not a valid key in a Kubernetes Secret: use letters, digits, '_', '.' and '-'", name)
 			}
-			m.Data[name] = base64.StdEncoding.EncodeToString(asText(inv, name, secrets[at][name]))
+			m.Data[name] = base64.StdEncoding.EncodeToString(asText(inv, name, secrets[at].Data[name]))
 		}
 		if len(taken) > 1 {
 			out.WriteString("---\n")

@@ -28,12 +28,12 @@ func TestExportsCanBeImported(t *testing.T) {
 	inv := &cli.Invocation{Streams: cli.Streams{Err: new(bytes.Buffer)}}
 	for as, data := range map[string]client.Data{input.FileEnv: texts, input.FileJSON: all, input.FileYAML: all, input.FileKubernetes: bytesToo} {
 		for _, path := range []string{"app/db", "app/"} {
-			secrets := map[string]client.Data{"": data}
+			secrets := map[string]client.Secret{"": {Data: data}}
 			if isDirectory(path) {
 				if as == input.FileEnv {
 					continue
 				}
-				secrets = map[string]client.Data{"db": data, "mail": {"a": client.Text("b")}}
+				secrets = map[string]client.Secret{"db": {Data: data}, "mail": {Data: client.Data{"a": client.Text("b")}}}
 			}
 			text, err := formatSecrets(inv, path, secrets, as)
 			if err != nil {
@@ -47,7 +47,7 @@ func TestExportsCanBeImported(t *testing.T) {
 				t.Errorf("%s of %s: other tools read it differently: %v", as, path, notes)
 			}
 			for _, s := range found {
-				want := secrets[s.Name]
+				want := secrets[s.Name].Data
 				if want == nil {
 					want = data
 				}
@@ -116,7 +116,7 @@ func TestFormatOf(t *testing.T) {
 func TestShellReadsExport(t *testing.T) {
 	inv := &cli.Invocation{Streams: cli.Streams{Err: new(bytes.Buffer)}}
 	want := "it's $(a) `b` \"c\" \\ #d\n e"
-	text, err := formatSecrets(inv, "a", map[string]client.Data{"": {"A": client.Text(want)}}, input.FileEnv)
+	text, err := formatSecrets(inv, "a", map[string]client.Secret{"": {Data: client.Data{"A": client.Text(want)}}}, input.FileEnv)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/cli/suggest"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/format/kubesecret"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -139,12 +140,13 @@ func isDirectory(path string) bool { return path == "" || strings.HasSuffix(path
 type importedSecret struct {
 	path string
 	data client.Data
+	kind string // the type of a Kubernetes Secret; "": it is none
 }
 
 // readImport reads all the files before anything is written, and sorts the secrets by their paths.
 func readImport(inv *cli.Invocation, target string, files []string, as string) ([]importedSecret, error) {
 	p := &input.FieldParser{Stdin: inv.In, ReadFile: os.ReadFile}
-	found := map[string]client.Data{}
+	found := map[string]importedSecret{}
 	for _, file := range files {
 		text, name, err := p.Contents(file)
 		if err != nil {
@@ -171,21 +173,19 @@ func readImport(inv *cli.Invocation, target string, files []string, as string) (
 			} else if twice {
 				return nil, exit.UsageError("Import them one by one, into different directories.", "the secret %q occurs twice in the files", to)
 			}
-			if found[to], err = input.DataFromJSON(s.Fields); err != nil {
+			data, err := input.DataFromJSON(s.Fields)
+			if err != nil {
 				return nil, exit.UsageError("", "%s: %w", name, err)
 			}
+			found[to] = importedSecret{to, data, s.Type}
 		}
 	}
 	return sortedImport(inv, found), nil
 }
 
 // sortedImport returns the secrets in the order of their paths, and warns about their values.
-func sortedImport(inv *cli.Invocation, found map[string]client.Data) []importedSecret {
-	var out []importedSecret
-	for to, data := range found {
-		out = append(out, importedSecret{to, data})
-	}
-	slices.SortFunc(out, func(a, b importedSecret) int { return strings.Compare(a.path, b.path) })
+func sortedImport(inv *cli.Invocation, found map[string]importedSecret) []importedSecret {
+	out := slices.SortedFunc(maps.Values(found), func(a, b importedSecret) int { return strings.Compare(a.path, b.path) })
 	warnLineEndings(inv, out)
 	return out
 }
@@ -296,16 +296,53 @@ func importSecret(ctx context.Context, s client.Secrets, secret importedSecret, 
 			d = difference{Path: secret.path, Result: resultWritten}
 			options.CAS, err = nil, nil
 		}
-		if err != nil || dry || d.Result == resultUnchanged {
+		if err != nil || dry {
 			return d, err
+		} else if d.Result == resultUnchanged {
+			return d, keepType(ctx, s, secret, before, &d)
 		}
 		written, err := s.Put(ctx, secret.path, secret.data, options)
 		if e := client.AsError(err); e != nil && e.Reason == client.ReasonCASMismatch && options.CAS != nil && try < patchAttempts {
 			continue
 		}
 		d.Version, d.Warning = written.Version.Number, written.Warning
+		if err == nil {
+			err = keepType(ctx, s, secret, before, &d)
+		}
 		return d, err
 	}
+}
+
+// keepType stores the type of a Kubernetes Secret in the custom metadata, if export and sync would otherwise choose another. before may be
+// nil. A token that may not do that gets a warning, because the fields were imported.
+func keepType(ctx context.Context, s client.Secrets, secret importedSecret, before *client.Secret, d *difference) error {
+	var metadata map[string]string
+	if before != nil {
+		metadata = before.CustomMetadata
+	}
+	if secret.kind == "" || kubesecret.IsToken(secret.kind) || kubesecret.Type(texts(secret.data), metadata) == secret.kind {
+		return nil
+	}
+	known, err := s.GetMetadata(ctx, secret.path, client.Linearizable())
+	if err == nil {
+		metadata = map[string]string{}
+		maps.Copy(metadata, known.CustomMetadata)
+		metadata[kubesecret.TypeKey] = secret.kind
+		_, err = s.PutMetadata(ctx, secret.path, client.MetadataChange{CustomMetadata: metadata})
+	}
+	if isRejection(err) {
+		d.TypeWarning = fmt.Sprintf("the type %s of %s was not stored in its custom metadata, so an export or a new copy gets another: %v", secret.kind, secret.path, err)
+		return nil
+	}
+	return err
+}
+
+func texts(data client.Data) map[string]string {
+	out := make(map[string]string, len(data))
+	for name, v := range data {
+		out[name] = string(v.Reveal())
+	}
+	return out
 }
 
 // A countLine shows a command's progress on a terminal. Elsewhere it prints nothing.

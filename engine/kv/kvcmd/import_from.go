@@ -15,9 +15,9 @@ import (
 	"github.com/conclave-secrets/conclave/cli/input"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/command/discovery"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/destination"
 )
 
 // importStores are the values of --from.
@@ -78,7 +78,7 @@ func (s *storeImport) run(ctx context.Context, inv *cli.Invocation, c *client.Cl
 	if err != nil {
 		return err
 	}
-	found, unread := map[string]client.Data{}, 0
+	found, unread := map[string]importedSecret{}, 0
 	walk := discovery.Walk{Account: account, Unread: func(name string, why error) {
 		unread++
 		show.Tell(inv.Err, "", fmt.Sprintf("not imported: %s: %v", show.Printable(name), why))
@@ -90,10 +90,10 @@ func (s *storeImport) run(ctx context.Context, inv *cli.Invocation, c *client.Cl
 				return nil
 			}
 			to := strings.Trim(target+s.nameOf(secret), "/")
-			if found[to] != nil {
+			if _, twice := found[to]; twice {
 				walk.Unread(secret.Name, fmt.Errorf("another secret has the same path, %s", show.Printable(to)))
 			} else {
-				found[to] = s.dataOf(secret)
+				found[to] = s.secretOf(to, secret)
 			}
 			return nil
 		}); err != nil {
@@ -138,18 +138,23 @@ func (s *storeImport) nameOf(secret discovery.Secret) string {
 	return secret.Name
 }
 
-// dataOf returns a secret's fields. In Secrets Manager they are usually a JSON object.
-func (s *storeImport) dataOf(secret discovery.Secret) client.Data {
-	if text := secret.Values[discovery.Value]; s.from == "secrets-manager" {
-		if members, err := engine.ParseObject(text); err == nil && len(members) > 0 {
-			if data, err := input.DataFromJSON(members); err == nil {
-				return data
+// secretOf returns what to write to a path. In Secrets Manager the fields are usually a JSON object. A sync is the inverse of this.
+func (s *storeImport) secretOf(path string, secret discovery.Secret) importedSecret {
+	out := importedSecret{path: path, data: client.Data{}}
+	switch s.from {
+	case "kubernetes":
+		out.kind = secret.Type
+	case "secrets-manager":
+		for name, f := range destination.Members(secret.Values[discovery.Value]) {
+			if out.data[name] = client.Text(string(f.Value)); f.Encoding == destination.JSON {
+				out.data[name] = client.JSON([]byte(f.Value))
 			}
 		}
 	}
-	data := client.Data{}
-	for name, value := range secret.Values {
-		data[name] = input.TextOrBinary(value)
+	if len(out.data) == 0 {
+		for name, value := range secret.Values {
+			out.data[name] = input.TextOrBinary(value)
+		}
 	}
-	return data
+	return out
 }

@@ -13,6 +13,7 @@ import (
 	ssmtypes "github.com/aws/aws-sdk-go-v2/service/ssm/types"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/readonly"
 )
 
@@ -27,7 +28,7 @@ type Secret struct {
 }
 
 // Value names the only value of a secret in AWS.
-const Value = "value"
+const Value = destination.ValueField
 
 // HelmRelease is the type of the Kubernetes Secrets in which Helm keeps its state.
 const HelmRelease = "helm.sh/release.v1"

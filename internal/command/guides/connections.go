@@ -3,6 +3,7 @@ package guides
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/steps"
@@ -152,6 +153,12 @@ var syncGuide = &Guide{Name: "sync", Title: "Sync", Task: taskMachines, Page: "/
 		{Name: "environment", Label: "Environment", Optional: true, When: when("destination", "github", "gitlab")},
 		{Name: "prefix", Label: "Prefix of the names", Optional: true},
 		{Name: "fields", Label: "Only these fields", Optional: true, Advanced: true},
+		{Name: "key-names", Label: "Renamed fields", Help: "Pairs such as cert=tls.crt, separated by commas.", Optional: true, Advanced: true},
+		{Name: "value-format", Label: "Form of the values", Kind: Choice, Default: "auto", Advanced: true,
+			When: when("destination", "aws-sm", "aws-ssm", "github", "gitlab"), options: options("auto", "As an import would find them",
+				"json", "One JSON object for each secret", "raw", "The value of the only field", "fields", "One name for each field")},
+		{Name: "secret-type", Label: "Type of the Secrets", Help: "By default, each secret's own.", Example: "kubernetes.io/tls", Optional: true, Advanced: true,
+			When: when("destination", "kubernetes")},
 		{Name: "adopt", Label: "Existing names to overwrite", Help: "The sync never deletes them.", Optional: true, Advanced: true},
 	},
 	Configured: keysOf(syncapi.Path + "/"),
@@ -163,8 +170,14 @@ var syncGuide = &Guide{Name: "sync", Title: "Sync", Task: taskMachines, Page: "/
 }
 
 func syncSettings(r *run) object {
-	return object{"source": r.get("source"), "connection": r.get("connection"), "destination": r.get("destination"), "prefix": r.get("prefix"),
+	settings := object{"source": r.get("source"), "connection": r.get("connection"), "destination": r.get("destination"), "prefix": r.get("prefix"),
 		"target": r.get("namespace") + r.get("repository"), "environment": r.get("environment"), "fields": r.get("fields"), "adopt": r.get("adopt")}
+	for _, name := range []string{"key-names", "value-format", "secret-type"} {
+		if value := r.get(name); value != "" && value != string(syncapi.Auto) { // a cluster with an older node has another default
+			settings[strings.ReplaceAll(name, "-", "_")] = value
+		}
+	}
+	return settings
 }
 
 // maxPlanRows limits the steps that a guide shows.
@@ -187,7 +200,7 @@ func planSync(r *run) error {
 	}
 	r.passed("%s", plan.Summary())
 	for _, step := range plan.Steps[:min(len(plan.Steps), maxPlanRows)] {
-		r.passed("%s: %s %s", step.Path, step.Action, step.Name)
+		r.passed("%s", strings.TrimSuffix(fmt.Sprintf("%s: %s %s; %s", step.Path, step.Action, step.Name, step.Remark()), "; "))
 	}
 	return nil
 }

@@ -63,6 +63,9 @@ func (p *Plan) Summary() string {
 	}
 	text := fmt.Sprintf("At %s: %d to create, %d to update, %d to delete, %d unchanged, %d blocked.", p.Place,
 		counts[syncapi.Create], counts[syncapi.Update], counts[syncapi.Delete], counts[syncapi.Unchanged], len(p.Problems()))
+	if n := counts[syncapi.Skip]; n > 0 {
+		text += fmt.Sprintf(" %d skipped, with none of the selected fields.", n)
+	}
 	if p.Hidden > 0 {
 		text += fmt.Sprintf(" %d more are not shown and will not be delivered, because you may not read them.", p.Hidden)
 	} else if len(p.Steps) == 0 {

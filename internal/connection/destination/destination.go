@@ -15,13 +15,23 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
-// An Object is a secret or variable at a destination. One with several fields has a JSON object of strings as its value.
+// An Object is a secret or variable at a destination. At Kubernetes and at a webhook, its value is from EncodeFields.
 type Object struct {
 	Name  string
 	Value engine.Secret
+	// Type is that of a new Kubernetes Secret, SecretBinary, or that of an unencrypted parameter; "": the destination's default.
+	Type string
+
+	isJSON  bool    // Value is from jsonObject
+	base64  bool    // Value has a binary field as text
+	wrapped *Object // a plain value as a JSON object, for an adopted name that has one
 }
+
+// The types of a binary secret in Secrets Manager, and of a GitLab variable whose value cannot be read.
+const SecretBinary, Hidden = "SecretBinary", "hidden"
 
 // Digest identifies a value.
 func Digest(value engine.Secret) string {
@@ -40,6 +50,14 @@ type Remote struct {
 	Trashed bool
 	// Version is the driver's own, for a conditional write.
 	Version string
+	// Type is as in an Object, or Hidden. Immutable means that the value cannot change.
+	Type      string
+	Immutable bool
+	// Names counts the other names at a place that limits them. It is set only if this one does not exist.
+	Names int
+	// Wrapped means that the value is a JSON object with the member ValueField. SetValue sets it, and members.
+	Wrapped bool
+	members string // the Digest of the value as jsonObject would write it
 }
 
 // A Stamp goes with each change.
@@ -63,6 +81,23 @@ type Driver interface {
 	Put(ctx context.Context, o Object, was Remote, s Stamp) (Remote, error)
 	// Delete is like Put, and succeeds if the object is already gone.
 	Delete(ctx context.Context, name string, was Remote, s Stamp) error
+}
+
+// A Prober is a Driver whose Get does not notice that its place is missing.
+type Prober interface {
+	// Probe returns why nothing can be created at the place, or "". It changes nothing.
+	Probe(ctx context.Context) (why string, err error)
+}
+
+// Probe calls a driver's Probe, if it has one.
+func Probe(ctx context.Context, d Driver) (why string, err error) {
+	if l, isLimited := d.(limited); isLimited {
+		d = l.Driver
+	}
+	if p, ok := d.(Prober); ok {
+		return p.Probe(ctx)
+	}
+	return "", nil
 }
 
 // An Opener is a connection.Driver whose service stores secrets.
@@ -98,6 +133,8 @@ func (l limited) Get(ctx context.Context, name string) (Remote, error) {
 	return l.Driver.Get(ctx, name)
 }
 
+var gitLabScope = lazyregexp.New(`^[\w/${}. *-]*$`)
+
 // Check fills in the default destination, and returns an engine.InvalidError if a place does not fit its connection.
 func Check(p *syncapi.Place, via connection.Type) error {
 	if p.Destination == "" {
@@ -118,7 +155,7 @@ func Check(p *syncapi.Place, via connection.Type) error {
 		return invalid("environment is only for github and gitlab, kms_key_id only for aws, and unprotected only for gitlab")
 	case len(p.Target)+len(p.Environment)+len(p.Prefix)+len(p.Name)+len(p.KMSKey) > 2048:
 		return invalid("target, environment, prefix, rename and kms_key_id must have at most 2048 bytes together")
-	case strings.ContainsAny(p.Environment, "?#%\x00") || strings.Contains(p.Environment, ".."):
+	case strings.ContainsAny(p.Environment, "?#%\x00") || strings.Contains(p.Environment, "..") || via == connection.GitLab && !gitLabScope.MatchString(p.Environment):
 		return invalid("environment has a character that names of environments cannot have")
 	}
 	return nil

@@ -17,6 +17,14 @@ type (
 	fields = map[string]string
 )
 
+func source(below string, secret fields) Source {
+	from := Source{Below: below, Base: "app", Fields: map[string]Field{}}
+	for name, text := range secret {
+		from.Fields[name] = Field{Value: engine.Secret(text)}
+	}
+	return from
+}
+
 // wantInvalid checks for an InvalidError with a text, or for no error if that is "".
 func wantInvalid(t *testing.T, what any, err error, want string) {
 	t.Helper()
@@ -41,6 +49,8 @@ func TestAPlaceMustFitItsConnection(t *testing.T) {
 		{"webhook", place{Prefix: strings.Repeat("p", 2048), Name: "n"}, "at most 2048 bytes"},
 		{"kubernetes", place{Target: "shop"}, ""},
 		{"kubernetes", place{}, "must be a namespace"},
+		{"kubernetes", place{Target: "shop-"}, "must be a namespace"},
+		{"gitlab", place{Target: "acme/shop", Environment: "a:b"}, "has a character"},
 		{"github", place{Target: "acme/shop", Environment: "prod"}, ""},
 		{"github", place{Target: "acme/.."}, "OWNER/REPOSITORY"},
 		{"github", place{Target: "acme/shop", Unprotected: true}, "only for gitlab"},
@@ -75,7 +85,7 @@ func TestEachDestinationSpellsNamesInItsOwnWay(t *testing.T) {
 		{place{Destination: "gitlab", Prefix: "github_"}, "db", "GITHUB_DB_PASS_1=a<b GITHUB_DB_USER=ann"},
 		{place{Destination: "webhook"}, "a b/é", "a b/é" + whole},
 	} {
-		objects, err := Objects(c.place, c.below, "app", secret)
+		objects, err := Objects(syncapi.Settings{Place: c.place}, source(c.below, secret))
 		var got []string
 		for _, o := range objects {
 			got = append(got, o.Name+"="+string(o.Value))
@@ -84,7 +94,7 @@ func TestEachDestinationSpellsNamesInItsOwnWay(t *testing.T) {
 			t.Errorf("%s: got %s, %v; want %s", c.place.Destination, got, err, c.want)
 		}
 	}
-	if got, err := Objects(place{Destination: "aws-sm"}, "", "app", nil); got != nil || err != nil {
+	if got, err := Objects(syncapi.Settings{Place: place{Destination: "aws-sm"}}, Source{}); got != nil || err != nil {
 		t.Errorf("a secret without fields: got %v, %v", got, err)
 	}
 }
@@ -116,14 +126,31 @@ func TestWhatADestinationCannotTakeIsRejected(t *testing.T) {
 		{"aws-ssm", "", fields{"a": strings.Repeat("v", 4096)}, ""},
 		{"aws-ssm", "", fields{"a": strings.Repeat("v", 4097)}, "at most 4096"},
 		{"aws-ssm", "", fields{"a": ""}, "would be empty"},
+		{"aws-ssm", "", fields{"a": "x {{ y }}"}, "would contain {{ }}"},
+		{"aws-ssm", "", fields{"a": `{"a":{"b":1}} {{`}, ""},
+		{"aws-ssm", "AWSome", fields{"a": "v"}, "are reserved"},
+		{"aws-ssm", "ssm/x", fields{"a": "v"}, "are reserved"},
+		{"aws-ssm", "x/aws", fields{"a": "v"}, ""},
+		{"aws-ssm", "x", fields{"a//b": "v"}, "cannot be empty"},
+		{"aws-ssm", strings.Repeat("x/", 13) + "x", fields{"a": "v"}, ""},
+		{"aws-ssm", strings.Repeat("x/", 14) + "x", fields{"a": "v"}, "at most 15 levels"},
+		{"kubernetes", "web/.env", fields{"a": "v"}, "does not allow the name web-.env"},
+		{"kubernetes", "web.env", fields{".env": "v"}, ""},
+		{"kubernetes", "app", fields{"..data": "v"}, "cannot be a key"},
+		{"kubernetes", "app", fields{"a": strings.Repeat("\n", 1<<20)}, ""},
+		{"kubernetes", "app", fields{"a": strings.Repeat("\n", 1<<20), "b": "v"}, "at most 1 MiB"},
 	} {
-		_, err := Objects(place{Destination: c.destination}, c.below, "app", c.secret)
+		s := syncapi.Settings{Place: place{Destination: c.destination}}
+		objects, err := Objects(s, source(c.below, c.secret))
+		if err == nil && Rejects(s, objects[0], Remote{}) != "" {
+			err = invalid("%s", Rejects(s, objects[0], Remote{}))
+		}
 		wantInvalid(t, c.destination, err, c.want)
 	}
 }
 
 func TestValuesAreEncodedAndIdentified(t *testing.T) {
-	secret := fields{"a": "\"é\n"}
+	secret := fields{"a": "\"é\n", "b": "\xff\x00", "c": ""}
 	if got, err := DecodeFields(EncodeFields(secret)); err != nil || !maps.Equal(got, secret) {
 		t.Errorf("got %v, %v; want %v", got, err, secret)
 	}

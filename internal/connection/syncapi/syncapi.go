@@ -34,6 +34,7 @@ func (p Place) String() string {
 type Settings struct {
 	Source string `json:"source" doc:"a kv secret with its mount, or a directory with a trailing slash"`
 	Place
+	Output
 	Fields        engine.Strings  `json:"fields" doc:"deliver only these fields"`
 	Adopt         engine.Strings  `json:"adopt" doc:"existing names at the destination that the sync may overwrite; it never deletes them"`
 	KeepDeleted   bool            `json:"keep_deleted" doc:"keep a copy when its secret or field is deleted"`
@@ -46,26 +47,32 @@ type State string
 
 // The states, from the most urgent.
 const (
-	Blocked State = "blocked" // a person must act
-	Drifted State = "drifted" // somebody else has changed or deleted the copy
-	Failing State = "failing" // the destination fails, and the delivery is retried
-	Pending State = "pending"
-	Kept    State = "kept" // the secret is deleted, and its copy stays
-	Synced  State = "synced"
+	Blocked    State = "blocked"    // a person must act
+	Incomplete State = "incomplete" // the settings name a field that no secret has
+	Drifted    State = "drifted"    // somebody else has changed or deleted the copy
+	Failing    State = "failing"    // the destination fails, and the delivery is retried
+	Pending    State = "pending"
+	Kept       State = "kept"    // the secret is deleted, and its copy stays
+	Skipped    State = "skipped" // the secret has none of the selected fields
+	Synced     State = "synced"
 )
 
 // States lists the states, from the most urgent.
-var States = []State{Blocked, Drifted, Failing, Pending, Kept, Synced}
+var States = []State{Blocked, Incomplete, Drifted, Failing, Pending, Kept, Skipped, Synced}
 
 // A Secret is the state of one secret.
 type Secret struct {
 	Path      string    `json:"path"`
 	State     State     `json:"state"`
 	Why       string    `json:"why,omitempty"`
+	Warning   string    `json:"warning,omitempty" doc:"what is wrong with the encoding of the copy"`
 	Names     []string  `json:"names" doc:"at the destination"`
 	Version   uint64    `json:"version,omitempty" doc:"the last version that was delivered"`
 	Delivered time.Time `json:"delivered,omitzero" doc:"when the destination was last written"`
 }
+
+// Remark returns what a person should know about a secret, or "".
+func (s Secret) Remark() string { return strings.Trim(s.Why+"; "+s.Warning, "; ") }
 
 // Status is the response of sys/syncs/NAME/status.
 type Status struct {
@@ -77,6 +84,9 @@ type Status struct {
 	Failure  string        `json:"failure,omitempty" doc:"why the comparison fails"`
 	Counts   map[State]int `json:"counts" doc:"secrets by state"`
 	Secrets  []Secret      `json:"secrets" doc:"up to 1000 that the caller may see, the most urgent first"`
+
+	MissingFields []string `json:"missing_fields,omitempty" doc:"the names in fields and key_names that no delivered secret has"`
+	WrongEncoding int      `json:"wrong_encoding,omitempty" doc:"how many secrets the value format legacy changes"`
 }
 
 // Count returns the number of secrets in a state, for templates.
@@ -98,6 +108,9 @@ func (s *Status) Summary() string {
 			parts = append(parts, fmt.Sprint(n, " ", state))
 		}
 	}
+	if s.WrongEncoding > 0 {
+		parts = append(parts, fmt.Sprint(s.WrongEncoding, " with a wrong encoding"))
+	}
 	return cmp.Or(strings.Join(parts, ", "), "no secrets")
 }
 
@@ -112,23 +125,25 @@ const (
 	Unchanged Action = "unchanged"
 	Foreign   Action = "foreign" // the name exists, and the sync has neither created nor adopted it
 	Refuse    Action = "blocked"
+	Skip      Action = "skip" // the secret has none of the selected fields
 )
 
 // A Step is a row of a Plan.
 type Step struct {
-	Path   string `json:"path"`
-	Name   string `json:"name,omitempty"`
-	Action Action `json:"action"`
-	Why    string `json:"why,omitempty" doc:"why it cannot be delivered"`
-	Drift  bool   `json:"drift,omitempty" doc:"this undoes a change that somebody has made at the destination"`
+	Path    string `json:"path"`
+	Name    string `json:"name,omitempty"`
+	Action  Action `json:"action"`
+	Why     string `json:"why,omitempty" doc:"why it cannot be delivered"`
+	Drift   bool   `json:"drift,omitempty" doc:"this undoes a change that somebody has made at the destination"`
+	Warning string `json:"warning,omitempty" doc:"what to know about a step that can be taken"`
 }
 
 // Remark returns what a person should know about a step, or "".
 func (s Step) Remark() string {
 	if s.Drift {
-		return "undoes a change that somebody has made at the destination"
+		return strings.TrimSuffix("undoes a change that somebody has made at the destination; "+s.Warning, "; ")
 	}
-	return s.Why
+	return cmp.Or(s.Why, s.Warning)
 }
 
 // A Plan is one page of the response of sys/syncs/NAME/plan.

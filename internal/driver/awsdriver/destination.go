@@ -3,6 +3,7 @@ package awsdriver
 import (
 	"context"
 	"errors"
+	"net/http"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/secretsmanager"
@@ -61,17 +62,31 @@ func (d secretsManager) Get(ctx context.Context, name string) (destination.Remot
 	}
 	value, err := d.api.GetSecretValue(ctx, &secretsmanager.GetSecretValueInput{SecretId: about.ARN})
 	if err == nil {
-		r.Revision = destination.Digest(engine.Secret(aws.ToString(value.SecretString)))
+		setSecret(&r, value.SecretString, value.SecretBinary)
 	} else if !noSecret(err) { // otherwise it has no value yet
 		return r, awsapi.Explain(ctx, "secretsmanager:GetSecretValue", err)
 	}
 	return r, nil
 }
 
+// setSecret adds a secret's value, which is either text or binary, to a Remote.
+func setSecret(r *destination.Remote, text *string, binary []byte) {
+	if text != nil {
+		r.SetValue([]byte(*text))
+		return
+	}
+	r.SetValue(binary)
+	r.Type = destination.SecretBinary
+}
+
 // Put addresses an existing secret by its ARN, which a new secret with the same name does not have.
 func (d secretsManager) Put(ctx context.Context, o destination.Object, was destination.Remote, s destination.Stamp) (destination.Remote, error) {
+	text, binary := (*string)(&o.Value), []byte(nil)
+	if o.Type == destination.SecretBinary {
+		text, binary = nil, []byte(o.Value)
+	}
 	if !was.Exists {
-		made, err := d.api.CreateSecret(ctx, &secretsmanager.CreateSecretInput{Name: &o.Name, SecretString: (*string)(&o.Value), KmsKeyId: d.kmsKey,
+		made, err := d.api.CreateSecret(ctx, &secretsmanager.CreateSecretInput{Name: &o.Name, SecretString: text, SecretBinary: binary, KmsKeyId: d.kmsKey,
 			Tags: []smtypes.Tag{{Key: new(destination.OwnerTag), Value: &s.Owner}}})
 		if err == nil && made.ARN == nil {
 			err = connection.ErrIncomplete
@@ -83,7 +98,7 @@ func (d secretsManager) Put(ctx context.Context, o destination.Object, was desti
 			return was, awsapi.Explain(ctx, "secretsmanager:RestoreSecret", err)
 		}
 	}
-	put, err := d.api.PutSecretValue(ctx, &secretsmanager.PutSecretValueInput{SecretId: &was.Version, SecretString: (*string)(&o.Value)})
+	put, err := d.api.PutSecretValue(ctx, &secretsmanager.PutSecretValueInput{SecretId: &was.Version, SecretString: text, SecretBinary: binary})
 	if err == nil && put.ARN == nil {
 		err = connection.ErrIncomplete
 	}
@@ -109,6 +124,15 @@ type parameterStore struct {
 
 func noParameter(err error) bool { return errors.As(err, new(*ssmtypes.ParameterNotFound)) }
 
+// remoteParameter returns a parameter without its owner.
+func remoteParameter(p *ssmtypes.Parameter) destination.Remote {
+	r := destination.Remote{Exists: true, Revision: destination.Digest(engine.Secret(aws.ToString(p.Value)))}
+	if p.Type == ssmtypes.ParameterTypeString || p.Type == ssmtypes.ParameterTypeStringList {
+		r.Type = string(p.Type)
+	}
+	return r
+}
+
 func (d parameterStore) Get(ctx context.Context, name string) (destination.Remote, error) {
 	found, err := d.api.GetParameter(ctx, &ssm.GetParameterInput{Name: &name, WithDecryption: aws.Bool(true)})
 	if err == nil && found.Parameter == nil {
@@ -119,7 +143,7 @@ func (d parameterStore) Get(ctx context.Context, name string) (destination.Remot
 	} else if err != nil {
 		return destination.Remote{}, awsapi.Explain(ctx, "ssm:GetParameter", err)
 	}
-	r := destination.Remote{Exists: true, Revision: destination.Digest(engine.Secret(aws.ToString(found.Parameter.Value)))}
+	r := remoteParameter(found.Parameter)
 	tags, err := d.api.ListTagsForResource(ctx, &ssm.ListTagsForResourceInput{ResourceType: ssmtypes.ResourceTypeForTaggingParameter, ResourceId: &name})
 	if err != nil {
 		return r, awsapi.Explain(ctx, "ssm:ListTagsForResource", err)
@@ -134,12 +158,19 @@ func (d parameterStore) Get(ctx context.Context, name string) (destination.Remot
 
 func (d parameterStore) Put(ctx context.Context, o destination.Object, was destination.Remote, s destination.Stamp) (destination.Remote, error) {
 	input := &ssm.PutParameterInput{Name: &o.Name, Value: (*string)(&o.Value), Type: ssmtypes.ParameterTypeSecureString, KeyId: d.kmsKey, Overwrite: &was.Exists}
+	if o.Type != "" {
+		input.Type, input.KeyId = ssmtypes.ParameterType(o.Type), nil
+	}
 	if !was.Exists {
 		input.Tags = []ssmtypes.Tag{{Key: new(destination.OwnerTag), Value: &s.Owner}}
 	}
 	put, err := d.api.PutParameter(ctx, input)
 	if err == nil && put.Version == 0 {
 		err = connection.ErrIncomplete
+	}
+	// Somebody has created or deleted the name just now. A conflict makes the sync read it again, and retry.
+	if exists, ok := errors.AsType[*ssmtypes.ParameterAlreadyExists](err); ok {
+		return was, connection.Explain(ctx, connection.AWS, "ssm:PutParameter", err, http.StatusConflict, exists.ErrorCode())
 	}
 	return destination.Written(o, s), awsapi.Explain(ctx, "ssm:PutParameter", err)
 }

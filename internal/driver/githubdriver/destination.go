@@ -23,9 +23,11 @@ type gitHub struct {
 	api                            *github.Client
 	owner, repository, environment string
 
-	mu  sync.Mutex // guards the fields below, which connect sets
+	mu  sync.Mutex // guards the fields below
 	id  int        // of the repository, for an environment
 	key *github.PublicKey
+	// names is how many secrets there were when a missing one was first read.
+	names *int
 }
 
 // Destination implements destination.Opener.
@@ -55,6 +57,29 @@ func (d *gitHub) connect(ctx context.Context) (err error) {
 	return explain(ctx, "reading the public key of "+d.owner+"/"+d.repository, err)
 }
 
+// count returns the number of secrets, which GitHub limits.
+func (d *gitHub) count(ctx context.Context) (_ int, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.names != nil {
+		return *d.names, nil
+	}
+	var page *github.Secrets
+	if one := (&github.ListOptions{PerPage: 1}); d.environment == "" {
+		page, _, err = d.api.Actions.ListRepoSecrets(ctx, d.owner, d.repository, one)
+	} else {
+		page, _, err = d.api.Actions.ListEnvSecrets(ctx, d.id, d.environment, one)
+	}
+	if err == nil && page == nil {
+		err = connection.ErrIncomplete
+	}
+	if err != nil {
+		return 0, explain(ctx, "counting the secrets", err)
+	}
+	d.names = &page.TotalCount
+	return page.TotalCount, nil
+}
+
 func (d *gitHub) Get(ctx context.Context, name string) (_ destination.Remote, err error) {
 	if err := d.connect(ctx); err != nil {
 		return destination.Remote{}, err
@@ -69,7 +94,8 @@ func (d *gitHub) Get(ctx context.Context, name string) (_ destination.Remote, er
 		err = connection.ErrIncomplete
 	}
 	if notFound(err) {
-		return destination.Remote{}, nil
+		names, err := d.count(ctx)
+		return destination.Remote{Names: names}, err
 	} else if err != nil {
 		return destination.Remote{}, explain(ctx, "reading the secret", err)
 	}

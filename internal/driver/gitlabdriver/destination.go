@@ -5,7 +5,6 @@ import (
 	"context"
 	"net/http"
 	"strings"
-	"unicode"
 
 	gitlab "gitlab.com/gitlab-org/api/client-go/v3"
 
@@ -45,7 +44,7 @@ func (d gitLab) Get(ctx context.Context, name string) (destination.Remote, error
 		r.Owner = owner
 	}
 	if v.Hidden { // GitLab does not return its value
-		r.Revision = hiddenRevision
+		r.Revision, r.Type = hiddenRevision, destination.Hidden
 	}
 	return r, nil
 }
@@ -54,7 +53,7 @@ const hiddenRevision = "hidden"
 
 // Put masks the value in job logs if GitLab can.
 func (d gitLab) Put(ctx context.Context, o destination.Object, was destination.Remote, s destination.Stamp) (_ destination.Remote, err error) {
-	value, masked := string(o.Value), len(o.Value) >= 8 && !strings.ContainsFunc(string(o.Value), unicode.IsSpace)
+	value, masked := string(o.Value), destination.Maskable(o.Value)
 	if was.Exists {
 		_, err = complete(d.api.ProjectVariables.UpdateVariable(d.Target, o.Name,
 			&gitlab.UpdateProjectVariableOptions{Value: &value, Masked: &masked, Raw: new(true), Filter: d.scope}, gitlab.WithContext(ctx)))

@@ -1,7 +1,9 @@
 package kubedriver
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
@@ -49,12 +51,45 @@ func (d kubernetes) Get(ctx context.Context, name string) (destination.Remote, e
 	if apierrors.IsNotFound(err) {
 		return destination.Remote{}, nil
 	}
+	explained := kube.Explain(ctx, "reading the Secret", err)
+	if denied, ok := errors.AsType[*engine.OutsideError](explained); ok && apierrors.IsForbidden(err) { // a missing namespace has no role bindings
+		denied.Why += ", and that the namespace " + d.namespace + " exists"
+	}
+	return remoteSecret(&secret), explained
+}
+
+func remoteSecret(secret *corev1.Secret) destination.Remote {
 	fields := map[string]string{}
 	for key, value := range secret.Data {
 		fields[key] = string(value)
 	}
-	return destination.Remote{Exists: true, Owner: secret.Labels[destination.OwnerTag], Revision: destination.Digest(destination.EncodeFields(fields)), Version: secret.ResourceVersion},
-		kube.Explain(ctx, "reading the Secret", err)
+	return destination.Remote{Exists: true, Owner: secret.Labels[destination.OwnerTag], Revision: destination.Digest(destination.EncodeFields(fields)),
+		Version: secret.ResourceVersion, Type: string(cmp.Or(secret.Type, corev1.SecretTypeOpaque)), Immutable: secret.Immutable != nil && *secret.Immutable}
+}
+
+// Probe implements destination.Prober with a dry run, because the connection needs no permission to read namespaces. The API server
+// checks the namespace first, and then rejects the Secret for having no name.
+func (d kubernetes) Probe(ctx context.Context) (string, error) {
+	err := d.send(ctx, nil, func(api *rest.RESTClient) *rest.Request {
+		return api.Post().Param("dryRun", metav1.DryRunAll).Body(&corev1.Secret{})
+	})
+	if why := d.noNamespace(err); why != "" {
+		return why, nil
+	} else if err = kube.Explain(ctx, "checking the namespace", err); !engine.RefusedAlone(err) {
+		return "", err
+	}
+	return "", nil
+}
+
+// noNamespace explains the error of a creation if its cause is the namespace, and otherwise returns "".
+func (d kubernetes) noNamespace(err error) string {
+	switch {
+	case apierrors.IsNotFound(err):
+		return "the namespace " + d.namespace + " does not exist: create it, or choose another target"
+	case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
+		return "the namespace " + d.namespace + " is being deleted: choose another target"
+	}
+	return ""
 }
 
 // Put replaces only the data of an existing Secret, and only at the version that Get has seen.
@@ -64,12 +99,15 @@ func (d kubernetes) Put(ctx context.Context, o destination.Object, was destinati
 		return was, err
 	}
 	secret := corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: o.Name, Labels: map[string]string{destination.OwnerTag: s.Owner, "app.kubernetes.io/managed-by": "conclave"}},
-		Data: map[string][]byte{}}
+		Type: corev1.SecretType(o.Type), Data: map[string][]byte{}}
 	for key, value := range fields {
 		secret.Data[key] = []byte(value)
 	}
 	if !was.Exists {
 		err = d.send(ctx, nil, func(api *rest.RESTClient) *rest.Request { return api.Post().Body(&secret) })
+		if why := d.noNamespace(err); why != "" {
+			return was, &engine.OutsideError{System: "Kubernetes", Why: why, Refused: true, Cause: err}
+		}
 		return destination.Written(o, s), kube.Explain(ctx, "creating the Secret", err)
 	}
 	type operation struct {

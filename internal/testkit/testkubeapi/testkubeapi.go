@@ -1,5 +1,5 @@
-// Package testkubeapi is an in-process stand-in for a Kubernetes API server, as far as engine/kubernetes uses one: it stores objects without
-// validating them, and issues tokens that depend on their service account and bound Secret. It follows a test's clock. Package
+// Package testkubeapi is an in-process stand-in for a Kubernetes API server, as far as engine/kubernetes and sync use one: it validates
+// only Secrets, and issues tokens that depend on their service account and bound Secret. It follows a test's clock. Package
 // testkubernetes runs the real server instead.
 //
 // Start at New. The actions of its testfault.Hook are a verb and a resource, such as "delete secrets" and "create serviceaccounts/token".
@@ -125,7 +125,7 @@ func parse(r *http.Request) request {
 	}
 	parts = append(parts, "", "")
 	q.group, q.resource, q.name = group, parts[0], parts[1]
-	verb := map[string]string{http.MethodGet: "get", http.MethodPost: "create", http.MethodDelete: "delete"}[r.Method]
+	verb := map[string]string{http.MethodGet: "get", http.MethodPost: "create", http.MethodPatch: "patch", http.MethodDelete: "delete"}[r.Method]
 	q.action = strings.TrimSuffix(verb+" "+q.resource+"/"+parts[2], "/")
 	return q
 }
@@ -157,6 +157,8 @@ func (s *Server) serve(w http.ResponseWriter, q request) {
 		reject(w, http.StatusNotFound, "NotFound")
 	case q.action == "create serviceaccounts/token":
 		s.issue(w, q)
+	case q.action == "patch secrets":
+		patchSecret(w, s.Objects[key], q.body)
 	case q.action == "get "+q.resource:
 		respond(w, http.StatusOK, s.Objects[key])
 	case q.action == "delete "+q.resource:
@@ -173,7 +175,7 @@ func (s *Server) create(w http.ResponseWriter, q request) {
 	meta, _ := o["metadata"].(Object)
 	name, _ := meta["name"].(string)
 	switch key := q.key(q.resource, name); {
-	case err != nil || name == "":
+	case err != nil || name == "" || q.resource == "secrets" && !validSecret(o):
 		reject(w, http.StatusUnprocessableEntity, "Invalid")
 	case s.Objects[key] != nil:
 		reject(w, http.StatusConflict, "AlreadyExists")

@@ -4,11 +4,26 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"net/http"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/crypto/nacl/box"
 )
+
+var gitHubName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+
+// countBeside counts the secrets in the repository or environment of a name.
+func (s *Service) countBeside(name string) (n int) {
+	place := func(name string) string { return name[:strings.LastIndexByte(name, '/')+1] }
+	for other := range s.Secrets {
+		if place(other) == place(name) {
+			n++
+		}
+	}
+	return n
+}
 
 // serveGitHub has the repository acme/shop. The names of its environments' secrets begin with the environment and a slash.
 func (s *Service) serveGitHub(t testing.TB, mux *http.ServeMux) {
@@ -35,6 +50,9 @@ func (s *Service) serveGitHub(t testing.TB, mux *http.ServeMux) {
 		handle("GET", dir+"public-key", func(w http.ResponseWriter, _ *http.Request, _ string) {
 			respond(w, http.StatusOK, object{"key_id": "k1", "key": public[:]})
 		})
+		handle("GET", strings.TrimSuffix(dir, "/"), func(w http.ResponseWriter, _ *http.Request, name string) {
+			respond(w, http.StatusOK, object{"total_count": s.countBeside(name), "secrets": []object{}})
+		})
 		handle("GET", dir+"{name}", func(w http.ResponseWriter, _ *http.Request, name string) {
 			if x := s.Secrets[name]; x == nil {
 				fail(w, http.StatusNotFound)
@@ -50,6 +68,10 @@ func (s *Service) serveGitHub(t testing.TB, mux *http.ServeMux) {
 			err := json.NewDecoder(r.Body).Decode(&q)
 			if value, ok := box.OpenAnonymous(nil, q.Value, public, private); err != nil || !ok || q.Key != "k1" {
 				fail(w, http.StatusUnprocessableEntity)
+			} else if !gitHubName.MatchString(r.PathValue("name")) || strings.HasPrefix(strings.ToUpper(r.PathValue("name")), "GITHUB_") || len(value) > 48<<10 {
+				fail(w, http.StatusUnprocessableEntity)
+			} else if s.Secrets[name] == nil && s.countBeside(name) >= 100 {
+				fail(w, http.StatusBadRequest)
 			} else {
 				s.write(name, &Secret{Value: string(value)})
 				w.WriteHeader(http.StatusNoContent)

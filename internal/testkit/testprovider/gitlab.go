@@ -106,7 +106,7 @@ func (s *Service) variable(w http.ResponseWriter, r *http.Request) {
 		Masked, Raw             bool
 	}{Key: r.PathValue("key")}
 	sends := r.Method == http.MethodPost || r.Method == http.MethodPut
-	if sends && (json.NewDecoder(r.Body).Decode(&q) != nil || !q.Raw || q.Masked && (len(q.Value) < 8 || strings.ContainsAny(q.Value, " \n"))) {
+	if sends && (json.NewDecoder(r.Body).Decode(&q) != nil || !q.Raw || q.Masked && (len([]rune(q.Value)) < 8 || strings.ContainsAny(q.Value, " \n"))) {
 		fail(w, http.StatusBadRequest)
 		return
 	}

@@ -68,7 +68,7 @@ func addWait(cmd *cobra.Command) *time.Duration {
 func statusCommand(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use: "status NAME", Short: "Show the state of a sync's secrets", Example: "  conclave sync status shop",
-		Long: "Show the state of a sync's secrets. The exit code is 5 if one is blocked or has drifted, and 7 if one is pending or failing.",
+		Long: "Show the state of a sync's secrets. The exit code is 5 if one is blocked, incomplete or has drifted, and 7 if one is pending or failing.",
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error { return follow(ctx, inv, c, args[0], 0) })
 		},
@@ -156,6 +156,8 @@ func follow(ctx context.Context, inv *cli.Invocation, c *client.Client, name str
 		return exit.Fail(exit.Conflict, errors.New("some copies have drifted"), "Overwrite them with 'conclave sync run "+name+" --repair'.")
 	case n[syncapi.Blocked] > 0 && !status.Paused:
 		return exit.Fail(exit.Conflict, errors.New("some copies are not current"), "Remove the causes, and then run 'conclave sync run "+name+"'.")
+	case n[syncapi.Incomplete] > 0 && !status.Paused:
+		return exit.Fail(exit.Conflict, errors.New("the sync names a field that no secret has"), "Correct --fields or --key-names with 'conclave sync write "+name+"'.")
 	case n[syncapi.Pending]+n[syncapi.Failing] > 0 || status.Removing || status.Failure != "" || status.Checking && patience > 0:
 		return exit.Fail(exit.Waiting, errors.New("the sync has not finished"), "The cluster continues it. See 'conclave sync status "+name+"'.")
 	}
@@ -171,7 +173,7 @@ func statusTable(w io.Writer, s *syncapi.Status) {
 		if len(x.Names) > len(names) {
 			names = append(names, fmt.Sprintf("(%d more)", len(x.Names)-len(names)))
 		}
-		show.Row(w, x.Path, string(x.State), x.Version, show.ShortStamp(x.Delivered), show.Cell(strings.Join(names, " ")), show.Cell(x.Why))
+		show.Row(w, x.Path, string(x.State), x.Version, show.ShortStamp(x.Delivered), show.Cell(strings.Join(names, " ")), show.Cell(x.Remark()))
 	}
 	show.Row(w, fmt.Sprintf("%s to %s, as %s: %s", s.Source, s.Place, s.Author, s.Summary()))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/command/syncplan"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/format/kubesecret"
 )
 
 // addSettings adds the flags of a sync's settings, and returns a function that collects those that were given.
@@ -32,11 +33,16 @@ func addSettings(cmd *cobra.Command) func() map[string]any {
 	flags.String("kms-key-id", "", "aws: the `KEY` that encrypts new secrets")
 	flags.Bool("unprotected", false, "gitlab: make new variables available on unprotected branches too")
 	flags.StringSlice("fields", nil, "deliver only these `FIELDS`")
+	flags.StringSlice("key-names", nil, "`PAIRS` FIELD=KEY that rename fields at the destination")
+	flags.String("value-format", "", "`FORMAT` of the values: auto, json, raw, fields or legacy (default: auto, the inverse of an import)")
+	flags.String("secret-type", "", "kubernetes: the `TYPE` of the Secrets, such as kubernetes.io/tls (default: each secret's own)")
 	flags.StringSlice("adopt", nil, "existing `NAMES` at the destination that the sync may overwrite; it never deletes them")
 	flags.Bool("keep-deleted", false, "keep a copy when its secret or field is deleted")
 	flags.Bool("paused", false, "deliver nothing until --paused=false")
 	flags.Duration("check-interval", time.Hour, "how often to check the destination for drift")
 	cmd.Flags().AddFlagSet(flags)
+	cli.Complete(cmd, "value-format", "auto", "json", "raw", "fields", "legacy")
+	cli.Complete(cmd, "secret-type", kubesecret.Opaque, kubesecret.TLS, kubesecret.Pull)
 	return func() map[string]any {
 		body := map[string]any{}
 		flags.VisitAll(func(f *pflag.Flag) {
@@ -105,6 +111,7 @@ for the deliveries. Omitted settings are unchanged. The source, the destination 
 		Example: `  conclave sync write shop --source secret/shop/ --connection prod --prefix shop/
   conclave sync write web --source secret/shop/web --connection k8s --target shop
   conclave sync write ci --source secret/shop/ci --connection github --target acme/shop --adopt NPM_TOKEN
+  conclave sync write tls --source secret/shop/cert --connection k8s --target shop --key-names cert=tls.crt,key=tls.key
   conclave sync write ci --paused`,
 	}
 	settings, wait := addSettings(cmd), addWait(cmd)
