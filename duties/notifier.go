@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,11 +17,13 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// A Courier is the notifier that sends alerts through their channels. It records a message only after delivery, so the next
-// leader may send it again but never drops it. Each channel has its own goroutine, so one that hangs blocks no other.
+// A Courier is the notifier that sends alerts through their channels. It records each request after its delivery, and before the
+// next one. So the next leader may repeat the last request, but drops nothing. Each channel has its own goroutine, so one that hangs
+// blocks no other.
 type Courier struct {
 	d       *Duties
 	busy    sync.Map // names of channels
+	senders sync.Map // a *notify.Sender for each name of a channel
 	sending sync.WaitGroup
 }
 
@@ -51,6 +54,11 @@ func (c *Courier) step(ctx context.Context) (time.Duration, error) {
 		all, err = alerts.Channels(t.Tx)
 		return err
 	})
+	for name := range c.senders.Range {
+		if !slices.ContainsFunc(all, func(channel *alerts.Channel) bool { return channel.Name == name }) {
+			c.senders.Delete(name)
+		}
+	}
 	for _, channel := range all {
 		if channel.Failures > 0 {
 			err = cmp.Or(err, jobs.ErrItems)
@@ -60,12 +68,7 @@ func (c *Courier) step(ctx context.Context) (time.Duration, error) {
 		}
 		c.sending.Go(func() {
 			defer c.busy.Delete(channel.Name)
-			err := panics.Catch(func() error {
-				if err := c.deliver(ctx, channel.Name); err != nil || !channel.Approvals {
-					return err
-				}
-				return c.announce(ctx, channel.Name)
-			})
+			err := panics.Catch(func() error { return c.drain(ctx, channel) })
 			if err != nil && ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
 				c.d.logger.Warn("an alert channel has failed; see 'conclave alert channel list'", "channel", channel.Name, "error", err)
 			}
@@ -77,7 +80,26 @@ func (c *Courier) step(ctx context.Context) (time.Duration, error) {
 // Wait blocks until no channel is sending.
 func (c *Courier) Wait() { c.sending.Wait() }
 
-func (c *Courier) deliver(ctx context.Context, name string) error {
+// drain sends what is due. It decides anew before each request, so that a critical alert or an approval request overtakes a backlog.
+func (c *Courier) drain(ctx context.Context, channel *alerts.Channel) (err error) {
+	for more := true; more && err == nil; {
+		if more, err = c.deliver(ctx, channel.Name); err == nil && channel.Approvals {
+			err = c.announce(ctx, channel.Name)
+		}
+	}
+	return err
+}
+
+// sendTimeout is generous, because a receiver that responds too late gets the same message again.
+const sendTimeout = time.Minute
+
+func (c *Courier) send(ctx context.Context, to alerts.Target, m notify.Message) error {
+	sender, _ := c.senders.LoadOrStore(m.Channel, &notify.Sender{Timeout: sendTimeout})
+	return sender.(*notify.Sender).Send(ctx, to, m)
+}
+
+// deliver sends one request with alerts, and reports whether another should follow at once.
+func (c *Courier) deliver(ctx context.Context, name string) (more bool, _ error) {
 	var (
 		channel *alerts.Channel
 		load    *alerts.Load
@@ -87,18 +109,18 @@ func (c *Courier) deliver(ctx context.Context, name string) error {
 		if channel, err = alerts.ChannelNamed(t.Tx, name); err != nil || channel == nil {
 			return err
 		}
-		load, err = channel.Due(t.Tx, c.d.now())
+		load, err = channel.DueAtMost(t.Tx, c.d.now(), notify.Capacity(channel.Target))
 		sent = t.WallTime(c.d.now)
 		return err
 	})
 	if err != nil || load == nil {
-		return err
+		return false, err
 	}
 	var failure error
 	if len(load.Alerts) > 0 {
-		failure = notify.Send(ctx, channel.Target, notify.Message{Channel: name, Time: sent.UTC(), Alerts: load.Alerts})
+		failure = c.send(ctx, channel.Target, notify.Message{Channel: name, Time: sent.UTC(), Alerts: load.Alerts})
 	}
-	return c.record(ctx, name, failure, func(_ *upkeep.Tx, channel *alerts.Channel) error {
+	return load.More, c.record(ctx, name, failure, func(_ *upkeep.Tx, channel *alerts.Channel) error {
 		channel.Delivered(load, c.d.now())
 		return nil
 	})
@@ -122,7 +144,7 @@ func (c *Courier) announce(ctx context.Context, name string) error {
 	if err != nil || notice == nil {
 		return err
 	}
-	failure := notify.Send(ctx, channel.Target, notify.Message{Channel: name, Time: sent.UTC(), Approvals: []approvals.Notice{*notice}})
+	failure := c.send(ctx, channel.Target, notify.Message{Channel: name, Time: sent.UTC(), Approvals: []approvals.Notice{*notice}})
 	return c.record(ctx, name, failure, func(t *upkeep.Tx, channel *alerts.Channel) (err error) {
 		channel.Succeeded()
 		channel.Announced, err = approvals.MarkAnnounced(t.Tx, channel.Announced, notice)
@@ -145,7 +167,9 @@ func (c *Courier) record(ctx context.Context, name string, failure error, delive
 				return err
 			}
 		}
-		if failure != nil {
+		if pause := notify.RetryAfter(failure); pause > 0 {
+			channel.Throttled(failure.Error(), c.d.now(), pause)
+		} else if failure != nil {
 			channel.Failed(failure.Error(), c.d.now())
 		}
 		return channel.Put(t.Tx)

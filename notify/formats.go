@@ -176,7 +176,7 @@ type pagerDutyPayload struct {
 	Details   map[string]string `json:"custom_details"`
 }
 
-// pagerDutyBodies returns one event for each item. PagerDuty merges the events that have the same key, so a retry pages nobody twice.
+// pagerDutyBodies returns one event for each item. PagerDuty merges the events that have the same key until their incident is resolved.
 func pagerDutyBodies(t *target, m Message) ([][]byte, error) {
 	var events []pagerDutyEvent
 	for _, one := range t.summarize(m).Items {

@@ -2,8 +2,10 @@ package notify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +18,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	sasl "github.com/wneessen/go-mail/smtp"
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine/reach"
@@ -35,6 +39,8 @@ func (t *target) checkMail() error {
 		return invalid("from must be one address, such as conclave@example.com")
 	case len(t.To) == 0 || len(t.To) > maxRecipients || slices.ContainsFunc(t.To, func(s string) bool { return !isAddress(s) }):
 		return invalid(fmt.Sprintf("to must have 1 to %d addresses, such as security@example.com", maxRecipients))
+	case t.usesOAuth():
+		return t.checkOAuth()
 	case (t.Username == "") != (t.Password == ""):
 		return invalid("username and password must be set together")
 	}
@@ -76,8 +82,17 @@ func (l *login) Next(_ []byte, more bool) (response []byte, err error) {
 	return response, nil
 }
 
-// Mail sends a plain text message to the recipients of a mail target. Its errors are like those of Send.
+// Mail sends a plain text message with a new Sender.
 func Mail(ctx context.Context, t alerts.Target, subject, text string) error {
+	return new(Sender).Mail(ctx, t, subject, text)
+}
+
+// errDeferred means that a mail server has replied with a temporary failure (4xx), and has therefore not accepted the message.
+var errDeferred = errors.New("the message was deferred")
+
+// Mail sends a plain text message to the recipients of a mail target. Its errors are like those of Send, and quote no link of the text.
+// Its callers have no queue, so it repeats a message that the server defers, if ctx has a deadline that leaves time for that.
+func (s *Sender) Mail(ctx context.Context, t alerts.Target, subject, text string) error {
 	to, err := parse(t)
 	if err != nil {
 		return err
@@ -85,7 +100,24 @@ func Mail(ctx context.Context, t alerts.Target, subject, text string) error {
 	if to.transport.kind != "mail" {
 		return invalid("the channel is not a mail server")
 	}
-	return to.attempt(ctx, func(ctx context.Context) error { return to.submit(ctx, letter{time.Now(), subject, text}) })
+	for word := range strings.FieldsSeq(text) {
+		if strings.Contains(word, "://") { // a spam filter may name the link that it rejects
+			to.sent = append(to.sent, word, word[strings.LastIndexAny(word, "/#=")+1:])
+		}
+	}
+	deadline, _ := ctx.Deadline()
+	for wait := time.Second; ; wait *= 2 {
+		err := s.attempt(ctx, to, func(ctx context.Context) error { return to.submit(ctx, letter{time.Now(), subject, text}) })
+		wait = max(wait, RetryAfter(err))
+		if !errors.Is(err, errDeferred) && RetryAfter(err) == 0 || time.Until(deadline) < 2*wait {
+			return err
+		}
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return err
+		}
+	}
 }
 
 // A letter is a plain text e-mail.
@@ -128,12 +160,51 @@ func (t *target) submit(ctx context.Context, m letter) error {
 			return t.rejected("STARTTLS", err)
 		}
 	}
-	if t.Username != "" {
-		if err := client.Auth(&login{username: t.Username, password: string(t.Password)}); err != nil {
-			return t.rejected("the user name or the password", err)
-		}
+	if err := t.authenticate(ctx, client); err != nil {
+		return err
 	}
 	return t.deliver(client, m)
+}
+
+func (t *target) authenticate(ctx context.Context, client *smtp.Client) error {
+	if !t.usesOAuth() {
+		if t.Username == "" {
+			return nil
+		}
+		return t.rejected("the user name or the password", client.Auth(t.watched(&login{username: t.Username, password: string(t.Password)})))
+	}
+	if _, offered := client.Extension("AUTH"); !slices.Contains(strings.Fields(strings.ToUpper(offered)), "XOAUTH2") {
+		return t.failure("it does not offer AUTH XOAUTH2: check the url, or use a password", nil)
+	}
+	token, err := t.sender.accessToken(ctx, t)
+	if err != nil {
+		return err
+	}
+	t.sent = append(t.sent, token)
+	if err = client.Auth(t.watched(xoauth2{sasl.XOAuth2Auth(cmp.Or(t.Username, t.From), token)})); err != nil {
+		t.sender.dropToken(t)
+	}
+	return t.rejected("the access token for this mailbox", err)
+}
+
+// A watchedAuth notes a mechanism's responses as they are transmitted, because a server may quote a command that it rejects.
+type watchedAuth struct {
+	smtp.Auth
+	target *target
+}
+
+func (t *target) watched(mechanism smtp.Auth) smtp.Auth { return watchedAuth{mechanism, t} }
+
+func (w watchedAuth) Start(server *smtp.ServerInfo) (string, []byte, error) {
+	name, response, err := w.Auth.Start(server)
+	w.target.sent = append(w.target.sent, base64.StdEncoding.EncodeToString(response))
+	return name, response, err
+}
+
+func (w watchedAuth) Next(challenge []byte, more bool) ([]byte, error) {
+	response, err := w.Auth.Next(challenge, more)
+	w.target.sent = append(w.target.sent, base64.StdEncoding.EncodeToString(response))
+	return response, err
 }
 
 // deliver transmits the message. A permanently rejected recipient must not block delivery to the others.
@@ -145,7 +216,7 @@ func (t *target) deliver(client *smtp.Client, m letter) error {
 	for _, to := range t.To {
 		var answer *textproto.Error
 		if err := client.Rcpt(to); errors.As(err, &answer) && len(gone) < len(t.To)-1 && (answer.Code >= 500 || slices.Contains(t.optional, to)) {
-			gone = append(gone, to)
+			gone = append(gone, to+t.quote(answer.Msg))
 		} else if err != nil {
 			return t.rejected("the recipient "+to, err)
 		}
@@ -170,10 +241,15 @@ func (t *target) deliver(client *smtp.Client, m letter) error {
 }
 
 func (t *target) rejected(what string, err error) error {
-	if answer := (*textproto.Error)(nil); errors.As(err, &answer) {
-		return t.failure(fmt.Sprintf("it rejected %s with code %d", what, answer.Code), nil)
+	answer, ok := errors.AsType[*textproto.Error](err)
+	if !ok {
+		return err
 	}
-	return err
+	var cause error
+	if answer.Code/100 == 4 {
+		cause = errDeferred
+	}
+	return t.failure(fmt.Sprintf("it rejected %s with code %d%s", what, answer.Code, t.quote(answer.Msg)), cause)
 }
 
 // encode adds the headers. It encodes the subject, so that no text can add another header.

@@ -1,8 +1,9 @@
-// Package notify sends alerts and approval notices to a webhook, a syslog collector or a mail server. It keeps no connection and makes one attempt:
-// the caller retries. Its errors quote neither a target's settings nor the remote side's response. Start at Send.
+// Package notify sends alerts and approval notices to a webhook, a syslog collector or a mail server. It keeps no connection, and makes one attempt
+// for a message: the caller retries. Its errors have the receiver's own message, without the target's secrets. Start at Send, and at Capacity.
 package notify
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -10,7 +11,10 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync"
 	"time"
+
+	"golang.org/x/oauth2"
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/approvals"
@@ -56,6 +60,8 @@ var transports = map[string]transport{
 // A target is a parsed alerts.Target.
 type target struct {
 	alerts.Target
+	sender    *Sender
+	sent      []string // secrets besides the settings, which errors must not quote
 	transport transport
 	url       *url.URL
 	secure    *tls.Config
@@ -93,8 +99,8 @@ func parse(t alerts.Target) (*target, error) {
 		return nil, invalid("signing_key, format and routing_key apply only to a webhook")
 	case t.UI != "" && !webAddress.MatchString(t.UI):
 		return nil, invalid("ui_url must be an address such as https://conclave.example.com, without a query")
-	case kind != "mail" && (t.Username != "" || t.Password != "" || t.From != "" || len(t.To) > 0):
-		return nil, invalid("username, password, from and to apply only to a mail server")
+	case kind != "mail" && (t.Username != "" || t.Password != "" || t.From != "" || len(t.To) > 0 || to.usesOAuth()):
+		return nil, invalid("username, password, from, to and the oauth settings apply only to a mail server")
 	case kind != "mail" && !to.transport.tls && to.trust().Needed():
 		return nil, invalid("tls_ca or tls_server_name is set, but url does not use TLS")
 	}
@@ -124,18 +130,44 @@ func FormatOf(t alerts.Target) string {
 	return to.format()
 }
 
+// Capacity returns how many alerts a target accepts or rejects as a whole, and shows in full. A caller that puts no more into a message
+// knows after a failure which alerts have arrived.
+func Capacity(t alerts.Target) int {
+	to, err := parse(t)
+	switch {
+	case err != nil, to.transport.kind == "mail", to.format() == formatJSON: // Send reports the error
+		return alerts.MaxInMessage
+	case to.transport.kind == "syslog", to.format() == formatPagerDuty:
+		return 1
+	}
+	return maxChatItems
+}
+
+// A Sender sends messages, and keeps OAuth access tokens between them. The zero value is ready, and safe for concurrent use.
+type Sender struct {
+	// Timeout limits one attempt. 0: Patience.
+	Timeout time.Duration
+
+	mu     sync.Mutex // guards tokens, and is held while one is requested
+	tokens map[grant]*oauth2.Token
+}
+
+// Send sends a message with a new Sender.
+func Send(ctx context.Context, t alerts.Target, m Message) error { return new(Sender).Send(ctx, t, m) }
+
 // Send sends a message. A failure of the remote side is an engine.OutsideError.
-func Send(ctx context.Context, t alerts.Target, m Message) error {
+func (s *Sender) Send(ctx context.Context, t alerts.Target, m Message) error {
 	to, err := parse(t)
 	if err != nil {
 		return err
 	}
-	return to.attempt(ctx, func(ctx context.Context) error { return to.transport.send(to, ctx, m) })
+	return s.attempt(ctx, to, func(ctx context.Context) error { return to.transport.send(to, ctx, m) })
 }
 
-func (t *target) attempt(ctx context.Context, send func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, Patience)
+func (s *Sender) attempt(ctx context.Context, t *target, send func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.Timeout, Patience))
 	defer cancel()
+	t.sender = s
 	err := panics.Catch(func() error { return send(ctx) })
 	if err == nil || errors.As(err, new(*engine.OutsideError)) || errors.As(err, new(*panics.Error)) {
 		return err

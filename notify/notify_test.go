@@ -197,7 +197,7 @@ func postOffice(secure *tls.Config) func(net.Conn) []string {
 			case strings.HasPrefix(line, "AUTH"):
 				text.PrintfLine("235 welcome")
 			case strings.Contains(line, "gone@"):
-				text.PrintfLine("550 cAnArY")
+				text.PrintfLine("550 5.1.1 unknown, says cAnArY")
 			case line == "DATA":
 				text.PrintfLine("354 go on")
 				letter, _ := text.ReadDotBytes()
@@ -242,7 +242,7 @@ func TestMail(t *testing.T) {
 		t.Errorf("with one recipient gone: %v", err)
 	}
 	_, err = send(secure, "gone@example.com")
-	if wantFailure(t, err, "code 550"); errors.Is(err, ErrPartly) {
+	if wantFailure(t, err, "code 550: 5.1.1 unknown"); errors.Is(err, ErrPartly) {
 		t.Error("a letter to nobody counts as sent")
 	}
 }
@@ -284,7 +284,34 @@ func TestBadTargets(t *testing.T) {
 
 // A panic fails one delivery, and is not reported as a fault of the receiver.
 func TestPanicInADelivery(t *testing.T) {
-	if err := new(target).attempt(t.Context(), func(context.Context) error { panic("a bug") }); !errors.As(err, new(*panics.Error)) {
+	if err := new(Sender).attempt(t.Context(), new(target), func(context.Context) error { panic("a bug") }); !errors.As(err, new(*panics.Error)) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// An error has the receiver's message without the target's secrets, and the pause that it asks for.
+func TestRejections(t *testing.T) {
+	for _, c := range []struct {
+		status           int
+		retryAfter, body string
+		want             string
+		pause            time.Duration
+	}{
+		{400, "", `{"message": "Event object is invalid", "errors": ["no such key cAnArY-key"]}`, "400: Event object is invalid; no such key [redacted]", 0},
+		{401, "", `{"error": {"code": "Denied", "message": "bad signature for /cAnArY-path"}}`, "401: bad signature for [redacted]", 0},
+		{404, "60", "channel_not_found", "404: channel_not_found", 0},
+		{429, "60", "<html>a private page</html>", "429: check its log", time.Minute},
+		{503, "30", `{"error": "maintenance"}`, "503: maintenance", 30 * time.Second},
+	} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Retry-After", c.retryAfter)
+			w.WriteHeader(c.status)
+			fmt.Fprint(w, c.body)
+		}))
+		err := Send(t.Context(), alerts.Target{URL: engine.Secret(s.URL + "/cAnArY-path"), RoutingKey: "cAnArY-key"}, message)
+		s.Close()
+		if wantFailure(t, err, c.want); RetryAfter(err) > c.pause || RetryAfter(err) < c.pause/2 {
+			t.Errorf("status %d: got a pause of %v, want %v", c.status, RetryAfter(err), c.pause)
+		}
 	}
 }

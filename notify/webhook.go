@@ -2,6 +2,7 @@ package notify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -33,16 +34,16 @@ func (t *target) checkWebhook() error {
 
 func (t *target) post(ctx context.Context, m Message) error {
 	bodies, err := formats[t.format()](t, m)
-	client := httpclient.New(httpclient.Options{TLS: t.secure, Timeout: Patience})
-	defer client.CloseIdleConnections()
+	client := httpclient.New(httpclient.Options{TLS: t.secure, Timeout: httpclient.Unlimited})
+	asked := watchPauses(client)
 	for i := 0; err == nil && i < len(bodies); i++ {
-		err = t.postBody(ctx, client, bodies[i], m.Time)
+		err = t.postBody(ctx, client, asked, bodies[i], m.Time)
 	}
 	return err
 }
 
 // postBody signs the time together with the body, so that the receiver can reject replays.
-func (t *target) postBody(ctx context.Context, client *http.Client, body []byte, at time.Time) error {
+func (t *target) postBody(ctx context.Context, client *http.Client, asked func() error, body []byte, at time.Time) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, string(t.URL), bytes.NewReader(body))
 	if err != nil {
 		return err
@@ -67,5 +68,6 @@ func (t *target) postBody(ctx context.Context, client *http.Client, body []byte,
 	case 3:
 		return t.failure("it redirects, and redirects are not followed: use the final URL", nil)
 	}
-	return t.failure(fmt.Sprintf("it responded with status %d: check its log for the reason", response.StatusCode), nil)
+	said := cmp.Or(t.quoteBody(response), ": check its log for the reason")
+	return t.failure(fmt.Sprintf("it responded with status %d%s", response.StatusCode, said), asked())
 }

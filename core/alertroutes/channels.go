@@ -52,6 +52,9 @@ type Channel struct {
 	Format      string          `json:"format,omitempty" doc:"webhook: json, slack, teams or pagerduty"`
 	UI          string          `json:"ui_url,omitempty"`
 	Approvals   bool            `json:"approvals"`
+	TokenURL    string          `json:"oauth_token_url,omitempty"`
+	ClientID    string          `json:"oauth_client_id,omitempty"`
+	Scope       string          `json:"oauth_scope,omitempty"`
 }
 
 func listChannels(c *core.Call, _ *struct{}) (*channelNames, error) {
@@ -85,7 +88,7 @@ func readChannel(c *core.Call, r *channelName) (*Channel, error) {
 	t := ch.Target
 	kind, place, err := notify.Describe(t)
 	return &Channel{ch.Name, kind, place, t.Username, t.From, t.To, t.Authority, t.ServerName, ch.MinSeverity, int64(ch.Every / time.Second),
-		ch.Quiet, ch.Zone, ch.SentAt, ch.Failures, ch.Failure, ch.FailedAt, notify.FormatOf(t), t.UI, ch.Approvals}, err
+		ch.Quiet, ch.Zone, ch.SentAt, ch.Failures, ch.Failure, ch.FailedAt, notify.FormatOf(t), t.UI, ch.Approvals, t.TokenURL, t.ClientID, t.Scope}, err
 }
 
 // channelRequest has the changes to a channel. A nil field changes nothing.
@@ -93,7 +96,7 @@ type channelRequest struct {
 	channelName
 	URL         *engine.Text     `json:"url" secret:"true" doc:"https://, syslog+udp://, syslog+tcp://, syslog+tls://, smtp:// or smtps://; reads show the host"`
 	SigningKey  *engine.Text     `json:"signing_key" secret:"true" doc:"webhook: key that signs each request; never shown"`
-	Username    *engine.Text     `json:"username" doc:"mail: the SMTP user name"`
+	Username    *engine.Text     `json:"username" doc:"mail: the SMTP user name; with OAuth, the mailbox, by default that of from"`
 	Password    *engine.Text     `json:"password" secret:"true" doc:"mail: never shown"`
 	From        *engine.Text     `json:"from" doc:"mail: the sender"`
 	To          *engine.Strings  `json:"to" doc:"mail: the recipients"`
@@ -107,6 +110,11 @@ type channelRequest struct {
 	RoutingKey  *engine.Text     `json:"routing_key" secret:"true" doc:"pagerduty: the integration key; never shown"`
 	UI          *engine.Text     `json:"ui_url" doc:"the address of the web UI, such as https://conclave.example.com; messages then link to it"`
 	Approvals   *engine.Bool     `json:"approvals" doc:"also send approval requests and their decisions, without delay"`
+
+	TokenURL     *engine.Text `json:"oauth_token_url" doc:"mail: the OAuth token endpoint, for a login with XOAUTH2 instead of a password"`
+	ClientID     *engine.Text `json:"oauth_client_id" doc:"mail: the ID of the OAuth client"`
+	ClientSecret *engine.Text `json:"oauth_client_secret" secret:"true" doc:"mail: the secret of the OAuth client; never shown"`
+	Scope        *engine.Text `json:"oauth_scope" doc:"mail: the scopes to request; default https://outlook.office365.com/.default"`
 }
 
 // maxSetting limits each text field of a channel, in bytes.
@@ -122,11 +130,15 @@ func (r *channelRequest) apply(c *alerts.Channel) error {
 	if moved && t.RoutingKey != "" && r.RoutingKey == nil {
 		return invalid("the server has changed, and the stored routing key is not sent to another server: set routing_key again")
 	}
+	if (moved || r.TokenURL != nil && string(*r.TokenURL) != t.TokenURL) && t.ClientSecret != "" && r.ClientSecret == nil {
+		return invalid("the server has changed, and neither the stored client secret nor its tokens are sent to another server: set oauth_client_secret again")
+	}
 	engine.Set(&c.Approvals, (*bool)(r.Approvals))
 	for to, from := range map[*string]*engine.Text{
 		(*string)(&t.URL): r.URL, (*string)(&t.SigningKey): r.SigningKey, &t.Username: r.Username, (*string)(&t.Password): r.Password, &t.From: r.From,
 		&t.Authority: r.Authority, &t.ServerName: r.ServerName, (*string)(&c.MinSeverity): r.MinSeverity, &c.Quiet: r.Quiet, &c.Zone: r.Zone,
 		&t.Format: r.Format, (*string)(&t.RoutingKey): r.RoutingKey, &t.UI: r.UI,
+		&t.TokenURL: r.TokenURL, &t.ClientID: r.ClientID, (*string)(&t.ClientSecret): r.ClientSecret, &t.Scope: r.Scope,
 	} {
 		if engine.Set(to, (*string)(from)); len(*to) > maxSetting {
 			return invalid("a field is longer than %d bytes", maxSetting)

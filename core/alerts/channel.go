@@ -45,6 +45,15 @@ type Target struct {
 	Format     string        `json:"format,omitempty"` // of a webhook's body; empty: chosen by the URL
 	RoutingKey engine.Secret `json:"routing_key,omitempty"`
 	UI         string        `json:"ui_url,omitempty"` // the web UI's address, for links
+	OAuth
+}
+
+// OAuth has the client credentials with which a mail target gets its access tokens.
+type OAuth struct {
+	TokenURL     string        `json:"oauth_token_url,omitempty"`
+	ClientID     string        `json:"oauth_client_id,omitempty"`
+	ClientSecret engine.Secret `json:"oauth_client_secret,omitempty"`
+	Scope        string        `json:"oauth_scope,omitempty"`
 }
 
 // A Cursor is a position in the sequence of notices. Critical alerts overtake others, so they have a separate number.
@@ -113,10 +122,17 @@ func (c *Channel) IsQuiet(now time.Time) (bool, error) {
 type Load struct {
 	Alerts []Alert
 	Until  Cursor // the channel's position after delivery
+	// More means that the receiver's format has no room for other alerts that are due. They follow without a pause.
+	More bool
 }
 
 // Due returns what the channel should send now, or nil.
 func (c *Channel) Due(t *txn.Tx, now time.Time) (*Load, error) {
+	return c.DueAtMost(t, now, MaxInMessage)
+}
+
+// DueAtMost is Due for a receiver that takes only so many alerts in one request.
+func (c *Channel) DueAtMost(t *txn.Tx, now time.Time, most int) (*Load, error) {
 	b, err := readCounters(t)
 	if err != nil || now.Before(c.Retry) {
 		return nil, err
@@ -135,20 +151,20 @@ func (c *Channel) Due(t *txn.Tx, now time.Time) (*Load, error) {
 	all, err := records.All(t)
 	slices.SortFunc(all, func(a, b *record) int { return cmp.Compare(a.Notice, b.Notice) })
 	load := &Load{Until: until}
-	load.take(all, c.Sent.Critical, &load.Until.Critical, func(s Severity) bool { return s == Critical })
-	load.take(all, c.Sent.All, &load.Until.All, func(s Severity) bool { return s != Critical && s.Rank() >= c.MinSeverity.Rank() })
+	load.take(all, most, c.Sent.Critical, &load.Until.Critical, func(s Severity) bool { return s == Critical })
+	load.take(all, most, c.Sent.All, &load.Until.All, func(s Severity) bool { return s != Critical && s.Rank() >= c.MinSeverity.Rank() })
 	return load, err
 }
 
 // take adds the wanted alerts between two notices. If the message is full, it moves until back to just before the first alert
 // that did not fit.
-func (l *Load) take(all []*record, after uint64, until *uint64, wanted func(Severity) bool) {
+func (l *Load) take(all []*record, most int, after uint64, until *uint64, wanted func(Severity) bool) {
 	for _, r := range all {
 		if r.Notice <= after || r.Notice > *until || !wanted(r.Severity) {
 			continue
 		}
-		if len(l.Alerts) == MaxInMessage {
-			*until = r.Notice - 1
+		if len(l.Alerts) == most {
+			*until, l.More = r.Notice-1, most < MaxInMessage
 			return
 		}
 		l.Alerts = append(l.Alerts, r.Alert)
@@ -159,8 +175,10 @@ func (l *Load) take(all []*record, after uint64, until *uint64, wanted func(Seve
 func (c *Channel) Delivered(l *Load, now time.Time) {
 	c.Sent = Cursor{max(c.Sent.All, l.Until.All), max(c.Sent.Critical, l.Until.Critical)}
 	if len(l.Alerts) > 0 {
-		c.SentAt = now.UTC()
 		c.Succeeded()
+	}
+	if len(l.Alerts) > 0 && !l.More {
+		c.SentAt = now.UTC()
 	}
 }
 
@@ -171,4 +189,13 @@ func (c *Channel) Succeeded() { c.Failures, c.Retry = 0, time.Time{} }
 func (c *Channel) Failed(why string, now time.Time) {
 	c.Failure, c.FailedAt, c.Retry = why, now.UTC(), now.Add(5*time.Second<<min(c.Failures, 6)).UTC()
 	c.Failures++
+}
+
+// Throttled records a delivery that the receiver has rejected with a pause. The pause replaces the first retry delay, and is the
+// minimum of later ones.
+func (c *Channel) Throttled(why string, now time.Time, pause time.Duration) {
+	c.Failed(why, now)
+	if until := now.Add(pause).UTC(); c.Failures == 1 || until.After(c.Retry) {
+		c.Retry = until
+	}
 }

@@ -92,6 +92,7 @@ func channelCredentials(c *engine.Call, visit func(path, field, value string)) e
 		}
 		visit(path, "signing_key", string(to.SigningKey))
 		visit(path, "password", string(to.Password))
+		visit(path, "oauth_client_secret", string(to.ClientSecret))
 		visit(path, "routing_key", string(to.RoutingKey))
 	}
 	return err

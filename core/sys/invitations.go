@@ -143,10 +143,11 @@ func sendInvitations(ctx context.Context, m mailing) (*users.Deliveries, error) 
 	defer cancel()
 	out := &users.Deliveries{Deliveries: make([]users.Delivery, len(m.Letters))}
 	var senders sync.WaitGroup
+	var mailer notify.Sender
 	for first := range mailConnections {
 		senders.Go(func() {
 			for i := first; i < len(m.Letters); i += mailConnections {
-				out.Deliveries[i] = m.Letters[i].send(ctx, m.Server)
+				out.Deliveries[i] = m.Letters[i].send(ctx, &mailer, m.Server)
 			}
 		})
 	}
@@ -154,11 +155,11 @@ func sendInvitations(ctx context.Context, m mailing) (*users.Deliveries, error) 
 	return out, nil
 }
 
-func (l invitationLetter) send(ctx context.Context, server alerts.Target) users.Delivery {
+func (l invitationLetter) send(ctx context.Context, mailer *notify.Sender, server alerts.Target) users.Delivery {
 	if l.Error == "" && ctx.Err() != nil {
 		l.Error = "the mail server was too slow, so this message was not sent"
 	} else if server.To = []string{l.Email}; l.Error == "" {
-		if err := notify.Mail(ctx, server, "Your invitation to Conclave", l.Text); err != nil {
+		if err := mailer.Mail(ctx, server, "Your invitation to Conclave", l.Text); err != nil {
 			l.Error = err.Error()
 		}
 	}

@@ -25,6 +25,10 @@ var alerts = &Guide{Name: "alerts", Title: "Alert channel", Task: taskOperate, P
 			format: aHost},
 		{Name: "username", Label: "User", Optional: true, When: byMail},
 		{Name: "password", Label: "Password", Kind: Secret, Optional: true, When: byMail},
+		{Name: "oauth-token-url", Label: "OAuth token URL", Help: "Instead of a password, as Microsoft 365 requires.", Optional: true, Advanced: true,
+			Example: "https://login.microsoftonline.com/TENANT/oauth2/v2.0/token", When: byMail, format: anURL},
+		{Name: "oauth-client-id", Label: "OAuth client ID", Optional: true, Advanced: true, When: byMail},
+		{Name: "oauth-client-secret", Label: "OAuth client secret", Kind: Secret, Optional: true, Advanced: true, When: byMail},
 		{Name: "from", Label: "Sender", Example: "conclave@example.com", When: byMail},
 		{Name: "to", Label: "Recipients", Help: "Separate several with commas.", Example: "security@example.com", When: byMail},
 		{Name: "collector", Label: "Collector", Example: "logs.example.com:6514", When: when("type", "syslog"), format: aHost},
@@ -73,6 +77,11 @@ func channel(r *run) (name string, body object) {
 		}
 		maps.Copy(body, object{"url": scheme + r.get("server"), "username": r.get("username"), "password": r.get("password"), "from": r.get("from"),
 			"to": r.list("to")})
+		for _, field := range []string{"oauth-token-url", "oauth-client-id", "oauth-client-secret"} {
+			if value := r.get(field); value != "" {
+				body[strings.ReplaceAll(field, "-", "_")] = value
+			}
+		}
 	case "syslog":
 		body["url"], body["every"] = "syslog+"+r.get("protocol")+"://"+r.get("collector"), 0
 	case "webhook":

@@ -76,7 +76,7 @@ func health(c *alertroutes.Channel) string {
 
 func tableOfChannel(out io.Writer, c *alertroutes.Channel) {
 	filled(out, "type", c.Type, "format", c.Format, "place", c.Place, "web UI", c.UI, "approvals", show.YesNo(c.Approvals),
-		"username", c.Username, "from", c.From, "to", strings.Join(c.To, ", "),
+		"username", c.Username, "OAuth token URL", c.TokenURL, "OAuth client ID", c.ClientID, "OAuth scope", c.Scope, "from", c.From, "to", strings.Join(c.To, ", "),
 		"min severity", string(c.MinSeverity), "at most every", cli.DurationOf(c.Every).String(), "quiet", quiet(c), "last sent", show.ShortStamp(c.SentAt),
 		"state", health(c), "last failure", c.Failure, "failed at", show.ShortStamp(c.FailedAt))
 }
@@ -107,6 +107,10 @@ and are then sent together. A new channel sends only alerts raised after its cre
 			{Flag: "approvals", Default: false, Help: "also send approval requests and their decisions"},
 			{Flag: "username", Default: "", Help: "mail: SMTP user `NAME`; empty for no authentication"},
 			{Flag: "password", Default: "", Help: "mail: `@FILE` or - with the password"},
+			{Flag: "oauth-token-url", Default: "", Help: "mail: `URL` of the OAuth token endpoint, to log in without a password; empty for no OAuth"},
+			{Flag: "oauth-client-id", Default: "", Help: "mail: `ID` of the OAuth client"},
+			{Flag: "oauth-client-secret", Default: "", Help: "mail: `@FILE` or - with the secret of the OAuth client"},
+			{Flag: "oauth-scope", Default: "", Help: "mail: `SCOPES` to request (default: that of Microsoft 365)"},
 			{Flag: "from", Default: "", Help: "mail: `ADDRESS` of the sender"},
 			{Flag: "to", Default: []string(nil), Help: "mail: `ADDRESS` of a recipient; may be repeated"},
 			{Flag: "tls-ca", Default: "", Help: "`@FILE` with the CA of the destination's certificate; empty for the system's CAs"},
@@ -125,6 +129,17 @@ func readSecrets(inv *cli.Invocation, r *row.Request) (err error) {
 	if r.Given("username") && row.Value[string](r, "username") == "" && !r.Given("password") {
 		defer func() { r.Body["password"] = "" }()
 	}
+	if r.Given("oauth-token-url") { // the login that is given replaces the other one
+		unused := []string{"password"}
+		if row.Value[string](r, "oauth-token-url") == "" {
+			unused = []string{"oauth_client_id", "oauth_client_secret", "oauth_scope"}
+		}
+		for _, field := range unused {
+			if _, given := r.Body[field]; !given {
+				defer func() { r.Body[field] = "" }()
+			}
+		}
+	}
 	joinLists(r, "to")
 	if format, given := r.Body["body_format"]; given { // --format is the output format
 		r.Body["format"] = format
@@ -134,7 +149,7 @@ func readSecrets(inv *cli.Invocation, r *row.Request) (err error) {
 		name, what string
 		secret     bool
 	}{{"url", "URL", false}, {"tls_ca", "authority", false}, {"signing_key", "signing key", true}, {"password", "password", true},
-		{"routing_key", "routing key", true}} {
+		{"routing_key", "routing key", true}, {"oauth_client_secret", "client secret", true}} {
 		source, given := r.Body[f.name].(string)
 		if given && (f.secret || source == "-" || strings.HasPrefix(source, "@")) {
 			if r.Body[f.name], err = inv.Credential(f.what, source); err != nil {
