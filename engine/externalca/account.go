@@ -42,9 +42,9 @@ type named struct {
 	Name string `path:"name" doc:"the name"`
 }
 
-func accountRoutes() []engine.Route {
+func (b Backend) accountRoutes() []engine.Route {
 	return accounts.Routes(
-		engine.OnWrite(accounts, "Register an account at an ACME CA, which accepts its terms of service; or update the given fields", writeAccount),
+		engine.OnWrite(accounts, "Register an account at an ACME CA, which accepts its terms of service; or update the given fields", b.writeAccount),
 		engine.OnDelete(accounts, "Remove an account and its key; the CA is not told", func(c *engine.Call, _ *named, name string, _ *account) error {
 			return each(c, roles, func(user string, r *role) error {
 				if r.Account == name {
@@ -55,7 +55,7 @@ func accountRoutes() []engine.Route {
 		}))
 }
 
-func writeAccount(c *engine.Call, q *accountWrite, _ string, old *account) (*account, error) {
+func (b Backend) writeAccount(c *engine.Call, q *accountWrite, _ string, old *account) (*account, error) {
 	a := *cmp.Or(old, &account{KeyType: defaultKeyType})
 	engine.Set((*engine.Text)(&a.Directory), q.Directory)
 	engine.Set((*engine.Text)(&a.KeyType), q.KeyType)
@@ -79,7 +79,7 @@ func writeAccount(c *engine.Call, q *accountWrite, _ string, old *account) (*acc
 	if err := checkKeyType("key_type", a.KeyType); err != nil || old != nil && slices.Equal(a.Contacts, old.Contacts) {
 		return &a, err
 	}
-	registered, err := engine.Ask(c, registration{a, string(q.EABKeyID), engine.Secret(mac)}, register)
+	registered, err := engine.Ask(c, registration{a, string(q.EABKeyID), engine.Secret(mac)}, b.cas.register)
 	return &registered, err
 }
 
@@ -100,14 +100,14 @@ type registration struct {
 }
 
 // register creates the account, or updates the contacts of one that exists.
-func register(ctx context.Context, q registration) (_ account, err error) {
+func (all *cas) register(ctx context.Context, q registration) (_ account, err error) {
 	a := q.account
 	if a.Key == "" {
 		if a.Key, err = generateKey(ctx, keyType(a.KeyType)); err != nil {
 			return a, err
 		}
 	}
-	err = withCA(ctx, a, func(ctx context.Context, ca *session) (err error) {
+	err = all.withCA(ctx, a, func(ctx context.Context, ca *session) (err error) {
 		for _, address := range a.Contacts {
 			ca.account.Contact = append(ca.account.Contact, "mailto:"+address)
 		}

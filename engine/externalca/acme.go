@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"errors"
+	"net/http"
 	"slices"
 	"time"
 
@@ -23,11 +24,12 @@ type placement struct {
 	account account
 	order   order
 	resumed bool // an earlier attempt may have reached the CA
+	failing bool // several have failed
 }
 
 // place returns the URL of the order.
-func place(ctx context.Context, q placement) (url string, err error) {
-	err = withCA(ctx, q.account, func(ctx context.Context, ca *session) (err error) {
+func (all *cas) place(ctx context.Context, q placement) (url string, err error) {
+	err = all.withCA(ctx, q.account, func(ctx context.Context, ca *session) (err error) {
 		if q.resumed {
 			if url, err = ca.findOpenOrder(ctx, q.account.Orders, q.order.Identifiers); err != nil || url != "" {
 				return err
@@ -38,8 +40,11 @@ func place(ctx context.Context, q placement) (url string, err error) {
 			wanted.Identifiers = append(wanted.Identifiers, acme.Identifier{Type: "dns", Value: name})
 		}
 		made, err := ca.NewOrder(ctx, ca.account, wanted)
-		if p, ok := errors.AsType[acme.Problem](err); ok && wanted.Replaces != "" && (&refusal{status: p.Status}).final() {
-			wanted.Replaces = "" // the CA does not know that certificate, or an abandoned order has replaced it
+		// The CA may not know the certificate, or an abandoned order has replaced it. Some CAs report that as an internal error. The next
+		// attempt names it again, because only that exempts a renewal from rate limits.
+		p, explained := errors.AsType[acme.Problem](err)
+		if wanted.Replaces != "" && (explained && (&refusal{status: p.Status}).final() || q.failing && ca.status == http.StatusInternalServerError) {
+			wanted.Replaces = ""
 			made, err = ca.NewOrder(ctx, ca.account, wanted)
 		}
 		if url = made.Location; err == nil && !isHTTPS(url) {
@@ -60,7 +65,7 @@ func (ca *session) findOpenOrder(ctx context.Context, list string, names []strin
 		// The library has no call for the list, but this one sends the same request.
 		_, err := ca.GetOrder(ctx, ca.account, acme.Order{Location: list})
 		var body struct{ Orders []string }
-		if ca.broken != nil || ctx.Err() != nil {
+		if ca.broken != nil || ca.busy() || ctx.Err() != nil {
 			return "", cmp.Or(err, ctx.Err())
 		} else if err != nil || json.Unmarshal(ca.body, &body) != nil { // some CAs name a list that they do not serve
 			break
@@ -74,7 +79,7 @@ func (ca *session) findOpenOrder(ctx context.Context, list string, names []strin
 	}
 	for _, url := range slices.Backward(urls[max(len(urls)-maxOrders, 0):]) {
 		o, err := ca.GetOrder(ctx, ca.account, acme.Order{Location: url})
-		if ca.broken != nil || ctx.Err() != nil {
+		if ca.broken != nil || ca.busy() || ctx.Err() != nil {
 			return "", cmp.Or(err, ctx.Err())
 		}
 		if err == nil && (o.Status == acme.StatusPending || o.Status == acme.StatusReady) && len(o.Identifiers) == len(names) &&
@@ -95,11 +100,14 @@ type progress struct {
 	needs    []txtRecord // to publish before the CA validates
 	chain    []byte      // in PEM
 	rejected string      // why the order has failed for good
+	checked  int         // see order.Checked
+	failure  error       // why it has stopped early; the other fields are still valid
 }
 
 // advance takes an order as far as it can go without waiting.
-func advance(ctx context.Context, q inquiry) (p progress, err error) {
-	err = withCA(ctx, q.account, func(ctx context.Context, ca *session) error {
+func (all *cas) advance(ctx context.Context, q inquiry) (p progress, _ error) {
+	p.checked = q.order.Checked
+	p.failure = all.withCA(ctx, q.account, func(ctx context.Context, ca *session) error {
 		o, err := ca.GetOrder(ctx, ca.account, acme.Order{Location: q.order.URL})
 		if err == nil && o.Status == acme.StatusReady {
 			o, err = ca.finalize(ctx, o, q.order)
@@ -124,7 +132,7 @@ func advance(ctx context.Context, q inquiry) (p progress, err error) {
 		}
 		return nil
 	})
-	return p, err
+	return p, nil
 }
 
 func (ca *session) finalize(ctx context.Context, o acme.Order, ours order) (acme.Order, error) {
@@ -143,9 +151,11 @@ func (ca *session) finalize(ctx context.Context, o acme.Order, ours order) (acme
 }
 
 // authorize asks the CA to validate the challenges whose records are published, and notes those that still need one.
+// It continues after the authorizations that an interrupted step has checked.
 func (ca *session) authorize(ctx context.Context, o acme.Order, ours order, p *progress) error {
-	for _, url := range o.Authorizations[:min(len(o.Authorizations), maxIdentifiers)] {
-		a, err := ca.GetAuthorization(ctx, ca.account, url)
+	urls := slices.Sorted(slices.Values(o.Authorizations[:min(len(o.Authorizations), maxIdentifiers)])) // a CA may shuffle them
+	for ; p.checked < len(urls); p.checked++ {
+		a, err := ca.GetAuthorization(ctx, ca.account, urls[p.checked])
 		if err != nil {
 			return err
 		}
@@ -164,9 +174,9 @@ func (ca *session) authorize(ctx context.Context, o acme.Order, ours order, p *p
 			return nil
 		}
 		r := txtRecord{a.IdentifierValue(), a.Challenges[i].DNS01KeyAuthorization()}
-		if !slices.Contains(ours.Published, r) {
+		if !slices.Contains(ours.Needed, r) {
 			p.needs = append(p.needs, r)
-		} else if a.Challenges[i].Status == acme.StatusPending {
+		} else if slices.Contains(ours.Published, r) && a.Challenges[i].Status == acme.StatusPending {
 			if _, err := ca.InitiateChallenge(ctx, ca.account, a.Challenges[i]); err != nil {
 				return err
 			}
@@ -198,12 +208,12 @@ type aboutCertificate struct {
 }
 
 // renewalInfo asks when to renew (RFC 9773). The result has no window if the CA does not support that.
-func renewalInfo(ctx context.Context, q aboutCertificate) (info acme.RenewalInfo, _ error) {
+func (all *cas) renewalInfo(ctx context.Context, q aboutCertificate) (info acme.RenewalInfo, _ error) {
 	leaf, err := q.bundle.leaf()
 	if err != nil {
 		return info, err
 	}
-	err = withCA(ctx, q.account, func(ctx context.Context, ca *session) (err error) {
+	err = all.withCA(ctx, q.account, func(ctx context.Context, ca *session) (err error) {
 		if info, err = ca.GetRenewalInfo(ctx, leaf); errors.Is(err, acme.ErrUnsupported) {
 			return nil
 		}
@@ -213,7 +223,7 @@ func renewalInfo(ctx context.Context, q aboutCertificate) (info acme.RenewalInfo
 }
 
 // revokeAtCA succeeds if the certificate is already revoked.
-func revokeAtCA(ctx context.Context, q aboutCertificate, reason int) error {
+func (all *cas) revokeAtCA(ctx context.Context, q aboutCertificate, reason int) error {
 	leaf, err := q.bundle.leaf()
 	if err != nil {
 		return err
@@ -222,7 +232,7 @@ func revokeAtCA(ctx context.Context, q aboutCertificate, reason int) error {
 	if err != nil {
 		return err
 	}
-	return withCA(ctx, q.account, func(ctx context.Context, ca *session) error {
+	return all.withCA(ctx, q.account, func(ctx context.Context, ca *session) error {
 		if reason != acme.ReasonKeyCompromise { // CAs block a key only if the request proves its possession
 			key = ca.account.PrivateKey
 		}

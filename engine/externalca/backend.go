@@ -14,8 +14,11 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// A Backend is the engine. It has no state.
-type Backend struct{ now func() time.Time }
+// A Backend is the engine. It keeps only the request rates of the CAs in memory.
+type Backend struct {
+	now func() time.Time
+	cas *cas
+}
 
 var (
 	_ engine.Waker     = Backend{}
@@ -24,7 +27,7 @@ var (
 )
 
 // New returns the engine. now is the wall clock outside a node; see engine.Call.Wall.
-func New(now func() time.Time) Backend { return Backend{now} }
+func New(now func() time.Time) Backend { return Backend{now, &cas{}} }
 
 // Type implements engine.Backend.
 func (Backend) Type() string { return "pki-external-ca" }
@@ -36,7 +39,7 @@ func (Backend) Summary() string {
 
 // Routes implements engine.Backend. There are no options.
 func (b Backend) Routes(map[string]string) ([]engine.Route, error) {
-	return slices.Concat(accountRoutes(), providerRoutes(), roleRoutes(), b.certificateRoutes()), nil
+	return slices.Concat(b.accountRoutes(), providerRoutes(), roleRoutes(), b.certificateRoutes()), nil
 }
 
 // Commands implements engine.Commander.

@@ -224,7 +224,7 @@ func (b Backend) certificateRoutes() []engine.Route {
 				return hurry(c, *id, x)
 			}),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: certificatePath + "/revoke", Writes: true,
-			Summary: "Revoke a version at the CA; the newest one is then replaced"}, revoke),
+			Summary: "Revoke a version at the CA; the newest one is then replaced"}, b.revoke),
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: dataPath, Summary: "Read a certificate with its chain and private key"}, readData),
 	}
 }
@@ -332,7 +332,7 @@ func aboutVersion(c *engine.Call, id certificateID, n uint64) (about aboutCertif
 	return aboutCertificate{*cmp.Or(a, &account{}), *b}, err
 }
 
-func revoke(c *engine.Call, q *revokeRequest) (*status, error) {
+func (b Backend) revoke(c *engine.Call, q *revokeRequest) (*status, error) {
 	x, err := q.need(c)
 	if err != nil {
 		return nil, err
@@ -352,7 +352,7 @@ func revoke(c *engine.Call, q *revokeRequest) (*status, error) {
 	}
 	c.Before(func(ctx context.Context) error {
 		*sent = n
-		return revokeAtCA(ctx, about, reason)
+		return b.cas.revokeAtCA(ctx, about, reason)
 	})
 	if n != x.Current.Number {
 		return x.status(), nil

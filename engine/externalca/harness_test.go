@@ -36,11 +36,13 @@ const (
 )
 
 // A world is a mount with an ACME CA and a DNS webhook, all on one fake clock. Unlike Pebble, the CA validates at once, and can be made to
-// misbehave. It accepts a TXT record only after a minute, and verifies no signature.
+// misbehave. It accepts a TXT record only after a minute, and verifies no signature. Its proxy allows five requests a second, and rejects
+// others in HTML, as ZeroSSL's does.
 type world struct {
 	*testmount.Mount
 	t         *testing.T
 	url, cert string
+	proxy     *proxy
 
 	mu         sync.Mutex // guards the fields below; tests use them between requests
 	requests   []string   // the first segments of their paths
@@ -83,9 +85,12 @@ type caOrder struct {
 
 // newWorld has the account "ca" and the role "web" for example.com. directory is "directory", or "ari" for a CA with renewal information.
 func newWorld(t *testing.T, directory string) *world {
-	w := &world{Mount: testmount.New(t, New(time.Now)), t: t, sent: map[string]signedRequest{}, published: map[string]time.Time{},
+	backend := New(time.Now)
+	w := &world{Mount: testmount.New(t, backend), t: t, sent: map[string]signedRequest{}, published: map[string]time.Time{},
 		refuse: map[string]*response{}, lifetime: 90 * day}
-	server := httptest.NewTLSServer(w)
+	w.proxy = &proxy{next: w, mount: w.Mount, interval: time.Second / 5, burst: 5}
+	backend.cas.clock = w.proxy
+	server := httptest.NewTLSServer(w.proxy)
 	t.Cleanup(server.Close)
 	w.url, w.cert = server.URL, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
 	w.Write("config/acme-account/ca", object{"directory_url": w.url + "/" + directory, "trusted_ca": w.cert}).OK()

@@ -28,6 +28,19 @@ type order struct {
 	Needed     []txtRecord `json:"needed,omitempty"`
 	Published  []txtRecord `json:"published,omitempty"`
 	Propagated time.Time   `json:"propagated,omitzero"` // log time
+
+	// The fields below stay empty until the cluster has feature level 9.
+
+	// Checked counts the authorizations that interrupted steps have dealt with in this round, in the order of their URLs.
+	Checked int `json:"checked,omitempty"`
+	// Changes are those that their DNS providers have not yet reported as complete.
+	Changes []pendingChange `json:"changes,omitempty"`
+}
+
+// storable reports whether the cluster's feature level allows an order's fields.
+func storable(c *engine.Call, o order) bool {
+	_, err := engine.EncodeRecord(c, o)
+	return err == nil
 }
 
 const (
@@ -39,6 +52,8 @@ const (
 	maxCleanups = 6
 	// resumePage is how many certificates one commit reschedules after a restore.
 	resumePage = 40
+	// changeInterval is how often a DNS provider is asked whether a change is complete.
+	changeInterval = 5 * time.Second
 
 	stepPrefix   = "order/"
 	resumePrefix = "resume/"
@@ -67,7 +82,7 @@ func (b Backend) Wake(c *engine.Call, reason string) error {
 	if found, err := engine.GetJSON(c, id.record(), x); err != nil || !found || fmt.Sprint(x.Turn) != parts[3] {
 		return err
 	}
-	w := &step{Call: c, id: id, certificate: x, wall: c.Wall(b.now)}
+	w := &step{Call: c, cas: b.cas, id: id, certificate: x, wall: c.Wall(b.now)}
 	wait, err := w.take()
 	if why := userError(err); why != "" {
 		wait, err = w.failed(why, err), nil
@@ -109,6 +124,7 @@ func resume(c *engine.Call, after string) error {
 type step struct {
 	*engine.Call
 	*certificate
+	cas   *cas
 	id    certificateID
 	wall  time.Time
 	again bool // commit, and run again in this request
@@ -162,22 +178,27 @@ func (w *step) continueOrder() (time.Duration, error) {
 	case err != nil:
 		return 0, err
 	case o.URL == "":
-		if w.Errors > 1 { // some CAs answer with a server error if they do not accept it
-			o.Replaces = ""
-		}
-		url, err := engine.Ask(w.Call, placement{a, *o, !w.Continued}, place)
+		url, err := engine.Ask(w.Call, placement{a, *o, !w.Continued, w.Errors > 1}, w.cas.place)
 		if err == nil {
 			o.URL = url
 		}
 		return 0, err
 	case age > maxOrderAge:
 		return w.abandon(cmp.Or(w.Failure, "the CA did not finish the order within two days"), 0), nil
-	case len(o.Needed) > len(o.Published):
+	case len(o.Needed) > len(o.Published) && o.Checked == 0:
 		return w.publish()
 	case w.Now().Before(o.Propagated):
 		return o.Propagated.Sub(w.Now()), nil
+	case len(o.Changes) > 0:
+		return w.awaitChanges()
 	}
-	p, err := engine.Ask(w.Call, inquiry{a, *o}, advance)
+	return w.inquire(a)
+}
+
+// inquire takes the order further at the CA, and keeps what a failing step has achieved.
+func (w *step) inquire(a account) (time.Duration, error) {
+	o := w.Order
+	p, err := engine.Ask(w.Call, inquiry{a, *o}, w.cas.advance)
 	switch {
 	case err != nil:
 		return 0, err
@@ -187,8 +208,14 @@ func (w *step) continueOrder() (time.Duration, error) {
 		return w.store(p.chain)
 	case len(o.Needed)+len(p.needs) > 2*maxIdentifiers:
 		return w.abandon(caError("it keeps changing its challenges").Error(), 0), nil
-	case p.needs != nil:
-		o.Needed = slices.Concat(o.Needed, p.needs)
+	}
+	if o.Needed = slices.Concat(o.Needed, p.needs); p.failure != nil {
+		if p.checked > o.Checked && storable(w.Call, order{Checked: p.checked}) {
+			o.Checked, w.Errors = p.checked, 0
+		}
+		return 0, p.failure
+	}
+	if o.Checked = 0; len(o.Needed) > len(o.Published) {
 		return 0, nil
 	}
 	return min(max(time.Second, w.Now().Sub(cmp.Or(o.Propagated, o.Began))/4), time.Hour), nil
@@ -203,14 +230,40 @@ func (w *step) publish() (time.Duration, error) {
 		return 0, err
 	}
 	next := o.Needed[:min(len(o.Needed), len(o.Published)+perStep)]
-	delay, err := engine.Ask(w.Call, dnsChange{all, next[len(o.Published):], true}, changeDNS)
+	out, err := engine.Ask(w.Call, dnsChange{all, next[len(o.Published):]}, addRecords)
+	if err != nil || len(out.done) == 0 {
+		return 0, cmp.Or(err, out.failure)
+	}
+	if until := w.Now().Add(out.delay).UTC(); until.After(o.Propagated) {
+		o.Propagated = until
+	}
+	if o.Published, w.Errors = slices.Concat(o.Published, out.done), 0; storable(w.Call, order{Changes: out.pending}) {
+		o.Changes = slices.Concat(o.Changes, out.pending)
+	}
+	return 0, out.failure
+}
+
+const unconfirmed = "only propagation_delay was awaited, because the status of a DNS change cannot be read: "
+
+// awaitChanges waits until the DNS providers report that all their name servers have the records.
+func (w *step) awaitChanges() (time.Duration, error) {
+	o := w.Order
+	all, err := providersIn(w.Call)
 	if err != nil {
 		return 0, err
 	}
-	if until := w.Now().Add(delay).UTC(); until.After(o.Propagated) {
-		o.Propagated = until
+	complete, err := engine.Ask(w.Call, changeInquiry{all, o.Changes[0]}, isComplete)
+	switch {
+	case engine.RefusedAlone(err): // an access key may lack the permission, and the delay is usually enough
+		w.Warning = unconfirmed + err.Error()
+	case err != nil:
+		return 0, err
+	case !complete:
+		return min(max(changeInterval, w.Now().Sub(o.Propagated)/4), time.Hour), nil
+	case strings.HasPrefix(w.Warning, unconfirmed):
+		w.Warning = ""
 	}
-	o.Published = next
+	o.Changes = o.Changes[1:]
 	return 0, nil
 }
 
@@ -219,8 +272,12 @@ func (w *step) cleanUp() (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	_, err = engine.Ask(w.Call, dnsChange{all, w.Stale, false}, changeDNS)
+	out, err := engine.Ask(w.Call, dnsChange{all, w.Stale}, removeRecords)
+	err = cmp.Or(err, out.failure)
 	if why := userError(err); why != "" {
+		if len(out.done) > 0 {
+			w.Stale, w.Cleanups = slices.DeleteFunc(w.Stale, func(r txtRecord) bool { return slices.Contains(out.done, r) }), 0
+		}
 		if w.Cleanups++; w.Cleanups < maxCleanups {
 			return pause(5*time.Second, w.Cleanups, time.Hour), nil
 		}
@@ -249,7 +306,10 @@ func (w *step) store(chain []byte) (time.Duration, error) {
 		return 0, err
 	}
 	w.closeOrder()
-	w.Current, w.Renew, w.Failure, w.Warning, w.Errors, w.Rejections = v, false, "", "", 0, 0
+	w.Current, w.Renew, w.Failure, w.Errors, w.Rejections = v, false, "", 0, 0
+	if !strings.HasPrefix(w.Warning, unconfirmed) {
+		w.Warning = ""
+	}
 	// Whatever the CA or the clocks say, renewals do not follow each other in a loop.
 	w.NotBefore = w.Now().Add(min(max(life/10, time.Minute), time.Hour)).UTC()
 	return 0, nil
@@ -261,7 +321,7 @@ func (w *step) checkRenewal() (time.Duration, error) {
 	about, err := aboutVersion(w.Call, w.id, v.Number)
 	var info acme.RenewalInfo
 	if err == nil {
-		info, err = engine.Ask(w.Call, about, renewalInfo)
+		info, err = engine.Ask(w.Call, about, w.cas.renewalInfo)
 	}
 	if why := userError(err); why != "" {
 		w.Warning, interval = noRenewalInfo+why, time.Hour

@@ -146,23 +146,84 @@ func (all providers) check(names []string) error {
 	return nil
 }
 
-// A dnsChange adds or removes records.
+// A tracker is a provider that reports when all of its name servers have a change.
+type tracker interface {
+	// add is like change, and returns the ID of the change.
+	add(ctx context.Context, r txtRecord) (id string, err error)
+	complete(ctx context.Context, id string) (bool, error)
+}
+
+// A pendingChange is a change at a tracker.
+type pendingChange struct {
+	Identifier string `json:"identifier"` // selects the provider
+	ID         string `json:"id"`
+}
+
+// A dnsChange has records to add or to remove.
 type dnsChange struct {
 	providers providers
 	records   []txtRecord
-	add       bool
 }
 
-// changeDNS returns how long the change takes to propagate. It skips records that no provider serves any more.
-func changeDNS(ctx context.Context, q dnsChange) (delay time.Duration, failed error) {
+// A dnsOutcome is what a step has achieved, even if it has failed.
+type dnsOutcome struct {
+	done    []txtRecord
+	delay   time.Duration // until they have propagated
+	pending []pendingChange
+	failure error
+}
+
+// addRecords stops at the first failure. Each record must have a provider.
+func addRecords(ctx context.Context, q dnsChange) (out dnsOutcome, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	for _, r := range q.records {
-		if p := q.providers.of(r.Identifier); p != nil {
-			delay, failed = max(delay, time.Duration(p.settings().Delay)), cmp.Or(failed, p.change(ctx, r, q.add))
+		p, id := q.providers.of(r.Identifier), ""
+		if tracked, ok := p.(tracker); ok {
+			id, out.failure = tracked.add(ctx, r)
+		} else {
+			out.failure = p.change(ctx, r, true)
+		}
+		if out.failure != nil {
+			break
+		}
+		if out.done, out.delay = append(out.done, r), max(out.delay, time.Duration(p.settings().Delay)); id != "" {
+			out.pending = append(out.pending, pendingChange{r.Identifier, id})
 		}
 	}
-	return delay, failed
+	return out, nil
+}
+
+// removeRecords goes on after a failure. It skips records that no provider serves any more.
+func removeRecords(ctx context.Context, q dnsChange) (out dnsOutcome, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	for _, r := range q.records {
+		var err error
+		if p := q.providers.of(r.Identifier); p != nil {
+			err = p.change(ctx, r, false)
+		}
+		if out.failure = cmp.Or(out.failure, err); err == nil {
+			out.done = append(out.done, r)
+		}
+	}
+	return out, nil
+}
+
+type changeInquiry struct {
+	providers providers
+	change    pendingChange
+}
+
+// isComplete is true if the name has another kind of provider by now.
+func isComplete(ctx context.Context, q changeInquiry) (bool, error) {
+	tracked, ok := q.providers.of(q.change.Identifier).(tracker)
+	if !ok {
+		return true, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	return tracked.complete(ctx, q.change.ID)
 }
 
 // userError returns the text of an error that users can act on, or "" for any other.

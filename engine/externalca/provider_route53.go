@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/route53"
 	"github.com/aws/aws-sdk-go-v2/service/route53/types"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/network/errtext"
 )
 
 // A route53Zone is a hosted zone at Amazon Route 53. It never uses the node's IAM role, which a mount's administrator need not have.
@@ -49,20 +51,65 @@ func (p *route53Zone) check() error {
 	return err
 }
 
-// change replaces the record by deleting its exact old values, so that it fails instead of losing a concurrent change.
-func (p *route53Zone) change(ctx context.Context, r txtRecord, add bool) error {
+// call runs requests. The SDK repeats each one that is throttled.
+func (p *route53Zone) call(ctx context.Context, requests func(*route53.Client) error) error {
 	client, err := p.httpClient()
 	if err != nil {
 		return err
 	}
 	defer client.CloseIdleConnections()
-	api := route53.New(route53.Options{Region: p.Region, BaseEndpoint: &p.Endpoint, HTTPClient: client,
-		Credentials: credentials.NewStaticCredentialsProvider(p.KeyID, string(p.Secret), "")})
+	err = requests(route53.New(route53.Options{Region: p.Region, BaseEndpoint: &p.Endpoint, HTTPClient: client,
+		Credentials: credentials.NewStaticCredentialsProvider(p.KeyID, string(p.Secret), "")}))
+	if err == nil {
+		return nil
+	}
+	failure := &engine.OutsideError{System: "Route 53", Why: reach.Why(ctx, err), Cause: err}
+	if refusal, ok := errors.AsType[smithy.APIError](err); ok {
+		code := refusal.ErrorCode()
+		failure.Why = "it answered " + clipped(code, 64)
+		if message := errtext.Redact(refusal.ErrorMessage(), p.KeyID, string(p.Secret)); message != "" && message != "UnknownError" {
+			failure.Why += " (" + message + ")"
+		}
+		if _, throttled := retry.DefaultThrottleErrorCodes[code]; !throttled {
+			failure.Why += ": check hosted_zone_id, the access key and its permissions"
+		}
+		failure.Refused = strings.HasPrefix(code, "AccessDenied") || code == "NoSuchChange"
+	}
+	return failure
+}
+
+func (p *route53Zone) change(ctx context.Context, r txtRecord, add bool) error {
+	return p.call(ctx, func(api *route53.Client) error {
+		_, err := p.submit(ctx, api, r, add)
+		return err
+	})
+}
+
+func (p *route53Zone) add(ctx context.Context, r txtRecord) (id string, err error) {
+	err = p.call(ctx, func(api *route53.Client) (err error) {
+		id, err = p.submit(ctx, api, r, true)
+		return err
+	})
+	return id, err
+}
+
+func (p *route53Zone) complete(ctx context.Context, id string) (inSync bool, err error) {
+	err = p.call(ctx, func(api *route53.Client) error {
+		out, err := api.GetChange(ctx, &route53.GetChangeInput{Id: &id})
+		inSync = err == nil && out.ChangeInfo != nil && out.ChangeInfo.Status == types.ChangeStatusInsync
+		return err
+	})
+	return inSync, err
+}
+
+// submit replaces the record by deleting its exact old values, so that it fails instead of losing a concurrent change. It submits
+// a value that exists again, because the ID of the change that has added it is lost.
+func (p *route53Zone) submit(ctx context.Context, api *route53.Client, r txtRecord, add bool) (id string, _ error) {
 	name, value := r.fqdn(), `"`+r.Value+`"`
 	found, err := api.ListResourceRecordSets(ctx,
 		&route53.ListResourceRecordSetsInput{HostedZoneId: &p.Zone, StartRecordName: &name, StartRecordType: types.RRTypeTxt, MaxItems: aws.Int32(1)})
 	if err != nil {
-		return route53Error(ctx, err)
+		return "", err
 	}
 	var changes []types.Change
 	next := types.ResourceRecordSet{Name: &name, Type: types.RRTypeTxt, TTL: aws.Int64(txtTTL)}
@@ -71,27 +118,19 @@ func (p *route53Zone) change(ctx context.Context, r txtRecord, add bool) error {
 		next.ResourceRecords = slices.Clone(sets[0].ResourceRecords)
 	}
 	switch i := slices.IndexFunc(next.ResourceRecords, func(x types.ResourceRecord) bool { return aws.ToString(x.Value) == value }); {
-	case add == (i >= 0):
-		return nil
-	case add:
+	case !add && i < 0:
+		return "", nil
+	case i < 0:
 		next.ResourceRecords = append(next.ResourceRecords, types.ResourceRecord{Value: &value})
-	default:
+	case !add:
 		next.ResourceRecords = slices.Delete(next.ResourceRecords, i, i+1)
 	}
 	if len(next.ResourceRecords) > 0 {
 		changes = append(changes, types.Change{Action: types.ChangeActionCreate, ResourceRecordSet: &next})
 	}
-	_, err = api.ChangeResourceRecordSets(ctx, &route53.ChangeResourceRecordSetsInput{HostedZoneId: &p.Zone, ChangeBatch: &types.ChangeBatch{Changes: changes}})
-	return route53Error(ctx, err)
-}
-
-func route53Error(ctx context.Context, err error) error {
-	if err == nil {
-		return nil
+	out, err := api.ChangeResourceRecordSets(ctx, &route53.ChangeResourceRecordSetsInput{HostedZoneId: &p.Zone, ChangeBatch: &types.ChangeBatch{Changes: changes}})
+	if err != nil || out.ChangeInfo == nil {
+		return "", err
 	}
-	why := reach.Why(ctx, err)
-	if refusal, ok := errors.AsType[smithy.APIError](err); ok {
-		why = "it answered " + clipped(refusal.ErrorCode(), 64) + ": check hosted_zone_id, the access key and its permissions"
-	}
-	return &engine.OutsideError{System: "Route 53", Why: why, Cause: err}
+	return aws.ToString(out.ChangeInfo.Id), nil
 }

@@ -44,7 +44,8 @@ func TestRenewalsDoNotFollowEachOtherInALoop(t *testing.T) {
 }
 
 func TestARenewalDoesNotDependOnReplacing(t *testing.T) {
-	for status, attempts := range map[int]int{http.StatusConflict: 2, http.StatusTooManyRequests: 3} {
+	t.Parallel()
+	for status, attempts := range map[int]int{http.StatusConflict: 2, http.StatusInternalServerError: 3*3 + 1} { // the library tries three times
 		w := newWorld(t, "directory").obtain()
 		w.edit("new-order", func(_ object, r *response) {
 			if w.sent["new-order"].payload["replaces"] != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
 // stepTimeout limits one step at a CA or a DNS provider. It leaves time to commit a failure within the leader's attempt.
@@ -28,8 +29,10 @@ type session struct {
 	*acme.Client
 	account acme.Account
 	next    http.RoundTripper
+	gate    *throttle.Gate
 	broken  error
-	// header and body are those of the last response, for what the library does not return.
+	// status, header and body are those of the last response, for what the library does not return. status is 0 if the last request got none.
+	status int
 	header http.Header
 	body   []byte
 }
@@ -37,7 +40,7 @@ type session struct {
 // RoundTrip implements http.RoundTripper. After a network error it sends nothing more, because the library would repeat an order
 // that the CA may have received.
 func (s *session) RoundTrip(r *http.Request) (response *http.Response, err error) {
-	if s.broken != nil {
+	if s.status = 0; s.broken != nil {
 		return nil, s.broken
 	} else if r.URL.Scheme != "https" {
 		return nil, caError("it named a URL without TLS")
@@ -50,14 +53,19 @@ func (s *session) RoundTrip(r *http.Request) (response *http.Response, err error
 	if s.body, err = io.ReadAll(response.Body); err != nil {
 		return nil, err
 	}
-	s.header = response.Header.Clone()
+	s.status, s.header = response.StatusCode, response.Header.Clone()
 	response.Header.Del("Link") // the library would download every alternative chain
 	response.Body = io.NopCloser(bytes.NewReader(s.body))
 	return response, nil
 }
 
+// busy reports whether the last response asks to try again later.
+func (s *session) busy() bool {
+	return s.status == http.StatusTooManyRequests || s.status > http.StatusNotImplemented
+}
+
 // withCA runs one step. Its errors hold only what the CA says in a problem document, never another response.
-func withCA(ctx context.Context, a account, step func(context.Context, *session) error) error {
+func (all *cas) withCA(ctx context.Context, a account, step func(context.Context, *session) error) error {
 	key, err := parseKey(a.Key)
 	if err != nil {
 		return err
@@ -69,7 +77,8 @@ func withCA(ctx context.Context, a account, step func(context.Context, *session)
 	client := httpclient.New(httpclient.Options{TLS: secure, MaxConns: 1})
 	pool := *client
 	defer pool.CloseIdleConnections()
-	s := &session{account: acme.Account{Location: a.URL, PrivateKey: key}, next: client.Transport}
+	s := &session{account: acme.Account{Location: a.URL, PrivateKey: key}, gate: all.gate(a.Directory)}
+	s.next = paced(s.gate, client.Transport)
 	client.Transport = s
 	// The library must not poll, because the cluster does that between commits.
 	s.Client = &acme.Client{Directory: a.Directory, HTTPClient: client, UserAgent: "conclave", PollTimeout: time.Nanosecond}
@@ -78,15 +87,28 @@ func withCA(ctx context.Context, a account, step func(context.Context, *session)
 	if err = step(ctx, s); err == nil {
 		return nil
 	}
+	return s.explain(ctx, err)
+}
+
+// retryAfter returns the pause that the last response asks for.
+func (s *session) retryAfter() time.Duration {
+	if until, err := http.ParseTime(s.header.Get("Retry-After")); err == nil {
+		return time.Until(until)
+	}
+	seconds, _ := strconv.Atoi(s.header.Get("Retry-After")) // otherwise it is absent
+	return time.Duration(min(seconds, 1<<20)) * time.Second
+}
+
+func (s *session) explain(ctx context.Context, err error) error {
 	if known, ok := errors.AsType[*engine.OutsideError](err); ok {
 		return known
 	} else if p, ok := errors.AsType[acme.Problem](err); ok {
-		seconds, _ := strconv.Atoi(s.header.Get("Retry-After")) // otherwise it is a date, or absent
-		wait := time.Duration(min(seconds, 1<<20)) * time.Second
-		if until, err := http.ParseTime(s.header.Get("Retry-After")); err == nil {
-			wait = time.Until(until)
-		}
-		return &engine.OutsideError{System: caSystem, Why: describe(&p), Cause: &refusal{p.Status, wait}}
+		return &engine.OutsideError{System: caSystem, Why: describe(&p), Cause: &refusal{p.Status, s.retryAfter()}}
+	} else if limit, ok := errors.AsType[*throttle.Error](err); ok {
+		left, _ := s.gate.Paused()
+		return &engine.OutsideError{System: caSystem, Why: limit.Error(), Cause: &refusal{http.StatusTooManyRequests, left}}
+	} else if s.busy() {
+		return &engine.OutsideError{System: caSystem, Why: "it is busy or unavailable (status " + strconv.Itoa(s.status) + ")", Cause: &refusal{s.status, s.retryAfter()}}
 	} else if ctx.Err() != nil || errors.As(err, new(*url.Error)) {
 		return &engine.OutsideError{System: caSystem, Why: strings.ReplaceAll(reach.Why(ctx, err), "tls_ca", "trusted_ca"), Cause: err}
 	}
@@ -97,7 +119,7 @@ const caSystem = "the CA"
 
 func caError(why string) error { return &engine.OutsideError{System: caSystem, Why: why} }
 
-// A refusal is the cause of an error that the CA has explained.
+// A refusal is the cause of an error with which the CA has responded.
 type refusal struct {
 	status int
 	wait   time.Duration // before the next request
