@@ -296,7 +296,7 @@ func connectionFeature() manifest.Manifest {
 		Credentials: []manifest.Credential{
 			{Name: issued.Connection, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByStopping, Storage: manifest.Matched,
 				Advice: "its author chose its address and its credential: check both, and write the connection again or delete it",
-				Values: manifest.Fields(engine.Path{connection.Records.Dir}, connection.Records.Path+"/", "secret_access_key", "token", "password")},
+				Values: manifest.Fields(engine.Path{connection.Records.Dir}, connection.Records.Path+"/", "secret_access_key", "token", "password", "private_key")},
 		},
 		Data: []manifest.Data{manifest.Records(connection.Records, manifest.Access|manifest.External),
 			manifest.In("the authors of connections", manifest.Access|manifest.External, connection.IssuersDir),

@@ -9,12 +9,17 @@ package connection
 
 import (
 	"cmp"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
@@ -43,6 +48,10 @@ type Connection struct {
 
 	Token    engine.Secret `json:"token,omitzero" secret:"true" doc:"kubernetes, github, gitlab: an access token"`
 	Audience string        `json:"identity_token_audience" doc:"aws, kubernetes: authenticate with the cluster's identity token, for this audience"`
+
+	AppID          engine.Int    `json:"app_id,omitempty" doc:"github: the ID of a GitHub App, to log in as that instead of with a token"`
+	InstallationID engine.Int    `json:"installation_id,omitempty" doc:"github: the ID of the app's installation"`
+	PrivateKey     engine.Secret `json:"private_key,omitzero" secret:"true" doc:"github: a private key of the app, in PEM"`
 
 	Username string        `json:"username" doc:"webhook: the user name"`
 	Password engine.Secret `json:"password,omitzero" secret:"true" doc:"webhook: the password"`
@@ -86,7 +95,7 @@ func (c *Connection) Check() error {
 		return invalid("url or tls_ca is too long")
 	}
 	c.URL = cmp.Or(c.URL, map[Type]string{GitHub: "https://api.github.com", GitLab: "https://gitlab.com"}[c.Type])
-	if err := cmp.Or(c.checkCredential(), c.check(c.Type)); err != nil {
+	if err := cmp.Or(c.checkApp(), c.checkCredential(), c.check(c.Type)); err != nil {
 		return err
 	}
 	_, err := c.httpClient()
@@ -114,13 +123,49 @@ func (c *Connection) checkCredential() error {
 	return nil
 }
 
+// pemBoundary gets a line of its own, because a form's password field removes line breaks.
+var pemBoundary = lazyregexp.New(`\s*(-----(BEGIN|END) [A-Z ]+-----)\s*`)
+
+// checkApp also normalizes the key.
+func (c *Connection) checkApp() error {
+	switch {
+	case c.AppID == 0 && c.InstallationID == 0 && c.PrivateKey == "":
+		return nil
+	case c.Type != GitHub:
+		return invalid("app_id, installation_id and private_key are only for github")
+	case c.Token != "":
+		return invalid("set either token or private_key with app_id and installation_id, and the others to empty values or 0")
+	case c.AppID <= 0 || c.InstallationID <= 0 || c.PrivateKey == "":
+		return invalid("app_id, installation_id and private_key must be set together")
+	}
+	c.PrivateKey = engine.Secret(strings.TrimSpace(pemBoundary.ReplaceAllString(string(textfile.PEM([]byte(c.PrivateKey))), "\n$1\n")))
+	_, err := c.AppKey()
+	return err
+}
+
+// AppKey returns the private key of a GitHub App, or an engine.InvalidError.
+func (c *Connection) AppKey() (*rsa.PrivateKey, error) {
+	if block, _ := pem.Decode([]byte(c.PrivateKey)); block != nil && len(c.PrivateKey) <= maxField {
+		if key, err := x509.ParsePKCS1PrivateKey(block.Bytes); err == nil {
+			return key, nil
+		}
+		parsed, _ := x509.ParsePKCS8PrivateKey(block.Bytes) // the error below says more
+		if key, ok := parsed.(*rsa.PrivateKey); ok {
+			return key, nil
+		}
+	}
+	return nil, invalid("private_key must be an unencrypted RSA private key in PEM: use the .pem file that GitHub has generated for the app")
+}
+
 // Credential returns the stored secret, and the name of its field.
 func (c *Connection) Credential() (field string, value engine.Secret) {
-	switch c.Type {
-	case AWS:
+	switch {
+	case c.Type == AWS:
 		return "secret_access_key", c.SecretAccessKey
-	case Webhook:
+	case c.Type == Webhook:
 		return "password", c.Password
+	case c.PrivateKey != "":
+		return "private_key", c.PrivateKey
 	}
 	return "token", c.Token
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -37,7 +38,7 @@ type View struct {
 }
 
 func show(c *engine.Call, name string, r *Connection) (*View, error) {
-	r.SecretAccessKey, r.Token, r.Password = "", "", ""
+	r.SecretAccessKey, r.Token, r.Password, r.PrivateKey = "", "", "", ""
 	why, err := issued.WhyStopped(CheckRunning(c, name))
 	return &View{*r, why}, err
 }
@@ -96,9 +97,9 @@ func maySend(c *engine.Call, old, r *Connection) error {
 const Untested = "The connection is stored, but does not work yet"
 
 // login returns the settings with which a connection authenticates.
-func (c *Connection) login() [5]string {
+func (c *Connection) login() [6]string {
 	_, credential := c.Credential()
-	return [5]string{string(credential), c.AccessKeyID, c.RoleARN, c.Audience, c.Username}
+	return [6]string{string(credential), c.AccessKeyID, c.RoleARN, c.Audience, c.Username, fmt.Sprint(c.AppID, c.InstallationID)}
 }
 
 // verify tests a changed credential, and sets the account of any AWS connection. A connection that fails is stored with a warning,

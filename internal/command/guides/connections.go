@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/steps"
@@ -14,8 +15,12 @@ import (
 
 const connectionsPath = "sys/connections/"
 
+// gitHubApp is a choice of the guide, and no type of its own.
+const gitHubApp = "github-app"
+
 var (
 	forAWS, forHook  = when("type", connection.AWS), when("type", connection.Webhook)
+	forApp           = when("type", gitHubApp)
 	withToken        = when("type", connection.Kubernetes, connection.GitHub, connection.GitLab)
 	storedConnection = Field{Name: "connection", Label: "Connection", Help: "The guide “Connection” creates one.", Kind: Choice,
 		from: func(api steps.API) ([]Option, error) { return plainOptions(api.List(connectionsPath)) }}
@@ -26,7 +31,7 @@ var connectionGuide = &Guide{Name: "connection", Title: "Connection", Task: task
 	Example: "--name prod --type aws --region eu-central-1 --access-key-id KEY-ID --secret-key @secret.txt",
 	Fields: []Field{
 		{Name: "type", Label: "Service", Kind: Choice, Default: connection.AWS, options: options(connection.AWS, "AWS", connection.Kubernetes, "Kubernetes",
-			connection.GitHub, "GitHub", connection.GitLab, "GitLab", connection.Webhook, "A webhook")},
+			connection.GitHub, "GitHub", gitHubApp, "GitHub, as an app", connection.GitLab, "GitLab", connection.Webhook, "A webhook")},
 		{Name: "name", Label: "Name of the connection", Example: "prod", format: aName},
 		{Name: "region", Label: "Region", Example: "eu-central-1", When: forAWS},
 		{Name: "access-key-id", Label: "Access key ID", When: forAWS},
@@ -34,15 +39,18 @@ var connectionGuide = &Guide{Name: "connection", Title: "Connection", Task: task
 		{Name: "role-arn", Label: "Role to assume", Optional: true, Advanced: true, When: forAWS},
 		{Name: "url", Label: "Address", When: when("type", connection.Kubernetes, connection.Webhook), format: anURL},
 		{Name: "api-url", Label: "Address of the API", Help: "Only if it is not the public service.", Optional: true,
-			When: when("type", connection.AWS, connection.GitHub, connection.GitLab), format: anURL},
+			When: when("type", connection.AWS, connection.GitHub, gitHubApp, connection.GitLab), format: anURL},
 		{Name: "access-token", Label: "Access token", Kind: Secret, When: withToken},
+		{Name: "app-id", Label: "App ID", When: forApp},
+		{Name: "installation-id", Label: "Installation ID", Help: "The number at the end of the installation's address.", When: forApp},
+		{Name: "private-key", Label: "Private key", Help: "The contents of the app's .pem file.", Kind: Secret, When: forApp},
 		{Name: "username", Label: "User", When: forHook},
 		{Name: "password", Label: "Password", Kind: Secret, When: forHook},
 		caField("the service", When{}),
 		{Name: "allowed-prefixes", Label: "Allowed prefixes", Help: "Syncs may write only names that start with one of these, separated by commas.",
 			Optional: true, Advanced: true},
 		{Name: "allowed-targets", Label: "Allowed namespaces, repositories or projects", Help: "Separated by commas, such as shop or acme/shop-*.",
-			Optional: true, Advanced: true, When: withToken},
+			Optional: true, Advanced: true, When: when("type", connection.Kubernetes, connection.GitHub, gitHubApp, connection.GitLab)},
 	},
 	Configured: keysOf(connectionsPath),
 	check: func(r *run) error {
@@ -65,10 +73,14 @@ var connectionGuide = &Guide{Name: "connection", Title: "Connection", Task: task
 }
 
 func createConnection(r *run, path string) error {
-	return r.Create(path, object{"type": r.get("type"), "url": cmp.Or(r.get("url"), r.get("api-url")), "tls_ca": r.get("ca"), "region": r.get("region"),
+	body := object{"type": r.get("type"), "url": cmp.Or(r.get("url"), r.get("api-url")), "tls_ca": r.get("ca"), "region": r.get("region"),
 		"access_key_id": r.get("access-key-id"), "secret_access_key": r.get("secret-key"), "role_arn": r.get("role-arn"), "token": r.get("access-token"),
 		"username": r.get("username"), "password": r.get("password"), "allowed_prefixes": r.get("allowed-prefixes"),
-		"allowed_targets": r.get("allowed-targets")}, nil)
+		"allowed_targets": r.get("allowed-targets")}
+	if r.get("type") == gitHubApp {
+		maps.Copy(body, object{"type": connection.GitHub, "app_id": r.get("app-id"), "installation_id": r.get("installation-id"), "private_key": r.get("private-key")})
+	}
+	return r.Create(path, body, nil)
 }
 
 var guided, automatic = when("method", "guided"), when("method", "automatic")

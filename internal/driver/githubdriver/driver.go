@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-github/v88/github"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 )
@@ -19,6 +20,10 @@ var _ destination.Opener = Driver{}
 
 // Identify implements connection.Driver.
 func (Driver) Identify(ctx context.Context, c *connection.Client) (connection.Identity, error) {
+	if c.PrivateKey != "" {
+		name, err := identifyApp(ctx, c)
+		return connection.Identity{Identity: name}, explain(ctx, connection.TestRequest, err)
+	}
 	api, err := newAPI(c)
 	var user *github.User
 	if err == nil {
@@ -31,6 +36,9 @@ func (Driver) Identify(ctx context.Context, c *connection.Client) (connection.Id
 }
 
 func newAPI(c *connection.Client) (*github.Client, error) {
+	if c.PrivateKey != "" {
+		return apiThrough(c, installation{c})
+	}
 	own := *c.HTTP // the library adds the token to the client that it gets
 	return github.NewClient(github.WithHTTPClient(&own), github.WithURLs(&c.URL, nil), github.WithAuthToken(string(c.Token)))
 }
@@ -43,7 +51,11 @@ func changed(r *github.Response, err error) error {
 	return err
 }
 
+// status is 0 for a failed login as an app, whose status says nothing about the request that needed it.
 func status(err error) int {
+	if errors.As(err, new(*engine.OutsideError)) {
+		return 0
+	}
 	if e, ok := errors.AsType[*github.ErrorResponse](err); ok && e.Response != nil {
 		return e.Response.StatusCode
 	}
@@ -56,5 +68,8 @@ func status(err error) int {
 func notFound(err error) bool { return status(err) == http.StatusNotFound }
 
 func explain(ctx context.Context, doing string, err error) error {
+	if login, ok := errors.AsType[*engine.OutsideError](err); ok {
+		return login
+	}
 	return connection.Explain(ctx, connection.GitHub, doing, err, status(err), "")
 }

@@ -33,7 +33,7 @@ func (s *Service) serveGitHub(t testing.TB, mux *http.ServeMux) {
 	}
 	handle := func(method, path string, serve func(w http.ResponseWriter, r *http.Request, name string)) {
 		mux.HandleFunc(method+" /github"+path, func(w http.ResponseWriter, r *http.Request) {
-			if name := r.PathValue("name"); r.Header.Get("Authorization") != "Bearer "+Admin {
+			if name := r.PathValue("name"); r.Header.Get("Authorization") != "Bearer "+Admin && !s.isInstallation(r) {
 				fail(w, http.StatusUnauthorized)
 			} else if environment := r.PathValue("environment"); environment != "" {
 				serve(w, r, environment+"/"+name)
@@ -42,9 +42,14 @@ func (s *Service) serveGitHub(t testing.TB, mux *http.ServeMux) {
 			}
 		})
 	}
-	handle("GET", "/user", func(w http.ResponseWriter, _ *http.Request, _ string) {
-		respond(w, http.StatusOK, object{"login": "deploy"})
+	handle("GET", "/user", func(w http.ResponseWriter, r *http.Request, _ string) {
+		if s.isInstallation(r) {
+			respond(w, http.StatusForbidden, object{"message": "Resource not accessible by integration"})
+		} else {
+			respond(w, http.StatusOK, object{"login": "deploy"})
+		}
 	})
+	s.serveGitHubApp(mux)
 	handle("GET", "/repos/acme/shop", func(w http.ResponseWriter, _ *http.Request, _ string) { respond(w, http.StatusOK, object{"id": 7}) })
 	for _, dir := range []string{"/repos/acme/shop/actions/secrets/", "/repositories/7/environments/{environment}/secrets/"} {
 		handle("GET", dir+"public-key", func(w http.ResponseWriter, _ *http.Request, _ string) {

@@ -45,6 +45,8 @@ type Service struct {
 	// The fields below may be changed in Change.
 	Keys    []*Key
 	Secrets map[string]*Secret
+	// InstallationTokens are those that the GitHub App has got, with the time of that.
+	InstallationTokens map[string]time.Time
 	// Lag is how long it takes until a new key works, and until a deleted one does not.
 	Lag time.Duration
 	// OnWrite is called before a secret changes. old or next is nil if it is created or deleted.

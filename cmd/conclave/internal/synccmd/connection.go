@@ -94,6 +94,7 @@ uses it, and stops those until they are written again.`,
   conclave connection write prod --type aws --region eu-central-1 --role-arn arn:aws:iam::123456789012:role/conclave \
       --identity-token-audience sts.amazonaws.com
   conclave connection write k8s --type kubernetes --url https://k8s.example.com:6443 --tls-ca @ca.pem --access-token @token.txt
+  conclave connection write github --type github --app-id 1234 --installation-id 56789 --private-key @app.pem
   conclave connection write gitlab --type gitlab --access-token @token.txt`,
 		Fields: []row.Field{
 			{Flag: "type", Default: "", Help: "`TYPE`: aws, kubernetes, github, gitlab or webhook",
@@ -106,13 +107,16 @@ uses it, and stops those until they are written again.`,
 			{Flag: "role-arn", Default: "", Help: "aws: `ARN` of a role to assume"},
 			{Flag: "access-token", Name: "token", Default: "", Help: "kubernetes, github, gitlab: `@FILE` or - with a token"},
 			{Flag: "identity-token-audience", Default: "", Help: "aws, kubernetes: use the cluster's identity token, with this `AUDIENCE`"},
+			{Flag: "app-id", Default: 0, Help: "github: `ID` of a GitHub App, to log in as that"},
+			{Flag: "installation-id", Default: 0, Help: "github: `ID` of the app's installation"},
+			{Flag: "private-key", Default: "", Help: "github: `@FILE` or - with a private key of the app"},
 			{Flag: "username", Default: "", Help: "webhook: the user's `NAME`"},
 			{Flag: "password", Default: "", Help: "webhook: `@FILE` or - with the password"},
 			{Flag: "allowed-prefixes", Default: []string{}, Help: "limit syncs to names that start with one of these `PREFIXES`"},
 			{Flag: "allowed-targets", Default: []string{}, Help: "kubernetes, github, gitlab: limit it to these `TARGETS`, such as shop or acme/shop-*"},
 		},
 		Prepare: func(r *row.Request) (err error) {
-			for _, field := range []string{"secret_access_key", "token", "password", "tls_ca"} {
+			for _, field := range []string{"secret_access_key", "token", "password", "private_key", "tls_ca"} {
 				if source := row.Value[string](r, field); source != "" && err == nil && (field != "tls_ca" || source == "-" || source[0] == '@') {
 					r.Body[field], err = inv.Credential(strings.ReplaceAll(field, "_", " "), source)
 				}
