@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 )
 
@@ -26,6 +27,9 @@ import (
 
 // microsoftScope is the default scope: the application permissions for Exchange Online.
 const microsoftScope = "https://outlook.office365.com/.default"
+
+// entraCode starts Microsoft's error descriptions. Redaction would take it for a key.
+var entraCode = lazyregexp.New(`^AADSTS\d{1,9}:`)
 
 func (t *target) usesOAuth() bool { return t.OAuth != alerts.OAuth{} }
 
@@ -94,8 +98,9 @@ func (t *target) requestToken(ctx context.Context) (*oauth2.Token, error) {
 	}
 	failure := &engine.OutsideError{System: "the OAuth token endpoint", Why: "its response has no access token: check oauth_token_url"}
 	if rejection, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
-		failure.Why = fmt.Sprintf("it responded with status %d%s: check the oauth settings, and whether the client secret has expired",
-			rejection.Response.StatusCode, t.quote(rejection.ErrorCode+" "+rejection.ErrorDescription))
+		code := entraCode.FindString(rejection.ErrorDescription)
+		failure.Why = fmt.Sprintf("it responded with status %d%s%s: check the oauth settings, and whether the client secret has expired",
+			rejection.Response.StatusCode, strings.TrimRight(" "+code, ": "), t.quote(rejection.ErrorCode+" "+rejection.ErrorDescription[len(code):]))
 		failure.Cause = asked()
 	} else if errors.As(err, new(*url.Error)) {
 		failure.Why = reach.Why(ctx, err)

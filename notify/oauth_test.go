@@ -122,7 +122,7 @@ func TestMailWithOAuth(t *testing.T) {
 	o.want(t, s.Send(t.Context(), o.target, message), 3, 4) // the second token was about to expire
 
 	o.target.ClientSecret = "cAnArY~wrong"
-	wantFailure(t, s.Send(t.Context(), o.target, message), "AADSTS7000215: Invalid client secret")
+	wantFailure(t, s.Send(t.Context(), o.target, message), "401 AADSTS7000215: invalid_client Invalid client secret")
 }
 
 // A deferred invitation is repeated while there is time, and a rejection does not reveal its link.

@@ -110,17 +110,14 @@ func raiseBacklog(g *coretest.Alerts, n int) {
 // Each of 500 alerts arrives at a slow receiver that throttles, under changing leaders. An alert is repeated only after a lost response.
 func TestBacklogReachesASlowReceiver(t *testing.T) {
 	t.Parallel()
-	backlog := 500
-	if testenv.Short(t) {
-		backlog = 80
-	}
 	for format, settings := range map[string]string{"pagerduty": `"routing_key": "cAnArY"`, "slack": `"format": "slack"`, "teams": `"format": "teams"`,
 		"json": `"signing_key": "cAnArY-0123456789"`} {
 		t.Run(format, func(t *testing.T) {
-			if format == "json" { // a short backlog fits into two messages
-				testenv.Extended(t)
-			}
 			t.Parallel()
+			backlog := 500
+			if testenv.Short(t) && format != "json" { // whose messages take 50 alerts each
+				backlog = 80
+			}
 			s := newSlowReceiver(t, settings)
 			raiseBacklog(s.g, backlog)
 			for end := s.g.Now().Add(3 * time.Hour); s.g.Now().Before(end); {
