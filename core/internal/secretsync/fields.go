@@ -123,10 +123,11 @@ func without(names []string, secret destination.Source) []string {
 	return slices.DeleteFunc(names, func(name string) bool { _, found := secret.Fields[name]; return found })
 }
 
-// finish explains the skipped secrets. If no secret has one of the named fields, none counts as synced.
+// finish explains the skipped secrets. If no secret has one of the named fields, none counts as synced. That is unknown while a secret
+// is undelivered: the status must not reveal the fields of one that the author may not read.
 func (r *review) finish(out *syncapi.Status) {
 	n := out.Counts
-	if unknown := out.Checking && out.Checked.IsZero() || n[syncapi.Pending]+n[syncapi.Failing] > 0; r.some && !unknown && len(r.missing) > 0 {
+	if unknown := out.Checking && out.Checked.IsZero() || n[syncapi.Pending]+n[syncapi.Failing]+n[syncapi.Blocked] > 0; r.some && !unknown && len(r.missing) > 0 {
 		if out.MissingFields = r.missing; n[syncapi.Synced]+n[syncapi.Skipped] > 0 {
 			n[syncapi.Incomplete] = n[syncapi.Synced] + n[syncapi.Skipped]
 		}

@@ -2,7 +2,6 @@ package secretsync
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -219,7 +218,11 @@ func (s *session) steps(c *engine.Call, row planRow) (steps []syncapi.Step, err 
 	if len(changes) == 0 {
 		return []syncapi.Step{{Path: path, Action: syncapi.Skip, Warning: nothingSelected}}, err
 	}
+	blocked := slices.ContainsFunc(changes, func(ch change) bool { return ch.why != "" })
 	for _, ch := range changes {
+		if blocked && ch.why == "" && ch.writes() { // a delivery makes all of a secret's changes, or none
+			ch.refuse("another name of the same secret is blocked")
+		}
 		o := row.Objects[ch.Name]
 		drift := ch.wanted && ch.writes() && ch.why == "" && o != nil && o.Revision != "" && o.Revision != ch.was.Revision
 		steps = append(steps, syncapi.Step{Path: path, Name: ch.Name, Action: ch.action, Why: ch.why, Drift: drift, Warning: s.warning(c, row, ch)})
@@ -238,5 +241,5 @@ func (s *session) warning(c *engine.Call, row planRow, ch change) string {
 	case adopted && row.seen.blind && ch.action == syncapi.Update:
 		return "its value was not compared, because you may not write this sync; a delivery writes only if it differs"
 	}
-	return cmp.Or(destination.WrongEncoding(s.Settings, row.seen.secret, adopted), destination.Warning(s.Settings, ch.Object, ch.was))
+	return strings.Trim(destination.Warning(s.Settings, ch.Object, ch.was)+"; "+destination.WrongEncoding(s.Settings, row.seen.secret, adopted), "; ")
 }

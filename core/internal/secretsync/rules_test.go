@@ -212,3 +212,9 @@ func TestOutputSettingsAreChecked(t *testing.T) {
 	w.WantError(w.Root, engine.VerbWrite, "sys/syncs/s", w.settings(`, "secret_type": "Opaque"`), "only for kubernetes")
 	w.WantError(w.Root, engine.VerbWrite, "sys/syncs/s/plan", w.settings(`, "after": "00.x.true."`), "after must be")
 }
+
+func TestAPlanShowsThatASecretIsBlockedAsAWhole(t *testing.T) {
+	w := newWorld(t, "github")
+	w.Write("secret/data/app/db", `{"data": {"a": "1", "b": "`+strings.Repeat("x", 48<<10+1)+`"}}`)
+	coretest.WantText(t, w.plan(w.Root, w.settings("")), "blocked DB_A another name of the same secret", "blocked DB_B DB_B would have")
+}

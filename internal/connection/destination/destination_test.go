@@ -163,3 +163,12 @@ func TestValuesAreEncodedAndIdentified(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
+
+func TestAHiddenVariableNeedsAValueThatCanBeMasked(t *testing.T) {
+	s := syncapi.Settings{Place: place{Destination: "gitlab"}}
+	for value, rejected := range map[engine.Secret]bool{"12345678": false, "1234567": true, "1234 5678": true} {
+		if why := Rejects(s, Object{Value: value}, Remote{Exists: true, Type: Hidden}); (why != "") != rejected {
+			t.Errorf("%q: got %q", value, why)
+		}
+	}
+}

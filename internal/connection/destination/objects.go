@@ -152,7 +152,7 @@ func kubernetesSecret(s syncapi.Settings, fields map[string]Field, metadata map[
 	data := convert(fields, s.Format(), Field.exact)
 	o := Object{Value: EncodeFields(data), Type: cmp.Or(s.SecretType, kubesecret.Type(data, metadata))}
 	if s.Format() == syncapi.Legacy {
-		o.Type, o.base64 = cmp.Or(s.SecretType, kubesecret.Opaque), hasEncoding(fields, Binary)
+		o.Type = cmp.Or(s.SecretType, kubesecret.Opaque)
 	}
 	return o, nil
 }
@@ -188,7 +188,7 @@ func WrongEncoding(s syncapi.Settings, from Source, adopted bool) string {
 	implied := kubesecret.Type(convert(fields, syncapi.Auto, Field.exact), from.Metadata)
 	add("kubernetes", hasEncoding(fields, Binary), "a binary field arrives as base64 text")
 	add("kubernetes", implied != kubesecret.Opaque && s.SecretType == "" && !adopted, "the Secret's type is Opaque instead of "+implied)
-	add("aws-sm", isLone && hasEncoding(fields, Binary), "a binary value arrives as base64 text")
+	add("aws-sm", isLone && hasEncoding(fields, Binary), "a binary value does not arrive as SecretBinary")
 	add("aws-sm", isLone, "a plain value arrives inside a JSON object")
 	add("aws-sm", hasEncoding(fields, JSON), "numbers and other JSON values arrive as strings")
 	add("aws-ssm", hasValue, "the parameter's name has the suffix /value")

@@ -6,12 +6,15 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A storeRequest has the fields of Parameter Store's and Secrets Manager's requests.
 type storeRequest struct {
 	Name, Value, SecretString string
 	SecretID, ResourceID      string
+	Type                      string
+	SecretBinary              []byte
 	Names                     []string
 	Overwrite                 bool
 	Tags                      []struct{ Key, Value string }
@@ -60,7 +63,7 @@ func (s *Service) serveAWS(w http.ResponseWriter, r *http.Request) {
 func (s *Service) parameterStore(operation string, q *storeRequest) (out object, code string) {
 	name := cmp.Or(q.Name, q.ResourceID)
 	show := func(name string) object {
-		return object{"Name": name, "Value": s.Secrets[name].Value, "Type": "SecureString"}
+		return object{"Name": name, "Value": s.Secrets[name].Value, "Type": cmp.Or(s.Secrets[name].Type, "SecureString")}
 	}
 	switch x := s.Secrets[name]; {
 	case operation == "GetParameters" && len(q.Names) > 10:
@@ -75,10 +78,14 @@ func (s *Service) parameterStore(operation string, q *storeRequest) (out object,
 			}
 		}
 		return object{"Parameters": found, "InvalidParameters": missing}, ""
+	case operation == "PutParameter" && brokenParameterRule(name, q.Value) != "":
+		return nil, brokenParameterRule(name, q.Value)
 	case operation == "PutParameter" && x != nil && !q.Overwrite:
 		return nil, "ParameterAlreadyExists"
+	case operation == "PutParameter" && x == nil && s.now().Before(s.freeAt[name]): // AWS documents the 30 seconds, but not the error
+		return nil, "ParameterAlreadyExists"
 	case operation == "PutParameter":
-		s.write(name, &Secret{Value: q.Value, Owner: q.owner()})
+		s.write(name, &Secret{Value: q.Value, Type: q.Type, Owner: q.owner()})
 		return object{"Version": 1}, ""
 	case x == nil:
 		return nil, map[bool]string{true: "InvalidResourceId", false: "ParameterNotFound"}[q.ResourceID != ""]
@@ -88,9 +95,35 @@ func (s *Service) parameterStore(operation string, q *storeRequest) (out object,
 		return object{"TagList": tags(x)}, ""
 	case operation == "DeleteParameter":
 		s.write(name, nil)
+		s.freeAt[name] = s.now().Add(reuseDelay)
 		return object{}, ""
 	}
 	return nil, "UnknownOperationException"
+}
+
+const reuseDelay = 30 * time.Second
+
+// DeleteParameter deletes a parameter as a person would.
+func (s *Service) DeleteParameter(name string) {
+	s.Change(func() {
+		delete(s.Secrets, name)
+		s.freeAt[name] = s.now().Add(reuseDelay)
+	})
+}
+
+// brokenParameterRule returns the error code for a parameter that Parameter Store does not accept, or "".
+func brokenParameterRule(name, value string) string {
+	path := strings.ToLower(strings.TrimPrefix(name, "/"))
+	_, afterBraces, _ := strings.Cut(value, "{{")
+	switch {
+	case strings.HasPrefix(path, "aws"):
+		return "AccessDeniedException"
+	case strings.Count(path, "/") >= 15:
+		return "HierarchyLevelLimitExceededException"
+	case strings.HasPrefix(path, "ssm"), strings.Contains(afterBraces, "}}"), value == "", len(value) > 4096:
+		return "ValidationException"
+	}
+	return ""
 }
 
 // secretsManager has no recovery window.
@@ -102,11 +135,13 @@ func (s *Service) secretsManager(operation string, q *storeRequest) (out object,
 	case operation == "CreateSecret" && x != nil:
 		return nil, "ResourceExistsException"
 	case operation == "CreateSecret", operation == "PutSecretValue" && x != nil:
-		s.write(name, &Secret{Value: q.SecretString, Owner: q.owner()})
+		s.write(name, &Secret{Value: q.SecretString + string(q.SecretBinary), Type: map[bool]string{true: "SecretBinary"}[q.SecretBinary != nil], Owner: q.owner()})
 	case x == nil:
 		return nil, "ResourceNotFoundException"
 	case operation == "DescribeSecret":
 		out["Tags"] = tags(x)
+	case operation == "GetSecretValue" && x.Type == "SecretBinary":
+		out["SecretBinary"] = []byte(x.Value)
 	case operation == "GetSecretValue":
 		out["SecretString"] = x.Value
 	case operation == "DeleteSecret":

@@ -30,6 +30,7 @@ type Key struct {
 // A Secret is a secret or variable.
 type Secret struct {
 	Value, Owner, Revision string
+	Type                   string // that of a parameter, or "SecretBinary"
 	Created, Updated       time.Time
 }
 
@@ -61,12 +62,14 @@ type Service struct {
 	paid    map[string]time.Time // until when a token bucket is empty
 	now     func() time.Time
 	serial  int
+	freeAt  map[string]time.Time // when a deleted parameter can be created again
 	deleted map[*Key]time.Time
 }
 
 // New starts a service, until the test ends.
 func New(t testing.TB, now func() time.Time) *Service {
 	s := &Service{Secrets: map[string]*Secret{}, now: now, deleted: map[*Key]time.Time{}, windows: map[string]window{}, paid: map[string]time.Time{}}
+	s.freeAt = map[string]time.Time{}
 	mux := http.NewServeMux()
 	s.serveGitHub(t, mux)
 	s.serveGitLab(mux)
