@@ -27,6 +27,8 @@ type Delegation struct {
 	Address netip.Addr `json:"address,omitzero"`
 	Reason  string     `json:"reason,omitempty"`
 	Proved  []string   `json:"proved,omitempty"` // the MFA methods that the user had passed
+	// Owned means that Token stands for a project or a machine, and that Key belongs to no token. See sync_owner.go.
+	Owned bool `json:"owned,omitempty"`
 }
 
 // Delegation returns a Delegation for the caller, or nil if the caller's token has a limited number of uses.
@@ -39,7 +41,7 @@ func (c *Call) Delegation() (*Delegation, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encoding a delegation: %w", err)
 	}
-	return &Delegation{who.Key, record, c.tx.Caller.Address, c.tx.Caller.Reason, who.Proved}, nil
+	return &Delegation{who.Key, record, c.tx.Caller.Address, c.tx.Caller.Reason, who.Proved, false}, nil
 }
 
 // ServeAs is Serve for a delegation. valid runs in the request's transaction, and fails if the delegation was withdrawn.
@@ -48,12 +50,8 @@ func (p *Pipeline) ServeAs(ctx context.Context, d *Delegation, valid func(*txn.T
 }
 
 func (p *Pipeline) serveAs(ctx context.Context, d *Delegation, q Request, valid func(*tx, *tokens.Identity) error) (*Reply, error) {
-	was := &storev1.Token{}
-	if proto.Unmarshal(d.Token, was) != nil {
-		return nil, errors.New("reading a delegation: the record is damaged")
-	}
 	q.identify = func(t *tx) (*tokens.Identity, error) {
-		who, err := t.Tokens.IdentifyDelegate(d.Key, was, func() (*storev1.Token, error) { return callerAccess{t}.successor(ctx, was) })
+		who, err := t.identifyDelegate(ctx, d)
 		if err != nil {
 			return nil, err
 		}
@@ -64,6 +62,16 @@ func (p *Pipeline) serveAs(ctx context.Context, d *Delegation, q Request, valid 
 		return who, nil
 	}
 	return p.Serve(ctx, Caller{Address: d.Address, Reason: d.Reason}, q)
+}
+
+func (t *tx) identifyDelegate(ctx context.Context, d *Delegation) (*tokens.Identity, error) {
+	was := &storev1.Token{}
+	if proto.Unmarshal(d.Token, was) != nil {
+		return nil, errors.New("reading a delegation: the record is damaged")
+	} else if d.Owned {
+		return t.identifyOwner(ctx, d.Key, was)
+	}
+	return t.Tokens.IdentifyDelegate(d.Key, was, func() (*storev1.Token, error) { return callerAccess{t}.successor(ctx, was) })
 }
 
 func (t *tx) identify(r *request) (*tokens.Identity, error) {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -55,20 +54,24 @@ func (t *mounted) Undelivered(path []string, at time.Time) ([]string, error) {
 
 func (t *mounted) MountsTx() *mounts.Tx { return &t.Mounts }
 
-func (t *mounted) Delegate() (delegation []byte, lasting bool, err error) {
+func (t *mounted) Delegate() (delegation []byte, ends string, err error) {
 	d, err := (&Call{callerAccess: t.callerAccess}).Delegation()
 	if err != nil {
-		return nil, false, err
+		return nil, "", err
 	} else if d == nil {
-		return nil, false, &engine.InvalidError{Why: "a token with a use limit cannot do this: use another token"}
+		return nil, "", &engine.InvalidError{Why: "a token with a use limit cannot do this: use another token"}
 	}
 	table, err := t.Mounts.Table()
 	if err != nil {
-		return nil, false, err
+		return nil, "", err
 	}
-	login := table.ByAccessor(t.Tokens.Who.Token.Alias.GetMountAccessor())
+	if login := table.ByAccessor(t.Tokens.Who.Token.Alias.GetMountAccessor()); login == nil || login.IsTokenStore() {
+		ends = "your token expires or is revoked"
+	} else if _, machine := login.Backend.(machines); !machine {
+		ends = "you leave, lose the permission, or have your password reset"
+	}
 	delegation, err = engine.EncodeRecord(t, d)
-	return delegation, login != nil && !login.IsTokenStore(), err
+	return delegation, ends, err
 }
 
 func (t *mounted) MaySend(path string, exists bool, body map[string]any) bool {
@@ -80,8 +83,10 @@ func (t *mounted) MaySend(path string, exists bool, body map[string]any) bool {
 		who.ACL.Decide(policy.Request{Path: path, Capability: capability, Parameters: maps.All(body), Reason: t.Caller.Reason, Proved: who.Proved}).Allowed
 }
 
-// rejections are the reasons for which repeating a read does not help.
-var rejections = []conclavev1.Reason{conclavev1.Reason_REASON_DENIED, conclavev1.Reason_REASON_UNAUTHENTICATED, conclavev1.Reason_REASON_INVALID}
+// rejected reports whether repeating a read does not help.
+func rejected(e *Error) bool {
+	return e.Reason == conclavev1.Reason_REASON_DENIED || e.Reason == conclavev1.Reason_REASON_UNAUTHENTICATED || e.Reason == conclavev1.Reason_REASON_INVALID
+}
 
 func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, string) (any, error) {
 	p := t.pipeline
@@ -91,13 +96,7 @@ func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, st
 			return nil, err
 		}
 		d.Proved = nil // a proof is valid for minutes, and a sync runs for years
-		reply, err := p.serveAs(ctx, &d, Request{Verb: engine.VerbRead, Path: path}, func(_ *tx, who *tokens.Identity) error {
-			// The conditions of that rule were met when the sync was written.
-			if who.ACL.Decide(policy.Request{Path: use, Capability: policy.CapabilityUpdate}).Why <= policy.CapabilityMissing {
-				return fault.Denied("the capability update on " + use + " is missing")
-			}
-			return nil
-		})
+		reply, err := p.serveAs(ctx, &d, Request{Verb: engine.VerbRead, Path: path}, func(_ *tx, who *tokens.Identity) error { return mayUse(&d, who, use) })
 		refusal, refused := errors.AsType[*Error](err)
 		switch {
 		case err == nil && reply.Missing, refused && refusal.Reason == conclavev1.Reason_REASON_NOT_FOUND:
@@ -106,7 +105,7 @@ func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, st
 			return reply.response, nil
 		case err == nil:
 			return nil, &engine.DeniedError{Why: "the read needs an approval"}
-		case refused && slices.Contains(rejections, refusal.Reason):
+		case refused && rejected(refusal):
 			return nil, &engine.DeniedError{Why: refusal.Message}
 		case refused:
 			return nil, &engine.OutsideError{System: "the source", Why: refusal.Message}

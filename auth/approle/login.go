@@ -81,6 +81,18 @@ func (Backend) Standing(c *engine.Call, b engine.Bearer) (*engine.Login, error) 
 	return &engine.Login{Alias: b.Alias, Vouched: trusted, Token: r.TokenSettings, By: name}, nil
 }
 
+// MachineLogin returns the identity of a login with a role, or nil if there is no such role, and the path on which update issues its
+// secret IDs. It lets a role own a sync.
+func (Backend) MachineLogin(c *engine.Call, role string) (_ *engine.Login, issues string, err error) {
+	name, r, err := roles.Find(c, role)
+	if issues = "role/" + strings.ToLower(role) + "/secret-id"; err != nil || r == nil {
+		return nil, issues, err
+	}
+	l := &engine.Login{DisplayName: auth.DisplayName(c.Mount, ""), Alias: r.RoleID, Metadata: map[string]string{nameKey: name}, By: name}
+	l.Vouched, err = trustedMetadata(c, name, l.Metadata)
+	return l, issues, err
+}
+
 func errInvalidLogin(why string) error {
 	return &auth.CredentialError{Kind: auth.Invalid, Text: "invalid role or secret ID", Why: why}
 }

@@ -312,7 +312,7 @@ func syncFeature() manifest.Manifest {
 		Name: "syncs",
 		Credentials: []manifest.Credential{
 			{Name: issued.Sync, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByStopping, Storage: manifest.NotStored,
-				Advice: "it stops with its author, but its copies stay: check the destination, and write the sync again or delete it"},
+				Advice: "its copies stay: check the destination, and write the sync again or delete it"},
 		},
 		Data:   []manifest.Data{{Name: "syncs and their deliveries", Class: manifest.External, Dir: engine.Path{secretsync.Dir}, Reconcile: true}},
 		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"syncs"}},

@@ -63,3 +63,24 @@ func Kept[T any](c *Client) *T {
 	kept, _ := c.account.kept.LoadOrStore(reflect.TypeFor[T](), new(T))
 	return kept.(*T)
 }
+
+// Now returns the time by which a driver's caches expire.
+func (c *Client) Now() time.Time { return c.account.gate.Now() }
+
+// Recent returns what load has returned for a key within maxAge, and otherwise calls it. It keeps no error.
+func Recent[T any](c *Client, key string, maxAge time.Duration, load func() (T, error)) (T, error) {
+	type loaded struct {
+		value T
+		at    time.Time
+	}
+	type cache struct{ sync.Map }
+	all := Kept[cache](c)
+	if known, ok := all.Load(key); ok && c.Now().Sub(known.(loaded).at) < maxAge {
+		return known.(loaded).value, nil
+	}
+	value, err := load()
+	if err == nil {
+		all.Store(key, loaded{value, c.Now()})
+	}
+	return value, err
+}

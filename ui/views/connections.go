@@ -215,7 +215,7 @@ const connectionsTemplates = `
 
 {{define "sync"}}{{$s := .Data.Record}}
 <h1>Sync {{text .Data.Name}}</h1>{{template "connection-tabs" "syncs"}}
-<dl class="record"><dt>Source</dt><dd>{{text $s.Source}}</dd><dt>Destination</dt><dd>{{text $s.Place.String}}</dd><dt>Reads as</dt><dd>{{text $s.Author}}</dd>
+<dl class="record"><dt>Source</dt><dd>{{text $s.Source}}</dd><dt>Destination</dt><dd>{{text $s.Place.String}}</dd><dt>Reads as</dt><dd>{{text $s.Reader}}</dd>
 <dt>Value format</dt><dd>{{$s.Format}}</dd>{{with $s.SecretType}}<dt>Type of the Secrets</dt><dd>{{text .}}</dd>{{end}}
 {{with $s.KeyNames}}<dt>Renamed fields</dt><dd>{{range .}}{{text .}} {{end}}</dd>{{end}}
 <dt>State</dt><dd>{{template "sync-state" $s}}</dd>

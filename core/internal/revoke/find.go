@@ -245,7 +245,7 @@ func (f *Found) inMount(m *mounts.Mount, c issued.Credential) error {
 		f.Stopped = union(f.Stopped, []issued.Item{item})
 		return nil
 	case d.Revocation != manifest.ByMount:
-		v, item.Why = min(v, kept), d.Advice
+		v, item.Why = min(v, kept), cmp.Or(c.Advice, d.Advice)
 	case v == kept && d.Advice != "":
 		item.Why = f.whyKept(chain) + "; " + d.Advice
 	}

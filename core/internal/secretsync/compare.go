@@ -9,15 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
-	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
 // This file compares a secret with its copies, for deliveries and for plans.
@@ -80,8 +77,8 @@ type session struct {
 	read   func(ctx context.Context, path string) (any, error)
 }
 
-// open returns an engine.InvalidError if the sync must not contact its destination.
-func (s *sync) open(c *engine.Call) (*session, error) {
+// connect returns an engine.InvalidError if the sync must not contact its destination.
+func (s *sync) connect(c *engine.Call) (*connection.Client, error) {
 	if stopped, err := issued.Stopped(c, s.Author); err != nil || stopped && s.Ending == "" {
 		return nil, cmp.Or(err, invalid("the sync is stopped, because the credentials of its author %s were revoked: "+
 			"check the destination, then resume it with: conclave sync write %s", s.Author.Name, s.name))
@@ -93,6 +90,15 @@ func (s *sync) open(c *engine.Call) (*session, error) {
 	if endpoint(client.Connection) != s.Endpoint {
 		return nil, invalid("the connection %s now leads to another address, region or account: change it back, or confirm that with: conclave sync write %s",
 			s.Connection, s.name)
+	}
+	return client, nil
+}
+
+// open is connect, with the destination's driver.
+func (s *sync) open(c *engine.Call) (*session, error) {
+	client, err := s.connect(c)
+	if err != nil {
+		return nil, err
 	}
 	driver, err := destination.Open(s.Place, client)
 	if err != nil {
@@ -107,6 +113,7 @@ type snapshot struct {
 	secret  destination.Source
 	wanted  []destination.Object
 	remotes map[string]destination.Remote
+	stopped string // the last name in remotes, if more are left
 
 	// A plan sets the fields below. planned counts the names that its earlier steps would create.
 	planned int
@@ -114,13 +121,10 @@ type snapshot struct {
 	blind bool
 }
 
-// parallel limits the concurrent requests for one secret or page.
-const parallel = 4
-
-// fetch reads a secret as the author, and then the destination. known are the names that the secret had there.
-func (s *session) fetch(ctx context.Context, secret string, from source, known []string) (out snapshot, err error) {
+// fetch reads a secret as the author, and then the destination. With resume, it may read only a part of the names.
+func (s *session) fetch(ctx context.Context, e *entry, from source, resume bool) (out snapshot, err error) {
 	if s.Ending == "" {
-		out.secret, err = s.readSecret(ctx, secret)
+		out.secret, err = s.readSecret(ctx, e.Path)
 		switch {
 		case err != nil:
 			return out, err
@@ -131,31 +135,12 @@ func (s *session) fetch(ctx context.Context, secret string, from source, known [
 			return out, err
 		}
 	}
-	names := slices.Clone(known)
-	for _, o := range out.wanted {
-		names = append(names, o.Name)
+	if resume {
+		err = s.readOn(ctx, e, &out)
+	} else {
+		out.remotes, err = destination.GetAll(ctx, s.driver, e.allNames(out.wanted), true)
 	}
-	slices.Sort(names)
-	out.remotes, err = s.get(ctx, slices.Compact(names))
 	return out, err
-}
-
-func (s *session) get(ctx context.Context, names []string) (map[string]destination.Remote, error) {
-	remotes := make([]destination.Remote, len(names))
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
-	for i, name := range names {
-		group.Go(panics.Wrap(func() (err error) {
-			remotes[i], err = s.driver.Get(ctx, name)
-			return err
-		}))
-	}
-	err := group.Wait()
-	byName := map[string]destination.Remote{}
-	for i, name := range names {
-		byName[name] = remotes[i]
-	}
-	return byName, err
 }
 
 // A change is what to do with one name.

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -15,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
 const (
@@ -37,6 +36,8 @@ type attempt struct {
 	// These are set when the intent is staged.
 	sequence int64
 	changes  []change
+	values   string // their digestOf
+	stopped  string // see snapshot
 	began    time.Time
 	hold     time.Time // of earlier attempts
 }
@@ -53,7 +54,7 @@ func (s *sync) deliver(c *engine.Call, secret string) error {
 	case s.Ending == keepCopies:
 		return s.forget(c, e)
 	case s.Paused && s.Ending == "" && !c.Continued:
-		e.Pending, e.Problem, e.Why = false, syncapi.Blocked, "the sync is paused"
+		e.Pending, e.Progress, e.Problem, e.Why = false, nil, syncapi.Blocked, "the sync is paused"
 		return s.put(c, e)
 	}
 	x, err := s.open(c)
@@ -72,17 +73,23 @@ func (s *sync) deliver(c *engine.Call, secret string) error {
 	if s.Ending == "" && x.mount == nil {
 		return s.block(c, e, "the source's mount is disabled: delete the sync")
 	}
+	if left, why := x.client.Paused(); left > shortPause {
+		return x.postpone(c, e, why)
+	}
 	type question struct {
 		delegation string
 		settings   syncapi.Settings
 		ending     ending
 		sequence   int64
+		progress   *progress
 	}
-	seen, err := engine.Ask(c, question{string(s.Delegation), s.Settings, s.Ending, e.Sequence}, func(ctx context.Context, _ question) (snapshot, error) {
-		defer x.client.Close()
-		return x.fetch(ctx, secret, *a.from, slices.Collect(maps.Keys(e.Objects)))
+	resume := resumes(c)
+	seen, err := engine.Ask(c, question{string(s.Delegation), s.Settings, s.Ending, e.Sequence, e.Progress}, func(ctx context.Context, _ question) (snapshot, error) {
+		return x.fetch(ctx, e, *a.from, resume)
 	})
-	if err != nil && !now.same(*a.from) && !errors.As(err, new(*engine.Question)) { // the cause may be gone
+	if throttle.Is(err) {
+		return x.postpone(c, e, err)
+	} else if err != nil && !now.same(*a.from) && !errors.As(err, new(*engine.Question)) { // the cause may be gone
 		c.Wake(s.deliveryWake(secret, 0))
 		return nil
 	} else if err != nil {
@@ -103,17 +110,14 @@ func (s *sync) decide(c *engine.Call, e *entry, a *attempt, seen snapshot, now s
 		return s.block(c, e, e.rolledBack(now))
 	}
 	stale := !now.same(*a.from) && (why != "" || now.Created.Before(a.from.Created) || !now.Readable || !a.from.Readable)
-	var values strings.Builder
 	for _, ch := range changes {
 		if ch.why != "" && now.same(*a.from) {
 			return s.block(c, e, ch.why)
 		}
-		if stale = stale || ch.why != ""; ch.wanted {
-			fmt.Fprintf(&values, "%q %s\n", ch.Name, destination.Digest(ch.Value))
-		}
+		stale = stale || ch.why != ""
 	}
 	c.Timely()
-	sent := destination.Digest(engine.Secret(values.String()))
+	sent := digestOf(seen.wanted)
 	if held := c.Now().Before(e.Hold) && sent != e.Sent; held || stale { // an earlier request could still overwrite these values
 		c.Wake(s.deliveryWake(e.Path, map[bool]time.Duration{true: e.Hold.Sub(c.Now())}[held]))
 		return nil
@@ -128,8 +132,9 @@ func (s *sync) decide(c *engine.Call, e *entry, a *attempt, seen snapshot, now s
 	if why == "" && now.Created.After(e.Newest) {
 		e.Newest = now.Created
 	}
+	a.values, a.stopped = sent, seen.stopped
 	if changes = slices.DeleteFunc(changes, func(ch change) bool { return !ch.writes() }); len(changes) == 0 {
-		return s.finish(c, e, *a.from, now)
+		return s.proceed(c, e, a, now)
 	}
 	a.sequence, a.changes, a.began, a.hold = max(e.Sequence+1, c.Now().UnixMicro()), changes, time.Now(), e.Hold
 	e.Sequence, e.Sent, e.Hold = a.sequence, sent, c.Now().Add(holdTime)
@@ -175,66 +180,87 @@ func (s *sync) record(c *engine.Call, e *entry, changes []change) error {
 	return nil
 }
 
-// send makes the changes of a committed intent.
-func (s *session) send(c *engine.Call, e *entry, a *attempt, now source) error {
-	type outcome struct {
-		done    []destination.Remote
-		failure error
-	}
-	type question int64
-	out, err := engine.Ask(c, question(a.sequence), func(ctx context.Context, _ question) (out outcome, _ error) {
-		defer s.client.Close()
-		ctx, cancel := context.WithDeadline(ctx, a.began.Add(sendTime))
-		defer cancel()
-		for i, ch := range a.changes {
-			remote, stamp := destination.Remote{}, destination.Stamp{Owner: s.ID, Sequence: a.sequence}
-			switch {
-			case i > 0 && time.Since(a.began) > sendStart:
-				return out, nil
-			case ch.action == syncapi.Delete:
-				out.failure = s.driver.Delete(ctx, ch.Name, ch.was, stamp)
-			default:
-				remote, out.failure = s.driver.Put(ctx, ch.Object, ch.was, stamp)
-			}
-			if out.failure != nil {
-				break
-			}
-			out.done = append(out.done, remote)
+// An outcome is how far the changes of an attempt have come.
+type outcome struct {
+	done    []destination.Remote
+	failure error // of the change after those
+}
+
+// unknown reports whether the request that failed may still take effect.
+func (o outcome) unknown() bool {
+	return o.failure != nil && !engine.RefusedAlone(o.failure) && !throttle.Is(o.failure)
+}
+
+// write makes an attempt's changes in their order, as long as its time lasts.
+func (s *session) write(ctx context.Context, a *attempt) (out outcome) {
+	ctx, cancel := context.WithDeadline(ctx, a.began.Add(sendTime))
+	defer cancel()
+	for i, ch := range a.changes {
+		remote, stamp := destination.Remote{}, destination.Stamp{Owner: s.ID, Sequence: a.sequence}
+		switch {
+		case i > 0 && time.Since(a.began) > sendStart:
+			return out
+		case ch.action == syncapi.Delete:
+			out.failure = s.driver.Delete(ctx, ch.Name, ch.was, stamp)
+		default:
+			remote, out.failure = s.driver.Put(ctx, ch.Object, ch.was, stamp)
 		}
-		return out, nil
-	})
+		if out.failure != nil {
+			break
+		}
+		out.done = append(out.done, remote)
+	}
+	return out
+}
+
+// send makes the changes of a committed intent, and records those that have succeeded.
+func (s *session) send(c *engine.Call, e *entry, a *attempt, now source) error {
+	type question int64
+	out, err := engine.Ask(c, question(a.sequence), func(ctx context.Context, _ question) (outcome, error) { return s.write(ctx, a), nil })
 	if err != nil {
 		return err
-	} else if out.failure != nil && !engine.RefusedAlone(out.failure) {
-		return out.failure // its outcome is unknown, so the hold stays
+	} else if out.unknown() && len(out.done) == 0 {
+		return out.failure // the hold stays
 	}
+	if err := s.recordOutcome(c, e, a, out); err != nil {
+		return err
+	}
+	switch {
+	case len(out.done) == len(a.changes):
+		return s.proceed(c, e, a, now)
+	case out.failure == nil:
+		c.Wake(s.deliveryWake(e.Path, 0))
+	case throttle.Is(out.failure):
+		return s.postpone(c, e, out.failure)
+	case !out.unknown() && connection.Status(out.failure) != http.StatusConflict && now.same(*a.from):
+		return s.block(c, e, out.failure.Error())
+	default: // the next attempt finds out what has happened, or what has changed since the copy and the secret were read
+		c.Wake(s.deliveryWake(e.Path, time.Second))
+	}
+	return s.put(c, e)
+}
+
+func (s *sync) recordOutcome(c *engine.Call, e *entry, a *attempt, out outcome) error {
 	for i, ch := range a.changes {
 		switch o := e.Objects[ch.Name]; {
 		case i < len(out.done) && ch.action != syncapi.Delete:
 			o.Digest, o.Revision, o.Created = destination.Digest(ch.Value), out.done[i].Revision, out.done[i].Created
+		case i == len(out.done) && out.unknown():
 		case i < len(out.done), !ch.was.Exists && !c.Now().Before(a.hold): // deleted, or certainly not created
 			if err := s.release(c, e, ch.Name); err != nil {
 				return err
 			}
 		}
 	}
-	if err := s.noteDeletions(c, a.changes[:len(out.done)]); err != nil {
-		return err
+	if !out.unknown() {
+		e.Hold = a.hold
 	}
-	if e.Hold = a.hold; len(out.done) > 0 {
+	if len(out.done) > 0 {
 		c.Timely()
-		e.Delivered = c.Now()
+		e.Delivered, e.Problem, e.Why = c.Now(), "", ""
+		e.reach(c, a.changes[len(out.done)-1].Name, a.values)
 	}
-	if len(out.done) == len(a.changes) {
-		return s.finish(c, e, *a.from, now)
-	} else if out.failure != nil && connection.Status(out.failure) != http.StatusConflict && now.same(*a.from) {
-		return s.block(c, e, out.failure.Error())
-	} else if out.failure != nil { // the copy or the secret has changed since it was read
-		c.Wake(s.deliveryWake(e.Path, time.Second))
-	} else {
-		c.Wake(s.deliveryWake(e.Path, 0))
-	}
-	return s.put(c, e)
+	return s.noteDeletions(c, a.changes[:len(out.done)])
 }
 
 // finish records that the copies match a state of the secret. If that is no longer current, the entry stays pending.
@@ -265,7 +291,7 @@ func (s *sync) forget(c *engine.Call, e *entry) error {
 // blockOn blocks an entry if an error needs a person. It returns any other, so that the wake-up is repeated.
 func (s *sync) blockOn(c *engine.Call, e *entry, err error) error {
 	if denied, ok := errors.AsType[*engine.DeniedError](err); ok {
-		return s.block(c, e, s.Author.Name+", the sync's author, may not read it or use the connection ("+denied.Why+"): somebody who may must write the sync again")
+		return s.block(c, e, s.whyDenied(denied))
 	} else if errors.As(err, new(*engine.InvalidError)) || engine.RefusedAlone(err) {
 		return s.block(c, e, err.Error())
 	}
@@ -274,7 +300,7 @@ func (s *sync) blockOn(c *engine.Call, e *entry, err error) error {
 
 // block stops delivering a secret until its next write, or the next check.
 func (s *sync) block(c *engine.Call, e *entry, why string) error {
-	e.Pending = false
+	e.Pending, e.Progress = false, nil
 	e.setProblem(c, syncapi.Blocked, why)
 	return errors.Join(s.put(c, e), s.alert(c, "cannot deliver a secret"))
 }

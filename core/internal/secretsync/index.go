@@ -122,7 +122,7 @@ func Undelivered(tx engine.Tx, mount string, secret engine.Path, at time.Time) (
 // Destinations describes where a secret is copied to.
 func Destinations(tx engine.Tx, mount string, secret engine.Path) (all []insight.Destination, err error) {
 	err = covering(tx, mount, secret, func(s *sync, e *entry, found bool) error {
-		d := insight.Destination{Sync: s.name, Place: s.Place.String(), Names: slices.Sorted(maps.Keys(e.Objects)), Author: s.Author.Name,
+		d := insight.Destination{Sync: s.name, Place: s.Place.String(), Names: slices.Sorted(maps.Keys(e.Objects)), Author: s.reader(),
 			State: string(e.state()), Delivered: e.Delivered}
 		stopped, err := issued.Stopped(tx, s.Author)
 		if stopped {
@@ -141,7 +141,7 @@ func From(c *engine.Call, change manifest.Change) (all []manifest.Reference, err
 	err = each(c, func(s *sync) error {
 		detail := "stops, and its copies stay at the destination: delete the sync"
 		if change.To != "" {
-			detail = "follows the mount, but is blocked unless its author may read " + change.To + s.Path
+			detail = "follows the mount, but is blocked unless " + s.reader() + " may read " + change.To + s.Path
 		}
 		if s.Mount == change.MountID {
 			all = append(all, manifest.Reference{Kind: "sync", Path: settingsRecords.Path + "/" + s.name, Detail: detail})

@@ -18,7 +18,7 @@ const issuer, internal = "../../../rotation/issuer.go", "../../../internal/"
 // mutants each replace a text in a file. MUTANT stands for a condition that holds if that mutant is active.
 var mutants = []struct{ name, simulation, file, from, to string }{
 	{"no hold", "Syncs/webhook", "deliver.go", "&& sent != e.Sent;", "&& sent != e.Sent && !MUTANT;"},
-	{"a retry ends the hold", "Syncs/webhook", "deliver.go", "if e.Hold = a.hold;", "if e.Hold = map[bool]time.Time{false: a.hold}[MUTANT];"},
+	{"a retry ends the hold", "Syncs/webhook", "deliver.go", "e.Hold = a.hold", "e.Hold = map[bool]time.Time{false: a.hold}[MUTANT]"},
 	{"an older source is delivered", "Syncs/webhook", "compare.go", "from.Created.Before(e.Newest):", "from.Created.Before(e.Newest) && !MUTANT:"},
 	{"a missing source counts as deleted", "Syncs/webhook", "compare.go", "!e.Purged &&", "!e.Purged && !MUTANT &&"},
 	{"foreign names are overwritten", "Syncs/webhook", "compare.go", "case ch.was.Exists && !ours &&", "case ch.was.Exists && !ours && !MUTANT &&"},

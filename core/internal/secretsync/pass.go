@@ -1,21 +1,14 @@
 package secretsync
 
 import (
-	"context"
 	"errors"
-	"maps"
-	"slices"
 	"strings"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
-	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
-	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
 // A pass goes over all secrets of a sync, a page in each wake-up. First it checks each entry against the source and the destination. Then it
@@ -164,6 +157,10 @@ func (s *sync) check(c *engine.Call, p *pass) (next fsm.Key, err error) {
 	if err != nil {
 		return nil, err
 	}
+	denied, err := s.foresee(c, m)
+	if err != nil {
+		return nil, err
+	}
 	var quiet []*entry
 	names := 0
 	visit := func(e *entry) error {
@@ -176,7 +173,7 @@ func (s *sync) check(c *engine.Call, p *pass) (next fsm.Key, err error) {
 			return s.queue(c, e)
 		case e.Pending:
 			return nil
-		case s.Ending != "" || p.All || e.Problem == syncapi.Blocked || !from.same(e.Source):
+		case s.Ending != "" || p.All || e.Problem == syncapi.Blocked || !from.same(e.Source) || denied(e.Path) != "":
 			return s.queue(c, e)
 		default:
 			quiet, names = append(quiet, e), names+len(e.Objects)
@@ -184,7 +181,9 @@ func (s *sync) check(c *engine.Call, p *pass) (next fsm.Key, err error) {
 		return nil
 	}
 	next = p.Cursor
+	var before []fsm.Key // the cursor before each quiet entry
 	for range page {
+		before = append(before[:len(quiet)], next)
 		if next, err = s.entries(c, next, 1, visit); err != nil || next == nil || names >= pageNames {
 			break
 		}
@@ -192,82 +191,19 @@ func (s *sync) check(c *engine.Call, p *pass) (next fsm.Key, err error) {
 	if err != nil || len(quiet) == 0 {
 		return next, err
 	}
-	return next, s.checkCopies(c, quiet, p.Repair)
+	checked, err := s.checkCopies(c, quiet, p.Repair)
+	if checked < len(quiet) {
+		next = before[checked]
+	}
+	return next, err
 }
 
-// An observation is what a check has found out about an entry.
-type observation struct {
-	sequence int64 // of the entry, before the destination was read
-	problem  syncapi.State
-	why      string
-}
-
-// observe compares entries with the destination, and returns the results by secret.
-func (s *session) observe(ctx context.Context, entries []*entry) (map[string]*observation, error) {
-	defer s.client.Close()
-	all := map[string]*observation{}
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
-	for _, e := range entries {
-		o := &observation{sequence: e.Sequence}
-		all[e.Path] = o
-		group.Go(panics.Wrap(func() error {
-			remotes, err := s.get(ctx, slices.Collect(maps.Keys(e.Objects)))
-			if engine.RefusedAlone(err) || errors.As(err, new(*panics.Error)) { // it must not stop the check of the others
-				o.problem, o.why = syncapi.Blocked, err.Error()
-				return nil
-			}
-			if o.why = e.drift(remotes); o.why != "" {
-				o.problem = syncapi.Drifted
-			}
-			return err
-		}))
-	}
-	return all, group.Wait()
-}
-
-// checkCopies marks the entries whose copies somebody else has changed or deleted.
-func (s *sync) checkCopies(c *engine.Call, quiet []*entry, repair bool) error {
-	x, err := s.open(c)
-	if err != nil {
-		return err
-	}
-	type question string
-	seen, err := engine.Ask(c, question(s.ID), func(ctx context.Context, _ question) (map[string]*observation, error) { return x.observe(ctx, quiet) })
-	news := false
-	for _, e := range quiet {
-		switch o := seen[e.Path]; {
-		case err != nil || o == nil || o.sequence != e.Sequence:
-		case o.problem == syncapi.Drifted && repair:
-			err = s.queue(c, e)
-		case o.why != e.Why:
-			e.setProblem(c, o.problem, o.why)
-			news, err = news || o.why != "", s.put(c, e)
-		}
-	}
-	if err == nil && news {
-		return s.alert(c, "has a copy that somebody else has changed or deleted, or that it cannot read")
-	}
-	return err
-}
-
-// drift returns how the copies differ from what was delivered, or "".
-func (e *entry) drift(remotes map[string]destination.Remote) string {
-	const advice = " at the destination: 'conclave sync run --repair' writes it again"
-	for _, name := range slices.Sorted(maps.Keys(e.Objects)) {
-		switch o, r := e.Objects[name], remotes[name]; {
-		case o.Kept:
-		case !r.Exists || r.Trashed:
-			return name + " was deleted" + advice
-		case r.Revision != o.Revision:
-			return name + " was changed" + advice
-		}
-	}
-	return ""
-}
-
+// passFailed records why a pass is being retried.
 func (s *sync) passFailed(c *engine.Call, why string) error {
 	p, err := s.pass(c)
+	if err == nil && !p.Checked.IsZero() && c.Now().Sub(p.Due) > failingAlert { // before the first check, the deliveries raise alerts
+		err = s.alert(c, "cannot check its copies for changes")
+	}
 	if err != nil || p.Failure == why {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -87,19 +88,7 @@ func plan(c *engine.Call, name string, apply func(*planRequest)) (*syncapi.Plan,
 		return nil, err
 	}
 	out := &syncapi.Plan{Place: s.Place, Steps: []syncapi.Step{}}
-	var rows []planRow
-	cursor.after, err = s.secrets(c, cursor.after, planPage, func(secret string) error {
-		from, err := sourceOf(c, x.mount, secret)
-		if err != nil || !from.Readable {
-			return err
-		} else if !visible(c, x.mount, secret) {
-			out.Hidden++
-			return nil
-		}
-		e, _, err := s.entry(c, secret)
-		rows = append(rows, planRow{entry: e, from: from})
-		return err
-	})
+	rows, err := x.planRows(c, cursor, out)
 	if err != nil {
 		return nil, err
 	}
@@ -107,6 +96,9 @@ func plan(c *engine.Call, name string, apply func(*planRequest)) (*syncapi.Plan,
 	fetched, err := engine.Ask(c, question(name), func(ctx context.Context, _ question) ([]planRow, error) { return rows, x.fetchAll(ctx, rows) })
 	if err != nil {
 		return nil, err
+	}
+	if i := slices.IndexFunc(fetched, func(row planRow) bool { return !row.fetched }); i >= 0 { // the next page continues there
+		fetched, cursor.after, out.Hidden = fetched[:i], fetched[i-1].after, fetched[i-1].hidden
 	}
 	for _, row := range fetched {
 		row.seen.blind, row.seen.planned = !mayAdopt, cursor.planned
@@ -119,6 +111,30 @@ func plan(c *engine.Call, name string, apply func(*planRequest)) (*syncapi.Plan,
 	}
 	cursor.finish(s, out)
 	return out, nil
+}
+
+// planRows returns the secrets of a page, and moves the cursor behind them.
+func (s *session) planRows(c *engine.Call, cursor *planCursor, out *syncapi.Plan) (rows []planRow, err error) {
+	for range planPage {
+		row := planRow{}
+		cursor.after, err = s.secrets(c, cursor.after, 1, func(secret string) (err error) {
+			if row.from, err = sourceOf(c, s.mount, secret); err != nil || !row.from.Readable {
+				return err
+			} else if !visible(c, s.mount, secret) {
+				out.Hidden++
+				return nil
+			}
+			row.entry, _, err = s.entry(c, secret)
+			return err
+		})
+		if row.after, row.hidden = cursor.after, out.Hidden; row.entry != nil {
+			rows = append(rows, row)
+		}
+		if err != nil || cursor.after == nil {
+			break
+		}
+	}
+	return rows, err
 }
 
 // mayWrite reports whether the caller could write the sync with these settings, and so overwrite the names that they adopt.
@@ -164,27 +180,43 @@ func (p *planCursor) finish(s *sync, out *syncapi.Plan) {
 
 type planRow struct {
 	*entry
-	from    source
+	from   source
+	after  fsm.Key // the cursor behind it
+	hidden int     // how many secrets before it are hidden
+
+	fetched bool
 	seen    snapshot
 	blocked error
 }
 
+// A page starts no secret after planStart, and gives each planTime. So a slow destination makes pages shorter.
+const planStart, planTime = 2 * time.Second, 10 * time.Second
+
+// fetchAll fetches at least the first row. An error of a later one ends the page, and is reported if it occurs again on the next.
 func (s *session) fetchAll(ctx context.Context, rows []planRow) error {
-	defer s.client.Close()
-	group, each := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
+	var group errgroup.Group
+	group.SetLimit(destination.Parallel)
+	began, errs := time.Now(), make([]error, len(rows))
 	for i := range rows {
-		group.Go(panics.Wrap(func() (err error) {
-			row := &rows[i]
-			row.seen, err = s.fetch(each, row.Path, row.from, slices.Collect(maps.Keys(row.Objects)))
-			if errors.As(err, new(*engine.DeniedError)) || errors.As(err, new(*engine.InvalidError)) {
-				row.blocked, err = err, nil
+		group.Go(panics.Wrap(func() error {
+			if i > 0 && time.Since(began) > planStart {
+				return nil
 			}
-			return err
+			ctx, cancel := context.WithTimeout(ctx, planTime+time.Duration(i)*100*time.Millisecond) // the gate prefers the earliest deadline
+			defer cancel()
+			row := &rows[i]
+			row.seen, errs[i] = s.fetch(ctx, row.entry, row.from, false)
+			if errors.As(errs[i], new(*engine.DeniedError)) || errors.As(errs[i], new(*engine.InvalidError)) {
+				row.blocked, errs[i] = errs[i], nil
+			}
+			row.fetched = errs[i] == nil
+			return nil
 		}))
 	}
-	if err := group.Wait(); err != nil {
+	if err := group.Wait(); err != nil || len(rows) == 0 {
 		return err
+	} else if errs[0] != nil {
+		return errs[0]
 	}
 	return s.probe(ctx, rows)
 }
@@ -192,7 +224,7 @@ func (s *session) fetchAll(ctx context.Context, rows []planRow) error {
 // probe blocks the secrets that have a new name, if nothing can be created at the destination.
 func (s *session) probe(ctx context.Context, rows []planRow) error {
 	creates := func(row planRow) bool {
-		return row.blocked == nil && slices.ContainsFunc(row.seen.wanted, func(o destination.Object) bool { return !row.seen.remotes[o.Name].Exists })
+		return row.fetched && row.blocked == nil && slices.ContainsFunc(row.seen.wanted, func(o destination.Object) bool { return !row.seen.remotes[o.Name].Exists })
 	}
 	if !slices.ContainsFunc(rows, creates) {
 		return nil

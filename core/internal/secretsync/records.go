@@ -21,8 +21,12 @@ import (
 // A Host is the transaction of the system mount.
 type Host interface {
 	MountsTx() *mounts.Tx
-	// Delegate returns what ReadAs needs to act for the caller, and whether that outlasts the caller's token.
-	Delegate() (delegation []byte, lasting bool, err error)
+	// Delegate returns what ReadAs needs to act for the caller, and when that ends. ends is "" for a machine.
+	Delegate() (delegation []byte, ends string, err error)
+	// DelegateTo is Delegate for an owner, if the caller may act for it and read all of source, which is a path or a prefix with *.
+	DelegateTo(ctx context.Context, owner, source string) (delegation []byte, err error)
+	// Foresee returns a function whose error is an *engine.DeniedError if ReadAs would be rejected now. It makes no request.
+	Foresee(ctx context.Context, delegation []byte, use string) (may func(path string, verb engine.Verb) error, err error)
 	// ReadAs returns a function that reads an API path for a delegation, outside of the transaction. It is a request like any other. The
 	// data is nil if there is none, and the error is an *engine.DeniedError if the request was rejected.
 	// The delegation must also still have update on the path use, and its MFA does not count.
@@ -112,7 +116,7 @@ type entry struct {
 	Pending bool `json:"pending,omitempty"`
 	// Purged means that a request has removed the secret. Without it, a missing secret is no reason to delete its copies.
 	Purged bool `json:"purged,omitempty"`
-	// Problem is Blocked, Drifted, Failing or "".
+	// Problem is Blocked, Drifted, Failing, Pending while it waits for a rate limit, or "".
 	Problem syncapi.State `json:"problem,omitempty"`
 	Why     string        `json:"why,omitempty"`
 	Since   time.Time     `json:"since,omitzero"`
@@ -128,6 +132,8 @@ type entry struct {
 	Sequence int64     `json:"sequence,omitempty"`
 	Sent     string    `json:"sent,omitempty"`
 	Hold     time.Time `json:"hold,omitzero"`
+	// Progress is nil unless a delivery is under way that takes several attempts.
+	Progress *progress `json:"progress,omitempty"`
 }
 
 // An object is a name at the destination that belongs to an entry.

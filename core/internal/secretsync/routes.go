@@ -81,12 +81,12 @@ func existing(c *engine.Call, name string) (*sync, *mounts.Mount, error) {
 
 // write binds changed settings to their writer, and starts a pass.
 func write(c *engine.Call, name string, settings *syncapi.Settings) error {
-	s, lasting, err := bind(c, name, settings)
+	s, ends, err := bind(c, name, settings)
 	if err != nil {
 		return err
 	}
-	if *settings = s.Settings; !lasting {
-		c.Warn("The sync reads with your token, and stops when that expires or is revoked. Write it as a user who logs in with an auth method to avoid that.")
+	if *settings = s.Settings; ends != "" {
+		c.Warn("The sync reads as you, and stops when %s. To avoid that, give it an owner: conclave sync write %s --owner project:NAME", ends, name)
 	}
 	if _, err := connection.Accept(c, s.Connection, s.item()); err != nil {
 		return err
@@ -101,47 +101,47 @@ func write(c *engine.Call, name string, settings *syncapi.Settings) error {
 }
 
 // bind checks settings and the caller's permissions, and returns the sync with the caller as its author.
-func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, lasting bool, err error) {
+func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, ends string, err error) {
 	s = &sync{name: name, Settings: *settings}
 	if s.Source == "" || s.Connection == "" {
-		return nil, false, invalid("source and connection are required")
+		return nil, "", invalid("source and connection are required")
 	}
 	client, err := connection.Try(c, s.Connection, s.item())
 	if err != nil {
-		return nil, false, err
+		return nil, "", err
 	}
 	if err := s.checkSettings(client.Connection); err != nil {
-		return nil, false, err
+		return nil, "", err
 	}
 	old, err := load(c, name)
 	if err != nil {
-		return nil, false, err
+		return nil, "", err
 	}
 	if err := s.chooseOutput(c, old); err != nil {
-		return nil, false, err
+		return nil, "", err
 	}
 	m, err := s.resolve(c, old)
 	if err != nil {
-		return nil, false, err
+		return nil, "", err
 	}
 	switch s.Endpoint = endpoint(client.Connection); {
 	case old == nil:
 		var id [8]byte
 		if _, err := io.ReadFull(c.Rand, id[:]); err != nil {
-			return nil, false, fmt.Errorf("choosing an ID: %w", err)
+			return nil, "", fmt.Errorf("choosing an ID: %w", err)
 		}
 		s.ID = hex.EncodeToString(id[:])
 	case old.Ending != "":
-		return nil, false, invalid("the sync is being deleted: wait until it is gone")
+		return nil, "", invalid("the sync is being deleted: wait until it is gone")
 	case old.Place != s.Place || old.Mount != s.Mount || old.Path != s.Path:
-		return nil, false, invalid("the source, the destination and the names of a sync cannot change: create another one, and delete this one")
+		return nil, "", invalid("the source, the destination and the names of a sync cannot change: create another one, and delete this one")
 	default:
 		if s.ID = old.ID; old.claimedAt() != s.Endpoint {
 			s.ClaimedAt = old.claimedAt()
 		}
 	}
-	lasting, err = s.authorize(c, m)
-	return s, lasting, err
+	ends, err = s.authorize(c, m)
+	return s, ends, err
 }
 
 func (s *sync) checkSettings(via connection.Connection) error {
@@ -187,27 +187,6 @@ func listPath(m *mounts.Mount, dir string) string {
 	return m.Path + dir
 }
 
-// permission returns what the author needs for the source as a whole.
-func (s *sync) permission(m *mounts.Mount) (path string, verb engine.Verb) {
-	if s.single() {
-		return readPath(m, s.Path), engine.VerbRead
-	}
-	return listPath(m, s.Path), engine.VerbList
-}
-
-// authorize makes the caller the author. Each delivery checks the permission again, for its secret.
-func (s *sync) authorize(c *engine.Call, m *mounts.Mount) (lasting bool, err error) {
-	at, verb := s.permission(m)
-	if !c.Tx.(engine.Rights).May(at, verb) {
-		return false, &engine.DeniedError{Why: fmt.Sprintf("a sync reads with its author's permissions: you need %s on %s, without an approval", verb, at)}
-	}
-	if s.Author, err = c.Tx.(engine.Authors).Author(c, at, verb); err != nil {
-		return false, err
-	}
-	s.Delegation, lasting, err = host(c).Delegate()
-	return lasting, err
-}
-
 // remove takes a sync out of the index, and leaves the rest to its passes.
 func remove(c *engine.Call, q *deleteRequest) (*struct{}, error) {
 	s, err := load(c, q.Name)
@@ -246,13 +225,20 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 	if m == nil {
 		out.Failure = "the source's mount is disabled: delete the sync"
 	} else if out.Failure == "" && s.Ending == "" {
-		_, stop := connection.OpenFor(c, s.Connection, s.item())
+		_, stop := s.connect(c)
 		if out.Failure, err = issued.WhyStopped(stop); err != nil {
 			return nil, err
 		}
 	}
+	denied, err := s.foresee(c, m)
+	if err != nil {
+		return nil, err
+	}
 	review := s.review(m)
 	_, err = s.entries(c, nil, math.MaxInt, func(e *entry) error {
+		if why := denied(e.Path); why != "" && e.Problem != syncapi.Blocked && !e.Pending {
+			e.Problem, e.Why = syncapi.Blocked, "its next change cannot be delivered: "+why
+		}
 		state, warning, err := review.visit(c, e)
 		if warning != "" {
 			out.WrongEncoding++
@@ -299,7 +285,7 @@ func Using(c *engine.Call, name string) (uses []connection.Use, err error) {
 // EachIssued implements issued.Lister for the system mount.
 func EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
 	return each(c, func(s *sync) error {
-		return visit(issued.Credential{Kind: issued.Sync, Path: settingsRecords.Path + "/" + s.name, Author: s.Author, Via: s.Connection,
+		return visit(issued.Credential{Kind: issued.Sync, Path: settingsRecords.Path + "/" + s.name, Author: s.Author, Via: s.Connection, Advice: s.handOver(),
 			Sent: func(since time.Time, visit func(string)) error {
 				m, err := s.sourceMount(c)
 				if err != nil || m == nil {

@@ -43,7 +43,9 @@ func simulate(t *testing.T, kinds []string, run func(s *simulation)) {
 	for _, kind := range kinds {
 		for seed := range testenv.Seeds(t, 3) {
 			t.Run(fmt.Sprint(kind, "/", seed), func(t *testing.T) {
-				run(&simulation{world: newWorld(t, kind), random: rand.New(rand.NewPCG(uint64(seed), 56))})
+				s := &simulation{world: newWorld(t, kind), random: rand.New(rand.NewPCG(uint64(seed), 56))}
+				s.Clock.OnSleep = s.elapse
+				run(s)
 			})
 		}
 	}

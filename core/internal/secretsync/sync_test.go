@@ -103,7 +103,7 @@ func TestDrift(t *testing.T) {
 		w.settle()
 		w.wantCopies("a", "1", "b", "1", "c", "1")
 		w.wantStatus("3 synced")
-		if w.kind != "webhook" { // one name that cannot be read
+		if w.kind == "gitlab" { // one name that cannot be read; GitHub lists them all at once
 			w.respond(http.StatusForbidden, func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "B_KEY") })
 			w.settle(time.Hour)
 			w.wantStatus("1 blocked, 2 synced", "was denied")
@@ -229,7 +229,7 @@ func TestPermissionsToWriteASync(t *testing.T) {
 	w.WantError(lister, engine.VerbWrite, "sys/syncs/s", `{"source": "secret/app/a", "connection": "to"}`, "you need read on secret/data/app/a")
 	w.WantError(lister, engine.VerbWrite, "sys/syncs/s", `{"source": "secret/", "connection": "to"}`, "you need list on secret/metadata/")
 	coretest.WantText(t, w.text(lister, engine.VerbWrite, "sys/syncs/s/plan", w.settings("")), `"action":"blocked"`, `"hidden":1`, "!hidden/b")
-	coretest.WantText(t, fmt.Sprint(w.Must(lister, engine.VerbWrite, "sys/syncs/s", w.settings("")).Warnings), "stops when that expires")
+	coretest.WantText(t, fmt.Sprint(w.Must(lister, engine.VerbWrite, "sys/syncs/s", w.settings("")).Warnings), "stops when your token expires")
 	w.settle()
 	w.wantCopies()
 	coretest.WantText(t, w.text(lister, engine.VerbRead, "sys/syncs/s/status", ""), `"blocked":2`, "secret/app/a", "!hidden/b")

@@ -84,7 +84,9 @@ type Credential struct {
 	// or that connection is stopped, they count as leaked.
 	Via  string
 	Sent func(since time.Time, visit func(secret string)) error
-	// Deprecated: nothing reads it. The manifest declares the advice.
+	// Advice, if set, replaces that of the manifest while it is not stopped.
+	Advice string
+	// Deprecated: nothing reads it.
 	Manual string
 }
 

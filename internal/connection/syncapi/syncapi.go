@@ -37,10 +37,17 @@ type Settings struct {
 	Output
 	Fields        engine.Strings  `json:"fields" doc:"deliver only these fields"`
 	Adopt         engine.Strings  `json:"adopt" doc:"existing names at the destination that the sync may overwrite; it never deletes them"`
+	Owner         string          `json:"owner,omitempty" doc:"project:NAME, project:NAME/ENVIRONMENT or machine:approle/NAME: read as that, and not as the author"`
 	KeepDeleted   bool            `json:"keep_deleted" doc:"keep a copy when its secret or field is deleted"`
 	Paused        bool            `json:"paused" doc:"deliver nothing for now"`
 	CheckInterval engine.Duration `json:"check_interval" doc:"how often the destination is checked for drift; default 1h"`
 }
+
+// The prefixes of Settings.Owner.
+const (
+	ProjectOwner = "project:"
+	MachineOwner = "machine:"
+)
 
 // A State is that of one secret in a sync.
 type State string
@@ -77,7 +84,7 @@ func (s Secret) Remark() string { return strings.Trim(s.Why+"; "+s.Warning, "; "
 // Status is the response of sys/syncs/NAME/status.
 type Status struct {
 	Settings
-	Author   string        `json:"author" doc:"whose permissions it reads with"`
+	Author   string        `json:"author" doc:"who has last written it; it reads with their permissions unless it has an owner"`
 	Removing bool          `json:"removing,omitempty" doc:"it is being deleted"`
 	Checking bool          `json:"checking" doc:"it is comparing the source with the destination"`
 	Checked  time.Time     `json:"last_check,omitzero"`
@@ -88,6 +95,9 @@ type Status struct {
 	MissingFields []string `json:"missing_fields,omitempty" doc:"the names in fields and key_names that no delivered secret has"`
 	WrongEncoding int      `json:"wrong_encoding,omitempty" doc:"how many secrets the value format legacy changes"`
 }
+
+// Reader names whose permissions the sync reads with.
+func (s *Status) Reader() string { return cmp.Or(s.Owner, s.Author) }
 
 // Count returns the number of secrets in a state, for templates.
 func (s *Status) Count(state State) int { return s.Counts[state] }

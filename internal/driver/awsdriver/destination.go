@@ -21,7 +21,7 @@ import (
 // Destination implements destination.Opener.
 func (Driver) Destination(p syncapi.Place, c *connection.Client) (destination.Driver, error) {
 	if p.Destination == "aws-ssm" {
-		return parameterStore{ssm.NewFromConfig(awsapi.SharedConfig(c)), optional(p.KMSKey)}, nil
+		return parameterStore{c, ssm.NewFromConfig(awsapi.SharedConfig(c)), optional(p.KMSKey)}, nil
 	}
 	return secretsManager{secretsmanager.NewFromConfig(awsapi.SharedConfig(c)), optional(p.KMSKey)}, nil
 }
@@ -118,6 +118,7 @@ func (d secretsManager) Delete(ctx context.Context, _ string, was destination.Re
 }
 
 type parameterStore struct {
+	client *connection.Client
 	api    *ssm.Client
 	kmsKey *string
 }
@@ -131,29 +132,6 @@ func remoteParameter(p *ssmtypes.Parameter) destination.Remote {
 		r.Type = string(p.Type)
 	}
 	return r
-}
-
-func (d parameterStore) Get(ctx context.Context, name string) (destination.Remote, error) {
-	found, err := d.api.GetParameter(ctx, &ssm.GetParameterInput{Name: &name, WithDecryption: aws.Bool(true)})
-	if err == nil && found.Parameter == nil {
-		err = connection.ErrIncomplete
-	}
-	if noParameter(err) {
-		return destination.Remote{}, nil
-	} else if err != nil {
-		return destination.Remote{}, awsapi.Explain(ctx, "ssm:GetParameter", err)
-	}
-	r := remoteParameter(found.Parameter)
-	tags, err := d.api.ListTagsForResource(ctx, &ssm.ListTagsForResourceInput{ResourceType: ssmtypes.ResourceTypeForTaggingParameter, ResourceId: &name})
-	if err != nil {
-		return r, awsapi.Explain(ctx, "ssm:ListTagsForResource", err)
-	}
-	for _, tag := range tags.TagList {
-		if aws.ToString(tag.Key) == destination.OwnerTag {
-			r.Owner = aws.ToString(tag.Value)
-		}
-	}
-	return r, nil
 }
 
 func (d parameterStore) Put(ctx context.Context, o destination.Object, was destination.Remote, s destination.Stamp) (destination.Remote, error) {

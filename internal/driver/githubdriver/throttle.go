@@ -9,10 +9,10 @@ import (
 )
 
 // GitHub's secondary rate limit allows 900 points in a minute: one for a read, and five for a write. It may ban a client that keeps exceeding
-// that. So the requests of a minute have at most 800 points, and a burst adds at most 100.
+// that. So the requests of a minute have at most 860 points, and a burst adds at most 40.
 const (
-	point = time.Minute / 800
-	burst = 100 * point
+	point = time.Minute / 860
+	burst = 40 * point
 )
 
 // Rules implements connection.Throttler.

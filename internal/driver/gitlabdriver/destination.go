@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"time"
 
 	gitlab "gitlab.com/gitlab-org/api/client-go/v3"
 
@@ -17,9 +18,13 @@ import (
 // gitLab has the CI/CD variables of a project, for one environment scope.
 type gitLab struct {
 	syncapi.Place
-	scope *gitlab.VariableFilter
-	api   *gitlab.Client
+	scope  *gitlab.VariableFilter
+	api    *gitlab.Client
+	client *connection.Client
 }
+
+// visible means that the token can see a project.
+type visible struct{}
 
 // ownerPrefix precedes the Stamp.Owner in a variable's description.
 const ownerPrefix = "Synced by Conclave: "
@@ -27,14 +32,17 @@ const ownerPrefix = "Synced by Conclave: "
 // Destination implements destination.Opener.
 func (Driver) Destination(p syncapi.Place, c *connection.Client) (destination.Driver, error) {
 	api, err := newAPI(c, c.Token)
-	return gitLab{p, &gitlab.VariableFilter{EnvironmentScope: cmp.Or(p.Environment, "*")}, api}, err
+	return gitLab{p, &gitlab.VariableFilter{EnvironmentScope: cmp.Or(p.Environment, "*")}, api, c}, err
 }
 
 func (d gitLab) Get(ctx context.Context, name string) (destination.Remote, error) {
 	v, err := complete(d.api.ProjectVariables.GetVariable(d.Target, name, &gitlab.GetProjectVariableOptions{Filter: d.scope}, gitlab.WithContext(ctx)))
 	if notFound(err) { // so is a project that the token cannot see
-		one := &gitlab.ListProjectVariablesOptions{ListOptions: gitlab.ListOptions{PerPage: 1}}
-		_, _, err = d.api.ProjectVariables.ListVariables(d.Target, one, gitlab.WithContext(ctx))
+		_, err = connection.Recent(d.client, d.Target, time.Second, func() (visible, error) {
+			one := &gitlab.ListProjectVariablesOptions{ListOptions: gitlab.ListOptions{PerPage: 1}}
+			_, _, err := d.api.ProjectVariables.ListVariables(d.Target, one, gitlab.WithContext(ctx))
+			return visible{}, err
+		})
 		return destination.Remote{}, explain(ctx, "listing the variables of "+d.Target, err)
 	} else if err != nil {
 		return destination.Remote{}, explain(ctx, "reading the variable", err)

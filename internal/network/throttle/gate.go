@@ -49,7 +49,8 @@ const (
 	idle = time.Minute
 )
 
-func (g *Gate) now() time.Time {
+// Now returns the time of the gate's clock.
+func (g *Gate) Now() time.Time {
 	if g.Clock != nil {
 		return g.Clock.Now()
 	}
@@ -67,7 +68,7 @@ func (g *Gate) sleep(ctx context.Context, d time.Duration) error {
 func (g *Gate) Paused() (left time.Duration, until time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return max(g.until.Sub(g.now()), 0), g.until
+	return max(g.until.Sub(g.Now()), 0), g.until
 }
 
 // A waiter is a request, with its repeats.
@@ -86,7 +87,7 @@ func (g *Gate) newWaiter(ctx context.Context, q Quota) *waiter {
 	if own, ok := ctx.Deadline(); ok && own.Before(deadline) {
 		deadline = own
 	}
-	return &waiter{gate: g, quota: q, deadline: deadline, giveUp: g.now().Add(time.Until(deadline) / 2)}
+	return &waiter{gate: g, quota: q, deadline: deadline, giveUp: g.Now().Add(time.Until(deadline) / 2)}
 }
 
 // wait returns nil when the request may be sent.
@@ -96,7 +97,7 @@ func (w *waiter) wait(ctx context.Context) error {
 	select {
 	case <-w.turn:
 	default:
-		timer := time.NewTimer(w.giveUp.Sub(w.gate.now()))
+		timer := time.NewTimer(w.giveUp.Sub(w.gate.Now()))
 		defer timer.Stop()
 		select {
 		case <-w.turn:
@@ -112,7 +113,7 @@ func (w *waiter) wait(ctx context.Context) error {
 			return nil
 		} else if slot.After(w.giveUp) {
 			return w.gate.rejection()
-		} else if err := w.gate.sleep(ctx, slot.Sub(w.gate.now())); err != nil {
+		} else if err := w.gate.sleep(ctx, slot.Sub(w.gate.Now())); err != nil {
 			return err
 		}
 	}
@@ -129,7 +130,7 @@ func (w *waiter) enqueue() {
 	g := w.gate
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	maps.DeleteFunc(g.lanes, func(_ string, l *lane) bool { return l.first == nil && g.now().Sub(l.last) > idle })
+	maps.DeleteFunc(g.lanes, func(_ string, l *lane) bool { return l.first == nil && g.Now().Sub(l.last) > idle })
 	if g.lanes == nil {
 		g.lanes = map[string]*lane{}
 	}
@@ -170,7 +171,7 @@ func (w *waiter) take() (slot time.Time, taken bool) {
 	g, l := w.gate, w.lane
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	now := g.now()
+	now := g.Now()
 	if slot = latest(g.until, l.last.Add(l.interval), l.paid.Add(w.quota.Cost-w.quota.Burst)); slot.After(now) {
 		return slot, false
 	}
@@ -185,11 +186,11 @@ func (w *waiter) report(throttled bool, pause time.Duration) {
 	g, l := w.gate, w.lane
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.until = latest(g.until, g.now().Add(min(pause, maxPause)))
+	g.until = latest(g.until, g.Now().Add(min(pause, maxPause)))
 	switch {
 	case w.slowed != l.slowed: // it was sent at a rate that is already corrected
 	case throttled:
-		l.interval, l.last, l.streak = min(max(l.interval*3/2, minInterval), maxInterval), g.now(), 0
+		l.interval, l.last, l.streak = min(max(l.interval*3/2, minInterval), maxInterval), g.Now(), 0
 		l.slowed++
 	default:
 		l.streak++

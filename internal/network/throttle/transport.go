@@ -110,7 +110,7 @@ func (t *Transport) judge(r *http.Response) (throttled bool, pause time.Duration
 		throttled, pause = t.Rules.Throttled(r, start)
 	}
 	throttled = throttled || r.StatusCode == http.StatusTooManyRequests
-	return throttled, cmp.Or(namedPause(r, throttled, t.Gate.now()), pause)
+	return throttled, cmp.Or(namedPause(r, throttled, t.Gate.Now()), pause)
 }
 
 // namedPause returns the pause in a response's headers, or 0. Times in them are compared with the provider's own clock.

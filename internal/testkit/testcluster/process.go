@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
@@ -136,6 +137,7 @@ func (s *Sim) catalog() core.Catalog {
 	all := core.Catalog{
 		Engines: map[string]engine.Backend{sys.Backend{}.Type(): sys.Backend{}, kv.Backend{}.Type(): kv.Backend{}},
 		Auth:    map[string]engine.Backend{sys.Tokens{}.Type(): sys.Tokens{}},
+		Drivers: map[connection.Type]connection.Driver{},
 	}
 	if s.options.Mount != nil {
 		s.options.Mount(all)

@@ -56,14 +56,13 @@ func (s *Service) serveGitHub(t testing.TB, mux *http.ServeMux) {
 			respond(w, http.StatusOK, object{"key_id": "k1", "key": public[:]})
 		})
 		handle("GET", strings.TrimSuffix(dir, "/"), func(w http.ResponseWriter, _ *http.Request, name string) {
-			respond(w, http.StatusOK, object{"total_count": s.countBeside(name), "secrets": []object{}})
-		})
-		handle("GET", dir+"{name}", func(w http.ResponseWriter, _ *http.Request, name string) {
-			if x := s.Secrets[name]; x == nil {
-				fail(w, http.StatusNotFound)
-			} else {
-				respond(w, http.StatusOK, object{"name": name, "created_at": x.Created.Format(time.RFC3339), "updated_at": x.Updated.Format(time.RFC3339)})
+			secrets := []object{}
+			for full, x := range s.Secrets {
+				if own, ok := strings.CutPrefix(full, name); ok && !strings.Contains(own, "/") {
+					secrets = append(secrets, object{"name": own, "created_at": x.Created.Format(time.RFC3339), "updated_at": x.Updated.Format(time.RFC3339)})
+				}
 			}
+			respond(w, http.StatusOK, object{"total_count": len(secrets), "secrets": secrets})
 		})
 		handle("PUT", dir+"{name}", func(w http.ResponseWriter, r *http.Request, name string) {
 			var q struct {

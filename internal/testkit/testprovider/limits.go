@@ -3,8 +3,11 @@ package testprovider
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
 // The documented default quotas. GitHub counts a read as one point, and a write as five.
@@ -55,8 +58,8 @@ func awsQuota(api, operation string) (name string, perSecond int) {
 		return operation, map[bool]int{true: 10_000, false: SecretWritesPerSecond}[reads]
 	case reads:
 		return "GetParameter", ParameterReadsPerSecond
-	case operation == "ListTagsForResource": // AWS publishes no rate
-		return operation, ParameterReadsPerSecond / 4
+	case operation == "ListTagsForResource": // AWS publishes no rate, so this is a guess
+		return operation, ParameterReadsPerSecond
 	}
 	return operation, ParameterWritesPerSecond
 }
@@ -103,4 +106,19 @@ func (s *Service) draw(quota string, perSecond int) bool {
 	}
 	s.paid[quota] = paid
 	return true
+}
+
+// latency is how long a request through RoundTrip takes in each direction.
+const latency = 15 * time.Millisecond
+
+// RoundTrip serves a request without a network, for tests in virtual time.
+func (s *Service) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	if err := backoff.Sleep(r.Context(), latency); err != nil {
+		return nil, err
+	}
+	s.handler.ServeHTTP(w, r.Clone(r.Context()))
+	response := w.Result()
+	response.Request = r
+	return response, backoff.Sleep(r.Context(), latency)
 }

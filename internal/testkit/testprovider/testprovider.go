@@ -58,6 +58,7 @@ type Service struct {
 	// Requests counts all requests, Throttled those that a quota has rejected, and DuringPause those that have ignored a Retry-After.
 	Requests, Throttled, DuringPause int
 
+	handler http.Handler
 	windows map[string]window
 	paid    map[string]time.Time // until when a token bucket is empty
 	now     func() time.Time
@@ -88,13 +89,14 @@ func New(t testing.TB, now func() time.Time) *Service {
 			}
 		})
 	}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if intercept := s.Intercept.Load(); intercept != nil {
 			(*intercept)(w, r, serve)
 		} else {
 			serve(w, r)
 		}
-	}))
+	})
+	server := httptest.NewServer(s.handler)
 	t.Cleanup(server.Close)
 	s.URL = server.URL
 	return s

@@ -32,7 +32,7 @@ type statusRow struct {
 func Command(inv *cli.Invocation) *cobra.Command {
 	group := cli.Group("sync", "Copy secrets to AWS, Kubernetes, GitHub, GitLab and webhooks",
 		`A sync copies kv secrets to a platform that cannot log in, and keeps the copies current. It reads
-with its author's permissions, and changes only what it has created or was told to adopt.`,
+with its owner's or author's permissions, and changes only what it has created or was told to adopt.`,
 		row.Table[statusRow]{
 			Use: "list", Short: "List the syncs and their state", Example: "  conclave sync list",
 			Below: []string{syncapi.Path}, Key: "syncs", Columns: []any{"NAME", "SOURCE", "DESTINATION", "AUTHOR", "STATE"},
@@ -41,7 +41,7 @@ with its author's permissions, and changes only what it has created or was told 
 				return []string{syncapi.Path + "/" + name + "/status"}
 			},
 			Shown: func(r statusRow) statusRow { r.Secrets = nil; return r },
-			Cells: func(r statusRow) []any { return []any{r.Sync, r.Source, r.Place.String(), r.Author, r.Summary()} },
+			Cells: func(r statusRow) []any { return []any{r.Sync, r.Source, r.Place.String(), r.Reader(), r.Summary()} },
 		}.For(inv))
 	addNamed(inv, group, syncapi.Path, row.Command{Use: "read NAME", Short: "Show the settings of a sync", Example: "  conclave sync read shop", Verb: row.Read})
 	names := offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
@@ -175,5 +175,5 @@ func statusTable(w io.Writer, s *syncapi.Status) {
 		}
 		show.Row(w, x.Path, string(x.State), x.Version, show.ShortStamp(x.Delivered), show.Cell(strings.Join(names, " ")), show.Cell(x.Remark()))
 	}
-	show.Row(w, fmt.Sprintf("%s to %s, as %s: %s", s.Source, s.Place, s.Author, s.Summary()))
+	show.Row(w, fmt.Sprintf("%s to %s, as %s: %s", s.Source, s.Place, s.Reader(), s.Summary()))
 }

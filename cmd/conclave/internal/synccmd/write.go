@@ -37,6 +37,7 @@ func addSettings(cmd *cobra.Command) func() map[string]any {
 	flags.String("value-format", "", "`FORMAT` of the values: auto, json, raw, fields or legacy (default: auto, the inverse of an import)")
 	flags.String("secret-type", "", "kubernetes: the `TYPE` of the Secrets, such as kubernetes.io/tls (default: each secret's own)")
 	flags.StringSlice("adopt", nil, "existing `NAMES` at the destination that the sync may overwrite; it never deletes them")
+	flags.String("owner", "", "read as this `OWNER` instead of you: project:NAME, project:NAME/ENVIRONMENT or machine:approle/NAME")
 	flags.Bool("keep-deleted", false, "keep a copy when its secret or field is deleted")
 	flags.Bool("paused", false, "deliver nothing until --paused=false")
 	flags.Duration("check-interval", time.Hour, "how often to check the destination for drift")
@@ -108,7 +109,7 @@ func writeCommand(inv *cli.Invocation) *cobra.Command {
 		Use: "write NAME", Short: "Create or change a sync, after showing its plan",
 		Long: `Create or change a sync, and become its author. It shows the plan, asks for confirmation, and waits
 for the deliveries. Omitted settings are unchanged. The source, the destination and the names cannot change.`,
-		Example: `  conclave sync write shop --source secret/shop/ --connection prod --prefix shop/
+		Example: `  conclave sync write shop --source secret/shop/ --connection prod --prefix shop/ --owner project:shop
   conclave sync write web --source secret/shop/web --connection k8s --target shop
   conclave sync write ci --source secret/shop/ci --connection github --target acme/shop --adopt NPM_TOKEN
   conclave sync write tls --source secret/shop/cert --connection k8s --target shop --key-names cert=tls.crt,key=tls.key
