@@ -52,6 +52,9 @@ func (g guided) connections() {
 	g.tab.Check("syncs")
 	g.press("ci", "secret/keys/stripe", "STRIPE_KEY")
 	g.tab.Check("sync")
+	g.write("sys/projects/keys", object{})
+	g.fill("Owner", "project:keys")
+	g.press("Hand over", "Saved", "project:keys")
 	g.tab.Eval(nil, `() => { document.querySelector("main details").open = true
 		for (const box of document.querySelectorAll("main [type=checkbox]")) box.checked = true }`)
 	g.press("Delete", "The cluster is deleting the sync")

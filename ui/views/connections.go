@@ -89,6 +89,8 @@ func showSync(v *ui.Visit) error {
 	return v.Show("sync", "Sync "+status.Name, status)
 }
 
+const syncSaved = "Saved. You are now the author of the sync, so it reads with your permissions unless it has an owner."
+
 func postSync(v *ui.Visit) error {
 	path, err := syncPath(v)
 	if err != nil {
@@ -99,12 +101,14 @@ func postSync(v *ui.Visit) error {
 	case "check", "repair":
 		err = v.Write(path+"/run", map[string]any{"repair": action == "repair"}, nil)
 	case "pause", "resume":
-		err, notice = v.Write(path, map[string]any{"paused": action == "pause"}, nil), "Saved. The sync now reads with your permissions."
+		err, notice = v.Write(path, map[string]any{"paused": action == "pause"}, nil), syncSaved
+	case "own":
+		err, notice = v.Write(path, map[string]any{"owner": strings.TrimSpace(v.Form.Get("owner"))}, nil), syncSaved
 	case "auto":
 		if !v.Form.Has("sure") {
 			return ui.Invalid("Tick the box to confirm that the copies change.")
 		}
-		err, notice = v.Write(path, map[string]any{"value_format": syncapi.Auto}, nil), "Saved. The sync now reads with your permissions."
+		err, notice = v.Write(path, map[string]any{"value_format": syncapi.Auto}, nil), syncSaved
 	case "delete":
 		if !v.Form.Has("sure") {
 			return ui.Invalid("Tick the box to confirm that you delete this sync.")
@@ -231,6 +235,10 @@ const connectionsTemplates = `
 Check that their consumers expect the exact ones.</p>
 <label><input type="checkbox" name="sure" required> Yes, rewrite these copies</label>
 <button name="action" value="auto">Use the value format auto</button></form>{{end}}
+<form method="post">{{.Hidden}}
+{{if not $s.Owner}}<p class="note warn">This sync has no owner, so it stops when its author leaves or has their password reset.</p>{{end}}
+<label>Owner <input name="owner" value="{{$s.Owner}}" placeholder="project:shop" autocomplete="off"></label>
+<button name="action" value="own">Hand over</button></form>
 <details><summary>Delete this sync</summary><form method="post">{{.Hidden}}
 <label><input type="checkbox" name="remove"> Also delete what it has created at the destination</label>
 <label><input type="checkbox" name="sure" required> Yes, delete the sync</label>

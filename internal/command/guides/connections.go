@@ -164,6 +164,8 @@ var syncGuide = &Guide{Name: "sync", Title: "Sync", Task: taskMachines, Page: "/
 		{Name: "repository", Label: "Repository", Example: "acme/shop", When: when("destination", "github", "gitlab")},
 		{Name: "environment", Label: "Environment", Optional: true, When: when("destination", "github", "gitlab")},
 		{Name: "prefix", Label: "Prefix of the names", Optional: true},
+		{Name: "owner", Label: "Owner", Example: "project:shop", Optional: true,
+			Help: "Recommended: project:NAME or machine:approle/NAME. Without one, the sync stops when you leave or your password is reset."},
 		{Name: "fields", Label: "Only these fields", Optional: true, Advanced: true},
 		{Name: "key-names", Label: "Renamed fields", Help: "Pairs such as cert=tls.crt, separated by commas.", Optional: true, Advanced: true},
 		{Name: "value-format", Label: "Form of the values", Kind: Choice, Default: "auto", Advanced: true,
@@ -176,7 +178,8 @@ var syncGuide = &Guide{Name: "sync", Title: "Sync", Task: taskMachines, Page: "/
 	Configured: keysOf(syncapi.Path + "/"),
 	check:      planSync,
 	apply: func(r *run) error {
-		r.changed("Created the sync %s. It reads with your permissions, and delivers in the background.", r.get("name"))
+		r.changed("Created the sync %s. It reads with %s permissions, and delivers in the background.", r.get("name"),
+			map[bool]string{true: "your", false: "its owner's"}[r.get("owner") == ""])
 		return r.Create(syncapi.Path+"/"+r.get("name"), syncSettings(r), nil)
 	},
 }
@@ -184,7 +187,7 @@ var syncGuide = &Guide{Name: "sync", Title: "Sync", Task: taskMachines, Page: "/
 func syncSettings(r *run) object {
 	settings := object{"source": r.get("source"), "connection": r.get("connection"), "destination": r.get("destination"), "prefix": r.get("prefix"),
 		"target": r.get("namespace") + r.get("repository"), "environment": r.get("environment"), "fields": r.get("fields"), "adopt": r.get("adopt")}
-	for _, name := range []string{"key-names", "value-format", "secret-type"} {
+	for _, name := range []string{"owner", "key-names", "value-format", "secret-type"} {
 		if value := r.get(name); value != "" && value != string(syncapi.Auto) { // a cluster with an older node has another default
 			settings[strings.ReplaceAll(name, "-", "_")] = value
 		}

@@ -12,10 +12,12 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
@@ -106,6 +108,17 @@ func features(t *testing.T) []feature {
 		{8, `POST sys/clock/advance {}`},
 		{8, `POST sys/connections/hook {"type": "webhook", "url": "https://127.0.0.1:1", "username": "u", "password": "p"}`},
 		{9, `POST sys/connections/limited {"type": "webhook", "url": "https://127.0.0.1:1", "username": "u", "password": "p", "allowed_prefixes": "shop/"}`},
+		{9, `POST sys/connections/app {"type": "github", "url": "http://127.0.0.1:1", "app_id": 1, "installation_id": 2, "private_key": ` +
+			strconv.Quote(testprovider.AppKey()) + `}`},
+		{9, `POST sys/alerts/channels/office {"url": "smtp://127.0.0.1:1", "from": "a@example.com", "to": "b@example.com",
+			"oauth_token_url": "http://127.0.0.1:1/token", "oauth_client_id": "app", "oauth_client_secret": "s"}`},
+		{0, `PUT sys/policies/acl/syncs {"policy": "path \"sys/connections/hook/use\" { capabilities = [\"update\"] }"}`},
+		{0, `POST auth/approle/role/syncs {"token_policies": "app,syncs"}`},
+		{8, `POST sys/connections/cluster {"type": "kubernetes", "url": "https://127.0.0.1:1", "token": "t"}`},
+		{8, `POST sys/syncs/plain {"source": "secret/app", "connection": "hook", "paused": true}`},
+		{9, `POST sys/syncs/owned {"source": "secret/app", "connection": "hook", "paused": true, "owner": "machine:approle/syncs"}`},
+		{9, `POST sys/syncs/exact {"source": "secret/app", "connection": "hook", "paused": true, "value_format": "auto", "key_names": "password=key"}`},
+		{9, `POST sys/syncs/pods {"source": "secret/app", "connection": "cluster", "target": "shop", "paused": true, "restart_workloads": true}`},
 		{9, `POST sys/rules {"text": "rule \"reuse\" {\n paths = [\"secret/*\"]\n no_reuse = true\n}"}`},
 		{9, `DELETE sys/policies/role-overrides`},
 		{8, `POST sys/mounts/public {"type": "pki-external-ca"}`},
@@ -196,7 +209,8 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 		if needsLevel7 && level < 7 && got.status == http.StatusNotFound { // the request that creates it was rejected
 			continue
 		}
-		if got.status >= http.StatusBadRequest && (strings.Contains(f.request, " pki/") || strings.Contains(f.request, `"old-ssh"`)) { // likewise
+		if got.status >= http.StatusBadRequest && (strings.Contains(f.request, " pki/") || strings.Contains(f.request, `"old-ssh"`) ||
+			level < 8 && strings.Contains(f.request, " sys/syncs/")) { // likewise
 			continue
 		}
 		if got.status != http.StatusBadRequest || !strings.Contains(got.text, "upgrade all nodes first") {
