@@ -203,8 +203,8 @@ const connectionsTemplates = `
 {{else}}{{empty "A connection is an account at AWS, Kubernetes, GitHub or GitLab, or a webhook." "Connect an account" "/ui/setup/connection"}}{{end}}
 {{end}}
 
-{{define "sync-state"}}{{if .}}<span class="tag {{if or .Failure (.Count "blocked") (.Count "incomplete") (.Count "drifted") (.Count "failing")}}bad
-{{- else if or .Paused .Removing .WrongEncoding (.Count "pending")}}warn{{else}}good{{end}}">{{text .Summary}}</span>{{end}}{{end}}
+{{define "sync-state"}}{{if .}}<span class="tag {{if or .Failure (.Count "blocked") (.Count "incomplete") (.Count "drifted") (.Count "stuck") (.Count "failing")}}bad
+{{- else if or .Paused .Removing .WrongEncoding (.Count "pending") (.Count "restarting")}}warn{{else}}good{{end}}">{{text .Summary}}</span>{{end}}{{end}}
 
 {{define "syncs"}}{{$d := .Data}}
 <div class="top"><h1>Syncs</h1><a class="button" href="/ui/setup/sync">Add a sync</a></div>{{template "connection-tabs" "syncs"}}
@@ -221,6 +221,7 @@ const connectionsTemplates = `
 <h1>Sync {{text .Data.Name}}</h1>{{template "connection-tabs" "syncs"}}
 <dl class="record"><dt>Source</dt><dd>{{text $s.Source}}</dd><dt>Destination</dt><dd>{{text $s.Place.String}}</dd><dt>Reads as</dt><dd>{{text $s.Reader}}</dd>
 <dt>Value format</dt><dd>{{$s.Format}}</dd>{{with $s.SecretType}}<dt>Type of the Secrets</dt><dd>{{text .}}</dd>{{end}}
+{{if $s.Restart}}<dt>Workloads</dt><dd>restarted when a Secret changes</dd>{{end}}
 {{with $s.KeyNames}}<dt>Renamed fields</dt><dd>{{range .}}{{text .}} {{end}}</dd>{{end}}
 <dt>State</dt><dd>{{template "sync-state" $s}}</dd>
 <dt>Last check</dt><dd>{{if $s.Checking}}running{{else if $s.Checked.IsZero}}never{{else}}{{time $s.Checked}}{{end}}</dd></dl>

@@ -126,6 +126,7 @@ func (s *sync) decide(c *engine.Call, e *entry, a *attempt, seen snapshot, now s
 		c.Wake(s.deliveryWake(e.Path, wait))
 		return nil
 	}
+	s.intendRestart(e, changes)
 	if err := s.record(c, e, changes); err != nil {
 		return err
 	}
@@ -266,6 +267,7 @@ func (s *sync) recordOutcome(c *engine.Call, e *entry, a *attempt, out outcome) 
 // finish records that the copies match a state of the secret. If that is no longer current, the entry stays pending.
 func (s *sync) finish(c *engine.Call, e *entry, delivered, now source) error {
 	e.Source, e.Problem, e.Why, e.Since = delivered, "", "", time.Time{}
+	s.beginRestart(c, e)
 	if e.Pending = !now.same(delivered); e.Pending {
 		c.Wake(s.deliveryWake(e.Path, 0))
 	} else if len(e.Objects) == 0 && (!now.Readable || s.Ending != "") {

@@ -106,13 +106,13 @@ func Changed(tx engine.Tx, mount string, secret engine.Path, purged bool) (wakes
 	return wakes, err
 }
 
-// Undelivered names the syncs that had not delivered a secret's current version at a time. Stopped ones do not count, or an attacker's
-// sync would keep a leaked key valid.
+// Undelivered names the syncs that had not delivered a secret's current version at a time, or still restart its workloads. Stopped
+// ones do not count, or an attacker's sync would keep a leaked key valid.
 func Undelivered(tx engine.Tx, mount string, secret engine.Path, at time.Time) (names []string, err error) {
 	err = covering(tx, mount, secret, func(s *sync, e *entry, found bool) error {
 		stopped, err := issued.Stopped(tx, s.Author)
-		if !stopped && (!found || e.Pending || e.Problem != "" || e.Delivered.After(at)) {
-			names = append(names, "sync "+s.name)
+		if !stopped && (!found || e.Pending || e.Problem != "" || e.Restart != nil || e.Delivered.After(at)) {
+			names = append(names, e.Restart.awaited(s.name))
 		}
 		return err
 	})

@@ -232,6 +232,8 @@ func Wake(c *engine.Call, reason string) error {
 	switch {
 	case err != nil || s == nil:
 		return err
+	case s.isRestart(reason):
+		return s.continueRestart(c, secret)
 	case secret != "":
 		return s.deliver(c, secret)
 	}
@@ -244,6 +246,8 @@ func WakeFailed(c *engine.Call, reason, why string) error {
 	switch {
 	case err != nil || s == nil:
 		return err
+	case s.isRestart(reason): // it records the destination's failures itself
+		return nil
 	case secret != "":
 		return s.deliveryFailed(c, secret, why)
 	}

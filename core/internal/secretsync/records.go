@@ -134,6 +134,8 @@ type entry struct {
 	Hold     time.Time `json:"hold,omitzero"`
 	// Progress is nil unless a delivery is under way that takes several attempts.
 	Progress *progress `json:"progress,omitempty"`
+
+	Restart *restart `json:"restart,omitempty"`
 }
 
 // An object is a name at the destination that belongs to an entry.
@@ -157,6 +159,8 @@ func (e *entry) state() syncapi.State {
 		return syncapi.Pending
 	case !e.Source.Readable:
 		return syncapi.Kept
+	case e.Restart != nil:
+		return e.Restart.state()
 	}
 	return syncapi.Synced
 }

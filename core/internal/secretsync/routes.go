@@ -154,7 +154,7 @@ func (s *sync) checkSettings(via connection.Connection) error {
 	case via.Type == connection.AWS && via.Account == "":
 		return invalid("the connection %s did not work when it was written: write it again", s.Connection)
 	}
-	return cmp.Or(destination.Check(&s.Place, via.Type), via.CheckTarget(s.Target))
+	return cmp.Or(destination.Check(&s.Place, via.Type), s.checkRestart(via.Type), via.CheckTarget(s.Target))
 }
 
 // resolve finds the source's mount. An unchanged source keeps its mount, even if that has moved.
@@ -247,6 +247,8 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 			row := syncapi.Secret{Path: m.Path + e.Path, State: state, Names: slices.Sorted(maps.Keys(e.Objects)), Version: e.Source.Version, Delivered: e.Delivered}
 			if row.Warning = warning; state == e.Problem {
 				row.Why = e.Why
+			} else if e.Restart != nil {
+				row.Why = e.Restart.why()
 			}
 			out.Secrets = append(out.Secrets, row)
 		}

@@ -161,6 +161,8 @@ var syncGuide = &Guide{Name: "sync", Title: "Sync", Task: taskMachines, Page: "/
 			"AWS Parameter Store", "kubernetes", "Kubernetes Secrets", "github", "GitHub Actions", "gitlab", "GitLab CI/CD variables", "webhook", "A webhook")},
 		storedConnection,
 		{Name: "namespace", Label: "Namespace", When: when("destination", "kubernetes")},
+		{Name: "restart-workloads", Label: "When a Secret changes", Kind: Choice, Default: "no", When: when("destination", "kubernetes"),
+			options: options("no", "Restart nothing", "yes", "Restart the workloads that use it")},
 		{Name: "repository", Label: "Repository", Example: "acme/shop", When: when("destination", "github", "gitlab")},
 		{Name: "environment", Label: "Environment", Optional: true, When: when("destination", "github", "gitlab")},
 		{Name: "prefix", Label: "Prefix of the names", Optional: true},
@@ -191,6 +193,9 @@ func syncSettings(r *run) object {
 		if value := r.get(name); value != "" && value != string(syncapi.Auto) { // a cluster with an older node has another default
 			settings[strings.ReplaceAll(name, "-", "_")] = value
 		}
+	}
+	if r.get("restart-workloads") == "yes" {
+		settings["restart_workloads"] = true
 	}
 	return settings
 }

@@ -39,6 +39,7 @@ type Settings struct {
 	Adopt         engine.Strings  `json:"adopt" doc:"existing names at the destination that the sync may overwrite; it never deletes them"`
 	Owner         string          `json:"owner,omitempty" doc:"project:NAME, project:NAME/ENVIRONMENT or machine:approle/NAME: read as that, and not as the author"`
 	KeepDeleted   bool            `json:"keep_deleted" doc:"keep a copy when its secret or field is deleted"`
+	Restart       bool            `json:"restart_workloads,omitempty" doc:"kubernetes: restart the workloads that use a Secret when its value changes"`
 	Paused        bool            `json:"paused" doc:"deliver nothing for now"`
 	CheckInterval engine.Duration `json:"check_interval" doc:"how often the destination is checked for drift; default 1h"`
 }
@@ -57,15 +58,17 @@ const (
 	Blocked    State = "blocked"    // a person must act
 	Incomplete State = "incomplete" // the settings name a field that no secret has
 	Drifted    State = "drifted"    // somebody else has changed or deleted the copy
+	Stuck      State = "stuck"      // the copy is current, but the restart of a workload needs a person
 	Failing    State = "failing"    // the destination fails, and the delivery is retried
 	Pending    State = "pending"
-	Kept       State = "kept"    // the secret is deleted, and its copy stays
-	Skipped    State = "skipped" // the secret has none of the selected fields
+	Restarting State = "restarting" // the copy is current, and its workloads roll out
+	Kept       State = "kept"       // the secret is deleted, and its copy stays
+	Skipped    State = "skipped"    // the secret has none of the selected fields
 	Synced     State = "synced"
 )
 
 // States lists the states, from the most urgent.
-var States = []State{Blocked, Incomplete, Drifted, Failing, Pending, Kept, Skipped, Synced}
+var States = []State{Blocked, Incomplete, Drifted, Stuck, Failing, Pending, Restarting, Kept, Skipped, Synced}
 
 // A Secret is the state of one secret.
 type Secret struct {

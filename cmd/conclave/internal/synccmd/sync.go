@@ -68,7 +68,7 @@ func addWait(cmd *cobra.Command) *time.Duration {
 func statusCommand(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use: "status NAME", Short: "Show the state of a sync's secrets", Example: "  conclave sync status shop",
-		Long: "Show the state of a sync's secrets. The exit code is 5 if one is blocked, incomplete or has drifted, and 7 if one is pending or failing.",
+		Long: "Show the state of a sync's secrets. The exit code is 5 if one is blocked, incomplete, drifted or stuck, and 7 if one is pending, restarting or failing.",
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error { return follow(ctx, inv, c, args[0], 0) })
 		},
@@ -138,7 +138,7 @@ func follow(ctx context.Context, inv *cli.Invocation, c *client.Client, name str
 		if status.Summary() != last {
 			last, changed = status.Summary(), time.Now()
 		}
-		busy := status.Checking || status.Counts[syncapi.Pending] > 0 || status.Removing && status.Counts[syncapi.Blocked] == 0
+		busy := status.Checking || status.Counts[syncapi.Pending]+status.Counts[syncapi.Restarting] > 0 || status.Removing && status.Counts[syncapi.Blocked] == 0
 		if !busy || status.Failure != "" || status.Counts[syncapi.Failing] > 0 || time.Since(changed) >= patience {
 			break
 		}
@@ -158,7 +158,9 @@ func follow(ctx context.Context, inv *cli.Invocation, c *client.Client, name str
 		return exit.Fail(exit.Conflict, errors.New("some copies are not current"), "Remove the causes, and then run 'conclave sync run "+name+"'.")
 	case n[syncapi.Incomplete] > 0 && !status.Paused:
 		return exit.Fail(exit.Conflict, errors.New("the sync names a field that no secret has"), "Correct --fields or --key-names with 'conclave sync write "+name+"'.")
-	case n[syncapi.Pending]+n[syncapi.Failing] > 0 || status.Removing || status.Failure != "" || status.Checking && patience > 0:
+	case n[syncapi.Stuck] > 0 && !status.Paused:
+		return exit.Fail(exit.Conflict, errors.New("the restart of a workload is stuck"), "Remove the cause. The cluster then continues by itself.")
+	case n[syncapi.Pending]+n[syncapi.Restarting]+n[syncapi.Failing] > 0 || status.Removing || status.Failure != "" || status.Checking && patience > 0:
 		return exit.Fail(exit.Waiting, errors.New("the sync has not finished"), "The cluster continues it. See 'conclave sync status "+name+"'.")
 	}
 	return nil

@@ -39,6 +39,7 @@ func addSettings(cmd *cobra.Command) func() map[string]any {
 	flags.StringSlice("adopt", nil, "existing `NAMES` at the destination that the sync may overwrite; it never deletes them")
 	flags.String("owner", "", "read as this `OWNER` instead of you: project:NAME, project:NAME/ENVIRONMENT or machine:approle/NAME")
 	flags.Bool("keep-deleted", false, "keep a copy when its secret or field is deleted")
+	flags.Bool("restart-workloads", false, "kubernetes: restart the Deployments, StatefulSets and DaemonSets that use a Secret when it changes")
 	flags.Bool("paused", false, "deliver nothing until --paused=false")
 	flags.Duration("check-interval", time.Hour, "how often to check the destination for drift")
 	cmd.Flags().AddFlagSet(flags)
