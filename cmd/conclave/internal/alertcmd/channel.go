@@ -131,7 +131,7 @@ func readSecrets(inv *cli.Invocation, r *row.Request) (err error) {
 	}
 	if r.Given("oauth-token-url") { // the login that is given replaces the other one
 		unused := []string{"password"}
-		if row.Value[string](r, "oauth-token-url") == "" {
+		if row.Value[string](r, "oauth_token_url") == "" {
 			unused = []string{"oauth_client_id", "oauth_client_secret", "oauth_scope"}
 		}
 		for _, field := range unused {
