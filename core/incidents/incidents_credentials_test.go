@@ -32,6 +32,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testdirectory"
 	"github.com/conclave-secrets/conclave/internal/testkit/testiam"
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubeapi"
+	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
 )
 
 // A leak is a cluster with the catalogue's engines, in which the login of ann, who may do everything, has leaked.
@@ -515,7 +516,7 @@ func TestHoneytokensAreNotRotated(t *testing.T) {
 // wantMatch writes a configuration in which %q stands for a credential, and checks that a scan finds that credential there.
 func (l leak) wantMatch(path, body, value, place string) {
 	l.T.Helper()
-	l.Write(path, strings.ReplaceAll(body, "%q", `"`+value+`"`))
+	l.Write(path, strings.ReplaceAll(body, "%q", fmt.Sprintf("%q", value)))
 	scanner := &coretest.Scanner{Harness: l.Harness, Caller: l.Root}
 	if got := scanner.Find(value); !strings.HasPrefix(got, "kept "+place) {
 		l.T.Errorf("%s: got %q, want %s", path, got, place)
@@ -539,6 +540,10 @@ func TestScansMatchConfiguredCredentials(t *testing.T) {
 	l.wantMatch("sys/connections/git", `{"type": "gitlab", "url": "https://127.0.0.1:1", "token": %q}`, "glpat-0123456789", "sys/connections/git#token")
 	l.wantMatch("sys/alerts/channels/chat", `{"url": %q, "signing_key": "the-key-of-a-channel"}`, "https://127.0.0.1:1/T0/B0/x7Qa", "sys/alerts/channels/chat#url")
 	l.wantMatch("sys/alerts/channels/chat", `{"signing_key": %q}`, "another-signing-key", "sys/alerts/channels/chat#signing_key")
+	l.wantMatch("sys/alerts/channels/office", `{"url": "smtp://127.0.0.1:1", "from": "a@example.com", "to": "b@example.com",
+		"oauth_token_url": "https://127.0.0.1:1", "oauth_client_id": "app", "oauth_client_secret": %q}`, "the-client-secret", "sys/alerts/channels/office#oauth_client_secret")
+	l.wantMatch("sys/connections/app", `{"type": "github", "url": "https://127.0.0.1:1", "app_id": 1, "installation_id": 2, "private_key": %q}`,
+		strings.TrimSpace(testprovider.AppKey()), "sys/connections/app#private_key")
 	const schedule = "sys/storage/raft/snapshot-auto/config/daily"
 	l.wantMatch(schedule, `{"interval": "24h", "storage_type": "aws-s3", "path_prefix": "b/", "aws_s3_bucket": "bucket", "aws_s3_region": "eu-central-1",
 		"aws_s3_endpoint": "https://127.0.0.1:1", "aws_access_key_id": "AKIAEXAMPLE", "aws_secret_access_key": %q}`, "bucket-secret-key",
