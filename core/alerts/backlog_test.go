@@ -143,7 +143,9 @@ func TestCriticalAlertOvertakesABacklog(t *testing.T) {
 	t.Parallel()
 	s := newSlowReceiver(t, `"routing_key": "cAnArY"`)
 	raiseBacklog(s.g, 3)
-	s.each = sync.OnceFunc(func() { raiseAlerts(s.g, alerts.Report{Kind: "fire", Severity: alerts.Critical, Sentence: "About subject-fire."}) })
+	s.each = sync.OnceFunc(func() {
+		raiseAlerts(s.g, alerts.Report{Kind: "fire", Severity: alerts.Critical, Sentence: "About subject-fire."})
+	})
 	s.lead()
 	raiseAlerts(s.g, alerts.Report{Kind: "later", Severity: alerts.High, Sentence: "About subject-later."})
 	s.lead()
