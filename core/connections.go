@@ -3,6 +3,7 @@ package core
 import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/alerting"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
@@ -47,6 +48,9 @@ func (t *mounted) ConnectionPool() (*connection.Pool, throttle.Clock) {
 
 // RaiseAlert implements alerting.Raiser.
 func (t *mounted) RaiseAlert(a alerting.Alert) error {
+	if t.View.FeatureLevel() < fsm.LevelPeople { // a node of an earlier release has no alerts
+		return nil
+	}
 	return alerts.Raise(&t.Tx, t.Now(),
 		alerts.Report{Kind: a.Kind, Severity: alerts.Medium, Secret: a.About, Sentence: a.Sentence, Next: a.Next, Source: a.Source})
 }

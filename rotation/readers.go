@@ -35,6 +35,12 @@ func (d Readers) note(c *engine.Call, number uint64) (bool, error) {
 	return true, c.PutOwned(at, p)
 }
 
+// Tokens returns the engine.Caller.TokenID of each recorded reader.
+func (d Readers) Tokens(c *engine.Call) ([]string, error) {
+	names, _, err := c.Records(engine.Path(d), "", maxReaders)
+	return names, err
+}
+
 // maxReaders limits how many readers are checked.
 const maxReaders = 10_000
 
@@ -43,7 +49,7 @@ func (d Readers) late(c *engine.Call, number uint64) (late []Reader, err error) 
 	if d == nil {
 		return nil, nil
 	}
-	names, _, err := c.Records(engine.Path(d), "", maxReaders)
+	names, err := d.Tokens(c)
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,8 @@ func (r *Rotation[C]) Surplus() bool {
 	return r.Previous != nil || r.Next != nil || r.Abandoned != nil || r.Intent != nil
 }
 
-// Retire replaces Advance when the mount is disabled: it revokes every credential except Current. The caller stores the rotation.
+// Retire replaces Advance when the mount is disabled: it revokes every credential except Current, and except a Previous that is
+// also stored elsewhere. The caller stores the rotation.
 func (r *Rotation[C]) Retire(c *engine.Call, wake engine.Wake, target func() (Target[C], error)) error {
 	switch now := c.Now(); {
 	case !r.Surplus():
@@ -47,6 +48,14 @@ func (r *Rotation[C]) Retire(c *engine.Call, wake engine.Wake, target func() (Ta
 	}
 	if r.Current == nil && !r.Installed && !issues { // the account may still have its original password, which Revoke could replace
 		r.Next, r.Abandoned = nil, nil
+	}
+	if r.Previous != nil {
+		err := awaitHolders(c, Rule{}, to, *r.Previous, r.Current, r.Urgent || r.Ended)
+		if w, waits := errors.AsType[*Waiting](err); waits && w.Person {
+			r.Previous = nil
+		} else if err != nil {
+			return err
+		}
 	}
 	for _, surplus := range []*C{r.Previous, r.Next, r.Abandoned} {
 		if surplus == nil || !to.Overlaps() {

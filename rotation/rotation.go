@@ -49,7 +49,7 @@ type Rotation[C any] struct {
 	Installed bool `json:"installed,omitempty"` // Next is valid, but not verified yet
 	Verified  bool `json:"verified,omitempty"`  // a login with Next has succeeded
 	// Abandoned is a former Next that may be valid, or may still become valid until Hold. After that it is
-	// revoked, and the new Next is installed.
+	// revoked, and the new Next is installed. Once Next is verified, Hold is when it has reached all of a provider's servers.
 	Abandoned *C        `json:"abandoned,omitempty"`
 	Hold      time.Time `json:"hold"`
 	// Previous is valid until Until, or longer if some readers do not have Current yet.
@@ -59,6 +59,8 @@ type Rotation[C any] struct {
 	Number   uint64    `json:"number"`
 	// Urgent: Current has leaked, so it gets no grace period.
 	Urgent bool `json:"urgent,omitempty"`
+	// Ended: a caller has ended the grace period, so Previous is revoked even if it is still stored elsewhere.
+	Ended bool `json:"ended,omitempty"`
 	// Failure is why the last attempt at a step failed, or "". Failing is when the failures began.
 	Failure string    `json:"failure,omitempty"`
 	Failing time.Time `json:"failing"`
@@ -120,7 +122,7 @@ func (r *Rotation[C]) Obey(q Demand, now time.Time, rule Rule) error {
 		return r.Begin(now, bool(q.Now))
 	}
 	if r.Previous != nil {
-		r.Until = now.Add(-time.Duration(rule.Patience)) // the time for late readers is over, too
+		r.Until, r.Ended = now.Add(-time.Duration(rule.Patience)), true // the time for late readers is over, too
 	}
 	return nil
 }
@@ -153,9 +155,15 @@ const Resume = 30 * time.Second
 // store. If another step follows immediately, it requests Call.Again.
 //
 // A step calls the external system through engine.Ask, so its success is committed only if nothing that it depends on has
-// changed. If it fails, only the reason is stored: by Advance for a caller's request, and by the backend in WakeFailed after a
+// changed. If it fails, only the reason is stored: by Advance for a caller's request, and by the backend with WakeFailed after a
 // wake-up.
 func (r *Rotation[C]) Advance(c *engine.Call, wake engine.Wake, rule Rule, to Target[C], readers Readers) error {
+	defer func() { // below feature level 9, Ended lasts only for the request that has set it
+		if r.Ended {
+			_, err := engine.EncodeRecord(c, Rotation[struct{}]{Ended: true})
+			r.Ended = err == nil
+		}
+	}()
 	before := *r
 	err := r.step(c, wake, rule, to, readers)
 	if waiting, ok := errors.AsType[*Waiting](err); ok {
@@ -171,6 +179,9 @@ func (r *Rotation[C]) Advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 			c.Wake(wake)
 		}
 		return nil
+	}
+	if err == nil && r.Failure != "" && c.Caller.TokenID == "" {
+		return r.alertOnFailure(c, wake)
 	}
 	return err
 }
@@ -259,6 +270,7 @@ func (r *Rotation[C]) advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 		return true, act, err
 	case r.Next != nil && !r.Verified:
 		r.Verified = true
+		r.holdForPropagation(c, to)
 		act, err = to.Verify(c, *r.Next)
 		return true, act, err
 	case r.Next != nil:
@@ -275,6 +287,9 @@ func (r *Rotation[C]) advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 
 // retire revokes the previous password, unless a reader still uses it and the rule gives that reader more time.
 func (r *Rotation[C]) retire(c *engine.Call, now time.Time, rule Rule, to Target[C], readers Readers, later func(time.Time)) (more bool, act Act, err error) {
+	if err := awaitHolders(c, rule, to, *r.Previous, r.Current, r.Urgent || r.Ended); err != nil {
+		return false, nil, err
+	}
 	if patience := r.Until.Add(time.Duration(rule.Patience)); !r.Urgent && now.Before(patience) {
 		late, err := readers.late(c, r.Number)
 		if err != nil {
@@ -292,7 +307,7 @@ func (r *Rotation[C]) retire(c *engine.Call, now time.Time, rule Rule, to Target
 		}
 	}
 	previous := *r.Previous
-	r.Previous = nil
+	r.Previous, r.Ended = nil, false
 	due := !now.Before(r.Due)
 	r.Urgent = r.Urgent && due
 	if due {
@@ -312,6 +327,11 @@ func (r *Rotation[C]) generate(c *engine.Call, now time.Time, rule Rule, to Targ
 			}
 		}
 		if err != nil || !open {
+			return false, err
+		}
+	}
+	if r.Current != nil && !to.Overlaps() { // the next step invalidates it
+		if err := awaitHolders(c, rule, to, *r.Current, nil, r.Urgent); err != nil {
 			return false, err
 		}
 	}
@@ -344,6 +364,9 @@ func (r *Rotation[C]) abandon(c *engine.Call, now time.Time, to Target[C], later
 // This is a separate commit after the login, so that the grace period begins when readers can get the new one, however long the
 // login took.
 func (r *Rotation[C]) promote(c *engine.Call, now time.Time, rule Rule, to Target[C], later func(time.Time)) (more bool, err error) {
+	if err := r.awaitPropagation(now); err != nil {
+		return false, err
+	}
 	if err := to.Promoted(c, *r.Next); err != nil {
 		return false, err
 	}
@@ -395,6 +418,10 @@ type Status struct {
 	Failing  time.Time `json:"failing_since,omitzero"`
 	Waits    string    `json:"waits_for,omitempty"`
 	Person   bool      `json:"needs_person,omitempty"` // what it waits for is up to a person
+	// Holders are the paths of the other secrets and configurations that store the current or previous key, without those that the
+	// caller may not see. Only the engine of a Shared target sets them.
+	Holders       []string `json:"holders,omitempty"`
+	HiddenHolders int      `json:"hidden_holders,omitempty"`
 }
 
 // Status describes the rotation, without any credential.
@@ -414,9 +441,8 @@ func (r *Rotation[C]) Status(c *engine.Call, readers Readers) (*Status, error) {
 // node has completed the step. After a failed login, Next is installed again, because the target may have lost it or been
 // replaced.
 func (r *Rotation[C]) Failed(now time.Time, why string) bool {
-	due := r.Next != nil || r.Intent != nil || r.Previous != nil && !now.Before(r.Until) || !now.Before(r.Due)
 	again := r.Next != nil && r.Installed && !r.Verified
-	if !due || r.Failure == why && !again {
+	if !r.due(now) || r.Failure == why && !again {
 		return false
 	}
 	r.Installed = r.Installed && !again
@@ -425,4 +451,18 @@ func (r *Rotation[C]) Failed(now time.Time, why string) bool {
 	}
 	r.Failure = why
 	return true
+}
+
+// due reports whether a step is due.
+func (r *Rotation[C]) due(now time.Time) bool {
+	return r.Next != nil || r.Intent != nil || r.Previous != nil && !now.Before(r.Until) || !now.Before(r.Due)
+}
+
+// WakeFailed is Failed for an engine.Waker. It also raises an alert, because no caller sees the error of a wake-up.
+func (r *Rotation[C]) WakeFailed(c *engine.Call, wake engine.Wake, why string) (changed bool, err error) {
+	if !r.due(c.Now()) {
+		return false, nil
+	}
+	changed = r.Failed(c.Now(), why)
+	return changed, r.alertOnFailure(c, wake)
 }

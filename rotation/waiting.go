@@ -19,6 +19,8 @@ type Waiting struct {
 	Person bool
 	// alertAt is when any other wait raises an alert; zero: never. until is when it ends at the latest.
 	alertAt, until time.Time
+	// fixed means that it cannot end before until.
+	fixed bool
 }
 
 func (w *Waiting) Error() string { return "the rotation waits for " + w.For }
@@ -31,10 +33,47 @@ type Wait struct {
 	Retry  time.Time `json:"retry"` // a wake-up is scheduled for this time
 }
 
-// Synced is a Target whose credentials are copied to destinations that cannot fetch them.
+// Synced is a Target with consumers that Readers does not record, such as destinations that cannot fetch their credentials.
 type Synced interface {
-	// Undelivered names the destinations that did not have the current credential yet at a time.
+	// Undelivered names the destinations that did not have the current credential yet at a time, and other consumers that lack it now.
 	Undelivered(c *engine.Call, at time.Time) ([]string, error)
+}
+
+// Shared is a Target whose credentials may also be stored elsewhere in the cluster.
+type Shared[C any] interface {
+	// AwaitHolders returns a *Waiting while revoking old would break something that stores it. successor is nil if there is none yet.
+	// If forced, it only warns.
+	AwaitHolders(c *engine.Call, rule Rule, old C, successor *C, forced bool) error
+}
+
+func awaitHolders[C any](c *engine.Call, rule Rule, to Target[C], old C, successor *C, forced bool) error {
+	if shared, ok := to.(Shared[C]); ok {
+		return shared.AwaitHolders(c, rule, old, successor, forced)
+	}
+	return nil
+}
+
+// Propagating is a Target in which a new credential works everywhere only some time after the first login with it.
+type Propagating interface {
+	PropagationDelay() time.Duration
+}
+
+// holdForPropagation sets the time before which the credential that is being verified is not promoted.
+func (r *Rotation[C]) holdForPropagation(c *engine.Call, to Target[C]) {
+	r.Hold = time.Time{}
+	if slow, ok := to.(Propagating); ok && slow.PropagationDelay() > 0 {
+		c.Timely()
+		r.Hold = c.Now().Add(slow.PropagationDelay())
+	}
+}
+
+// awaitPropagation returns a *Waiting until then, because consumers can go on with Current. It does not wait if there is none, or
+// if that has leaked and is to be revoked as soon as possible.
+func (r *Rotation[C]) awaitPropagation(now time.Time) error {
+	if r.Current == nil || r.Urgent || !now.Before(r.Hold) {
+		return nil
+	}
+	return &Waiting{until: r.Hold, fixed: true, For: "the new key to reach all of the provider's services, until " + r.Hold.UTC().Format(time.RFC3339)}
 }
 
 const (
@@ -53,7 +92,9 @@ func (r *Rotation[C]) wait(c *engine.Call, wake engine.Wake, w *Waiting) error {
 	stored.For, stored.Person, r.Wait, r.Failure, r.Failing = w.For, w.Person, &stored, "", time.Time{}
 	waited := now.Sub(stored.Since)
 	if !stored.Retry.After(now) { // otherwise each early wake-up would start a series of its own
-		if wake.In = min(max(waited/4, minRetry), maxRetry); !w.until.IsZero() {
+		if wake.In = min(max(waited/4, minRetry), maxRetry); w.fixed {
+			wake.In = w.until.Sub(now)
+		} else if !w.until.IsZero() {
 			wake.In = min(wake.In, w.until.Sub(now))
 		}
 		stored.Retry = now.Add(wake.In)
@@ -63,11 +104,26 @@ func (r *Rotation[C]) wait(c *engine.Call, wake engine.Wake, w *Waiting) error {
 	if !w.Person && (w.alertAt.IsZero() || now.Before(w.alertAt)) {
 		return nil
 	}
-	_, name, _ := strings.Cut(wake.For, "/")
+	return Alert(c, wake, "waits for "+w.For, fmt.Sprint(r.Number, r.Step(), w.Person, int(waited/remindEvery)))
+}
+
+// alertOnFailure raises an alert when failures begin, and again each week. It omits the reason, because readers of alerts need no
+// permission for the rotation.
+func (r *Rotation[C]) alertOnFailure(c *engine.Call, wake engine.Wake) error {
+	return Alert(c, wake, "fails, and is retried: its status has the reason", fmt.Sprint("failing ", r.Failing.UnixNano(), int(c.Now().Sub(r.Failing)/remindEvery)))
+}
+
+// Alert raises an alert about a rotation, unless the last one had the same source. predicate completes "The rotation of NAME".
+//
+// wake.For is rotation/NAME, whose status is at that path, or root/PATH for a mount's own credential, whose status is at PATH-rotation.
+func Alert(c *engine.Call, wake engine.Wake, predicate, source string) error {
+	kind, name, _ := strings.Cut(wake.For, "/")
+	next := "conclave rotation status --mount " + humanize.ShellWord(strings.TrimSuffix(c.Mount.Path, "/")) + " " + humanize.ShellWord(name)
+	if kind == "root" {
+		next = "conclave read " + humanize.ShellWord(c.Mount.Path+name+"-rotation")
+	}
 	return alerting.Raise(c, alerting.Alert{Kind: alerting.Rotation, About: c.Mount.Path + name,
-		Sentence: fmt.Sprintf("The rotation of %s waits for %s.", c.Mount.Path+name, w.For),
-		Next:     "conclave rotation status --mount " + humanize.ShellWord(strings.TrimSuffix(c.Mount.Path, "/")) + " " + humanize.ShellWord(name),
-		Source:   fmt.Sprint(r.Number, r.Step(), w.Person, int(waited/remindEvery))})
+		Sentence: fmt.Sprintf("The rotation of %s %s.", c.Mount.Path+name, predicate), Next: next, Source: source})
 }
 
 // awaitConsumers returns a *Waiting if readers or destinations still need the previous credential. The consumers behind a

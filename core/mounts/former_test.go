@@ -412,7 +412,7 @@ func TestDisablingDeletesThePreviousKeyOfAConnection(t *testing.T) {
 	key := s.AddKey("app")
 	m.Write("sys/connections/aws", s.Connection())
 	m.Write("secret/data/app", fmt.Sprintf(`{"data": {"access_key": %q, "secret_key": %q}}`, key.ID, key.Secret))
-	m.Write("secret/rotators/app", `{"connection": "aws", "rotation_period": "24h"}`)
+	m.Write("secret/rotators/app", `{"connection": "aws", "rotation_period": "24h", "propagation_delay": 0}`)
 	m.Write("secret/rotate/app", "")
 	both := s.KeyIDs("app")
 	m.Caller = m.CallerWith("limited", `path "sys/*" { capabilities = ["read", "delete", "sudo"] }
@@ -443,7 +443,7 @@ func TestDisablingAnAWSMountLeavesOnlyCurrentKeys(t *testing.T) {
 			m := newMovable(t, fsm.FeatureLevel)
 			s := m.enableAWS("aws")
 			s.AddUser("app")
-			m.Write("aws/static-roles/app", `{"username": "app", "rotation_period": "24h"}`)
+			m.Write("aws/static-roles/app", `{"username": "app", "rotation_period": "24h", "propagation_delay": 0}`)
 			count := func() (n int) {
 				s.Change(func() { n = len(s.Users) + len(s.Keys) })
 				return n

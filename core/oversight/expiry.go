@@ -58,6 +58,22 @@ func storedCredentials(path string, item *engine.Item, known owners, now time.Ti
 	return all
 }
 
+// expiries is storedCredentials with the expiry that a rotator knows from the key's provider.
+func (l reader) expiries(p itemLocation, item *engine.Item, known owners, now time.Time) ([]insight.Expiry, error) {
+	all, history := storedCredentials(p.path(), item, known, now), p.mount.Manifest.History
+	if history == nil || item.Rotate == "" {
+		return all, nil
+	}
+	key, err := history.RotatedExpiry(l.Mounts.Call(l.ctx, p.mount), p.name)
+	if err != nil || key == nil {
+		return all, err
+	}
+	e := insight.Expiry{Path: p.path(), Field: key.Field, Stored: true, Type: credential.TypeAPIKey, Expires: key.Expires.UTC(),
+		Owner: cmp.Or(item.Metadata["owner"], known.of(p.path())), Renewer: "cluster", RenewBy: key.RenewBy.UTC(), Failure: item.Failure}
+	e.State = e.StateAt(now)
+	return append(slices.DeleteFunc(all, func(other insight.Expiry) bool { return other.Field == key.Field }), e), nil
+}
+
 // lacksExpiry reports whether a credential is of a type that usually expires, and nobody has said when.
 func lacksExpiry(e insight.Expiry) bool {
 	return e.State == insight.Undated && !e.Stated && (e.Failure != "" || e.Type != credential.TypePassword && e.Type != credential.TypeTrustStore)
@@ -224,7 +240,7 @@ func (w *expiryWalk) stored(dirs []itemLocation) (err error) {
 	once := func(p itemLocation, item *engine.Item) error {
 		if item != nil && !seen[p.path()] {
 			seen[p.path()] = true
-			w.item(p, item)
+			return w.item(p, item)
 		}
 		return nil
 	}
@@ -266,12 +282,13 @@ func (w *expiryWalk) stored(dirs []itemLocation) (err error) {
 }
 
 // item visits the credentials of a secret. A caller who may read only its metadata does not get the names in its certificates.
-func (w *expiryWalk) item(p itemLocation, item *engine.Item) {
+func (w *expiryWalk) item(p itemLocation, item *engine.Item) error {
 	reads := w.could(p.mount, item.Read, engine.VerbRead)
 	if !reads && !(strings.HasPrefix(item.Read, kvapi.Data) && p.mount.Options["version"] == "2" && w.could(p.mount, kvapi.Metadata+p.name, engine.VerbRead)) {
-		return
+		return nil
 	}
-	for _, e := range storedCredentials(p.path(), item, w.owners, w.now) {
+	all, err := w.expiries(p, item, w.owners, w.now)
+	for _, e := range all {
 		if !reads {
 			e.Name = ""
 		}
@@ -279,6 +296,7 @@ func (w *expiryWalk) item(p itemLocation, item *engine.Item) {
 			w.visit(p.mount, e)
 		}
 	}
+	return err
 }
 
 type expiryRequest struct {

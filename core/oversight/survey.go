@@ -171,7 +171,10 @@ func (s *scanner) walkSecrets() error {
 	err := s.eachItem(func(l reader, p itemLocation, item *engine.Item) error {
 		secret, readers, err := l.describe(p, item, s.owners)
 		newest.add(secret)
-		expiring.add(storedCredentials(secret.Path, item, nil, l.wall()))
+		dated, failure := l.expiries(p, item, nil, l.wall())
+		if expiring.add(dated); failure != nil {
+			return failure
+		}
 		if secret.Failure != "" || !secret.NextRotation.IsZero() {
 			rotations.add(secret)
 		}

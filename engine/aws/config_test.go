@@ -113,7 +113,7 @@ func TestAnIdentityTokenAssumesTheRole(t *testing.T) {
 	s := testiam.New(t, m.Now)
 	m.Sudo = true
 	m.Write("config/root", object{"identity_token_audience": "sts", "role_arn": deployARN, "sts_endpoint": s.URL, "iam_endpoint": s.URL}).OK()
-	m.Write("roles/session", `{"credential_type": "session_token"}`).OK()
+	m.Write("roles/session", object{"credential_type": assumedRole, "role_arns": deployARN}).OK()
 	m.Read("creds/session").OK()
 	s.Change(func() {
 		if got, want := s.Sessions[0].Request.Get("WebIdentityToken"), "mount:accessor for sts"; got != want {

@@ -3,6 +3,7 @@ package aws
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
@@ -34,9 +35,16 @@ func (p provider) Delete(ctx context.Context, id string) error {
 // A keyTarget is the rotation.Target and rotation.Issuer of a user's keys.
 type keyTarget struct {
 	keys.Steps
+	keys.Holders
 	config *config
 	user   string
 }
+
+// The holders of a static role's key, which no other role of the mount can have, and those of the mount's own key.
+var (
+	staticHolders keys.Holders = func(p engine.Path) bool { return p[0] == staticCreds }
+	rootHolders   keys.Holders = func(p engine.Path) bool { return slices.Equal(p, configPath) }
+)
 
 func newKeyTarget(c *engine.Call, user, configured string) (*keyTarget, error) {
 	a, err := openAPI(c)
@@ -53,7 +61,7 @@ func newKeyTarget(c *engine.Call, user, configured string) (*keyTarget, error) {
 			return nil, err
 		}
 	}
-	return &keyTarget{keys.Steps{Provider: p}, a.config, user}, nil
+	return &keyTarget{keys.Steps{Provider: p}, staticHolders, a.config, user}, nil
 }
 
 func (*keyTarget) Promoted(*engine.Call, keys.Key) error { return nil }

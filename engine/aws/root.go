@@ -40,8 +40,12 @@ type rootResponse struct {
 	AccessKey string `json:"access_key" doc:"ID of the key that the engine uses now"`
 }
 
+type rootRequest struct {
+	Now engine.Bool `json:"now" doc:"the key has leaked: delete it even if another secret or configuration stores it"`
+}
+
 // rotateRoot finishes an interrupted rotation, or starts one.
-func rotateRoot(c *engine.Call, _ *struct{}) (*rootResponse, error) {
+func rotateRoot(c *engine.Call, q *rootRequest) (*rootResponse, error) {
 	f, _, err := loadConfig(c)
 	if err != nil {
 		return nil, err
@@ -60,6 +64,7 @@ func rotateRoot(c *engine.Call, _ *struct{}) (*rootResponse, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.Urgent = s.Urgent || bool(q.Now) && !c.Continued
 	return &rootResponse{f.AccessKey}, s.advance(c)
 }
 
@@ -87,10 +92,28 @@ func beginRoot(c *engine.Call, f *config) (*rootRotation, error) {
 	}
 	s := &rootRotation{User: owner}
 	s.Current = &keys.Key{accessKeyField: engine.Secret(f.AccessKey), secretKeyField: f.SecretKey}
-	return s, s.Begin(c.Now(), true)
+	return s, s.Begin(c.Now(), false)
 }
 
+// A rootTarget needs no propagation delay. Only the engine uses its key, so the key is tested wherever the engine sends it.
 type rootTarget struct{ *keyTarget }
+
+// atIAMToo is a provider that also tests keys at IAM.
+type atIAMToo struct{ provider }
+
+func (p atIAMToo) Accepts(ctx context.Context, k keys.Key) (bool, error) {
+	if valid, err := p.provider.Accepts(ctx, k); err != nil || !valid {
+		return false, err
+	}
+	return p.AcceptsAtIAM(ctx, k)
+}
+
+func (t rootTarget) Verify(c *engine.Call, next keys.Key) (rotation.Act, error) {
+	if t.config.RoleARN != "" { // the key only assumes the role, at STS
+		return t.Steps.Verify(c, next)
+	}
+	return keys.Steps{Provider: atIAMToo{t.Provider.(provider)}}.Verify(c, next)
+}
 
 func (t rootTarget) Promoted(c *engine.Call, next keys.Key) error {
 	f := *t.config
@@ -104,7 +127,11 @@ func (s *rootRotation) target(c *engine.Call) (rotation.Target[keys.Key], error)
 		configured = string((*s.Previous)[accessKeyField])
 	}
 	to, err := newKeyTarget(c, s.User, configured)
-	return rootTarget{to}, err
+	if err != nil {
+		return nil, err
+	}
+	to.Holders = rootHolders
+	return rootTarget{to}, nil
 }
 
 func (s *rootRotation) advance(c *engine.Call) error {
@@ -112,8 +139,12 @@ func (s *rootRotation) advance(c *engine.Call) error {
 	if err != nil {
 		return err
 	}
+	number := s.Number
 	if err := s.Advance(c, rootWake, rootRule, to, nil); err != nil {
 		return err
+	}
+	if s.Number != number { // the same request deletes the old key
+		c.Again()
 	}
 	return engine.PutJSON(c, rootPath, s)
 }
@@ -133,7 +164,11 @@ func eachRotation(c *engine.Call, visit func(path string, surplus, manual bool))
 		return err
 	}
 	if s != nil {
-		visit("config/root", s.Surplus(), false)
+		paths, hidden, err := rootHolders.Of(c, s.Previous)
+		if err != nil {
+			return err
+		}
+		visit("config/root", s.Surplus(), len(paths)+hidden > 0)
 	}
 	return statics.EachRotation(c, visit)
 }
@@ -154,7 +189,10 @@ func retire(c *engine.Call, reason string) error {
 
 func rootFailed(c *engine.Call, why string) error {
 	s, err := loadRoot(c)
-	if err != nil || s == nil || !s.Failed(c.Now(), why) {
+	if err != nil || s == nil {
+		return err
+	}
+	if changed, err := s.WakeFailed(c, rootWake, why); err != nil || !changed {
 		return err
 	}
 	return engine.PutJSON(c, rootPath, s)
@@ -171,7 +209,11 @@ func readRootRotation(c *engine.Call, _ *struct{}) (*rotation.Status, error) {
 	if s.Due.After(c.Now()) { // none is scheduled
 		s.Due = time.Time{}
 	}
-	return s.Status(c, nil)
+	status, err := s.Status(c, nil)
+	if err == nil {
+		status.Holders, status.HiddenHolders, err = rootHolders.Of(c, s.Previous)
+	}
+	return status, err
 }
 
 // abandonRootRotation forgets the rotation, because an administrator has replaced the key.

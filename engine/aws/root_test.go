@@ -133,3 +133,14 @@ func TestConcurrentRequestsRotateTheRootOnce(t *testing.T) {
 	m.Write("config/rotate-root", nil).OK()
 	wantOwnKeyReplaced(t, m, s)
 }
+
+func TestTheEngineKeepsItsKeyUntilIAMAcceptsTheNewOne(t *testing.T) {
+	t.Parallel()
+	m, s := newAccount(t)
+	s.Change(func() { s.Propagation = 15 * time.Second })
+	m.Write("config/rotate-root", nil).Warns("waits for the provider to accept the new key")
+	m.Advance(14 * time.Second).OK()
+	m.Read("config/root").Has("access_key=" + s.Admin.ID)
+	m.Advance(10 * time.Second).OK()
+	wantOwnKeyReplaced(t, m, s)
+}

@@ -1,6 +1,7 @@
 package aws
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -21,16 +22,30 @@ type staticRole struct {
 	ID       string `json:"id"`
 	ARN      string `json:"arn"`
 	rotation.Rule
+	Delay *engine.Duration `json:"propagation_delay,omitempty"` // nil: the default
 }
+
+const staticCreds = "static-creds"
+
+// A staticTarget is a keyTarget whose keys are used at any service of AWS.
+type staticTarget struct {
+	*keyTarget
+	delay *engine.Duration
+}
+
+// PropagationDelay implements rotation.Propagating.
+func (t staticTarget) PropagationDelay() time.Duration { return keys.Delay(t.Provider, t.delay) }
 
 var statics = staticrole.Roles[staticRole, keys.Key]{
 	Records: engine.Records[staticRole]{What: "static role", Path: "static-roles", Dir: "static-role"},
-	Creds:   "static-creds", Config: "config/root", Field: secretKeyField,
+	Creds:   staticCreds, Config: "config/root", Field: secretKeyField,
 	Secret: func(k keys.Key) engine.Secret { return k[secretKeyField] },
 	Rule:   func(r *staticRole) rotation.Rule { return r.Rule },
 	Target: func(c *engine.Call, r *staticRole, _ *staticrole.State[keys.Key]) (rotation.Target[keys.Key], error) {
-		return newKeyTarget(c, r.ARN, "")
+		to, err := newKeyTarget(c, r.ARN, "")
+		return staticTarget{to, r.Delay}, err
 	},
+	Holders: staticHolders.Of,
 }
 
 func staticRoutes() []engine.Route {
@@ -52,8 +67,9 @@ func showStatic(_ *engine.Call, name string, r *staticRole) (*staticResponse, er
 }
 
 type staticRequest struct {
-	Name     string       `path:"name" doc:"name of the static role"`
-	Username *engine.Text `json:"username" doc:"existing IAM user whose access key is rotated"`
+	Name     string           `path:"name" doc:"name of the static role"`
+	Username *engine.Text     `json:"username" doc:"existing IAM user whose access key is rotated"`
+	Delay    *engine.Duration `json:"propagation_delay" doc:"how long after STS accepts a new key it replaces the old one; default: 30 seconds"`
 	rotation.Changes
 
 	_ struct{} `accept:"assume_role_session_name"`
@@ -71,7 +87,8 @@ func writeStatic(c *engine.Call, q *staticRequest, name string, r *staticRole) (
 		engine.Set((*engine.Text)(&r.Username), q.Username)
 	}
 	q.Apply(&r.Rule, true)
-	switch err := r.Check(c.Now()); {
+	r.Delay = cmp.Or(q.Delay, r.Delay)
+	switch err := cmp.Or(r.Check(c.Now()), keys.CheckDelay(r.Delay)); {
 	case err != nil:
 		return nil, err
 	case r.Username == "" || len(r.Username) > maxUserName:
@@ -172,9 +189,13 @@ func deleteStatic(c *engine.Call, q *deleteStaticRequest, name string, r *static
 			return err
 		}
 		for _, key := range []*keys.Key{s.Next, s.Previous, s.Current} {
-			if key != nil {
-				c.Before(func(ctx context.Context) error { return to.Delete(ctx, keys.ID(*key)) })
+			if key == nil {
+				continue
 			}
+			if err := to.CheckUnused(c, *key); err != nil {
+				return err
+			}
+			c.Before(func(ctx context.Context) error { return to.Delete(ctx, keys.ID(*key)) })
 		}
 	}
 	return statics.Delete(c, name, r.ID)

@@ -33,6 +33,9 @@ func TestAStaticRoleRotatesItsUsersKey(t *testing.T) {
 	}
 	s.Inject(nil)
 	m.Advance(0).OK()
+	m.Advance(29 * time.Second).OK()
+	m.Read("static-creds/app").Has("access_key=" + first.Get("access_key")) // other services than STS may not know the new key yet
+	m.Advance(time.Second).OK()
 	second := m.Read("static-creds/app")
 	wantList(t, "keys in the grace period", s.KeyIDs("app"), first.Get("access_key"), second.Get("access_key"))
 	if !s.Accepts(second.Get("access_key"), second.Get("secret_key")) {
@@ -48,6 +51,18 @@ func TestAStaticRoleRotatesItsUsersKey(t *testing.T) {
 	wantList(t, "keys after the deletion", s.KeyIDs("app"))
 	m.Read("static-creds/app").Invalid("no static role")
 	m.Delete("static-roles/app").OK()
+}
+
+func TestThePropagationDelayOfAStaticRole(t *testing.T) {
+	t.Parallel()
+	m, s := newAccount(t)
+	s.AddUser("app")
+	m.Write("static-roles/app", appRole).OK()
+	m.Write("static-roles/app", `{"propagation_delay": "61m"}`).Invalid("from 0 to an hour")
+	m.Write("static-roles/app", `{"propagation_delay": 0}`).OK()
+	m.Write("static-roles/app", `{"rotation_period": "12h"}`).OK()
+	m.Write("rotate-role/app", nil).Warns()
+	m.Read("rotation/app").Has("step=grace")
 }
 
 func TestAStaticRoleLeavesAForeignKey(t *testing.T) {

@@ -34,6 +34,9 @@ type sessionName struct{ text string }
 // maxSTSTTL is the longest lifetime of any STS credentials.
 const maxSTSTTL = 36 * time.Hour
 
+// maxChainedTTL is AWS's limit for a role that is assumed with the credentials of another role.
+const maxChainedTTL = time.Hour
+
 // issueSession needs no pending record, because STS leaves nothing to remove. The lease tells clients when to get new credentials.
 func issueSession(c *engine.Call, a *api, q *credsRequest, r *role) (*credentials, error) {
 	s := session{role: *r, account: *a.config, roleARN: string(q.RoleARN), name: string(q.Session), mfaCode: string(q.MFACode)}
@@ -42,7 +45,14 @@ func issueSession(c *engine.Call, a *api, q *credsRequest, r *role) (*credential
 	if s.roleARN == "" && len(r.RoleARNs) == 1 {
 		s.roleARN = r.RoleARNs[0]
 	}
+	var warnings []string
+	if a.RoleARN != "" && s.ttl > maxChainedTTL {
+		s.ttl = maxChainedTTL
+		warnings = append(warnings, "The TTL is an hour, because the engine itself uses a role (role_arn), and AWS allows no more for role chaining.")
+	}
 	switch {
+	case a.RoleARN != "" && r.Type != assumedRole:
+		return nil, invalid("AWS issues a %s only to an access key, and the engine uses a role (role_arn): use the credential_type assumed_role", r.Type)
 	case s.ttl < minSTSTTL:
 		return nil, invalid("STS credentials are valid for at least 15 minutes: raise ttl, the role's TTLs or the mount's max_lease_ttl")
 	case r.Type == assumedRole && !slices.Contains(r.RoleARNs, s.roleARN):
@@ -73,8 +83,8 @@ func issueSession(c *engine.Call, a *api, q *credsRequest, r *role) (*credential
 	}
 	out := got.credentials
 	out.TTL = int64(ttl / time.Second)
-	return provision.Issued[credentials]{Response: &out, TTL: ttl, MaxTTL: ttl, Irrevocable: kindSession, Warnings: []string{
-		"AWS cannot revoke these credentials: they stay valid until " + got.expires.UTC().Format(time.RFC3339) + ", even if the lease is revoked."},
+	return provision.Issued[credentials]{Response: &out, TTL: ttl, MaxTTL: ttl, Irrevocable: kindSession, Warnings: append(warnings,
+		"AWS cannot revoke these credentials: they stay valid until "+got.expires.UTC().Format(time.RFC3339)+", even if the lease is revoked."),
 	}.Lease(c, "STS", []byte("{}"))
 }
 

@@ -176,3 +176,14 @@ func TestABadResponseOfSTSGivesNoCredentials(t *testing.T) {
 	s.Inject(func(string) testfault.Fault { cancel(); return testfault.Slow })
 	m.Read("sts/AssumeRole").Outside("does not respond in time")
 }
+
+func TestRoleChainingAllowsAnHour(t *testing.T) {
+	m, s := newAccount(t)
+	m.Write("roles/deploy", object{"credential_type": assumedRole, "role_arns": deployARN, "default_sts_ttl": "4h"}).OK()
+	m.Read("sts/deploy").Has("ttl=14400")
+	m.Write("config/root", object{"role_arn": "arn:aws:iam::123456789012:role/engine"}).OK()
+	m.Read("sts/deploy").Warns("AWS allows no more for role chaining", "cannot revoke").Has("ttl=3600")
+	wantParameters(t, lastSession(s).Request, "DurationSeconds=3600")
+	m.Write("roles/session", object{"credential_type": sessionToken}).OK()
+	m.Read("sts/session").Invalid("only to an access key")
+}

@@ -198,7 +198,10 @@ func (b *Backend) Wake(c *engine.Call, reason string) error {
 func (b *Backend) WakeFailed(c *engine.Call, reason, why string) error {
 	name := strings.TrimPrefix(reason, rotationPrefix)
 	r, s, err := staticAt(c, name)
-	if err != nil || r == nil || !s.Failed(c.Now(), why) {
+	if err != nil || r == nil {
+		return err
+	}
+	if changed, err := s.WakeFailed(c, wakeFor(name, r, 0), why); err != nil || !changed {
 		return err
 	}
 	return engine.PutJSON(c, statePath(name), s)

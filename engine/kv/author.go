@@ -52,6 +52,7 @@ type rotatorStatus struct {
 	Advice      string `json:"advice"` // what to do about the author; "": nothing
 	keySettings
 	Deadline    time.Time `json:"previous_deadline,omitzero" doc:"when the previous credential is revoked, even if it is still in use"`
+	Expires     time.Time `json:"expires,omitzero" doc:"when the current key expires at its provider"`
 	Undelivered []string  `json:"late_destinations,omitempty" doc:"syncs that have not delivered the current version"`
 }
 

@@ -53,10 +53,38 @@ func (t *rotated) advance(c *engine.Call, supplied keys.Key) error {
 	if err != nil {
 		return err
 	}
-	if err := t.state.Advance(c, wakeFor(t.path), t.by.Rule, to, readersOf(t.path)); err != nil {
+	rule, unusable := t.by.Rule, strings.HasPrefix(t.state.Failure, noValidKey)
+	if latest := t.latestRotation(c); !latest.IsZero() && !c.Now().Add(clockError).Before(latest) {
+		rule.Window = 0 // the key cannot wait for the next one
+	}
+	if err := t.state.Advance(c, wakeFor(t.path), rule, to, readersOf(t.path)); err != nil {
+		return err
+	}
+	if unusable && t.state.Failure == "" { // Advance has forgotten it
+		c.Wake(writtenWake(t.path, 0))
+	}
+	return t.save(c)
+}
+
+// save stages the state, with a next rotation that comes before the key's expiry.
+func (t *rotated) save(c *engine.Call) error {
+	t.honourExpiry(c)
+	if err := t.markSecret(c); err != nil {
 		return err
 	}
 	return engine.PutJSON(c, rotatorStatePath(t.path), t.state)
+}
+
+// markSecret makes reads and writes of the secret consult its rotator. Below feature level 8, only a rotator that waits for readers
+// needs that.
+func (t *rotated) markSecret(c *engine.Call) error {
+	return trackReaders(c, t.path, t.by.Patience != 0 || storable(c, &storev1.SecretSettings{TrackReaders: true}))
+}
+
+// storable reports whether the cluster's feature level allows a record.
+func storable(c *engine.Call, record any) bool {
+	_, err := engine.EncodeRecord(c, record)
+	return err == nil
 }
 
 // revokeFirst revokes a credential before the commit.
@@ -64,6 +92,11 @@ func (t *rotated) revokeFirst(c *engine.Call, old passwords) error {
 	to, err := t.target(c, nil)
 	if err := cmp.Or(t.checkRunning(c), err); err != nil {
 		return err
+	}
+	if t.by.Connection != "" {
+		if err := t.holders().CheckUnused(c, old); err != nil {
+			return err
+		}
 	}
 	act, err := to.Revoke(c, old, t.state.Current)
 	if act != nil {
@@ -85,11 +118,16 @@ func (t *rotated) stored(c *engine.Call) (all fields, own passwords, err error) 
 		return nil, nil, err
 	}
 	all, err = open(v)
-	own = passwords{}
+	return all, t.valuesIn(all), err
+}
+
+// valuesIn returns the text of the fields that the rotator replaces.
+func (t *rotated) valuesIn(all fields) passwords {
+	own := passwords{}
 	for _, name := range t.by.Fields {
 		own[name] = engine.Secret(all[name].GetText())
 	}
-	return all, own, err
+	return own
 }
 
 // replace stages a version with other values in some fields, and returns those that they had.
@@ -144,6 +182,15 @@ func (t *rotated) Terms(c *engine.Call) (string, error) {
 
 // Undelivered implements rotation.Synced.
 func (t *rotated) Undelivered(c *engine.Call, at time.Time) ([]string, error) {
+	syncs, err := t.lateSyncs(c, at)
+	if err != nil {
+		return nil, err
+	}
+	early, err := t.earlyReaders(c)
+	return append(syncs, early...), err
+}
+
+func (t *rotated) lateSyncs(c *engine.Call, at time.Time) ([]string, error) {
 	if host, ok := c.Tx.(kvapi.Synced); ok {
 		return host.Undelivered(t.path, at)
 	}
@@ -154,7 +201,7 @@ func readersOf(p engine.Path) rotation.Readers {
 	return rotation.Readers{ownSegment, "readers", flat(p)}
 }
 
-// trackReaders stages whether reads of a secret are recorded. The flag is in the settings, which each read loads anyway.
+// trackReaders stages whether reads and writes of a secret consult its rotator. The flag is in the settings, which each of them loads anyway.
 func trackReaders(c *engine.Call, p engine.Path, on bool) error {
 	s, err := settings(c, p)
 	if err != nil || s.TrackReaders == on {
@@ -233,10 +280,7 @@ func (t *rotated) reconcile(c *engine.Call) error {
 	if err := t.state.Reschedule(c, wakeFor(t.path), t.by.Rule); err != nil {
 		return err
 	}
-	if err := trackReaders(c, t.path, t.by.Patience != 0); err != nil {
-		return err
-	}
-	if err := engine.PutJSON(c, rotatorStatePath(t.path), t.state); err != nil || t.state.Current == nil {
+	if err := t.save(c); err != nil || t.state.Current == nil {
 		return err
 	}
 	current := keys.Values(*t.state.Current)

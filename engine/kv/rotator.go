@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/connection/keys"
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
@@ -17,14 +18,15 @@ import (
 
 // rotator is the record of a rotator.
 type rotator struct {
-	URL            string         `json:"url"`
-	Username       string         `json:"username"`
-	Password       engine.Secret  `json:"password"`
-	Authority      string         `json:"tls_ca"`
-	Fields         engine.Strings `json:"fields"`
-	PasswordPolicy string         `json:"password_policy"`
-	InPlace        engine.Bool    `json:"in_place"`
-	Author         *engine.Author `json:"author,omitempty"` // see author.go
+	URL            string           `json:"url"`
+	Username       string           `json:"username"`
+	Password       engine.Secret    `json:"password"`
+	Authority      string           `json:"tls_ca"`
+	Fields         engine.Strings   `json:"fields"`
+	PasswordPolicy string           `json:"password_policy"`
+	InPlace        engine.Bool      `json:"in_place"`
+	Author         *engine.Author   `json:"author,omitempty"`            // see author.go
+	Delay          *engine.Duration `json:"propagation_delay,omitempty"` // nil: the provider's
 	keySettings
 	rotation.Rule
 }
@@ -73,13 +75,14 @@ func stateOf(c *engine.Call, name string) (engine.Path, *rotatorState, error) {
 
 type rotatorWrite struct {
 	secretPath
-	URL            *engine.Text    `json:"url" doc:"address of the service that installs new passwords; with guided, one that tests a key"`
-	Username       *engine.Text    `json:"username" doc:"user name for the service"`
-	Password       *engine.Text    `json:"password" secret:"true" doc:"password of that user; never shown"`
-	Authority      *engine.Text    `json:"tls_ca" doc:"certificate authority of the service's certificate, in PEM"`
-	Fields         *engine.Strings `json:"fields" doc:"fields of the secret that are replaced; by default password, or the fields of the key"`
-	PasswordPolicy *engine.Text    `json:"password_policy" doc:"password policy of the new passwords; empty: 20 letters, digits and underscores"`
-	InPlace        *engine.Bool    `json:"in_place" doc:"the old password stops working when the new one is installed, so the two are never valid at the same time"`
+	URL            *engine.Text     `json:"url" doc:"address of the service that installs new passwords; with guided, one that tests a key"`
+	Username       *engine.Text     `json:"username" doc:"user name for the service"`
+	Password       *engine.Text     `json:"password" secret:"true" doc:"password of that user; never shown"`
+	Authority      *engine.Text     `json:"tls_ca" doc:"certificate authority of the service's certificate, in PEM"`
+	Fields         *engine.Strings  `json:"fields" doc:"fields of the secret that are replaced; by default password, or the fields of the key"`
+	PasswordPolicy *engine.Text     `json:"password_policy" doc:"password policy of the new passwords; empty: 20 letters, digits and underscores"`
+	InPlace        *engine.Bool     `json:"in_place" doc:"the old password stops working when the new one is installed, so the two are never valid at the same time; gitlab: keeps the token's user"`
+	Delay          *engine.Duration `json:"propagation_delay" doc:"how long after a provider accepts a new key it is published; default: 30 seconds for aws, otherwise 0"`
 	keyChanges
 	rotation.Changes
 }
@@ -100,8 +103,11 @@ func (q *rotatorWrite) apply(r *rotator) error {
 	}
 	q.Changes.Apply(&r.Rule, !bool(r.InPlace))
 	q.keyChanges.apply(&r.keySettings)
-	if r.issued() {
-		return nil
+	if r.Delay = cmp.Or(q.Delay, r.Delay); r.Delay != nil && *r.Delay != 0 && (r.Connection == "" || bool(r.InPlace)) {
+		return &engine.InvalidError{Why: "propagation_delay requires connection, and must be 0 with in_place, which leaves no old key to use meanwhile"}
+	}
+	if err := keys.CheckDelay(r.Delay); err != nil || r.issued() {
+		return err
 	}
 	if len(r.Fields) == 0 {
 		r.Fields = engine.Strings{"password"}
@@ -121,14 +127,19 @@ func (r *rotator) hook() (*reach.Hook, error) {
 
 // rotatorResponse is what readers see of a rotator.
 type rotatorResponse struct {
-	URL            string         `json:"url"`
-	Username       string         `json:"username"`
-	Authority      string         `json:"tls_ca"`
-	Fields         engine.Strings `json:"fields"`
-	PasswordPolicy string         `json:"password_policy"`
-	InPlace        engine.Bool    `json:"in_place"`
+	URL            string           `json:"url"`
+	Username       string           `json:"username"`
+	Authority      string           `json:"tls_ca"`
+	Fields         engine.Strings   `json:"fields"`
+	PasswordPolicy string           `json:"password_policy"`
+	InPlace        engine.Bool      `json:"in_place"`
+	Delay          *engine.Duration `json:"propagation_delay,omitempty"`
 	keySettings
 	rotation.Rule
+}
+
+type rotateResponse struct {
+	Adopted bool `json:"adopted" doc:"no key was created: one that somebody had written into the secret has become the current one"`
 }
 
 type rotateRequest struct {
@@ -149,7 +160,7 @@ func (k v2) rotatorRoutes() []engine.Route {
 }
 
 func showRotator(_ *engine.Call, _ string, r *rotator) (*rotatorResponse, error) {
-	return &rotatorResponse{r.URL, r.Username, r.Authority, r.Fields, r.PasswordPolicy, r.InPlace, r.keySettings, r.Rule}, nil
+	return &rotatorResponse{r.URL, r.Username, r.Authority, r.Fields, r.PasswordPolicy, r.InPlace, r.Delay, r.keySettings, r.Rule}, nil
 }
 
 func (e *Engine) existingRotator(c *engine.Call, path string) (engine.Path, *rotator, *rotatorState, error) {
@@ -186,7 +197,7 @@ func (e *Engine) changeRotator(c *engine.Call, q *rotatorWrite, name string, r *
 	if !created && (r.Guided != before.Guided || r.issued() != before.issued()) {
 		return nil, &engine.InvalidError{Why: "the kind of a rotator cannot change: delete it first"}
 	}
-	if created && r.issued() && q.Patience == nil {
+	if (created || bool(before.InPlace)) && r.issued() && !bool(r.InPlace) && q.Patience == nil {
 		r.WaitForReaders()
 	}
 	if err := r.Check(c.Now()); err != nil {
@@ -198,25 +209,30 @@ func (e *Engine) changeRotator(c *engine.Call, q *rotatorWrite, name string, r *
 	if _, _, err := readable(c, p, 0); err != nil {
 		return nil, err
 	}
+	t := &rotated{e, p, r, s}
 	if r.issued() {
-		if err := (&rotated{e, p, r, s}).setUpKey(c, &before); err != nil {
+		if err := t.setUpKey(c, &before); err != nil {
 			return nil, err
 		}
 	}
-	if err := cmp.Or((&rotated{e, p, r, s}).checkRunning(c), trackReaders(c, p, r.Patience != 0)); err != nil {
+	if err := t.checkRunning(c); err != nil {
 		return nil, err
 	}
 	if err := s.Reschedule(c, wakeFor(p), r.Rule); err != nil {
 		return nil, err
 	}
-	return r, engine.PutJSON(c, rotatorStatePath(p), s)
+	if err := t.advise(c); err != nil {
+		return nil, err
+	}
+	return r, t.save(c)
 }
 
 // mayPoint checks whether the caller may do what the rotator does: send the secret to a service, and write passwords into it. The
 // rotator's own password is sent to the service too.
 func (q *rotatorWrite) mayPoint(c *engine.Call, p engine.Path, before, now *rotator) error {
 	elsewhere := now.URL != before.URL || now.Authority != before.Authority
-	if (elsewhere || !slices.Equal(now.Fields, before.Fields) || now.keySettings != before.keySettings) && !maySend(c, p) {
+	if (elsewhere || !slices.Equal(now.Fields, before.Fields) || now.keySettings != before.keySettings ||
+		now.issued() && now.InPlace != before.InPlace) && !maySend(c, p) {
 		return &engine.DeniedError{Why: "a rotator sends the secret to its service and writes passwords into it: " +
 			"that requires permission to read and update the secret"}
 	}
@@ -277,8 +293,22 @@ func (k v2) readRotation(c *engine.Call, q *secretPath) (*rotatorStatus, error) 
 		return nil, err
 	}
 	stopped, err := issued.WhyStopped((&rotated{k.Engine, p, r, s}).checkRunning(c))
-	if how.Failure = cmp.Or(stopped, how.Failure); err != nil {
+	if err != nil {
 		return nil, err
+	}
+	t := &rotated{k.Engine, p, r, s}
+	missing, err := t.whyMissing(c)
+	if how.Failure = cmp.Or(stopped, missing, how.Failure); err != nil {
+		return nil, err
+	}
+	if how.Holders, how.HiddenHolders, err = t.otherHolders(c); err != nil {
+		return nil, err
+	}
+	if s.Previous != nil {
+		early, err := t.earlyReaders(c)
+		if how.Late = append(how.Late, early...); err != nil {
+			return nil, err
+		}
 	}
 	status, err := r.status(c, p, how)
 	if err != nil {
@@ -287,12 +317,13 @@ func (k v2) readRotation(c *engine.Call, q *secretPath) (*rotatorStatus, error) 
 	if status.keySettings = r.keySettings; s.Previous != nil && r.Patience != 0 {
 		status.Deadline = s.Until.Add(time.Duration(r.Patience))
 	}
-	status.Undelivered, err = (&rotated{k.Engine, p, r, s}).Undelivered(c, c.Now())
+	status.Expires = t.expiry()
+	status.Undelivered, err = t.lateSyncs(c, c.Now())
 	return status, err
 }
 
 // rotate takes all steps of a rotation, with a commit for each. If it is interrupted, a wake-up continues.
-func (k v2) rotate(c *engine.Call, q *rotateRequest) (*struct{}, error) {
+func (k v2) rotate(c *engine.Call, q *rotateRequest) (*rotateResponse, error) {
 	p, r, s, err := k.existingRotator(c, q.Path)
 	if err != nil {
 		return nil, err
@@ -305,7 +336,17 @@ func (k v2) rotate(c *engine.Call, q *rotateRequest) (*struct{}, error) {
 	if q.Key != nil {
 		return nil, (&rotated{k.Engine, p, r, s}).advanceWith(c, q.Key)
 	}
-	return nil, (&rotated{k.Engine, p, r, s}).advance(c, nil)
+	if err := (&rotated{k.Engine, p, r, s}).advance(c, nil); err != nil {
+		return nil, err
+	}
+	if n := uint64(*engine.Memory[adoptedAs](c)); n == 0 || n != s.Number || s.Intent != nil || s.Next != nil || s.Urgent {
+		return nil, nil
+	}
+	if !r.Guided {
+		c.Warn("No key was created yet. The secret had another valid key, which is now the current one. " +
+			"The rotation continues when the key that it has replaced is deleted.")
+	}
+	return &rotateResponse{Adopted: true}, nil
 }
 
 const rotationPrefix = "rotation/"
@@ -325,11 +366,13 @@ func (b Backend) Wake(c *engine.Call, reason string) error {
 		return err
 	}
 	if returned(s) {
-		s.Failed(c.Now(), errReturned.Why)
-		return engine.PutJSON(c, rotatorStatePath(p), s)
+		return b.WakeFailed(c, rotationPrefix+path, errReturned.Why)
 	}
-	if kind+"/" == restoredPrefix {
+	switch kind + "/" {
+	case restoredPrefix:
 		return (&rotated{b.engine(), p, r, s}).reconcile(c)
+	case writtenPrefix:
+		return (&rotated{b.engine(), p, r, s}).checkWritten(c)
 	}
 	return (&rotated{b.engine(), p, r, s}).advance(c, nil)
 }
@@ -337,7 +380,10 @@ func (b Backend) Wake(c *engine.Call, reason string) error {
 // WakeFailed implements engine.Waker.
 func (b Backend) WakeFailed(c *engine.Call, reason, why string) error {
 	p, r, s, err := b.engine().rotatorAt(c, strings.TrimPrefix(reason, rotationPrefix))
-	if err != nil || r == nil || !s.Failed(c.Now(), why) {
+	if err != nil || r == nil {
+		return err
+	}
+	if changed, err := s.WakeFailed(c, wakeFor(p), why); err != nil || !changed {
 		return err
 	}
 	return engine.PutJSON(c, rotatorStatePath(p), s)
@@ -346,11 +392,11 @@ func (b Backend) WakeFailed(c *engine.Call, reason, why string) error {
 func eachRotation(c *engine.Call, visit func(path string, surplus, manual bool)) error {
 	return eachRotator(c, func(p engine.Path, r *rotator) error {
 		_, s, err := stateOf(c, flat(p))
-		writtenBack := false
+		inUse := false
 		if err == nil && s.Previous != nil && r.issued() {
-			writtenBack, err = (&rotated{path: p, by: r}).has(c, *s.Previous)
+			inUse, err = (&rotated{path: p, by: r, state: s}).previousIsStored(c)
 		}
-		visit(p.String(), s.Surplus(), r.Guided || writtenBack)
+		visit(p.String(), s.Surplus(), r.Guided || inUse)
 		return err
 	})
 }

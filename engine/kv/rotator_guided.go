@@ -101,6 +101,11 @@ func (t *guidedTarget) Promoted(c *engine.Call, next passwords) error {
 	return err
 }
 
+// AwaitHolders implements rotation.Shared.
+func (t *guidedTarget) AwaitHolders(c *engine.Call, rule rotation.Rule, old passwords, successor *passwords, forced bool) error {
+	return t.holders().AwaitHolders(c, rule, old, successor, forced)
+}
+
 // Revoke implements rotation.Target. It waits until the service rejects the key.
 func (t *guidedTarget) Revoke(c *engine.Call, previous passwords, _ *passwords) (rotation.Act, error) {
 	if back, err := t.has(c, previous); err != nil || back {

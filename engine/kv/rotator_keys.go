@@ -48,8 +48,12 @@ func invalidRotator(format string, args ...any) error {
 func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 	r := t.by
 	switch {
-	case r.Username != "" || r.Password != "" || r.PasswordPolicy != "" || bool(r.InPlace):
-		return invalidRotator("username, password, password_policy and in_place are for passwords, not for keys that a provider issues")
+	case r.Username != "" || r.Password != "" || r.PasswordPolicy != "":
+		return invalidRotator("username, password and password_policy are for passwords, not for keys that a provider issues")
+	case bool(r.InPlace) && r.Guided:
+		return errNotInPlace
+	case bool(r.InPlace) && !atLevelNine(c):
+		return invalidRotator("a node of an earlier release does not support in_place with a connection, which needs feature level 9: upgrade all nodes first")
 	case r.Guided && (r.Connection != "" || r.Account != ""), !r.Guided && (r.URL != "" || r.Authority != "" || r.Header != ""):
 		return invalidRotator("set either connection and account, or guided with url, header and tls_ca")
 	case len(r.Account) > 1024 || len(r.Fields) > 16:
@@ -61,8 +65,9 @@ func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 		}
 	}
 	switch {
-	case r.keySettings == before.keySettings && slices.Equal(r.Fields, before.Fields) && r.URL == before.URL && r.Authority == before.Authority:
-		return nil
+	case r.keySettings == before.keySettings && slices.Equal(r.Fields, before.Fields) && r.URL == before.URL && r.Authority == before.Authority &&
+		r.InPlace == before.InPlace:
+		return t.learnExpiry(c)
 	case (t.state.Intent != nil || t.state.Next != nil || t.state.Previous != nil) && (!r.Guided || !slices.Equal(r.Fields, before.Fields)):
 		return invalidRotator("a rotation is in progress: change the rotator when the previous key is gone")
 	}
@@ -85,17 +90,28 @@ func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 		}
 	}
 	adopted, err := t.adopt(c, values)
-	if t.state.Current, r.Account = &adopted.key, adopted.account; err != nil || r.Guided {
+	if t.state.Current, r.Account = &adopted.key, adopted.account; err != nil {
 		return err
+	}
+	if t.clearUnusable(); r.Guided {
+		return nil
 	}
 	return t.checkRoom(c)
 }
+
+var errNotInPlace = invalidRotator("in_place is for passwords and GitLab's tokens: no other provider replaces a key in one step")
+
+// atLevelNine reports whether all nodes know the expiry of keys, and their rotation in place.
+func atLevelNine(c *engine.Call) bool { return storable(c, rotator{Delay: new(engine.Duration)}) }
 
 // checkRoom takes the step of a rotation that changes nothing, so that a full account or a missing permission shows now.
 func (t *rotated) checkRoom(c *engine.Call) error {
 	provider, _, err := t.provider(c)
 	if err != nil {
 		return err
+	}
+	if bool(t.by.InPlace) && !keys.TraitsOf(provider).InPlace {
+		return errNotInPlace
 	}
 	type question keySettings
 	_, err = engine.Ask(c, question(t.by.keySettings), func(ctx context.Context, _ question) (rotation.Intent, error) { return provider.Prepare(ctx) })
@@ -149,7 +165,7 @@ func (t *rotated) provider(c *engine.Call) (keys.Provider, *connection.Client, e
 	if t.state.Current != nil {
 		current = keys.ID(*t.state.Current)
 	}
-	provider, err := keys.Open(keys.Account{Name: t.by.Account, Fields: t.by.Fields, Current: current}, client)
+	provider, err := keys.Open(keys.Account{Name: t.by.Account, Fields: t.by.Fields, Current: current, InPlace: bool(t.by.InPlace)}, client)
 	return provider, client, err
 }
 
@@ -183,6 +199,9 @@ func (t *rotated) adopt(c *engine.Call, values keys.Key) (adoption, error) {
 	})
 }
 
+// adoptedAs is the number of the key that a request has adopted.
+type adoptedAs uint64
+
 // adoptWrittenKey runs before a rotation begins. If somebody has written another valid key of the account into the secret, consumers
 // use that one. So it becomes the current key, and the one that it has replaced is retired first. Anything else is overwritten.
 func (t *rotated) adoptWrittenKey(c *engine.Call) error {
@@ -206,6 +225,7 @@ func (t *rotated) adoptWrittenKey(c *engine.Call) error {
 	}
 	s.Previous, s.Current, s.Until = s.Current, &adopted.key, head.Updated.Add(time.Duration(t.by.Grace))
 	s.Number++
+	*engine.Memory[adoptedAs](c) = adoptedAs(s.Number)
 	if t.by.Guided { // that was the rotation
 		s.Since = c.Now()
 		if s.Due, err = t.by.Next(s.Since, s.Since, c.Rand); err != nil {
@@ -238,10 +258,20 @@ func (t *rotated) keyTarget(c *engine.Call) (rotation.Target[passwords], error) 
 var _ interface {
 	rotation.Issuer[passwords]
 	rotation.Synced
+	rotation.Shared[passwords]
+	rotation.Propagating
 } = (*keyTarget)(nil)
 
 // Overlaps implements rotation.Target.
-func (t *keyTarget) Overlaps() bool { return true }
+func (t *keyTarget) Overlaps() bool { return t.rotated.Overlaps() }
+
+// PropagationDelay implements rotation.Propagating.
+func (t *keyTarget) PropagationDelay() time.Duration { return keys.Delay(t.Provider, t.by.Delay) }
+
+// AwaitHolders implements rotation.Shared.
+func (t *keyTarget) AwaitHolders(c *engine.Call, rule rotation.Rule, old passwords, successor *passwords, forced bool) error {
+	return t.holders().AwaitHolders(c, rule, old, successor, forced)
+}
 
 // Promoted implements rotation.Target.
 func (t *keyTarget) Promoted(c *engine.Call, next passwords) error {
@@ -253,13 +283,17 @@ func (t *keyTarget) Promoted(c *engine.Call, next passwords) error {
 func (t *keyTarget) Terms(*engine.Call) (string, error) {
 	terms, err := engine.EncodeJSON(struct {
 		Rotator    keySettings
+		InPlace    engine.Bool
 		Connection connection.Connection
-	}{t.by.keySettings, t.connection})
+	}{t.by.keySettings, t.by.InPlace, t.connection})
 	return string(terms), err
 }
 
 // Revoke implements rotation.Target. It keeps a key that somebody has written back into the secret, because consumers use it.
 func (t *keyTarget) Revoke(c *engine.Call, previous passwords, current *passwords) (rotation.Act, error) {
+	if next := t.state.Next; bool(t.by.InPlace) && next != nil && keys.ID(*next) == keys.ID(previous) {
+		return nil, nil // it is the only key of its user, and the next attempt replaces it
+	}
 	if back, err := t.has(c, previous); err != nil || back {
 		return awaitCurrentKey, err
 	}

@@ -3,6 +3,7 @@ package kv
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -56,6 +57,11 @@ func (e *Engine) append(tx engine.Tx, path string, cas *uint64, ttl time.Duratio
 	}
 	out := &appended{ttl: expiry(ttl, s, c), settings: s}
 	values := append([][]byte{value}, later...)
+	if s.TrackReaders {
+		if err := e.guardRotated(tx, p, values[len(later)], out.ttl); err != nil {
+			return nil, err
+		}
+	}
 	if err := recordFingerprints(tx, p, out.ttl == 0, values...); err != nil {
 		return nil, err
 	}
@@ -182,6 +188,11 @@ func (e *Engine) change(tx engine.Tx, path string, change engine.Change, numbers
 	if len(fit) == 0 {
 		return nil
 	}
+	if slices.Contains(fit, head.Current) {
+		if err := e.noteChange(tx, p); err != nil {
+			return err
+		}
+	}
 	if change == engine.Undelete {
 		return restore(tx, p, fit)
 	}
@@ -217,7 +228,7 @@ func (l leniency) or(err error) error {
 }
 
 // purge stages the removal of a secret with all that belongs to it.
-func purge(tx engine.Tx, p engine.Path) error {
+func (e *Engine) purge(tx engine.Tx, p engine.Path) error {
 	head, err := tx.Head(p)
 	if err != nil {
 		return err
@@ -227,6 +238,9 @@ func purge(tx engine.Tx, p engine.Path) error {
 	}
 	c, err := readConfig(tx)
 	if err != nil {
+		return err
+	}
+	if err := e.noteChange(tx, p); err != nil {
 		return err
 	}
 	if err := tx.PurgeSecret(p); err != nil {

@@ -32,7 +32,7 @@ func (k v1) routes() []engine.Route {
 				if err != nil {
 					return nil, err
 				}
-				return nil, skipInvalid.or(purge(c, p))
+				return nil, skipInvalid.or(k.purge(c, p))
 			}),
 		engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "{path*}", Summary: "list the secrets and directories in a directory"},
 			func(c *engine.Call, r *engine.ListRequest) (*engine.ListAnswer, error) {

@@ -90,7 +90,7 @@ func (k v2) metadataRoutes() []engine.Route {
 			if err != nil {
 				return nil, err
 			}
-			return nil, skipInvalid.or(purge(c, p))
+			return nil, skipInvalid.or(k.purge(c, p))
 		})
 	return []engine.Route{
 		engine.WithMethod(read, conclavev1.Secrets_GetMetadata_FullMethodName, k.getMetadata, nil),

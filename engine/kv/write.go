@@ -102,5 +102,5 @@ func (e *Engine) deleteMetadata(c *engine.Call, r *conclavev1.DeleteMetadataRequ
 	if err != nil {
 		return nil, err
 	}
-	return &conclavev1.DeleteMetadataResponse{}, purge(c, p)
+	return &conclavev1.DeleteMetadataResponse{}, e.purge(c, p)
 }

@@ -132,6 +132,7 @@ type rotatorRow struct {
 	Guided     bool
 	Fields     []string
 	Deadline   time.Time `json:"previous_deadline"`
+	Expires    time.Time `json:"expires"`
 	Late       []string  `json:"late_destinations"`
 }
 
@@ -175,8 +176,11 @@ func postRotator(v *ui.Visit) error {
 		}
 	}
 	var now rotation.Status
-	if err := v.Write(m.Path+"rotate/"+name, body, nil); err != nil {
+	var done struct{ Adopted bool }
+	if err := v.Write(m.Path+"rotate/"+name, body, &done); err != nil {
 		return err
+	} else if done.Adopted {
+		return v.Redirect(connectionsPage+"keys", "The key that was written into "+m.Path+name+" is now the current one. No key was created yet.")
 	} else if err := v.Read(m.Path+"rotation/"+name, &now); err != nil {
 		return err
 	} else if now.Step != rotation.Grace && now.Step != rotation.Idle {
@@ -253,6 +257,9 @@ Check that their consumers expect the exact ones.</p>
 {{if .Step}}<dl class="record"><dt>Provider</dt><dd>{{if .Guided}}a person{{else}}{{text (or .Connection "a webhook that installs passwords")}}{{end}}</dd>
 <dt>Step</dt><dd>{{.Step}}</dd><dt>Next rotation</dt><dd>{{time .Next}}</dd>
 {{if not .Deadline.IsZero}}<dt>Previous key valid</dt><dd>at least until {{time .Previous}}, and at most until {{time .Deadline}}</dd>{{end}}
+{{if not .Expires.IsZero}}<dt>Key expires</dt><dd>{{time .Expires}}</dd>{{end}}
+{{if or .Holders .HiddenHolders}}<dt>Also stored in</dt><dd>{{range .Holders}}{{text .}}; {{end}}{{with .HiddenHolders}}{{.}} that you may not see; {{end}}
+the key is not deleted until it is replaced there</dd>{{end}}
 {{if or .Late .Status.Late}}<dt>Without the current key</dt><dd>{{range .Status.Late}}{{text .}}; {{end}}{{range .Late}}{{text .}}; {{end}}</dd>{{end}}</dl>
 {{if .Previous.IsZero}}<form method="post" class="row">{{$page.Hidden}}<input type="hidden" name="secret" value="{{.Mount}}{{.Name}}">
 {{range .Fields}}<label>New {{text .}} <input type="password" name="key-{{.}}" required autocomplete="off"></label>{{end}}

@@ -311,7 +311,7 @@ func stsSession(w *world) subject {
 func accessKey(w *world) subject {
 	s := w.iam()
 	s.AddUser("mailer")
-	w.set("static-roles/mailer", `{"username": "mailer", "rotation_period": "720h", "grace_period": "1h"}`)
+	w.set("static-roles/mailer", `{"username": "mailer", "rotation_period": "720h", "grace_period": "1h", "propagation_delay": 0}`)
 	return w.static("static-creds/mailer", "static-roles/mailer", acceptedBy(s), func() int { return len(s.KeyIDs("mailer")) })
 }
 

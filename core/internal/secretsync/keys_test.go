@@ -74,7 +74,7 @@ func creates(r *http.Request) bool {
 	body, _ := io.ReadAll(r.Body) // a broken request creates nothing
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	return bytes.Contains(body, []byte("CreateAccessKey")) || bytes.Contains(body, []byte(`"create"`)) ||
-		r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "tokens")
+		r.Method == http.MethodPost && (strings.HasSuffix(r.URL.Path, "tokens") || strings.HasSuffix(r.URL.Path, "/rotate"))
 }
 
 func TestRotationWaitsForReadersAndSyncs(t *testing.T) {
@@ -87,7 +87,7 @@ func TestRotationWaitsForReadersAndSyncs(t *testing.T) {
 		w.settle()
 		w.Write("sys/syncs/s", `{"paused": true}`)
 		w.Write(rotate, "{}")
-		w.settle(time.Hour, time.Hour, time.Hour)
+		w.settle(time.Minute, time.Hour, time.Hour, time.Hour)
 		w.wantKeys("1", "2")
 		coretest.WantText(w.T, w.read(rotation), `"late_readers":["token-web"]`, `"late_destinations":["sync s"]`, `"previous_deadline"`)
 		coretest.WantText(w.T, w.alerts(), "waits for consumers of the previous credential (sync s, token-web), which is revoked at")
@@ -220,7 +220,7 @@ func TestKindsOfGitLabTokens(t *testing.T) {
 	w.setUpRotator("")
 	w.WantError(w.Root, engine.VerbWrite, rotator, `{"account": "project:other"}`, "finds no such token in project:other")
 	w.WantError(w.Root, engine.VerbWrite, rotator, `{"account": "acme"}`, "account must be")
-	for n, account := range []string{"group:acme", ""} {
+	for n, account := range []string{"", "group:acme"} {
 		w.Write(rotator, fmt.Sprintf(`{"account": %q}`, account))
 		w.Write(rotate, `{"now": true}`)
 		w.wantKeys(fmt.Sprint(n + 2))
@@ -234,9 +234,10 @@ func TestKeysThatPeopleWrite(t *testing.T) {
 	eachProvider(t, func(w *world) {
 		w.setUpRotator("")
 		w.store(w.NewKey())
-		w.Write(rotate, "{}")
+		w.settle()
+		coretest.WantText(w.T, w.read(rotation)+w.text(w.Root, engine.VerbWrite, rotate, "{}"), `"failure":""`, `"adopted":true`)
 		w.wantKeys("1", "2") // the replaced key gets its grace period first
-		w.settle(time.Hour)
+		w.settle(time.Hour, time.Minute)
 		w.wantKeys("2", "3")
 		w.store(testprovider.Key{ID: "2", Secret: "cAnArY-key-2"})
 		w.settle(2 * time.Hour)
@@ -260,7 +261,7 @@ func TestRestoreKeepsTheKeyThatWorks(t *testing.T) {
 		w.settle()
 		coretest.WantText(t, w.key(w.Root), "key-2")
 	}
-	w.settle(720*time.Hour, 8*24*time.Hour)
+	w.settle(720*time.Hour, time.Minute, 8*24*time.Hour)
 	w.wantKeys("3")
 }
 

@@ -5,6 +5,7 @@
 package staticrole
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -25,6 +26,8 @@ type Roles[R, C any] struct {
 	Secret func(C) engine.Secret
 	Rule   func(*R) rotation.Rule
 	Target func(c *engine.Call, r *R, s *State[C]) (rotation.Target[C], error)
+	// Holders, if set, returns where else the cluster stores a credential, which may be nil.
+	Holders func(c *engine.Call, credential *C) (paths []string, hidden int, err error)
 }
 
 // State is the record of a role's credentials. It is separate from the role, which a rotation does not change.
@@ -222,7 +225,11 @@ func (all Roles[R, C]) status(c *engine.Call, q *Name) (*rotation.Status, error)
 	if err != nil {
 		return nil, err
 	}
-	return s.Status(c, readers(q.Name))
+	status, err := s.Status(c, readers(q.Name))
+	if err == nil && all.Holders != nil {
+		status.Holders, status.HiddenHolders, err = all.Holders(c, cmp.Or(s.Previous, s.Current))
+	}
+	return status, err
 }
 
 // Wake implements engine.Waker. It ignores the reasons of others.
@@ -240,7 +247,10 @@ func (all Roles[R, C]) WakeFailed(c *engine.Call, reason, why string) error {
 		return nil
 	}
 	r, s, err := all.load(c, name)
-	if err != nil || r == nil || !s.Failed(c.Now(), why) {
+	if err != nil || r == nil {
+		return err
+	}
+	if changed, err := s.WakeFailed(c, wake(name, 0), why); err != nil || !changed {
 		return err
 	}
 	return engine.PutJSON(c, statePath(name), s)
@@ -262,7 +272,13 @@ func (all Roles[R, C]) EachRotation(c *engine.Call, visit func(path string, surp
 		if err != nil {
 			return err
 		}
-		visit(all.Creds+"/"+name, s.Surplus(), false)
+		paths, hidden := []string(nil), 0
+		if all.Holders != nil {
+			if paths, hidden, err = all.Holders(c, s.Previous); err != nil {
+				return err
+			}
+		}
+		visit(all.Creds+"/"+name, s.Surplus(), len(paths)+hidden > 0)
 	}
 	return nil
 }

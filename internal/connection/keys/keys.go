@@ -17,19 +17,38 @@ import (
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
-// A Key has the values of a key by field name, and the provider's ID for it.
+// A Key has the values of a key by field name, the provider's ID for it, and its expiry if it has one.
 type Key = map[string]engine.Secret
 
-// idField cannot be the name of a rotated field.
-const idField = "\x01id"
+// These cannot be the names of rotated fields.
+const (
+	idField     = "\x01id"
+	expiryField = "\x01expires"
+)
 
 // ID returns the provider's ID of a key.
 func ID(k Key) string { return string(k[idField]) }
 
-// Values returns a key without its ID.
+// Values returns a key without its ID and expiry.
 func Values(k Key) Key {
 	k = maps.Clone(k)
 	delete(k, idField)
+	delete(k, expiryField)
+	return k
+}
+
+// Expiry returns when a key expires, in wall-clock time, or zero if that is not known.
+func Expiry(k Key) time.Time {
+	at, _ := time.Parse(time.RFC3339, string(k[expiryField])) // fails only if there is none
+	return at
+}
+
+// WithExpiry returns a key with an expiry, or without one if that is zero.
+func WithExpiry(k Key, at time.Time) Key {
+	k = maps.Clone(k)
+	if delete(k, expiryField); !at.IsZero() {
+		k[expiryField] = engine.Secret(at.UTC().Format(time.RFC3339))
+	}
 	return k
 }
 
@@ -52,6 +71,45 @@ type Provider interface {
 	Delete(ctx context.Context, id string) error
 }
 
+// Traits are the properties of a provider's keys that affect a rotation. A Provider without the method Traits has the zero value.
+type Traits struct {
+	// Propagation is how long after its first use a new key works at all of the provider's services.
+	Propagation time.Duration
+	// Expires means that Adopt and Create return keys with their expiry.
+	Expires bool
+	// InPlace means that the provider supports Account.InPlace.
+	InPlace bool
+	// Caveat tells whoever sets up a rotation how a new key differs from the old one.
+	Caveat string
+}
+
+// TraitsOf returns the traits of a provider.
+func TraitsOf(p Provider) Traits {
+	if described, ok := p.(interface{ Traits() Traits }); ok {
+		return described.Traits()
+	}
+	return Traits{}
+}
+
+// maxPropagation limits the setting propagation_delay.
+const maxPropagation = time.Hour
+
+// CheckDelay returns an engine.InvalidError if propagation_delay is set and out of range.
+func CheckDelay(d *engine.Duration) error {
+	if d != nil && (*d < 0 || time.Duration(*d) > maxPropagation) {
+		return &engine.InvalidError{Why: "propagation_delay must be from 0 to an hour"}
+	}
+	return nil
+}
+
+// Delay returns the setting propagation_delay, or the provider's own if that is nil.
+func Delay(p Provider, setting *engine.Duration) time.Duration {
+	if setting != nil {
+		return time.Duration(*setting)
+	}
+	return TraitsOf(p).Propagation
+}
+
 // An Account says whose keys a Provider manages.
 type Account struct {
 	// Name is the provider's name for it. It may be empty until Adopt has returned one.
@@ -60,6 +118,8 @@ type Account struct {
 	Fields []string
 	// Current is the ID of the key in use. It may be empty.
 	Current string
+	// InPlace selects the provider's own rotation: Create replaces the current key, which stops working at once.
+	InPlace bool
 }
 
 // An Opener is a connection.Driver whose service issues keys.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,6 +25,7 @@ type provider struct {
 	Account string
 	Field   string // names the value of a keys.Key
 	Current string // the ID of the current token
+	InPlace bool   // GitLab rotates it
 }
 
 // Keys implements keys.Opener.
@@ -31,13 +33,44 @@ func (Driver) Keys(a keys.Account, c *connection.Client) (keys.Provider, error) 
 	if len(a.Fields) != 1 {
 		return nil, &engine.InvalidError{Why: "fields must name the field of the secret that has the token"}
 	}
-	return provider{Client: c, Account: a.Name, Field: a.Fields[0], Current: a.Current}, nil
+	return provider{Client: c, Account: a.Name, Field: a.Fields[0], Current: a.Current, InPlace: a.InPlace}, nil
+}
+
+// Traits describes the tokens of the account.
+func (p provider) Traits() keys.Traits {
+	t := keys.Traits{Expires: true, InPlace: true}
+	switch kind, _, _ := strings.Cut(p.Account, ":"); {
+	case p.InPlace:
+		t.Caveat = "GitLab revokes the old token when it creates the new one, so consumers fail until they have fetched that."
+	case kind == "project" || kind == "group":
+		t.Caveat = "Each new " + kind + " token belongs to a new bot user. A protected branch, tag or environment that lists the current " +
+			"bot user will reject it: allow its role there instead, or keep the user with in_place=true (--in-place), which has no grace period."
+	}
+	return t
+}
+
+// key returns a token's key.
+func (p provider) key(t *gitlab.PersonalAccessToken, value engine.Secret) keys.Key {
+	k := keys.WithID(keys.Key{p.Field: value}, strconv.FormatInt(t.ID, 10))
+	if t.ExpiresAt != nil { // at the beginning of that day, in UTC
+		k = keys.WithExpiry(k, time.Time(*t.ExpiresAt))
+	}
+	return k
 }
 
 // A gitlabToken describes a token of any kind of account.
 type gitlabToken struct {
 	gitlab.PersonalAccessToken
 	level gitlab.AccessLevelValue
+	read  time.Time // GitLab's time
+}
+
+// timeOf returns the time of a response. Without a Date header, that is the node's.
+func timeOf(r *gitlab.Response) time.Time {
+	if at, err := http.ParseTime(r.Header.Get("Date")); err == nil {
+		return at
+	}
+	return time.Now()
 }
 
 // gitlabTokens are the calls for one kind of account.
@@ -45,6 +78,7 @@ type gitlabTokens struct {
 	get    func(id int64) (gitlabToken, error)
 	list   func(page gitlab.PaginationOptionFunc) ([]*gitlab.PersonalAccessToken, *gitlab.Response, error)
 	create func(t gitlabToken) (*gitlab.PersonalAccessToken, error)
+	rotate func(t gitlabToken) (*gitlab.PersonalAccessToken, error)
 	revoke func(id int64) (*gitlab.Response, error)
 }
 
@@ -69,11 +103,11 @@ func (p provider) tokens(ctx context.Context) (gitlabTokens, error) {
 func projectTokens(api gitlab.ProjectAccessTokensServiceInterface, project string, in gitlab.RequestOptionFunc) gitlabTokens {
 	return gitlabTokens{
 		get: func(id int64) (gitlabToken, error) {
-			t, err := complete(api.GetProjectAccessToken(project, id, in))
-			if err != nil {
+			t, response, err := api.GetProjectAccessToken(project, id, in)
+			if _, err := complete(t, response, err); err != nil {
 				return gitlabToken{}, err
 			}
-			return gitlabToken{t.PersonalAccessToken, t.AccessLevel}, nil
+			return gitlabToken{t.PersonalAccessToken, t.AccessLevel, timeOf(response)}, nil
 		},
 		list: func(page gitlab.PaginationOptionFunc) (all []*gitlab.PersonalAccessToken, _ *gitlab.Response, _ error) {
 			some, response, err := api.ListProjectAccessTokens(project, &gitlab.ListProjectAccessTokensOptions{State: new("active")}, in, page)
@@ -90,6 +124,13 @@ func projectTokens(api gitlab.ProjectAccessTokensServiceInterface, project strin
 			}
 			return &made.PersonalAccessToken, nil
 		},
+		rotate: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
+			made, err := complete(api.RotateProjectAccessToken(project, t.ID, &gitlab.RotateProjectAccessTokenOptions{ExpiresAt: t.ExpiresAt}, in))
+			if err != nil {
+				return nil, err
+			}
+			return &made.PersonalAccessToken, nil
+		},
 		revoke: func(id int64) (*gitlab.Response, error) { return api.RevokeProjectAccessToken(project, id, in) },
 	}
 }
@@ -97,11 +138,11 @@ func projectTokens(api gitlab.ProjectAccessTokensServiceInterface, project strin
 func groupTokens(api gitlab.GroupAccessTokensServiceInterface, group string, in gitlab.RequestOptionFunc) gitlabTokens {
 	return gitlabTokens{
 		get: func(id int64) (gitlabToken, error) {
-			t, err := complete(api.GetGroupAccessToken(group, id, in))
-			if err != nil {
+			t, response, err := api.GetGroupAccessToken(group, id, in)
+			if _, err := complete(t, response, err); err != nil {
 				return gitlabToken{}, err
 			}
-			return gitlabToken{t.PersonalAccessToken, t.AccessLevel}, nil
+			return gitlabToken{t.PersonalAccessToken, t.AccessLevel, timeOf(response)}, nil
 		},
 		list: func(page gitlab.PaginationOptionFunc) (all []*gitlab.PersonalAccessToken, _ *gitlab.Response, _ error) {
 			some, response, err := api.ListGroupAccessTokens(group, &gitlab.ListGroupAccessTokensOptions{State: new(gitlab.AccessTokenStateActive)}, in, page)
@@ -118,6 +159,13 @@ func groupTokens(api gitlab.GroupAccessTokensServiceInterface, group string, in 
 			}
 			return &made.PersonalAccessToken, nil
 		},
+		rotate: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
+			made, err := complete(api.RotateGroupAccessToken(group, t.ID, &gitlab.RotateGroupAccessTokenOptions{ExpiresAt: t.ExpiresAt}, in))
+			if err != nil {
+				return nil, err
+			}
+			return &made.PersonalAccessToken, nil
+		},
 		revoke: func(id int64) (*gitlab.Response, error) { return api.RevokeGroupAccessToken(group, id, in) },
 	}
 }
@@ -126,13 +174,13 @@ func groupTokens(api gitlab.GroupAccessTokensServiceInterface, group string, in 
 func userTokens(api *gitlab.Client, user int64, in gitlab.RequestOptionFunc) gitlabTokens {
 	return gitlabTokens{
 		get: func(id int64) (gitlabToken, error) {
-			t, err := complete(api.PersonalAccessTokens.GetSinglePersonalAccessTokenByID(id, in))
-			if err != nil {
+			t, response, err := api.PersonalAccessTokens.GetSinglePersonalAccessTokenByID(id, in)
+			if _, err := complete(t, response, err); err != nil {
 				return gitlabToken{}, err
 			} else if t.UserID != user {
 				return gitlabToken{}, gitlab.ErrNotFound
 			}
-			return gitlabToken{PersonalAccessToken: *t}, nil
+			return gitlabToken{PersonalAccessToken: *t, read: timeOf(response)}, nil
 		},
 		list: func(page gitlab.PaginationOptionFunc) ([]*gitlab.PersonalAccessToken, *gitlab.Response, error) {
 			return api.PersonalAccessTokens.ListPersonalAccessTokens(&gitlab.ListPersonalAccessTokensOptions{UserID: &user, State: new("active")}, in, page)
@@ -140,6 +188,9 @@ func userTokens(api *gitlab.Client, user int64, in gitlab.RequestOptionFunc) git
 		create: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
 			return complete(api.Users.CreatePersonalAccessToken(user,
 				&gitlab.CreatePersonalAccessTokenOptions{Name: &t.Name, Scopes: &t.Scopes, ExpiresAt: t.ExpiresAt}, in))
+		},
+		rotate: func(t gitlabToken) (*gitlab.PersonalAccessToken, error) {
+			return complete(api.PersonalAccessTokens.RotatePersonalAccessTokenByID(t.ID, &gitlab.RotatePersonalAccessTokenOptions{ExpiresAt: t.ExpiresAt}, in))
 		},
 		revoke: func(id int64) (*gitlab.Response, error) {
 			return api.PersonalAccessTokens.RevokePersonalAccessTokenByID(id, in)
@@ -179,7 +230,7 @@ func (p provider) Adopt(ctx context.Context, values keys.Key) (keys.Key, string,
 		p.Account = fmt.Sprint("user:", t.UserID)
 	}
 	_, err = p.current(ctx)
-	return keys.WithID(values, p.Current), p.Account, err
+	return p.key(t, values[p.Field]), p.Account, err
 }
 
 func (p provider) current(ctx context.Context) (gitlabToken, error) {
@@ -203,20 +254,43 @@ func (provider) Prepare(context.Context) (rotation.Intent, error) { return rotat
 // labelPrefix precedes an intent's label in a token's name.
 const labelPrefix = " conclave-"
 
-// maxTokenLife is within GitLab's default limit.
-const maxTokenLife = 364 * 24 * time.Hour
+const (
+	// minTokenLife leaves a token that is created just before midnight a whole day.
+	minTokenLife = 2 * 24 * time.Hour
+	// maxTokenLife is within GitLab's default limit.
+	maxTokenLife = 364 * 24 * time.Hour
+)
+
+// successor returns the ID of the token that an interrupted rotation has created in place of t. It has the same user and name, and
+// nobody has used it, because its value was lost. Rotating t again would make GitLab revoke that token too.
+func successor(ctx context.Context, api gitlabTokens, t gitlabToken) (int64, error) {
+	all, err := gitlab.ScanAndCollect(api.list)
+	if err != nil {
+		return 0, explain(ctx, "listing the tokens", err)
+	}
+	all = slices.DeleteFunc(all, func(other *gitlab.PersonalAccessToken) bool {
+		return other.UserID != t.UserID || other.Name != t.Name || other.ID < t.ID
+	})
+	if len(all) != 1 || all[0].LastUsedAt != nil {
+		return 0, &engine.OutsideError{System: "GitLab", Why: "the token has expired, or somebody else has rotated or revoked it: write a valid one into the secret"}
+	}
+	return all[0].ID, nil
+}
 
 // Create implements rotation.Issuer.
 func (p provider) Create(ctx context.Context, i rotation.Intent) (keys.Key, error) {
 	defer p.Client.Close()
-	t, err := p.current(ctx)
-	if outside, ok := errors.AsType[*engine.OutsideError](err); ok {
-		outside.Refused = true // nothing was created
-	}
+	api, err := p.tokens(ctx)
 	if err != nil {
 		return nil, err
 	}
-	api, err := p.tokens(ctx)
+	t, err := p.current(ctx)
+	if err == nil && p.InPlace && !t.Active {
+		t.ID, err = successor(ctx, api, t)
+	}
+	if outside, ok := errors.AsType[*engine.OutsideError](err); ok {
+		outside.Refused = true // nothing was created
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -225,16 +299,24 @@ func (p provider) Create(ctx context.Context, i rotation.Intent) (keys.Key, erro
 		life = min(life, time.Time(*t.ExpiresAt).Sub(t.CreatedAt.Truncate(24*time.Hour)))
 	}
 	name, _, _ := strings.Cut(t.Name, labelPrefix)
-	t.Name, t.ExpiresAt = name+labelPrefix+i.Label, new(gitlab.ISOTime(time.Now().UTC().Add(life)))
-	made, err := api.create(t)
-	if err != nil {
-		return nil, keys.NotCreated(explain(ctx, "creating a token", err))
+	t.Name, t.ExpiresAt = name+labelPrefix+i.Label, new(gitlab.ISOTime(t.read.UTC().Add(max(life, minTokenLife))))
+	send, doing := api.create, "creating a token"
+	if p.InPlace {
+		send, doing = api.rotate, "rotating the token"
 	}
-	return keys.WithID(keys.Key{p.Field: engine.Secret(made.Token)}, strconv.FormatInt(made.ID, 10)), nil
+	made, err := send(t)
+	if err != nil {
+		return nil, keys.NotCreated(explain(ctx, doing, err))
+	}
+	return p.key(made, engine.Secret(made.Token)), nil
 }
 
-// Discard implements rotation.Issuer.
+// Discard implements rotation.Issuer. A token that was rotated in place has no label, and stays: it is the only one of its user, and
+// the next Create rotates it.
 func (p provider) Discard(ctx context.Context, i rotation.Intent) error {
+	if p.InPlace {
+		return nil
+	}
 	defer p.Client.Close()
 	api, err := p.tokens(ctx)
 	if err != nil {

@@ -281,7 +281,7 @@ func TestAWSEngine(t *testing.T) {
 		config["iam_endpoint"] = faultyAWS(t, moto, func(w http.ResponseWriter, _ *http.Request, form url.Values) bool {
 			return form.Get("Action") == "GetCallerIdentity" && awsError(w, 400, "InvalidAction")
 		})
-		s, role := mount(t, "static", config), object{"username": "mailer", "rotation_period": "24h"}
+		s, role := mount(t, "static", config), object{"username": "mailer", "rotation_period": "24h", "propagation_delay": 0}
 		s.rejects("static/static-roles/own", object{"username": "engine", "rotation_period": "24h"}, "rotate-root")
 		if r := s.write("static/static-roles/mailer", role); !strings.Contains(strings.Join(r.Warnings, ""), foreign.ID) {
 			t.Errorf("the warnings omit the user's other key: %v", r.Warnings)

@@ -11,6 +11,8 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -226,11 +228,14 @@ func (a *awsAccount) newReader(ctx context.Context, late bool) func() (accessKey
 	return fetch
 }
 
-// rotationOutlastsItsLeaders rotates a key that 20 consumers read, and two more behind syncs. The leader is killed in each step.
+// rotationOutlastsItsLeaders rotates a key that 20 consumers read, two more behind syncs, and a connection stores.
+// The leader is killed in each step.
 func (a *awsAccount) rotationOutlastsItsLeaders() {
 	t, first := a.t, a.moto.User(a.t, "app")
 	a.root.input(first.Secret).shows("kv put app/aws access_key_id=" + first.ID + " secret_access_key=-")
-	a.root.shows("rotation setup secret/app/aws --connection aws --period 30d --grace-period 25s", "will be rotated")
+	a.storeInConnection(accessKey(first))
+	a.root.shows("rotation setup secret/app/aws --connection aws --period 30d --grace-period 25s --propagation-delay 1s",
+		"will be rotated", "other places (sys/connections/second)")
 	a.root.shows("sync write sm --yes --source secret/app/aws --connection aws --rename app", "1 synced")
 	a.root.shows("sync write k8s --yes --source secret/app/aws --connection k8s --target default", "1 synced")
 
@@ -269,6 +274,24 @@ func (a *awsAccount) rotationOutlastsItsLeaders() {
 	})
 }
 
+func (a *awsAccount) storeInConnection(k accessKey) {
+	a.root.input(k.Secret).shows("connection write second --type aws --region us-east-1 --url " + a.moto.URL + " --access-key-id " + k.ID + " --secret-access-key -")
+}
+
+// updateHolder gives the connection the new key when the rotation asks for that. Until then its old one works.
+func (a *awsAccount) updateHolder() {
+	var next accessKey
+	eventually(a.t, "the rotation waits for the connection", func(ctx context.Context) (err error) {
+		if status := a.root.run("rotation", "status", "secret/app/aws"); !strings.Contains(status.err, "a person to replace the old key") {
+			return errors.New(status.out + status.err)
+		}
+		next, err = a.inSecretsManager(ctx, "app")
+		return err
+	})
+	a.root.shows("connection test second", "user/app")
+	a.storeInConnection(next)
+}
+
 func (a *awsAccount) killInEachStep() {
 	// The second deletion is that of the old key, and the first that of the key whose creation was interrupted.
 	steps := []string{"ListAccessKeys", "CreateAccessKey", "DeleteAccessKey", "GetCallerIdentity", "PutSecretValue", "DeleteAccessKey", "GetCallerIdentity"}
@@ -279,7 +302,10 @@ func (a *awsAccount) killInEachStep() {
 	a.down.Store(true)
 	a.root.run("rotation", "rotate", "app/aws", "--mount", "secret").wants(a.t, 2, "iam:ListAccessKeys failed")
 	a.down.Store(false)
-	for _, step := range steps {
+	for n, step := range steps {
+		if n == len(steps)-2 {
+			a.updateHolder()
+		}
 		var release func()
 		select {
 		case release = <-a.stopped:
@@ -298,4 +324,35 @@ func (a *awsAccount) killInEachStep() {
 			a.t.Fatal(err)
 		}
 	}
+}
+
+// The application of the manual's example gets the variables that AWS's SDKs read. The same commands work in another mount.
+func TestTheManualsKeyRotation(t *testing.T) {
+	t.Parallel()
+	moto, m := testmoto.Start(t), newMachine(t, 1, "")
+	own, first := moto.User(t, "conclave", "iam:*"), moto.User(t, "app")
+	m.root.input(own.Secret).shows("connection write prod --type aws --region us-east-1 --url " + moto.URL + " --access-key-id " + own.ID + " --secret-access-key -")
+	p := openPage(t, "guides/api-keys.md")
+	p.at(m.cluster.Nodes[0], m.cluster.RootToken)
+	p.names["AKIAEXAMPLE"] = first.ID
+	p.file("secret.txt", []byte(first.Secret))
+	if err := os.Chmod(p.file("app", []byte("#!/bin/sh\nprintf '%s %s' \"$AWS_ACCESS_KEY_ID\" \"$AWS_SECRET_ACCESS_KEY\" >seen\n")), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	p.follow("Set it up")
+	seen, err := os.ReadFile(filepath.Join(p.dir, "seen"))
+	if id, secret, _ := strings.Cut(string(seen), " "); err != nil || moto.Login(t.Context(), testmoto.Key{ID: id, Secret: secret}) != nil {
+		t.Errorf("the application has no valid key in its environment: %v", err)
+	}
+
+	m.root.shows("rotation stop shop/aws")
+	m.root.shows("secrets enable kv-v2 --path team/kv")
+	m.root.input(first.Secret).shows("kv put --mount team/kv aws access_key_id=" + first.ID + " secret_access_key=-")
+	m.root.shows("rotation setup team/kv/aws --connection prod --period 30d --propagation-delay 0s", "other places (secret/shop/aws)")
+	m.root.shows("rotation status team/kv/aws --format json", `"holders"`, "secret/shop/aws")
+	second := moto.NewKey(t, "app")
+	m.root.input(second.Secret).shows("kv put --mount team/kv aws access_key_id=" + second.ID + " secret_access_key=-")
+	m.root.shows("rotation rotate team/kv/aws", "adopted the key in aws; no key was created")
+	m.root.shows("rotation rotate team/kv/aws --now --yes", "rotated", "(secret/shop/aws): replace it there now")
+	m.root.run("kv", "rollback", "--mount", "team/kv", "aws", "--version", "1").wants(t, 1, "has revoked the access_key_id and secret_access_key of version 1")
 }

@@ -36,6 +36,9 @@ type Provider struct {
 // maxAccessKeys is IAM's limit for one user.
 const maxAccessKeys = 2
 
+// Traits describes access keys. STS accepts a new one before other services do; users report 5 to 15 seconds for S3 and EC2.
+func (Provider) Traits() keys.Traits { return keys.Traits{Propagation: 30 * time.Second} }
+
 func (p Provider) iam() *iam.Client { return iam.NewFromConfig(awsapi.Config(p.Client)) }
 
 func (p Provider) userName() *string { return aws.String(path.Base(p.User)) }
@@ -51,7 +54,7 @@ func (p Provider) owner(ctx context.Context, k keys.Key) (string, error) {
 	if err == nil && who.Arn == nil { // "" would mean that AWS rejects the key
 		err = connection.ErrIncomplete
 	}
-	if _, code := awsapi.Status(err); code == "InvalidClientTokenId" || code == "SignatureDoesNotMatch" {
+	if unknownKey(err) {
 		return "", nil
 	} else if err != nil {
 		return "", awsapi.Explain(ctx, "sts:GetCallerIdentity", err)
@@ -63,6 +66,22 @@ func (p Provider) owner(ctx context.Context, k keys.Key) (string, error) {
 func (p Provider) Accepts(ctx context.Context, k keys.Key) (bool, error) {
 	arn, err := p.owner(ctx, k)
 	return arn != "" && (arn == p.User || path.Base(arn) == p.User), err
+}
+
+// AcceptsAtIAM is Accepts for IAM itself. The key must be allowed to list the user's keys.
+func (p Provider) AcceptsAtIAM(ctx context.Context, k keys.Key) (bool, error) {
+	defer p.Client.Close()
+	_, err := iam.NewFromConfig(awsapi.ConfigAs(p.Client, string(k[p.IDField]), k[p.SecretField])).
+		ListAccessKeys(ctx, &iam.ListAccessKeysInput{UserName: p.userName()})
+	if unknownKey(err) {
+		return false, nil
+	}
+	return err == nil, awsapi.Explain(ctx, "iam:ListAccessKeys", err)
+}
+
+func unknownKey(err error) bool {
+	_, code := awsapi.Status(err)
+	return code == "InvalidClientTokenId" || code == "SignatureDoesNotMatch"
 }
 
 // Adopt implements keys.Provider.

@@ -19,6 +19,13 @@ type Reuse struct {
 	Unknown bool     // there may be more
 }
 
+// A KeyExpiry is the expiry of a rotated key, in wall-clock time.
+type KeyExpiry struct {
+	Field   string
+	Expires time.Time
+	RenewBy time.Time // when its rotation should have replaced it
+}
+
 // History is implemented by engines in which a new version can keep old credentials.
 type History interface {
 	// CredentialAges returns the age of each credential of an item that the same call has read.
@@ -29,6 +36,8 @@ type History interface {
 	Returning(c *engine.Call, name engine.Path, versions [][]byte) (fields [][]string, err error)
 	// RotatedFields returns the fields that a secret's rotator replaces, each with the previous value if that is still valid.
 	RotatedFields(c *engine.Call, name string) (map[string]string, error)
+	// RotatedExpiry returns the expiry that a provider has stated for the key in a rotated secret, or nil.
+	RotatedExpiry(c *engine.Call, name string) (*KeyExpiry, error)
 }
 
 // Gate is implemented by transactions that know the cluster's feature level.

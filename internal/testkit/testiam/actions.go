@@ -35,9 +35,11 @@ func reject(w http.ResponseWriter, status int, code string) {
 	fmt.Fprintf(w, "<ErrorResponse><Error><Code>%s</Code><Message>cAnArY</Message></Error></ErrorResponse>", code)
 }
 
+var stsActions = []string{"GetCallerIdentity", "AssumeRole", "AssumeRoleWithWebIdentity", "GetFederationToken", "GetSessionToken"}
+
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	action := r.Form.Get("Action")
-	result, failure := s.execute(action, s.caller(r), r.Form)
+	result, failure := s.execute(action, s.caller(r, slices.Contains(stsActions, action)), r.Form)
 	if failure != "" {
 		reject(w, statuses[failure], string(failure))
 		return
@@ -48,6 +50,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 func (s *Server) execute(action, caller string, q url.Values) (string, apiError) {
 	if caller == "" && action != "AssumeRoleWithWebIdentity" {
 		return "", invalidToken
+	}
+	if seconds, _ := strconv.Atoi(q.Get("DurationSeconds")); strings.Contains(caller, ":assumed-role/") && seconds > 3600 { // role chaining
+		return "", invalidInput
 	}
 	switch action {
 	case "GetCallerIdentity":

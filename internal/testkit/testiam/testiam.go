@@ -68,6 +68,8 @@ type Server struct {
 	Sessions []*Session
 	// MaxSession shortens longer sessions, unless it is 0.
 	MaxSession time.Duration
+	// Propagation is how much later than STS the IAM API accepts a new key other than Admin.
+	Propagation time.Duration
 
 	now    func() time.Time
 	serial int
@@ -184,10 +186,10 @@ func (s *Server) userARN(name string) string {
 }
 
 // caller returns the ARN of a request's signer, or "".
-func (s *Server) caller(r *http.Request) string {
+func (s *Server) caller(r *http.Request, atSTS bool) string {
 	_, id, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
 	id, _, _ = strings.Cut(id, "/")
-	if k := s.key(id); k != nil {
+	if k := s.key(id); k != nil && (atSTS || k.ID == s.Admin.ID || s.now().Sub(k.Created) >= s.Propagation) {
 		k.Used = true
 		return s.userARN(k.User)
 	}

@@ -1,8 +1,10 @@
 package testprovider
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,7 +14,7 @@ import (
 func (s *Service) serveGitLab(mux *http.ServeMux) {
 	handle := func(method, path string, serve http.HandlerFunc) {
 		mux.HandleFunc(method+" /api/v4"+path, func(w http.ResponseWriter, r *http.Request) {
-			if r.Header.Get("Private-Token") != Admin {
+			if w.Header().Set("Date", s.now().UTC().Format(http.TimeFormat)); r.Header.Get("Private-Token") != Admin {
 				fail(w, http.StatusUnauthorized)
 			} else if project := r.PathValue("project"); project != "" && project != "acme/shop" {
 				fail(w, http.StatusNotFound)
@@ -23,16 +25,17 @@ func (s *Service) serveGitLab(mux *http.ServeMux) {
 	}
 	handle("GET", "/user", func(w http.ResponseWriter, _ *http.Request) { respond(w, http.StatusOK, object{"username": "deploy"}) })
 	mux.HandleFunc("GET /api/v4/personal_access_tokens/self", func(w http.ResponseWriter, r *http.Request) {
-		if k := s.use(r.Header.Get("Private-Token")); k == nil {
+		if k := s.use(r.Header.Get("Private-Token")); k == nil || !s.now().Before(k.expiry()) {
 			fail(w, http.StatusUnauthorized)
 		} else {
-			respond(w, http.StatusOK, gitlabToken(k, true))
+			respond(w, http.StatusOK, s.gitlabToken(k))
 		}
 	})
 	for _, dir := range []string{"/projects/{project}/access_tokens", "/groups/acme/access_tokens", "/personal_access_tokens"} {
 		handle("GET", dir, s.listTokens)
 		handle("GET", dir+"/{id}", s.getToken)
 		handle("POST", strings.Replace(dir, "/personal", "/users/5/personal", 1), s.createToken)
+		handle("POST", dir+"/{id}/rotate", s.rotateToken)
 		handle("DELETE", dir+"/{id}", func(w http.ResponseWriter, r *http.Request) {
 			if s.remove(r.PathValue("id")) {
 				w.WriteHeader(http.StatusNoContent)
@@ -49,17 +52,87 @@ func (s *Service) serveGitLab(mux *http.ServeMux) {
 	}
 }
 
-func gitlabToken(k *Key, active bool) object {
+// firstUser has the keys that a test creates, and the personal tokens. Each project or group token from the API gets a new bot user.
+const firstUser = 5
+
+func (k *Key) expiry() time.Time {
+	return cmp.Or(k.Expires, k.Created.UTC().AddDate(0, 0, 90).Truncate(24*time.Hour))
+}
+
+// Pushes uses a token to push to a protected branch, which lists only the first user.
+func (s *Service) Pushes(secret string) (allowed bool) {
+	s.Change(func() {
+		k := s.use(secret)
+		allowed = k != nil && k.User == firstUser && s.now().Before(k.expiry())
+	})
+	return allowed
+}
+
+func (s *Service) active(k *Key) bool { return s.find(k.ID) != nil && s.now().Before(k.expiry()) }
+
+func (s *Service) gitlabToken(k *Key) object {
 	id, _ := strconv.Atoi(k.ID) // create makes numbers
-	return object{"id": id, "name": k.Label, "active": active, "user_id": 5, "scopes": []string{"read_api"}, "access_level": 20,
-		"created_at": k.Created, "expires_at": k.Created.AddDate(0, 0, 90).Format(time.DateOnly)}
+	t := object{"id": id, "name": k.Label, "active": s.active(k), "user_id": k.User, "scopes": []string{"read_api"}, "access_level": 20,
+		"created_at": k.Created, "expires_at": k.expiry().Format(time.DateOnly)}
+	if k.Used {
+		t["last_used_at"] = s.now()
+	}
+	return t
+}
+
+// token returns a token, even if it is revoked, or nil.
+func (s *Service) token(id string) *Key {
+	for k := range s.deleted {
+		if k.ID == id {
+			return k
+		}
+	}
+	return s.find(id)
+}
+
+// issueToken rejects an expiry that is not within the next year.
+func (s *Service) issueToken(w http.ResponseWriter, status int, name string, user int, expiry string) (issued bool) {
+	expires, err := time.Parse(time.DateOnly, expiry)
+	if err != nil || !expires.After(s.now()) || expires.After(s.now().AddDate(0, 0, 365)) {
+		fail(w, http.StatusBadRequest)
+		return false
+	}
+	k := s.create(name)
+	k.User, k.Expires = user, expires
+	out := s.gitlabToken(k)
+	out["token"] = k.Secret
+	respond(w, status, out)
+	return true
+}
+
+// rotateToken keeps the user and the name, and revokes the token at once. Rotating a revoked token also revokes its successor, as
+// GitLab's reuse detection does.
+func (s *Service) rotateToken(w http.ResponseWriter, r *http.Request) {
+	q := struct {
+		Expires string `json:"expires_at"`
+	}{s.now().UTC().AddDate(0, 0, 7).Format(time.DateOnly)}
+	switch k := s.token(r.PathValue("id")); {
+	case k == nil || json.NewDecoder(r.Body).Decode(&q) != nil:
+		fail(w, http.StatusBadRequest)
+	case !s.active(k):
+		for _, other := range slices.Clone(s.Keys) {
+			if other.User == k.User && other.Label == k.Label {
+				s.remove(other.ID)
+			}
+		}
+		fail(w, http.StatusUnauthorized)
+	case s.issueToken(w, http.StatusOK, k.Label, k.User, q.Expires):
+		s.remove(k.ID)
+	}
 }
 
 func (s *Service) listTokens(w http.ResponseWriter, r *http.Request) {
 	page, _ := strconv.Atoi(r.FormValue("page")) // "" is the first
 	from, tokens := (max(page, 1)-1)*pageSize, []object{}
 	for _, k := range s.Keys[min(from, len(s.Keys)):min(from+pageSize, len(s.Keys))] {
-		tokens = append(tokens, gitlabToken(k, true))
+		if s.active(k) {
+			tokens = append(tokens, s.gitlabToken(k))
+		}
 	}
 	if from+pageSize < len(s.Keys) {
 		w.Header().Set("X-Next-Page", strconv.Itoa(max(page, 1)+1))
@@ -68,14 +141,8 @@ func (s *Service) listTokens(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Service) getToken(w http.ResponseWriter, r *http.Request) {
-	for k := range s.deleted {
-		if k.ID == r.PathValue("id") {
-			respond(w, http.StatusOK, gitlabToken(k, false))
-			return
-		}
-	}
-	if k := s.find(r.PathValue("id")); k != nil {
-		respond(w, http.StatusOK, gitlabToken(k, true))
+	if k := s.token(r.PathValue("id")); k != nil {
+		respond(w, http.StatusOK, s.gitlabToken(k))
 	} else {
 		fail(w, http.StatusNotFound)
 	}
@@ -94,10 +161,11 @@ func (s *Service) createToken(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusBadRequest)
 		return
 	}
-	k := s.create(q.Name)
-	out := gitlabToken(k, true)
-	out["token"] = k.Secret
-	respond(w, http.StatusCreated, out)
+	user := firstUser
+	if !strings.Contains(r.URL.Path, "/users/") {
+		user = 100 + s.serial
+	}
+	s.issueToken(w, http.StatusCreated, q.Name, user, q.Expires)
 }
 
 func (s *Service) variable(w http.ResponseWriter, r *http.Request) {

@@ -39,6 +39,7 @@ func (s *Service) serveIAM(w http.ResponseWriter, r *http.Request) {
 		reject(http.StatusConflict, "LimitExceeded")
 	case action == "CreateAccessKey":
 		k = s.create("")
+		k.everywhere = s.now().Add(s.Lag + s.Propagation)
 		result("<AccessKey><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey></AccessKey>", k.ID, k.Secret)
 	case k == nil:
 		reject(http.StatusNotFound, "NoSuchEntity")

@@ -25,6 +25,11 @@ type Key struct {
 	ID, Secret, Label string
 	Created           time.Time
 	Used              bool
+	// For GitLab: the token's user, and the day at whose beginning it expires. A zero Expires means 90 days after Created.
+	User    int
+	Expires time.Time
+
+	everywhere time.Time // when it works at all services
 }
 
 // A Secret is a secret or variable.
@@ -50,6 +55,8 @@ type Service struct {
 	InstallationTokens map[string]time.Time
 	// Lag is how long it takes until a new key works, and until a deleted one does not.
 	Lag time.Duration
+	// Propagation is how much longer it takes until an access key from IAM's API works at other services than STS; 15 seconds by default.
+	Propagation time.Duration
 	// OnWrite is called before a secret changes. old or next is nil if it is created or deleted.
 	OnWrite func(name string, old, next *Secret)
 	// Unlimited lifts the quotas, and Denied lists the AWS operations that the credential lacks.
@@ -70,7 +77,7 @@ type Service struct {
 // New starts a service, until the test ends.
 func New(t testing.TB, now func() time.Time) *Service {
 	s := &Service{Secrets: map[string]*Secret{}, now: now, deleted: map[*Key]time.Time{}, windows: map[string]window{}, paid: map[string]time.Time{}}
-	s.freeAt = map[string]time.Time{}
+	s.freeAt, s.Propagation = map[string]time.Time{}, 15*time.Second
 	mux := http.NewServeMux()
 	s.serveGitHub(t, mux)
 	s.serveGitLab(mux)
@@ -138,9 +145,12 @@ func (s *Service) KeyIDs() (ids []string) {
 	return ids
 }
 
-// Accepts uses a key.
+// Accepts uses a key as an application does: an access key not at STS, but at a service such as S3.
 func (s *Service) Accepts(secret string) (valid bool) {
-	s.Change(func() { valid = s.use(secret) != nil })
+	s.Change(func() {
+		k := s.use(secret)
+		valid = k != nil && !s.now().Before(k.everywhere)
+	})
 	return valid
 }
 
@@ -170,7 +180,7 @@ func (s *Service) Values() string {
 
 func (s *Service) create(label string) *Key {
 	s.serial++
-	k := &Key{ID: fmt.Sprint(s.serial), Secret: fmt.Sprint("cAnArY-key-", s.serial), Label: label, Created: s.now()}
+	k := &Key{ID: fmt.Sprint(s.serial), Secret: fmt.Sprint("cAnArY-key-", s.serial), Label: label, Created: s.now(), User: firstUser}
 	s.Keys = append(s.Keys, k)
 	return k
 }

@@ -4,6 +4,7 @@ package rotationcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/connection/keys"
 )
 
 // Command is "conclave rotation".
@@ -30,14 +32,40 @@ do clients receive it. The previous one stays valid for a grace period.`,
 		rotationStatus(inv), rotationRotate(inv), rotationSetup(inv), rotationSupply(inv), rotationStop(inv))
 }
 
-// inSecrets selects the mount secret for a name that begins with it, unless --mount is given, and returns the rest. A role's name has no slash.
-func inSecrets(mount *offer.MountFlag, given bool, name string) string {
-	rest, found := strings.CutPrefix(name, "secret/")
-	if !found || given {
-		return name
+// takeMount selects the mount with which a name begins, unless --mount is given, and returns the rest. A role's name has no slash.
+// If the default mount is secret, a secret there with the whole name takes precedence, as in earlier releases.
+func takeMount(inv *cli.Invocation, mount *offer.MountFlag, given bool, name string) (rest string, err error) {
+	if given || !strings.Contains(name, "/") {
+		return name, nil
+	} else if rest, found := strings.CutPrefix(name, "secret/"); found {
+		mount.Path = "secret"
+		return rest, nil
 	}
-	mount.Path = "secret"
-	return rest
+	rest = name
+	err = inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		visible, err := offer.VisibleMounts(ctx, c)
+		if errors.Is(err, client.ErrDenied) {
+			return nil
+		}
+		for path, m := range visible {
+			below, found := strings.CutPrefix(name, path)
+			if !found || below == "" || RotatePaths[m.Type] == "" || mount.Path == "secret" && (m.Type != "kv" || isSecret(ctx, c, name)) {
+				continue
+			}
+			mount.Path, rest = strings.TrimSuffix(path, "/"), below
+		}
+		return err
+	})
+	return rest, err
+}
+
+// isSecret reports whether the mount secret has a secret or a rotator of a name. It reads no value, which would make the caller a
+// consumer. The command itself reports any other error.
+func isSecret(ctx context.Context, c *client.Client, name string) bool {
+	return slices.ContainsFunc([]string{"metadata", "rotators"}, func(dir string) bool {
+		_, err := c.Paths.Read(ctx, "secret/"+dir+"/"+name, client.PathOptions{})
+		return err == nil
+	})
 }
 
 // A rotationRow is a rotation, as displayed.
@@ -61,6 +89,10 @@ type rotationRow struct {
 	// For a secret's rotator: the syncs that lack the current version, and when the previous credential is revoked in any case.
 	Undelivered []string  `json:"late_destinations,omitempty"`
 	Deadline    time.Time `json:"previous_deadline,omitzero"`
+	// For an API key: where else the cluster stores it, and when it expires at its provider.
+	Holders       []string  `json:"holders,omitempty"`
+	HiddenHolders int       `json:"hidden_holders,omitempty"`
+	Expires       time.Time `json:"expires,omitzero"`
 }
 
 // reason says why a rotation is not finished.
@@ -78,7 +110,8 @@ func rotationStatus(inv *cli.Invocation) *cobra.Command {
 		Short: "Show the state of rotations, and who still has an old credential",
 		Long: `Show the state of rotations: of all static roles in a mount, or of the named ones.
 LATE lists the readers that still use the previous credential and have not fetched the new one;
-a role with wait_for_readers waits for them.
+a role with wait_for_readers waits for them. A warning names the other secrets and configurations
+that store the same API key, which is not deleted while they do.
 
 With --mount secret it shows the rotators of secrets. A rotator keeps running even if its author
 has left or has lost access to the secret. A warning then says what to do.`,
@@ -86,8 +119,15 @@ has left or has lost access to the secret. A warning then says what to do.`,
   conclave rotation status billing --format json`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, names []string) error {
+			mounts := slices.Repeat([]offer.MountFlag{mount}, len(names))
 			for i := range names {
-				names[i] = inSecrets(&mount, cli.Changed(cmd, "mount"), names[i])
+				var err error
+				if names[i], err = takeMount(inv, &mounts[i], cli.Changed(cmd, "mount"), names[i]); err != nil {
+					return err
+				}
+				if mounts[i].Path == "secret" { // as in earlier releases, it also applies to the names without a mount
+					mount.Path = "secret"
+				}
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
 				if len(names) == 0 {
@@ -99,8 +139,12 @@ has left or has lost access to the secret. A warning then says what to do.`,
 					show.Tell(inv.Err, "note", "this shows the mount database; for kv secrets, add --mount secret")
 				}
 				rows := []rotationRow{}
-				for _, name := range names {
-					answer, err := mount.Rotation(ctx, c.Paths, name)
+				for i, name := range names {
+					in := mount
+					if i < len(mounts) && mounts[i].Path != cmd.Flag("mount").DefValue {
+						in = mounts[i]
+					}
+					answer, err := in.Rotation(ctx, c.Paths, name)
 					if err != nil {
 						return err
 					}
@@ -137,6 +181,12 @@ func renderRotations(inv *cli.Invocation, rows []rotationRow) error {
 		if r.Waits != "" {
 			show.Tell(inv.Err, "note", r.Name+" waits for "+r.Waits)
 		}
+		if holders := keys.Describe(r.Holders, r.HiddenHolders); holders != "" {
+			show.Tell(inv.Err, "warning", r.Name+": its key is not deleted while these also store it: "+holders)
+		}
+		if !r.Expires.IsZero() {
+			show.Tell(inv.Err, "note", r.Name+": its key expires at "+show.ShortStamp(r.Expires))
+		}
 		if r.Advice != "" {
 			show.Tell(inv.Err, "warning", r.Name+": "+r.Advice)
 		}
@@ -153,7 +203,8 @@ func rotationRotate(inv *cli.Invocation) *cobra.Command {
 	cmd := row.Command{
 		Use:   "rotate NAME",
 		Short: "Rotate a credential now",
-		Long: "Rotate a credential now. The old one stays valid for its grace period.\n\n" +
+		Long: "Rotate a credential now. The old one stays valid for its grace period. A new AWS key is\n" +
+			"published after 30 seconds, so that all services accept it, and the command waits for that.\n\n" +
 			"If it has leaked, use --now: the old credential is revoked immediately, and so is the one\n" +
 			"before it. Applications that still use them are locked out until they fetch the new one.",
 		Example: `  conclave rotation rotate billing
@@ -162,8 +213,10 @@ func rotationRotate(inv *cli.Invocation) *cobra.Command {
 		Done: "rotated {NAME}", Offer: mount.Completing(inv, "rotation"),
 		Fields: []row.Field{{Flag: "now", Default: false, Always: true, Help: "revoke the current credential without a grace period, because it has leaked"},
 			{Flag: "end-grace", Default: false, Help: "do not rotate, but revoke the previous credential now"}},
-		Prepare: func(r *row.Request) error {
-			r.Args[0] = inSecrets(&mount, r.Given("mount"), r.Args[0])
+		Prepare: func(r *row.Request) (err error) {
+			if r.Args[0], err = takeMount(inv, &mount, r.Given("mount"), r.Args[0]); err != nil {
+				return err
+			}
 			if row.Value[bool](r, "end_grace") && !row.Value[bool](r, "now") {
 				r.Done = r.Args[0] + " has no previous credential any more"
 				return inv.Confirm(yes, "locks out every client that still uses the previous credential of "+r.Args[0])

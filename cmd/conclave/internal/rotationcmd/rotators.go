@@ -20,11 +20,15 @@ import (
 
 // This file has the commands for the rotators of kv secrets.
 
-// onSecret builds a command whose argument is a secret in --mount. It may also begin with the mount.
+// onSecret builds a command whose argument is a secret in --mount. It may also begin with its mount.
 func onSecret(inv *cli.Invocation, mount *offer.MountFlag, dir string, c row.Command) *cobra.Command {
 	prepare := c.Prepare
-	c.Offer, c.Prepare = mount.Completing(inv, "rotation"), func(r *row.Request) error {
-		r.Args[0] = strings.TrimPrefix(r.Args[0], strings.Trim(mount.Path, "/")+"/")
+	c.Offer, c.Prepare = mount.Completing(inv, "rotation"), func(r *row.Request) (err error) {
+		if rest, found := strings.CutPrefix(r.Args[0], strings.Trim(mount.Path, "/")+"/"); found {
+			r.Args[0] = rest
+		} else if r.Args[0], err = takeMount(inv, mount, r.Given("mount"), r.Args[0]); err != nil {
+			return err
+		}
 		if r.Path = mount.In(dir, r.Args[0]); prepare == nil {
 			return nil
 		}
@@ -44,7 +48,8 @@ With --connection, the cluster creates and deletes keys at AWS, at GitLab or thr
 --guided, it reminds you to create and delete them, and does the other steps.
 
 The previous key stays valid for the grace period, and then until its readers and syncs have the new
-one, but at most for --wait-for-readers.`,
+one, but at most for --wait-for-readers. It is never deleted while another secret, a connection or a
+mount stores it; the command names those.`,
 		Example: `  conclave rotation setup shop/aws --connection prod --period 30d
   conclave rotation setup shop/deploy --connection gitlab --account project:acme/shop --period 30d
   conclave rotation setup shop/stripe --guided --url https://api.stripe.com/v1/balance --period 90d`,
@@ -60,6 +65,8 @@ one, but at most for --wait-for-readers.`,
 			{Flag: "schedule", Name: "rotation_schedule", Default: "", Help: "cron `TIMES` of rotations, such as \"0 3 * * 2\""},
 			{Flag: "grace-period", Default: time.Duration(0), Help: "`DURATION` for which the previous key stays valid in any case (default: up to 1h)"},
 			{Flag: "wait-for-readers", Default: time.Duration(0), Help: "further `DURATION` for late readers and syncs (default: up to 7d)"},
+			{Flag: "propagation-delay", Default: time.Duration(0), Help: "`DURATION` between a new key's first success and its publication (default: 30s for aws)"},
+			{Flag: "in-place", Default: false, Help: "gitlab: use GitLab's own rotation, which keeps the bot user but revokes the old token at once"},
 		},
 		Prepare: func(r *row.Request) (err error) {
 			if source := row.Value[string](r, "tls_ca"); source != "" {
@@ -122,15 +129,22 @@ tests it, stores and delivers it, and tells you when to delete the previous key.
 	})
 }
 
-// acceptance is how long a command waits for a provider to accept a new key, or to reject a deleted one.
-const acceptance = time.Minute
+// acceptance is how long a command waits for a provider to accept a new key everywhere, or to reject a deleted one.
+const acceptance = 90 * time.Second
 
 // rotate sends a request to a rotation, and returns its state afterwards. The error has the code exit.Waiting if the request is not
 // carried out yet.
 func rotate(ctx context.Context, p client.Paths, r *row.Request, mount *offer.MountFlag) (*client.Answer, error) {
 	answer, err := row.Write(ctx, p, r)
-	if err != nil || len(answer.Warnings) == 0 { // a rotation that has to wait says so
-		return answer, err
+	if err != nil {
+		return nil, err
+	}
+	revokes := row.Value[bool](r, "now") || row.Value[bool](r, "end_grace")
+	if !answer.Data.IsZero() && !revokes { // a response has data only if a key was adopted
+		r.Done = "adopted the key in " + r.Args[0] + "; no key was created"
+		return answer, nil
+	} else if len(answer.Warnings) == 0 { // a rotation that has to wait says so
+		return answer, nil
 	}
 	for began := time.Now(); ; backoff.Sleep(ctx, time.Second) {
 		var now rotationRow
@@ -138,7 +152,6 @@ func rotate(ctx context.Context, p client.Paths, r *row.Request, mount *offer.Mo
 		if err == nil {
 			err = status.Decode(&now)
 		}
-		revokes := row.Value[bool](r, "now") || row.Value[bool](r, "end_grace")
 		switch {
 		case err != nil:
 			return nil, err
