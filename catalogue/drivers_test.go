@@ -46,7 +46,6 @@ func TestResponsesWithoutContent(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer client.Close()
 				for call, err := range callAll(t, driver, client) {
 					if !errors.As(err, new(*engine.OutsideError)) || engine.RefusedAlone(err) || !strings.Contains(err.Error(), "response") {
 						t.Errorf("%s: got %v, want an error about the response, whose outcome is unknown", call, err)

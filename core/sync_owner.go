@@ -137,7 +137,9 @@ func (t *mounted) Foresee(ctx context.Context, delegation []byte, use string) (f
 	if err := engine.DecodeJSON(delegation, &d); err != nil {
 		return nil, err
 	}
-	defer func(caller txn.Caller, left string, writes bool) { t.Caller, t.Tokens.Left, t.Writes = caller, left, writes }(t.Caller, t.Tokens.Left, t.Writes)
+	defer func(caller txn.Caller, left string, writes bool) {
+		t.Caller, t.Tokens.Left, t.Writes = caller, left, writes
+	}(t.Caller, t.Tokens.Left, t.Writes)
 	t.Caller, t.Writes = txn.Caller{Address: d.Address, Reason: d.Reason}, false // nothing that is committed depends on the result
 	who, err := t.identifyDelegate(ctx, &d)
 	if err == nil {

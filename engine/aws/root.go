@@ -76,7 +76,6 @@ func beginRoot(c *engine.Call, f *config) (*rootRotation, error) {
 		return nil, err
 	}
 	owner, err := engine.Ask(c, ownerQuestion{*f}, func(ctx context.Context, _ ownerQuestion) (string, error) {
-		defer a.Close()
 		own := sts.NewFromConfig(awsapi.ConfigAs(a.Client, f.AccessKey, f.SecretKey))
 		caller, err := call(ctx, a, "sts:GetCallerIdentity", own.GetCallerIdentity, &sts.GetCallerIdentityInput{}, nil)
 		if err != nil {

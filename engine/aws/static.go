@@ -130,7 +130,6 @@ type existingUser struct{ id, arn, key string }
 
 // inspectUser checks that a user's keys can be managed.
 func (a *api) inspectUser(ctx context.Context, q userQuestion) (u existingUser, _ error) {
-	defer a.Close()
 	found, err := call(ctx, a, "iam:GetUser", a.iam.GetUser, &iam.GetUserInput{UserName: &q.name}, nil)
 	switch {
 	case missing(err):

@@ -94,7 +94,6 @@ type startedSession struct {
 }
 
 func (a *api) startSession(ctx context.Context, s session) (out startedSession, _ error) {
-	defer a.Close()
 	ctx, cancel := context.WithTimeout(ctx, provision.Timeout)
 	defer cancel()
 	policy, managed, err := a.sessionPolicies(ctx, &s.role)

@@ -43,7 +43,6 @@ func planUser(c *engine.Call, a *api, roleName string, r *role) (*provision.Plan
 		return nil, err
 	}
 	account, err := engine.Ask(c, accountQuestion{*a.config}, func(ctx context.Context, _ accountQuestion) (string, error) {
-		defer a.Close()
 		return a.accountID(ctx)
 	})
 	if err != nil {
@@ -59,7 +58,6 @@ func planUser(c *engine.Call, a *api, roleName string, r *role) (*provision.Plan
 	}
 	issued := provision.Issued[credentials]{TTL: cmp.Or(time.Duration(lease.TTL), c.Mount.DefaultTTL), MaxTTL: time.Duration(lease.MaxTTL), Renewable: true}
 	return &provision.Plan[credentials]{System: system, Undo: undo, Create: func(ctx context.Context) (_ provision.Issued[credentials], err error) {
-		defer a.Close()
 		if issued.Response, err = a.createUser(ctx, name, r); err == nil && !a.awaitKey(ctx, issued.Response) {
 			issued.Warnings = []string{"AWS does not accept the new access key yet. That can take a minute: repeat requests that it denies."}
 		}
@@ -138,7 +136,6 @@ func (backend) Undo(c *engine.Call, undo []byte) (func(context.Context) error, e
 	}
 	young := c.Wall(c.Now).Sub(u.Created).Abs() < propagation
 	return func(ctx context.Context) error {
-		defer a.Close()
 		ctx, cancel := context.WithTimeout(ctx, provision.Timeout)
 		defer cancel()
 		account, err := a.accountID(ctx)

@@ -77,7 +77,6 @@ func issue(c *engine.Call, q *credsRequest) (*credentials, error) {
 			return nil, nil, fmt.Errorf("encoding a token's revocation data: %w", err)
 		}
 		return &provision.Plan[credentials]{System: system, Undo: undo, Create: func(ctx context.Context) (provision.Issued[credentials], error) {
-			defer client.Close()
 			return o.create(ctx, client)
 		}}, nil, nil
 	})
@@ -128,7 +127,6 @@ func (o *order) checkNamespace(c *engine.Call, client *connection.Client) error 
 		return err
 	}
 	found, err := engine.Ask(c, labelsQuestion{client.URL, o.namespace}, func(ctx context.Context, q labelsQuestion) (labels.Set, error) {
-		defer client.Close()
 		a, err := connect(client)
 		if err != nil {
 			return nil, err
@@ -248,7 +246,6 @@ func (backend) Undo(c *engine.Call, undo []byte) (func(context.Context) error, e
 	}
 	elsewhere := client.URL != made.Host && c.Wall(c.Now).Before(made.Expires)
 	return func(ctx context.Context) (first error) {
-		defer client.Close()
 		ctx, cancel := context.WithTimeout(ctx, provision.Timeout)
 		defer cancel()
 		a, err := connect(client)

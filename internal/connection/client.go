@@ -81,8 +81,5 @@ func (c *Connection) httpClient() (*http.Client, error) {
 	return settings.Client()
 }
 
-// Close does nothing, because the node's Pool has the network connections.
-func (c *Client) Close() {}
-
 // Hook returns the webhook.
 func (c *Client) Hook() *reach.Hook { return c.hookSettings().Hook(c.HTTP) }

@@ -229,7 +229,6 @@ func TestOpenReturnsTheClientOfAStoredConnection(t *testing.T) {
 		if open(kind).OK(); client.Type != kind || client.IdentityToken != nil {
 			t.Errorf("%s: got %+v", kind, client)
 		}
-		client.Close()
 	}
 	open("identity").OK()
 	if token, err := client.IdentityToken(); token != "connection:identity for k8s" || err != nil {

@@ -164,7 +164,6 @@ func identify(c *engine.Call, name string, settings Connection) (*Identity, erro
 		return nil, err
 	}
 	return engine.Ask(c, settings, func(ctx context.Context, _ Connection) (*Identity, error) {
-		defer client.Close()
 		who, err := driver.Identify(ctx, client)
 		return &who, err
 	})

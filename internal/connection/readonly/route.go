@@ -95,7 +95,6 @@ func read(c *engine.Call, r *Request) (*Response, error) {
 		return nil, err
 	}
 	return engine.Ask(c, question{client.Connection, *r}, func(ctx context.Context, _ question) (*Response, error) {
-		defer client.Close()
 		response, err := forward(ctx, send)
 		return response, connection.Explain(ctx, client.Type, o.Name, err, 0, "")
 	})

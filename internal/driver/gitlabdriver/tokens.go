@@ -200,7 +200,6 @@ func userTokens(api *gitlab.Client, user int64, in gitlab.RequestOptionFunc) git
 
 // self describes a token by a request with it, and returns nil if GitLab rejects it.
 func (p provider) self(ctx context.Context, k keys.Key) (*gitlab.PersonalAccessToken, error) {
-	defer p.Client.Close()
 	api, err := newAPI(p.Client, k[p.Field])
 	if err != nil {
 		return nil, err
@@ -234,7 +233,6 @@ func (p provider) Adopt(ctx context.Context, values keys.Key) (keys.Key, string,
 }
 
 func (p provider) current(ctx context.Context) (gitlabToken, error) {
-	defer p.Client.Close()
 	api, err := p.tokens(ctx)
 	id, malformed := strconv.ParseInt(p.Current, 10, 64)
 	if err := errors.Join(err, malformed); err != nil {
@@ -279,7 +277,6 @@ func successor(ctx context.Context, api gitlabTokens, t gitlabToken) (int64, err
 
 // Create implements rotation.Issuer.
 func (p provider) Create(ctx context.Context, i rotation.Intent) (keys.Key, error) {
-	defer p.Client.Close()
 	api, err := p.tokens(ctx)
 	if err != nil {
 		return nil, err
@@ -317,7 +314,6 @@ func (p provider) Discard(ctx context.Context, i rotation.Intent) error {
 	if p.InPlace {
 		return nil
 	}
-	defer p.Client.Close()
 	api, err := p.tokens(ctx)
 	if err != nil {
 		return err
@@ -333,7 +329,6 @@ func (p provider) Discard(ctx context.Context, i rotation.Intent) error {
 
 // Delete implements keys.Provider.
 func (p provider) Delete(ctx context.Context, id string) error {
-	defer p.Client.Close()
 	api, err := p.tokens(ctx)
 	number, malformed := strconv.ParseInt(id, 10, 64)
 	if err := errors.Join(err, malformed); err != nil {

@@ -43,7 +43,6 @@ type keyResponse struct {
 }
 
 func (p provider) call(ctx context.Context, q keyRequest, response any) error {
-	defer p.Client.Close()
 	q.Account = p.Account
 	return p.Client.Hook().Ask(ctx, q.Action, q, response)
 }

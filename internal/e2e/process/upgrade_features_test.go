@@ -17,10 +17,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
 )
 
 // A feature is a request that an upgraded node gets in the middle of TestRollingUpgrade.

@@ -49,7 +49,6 @@ func refusedByAWS(why string) error {
 
 // owner returns the ARN that a key authenticates, or "" if AWS rejects it.
 func (p Provider) owner(ctx context.Context, k keys.Key) (string, error) {
-	defer p.Client.Close()
 	who, err := sts.NewFromConfig(awsapi.ConfigAs(p.Client, string(k[p.IDField]), k[p.SecretField])).GetCallerIdentity(ctx, nil)
 	if err == nil && who.Arn == nil { // "" would mean that AWS rejects the key
 		err = connection.ErrIncomplete
@@ -70,7 +69,6 @@ func (p Provider) Accepts(ctx context.Context, k keys.Key) (bool, error) {
 
 // AcceptsAtIAM is Accepts for IAM itself. The key must be allowed to list the user's keys.
 func (p Provider) AcceptsAtIAM(ctx context.Context, k keys.Key) (bool, error) {
-	defer p.Client.Close()
 	_, err := iam.NewFromConfig(awsapi.ConfigAs(p.Client, string(k[p.IDField]), k[p.SecretField])).
 		ListAccessKeys(ctx, &iam.ListAccessKeysInput{UserName: p.userName()})
 	if unknownKey(err) {
@@ -104,7 +102,6 @@ func (p Provider) Adopt(ctx context.Context, values keys.Key) (_ keys.Key, _ str
 
 // list returns the user's keys, and AWS's time before it listed them.
 func (p Provider) list(ctx context.Context) (all []types.AccessKeyMetadata, at time.Time, err error) {
-	defer p.Client.Close()
 	for input := (&iam.ListAccessKeysInput{UserName: p.userName()}); ; {
 		page, err := p.iam().ListAccessKeys(ctx, input)
 		if err != nil {
@@ -139,7 +136,6 @@ func (p Provider) Prepare(ctx context.Context) (i rotation.Intent, err error) {
 
 // Create implements rotation.Issuer.
 func (p Provider) Create(ctx context.Context, _ rotation.Intent) (keys.Key, error) {
-	defer p.Client.Close()
 	made, err := p.iam().CreateAccessKey(ctx, &iam.CreateAccessKeyInput{UserName: p.userName()})
 	if err == nil && made.AccessKey == nil {
 		err = connection.ErrIncomplete
@@ -154,7 +150,6 @@ func (p Provider) Create(ctx context.Context, _ rotation.Intent) (keys.Key, erro
 // Discard implements rotation.Issuer. Access keys have no labels. So a key is the intent's if it appeared while the intent was open, and
 // has never been used: nobody has its secret.
 func (p Provider) Discard(ctx context.Context, i rotation.Intent) error {
-	defer p.Client.Close()
 	listed, _, err := p.list(ctx)
 	if err != nil {
 		return err
@@ -177,7 +172,6 @@ func (p Provider) Discard(ctx context.Context, i rotation.Intent) error {
 
 // Delete implements keys.Provider.
 func (p Provider) Delete(ctx context.Context, id string) error {
-	defer p.Client.Close()
 	_, err := p.iam().DeleteAccessKey(ctx, &iam.DeleteAccessKeyInput{UserName: p.userName(), AccessKeyId: &id})
 	if errors.As(err, new(*types.NoSuchEntityException)) {
 		return nil
