@@ -166,6 +166,9 @@ func (r *Rotation[C]) Advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 	}()
 	before := *r
 	err := r.step(c, wake, rule, to, readers)
+	for _, warning := range *engine.Memory[holderWarnings](c) {
+		c.Warn("%s", warning)
+	}
 	if waiting, ok := errors.AsType[*Waiting](err); ok {
 		*r = before
 		return r.wait(c, wake, waiting)

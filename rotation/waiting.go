@@ -42,15 +42,23 @@ type Synced interface {
 // Shared is a Target whose credentials may also be stored elsewhere in the cluster.
 type Shared[C any] interface {
 	// AwaitHolders returns a *Waiting while revoking old would break something that stores it. successor is nil if there is none yet.
-	// If forced, it only warns.
-	AwaitHolders(c *engine.Call, rule Rule, old C, successor *C, forced bool) error
+	// If forced, it returns a warning for the caller instead.
+	AwaitHolders(c *engine.Call, rule Rule, old C, successor *C, forced bool) (warning string, err error)
 }
 
+// holderWarnings are those of all steps of a request. A response has only the warnings of its last step, so Advance repeats them.
+type holderWarnings []string
+
 func awaitHolders[C any](c *engine.Call, rule Rule, to Target[C], old C, successor *C, forced bool) error {
-	if shared, ok := to.(Shared[C]); ok {
-		return shared.AwaitHolders(c, rule, old, successor, forced)
+	shared, ok := to.(Shared[C])
+	if !ok {
+		return nil
 	}
-	return nil
+	warning, err := shared.AwaitHolders(c, rule, old, successor, forced)
+	if all := engine.Memory[holderWarnings](c); warning != "" && !slices.Contains(*all, warning) {
+		*all = append(*all, warning)
+	}
+	return err
 }
 
 // Propagating is a Target in which a new credential works everywhere only some time after the first login with it.

@@ -131,7 +131,7 @@ func adviceSecret(cmd *cobra.Command, e *client.Error) string {
 		}
 		return list
 	case client.ReasonInvalid:
-		if mount := cmd.Flag("mount"); mount != nil && mount.Changed && e.Hint == "" {
+		if mount := cmd.Flag("mount"); mount != nil && mount.Changed && e.Hint == "" && !strings.Contains(e.Message, "'conclave ") {
 			return "See the types and versions of the mounts with 'conclave secrets list --detailed'. " +
 				"'conclave secrets tune " + show.ShellWord(mount.Value.String()) + " --version 2' upgrades a kv version 1 mount."
 		}

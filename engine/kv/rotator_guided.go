@@ -102,7 +102,7 @@ func (t *guidedTarget) Promoted(c *engine.Call, next passwords) error {
 }
 
 // AwaitHolders implements rotation.Shared.
-func (t *guidedTarget) AwaitHolders(c *engine.Call, rule rotation.Rule, old passwords, successor *passwords, forced bool) error {
+func (t *guidedTarget) AwaitHolders(c *engine.Call, rule rotation.Rule, old passwords, successor *passwords, forced bool) (string, error) {
 	return t.holders().AwaitHolders(c, rule, old, successor, forced)
 }
 

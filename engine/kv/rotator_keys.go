@@ -269,7 +269,7 @@ func (t *keyTarget) Overlaps() bool { return t.rotated.Overlaps() }
 func (t *keyTarget) PropagationDelay() time.Duration { return keys.Delay(t.Provider, t.by.Delay) }
 
 // AwaitHolders implements rotation.Shared.
-func (t *keyTarget) AwaitHolders(c *engine.Call, rule rotation.Rule, old passwords, successor *passwords, forced bool) error {
+func (t *keyTarget) AwaitHolders(c *engine.Call, rule rotation.Rule, old passwords, successor *passwords, forced bool) (string, error) {
 	return t.holders().AwaitHolders(c, rule, old, successor, forced)
 }
 

@@ -96,10 +96,12 @@ func TestALeakedKeyIsDeletedUnderItsHolders(t *testing.T) {
 				w.MustFail(w.Root, engine.VerbWrite, rotate, demand)
 				w.respond(0, nil)
 				w.settle(time.Minute)
-			} else {
-				coretest.WantText(t, w.warnings(w.Root, rotate, demand), "(secret/app/copy): replace it there now")
+				w.wantKeys("2")
+				return
 			}
-			w.wantKeys("2")
+			w.Write(rotate, "{}") // so the holder's key is deleted in the first of several steps
+			coretest.WantText(t, w.warnings(w.Root, rotate, demand), "(secret/app/copy): replace it there now")
+			w.wantKeys("3")
 		})
 	}
 }

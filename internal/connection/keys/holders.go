@@ -141,9 +141,9 @@ func (own Holders) CheckUnused(c *engine.Call, k Key) error {
 
 // AwaitHolders implements rotation.Shared. The wait for a holder has no deadline. Once a secret has another key, its own consumers
 // get the same time as those of the rotated secret. The reasons name no path, because they are stored and sent in alerts.
-func (own Holders) AwaitHolders(c *engine.Call, rule rotation.Rule, old Key, successor *Key, forced bool) error {
+func (own Holders) AwaitHolders(c *engine.Call, rule rotation.Rule, old Key, successor *Key, forced bool) (warning string, _ error) {
 	if forced && c.Caller.TokenID == "" {
-		return nil
+		return "", nil
 	}
 	var next Key
 	if successor != nil {
@@ -156,16 +156,16 @@ func (own Holders) AwaitHolders(c *engine.Call, rule rotation.Rule, old Key, suc
 	}
 	switch holders := Describe(named(all)); {
 	case err != nil:
-		return err
+		return "", err
 	case forced && holders != "":
-		c.Warn("The key that is being deleted is also stored in other places (%s): replace it there now.", holders)
+		return "The key that is being deleted is also stored in other places (" + holders + "): replace it there now.", nil
 	case forced:
 	case !complete:
-		return &rotation.Waiting{For: "the search for other places that store the old key"}
+		return "", &rotation.Waiting{For: "the search for other places that store the old key"}
 	case holders != "":
-		return &rotation.Waiting{Person: true, For: "a person to replace the old key in the other places that store it, which the status lists as holders"}
+		return "", &rotation.Waiting{Person: true, For: "a person to replace the old key in the other places that store it, which the status lists as holders"}
 	case slices.ContainsFunc(all, inGrace):
-		return &rotation.Waiting{For: "the consumers of another secret that had the old key"}
+		return "", &rotation.Waiting{For: "the consumers of another secret that had the old key"}
 	}
-	return nil
+	return "", nil
 }

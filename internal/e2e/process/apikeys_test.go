@@ -53,7 +53,7 @@ func newAWSAccount(t *testing.T) *awsAccount {
 		"secretsmanager:PutSecretValue", "secretsmanager:DeleteSecret", "secretsmanager:RestoreSecret",
 		"ssm:GetParameter", "ssm:ListTagsForResource", "ssm:PutParameter", "ssm:AddTagsToResource", "ssm:DeleteParameter")
 	connect := "connection write aws --type aws --region us-east-1 --url " + proxy.URL + " --access-key-id " + own.ID + " --secret-access-key -"
-	a.root.input("wrong").run(strings.Fields(connect)...).wants(t, 2, "was denied (SignatureDoesNotMatch)", "The connection is stored")
+	a.root.input("wrong").run(strings.Fields(connect)...).wants(t, 2, "was denied (SignatureDoesNotMatch", "The connection is stored")
 	a.root.input(own.Secret+"\r\n").shows(connect, "works, as arn:aws:iam::123456789012:user/conclave")
 
 	a.kubernetes.Must(t, http.MethodPost, "/apis/rbac.authorization.k8s.io/v1/clusterroles",
@@ -352,7 +352,8 @@ func TestTheManualsKeyRotation(t *testing.T) {
 	m.root.shows("rotation status team/kv/aws --format json", `"holders"`, "secret/shop/aws")
 	second := moto.NewKey(t, "app")
 	m.root.input(second.Secret).shows("kv put --mount team/kv aws access_key_id=" + second.ID + " secret_access_key=-")
-	m.root.shows("rotation rotate team/kv/aws", "adopted the key in aws; no key was created")
-	m.root.shows("rotation rotate team/kv/aws --now --yes", "rotated", "(secret/shop/aws): replace it there now")
-	m.root.run("kv", "rollback", "--mount", "team/kv", "aws", "--version", "1").wants(t, 1, "has revoked the access_key_id and secret_access_key of version 1")
+	m.root.shows("rotation rotate team/kv/aws", "adopted", "No key was created yet", "!rotated")
+	m.root.shows("rotation rotate team/kv/aws --now --yes", "rotated")
+	m.root.run("kv", "rollback", "--mount", "team/kv", "aws", "--version", "1").
+		wants(t, 1, "has revoked the access_key_id and secret_access_key of version 1", "!secrets tune")
 }

@@ -156,7 +156,9 @@ func rotate(ctx context.Context, p client.Paths, r *row.Request, mount *offer.Mo
 		case err != nil:
 			return nil, err
 		case now.Step == "idle" || now.Step == "grace" && !revokes:
-			answer.Warnings = slices.DeleteFunc(answer.Warnings, func(w string) bool { return strings.HasPrefix(w, "The rotation waits") })
+			answer.Warnings = slices.DeleteFunc(answer.Warnings, func(w string) bool {
+				return strings.HasPrefix(w, "The rotation waits") || strings.Contains(w, "The rotation resumes")
+			})
 			return answer, nil
 		case now.Person || now.Failure != "" || time.Since(began) > acceptance:
 			return nil, exit.Fail(exit.Waiting, errors.New("the rotation is not finished: "+now.reason()),
