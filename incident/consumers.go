@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 )
 
@@ -21,6 +22,7 @@ func (x *attempt) lateReaders(d *insight.Detail) string {
 			}
 		}
 		switch {
+		case r.Tokens == 0 && strings.HasPrefix(r.Who, "token/"+syncapi.ProjectOwner): // a sync, which is listed below
 		case r.Tokens == 0 && !r.Unconfirmed && !r.Person && r.Last.After(d.Secret.Written):
 			unchecked = append(unchecked, "other instances of "+r.Who)
 		case r.Late == 0 && (!r.Unconfirmed || x.incident.locksOut(r.Who)):

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/network/throttle"
 	"github.com/conclave-secrets/conclave/internal/panics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
@@ -104,6 +105,8 @@ func explainRejection(err error) *Error {
 		return explainCheckAndSet(cas)
 	case errors.As(err, &large):
 		return Refuse(conclavev1.Reason_REASON_TOO_LARGE, large.Error(), "split it, or raise the limit in the server's configuration")
+	case errors.As(err, &outside) && throttle.Is(err):
+		return Refuse(conclavev1.Reason_REASON_OUTSIDE, outside.Error(), "try again later")
 	case errors.As(err, &outside):
 		return Refuse(conclavev1.Reason_REASON_OUTSIDE, outside.Error(), "check the log of that system, and whether the node can reach it")
 	case errors.Is(err, ErrNoMount):

@@ -2,6 +2,7 @@ package sys
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
+	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
@@ -119,6 +121,13 @@ func versionedMount(c *core.Call, path string) (bool, error) {
 }
 
 // deleteProject insists that the members are removed first, because they would have their roles in the next project of this name.
+func syncsOf(c *core.Call, project string) ([]string, error) {
+	t := c.Tx.(secretsync.Host).MountsTx()
+	defer func(writes bool) { t.Writes = writes }(t.Writes)
+	t.Writes = false // a guard on each record would not fit into a batch
+	return secretsync.OwnedBy(c.Tx, project)
+}
+
 func deleteProject(c *core.Call, r *projectName) (*none, error) {
 	p, exists, err := c.Rights.Project(r.Name)
 	if err != nil || !exists {
@@ -126,6 +135,10 @@ func deleteProject(c *core.Call, r *projectName) (*none, error) {
 	}
 	if members, err := r.members(c); err != nil || len(members) > 0 {
 		return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project still has members: remove them first, as 'conclave project delete' does"})
+	}
+	if syncs, err := syncsOf(c, p.Name); err != nil || len(syncs) > 0 { // a later project with this name would resume them
+		return nil, cmp.Or[error](err, &engine.InvalidError{Why: fmt.Sprintf("the project owns syncs (%.300s): delete them, or give them another owner",
+			strings.Join(syncs, ", "))})
 	}
 	for _, role := range p.Roles() {
 		name := role.Policy()

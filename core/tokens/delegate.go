@@ -28,7 +28,7 @@ func (t *Tx) IdentifyDelegate(key fsm.Key, was *storev1.Token, successor func() 
 		}
 	}
 	if ended, err := batchRevoked(t, who.Token); err != nil || ended {
-		return nil, cmp.Or[error](err, fault.Denied("the user was suspended"))
+		return nil, cmp.Or[error](err, fault.Denied("a suspension or a password reset has ended the user's logins"))
 	}
 	if leaked, err := issuer.RevokedSince(t.Tx, []string{issuer.TokenKey(key)}, was.CreatedAt.AsTime().UnixNano()); err != nil || leaked {
 		return nil, cmp.Or[error](err, fault.Denied("the token was revoked with everything that it has issued"))

@@ -318,7 +318,7 @@ func teamOffboard(inv *cli.Invocation) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&only, "only", false, "leave other users with the same e-mail address as they are")
-	cmd.Flags().BoolVar(&services, "service-credentials", false, "also revoke the secret ids and service tokens that they have issued")
+	cmd.Flags().BoolVar(&services, "service-credentials", false, "also revoke the secret ids and service tokens that they have issued, and stop their syncs")
 	return cmd
 }
 

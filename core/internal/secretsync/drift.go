@@ -66,7 +66,7 @@ func (s *sync) checkCopies(c *engine.Call, quiet []*entry, repair bool) (checked
 	}
 	type question string
 	seen, failure := engine.Ask(c, question(s.ID), func(ctx context.Context, _ question) (map[string]*observation, error) { return x.observe(ctx, quiet) })
-	news := false
+	news := map[syncapi.State]bool{}
 	for _, e := range quiet {
 		o := seen[e.Path]
 		if err != nil || o == nil && failure != nil {
@@ -78,13 +78,15 @@ func (s *sync) checkCopies(c *engine.Call, quiet []*entry, repair bool) (checked
 			err = s.queue(c, e)
 		case o.why != e.Why:
 			e.setProblem(c, o.problem, o.why)
-			news, err = news || o.why != "", s.put(c, e)
+			news[o.problem], err = true, s.put(c, e)
 		}
 	}
 	if checked == 0 {
 		return 0, failure
-	} else if err == nil && news {
-		err = s.alert(c, "has a copy that somebody else has changed or deleted, or that it cannot read")
+	} else if err == nil && news[syncapi.Drifted] {
+		err = s.alert(c, "has a copy that somebody else has changed or deleted")
+	} else if err == nil && news[syncapi.Blocked] {
+		err = s.alert(c, "cannot read a copy")
 	}
 	return checked, err
 }

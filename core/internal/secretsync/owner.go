@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
@@ -47,8 +48,8 @@ func (s *sync) authorize(c *engine.Call, m *mounts.Mount) (ends string, err erro
 	if err != nil {
 		return "", err
 	} else if err := may(at, verb); err != nil {
-		return "", invalid("%s cannot own this sync of %s (%v): choose the project that has the source, or a machine whose policies allow "+
-			"reading it and using the connection", s.Owner, s.Source, err)
+		return "", invalid("%s cannot own this sync of %s (%v): choose an existing project that has the source in its mount, or a machine whose "+
+			"policies allow reading it and using the connection", s.Owner, s.Source, err)
 	}
 	return "", nil
 }
@@ -81,6 +82,17 @@ func (s *sync) foresee(c *engine.Call, m *mounts.Mount) (func(secret string) str
 		}
 		return ""
 	}, err
+}
+
+// OwnedBy names the syncs of a project and of its environments.
+func OwnedBy(tx engine.Tx, project string) (names []string, err error) {
+	err = each(tx, func(s *sync) error {
+		if s.Ending == "" && strings.HasPrefix(s.Owner+"/", syncapi.ProjectOwner+project+"/") {
+			names = append(names, s.name)
+		}
+		return nil
+	})
+	return names, err
 }
 
 // handOver says what to do with a sync when its author leaves.

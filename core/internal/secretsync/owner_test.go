@@ -110,3 +110,14 @@ func TestAnIncidentStopsAnOwnedSyncOfItsSuspect(t *testing.T) {
 	w.settle()
 	w.wantCopies("a", "1")
 }
+
+func TestAProjectWithASyncCannotBeDeleted(t *testing.T) {
+	w := newWorld(t, "webhook")
+	w.Write("sys/projects/app", `{"environments": "prod"}`)
+	w.Write("sys/projects/ap", "{}")
+	w.Write("sys/syncs/s", `{"source": "secret/app/prod/", "connection": "to", "owner": "project:app/prod"}`)
+	w.Must(w.Root, engine.VerbDelete, "sys/projects/ap", "")
+	w.WantError(w.Root, engine.VerbDelete, "sys/projects/app", "", "the project owns syncs (s)")
+	w.Write("sys/syncs/s", `{"owner": ""}`)
+	w.Must(w.Root, engine.VerbDelete, "sys/projects/app", "")
+}

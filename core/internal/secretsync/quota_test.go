@@ -273,6 +273,8 @@ func TestACheckThatFailsRaisesAnAlert(t *testing.T) {
 	coretest.WantText(t, w.alerts(), "!cannot check")
 	w.settle(6 * time.Minute)
 	coretest.WantText(t, w.alerts(), "cannot check its copies")
+	w.Write("sys/syncs/s/run", "{}") // a command that waits for this check must not see the last one's failure
+	w.wantStatus("1 synced")
 }
 
 func TestErrorsKeepTheProvidersMessage(t *testing.T) {

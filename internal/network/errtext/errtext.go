@@ -7,6 +7,7 @@ package errtext
 import (
 	"encoding/base64"
 	"encoding/json"
+	"net/url"
 	"slices"
 	"strings"
 	"unicode"
@@ -35,7 +36,7 @@ func Redact(message string, secrets ...string) string {
 			words = append(words, "…")
 			break
 		}
-		if looksLikeKey(word) || slices.ContainsFunc(all, func(secret string) bool { return repeats(word, secret) }) {
+		if looksLikeKey(word) || repeatsAny(word, all) {
 			word = redacted
 		}
 		if word != redacted || len(words) == 0 || words[len(words)-1] != redacted {
@@ -57,7 +58,7 @@ func expand(all []string, secret string, depth int) []string {
 	if plain, err := base64.StdEncoding.DecodeString(secret); err == nil && len(plain) > 0 && utf8.Valid(plain) {
 		all = expand(all, string(plain), depth+1)
 	}
-	return append(all, secret)
+	return append(all, secret, strings.ToUpper(secret), strings.ToLower(secret))
 }
 
 // eachString replaces each string value of a decoded JSON document.
@@ -78,6 +79,22 @@ func eachString(document any, replace func(string) string) any {
 }
 
 func separator(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+
+// repeatsAny also tries the percent-encoding and the base64 that a word may contain.
+func repeatsAny(word string, secrets []string) bool {
+	forms := []string{word}
+	if plain, err := url.PathUnescape(word); err == nil {
+		forms = append(forms, plain)
+	}
+	for run := range strings.FieldsFuncSeq(word, func(r rune) bool { return separator(r) && r != '+' && r != '/' }) {
+		if plain, err := base64.RawStdEncoding.DecodeString(run); err == nil && len(plain) > 2 && utf8.Valid(plain) {
+			forms = append(forms, string(plain))
+		}
+	}
+	return slices.ContainsFunc(slices.Compact(forms), func(form string) bool {
+		return slices.ContainsFunc(secrets, func(secret string) bool { return form == secret || repeats(form, secret) })
+	})
+}
 
 // repeats reports whether a word shares a run of bytes with a secret, contains a whole short secret, or is one of its words.
 func repeats(word, secret string) bool {

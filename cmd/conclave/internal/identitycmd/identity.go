@@ -46,7 +46,7 @@ type issuedFlags struct {
 }
 
 func (f *issuedFlags) addTo(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().BoolVar(&f.services, "service-credentials", false, "also revoke the secret ids and service tokens that it has issued")
+	cmd.Flags().BoolVar(&f.services, "service-credentials", false, "also revoke the secret ids and service tokens that it has issued, and stop its syncs")
 	cmd.Flags().StringVar(&f.since, "since", "", "with --service-credentials: only those issued since a `TIME`, or within a duration such as 24h")
 	return cmd
 }

@@ -35,7 +35,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 with its owner's or author's permissions, and changes only what it has created or was told to adopt.`,
 		row.Table[statusRow]{
 			Use: "list", Short: "List the syncs and their state", Example: "  conclave sync list",
-			Below: []string{syncapi.Path}, Key: "syncs", Columns: []any{"NAME", "SOURCE", "DESTINATION", "AUTHOR", "STATE"},
+			Below: []string{syncapi.Path}, Key: "syncs", Columns: []any{"NAME", "SOURCE", "DESTINATION", "READS AS", "STATE"},
 			Paths: func(name string, r *statusRow) []string {
 				r.Sync = name
 				return []string{syncapi.Path + "/" + name + "/status"}
