@@ -78,7 +78,7 @@ func TestOwnFieldsAreAlwaysHashed(t *testing.T) {
 
 // Fields that sound like credentials but are not.
 var harmless = regexp.MustCompile(
-	`^(token_.+|(old_)?secret_id_(ttl|num_uses|accessor|bound_cidrs|metadata_in_templates)|local_secret_ids|bind_secret_id|password_(policy|authentication)|` +
+	`^(token_.+|oauth_token_url|(old_)?secret_id_(ttl|num_uses|accessor|bound_cidrs|metadata_in_templates)|local_secret_ids|bind_secret_id|password_(policy|authentication)|` +
 		`jwt_.+|keys|key_info|subkeys|secret|revoke_tokens|keep_tokens|ended_tokens|audit_non_hmac_.+|wait_for_.+|next_.+|previous_until|` +
 		`pgp_keys?|secret_(shares|threshold)|aws_s3_kms_key|key_version|imported_key(_allow_rotation)?|public_key|key_size|passkey_origins|` +
 		`own_token|pem_keys|disable_local_ca_jwt|disable_token_review|max_jwt_exp|use_token_groups|disable_password_change|secret_reads|honeytoken)$`)
@@ -105,7 +105,7 @@ func TestAllCredentialsAreKnown(t *testing.T) {
 		if strings.Contains(where, " identity/oidc/") && name != "token" {
 			return // names and ids of keys, and public documents
 		}
-		if regexp.MustCompile(` sys/(syncs|connections)/`).MatchString(where) && regexp.MustCompile(`_(key_id|audience)$|^(secrets|next)$`).MatchString(name) {
+		if regexp.MustCompile(` sys/(syncs|connections)/`).MatchString(where) && regexp.MustCompile(`_(key_id|audience)$|^(secrets|next|key_names|secret_type)$`).MatchString(name) {
 			return // IDs and names
 		}
 		if strings.Contains(where, " ssh/") && name != "private_key" {

@@ -141,7 +141,7 @@ func From(c *engine.Call, change manifest.Change) (all []manifest.Reference, err
 	err = each(c, func(s *sync) error {
 		detail := "stops, and its copies stay at the destination: delete the sync"
 		if change.To != "" {
-			detail = "follows the mount, but is blocked unless " + s.reader() + " may read " + change.To + s.Path
+			detail = "follows the mount, but is blocked unless its " + map[bool]string{true: "author", false: "owner"}[s.Owner == ""] + " may read " + change.To + s.Path
 		}
 		if s.Mount == change.MountID {
 			all = append(all, manifest.Reference{Kind: "sync", Path: settingsRecords.Path + "/" + s.name, Detail: detail})
