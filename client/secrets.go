@@ -60,7 +60,7 @@ func (s Secret) Field(name string) (Value, error) {
 type Written struct {
 	Version Version
 	Index   uint64
-	// Warning lists the version's violations of compliance rules that only warn, one per line.
+	// Warning lists the version's violations of compliance rules that only warn, and other warnings of the write, one per line.
 	Warning string
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/insight"
 	apikeys "github.com/conclave-secrets/conclave/internal/connection/keys"
 	"github.com/conclave-secrets/conclave/internal/secret/candidate"
 	"github.com/conclave-secrets/conclave/scan/match/kept"
@@ -45,6 +46,9 @@ func (t *mounted) PastReaders(path string) (all []apikeys.PastReader, _ error) {
 	}
 	return all, nil
 }
+
+// UsageLag implements keys.Host.
+func (*mounted) UsageLag() time.Duration { return insight.Lag }
 
 // keySightings are the locations of a key and of its successor.
 type keySightings struct {

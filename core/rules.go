@@ -46,9 +46,9 @@ func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match,
 	answer.Warnings = append(answer.Warnings, warnings...)
 	switch typed := answer.Data.(type) {
 	case *conclavev1.PutSecretResponse:
-		typed.Warnings = warnings
+		typed.Warnings = answer.Warnings
 	case *conclavev1.RollbackSecretResponse:
-		typed.Warnings = warnings
+		typed.Warnings = answer.Warnings
 	}
 	return answer, err
 }

@@ -457,11 +457,28 @@ func (x *attempt) onSecret(d *insight.Detail) (waits string, err error) {
 				return waits, nil
 			}
 		}
-		if waits, err = x.rotate(s, map[string]any{"end_grace": true}); err != nil || waits != "" || kind == EndGrace {
+		waits, err = x.rotate(s, map[string]any{"end_grace": true})
+		if kind == Rotate && !x.incident.Drill {
+			err = errors.Join(err, x.skipVersions(&s))
+		}
+		if err != nil || waits != "" || kind == EndGrace {
 			return waits, err
 		}
 	}
 	return x.rotate(s, nil)
+}
+
+// skipVersions keeps a version that the end of a grace period has written, after a rollback, from counting as the step's rotation.
+func (x *attempt) skipVersions(s *insight.Secret) error {
+	d, err := detailOf(x.ctx, x.API, s.Path)
+	if err != nil || d.Secret.Version == s.Version {
+		return err
+	}
+	if err := x.Set(x.ctx, x.incident, x.n, Planned, ""); err != nil { // the cluster forgets the step's version
+		return err
+	}
+	s.Version = d.Secret.Version
+	return x.begin(s.Version + 1)
 }
 
 // rotate sends a request to a secret's rotation, and returns what that still waits for. The rotation of an API key may need the provider or a person.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/smtp"
 	"net/url"
 	"strings"
@@ -99,8 +100,12 @@ func (t *target) requestToken(ctx context.Context) (*oauth2.Token, error) {
 	failure := &engine.OutsideError{System: "the OAuth token endpoint", Why: "its response has no access token: check oauth_token_url"}
 	if rejection, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
 		code := entraCode.FindString(rejection.ErrorDescription)
-		failure.Why = fmt.Sprintf("it responded with status %d%s%s: check the oauth settings, and whether the client secret has expired",
-			rejection.Response.StatusCode, strings.TrimRight(" "+code, ": "), t.quote(rejection.ErrorCode+" "+rejection.ErrorDescription[len(code):]))
+		status, advice := rejection.Response.StatusCode, "check the oauth settings, and whether the client secret has expired"
+		if status == http.StatusTooManyRequests || status >= http.StatusInternalServerError {
+			advice = "it is busy or down, so try again later"
+		}
+		failure.Why = fmt.Sprintf("it responded with status %d%s%s: %s",
+			status, strings.TrimRight(" "+code, ": "), t.quote(rejection.ErrorCode+" "+rejection.ErrorDescription[len(code):]), advice)
 		failure.Cause = asked()
 	} else if errors.As(err, new(*url.Error)) {
 		failure.Why = reach.Why(ctx, err)

@@ -153,3 +153,11 @@ func TestBadOAuthSettings(t *testing.T) {
 		wantFailure(t, err, words)
 	}
 }
+
+func TestABusyTokenEndpoint(t *testing.T) {
+	o := newOffice(t)
+	busy := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTooManyRequests) }))
+	defer busy.Close()
+	o.target.TokenURL = busy.URL
+	wantFailure(t, new(Sender).Send(t.Context(), o.target, message), "so try again later")
+}

@@ -48,6 +48,9 @@ func (t *rotated) advance(c *engine.Call, supplied keys.Key) error {
 		if err := t.adoptWrittenKey(c); err != nil {
 			return err
 		}
+		if wrote, err := t.writeCurrentKeyBack(c); err != nil || wrote {
+			return err
+		}
 	}
 	to, err := t.target(c, supplied)
 	if err != nil {
@@ -187,6 +190,9 @@ func (t *rotated) Undelivered(c *engine.Call, at time.Time) ([]string, error) {
 		return nil, err
 	}
 	early, err := t.earlyReaders(c)
+	if t.earlyReadersUnknown(c) {
+		early = append(early, "any that the usage records do not show yet")
+	}
 	return append(syncs, early...), err
 }
 

@@ -59,6 +59,12 @@ func (t *rotated) earlyReaders(c *engine.Call) (names []string, err error) {
 	return slices.Compact(names), err
 }
 
+// earlyReadersUnknown reports whether the usage records may still lack a read of the first key, which has just been replaced.
+func (t *rotated) earlyReadersUnknown(c *engine.Call) bool {
+	host, ok := c.Tx.(keys.Host)
+	return ok && t.by.issued() && t.state.Number == 1 && c.Now().Before(t.state.Since.Add(host.UsageLag()))
+}
+
 // advise tells the writer of a rotator what its rotations will wait for, and what they cannot do.
 func (t *rotated) advise(c *engine.Call) error {
 	early, err := t.earlyReaders(c)

@@ -108,8 +108,10 @@ func (t *guidedTarget) AwaitHolders(c *engine.Call, rule rotation.Rule, old pass
 
 // Revoke implements rotation.Target. It waits until the service rejects the key.
 func (t *guidedTarget) Revoke(c *engine.Call, previous passwords, _ *passwords) (rotation.Act, error) {
-	if back, err := t.has(c, previous); err != nil || back {
-		return awaitCurrentKey, err
+	if back, err := t.has(c, previous); err != nil {
+		return nil, err
+	} else if back {
+		return t.awaitCurrentKey(c)
 	}
 	return func(ctx context.Context) error {
 		valid, err := t.probe().Accepts(ctx, previous)

@@ -245,6 +245,7 @@ type keyTarget struct {
 	keys.Steps
 	*rotated
 	connection connection.Connection
+	current    keys.Key // for Create, which runs outside of the transaction
 }
 
 func (t *rotated) keyTarget(c *engine.Call) (rotation.Target[passwords], error) {
@@ -252,7 +253,7 @@ func (t *rotated) keyTarget(c *engine.Call) (rotation.Target[passwords], error) 
 	if err != nil {
 		return nil, err
 	}
-	return &keyTarget{keys.Steps{Provider: provider}, t, client.Connection}, nil
+	return &keyTarget{keys.Steps{Provider: provider}, t, client.Connection, *t.state.Current}, nil
 }
 
 var _ interface {
@@ -264,6 +265,16 @@ var _ interface {
 
 // Overlaps implements rotation.Target.
 func (t *keyTarget) Overlaps() bool { return t.rotated.Overlaps() }
+
+// Create implements rotation.Issuer. If the provider returns the current key, nothing is discarded, because that could delete it.
+func (t *keyTarget) Create(ctx context.Context, i rotation.Intent) (passwords, error) {
+	key, err := t.Steps.Create(ctx, i)
+	if err == nil && (keys.ID(key) == keys.ID(t.current) || maps.Equal(keys.Values(key), keys.Values(t.current))) {
+		return nil, &engine.OutsideError{System: "the provider", Refused: true,
+			Why: "it returned the current key or its ID instead of a new key: each request to create one must yield another key and ID"}
+	}
+	return key, err
+}
 
 // PropagationDelay implements rotation.Propagating.
 func (t *keyTarget) PropagationDelay() time.Duration { return keys.Delay(t.Provider, t.by.Delay) }
@@ -294,8 +305,10 @@ func (t *keyTarget) Revoke(c *engine.Call, previous passwords, current *password
 	if next := t.state.Next; bool(t.by.InPlace) && next != nil && keys.ID(*next) == keys.ID(previous) {
 		return nil, nil // it is the only key of its user, and the next attempt replaces it
 	}
-	if back, err := t.has(c, previous); err != nil || back {
-		return awaitCurrentKey, err
+	if back, err := t.has(c, previous); err != nil {
+		return nil, err
+	} else if back {
+		return t.awaitCurrentKey(c)
 	}
 	return t.Steps.Revoke(c, previous, current)
 }
@@ -309,8 +322,48 @@ func (t *rotated) has(c *engine.Call, key keys.Key) (bool, error) {
 	return maps.Equal(values, keys.Values(key)), err
 }
 
-func awaitCurrentKey(context.Context) error {
-	return &rotation.Waiting{Person: true, For: "a person to write the current key back: the secret has the previous one again"}
+// awaitCurrentKey returns the step that waits while the secret has the previous key.
+func (t *rotated) awaitCurrentKey(c *engine.Call) (rotation.Act, error) {
+	how, err := t.wayBack(c)
+	return func(context.Context) error {
+		return &rotation.Waiting{Person: true, For: "a person to write the current key back, with " + how + ": the secret has the previous one again"}
+	}, err
+}
+
+// wayBack names a command that puts the current key into the secret again.
+func (t *rotated) wayBack(c *engine.Call) (string, error) {
+	n, err := t.versionWith(c, keys.Values(*t.state.Current), func(*engine.Version) bool { return true })
+	if n == 0 {
+		return "'conclave rotation rotate --end-grace'", err
+	}
+	return fmt.Sprintf("'conclave kv rollback --version %d'", n), err
+}
+
+// wroteBack means that a request has written the current key back.
+type wroteBack bool
+
+// writeCurrentKeyBack replaces the previous key in the secret if its revocation is forced. Otherwise whoever may write the secret could
+// keep a leaked key valid. This is a commit of its own, so that the secret never has a deleted key.
+func (t *rotated) writeCurrentKeyBack(c *engine.Call) (bool, error) {
+	s, wrote := t.state, engine.Memory[wroteBack](c)
+	if bool(*wrote) && c.Continued { // a response has only the warnings of its last step
+		c.Warn("The secret had the previous key again, so a newer key was written into it.")
+	}
+	if s.Previous == nil || !s.Urgent && !s.Ended || maps.Equal(keys.Values(*s.Previous), keys.Values(*s.Current)) {
+		return false, nil
+	}
+	if back, err := t.has(c, *s.Previous); err != nil || !back {
+		return false, err
+	}
+	if _, err := t.replace(c, keys.Values(*s.Current)); err != nil {
+		return false, err
+	}
+	*wrote, s.Ended = true, s.Ended && atLevelNine(c)
+	wake := wakeFor(t.path)
+	wake.In = rotation.Resume // if the process dies before the next step
+	c.Wake(wake)
+	c.Again()
+	return true, t.save(c)
 }
 
 // ConnectionUses implements connection.User.

@@ -76,6 +76,11 @@ func (e *Engine) guardRotated(tx engine.Tx, p engine.Path, version []byte, ttl t
 	if t.by.issued() && (!t.knows(values) || strings.HasPrefix(t.state.Failure, noValidKey)) {
 		c.Wake(writtenWake(p, 0))
 	}
+	if s := t.state; t.by.issued() && s.Previous != nil && maps.Equal(values, keys.Values(*s.Previous)) {
+		how, err := t.wayBack(c)
+		c.Warn("This version has the previous key, so the rotation cannot finish. Write the current key back with %s.", how)
+		return err
+	}
 	if same, err := t.has(c, values); err != nil || same || t.knows(values) {
 		return err
 	}
@@ -95,15 +100,23 @@ func (e *Engine) guardRotated(tx engine.Tx, p engine.Path, version []byte, ttl t
 
 // revokedIn returns a recent version from before the last rotation that has these values, or 0.
 func (t *rotated) revokedIn(c *engine.Call, values passwords) (uint64, error) {
+	if t.state.Number == 0 {
+		return 0, nil
+	}
+	return t.versionWith(c, values, func(v *engine.Version) bool { return !v.Created.After(t.state.Since) })
+}
+
+// versionWith returns the newest of the recent, readable and selected versions that has these values, or 0.
+func (t *rotated) versionWith(c *engine.Call, values passwords, selected func(*engine.Version) bool) (uint64, error) {
 	head, err := c.Head(t.path)
-	if err != nil || head == nil || t.state.Number == 0 {
+	if err != nil || head == nil {
 		return 0, err
 	}
 	for n := head.Current; n > 0 && head.Current-n < maxDerived; n-- {
 		v, err := c.Version(t.path, n)
 		if err != nil || v == nil {
 			return 0, err
-		} else if v.Deleted || v.Destroyed || v.Created.After(t.state.Since) {
+		} else if v.Deleted || v.Destroyed || !selected(v) {
 			continue
 		}
 		if had, err := open(v); err != nil || maps.Equal(t.valuesIn(had), values) {

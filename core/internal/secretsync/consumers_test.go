@@ -13,10 +13,12 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/aws"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
 	"github.com/conclave-secrets/conclave/internal/testkit/testiam"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // These tests check that a rotation breaks no consumer that the cluster knows.
@@ -504,4 +506,100 @@ func TestRotationsAtFeatureLevel8(t *testing.T) {
 	w.RaiseLevel()
 	w.Write(rotator, "{}")
 	coretest.WantText(t, w.read(rotation), `"expires"`)
+}
+
+func TestARollbackCannotKeepALeakedKeyValid(t *testing.T) {
+	t.Parallel()
+	for demand, left := range map[string]string{`{"now": true}`: "3", `{"end_grace": true}`: "2"} {
+		t.Run(demand, func(t *testing.T) {
+			w := newWorld(t, "webhook")
+			w.setUpRotator("")
+			w.Write(rotate, "{}")
+			const advice = "'conclave kv rollback --version 2'"
+			coretest.WantText(t, w.warnings(w.Root, "secret/data/app/api", `{"data": {"key": "cAnArY-key-1", "note": "new"}}`), "has the previous key", advice)
+			w.settle(2 * time.Hour)
+			w.wantKeys("1", "2")
+			coretest.WantText(t, w.read(rotation), advice)
+			coretest.WantText(t, w.warnings(w.Root, rotate, demand), "had the previous key again", "!waits")
+			w.wantKeys(left)
+			coretest.WantText(t, w.read("secret/data/app/api"), "cAnArY-key-"+left, `"note":"new"`)
+		})
+	}
+}
+
+func TestTheFirstRotationWaitsForTheUsageRecords(t *testing.T) {
+	w := newWorld(t, "webhook")
+	w.store(w.NewKey())
+	web := w.newConsumer("web")
+	w.key(web)
+	w.Advance(time.Second)
+	w.Write(rotator, `{"connection": "to", "rotation_period": "720h", "grace_period": "2s", "wait_for_readers": "1h"}`)
+	w.Write(rotate, "{}")
+	w.settle(3*time.Second, 10*time.Second)
+	w.wantKeys("1", "2")
+	w.Elapse(time.Minute)
+	w.settle(time.Minute)
+	w.wantKeys("1", "2")
+	coretest.WantText(t, w.read(rotation), "previous credential (token/web)")
+	w.key(web)
+	w.settle()
+	w.wantKeys("2")
+}
+
+func TestAProviderReturnsTheCurrentKey(t *testing.T) {
+	w := newWorld(t, "webhook")
+	w.setUpRotator("")
+	for _, response := range []string{`{"id": "1", "fields": {"key": "other"}}`, `{"id": "7", "fields": {"key": "cAnArY-key-1"}}`} {
+		repeat := func(out http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
+			if creates(r) {
+				fmt.Fprint(out, response)
+			} else {
+				serve(out, r)
+			}
+		}
+		w.Intercept.Store(&repeat)
+		w.MustFail(w.Root, engine.VerbWrite, rotate, "{}")
+		w.settle(time.Minute)
+		w.wantKeys("1")
+		coretest.WantText(t, w.read(rotation), "instead of a new key", `"rotations":0`)
+	}
+}
+
+func TestARepeatedRequestJoinsAQueuedRotation(t *testing.T) {
+	w := newWorld(t, "gitlab")
+	w.setUpRotator(`, "in_place": true`)
+	w.put("app/copy", "cAnArY-key-1")
+	w.Write(rotate, "{}")
+	w.put("app/copy", "a key of its own")
+	w.Write(rotate, "{}")
+	w.settle(time.Minute, time.Hour)
+	w.wantKeys("2")
+}
+
+func TestAnIncidentAfterARollback(t *testing.T) {
+	t.Parallel()
+	for _, now := range []bool{false, true} {
+		for _, lag := range []time.Duration{0, 10 * time.Second} {
+			t.Run(fmt.Sprint("now=", now, " lag=", lag), func(t *testing.T) {
+				w := newWorld(t, "aws")
+				w.setUpRotator(`, "propagation_delay": 0`)
+				w.Write(rotate, "{}")
+				back, err := core.Send[*conclavev1.RollbackSecretResponse](t.Context(), w.Pipeline, w.Root,
+					&conclavev1.RollbackSecretRequest{Mount: "secret", Path: "app/api", Version: 1})
+				coretest.WantText(t, fmt.Sprint(back.GetWarnings(), err), "has the previous key")
+				w.Change(func() { w.Lag = lag })
+				r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+				id := r.Open(incident.Wish{Secret: "secret/app/api", Now: now}).ID
+				for range 5 {
+					r.Run(id)
+					w.settle(time.Minute, time.Minute)
+					w.Elapse(time.Second)
+				}
+				if i := r.Load(id); i.Left() > 0 {
+					t.Errorf("%+v", i.Steps)
+				}
+				w.wantKeys("3")
+			})
+		}
+	}
 }

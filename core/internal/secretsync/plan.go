@@ -35,7 +35,7 @@ type planCursor struct {
 	after   fsm.Key
 	planned int  // how many names would be created
 	some    bool // a secret was read
-	// missing has a byte for each of Settings.NamedFields: 1 if no secret had it.
+	// missing has a byte for each of Settings.NamedFields, and then for each of Settings.Adopt: 1 if no secret had it.
 	missing []byte
 }
 
@@ -71,7 +71,7 @@ func plan(c *engine.Call, name string, apply func(*planRequest)) (*syncapi.Plan,
 		q.Settings = *stored
 	}
 	apply(&q)
-	cursor, err := parseCursor(q.After, len(q.NamedFields()))
+	cursor, err := parseCursor(q.After, len(q.NamedFields())+len(q.Adopt))
 	if err != nil {
 		return nil, err
 	}
@@ -106,10 +106,10 @@ func plan(c *engine.Call, name string, apply func(*planRequest)) (*syncapi.Plan,
 		if err != nil {
 			return nil, err
 		}
-		cursor.note(s.NamedFields(), row.seen.secret, steps)
+		cursor.note(s, row.seen, steps)
 		out.Steps = append(out.Steps, steps...)
 	}
-	cursor.finish(s, out)
+	cursor.finish(c, s, out)
 	return out, nil
 }
 
@@ -149,11 +149,17 @@ func (s *sync) mayWrite(c *engine.Call, settings syncapi.Settings, exists bool) 
 }
 
 // note adds a secret and its steps.
-func (p *planCursor) note(named []string, secret destination.Source, steps []syncapi.Step) {
-	p.some = p.some || secret.Fields != nil
+func (p *planCursor) note(s *sync, seen snapshot, steps []syncapi.Step) {
+	p.some = p.some || seen.secret.Fields != nil
+	named := s.NamedFields()
 	for i, name := range named {
-		if _, found := secret.Fields[name]; found {
+		if _, found := seen.secret.Fields[name]; found {
 			p.missing[i] = 0
+		}
+	}
+	for i, name := range s.Adopt {
+		if slices.ContainsFunc(seen.wanted, func(o destination.Object) bool { return o.Name == name }) {
+			p.missing[len(named)+i] = 0
 		}
 	}
 	for _, step := range steps {
@@ -163,19 +169,29 @@ func (p *planCursor) note(named []string, secret destination.Source, steps []syn
 	}
 }
 
-// finish ends a page. The last one reports the fields that no secret has.
-func (p *planCursor) finish(s *sync, out *syncapi.Plan) {
-	var missing []string
-	for i, name := range s.NamedFields() {
-		if p.missing[i] != 0 {
-			missing = append(missing, name)
-		}
-	}
+// finish ends a page. The last one reports the fields and the adopted names that no secret has.
+func (p *planCursor) finish(c *engine.Call, s *sync, out *syncapi.Plan) {
 	if p.after != nil {
 		out.Next = p.String()
-	} else if p.some && missing != nil {
+		return
+	}
+	named := s.NamedFields()
+	if missing := marked(named, p.missing); p.some && missing != nil {
 		out.Steps = append(out.Steps, syncapi.Step{Path: s.Source, Action: syncapi.Refuse, Why: noSuchFields(missing)})
 	}
+	if unused := marked(s.Adopt, p.missing[len(named):]); unused != nil {
+		c.Warn("The setting adopt lists %.300s, but the plan has no such name. List the names that the secrets get at the destination.", strings.Join(unused, ", "))
+	}
+}
+
+// marked returns the names whose mark is not 0.
+func marked(names []string, marks []byte) (some []string) {
+	for i, name := range names {
+		if marks[i] != 0 {
+			some = append(some, name)
+		}
+	}
+	return some
 }
 
 type planRow struct {
@@ -273,5 +289,9 @@ func (s *session) warning(c *engine.Call, row planRow, ch change) string {
 	case adopted && row.seen.blind && ch.action == syncapi.Update:
 		return "its value was not compared, because you may not write this sync; a delivery writes only if it differs"
 	}
-	return strings.Trim(destination.Warning(s.Settings, ch.Object, ch.was)+"; "+destination.WrongEncoding(s.Settings, row.seen.secret, adopted), "; ")
+	all := []string{destination.Warning(s.Settings, ch.Object, ch.was), destination.WrongEncoding(s.Settings, row.seen.secret, adopted)}
+	if adopted && ch.action == syncapi.Update {
+		all = append(all, destination.LeftOut(ch.Object, ch.was))
+	}
+	return strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
 }

@@ -218,3 +218,45 @@ func TestAPlanShowsThatASecretIsBlockedAsAWhole(t *testing.T) {
 	w.Write("secret/data/app/db", `{"data": {"a": "1", "b": "`+strings.Repeat("x", 48<<10+1)+`"}}`)
 	coretest.WantText(t, w.plan(w.Root, w.settings("")), "blocked DB_A another name of the same secret", "blocked DB_B DB_B would have")
 }
+
+func TestAPullSecretWithInvalidJSON(t *testing.T) {
+	w := newKubeWorld(t)
+	w.Write("secret/data/app/pull", `{"data": {".dockerconfigjson": "{"}}`)
+	coretest.WantText(t, w.plan(w.Root, toShop("")), "blocked pull", "needs a JSON object")
+	coretest.WantText(t, w.plan(w.Root, toShop(`, "secret_type": "Opaque"`)), "create pull")
+	w.Write("sys/syncs/s", toShop(`, "secret_type": "Opaque"`))
+	w.settle()
+	w.Must(w.Root, engine.VerbDelete, "sys/syncs/s", "")
+	w.settle(time.Minute, time.Minute)
+	w.Write("secret/data/app/pull", `{"data": {".dockerconfigjson": "{{"}}`)
+	coretest.WantText(t, w.plan(w.Root, toShop(`, "adopt": "pull"`)), "update pull", "has the type Opaque")
+}
+
+func TestAMisspeltSecretType(t *testing.T) {
+	w := newKubeWorld(t)
+	w.put("app/a", "1")
+	w.WantError(w.Root, engine.VerbWrite, "sys/syncs/s", toShop(`, "secret_type": "kubernetes.io/tsl"`), "no built-in type kubernetes.io/tsl")
+	w.Write("secret/metadata/app/a", `{"custom_metadata": {"kubernetes-type": "kubernetes.io/rbd"}}`)
+	coretest.WantText(t, w.plan(w.Root, toShop("")), "create a Kubernetes has no built-in type kubernetes.io/rbd")
+}
+
+func TestAnAdoptedAdvancedParameter(t *testing.T) {
+	w := newWorld(t, "aws")
+	w.Put("/big/key", strings.Repeat("x", 4097))
+	w.put("app/big", strings.Repeat("y", 8192))
+	w.Write("sys/syncs/s", w.settings(`, "destination": "aws-ssm", "adopt": "/big/key"`))
+	w.settle(time.Minute)
+	w.wantValues("/big/key=" + strings.Repeat("y", 8192))
+	w.put("app/big", strings.Repeat("z", 8193))
+	w.settle(time.Minute)
+	w.wantStatus("1 blocked", "at most 8192")
+}
+
+func TestThePlanOfAnAdoption(t *testing.T) {
+	w := newWorld(t, "aws")
+	w.Put("db", `{"host": "h", "port": 1, "password": "p"}`)
+	w.Write("secret/data/app/db", `{"data": {"host": "h", "port": 1, "password": "q"}}`)
+	coretest.WantText(t, w.plan(w.Root, w.settings(`, "adopt": "db", "fields": "password"`)), "update db", "leaves out 2 of the members")
+	coretest.WantText(t, w.plan(w.Root, w.settings(`, "adopt": "db"`)), "update db", "!leaves out")
+	coretest.WantText(t, w.warnings(w.Root, "sys/syncs/s/plan", w.settings(`, "adopt": "db,NOPE", "fields": "host"`)), "adopt lists NOPE, but")
+}

@@ -208,7 +208,7 @@ func warnLineEndings(inv *cli.Invocation, secrets []importedSecret) {
 	if rest := len(in) - suggest.Most; rest > 0 {
 		in, more = in[:suggest.Most], fmt.Sprintf(" and %d more", rest)
 	}
-	show.Tell(inv.Err, "warning", "a trailing newline or a byte-order mark is part of the value of "+strings.Join(in, ", ")+more)
+	show.Tell(inv.Err, "warning", "a trailing newline or a byte-order mark is part of the field "+strings.Join(in, ", ")+more)
 }
 
 // importAll writes the secrets concurrently. A rejected secret does not stop the others; any other error, such as an unreachable

@@ -1,8 +1,10 @@
 package kvcmd
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/cli/clitest"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/command/discovery"
@@ -39,5 +41,13 @@ func TestSyncIsTheInverseOfImport(t *testing.T) {
 			fields[key] = string(value)
 		}
 		check("kubernetes", "kubernetes", "x", data, destination.Remote{Revision: destination.Digest(destination.EncodeFields(fields))})
+	}
+}
+
+func TestTheWarningAboutALineEndNamesTheField(t *testing.T) {
+	inv, _, stderr := clitest.World(t, "", nil)
+	warnLineEndings(inv, []importedSecret{{path: "sm/plain", data: client.Data{"value": client.Text("1\n")}}})
+	if !strings.HasSuffix(stderr.String(), "is part of the field value of sm/plain\n") {
+		t.Errorf("got %q", stderr)
 	}
 }

@@ -12,11 +12,15 @@ import (
 )
 
 // A Plan is all pages of a plan, sorted by path.
-type Plan struct{ syncapi.Plan }
+type Plan struct {
+	syncapi.Plan
+	oneSecret bool // the settings name a source without a trailing slash
+}
 
 // Of returns what a sync would do with these settings. progress, if not nil, gets the number of steps so far.
 func Of(api steps.API, name string, settings map[string]any, progress func(int)) (*Plan, error) {
-	all, body := &Plan{syncapi.Plan{Steps: []syncapi.Step{}}}, map[string]any{}
+	source, named := settings["source"].(string)
+	all, body := &Plan{syncapi.Plan{Steps: []syncapi.Step{}}, named && !strings.HasSuffix(source, "/")}, map[string]any{}
 	maps.Copy(body, settings)
 	for more := true; more; {
 		var page syncapi.Plan
@@ -69,7 +73,10 @@ func (p *Plan) Summary() string {
 	if p.Hidden > 0 {
 		text += fmt.Sprintf(" %d more are not shown and will not be delivered, because you may not read them.", p.Hidden)
 	} else if len(p.Steps) == 0 {
-		text += " The source has no secret yet. A directory needs a trailing slash."
+		text += " The source has no secret yet."
+		if p.oneSecret {
+			text += " A directory needs a trailing slash."
+		}
 	}
 	return text
 }

@@ -56,8 +56,11 @@ type Remote struct {
 	// Names counts the other names at a place that limits them. It is set only if this one does not exist.
 	Names int
 	// Wrapped means that the value is a JSON object with the member ValueField. SetValue sets it, and members.
-	Wrapped bool
-	members string // the Digest of the value as jsonObject would write it
+	Wrapped     bool
+	members     string // the Digest of the value as jsonObject would write it
+	memberNames string // that object with empty values
+	// Advanced means that a parameter is too long for the standard tier. Reading a shorter one does not show its tier.
+	Advanced bool
 }
 
 // A Stamp goes with each change.

@@ -29,9 +29,12 @@ type kind struct {
 	reuseDelay time.Duration
 }
 
+// The limits of a value in the two tiers of Parameter Store, in bytes.
+const MaxStandardParameter, maxAdvancedParameter = 4096, 8192
+
 var kinds = map[string]kind{
 	"aws-sm": {connection: connection.AWS, spell: replacing("/_+=.@-", '-', nil), maxName: 512, maxValue: 65536},
-	"aws-ssm": {connection: connection.AWS, perField: true, maxName: 900, maxValue: 4096, nameRule: parameterRule, reuseDelay: 30 * time.Second,
+	"aws-ssm": {connection: connection.AWS, perField: true, maxName: 900, maxValue: MaxStandardParameter, nameRule: parameterRule, reuseDelay: 30 * time.Second,
 		spell: func(path string) string { return "/" + strings.TrimLeft(replacing("/_.-", '-', nil)(path), "/") }},
 	"kubernetes": {connection: connection.Kubernetes, target: lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`), targetIs: "a namespace",
 		spell: replacing(".-", '-', unicode.ToLower), nameRule: kubernetesRule, maxName: 253},

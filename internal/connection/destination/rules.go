@@ -32,6 +32,8 @@ func CheckOutput(s syncapi.Settings) error {
 		return invalid("secret_type must be a type such as %s, and not that of a service account's token", kubesecret.TLS)
 	case s.SecretType != "" && s.SecretType != kubesecret.Opaque && !strings.Contains(s.SecretType, "/"): // Kubernetes would accept "tls", and ignore it
 		return invalid("secret_type must be Opaque, or a full name such as %s or %s", kubesecret.TLS, kubesecret.Pull)
+	case kubesecret.Unknown(s.SecretType):
+		return invalid("Kubernetes has no built-in type %s: correct secret_type, or name the type in the secret's custom metadata %s", s.SecretType, kubesecret.TypeKey)
 	case len(s.Renamed()) != len(s.KeyNames) || len(strings.Join(s.KeyNames, ",")) > 64<<10:
 		return invalid("key_names must be pairs FIELD=KEY of different fields, with at most 64 KiB together")
 	}
@@ -47,7 +49,11 @@ var reference = lazyregexp.New(`(?s)\{\{.*\}\}`)
 
 // Rejects returns why a destination that has was would reject a write of an object, or "".
 func Rejects(s syncapi.Settings, o Object, was Remote) string {
-	switch k := kinds[s.Destination]; {
+	k := kinds[s.Destination]
+	if was.Advanced {
+		k.maxValue = maxAdvancedParameter
+	}
+	switch {
 	case s.Destination == "kubernetes":
 		return kubernetesRejects(o, was)
 	case len(o.Value) > k.maxValue:
@@ -80,7 +86,7 @@ func kubernetesRejects(o Object, was Remote) string {
 		err = kubesecret.Check(o.Type, data)
 	}
 	if err != nil {
-		return fmt.Sprintf("Kubernetes would reject %s, because %v: change the fields, or key_names", o.Name, err)
+		return fmt.Sprintf("Kubernetes would reject %s, because %v: change the fields, key_names or secret_type", o.Name, err)
 	}
 	return ""
 }
@@ -107,12 +113,27 @@ func Warning(s syncapi.Settings, o Object, was Remote) string {
 	switch {
 	case o.base64:
 		return "a binary field arrives as base64 text, because the destination holds text there"
+	case !was.Exists && kubesecret.Unknown(o.Type):
+		return fmt.Sprintf("Kubernetes has no built-in type %.253s, and cannot change the type later", o.Type)
 	case s.Destination == "kubernetes" && o.Type != kubesecret.Opaque:
 		return otherType(o, was)
 	case s.Destination == "aws-ssm" && o.Type != "":
 		return "it stays a " + o.Type + " parameter, which is not encrypted"
 	}
 	return ""
+}
+
+// LeftOut says how many members of the JSON object at the destination a write of o removes, or returns "". It does not name them, because
+// the caller need not be allowed to read that object.
+func LeftOut(o Object, was Remote) string {
+	lost := Members([]byte(was.memberNames))
+	for name := range Members([]byte(o.Value)) {
+		delete(lost, name)
+	}
+	if len(lost) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the update leaves out %d of the members of the JSON object there", len(lost))
 }
 
 // Full returns why a place has no room for a new name after so many others that are also new, or "".

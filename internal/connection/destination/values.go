@@ -144,6 +144,10 @@ func (r *Remote) SetValue(value []byte) {
 	if fields := Members(value); fields != nil {
 		_, r.Wrapped = fields[ValueField]
 		r.members = Digest(jsonObject(fields))
+		for name := range fields {
+			fields[name] = Field{}
+		}
+		r.memberNames = string(jsonObject(fields))
 	}
 }
 

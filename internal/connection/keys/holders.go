@@ -48,6 +48,8 @@ type Host interface {
 	KeyHolders(c *engine.Call, s Search) (all []Holder, complete bool, err error)
 	// PastReaders returns the readers of a path in the mount.
 	PastReaders(path string) ([]PastReader, error)
+	// UsageLag is how long after a read PastReaders may still lack it.
+	UsageLag() time.Duration
 }
 
 // secretField returns the field by which a key is recognised: the longest of its credentials, or else of its values. It ignores

@@ -128,6 +128,7 @@ func noParameter(err error) bool { return errors.As(err, new(*ssmtypes.Parameter
 // remoteParameter returns a parameter without its owner.
 func remoteParameter(p *ssmtypes.Parameter) destination.Remote {
 	r := destination.Remote{Exists: true, Revision: destination.Digest(engine.Secret(aws.ToString(p.Value)))}
+	r.Advanced = len(aws.ToString(p.Value)) > destination.MaxStandardParameter
 	if p.Type == ssmtypes.ParameterTypeString || p.Type == ssmtypes.ParameterTypeStringList {
 		r.Type = string(p.Type)
 	}
@@ -138,6 +139,9 @@ func (d parameterStore) Put(ctx context.Context, o destination.Object, was desti
 	input := &ssm.PutParameterInput{Name: &o.Name, Value: (*string)(&o.Value), Type: ssmtypes.ParameterTypeSecureString, KeyId: d.kmsKey, Overwrite: &was.Exists}
 	if o.Type != "" {
 		input.Type, input.KeyId = ssmtypes.ParameterType(o.Type), nil
+	}
+	if was.Advanced {
+		input.Tier = ssmtypes.ParameterTierAdvanced
 	}
 	if !was.Exists {
 		input.Tags = []ssmtypes.Tag{{Key: new(destination.OwnerTag), Value: &s.Owner}}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
@@ -50,12 +51,24 @@ func Type(data, metadata map[string]string) string {
 	if named := metadata[TypeKey]; named != "" && !IsToken(named) {
 		return named
 	}
-	for _, kind := range []string{Pull, oldPull, TLS} {
-		if Check(kind, data) == nil {
+	for _, kind := range []string{Pull, oldPull} {
+		if _, found := data[pullKey(kind)]; found { // even with invalid JSON, which Check then reports
 			return kind
 		}
 	}
+	if Check(TLS, data) == nil {
+		return TLS
+	}
 	return Opaque
+}
+
+func pullKey(kind string) string { return "." + strings.TrimPrefix(kind, builtIn) }
+
+const builtIn = "kubernetes.io/"
+
+// Unknown reports whether a type has the prefix of the built-in types, but is none of them. The API server accepts such a type.
+func Unknown(kind string) bool {
+	return strings.HasPrefix(kind, builtIn) && !slices.Contains([]string{TLS, Pull, oldPull, basicAuth, sshAuth, AccountToken}, kind)
 }
 
 // Check returns an error if a Secret of a type cannot have this data. It never quotes a value.
@@ -65,11 +78,11 @@ func Check(kind string, data map[string]string) error {
 	for _, value := range data {
 		size += len(value)
 	}
-	switch pullKey := "." + strings.TrimPrefix(kind, "kubernetes.io/"); {
+	switch {
 	case size > MaxSize:
 		return errors.New("the values of a Secret can have at most 1 MiB together")
-	case IsPull(kind) && json.Unmarshal([]byte(data[pullKey]), new(map[string]any)) != nil:
-		needs = "a JSON object in the key " + pullKey
+	case IsPull(kind) && json.Unmarshal([]byte(data[pullKey(kind)]), new(map[string]any)) != nil:
+		needs = "a JSON object in the key " + pullKey(kind)
 	case kind == TLS && (!has("tls.crt") || !has("tls.key")):
 		needs = "the keys tls.crt and tls.key"
 	case kind == basicAuth && !has("username") && !has("password"):

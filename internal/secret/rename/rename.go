@@ -121,7 +121,7 @@ func (s Store) check(from, to string) (old metadata, err error) {
 	}
 	for _, route := range []string{"rotators/", "rotation/"} { // most users may read neither, and have no rotator
 		if s.Read(s.Mount+route+from, &struct{}{}) == nil {
-			return old, &RejectedError{"the secret has a rotator: delete it first, and create it again for the new name"}
+			return old, &RejectedError{"the secret has a rotator: run 'conclave rotation stop' first, and set it up again for the new name"}
 		}
 	}
 	return old, nil

@@ -13,7 +13,7 @@ import (
 type storeRequest struct {
 	Name, Value, SecretString string
 	SecretID, ResourceID      string
-	Type                      string
+	Type, Tier                string
 	SecretBinary              []byte
 	Names                     []string
 	Overwrite                 bool
@@ -78,8 +78,8 @@ func (s *Service) parameterStore(operation string, q *storeRequest) (out object,
 			}
 		}
 		return object{"Parameters": found, "InvalidParameters": missing}, ""
-	case operation == "PutParameter" && brokenParameterRule(name, q.Value) != "":
-		return nil, brokenParameterRule(name, q.Value)
+	case operation == "PutParameter" && brokenParameterRule(name, q.Value, q.Tier) != "":
+		return nil, brokenParameterRule(name, q.Value, q.Tier)
 	case operation == "PutParameter" && x != nil && !q.Overwrite:
 		return nil, "ParameterAlreadyExists"
 	case operation == "PutParameter" && x == nil && s.now().Before(s.freeAt[name]): // AWS documents the 30 seconds, but not the error
@@ -112,7 +112,7 @@ func (s *Service) DeleteParameter(name string) {
 }
 
 // brokenParameterRule returns the error code for a parameter that Parameter Store does not accept, or "".
-func brokenParameterRule(name, value string) string {
+func brokenParameterRule(name, value, tier string) string {
 	path := strings.ToLower(strings.TrimPrefix(name, "/"))
 	_, afterBraces, _ := strings.Cut(value, "{{")
 	switch {
@@ -120,7 +120,7 @@ func brokenParameterRule(name, value string) string {
 		return "AccessDeniedException"
 	case strings.Count(path, "/") >= 15:
 		return "HierarchyLevelLimitExceededException"
-	case strings.HasPrefix(path, "ssm"), strings.Contains(afterBraces, "}}"), value == "", len(value) > 4096:
+	case strings.HasPrefix(path, "ssm"), strings.Contains(afterBraces, "}}"), value == "", len(value) > 8192, len(value) > 4096 && tier != "Advanced":
 		return "ValidationException"
 	}
 	return ""

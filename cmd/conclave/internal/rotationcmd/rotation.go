@@ -130,6 +130,12 @@ has left or has lost access to the secret. A warning then says what to do.`,
 				}
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
+				rows := []rotationRow{}
+				if len(names) == 0 && cli.Changed(cmd, "mount") {
+					if rows, err = appendRootRotation(ctx, c, &mount, rows); err != nil {
+						return err
+					}
+				}
 				if len(names) == 0 {
 					if names, err = mount.Names(ctx, c, "rotation"); err != nil && exit.Code(err) != exit.NotFound {
 						return err
@@ -138,7 +144,6 @@ has left or has lost access to the secret. A warning then says what to do.`,
 				if len(names) == 0 && !cli.Changed(cmd, "mount") && inv.Format == show.FormatTable {
 					show.Tell(inv.Err, "note", "this shows the mount database; for kv secrets, add --mount secret")
 				}
-				rows := []rotationRow{}
 				for i, name := range names {
 					in := mount
 					if i < len(mounts) && mounts[i].Path != cmd.Flag("mount").DefValue {
@@ -161,6 +166,22 @@ has left or has lost access to the secret. A warning then says what to do.`,
 	mount.Add(cmd, "database")
 	cmd.ValidArgsFunction = mount.Completing(inv, "rotation")
 	return cmd
+}
+
+// appendRootRotation adds the unfinished rotation of an aws mount's own key, if the caller may see it.
+func appendRootRotation(ctx context.Context, c *client.Client, mount *offer.MountFlag, rows []rotationRow) ([]rotationRow, error) {
+	r := rotationRow{Name: "config/root", Step: "idle"}
+	visible, err := offer.VisibleMounts(ctx, c)
+	if err == nil && visible[strings.Trim(mount.Path, "/")+"/"].Type == "aws" {
+		var answer *client.Answer
+		if answer, err = c.Paths.Read(ctx, mount.In("config", "root-rotation"), client.PathOptions{}); err == nil {
+			err = answer.Decode(&r)
+		}
+	}
+	if errors.Is(err, client.ErrDenied) || exit.Code(err) == exit.NotFound || err == nil && r.Step == "idle" {
+		return rows, nil
+	}
+	return append(rows, r), err
 }
 
 func renderRotations(inv *cli.Invocation, rows []rotationRow) error {

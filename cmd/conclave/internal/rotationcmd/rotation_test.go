@@ -28,3 +28,20 @@ func TestAuthorsOfRotatorsAreShown(t *testing.T) {
 		t.Errorf("as JSON: %s%s", out, stderr)
 	}
 }
+
+func TestTheStatusOfAnAWSMountShowsItsOwnKey(t *testing.T) {
+	for step, shown := range map[string]bool{"grace": true, "idle": false} {
+		_, out, err := clitest.Typed(t, map[string]string{"sys/internal/ui/mounts": `{"secret": {"aws/": {"type": "aws"}}}`,
+			"aws/config/root-rotation": `{"step": "` + step + `"}`}, Command, "status --mount aws")
+		if err != nil || strings.Contains(out, "config/root") != shown {
+			t.Errorf("at the step %s: %v\n%s", step, err, out)
+		}
+	}
+}
+
+func TestARotationIsStoppedWhileTheCommandWaits(t *testing.T) {
+	_, _, err := clitest.Typed(t, map[string]string{"secret/rotators/a": "{}", "secret/rotate/a": "{} ! The rotation waits."}, Command, "supply secret/a --now")
+	if err == nil || !strings.Contains(err.Error(), "somebody stopped the rotation of a") {
+		t.Errorf("got %v", err)
+	}
+}

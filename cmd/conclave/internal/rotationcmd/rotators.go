@@ -153,6 +153,9 @@ func rotate(ctx context.Context, p client.Paths, r *row.Request, mount *offer.Mo
 			err = status.Decode(&now)
 		}
 		switch {
+		case exit.Code(err) == exit.NotFound:
+			return nil, exit.Fail(exit.NotFound, errors.New("somebody stopped the rotation of "+r.Args[0]+" before it was finished"),
+				"Set it up again if the credential should still be rotated.")
 		case err != nil:
 			return nil, err
 		case now.Step == "idle" || now.Step == "grace" && !revokes:
@@ -162,7 +165,7 @@ func rotate(ctx context.Context, p client.Paths, r *row.Request, mount *offer.Mo
 			return answer, nil
 		case now.Person || now.Failure != "" || time.Since(began) > acceptance:
 			return nil, exit.Fail(exit.Waiting, errors.New("the rotation is not finished: "+now.reason()),
-				"The cluster continues it. See 'conclave rotation status --mount "+show.ShellWord(mount.Path)+" "+show.ShellWord(r.Args[0])+"'.")
+				"The cluster continues it, so do not repeat the command. See 'conclave rotation status --mount "+show.ShellWord(mount.Path)+" "+show.ShellWord(r.Args[0])+"'.")
 		}
 	}
 }
