@@ -67,7 +67,7 @@ func (t *mounted) Delegate() (delegation []byte, ends string, err error) {
 	}
 	if login := table.ByAccessor(t.Tokens.Who.Token.Alias.GetMountAccessor()); login == nil || login.IsTokenStore() {
 		ends = "your token expires or is revoked"
-	} else if _, machine := login.Backend.(machines); !machine {
+	} else if login.Manifest.Owners == nil {
 		ends = "you leave, lose the permission, or have your password reset"
 	}
 	delegation, err = engine.EncodeRecord(t, d)

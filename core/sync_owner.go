@@ -27,12 +27,6 @@ import (
 //
 // Invariant: an owner gives its author nothing new. The author may read all of the source, and could give others the owner's access.
 
-// machines is an auth method whose roles can own a sync.
-type machines interface {
-	// MachineLogin returns a login with a role, or nil if there is no such role, and the path on which update issues its credential.
-	MachineLogin(c *engine.Call, role string) (login *engine.Login, issues string, err error)
-}
-
 func (t *mounted) DelegateTo(ctx context.Context, owner, source string) ([]byte, error) {
 	token, grants, err := t.ownerToken(ctx, owner)
 	if err != nil {
@@ -78,11 +72,10 @@ func (t *mounted) ownerToken(ctx context.Context, owner string) (token *storev1.
 	if !ok || m == nil || m.Row.Ending {
 		return nil, "", &engine.InvalidError{Why: "owner must be a project, such as project:shop, or an existing AppRole, such as machine:approle/web"}
 	}
-	method, ok := m.Backend.(machines)
-	if !ok {
+	if m.Manifest.Owners == nil {
 		return nil, "", &engine.InvalidError{Why: "the roles of " + m.Path + " cannot own a sync: choose a project or an AppRole"}
 	}
-	login, issues, err := method.MachineLogin(t.Mounts.Call(ctx, m), role)
+	login, issues, err := m.Manifest.Owners.MachineLogin(t.Mounts.Call(ctx, m), role)
 	if err != nil || login == nil && t.May(m.Path+issues, engine.VerbWrite) {
 		return nil, "", cmp.Or[error](err, &engine.InvalidError{Why: "there is no machine " + name + ": create its role first"})
 	} else if login == nil { // the caller is denied, and does not learn that

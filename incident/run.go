@@ -430,10 +430,13 @@ func (x *attempt) onSecret(d *insight.Detail) (waits string, err error) {
 		return x.lateReaders(d), nil
 	}
 	if kind != EndGrace {
-		if err := x.begin(s.Version + 1); err != nil || s.Version >= x.step.Version && (kind != RotateNow || s.Waits == "" || s.Grace.IsZero()) {
+		if err := x.begin(s.Version + 1); err != nil || s.Version >= x.step.Version && (kind != RotateNow || s.Waits == "") {
 			return "", err
-		} else if s.Version >= x.step.Version { // the leaked key is replaced, but still valid
+		} else if s.Version >= x.step.Version && !s.Grace.IsZero() { // the leaked key is replaced, but still valid
 			return x.rotate(s, map[string]any{"end_grace": true})
+		} else if s.Version >= x.step.Version { // that version has only undone a rollback, and the rotation is under way
+			x.again = !strings.HasPrefix(s.Waits, "a person")
+			return "for " + s.Waits, nil
 		}
 	}
 	switch {

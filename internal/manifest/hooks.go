@@ -52,6 +52,7 @@ type Hooks struct {
 	SingleUser   SingleUser
 	Certificates CertificateLogin
 	Revocations  RevocationKeeper
+	Owners       SyncOwners
 }
 
 func hooksOf(b engine.Backend) Hooks {
@@ -62,7 +63,7 @@ func hooksOf(b engine.Backend) Hooks {
 		as[engine.Keeper](b), as[engine.Holder](b), as[engine.Locator](b),
 		as[engine.Rotating](b), as[engine.Authored](b), as[engine.Exposing](b), as[engine.LeakKeeper](b),
 		as[engine.AccountKeeper](b), as[engine.Renewer](b), as[engine.Folder](b), as[engine.Speller](b), as[auth.Stamper](b), as[Inviter](b),
-		as[SingleUser](b), as[CertificateLogin](b), as[RevocationKeeper](b),
+		as[SingleUser](b), as[CertificateLogin](b), as[RevocationKeeper](b), as[SyncOwners](b),
 	}
 }
 
@@ -92,6 +93,12 @@ type IssuingWriter interface {
 // An Inviter is an auth method whose users choose their passwords with invitations.
 type Inviter interface {
 	Invited(tx engine.Tx, name, code string) (until time.Time, hasPassword, matches bool, err error)
+}
+
+// SyncOwners is an auth method whose roles can own a sync.
+type SyncOwners interface {
+	// MachineLogin returns a login with a role, or nil if there is no such role, and the path on which update issues its credential.
+	MachineLogin(c *engine.Call, role string) (login *engine.Login, issues string, err error)
 }
 
 // A SingleUser is an auth method that stores credentials with a limited number of uses.

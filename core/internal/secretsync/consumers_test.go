@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -592,6 +593,12 @@ func TestAnIncidentAfterARollback(t *testing.T) {
 				id := r.Open(incident.Wish{Secret: "secret/app/api", Now: now}).ID
 				for range 5 {
 					r.Run(id)
+					r.Run(id)
+					if now && len(w.KeyIDs()) > 1 && slices.ContainsFunc(r.Load(id).Steps, func(s incident.Step) bool {
+						return s.Kind == incident.RotateNow && s.State == incident.Done
+					}) {
+						t.Fatalf("the step is done, and the keys %v exist", w.KeyIDs())
+					}
 					w.settle(time.Minute, time.Minute)
 					w.Elapse(time.Second)
 				}
