@@ -122,6 +122,6 @@ func looksLikeKey(word string) bool {
 			return len(run) >= length && strings.ContainsFunc(run, unicode.IsDigit) && strings.ContainsFunc(run, unicode.IsLetter)
 		}
 	}
-	return slices.ContainsFunc(strings.FieldsFunc(word, separator), mixed(10)) ||
+	return slices.ContainsFunc(strings.FieldsFunc(word, separator), mixed(8)) ||
 		slices.ContainsFunc(strings.FieldsFunc(word, func(r rune) bool { return separator(r) && !strings.ContainsRune("_-+=", r) }), mixed(24))
 }

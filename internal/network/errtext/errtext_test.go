@@ -27,6 +27,7 @@ func TestRedact(t *testing.T) {
 		{"rejected swordfish", `{"data": {"k": "` + base64.StdEncoding.EncodeToString([]byte("swordfish")) + `"}}`, "rejected [redacted]"},
 		{"got aHVudGVyMg==, and HUNTER2", "hunter2", "got [redacted] and [redacted]"},
 		{"got p%C3%A4%24%24w/%C3%B6%20rd%21", "pä$$w/ö rd!", "got [redacted]"},
+		{"it has Zq7cAnArY", "", "it has [redacted]"},
 		{"the old value was glpat-a1b2c3d4e5f6g7h8i9j0", "", "the old value was [redacted]"},
 		{"two\r\nlines \x1b[31mred\xff", "", "two lines [31mred"},
 		{strings.Repeat("word ", 200), "", strings.Repeat("word ", 80) + "…"},

@@ -65,7 +65,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 func sent(r *http.Request) (secrets []string, err error) {
 	for _, name := range []string{"Authorization", "Private-Token", "X-Amz-Security-Token"} {
 		if words := strings.Fields(r.Header.Get(name)); len(words) > 0 {
-			secrets = append(secrets, words[len(words)-1]) // without the scheme
+			secrets = append(secrets, strings.TrimPrefix(words[len(words)-1], "Signature=")) // without the scheme
 		}
 	}
 	if r.GetBody == nil {
