@@ -39,11 +39,16 @@ func TestFaultClock(t *testing.T) {
 	if off := time.Until(c.Wall()); off < 59*time.Minute || off > 61*time.Minute {
 		t.Errorf("it is off by %v, and should be by an hour", off)
 	}
-	began, real := c.Monotonic(), time.Now()
+	// The test may be preempted between two readings, so the real time is measured both within and around the clock's own.
+	around := time.Now()
 	c.apply("0 50000\n")
-	for time.Since(real) < 50*time.Millisecond { // no sleep: the clock under test is the machine's
+	began := c.Monotonic()
+	within := time.Now()
+	for time.Since(within) < 50*time.Millisecond { // no sleep: the clock under test is the machine's
 	}
-	if lead := c.Monotonic() - began - time.Since(real); lead < 2*time.Millisecond || lead > 10*time.Millisecond {
-		t.Errorf("5 %% fast for 50 ms, it is ahead by %v", lead)
+	least := time.Since(within) * 104 / 100
+	passed := c.Monotonic() - began
+	if most := time.Since(around) * 106 / 100; passed < least || passed > most {
+		t.Errorf("5 %% fast, it has advanced by %v, and not by %v to %v", passed, least, most)
 	}
 }
