@@ -1,12 +1,15 @@
 package audit
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"unicode/utf8"
 )
 
 // VerifyOptions name the files and anchors to verify.
@@ -17,7 +20,7 @@ type VerifyOptions struct {
 	// Anchors are heads that this log is known to have had, in any order. Without them Verify cannot notice that the end of the log
 	// was truncated or rewritten.
 	Anchors []Head
-	// Live tolerates an incomplete last line, because the log is being written.
+	// Live tolerates a last line that is the beginning of the next record, because the log is being written or its node was killed.
 	Live bool
 	// Whole reports a fault if the oldest files that the log should still have are missing.
 	Whole bool
@@ -43,6 +46,8 @@ type Report struct {
 	// agree.
 	Cuts       []Cut      `json:"cuts,omitempty"`
 	Recoveries []Recovery `json:"recoveries,omitempty"`
+	// TornBytes is the length of the incomplete last record that VerifyOptions.Live tolerated.
+	TornBytes int `json:"torn_bytes,omitempty"`
 
 	// Faults are in the order of the log, the first one first, at most maxFaults of
 	// FaultCount. Those after the first may be its consequences.
@@ -141,10 +146,7 @@ func (v *verifier) line() {
 	l, err := parse(v.at.text)
 	switch {
 	case !v.at.ending:
-		if !v.live || !v.last {
-			v.fault(FaultTorn, v.expect, "the last line has no end")
-		}
-		return
+		v.unterminated()
 	case v.at.long || err != nil:
 		v.fault(FaultUnreadable, v.expect, "the line is not a record")
 		v.stray()
@@ -154,6 +156,42 @@ func (v *verifier) line() {
 	default:
 		v.record(&l)
 	}
+}
+
+// unterminated verifies a line that ends with its file. A write cannot tear a header, which is synced before its file is named.
+//
+// Zeros are a fault even at the end of the log. A power failure can leave them in place of the last write, but they look the same
+// as acknowledged records that were overwritten. The node decides that with its anchor when it opens the log.
+func (v *verifier) unterminated() {
+	switch {
+	case bytes.IndexByte(v.at.text, 0) >= 0:
+		v.fault(FaultTorn, v.expect, "the last line has no end, and contains zeros")
+	case !v.live || !v.last || v.at.n == 1:
+		v.fault(FaultTorn, v.expect, "the last line has no end")
+	case v.at.long || !beginsRecord(v.at.text, v.report.Last):
+		v.fault(FaultTorn, v.expect, "the last line has no end, and is not the beginning of the next record")
+	default:
+		v.report.TornBytes = len(v.at.text)
+	}
+}
+
+// beginsRecord reports whether text can be a prefix of the line that follows head.
+func beginsRecord(text []byte, head Head) bool {
+	start := fmt.Appendf(nil, `%s%d%s%v",`, lineSeq, head.Seq+1, linePrev, head.Hash)
+	if n := min(len(text), len(start)); !bytes.Equal(text[:n], start[:n]) {
+		return false
+	}
+	if l, err := parse(text); err == nil && l.intact {
+		return true // only the newline is missing
+	}
+	for rest := text; utf8.FullRune(rest); {
+		r, size := utf8.DecodeRune(rest)
+		if r == utf8.RuneError && size == 1 {
+			return false
+		}
+		rest = rest[size:]
+	}
+	return errors.Is(json.NewDecoder(bytes.NewReader(text)).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF)
 }
 
 // stray resumes after a damaged line.
@@ -258,6 +296,9 @@ func (v *verifier) finish(whole bool) {
 		v.at.n++
 		v.at.off = v.report.Bytes
 		v.fault(FaultTruncated, max(v.expect, 1), "the log ends before record %d, which was anchored", v.anchors[n-1].Seq)
+	}
+	if v.report.Records == 0 && v.report.FaultCount == 0 {
+		v.fault(FaultHeader, 0, "there is no record to verify")
 	}
 	if r := &v.report; whole && r.Oldest > 0 && r.First > r.Oldest {
 		r.FaultCount++

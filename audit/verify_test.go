@@ -291,7 +291,7 @@ func TestVerifyMissingFile(t *testing.T) {
 func TestVerifyLive(t *testing.T) {
 	fsys, anchors := sample(t, 40, 4000)
 	files := mustFiles(t, fsys)
-	half := []byte(`{"seq":99,"prev":"`)
+	half := fmt.Appendf(nil, `{"seq":%d,"prev":"`, anchors[len(anchors)-1].Seq+1)
 	last := files[len(files)-1]
 	fsys.put(last, append(fsys.bytes(last), half...))
 	o := VerifyOptions{FS: fsys, Files: files, Anchors: anchors, Live: true}
@@ -302,6 +302,60 @@ func TestVerifyLive(t *testing.T) {
 	_, err := Verify(context.Background(), o)
 	if fault := new(Fault); !errors.As(err, &fault) || fault.Kind != FaultTorn || fault.File != files[0] {
 		t.Errorf("got %v", err)
+	}
+}
+
+// Without anchors too, a live log with an overwritten or shortened file has a fault in that file, wherever the file is.
+func TestVerifyFindsOverwrittenFiles(t *testing.T) {
+	fill := func(with byte, from func(size int) int) func([]byte) []byte {
+		return func(b []byte) []byte {
+			at := from(len(b))
+			return append(b[:at], bytes.Repeat([]byte{with}, len(b)-at)...)
+		}
+	}
+	all, half, end := func(int) int { return 0 }, func(n int) int { return n / 2 }, func(n int) int { return n - 20 }
+	for name, damage := range map[string]func([]byte) []byte{
+		"zeros":                  fill(0, all),
+		"half zeros":             fill(0, half),
+		"zeros at the end":       fill(0, end),
+		"zeros in the middle":    func(b []byte) []byte { clear(b[len(b)/3 : len(b)/2]); return b },
+		"letters":                fill('x', all),
+		"ones at the end":        fill(0xff, end),
+		"another last byte":      fill('x', func(n int) int { return n - 1 }),
+		"empty":                  func([]byte) []byte { return nil },
+		"cut within the header":  func(b []byte) []byte { return b[:5] },
+		"a record out of place":  func(b []byte) []byte { return append(b, `{"seq":999,"prev":"`...) },
+		"garbage after a record": func(b []byte) []byte { return append(b, "garbage"...) },
+	} {
+		for _, records := range []int{1, 40} {
+			fsys, _ := sample(t, records, 4000)
+			files := mustFiles(t, fsys)
+			for _, file := range files {
+				intact := bytes.Clone(fsys.bytes(file))
+				fsys.put(file, damage(bytes.Clone(intact)))
+				r, err := Verify(t.Context(), VerifyOptions{FS: fsys, Files: files, Live: true})
+				if fault := new(Fault); !errors.As(err, &fault) || fault.File != file || r.TornBytes != 0 {
+					t.Errorf("%s in %s of %d files: got %v and %d torn bytes, want a fault there", name, file, len(files), err, r.TornBytes)
+				}
+				fsys.put(file, intact)
+			}
+		}
+	}
+	if _, err := Verify(t.Context(), VerifyOptions{Live: true}); !errors.As(err, new(*Fault)) {
+		t.Errorf("without any record: got %v, want a fault", err)
+	}
+}
+
+// A write that was interrupted at any byte is tolerated, and reported.
+func TestVerifyReportsATornWrite(t *testing.T) {
+	fsys, _ := sample(t, 3, 1<<20)
+	text := bytes.Clone(fsys.bytes(testPath))
+	last := bytes.LastIndexByte(text[:len(text)-1], '\n') + 1
+	for end := last; end < len(text); end++ {
+		fsys.put(testPath, text[:end])
+		if r, err := Verify(t.Context(), VerifyOptions{FS: fsys, Files: []string{testPath}, Live: true}); err != nil || r.TornBytes != end-last {
+			t.Fatalf("got %v and %d torn bytes, want %d", err, r.TornBytes, end-last)
+		}
 	}
 }
 

@@ -78,7 +78,8 @@ func auditVerify(inv *cli.Invocation) *cobra.Command {
 		Use:   "verify FILE...",
 		Short: "Verify the hash chain of an audit log",
 		Long: `Reads an audit log with its rotated files, and reports the first record that was edited, deleted,
-inserted or moved.
+inserted or moved. An empty or overwritten file is a fault too. An incomplete last record, as a
+crash leaves it, is reported but is not a fault.
 
 To detect a truncated log, or one that was rewritten with valid hashes, the command needs an anchor:
 an earlier hash of the log. The cluster stores one every few seconds: use --cluster, with a token that
@@ -139,6 +140,13 @@ func tableReport(w io.Writer, r audit.Report) {
 	show.Row(w, "Anchors matched", r.Anchored)
 	for _, c := range r.Cuts {
 		show.Row(w, "Crash", fmt.Sprintf("%+v", c))
+	}
+	if r.TornBytes > 0 {
+		show.Row(w, "Torn write", fmt.Sprintf("the log ends with %d bytes of record %d: it is being written, the node crashed, or the file was truncated",
+			r.TornBytes, r.Last.Seq+1))
+	}
+	if r.Anchored == 0 && r.FaultCount == 0 {
+		show.Row(w, "Not checked", "whether records are missing at the end; use --cluster or --anchor")
 	}
 	show.Row(w, "Faults", r.FaultCount)
 	for _, f := range r.Faults {

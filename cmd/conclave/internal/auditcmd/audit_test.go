@@ -38,3 +38,15 @@ func TestForgedRecords(t *testing.T) {
 		}
 	}
 }
+
+// A verification says that it tolerated a torn write, and that it cannot detect truncation without an anchor.
+func TestReportSaysWhatIsUnproven(t *testing.T) {
+	var torn, anchored strings.Builder
+	tableReport(&torn, audit.Report{Records: 4, Last: audit.Head{Seq: 4}, TornBytes: 17})
+	tableReport(&anchored, audit.Report{Records: 4, Anchored: 1})
+	for _, want := range []string{"17 bytes of record 5", "missing at the end"} {
+		if !strings.Contains(torn.String(), want) || strings.Contains(anchored.String(), want) {
+			t.Errorf("want %q only in the first of\n%s\n%s", want, &torn, &anchored)
+		}
+	}
+}
