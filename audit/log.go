@@ -43,6 +43,9 @@ type Options struct {
 	// Held returns the time from which records are on hold as evidence, or zero. Their files are kept regardless of the settings
 	// above.
 	Held func() time.Time
+	// CleanupTime is asked before files are removed for their age, with the time of Now. It returns the time from which to compute
+	// ages, or false while the clocks are in doubt. If nil, Now is trusted.
+	CleanupTime func(now time.Time) (time.Time, bool)
 
 	// Sinks receive copies of the records, in addition to the file.
 	Sinks []Sink
@@ -168,7 +171,7 @@ func Open(o Options) (*Log, error) {
 	}
 	f := &file{
 		fs: o.FS, path: o.Path, previous: o.Previous, now: o.Now, node: o.Node, cluster: o.Cluster, notify: o.Notify,
-		policy: retentionPolicy{short: o.Short, held: o.Held},
+		policy: retentionPolicy{short: o.Short, held: o.Held, cleanupTime: o.CleanupTime},
 	}
 	f.policy.follow(o)
 	if err := f.open(o.Anchor); err != nil {

@@ -3,6 +3,7 @@ package audit
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 )
 
@@ -14,6 +15,8 @@ type retentionPolicy struct {
 	age     time.Duration
 	short   func() bool      // see Options.Short
 	held    func() time.Time // see Options.Held
+
+	cleanupTime func(time.Time) (time.Time, bool) // see Options.CleanupTime
 
 	rest   time.Time // no rotation is tried before, because the last one failed
 	looked time.Time // when disk space was last checked
@@ -90,29 +93,51 @@ func (c *file) retention() (kept uint64, doomed []string, err error) {
 			ours = append(ours, oldFile{name, b.start, b.header.Time, b.size})
 		}
 	}
-	now := c.now()
-	kept = c.head.Seq + 1
-	// A file ended when the next began; the last one ends now.
-	olderThan := func(i int, age time.Duration) bool { return i+1 < len(ours) && ours[i+1].born.Before(now.Add(-age)) }
-	short, freed := c.short, int64(0)
-	c.short = false
 	var held time.Time
 	if c.policy.held != nil && len(ours) > 0 {
 		held = c.policy.held()
 	}
-	for i, old := range ours {
-		tooMany := c.policy.files > 0 && len(ours)-i > c.policy.files
-		tooOld := c.policy.age > 0 && olderThan(i, c.policy.age)
-		spare := short && freed < shedBytes && olderThan(i, KeptDays*24*time.Hour)
-		evidence := !held.IsZero() && !olderThan(i, now.Sub(held))
-		if evidence || !tooMany && !tooOld && !spare {
-			kept = min(kept, old.start)
-			break
+	short := c.short
+	c.short = false
+	now := c.now()
+	n := c.policy.removable(ours, now, held, short)
+	// The zero time makes no file old, so what remains is the limit on their number, which needs no clock.
+	if surplus := c.policy.removable(ours, time.Time{}, held, short); n > surplus && c.policy.cleanupTime != nil {
+		n = surplus
+		if checked, ok := c.policy.cleanupTime(now); ok {
+			n = c.policy.removable(ours, checked, held, short)
 		}
-		freed += old.size
+	}
+	for _, old := range ours[:n] {
 		doomed = append(doomed, old.name)
 	}
+	if kept = c.head.Seq + 1; n < len(ours) {
+		kept = min(kept, ours[n].start)
+	}
 	return kept, doomed, nil
+}
+
+// removable returns how many of the oldest files can be removed at the time now.
+func (k *retentionPolicy) removable(files []oldFile, now, held time.Time, short bool) int {
+	var freed int64
+	for i, old := range files {
+		tooMany := k.files > 0 && len(files)-i > k.files
+		tooOld := k.age > 0 && endedBefore(files[i:], now.Add(-k.age))
+		spare := short && freed < shedBytes && endedBefore(files[i:], now.Add(-KeptDays*24*time.Hour))
+		evidence := !held.IsZero() && !endedBefore(files[i:], held)
+		if evidence || !tooMany && !tooOld && !spare {
+			return i
+		}
+		freed += old.size
+	}
+	return len(files)
+}
+
+// endedBefore reports whether the first of files ended before t. It ended when the next began, and the last has not ended. A file
+// that claims to have begun before the first is skipped, because one of the two was dated by a wrong clock.
+func endedBefore(files []oldFile, t time.Time) bool {
+	next := slices.IndexFunc(files[1:], func(f oldFile) bool { return !f.born.Before(files[0].born) })
+	return next >= 0 && files[1+next].born.Before(t)
 }
 
 // sheds reports whether disk space is low and an old file can be removed. If so, the next retention run removes it.
@@ -146,7 +171,9 @@ func (c *file) discard(doomed []string) {
 		}
 		if err := remove(c.fs, name); err != nil {
 			c.notify(Event{Kind: EventRotationFailed, Sink: fileSink, Err: fmt.Errorf("removing old audit file: %w", err)})
+			continue
 		}
+		c.notify(Event{Kind: EventRemoved, Sink: fileSink, Detail: name})
 	}
 	if len(doomed) == 0 {
 		return

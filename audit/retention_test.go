@@ -55,6 +55,60 @@ func TestShortDisk(t *testing.T) {
 	}
 }
 
+// No file is removed for its age while the clocks are in doubt, or by a later time than the checked one. Each removal is reported.
+func TestRetentionWaitsForTheClocks(t *testing.T) {
+	for name, set := range map[string]func(*Options){
+		"keep_days":  func(o *Options) { o.KeepDays = 90 },
+		"short disk": func(o *Options) { o.Short = func() bool { return true } },
+	} {
+		t.Run(name, func(t *testing.T) {
+			fsys, c, told := newMemFS(1), newClock(), &events{}
+			var checked atomic.Pointer[time.Time] // nil: clean-up waits
+			o := testOptions(fsys)
+			o.Now, o.Notify, o.MaxAge = c.now, told.notify, time.Hour
+			o.CleanupTime = func(now time.Time) (time.Time, bool) {
+				if t := checked.Load(); t != nil {
+					return *t, true
+				}
+				return now, false
+			}
+			set(&o)
+			l := mustOpen(t, o)
+			mustAppend(t, l, 0, 1)
+			rotate := func(after time.Duration, removed int) {
+				t.Helper()
+				c.advance(after)
+				before, reported := mustFiles(t, fsys), told.count(EventRemoved)
+				mustAppend(t, l, 0, 1)
+				c.advance(shortEvery) // a record that begins no file checks the disk space
+				mustAppend(t, l, 0, 1)
+				if files := mustFiles(t, fsys); files[0] != before[removed] && len(before) > 1 || told.count(EventRemoved) != reported+removed {
+					t.Fatalf("got %v from %v, and %d reports; want %d removed", files, before, told.count(EventRemoved), removed)
+				}
+			}
+			rotate(time.Hour, 0)
+			rotate(time.Hour, 0)
+			right := c.now()
+			rotate(365*24*time.Hour, 0)
+			checked.Store(&right)
+			rotate(time.Hour, 0)
+			checked.Store(new(c.now()))
+			rotate(time.Hour, 2)
+			mustVerify(t, fsys, l.Head())
+		})
+	}
+}
+
+// A header that was written while the clock was behind does not make the file before it old.
+func TestAClockThatWasBehindAgesNoFile(t *testing.T) {
+	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	files := []oldFile{{born: now}, {born: now.AddDate(-1, 0, 0)}, {born: now.Add(time.Hour)}}
+	k := &retentionPolicy{age: 24 * time.Hour}
+	if early, late := k.removable(files, now.Add(2*time.Hour), time.Time{}, false), k.removable(files, now.Add(26*time.Hour), time.Time{}, false); early != 0 || late != 2 {
+		t.Errorf("%d files are removed after two hours, and %d after 26; want 0 and 2", early, late)
+	}
+}
+
 // Requests with invalid tokens can write a burst of a thousand records, and then one per second. The rest are counted in the next
 // record. No login is omitted.
 func TestStrangersFillNoDisk(t *testing.T) {

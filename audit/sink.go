@@ -90,6 +90,7 @@ const (
 	EventTampered       EventKind = "log not as it was left"
 	EventRotationFailed EventKind = "rotation failed"
 	EventShed           EventKind = "old files removed for want of room"
+	EventRemoved        EventKind = "old file removed" // Detail is its name
 )
 
 // Event is a change in the log's health that an operator should know about.

@@ -82,6 +82,24 @@ func (w *wallClock) now(reference fsm.LogTime) (median fsm.LogTime, count int) {
 	return median, len(all)
 }
 
+// ClockSkew returns the largest difference between this node's wall clock and another member's, and whether a quorum of clocks
+// was compared. Read replicas and members that do not answer are left out.
+func (n *Node) ClockSkew() (skew time.Duration, quorum bool) {
+	skew, count := n.clusterTime.wall.skew()
+	return skew, count >= n.members.quorum()
+}
+
+// skew returns the largest difference between the local clock and a sample, and the number of clocks including the local one.
+func (w *wallClock) skew() (largest time.Duration, count int) {
+	own, elapsed := fsm.LogTime(w.clock.Wall().UnixNano()), w.clock.Monotonic()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, s := range w.others {
+		largest = max(largest, time.Duration(s.wall.Add(elapsed-s.taken)-own).Abs())
+	}
+	return largest, len(w.others) + 1
+}
+
 // WallTime is the median of the members' wall clocks. A node that reaches no other member has only its own.
 func (n *Node) WallTime() time.Time {
 	t, _ := n.clusterTime.wallTime()

@@ -174,6 +174,31 @@ func TestWallTimeIsTheMedian(t *testing.T) {
 	})
 }
 
+// Every node sees one wrong clock as skew, although it does not move the median. An isolated node has no quorum to compare with.
+func TestClockSkew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all, change := clocks()
+		c := clustertest.New(t, 5, 3, change)
+		defer c.Close()
+		propose(t, c.Leader().Node, put("k", "v"))
+		for _, step := range []struct{ jump, want time.Duration }{{month, month}, {-2 * month, month}, {month, 0}} {
+			all["n0"].jump(step.jump)
+			<-time.After(12 * time.Second)
+			for _, r := range c.Replicas {
+				if got, quorum := r.Node.ClockSkew(); !quorum || (got-step.want).Abs() > time.Second {
+					t.Errorf("after a jump by %v, %s has the skew %v, quorum %v; want %v", step.jump, r.ID, got, quorum, step.want)
+				}
+			}
+		}
+		f := c.Follower()
+		c.Network.Isolate(f.ID)
+		<-time.After(time.Minute)
+		if _, quorum := f.Node.ClockSkew(); quorum {
+			t.Error("an isolated node has a quorum of clocks")
+		}
+	})
+}
+
 // A probe writes nothing, and distinguishes a node that gets no entries from one that has no leader.
 func TestProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/cleanup"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -42,6 +43,7 @@ type Pipeline struct {
 	throttles         *queues // see throttle.go
 	writable          func() error
 	wall              func() time.Time
+	cleanup           cleanup.Rule
 
 	failureLimiter *failureLimiter
 	watches        *watches
@@ -73,6 +75,8 @@ type Options struct {
 	StoreRootKey func(ctx context.Context, next *seal.Barrier) error
 	// WallClock is the median of the members' wall clocks; see engine.Call.Wall.
 	WallClock func() time.Time
+	// Cleanup decides when engines may delete data by its age. nil: always.
+	Cleanup cleanup.Rule
 }
 
 func NewPipeline(o Options) *Pipeline {
@@ -80,7 +84,7 @@ func NewPipeline(o Options) *Pipeline {
 	o.Ledger = timeoutLedger{timedLedger{o.Ledger, &counts.commits}}
 	p := &Pipeline{
 		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), throttles: newThrottles(), pacer: newRequestPacer(),
-		writable: o.Writable, wall: o.WallClock,
+		writable: o.Writable, wall: o.WallClock, cleanup: o.Cleanup,
 		views:             &views{ledger: o.Ledger, clock: o.Clock, localReads: o.LocalReads},
 		idempotencyLeases: newIdempotencyLeases(o.Ledger, o.Clock, o.Rand),
 		rateLimiters:      &rateLimiters{clock: o.Clock, byKey: map[string]*rateLimiter{}},
@@ -265,7 +269,7 @@ func (p *Pipeline) answer(ctx context.Context, keys *keys, r *request, a *auditT
 // newTx begins a transaction that has the node's sources of randomness and wall time.
 func (p *Pipeline) newTx(view *fsm.View, keys *keys, writes bool) *tx {
 	t := newTx(view, keys, p.rand, writes)
-	t.WallClock, t.clock = p.wall, p.views.clock
+	t.WallClock, t.clock, t.cleanup = p.wall, p.views.clock, p.cleanup
 	return t
 }
 
@@ -330,7 +334,7 @@ func (t *tx) countFailedUse(err error) (reply, error) {
 	if t.Tokens.Who == nil || t.Tokens.Who.Token.UsesLeft == 0 || !dependsOnView(err) {
 		return reply{}, err
 	}
-	t.Batch.Operations, t.First = nil, nil
+	t.Batch.Operations, t.First, t.Committed = nil, nil, nil
 	if err := t.Tokens.Use(t.Tokens.Who); err != nil {
 		return reply{}, err
 	}

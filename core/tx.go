@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/cleanup"
 )
 
 // tx is the transaction of one request. It combines each subpackage's part of the transaction with the state of the request path.
@@ -37,6 +38,7 @@ type tx struct {
 	pipeline   *Pipeline   // executes the request; Kept needs it, and keys
 	keys       *keys
 	clock      Clock          // nil outside of a pipeline
+	cleanup    cleanup.Rule   // nil outside of a node
 	continued  bool           // see engine.Call
 	delegated  bool           // the cluster acts for the caller, whose token must not own the records that result
 	unanswered engine.Answers // for a transaction that is never rerun

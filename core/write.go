@@ -316,6 +316,9 @@ func (w *writeOp) commit(ctx context.Context, a *attempt) (stepResult, error) {
 func (w *writeOp) applied(ctx context.Context, a *attempt, result fsm.Result) (stepResult, error) {
 	w.lock.wrote(result.Index)
 	w.trail.commit()
+	for _, run := range a.Committed {
+		run()
+	}
 	if a.reply.again {
 		w.r.continued = true
 		return stepResult{do: stepNextPart, index: result.Index}, nil

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/incidents"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/cleanup"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/server/disk"
 	"github.com/conclave-secrets/conclave/storage/vfs"
@@ -66,6 +67,8 @@ type auditManager struct {
 	name   string // the node's name, for collectors
 	view   func() (*fsm.View, error)
 	logger *slog.Logger
+
+	cleanup cleanup.Rule // set before the log is first opened
 
 	disk atomic.Pointer[disk.Guard] // guard of the log's disk; nil until the log is opened
 
@@ -188,12 +191,18 @@ func (a *auditManager) previous() (string, error) {
 }
 
 func (a *auditManager) options(c AuditConfig, b *seal.Barrier, guard *disk.Guard) (o audit.Options, err error) {
+	const what = "old audit files"
 	logger := a.logger.With("part", "audit")
 	o = audit.Options{
 		FS: guard.AuditFiles(), Path: c.File, Node: a.id.NodeID, Cluster: a.id.Cluster, Strictness: strictness(c.Strictness),
 		Deadline: c.Deadline, SyncEvery: c.SyncEvery,
-		Short: func() bool { return disk.RunsShort(vfs.FreeSpace, filepath.Dir(c.File)) },
+		Short:       func() bool { return disk.RunsShort(vfs.FreeSpace, filepath.Dir(c.File)) },
+		CleanupTime: func(now time.Time) (time.Time, bool) { return cleanup.Time(a.cleanup, what, now) },
 		Notify: func(e audit.Event) {
+			if e.Kind == audit.EventRemoved {
+				cleanup.Deleted(a.cleanup, what, []string{e.Detail})
+				return
+			}
 			if e.Err != nil {
 				logger.Error(string(e.Kind), "sink", e.Sink, "detail", e.Detail, "error", e.Err, "next", auditAdvice[e.Kind])
 				return

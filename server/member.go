@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/cleanup"
 	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/panics"
@@ -82,6 +83,7 @@ type member struct {
 	jobs      *jobs.Runner
 	undoer    *duties.Undoer
 	backups   *keeper.Keeper
+	cleanup   *cleanup.Guard
 	serving   chan struct{} // closed once undoer, rooms and byPeers are set
 	// begun is closed once the cluster is fully set up. A cluster started from a snapshot must first be marked as a copy, or it
 	// would drop the original's database users.
@@ -147,6 +149,7 @@ func openMember(ctx context.Context, cfg Config, dir *dataDir, id *identity, c *
 	for _, step := range []func() error{
 		func() error { return dir.claim(id) },
 		func() error { return m.openState(fatal) },
+		m.openCleanup,
 		func() error { return m.openTransport(c, l.peer, tracer) },
 		func() error { return m.openNode(ctx, as, fatal) },
 		func() error { return m.openGossip(ctx, c, l) },
@@ -558,7 +561,7 @@ func (m *member) openComponents() {
 	p := core.NewPipeline(core.Options{
 		Gate: m.gate, Ledger: ledger{m.node, m.machine}, Clock: clock, Rand: rand.Reader, Writable: m.auditLog.writable,
 		MaxFailures: m.cfg.Limits.MaxFailures, LocalReads: m.cfg.Limits.LocalReads, Others: m.peerQueries, StoreRootKey: m.stageRootKey,
-		WallClock: m.wallTime,
+		WallClock: m.wallTime, Cleanup: m.cleanup,
 		StorageLimits: core.StorageLimits{Cubbyhole: m.cfg.Limits.MaxCubbyholeBytes, Wrapped: m.cfg.Limits.MaxWrappedBytes,
 			Idempotency: m.cfg.Limits.MaxIdempotencyBytes},
 	})
@@ -578,6 +581,7 @@ func (m *member) openComponents() {
 	m.startAnchors(p)
 	startUses(m)
 	m.runUntilClosed(m.probe)
+	m.runUntilClosed(m.saveClockState)
 	m.runUntilClosed(m.keepNames)
 }
 

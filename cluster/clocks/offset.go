@@ -20,8 +20,8 @@ func (o *Offset) Note(d time.Duration) {
 	was := time.Duration(o.ahead.Swap(int64(d)))
 	switch wrong := d.Abs() > tolerance; {
 	case wrong && was.Abs() <= tolerance:
-		o.Logger.Warn("this node's wall clock differs from the other members'; this affects only the timestamps in its log and audit records: "+
-			"check its time synchronisation",
+		o.Logger.Warn("this node's wall clock differs from the other members'; the timestamps in its log and audit records are wrong, "+
+			"and a difference of more than a minute suspends clean-up by age: check its time synchronisation",
 			"ahead_by", d.Round(time.Millisecond))
 	case !wrong && was.Abs() > tolerance:
 		o.Logger.Info("this node's wall clock agrees with the other members' again")

@@ -63,6 +63,8 @@ type Wishes struct {
 	Dated  bool                          // the batch contains a time that was computed from the view's time
 	Bare   bool                          // the request depends on something that no guard covers, so the view must be confirmed
 	Glance bool                          // the response is public, so the audit log only samples unauthenticated callers
+
+	Committed []func() // run once the batch is committed
 }
 
 // Passing describes how a result changes with time alone, which guards do not detect.

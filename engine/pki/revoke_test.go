@@ -12,6 +12,7 @@ import (
 	"golang.org/x/crypto/ocsp"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testkit/testcleanup"
 )
 
 func lists(list *x509.RevocationList, c *x509.Certificate) bool {
@@ -141,6 +142,37 @@ func TestTidy(t *testing.T) {
 	}
 	if found := m.read("certs/search", object{"name": "a.example.com", "include_expired": true}).object["certificates"].([]any); len(found) != 1 {
 		t.Errorf("the index has %d", len(found))
+	}
+}
+
+// A tidy keeps running without deleting while the clocks are in doubt, and continues by itself.
+func TestTidyWaitsForTheClocks(t *testing.T) {
+	m, rule := newMount(t), &testcleanup.Rule{Waits: true}
+	cert := m.issue("web", object{"common_name": "a.example.com", "ttl": "1h"})
+	m.write("revoke", object{"serial_number": numberOf(cert)})
+	m.store.Advance(2 * time.Hour)
+	m.write("tidy", object{"tidy_revoked_certs": true, "safety_buffer": "1m"})
+	step := func(want string) {
+		t.Helper()
+		next := m.wakes[len(m.wakes)-1]
+		m.wakes = nil
+		if _, err := m.run(func(c *engine.Call) (engine.Answer, error) {
+			c.Tx = rule.On(c.Tx)
+			return c.Run(func() (any, error) { return nil, m.backend.Wake(c, next.For) })
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if s := m.read("tidy-status", nil); s.text("state")+" "+s.text("revoked_cert_deleted_count") != want {
+			t.Fatalf("got the status %v, want %s", s.object, want)
+		}
+	}
+	step("Running 0")
+	if len(m.wakes) != 1 || m.wakes[0].In != tidyRetry || rule.Deleted != nil {
+		t.Fatalf("got the wake-ups %v, and the deletions %v", m.wakes, rule.Deleted)
+	}
+	rule.Waits = false
+	if step("Finished 1"); len(rule.Deleted) != 1 {
+		t.Errorf("got the deletions %v", rule.Deleted)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cleanup"
 )
 
 // Tidy deletes the records of expired certificates. The leader does it in small commits, and a new leader continues.
@@ -130,14 +131,23 @@ func startAutoTidy(c *engine.Call, id string) error {
 // Limits of one commit, below those of a batch.
 const maxBatchWrites, maxBatchReads = 240, 500
 
+// tidyRetry is how often a tidy that waits for the clocks tries again.
+const tidyRetry = time.Minute
+
 func continueTidy(c *engine.Call, id string) error {
 	run, err := load[tidyRun](c, tidyRunPath...)
 	if err != nil || run == nil || run.ID != id || !run.Finished.IsZero() {
 		return err
 	}
-	// The earlier of both clocks decides, so that one wrong clock deletes no revocation of a valid certificate.
-	cutoff := slices.MinFunc([]time.Time{wall(c), c.Now()}, time.Time.Compare).Add(-time.Duration(run.SafetyBuffer))
+	what := "expired certificates of " + c.Mount.Path
+	now, ok := cleanup.Time(c.Tx, what, wall(c))
+	if !ok {
+		c.Wake(engine.Wake{In: tidyRetry, System: wakeTidy, For: wakeTidy + "/" + id})
+		return nil
+	}
+	cutoff := now.Add(-time.Duration(run.SafetyBuffer))
 	run.Finished = wall(c)
+	var deleted []string
 	reads, writes := 0, 0
 	for r, err := range byExpiry.after(c, run.After) {
 		if err != nil {
@@ -162,10 +172,12 @@ func continueTidy(c *engine.Call, id string) error {
 				return err
 			}
 		}
+		deleted = append(deleted, string(r.serial()))
 		if writes, run.Deleted = writes+len(paths), run.Deleted+1; r.revoked() {
 			run.DeletedRevoked++
 		}
 	}
+	cleanup.Deleted(c.Tx, what, deleted)
 	switch {
 	case run.Finished.IsZero():
 		c.Again()

@@ -7,11 +7,13 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/cleanup"
 )
 
 var (
@@ -81,7 +83,39 @@ func revokeSerial(c *engine.Call, text string) error {
 	if err != nil || cert == nil {
 		return cmp.Or(err, invalid("this mount has no certificate with that serial number: to revoke one that was signed elsewhere, send public_key"))
 	}
-	return cert.putAlongside(c, revokedPath(s), revocation{cert.Issuer})
+	if err := deleteOldRevocations(c, s); err != nil {
+		return err
+	}
+	return put(c, revokedPath(s), revocation{cert.Issuer})
+}
+
+// maxDeleted is how many old revocations a new one deletes.
+const maxDeleted = 100
+
+// deleteOldRevocations deletes the revocations of certificates that expired more than retention ago, except that of keep. A
+// revocation has no TTL, because a start with wrong clocks would expire it while hosts still accept the certificate.
+func deleteOldRevocations(c *engine.Call, keep serial) error {
+	names, _, err := c.Records(revokedDir, "", maxDeleted)
+	oldAt := func(now time.Time) []string { // names sort by expiry
+		n, _ := slices.BinarySearch(names, firstSerial(now.Add(-retention)).name())
+		return slices.DeleteFunc(slices.Clone(names[:n]), func(name string) bool { return name == keep.name() })
+	}
+	if err != nil || len(oldAt(c.Wall(c.Now))) == 0 {
+		return err
+	}
+	what := "revocations of expired certificates of " + c.Mount.Path
+	now, ok := cleanup.Time(c.Tx, what, c.Wall(c.Now))
+	if !ok {
+		return nil
+	}
+	old := oldAt(now)
+	for _, name := range old {
+		if err := c.DeleteRecord(engine.Path{revokedDir[0], name}); err != nil {
+			return err
+		}
+	}
+	cleanup.Deleted(c.Tx, what, old)
+	return nil
 }
 
 func revokeKey(c *engine.Call, text string) error {

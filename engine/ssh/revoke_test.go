@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/testkit/testcleanup"
 )
 
 // listed decodes the KRL by PROTOCOL.krl, and reports whether it has a certificate or its key. TestKRLWithOpenSSH asks ssh-keygen.
@@ -144,6 +145,31 @@ func TestARecordOutlivesItsCertificateByAWeek(t *testing.T) {
 	ca.Store.Advance(time.Second)
 	ca.Read("certs/" + hexOf(cert)).NotFound()
 	ca.Read("certs/z").Invalid("not a serial number")
+}
+
+// Time alone removes no revocation. A later revocation deletes it, unless the clocks are in doubt.
+func TestOldRevocationsWaitForTheClocks(t *testing.T) {
+	ca, rule := newCA(t), &testcleanup.Rule{Waits: true}
+	revokeNew := func() *ssh.Certificate {
+		cert := ca.certificate(ca.sign(object{"ttl": "10m"}))
+		ca.Call(func(c *engine.Call) error {
+			c.Tx = rule.On(c.Tx)
+			_, err := revoke(c, &revokeRequest{Serial: engine.Text(hexOf(cert))})
+			return err
+		}).OK()
+		return cert
+	}
+	old := revokeNew()
+	ca.Store.Advance(retention + 2*time.Hour)
+	recent := revokeNew()
+	if !ca.listed(old) {
+		t.Error("a revocation is deleted while clean-up waits")
+	}
+	rule.Waits = false
+	ca.Store.Advance(retention - time.Hour)
+	if revokeNew(); ca.listed(old) || !ca.listed(recent) || !slices.Contains(rule.Deleted, serial(old.Serial).name()) {
+		t.Errorf("the KRL has the old one: %v, the recent one: %v; logged: %v", ca.listed(old), ca.listed(recent), rule.Deleted)
+	}
 }
 
 func TestCertificatesAreFoundByTextAndInPages(t *testing.T) {

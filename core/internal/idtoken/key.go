@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cleanup"
 	"github.com/conclave-secrets/conclave/internal/cpulimit"
 )
 
@@ -182,9 +183,10 @@ func (k *key) putRotated(c *engine.Call, name string, keep engine.Duration) erro
 
 // rotate makes Next the current version. The replaced one stays published for keep.
 func (k *key) rotate(c *engine.Call, name string, keep engine.Duration) (err error) {
-	if k.Retired = k.stillValid(c); len(k.Retired) >= maxRetired {
+	if len(k.stillValid(c)) >= maxRetired {
 		return invalid("the key has %d rotated versions that are still published: wait for one to expire, or rotate with verification_ttl 0", maxRetired)
 	}
+	k.deleteWithdrawn(c)
 	if old := k.Current; old.ID != "" && keep > 0 {
 		old.Private, old.Until = "", c.Wall(c.Now).Add(time.Duration(keep)+lateSignatures)
 		k.Retired = append(k.Retired, old)
@@ -204,6 +206,28 @@ const lateSignatures = time.Minute
 func (k *key) stillValid(c *engine.Call) []version {
 	now := c.Wall(c.Now)
 	return slices.DeleteFunc(slices.Clone(k.Retired), func(v version) bool { return !now.Before(v.Until) })
+}
+
+// deleteWithdrawn deletes the versions that are no longer published. While clean-up waits they stay, so that they are published
+// again once the clocks are corrected, unless the record has no more room for them.
+func (k *key) deleteWithdrawn(c *engine.Call) {
+	const what = "retired versions of identity token keys"
+	if len(k.stillValid(c)) == len(k.Retired) {
+		return
+	}
+	now, ok := c.Wall(c.Now), true
+	if len(k.Retired) < 2*maxRetired {
+		now, ok = cleanup.Time(c.Tx, what, now)
+	}
+	var deleted []string
+	k.Retired = slices.DeleteFunc(k.Retired, func(v version) bool {
+		gone := ok && !now.Before(v.Until)
+		if gone {
+			deleted = append(deleted, v.ID)
+		}
+		return gone
+	})
+	cleanup.Deleted(c.Tx, what, deleted)
 }
 
 // A purpose distinguishes the RSA keys of one request, because engine.Work caches by question.
