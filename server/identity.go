@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
@@ -78,7 +79,13 @@ const rejoin = "check with 'conclave operator members' on another node that a qu
 // regain is the advice for a node that kept its identity but lost, or cannot use, its data; see cluster/rejoin.go. It deletes
 // nothing either.
 const regain = "if the data is permanently lost and other members have it, move raft, state and snapshots out of the directory: " +
-	"with only identity.json, this node recovers its data from them"
+	"with only identity.json, this node recovers its data from them; " + seeRunbook
+
+// restoreIdentity is the advice for a node whose identity file is missing or damaged.
+const restoreIdentity = "restore identity.json from a backup; without one, " + rejoin + "; " + seeRunbook
+
+// seeRunbook ends the advice for a damaged file.
+const seeRunbook = "see docs/operations/node-maintenance.md#a-file-is-damaged"
 
 func (e *DataDirError) Error() string { return fmt.Sprintf("data directory %s %s", e.Dir, e.Problem) }
 
@@ -93,24 +100,64 @@ func loadIdentity(dir string) (*identity, error) {
 	}
 	var id identity
 	if err := json.Unmarshal(raw, &id); err != nil {
-		return nil, &DataDirError{dir, "has a damaged identity file", "restore identity.json from a backup; without one, " + rejoin}
+		return nil, &DataDirError{dir, "has a damaged identity file, " + identityFile, restoreIdentity}
 	}
 	if id.Format > identityFormat1 {
 		return nil, &DataDirError{dir, fmt.Sprintf("has format %d, and this version supports formats up to %d", id.Format, identityFormat1),
 			"start it with the newer version that wrote it"}
 	}
 	if id.Format != identityFormat1 || id.NodeID == "" || len(id.KeyPEM) == 0 {
-		return nil, &DataDirError{dir, "has an incomplete identity file", "restore identity.json from a backup; without one, " + rejoin}
+		return nil, &DataDirError{dir, "has an incomplete identity file, " + identityFile, restoreIdentity}
 	}
 	return &id, nil
 }
 
-func newIdentity(dir string) (*identity, error) {
+// check finds damage that leaves the identity file valid JSON.
+func (i *identity) check(dir string) error {
+	if err := i.checkKeys(); err != nil {
+		return damagedIdentity(dir, err)
+	}
+	return nil
+}
+
+func damagedIdentity(dir string, err error) error {
+	return &DataDirError{dir, fmt.Sprintf("has a damaged identity file, %s: %v", identityFile, err), restoreIdentity}
+}
+
+func (i *identity) checkKeys() error {
+	key, err := i.key()
+	switch {
+	case err != nil:
+		return err
+	case !i.member() && len(i.CertificatePEM) > 0:
+		return errors.New("it has a certificate, but names no cluster")
+	case !i.member():
+		return nil
+	}
+	c := new(certs.Credentials)
+	if err := i.adoptInto(c); err != nil {
+		return err
+	}
+	if !key.PublicKey.Equal(c.Current().Leaf.PublicKey) {
+		return errors.New("the node's key does not match its certificate")
+	}
+	return i.gossipKeys().Check()
+}
+
+// checkUnused rejects a directory that has data but no identity.
+func checkUnused(dir string) error {
 	for _, name := range []string{stateDir, raftDir, snapshotDir} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 			// Data without an identity: a new identity would vote with a log that another one acknowledged (L10).
-			return nil, &DataDirError{dir, "holds data but no identity.json", "restore identity.json from a backup; without one, " + rejoin}
+			return &DataDirError{dir, "holds data but no identity.json", restoreIdentity}
 		}
+	}
+	return nil
+}
+
+func newIdentity(dir string) (*identity, error) {
+	if err := checkUnused(dir); err != nil {
+		return nil, err
 	}
 	id, err := generateIdentity()
 	if err != nil {

@@ -201,16 +201,12 @@ func (m *member) openState(fatal func(error)) error {
 	store, err := state.Open(filepath.Join(m.cfg.DataDir, stateDir), m.dir.disk.Files(),
 		state.Options{CacheBytes: int64(m.cfg.Limits.CacheBytes), Fatal: func(err error) { fatal(m.explainHalt(err)) }, Logger: m.logger.With("part", "state")})
 	if err != nil {
-		return m.explainHalt(err)
+		return unusable(m.cfg.DataDir, stateDir, m.explainHalt(err))
 	}
 	m.state = store
 	m.closeLater(store.Close)
 	if m.machine, err = fsm.Open(store); err != nil {
-		var later *fsm.LevelError
-		if errors.As(err, &later) {
-			return &DataDirError{m.cfg.DataDir, "was written by a newer release: " + later.Error(), "start this node with that version; its data is intact"}
-		}
-		return m.explainHalt(err)
+		return unusable(m.cfg.DataDir, stateDir, m.explainHalt(err))
 	}
 	m.closeLater(func() error { return errors.Join(m.gate.Close(), m.machine.Flush(), m.machine.Close()) })
 	return nil
@@ -274,7 +270,7 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 	m.log, err = raftlog.Open(dir, raftlog.Options{Fail: fatal, MakeRoom: m.dir.disk.Shrink, LastSnapshot: newest, Journal: journal,
 		FastSums: func() bool { return m.machine.FeatureLevel() >= fsm.LevelFastSums }, Logger: m.logger.With("part", "log")})
 	if err != nil {
-		return lostLog(m.cfg.DataDir, err)
+		return unusable(m.cfg.DataDir, logFile, lostLog(m.cfg.DataDir, err))
 	}
 	m.closeLater(m.log.Close)
 	m.log.SetRepair(m.fetchEntry)
@@ -316,7 +312,7 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 		MinQuorum:         m.cfg.Raft.MinQuorum,
 	})
 	if errors.Is(err, cluster.ErrStateLost) {
-		return &DataDirError{m.cfg.DataDir, "has lost part of its state: " + err.Error(), "if files were moved, put them back; " + regain}
+		return lostState(m.cfg.DataDir, err)
 	}
 	if err != nil {
 		return err
@@ -390,6 +386,11 @@ func lostLog(dataDir string, err error) error {
 		return &DataDirError{dataDir, "has lost part of its log: " + err.Error(), "mount or restore what is missing; " + regain}
 	}
 	return err
+}
+
+// lostState adds advice for the operator to cluster.ErrStateLost.
+func lostState(dataDir string, err error) error {
+	return &DataDirError{dataDir, "has lost part of its state: " + err.Error(), "if files were moved, put them back; " + regain}
 }
 
 // closeNode stops the Raft node. A leader first transfers leadership, which stalls writes for less time than an election.

@@ -79,6 +79,9 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 	if n.id, err = n.dir.open(); err != nil {
 		return n, err
 	}
+	if err := n.id.check(cfg.DataDir); err != nil {
+		return n, err
+	}
 	if err := n.listeners.listen(&n.cfg, n.logger); err != nil {
 		return n, err
 	}

@@ -58,7 +58,7 @@ func (d *dataDir) claim(id *identity) error {
 		if err := vfs.MkdirAllSync(vfs.Default, dir); err != nil {
 			return fmt.Errorf("creating %s: %w", dir, err)
 		}
-		if err := claimDir(d.path, name, id.Cluster+" "+id.NodeID); err != nil {
+		if err := claimDir(d.path, name, id.owner()); err != nil {
 			return err
 		}
 	}
@@ -67,28 +67,37 @@ func (d *dataDir) claim(id *identity) error {
 
 // claimDir claims the named directory for owner.
 func claimDir(dataDir, name, owner string) error {
+	if summed, err := checkOwner(dataDir, name, owner); err != nil || summed {
+		return err
+	}
+	return writeOwner(filepath.Join(dataDir, name, ownerFile), owner)
+}
+
+// checkOwner rejects a directory that is not owner's. summed is false if its file is missing or of the first format.
+func checkOwner(dataDir, name, owner string) (summed bool, err error) {
 	path := filepath.Join(dataDir, name, ownerFile)
 	raw, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return writeOwner(path, owner)
+		return false, nil
 	case err != nil:
-		return fmt.Errorf("reading %s: %w", path, err)
+		return false, fmt.Errorf("reading %s: %w", path, err)
 	}
 	found, summed, err := parseOwner(raw)
 	if err != nil {
-		return &DataDirError{dataDir, fmt.Sprintf("has a damaged file %s/%s", name, ownerFile),
-			"check this disk; if nothing in the directory was moved or restored by hand, delete that one file, and it is rewritten at the next start"}
+		return false, &DataDirError{dataDir, fmt.Sprintf("has a damaged file %s/%s", name, ownerFile),
+			"check this disk; if nothing in the directory was moved or restored by hand, delete that one file, and it is rewritten at the next start; " +
+				seeRunbook}
 	}
 	if found != owner {
-		return &DataDirError{dataDir, fmt.Sprintf("mixes files of two nodes: %s belongs to a different cluster or node than %s", name, identityFile),
-			"restore all of it from one backup; without one, " + rejoin}
+		return false, &DataDirError{dataDir, fmt.Sprintf("mixes files of two nodes: %s belongs to a different cluster or node than %s", name, identityFile),
+			"restore all of it from one backup; without one, " + rejoin + "; " + seeRunbook}
 	}
-	if !summed {
-		return writeOwner(path, owner)
-	}
-	return nil
+	return summed, nil
 }
+
+// owner is how the owner files name this node.
+func (i *identity) owner() string { return i.Cluster + " " + i.NodeID }
 
 // writeOwner writes the file durably.
 func writeOwner(path, owner string) error {

@@ -25,7 +25,7 @@ func (m *member) repairLog(ctx context.Context, known uint64, snapshots raft.Sna
 	err = cluster.GiveUpTail(m.id.NodeID, rot.Index, m.log, m.log, snapshots)
 	if errors.Is(err, cluster.ErrSoleVoter) {
 		return &DataDirError{m.cfg.DataDir, fmt.Sprintf("has a damaged log: %v, and this node is the only voter", rot),
-			"no other node can have the lost entries: restore the directory from a backup"}
+			"no other node can have the lost entries: restore the directory from a backup; " + seeRunbook}
 	}
 	return err
 }

@@ -26,16 +26,10 @@ const lockWait = time.Second
 // treat it as a fresh database, and the node would forget its vote. The freelist is kept in memory as a hash map and not written
 // with each commit, since it grows with the log (vault #11072); it is rebuilt when the file is opened.
 func OpenBolt(path string) (Inner, error) {
-	info, err := os.Stat(path)
-	switch {
-	case errors.Is(err, os.ErrNotExist):
+	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
 		if err := createBolt(path); err != nil {
 			return nil, fmt.Errorf("creating raft log %s: %w", path, err)
 		}
-	case err != nil:
-		return nil, fmt.Errorf("opening raft log: %w", err)
-	case info.Size() == 0:
-		return nil, fmt.Errorf("opening raft log %s: the file is empty: %w", path, ErrAmnesia)
 	}
 	values, err := inspect(path)
 	if err != nil {
@@ -45,7 +39,11 @@ func OpenBolt(path string) (Inner, error) {
 }
 
 // openBolt also returns the identity of the opened file.
-func openBolt(path string) (store *raftboltdb.BoltStore, file os.FileInfo, err error) {
+func openBolt(path string) (*raftboltdb.BoltStore, os.FileInfo, error) {
+	return openBoltAs(path, false)
+}
+
+func openBoltAs(path string, readOnly bool) (store *raftboltdb.BoltStore, file os.FileInfo, err error) {
 	open := func(name string, flag int, mode os.FileMode) (*os.File, error) {
 		f, err := os.OpenFile(name, flag, mode)
 		if err == nil && file == nil {
@@ -61,6 +59,7 @@ func openBolt(path string) (store *raftboltdb.BoltStore, file os.FileInfo, err e
 				NoFreelistSync: true,
 				FreelistType:   bbolt.FreelistMapType,
 				OpenFile:       open,
+				ReadOnly:       readOnly,
 			},
 		})
 		return err

@@ -14,7 +14,8 @@ import (
 
 // boltFile is the bbolt store at a path. It may be replaced by a compacted copy while in use; see shrink.go.
 type boltFile struct {
-	path string
+	path     string
+	readOnly bool
 
 	// writing is held by the writer. It is taken before mu.
 	writing sync.Mutex
@@ -48,6 +49,14 @@ func openFile(path string, values []string) (Inner, error) {
 		f.values[name] = true
 	}
 	return f, nil
+}
+
+// access returns the flag with which to open the log's files.
+func (f *boltFile) access() int {
+	if f.readOnly {
+		return os.O_RDONLY
+	}
+	return os.O_RDWR
 }
 
 // remove removes a file if it exists.

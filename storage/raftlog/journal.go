@@ -77,7 +77,7 @@ func openJournal(bolt *boltFile, wanted func() bool, logger *slog.Logger) (j *jo
 	if err != nil || len(salt) == 0 {
 		return j, err
 	}
-	file, err := os.OpenFile(j.journalPath(), os.O_RDWR, 0)
+	file, err := os.OpenFile(j.journalPath(), bolt.access(), 0)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s is missing, and had the newest entries: %w", j.journalPath(), ErrAmnesia)
 	}

@@ -69,6 +69,9 @@ func inspect(path string) (values []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if info.Size() == 0 {
+		return nil, fmt.Errorf("the file is empty: %w", ErrAmnesia)
+	}
 	p := &pages{file: f, size: info.Size(), seen: map[uint64]bool{}}
 	if err := p.meta(); err != nil {
 		return nil, err

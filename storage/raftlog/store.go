@@ -114,9 +114,14 @@ func openFiles(dir string, o Options) (Inner, error) {
 	if err != nil {
 		return nil, err
 	}
+	return addJournal(bolt.(*boltFile), o)
+}
+
+// addJournal puts the journal in front of bolt. On an error it closes bolt.
+func addJournal(bolt *boltFile, o Options) (Inner, error) {
 	var j *journaled
-	err = guarded(func() (err error) {
-		j, err = openJournal(bolt.(*boltFile), o.Journal, cmp.Or(o.Logger, slog.Default()))
+	err := guarded(func() (err error) {
+		j, err = openJournal(bolt, o.Journal, cmp.Or(o.Logger, slog.Default()))
 		return err
 	})
 	if err != nil {

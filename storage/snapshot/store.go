@@ -27,6 +27,8 @@ type Store struct {
 	retain int
 	logger *slog.Logger
 
+	report func(name string, err error) // set only if the store is read-only
+
 	mu      sync.Mutex
 	writing map[identity]bool // sinks that are open
 	damaged []string          // file names, oldest report first
@@ -61,6 +63,12 @@ func New(dir string, fs vfs.FS, retain int, options ...Option) (*Store, error) {
 		return nil, fmt.Errorf("opening snapshots: %w", err)
 	}
 	return s, nil
+}
+
+// OpenReadOnly opens the store in dir only to list and read snapshots. It passes a damaged file to report, each time that it is
+// read, instead of quarantining it. A missing directory has no snapshots.
+func OpenReadOnly(dir string, fs vfs.FS, retain int, report func(name string, err error)) *Store {
+	return &Store{dir: dir, fs: fs, retain: retain, report: report}
 }
 
 // tidy removes temporary files, and lists the snapshots that were quarantined before this start.
@@ -170,6 +178,10 @@ func (s *Store) classify(name string, err error) error {
 	if !errors.Is(err, ErrDamaged) {
 		return err
 	}
+	if s.report != nil {
+		s.report(name, err)
+		return err
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	aside := name + damagedSuffix
@@ -188,6 +200,9 @@ func (s *Store) classify(name string, err error) error {
 // identities returns the snapshots in the directory, newest first.
 func (s *Store) identities() ([]identity, error) {
 	names, err := s.fs.List(s.dir)
+	if s.report != nil && oserror.IsNotExist(err) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}

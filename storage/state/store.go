@@ -97,20 +97,26 @@ type generation struct {
 	gone bool // guarded by Store.mu; replaced: remove the directory on the last release
 }
 
-// Open opens or creates the store in dir, and removes the leftovers of an interrupted Replace. Errors name the file at fault.
-// Nothing is removed until the live map has opened.
-func Open(dir string, fsys vfs.FS, opts Options) (store *Store, err error) {
+// newStore returns a Store that is being opened. It holds a reference to its cache.
+func newStore(dir string, fsys vfs.FS, opts Options) *Store {
 	opts.defaults()
 	s := &Store{dir: dir, fs: fsys, opts: opts, stop: make(chan struct{})}
 	// Pebble deducts its memtables from the cache size, so add them here. Otherwise two full memtables could leave no space for
 	// blocks.
 	s.cache = pebble.NewCache(opts.CacheBytes + 2*int64(opts.MemTableBytes))
+	s.opening.Store(true)
+	return s
+}
+
+// Open opens or creates the store in dir, and removes the leftovers of an interrupted Replace. Errors name the file at fault.
+// Nothing is removed until the live map has opened.
+func Open(dir string, fsys vfs.FS, opts Options) (store *Store, err error) {
+	s := newStore(dir, fsys, opts)
 	defer func() {
 		if err != nil {
 			s.cache.Unref()
 		}
 	}()
-	s.opening.Store(true)
 	if err := vfs.MkdirAllSync(fsys, dir); err != nil {
 		return nil, fmt.Errorf("opening state store: %w", err)
 	}
@@ -143,15 +149,8 @@ func Open(dir string, fsys vfs.FS, opts Options) (store *Store, err error) {
 // create creates the first map, and then the file that names it; after a crash in between, it reuses the map. Any other map
 // without that file means that the file was lost, and starting empty would lose data.
 func (s *Store) create() (name string, err error) {
-	names, err := s.fs.List(s.dir)
-	if err != nil {
-		return "", fmt.Errorf("listing directory: %w", err)
-	}
-	name = mapName(1)
-	for _, n := range names {
-		if strings.HasPrefix(n, mapPrefix) && n != name {
-			return "", fmt.Errorf("%s is missing, but there is %s", s.fs.PathJoin(s.dir, currentFile), n)
-		}
+	if name, err = s.firstMap(); err != nil {
+		return "", err
 	}
 	db, err := s.openMap(s.fs.PathJoin(s.dir, name), anyMap)
 	if err != nil {
@@ -161,6 +160,21 @@ func (s *Store) create() (name string, err error) {
 		return "", err
 	}
 	return name, vfs.AtomicWrite(s.fs, s.fs.PathJoin(s.dir, currentFile), []byte(name+"\n"))
+}
+
+// firstMap returns the name of the map of a store without a current file.
+func (s *Store) firstMap() (string, error) {
+	names, err := s.fs.List(s.dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("listing directory: %w", err)
+	}
+	name := mapName(1)
+	for _, n := range names {
+		if strings.HasPrefix(n, mapPrefix) && n != name {
+			return "", fmt.Errorf("%s is missing, but there is %s", s.fs.PathJoin(s.dir, currentFile), n)
+		}
+	}
+	return name, nil
 }
 
 const mapPrefix = "map-"
@@ -212,18 +226,20 @@ func (s *Store) removeStrays(keep string) error {
 	return nil
 }
 
-// openMode says whether openMap may create a map.
+// openMode says whether openMap may create or change a map.
 type openMode int
 
 const (
 	anyMap   openMode = iota // create an empty map if there is none
 	existing                 // the map must exist
+	readOnly                 // the map must exist, and is not changed
 )
 
-func (s *Store) openMap(path string, want openMode) (*pebble.DB, error) {
+func (s *Store) mapOptions(want openMode) *pebble.Options {
 	o := &pebble.Options{
 		Cache:              s.cache,
 		ErrorIfNotExists:   want == existing,
+		ReadOnly:           want == readOnly,
 		FS:                 mapFS{s.fs, s},
 		FormatMajorVersion: format,
 		MemTableSize:       s.opts.MemTableBytes,
@@ -237,6 +253,11 @@ func (s *Store) openMap(path string, want openMode) (*pebble.DB, error) {
 		// Encrypted values and blinded keys do not compress.
 		o.Levels[i].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
 	}
+	return o
+}
+
+func (s *Store) openMap(path string, want openMode) (*pebble.DB, error) {
+	o := s.mapOptions(want)
 	opened := make(chan *pebble.DB, 1)
 	err := s.guardWait(func() error {
 		db, err := openPebble(path, o)

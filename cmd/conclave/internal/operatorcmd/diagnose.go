@@ -42,7 +42,8 @@ less, as do all nodes if you have no token; skipped checks are listed. The token
 must be allowed to read sys/metrics, and sys/members with sudo.
 
 With --config or --data-dir it checks this machine instead of querying nodes: use that for a
-node that does not start, or is sealed. Run it as the node's user.
+node that does not start, or is sealed. Run it as the node's user. If the node is stopped, it also
+reads the data directory, without changing it, and names each damaged file.
 
 Exit codes: 0 only notes, 9 warnings, 10 something is critical.`,
 		Example: `  conclave operator diagnose

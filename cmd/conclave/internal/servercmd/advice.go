@@ -31,5 +31,6 @@ func adviceNode(err error) string {
 			}
 		}
 	}
-	return "See the node's log for earlier errors. Leave the data directory unchanged: this error does not mean that data is lost."
+	return "See the node's log for earlier errors. Leave the data directory unchanged: this error does not mean that data is lost. " +
+		"To look for a damaged file, run 'conclave operator diagnose --config FILE', and see docs/operations/node-maintenance.md#a-file-is-damaged."
 }

@@ -2,6 +2,8 @@ package servercmd
 
 import (
 	"cmp"
+	"context"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli"
@@ -10,8 +12,8 @@ import (
 	"github.com/conclave-secrets/conclave/server"
 )
 
-// DiagnoseMachine finds what prevents a node from starting on this machine, as "conclave server --check" does, and applies the
-// diagnostic rules to what can be learned without starting it.
+// DiagnoseMachine finds what prevents a node from starting on this machine, as "conclave server --check" does, examines the
+// files of its data directory, and applies the diagnostic rules to what can be learned without starting it.
 func DiagnoseMachine(inv *cli.Invocation, file, dataDir string) (*diagnose.Report, error) {
 	from := sources{file: file, env: inv.Env, flags: map[string]string{}, readFile: readFileNamed}
 	if dataDir != "" {
@@ -29,11 +31,31 @@ func DiagnoseMachine(inv *cli.Invocation, file, dataDir string) (*diagnose.Repor
 		found = append(found, diagnose.Finding{Check: "start", Severity: diagnose.Note, Problem: note,
 			Next: "To run all checks, run this on the node's machine while the node is stopped."})
 	}
-	report := diagnose.Examine(here, found...)
-	if len(found) == 0 {
+	data := dataFindings(server.CheckData(context.Background(), cfg))
+	all := slices.DeleteFunc(slices.Clone(found), func(f diagnose.Finding) bool { // both checks read the identity
+		return slices.ContainsFunc(data, func(d diagnose.Finding) bool { return d.Problem == f.Problem })
+	})
+	report := diagnose.Examine(here, append(all, data...)...)
+	if len(data) == 0 {
+		report.Passed = append([]string{"data"}, report.Passed...)
+	}
+	if len(found) == 0 && !slices.ContainsFunc(data, func(f diagnose.Finding) bool { return f.Severity == diagnose.Critical }) {
 		report.Passed = append([]string{"start"}, report.Passed...)
 	}
 	return report, nil
+}
+
+// dataFindings turns the result of examining the data directory into findings.
+func dataFindings(r server.DataReport) (all []diagnose.Finding) {
+	add := func(severity diagnose.Severity, errs []error) {
+		for _, err := range errs {
+			all = append(all, diagnose.Finding{Check: "data", Severity: severity, Problem: err.Error(), Next: ServerFailure("checking", err).Hint})
+		}
+	}
+	add(diagnose.Critical, r.Critical)
+	add(diagnose.Warning, r.Warnings)
+	add(diagnose.Note, r.Skipped)
+	return all
 }
 
 // obstacles turns each of the joined errors into a finding.
