@@ -9,6 +9,8 @@ type Parameter struct {
 	Doc    string
 	Type   reflect.Type
 	Secret bool // it has the tag secret, or contains a field that has
+	// MaxBytes is the limit of a field. It is 0 for a variable of the path.
+	MaxBytes int
 }
 
 // Parameters lists them in the order of the struct that NewRoute was given. It leaves out a whole body that is
@@ -20,7 +22,7 @@ func (r Route) Parameters() []Parameter {
 	out := make([]Parameter, len(r.request.fields))
 	for i, f := range r.request.fields {
 		secret := holdsSecret(r.request.of.FieldByIndex(f.index), map[reflect.Type]bool{})
-		out[i] = Parameter{Name: f.name, InPath: f.path, Doc: f.doc, Type: f.kind, Secret: secret}
+		out[i] = Parameter{Name: f.name, InPath: f.path, Doc: f.doc, Type: f.kind, Secret: secret, MaxBytes: int(f.limit)}
 	}
 	return out
 }

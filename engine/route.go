@@ -202,6 +202,7 @@ type Route struct {
 //	json:"name"   a field of the body, or a parameter of the query
 //	body:"object" the whole body, as an Object
 //	doc:"…"       for help and OpenAPI
+//	limit:"1MiB"  its maximum size, in KiB or MiB; the default is 64 KiB for a single value, and 256 KiB for a list or object
 //	secret:"true" it holds a credential or a secret, so no mount can exempt it from hashing in the audit log; in Resp, too
 //	refuse:"name" why:"…"  on a field named _: a request with this field is refused, with this reason
 //	accept:"name,name"     on a field named _: these fields are ignored without a warning, because they mean nothing here

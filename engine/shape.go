@@ -11,6 +11,7 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -28,6 +29,7 @@ type field struct {
 	path  bool // a variable of the path, not a field of the body
 	doc   string
 	kind  reflect.Type
+	limit fieldlimit.Bytes // 0 for a variable of the path, which is limited as a whole
 }
 
 // An unsupportedField is a field that Vault or OpenBao has and Conclave does not. If ignoring it would grant or reveal more than
@@ -71,7 +73,7 @@ func (s *shape) add(t reflect.Type, at []int) {
 			}
 			s.body = i
 		case f.Tag.Get("path") != "":
-			s.fields = append(s.fields, field{index, f.Tag.Get("path"), true, f.Tag.Get("doc"), f.Type})
+			s.fields = append(s.fields, field{index, f.Tag.Get("path"), true, f.Tag.Get("doc"), f.Type, 0})
 		case f.Tag.Get("refuse") != "":
 			s.never = append(s.never, unsupportedField{f.Tag.Get("refuse"), f.Tag.Get("why")})
 		case f.Tag.Get("accept") != "":
@@ -80,7 +82,7 @@ func (s *shape) add(t reflect.Type, at []int) {
 			}
 		case f.Tag.Get("json") != "":
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			s.fields = append(s.fields, field{index, name, false, f.Tag.Get("doc"), f.Type})
+			s.fields = append(s.fields, field{index, name, false, f.Tag.Get("doc"), f.Type, fieldlimit.Of(f)})
 		case f.IsExported():
 			panic(fmt.Sprintf("engine: request %v: field %s has no tag", t, f.Name))
 		}
@@ -142,6 +144,9 @@ func (s *shape) bind(variables map[string]string, in Input, unknown []string) (a
 		if string(raw) == "null" {
 			empty(to)
 			continue
+		}
+		if !f.limit.Allows(raw) {
+			return nil, &InvalidError{f.limit.Exceeded(f.name)}
 		}
 		if err := json.Unmarshal(raw, to.Addr().Interface()); err != nil {
 			return nil, &InvalidError{fmt.Sprintf("the field %q %s", f.name, problem(err))}

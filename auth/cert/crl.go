@@ -36,8 +36,8 @@ var crls = engine.Records[list]{What: "revocation list", Path: "crls", Dir: "crl
 
 type crlRequest struct {
 	Name    string          `path:"name" doc:"name of the revocation list"`
-	CRL     engine.Text     `json:"crl" doc:"one or more CRLs, in PEM or in base64-encoded DER"`
-	Serials *engine.Strings `json:"serials" doc:"instead of crl: decimal serial numbers, which are revoked for every issuer"`
+	CRL     engine.Text     `json:"crl" limit:"16MiB" doc:"one or more CRLs, in PEM or in base64-encoded DER"`
+	Serials *engine.Strings `json:"serials" limit:"1MiB" doc:"instead of crl: decimal serial numbers, which are revoked for every issuer"`
 	_       struct{}        `refuse:"url" why:"fetch the list, and send it as crl"`
 }
 

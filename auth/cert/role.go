@@ -44,7 +44,7 @@ type roleName struct {
 type roleRequest struct {
 	roleName
 	auth.TokenFields
-	Certificate *engine.Text    `json:"certificate" doc:"trusted CA certificates, or the client certificates themselves, in PEM"`
+	Certificate *engine.Text    `json:"certificate" limit:"1MiB" doc:"trusted CA certificates, or the client certificates themselves, in PEM"`
 	DisplayName *engine.Text    `json:"display_name" doc:"name of the tokens; the default is that of the role"`
 	Names       *engine.Strings `json:"allowed_names" doc:"patterns, one of which the common name, a DNS name or a mail address must match"`
 	CommonNames *engine.Strings `json:"allowed_common_names" doc:"patterns, one of which the common name must match; * stands for anything"`

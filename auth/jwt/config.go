@@ -16,8 +16,8 @@ import (
 // settings configure the source of public keys, and the OIDC client for user logins.
 type settings struct {
 	JWKSURL     string         `json:"jwks_url" doc:"address of a JSON Web Key Set; https, or http on this machine"`
-	JWKSCA      string         `json:"jwks_ca_pem" doc:"certificate authorities for jwks_url, in PEM; the default are the system's"`
-	PublicKeys  engine.Strings `json:"jwt_validation_pubkeys" doc:"public keys or certificates in PEM, instead of jwks_url"`
+	JWKSCA      string         `json:"jwks_ca_pem" limit:"1MiB" doc:"certificate authorities for jwks_url, in PEM; the default are the system's"`
+	PublicKeys  engine.Strings `json:"jwt_validation_pubkeys" limit:"1MiB" doc:"public keys or certificates in PEM, instead of jwks_url"`
 	Issuer      string         `json:"bound_issuer" doc:"the issuer that tokens must name"`
 	DefaultRole string         `json:"default_role" doc:"role for a login that names none"`
 	Algorithms  engine.Strings `json:"jwt_supported_algs" doc:"algorithms that tokens may be signed with; the default is all that are supported"`
@@ -25,7 +25,7 @@ type settings struct {
 	InState *engine.Bool `json:"namespace_in_state,omitempty" doc:"stored and returned, but ignored; the default is true"`
 
 	Discovery     string         `json:"oidc_discovery_url,omitempty" doc:"URL of an issuer with OIDC discovery, instead of jwks_url"`
-	DiscoveryCA   string         `json:"oidc_discovery_ca_pem,omitempty" doc:"certificate authorities for that issuer, in PEM; the default are the system's"`
+	DiscoveryCA   string         `json:"oidc_discovery_ca_pem,omitempty" limit:"1MiB" doc:"certificate authorities for that issuer, in PEM; the default are the system's"`
 	ClientID      string         `json:"oidc_client_id,omitempty" doc:"the OIDC client ID at that issuer"`
 	ResponseMode  string         `json:"oidc_response_mode,omitempty" doc:"how the browser returns the code: query, which is the default, or form_post"`
 	ResponseTypes engine.Strings `json:"oidc_response_types,omitempty" doc:"only code is supported"`

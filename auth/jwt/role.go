@@ -123,13 +123,13 @@ type writeRoleRequest struct {
 	Type           *engine.Text    `json:"role_type" doc:"jwt for signed tokens, or oidc for users who sign in at the provider; the default is the type of the mount"`
 	Audiences      *engine.Strings `json:"bound_audiences" doc:"one of these must be among the token's audiences"`
 	Subject        *engine.Text    `json:"bound_subject" doc:"the token's subject must be this"`
-	Claims         *textLists      `json:"bound_claims" doc:"for each claim, or JSON pointer to one: the values that are accepted"`
+	Claims         *textLists      `json:"bound_claims" limit:"1MiB" doc:"for each claim, or JSON pointer to one: the values that are accepted"`
 	ClaimsType     *engine.Text    `json:"bound_claims_type" doc:"string, or glob: a * in a value stands for anything"`
 	UserClaim      *engine.Text    `json:"user_claim" doc:"the claim that identifies the user"`
 	UserPointer    *engine.Bool    `json:"user_claim_json_pointer" doc:"whether user_claim is a JSON pointer"`
 	GroupsClaim    *engine.Text    `json:"groups_claim" doc:"the claim, or JSON pointer to it, that lists groups"`
 	GroupsRequired *engine.Bool    `json:"groups_claim_required" doc:"deny a login without that claim; the default is true when groups_claim is first set"`
-	GroupPolicy    *textLists      `json:"group_policies" doc:"for each group: additional policies for its members"`
+	GroupPolicy    *textLists      `json:"group_policies" limit:"1MiB" doc:"for each group: additional policies for its members"`
 	Mappings       *auth.Metadata  `json:"claim_mappings" doc:"for each claim: the name of the metadata that gets its value"`
 	Expiration     *leeway         `json:"expiration_leeway" doc:"life of a token that has no expiry; the default is 150 s"`
 	NotBefore      *leeway         `json:"not_before_leeway" doc:"how long before its expiry a token without a start time becomes valid; the default is 150 s"`

@@ -15,8 +15,8 @@ import (
 // settings are the readable part of the config.
 type settings struct {
 	Host        string         `json:"kubernetes_host" doc:"address of the API server; https, or http on this machine"`
-	CA          string         `json:"kubernetes_ca_cert" doc:"CA certificate of the API server, in PEM; the default is that of the node's own pod, or the system roots"`
-	Keys        engine.Strings `json:"pem_keys" doc:"public keys or certificates in PEM, of which one must have signed each token"`
+	CA          string         `json:"kubernetes_ca_cert" limit:"1MiB" doc:"CA certificate of the API server, in PEM; the default is that of the node's own pod, or the system roots"`
+	Keys        engine.Strings `json:"pem_keys" limit:"1MiB" doc:"public keys or certificates in PEM, of which one must have signed each token"`
 	Issuer      string         `json:"issuer" doc:"the issuer that tokens must name, offline or with disable_iss_validation=false"`
 	AnyIssuer   *engine.Bool   `json:"disable_iss_validation" doc:"let the API server validate the issuer; the default is true"`
 	NoLocal     engine.Bool    `json:"disable_local_ca_jwt" doc:"use neither the CA certificate nor the token of the node's own pod"`

@@ -76,7 +76,7 @@ type configRequest struct {
 	auth.TokenFields
 	URL             *engine.Text     `json:"url" doc:"ldap:// or ldaps:// addresses, separated by commas; they are tried in this order"`
 	StartTLS        *engine.Bool     `json:"starttls" doc:"upgrade ldap:// connections with StartTLS, or fail"`
-	Certificate     *engine.Text     `json:"certificate" doc:"CA certificates of the servers, in PEM; the default is the system roots"`
+	Certificate     *engine.Text     `json:"certificate" limit:"1MiB" doc:"CA certificates of the servers, in PEM; the default is the system roots"`
 	Insecure        *engine.Bool     `json:"insecure_tls" doc:"accept any certificate of a server"`
 	TLSMin          *engine.Text     `json:"tls_min_version" doc:"tls12, the default, or tls13; tls10 and tls11 count as tls12"`
 	TLSMax          *engine.Text     `json:"tls_max_version" doc:"tls12, or tls13, the default"`

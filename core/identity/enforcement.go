@@ -22,7 +22,7 @@ type enforcementRequest struct {
 	Accessors *engine.Strings `json:"auth_method_accessors" doc:"cover logins at these auth mounts, by accessor or path"`
 	Types     *engine.Strings `json:"auth_method_types" doc:"also cover auth methods of these types, such as userpass"`
 	Groups    *engine.Strings `json:"identity_group_ids" doc:"also cover the members of these groups, by id or name"`
-	Entities  *engine.Strings `json:"identity_entity_ids" doc:"also cover these entities, by id or name"`
+	Entities  *engine.Strings `json:"identity_entity_ids" limit:"1MiB" doc:"also cover these entities, by id or name"`
 	Add       engine.Bool     `json:"add" doc:"add to the lists instead of replacing them"`
 	Remove    engine.Bool     `json:"remove" doc:"remove from the lists instead of replacing them"`
 }
@@ -85,6 +85,9 @@ func writeEnforcement(c *core.Call, q *enforcementRequest) (*struct{}, error) {
 	if e == nil {
 		if _, err := auth.FoldName("enforcement", q.Name); err != nil {
 			return nil, err
+		}
+		if len(rules.Enforcements) >= maxMFARules {
+			return nil, tooManyMFARules("enforcements")
 		}
 		e = &factors.Enforcement{Name: q.Name}
 		if e.ID, err = auth.NewUUID(c.Rand); err != nil {

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -249,6 +250,9 @@ type mergeRequest struct {
 	Force engine.Bool    `json:"force" doc:"ignored: the remaining entity keeps its MFA factor, or gets another entity's if it has none"`
 }
 
+// maxMerged limits the ids of former entities that an entity keeps.
+const maxMerged = 1000
+
 func merge(c *core.Call, q *mergeRequest) (*struct{}, error) {
 	from := distinct(q.From)
 	if len(from) == 0 || len(from) > 16 || q.To == "" || slices.Contains(from, string(q.To)) {
@@ -274,6 +278,9 @@ func merge(c *core.Call, q *mergeRequest) (*struct{}, error) {
 		}
 		to.Policies, to.Merged, ended = append(to.Policies, e.Policies...), slices.Concat(to.Merged, e.Merged, []string{id}), append(ended, e)
 		to.Aliases = append(to.Aliases, e.Aliases...)
+	}
+	if len(to.Merged) > maxMerged {
+		return nil, invalid(fmt.Sprintf("at most %d entities can be merged into one: move the aliases instead", maxMerged))
 	}
 	// Of several aliases at one mount, drop those that were not chosen. If none was chosen, Save fails.
 	all := slices.Clone(to.Aliases)

@@ -14,10 +14,10 @@ import (
 type groupFields struct {
 	commonFields
 	Type     engine.Text     `json:"type" doc:"internal (lists its members) or external (an identity provider supplies them); cannot be changed"`
-	Entities *engine.Strings `json:"member_entity_ids" doc:"all entities in it: by id, by name, or as MOUNT/NAME of a login"`
-	Groups   *engine.Strings `json:"member_group_ids" doc:"all groups in it, by id or name"`
-	Add      engine.Strings  `json:"add_entities" doc:"entities to add: by id, by name, or as MOUNT/NAME of a login"`
-	Remove   engine.Strings  `json:"remove_entities" doc:"entities to remove: by id, by name, or as MOUNT/NAME of a login"`
+	Entities *engine.Strings `json:"member_entity_ids" limit:"4MiB" doc:"all entities in it: by id, by name, or as MOUNT/NAME of a login"`
+	Groups   *engine.Strings `json:"member_group_ids" limit:"4MiB" doc:"all groups in it, by id or name"`
+	Add      engine.Strings  `json:"add_entities" limit:"4MiB" doc:"entities to add: by id, by name, or as MOUNT/NAME of a login"`
+	Remove   engine.Strings  `json:"remove_entities" limit:"4MiB" doc:"entities to remove: by id, by name, or as MOUNT/NAME of a login"`
 }
 
 // Constant tells core to decode the request once. A write of 10,000 new members runs more than 200 times.

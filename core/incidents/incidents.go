@@ -126,7 +126,7 @@ func decode(field string, sent engine.Object, to any) error {
 }
 
 type openRequest struct {
-	Incident engine.Object `json:"incident" doc:"the plan, in the format that reading an incident returns: target, since, affected and steps"`
+	Incident engine.Object `json:"incident" limit:"4MiB" doc:"the plan, in the format that reading an incident returns: target, since, affected and steps"`
 }
 
 func check(i *incident.Incident) error {
@@ -324,7 +324,7 @@ func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 
 type evidenceRequest struct {
 	byID
-	Evidence engine.Object `json:"evidence" doc:"in the format that reading an incident returns"`
+	Evidence engine.Object `json:"evidence" limit:"4MiB" doc:"in the format that reading an incident returns"`
 }
 
 func keepEvidence(c *core.Call, q *evidenceRequest) (*incident.Evidence, error) {

@@ -95,7 +95,7 @@ func deleteRule(c *core.Call, q *ruleName) (*struct{}, error) {
 }
 
 type rulesWrite struct {
-	Text   engine.Text `json:"text" doc:"one or more blocks rule \"NAME\" { … }, in HCL"`
+	Text   engine.Text `json:"text" limit:"1MiB" doc:"one or more blocks rule \"NAME\" { … }, in HCL"`
 	DryRun engine.Bool `json:"dry_run" doc:"write nothing, and only report what the rules would find"`
 }
 

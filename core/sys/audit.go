@@ -26,7 +26,7 @@ type auditPath struct {
 
 type auditHashRequest struct {
 	auditPath
-	Input *engine.Text `json:"input" doc:"the value"`
+	Input *engine.Text `json:"input" limit:"32MiB" doc:"the value"`
 }
 
 type auditHash struct {

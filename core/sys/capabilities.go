@@ -10,7 +10,7 @@ import (
 )
 
 type ownCapabilities struct {
-	Paths engine.Strings `json:"paths" doc:"the paths to check"`
+	Paths engine.Strings `json:"paths" limit:"1MiB" doc:"the paths to check"`
 	Path  engine.Strings `json:"path" doc:"older name of paths"`
 }
 

@@ -75,6 +75,10 @@ func TestEdges(t *testing.T) {
 
 		bodies("the TTLs of a mount", write, "sys/mounts/first/tune", `{"default_lease_ttl": "2h", "max_lease_ttl": "2h"}`,
 			`{"default_lease_ttl": "2h1s", "max_lease_ttl": "2h"}`),
+		bodies("the description of a mount", write, "sys/mounts/first/tune", fmt.Sprintf(`{"description": %q}`, long(4096)),
+			fmt.Sprintf(`{"description": %q}`, long(4097))),
+		bodies("the options of a mount, together", write, "sys/mounts/first/tune", fmt.Sprintf(`{"options": {"a": %q}}`, long(3000)),
+			fmt.Sprintf(`{"options": {"b": %q}}`, long(3000))),
 		bodies("who sees a mount", write, "sys/mounts/first/tune", `{"listing_visibility": "unauth"}`, `{"listing_visibility": "everybody"}`),
 		bodies("the type of a login's tokens", write, "sys/auth/people/tune", `{"token_type": "default-batch"}`, `{"token_type": "paper"}`),
 		bodies("the version of a kv mount", write, "sys/mounts/first/tune", `{"options": {"version": "2"}}`, `{"options": {"version": "1"}}`),

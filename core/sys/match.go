@@ -40,7 +40,7 @@ type matchConfigChange struct {
 var matchConfigPath = engine.Path{"match", "config"}
 
 type evaluateRequest struct {
-	Blinded string `json:"blinded" doc:"blinded values of 32 bytes each, concatenated, in base64; at most 4096"`
+	Blinded string `json:"blinded" limit:"1MiB" doc:"blinded values of 32 bytes each, concatenated, in base64; at most 4096"`
 }
 
 type evaluateResponse struct {

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -90,15 +91,15 @@ type mountPath struct {
 type mountConfig struct {
 	DefaultLeaseTTL   leaseTTL        `json:"default_lease_ttl" doc:"default TTL; 0, -1 or system: the system default; empty: unchanged"`
 	MaxLeaseTTL       leaseTTL        `json:"max_lease_ttl" doc:"maximum TTL; 0, -1 or system: the system maximum; empty: unchanged"`
-	Description       *string         `json:"description" doc:"a human-readable description"`
+	Description       *string         `json:"description" limit:"4KiB" doc:"a human-readable description"`
 	ListingVisibility *string         `json:"listing_visibility" doc:"unauth: list the mount to unauthenticated clients"`
 	TokenType         *string         `json:"token_type" doc:"the type of tokens that an auth method issues"`
-	Options           engine.Map      `json:"options" doc:"options specific to the mount's type"`
-	AuditRequestKeys  *engine.Strings `json:"audit_non_hmac_request_keys" doc:"request fields that the audit log records unhashed"`
-	AuditResponseKeys *engine.Strings `json:"audit_non_hmac_response_keys" doc:"response fields that the audit log records unhashed"`
+	Options           engine.Map      `json:"options" limit:"4KiB" doc:"options specific to the mount's type"`
+	AuditRequestKeys  *engine.Strings `json:"audit_non_hmac_request_keys" limit:"4KiB" doc:"request fields that the audit log records unhashed"`
+	AuditResponseKeys *engine.Strings `json:"audit_non_hmac_response_keys" limit:"4KiB" doc:"response fields that the audit log records unhashed"`
 	Lockout           *lockoutConfig  `json:"user_lockout_config" doc:"lockout settings of a userpass auth method"`
-	RequestHeaders    *engine.Strings `json:"passthrough_request_headers" doc:"stored but ignored: no engine reads headers"`
-	ResponseHeaders   *engine.Strings `json:"allowed_response_headers" doc:"stored but ignored: no engine sets headers"`
+	RequestHeaders    *engine.Strings `json:"passthrough_request_headers" limit:"4KiB" doc:"stored but ignored: no engine reads headers"`
+	ResponseHeaders   *engine.Strings `json:"allowed_response_headers" limit:"4KiB" doc:"stored but ignored: no engine sets headers"`
 	ForceNoCache      *engine.Bool    `json:"force_no_cache" doc:"stored but ignored: responses are never cached"`
 }
 
@@ -125,9 +126,9 @@ func setTTL(ttl **durationpb.Duration, name string, sent leaseTTL) error {
 type enableMount struct {
 	mountPath
 	Type        string      `json:"type" doc:"the type of engine or auth method"`
-	Description string      `json:"description" doc:"a human-readable description"`
-	Config      mountConfig `json:"config" doc:"TTLs and visibility, as for tune"`
-	Options     engine.Map  `json:"options" doc:"options specific to the mount's type"`
+	Description string      `json:"description" limit:"4KiB" doc:"a human-readable description"`
+	Config      mountConfig `json:"config" limit:"16KiB" doc:"TTLs and visibility, as for tune"`
+	Options     engine.Map  `json:"options" limit:"4KiB" doc:"options specific to the mount's type"`
 	Local       engine.Bool `json:"local" doc:"stored but ignored: each cluster has its own mounts"`
 	SealWrap    engine.Bool `json:"seal_wrap" doc:"stored but ignored: everything is encrypted"`
 	Entropy     engine.Bool `json:"external_entropy_access" doc:"ignored"`
@@ -193,10 +194,28 @@ func (m *mountConfig) apply(row *storev1.Mount, declared manifest.Traits) error 
 	if m.ForceNoCache != nil {
 		row.ForceNoCache = bool(*m.ForceNoCache)
 	}
-	for k, v := range m.Options {
+	return mergeOptions(row, m.Options)
+}
+
+// maxOptions limits the options of a mount, which each tune adds to.
+const maxOptions fieldlimit.Bytes = 4 << 10
+
+// mergeOptions sets the options that were sent. Options that an earlier release stored above the limit may stay or shrink.
+func mergeOptions(row *storev1.Mount, sent map[string]string) error {
+	size := func() (n fieldlimit.Bytes) {
+		for k, v := range row.Options {
+			n += fieldlimit.Bytes(len(k) + len(v))
+		}
+		return n
+	}
+	before := size()
+	for k, v := range sent {
 		if row.Options[k] != v {
 			row.Options = with(row.Options, k, v)
 		}
+	}
+	if size() > max(before, maxOptions) {
+		return &engine.InvalidError{Why: fmt.Sprintf("the mount's options would be larger than their limit of %v: send fewer or shorter ones", maxOptions)}
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 
 type writePasswordPolicy struct {
 	policyName
-	Policy engine.Text `json:"policy" doc:"the policy, in HCL or JSON, or either in base64"`
+	Policy engine.Text `json:"policy" limit:"1MiB" doc:"the policy, in HCL or JSON, or either in base64"`
 }
 
 type passwordPolicyText struct {

@@ -123,11 +123,11 @@ type writeConfigRequest struct {
 	MaxIdle          *engine.Int          `json:"max_idle_connections" doc:"unused connections that a node keeps; 0: all, negative: none"`
 	MaxLifetime      *engine.SentDuration `json:"max_connection_lifetime" doc:"time after which a connection is not used again; 0: without limit"`
 	Authentication   *engine.Text         `json:"password_authentication" doc:"scram-sha-256 (the database does not see the passwords of users) or password"`
-	TLSAuthority     *engine.Text         `json:"tls_ca" doc:"certificate authority of the database's certificate, in PEM"`
+	TLSAuthority     *engine.Text         `json:"tls_ca" limit:"1MiB" doc:"certificate authority of the database's certificate, in PEM"`
 	TLSCertificate   *engine.Text         `json:"tls_certificate" doc:"certificate, in PEM, to log in with"`
 	TLSKey           *engine.Text         `json:"private_key" secret:"true" doc:"key of that certificate, in PEM; never shown"`
 	TLSServerName    *engine.Text         `json:"tls_server_name" doc:"name in the certificate of the database, if it is not the name of its host"`
-	CACert           *engine.Text         `json:"ca_cert" doc:"another name of tls_ca"`
+	CACert           *engine.Text         `json:"ca_cert" limit:"1MiB" doc:"another name of tls_ca"`
 	NoEscaping       *engine.Bool         `json:"disable_escaping" doc:"stored but ignored: user name and password may contain any characters, because they are not substituted into connection_url"`
 	ForgetFormer     engine.Bool          `json:"forget_former_servers" doc:"stop revoking users on this config's former servers, because they are gone or have only changed address"`
 }

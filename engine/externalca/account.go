@@ -33,7 +33,7 @@ type accountWrite struct {
 	Directory *engine.Text    `json:"directory_url" doc:"the CA's ACME directory; it cannot change"`
 	Contacts  *engine.Strings `json:"email_contacts" doc:"addresses for the CA's notices"`
 	KeyType   *engine.Text    `json:"key_type" doc:"of the account's key: ec-256 (default), ec-384, rsa-2048 or rsa-4096; it cannot change"`
-	TrustedCA *engine.Text    `json:"trusted_ca" doc:"CA certificates for the directory's TLS, in PEM; default: the system's"`
+	TrustedCA *engine.Text    `json:"trusted_ca" limit:"1MiB" doc:"CA certificates for the directory's TLS, in PEM; default: the system's"`
 	EABKeyID  engine.Text     `json:"eab_kid" doc:"key ID of an external account binding"`
 	EABKey    engine.Text     `json:"eab_key" secret:"true" doc:"its key, in base64; it is used once and not stored"`
 }

@@ -13,7 +13,7 @@ type webhook struct {
 	URL      string        `json:"url" doc:"where the cluster posts the records to add and remove"`
 	Username string        `json:"username" doc:"for HTTP basic authentication"`
 	Password engine.Secret `json:"password,omitzero" secret:"true" doc:"for HTTP basic authentication"`
-	CA       string        `json:"tls_ca" doc:"CA certificates for the service's TLS, in PEM; default: the system's"`
+	CA       string        `json:"tls_ca" limit:"1MiB" doc:"CA certificates for the service's TLS, in PEM; default: the system's"`
 }
 
 func (p *webhook) credential() (*engine.Secret, string) { return &p.Password, "password" }

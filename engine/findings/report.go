@@ -12,7 +12,7 @@ import (
 
 type reportRequest struct {
 	Source   string          `path:"source" doc:"name of the source, such as git:github.com/acme/shop"`
-	Findings reported        `json:"findings" doc:"what was found: at most 1000"`
+	Findings reported        `json:"findings" limit:"4MiB" doc:"what was found: at most 1000"`
 	Complete engine.Bool     `json:"complete" doc:"these are all findings of the source, or all with ids in (after, through]; the others are marked as gone"`
 	After    string          `json:"after" doc:"the report covers the ids after this one; empty: from the first"`
 	Through  string          `json:"through" doc:"with complete: the report covers the ids up to this one; empty: to the last"`

@@ -11,7 +11,7 @@ import (
 type settings struct {
 	Connection string `json:"connection" doc:"name of a record in sys/connections, instead of the other fields"`
 	Host       string `json:"kubernetes_host" doc:"address of the API server"`
-	CA         string `json:"kubernetes_ca_cert" doc:"CA of its certificate, in PEM; by default the system's"`
+	CA         string `json:"kubernetes_ca_cert" limit:"1MiB" doc:"CA of its certificate, in PEM; by default the system's"`
 	NoLocal    bool   `json:"disable_local_ca_jwt" doc:"stored but ignored: the token of a node's own pod is never used"`
 }
 

@@ -22,7 +22,7 @@ const findBatchSize = 5000
 
 type findRequest struct {
 	Path  string       `path:"path" doc:"the directory to search; empty: the whole mount"`
-	Value *engine.Text `json:"value" secret:"true" doc:"the value; a trailing newline is ignored"`
+	Value *engine.Text `json:"value" secret:"true" limit:"32MiB" doc:"the value; a trailing newline is ignored"`
 	After string       `json:"after" doc:"continue after this path, from the previous response"`
 }
 

@@ -78,7 +78,7 @@ type rotatorWrite struct {
 	URL            *engine.Text     `json:"url" doc:"address of the service that installs new passwords; with guided, one that tests a key"`
 	Username       *engine.Text     `json:"username" doc:"user name for the service"`
 	Password       *engine.Text     `json:"password" secret:"true" doc:"password of that user; never shown"`
-	Authority      *engine.Text     `json:"tls_ca" doc:"certificate authority of the service's certificate, in PEM"`
+	Authority      *engine.Text     `json:"tls_ca" limit:"1MiB" doc:"certificate authority of the service's certificate, in PEM"`
 	Fields         *engine.Strings  `json:"fields" doc:"fields of the secret that are replaced; by default password, or the fields of the key"`
 	PasswordPolicy *engine.Text     `json:"password_policy" doc:"password policy of the new passwords; empty: 20 letters, digits and underscores"`
 	InPlace        *engine.Bool     `json:"in_place" doc:"the old password stops working when the new one is installed, so the two are never valid at the same time; gitlab: keeps the token's user"`

@@ -67,14 +67,14 @@ type writeOptions struct {
 
 type dataWrite struct {
 	Path    string        `path:"path" doc:"path of the secret"`
-	Data    engine.Object `json:"data" secret:"true" doc:"the secret's fields"`
+	Data    engine.Object `json:"data" secret:"true" limit:"32MiB" doc:"the secret's fields"`
 	Options writeOptions  `json:"options" doc:"cas: the version that must be current, 0 for a secret that must not exist"`
 }
 
 // seriesWrite is a dataWrite that may bring further versions.
 type seriesWrite struct {
 	dataWrite
-	Later series `json:"later" secret:"true" doc:"the fields of up to 100 further versions, which are written together with the first; the response describes the last"`
+	Later series `json:"later" secret:"true" limit:"32MiB" doc:"the fields of up to 100 further versions, which are written together with the first; the response describes the last"`
 }
 
 type secretPath struct {

@@ -144,7 +144,7 @@ type intermediateRequest struct {
 	issuerRef
 	caFields
 	constraintFields
-	CSR          engine.Text `json:"csr" doc:"certificate signing request in PEM"`
+	CSR          engine.Text `json:"csr" limit:"1MiB" doc:"certificate signing request in PEM"`
 	UseCSRValues engine.Bool `json:"use_csr_values" doc:"take the subject and the extensions from the CSR"`
 	SKID         engine.Text `json:"skid" doc:"subject key identifier in hex, to match an existing certificate"`
 	Enforce      engine.Bool `json:"enforce_leaf_not_after_behavior" doc:"fail instead of shortening a certificate that would outlive its issuer"`
@@ -153,7 +153,7 @@ type intermediateRequest struct {
 
 type selfIssuedRequest struct {
 	issuerRef
-	Certificate engine.Text `json:"certificate" doc:"a self-issued CA certificate in PEM"`
+	Certificate engine.Text `json:"certificate" limit:"1MiB" doc:"a self-issued CA certificate in PEM"`
 	SameType    engine.Bool `json:"require_matching_certificate_algorithms" doc:"fail unless its key has the issuer's algorithm"`
 }
 

@@ -3,7 +3,7 @@ package pki
 import "github.com/conclave-secrets/conclave/engine"
 
 type bundleImport struct {
-	Bundle engine.Text `json:"pem_bundle" secret:"true" doc:"CA certificates and private keys in PEM, in any order"`
+	Bundle engine.Text `json:"pem_bundle" secret:"true" limit:"1MiB" doc:"CA certificates and private keys in PEM, in any order"`
 }
 
 type certificateImport struct {
@@ -12,7 +12,7 @@ type certificateImport struct {
 }
 
 type signedImport struct {
-	Certificate engine.Text `json:"certificate" secret:"true" doc:"the signed certificate in PEM, with its chain in any order"`
+	Certificate engine.Text `json:"certificate" secret:"true" limit:"1MiB" doc:"the signed certificate in PEM, with its chain in any order"`
 }
 
 type imported struct {

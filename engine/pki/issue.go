@@ -31,7 +31,7 @@ type issueRequest struct {
 
 type signRequest struct {
 	leafFields
-	CSR engine.Text `json:"csr" doc:"certificate signing request in PEM"`
+	CSR engine.Text `json:"csr" limit:"1MiB" doc:"certificate signing request in PEM"`
 }
 
 type verbatimRequest struct {

@@ -128,7 +128,7 @@ func (f newKeyFields) generate(c *engine.Call) (crypto.Signer, error) {
 }
 
 type keyImport struct {
-	Bundle  engine.Text `json:"pem_bundle" secret:"true" doc:"one private key in PEM"`
+	Bundle  engine.Text `json:"pem_bundle" secret:"true" limit:"1MiB" doc:"one private key in PEM"`
 	KeyName engine.Text `json:"key_name" doc:"name for the key"`
 }
 

@@ -71,7 +71,7 @@ type renewalRequest struct {
 	IssuerRef   engine.Text     `json:"issuer_ref" doc:"only certificates of this issuer"`
 	Role        engine.Text     `json:"role" doc:"only certificates of this role"`
 	Domain      engine.Text     `json:"certificate_name" doc:"only certificates with this name"`
-	Serials     engine.Strings  `json:"serial_numbers" doc:"only these certificates"`
+	Serials     engine.Strings  `json:"serial_numbers" limit:"1MiB" doc:"only these certificates"`
 	All         engine.Bool     `json:"all" doc:"all certificates of the mount"`
 	Within      engine.Duration `json:"within" doc:"time over which ACME clients spread their renewals; 0: at once"`
 	Explanation engine.Text     `json:"explanation_url" doc:"page that tells operators why"`

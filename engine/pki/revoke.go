@@ -32,7 +32,7 @@ func (f reasonField) code() (int, error) {
 
 type revokeRequest struct {
 	Serial      engine.Text `json:"serial_number" doc:"serial number of a stored certificate"`
-	Certificate engine.Text `json:"certificate" doc:"the certificate in PEM instead; it need not be stored"`
+	Certificate engine.Text `json:"certificate" limit:"1MiB" doc:"the certificate in PEM instead; it need not be stored"`
 	reasonField
 }
 

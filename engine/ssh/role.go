@@ -19,13 +19,13 @@ type role struct {
 	KeyType engine.Text `json:"key_type" doc:"ca, which is also the default"`
 
 	UserCertificates    flag        `json:"allow_user_certificates" doc:"sign user certificates"`
-	Users               engine.Text `json:"allowed_users" doc:"principals of user certificates, with commas between; * alone: any"`
+	Users               engine.Text `json:"allowed_users" limit:"1MiB" doc:"principals of user certificates, with commas between; * alone: any"`
 	UsersTemplate       flag        `json:"allowed_users_template" doc:"expand identity templates in allowed_users"`
 	DefaultUser         engine.Text `json:"default_user" doc:"the principal of a request that names none; empty: all that the templates in allowed_users give"`
 	DefaultUserTemplate flag        `json:"default_user_template" doc:"expand identity templates in default_user"`
 
 	HostCertificates flag        `json:"allow_host_certificates" doc:"sign host certificates"`
-	Domains          engine.Text `json:"allowed_domains" doc:"domains of host certificates, with commas between; * alone: any name"`
+	Domains          engine.Text `json:"allowed_domains" limit:"1MiB" doc:"domains of host certificates, with commas between; * alone: any name"`
 	DomainsTemplate  flag        `json:"allowed_domains_template" doc:"expand identity templates in allowed_domains"`
 	BareDomains      flag        `json:"allow_bare_domains" doc:"allow the names in allowed_domains themselves"`
 	Subdomains       flag        `json:"allow_subdomains" doc:"allow names below allowed_domains"`

@@ -156,7 +156,7 @@ var errOutdated = invalid("the key uses a format of Vault before 0.11: decrypt i
 
 type restoreRequest struct {
 	Name   string        `path:"name" doc:"name of the key; default: its name in the backup"`
-	Backup engine.Secret `json:"backup" secret:"true" doc:"as backup/NAME of Conclave or Vault has returned it"`
+	Backup engine.Secret `json:"backup" secret:"true" limit:"32MiB" doc:"as backup/NAME of Conclave or Vault has returned it"`
 	Force  engine.Bool   `json:"force" doc:"restore even if the key exists; it keeps the versions that the backup lacks"`
 }
 

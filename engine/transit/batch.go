@@ -103,13 +103,13 @@ func each[I, R any](c *engine.Call, k *key, items []I, do func(I) (R, error), la
 type cryptRequest struct {
 	named
 	binding
-	Batch batch `json:"batch_input" secret:"true" doc:"up to 1000 items, in place of the fields of a single one"`
+	Batch batch `json:"batch_input" secret:"true" limit:"32MiB" doc:"up to 1000 items, in place of the fields of a single one"`
 }
 
 // binding has the values that must be the same to encrypt and to decrypt.
 type binding struct {
-	AssociatedData secret   `json:"associated_data" secret:"true" doc:"base64 that is not encrypted, and must be the same to encrypt and to decrypt"`
-	Context        secret   `json:"context" doc:"for a derived key: base64 from which the key is derived"`
+	AssociatedData secret   `json:"associated_data" secret:"true" limit:"4MiB" doc:"base64 that is not encrypted, and must be the same to encrypt and to decrypt"`
+	Context        secret   `json:"context" limit:"4MiB" doc:"for a derived key: base64 from which the key is derived"`
 	Padding        padding  `json:"padding_scheme" doc:"for an RSA key: oaep (the default) or pkcs1v15"`
 	_              struct{} `refuse:"nonce" why:"the nonce is random, or computed from the plaintext if the key is convergent"`
 }

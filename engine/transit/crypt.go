@@ -16,7 +16,7 @@ type result struct {
 type encryptRequest struct {
 	cryptRequest
 	partial
-	Plaintext  secret      `json:"plaintext" secret:"true" doc:"the data, in base64"`
+	Plaintext  secret      `json:"plaintext" secret:"true" limit:"4MiB" doc:"the data, in base64"`
 	KeyVersion engine.Int  `json:"key_version" doc:"the version to encrypt with; 0: the latest"`
 	Type       string      `json:"type" doc:"the type of the key, if this request creates it"`
 	Convergent engine.Bool `json:"convergent_encryption" doc:"the key is convergent, if this request creates it"`
@@ -82,7 +82,7 @@ func encrypt(c *engine.Call, r *encryptRequest) (*answer, error) {
 type decryptRequest struct {
 	cryptRequest
 	partial
-	Ciphertext string `json:"ciphertext" doc:"as encrypt, rewrap or datakey has returned it"`
+	Ciphertext string `json:"ciphertext" limit:"4MiB" doc:"as encrypt, rewrap or datakey has returned it"`
 }
 
 func decrypt(c *engine.Call, r *decryptRequest) (*answer, error) {
@@ -98,7 +98,7 @@ func decrypt(c *engine.Call, r *decryptRequest) (*answer, error) {
 
 type rewrapRequest struct {
 	cryptRequest
-	Ciphertext     string     `json:"ciphertext" doc:"as encrypt, rewrap or datakey has returned it"`
+	Ciphertext     string     `json:"ciphertext" limit:"4MiB" doc:"as encrypt, rewrap or datakey has returned it"`
 	KeyVersion     engine.Int `json:"key_version" doc:"the version to encrypt with; 0: the latest"`
 	DecryptPadding padding    `json:"decrypt_padding_scheme" doc:"padding_scheme of the old ciphertext"`
 	EncryptPadding padding    `json:"encrypt_padding_scheme" doc:"padding_scheme of the new ciphertext"`

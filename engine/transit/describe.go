@@ -104,7 +104,7 @@ func (t kind) publicText(public []byte) string {
 
 type showRequest struct {
 	named
-	Context secret `json:"context" doc:"for a derived Ed25519 key: the context, in base64, whose public keys to return"`
+	Context secret `json:"context" limit:"4MiB" doc:"for a derived Ed25519 key: the context, in base64, whose public keys to return"`
 }
 
 func show(c *engine.Call, r *showRequest) (*description, error) {

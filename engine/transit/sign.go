@@ -49,9 +49,9 @@ type messageRequest struct {
 	HashInPath string   `path:"hash" doc:"the hash algorithm, here or in the field hash_algorithm"`
 	Hash       string   `json:"hash_algorithm" doc:"sha2- or sha3- with 224, 256, 384 or 512, sha1, or none; default sha2-256"`
 	OldHash    string   `json:"algorithm" doc:"another name of hash_algorithm"`
-	Input      *string  `json:"input" secret:"true" doc:"the data, in base64"`
-	Context    string   `json:"context" doc:"for a derived Ed25519 key: base64 from which the key is derived"`
-	Batch      messages `json:"batch_input" secret:"true" doc:"up to 1000 items, in place of the fields of a single one"`
+	Input      *string  `json:"input" secret:"true" limit:"32MiB" doc:"the data, in base64"`
+	Context    string   `json:"context" limit:"4MiB" doc:"for a derived Ed25519 key: base64 from which the key is derived"`
+	Batch      messages `json:"batch_input" secret:"true" limit:"32MiB" doc:"up to 1000 items, in place of the fields of a single one"`
 }
 
 // begin returns the key and the hash function.

@@ -39,7 +39,7 @@ var sums = map[string]crypto.Hash{
 type hashRequest struct {
 	Named     string      `path:"name" doc:"the algorithm"`
 	Algorithm string      `json:"algorithm" doc:"sha2- or sha3- with 224, 256, 384 or 512; default sha2-256"`
-	Input     engine.Text `json:"input" doc:"what to hash, in base64"`
+	Input     engine.Text `json:"input" limit:"32MiB" doc:"what to hash, in base64"`
 	Format    string      `json:"format" doc:"hex, which is the default, or base64"`
 }
 

@@ -2,7 +2,8 @@
 // node's operations, and converts errors to statuses. It makes no decisions of its own.
 //
 // Start at New. services.go lists the calls, paths.go has the calls by verb and path, errors.go maps reasons to codes, budget.go
-// limits buffered memory, forwarded.go finds the client behind a proxy, and metrics.go has metrics and tracing.
+// limits buffered memory and fields.go the size of fields, forwarded.go finds the client behind a proxy, and metrics.go has metrics
+// and tracing.
 package grpc
 
 import (
@@ -105,7 +106,7 @@ func New(o Options) *Server {
 		grpc.ConnectionTimeout(10*time.Second),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(append([]grpc.UnaryServerInterceptor{addressResponse}, guards...)...),
+		grpc.ChainUnaryInterceptor(append([]grpc.UnaryServerInterceptor{addressResponse}, append(guards, limitFields)...)...),
 		grpc.ChainStreamInterceptor(addressResponses, guardStream(guards[0]), guardStream(guards[1]), guardStream(guards[2]), guardStream(guards[3])),
 	)
 	closing, ending := context.WithCancel(context.Background())

@@ -27,3 +27,11 @@ type guardedStream struct {
 
 // Context implements grpc.ServerStream.
 func (s guardedStream) Context() context.Context { return s.ctx }
+
+// RecvMsg implements grpc.ServerStream. It applies the limits of fields.
+func (s guardedStream) RecvMsg(m any) error {
+	if err := s.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	return checkFields(m)
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )
@@ -70,6 +71,9 @@ func decode(r *http.Request, v any) error {
 	raw, _, err := readBody(r)
 	if err != nil || len(raw) == 0 {
 		return err
+	}
+	if !fieldlimit.List.Allows(raw) {
+		return bad("the body is larger than this route's limit of %v: send only the fields that it needs", fieldlimit.List)
 	}
 	if err := json.Unmarshal(raw, v); err != nil {
 		return bad("failed to decode JSON input: a field has the wrong type")

@@ -111,7 +111,7 @@ func read(c *engine.Call, _ *struct{}) (*response, error) {
 
 type request struct {
 	Address     engine.Text     `json:"address" doc:"URL at which the nodes reach the source"`
-	CA          engine.Text     `json:"ca_cert" doc:"CA of the source's certificate, in PEM; the default is the system's"`
+	CA          engine.Text     `json:"ca_cert" limit:"1MiB" doc:"CA of the source's certificate, in PEM; the default is the system's"`
 	Namespace   engine.Text     `json:"namespace" doc:"namespace at the source"`
 	Mount       engine.Text     `json:"mount" doc:"path of the method at the source, below auth/; the default is the path of this mount"`
 	Token       engine.Text     `json:"token" secret:"true" doc:"AppRole only: a token of the source that may look up and destroy secret ids"`
