@@ -24,7 +24,7 @@ func (n *Node) assembleBase(cfg *Config) {
 	n.life = &lifecycle{cfg: cfg, ctx: ctx, cancel: cancel, stop: ctx.Done(), halted: n.endRaft}
 	n.raft = &raftHandle{cfg: cfg, life: n.life, started: make(chan struct{})}
 	n.space = &diskSpace{cfg: cfg}
-	n.applyWait = &applyWait{}
+	n.applyWait, n.links = &applyWait{}, &links{}
 	n.committed = &committedConfig{logger: cfg.Logger, removed: func() { n.life.spawn(cfg.Removed) }}
 	n.leadership = newLeadership(ctx)
 	n.pace = &slewedClock{Clock: cfg.Clock}
@@ -37,7 +37,7 @@ func (n *Node) assembleBase(cfg *Config) {
 // assembleStores constructs the log store, transport, FSM and snapshot store that hashicorp/raft uses.
 func (n *Node) assembleStores(cfg *Config) {
 	n.entries = entries.New(&watchedLog{cfg.Log, n.disk, n.raft})
-	n.transport = newTrackedTransport(n.life.ctx, cfg, n.entries, n.eligibility, n.raft)
+	n.transport = newTrackedTransport(n.life.ctx, cfg, n.entries, n.eligibility, n.raft, n.links)
 	n.entries.Cut = (&compactor{cfg: cfg, transport: n.transport, entries: n.entries}).truncateIndex
 	n.applier = &applier{machine: cfg.Machine, log: n.entries, applyWait: n.applyWait, halt: n.life.halt,
 		committedMembers: n.committed.update, moved: make(chan struct{}, 1)}
@@ -51,8 +51,10 @@ func (n *Node) assembleStores(cfg *Config) {
 
 // assembleJobs constructs the components that use Raft and call other nodes.
 func (n *Node) assembleJobs(cfg *Config) {
-	n.members = &membership{cfg: cfg, raft: n.raft, transport: n.transport, leadership: n.leadership}
-	n.poller = &statusPoller{cfg: cfg, life: n.life, times: n.times, members: n.members}
+	n.members = &membership{cfg: cfg, raft: n.raft, transport: n.transport, leadership: n.leadership, links: n.links}
+	n.leadership.check = n.members.checkLeaderLink
+	n.prober = &prober{cfg: cfg, life: n.life, raft: n.raft, links: n.links, members: n.members}
+	n.poller = &statusPoller{cfg: cfg, life: n.life, times: n.times, members: n.members, prober: n.prober}
 	n.removals = &removalNotifier{cfg: cfg, life: n.life, raft: n.raft, committed: n.committed, members: n.members}
 	n.clusterTime = &clusterClock{cfg: cfg, leadership: n.leadership, times: n.times, members: n.members, poller: n.poller,
 		wall: &wallClock{clock: cfg.Clock, others: map[string]wallSample{}}, pace: n.pace}

@@ -138,7 +138,7 @@ func (u *autopilot) candidates() (candidates []candidate, known bool) {
 		if m.Voter {
 			s.alive = u.members.live(m) || !lasts(m.ID, u.silent, silent)
 		} else {
-			s.alive = u.members.live(m) && m.Lag <= u.cfg.PromoteLag && lasts(m.ID, u.stable, stable)
+			s.alive = u.members.caughtUp(m) && lasts(m.ID, u.stable, stable)
 		}
 		known = known && (reported || !s.alive)
 		candidates = append(candidates, s)

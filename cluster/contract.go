@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/netip"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -120,6 +121,9 @@ type Status struct {
 	Zone string // see Config
 
 	ReadOnly bool // see Config
+
+	Unreached []string      // the ids of the members that it cannot reach; see links.go
+	Uptime    time.Duration // how long it has been running
 }
 
 // Knows returns the highest feature level that the node supports.

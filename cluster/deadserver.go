@@ -105,7 +105,7 @@ func (w *deadServerCleanup) checkRemovable(gone Member, members []Member) error 
 			continue
 		}
 		left++
-		if w.members.live(m) && m.Lag <= w.cfg.PromoteLag {
+		if w.members.caughtUp(m) {
 			fit++
 		}
 	}

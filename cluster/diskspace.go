@@ -78,7 +78,7 @@ func (sw *memberManager) preferFreeDisk(ctx context.Context) {
 	}
 	for _, m := range sw.members.all() {
 		s, err := sw.checkCanLead(ctx, m)
-		if err != nil || s.Full || sw.cfg.Unsealed() && !s.Unsealed {
+		if err != nil || s.Full || sw.cfg.Unsealed() && !s.Unsealed || !sw.members.connectedToQuorum(m.ID) {
 			continue
 		}
 		sw.cfg.Logger.Warn("the leader's disk is full; transferring leadership; free space on this disk", "target", m.ID)

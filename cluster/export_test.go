@@ -94,3 +94,9 @@ func Belongs(n *Node, id string, index uint64, ids ...string) bool {
 
 // Campaign makes a node start an election at once.
 func Campaign(n *Node) error { return n.elector.campaign() }
+
+// CaughtUp reports whether the leader n considers a member fit to vote or lead.
+func CaughtUp(n *Node, id string) bool {
+	m, _ := n.members.member(id)
+	return n.members.caughtUp(m)
+}

@@ -23,5 +23,8 @@ func (n *Node) Inquire(ctx context.Context, to string, question []byte) ([]byte,
 	if !ok {
 		return nil, fmt.Errorf("asking %s: %w", to, ErrUnknownMember)
 	}
+	if err := n.prober.recheck(ctx, m); err != nil {
+		return nil, err
+	}
 	return n.cfg.Transport.Inquire(ctx, m.Peer, question)
 }

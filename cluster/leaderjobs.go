@@ -22,6 +22,7 @@ func (n *Node) runLeaderJobs(ctx context.Context, o *leaderTerm) {
 	duties.Go(func() { n.cfg.everyInterval(ctx, n.jobs.raiseLevel) })
 	duties.Go(func() { n.cfg.everyInterval(ctx, n.jobs.renewKey) })
 	duties.Go(func() { n.cfg.everyInterval(ctx, n.manager.preferFreeDisk) })
+	duties.Go(func() { n.manager.preferReachable(ctx) })
 	if !n.cfg.NoPromotion {
 		duties.Go(func() { n.cfg.everyInterval(ctx, newAutopilot(n.manager).round) })
 	}
@@ -110,7 +111,7 @@ func (sw *memberManager) preferUnsealed(ctx context.Context) {
 	}
 	for _, m := range sw.members.all() {
 		s, err := sw.checkCanLead(ctx, m)
-		if err != nil || !s.Unsealed {
+		if err != nil || !s.Unsealed || !sw.members.connectedToQuorum(m.ID) {
 			continue
 		}
 		err = sw.transferLeadership(ctx, m.ID)

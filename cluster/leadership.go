@@ -21,7 +21,8 @@ func (l *leader) known() bool { return l.term != nil || l.peer.ID != "" }
 
 // leadership tracks the current leader, and lets goroutines wait for one.
 type leadership struct {
-	base context.Context
+	base  context.Context
+	check func(*leader) error // fails if this node cannot reach that leader
 
 	mu      sync.Mutex
 	current *leader
@@ -30,7 +31,7 @@ type leadership struct {
 }
 
 func newLeadership(base context.Context) *leadership {
-	l := &leadership{base: base}
+	l := &leadership{base: base, check: func(*leader) error { return nil }}
 	l.swap()
 	return l
 }
@@ -91,8 +92,16 @@ func (n *Node) Leaderless() time.Duration {
 	return 0
 }
 
-// wait blocks until there is a leader, and returns it.
+// wait blocks until there is a leader, and returns it. It fails at once if this node has long been unable to reach that leader.
 func (l *leadership) wait(ctx context.Context, stop <-chan struct{}) (*leader, error) {
+	now, err := l.waitKnown(ctx, stop)
+	if err != nil {
+		return nil, err
+	}
+	return now, l.check(now)
+}
+
+func (l *leadership) waitKnown(ctx context.Context, stop <-chan struct{}) (*leader, error) {
 	for {
 		now := l.now()
 		select {
@@ -161,6 +170,6 @@ func (n *Node) connectToLeader(leader Peer) {
 
 // AwaitLeader blocks until this node knows the leader, which may be itself.
 func (n *Node) AwaitLeader(ctx context.Context) error {
-	_, err := n.leadership.wait(ctx, n.life.stop)
+	_, err := n.leadership.waitKnown(ctx, n.life.stop)
 	return err
 }

@@ -62,11 +62,11 @@ func (sw *memberManager) promote(ctx context.Context, id string) error {
 		return nil
 	case IsReader(id):
 		return fmt.Errorf("promoting %s, which is a read replica: %w", id, ErrUnsafe)
-	case !sw.members.live(m) || m.Lag > sw.cfg.PromoteLag:
+	case !sw.members.caughtUp(m):
 		return fmt.Errorf("promoting %s, which lags or does not respond: %w", id, ErrUnsafe)
 	}
 	// It responded a moment ago, but if it has died since, promoting it could cost the quorum.
-	callCtx, cancel := context.WithTimeout(ctx, sw.cfg.HeartbeatTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, sw.cfg.HeartbeatTimeout+m.slack)
 	defer cancel()
 	if _, err := sw.cfg.Transport.Status(callCtx, Peer{ID: id, Address: m.Address}); err != nil {
 		return fmt.Errorf("promoting %s, which does not respond (%w): %w", id, err, ErrUnsafe)

@@ -18,6 +18,9 @@ type Member struct {
 	Known   bool
 	Lag     uint64        // number of entries by which its log trails the leader's commit index
 	Contact time.Duration // time since it last accepted a message
+
+	slack   time.Duration // see links.slack
+	backlog uint64        // Lag without the entries that are still on their way to a distant member
 }
 
 // committedConfig holds the newest committed Raft configuration and its index. Raft does not expose them, and membership changes
@@ -90,6 +93,7 @@ type membership struct {
 	raft       *raftHandle
 	transport  *trackedTransport
 	leadership *leadership
+	links      *links
 }
 
 // Members lists the members. The newest change in it may not be committed yet.
@@ -105,7 +109,7 @@ func (ms *membership) all() []Member {
 	for _, s := range ms.raft.GetConfiguration().Configuration().Servers {
 		m := Member{
 			Peer:  Peer{string(s.ID), string(ms.transport.at(s.ID, s.Address))},
-			Voter: s.Suffrage == raft.Voter, Leader: s.ID == leaderID,
+			Voter: s.Suffrage == raft.Voter, Leader: s.ID == leaderID, slack: ms.links.slack(string(s.ID)),
 		}
 		if term != nil {
 			if m.ID == ms.cfg.ID {
@@ -113,6 +117,7 @@ func (ms *membership) all() []Member {
 			} else if matched, ago, ok := ms.transport.progress(s.ID, term.number); ok {
 				m.Known, m.Contact = true, ago
 				m.Lag = commit - min(matched, commit)
+				m.backlog = ms.transport.backlog(s.ID, m.Lag, m.slack)
 			}
 		}
 		all = append(all, m)
@@ -164,5 +169,14 @@ func (ms *membership) member(id string) (Member, bool) {
 
 // live reports whether a member is responding to the leader.
 func (ms *membership) live(m Member) bool {
-	return m.ID == ms.cfg.ID || m.Known && m.Contact <= ms.cfg.HeartbeatTimeout
+	return m.ID == ms.cfg.ID || m.Known && m.Contact <= ms.cfg.HeartbeatTimeout+m.slack
+}
+
+// caughtUp reports whether a member is live, and near enough to the end of the log to vote or lead.
+func (ms *membership) caughtUp(m Member) bool {
+	lag := m.Lag
+	if m.slack > 0 {
+		lag = m.backlog
+	}
+	return ms.live(m) && lag <= ms.cfg.PromoteLag
 }

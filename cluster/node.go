@@ -37,6 +37,7 @@ type Node struct {
 	committed   *committedConfig
 	leadership  *leadership
 	members     *membership
+	links       *links
 	space       *diskSpace
 	receiving   *snapshotTracker
 	times       *clocks.Keeper
@@ -52,6 +53,7 @@ type Node struct {
 	manager     *memberManager
 	jobs        *leaderJobs
 	poller      *statusPoller
+	prober      *prober
 	removals    *removalNotifier
 	comparer    *comparer
 }
@@ -102,7 +104,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}))
 	for _, run := range []func(){
 		n.proposer.order, n.proposer.forward, n.reads.readRounds, n.comparer.compareStates,
-		n.elector.watchLeaderSilence, n.snapshotOnGrowth, n.watchClocks,
+		n.elector.watchLeaderSilence, n.snapshotOnGrowth, n.watchClocks, n.prober.run,
 		func() { n.followLeader(seen) },
 		func() { n.runLeadership(notify) },
 	} {

@@ -16,6 +16,7 @@ type statusPoller struct {
 	life    *lifecycle
 	times   *clocks.Keeper
 	members *membership
+	prober  *prober
 
 	removed atomic.Bool // see Node.Dismissed
 	names   sync.Map    // member id to node name, both strings
@@ -54,7 +55,7 @@ func (rc *statusPoller) pollMembers(ctx context.Context, d time.Duration) []Stat
 			lasting++
 		}
 		asked.Go(func() {
-			s, err := rc.cfg.Transport.Status(ctx, m.Peer)
+			s, err := rc.prober.status(ctx, m)
 			at := rc.cfg.Clock.Monotonic()
 			mu.Lock()
 			defer mu.Unlock()

@@ -224,7 +224,7 @@ func (el *elector) campaignInTurn(leader string, term uint64) {
 			turn++
 		}
 	}
-	backoff.Sleep(el.life.ctx, time.Duration(turn)*successionTurn)
+	backoff.Sleep(el.life.ctx, time.Duration(turn)*(successionTurn+el.members.voterSlack()))
 	// Each earlier candidate has started a new term. The lost leader may have restarted and won one, and then must not be deposed.
 	_, id := el.raft.LeaderWithID()
 	now := el.raft.CurrentTerm()

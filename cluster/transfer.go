@@ -59,10 +59,10 @@ func (sw *memberManager) transferLeadership(ctx context.Context, id string) erro
 
 // checkCanLead asks a member whether it can take over. Raft itself would reject writes while it waits for an unresponsive target.
 func (sw *memberManager) checkCanLead(ctx context.Context, m Member) (Status, error) {
-	if m.ID == sw.cfg.ID || !m.Voter || !sw.members.live(m) || m.Lag > sw.cfg.PromoteLag {
+	if m.ID == sw.cfg.ID || !m.Voter || !sw.members.caughtUp(m) {
 		return Status{}, fmt.Errorf("it is not a live, caught-up voter: %w", ErrNoTarget)
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout+m.slack)
 	defer cancel()
 	s, err := sw.cfg.Transport.Status(ctx, m.Peer)
 	if err != nil {
@@ -74,8 +74,8 @@ func (sw *memberManager) checkCanLead(ctx context.Context, m Member) (Status, er
 	return s, nil
 }
 
-// StepDown transfers leadership to the best voter: unsealed before sealed, then the one that lags least. If there is none, it
-// returns ErrNoTarget and this node stays leader.
+// StepDown transfers leadership to the best voter: unsealed before sealed, nearby before distant, then the one that lags least.
+// If there is none, it returns ErrNoTarget and this node stays leader.
 func (n *Node) StepDown(ctx context.Context) error {
 	return n.manager.stepDown(ctx)
 }
@@ -84,6 +84,19 @@ func (sw *memberManager) stepDown(ctx context.Context) error {
 	if !sw.leadership.leads() {
 		return fmt.Errorf("stepping down: %w", ErrNotLeader)
 	}
+	failed := fmt.Errorf("stepping down: %w", ErrNoTarget)
+	for _, m := range sw.successors(ctx) {
+		err := sw.transferLeadership(ctx, m.ID)
+		if err == nil {
+			return nil
+		}
+		failed = errors.Join(failed, err)
+	}
+	return failed
+}
+
+// successors returns the voters that can take over, the best first.
+func (sw *memberManager) successors(ctx context.Context) (members []Member) {
 	type candidate struct {
 		Member
 		sealed bool
@@ -101,15 +114,10 @@ func (sw *memberManager) stepDown(ctx context.Context) error {
 			}
 			return 1
 		}
-		return cmp.Compare(a.Lag, b.Lag)
+		return cmp.Or(cmp.Compare(min(a.slack, 1), min(b.slack, 1)), cmp.Compare(a.Lag, b.Lag))
 	})
-	failed := fmt.Errorf("stepping down: %w", ErrNoTarget)
 	for _, c := range all {
-		err := sw.transferLeadership(ctx, c.ID)
-		if err == nil {
-			return nil
-		}
-		failed = errors.Join(failed, err)
+		members = append(members, c.Member)
 	}
-	return failed
+	return members
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"sync"
@@ -21,7 +20,7 @@ var (
 		"it has halted, or it has lost acknowledged log entries")
 	errMuted       = errors.New("this node does not act as leader: its disk is stalled, it is fenced, or it has halted")
 	errDeposed     = errors.New("this node is no longer the leader in the message's term")
-	errTransferRPC = fmt.Errorf("target did not answer TimeoutNow within %v", transferTimeout)
+	errTransferRPC = errors.New("target did not answer TimeoutNow in time")
 )
 
 // trackedTransport is the transport that hashicorp/raft uses. It numbers every AppendEntries before sending it, and records which
@@ -36,6 +35,7 @@ type trackedTransport struct {
 	Transport
 	log          *entries.Log
 	clock        Clock
+	links        *links
 	address      func(id string) (string, bool)
 	muted        func(term uint64) bool
 	abstain      func() bool
@@ -60,6 +60,10 @@ type acceptance struct {
 	matched      uint64 // highest index known to agree with the leader's log
 	commitSent   uint64 // highest index that the node knows to be committed
 	at           time.Duration
+	// behind is by how many entries the last message with a previous entry ended before the commit index when it was sent, which
+	// was at fed.
+	behind uint64
+	fed    time.Duration
 }
 
 // termReport is the newest term that a node has reported, and the number of the last message or query that it responded to.
@@ -77,9 +81,9 @@ type quorumWait struct {
 
 var _ raft.WithPreVote = (*trackedTransport)(nil) // otherwise Raft would disable pre-vote, and only log that
 
-func newTrackedTransport(ctx context.Context, cfg *Config, log *entries.Log, st *eligibility, lib *raftHandle) *trackedTransport {
+func newTrackedTransport(ctx context.Context, cfg *Config, log *entries.Log, st *eligibility, lib *raftHandle, ls *links) *trackedTransport {
 	return &trackedTransport{
-		Transport: cfg.Transport, log: log, clock: cfg.Clock, address: cfg.Addresses,
+		Transport: cfg.Transport, log: log, clock: cfg.Clock, links: ls, address: cfg.Addresses,
 		muted: st.muted, abstain: st.abstains, durable: st.disk.durable, replicatesTo: lib.replicatesTo, ctx: ctx,
 		accepted: map[raft.ServerID]acceptance{}, termReports: map[raft.ServerID]termReport{}, catchingUp: map[raft.ServerID]catchUp{},
 	}
@@ -118,7 +122,7 @@ func (w *trackedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 		return err
 	}
 	had, _, _ := w.progress(id, req.Term)
-	number := w.numbers.Add(1)
+	number, sent := w.numbers.Add(1), w.clock.Monotonic()
 	if err := w.Transport.AppendEntries(id, w.at(id, to), message, resp); err != nil {
 		if heartbeat := req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0 && len(req.Entries) == 0; heartbeat {
 			return err
@@ -132,6 +136,7 @@ func (w *trackedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	}
 	if resp.Success && resp.Term == req.Term {
 		w.accept(id, message, number)
+		w.noteBacklog(id, req, sent)
 	}
 	if len(message.Entries) == 0 {
 		return nil
@@ -214,6 +219,27 @@ func (w *trackedTransport) accept(id raft.ServerID, req *raft.AppendEntriesReque
 	w.accepted[id] = a
 	w.noteMatched(id, matched)
 	w.completeWaits()
+}
+
+// noteBacklog records which committed entries id lacked after req, if those that were committed meanwhile are not counted.
+func (w *trackedTransport) noteBacklog(id raft.ServerID, req *raft.AppendEntriesRequest, sent time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if a, end := w.accepted[id], endOf(req); a.term == req.Term && end > 0 {
+		a.behind, a.fed = req.LeaderCommitIndex-min(end, req.LeaderCommitIndex), sent
+		w.accepted[id] = a
+	}
+}
+
+// backlog returns id's lag without the entries of the last round trips, if it has accepted a message that is younger than slack.
+// However fast a distant member is, it trails a busy leader by those.
+func (w *trackedTransport) backlog(id raft.ServerID, lag uint64, slack time.Duration) uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if a := w.accepted[id]; a.fed > 0 && w.clock.Monotonic()-a.fed < slack {
+		return min(lag, a.behind)
+	}
+	return lag
 }
 
 // completeWaits completes the waits that have reached their quorum. The caller holds mu.
@@ -322,14 +348,18 @@ func (w *trackedTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddre
 	w.beginCatchUp(id, req)
 	err := w.Transport.InstallSnapshot(id, w.at(id, to), req, resp, data)
 	w.endCatchUp(id, err == nil && resp.Success)
-	if err != nil {
-		return w.delayError(id, req.Term, err)
+	if err == nil {
+		return nil
 	}
-	return nil
+	// The error may be held back for days, and an open snapshot keeps the state store from freeing space. Raft closes it again.
+	if open, ok := data.(io.Closer); ok {
+		err = errors.Join(err, open.Close())
+	}
+	return w.delayError(id, req.Term, err)
 }
 
-// TimeoutNow gives up after transferTimeout, because Raft rejects every write until this call returns and sets no deadline (L6).
-// The abandoned call ends at the transport's own deadline; if the target still receives it, it merely holds an election.
+// TimeoutNow gives up after transferTimeout and the target's slack, because Raft rejects every write until this call returns and
+// sets no deadline (L6). The abandoned call ends at the transport's own deadline; if the target still receives it, it merely holds an election.
 func (w *trackedTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	type answer struct {
 		resp raft.TimeoutNowResponse
@@ -341,7 +371,7 @@ func (w *trackedTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, r
 		a.err = w.Transport.TimeoutNow(id, w.at(id, to), req, &a.resp)
 		got <- a
 	}()
-	bound := time.NewTimer(transferTimeout)
+	bound := time.NewTimer(transferTimeout + w.links.slack(string(id)))
 	defer bound.Stop()
 	select {
 	case a := <-got:

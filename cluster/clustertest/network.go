@@ -38,10 +38,12 @@ type Network struct {
 	rng       *rand.Rand
 	endpoints map[string]*endpoint
 	cut       map[[2]string]bool
+	blocked   map[[2]string]bool // the first cannot call the second
 	delay     func(from, to string, reply bool) time.Duration
 	drop      func(from, to string, message any) bool
 	lines     map[[2]string]*line
 	linked    map[[2]string]bool // the first has called the second, and so has a connection to it
+	handshake int                // round trips that a new Raft connection takes
 	duplicate float64
 	timeout   time.Duration
 }
@@ -51,7 +53,8 @@ type Network struct {
 func NewNetwork(seed uint64) *Network {
 	n := &Network{
 		rng:       rand.New(rand.NewPCG(seed, seed^0x9e3779b97f4a7c15)),
-		endpoints: map[string]*endpoint{}, cut: map[[2]string]bool{}, lines: map[[2]string]*line{}, linked: map[[2]string]bool{}, timeout: 2 * time.Second,
+		endpoints: map[string]*endpoint{}, cut: map[[2]string]bool{}, blocked: map[[2]string]bool{},
+		lines: map[[2]string]*line{}, linked: map[[2]string]bool{}, timeout: 2 * time.Second,
 	}
 	n.delay = func(string, string, bool) time.Duration { return 300*time.Microsecond + n.jitter(400*time.Microsecond) }
 	return n
@@ -75,7 +78,7 @@ func (n *Network) Transport(address string) cluster.Transport {
 		old.die()
 	}
 	maps.DeleteFunc(n.linked, func(l [2]string, _ bool) bool { return l[0] == address || l[1] == address })
-	e := &endpoint{network: n, address: address, inbox: make(chan raft.RPC, 64), dead: make(chan struct{})}
+	e := &endpoint{network: n, address: address, inbox: make(chan raft.RPC, 64), dead: make(chan struct{}), idle: map[string]int{}}
 	n.endpoints[address] = e
 	return e
 }
@@ -112,6 +115,14 @@ func (n *Network) Vanish(address string) {
 // CutOneWay drops everything sent from one address to another.
 func (n *Network) CutOneWay(from, to string) { n.set(from, to, true) }
 
+// Block drops the calls from one address to another, as a firewall in front of the receiver's port does. Calls in the other
+// direction, and their responses, still arrive. Heal undoes it.
+func (n *Network) Block(from, to string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.blocked[[2]string{from, to}] = true
+}
+
 // Cut drops everything between a and b.
 func (n *Network) Cut(a, b string) {
 	n.set(a, b, true)
@@ -141,6 +152,7 @@ func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.cut)
+	clear(n.blocked)
 }
 
 // A line is a link with limited bandwidth, which carries one message at a time.
@@ -225,6 +237,35 @@ func (n *Network) SetDuplicates(p float64) {
 	n.duplicate = p
 }
 
+// SetHandshake makes a Raft message wait for that many round trips if its sender has no idle connection to the receiver. Like
+// hashicorp/raft's transport, a connection carries one message at a time, and is discarded after a failure.
+func (n *Network) SetHandshake(rounds int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.handshake = rounds
+}
+
+// connect takes one of e's idle connections to an address, or else returns how long a new one takes.
+func (n *Network) connect(e *endpoint, to string) (takes time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if e.idle[to] > 0 {
+		e.idle[to]--
+		return 0
+	}
+	for range n.handshake {
+		takes += n.delay(e.address, to, false) + n.delay(to, e.address, true)
+	}
+	return takes
+}
+
+// release makes a connection idle.
+func (n *Network) release(e *endpoint, to string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	e.idle[to]++
+}
+
 // SetTimeout sets the timeout of Raft's RPCs.
 func (n *Network) SetTimeout(d time.Duration) {
 	n.mu.Lock()
@@ -248,7 +289,7 @@ func (n *Network) set(from, to string, v bool) {
 func (n *Network) way(from, to string, message any, reply bool) (takes time.Duration, target *endpoint, lost bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	lost = n.cut[[2]string{from, to}] || !reply && n.drop != nil && n.drop(from, to, message)
+	lost = n.cut[[2]string{from, to}] || !reply && (n.blocked[[2]string{from, to}] || n.drop != nil && n.drop(from, to, message))
 	takes = n.delay(from, to, reply)
 	if !reply && !lost {
 		takes += n.carries(from, to, sizeOf(message))
@@ -287,6 +328,7 @@ type endpoint struct {
 	dead    chan struct{}
 	silent  atomic.Bool // dead, and its host does not even refuse connections
 	once    sync.Once
+	idle    map[string]int // guarded by network.mu; idle Raft connections, by address
 
 	mu      sync.Mutex
 	handler cluster.Handler
@@ -379,6 +421,9 @@ func (e *endpoint) sleep(ctx context.Context, d time.Duration) bool {
 func (e *endpoint) raftCall(to raft.ServerAddress, message any, body io.Reader) (any, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), e.network.rpcTimeout(e.address, string(to), message))
 	defer cancel()
+	if takes := e.network.connect(e, string(to)); takes > 0 && !e.sleep(ctx, takes) {
+		return nil, ErrLost
+	}
 	var answer raft.RPCResponse
 	err := e.exchange(ctx, string(to), message, func(ctx context.Context, target *endpoint) error {
 		got := make(chan raft.RPCResponse, 1)
@@ -397,6 +442,9 @@ func (e *endpoint) raftCall(to raft.ServerAddress, message any, body io.Reader) 
 		}
 		return ErrLost
 	})
+	if err == nil {
+		e.network.release(e, string(to))
+	}
 	return answer.Response, err
 }
 
