@@ -19,6 +19,7 @@ type Effect struct {
 	Reorder   float64       // fraction of packets that are held back, so that later ones overtake them
 	Hold      time.Duration // maximum time for which those are held; 0 for 20 ms
 	Rate      int           // bandwidth limit per direction, in bytes per second; see lineQueue
+	ToPort    bool          // only packets to a port of Class are affected, and not those from it
 }
 
 // lineQueue is the maximum queueing delay on a link with a Rate. Further packets are dropped, as by a router, so that TCP slows

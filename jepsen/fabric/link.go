@@ -56,7 +56,7 @@ type verdict struct {
 func (l *link) applyFaults(class Class, size int) (f verdict) {
 	for _, x := range l.faults {
 		e := &x.effect
-		if e.Class&class == 0 {
+		if e.Class&class == 0 || e.ToPort && class&toPort == 0 {
 			continue
 		}
 		if e.Cut || e.Loss > 0 && l.rng.Float64() < e.Loss {

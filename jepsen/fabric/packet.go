@@ -17,6 +17,9 @@ const (
 
 	// Everything is the class of every packet.
 	Everything = Other | Peer | Gossip | Client
+
+	// toPort is added to the class of a packet whose destination port determined it.
+	toPort Class = 1 << 7
 )
 
 const (
@@ -39,10 +42,11 @@ func classOf(p []byte, ports map[uint16]Class) Class {
 	if protocol != protocolTCP && protocol != protocolUDP || fragment != 0 || len(p) < header+4 {
 		return Other
 	}
-	for _, at := range []int{header + 2, header} {
-		if c, ok := ports[binary.BigEndian.Uint16(p[at:at+2])]; ok {
-			return c
-		}
+	if c, ok := ports[binary.BigEndian.Uint16(p[header+2:])]; ok {
+		return c | toPort
+	}
+	if c, ok := ports[binary.BigEndian.Uint16(p[header:])]; ok {
+		return c
 	}
 	return Other
 }

@@ -51,6 +51,7 @@ var mutants = []struct {
 		"ok, err := false, error(nil)", []string{"all disks full"}},
 	{"a node without a leader looks well", "server/readiness.go", "m.node.Leaderless() >= leaderTimeout", "m.node.Leaderless() < 0",
 		[]string{"majority killed"}},
+	{"a leader that no quorum reaches stays", "cluster/reachability.go", "rounds < yieldAfter", "rounds > 0", []string{"leader unreachable"}},
 	{"a renamed audit log is written on", "audit/recover.go", "if c.away(info.ID) {", "if false {", []string{"audit log renamed"}},
 	{"deletions wait for room", "core/write.go", "return !has(removing...)", "return !has()", []string{"all disks full"}},
 	{"users end before their leases", "engine/database/creds.go", ".Add(ttl+b.timeout()+grace)", ".Add(ttl/2)", []string{"database killed"}},

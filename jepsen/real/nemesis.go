@@ -148,7 +148,9 @@ func (n *nemesis) round(ctx context.Context, together []fault, serial uint64) {
 	n.change(1)
 	var hands sync.WaitGroup
 	for i, f := range together {
-		hands.Go(n.newInjection(ctx, f, 1000+2*serial+uint64(i)).inject)
+		b := n.newInjection(ctx, f, 1000+2*serial+uint64(i))
+		b.only = len(together) == 1
+		hands.Go(b.inject)
 	}
 	hands.Wait()
 	n.run.fabric.Heal()
@@ -184,6 +186,7 @@ type injection struct {
 	nodes    []int
 	proofs   []history.Proof
 	isLeader bool // it killed a leader
+	only     bool // no other fault of a node or the network is active
 
 	// Helpers for network and disk faults.
 	net  netInjection

@@ -15,6 +15,7 @@ var networkFaults = []fault{
 	{"majority ring", network, 5, func(b *injection) error { return b.net.ring() }},
 	{"bridge", network, 3, func(b *injection) error { return b.net.bridge() }},
 	{"one-way cut", network, 3, func(b *injection) error { return b.net.oneWay() }},
+	{"leader unreachable", alone, 3, func(b *injection) error { return b.net.blockLeader() }},
 	{"flapping", network, 3, func(b *injection) error { return b.net.flap() }},
 	{"clients cut off", network, 3, func(b *injection) error { return b.net.clientsOff() }},
 	{"gossip cut", network, 3, func(b *injection) error { return b.net.gossipOff() }},
@@ -47,9 +48,13 @@ func (nb *netInjection) liftAll() {
 
 // impose applies an effect for a while, and longer if it has affected no packet yet, and records its effect.
 func (nb *netInjection) impose(e fabric.Effect, pairs []fabric.Pair) {
+	nb.imposeDuring(e, pairs, nb.injection.hold)
+}
+
+func (nb *netInjection) imposeDuring(e fabric.Effect, pairs []fabric.Pair, hold func()) {
 	x := nb.run.fabric.Impose(e, pairs...)
 	nb.imposed = append(nb.imposed, x)
-	nb.injection.hold()
+	hold()
 	for range 50 {
 		if c := x.Counts(); c.Dropped+c.Delayed+c.Duplicated+c.Reordered > 0 {
 			break
@@ -75,7 +80,7 @@ func (nb *netInjection) lift(x *fabric.Fault) {
 
 func (nb *netInjection) split(side []int) error {
 	nb.injection.nodes = side
-	nb.impose(fabric.Effect{Cut: true}, fabric.Between(side, nb.injection.others(side)))
+	nb.cutOff(fabric.Effect{Cut: true}, fabric.Between(side, nb.injection.others(side)))
 	return nil
 }
 
@@ -113,7 +118,7 @@ func (nb *netInjection) oneWay() error {
 			pairs = append(pairs, p)
 		}
 	}
-	nb.impose(fabric.Effect{Cut: true}, pairs)
+	nb.cutOff(fabric.Effect{Cut: true}, pairs)
 	return nil
 }
 

@@ -16,7 +16,8 @@ func (r *run) suits(f fault) bool {
 	if r.options.Earlier == "" {
 		return !slices.ContainsFunc(releaseFaults, upgrades)
 	}
-	return slices.ContainsFunc(slices.Concat(releaseFaults, networkFaults, processFaults), upgrades) && f.name != "slow line"
+	return slices.ContainsFunc(slices.Concat(releaseFaults, networkFaults, processFaults), upgrades) &&
+		f.name != "slow line" && f.name != "leader unreachable"
 }
 
 // goesByPath reports whether a write with an idempotency key uses the path API, in which the first release ignores such keys.

@@ -143,6 +143,8 @@ var stateMutants = []Mutant{
 	{"stored when it was sent", "committed is on a quorum", "", onTransport(func(t cluster.Transport) cluster.Transport { return trusting{t} })},
 	{"messages that are larger than their time", "who missed a lot catches up on a slow line", "did not catch up",
 		onTransport(func(t cluster.Transport) cluster.Transport { return impatient{t} })},
+	{"a leader that does not learn of cut links", "a connected majority serves", "a connected majority does not serve",
+		onTransport(func(t cluster.Transport) cluster.Transport { return unreportedCuts{t} })},
 }
 
 var diskMutants = []Mutant{

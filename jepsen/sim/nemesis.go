@@ -90,6 +90,7 @@ var networkFaults = []fault{
 	{"node cut off", func(n *nemesis, rng *rand.Rand, hold func()) { n.isolate(rng.IntN(len(n.sim.Replicas)), hold) }},
 	{"halves", (*nemesis).halves},
 	{"one-way cut", (*nemesis).oneWay},
+	{leaderUnreachable, (*nemesis).blockLeader},
 	{"slow messages", (*nemesis).slow},
 	{"lost messages", (*nemesis).lossy},
 	{"slow line", (*nemesis).slowLine},

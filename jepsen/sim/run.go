@@ -115,6 +115,7 @@ func (r *run) play() {
 		r.report("restoring the cluster: %v", err)
 		return
 	}
+	r.checkMajorityServes()
 	r.finalReads()
 	quiet, cancel := context.WithTimeout(context.Background(), r.options.slow(time.Minute))
 	defer cancel()

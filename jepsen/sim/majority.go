@@ -1,0 +1,111 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testcluster"
+)
+
+// This file has the oracle that a connected majority serves. The nemeses' faults overlap and are short, so no node must serve
+// during them. The oracle therefore makes a cut of its own, in the healed cluster.
+
+const (
+	leaderUnreachable = "leader unreachable"
+	// majorityServesWithin is how long after a cut a connected majority may fail requests.
+	majorityServesWithin = 6 * time.Second // times the stretch
+)
+
+// blockLeader drops the calls to the leader, but not its own, for about as long as it takes to step down.
+func (n *nemesis) blockLeader(rng *rand.Rand, hold func()) {
+	leader := n.sim.Replicas[n.leaderOr(rng)]
+	for _, r := range n.sim.Replicas {
+		if r != leader {
+			n.sim.Network.Block(r.ID, leader.ID)
+		}
+	}
+	for range 5 {
+		hold()
+	}
+	n.sim.Network.Heal()
+}
+
+// checkMajorityServes cuts the leader's links in one of four ways. Every other node must then complete a write and a read.
+func (r *run) checkMajorityServes() {
+	if !slices.Contains(r.options.Faults, leaderUnreachable) || len(r.nemesis.lingering) > 0 {
+		return // the fault is not wanted, or the other nodes may be no majority
+	}
+	leader := r.awaitAllVoters()
+	if leader == nil {
+		r.report("the healed cluster has no leader with all its voters")
+		return
+	}
+	network := r.sim.Network
+	cuts := []struct {
+		what string
+		cut  func(other string)
+	}{
+		{"calls to", func(other string) { network.Block(other, leader.ID) }},
+		{"calls from", func(other string) { network.Block(leader.ID, other) }},
+		{"packets to", func(other string) { network.CutOneWay(other, leader.ID) }},
+		{"packets from", func(other string) { network.CutOneWay(leader.ID, other) }},
+	}
+	chosen := cuts[r.options.Seed%uint64(len(cuts))]
+	majority := slices.DeleteFunc(slices.Clone(r.sim.Replicas), func(o *testcluster.Replica) bool { return o == leader })
+	for _, o := range majority {
+		chosen.cut(o.ID)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), r.options.slow(majorityServesWithin))
+	defer cancel()
+	for _, o := range majority {
+		if err := writeAndRead(ctx, o); err != nil {
+			r.report("a connected majority does not serve while %s the leader %s are dropped: %s: %v", chosen.what, leader.ID, o.ID, err)
+			break
+		}
+	}
+	network.Heal()
+	<-time.After(r.options.slow(aftermath))
+}
+
+// awaitAllVoters returns the leader once every node serves and has its vote, or nil.
+func (r *run) awaitAllVoters() *testcluster.Replica {
+	ctx, cancel := context.WithTimeout(context.Background(), r.options.slow(time.Minute))
+	defer cancel()
+	unfit := func(o *testcluster.Replica) bool { return !r.nemesis.votes(o.ID) || writeAndRead(ctx, o) != nil }
+	for ; ctx.Err() == nil; pause(ctx, r.options.slow(100*time.Millisecond)) {
+		if !slices.ContainsFunc(r.sim.Replicas, unfit) && r.sim.Leader() != nil {
+			return r.sim.Leader()
+		}
+	}
+	return nil
+}
+
+// servedKey is outside the key spaces that the server uses.
+var servedKey = fsm.Key("\xf0served")
+
+func writeAndRead(ctx context.Context, r *testcluster.Replica) error {
+	p := r.Process()
+	if p == nil {
+		return fmt.Errorf("%s is down", r.ID)
+	}
+	if _, err := p.Node.Propose(ctx, &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpPutRecord, Key: servedKey, Value: []byte(r.ID)}}}); err != nil {
+		return err
+	}
+	_, err := p.Node.ReadIndex(ctx)
+	return err
+}
+
+// unreportedCuts is a mutant: the leader never learns that the others cannot reach it.
+type unreportedCuts struct{ cluster.Transport }
+
+// Status implements cluster.Caller.
+func (t unreportedCuts) Status(ctx context.Context, to cluster.Peer) (cluster.Status, error) {
+	s, err := t.Transport.Status(ctx, to)
+	s.Unreached = ""
+	return s, err
+}
