@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -166,6 +167,11 @@ type Member struct {
 	Reader bool   // a read replica, which never votes
 
 	HTTPURL string // its URL for browsers and Vault clients; empty: none, or unknown
+
+	CannotReach string // the space-separated ids of the members that do not respond to its calls
+	// CutOff marks a voter that is alive, but outside the largest group of voters that can all call each other. It adds nothing to the
+	// failure tolerance.
+	CutOff bool
 }
 
 // Members returns the nodes of the cluster, and the index of the response.
@@ -190,6 +196,7 @@ func MembersFromProto(list *conclavev1.MembersResponse) (out []Member) {
 			Name: m.GetName(), FeatureLevel: m.GetFeatureLevel(), ClockOffset: time.Duration(m.GetClockOffsetMs()) * time.Millisecond,
 			SnapshotArrived: m.GetSnapshotArrived(), SnapshotSize: m.GetSnapshotSize(),
 			AuthorityBehind: m.GetAuthorityBehind(), Zone: m.GetZone(), Reader: m.GetReader(), HTTPURL: m.GetHttpUrl(),
+			CannotReach: strings.Join(m.GetCannotReach(), " "), CutOff: m.GetCutOff(),
 		})
 	}
 	return out

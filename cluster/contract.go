@@ -122,7 +122,7 @@ type Status struct {
 
 	ReadOnly bool // see Config
 
-	Unreached []string      // the ids of the members that it cannot reach; see links.go
+	Unreached string        // the space-separated ids of the members that it cannot reach; see links.go
 	Uptime    time.Duration // how long it has been running
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -33,7 +34,7 @@ func (n *Node) Status() Status {
 		Level: n.cfg.FeatureLevel, Time: n.Now(), Wall: fsm.LogTime(n.cfg.Clock.Wall().UnixNano()), Name: n.cfg.Name, Full: n.space.full(),
 		Arrived: uint64(arrived), Snapshot: uint64(size), GossipKeys: n.gossipKeys().Revision, Trust: n.cfg.Trust(),
 		Zone: n.cfg.Zone, ReadOnly: n.cfg.ReadOnly != nil && n.cfg.ReadOnly(),
-		Unreached: n.links.unreached(), Uptime: time.Since(n.started),
+		Unreached: strings.Join(n.links.unreached(), " "), Uptime: time.Since(n.started),
 	}
 }
 

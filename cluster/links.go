@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -151,7 +152,7 @@ func (pb *prober) probe(ctx context.Context, p Peer, timeout time.Duration) erro
 	began := time.Now()
 	s, err := pb.cfg.Transport.Status(ctx, p)
 	if err == nil {
-		pb.links.answered(p.ID, s.Unreached, time.Since(began))
+		pb.links.answered(p.ID, strings.Fields(s.Unreached), time.Since(began))
 	}
 	return err
 }

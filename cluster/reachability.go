@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
@@ -45,7 +46,7 @@ func (n *Node) CutsOf(all []*Status) Cuts {
 	c := Cuts{}
 	for _, s := range all {
 		if s != nil {
-			c[s.ID] = slices.DeleteFunc(slices.Clone(s.Unreached), starting)
+			c[s.ID] = slices.DeleteFunc(strings.Fields(s.Unreached), starting)
 		}
 	}
 	return c

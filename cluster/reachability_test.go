@@ -155,7 +155,7 @@ type earlierRelease struct {
 func (e earlierRelease) Status(ctx context.Context, p cluster.Peer) (cluster.Status, error) {
 	s, err := e.Transport.Status(ctx, p)
 	if !e.upgraded.Load() {
-		s.Unreached, s.Uptime = nil, 0
+		s.Unreached, s.Uptime = "", 0
 	}
 	return s, err
 }
@@ -196,7 +196,7 @@ func TestCutsToStartingMembersAreLeftOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, 5, 1, nil)
 		defer c.Close()
-		got := c.Leader().Node.CutsOf([]*cluster.Status{nil, {ID: "a", Unreached: []string{"down", "new", "old"}},
+		got := c.Leader().Node.CutsOf([]*cluster.Status{nil, {ID: "a", Unreached: "down new old"},
 			{ID: "new", Uptime: time.Second}, {ID: "old", Uptime: time.Minute}})
 		if want := []string{"down", "old"}; !slices.Equal(got["a"], want) {
 			t.Errorf("a cannot reach %v, want %v", got["a"], want)

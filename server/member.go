@@ -574,7 +574,7 @@ func (m *member) openComponents() {
 	m.undoer = duties.NewUndoer(p, m.now, m.logger.With("part", "undo"), duties.Pace{})
 	m.backups = &keeper.Keeper{Schedules: keeper.NewSchedules(p, m.now), NodeID: m.id.NodeID, Save: m.writeSnapshot,
 		Open: m.openTarget, Logger: m.logger.With("part", "backup")}
-	m.members = &memberList{self: m.id.NodeID, node: m.node, transport: m.transport, gossip: m.gossip, machine: m.machine, nameOf: m.nameOf}
+	m.members = &memberList{self: m.id.NodeID, node: m.node, gossip: m.gossip, machine: m.machine, nameOf: m.nameOf}
 	m.stateMetrics = &stateMetrics{machine: m.machine, pipeline: p, undoer: m.undoer, schedules: m.backups.Schedules, now: m.now,
 		surveys: oversight.Keeper{Cluster: p, Now: m.now, Logger: m.logger.With("part", "insight")}}
 	m.byPeers = m.newPeers()

@@ -14,17 +14,15 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
-	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
 // A memberList reports the members and their health, from the Raft membership, gossip and status calls. It changes nothing.
 type memberList struct {
-	self      string // the id of this node
-	node      *cluster.Node
-	transport *peer.Transport
-	gossip    *gossip.Gossip
-	machine   *fsm.Machine
-	nameOf    func(id string) string // works for a member that is down, too
+	self    string // the id of this node
+	node    *cluster.Node
+	gossip  *gossip.Gossip
+	machine *fsm.Machine
+	nameOf  func(id string) string // works for a member that is down, too
 }
 
 // role returns the node's role in the cluster, in lower case.
@@ -83,6 +81,7 @@ func (r *memberList) pollMembers(ctx context.Context) (all []*conclavev1.Member,
 	for i, offset := range cluster.ClockOffsets(answers) {
 		all[i].ClockOffsetMs = offset.Milliseconds()
 	}
+	markCuts(all, r.node.CutsOf(answers))
 	slices.SortFunc(all, func(a, b *conclavev1.Member) int { return strings.Compare(a.Id, b.Id) })
 	return all, nil
 }
@@ -95,7 +94,7 @@ func (r *memberList) statuses(ctx context.Context, members []cluster.Member) []*
 	var group sync.WaitGroup
 	for i, other := range members {
 		group.Go(func() {
-			if status, err := r.poll(ctx, other.Peer); err == nil {
+			if status, err := r.node.StatusOf(ctx, other); err == nil {
 				answers[i] = &status
 			}
 		})
@@ -104,11 +103,22 @@ func (r *memberList) statuses(ctx context.Context, members []cluster.Member) []*
 	return answers
 }
 
-func (r *memberList) poll(ctx context.Context, p cluster.Peer) (cluster.Status, error) {
-	if p.ID != r.self {
-		return r.transport.Status(ctx, p)
+// markCuts adds the cut links to a member list. Of two voters that cannot call each other, the leader counts as connected.
+func markCuts(members []*conclavev1.Member, cuts cluster.Cuts) {
+	var voters []string
+	for _, m := range members {
+		switch {
+		case !m.Voter || !m.Alive:
+		case m.Leader:
+			voters = slices.Insert(voters, 0, m.Id)
+		default:
+			voters = append(voters, m.Id)
+		}
 	}
-	return r.node.Status(), nil
+	connected := cuts.Connected(voters)
+	for _, m := range members {
+		m.CannotReach, m.CutOff = cuts[m.Id], m.Voter && m.Alive && !slices.Contains(connected, m.Id)
+	}
 }
 
 // find returns the id of the member with the given id or node_name.
@@ -164,7 +174,8 @@ func (r *memberList) checkReader(ctx context.Context, q *conclavev1.JoinRequest)
 func (r *memberList) metrics() metrics.Samples {
 	stats, heard := r.node.Stats(), r.heard()
 	role := r.role(stats)
-	voters, alive, others := 0, 0, 0
+	voters, others := 0, 0
+	var alive []string
 	for _, other := range r.node.Members() {
 		if !other.Voter {
 			others++
@@ -172,7 +183,7 @@ func (r *memberList) metrics() metrics.Samples {
 		}
 		voters++
 		if _, ok := heard[other.ID]; ok || other.ID == r.self {
-			alive++
+			alive = append(alive, other.ID)
 		}
 	}
 	var all metrics.Samples
@@ -192,6 +203,6 @@ func (r *memberList) metrics() metrics.Samples {
 		metrics.Role.Is(1, role),
 		metrics.Members.Is(float64(voters), "voter"),
 		metrics.Members.Is(float64(others), "non-voter"),
-		metrics.FailureTolerance.Is(float64(alive-(voters/2+1))),
+		metrics.FailureTolerance.Is(float64(len(r.node.Cuts().Connected(alive))-(voters/2+1))),
 	)
 }

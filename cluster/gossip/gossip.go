@@ -143,24 +143,29 @@ func (g *Gossip) Address() string { return g.list.LocalNode().Address() }
 // Join contacts the nodes at addresses to learn the other members, and returns when one has responded or ctx ends. It may be
 // called again. An abandoned attempt finishes in the background.
 func (g *Gossip) Join(ctx context.Context, addresses []string) error {
-	type result struct {
-		reached int
-		err     error
-	}
-	done := make(chan result, 1)
-	go func() {
-		n, err := g.list.Join(addresses)
-		done <- result{n, err}
-	}()
-	select {
-	case r := <-done:
-		if r.reached == 0 && len(addresses) > 0 {
-			return fmt.Errorf("joining gossip: %w", errors.Join(errors.New("no node answered"), r.err))
-		}
+	if len(addresses) == 0 {
 		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("joining gossip: %w", context.Cause(ctx))
 	}
+	done := make(chan error, len(addresses))
+	for _, address := range addresses { // memberlist would try them in turn, and wait ten seconds for each that is cut off
+		go func() {
+			_, err := g.list.Join([]string{address})
+			done <- err
+		}()
+	}
+	failed := errors.New("no node answered")
+	for range addresses {
+		select {
+		case err := <-done:
+			if err == nil {
+				return nil
+			}
+			failed = errors.Join(failed, err)
+		case <-ctx.Done():
+			return fmt.Errorf("joining gossip: %w", context.Cause(ctx))
+		}
+	}
+	return fmt.Errorf("joining gossip: %w", failed)
 }
 
 // Members returns the metadata of the live nodes, including this one, sorted by id.

@@ -2,6 +2,8 @@ package gossip
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 )
 
@@ -25,8 +27,6 @@ func (g *Gossip) Reunite(ctx context.Context, known func() map[string]string) {
 		for _, heard := range g.Members() {
 			delete(silent, heard.ID)
 		}
-		for _, address := range silent {
-			_ = g.Join(ctx, []string{address}) // it is down or partitioned; the next attempt may succeed
-		}
+		_ = g.Join(ctx, slices.Collect(maps.Values(silent))) // they are down or partitioned; the next attempt may succeed
 	}
 }

@@ -105,14 +105,15 @@ func stateOf(members []*conclavev1.Member) *autopilotState {
 	out := &autopilotState{Healthy: true, Voters: []string{}, NonVoters: []string{}, Servers: map[string]autopilotServer{}}
 	live := 0
 	for _, n := range members {
-		s := autopilotServer{ID: n.Id, Name: n.Name, Address: n.PeerAddress, Node: "failed", LastIndex: n.AppliedIndex, Healthy: n.Alive,
+		healthy := n.Alive && !n.CutOff
+		s := autopilotServer{ID: n.Id, Name: n.Name, Address: n.PeerAddress, Node: "failed", LastIndex: n.AppliedIndex, Healthy: healthy,
 			Status: "non-voter", Version: n.Version}
 		if n.Alive {
 			s.Node = "alive"
 		}
 		if n.Voter {
 			s.Status, out.Voters = "voter", append(out.Voters, n.Id)
-			if n.Alive {
+			if healthy {
 				live++
 			}
 		} else {
@@ -121,7 +122,7 @@ func stateOf(members []*conclavev1.Member) *autopilotState {
 		if n.Leader {
 			s.Status, out.Leader = "leader", n.Id
 		}
-		out.Healthy = out.Healthy && n.Alive
+		out.Healthy = out.Healthy && healthy
 		out.Servers[n.Id] = s
 	}
 	out.Tolerance = max(0, live-len(out.Voters)/2-1)

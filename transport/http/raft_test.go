@@ -6,6 +6,15 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
+// A voter with a cut link is alive, but neither healthy nor part of the failure tolerance.
+func TestCutOffVoterIsNotHealthy(t *testing.T) {
+	s := stateOf([]*conclavev1.Member{{Id: "a", Alive: true, Voter: true}, {Id: "b", Alive: true, Voter: true},
+		{Id: "c", Alive: true, Voter: true, CutOff: true}})
+	if c := s.Servers["c"]; s.Tolerance != 0 || s.Healthy || c.Healthy || c.Node != "alive" {
+		t.Errorf("%+v", s)
+	}
+}
+
 // Failure tolerance counts only the responsive voters, and is never negative.
 func TestFailureTolerance(t *testing.T) {
 	for name, c := range map[string]struct {

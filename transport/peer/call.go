@@ -138,7 +138,7 @@ func (t *Transport) callerOf(p cluster.Peer) *caller {
 func (c *caller) current() *link {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.link != nil && c.link.ended() {
+	if c.link != nil && (c.link.ended() || c.link.drainIfSilent()) {
 		c.link = nil
 	}
 	return c.link
@@ -238,6 +238,7 @@ type link struct {
 	next     uint64
 	waiting  map[uint64]chan frame
 	draining bool
+	owed     time.Time // when the first request since the last response was written; zero: there is none
 }
 
 func newLink(c net.Conn, timeout time.Duration) *link {
@@ -269,6 +270,27 @@ func (l *link) drain() {
 	}
 }
 
+// drainIfSilent gives up a connection on which nothing has come back for twice the timeout, and reports whether it did. After a
+// partition, TCP may wait two minutes before it retransmits, while a new connection works at once. Pending calls may still finish.
+func (l *link) drainIfSilent() bool {
+	l.mu.Lock()
+	silent := !l.owed.IsZero() && time.Since(l.owed) > 2*l.w.timeout
+	l.mu.Unlock()
+	if silent {
+		go l.drain() // closing writes an alert, which blocks while the send buffer is full
+	}
+	return silent
+}
+
+// sent records that a request was written, unless its response has already arrived.
+func (l *link) sent(request uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.owed.IsZero() && l.waiting[request] != nil {
+		l.owed = time.Now()
+	}
+}
+
 // read delivers responses to the pending calls until the connection closes.
 func (l *link) read() {
 	defer l.end()
@@ -281,6 +303,7 @@ func (l *link) read() {
 		l.mu.Lock()
 		w := l.waiting[f.request]
 		delete(l.waiting, f.request)
+		l.owed = time.Time{}
 		l.mu.Unlock()
 		if w != nil {
 			w <- f
@@ -317,6 +340,7 @@ func (l *link) do(ctx context.Context, kind byte, body []byte, wait time.Duratio
 		}
 		return frame{}, err
 	}
+	l.sent(request)
 	select {
 	case f := <-answer:
 		return f, nil

@@ -208,7 +208,7 @@ func health(s Source) (*Cluster, error) {
 		if m.Voter {
 			voters++
 		}
-		if m.Voter && m.Alive {
+		if m.Voter && m.Alive && !m.CutOff {
 			voting++
 		}
 	}

@@ -70,9 +70,11 @@ func inCluster(n nodestatus.Node) bool {
 	return n.Status != nil && n.Status.Initialized && !n.Removed()
 }
 
+func listed(n nodestatus.Node) bool { return n.Member != nil }
+
 // members examines each entry of the member list.
 func members(problem func(*client.Member) string) detector {
-	return nodes(func(n nodestatus.Node) bool { return n.Member != nil }, func(_ *nodestatus.Cluster, n nodestatus.Node) string { return problem(n.Member) })
+	return nodes(listed, func(_ *nodestatus.Cluster, n nodestatus.Node) string { return problem(n.Member) })
 }
 
 // metric examines each node that has a metric, and passes its value and the node's other metrics to problem.
@@ -194,6 +196,17 @@ func leaderless(c *nodestatus.Cluster) bool {
 	return !anyNode(c, func(n nodestatus.Node) bool { return inCluster(n) && n.Status.LeaderID != "" })
 }
 
+// cutLinks names the running members that n cannot call. A member that is down has its own finding.
+func cutLinks(c *nodestatus.Cluster, n nodestatus.Node) string {
+	var targets []string
+	for _, o := range c.Nodes {
+		if o.Member != nil && (o.Member.Alive || inCluster(o)) && slices.Contains(strings.Fields(n.Member.CannotReach), o.Member.ID) {
+			targets = append(targets, fmt.Sprintf("%s at %s", o.Name, o.Member.PeerAddress))
+		}
+	}
+	return when(len(targets) > 0, "A link is cut: it cannot reach the running member %s.", strings.Join(targets, " or "))
+}
+
 // quorumOf uses the member list or, if that is unknown, the leader's status.
 func quorumOf(c *nodestatus.Cluster) *Quorum {
 	q := &Quorum{}
@@ -202,6 +215,9 @@ func quorumOf(c *nodestatus.Cluster) *Quorum {
 			q.Voters++
 			if n.Member.Alive {
 				q.Alive++
+			}
+			if n.Member.CutOff {
+				q.CutOff++
 			}
 		}
 		if tolerance, known := n.Numbers.Value(metrics.FailureTolerance); known && !c.Listed && (q.Voters == 0 || n.Numbers.Sum(metrics.Leads) == 1) {
@@ -212,7 +228,7 @@ func quorumOf(c *nodestatus.Cluster) *Quorum {
 	if q.Voters == 0 {
 		return nil
 	}
-	q.Survives = q.Alive - (q.Voters/2 + 1)
+	q.Survives = q.Alive - q.CutOff - (q.Voters/2 + 1)
 	return q
 }
 

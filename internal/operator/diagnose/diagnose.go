@@ -47,10 +47,12 @@ type Quorum struct {
 	Alive  int `json:"alive"`
 	// Survives is how many more voters may fail. It is negative if quorum is lost.
 	Survives int `json:"failures_survived"`
+	// CutOff is how many of the live voters do not count, because a link to another voter is cut.
+	CutOff int `json:"cut_off,omitempty"`
 }
 
 func (q Quorum) String() string {
-	text := fmt.Sprintf("voters up: %d of %d; ", q.Alive, q.Voters)
+	text := fmt.Sprintf("voters up: %d of %d; ", q.Alive, q.Voters) + when(q.CutOff > 0, "cut off: %d; ", q.CutOff)
 	if q.Survives < 0 {
 		return text + "quorum is lost"
 	}

@@ -79,6 +79,10 @@ func down(n *nodestatus.Node)      { unreached(n); n.Member.Alive = false }
 func seal(n *nodestatus.Node)      { n.Status.Sealed, n.Member.Sealed, n.Numbers = true, true, nil }
 func noLeader(n *nodestatus.Node)  { n.Status.LeaderID = "" }
 
+func cannotReach(ids string, cutOff bool) func(*nodestatus.Node) {
+	return func(n *nodestatus.Node) { n.Member.CannotReach, n.Member.CutOff = ids, cutOff }
+}
+
 func slowCommits() metrics.Sample {
 	var h metrics.Histogram
 	for range 100 {
@@ -109,6 +113,9 @@ var troubles = []struct {
 	{func(c *nodestatus.Cluster) { unlisted(c); c.Unlisted = &client.Error{Reason: client.ReasonDenied} }, "warning access", "members could not be listed"},
 	{on(func(n *nodestatus.Node) { n.Numbers, n.Untold = nil, errors.New("unsupported path") }, 3), "warning access n3", "were not checked"},
 	{on(down, 3), "warning members n3; warning quorum", "cannot reach it"},
+	{and(on(down, 3), on(cannotReach("n3", false), 1, 2)), "warning members n3; warning quorum", "cannot reach it"},
+	{on(cannotReach("n1", true), 2), "warning members n2; warning quorum", "cannot reach the running member n1"},
+	{and(on(cannotReach("n1", true), 2), on(cannotReach("n1 n2", true), 3)), "critical quorum; warning members n2; warning members n3", "each other: 1 of 3"},
 	{and(on(down, 2, 3), on(noLeader, 1)), "critical leader; critical quorum; warning members n2 n3", "No node knows a leader"},
 	{and(unlisted, on(func(n *nodestatus.Node) { n.Status, n.Numbers = &client.NodeStatus{Sealed: true}, nil }, 3)), "critical members n3", "no cluster"},
 	{and(unlisted, on(func(n *nodestatus.Node) {
@@ -207,7 +214,7 @@ func TestTroubles(t *testing.T) {
 
 // A check passes only if the data that it needs was reported.
 func TestPassedAndUnchecked(t *testing.T) {
-	if r := Examine(healthy(5)); len(r.Findings)+len(r.Unchecked) > 0 || *r.Quorum != (Quorum{5, 5, 2}) {
+	if r := Examine(healthy(5)); len(r.Findings)+len(r.Unchecked) > 0 || *r.Quorum != (Quorum{5, 5, 2, 0}) {
 		t.Errorf("of a healthy cluster: %+v", r)
 	}
 	c := healthy(3)

@@ -43,6 +43,8 @@ var rules = []rule{
 	{"members", Warning, members(func(m *client.Member) string { return when(!m.Alive, "The other members cannot reach it.") }),
 		"Start it, or find out why it does not start with 'conclave operator diagnose --config FILE' on its machine. " +
 			"If it is permanently lost, run 'conclave operator remove NODE-ID'."},
+	{"members", Warning, nodes(listed, cutLinks),
+		"Check the firewalls and routes in that direction: every node must be able to connect to the peer address of every other."},
 	{"members", Critical, statuses(func(s *client.NodeStatus) string { return when(!s.Initialized, "It belongs to no cluster.") }),
 		"Start it with --join and a token from 'conclave operator join-token'. Run 'conclave operator init' only on the first node."},
 	{"members", Warning, statuses(func(s *client.NodeStatus) string {
@@ -73,14 +75,21 @@ var rules = []rule{
 	}), "Check the network between its peer address and those of the others."},
 
 	{"quorum", Critical, quorum(func(q Quorum) string {
-		return when(q.Survives < 0, "Voters that are up: %d of %d. Quorum is lost.", q.Alive, q.Voters)
+		return when(q.Survives < 0 && q.CutOff == 0, "Voters that are up: %d of %d. Quorum is lost.", q.Alive, q.Voters)
 	}), "Start the voters that are down. If they are permanently lost, see 'conclave operator recover --help'."},
 	{"quorum", Warning, quorum(func(q Quorum) string {
-		return when(q.Survives == 0 && q.Alive < q.Voters, "Voters that are up: %d of %d. The next failure stops the cluster.", q.Alive, q.Voters)
+		return when(q.Survives == 0 && q.Alive < q.Voters && q.CutOff == 0, "Voters that are up: %d of %d. The next failure stops the cluster.", q.Alive, q.Voters)
 	}), "Restart or replace the voters that are down, and restart no other node until then."},
 	{"quorum", Warning, quorum(func(q Quorum) string {
-		return when(q.Survives == 0 && q.Alive == q.Voters, "The cluster has fewer than three voters, so any failure stops it.")
+		return when(q.Survives == 0 && q.Alive == q.Voters && q.CutOff == 0, "The cluster has fewer than three voters, so any failure stops it.")
 	}), "Add nodes until there are three: 'conclave operator join-token'."},
+	{"quorum", Critical, quorum(func(q Quorum) string {
+		return when(q.Survives < 0 && q.CutOff > 0, "Voters that can all reach each other: %d of %d. That is no quorum.", q.Alive-q.CutOff, q.Voters)
+	}), "Repair the links that are cut, and start the voters that are down."},
+	{"quorum", Warning, quorum(func(q Quorum) string {
+		return when(q.Survives == 0 && q.CutOff > 0, "Voters that can all reach each other: %d of %d. The next failure can stop the cluster.",
+			q.Alive-q.CutOff, q.Voters)
+	}), "Repair the links that are cut, and restart no node until then."},
 	{"quorum", Note, quorum(func(q Quorum) string {
 		return when(q.Voters > 2 && q.Voters%2 == 0, "%d voters tolerate no more failures than %d would.", q.Voters, q.Voters-1)
 	}), "Add one node, or remove one."},

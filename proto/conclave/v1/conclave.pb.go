@@ -6410,12 +6410,14 @@ type Member struct {
 	FeatureLevel  uint64                 `protobuf:"varint,13,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`        // the highest that it supports; 0: it did not respond
 	ClockOffsetMs int64                  `protobuf:"zigzag64,14,opt,name=clock_offset_ms,json=clockOffsetMs,proto3" json:"clock_offset_ms,omitempty"` // by how much its wall clock is ahead of the members' median
 	// While it receives a snapshot it applies nothing. These are the bytes received and the total; both are 0 otherwise.
-	SnapshotArrived uint64 `protobuf:"varint,15,opt,name=snapshot_arrived,json=snapshotArrived,proto3" json:"snapshot_arrived,omitempty"`
-	SnapshotSize    uint64 `protobuf:"varint,16,opt,name=snapshot_size,json=snapshotSize,proto3" json:"snapshot_size,omitempty"`
-	HttpUrl         string `protobuf:"bytes,17,opt,name=http_url,json=httpUrl,proto3" json:"http_url,omitempty"`                          // its Vault API address; empty if it has none, or runs an older release
-	AuthorityBehind bool   `protobuf:"varint,18,opt,name=authority_behind,json=authorityBehind,proto3" json:"authority_behind,omitempty"` // the CA rotation is waiting for it
-	Zone            string `protobuf:"bytes,19,opt,name=zone,proto3" json:"zone,omitempty"`                                               // its availability zone; empty if not configured
-	Reader          bool   `protobuf:"varint,20,opt,name=reader,proto3" json:"reader,omitempty"`                                          // a read replica, which never votes
+	SnapshotArrived uint64   `protobuf:"varint,15,opt,name=snapshot_arrived,json=snapshotArrived,proto3" json:"snapshot_arrived,omitempty"`
+	SnapshotSize    uint64   `protobuf:"varint,16,opt,name=snapshot_size,json=snapshotSize,proto3" json:"snapshot_size,omitempty"`
+	HttpUrl         string   `protobuf:"bytes,17,opt,name=http_url,json=httpUrl,proto3" json:"http_url,omitempty"`                          // its Vault API address; empty if it has none, or runs an older release
+	AuthorityBehind bool     `protobuf:"varint,18,opt,name=authority_behind,json=authorityBehind,proto3" json:"authority_behind,omitempty"` // the CA rotation is waiting for it
+	Zone            string   `protobuf:"bytes,19,opt,name=zone,proto3" json:"zone,omitempty"`                                               // its availability zone; empty if not configured
+	Reader          bool     `protobuf:"varint,20,opt,name=reader,proto3" json:"reader,omitempty"`                                          // a read replica, which never votes
+	CannotReach     []string `protobuf:"bytes,21,rep,name=cannot_reach,json=cannotReach,proto3" json:"cannot_reach,omitempty"`              // the ids of the members that do not respond to its calls
+	CutOff          bool     `protobuf:"varint,22,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`                            // a voter that is alive, but outside the largest group of voters that can all call each other
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -6586,6 +6588,20 @@ func (x *Member) GetZone() string {
 func (x *Member) GetReader() bool {
 	if x != nil {
 		return x.Reader
+	}
+	return false
+}
+
+func (x *Member) GetCannotReach() []string {
+	if x != nil {
+		return x.CannotReach
+	}
+	return nil
+}
+
+func (x *Member) GetCutOff() bool {
+	if x != nil {
+		return x.CutOff
 	}
 	return false
 }
@@ -9266,7 +9282,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\amembers\x18\x05 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12'\n" +
 	"\x0fgossip_accepted\x18\x06 \x03(\fR\x0egossipAccepted\x12\x1f\n" +
 	"\vca_revision\x18\a \x01(\x04R\n" +
-	"caRevision\"\xd3\x04\n" +
+	"caRevision\"\x8f\x05\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\x12\x1f\n" +
@@ -9289,7 +9305,9 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\bhttp_url\x18\x11 \x01(\tR\ahttpUrl\x12)\n" +
 	"\x10authority_behind\x18\x12 \x01(\bR\x0fauthorityBehind\x12\x12\n" +
 	"\x04zone\x18\x13 \x01(\tR\x04zone\x12\x16\n" +
-	"\x06reader\x18\x14 \x01(\bR\x06reader\"\x10\n" +
+	"\x06reader\x18\x14 \x01(\bR\x06reader\x12!\n" +
+	"\fcannot_reach\x18\x15 \x03(\tR\vcannotReach\x12\x17\n" +
+	"\acut_off\x18\x16 \x01(\bR\x06cutOff\"\x10\n" +
 	"\x0eMembersRequest\"{\n" +
 	"\x0fMembersResponse\x12-\n" +
 	"\amembers\x18\x01 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12\x14\n" +

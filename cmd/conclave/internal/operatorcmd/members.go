@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -38,11 +39,16 @@ type memberView struct {
 	// AuthorityBehind means that the CA rotation is waiting for the node.
 	AuthorityBehind bool   `json:"authority_behind,omitempty"`
 	Zone            string `json:"zone,omitempty"`
+	// CannotReach lists the ids of the live members that do not respond to the node's calls.
+	CannotReach []string `json:"cannot_reach,omitempty"`
 }
 
-func viewMember(m client.Member) memberView {
+func viewMember(m client.Member, all []client.Member) memberView {
+	cut := slices.DeleteFunc(strings.Fields(m.CannotReach), func(id string) bool {
+		return !slices.ContainsFunc(all, func(o client.Member) bool { return o.ID == id && o.Alive })
+	})
 	return memberView{m.ID, memberRole(m), m.Voter, m.Sealed, m.Alive, m.APIAddress, m.PeerAddress, m.GossipAddress, m.AppliedIndex, m.Lag, m.Version,
-		m.Name, m.FeatureLevel, clockOffset(m.ClockOffset), m.SnapshotArrived, m.SnapshotSize, m.AuthorityBehind, m.Zone}
+		m.Name, m.FeatureLevel, clockOffset(m.ClockOffset), m.SnapshotArrived, m.SnapshotSize, m.AuthorityBehind, m.Zone, cut}
 }
 
 // snapshotCell shows the progress of a snapshot transfer to a node.
@@ -111,7 +117,7 @@ func renderMembers(inv *cli.Invocation, members []client.Member, index uint64) e
 		Index   uint64       `json:"index"`
 	}{[]memberView{}, index}
 	for _, m := range members {
-		view.Members = append(view.Members, viewMember(m))
+		view.Members = append(view.Members, viewMember(m, members))
 	}
 	return inv.Render(view, func(out io.Writer) {
 		heads := []any{"NODE", "ROLE", "VOTER", "ALIVE", "SEALED", "API", "PEER", "LAG", "VERSION", "NAME", "LEVEL", "CLOCK"}
@@ -126,6 +132,10 @@ func renderMembers(inv *cli.Invocation, members []client.Member, index uint64) e
 		changing := slices.ContainsFunc(view.Members, func(m memberView) bool { return m.AuthorityBehind })
 		if changing {
 			heads = append(heads, "AUTHORITY")
+		}
+		cut := slices.ContainsFunc(view.Members, func(m memberView) bool { return len(m.CannotReach) > 0 })
+		if cut {
+			heads = append(heads, "CANNOT REACH")
 		}
 		show.Row(out, heads...)
 		for _, m := range view.Members {
@@ -147,6 +157,9 @@ func renderMembers(inv *cli.Invocation, members []client.Member, index uint64) e
 			}
 			if changing {
 				cells = append(cells, caCell(m))
+			}
+			if cut {
+				cells = append(cells, show.Cell(strings.Join(m.CannotReach, ",")))
 			}
 			show.Row(out, cells...)
 		}

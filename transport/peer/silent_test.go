@@ -1,0 +1,58 @@
+package peer_test
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/transport/peer"
+)
+
+// A stuckConn accepts writes but delivers nothing once it is stuck, like a TCP connection that waits to retransmit.
+type stuckConn struct {
+	net.Conn
+	stuck atomic.Bool
+}
+
+func (c *stuckConn) Write(p []byte) (int, error) {
+	if c.stuck.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+// A connection on which no call gets a response is replaced, although it never fails.
+func TestSilentConnectionIsReplaced(t *testing.T) {
+	ca := newAuthority(t)
+	var newest atomic.Pointer[stuckConn]
+	a := open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: 250 * time.Millisecond,
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			c, err := (&net.Dialer{}).DialContext(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			wrapped := &stuckConn{Conn: c}
+			newest.Store(wrapped)
+			return wrapped, nil
+		}})
+	b := open(t, peer.Config{TLS: ca.config(t, "b")})
+	b.Serve(&echo{})
+	succeed := func() {
+		t.Helper()
+		for limit := within(t, 30*time.Second); ; {
+			_, err := a.NewestTerm(within(t, 200*time.Millisecond), cluster.Peer{ID: "b", Address: string(b.LocalAddr())})
+			if err == nil {
+				return
+			}
+			if limit.Err() != nil {
+				t.Fatalf("no call succeeds: %v", err)
+			}
+		}
+	}
+	succeed()
+	newest.Load().stuck.Store(true)
+	succeed()
+}
