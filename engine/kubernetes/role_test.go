@@ -27,7 +27,7 @@ func TestRolesAreChecked(t *testing.T) {
 		{body{"kubernetes_role_name": "", "generated_role_rules": "rules: []"}, "must have the key rules"},
 		{body{"kubernetes_role_name": "", "generated_role_rules": "rules: [{verbs: [get], resourceName: [a]}]"}, "must have the key rules"},
 		{body{"kubernetes_role_name": strings.Repeat("n", 64<<10)}, ""},
-		{body{"kubernetes_role_name": strings.Repeat("n", 64<<10+1)}, "more than 65536 bytes"},
+		{body{"kubernetes_role_name": strings.Repeat("n", 64<<10), "allowed_kubernetes_namespace_selector": `{"matchLabels":{"a":"b"}}`}, "more than 65536 bytes"},
 		{body{"token_default_ttl": "2h"}, ""},
 		{body{"token_default_ttl": "2h", "token_max_ttl": "2h"}, ""},
 		{body{"token_default_ttl": "2h", "token_max_ttl": "119m"}, "must not be above"},

@@ -65,8 +65,7 @@ const (
 	schemaOpenLDAP = "openldap"
 	schemaAD       = "ad"
 
-	maxServers   = 16
-	maxTextBytes = 64 << 10
+	maxServers = 16
 )
 
 var configPath = engine.Path{"config", "directory"}
@@ -172,8 +171,6 @@ func (f *config) check(c *engine.Call) error {
 		return invalid("binddn is missing")
 	case !wire.IsAttribute(f.UserAttr):
 		return invalid("userattr must be the name of an attribute")
-	case max(len(f.URL), len(f.Certificate), len(f.BindDN), len(f.BindPass), len(f.UserDN), len(f.UPNDomain), len(f.ClientCert)) > maxTextBytes:
-		return invalid("a field has more than %d bytes", maxTextBytes)
 	}
 	_, addressErr := f.addresses()
 	_, tlsErr := f.tls("")

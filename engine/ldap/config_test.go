@@ -36,7 +36,7 @@ func TestConfigurationIsChecked(t *testing.T) {
 		{object{"binddn": ""}, "binddn is missing"},
 		{object{"userattr": "cn=a)(b"}, "name of an attribute"},
 		{object{"userdn": strings.Repeat("n", 64<<10)}, ""},
-		{object{"userdn": strings.Repeat("n", 64<<10+1)}, "more than 65536 bytes"},
+		{object{"userdn": strings.Repeat("n", 64<<10+1)}, "limit of 64 KiB"},
 		{object{"password_policy": "missing"}, "password_policy does not exist"},
 		{object{"url": servers(16)}, ""},
 		{object{"url": servers(17)}, "url must have"},

@@ -66,8 +66,8 @@ func useNonce(c *engine.Call, nonce string) error {
 
 // flattenedJWS is the only serialization that ACME allows.
 type flattenedJWS struct {
-	Protected string `json:"protected" doc:"the protected header of the JWS"`
-	Payload   string `json:"payload" doc:"the payload of the JWS"`
+	Protected string `json:"protected" limit:"1MiB" doc:"the protected header of the JWS"`
+	Payload   string `json:"payload" limit:"1MiB" doc:"the payload of the JWS"`
 	Signature string `json:"signature" secret:"true" doc:"the signature of the JWS"`
 }
 
