@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/offline"
 )
 
@@ -55,7 +56,7 @@ func (c *offlineCache) load() error {
 	if c.file == "" {
 		return nil
 	}
-	sealed, err := readFile(c.file, maxCache)
+	sealed, err := bounded.Limit(maxCache).ReadFile(c.file)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // An execution is one run of a template, with what it read and what it produced. A template is executed again only when an input
@@ -203,7 +204,7 @@ func readInput(name string) (string, error) {
 	if info, err := os.Stat(name); err == nil && info.Mode().Type() == fs.ModeNamedPipe { // opening it could block for ever
 		return "", fmt.Errorf("%s is a pipe", name)
 	}
-	text, err := readFile(name, maxText)
+	text, err := bounded.Limit(maxText).ReadFile(name)
 	return string(text), err
 }
 

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 )
 
@@ -33,24 +33,11 @@ func (f File) write(text []byte) (changed bool, err error) {
 	if t.UID, t.GID, err = outfile.LookUpOwner(f.Owner, t.UID, t.GID); err != nil || t.Holds(text) {
 		return false, err
 	}
-	before, unread := readFile(t.Path, maxText)
+	before, unread := bounded.Limit(maxText).ReadFile(t.Path)
 	if err := t.Write(text); err != nil {
 		return false, err
 	}
 	return unread != nil || !bytes.Equal(before, text), nil
-}
-
-func readFile(path string, most int64) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, most+1))
-	if int64(len(text)) > most {
-		return nil, fmt.Errorf("%s is larger than %d MiB", path, most>>20)
-	}
-	return text, err
 }
 
 // cause strips temporary file names from a file system error, so that a repeated failure has the same text.

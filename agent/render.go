@@ -14,6 +14,7 @@ import (
 	"text/template"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -58,7 +59,7 @@ func (a *agent) newRenderer() (*renderer, error) {
 func (t Template) parse(all template.FuncMap) (*template.Template, error) {
 	text := []byte(t.Contents)
 	if t.Source != "" {
-		raw, err := readFile(t.Source, maxText)
+		raw, err := bounded.Limit(maxText).ReadFile(t.Source)
 		if err == nil {
 			text, err = textfile.Decode(raw)
 		}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // An output is the contents of a file.
@@ -47,7 +49,7 @@ func (e *execution) writeToFile(f File, mode string, rest []string) (err error) 
 func (o output) write() (changed bool, err error) {
 	var before []byte
 	if o.append {
-		if before, err = readFile(o.Path, maxText); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if before, err = bounded.Limit(maxText).ReadFile(o.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, err
 		}
 	}

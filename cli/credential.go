@@ -3,13 +3,13 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
@@ -99,21 +99,11 @@ func (inv *Invocation) StoreToken(t client.Token) (string, error) {
 
 // readSecretFile reads a file that holds a credential.
 func readSecretFile(name string) (string, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return "", err
-	}
-	text, err := readBounded(f)
-	return text, errors.Join(err, f.Close())
+	return secretText(bounded.Credential.ReadFile(name))
 }
 
-var errTooLong = fmt.Errorf("it is longer than %d bytes", MaxSecretBytes)
-
-func readBounded(r io.Reader) (string, error) {
-	raw, err := io.ReadAll(io.LimitReader(r, MaxSecretBytes+1))
-	if err == nil && len(raw) > MaxSecretBytes {
-		err = errTooLong
-	}
+// secretText decodes a credential that was read.
+func secretText(raw []byte, err error) (string, error) {
 	if err != nil {
 		return "", err
 	}

@@ -85,7 +85,7 @@ func TestCredentials(t *testing.T) {
 	for _, test := range []struct{ in, source, want string }{
 		{"", "swordfish", "a password must not be passed as an argument"},
 		{"\n", "", "no password was given"},
-		{strings.Repeat("swordfish", 10000), "", "longer than"},
+		{strings.Repeat("swordfish", 10000), "", "larger than the limit of 64 KiB"},
 		{"", "@/nowhere", "no such file"},
 	} {
 		inv, _, stderr := clitest.World(t, test.in, nil)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // Credentials are never accepted as arguments, which are visible in process lists and shell history. They come from a hidden
@@ -30,7 +31,7 @@ func (inv *Invocation) Credential(what, source string) (string, error) {
 	case inv.InIsTerminal:
 		text, err = inv.Prompt(what)
 	default:
-		text, err = readBounded(inv.In)
+		text, err = secretText(bounded.Credential.Read(inv.In, bounded.Stdin))
 	}
 	if err != nil {
 		return "", exit.Fail(exit.Usage, fmt.Errorf("reading the %s: %w", what, err), "Type it at the prompt, pipe it in, or pass @FILE.")

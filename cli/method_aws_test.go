@@ -103,7 +103,7 @@ func TestAWSCredentialErrors(t *testing.T) {
 		"failed with status 403":           {"AWS_EC2_METADATA_SERVICE_ENDPOINT": service.URL, "AWS_EC2_METADATA_DISABLED": ""},
 		"failed with AccessDenied":         webIdentity("swordfish", ""),
 		"returned no credentials":          webIdentity("swordfish", "/empty"),
-		"longer than 65536 bytes":          webIdentity(strings.Repeat("a", MaxSecretBytes+1), ""),
+		"larger than the limit of 64 KiB":  webIdentity(strings.Repeat("a", MaxSecretBytes+1), ""),
 	} {
 		if got := proofOf(t, "aws", env, texts{"role": "web"}); !strings.Contains(got, want) || strings.Contains(got, "swordfish") {
 			t.Errorf("got %s, want %s", got, want)

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/oauth2/google"
 
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // proveGCP gets an ID token for the service account of the Application Default Credentials. A user's own credentials are skipped,
@@ -152,6 +153,6 @@ func fetchText(ctx context.Context, client *http.Client, method, address string,
 	if response.StatusCode != http.StatusOK {
 		return "", errors.New(response.Status)
 	}
-	text, err := readBounded(response.Body)
+	text, err := secretText(bounded.Credential.Read(response.Body, "the response"))
 	return strings.TrimSpace(text), err
 }

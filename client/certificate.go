@@ -6,8 +6,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"os"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -50,8 +50,8 @@ func (c Config) showing(to *tls.Config) error {
 }
 
 func (c Config) certificate() (*tls.Certificate, error) {
-	certificate, certErr := os.ReadFile(c.CertFile)
-	key, keyErr := os.ReadFile(cmp.Or(c.KeyFile, c.CertFile))
+	certificate, certErr := bounded.PEM.ReadFile(c.CertFile)
+	key, keyErr := bounded.PEM.ReadFile(cmp.Or(c.KeyFile, c.CertFile))
 	defer clear(key)
 	pair, err := tls.X509KeyPair(textfile.PEM(certificate), textfile.PEM(key))
 	if err = cmp.Or(certErr, keyErr, err); err != nil {

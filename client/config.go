@@ -10,10 +10,10 @@ import (
 	"log/slog"
 	mathrand "math/rand/v2"
 	"net"
-	"os"
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
@@ -196,7 +196,7 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 	}
 	pem := c.CAPEM
 	if c.CAFile != "" {
-		read, err := os.ReadFile(c.CAFile)
+		read, err := bounded.PEM.ReadFile(c.CAFile)
 		if err != nil {
 			return nil, fmt.Errorf("reading the CA certificate: %w", err)
 		}

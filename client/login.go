@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -69,16 +69,10 @@ func (l Login) At(mount string) Login {
 
 func (l Login) isZero() bool { return l.request == nil && l.read == nil }
 
-// maxCredentialBytes bounds a file with a credential.
-const maxCredentialBytes = 64 << 10
-
 func readCredential(file string) (string, error) {
-	raw, err := os.ReadFile(file)
-	switch {
-	case err != nil:
+	raw, err := bounded.Credential.ReadFile(file)
+	if err != nil {
 		return "", fmt.Errorf("reading a credential: %w", err)
-	case len(raw) > maxCredentialBytes:
-		return "", fmt.Errorf("reading a credential: %s is longer than %d bytes", file, maxCredentialBytes)
 	}
 	text, err := textfile.Text(raw)
 	if err != nil {

@@ -205,7 +205,7 @@ func TestBadCredentialFiles(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"empty":   {" \n", "is empty"},
 		"missing": {"hvs.swordfish", "no such file"},
-		"long":    {strings.Repeat("swordfish", 8000), "is longer than"},
+		"long":    {strings.Repeat("swordfish", 8000), "is larger than the limit of 64 KiB"},
 		"strange": {"hvs.swordfish\x00\x01", ""},
 		"binary":  {"hvs.swordfish\xff", "reading a credential in "},
 		"lines":   {"hvs.swordfish\nhvs.another", ""},

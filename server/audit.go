@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/incidents"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/cleanup"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/server/disk"
@@ -177,7 +177,7 @@ const auditLocationFile = "audit-file"
 // previous returns the path at which the audit log was last opened, if that differs from the current one.
 func (a *auditManager) previous() (string, error) {
 	before := filepath.Join(a.dir.path, "audit", "audit.log")
-	raw, err := os.ReadFile(filepath.Join(a.dir.path, auditLocationFile))
+	raw, err := bounded.Config.ReadFile(filepath.Join(a.dir.path, auditLocationFile))
 	switch {
 	case err == nil:
 		before = strings.TrimSuffix(string(raw), "\n")

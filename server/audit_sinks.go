@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -221,7 +222,7 @@ func (c tlsCollector) authorities() (*x509.CertPool, error) {
 	if c.caFile == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(c.caFile)
+	text, err := bounded.PEM.ReadFile(c.caFile)
 	if err != nil {
 		return nil, fmt.Errorf("cannot be read: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
@@ -63,7 +64,7 @@ func checkDirectories(cfg Config) error {
 }
 
 func checkAPICertificate(cfg Config) error {
-	_, err := openTLSFiles(cfg.API.tlsNames(), os.ReadFile, time.Now, slog.New(slog.DiscardHandler))
+	_, err := openTLSFiles(cfg.API.tlsNames(), bounded.PEM.ReadFile, time.Now, slog.New(slog.DiscardHandler))
 	return err
 }
 
@@ -87,7 +88,7 @@ func checkMembership(cfg Config) error {
 	if len(cfg.Join.Addresses) == 0 || cfg.Join.Wait {
 		return nil
 	}
-	_, err := cfg.Join.ReadToken(os.ReadFile)
+	_, err := cfg.Join.ReadToken(bounded.Config.ReadFile)
 	return err
 }
 

@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/cleanup"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
@@ -37,7 +37,7 @@ func (m *member) openCleanup() error {
 }
 
 func readClockState(dir string) (s cleanup.State, err error) {
-	raw, err := os.ReadFile(filepath.Join(dir, clockFile))
+	raw, err := bounded.Config.ReadFile(filepath.Join(dir, clockFile))
 	if err == nil {
 		err = json.Unmarshal(raw, &s)
 	}

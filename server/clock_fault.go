@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clocks"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // clockVariable names a file that sets this process's clock skew: a wall clock offset in nanoseconds, a space, and a drift in
@@ -81,7 +82,7 @@ func (c *faultClock) lead(now time.Time) time.Duration {
 }
 
 func (c *faultClock) poll() {
-	raw, err := os.ReadFile(c.path)
+	raw, err := bounded.Config.ReadFile(c.path)
 	if os.IsNotExist(err) {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
@@ -13,7 +14,7 @@ import (
 type dataFile struct{ dir, name string }
 
 func (f dataFile) Read() ([]byte, error) {
-	raw, err := os.ReadFile(filepath.Join(f.dir, f.name))
+	raw, err := bounded.Data.ReadFile(filepath.Join(f.dir, f.name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

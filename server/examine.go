@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/server/host"
@@ -20,7 +21,7 @@ func Examine(cfg Config) metrics.Samples {
 	all := slices.Concat(host.Limits(), trendsOf(cfg).Numbers(), metrics.Samples{metrics.AuditEnabled.Whether(!cfg.Audit.Disable),
 		metrics.KeysLocked.Whether(host.MayLockMemory())})
 	for _, names := range []certs.Names{cfg.API.tlsNames(), cfg.HTTP.tlsNames()} {
-		if files, err := openTLSFiles(names, os.ReadFile, time.Now, quiet); err == nil {
+		if files, err := openTLSFiles(names, bounded.PEM.ReadFile, time.Now, quiet); err == nil {
 			all = append(all, files.Numbers()...)
 		}
 	}

@@ -7,12 +7,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/network/loopback"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/transport/door"
@@ -82,7 +82,7 @@ func (l *listeners) openHTTP(cfg HTTPConfig, logger *slog.Logger) error {
 	if cfg.Address == httpOff {
 		return nil
 	}
-	files, err := openTLSFiles(cfg.tlsNames(), os.ReadFile, time.Now, logger.With("part", "http"))
+	files, err := openTLSFiles(cfg.tlsNames(), bounded.PEM.ReadFile, time.Now, logger.With("part", "http"))
 	if err != nil {
 		return err
 	}

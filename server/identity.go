@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -91,7 +92,7 @@ func (e *DataDirError) Error() string { return fmt.Sprintf("data directory %s %s
 
 // loadIdentity reads the identity of a data directory, or creates one for a directory that has none.
 func loadIdentity(dir string) (*identity, error) {
-	raw, err := os.ReadFile(filepath.Join(dir, identityFile))
+	raw, err := bounded.PEM.ReadFile(filepath.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return newIdentity(dir)
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -49,7 +50,7 @@ func (n *Node) joinWhenInvited() {
 		if _, m := n.current(); m != nil && n.settled() {
 			return
 		}
-		token, err := n.cfg.Join.ReadToken(os.ReadFile)
+		token, err := n.cfg.Join.ReadToken(bounded.Config.ReadFile)
 		if errors.Is(err, fs.ErrNotExist) || err == nil && token == failed && time.Since(failedAt) < rejectedPause {
 			continue
 		}

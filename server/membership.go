@@ -11,7 +11,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"os"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/attestation"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -210,7 +210,7 @@ func (c JoinConfig) check(dir string, id *identity) error {
 }
 
 func (c JoinConfig) text() (string, error) {
-	token, err := c.ReadToken(os.ReadFile)
+	token, err := c.ReadToken(bounded.Config.ReadFile)
 	if err == nil && token == "" {
 		err = &JoinError{"there is no join token",
 			"create one on an unsealed node with conclave operator join-token, and pass it with --join-token or CONCLAVE_JOIN_TOKEN"}

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
@@ -76,7 +76,7 @@ func claimDir(dataDir, name, owner string) error {
 // checkOwner rejects a directory that is not owner's. summed is false if its file is missing or of the first format.
 func checkOwner(dataDir, name, owner string) (summed bool, err error) {
 	path := filepath.Join(dataDir, name, ownerFile)
-	raw, err := os.ReadFile(path)
+	raw, err := bounded.Config.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return false, nil

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/server/certs"
 )
@@ -186,7 +186,7 @@ func (n *Node) readCertificates(cfg Config) (use func(), err error) {
 	}
 	read := map[*certs.Files]*certs.Files{}
 	for f, names := range listeners {
-		if read[f], err = openTLSFiles(names, os.ReadFile, time.Now, n.logger); err != nil {
+		if read[f], err = openTLSFiles(names, bounded.PEM.ReadFile, time.Now, n.logger); err != nil {
 			return nil, err
 		}
 	}

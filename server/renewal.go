@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"time"
 
 	ggrpc "google.golang.org/grpc"
@@ -15,6 +14,7 @@ import (
 	gstatus "google.golang.org/grpc/status"
 
 	"github.com/conclave-secrets/conclave/core/custody"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/server/certs"
 )
@@ -50,7 +50,7 @@ func (i *identity) takeRenewed(dir string) error {
 func newCredentials(id *identity, cfg APIConfig, logger *slog.Logger) (_ *certs.Credentials, err error) {
 	var custom *certs.Files
 	if cfg.TLSCertFile != "" {
-		if custom, err = openTLSFiles(cfg.tlsNames(), os.ReadFile, time.Now, logger); err != nil {
+		if custom, err = openTLSFiles(cfg.tlsNames(), bounded.PEM.ReadFile, time.Now, logger); err != nil {
 			return nil, err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // A Pod describes the pod in which the node itself runs. The zero value means that it does not run in one.
@@ -48,7 +49,7 @@ func (p Pod) read(name string) (string, error) {
 	if p.Dir == "" {
 		return "", nil
 	}
-	text, err := os.ReadFile(filepath.Join(p.Dir, name))
+	text, err := bounded.PEM.ReadFile(filepath.Join(p.Dir, name))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", &auth.UnavailableError{What: "the node cannot read the file " + name + " of its own service account", Retry: time.Minute, Cause: err}
 	}

@@ -4,12 +4,12 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -29,7 +29,7 @@ type Body map[string]json.RawMessage
 
 // ParseBody parses arguments into a body. Its errors never contain a value.
 func ParseBody(stdin io.Reader, warnings io.Writer, args []string, typed ...string) (Body, error) {
-	p := &FieldParser{Stdin: stdin, ReadFile: os.ReadFile, data: client.Data{}, asTheyAre: true, typed: typed}
+	p := &FieldParser{Stdin: stdin, ReadFile: bounded.Data.ReadFile, data: client.Data{}, asTheyAre: true, typed: typed}
 	if err := p.parseAll(args); err != nil {
 		return nil, err
 	}

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -17,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
@@ -54,7 +54,7 @@ type FieldParser struct {
 
 // ParseFields parses all the arguments of one command.
 func ParseFields(stdin io.Reader, warnings io.Writer, args []string) (client.Data, error) {
-	p := &FieldParser{Stdin: stdin, ReadFile: os.ReadFile, data: client.Data{}}
+	p := &FieldParser{Stdin: stdin, ReadFile: bounded.Data.ReadFile, data: client.Data{}}
 	if err := p.parseAll(args); err != nil {
 		return nil, err
 	}
@@ -121,10 +121,12 @@ func (p *FieldParser) parse(arg string) error {
 func (p *FieldParser) value(name, text string) ([]byte, error) {
 	switch {
 	case text == "-":
-		return p.readStdin(fmt.Sprintf("field %q", name))
+		return p.readStdin(fmt.Sprintf("field %q", name), bounded.Data)
 	case strings.HasPrefix(text, "@"):
 		value, err := p.ReadFile(text[1:])
-		if err != nil {
+		if errors.As(err, new(*bounded.TooLargeError)) {
+			return nil, exit.UsageError("", "field %q: %w", name, err)
+		} else if err != nil {
 			return nil, exit.UsageError(`For text that begins with @ write name=\@text.`, "field %q: %w", name, err)
 		}
 		return value, nil
@@ -134,13 +136,15 @@ func (p *FieldParser) value(name, text string) ([]byte, error) {
 	return []byte(text), nil
 }
 
-func (p *FieldParser) readStdin(what string) ([]byte, error) {
+func (p *FieldParser) readStdin(what string, limit bounded.Limit) ([]byte, error) {
 	if p.stdinUsed {
 		return nil, exit.UsageError("", "%s: standard input can be read only once", what)
 	}
 	p.stdinUsed = true
-	text, err := io.ReadAll(p.Stdin)
-	if err != nil {
+	text, err := limit.Read(p.Stdin, bounded.Stdin)
+	if errors.As(err, new(*bounded.TooLargeError)) {
+		return nil, exit.UsageError("", "%s: %w", what, err)
+	} else if err != nil {
 		return nil, exit.UsageError("", "%s: reading standard input: %w", what, err)
 	}
 	return text, nil
@@ -157,7 +161,7 @@ func (p *FieldParser) set(name string, value client.Value) error {
 // document takes the members of a JSON object as fields.
 func (p *FieldParser) document(file string) error {
 	if file == "-" {
-		text, err := p.readStdin("the fields")
+		text, err := p.readStdin("the fields", bounded.Data)
 		if err != nil {
 			return err
 		}
@@ -275,7 +279,7 @@ func FieldCell(v client.Value) string {
 // Contents reads a file, or standard input for "-", and returns its name for messages.
 func (p *FieldParser) Contents(file string) (text []byte, name string, err error) {
 	if file == "-" {
-		text, err = p.readStdin("the secrets")
+		text, err = p.readStdin("the secrets", bounded.Bulk)
 		return text, "standard input", err
 	}
 	if text, err = p.ReadFile(file); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // maxShareBytes bounds a line with a share on standard input.
@@ -64,7 +65,7 @@ func Piped(in io.Reader) ShareSource {
 		}
 		return r
 	})
-	lines := bufio.NewScanner(transform.NewReader(in, transform.Chain(unicode.BOMOverride(transform.Nop), returns)))
+	lines := bufio.NewScanner(transform.NewReader(bounded.Config.Reader(in, "the list of key shares"), transform.Chain(unicode.BOMOverride(transform.Nop), returns)))
 	lines.Buffer(nil, maxShareBytes)
 	return func() (client.Share, error) {
 		for lines.Scan() {

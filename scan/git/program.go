@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/scan"
 )
@@ -189,7 +190,7 @@ func plainAddress(url string) string {
 // alternates returns an objects directory and its alternates.
 func alternates(folder string, depth int) []string {
 	all := []string{folder}
-	raw, err := os.ReadFile(filepath.Join(folder, "info", "alternates"))
+	raw, err := bounded.Config.ReadFile(filepath.Join(folder, "info", "alternates"))
 	if err != nil || depth > 5 { // most repositories have no alternates
 		return all
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
@@ -126,7 +127,7 @@ func (s *Changes) Merged(ctx context.Context) error {
 		if path = strings.TrimRight(path, "\n"); !filepath.IsAbs(path) {
 			path = filepath.Join(s.Repository.dir, path)
 		}
-		text, err := os.ReadFile(path)
+		text, err := bounded.Data.ReadFile(path)
 		if errors.Is(err, os.ErrNotExist) {
 			continue
 		}
@@ -150,7 +151,7 @@ func (r *Repository) shallowBoundary(commits map[string]bool) string {
 	if r.shallow == "" {
 		return ""
 	}
-	text, _ := os.ReadFile(r.shallow) // git has just reported that the file exists
+	text, _ := bounded.Data.ReadFile(r.shallow) // git has just reported that the file exists
 	for line := range strings.Lines(string(text)) {
 		if commit := strings.TrimSpace(line); commits[commit] {
 			return commit

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bufio"
+	"errors"
 	"io"
 	"path"
 	"strings"
@@ -125,13 +126,19 @@ func secret(s fields.Search, line, at int, value string, names ...string) error 
 	return s.Marked(fields.Field{Node: &fields.Node{Kind: fields.Text, Value: value, Line: line, Column: at + 1}, Names: names})
 }
 
+// maxLine is how much of a line eachLine passes on. The rules still search all of it.
+const maxLine = 1 << 20
+
 // eachLine calls do for each line, without its line ending. It ignores read errors, which the reader for the rules reports.
 func eachLine(text io.Reader, do func(number int, line string) error) error {
-	lines := bufio.NewReader(text)
+	lines := bufio.NewReaderSize(text, maxLine)
 	for number := 1; ; number++ {
-		line, err := lines.ReadString('\n')
-		if stop := do(number, strings.TrimPrefix(strings.TrimRight(line, "\r\n"), "\ufeff")); stop != nil {
+		line, err := lines.ReadSlice('\n')
+		if stop := do(number, strings.TrimPrefix(strings.TrimRight(string(line), "\r\n"), "\ufeff")); stop != nil {
 			return stop
+		}
+		for errors.Is(err, bufio.ErrBufferFull) {
+			_, err = lines.ReadSlice('\n')
 		}
 		if err != nil {
 			return nil

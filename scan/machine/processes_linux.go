@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/fields"
 )
@@ -109,12 +110,12 @@ func owners(all []process) string {
 // read reads a process from /proc. On an error, it also returns what it could read.
 func read(dir string, pid int) (process, error) {
 	p := process{pid: pid, name: "?"}
-	name, err1 := os.ReadFile(filepath.Join(dir, "comm"))
+	name, err1 := bounded.Data.ReadFile(filepath.Join(dir, "comm"))
 	if err1 == nil {
 		p.name = strings.TrimSpace(string(name))
 	}
-	args, err2 := os.ReadFile(filepath.Join(dir, "cmdline"))
-	env, err3 := os.ReadFile(filepath.Join(dir, "environ"))
+	args, err2 := bounded.Data.ReadFile(filepath.Join(dir, "cmdline"))
+	env, err3 := bounded.Data.ReadFile(filepath.Join(dir, "environ"))
 	p.args, p.env = split(args), split(env)
 	return p, cmp.Or(err1, err2, err3)
 }

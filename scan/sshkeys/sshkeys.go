@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/sshkey"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/scan"
@@ -78,7 +79,7 @@ func (v *Inventory) AddPath(ctx context.Context, root string) error {
 // AddHost reads the usual files of the host whose file system is at root: those of the accounts in /etc/passwd and in /home, and
 // those in /etc/ssh.
 func (v *Inventory) AddHost(ctx context.Context, root string) error {
-	passwd, err := os.ReadFile(filepath.Join(root, "etc/passwd"))
+	passwd, err := bounded.Data.ReadFile(filepath.Join(root, "etc/passwd"))
 	if err != nil {
 		v.skip(filepath.Join(root, "etc/passwd"), err)
 	}
@@ -125,7 +126,7 @@ func readText(path string) (string, error) {
 	} else if !info.Mode().IsRegular() || info.Size() > maxFileBytes {
 		return "", errors.New("it is not a regular file of at most 16 MiB")
 	}
-	raw, err := os.ReadFile(path)
+	raw, err := bounded.Data.ReadFile(path)
 	if err != nil {
 		return "", err
 	}

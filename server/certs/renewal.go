@@ -8,13 +8,13 @@ import (
 	"io/fs"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/custody"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -264,7 +264,7 @@ func isSealed(err error) bool {
 // show which was issued later, because the clocks may have been wrong; the file is written after own, and removed when a node
 // joins.
 func Newest(dir string, ownPEM, authorityPEM []byte) ([]byte, error) {
-	text, err := os.ReadFile(filepath.Join(dir, RenewedFile))
+	text, err := bounded.PEM.ReadFile(filepath.Join(dir, RenewedFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return ownPEM, nil
 	}

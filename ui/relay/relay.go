@@ -13,10 +13,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/httputil"
-	"os"
 	"strings"
 	"sync/atomic"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/transport/door"
 )
@@ -24,7 +24,7 @@ import (
 // New returns a server that proxies UI requests round-robin to the nodes that are up. nodes are their HTTP addresses on
 // 127.0.0.1.
 func New(nodes []string, caFile string) (*http.Server, error) {
-	pem, err := os.ReadFile(caFile)
+	pem, err := bounded.PEM.ReadFile(caFile)
 	roots := x509.NewCertPool()
 	if err != nil || !roots.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("reading the CA certificate in %s: %w", caFile, errors.Join(err, errors.New("it has no certificate")))

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"strings"
 	"time"
 
@@ -23,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/attestation"
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -130,7 +130,7 @@ func clusterCAHash(ctx context.Context, inv *cli.Invocation, addresses []string)
 	if inv.CAFile() == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(inv.CAFile())
+	text, err := bounded.PEM.ReadFile(inv.CAFile())
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -20,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -199,7 +199,7 @@ func inviteesOf(args []string) ([]users.Invitee, error) {
 	var lines []string
 	for _, arg := range args {
 		if file, ok := strings.CutPrefix(arg, "@"); ok {
-			content, err := os.ReadFile(file)
+			content, err := bounded.Data.ReadFile(file)
 			if err == nil {
 				arg, err = textfile.Text(content)
 			}

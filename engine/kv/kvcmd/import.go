@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/cli/suggest"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/kubesecret"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
@@ -145,7 +146,7 @@ type importedSecret struct {
 
 // readImport reads all the files before anything is written, and sorts the secrets by their paths.
 func readImport(inv *cli.Invocation, target string, files []string, as string) ([]importedSecret, error) {
-	p := &input.FieldParser{Stdin: inv.In, ReadFile: os.ReadFile}
+	p := &input.FieldParser{Stdin: inv.In, ReadFile: bounded.Bulk.ReadFile}
 	found := map[string]importedSecret{}
 	for _, file := range files {
 		text, name, err := p.Contents(file)

@@ -31,6 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
@@ -167,7 +168,7 @@ func (r *hostRenewer) targets() (cert, key outfile.Target, err error) {
 
 // mayReplace rejects a file that has other contents than a PEM block of this type, or that has only CA certificates.
 func mayReplace(file, block string) error {
-	text, err := os.ReadFile(file)
+	text, err := bounded.PEM.ReadFile(file)
 	switch found := renewal.ParseBundle(text); {
 	case errors.Is(err, fs.ErrNotExist), err == nil && len(bytes.TrimSpace(text)) == 0:
 		return nil
@@ -272,8 +273,8 @@ func (r *hostRenewer) mustReplace(ctx context.Context, c *client.Client, leaf *x
 
 // due returns the certificate in the files, and when it must be replaced; nil and zero: at once.
 func (r *hostRenewer) due(certFile, keyFile string) (*x509.Certificate, time.Time) {
-	certText, certErr := os.ReadFile(certFile)
-	keyText, keyErr := os.ReadFile(keyFile)
+	certText, certErr := bounded.PEM.ReadFile(certFile)
+	keyText, keyErr := bounded.PEM.ReadFile(keyFile)
 	leaves, names := renewal.ParseBundle(certText).Leaves, append([]string{r.commonName}, r.altNames...)
 	for _, ip := range r.ips {
 		names = append(names, ip.String())
@@ -323,7 +324,7 @@ func writeKeyPair(cert, key outfile.Target, chain, keyText []byte) error {
 	if cert.Path == key.Path {
 		return key.Write(slices.Concat(chain, keyText))
 	}
-	before, err := os.ReadFile(key.Path)
+	before, err := bounded.PEM.ReadFile(key.Path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -41,6 +41,9 @@ func Credentials(ctx context.Context) (aws.Credentials, error) {
 	return found, nil
 }
 
+// maxResponseBytes limits a response with credentials.
+const maxResponseBytes = 64 << 10
+
 func defaultChain(ctx context.Context) (aws.CredentialsProvider, error) {
 	send := &sender{}
 	cfg, err := config.LoadDefaultConfig(ctx,
@@ -54,7 +57,7 @@ func defaultChain(ctx context.Context) (aws.CredentialsProvider, error) {
 				o.AuthorizationTokenProvider = tokenFile(file)
 			}
 		}),
-		withCABundle, rejectBOM)
+		withCABundle, checkSharedFiles)
 	if err != nil {
 		return nil, &Error{describeConfig(err)}
 	}
@@ -90,7 +93,7 @@ func (s *sender) install(stack *middleware.Stack) error {
 
 func (s *sender) send(ctx context.Context, in middleware.DeserializeInput,
 	_ middleware.DeserializeHandler) (middleware.DeserializeOutput, middleware.Metadata, error) {
-	options := httpclient.Options{TLS: s.tls, Timeout: 10 * time.Second, MaxBody: maxTokenBytes}
+	options := httpclient.Options{TLS: s.tls, Timeout: 10 * time.Second, MaxBody: maxResponseBytes}
 	if in.Request.(*smithyhttp.Request).URL.Scheme == "http" { // a metadata service, possibly at a custom address
 		options.NoProxy, options.Timeout = true, 5*time.Second
 	}

@@ -5,20 +5,17 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
-	"io"
 	"os"
 	"slices"
 
 	"github.com/aws/aws-sdk-go-v2/config"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
 const (
 	caBundleVariable = "AWS_CA_BUNDLE"
-	maxBundleBytes   = 4 << 20
-	maxTokenBytes    = 64 << 10
 )
 
 // TLS trusts the CAs in AWS_CA_BUNDLE in addition to the system's. Its errors are of type *Error.
@@ -51,10 +48,13 @@ func withCABundle(o *config.LoadOptions) error {
 	return err
 }
 
-// rejectBOM reports a shared file whose first profile the SDK would overlook, and so use another identity.
-func rejectBOM(*config.LoadOptions) error {
+// checkSharedFiles reports a shared file that is too large, or whose first profile the SDK would overlook, and so use another identity.
+func checkSharedFiles(*config.LoadOptions) error {
 	for _, name := range []string{cmp.Or(os.Getenv("AWS_CONFIG_FILE"), config.DefaultSharedConfigFilename()),
 		cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFilename())} {
+		if err := bounded.Data.Check(name); err != nil { // the SDK has no limit
+			return &Error{err.Error()}
+		}
 		if hasBOM(name) {
 			return &Error{name + " begins with a byte order mark: save it as UTF-8 without one"}
 		}
@@ -67,12 +67,12 @@ func hasBOM(name string) bool {
 	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
 		return false
 	}
-	raw, err := os.ReadFile(name)
+	raw, err := bounded.Data.ReadFile(name)
 	return err == nil && slices.ContainsFunc([]string{"\ufeff", "\xff\xfe", "\xfe\xff"}, func(bom string) bool { return bytes.HasPrefix(raw, []byte(bom)) })
 }
 
 func readBundle(name string) ([]byte, error) {
-	text, err := readText("the CA bundle", name, maxBundleBytes)
+	text, err := readText("the CA bundle", name, bounded.PEM)
 	if err == nil && textfile.Authorities(text) == nil {
 		err = &Error{"the CA bundle " + name + " has no PEM certificate"}
 	}
@@ -84,7 +84,7 @@ type tokenFile string
 
 // GetIdentityToken implements stscreds.IdentityTokenRetriever.
 func (f tokenFile) GetIdentityToken() ([]byte, error) {
-	text, err := readText("the token file", string(f), maxTokenBytes)
+	text, err := readText("the token file", string(f), bounded.Credential)
 	return bytes.TrimSpace(text), err
 }
 
@@ -94,23 +94,15 @@ func (f tokenFile) GetToken() (string, error) {
 	return string(token), err
 }
 
-func readText(what, name string, limit int) (_ []byte, err error) {
+func readText(what, name string, limit bounded.Limit) (_ []byte, err error) {
 	defer func() {
 		if err != nil {
 			err = &Error{"reading " + what + ": " + err.Error()}
 		}
 	}()
-	f, err := os.Open(name)
+	raw, err := limit.ReadFile(name)
 	if err != nil {
 		return nil, err
-	}
-	defer f.Close()
-	raw, err := io.ReadAll(io.LimitReader(f, int64(limit)+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(raw) > limit {
-		return nil, fmt.Errorf("it is longer than %d bytes", limit)
 	}
 	return textfile.Decode(raw)
 }

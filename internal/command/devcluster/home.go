@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )
@@ -64,7 +65,7 @@ func openDevHome(r Request) (*devHome, error) {
 }
 
 func (h *devHome) read() error {
-	text, err := os.ReadFile(filepath.Join(h.dir, devStateFile))
+	text, err := bounded.Config.ReadFile(filepath.Join(h.dir, devStateFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return h.mustBeEmpty()
 	}

@@ -88,7 +88,7 @@ func lastBytes(path string) []byte {
 		}
 		whole = false
 	}
-	tail, err := io.ReadAll(f)
+	tail, err := io.ReadAll(io.LimitReader(f, logTailBytes))
 	if err != nil {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -28,6 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/cloud/awsconfig"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/readonly"
@@ -184,10 +186,36 @@ func (a *Account) openKubernetes(f *Flags, address string) (err error) {
 	return err
 }
 
-func (f *Flags) ownKubernetes() (kube.Cluster, error) {
-	files := clientcmd.NewDefaultClientConfigLoadingRules()
+// readKubeconfig finds the user's kubeconfig files, and limits their size, which the library does not.
+func (f *Flags) readKubeconfig() (clientcmd.ClientConfig, error) {
+	files, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{CurrentContext: f.context}
 	files.ExplicitPath, files.MigrationRules = f.kubeconfig, nil
-	config, err := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(files, &clientcmd.ConfigOverrides{CurrentContext: f.context}).ClientConfig()
+	names := files.GetLoadingPrecedence()
+	for _, name := range names {
+		if info, err := os.Stat(name); err == nil && info.Mode()&os.ModeNamedPipe != 0 && len(names) == 1 {
+			text, err := bounded.Data.ReadFile(name)
+			if err != nil {
+				return nil, err
+			}
+			config, err := clientcmd.Load(text)
+			if err != nil {
+				return nil, err
+			}
+			return clientcmd.NewDefaultClientConfig(*config, overrides), nil
+		}
+		if err := bounded.Data.Check(name); err != nil {
+			return nil, err
+		}
+	}
+	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(files, overrides), nil
+}
+
+func (f *Flags) ownKubernetes() (kube.Cluster, error) {
+	source, err := f.readKubeconfig()
+	if err != nil {
+		return kube.Cluster{}, err
+	}
+	config, err := source.ClientConfig()
 	switch {
 	case clientcmd.IsEmptyConfig(err):
 		return kube.Cluster{}, errors.New("there is none, or it has no current context")

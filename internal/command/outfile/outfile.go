@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"syscall"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
@@ -64,7 +65,7 @@ func (t *Target) Holds(text []byte) bool {
 		return false
 	}
 	uid, gid := ownerOf(t.Info)
-	there, err := os.ReadFile(t.Path)
+	there, err := bounded.Limit(len(text)).ReadFile(t.Path)
 	return err == nil && uid == t.UID && gid == t.GID && bytes.Equal(there, text)
 }
 

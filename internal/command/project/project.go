@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
@@ -55,7 +56,7 @@ var (
 
 // Read reads a project file.
 func Read(path string) (*File, error) {
-	src, err := os.ReadFile(path)
+	src, err := bounded.Config.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
+
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // A Cluster is the cluster of the last login. It is the default when no flag or variable gives an address, so that the stored
@@ -30,7 +31,7 @@ const ClusterFile = "cluster.json"
 // KeptCluster reads the cluster of the last login. It has no addresses if there was no login.
 func KeptCluster(env func(name string) (value string, set bool)) (c Cluster, err error) {
 	file := Beside(env, ClusterFile)
-	text, err := os.ReadFile(file)
+	text, err := bounded.Config.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
 	}

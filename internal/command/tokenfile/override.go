@@ -7,6 +7,8 @@ import (
 	"encoding/hex"
 	"os"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // A login must take effect even if CONCLAVE_TOKEN is set: a shell started by 'conclave dev' has a root token there, and a command
@@ -43,7 +45,7 @@ func Token(env func(name string) (value string, set bool)) string {
 	if _, err := os.Stat(TokenFile(env)); err != nil { // not logged in
 		return text
 	}
-	note, err := os.ReadFile(file)
+	note, err := bounded.Config.ReadFile(file)
 	if err != nil {
 		return text
 	}

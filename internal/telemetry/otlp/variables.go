@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -34,14 +35,14 @@ func withCertificates(secure *tls.Config) (*tls.Config, error) {
 	}
 	secure = secure.Clone()
 	if file := variable("CERTIFICATE"); file != "" && secure.RootCAs == nil {
-		pem, err := os.ReadFile(file)
+		pem, err := bounded.PEM.ReadFile(file)
 		if secure.RootCAs = textfile.Authorities(pem); secure.RootCAs == nil {
 			return nil, fmt.Errorf("reading OTEL_EXPORTER_OTLP_CERTIFICATE: %w", cmp.Or(err, errors.New("the file has no PEM certificate")))
 		}
 	}
 	if file := variable("CLIENT_CERTIFICATE"); file != "" {
-		certificate, certificateErr := os.ReadFile(file)
-		key, keyErr := os.ReadFile(variable("CLIENT_KEY"))
+		certificate, certificateErr := bounded.PEM.ReadFile(file)
+		key, keyErr := bounded.PEM.ReadFile(variable("CLIENT_KEY"))
 		pair, err := tls.X509KeyPair(textfile.PEM(certificate), textfile.PEM(key))
 		// Unwrap drops the file name, which may be the key itself by mistake.
 		if err := cmp.Or(certificateErr, errors.Unwrap(keyErr), err); err != nil {

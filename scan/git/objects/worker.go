@@ -235,11 +235,11 @@ func (w *worker) readLoose(path string) (kind string, text []byte, err error) {
 		return "", nil, fmt.Errorf("unpacking: %w", err)
 	}
 	in := bufio.NewReader(unzip)
-	head, err := in.ReadString(0)
+	head, err := in.ReadSlice(0)
 	if err != nil {
 		return "", nil, fmt.Errorf("unpacking: %w", err)
 	}
-	kind, length, _ := strings.Cut(strings.TrimSuffix(head, "\x00"), " ")
+	kind, length, _ := strings.Cut(strings.TrimSuffix(string(head), "\x00"), " ")
 	size, err := strconv.ParseUint(length, 10, 63)
 	if err != nil {
 		return "", nil, errHeader

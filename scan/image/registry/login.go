@@ -19,6 +19,7 @@ import (
 	"oras.land/oras-go/v2/registry/remote/credentials"
 	"oras.land/oras-go/v2/registry/remote/credentials/trace"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
@@ -141,12 +142,7 @@ func readSettings(name string) (settings, error) {
 	if info, err := os.Stat(name); err != nil || info.IsDir() { // docker and podman skip those, too
 		return settings{}, nil
 	}
-	var text []byte
-	file, err := os.Open(name)
-	if err == nil {
-		defer file.Close()
-		text, err = io.ReadAll(io.LimitReader(file, maxText))
-	}
+	text, err := bounded.Data.ReadFile(name)
 	if err != nil {
 		return settings{}, fmt.Errorf("reading registry credentials: %w", err)
 	}

@@ -4,14 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
+
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // A file is a rules file as written. Unknown keys are ignored, including "validate", which tells other programs how to check a
@@ -65,8 +65,7 @@ type writtenRequirement struct {
 }
 
 const (
-	maxExtensions = 2        // length of a chain of extended files, as in gitleaks
-	maxFile       = 16 << 20 // size limit of an extended file
+	maxExtensions = 2 // length of a chain of extended files, as in gitleaks
 )
 
 // read parses a file and converts older syntax to the newer one. Of rules with the same ID it keeps the last.
@@ -166,19 +165,11 @@ func (f *file) complete(defaults func() string, left int) error {
 }
 
 func readExtended(path string) (*file, error) {
-	from, err := os.Open(path)
+	text, err := bounded.Data.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, errors.New("extend.path names a file that does not exist. It is relative to the working directory, not to this file")
 	} else if err != nil {
 		return nil, fmt.Errorf("extend.path: %w", err)
-	}
-	defer from.Close()
-	text, err := io.ReadAll(io.LimitReader(from, maxFile+1))
-	if err != nil {
-		return nil, fmt.Errorf("extend.path: %w", err)
-	}
-	if len(text) > maxFile {
-		return nil, fmt.Errorf("extend.path: %s is larger than %d MiB, so it is not a rules file", path, maxFile>>20)
 	}
 	f, err := read(string(text))
 	if err != nil {

@@ -2,8 +2,6 @@ package agentcmd
 
 import (
 	"cmp"
-	"fmt"
-	"io"
 	"net/url"
 	"os"
 	"slices"
@@ -12,10 +10,9 @@ import (
 
 	"github.com/conclave-secrets/conclave/agent"
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
-
-const maxFile = 1 << 20
 
 // settings are the merged configuration file and flags.
 type settings struct {
@@ -31,15 +28,7 @@ type settings struct {
 
 // readFile reads a file in Vault Agent's format. It also returns warnings.
 func readFile(name string) (s settings, warnings []string, err error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return s, nil, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err == nil && len(text) > maxFile {
-		err = fmt.Errorf("it has more than %d bytes", maxFile)
-	}
+	text, err := bounded.Config.ReadFile(name)
 	if err == nil {
 		text, err = textfile.Decode(text)
 	}

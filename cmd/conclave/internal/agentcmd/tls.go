@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -50,10 +51,10 @@ func readAuthorities(path string) (*x509.CertPool, error) {
 	}
 	pool, found := x509.NewCertPool(), false
 	err = filepath.WalkDir(path, func(name string, _ fs.DirEntry, err error) error {
-		if info, unreadable := os.Stat(name); err != nil || unreadable != nil || !info.Mode().IsRegular() || info.Size() > maxFile {
+		if info, unreadable := os.Stat(name); err != nil || unreadable != nil || !info.Mode().IsRegular() || info.Size() > int64(bounded.PEM) {
 			return err // system folders have dangling links
 		}
-		text, err := os.ReadFile(name)
+		text, err := bounded.PEM.ReadFile(name)
 		found = pool.AppendCertsFromPEM(textfile.PEM(text)) || found
 		return err
 	})
@@ -100,8 +101,8 @@ func listenerTLS(b *block) *tls.Config {
 
 // readKeyPair is called for each connection, so that a renewed certificate needs no restart.
 func readKeyPair(certFile, keyFile string) (*tls.Certificate, error) {
-	certificate, certErr := os.ReadFile(certFile)
-	key, keyErr := os.ReadFile(keyFile)
+	certificate, certErr := bounded.PEM.ReadFile(certFile)
+	key, keyErr := bounded.PEM.ReadFile(keyFile)
 	if err := errors.Join(certErr, keyErr); err != nil {
 		return nil, err
 	}

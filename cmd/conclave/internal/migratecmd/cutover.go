@@ -11,7 +11,6 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -23,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/migrate"
@@ -287,7 +287,7 @@ func (m *cutoverMount) sourceMount() string {
 func (o *cutover) startMount(ctx context.Context, m *cutoverMount, period time.Duration) error {
 	body := map[string]any{"address": o.source.Address.String(), "namespace": o.source.Namespace, "mount": m.sourceMount(), "ttl": period.String()}
 	if file := cmp.Or(o.flags.caFile, o.flags.setting(o.inv, "CACERT")); file != "" {
-		content, err := os.ReadFile(file)
+		content, err := bounded.PEM.ReadFile(file)
 		if err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/migrate"
 )
@@ -92,7 +93,7 @@ func (s *sourceFlags) token(inv *cli.Invocation) (client.Token, error) {
 func (s *sourceFlags) tls(inv *cli.Invocation) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: s.setting(inv, "TLS_SERVER_NAME")}
 	if file := cmp.Or(s.caFile, s.setting(inv, "CACERT")); file != "" {
-		pem, err := os.ReadFile(file)
+		pem, err := bounded.PEM.ReadFile(file)
 		if err != nil {
 			return nil, exit.UsageError("Check --source-cacert and VAULT_CACERT.", "reading the source's CA certificate: %w", err)
 		}
@@ -101,11 +102,20 @@ func (s *sourceFlags) tls(inv *cli.Invocation) (*tls.Config, error) {
 		}
 	}
 	if file := s.setting(inv, "CLIENT_CERT"); file != "" {
-		pair, err := tls.LoadX509KeyPair(file, cmp.Or(s.setting(inv, "CLIENT_KEY"), file))
+		pair, err := readKeyPair(file, cmp.Or(s.setting(inv, "CLIENT_KEY"), file))
 		if err != nil {
 			return nil, exit.UsageError("Check VAULT_CLIENT_CERT and VAULT_CLIENT_KEY.", "reading the certificate for the source: %w", err)
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
 	return config, nil
+}
+
+func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	certificate, certErr := bounded.PEM.ReadFile(certFile)
+	key, keyErr := bounded.PEM.ReadFile(keyFile)
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(certificate, key)
 }

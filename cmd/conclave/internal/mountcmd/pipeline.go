@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/pipelines"
 )
 
@@ -119,7 +119,7 @@ func (p *pipeline) check(k mountKind, s pipelines.Service) (claims pipelines.Cla
 func (p *pipeline) mount(ctx context.Context, inv *cli.Invocation, c *client.Client, k mountKind) error {
 	config := map[string]string{"oidc_discovery_url": p.Issuer, "bound_issuer": p.Issuer}
 	if p.issuerCA != "" {
-		text, err := os.ReadFile(p.issuerCA)
+		text, err := bounded.PEM.ReadFile(p.issuerCA)
 		if err != nil {
 			return exit.UsageError("Check --issuer-cacert.", "reading the issuer's CA certificate: %w", err)
 		}

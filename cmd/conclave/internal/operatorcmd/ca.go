@@ -5,13 +5,13 @@ import (
 	"encoding/pem"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 )
 
 // CACommand is "conclave ca".
@@ -37,7 +37,7 @@ Use this to copy ca.pem out of a container that has no other program.`,
 					return exit.Fail(exit.Conflict, fmt.Errorf("%s belongs to no cluster yet, so its certificate will change", inv.Nodes()[0]),
 						"Try again after 'conclave operator init', or use a cluster member.")
 				}
-				text, err := os.ReadFile(file)
+				text, err := bounded.PEM.ReadFile(file)
 				if err != nil {
 					return err
 				}

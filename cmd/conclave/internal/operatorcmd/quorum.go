@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -17,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/keyshare"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )
 
@@ -239,21 +239,13 @@ func abandon(ctx context.Context, inv *cli.Invocation, o client.Operator, act cl
 	return inv.Render(map[string]bool{"cancelled": true}, func(out io.Writer) { show.Row(out, "The operation is no longer in progress.") })
 }
 
-// maxKeyFile bounds a file with a public key.
-const maxKeyFile = 256 << 10
-
 // readRecipients reads the recipients that are files: PGP keys, armored or binary.
 func readRecipients(recipients []string) ([]string, error) {
 	var all []string
 	for _, r := range recipients {
 		file, isFile := strings.CutPrefix(r, "@")
 		if isFile {
-			f, err := os.Open(file)
-			var raw []byte
-			if err == nil {
-				raw, err = io.ReadAll(io.LimitReader(f, maxKeyFile))
-				err = errors.Join(err, f.Close())
-			}
+			raw, err := bounded.PEM.ReadFile(file)
 			if err != nil {
 				return nil, exit.Fail(exit.Usage, fmt.Errorf("reading a recipient's key: %w", err), "Pass the output file of gpg --export KEY as @FILE.")
 			}

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
 
@@ -20,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/policy"
 )
@@ -62,14 +61,14 @@ type policySource struct{ file, text string }
 
 // readPolicySource reads a policy's text from a file, or for "-" from standard input.
 func readPolicySource(inv *cli.Invocation, file string) (policySource, error) {
-	read, called := func() ([]byte, error) { return os.ReadFile(file) }, file
+	read, called := func() ([]byte, error) { return bounded.Config.ReadFile(file) }, file
 	if file == "-" {
-		read, called = func() ([]byte, error) { return io.ReadAll(io.LimitReader(inv.In, policy.MaxText+1)) }, "standard input"
+		read, called = func() ([]byte, error) { return bounded.Config.Read(inv.In, bounded.Stdin) }, bounded.Stdin
 	}
 	raw, err := read()
 	if name, marked := strings.CutPrefix(file, "@"); marked && errors.Is(err, fs.ErrNotExist) { // as for a field
 		called = name
-		raw, err = os.ReadFile(name)
+		raw, err = bounded.Config.ReadFile(name)
 	}
 	if err != nil {
 		return policySource{}, exit.UsageError("Give a policy file, or - for standard input.", "reading the policy: %w", err)

@@ -3,7 +3,6 @@ package rulecmd
 import (
 	"bufio"
 	"cmp"
-	"os"
 	"slices"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/input"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/dotenv"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
@@ -30,7 +30,7 @@ type lines map[string]int
 
 // readSecrets reads files as 'conclave import' does.
 func readSecrets(inv *cli.Invocation, target string, files []string) (all []*fileSecret, err error) {
-	p, directory := &input.FieldParser{Stdin: inv.In, ReadFile: os.ReadFile}, strings.HasSuffix(target, "/")
+	p, directory := &input.FieldParser{Stdin: inv.In, ReadFile: bounded.Bulk.ReadFile}, strings.HasSuffix(target, "/")
 	for _, file := range files {
 		text, name, err := p.Contents(file)
 		if err != nil {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/rule"
 )
 
@@ -51,20 +51,15 @@ func Command(inv *cli.Invocation) *cobra.Command {
 
 // parse reads a file of rules, or standard input for "-".
 func parse(inv *cli.Invocation, file string) ([]*rule.Rule, error) {
-	from, called := inv.In, "standard input"
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, exit.UsageError("Give a rules file, or - for standard input.", "reading rules: %w", err)
-		}
-		defer f.Close()
-		from, called = f, file
+	read, called := bounded.Config.ReadFile, file
+	if file == "-" {
+		read, called = func(name string) ([]byte, error) { return bounded.Config.Read(inv.In, name) }, bounded.Stdin
 	}
-	text, err := io.ReadAll(io.LimitReader(from, rule.MaxFile+1))
-	var rules []*rule.Rule
-	if err == nil {
-		rules, err = rule.Parse(text)
+	text, err := read(called)
+	if err != nil {
+		return nil, exit.UsageError("Give a rules file, or - for standard input.", "reading rules: %w", err)
 	}
+	rules, err := rule.Parse(text)
 	if at := new(rule.SyntaxError); errors.As(err, &at) {
 		return nil, exit.UsageError("'conclave rule --help' shows all keys.", "%s:%d:%d: %s", called, at.Line, at.Column, at.Why)
 	} else if err != nil {

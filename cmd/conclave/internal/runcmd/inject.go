@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
@@ -137,9 +137,9 @@ func template(inv *cli.Invocation, name string) (t reference.Text, err error) {
 	var raw []byte
 	if name == "-" {
 		name = "standard input"
-		raw, err = io.ReadAll(inv.In)
+		raw, err = bounded.Data.Read(inv.In, name)
 	} else {
-		raw, err = os.ReadFile(name)
+		raw, err = bounded.Data.ReadFile(name)
 	}
 	if err == nil {
 		raw, err = textfile.Decode(raw)

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/input"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/offline"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
@@ -121,7 +122,7 @@ func removeIfThere(path string) error {
 func (s *offlineCache) sweep() {
 	files, _ := filepath.Glob(filepath.Join(s.dir, strings.Repeat("?", 32)))
 	for _, path := range files {
-		file, err := os.ReadFile(path)
+		file, err := bounded.Bulk.ReadFile(path)
 		if until, ok := offline.Until(file); err == nil && ok && !s.now().Before(until) {
 			_ = os.Remove(path) // the next sweep tries again
 		}
@@ -134,7 +135,7 @@ func (s *offlineCache) open() (found map[reference.Path]fetched, madeAt time.Tim
 	if err != nil {
 		return nil, madeAt, err
 	}
-	file, err := os.ReadFile(path)
+	file, err := bounded.Bulk.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, madeAt, errors.New("no cache of these secrets was written with this token")
 	}

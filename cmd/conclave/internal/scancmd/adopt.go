@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/kvpath"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/command/project"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
@@ -129,10 +130,12 @@ func adoptFindings(inv *cli.Invocation, r *scanRequest, result *scan.Result) err
 // planAdoption plans the moves. It asks the cluster which fields are taken, unless nothing will change.
 func planAdoption(inv *cli.Invocation, a *scanAdopt, root string, findings []*scan.Finding) (plan *adopt.Plan, err error) {
 	to := adopt.Place{Mount: inv.Mount, Into: cmp.Or(a.into, filepath.Base(root)), Compose: composeFiles(root, findings)}
-	if to.Project, err = os.ReadFile(filepath.Join(root, project.Name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if to.Project, err = bounded.Config.ReadFile(filepath.Join(root, project.Name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	read := func(path string) ([]byte, error) { return os.ReadFile(filepath.Join(root, filepath.FromSlash(path))) }
+	read := func(path string) ([]byte, error) {
+		return bounded.Bulk.ReadFile(filepath.Join(root, filepath.FromSlash(path)))
+	}
 	if a.dry || len(findings) == 0 {
 		return adopt.New(findings, to, read)
 	}
@@ -216,7 +219,7 @@ func (a *scanAdopt) rewritten(plan *adopt.Plan, root string) (map[string][]byte,
 	files := map[string][]byte{}
 	for _, name := range plan.Files() {
 		path := filepath.Join(root, filepath.FromSlash(name))
-		text, err := os.ReadFile(path)
+		text, err := bounded.Bulk.ReadFile(path)
 		if err != nil {
 			return nil, err
 		}
@@ -225,7 +228,7 @@ func (a *scanAdopt) rewritten(plan *adopt.Plan, root string) (map[string][]byte,
 		}
 	}
 	path := filepath.Join(root, project.Name)
-	old, err := os.ReadFile(path)
+	old, err := bounded.Bulk.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/folder"
@@ -133,7 +134,7 @@ func pipelineBranch(inv *cli.Invocation) string {
 // received parses git's input to a pre-receive hook: "OLD NEW REF" for each pushed branch and tag.
 func received(in io.Reader) ([]git.Push, error) {
 	var all []git.Push
-	lines := bufio.NewScanner(in)
+	lines := bufio.NewScanner(bounded.Bulk.Reader(in, bounded.Stdin))
 	for lines.Scan() {
 		fields := strings.Fields(lines.Text())
 		if len(fields) != 3 || !commitName.MatchString(fields[0]) || !commitName.MatchString(fields[1]) {

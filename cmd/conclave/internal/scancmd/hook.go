@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/scan/git"
 )
@@ -60,7 +61,7 @@ func installHook(inv *cli.Invocation, receive bool) error {
 		hooks = filepath.Dir(hooks)
 	}
 	path := filepath.Join(hooks, name)
-	text, err := os.ReadFile(path)
+	text, err := bounded.Config.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 )
 
@@ -23,7 +24,7 @@ func scanKey(inv *cli.Invocation) ([]byte, error) {
 		return nil, nil
 	}
 	path := filepath.Join(filepath.Dir(token), "scan-key")
-	key, err := os.ReadFile(path)
+	key, err := bounded.Config.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		key = []byte(rand.Text() + rand.Text())
 		if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {

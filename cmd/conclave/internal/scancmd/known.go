@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 	"github.com/conclave-secrets/conclave/scan"
@@ -147,7 +148,7 @@ func readKnown(inv *cli.Invocation, k *scanKnown, folder string) (*known.Set, er
 		}
 	}
 	for i, file := range files {
-		text, err := os.ReadFile(file)
+		text, err := bounded.Bulk.ReadFile(file)
 		if errors.Is(err, fs.ErrNotExist) && k.update {
 			continue // it is about to be created
 		}
@@ -236,7 +237,7 @@ func (k *scanKnown) add(findings []*scan.Finding, note func(*scan.Finding) strin
 	if len(k.files) > 0 {
 		path = k.files[0]
 	}
-	text, err := os.ReadFile(path)
+	text, err := bounded.Bulk.ReadFile(path)
 	var baseline *known.Baseline
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/cli/suggest"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/livescan"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/git"
 	"github.com/conclave-secrets/conclave/scan/known"
@@ -280,7 +281,7 @@ func (r *scanRequest) loadRules() (*rules.Set, error) {
 	if r.rules == "" {
 		return rules.Default()
 	}
-	text, err := os.ReadFile(r.rules)
+	text, err := bounded.Data.ReadFile(r.rules)
 	if err != nil {
 		return nil, exit.Fail(exit.Usage, err, "--rules needs a file with rules in the gitleaks format.")
 	}

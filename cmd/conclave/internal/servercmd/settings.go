@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"math"
 	"net/netip"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/duration"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/transport/proxies"
@@ -393,7 +393,7 @@ func withOrigins(err error, origins map[string]string) error {
 
 // readFileNamed reads a file, and returns a short error.
 func readFileNamed(name string) ([]byte, error) {
-	b, err := os.ReadFile(name)
+	b, err := bounded.Config.ReadFile(name)
 	if err != nil {
 		return nil, fmt.Errorf("reading configuration: %w", err)
 	}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
+	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/guides"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
@@ -205,12 +205,7 @@ func readValue(inv *cli.Invocation, f guides.Field, value string) (_ []string, e
 }
 
 func readFile(name string) ([]byte, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, 1<<20)) // the guide rejects what is this long
+	text, err := bounded.Config.ReadFile(name)
 	if err != nil {
 		return nil, err
 	}
