@@ -86,9 +86,6 @@ func writeEnforcement(c *core.Call, q *enforcementRequest) (*struct{}, error) {
 		if _, err := auth.FoldName("enforcement", q.Name); err != nil {
 			return nil, err
 		}
-		if len(rules.Enforcements) >= maxMFARules {
-			return nil, tooManyMFARules("enforcements")
-		}
 		e = &factors.Enforcement{Name: q.Name}
 		if e.ID, err = auth.NewUUID(c.Rand); err != nil {
 			return nil, err

@@ -2,7 +2,6 @@ package identity
 
 import (
 	"cmp"
-	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -106,9 +105,6 @@ func (q methodFields) write(c *core.Call, id string) (*createdMethod, error) {
 	if m == nil && id != "" {
 		return nil, invalid("there is no method with this id")
 	} else if m == nil {
-		if len(rules.Methods) >= maxMFARules {
-			return nil, tooManyMFARules("methods")
-		}
 		m = &factors.Method{Issuer: "Conclave", Period: engine.Duration(30 * time.Second), KeySize: 20, QRSize: 200, Algorithm: "SHA1", Digits: 6, Skew: 1,
 			MaxAttempts: 5, Lasts: engine.Duration(5 * time.Minute)}
 		if m.ID, err = q.newID(c); err != nil {
@@ -266,11 +262,4 @@ func selfEnrol(c *core.Call, q *selfEnrolRequest) (*factors.Enrolling, error) {
 		return nil, err
 	}
 	return m.Enrolling(account, secret)
-}
-
-// maxMFARules limits the MFA methods, and the enforcements, because they share one record.
-const maxMFARules = 1000
-
-func tooManyMFARules(what string) error {
-	return invalid(fmt.Sprintf("a cluster can have %d MFA %s at most: delete one first", maxMFARules, what))
 }

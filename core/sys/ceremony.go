@@ -19,7 +19,7 @@ const (
 
 type beginRootToken struct {
 	OTP    string `json:"otp" secret:"true" doc:"a one-time password of 28 characters that encodes the token; generated if neither otp nor pgp_key is given"`
-	PGPKey string `json:"pgp_key" doc:"a PGP public key, in base64, to which the token is encrypted"`
+	PGPKey string `json:"pgp_key" limit:"1MiB" doc:"a PGP public key, in base64, to which the token is encrypted"`
 }
 
 type submitShare struct {

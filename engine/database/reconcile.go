@@ -139,7 +139,7 @@ func (b *Backend) explainLogins(c *engine.Call, dir string, explained map[string
 
 type removeUnknownRequest struct {
 	configName
-	Names engine.Strings `json:"names" doc:"users to remove, from the list that reading this path returns"`
+	Names engine.Strings `json:"names" limit:"4MiB" doc:"users to remove, from the list that reading this path returns"`
 }
 
 // removeUnknownUsers drops the named users, if they still have no lease. It requires names, so that a caller drops only users
