@@ -29,6 +29,9 @@ func (n *Node) leaderIndex(ctx context.Context, l *leader) (uint64, error) {
 	if l.term != nil {
 		return n.reads.confirmQuorum(ctx, l.term)
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(l.ctx, cancel)() // a former leader may never respond, and the next probe should ask its successor
 	s, err := n.cfg.Transport.Status(ctx, n.cfg.reach(l.peer))
 	if err == nil && !s.Leader {
 		err = ErrNotLeader

@@ -69,6 +69,21 @@ func TestConnectedMajorityServes(t *testing.T) {
 	}
 }
 
+// A readiness probe does not keep waiting for a leader that has been replaced.
+func TestProbeEndsWithItsLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 6, 3, nil)
+		defer c.Close()
+		l, f := c.Leader(), c.Follower()
+		serveWithin(t, time.Second, f)
+		c.Network.Vanish(l.ID)
+		began := time.Now()
+		if err := f.Node.Probe(within(t, time.Minute)); !errors.Is(err, cluster.ErrNoLeader) || time.Since(began) > time.Second {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
+}
+
 // One follower that cannot reach the leader does not depose it. Its own requests soon fail at once, as not done, and the other
 // nodes know which link is cut.
 func TestOneBlockedFollowerDeposesNobody(t *testing.T) {
