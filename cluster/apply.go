@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/entries"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/epoch"
 )
 
 // applied is the applier's result for one entry that this node proposed.
@@ -36,7 +37,9 @@ type applier struct {
 	chunks  chunkState
 	earlier uint64 // the state machine's applied index when this node started
 
-	failed error // owned by the FSM goroutine
+	// These are owned by the FSM goroutine.
+	failed error
+	skip   *raft.SnapshotMeta // the empty snapshot that Restore gets next; see promotion.go
 }
 
 // Apply implements raft.FSM.
@@ -158,10 +161,19 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	if a.failed != nil {
 		return a.failed
 	}
-	if err := a.machine.Restore(r); err != nil {
-		return fmt.Errorf("restoring snapshot: %w", err)
+	var err error
+	if m := a.skip; m != nil {
+		a.skip, err = nil, a.skipTo(m)
+	} else {
+		err = a.machine.Restore(r)
 	}
 	index, _ := a.machine.Applied()
+	if err == nil && epoch.Of(index) > 0 {
+		err = a.dropLog(index)
+	}
+	if err != nil {
+		return fmt.Errorf("restoring snapshot: %w", err)
+	}
 	a.seen.Store(index)
 	a.applyWait.advance(index)
 	signal(a.moved)

@@ -31,7 +31,8 @@ func (n *Node) assembleBase(cfg *Config) {
 	n.times, n.offset = clocks.NewKeeper(n.pace), &clocks.Offset{Logger: cfg.Logger}
 	n.disk = &disk{clock: cfg.Clock, slow: cfg.DiskSlow, dead: cfg.DiskDead, halt: n.life.halt}
 	n.receiving = &snapshotTracker{applyWait: n.applyWait}
-	n.eligibility = &eligibility{cfg: cfg, life: n.life, disk: n.disk, applyWait: n.applyWait, space: n.space, receiving: n.receiving}
+	n.epochs = &epochs{cfg: cfg, life: n.life, disk: n.disk, raft: n.raft, applyWait: n.applyWait}
+	n.eligibility = &eligibility{cfg: cfg, life: n.life, disk: n.disk, applyWait: n.applyWait, space: n.space, receiving: n.receiving, epochs: n.epochs}
 }
 
 // assembleStores constructs the log store, transport, FSM and snapshot store that hashicorp/raft uses.
@@ -41,7 +42,7 @@ func (n *Node) assembleStores(cfg *Config) {
 	n.entries.Cut = (&compactor{cfg: cfg, transport: n.transport, entries: n.entries}).truncateIndex
 	n.applier = &applier{machine: cfg.Machine, log: n.entries, applyWait: n.applyWait, halt: n.life.halt,
 		committedMembers: n.committed.update, moved: make(chan struct{}, 1)}
-	n.images = &snapshots{SnapshotStore: cfg.Snapshots, machine: cfg.Machine, committed: n.committed, applier: n.applier,
+	n.images = &snapshots{SnapshotStore: cfg.Snapshots, machine: cfg.Machine, stable: cfg.Stable, committed: n.committed, applier: n.applier,
 		tally: n.entries.Tally, transport: n.transport, space: cfg.Room, leads: n.raft.isLeader, logger: cfg.Logger}
 	n.applier.settle, n.applier.full = n.images.replaceWithMarker, n.space.full
 	index, _ := cfg.Machine.Applied()
@@ -69,6 +70,7 @@ func (n *Node) assembleJobs(cfg *Config) {
 	n.manager = &memberManager{cfg: cfg, life: n.life, raft: n.raft, transport: n.transport, applyWait: n.applyWait,
 		committed: n.committed, leadership: n.leadership,
 		space: n.space, members: n.members, poller: n.poller, status: n.Status, transfer: make(chan struct{}, 1), votersLock: make(chan struct{}, 1)}
-	n.comparer = &comparer{cfg: cfg, life: n.life, members: n.members}
+	n.sites = &siteWatch{cfg: cfg, life: n.life, members: n.members, epochs: n.epochs, heard: map[string]siteReport{}}
+	n.comparer = &comparer{cfg: cfg, life: n.life, members: n.members, epochs: n.epochs}
 	n.jobs = &leaderJobs{cfg: cfg, applier: n.applier, members: n.members, poller: n.poller, proposer: n.proposer}
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// The leader's autopilot decides which members vote. Without zones, every stable member except read replicas becomes a voter. If
-// the leader has a zone, each zone gets one voter, so that losing a zone costs one vote. The other members of a zone are spare
+// The leader's autopilot decides which members vote. Without zones, every stable member except read replicas and standbys
+// (sites.go) becomes a voter. If the leader has a zone, each zone gets one voter, so that losing a zone costs one vote. The other members of a zone are spare
 // non-voters.
 //
 // Example: a1, b1 and c1 are voters, and c2 is a spare. The machine of c1 dies. After PromoteStable, c2 is promoted, and c1 is
@@ -84,6 +84,9 @@ func (u *autopilot) round(ctx context.Context) {
 		return // leadership was lost
 	}
 	defer leave()
+	if err := u.manager.demoteRemote(ctx); err != nil && ctx.Err() == nil {
+		u.cfg.Logger.Warn("a site switch is unfinished, so two sites have voters; start the missing nodes, or switch back", "error", err)
+	}
 	candidates, known := u.candidates()
 	if u.cfg.Zone == "" {
 		for _, s := range candidates {
@@ -116,7 +119,7 @@ func (u *autopilot) refreshZones(ctx context.Context) {
 	u.zones = zones
 }
 
-// candidates returns all members except read replicas. known is false if a live member has not reported its zone yet.
+// candidates returns the members of the leader's site, except read replicas. known is false if a live member has not reported its zone yet.
 func (u *autopilot) candidates() (candidates []candidate, known bool) {
 	now := u.cfg.Clock.Monotonic()
 	stable, silent := map[string]time.Duration{}, map[string]time.Duration{}
@@ -130,7 +133,7 @@ func (u *autopilot) candidates() (candidates []candidate, known bool) {
 	}
 	known = true
 	for _, m := range u.members.all() {
-		if IsReader(m.ID) {
+		if IsReader(m.ID) || u.cfg.isRemote(m.ID) {
 			continue
 		}
 		zone, reported := u.zones[m.ID]

@@ -30,6 +30,7 @@ const (
 	ChangeLeader ChangeKind = 3 // TransferLeadership, or StepDown
 	ChangeLearn  ChangeKind = 4 // the member has lost its data, and is demoted until it has caught up
 	ChangeLeave  ChangeKind = 5 // the member leaves gracefully; see Node.Leave
+	ChangeSite   ChangeKind = 6 // the site that ID names becomes the active one; see sites.go
 )
 
 // ChangeCode is the result of a Change. Values are never reused.
@@ -47,6 +48,7 @@ const (
 	changeUnknown      ChangeCode = 9 // the change may or may not have been made
 	changeBadSignature ChangeCode = 10
 	changeNeeded       ChangeCode = 11
+	changeSiteNotReady ChangeCode = 12
 )
 
 // ChangeAnswer is the leader's response to a forwarded Change.
@@ -72,6 +74,7 @@ var changeErrors = []struct {
 	{changeUnknown, fsm.ErrUnknown},
 	{changeBadSignature, ErrMandate},
 	{changeNeeded, ErrNeeded},
+	{changeSiteNotReady, ErrSiteNotReady},
 }
 
 func changeResponse(err error) ChangeAnswer {
@@ -173,6 +176,8 @@ func (sw *memberManager) execute(ctx context.Context, c Change) error {
 		return sw.removeLeaving(ctx, c.ID)
 	case c.Kind == ChangeRemove:
 		return sw.remove(ctx, c.ID)
+	case c.Kind == ChangeSite:
+		return sw.switchSite(ctx, c.ID)
 	case c.Kind == ChangeLearn:
 		return sw.demoteEmpty(ctx, c.ID)
 	case c.Kind == ChangeLeader && c.ID == "":

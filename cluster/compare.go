@@ -12,6 +12,7 @@ type comparer struct {
 	cfg     *Config
 	life    *lifecycle
 	members *membership
+	epochs  *epochs
 }
 
 func (cp *comparer) hashAt(index uint64) HashAnswer {
@@ -45,7 +46,7 @@ func (cp *comparer) compareStates() {
 
 func (cp *comparer) compareAt(index uint64) {
 	ours := cp.hashAt(index)
-	if !ours.Known {
+	if !ours.Known || cp.epochs.contested() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(cp.life.ctx, cp.cfg.RPCTimeout)

@@ -51,6 +51,9 @@ type Config struct {
 	// Dismissed is called once if this running node learns from a majority that it was removed from the cluster. It should discard
 	// the node's keys, and must return promptly. Zero: nothing is done.
 	Dismissed func()
+	// Fenced is called when this node learns of a forced promotion (epochs.go), before its state is replaced. It should discard the
+	// node's keys, must return promptly, and must not call the node. nil: the node takes no part in forced promotions.
+	Fenced func()
 	// Rumours is the gossip through which a removed node learns of its removal. nil: gossip is not used for that.
 	Rumours Rumours
 

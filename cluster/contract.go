@@ -122,6 +122,10 @@ type Status struct {
 
 	ReadOnly bool // see Config
 
+	Follows    bool        // it knows a leader other than itself
+	Replicated fsm.LogTime // the time of the last entry that it has applied
+	Promotion  Promotion   // the newest that it knows of
+
 	Unreached string        // the space-separated ids of the members that it cannot reach; see links.go
 	Uptime    time.Duration // how long it has been running
 }

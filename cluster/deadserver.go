@@ -72,7 +72,7 @@ func (w *deadServerCleanup) isDead(id string) bool {
 	if IsReader(id) {
 		return w.silent[id] >= w.cfg.ReaderDeadAfter
 	}
-	return w.cfg.DeadAfter > 0 && w.silent[id] >= w.cfg.DeadAfter
+	return w.cfg.DeadAfter > 0 && !w.cfg.isRemote(id) && w.silent[id] >= w.cfg.DeadAfter
 }
 
 // dead lists the dead members, longest unreachable first.

@@ -6,7 +6,8 @@ import (
 )
 
 // eligibility decides whether this node may vote, stand for election or act as leader. It may not while it lacks entries that it
-// had acknowledged (lostentries.go), has lost its data (rejoin.go), has a stalled or full disk, or has just fenced itself.
+// had acknowledged (lostentries.go), has lost its data (rejoin.go), has a stalled or full disk, has just fenced itself,
+// or belongs to an epoch that has ended (epochs.go).
 type eligibility struct {
 	cfg       *Config
 	life      *lifecycle
@@ -14,6 +15,7 @@ type eligibility struct {
 	applyWait *applyWait
 	space     *diskSpace
 	receiving *snapshotTracker
+	epochs    *epochs
 
 	newest     newestTerm
 	promised   atomic.Uint64              // the index up to which lost entries must be recovered, or 0; see GiveUpTail
@@ -24,7 +26,7 @@ type eligibility struct {
 
 // muted reports whether the node must not send messages as the leader of term.
 func (st *eligibility) muted(term uint64) bool {
-	return st.life.ctx.Err() != nil || st.disk.stalled() || st.fencedTerm.Load() == term && term != 0
+	return st.life.ctx.Err() != nil || st.disk.stalled() || st.epochs.fenced() || st.fencedTerm.Load() == term && term != 0
 }
 
 // fence gives up the leadership of term. The node sends nothing more in that term, so the others elect a new leader, and it does
@@ -37,6 +39,6 @@ func (st *eligibility) fence(term uint64) {
 // abstains reports whether the node must not request votes. It may still grant them.
 func (st *eligibility) abstains() bool {
 	at := st.fencedAt.Load()
-	return st.life.ctx.Err() != nil || st.disk.stalled() || st.missesEntries() || st.space.exhausted() ||
+	return st.life.ctx.Err() != nil || st.disk.stalled() || st.missesEntries() || st.space.exhausted() || st.epochs.fenced() ||
 		at != 0 && st.cfg.Clock.Monotonic()-time.Duration(at) < transferStuck
 }

@@ -34,6 +34,7 @@ func (n *Node) Status() Status {
 		Level: n.cfg.FeatureLevel, Time: n.Now(), Wall: fsm.LogTime(n.cfg.Clock.Wall().UnixNano()), Name: n.cfg.Name, Full: n.space.full(),
 		Arrived: uint64(arrived), Snapshot: uint64(size), GossipKeys: n.gossipKeys().Revision, Trust: n.cfg.Trust(),
 		Zone: n.cfg.Zone, ReadOnly: n.cfg.ReadOnly != nil && n.cfg.ReadOnly(),
+		Follows: n.leadership.now().peer.ID != "", Replicated: n.cfg.Machine.Time(), Promotion: n.LastPromotion(),
 		Unreached: strings.Join(n.links.unreached(), " "), Uptime: time.Since(n.started),
 	}
 }

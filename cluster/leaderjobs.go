@@ -32,7 +32,12 @@ func (n *Node) runLeaderJobs(ctx context.Context, o *leaderTerm) {
 		duties.Go(func() { n.removals.announceRemoved(ctx) })
 	}
 	if n.cfg.Lead != nil {
-		duties.Go(func() { n.cfg.Lead(ctx) })
+		duties.Go(func() {
+			// A site that returns after another was promoted must learn that before it changes an external system.
+			if n.sites.poll(ctx, n.sites.lasting()); !n.epochs.fenced() {
+				n.cfg.Lead(ctx)
+			}
+		})
 	}
 	<-ctx.Done()
 	duties.Wait()

@@ -62,7 +62,7 @@ func (sw *memberManager) replacementFor(ctx context.Context, id string) (success
 	staying := 0
 	for _, m := range sw.members.all() {
 		switch s := reported[m.ID]; {
-		case m.ID == id || IsReader(m.ID) || !s.Unsealed || s.Last+sw.cfg.PromoteLag < committed:
+		case m.ID == id || IsReader(m.ID) || sw.cfg.isRemote(m.ID) || !s.Unsealed || s.Last+sw.cfg.PromoteLag < committed:
 		case m.Voter:
 			staying++
 		case s.Zone != "" && s.Zone == reported[id].Zone:

@@ -126,7 +126,7 @@ func (st *eligibility) awaitLostEntries() {
 
 // filterRPCs passes incoming RPCs to Raft. It rejects vote requests while this node is missing acknowledged entries, and RPCs
 // that do not fit on its disk.
-func (st *eligibility) filterRPCs(in <-chan raft.RPC, out chan<- raft.RPC) {
+func (st *eligibility) filterRPCs(in <-chan raft.RPC, out *epochs) {
 	for {
 		select {
 		case rpc := <-in:
@@ -142,11 +142,7 @@ func (st *eligibility) filterRPCs(in <-chan raft.RPC, out chan<- raft.RPC) {
 				rpc.Respond(nil, errDiskFull)
 				continue
 			}
-			select {
-			case out <- st.receiving.watchSnapshot(rpc):
-			case <-st.life.stop:
-				return
-			}
+			out.pass(rpc, st.receiving.watchSnapshot)
 		case <-st.life.stop:
 			return
 		}

@@ -56,6 +56,8 @@ type Node struct {
 	prober      *prober
 	removals    *removalNotifier
 	comparer    *comparer
+	epochs      *epochs
+	sites       *siteWatch
 }
 
 // Start starts a replica from its stores and connects it to the others through the transport. ctx limits only the startup; the
@@ -77,6 +79,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)
 	}
 	n := assemble(cfg)
+	if err := n.epochs.load(); err != nil {
+		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)
+	}
 	if cfg.Member && nothing {
 		promised = missesAll
 		lost := &rejoinWait{leaders: make(chan Peer, 1)}
@@ -84,9 +89,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		n.life.spawn(func() { n.eligibility.rejoin(lost) })
 	}
 	n.eligibility.promised.Store(promised)
-	if promised > 0 || cfg.Room != nil {
+	if promised > 0 || cfg.Room != nil || cfg.Fenced != nil {
 		n.transport.inbox = make(chan raft.RPC)
-		n.life.spawn(func() { n.eligibility.filterRPCs(n.cfg.Transport.Consumer(), n.transport.inbox) })
+		n.epochs.inbox = n.transport.inbox
 	}
 	if promised > 0 && promised < missesAll {
 		n.life.spawn(n.eligibility.awaitLostEntries)
@@ -97,6 +102,16 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)
 	}
 	close(n.raft.started)
+	n.run(notify)
+	cfg.Transport.Serve(handler{n})
+	return n, nil
+}
+
+// run starts the goroutines that need Raft.
+func (n *Node) run(notify <-chan bool) {
+	if n.transport.inbox != nil {
+		n.life.spawn(func() { n.eligibility.filterRPCs(n.cfg.Transport.Consumer(), n.epochs) })
+	}
 	seen := make(chan raft.Observation, 1)
 	n.raft.RegisterObserver(raft.NewObserver(seen, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
@@ -104,17 +119,15 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}))
 	for _, run := range []func(){
 		n.proposer.order, n.proposer.forward, n.reads.readRounds, n.comparer.compareStates,
-		n.elector.watchLeaderSilence, n.snapshotOnGrowth, n.watchClocks, n.prober.run,
+		n.elector.watchLeaderSilence, n.snapshotOnGrowth, n.watchClocks, n.sites.run, n.prober.run,
 		func() { n.followLeader(seen) },
 		func() { n.runLeadership(notify) },
 	} {
 		n.life.spawn(run)
 	}
-	if cfg.Rumours != nil {
+	if n.cfg.Rumours != nil {
 		n.life.spawn(n.removals.watchRemovalNotices)
 	}
-	cfg.Transport.Serve(handler{n})
-	return n, nil
 }
 
 // checkLogComplete rejects a log that ends before the applied state. Such a log was lost or replaced, along with the node's votes
@@ -187,7 +200,7 @@ func (n *Node) buildRaft(rc *raft.Config, s raftStores) error {
 		// The state machine persists its own state, so Raft must not restore it from a snapshot.
 		index, _ := n.cfg.Machine.Applied()
 		rc.NoSnapshotRestoreOnStart = index >= list[0].Index
-		if isMarker(list[0]) && index < list[0].Index {
+		if isMarker(list[0]) && index < list[0].Index && !s.snapshots.beginsEpoch(list[0]) {
 			return fmt.Errorf("the state is at %d, and was durable at %d: %w", index, list[0].Index, ErrStateLost)
 		}
 		n.applier.seen.Store(list[0].Index)

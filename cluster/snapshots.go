@@ -21,6 +21,7 @@ import (
 type snapshots struct {
 	raft.SnapshotStore
 	machine   Machine
+	stable    raft.StableStore
 	committed *committedConfig
 	applier   *applier
 	tally     *entries.Tally
@@ -86,6 +87,10 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, body, err := s.SnapshotStore.Open(id)
 	if err != nil || !isMarker(meta) {
 		return meta, body, err
+	}
+	if s.beginsEpoch(meta) {
+		s.applier.skip = meta // Raft calls Restore next, on this goroutine
+		return meta, body, nil
 	}
 	if err := body.Close(); err != nil {
 		return nil, nil, err

@@ -179,7 +179,7 @@ func (e *Log) StoreLogs(logs []*raft.Log) error {
 // prefix, Cut decides how much is deleted.
 func (e *Log) DeleteRange(from, to uint64) error {
 	last, err := e.LastIndex()
-	if err != nil {
+	if err != nil || last == 0 {
 		return err
 	}
 	if to < last {

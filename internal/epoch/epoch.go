@@ -1,0 +1,18 @@
+// Package epoch numbers the histories of a cluster. The first epoch is 0, and each forced promotion of a standby site begins the
+// next one, because it may lose the end of the previous history.
+//
+// Invariant: no index is used in two epochs, and each index of an epoch is above all indexes of earlier ones. So a revision or an
+// index that a client saw in a lost history never names something else, and any index tells the epoch of the node that sent it.
+package epoch
+
+// indexes is the number of log indexes in one epoch. That lasts 30 years at 10,000 entries a second.
+const indexes = 10_000_000_000_000
+
+// Last is the highest epoch. Its indexes are still exact as JSON numbers.
+const Last = 1<<53/indexes - 1
+
+// Of returns the epoch of an index or a revision.
+func Of(index uint64) uint64 { return index / indexes }
+
+// First returns the first index of an epoch.
+func First(epoch uint64) uint64 { return epoch * indexes }
