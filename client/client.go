@@ -156,6 +156,12 @@ type NodeStatus struct {
 	FailingUnsealProviders []string
 	// LocalTime is the node's own wall clock; zero: its release does not report it.
 	LocalTime time.Time
+	// Site is the node's site. Sites lists all of them, and is empty if there is only one.
+	Site  string
+	Sites []Site
+	// Epoch counts the forced promotions that the node knows of, and Promotion is the last one, or nil.
+	Epoch     uint64
+	Promotion *Promotion
 }
 
 // ScheduledBackups describes the cluster's scheduled snapshots.
@@ -173,6 +179,7 @@ const (
 	HindranceDiskFull    = "disk_full"   // it rejects writes that another member accepts, or cannot replicate, for lack of disk space
 	HindranceBehind      = "behind"      // it does not apply committed entries in time
 	HindranceCertificate = "certificate" // its certificate is expired or not yet valid
+	HindranceFenced      = "fenced"      // a promotion was forced, and it stays sealed until it has the promoted member's state
 )
 
 // hindranceFromProto converts HINDRANCE_NO_LEADER to "no_leader".
@@ -218,6 +225,8 @@ func NodeStatusFromProto(s *conclavev1.GetStatusResponse) NodeStatus {
 		AuthorityChange:  authorityChangeFromProto(s.GetAuthorityChange()),
 		HTTPURL:          s.GetHttpUrl(),
 		LocalTime:        timeFromProto(s.GetLocalTime()),
+
+		Site: s.GetSite(), Sites: sitesFromProto(s.GetSites()), Epoch: s.GetEpoch(), Promotion: promotionFromProto(s.GetPromotion()),
 
 		FailingUnsealProviders: s.GetFailingUnsealProviders(),
 	}

@@ -166,6 +166,9 @@ type Member struct {
 	Zone   string // its failure domain; empty: not set, or it did not respond
 	Reader bool   // a read replica, which never votes
 
+	Site    string
+	Standby bool // its site is not the active one
+
 	HTTPURL string // its URL for browsers and Vault clients; empty: none, or unknown
 
 	CannotReach string // the space-separated ids of the members that do not respond to its calls
@@ -197,6 +200,7 @@ func MembersFromProto(list *conclavev1.MembersResponse) (out []Member) {
 			SnapshotArrived: m.GetSnapshotArrived(), SnapshotSize: m.GetSnapshotSize(),
 			AuthorityBehind: m.GetAuthorityBehind(), Zone: m.GetZone(), Reader: m.GetReader(), HTTPURL: m.GetHttpUrl(),
 			CannotReach: strings.Join(m.GetCannotReach(), " "), CutOff: m.GetCutOff(),
+			Site: m.GetSite(), Standby: m.GetStandby(),
 		})
 	}
 	return out
@@ -212,7 +216,7 @@ func (o Operator) RemoveMember(ctx context.Context, id string) error {
 }
 
 // Leave makes the node leave the cluster gracefully and exit, and returns its ID. It fails (ErrConflict, ReasonUnsafe) while too
-// few unsealed voters would remain and no standby can replace it.
+// few unsealed voters would remain and no spare can replace it.
 func (o Operator) Leave(ctx context.Context) (string, error) {
 	got, err := invoke(ctx, o.c, call{activity: "leaving the cluster", effect: bareWrite}, &conclavev1.LeaveRequest{},
 		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.LeaveRequest) (*conclavev1.LeaveResponse, error) {

@@ -44,6 +44,7 @@ type Gate struct {
 	unsealer       *seal.Unsealer
 	config         seal.Config
 	shareProviders map[string]bool // hosts that have sent a valid share since the last reset
+	refusal        func() error    // see RefuseWhile
 }
 
 // keys is everything that exists only while a node is unsealed.
@@ -69,6 +70,13 @@ type keys struct {
 // unseal; if it fails, the node stays sealed.
 func NewGate(rand io.Reader, catalog Catalog, openLog func(*seal.Barrier) (Recorder, error)) *Gate {
 	return &Gate{rand: rand, catalog: catalog, openLog: openLog}
+}
+
+// RefuseWhile makes every way of unsealing fail while refusal returns an error.
+func (g *Gate) RefuseWhile(refusal func() error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.refusal = refusal
 }
 
 // Recorder is the audit log in use. It is nil while the node is sealed or if it has no log.
@@ -173,6 +181,11 @@ func (g *Gate) Open(cfg seal.Config, keyring *seal.Keyring) error {
 
 // openWith unseals the node. The caller holds g.mu.
 func (g *Gate) openWith(cfg seal.Config, keyring *seal.Keyring) error {
+	if g.refusal != nil {
+		if err := g.refusal(); err != nil {
+			return errors.Join(err, keyring.Wipe())
+		}
+	}
 	barrier, err := seal.NewBarrier(g.rand, cfg.Cluster, keyring)
 	if err != nil {
 		return errors.Join(fmt.Errorf("unsealing: %w", err), keyring.Wipe())

@@ -264,7 +264,7 @@ func (t *tx) decideAll(p *plan) (d policy.Decision, why string) {
 
 // vaultPaths has the paths at which Vault does the same as an Act. They have no route here, but a policy may restrict them.
 var vaultPaths = map[string]string{
-	"sys/members": "storage/raft/configuration", "sys/members/transfer": "step-down",
+	"sys/members": "storage/raft/configuration", "sys/members/transfer": "step-down", "sys/sites/switch": "step-down",
 	"sys/members/remove": "storage/raft/remove-peer", "sys/members/leave": "storage/raft/remove-peer",
 	"sys/node/log": "monitor", "sys/node/settings": "config/state/sanitized",
 	"sys/node/goroutines": "pprof/goroutine", "sys/node/heap": "pprof/heap", "sys/node/cpu": "pprof/profile",

@@ -42,6 +42,12 @@ func (p *Pipeline) StepFor(ctx context.Context, member string, from netip.Addr, 
 	return p.commitSystemChangeAs(ctx, &request{name: path, caller: Caller{Address: from}}, sign, path, func(t *tx) error { return change(&t.Upkeep) })
 }
 
+// StepByKeyHolders is Step for callers at an address who have presented a threshold of key shares.
+func (p *Pipeline) StepByKeyHolders(ctx context.Context, from netip.Addr, path string, change func(*upkeep.Tx) error) error {
+	sign := func(a *auditTrail) { a.entry.Auth = audit.Auth{DisplayName: "key-holders", Name: "key-holders"} }
+	return p.commitSystemChangeAs(ctx, &request{name: path, caller: Caller{Address: from}}, sign, path, func(t *tx) error { return change(&t.Upkeep) })
+}
+
 // commitSystemChangeAs commits a change that needs no token. sign sets the requester in the audit record.
 func (p *Pipeline) commitSystemChangeAs(ctx context.Context, r *request, sign func(*auditTrail), path string, change func(*tx) error) error {
 	r.writes, r.lockKey = true, path

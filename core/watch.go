@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/epoch"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -65,7 +66,8 @@ func (p *Pipeline) Watch(ctx context.Context, c Caller, q Request, after uint64,
 	if err := l.Begun(); err != nil {
 		return err
 	}
-	news := after == 0 || seen.change.Gone || seen.walked || uint64(seen.newest) > after
+	// After a forced promotion, the client may have seen a change that is lost.
+	news := after == 0 || epoch.Of(after) < epoch.Of(seen.change.Index) || seen.change.Gone || seen.walked || uint64(seen.newest) > after
 	for {
 		if news {
 			if err := l.Change(seen.change); err != nil {

@@ -64,10 +64,14 @@ func onOneDisk(a, b string) bool {
 // unsealTarget adapts a member to auto.Node.
 type unsealTarget struct{ m *member }
 
-func (o unsealTarget) ID() string                             { return o.m.id.NodeID }
-func (o unsealTarget) Logger() *slog.Logger                   { return o.m.logger }
-func (o unsealTarget) Removed() bool                          { return o.m.node.Dismissed() }
-func (o unsealTarget) SealConfig() (seal.Config, bool, error) { return o.m.sealConfig() }
-func (o unsealTarget) Barrier() (*seal.Barrier, error)        { return o.m.gate.Barrier() }
+func (o unsealTarget) ID() string                      { return o.m.id.NodeID }
+func (o unsealTarget) Logger() *slog.Logger            { return o.m.logger }
+func (o unsealTarget) Removed() bool                   { return o.m.node.Dismissed() }
+func (o unsealTarget) Barrier() (*seal.Barrier, error) { return o.m.gate.Barrier() }
+
+func (o unsealTarget) SealConfig() (seal.Config, bool, error) {
+	cfg, ok, err := o.m.sealConfig()
+	return cfg, ok && !o.m.node.Fenced(), err
+}
 
 func (o unsealTarget) Open(cfg seal.Config, k *seal.Keyring) error { return o.m.gate.Open(cfg, k) }

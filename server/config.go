@@ -30,6 +30,9 @@ type Config struct {
 	Network netip.Prefix
 	// Zone is the node's failure domain, such as a data centre. Each zone has one voter. Empty: none.
 	Zone string
+	// Site is the site that a new node joins. The members of each site but the active one are standbys. Empty: "main", or the site
+	// that the node has joined.
+	Site string
 	// Reader makes the node a read replica: it never votes, and leaves the cluster when it stops.
 	Reader  bool
 	API     APIConfig
@@ -335,6 +338,9 @@ func (c *Config) validateJoin(wrong settingError) {
 	}
 	if len(c.Zone) > maxZone || strings.ContainsFunc(c.Zone, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		wrong("zone", "must be a name of %d letters, digits and signs at most, without spaces, not %q", maxZone, c.Zone)
+	}
+	if c.Site != "" && (len(c.Site) > maxSite || !siteNames.MatchString(c.Site)) {
+		wrong("site", "must be a name of at most %d lower-case letters, digits and single dashes, such as eu-west, not %q", maxSite, c.Site)
 	}
 	if c.Join.Token != "" && c.Join.TokenFile != "" {
 		wrong("join.token_file", "must not be set together with a join token")

@@ -146,6 +146,7 @@ func openMember(ctx context.Context, cfg Config, dir *dataDir, id *identity, c *
 	m.auditLog = &auditManager{dir: dir, file: cfg.Audit.File, config: cfg.Audit, id: id, name: cmp.Or(cfg.NodeName, id.NodeID), logger: logger,
 		view: func() (*fsm.View, error) { return m.machine.View() }}
 	m.gate, m.opener = core.NewGate(rand.Reader, cfg.Catalog, m.auditLog.open), newAutoUnsealer(cfg)
+	m.gate.RefuseWhile(m.checkNotFenced)
 	for _, step := range []func() error{
 		func() error { return dir.claim(id) },
 		func() error { return m.openState(fatal) },
@@ -290,6 +291,7 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 		Rumours:   lazyGossip{m},
 		Removed:   m.transport.CloseRemoved,
 		Dismissed: func() { m.dropKeys(fatal) },
+		Fenced:    m.fence,
 		GrantKeys: m.grantKeys,
 		Answer:    m.handlePeerQuery,
 		Voters:    []cluster.Peer{m.self()},

@@ -69,7 +69,7 @@ func (r *memberList) pollMembers(ctx context.Context) (all []*conclavev1.Member,
 		out := &conclavev1.Member{Id: other.ID, PeerAddress: other.Address, ApiAddress: meta.APIAddress, HttpUrl: meta.HTTPURL,
 			GossipAddress: meta.GossipAddress, Voter: other.Voter, Leader: other.Leader, Sealed: true, Version: meta.Version,
 			Name: r.nameOf(other.ID), AuthorityBehind: trust.Awaits(0),
-			Reader: cluster.IsReader(other.ID)}
+			Reader: cluster.IsReader(other.ID), Site: cluster.SiteOf(other.ID), Standby: r.isStandby(other.ID)}
 		all = append(all, out)
 		if status := answers[i]; status != nil {
 			out.Alive, out.Sealed, out.AppliedIndex, out.Version = true, !status.Unsealed, status.Applied, status.Version

@@ -41,6 +41,7 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 	if err := n.cfg.Join.checkMayBootstrap(ctx); err != nil {
 		return nil, err
 	}
+	id = id.inSite(n.cfg.Site)
 	f, err := core.Found(rand.Reader, localTime(), id.NodeID, n.cfg.Catalog, int(r.Shares), int(r.Threshold), r.AgeRecipients)
 	if err != nil {
 		return nil, err
@@ -146,22 +147,19 @@ func (n *Node) joinAt(ctx context.Context, addresses []string, text string) erro
 	if err != nil {
 		return err
 	}
+	member = member.inSite(n.cfg.Site)
 	if n.cfg.Reader {
 		member.NodeID = cluster.ReaderPrefix + member.NodeID
 	}
 	if err := wipe(n.cfg.DataDir); err != nil {
 		return fmt.Errorf("clearing the data directory: %w", err)
 	}
-	key, err := member.key()
+	csr, err := member.certificateRequest()
 	if err != nil {
 		return err
 	}
-	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
-	if err != nil {
-		return fmt.Errorf("making a certificate request: %w", err)
-	}
 	request := &conclavev1.JoinRequest{
-		Token: text, NodeId: member.NodeID, CsrPem: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr}),
+		Token: text, NodeId: member.NodeID, CsrPem: csr,
 		PeerAddress: n.cfg.Peer.Advertise, ApiAddress: n.cfg.API.Advertise, GossipAddress: gossipAddress(n.cfg.Gossip, n.listeners.gossip.address),
 		FeatureLevel: fsm.FeatureLevel,
 	}
@@ -186,6 +184,19 @@ func (n *Node) joinAt(ctx context.Context, addresses []string, text string) erro
 	}
 	n.logger.Info("joined the cluster", "cluster", member.Cluster, "node", member.NodeID)
 	return n.openMember(ctx, member, startJoin)
+}
+
+// certificateRequest returns a CSR for the node's key, in PEM.
+func (i *identity) certificateRequest() ([]byte, error) {
+	key, err := i.key()
+	if err != nil {
+		return nil, err
+	}
+	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
+	if err != nil {
+		return nil, fmt.Errorf("making a certificate request: %w", err)
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr}), nil
 }
 
 // check rejects a member's data directory if the configuration has a join token of another cluster. A token of its own cluster,

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,7 +108,7 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 		MaxConcurrentStreams: uint32(n.cfg.Limits.MaxCallsPerConnection), MaxHeld: int64(n.cfg.Limits.MaxGRPCBytes), Cut: n.clients.cut, Busy: n.clients.busy})
 	switch {
 	case n.id.member():
-		if err = cfg.Join.check(cfg.DataDir, n.id); err == nil {
+		if err = cmp.Or(cfg.Join.check(cfg.DataDir, n.id), cfg.checkSite(n.id)); err == nil {
 			err = n.openMember(ctx, n.id, startExisting)
 		}
 	case cfg.Join.Wait:

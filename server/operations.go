@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/netip"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -20,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/network/loopback"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -36,6 +38,11 @@ func reject(reason conclavev1.Reason, message, hint string) *core.Error {
 func errNotInitialized() *core.Error {
 	return reject(conclavev1.Reason_REASON_NOT_INITIALIZED, "this node belongs to no cluster yet",
 		"create one with conclave operator init, or start the node with --join")
+}
+
+func errNoState() *core.Error {
+	return reject(conclavev1.Reason_REASON_NO_LEADER, "this node has not received the cluster's state yet",
+		"try again when it has caught up: conclave status")
 }
 
 // membership returns the node's member, or an error if it has no cluster.
@@ -95,7 +102,7 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 	if meta, ok := m.members.heard()[stats.Leader.ID]; ok {
 		s.LeaderApiAddress, s.LeaderHttpUrl = meta.APIAddress, meta.HTTPURL
 	}
-	if !s.Sealed || m.node.Dismissed() {
+	if !s.Sealed || m.node.Dismissed() || m.node.Fenced() {
 		s.Hindrance = m.notReadyReason()
 	}
 	s.DiskNearlyFull = m.readOnly()
@@ -104,7 +111,7 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 			s.FailingUnsealProviders = append(s.FailingUnsealProviders, p.Name)
 		}
 	}
-	if err := readApplied(m.machine, func(v *fsm.View) error { return addLedgerStatus(s, v) }); err != nil {
+	if err := readApplied(m.machine, func(v *fsm.View) error { return cmp.Or(addLedgerStatus(s, v), m.addSiteStatus(s, v)) }); err != nil {
 		return nil, err
 	}
 	if !s.Sealed {
@@ -153,12 +160,11 @@ func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRe
 			"to add the machine again, move its data directory aside and join with a new token: conclave operator join-token")
 	}
 	cfg, ok, err := m.sealConfig()
-	if err != nil {
+	if err = cmp.Or(err, m.checkNotFenced()); err != nil {
 		return nil, err
 	}
 	if !ok {
-		return nil, reject(conclavev1.Reason_REASON_NO_LEADER, "this node has not received the cluster's state yet",
-			"try again when it has caught up: conclave status")
+		return nil, errNoState()
 	}
 	wasSealed := m.gate.Sealed()
 	progress, err := m.stepCeremony(cfg, c.Address, r)
@@ -260,7 +266,7 @@ func (n *Node) Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1
 	if err != nil {
 		return nil, err
 	}
-	unwanted := m.members.checkReader(ctx, r)
+	unwanted := cmp.Or(m.members.checkReader(ctx, r), m.members.checkSite(r))
 	answer, err := m.services.Admission.Admit(ctx, r, func() error {
 		return cmp.Or(unwanted, m.members.checkRelease(r), checkNewcomer(r, m.node.Members()))
 	})
@@ -326,6 +332,10 @@ func explainChange(err error) error {
 		return reject(conclavev1.Reason_REASON_UNSAFE,
 			"too few unsealed voters would remain without this node (raft.min_quorum), and no spare non-voter can replace it",
 			"join and unseal its replacement first; to shrink the cluster: conclave operator remove")
+	case errors.Is(err, cluster.ErrSiteNotReady):
+		why, _, _ := strings.Cut(err.Error(), ": ")
+		return reject(conclavev1.Reason_REASON_UNSAFE, why,
+			"start and unseal them with 'conclave operator unseal --all'; 'conclave operator members' shows which they are")
 	case errors.Is(err, cluster.ErrNoTarget):
 		return reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership",
 			"conclave operator members shows which nodes are behind or unreachable")
@@ -361,7 +371,7 @@ func (n *Node) Members(ctx context.Context, c core.Caller) (*conclavev1.MembersR
 		ahead = max(ahead, other.AppliedIndex)
 	}
 	for _, other := range resp.Members {
-		if other.Alive {
+		if other.Alive && epoch.Of(other.AppliedIndex) == epoch.Of(ahead) {
 			other.Lag = ahead - other.AppliedIndex
 		}
 	}

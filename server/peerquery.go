@@ -18,7 +18,7 @@ const metricsTopic = "metrics"
 func (m *member) newPeerQueries(numbers func(context.Context) metrics.Samples) *inquiry.Desk {
 	desk := &inquiry.Desk{
 		Self: m.id.NodeID,
-		Key:  func(nonce string) ([]byte, error) { return m.gate.Vouch("inquiry", nonce) },
+		Key:  queryKey(m.gate),
 		Name: func(id string) string {
 			if id == m.id.NodeID {
 				return m.cfg.NodeName
@@ -37,6 +37,7 @@ func (m *member) newPeerQueries(numbers func(context.Context) metrics.Samples) *
 		Topics: map[string]inquiry.Answerer{
 			core.AuditTopic: inquiry.With(m.gate.AnswerAuditSearch),
 			advanceTopic:    inquiry.With(m.advance),
+			drillTopic:      inquiry.With(m.recordDrill),
 			metricsTopic:    inquiry.With(func(ctx context.Context, _ struct{}) (metrics.Samples, error) { return numbers(ctx), nil }),
 		},
 	}
@@ -48,6 +49,11 @@ func (m *member) newPeerQueries(numbers func(context.Context) metrics.Samples) *
 	desk.Topics[auditlog.Counting.Name] = inquiry.With(auditlog.Counting.At(log))
 	desk.Topics[auditlog.Verifying.Name] = inquiry.With(auditlog.Verifying.At(log))
 	return desk
+}
+
+// queryKey derives the key of one query from the keys in gate.
+func queryKey(gate *core.Gate) func(nonce string) ([]byte, error) {
+	return func(nonce string) ([]byte, error) { return gate.Vouch("inquiry", nonce) }
 }
 
 // handlePeerQuery answers another member, which may call before all components are open.

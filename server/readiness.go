@@ -66,6 +66,9 @@ func (m *member) notReadyReason() conclavev1.Hindrance {
 	if m.node.Dismissed() {
 		return conclavev1.Hindrance_HINDRANCE_REMOVED
 	}
+	if m.node.Fenced() {
+		return conclavev1.Hindrance_HINDRANCE_FENCED
+	}
 	m.readiness.mu.Lock()
 	stale, failure, othersWritable := time.Since(m.readiness.succeeded) > probeValid, m.readiness.failure, m.readiness.othersWritable
 	m.readiness.mu.Unlock()

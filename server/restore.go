@@ -72,7 +72,7 @@ func (n *Node) bootstrapFromSnapshot(ctx context.Context, c core.Caller, shares 
 	}
 	var founder *identity
 	if err == nil {
-		founder, err = id.enroll(f, n.cfg.API.Advertise, n.cfg.Peer.Advertise)
+		founder, err = id.inSite(n.cfg.Site).enroll(f, n.cfg.API.Advertise, n.cfg.Peer.Advertise)
 	}
 	if err == nil {
 		err = n.bootstrap(ctx, founder, startFromSnapshot, func(m *member) error { return n.takeOver(ctx, m, c, f, taken, shares) })

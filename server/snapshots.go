@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/seal"
 )
 
 // maxSaving limits concurrent snapshots. Each keeps the disk busy, and pins the data that was overwritten since it began.
@@ -53,11 +54,15 @@ func (m *member) writeSnapshot(ctx context.Context, w io.Writer) error {
 	return m.writeSnapshotAs(ctx, w, false)
 }
 
-func (m *member) writeSnapshotAs(ctx context.Context, w io.Writer, legacy bool) (err error) {
+func (m *member) writeSnapshotAs(ctx context.Context, w io.Writer, legacy bool) error {
 	barrier, err := m.gate.Barrier()
 	if err != nil {
 		return err
 	}
+	return m.writeSnapshotWith(ctx, w, barrier, legacy)
+}
+
+func (m *member) writeSnapshotWith(ctx context.Context, w io.Writer, barrier *seal.Barrier, legacy bool) (err error) {
 	cfg, _, err := m.sealConfig()
 	if err != nil {
 		return err

@@ -252,7 +252,7 @@ func idle(c *core.Call, path string) (why string, err error) {
 }
 
 // acts are the policy paths without a route, which the node itself serves (see core.Act).
-var acts = []string{"sys/members", "sys/members/remove", "sys/members/leave", "sys/members/transfer", "sys/host-info",
+var acts = []string{"sys/members", "sys/members/remove", "sys/members/leave", "sys/members/transfer", "sys/sites/switch", "sys/host-info",
 	"sys/metrics", "sys/metrics/others", "sys/seal",
 	"sys/node/settings", "sys/node/log", "sys/node/goroutines", "sys/node/heap", "sys/node/cpu", core.SnapshotPath,
 	"sys/config/state/sanitized", "sys/loggers", "sys/in-flight-req", "sys/storage/raft/autopilot/configuration", "sys/clock", "sys/clock/advance"}

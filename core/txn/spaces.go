@@ -82,7 +82,17 @@ const (
 	RecordKeyRotation
 	RecordNames
 	RecordPeerUnseal
+	recordAdopted
+	recordDrills
 )
+
+// AdoptedKey is the empty record that is written when a cluster is adopted after a forced promotion.
+var AdoptedKey = fsm.Key{byte(SpaceAuthority), recordAdopted}
+
+// DrillKey returns the key of the empty record that is written when a site passes a drill.
+func DrillKey(site string) fsm.Key {
+	return append(fsm.Key{byte(SpaceAuthority), recordDrills}, site...)
+}
 
 // Legible reports whether the value at key is stored without the barrier's encryption. That applies to the seal configuration,
 // the trusted CAs, and the chunks of a snapshot, whose contents are already encrypted.

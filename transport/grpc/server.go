@@ -117,6 +117,9 @@ func New(o Options) *Server {
 	conclavev1.RegisterDatabasesServer(g, databases{node: o.Node})
 	conclavev1.RegisterOperatorServer(g, operator{node: o.Node})
 	conclavev1.RegisterSnapshotsServer(g, snapshots{node: o.Node})
+	if node, ok := o.Node.(siteNode); ok {
+		conclavev1.RegisterSitesServer(g, sites{node: node})
+	}
 	conclavev1.RegisterStatusServer(g, status{node: o.Node})
 	healthpb.RegisterHealthServer(g, s.health)
 	reflection.Register(g)

@@ -464,6 +464,7 @@ const (
 	Hindrance_HINDRANCE_DISK_FULL   Hindrance = 4 // it rejects writes that another member accepts, or cannot replicate, for lack of disk space
 	Hindrance_HINDRANCE_BEHIND      Hindrance = 5 // it does not apply committed entries in time
 	Hindrance_HINDRANCE_CERTIFICATE Hindrance = 6 // the certificate that the cluster issued to it is expired or not yet valid
+	Hindrance_HINDRANCE_FENCED      Hindrance = 7 // a promotion was forced, and it stays sealed until it has the promoted member's state
 )
 
 // Enum value maps for Hindrance.
@@ -476,6 +477,7 @@ var (
 		4: "HINDRANCE_DISK_FULL",
 		5: "HINDRANCE_BEHIND",
 		6: "HINDRANCE_CERTIFICATE",
+		7: "HINDRANCE_FENCED",
 	}
 	Hindrance_value = map[string]int32{
 		"HINDRANCE_UNSPECIFIED": 0,
@@ -485,6 +487,7 @@ var (
 		"HINDRANCE_DISK_FULL":   4,
 		"HINDRANCE_BEHIND":      5,
 		"HINDRANCE_CERTIFICATE": 6,
+		"HINDRANCE_FENCED":      7,
 	}
 )
 
@@ -6418,6 +6421,8 @@ type Member struct {
 	Reader          bool     `protobuf:"varint,20,opt,name=reader,proto3" json:"reader,omitempty"`                                          // a read replica, which never votes
 	CannotReach     []string `protobuf:"bytes,21,rep,name=cannot_reach,json=cannotReach,proto3" json:"cannot_reach,omitempty"`              // the ids of the members that do not respond to its calls
 	CutOff          bool     `protobuf:"varint,22,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`                            // a voter that is alive, but outside the largest group of voters that can all call each other
+	Site            string   `protobuf:"bytes,23,opt,name=site,proto3" json:"site,omitempty"`
+	Standby         bool     `protobuf:"varint,24,opt,name=standby,proto3" json:"standby,omitempty"` // its site is not the active one
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -6602,6 +6607,20 @@ func (x *Member) GetCannotReach() []string {
 func (x *Member) GetCutOff() bool {
 	if x != nil {
 		return x.CutOff
+	}
+	return false
+}
+
+func (x *Member) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
+func (x *Member) GetStandby() bool {
+	if x != nil {
+		return x.Standby
 	}
 	return false
 }
@@ -8146,6 +8165,10 @@ type GetStatusResponse struct {
 	HttpUrl                string                 `protobuf:"bytes,28,opt,name=http_url,json=httpUrl,proto3" json:"http_url,omitempty"`                                                // this node's own address for the web UI and the Vault API; empty if it has none
 	FailingUnsealProviders []string               `protobuf:"bytes,29,rep,name=failing_unseal_providers,json=failingUnsealProviders,proto3" json:"failing_unseal_providers,omitempty"` // of a sealed node: the auto-unseal providers whose last call failed
 	LocalTime              *timestamppb.Timestamp `protobuf:"bytes,30,opt,name=local_time,json=localTime,proto3" json:"local_time,omitempty"`                                          // this node's own wall clock
+	Site                   string                 `protobuf:"bytes,31,opt,name=site,proto3" json:"site,omitempty"`                                                                     // this node's
+	Sites                  []*Site                `protobuf:"bytes,32,rep,name=sites,proto3" json:"sites,omitempty"`                                                                   // empty if all members are in one site
+	Epoch                  uint64                 `protobuf:"varint,33,opt,name=epoch,proto3" json:"epoch,omitempty"`                                                                  // how many forced promotions this node knows of; a node with a lower epoch than another has lost data
+	Promotion              *Promotion             `protobuf:"bytes,34,opt,name=promotion,proto3" json:"promotion,omitempty"`                                                           // the last one; unset if this node knows of none
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -8390,6 +8413,34 @@ func (x *GetStatusResponse) GetLocalTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *GetStatusResponse) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
+func (x *GetStatusResponse) GetSites() []*Site {
+	if x != nil {
+		return x.Sites
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *GetStatusResponse) GetPromotion() *Promotion {
+	if x != nil {
+		return x.Promotion
+	}
+	return nil
+}
+
 // ScheduledBackups is the status of scheduled snapshots.
 type ScheduledBackups struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8435,6 +8486,488 @@ func (x *ScheduledBackups) GetVerifiedAt() *timestamppb.Timestamp {
 	return nil
 }
 
+// A Site summarizes the members of one site, without read replicas, as one node last heard from them.
+type Site struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Active        bool                   `protobuf:"varint,2,opt,name=active,proto3" json:"active,omitempty"` // it has the leader or, while there is none, the most voters
+	Members       uint32                 `protobuf:"varint,3,opt,name=members,proto3" json:"members,omitempty"`
+	Voters        uint32                 `protobuf:"varint,4,opt,name=voters,proto3" json:"voters,omitempty"`
+	Responding    uint32                 `protobuf:"varint,5,opt,name=responding,proto3" json:"responding,omitempty"`
+	Unsealed      uint32                 `protobuf:"varint,6,opt,name=unsealed,proto3" json:"unsealed,omitempty"`
+	ReplicatedAt  *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=replicated_at,json=replicatedAt,proto3" json:"replicated_at,omitempty"` // the site has all writes up to this time; unset: unknown
+	Lag           *durationpb.Duration   `protobuf:"bytes,8,opt,name=lag,proto3" json:"lag,omitempty"`
+	DrilledAt     *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=drilled_at,json=drilledAt,proto3" json:"drilled_at,omitempty"` // unset: it has passed no drill
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Site) Reset() {
+	*x = Site{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[106]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Site) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Site) ProtoMessage() {}
+
+func (x *Site) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[106]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Site.ProtoReflect.Descriptor instead.
+func (*Site) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{106}
+}
+
+func (x *Site) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Site) GetActive() bool {
+	if x != nil {
+		return x.Active
+	}
+	return false
+}
+
+func (x *Site) GetMembers() uint32 {
+	if x != nil {
+		return x.Members
+	}
+	return 0
+}
+
+func (x *Site) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
+func (x *Site) GetResponding() uint32 {
+	if x != nil {
+		return x.Responding
+	}
+	return 0
+}
+
+func (x *Site) GetUnsealed() uint32 {
+	if x != nil {
+		return x.Unsealed
+	}
+	return 0
+}
+
+func (x *Site) GetReplicatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ReplicatedAt
+	}
+	return nil
+}
+
+func (x *Site) GetLag() *durationpb.Duration {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
+}
+
+func (x *Site) GetDrilledAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DrilledAt
+	}
+	return nil
+}
+
+// A Promotion is the forced promotion that began an epoch.
+type Promotion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Site          string                 `protobuf:"bytes,2,opt,name=site,proto3" json:"site,omitempty"`
+	NodeId        string                 `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	PromotedAt    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=promoted_at,json=promotedAt,proto3" json:"promoted_at,omitempty"`       // unset in a dry run
+	ReplicatedAt  *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=replicated_at,json=replicatedAt,proto3" json:"replicated_at,omitempty"` // writes after this time may be lost
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Promotion) Reset() {
+	*x = Promotion{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Promotion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Promotion) ProtoMessage() {}
+
+func (x *Promotion) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
+func (*Promotion) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{107}
+}
+
+func (x *Promotion) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Promotion) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
+func (x *Promotion) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *Promotion) GetPromotedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PromotedAt
+	}
+	return nil
+}
+
+func (x *Promotion) GetReplicatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ReplicatedAt
+	}
+	return nil
+}
+
+type SwitchSiteRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Site          string                 `protobuf:"bytes,1,opt,name=site,proto3" json:"site,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwitchSiteRequest) Reset() {
+	*x = SwitchSiteRequest{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwitchSiteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwitchSiteRequest) ProtoMessage() {}
+
+func (x *SwitchSiteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwitchSiteRequest.ProtoReflect.Descriptor instead.
+func (*SwitchSiteRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *SwitchSiteRequest) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
+type SwitchSiteResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LeaderId      string                 `protobuf:"bytes,1,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwitchSiteResponse) Reset() {
+	*x = SwitchSiteResponse{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwitchSiteResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwitchSiteResponse) ProtoMessage() {}
+
+func (x *SwitchSiteResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwitchSiteResponse.ProtoReflect.Descriptor instead.
+func (*SwitchSiteResponse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{109}
+}
+
+func (x *SwitchSiteResponse) GetLeaderId() string {
+	if x != nil {
+		return x.LeaderId
+	}
+	return ""
+}
+
+type PromoteSiteRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shares        []string               `protobuf:"bytes,1,rep,name=shares,proto3" json:"shares,omitempty"` // a threshold of key shares; a dry run needs none
+	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromoteSiteRequest) Reset() {
+	*x = PromoteSiteRequest{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteSiteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteSiteRequest) ProtoMessage() {}
+
+func (x *PromoteSiteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteSiteRequest.ProtoReflect.Descriptor instead.
+func (*PromoteSiteRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *PromoteSiteRequest) GetShares() []string {
+	if x != nil {
+		return x.Shares
+	}
+	return nil
+}
+
+func (x *PromoteSiteRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type PromoteSiteResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Promotion     *Promotion             `protobuf:"bytes,1,opt,name=promotion,proto3" json:"promotion,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromoteSiteResponse) Reset() {
+	*x = PromoteSiteResponse{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteSiteResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteSiteResponse) ProtoMessage() {}
+
+func (x *PromoteSiteResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteSiteResponse.ProtoReflect.Descriptor instead.
+func (*PromoteSiteResponse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *PromoteSiteResponse) GetPromotion() *Promotion {
+	if x != nil {
+		return x.Promotion
+	}
+	return nil
+}
+
+type DrillSiteRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shares        []string               `protobuf:"bytes,1,rep,name=shares,proto3" json:"shares,omitempty"` // a threshold of key shares
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrillSiteRequest) Reset() {
+	*x = DrillSiteRequest{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrillSiteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrillSiteRequest) ProtoMessage() {}
+
+func (x *DrillSiteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrillSiteRequest.ProtoReflect.Descriptor instead.
+func (*DrillSiteRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{112}
+}
+
+func (x *DrillSiteRequest) GetShares() []string {
+	if x != nil {
+		return x.Shares
+	}
+	return nil
+}
+
+type DrillSiteResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Site          string                 `protobuf:"bytes,1,opt,name=site,proto3" json:"site,omitempty"`
+	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Values        uint64                 `protobuf:"varint,3,opt,name=values,proto3" json:"values,omitempty"`                                // how many stored values were decrypted
+	ReplicatedAt  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=replicated_at,json=replicatedAt,proto3" json:"replicated_at,omitempty"` // the node had all writes up to this time
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrillSiteResponse) Reset() {
+	*x = DrillSiteResponse{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrillSiteResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrillSiteResponse) ProtoMessage() {}
+
+func (x *DrillSiteResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrillSiteResponse.ProtoReflect.Descriptor instead.
+func (*DrillSiteResponse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *DrillSiteResponse) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
+func (x *DrillSiteResponse) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *DrillSiteResponse) GetValues() uint64 {
+	if x != nil {
+		return x.Values
+	}
+	return 0
+}
+
+func (x *DrillSiteResponse) GetReplicatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ReplicatedAt
+	}
+	return nil
+}
+
 type DatabaseConfig_Connection struct {
 	state                  protoimpl.MessageState `protogen:"open.v1"`
 	ConnectionUrl          string                 `protobuf:"bytes,1,opt,name=connection_url,json=connectionUrl,proto3" json:"connection_url,omitempty"`
@@ -8456,7 +8989,7 @@ type DatabaseConfig_Connection struct {
 
 func (x *DatabaseConfig_Connection) Reset() {
 	*x = DatabaseConfig_Connection{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8468,7 +9001,7 @@ func (x *DatabaseConfig_Connection) String() string {
 func (*DatabaseConfig_Connection) ProtoMessage() {}
 
 func (x *DatabaseConfig_Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8586,7 +9119,7 @@ type DatabaseConfig_FormerServer struct {
 
 func (x *DatabaseConfig_FormerServer) Reset() {
 	*x = DatabaseConfig_FormerServer{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8598,7 +9131,7 @@ func (x *DatabaseConfig_FormerServer) String() string {
 func (*DatabaseConfig_FormerServer) ProtoMessage() {}
 
 func (x *DatabaseConfig_FormerServer) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8639,7 +9172,7 @@ type StaticCredential_Previous struct {
 
 func (x *StaticCredential_Previous) Reset() {
 	*x = StaticCredential_Previous{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8651,7 +9184,7 @@ func (x *StaticCredential_Previous) String() string {
 func (*StaticCredential_Previous) ProtoMessage() {}
 
 func (x *StaticCredential_Previous) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9282,7 +9815,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\amembers\x18\x05 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12'\n" +
 	"\x0fgossip_accepted\x18\x06 \x03(\fR\x0egossipAccepted\x12\x1f\n" +
 	"\vca_revision\x18\a \x01(\x04R\n" +
-	"caRevision\"\x8f\x05\n" +
+	"caRevision\"\xbd\x05\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\x12\x1f\n" +
@@ -9307,7 +9840,9 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x04zone\x18\x13 \x01(\tR\x04zone\x12\x16\n" +
 	"\x06reader\x18\x14 \x01(\bR\x06reader\x12!\n" +
 	"\fcannot_reach\x18\x15 \x03(\tR\vcannotReach\x12\x17\n" +
-	"\acut_off\x18\x16 \x01(\bR\x06cutOff\"\x10\n" +
+	"\acut_off\x18\x16 \x01(\bR\x06cutOff\x12\x12\n" +
+	"\x04site\x18\x17 \x01(\tR\x04site\x12\x18\n" +
+	"\astandby\x18\x18 \x01(\bR\astandby\"\x10\n" +
 	"\x0eMembersRequest\"{\n" +
 	"\x0fMembersResponse\x12-\n" +
 	"\amembers\x18\x01 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12\x14\n" +
@@ -9420,7 +9955,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05write\x18\x01 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"8\n" +
 	"\rAdoptResponse\x12'\n" +
 	"\x0fwas_quarantined\x18\x01 \x01(\bR\x0ewasQuarantined\"\x12\n" +
-	"\x10GetStatusRequest\"\xa1\t\n" +
+	"\x10GetStatusRequest\"\xaa\n" +
+	"\n" +
 	"\x11GetStatusResponse\x12 \n" +
 	"\vinitialized\x18\x01 \x01(\bR\vinitialized\x12\x16\n" +
 	"\x06sealed\x18\x02 \x01(\bR\x06sealed\x12\x16\n" +
@@ -9455,10 +9991,50 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\bhttp_url\x18\x1c \x01(\tR\ahttpUrl\x128\n" +
 	"\x18failing_unseal_providers\x18\x1d \x03(\tR\x16failingUnsealProviders\x129\n" +
 	"\n" +
-	"local_time\x18\x1e \x01(\v2\x1a.google.protobuf.TimestampR\tlocalTime\"O\n" +
+	"local_time\x18\x1e \x01(\v2\x1a.google.protobuf.TimestampR\tlocalTime\x12\x12\n" +
+	"\x04site\x18\x1f \x01(\tR\x04site\x12'\n" +
+	"\x05sites\x18  \x03(\v2\x11.conclave.v1.SiteR\x05sites\x12\x14\n" +
+	"\x05epoch\x18! \x01(\x04R\x05epoch\x124\n" +
+	"\tpromotion\x18\" \x01(\v2\x16.conclave.v1.PromotionR\tpromotion\"O\n" +
 	"\x10ScheduledBackups\x12;\n" +
 	"\vverified_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"verifiedAt*\x98\x01\n" +
+	"verifiedAt\"\xc9\x02\n" +
+	"\x04Site\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06active\x18\x02 \x01(\bR\x06active\x12\x18\n" +
+	"\amembers\x18\x03 \x01(\rR\amembers\x12\x16\n" +
+	"\x06voters\x18\x04 \x01(\rR\x06voters\x12\x1e\n" +
+	"\n" +
+	"responding\x18\x05 \x01(\rR\n" +
+	"responding\x12\x1a\n" +
+	"\bunsealed\x18\x06 \x01(\rR\bunsealed\x12?\n" +
+	"\rreplicated_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\freplicatedAt\x12+\n" +
+	"\x03lag\x18\b \x01(\v2\x19.google.protobuf.DurationR\x03lag\x129\n" +
+	"\n" +
+	"drilled_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\tdrilledAt\"\xcc\x01\n" +
+	"\tPromotion\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
+	"\x04site\x18\x02 \x01(\tR\x04site\x12\x17\n" +
+	"\anode_id\x18\x03 \x01(\tR\x06nodeId\x12;\n" +
+	"\vpromoted_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"promotedAt\x12?\n" +
+	"\rreplicated_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\freplicatedAt\"'\n" +
+	"\x11SwitchSiteRequest\x12\x12\n" +
+	"\x04site\x18\x01 \x01(\tR\x04site\"1\n" +
+	"\x12SwitchSiteResponse\x12\x1b\n" +
+	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"E\n" +
+	"\x12PromoteSiteRequest\x12\x16\n" +
+	"\x06shares\x18\x01 \x03(\tR\x06shares\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"K\n" +
+	"\x13PromoteSiteResponse\x124\n" +
+	"\tpromotion\x18\x01 \x01(\v2\x16.conclave.v1.PromotionR\tpromotion\"*\n" +
+	"\x10DrillSiteRequest\x12\x16\n" +
+	"\x06shares\x18\x01 \x03(\tR\x06shares\"\x99\x01\n" +
+	"\x11DrillSiteResponse\x12\x12\n" +
+	"\x04site\x18\x01 \x01(\tR\x04site\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x16\n" +
+	"\x06values\x18\x03 \x01(\x04R\x06values\x12?\n" +
+	"\rreplicated_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\freplicatedAt*\x98\x01\n" +
 	"\vConsistency\x12\x1b\n" +
 	"\x17CONSISTENCY_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CONSISTENCY_LINEARIZABLE\x10\x01\x12\x17\n" +
@@ -9523,7 +10099,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x19CEREMONY_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CEREMONY_KIND_ROOT_TOKEN\x10\x01\x12\x17\n" +
 	"\x13CEREMONY_KIND_REKEY\x10\x02\x12\x1d\n" +
-	"\x19CEREMONY_KIND_PEER_UNSEAL\x10\x03*\xb5\x01\n" +
+	"\x19CEREMONY_KIND_PEER_UNSEAL\x10\x03*\xcb\x01\n" +
 	"\tHindrance\x12\x19\n" +
 	"\x15HINDRANCE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13HINDRANCE_NO_LEADER\x10\x01\x12\x15\n" +
@@ -9531,7 +10107,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x0fHINDRANCE_AUDIT\x10\x03\x12\x17\n" +
 	"\x13HINDRANCE_DISK_FULL\x10\x04\x12\x14\n" +
 	"\x10HINDRANCE_BEHIND\x10\x05\x12\x19\n" +
-	"\x15HINDRANCE_CERTIFICATE\x10\x062\xbc\a\n" +
+	"\x15HINDRANCE_CERTIFICATE\x10\x06\x12\x14\n" +
+	"\x10HINDRANCE_FENCED\x10\a2\xbc\a\n" +
 	"\aSecrets\x12D\n" +
 	"\x03Put\x12\x1d.conclave.v1.PutSecretRequest\x1a\x1e.conclave.v1.PutSecretResponse\x12D\n" +
 	"\x03Get\x12\x1d.conclave.v1.GetSecretRequest\x1a\x1e.conclave.v1.GetSecretResponse\x12I\n" +
@@ -9600,7 +10177,11 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\aRestore\x12#.conclave.v1.RestoreSnapshotRequest\x1a$.conclave.v1.RestoreSnapshotResponse(\x01\x12>\n" +
 	"\x05Adopt\x12\x19.conclave.v1.AdoptRequest\x1a\x1a.conclave.v1.AdoptResponse2N\n" +
 	"\x06Status\x12D\n" +
-	"\x03Get\x12\x1d.conclave.v1.GetStatusRequest\x1a\x1e.conclave.v1.GetStatusResponseBCZAgithub.com/conclave-secrets/conclave/proto/conclave/v1;conclavev1b\x06proto3"
+	"\x03Get\x12\x1d.conclave.v1.GetStatusRequest\x1a\x1e.conclave.v1.GetStatusResponse2\xe8\x01\n" +
+	"\x05Sites\x12I\n" +
+	"\x06Switch\x12\x1e.conclave.v1.SwitchSiteRequest\x1a\x1f.conclave.v1.SwitchSiteResponse\x12L\n" +
+	"\aPromote\x12\x1f.conclave.v1.PromoteSiteRequest\x1a .conclave.v1.PromoteSiteResponse\x12F\n" +
+	"\x05Drill\x12\x1d.conclave.v1.DrillSiteRequest\x1a\x1e.conclave.v1.DrillSiteResponseBCZAgithub.com/conclave-secrets/conclave/proto/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_conclave_proto_rawDescOnce sync.Once
@@ -9615,7 +10196,7 @@ func file_conclave_v1_conclave_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_conclave_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
+var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
 var file_conclave_v1_conclave_proto_goTypes = []any{
 	(Consistency)(0),                    // 0: conclave.v1.Consistency
 	(Outcome)(0),                        // 1: conclave.v1.Outcome
@@ -9730,35 +10311,43 @@ var file_conclave_v1_conclave_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),            // 110: conclave.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),           // 111: conclave.v1.GetStatusResponse
 	(*ScheduledBackups)(nil),            // 112: conclave.v1.ScheduledBackups
-	nil,                                 // 113: conclave.v1.Secret.DataEntry
-	nil,                                 // 114: conclave.v1.Secret.CustomMetadataEntry
-	nil,                                 // 115: conclave.v1.PutSecretRequest.DataEntry
-	nil,                                 // 116: conclave.v1.SecretMetadata.CustomMetadataEntry
-	nil,                                 // 117: conclave.v1.PutMetadataRequest.CustomMetadataEntry
-	nil,                                 // 118: conclave.v1.Lease.DataEntry
-	nil,                                 // 119: conclave.v1.GrantLeaseRequest.DataEntry
-	nil,                                 // 120: conclave.v1.CallPathRequest.ParametersEntry
-	nil,                                 // 121: conclave.v1.PathAuth.MetadataEntry
-	nil,                                 // 122: conclave.v1.WatchPathRequest.ParametersEntry
-	(*DatabaseConfig_Connection)(nil),   // 123: conclave.v1.DatabaseConfig.Connection
-	(*DatabaseConfig_FormerServer)(nil), // 124: conclave.v1.DatabaseConfig.FormerServer
-	(*StaticCredential_Previous)(nil),   // 125: conclave.v1.StaticCredential.Previous
-	(*durationpb.Duration)(nil),         // 126: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 127: google.protobuf.Timestamp
+	(*Site)(nil),                        // 113: conclave.v1.Site
+	(*Promotion)(nil),                   // 114: conclave.v1.Promotion
+	(*SwitchSiteRequest)(nil),           // 115: conclave.v1.SwitchSiteRequest
+	(*SwitchSiteResponse)(nil),          // 116: conclave.v1.SwitchSiteResponse
+	(*PromoteSiteRequest)(nil),          // 117: conclave.v1.PromoteSiteRequest
+	(*PromoteSiteResponse)(nil),         // 118: conclave.v1.PromoteSiteResponse
+	(*DrillSiteRequest)(nil),            // 119: conclave.v1.DrillSiteRequest
+	(*DrillSiteResponse)(nil),           // 120: conclave.v1.DrillSiteResponse
+	nil,                                 // 121: conclave.v1.Secret.DataEntry
+	nil,                                 // 122: conclave.v1.Secret.CustomMetadataEntry
+	nil,                                 // 123: conclave.v1.PutSecretRequest.DataEntry
+	nil,                                 // 124: conclave.v1.SecretMetadata.CustomMetadataEntry
+	nil,                                 // 125: conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	nil,                                 // 126: conclave.v1.Lease.DataEntry
+	nil,                                 // 127: conclave.v1.GrantLeaseRequest.DataEntry
+	nil,                                 // 128: conclave.v1.CallPathRequest.ParametersEntry
+	nil,                                 // 129: conclave.v1.PathAuth.MetadataEntry
+	nil,                                 // 130: conclave.v1.WatchPathRequest.ParametersEntry
+	(*DatabaseConfig_Connection)(nil),   // 131: conclave.v1.DatabaseConfig.Connection
+	(*DatabaseConfig_FormerServer)(nil), // 132: conclave.v1.DatabaseConfig.FormerServer
+	(*StaticCredential_Previous)(nil),   // 133: conclave.v1.StaticCredential.Previous
+	(*durationpb.Duration)(nil),         // 134: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 135: google.protobuf.Timestamp
 }
 var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	0,   // 0: conclave.v1.ReadOptions.consistency:type_name -> conclave.v1.Consistency
-	126, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
+	134, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
 	2,   // 2: conclave.v1.ErrorDetail.reason:type_name -> conclave.v1.Reason
 	1,   // 3: conclave.v1.ErrorDetail.outcome:type_name -> conclave.v1.Outcome
-	126, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
-	127, // 5: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
-	127, // 6: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
-	113, // 7: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
+	134, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
+	135, // 5: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
+	135, // 6: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
+	121, // 7: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
 	11,  // 8: conclave.v1.Secret.version:type_name -> conclave.v1.VersionInfo
-	114, // 9: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
-	115, // 10: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
-	126, // 11: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
+	122, // 9: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
+	123, // 10: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
+	134, // 11: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 12: conclave.v1.PutSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	11,  // 13: conclave.v1.PutSecretResponse.version:type_name -> conclave.v1.VersionInfo
 	7,   // 14: conclave.v1.GetSecretRequest.read:type_name -> conclave.v1.ReadOptions
@@ -9771,87 +10360,87 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	8,   // 21: conclave.v1.DestroySecretRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 22: conclave.v1.RollbackSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	11,  // 23: conclave.v1.RollbackSecretResponse.version:type_name -> conclave.v1.VersionInfo
-	126, // 24: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
-	116, // 25: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
-	127, // 26: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
-	127, // 27: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
+	134, // 24: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
+	124, // 25: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
+	135, // 26: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
+	135, // 27: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
 	11,  // 28: conclave.v1.SecretMetadata.versions:type_name -> conclave.v1.VersionInfo
 	7,   // 29: conclave.v1.GetMetadataRequest.read:type_name -> conclave.v1.ReadOptions
 	31,  // 30: conclave.v1.GetMetadataResponse.metadata:type_name -> conclave.v1.SecretMetadata
-	126, // 31: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
-	117, // 32: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	134, // 31: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
+	125, // 32: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
 	8,   // 33: conclave.v1.PutMetadataRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 34: conclave.v1.DeleteMetadataRequest.write:type_name -> conclave.v1.WriteOptions
-	127, // 35: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
-	127, // 36: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
-	127, // 37: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
-	118, // 38: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
-	126, // 39: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	126, // 40: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
-	126, // 41: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	126, // 42: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
-	119, // 43: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
+	135, // 35: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
+	135, // 36: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
+	135, // 37: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
+	126, // 38: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
+	134, // 39: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	134, // 40: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
+	134, // 41: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	134, // 42: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
+	127, // 43: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
 	8,   // 44: conclave.v1.GrantLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	38,  // 45: conclave.v1.GrantLeaseResponse.lease:type_name -> conclave.v1.Lease
-	126, // 46: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	134, // 46: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 47: conclave.v1.RenewLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	38,  // 48: conclave.v1.RenewLeaseResponse.lease:type_name -> conclave.v1.Lease
 	8,   // 49: conclave.v1.RevokeLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	7,   // 50: conclave.v1.LookupLeaseRequest.read:type_name -> conclave.v1.ReadOptions
 	38,  // 51: conclave.v1.LookupLeaseResponse.lease:type_name -> conclave.v1.Lease
 	7,   // 52: conclave.v1.ListLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	126, // 53: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
+	134, // 53: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
 	38,  // 54: conclave.v1.ListLeasesResponse.leases:type_name -> conclave.v1.Lease
 	7,   // 55: conclave.v1.TreeLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	127, // 56: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
+	135, // 56: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
 	50,  // 57: conclave.v1.TreeLeasesResponse.nodes:type_name -> conclave.v1.LeaseNode
 	7,   // 58: conclave.v1.RemainingLeasesRequest.read:type_name -> conclave.v1.ReadOptions
 	3,   // 59: conclave.v1.CallPathRequest.verb:type_name -> conclave.v1.Verb
-	120, // 60: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
-	126, // 61: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
+	128, // 60: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
+	134, // 61: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
 	7,   // 62: conclave.v1.CallPathRequest.read:type_name -> conclave.v1.ReadOptions
 	8,   // 63: conclave.v1.CallPathRequest.write:type_name -> conclave.v1.WriteOptions
-	121, // 64: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
-	126, // 65: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
-	126, // 66: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
-	127, // 67: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
-	126, // 68: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
+	129, // 64: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
+	134, // 65: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
+	134, // 66: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
+	135, // 67: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
+	134, // 68: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
 	56,  // 69: conclave.v1.CallPathResponse.auth:type_name -> conclave.v1.PathAuth
 	57,  // 70: conclave.v1.CallPathResponse.wrap_info:type_name -> conclave.v1.PathWrapInfo
 	59,  // 71: conclave.v1.CallPathResponse.raw:type_name -> conclave.v1.PathRaw
 	3,   // 72: conclave.v1.WatchPathRequest.verb:type_name -> conclave.v1.Verb
-	122, // 73: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
+	130, // 73: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
 	7,   // 74: conclave.v1.DatabaseTarget.read:type_name -> conclave.v1.ReadOptions
 	8,   // 75: conclave.v1.DatabaseTarget.write:type_name -> conclave.v1.WriteOptions
 	8,   // 76: conclave.v1.PutDatabaseConfigRequest.write:type_name -> conclave.v1.WriteOptions
-	123, // 77: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
-	124, // 78: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
+	131, // 77: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
+	132, // 78: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
 	8,   // 79: conclave.v1.PutDatabaseRoleRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 80: conclave.v1.PutStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	127, // 81: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	126, // 82: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
-	127, // 83: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	127, // 84: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
-	125, // 85: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
+	135, // 81: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	134, // 82: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
+	135, // 83: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	135, // 84: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
+	133, // 85: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
 	8,   // 86: conclave.v1.RotateStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	127, // 87: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
-	127, // 88: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
-	127, // 89: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
-	127, // 90: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
-	126, // 91: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	135, // 87: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
+	135, // 88: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
+	135, // 89: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
+	135, // 90: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
+	134, // 91: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 92: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
-	127, // 93: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
-	126, // 94: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
+	135, // 93: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
+	134, // 94: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
 	85,  // 95: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
 	85,  // 96: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
 	8,   // 97: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
 	4,   // 98: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
-	126, // 99: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
-	127, // 100: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
+	134, // 99: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
+	135, // 100: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
 	5,   // 101: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
 	97,  // 102: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
-	127, // 103: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
-	127, // 104: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
+	135, // 103: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
+	135, // 104: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
 	96,  // 105: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
 	5,   // 106: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
 	8,   // 107: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
@@ -9861,146 +10450,161 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	5,   // 111: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
 	8,   // 112: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
 	5,   // 113: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	127, // 114: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
+	135, // 114: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
 	106, // 115: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
 	106, // 116: conclave.v1.RestoreSnapshotResponse.data_changes:type_name -> conclave.v1.AccessChange
 	8,   // 117: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
 	6,   // 118: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
-	127, // 119: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
-	127, // 120: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
+	135, // 119: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
+	135, // 120: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
 	4,   // 121: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
 	112, // 122: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
-	127, // 123: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
-	127, // 124: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
-	10,  // 125: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 126: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 127: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 128: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
-	54,  // 129: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	54,  // 130: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	13,  // 131: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
-	15,  // 132: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
-	19,  // 133: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
-	21,  // 134: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
-	23,  // 135: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
-	25,  // 136: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
-	27,  // 137: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
-	29,  // 138: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
-	32,  // 139: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
-	34,  // 140: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
-	36,  // 141: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
-	17,  // 142: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
-	52,  // 143: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
-	49,  // 144: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
-	39,  // 145: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
-	41,  // 146: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
-	43,  // 147: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
-	45,  // 148: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
-	47,  // 149: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
-	55,  // 150: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
-	55,  // 151: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
-	55,  // 152: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
-	60,  // 153: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
-	65,  // 154: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
-	62,  // 155: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
-	62,  // 156: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
-	62,  // 157: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
-	62,  // 158: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
-	62,  // 159: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
-	67,  // 160: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
-	62,  // 161: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 162: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
-	62,  // 163: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 164: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
-	69,  // 165: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
-	62,  // 166: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 167: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
-	62,  // 168: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 169: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
-	73,  // 170: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	62,  // 171: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	75,  // 172: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	77,  // 173: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	79,  // 174: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	81,  // 175: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	83,  // 176: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	86,  // 177: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	90,  // 178: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	88,  // 179: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
-	92,  // 180: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	93,  // 181: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	99,  // 182: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	100, // 183: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	101, // 184: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	102, // 185: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	103, // 186: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	105, // 187: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	108, // 188: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	110, // 189: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	14,  // 190: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	16,  // 191: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	20,  // 192: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	22,  // 193: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	24,  // 194: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	26,  // 195: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	28,  // 196: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	30,  // 197: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	33,  // 198: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	35,  // 199: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	37,  // 200: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	18,  // 201: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	53,  // 202: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	51,  // 203: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	40,  // 204: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	42,  // 205: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	44,  // 206: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	46,  // 207: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	48,  // 208: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	58,  // 209: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	58,  // 210: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	58,  // 211: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
-	61,  // 212: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	64,  // 213: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	66,  // 214: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	63,  // 215: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	64,  // 216: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	64,  // 217: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	64,  // 218: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	64,  // 219: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	68,  // 220: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	63,  // 221: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	64,  // 222: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	71,  // 223: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	64,  // 224: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	70,  // 225: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	63,  // 226: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	64,  // 227: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	72,  // 228: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	64,  // 229: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	74,  // 230: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	76,  // 231: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	78,  // 232: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	80,  // 233: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	82,  // 234: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	84,  // 235: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	87,  // 236: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	91,  // 237: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	89,  // 238: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
-	95,  // 239: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	94,  // 240: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	98,  // 241: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	98,  // 242: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	98,  // 243: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	98,  // 244: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	104, // 245: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	107, // 246: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	109, // 247: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	111, // 248: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	190, // [190:249] is the sub-list for method output_type
-	131, // [131:190] is the sub-list for method input_type
-	131, // [131:131] is the sub-list for extension type_name
-	131, // [131:131] is the sub-list for extension extendee
-	0,   // [0:131] is the sub-list for field type_name
+	135, // 123: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
+	113, // 124: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
+	114, // 125: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
+	135, // 126: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
+	135, // 127: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
+	134, // 128: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
+	135, // 129: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
+	135, // 130: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
+	135, // 131: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
+	114, // 132: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
+	135, // 133: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
+	10,  // 134: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 135: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 136: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
+	10,  // 137: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
+	54,  // 138: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	54,  // 139: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	13,  // 140: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
+	15,  // 141: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
+	19,  // 142: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
+	21,  // 143: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
+	23,  // 144: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
+	25,  // 145: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
+	27,  // 146: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
+	29,  // 147: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
+	32,  // 148: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
+	34,  // 149: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
+	36,  // 150: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
+	17,  // 151: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
+	52,  // 152: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
+	49,  // 153: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
+	39,  // 154: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
+	41,  // 155: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
+	43,  // 156: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
+	45,  // 157: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
+	47,  // 158: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
+	55,  // 159: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
+	55,  // 160: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
+	55,  // 161: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
+	60,  // 162: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
+	65,  // 163: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
+	62,  // 164: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
+	62,  // 165: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
+	62,  // 166: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
+	62,  // 167: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
+	62,  // 168: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
+	67,  // 169: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
+	62,  // 170: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 171: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
+	62,  // 172: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 173: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
+	69,  // 174: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
+	62,  // 175: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 176: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
+	62,  // 177: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
+	62,  // 178: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
+	73,  // 179: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
+	62,  // 180: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	75,  // 181: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	77,  // 182: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	79,  // 183: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	81,  // 184: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	83,  // 185: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	86,  // 186: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	90,  // 187: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	88,  // 188: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	92,  // 189: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	93,  // 190: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	99,  // 191: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	100, // 192: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	101, // 193: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	102, // 194: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	103, // 195: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	105, // 196: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	108, // 197: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	110, // 198: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	115, // 199: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
+	117, // 200: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
+	119, // 201: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
+	14,  // 202: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	16,  // 203: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	20,  // 204: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	22,  // 205: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	24,  // 206: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	26,  // 207: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	28,  // 208: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	30,  // 209: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	33,  // 210: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	35,  // 211: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	37,  // 212: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	18,  // 213: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	53,  // 214: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	51,  // 215: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	40,  // 216: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	42,  // 217: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	44,  // 218: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	46,  // 219: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	48,  // 220: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	58,  // 221: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	58,  // 222: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	58,  // 223: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
+	61,  // 224: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	64,  // 225: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	66,  // 226: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	63,  // 227: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	64,  // 228: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	64,  // 229: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	64,  // 230: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	64,  // 231: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	68,  // 232: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	63,  // 233: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	64,  // 234: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	71,  // 235: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	64,  // 236: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	70,  // 237: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	63,  // 238: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	64,  // 239: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	72,  // 240: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	64,  // 241: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	74,  // 242: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	76,  // 243: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	78,  // 244: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	80,  // 245: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	82,  // 246: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	84,  // 247: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	87,  // 248: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	91,  // 249: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	89,  // 250: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	95,  // 251: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	94,  // 252: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	98,  // 253: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	98,  // 254: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	98,  // 255: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	98,  // 256: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	104, // 257: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	107, // 258: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	109, // 259: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	111, // 260: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	116, // 261: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
+	118, // 262: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
+	120, // 263: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
+	202, // [202:264] is the sub-list for method output_type
+	140, // [140:202] is the sub-list for method input_type
+	140, // [140:140] is the sub-list for extension type_name
+	140, // [140:140] is the sub-list for extension extendee
+	0,   // [0:140] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_conclave_proto_init() }
@@ -10025,9 +10629,9 @@ func file_conclave_v1_conclave_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_conclave_proto_rawDesc), len(file_conclave_v1_conclave_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   119,
+			NumMessages:   127,
 			NumExtensions: 0,
-			NumServices:   7,
+			NumServices:   8,
 		},
 		GoTypes:           file_conclave_v1_conclave_proto_goTypes,
 		DependencyIndexes: file_conclave_v1_conclave_proto_depIdxs,

@@ -2774,3 +2774,191 @@ var Status_ServiceDesc = grpc.ServiceDesc{
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "conclave/v1/conclave.proto",
 }
+
+const (
+	Sites_Switch_FullMethodName  = "/conclave.v1.Sites/Switch"
+	Sites_Promote_FullMethodName = "/conclave.v1.Sites/Promote"
+	Sites_Drill_FullMethodName   = "/conclave.v1.Sites/Drill"
+)
+
+// SitesClient is the client API for Sites service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Sites moves a cluster between its active site and a standby site.
+type SitesClient interface {
+	// Switch makes another site the active one, and loses no write. Repeating it is harmless.
+	Switch(ctx context.Context, in *SwitchSiteRequest, opts ...grpc.CallOption) (*SwitchSiteResponse, error)
+	// Promote makes the site of the node that is called the active one, after the active site was lost. It needs no token.
+	Promote(ctx context.Context, in *PromoteSiteRequest, opts ...grpc.CallOption) (*PromoteSiteResponse, error)
+	// Drill proves that the key shares unseal the standby that is called, and that it has the data. It needs no token.
+	Drill(ctx context.Context, in *DrillSiteRequest, opts ...grpc.CallOption) (*DrillSiteResponse, error)
+}
+
+type sitesClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewSitesClient(cc grpc.ClientConnInterface) SitesClient {
+	return &sitesClient{cc}
+}
+
+func (c *sitesClient) Switch(ctx context.Context, in *SwitchSiteRequest, opts ...grpc.CallOption) (*SwitchSiteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SwitchSiteResponse)
+	err := c.cc.Invoke(ctx, Sites_Switch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *sitesClient) Promote(ctx context.Context, in *PromoteSiteRequest, opts ...grpc.CallOption) (*PromoteSiteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PromoteSiteResponse)
+	err := c.cc.Invoke(ctx, Sites_Promote_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *sitesClient) Drill(ctx context.Context, in *DrillSiteRequest, opts ...grpc.CallOption) (*DrillSiteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DrillSiteResponse)
+	err := c.cc.Invoke(ctx, Sites_Drill_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// SitesServer is the server API for Sites service.
+// All implementations must embed UnimplementedSitesServer
+// for forward compatibility.
+//
+// Sites moves a cluster between its active site and a standby site.
+type SitesServer interface {
+	// Switch makes another site the active one, and loses no write. Repeating it is harmless.
+	Switch(context.Context, *SwitchSiteRequest) (*SwitchSiteResponse, error)
+	// Promote makes the site of the node that is called the active one, after the active site was lost. It needs no token.
+	Promote(context.Context, *PromoteSiteRequest) (*PromoteSiteResponse, error)
+	// Drill proves that the key shares unseal the standby that is called, and that it has the data. It needs no token.
+	Drill(context.Context, *DrillSiteRequest) (*DrillSiteResponse, error)
+	mustEmbedUnimplementedSitesServer()
+}
+
+// UnimplementedSitesServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedSitesServer struct{}
+
+func (UnimplementedSitesServer) Switch(context.Context, *SwitchSiteRequest) (*SwitchSiteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Switch not implemented")
+}
+func (UnimplementedSitesServer) Promote(context.Context, *PromoteSiteRequest) (*PromoteSiteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Promote not implemented")
+}
+func (UnimplementedSitesServer) Drill(context.Context, *DrillSiteRequest) (*DrillSiteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Drill not implemented")
+}
+func (UnimplementedSitesServer) mustEmbedUnimplementedSitesServer() {}
+func (UnimplementedSitesServer) testEmbeddedByValue()               {}
+
+// UnsafeSitesServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to SitesServer will
+// result in compilation errors.
+type UnsafeSitesServer interface {
+	mustEmbedUnimplementedSitesServer()
+}
+
+func RegisterSitesServer(s grpc.ServiceRegistrar, srv SitesServer) {
+	// If the following call panics, it indicates UnimplementedSitesServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Sites_ServiceDesc, srv)
+}
+
+func _Sites_Switch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SwitchSiteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SitesServer).Switch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Sites_Switch_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SitesServer).Switch(ctx, req.(*SwitchSiteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Sites_Promote_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PromoteSiteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SitesServer).Promote(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Sites_Promote_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SitesServer).Promote(ctx, req.(*PromoteSiteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Sites_Drill_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DrillSiteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SitesServer).Drill(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Sites_Drill_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SitesServer).Drill(ctx, req.(*DrillSiteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Sites_ServiceDesc is the grpc.ServiceDesc for Sites service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Sites_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "conclave.v1.Sites",
+	HandlerType: (*SitesServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Switch",
+			Handler:    _Sites_Switch_Handler,
+		},
+		{
+			MethodName: "Promote",
+			Handler:    _Sites_Promote_Handler,
+		},
+		{
+			MethodName: "Drill",
+			Handler:    _Sites_Drill_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "conclave/v1/conclave.proto",
+}

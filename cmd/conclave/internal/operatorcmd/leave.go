@@ -22,7 +22,7 @@ func operatorLeave(inv *cli.Invocation) *cobra.Command {
 		Use:   "leave",
 		Short: "Gracefully remove one node from the cluster, and stop it",
 		Long: `Make one node, the first of --address, leave the cluster. It steps down if it is the leader,
-a standby is promoted to voter in its place, and it discards its keys and exits with code 0.
+a spare is promoted to voter in its place, and it discards its keys and exits with code 0.
 
 A voter cannot leave while fewer than raft.min_quorum unsealed voters would remain. That makes
 this command suitable for the hook of a tool that replaces machines: with --wait it returns

@@ -41,6 +41,8 @@ type memberView struct {
 	Zone            string `json:"zone,omitempty"`
 	// CannotReach lists the ids of the live members that do not respond to the node's calls.
 	CannotReach []string `json:"cannot_reach,omitempty"`
+	Site        string   `json:"site,omitempty"`
+	Standby     bool     `json:"standby,omitempty"`
 }
 
 func viewMember(m client.Member, all []client.Member) memberView {
@@ -48,7 +50,7 @@ func viewMember(m client.Member, all []client.Member) memberView {
 		return !slices.ContainsFunc(all, func(o client.Member) bool { return o.ID == id && o.Alive })
 	})
 	return memberView{m.ID, memberRole(m), m.Voter, m.Sealed, m.Alive, m.APIAddress, m.PeerAddress, m.GossipAddress, m.AppliedIndex, m.Lag, m.Version,
-		m.Name, m.FeatureLevel, clockOffset(m.ClockOffset), m.SnapshotArrived, m.SnapshotSize, m.AuthorityBehind, m.Zone, cut}
+		m.Name, m.FeatureLevel, clockOffset(m.ClockOffset), m.SnapshotArrived, m.SnapshotSize, m.AuthorityBehind, m.Zone, cut, m.Site, m.Standby}
 }
 
 // snapshotCell shows the progress of a snapshot transfer to a node.
@@ -88,6 +90,8 @@ func memberRole(m client.Member) string {
 		return "follower"
 	case m.Reader:
 		return "reader"
+	case m.Standby:
+		return "standby"
 	}
 	return "non-voter"
 }
@@ -125,6 +129,10 @@ func renderMembers(inv *cli.Invocation, members []client.Member, index uint64) e
 		if zoned {
 			heads = append(heads, "ZONE")
 		}
+		sited := slices.ContainsFunc(view.Members, func(m memberView) bool { return m.Standby })
+		if sited {
+			heads = append(heads, "SITE")
+		}
 		sending := slices.ContainsFunc(view.Members, func(m memberView) bool { return m.SnapshotSize > 0 })
 		if sending {
 			heads = append(heads, "SNAPSHOT")
@@ -151,6 +159,9 @@ func renderMembers(inv *cli.Invocation, members []client.Member, index uint64) e
 				m.PeerAddress, lag, show.Cell(m.Version), show.Cell(m.Name), level, clock}
 			if zoned {
 				cells = append(cells, show.Cell(m.Zone))
+			}
+			if sited {
+				cells = append(cells, show.Cell(m.Site))
 			}
 			if sending {
 				cells = append(cells, snapshotCell(m))

@@ -23,7 +23,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 		"Initialise, unseal and operate a cluster. The commands init, unseal, seal and leave act\n"+
 			"on ONE node: the first of --address.",
 		operatorInit(inv), operatorUnseal(inv), operatorSeal(inv), operatorPeerUnseal(inv), operatorJoinToken(inv), operatorLeave(inv),
-		operatorMembers(inv), operatorRemove(inv), operatorTransfer(inv),
+		operatorMembers(inv), operatorRemove(inv), operatorTransfer(inv), operatorSite(inv),
 		snapshotcmd.Command(inv), snapshotcmd.AdoptCommand(inv), operatorRecover(inv), operatorRewrap(inv),
 		operatorGenerateRoot(inv), operatorRekey(inv), operatorRotate(inv),
 		operatorRotateCA(inv))

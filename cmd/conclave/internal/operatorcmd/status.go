@@ -50,8 +50,12 @@ type statusView struct {
 	DataKeySince     string   `json:"data_key_since,omitempty"`
 	AuthorityChange  string   `json:"authority_change,omitempty"`
 	// Backups is set if the cluster has a snapshot schedule.
-	Backups                *backupsView `json:"backups,omitempty"`
-	FailingUnsealProviders []string     `json:"failing_unseal_providers,omitempty"`
+	Backups                *backupsView   `json:"backups,omitempty"`
+	FailingUnsealProviders []string       `json:"failing_unseal_providers,omitempty"`
+	Site                   string         `json:"site,omitempty"`
+	Sites                  []siteView     `json:"sites,omitempty"`
+	Epoch                  uint64         `json:"epoch,omitempty"`
+	Promotion              *promotionView `json:"promotion,omitempty"`
 }
 
 type backupsView struct {
@@ -69,7 +73,8 @@ func viewStatus(s client.NodeStatus) statusView {
 	}
 	return statusView{s.Initialized, s.Sealed, s.Shares, s.Threshold, indexes, s.ShareGeneration, s.ClusterID, s.NodeID,
 		s.Role, s.LeaderID, s.LeaderAPIAddress, s.Term, s.CommitIndex, s.AppliedIndex, s.StateHash, s.Version, s.NodeName, s.FeatureLevel,
-		s.Hindrance, s.DiskNearlyFull, show.Stamp(s.CopiedAt), s.DataKey, show.Stamp(s.DataKeySince), s.AuthorityChange, backups, s.FailingUnsealProviders}
+		s.Hindrance, s.DiskNearlyFull, show.Stamp(s.CopiedAt), s.DataKey, show.Stamp(s.DataKeySince), s.AuthorityChange, backups, s.FailingUnsealProviders,
+		s.Site, viewSites(s.Sites), s.Epoch, viewPromotion(s.Promotion)}
 }
 
 // StatusCommand is "conclave status".
@@ -158,6 +163,7 @@ func statusTable(out io.Writer, s client.NodeStatus) {
 	if !s.CopiedAt.IsZero() {
 		show.Row(out, "copy", "since "+show.ShortStamp(s.CopiedAt)+"; it changes no external system until 'conclave operator adopt'")
 	}
+	siteRows(out, s)
 	if s.Backups != nil {
 		show.Row(out, "last backup", lastBackup(s.Backups.VerifiedAt))
 	}
@@ -202,6 +208,8 @@ func readiness(hindrance string) string {
 		return "no: it knows no leader; run 'conclave status' on the other nodes to check that a quorum is running"
 	case client.HindranceRemoved:
 		return "no: it was removed from the cluster; see 'conclave operator members' on another node"
+	case client.HindranceFenced:
+		return "no: a promotion was forced, and it is waiting for the state of the promoted node; unseal it afterwards"
 	case client.HindranceAudit:
 		return "no: its audit log cannot be written; see the node's log for the reason"
 	case client.HindranceDiskFull:

@@ -51,6 +51,8 @@ var Settings = slices.Concat([]Setting{
 		"and use the host name as node_name, so that all nodes can share one configuration", set: setNetwork},
 	{Key: "zone", Value: "NAME", Usage: "failure domain of this node, such as a data centre; each zone has one voter; set it on all nodes or on none",
 		set: text(func(c *server.Config) *string { return &c.Zone })},
+	{Key: "site", Value: "NAME", Usage: "site that this node joins, permanently; the nodes of each site but the active one are standbys (default main)",
+		set: text(func(c *server.Config) *string { return &c.Site })},
 	{Key: "reader", truth: true, Value: "BOOL", Usage: "join as a read replica that never votes, and leave the cluster on each graceful stop (default false)",
 		set: boolean(func(c *server.Config) *bool { return &c.Reader })},
 	{Key: "api.address", Value: "HOST:PORT", Usage: "listen address of the gRPC API (default 127.0.0.1:8210)",

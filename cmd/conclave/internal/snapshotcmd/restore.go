@@ -238,12 +238,13 @@ func explainSnapshot(err error) error {
 func AdoptCommand(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "adopt",
-		Short: "Declare that a restored cluster replaces the original",
-		Long: `Declare that a cluster which was restored from a snapshot replaces the original. From then on it
-renews and removes users in databases and other systems, and rotates passwords there.
+		Short: "Declare that a restored cluster or a promoted site replaces the original",
+		Long: `Declare that a cluster which was restored from a snapshot, or a site that was promoted by force,
+replaces the original. From then on it renews and removes users in databases and other systems,
+and rotates passwords there.
 
-Do this only when the original is permanently gone. Otherwise the copy removes database users whose
-leases have expired in the copy, and changes passwords that the original's applications use.`,
+Do this only when the original is permanently gone or fenced. Otherwise the copy removes database
+users whose leases have expired in the copy, and changes passwords that the original's applications use.`,
 		Example: "  conclave operator adopt",
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {

@@ -1,0 +1,92 @@
+package operatorcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/keyshare"
+	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// siteStatusTimeout is how long a node of --address has to say which site it is in. Those of a lost site never do.
+const siteStatusTimeout = 3 * time.Second
+
+// A siteNode is a node of --address that is in the site that a command names.
+type siteNode struct {
+	address string
+	client  *client.Client
+	status  client.NodeStatus
+	err     error // of the last step
+}
+
+// withSiteNodes calls do with the nodes of --address that respond and are in site.
+func withSiteNodes(inv *cli.Invocation, site string, do func(context.Context, []*siteNode) error) error {
+	return inv.WithNode(func(ctx context.Context, _ *client.Client) (err error) {
+		var all []*siteNode
+		defer func() {
+			for _, n := range all {
+				err = errors.Join(err, n.client.Close())
+			}
+		}()
+		for _, address := range inv.Nodes() {
+			c, err := inv.ConnectTo([]string{address})
+			if err != nil {
+				return err
+			}
+			all = append(all, &siteNode{address: address, client: c})
+		}
+		asking, cancel := context.WithTimeout(ctx, siteStatusTimeout)
+		defer cancel()
+		onEach(all, func(_ int, n *siteNode) (err error) {
+			n.status, err = n.client.Status(asking)
+			return err
+		})
+		for _, n := range all {
+			if n.err != nil {
+				show.Tell(inv.Err, "", fmt.Sprintf("Skipping %s: %v", n.address, n.err))
+			}
+		}
+		found := slices.DeleteFunc(slices.Clone(all), func(n *siteNode) bool { return n.err != nil || n.status.Site != site })
+		if len(found) == 0 {
+			return exit.Fail(exit.Usage, fmt.Errorf("no node of --address that responds is in site %s", site),
+				"Give the addresses of that site's nodes with --address. 'conclave operator site list' shows the sites.")
+		}
+		return do(ctx, found)
+	})
+}
+
+// onEach runs a step on all nodes concurrently, and stores its errors.
+func onEach(all []*siteNode, step func(i int, n *siteNode) error) {
+	var group sync.WaitGroup
+	for i, n := range all {
+		group.Go(func() { n.err = step(i, n) })
+	}
+	group.Wait()
+}
+
+// readThreshold reads a threshold of key shares from prompts or from standard input.
+func readThreshold(ctx context.Context, inv *cli.Invocation, threshold int) (shares []client.Share, err error) {
+	next := keyshare.Piped(inv.In)
+	if inv.InIsTerminal {
+		next = keyshare.Prompted(ctx, inv, "Key share (not shown): ", threshold)
+	}
+	for len(shares) < threshold {
+		share, err := next()
+		if errors.Is(err, io.EOF) {
+			return nil, exit.UsageError("Pipe them in, one per line, or run this on a terminal.", "this needs %d key shares, and got %d", threshold, len(shares))
+		}
+		if err != nil {
+			return nil, err
+		}
+		shares = append(shares, share)
+	}
+	return shares, nil
+}

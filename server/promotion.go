@@ -1,0 +1,131 @@
+package server
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/upkeep"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// PromoteSite makes this standby's site the active one, after the active site was lost (cluster/promotion.go). It needs key shares
+// even if the node is unsealed, and no token: the node cannot know which tokens were revoked in the writes that it has missed.
+func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.PromoteSiteRequest) (*conclavev1.PromoteSiteResponse, error) {
+	m, err := n.membership()
+	if err != nil {
+		return nil, err
+	}
+	if r.DryRun {
+		if err := m.node.CheckPromotion(ctx); err != nil {
+			return nil, m.explainPromotion(err)
+		}
+		p := m.node.LastPromotion()
+		next := promotionOf(cluster.Promotion{Member: m.id.NodeID, Replicated: m.machine.Time()})
+		next.Epoch = p.Epoch() + 1
+		return &conclavev1.PromoteSiteResponse{Promotion: next}, nil
+	}
+	var p cluster.Promotion
+	err = m.withShares(r.Shares, c.Address, func(keys *core.Gate) (err error) {
+		// A caller that disconnects must not leave the node promoted and sealed.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bootstrapTimeout)
+		defer cancel()
+		if p, err = m.node.ForcePromotion(ctx, core.Signer{Gate: keys, View: m.machine.View}.Sign); err != nil {
+			return m.explainPromotion(err)
+		}
+		if err := m.submitShares(m.gate, r.Shares, c.Address); err != nil {
+			return afterPromotion("these shares do not unseal it: "+err.Error(), "unseal it with conclave operator unseal")
+		}
+		n.announceUnsealed(ctx, m)
+		if err := m.services.Pipeline.StepByKeyHolders(ctx, c.Address, "sys/sites/promote/"+cluster.SiteOf(p.Member), func(*upkeep.Tx) error { return nil }); err != nil {
+			return afterPromotion("its audit log has no record of that: "+err.Error(), "see conclave status")
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &conclavev1.PromoteSiteResponse{Promotion: promotionOf(p)}, nil
+}
+
+// afterPromotion is the error of a step that follows a successful promotion.
+func afterPromotion(problem, hint string) error {
+	return &core.Error{Reason: conclavev1.Reason_REASON_INTERNAL, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
+		Message: "this node was promoted, but " + problem, Hint: hint}
+}
+
+func promotionOf(p cluster.Promotion) *conclavev1.Promotion {
+	return &conclavev1.Promotion{Epoch: p.Epoch(), Site: cluster.SiteOf(p.Member), NodeId: p.Member,
+		PromotedAt: timestampOf(p.At), ReplicatedAt: timestampOf(p.Replicated)}
+}
+
+// explainPromotion words the refusal of a promotion for operators.
+func (m *member) explainPromotion(err error) error {
+	var behind *cluster.BehindError
+	switch {
+	case errors.Is(err, cluster.ErrHasLeader):
+		return reject(conclavev1.Reason_REASON_UNSAFE, "the active site still responds, so a forced promotion would lose writes needlessly",
+			"use 'conclave operator site switch'; if the active site must not continue, stop its nodes first")
+	case errors.Is(err, cluster.ErrNoStandby):
+		return reject(conclavev1.Reason_REASON_INVALID, "this node is a read replica, has no data yet, or has no member in another site",
+			"give the addresses of the standby nodes with --address; without a standby site, see 'conclave operator recover'")
+	case errors.As(err, &behind):
+		return reject(conclavev1.Reason_REASON_CONFLICT, behind.Error(),
+			fmt.Sprintf("add its address to --address: %s", m.members.heard()[behind.Member].APIAddress))
+	}
+	return err
+}
+
+// withShares calls do with the keys that a threshold of shares unseals from this node's state. The node's own seal is unchanged.
+func (m *member) withShares(shares []string, from netip.Addr, do func(*core.Gate) error) error {
+	keys := core.NewGate(rand.Reader, m.cfg.Catalog, nil)
+	err := m.submitShares(keys, shares, from)
+	if err == nil {
+		err = do(keys)
+	}
+	if cerr := keys.Close(); err == nil { // not errors.Join, which would hide the reason from the transport
+		err = cerr
+	}
+	return err
+}
+
+// submitShares unseals gate, or fails.
+func (m *member) submitShares(gate *core.Gate, shares []string, from netip.Addr) error {
+	cfg, ok, err := m.sealConfig()
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return errNoState()
+	}
+	for _, share := range shares {
+		if _, err := gate.Submit(cfg, share, from); err != nil {
+			return err
+		}
+	}
+	if gate.Sealed() {
+		return reject(conclavev1.Reason_REASON_INVALID, fmt.Sprintf("this needs %d key shares, and %d were given", cfg.Threshold(), len(shares)),
+			fmt.Sprintf("give a threshold of the shares of generation %d in one command", cfg.Generation))
+	}
+	return nil
+}
+
+// fence seals a node whose state a forced promotion is about to replace. Its keys and caches may have what the new epoch has lost.
+func (m *member) fence() {
+	if err := m.forgetKeys(); err != nil {
+		m.logger.Error("this node is fenced, and could not erase all its keys; restart it", "error", err)
+	}
+}
+
+// checkNotFenced keeps a fenced node sealed.
+func (m *member) checkNotFenced() error {
+	if node := m.nodeNow.Load(); node == nil || !node.Fenced() {
+		return nil
+	}
+	return reject(conclavev1.Reason_REASON_NO_LEADER, "a promotion was forced, and this node does not have the promoted node's state yet",
+		"try again when it has caught up: conclave status")
+}

@@ -1,0 +1,138 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/leases"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/policy"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// A site's name becomes part of its members' ids (cluster/sites.go), and so of a DNS name in their certificates.
+var siteNames = regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)*$`)
+
+const (
+	maxSite = 32
+	// levelSites is the first feature level at which no leader promotes a standby.
+	levelSites = 9
+	// switchTimeout bounds a planned switch, which is several membership changes and an election.
+	switchTimeout = 30 * time.Second
+)
+
+// inSite returns the identity of a node without a cluster, for a site.
+func (i *identity) inSite(site string) *identity {
+	placed := *i
+	placed.NodeID = cluster.InSite(i.NodeID, site)
+	return &placed
+}
+
+// checkSite rejects a member's data directory if the configuration names another site.
+func (c *Config) checkSite(id *identity) error {
+	if own := cluster.SiteOf(id.NodeID); c.Site != "" && c.Site != own {
+		return &DataDirError{c.DataDir, fmt.Sprintf("belongs to a member of site %s, and the setting site is %s", own, c.Site),
+			"a member cannot change its site: remove the setting, or join a new node with an empty data directory"}
+	}
+	return nil
+}
+
+// checkSite rejects a node that a member would mistake for a spare, and one that has probably omitted its site by mistake.
+func (r *memberList) checkSite(q *conclavev1.JoinRequest) error {
+	site := cluster.SiteOf(q.NodeId)
+	switch {
+	case site != cluster.DefaultSite && r.machine.FeatureLevel() < levelSites:
+		return reject(conclavev1.Reason_REASON_CONFLICT, "a member runs an earlier release, which would promote a standby to voter",
+			"upgrade all nodes first; 'conclave operator members' shows their feature levels")
+	case site == cluster.DefaultSite && !slices.Contains(r.sites(), site) && r.node.LastPromotion().Term == 0:
+		return reject(conclavev1.Reason_REASON_INVALID, "the new node names no site, and the members are in "+strings.Join(r.sites(), " and "),
+			"start it with --site and one of those, or another name for a new standby site")
+	}
+	return nil
+}
+
+// sites returns the names of the members' sites.
+func (r *memberList) sites() (names []string) {
+	for _, other := range r.node.Members() {
+		names = append(names, cluster.SiteOf(other.ID))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// isStandby reports whether the member id is outside the active site.
+func (r *memberList) isStandby(id string) bool {
+	return slices.ContainsFunc(r.node.Sites(), func(s cluster.Site) bool { return s.Active && s.Name != cluster.SiteOf(id) })
+}
+
+// addSiteStatus adds the sites and the epoch to a node's status.
+func (m *member) addSiteStatus(s *conclavev1.GetStatusResponse, v *fsm.View) error {
+	p := m.node.LastPromotion()
+	s.Site, s.Epoch = cluster.SiteOf(m.id.NodeID), max(epoch.Of(v.Index()), p.Epoch())
+	for _, site := range m.node.Sites() {
+		drill, err := v.Record(txn.DrillKey(site.Name))
+		if err != nil {
+			return err
+		}
+		out := &conclavev1.Site{Name: site.Name, Active: site.Active, Members: uint32(site.Members), Voters: uint32(site.Voters),
+			Responding: uint32(site.Responding), Unsealed: uint32(site.Unsealed), ReplicatedAt: timestampOf(site.Replicated), Lag: durationpb.New(site.Lag)}
+		if s.Sites = append(s.Sites, out); drill != nil {
+			out.DrilledAt = timestampOf(drill.Written)
+		}
+	}
+	if p.Term == 0 {
+		return nil
+	}
+	s.Promotion = promotionOf(p)
+	unadopted, err := leases.Promoted(v)
+	if unadopted {
+		s.CopiedAt = s.Promotion.PromotedAt
+	}
+	return err
+}
+
+// timestampOf returns nil for 0.
+func timestampOf(t fsm.LogTime) *timestamppb.Timestamp {
+	if t == 0 {
+		return nil
+	}
+	return timestamppb.New(t.Time())
+}
+
+// SwitchSite makes another site the active one, without losing a write.
+func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.SwitchSiteRequest) (*conclavev1.SwitchSiteResponse, error) {
+	m, err := n.membership()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := m.services.Pipeline.Permit(ctx, c,
+		core.Act{Path: "sys/sites/switch", Like: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
+		return nil, err
+	}
+	if sites := m.members.sites(); !slices.Contains(sites, r.Site) {
+		return nil, reject(conclavev1.Reason_REASON_NOT_FOUND, "no member is in that site; the cluster has "+strings.Join(sites, " and "),
+			"see 'conclave operator site list'; a node joins a site with 'conclave server --site NAME'")
+	}
+	// A caller that disconnects must not leave voters in both sites.
+	switching, cancel := context.WithTimeout(context.WithoutCancel(ctx), switchTimeout)
+	defer cancel()
+	if err := explainChange(m.node.Change(switching, cluster.Change{Kind: cluster.ChangeSite, ID: r.Site})); err != nil {
+		return nil, err
+	}
+	if _, err := m.node.ReadIndex(switching); err != nil { // the new voters confirm their leader
+		return nil, explainChange(err)
+	}
+	n.logger.Info("the active site was switched", "site", r.Site)
+	return &conclavev1.SwitchSiteResponse{LeaderId: m.node.Stats().Leader.ID}, nil
+}
