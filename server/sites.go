@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/policy"
@@ -130,8 +131,9 @@ func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.Swit
 	if err := explainChange(m.node.Change(switching, cluster.Change{Kind: cluster.ChangeSite, ID: r.Site})); err != nil {
 		return nil, err
 	}
-	if _, err := m.node.ReadIndex(switching); err != nil { // the new voters confirm their leader
-		return nil, explainChange(err)
+	// The request's own audit record does not name the site.
+	if err := m.services.Pipeline.Step(switching, "switch site", "sys/sites/switch/"+r.Site, func(*upkeep.Tx) error { return nil }); err != nil {
+		return nil, err
 	}
 	n.logger.Info("the active site was switched", "site", r.Site)
 	return &conclavev1.SwitchSiteResponse{LeaderId: m.node.Stats().Leader.ID}, nil

@@ -83,6 +83,7 @@ func TestDrillAndSwitch(t *testing.T) {
 		if id, err := root.SwitchSite(f.ctx, site); err != nil || id != leader.id.NodeID {
 			t.Fatalf("after the switch to %s, %s leads: %v", site, id, err)
 		}
+		f.audited(f.first, "sys/sites/switch/"+site)
 	}
 }
 
