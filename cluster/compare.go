@@ -52,7 +52,11 @@ func (cp *comparer) compareAt(index uint64) {
 	ctx, cancel := context.WithTimeout(cp.life.ctx, cp.cfg.RPCTimeout)
 	defer cancel()
 	members := cp.members.peers()
-	answers := make(chan HashAnswer, len(members))
+	type answer struct {
+		HashAnswer
+		remote bool
+	}
+	answers := make(chan answer, len(members))
 	asked := 0
 	for _, p := range members {
 		begun := cp.life.spawn(func() {
@@ -60,19 +64,22 @@ func (cp *comparer) compareAt(index uint64) {
 			if err != nil {
 				a = HashAnswer{}
 			}
-			answers <- a
+			answers <- answer{a, cp.cfg.isRemote(p.ID)}
 		})
 		if begun {
 			asked++
 		}
 	}
 	votes := map[fsm.StateHash]int{ours.Sum: 1}
+	counted := len(members) + 1
 	for range asked {
 		if a := <-answers; a.Known {
 			votes[a.Sum]++
+		} else if a.remote { // a site that lags or is cut off must not prevent a majority
+			counted--
 		}
 	}
-	cp.haltIfDiverged(index, ours.Sum, votes, len(members)+1)
+	cp.haltIfDiverged(index, ours.Sum, votes, counted)
 }
 
 // haltIfDiverged halts this replica when more than half of all members agree on another state.

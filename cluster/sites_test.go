@@ -156,6 +156,19 @@ func TestStandbysStay(t *testing.T) {
 	})
 }
 
+// A voter whose state has diverged halts, although half of the members are cut off.
+func TestDivergenceBesideAStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSitePair(t, 9, 3, nil)
+		defer s.Close()
+		s.cut()
+		s.main[1].Ledger.Corrupt()
+		if <-time.After(20 * time.Second); !errors.As(s.main[1].Fatal(), new(*cluster.DivergedError)) {
+			t.Fatalf("the diverged voter has halted with %v", s.main[1].Fatal())
+		}
+	})
+}
+
 // A switch and the switch back lose no acknowledged write, and pause writes only briefly.
 func TestSwitchAndBack(t *testing.T) {
 	for seed := range uint64(5) {

@@ -26,7 +26,8 @@ type statusPoller struct {
 // this node is a clone, it halts. If a majority of voters says that it is no longer a member, it handles its removal
 // (removed.go).
 //
-// Read replicas count in neither case, because all that this node knows may be gone. Only voters can declare it removed, because
+// Read replicas count in neither case, because all that this node knows may be gone, and nor does a silent member of another site.
+// Only voters can declare it removed, because
 // a node that is catching up does not know the newest members yet.
 //
 // A response ages while pollMembers waits for slower ones, or while this process is paused, so that wait is added to the times in
@@ -51,14 +52,14 @@ func (rc *statusPoller) pollMembers(ctx context.Context, d time.Duration) []Stat
 		if m.Voter {
 			voters++
 		}
-		if !IsReader(m.ID) {
-			lasting++
-		}
 		asked.Go(func() {
 			s, err := rc.prober.status(ctx, m)
 			at := rc.cfg.Clock.Monotonic()
 			mu.Lock()
 			defer mu.Unlock()
+			if !IsReader(m.ID) && (!rc.cfg.isRemote(m.ID) || err == nil || errors.Is(err, ErrTwin)) {
+				lasting++
+			}
 			switch {
 			case errors.Is(err, ErrTwin) && !IsReader(m.ID):
 				twins = append(twins, err)
