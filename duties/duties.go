@@ -65,6 +65,7 @@ func (d *Duties) Steps(r *jobs.Runner, t Term) (steps jobs.Steps, wait func()) {
 		jobs.Version.Name:       d.versionStep(t.Version),
 		jobs.Usage.Name:         d.usageStep(t.Urgent, detector.See),
 		jobs.Baselines.Name:     jobs.Plain(detector.Tend),
+		jobs.RevokedTokens.Name: jobs.Plain(func(ctx context.Context) error { return upkeep.RemoveRevokedTokens(ctx, d.cluster, d.now()) }),
 		jobs.Freeze.Name:        jobs.Plain(d.Freeze),
 		jobs.Notifications.Name: notifier.step,
 	})

@@ -278,7 +278,7 @@ func (m *moody) Commit(ctx context.Context, stage func(*upkeep.Tx) error) error 
 	return m.Cluster.Commit(ctx, stage)
 }
 
-// If a leader dies after suspending the identity, the next leader revokes its tokens.
+// If a leader dies after suspending the identity, its tokens are rejected, and the next leader removes them.
 func TestFreezingOutlastsLeaders(t *testing.T) {
 	t.Parallel()
 	g := coretest.NewAlerts(t)
@@ -286,13 +286,14 @@ func TestFreezingOutlastsLeaders(t *testing.T) {
 	ann := g.NewUser("ann", "")
 	raiseAlerts(g, alerts.Report{Kind: "honey", Severity: alerts.Critical, Identity: "userpass/ann", Sentence: "She did."})
 	g.NewLeader(&moody{g.Pipeline, 1, 9})
-	if err := g.Duties.Freeze(t.Context()); !errors.Is(err, errMood) || !g.TokenValid(ann) {
-		t.Fatalf("the first leader: %v", err)
+	if err := g.Duties.Freeze(t.Context()); !errors.Is(err, errMood) || g.TokenValid(ann) {
+		t.Fatalf("the first leader: %v; her token works: %v", err, g.TokenValid(ann))
 	}
+	const preview = "sys/identity/off/ann"
+	coretest.WantText(t, coretest.DataJSON(t, g.Must(g.Root, read, preview, "")), `"auth/userpass/":1`)
 	g.NewLeader(g.Pipeline)
-	if g.RunJobs(); g.TokenValid(ann) {
-		t.Error("her token lives")
-	}
+	g.RunJobs()
+	coretest.WantText(t, coretest.DataJSON(t, g.Must(g.Root, read, preview, "")), `!"auth/userpass/":`)
 }
 
 // A detector that cannot commit lets the journal advance after a few attempts, and raises the alert later.

@@ -128,7 +128,7 @@ func (o *Order) begin(t *leases.Tx, b *counters, now time.Time) (name string, er
 		return "", o.close(t.Tx, b, o.Identity+" was not frozen: "+why+".", now)
 	}
 	o.Name, b.Frozen = name, append(b.Frozen, frozen{name, now.UTC()})
-	err = t.Tokens.Off.Add(name)
+	err = cmp.Or(t.Tokens.Off.Add(name), (&revoke.Progress{Target: revoke.Target{Keys: []string{strings.ToLower(name)}}}).Begin(t))
 	return name, cmp.Or(err, freezeOrders.Put(t.Tx, o.Identity, o), counterTable.Put(t.Tx, "", b))
 }
 

@@ -300,11 +300,15 @@ func takeOverMemberships(c *core.Call, id string, others []string) error {
 	if err != nil {
 		return err
 	}
-	for _, g := range groups.All {
-		rest := slices.DeleteFunc(slices.Clone(g.Entities), func(member string) bool { return slices.Contains(others, member) })
-		if len(rest) == len(g.Entities) {
-			continue
+	var parents []string
+	for _, other := range others {
+		for _, g := range groups.Around(other) {
+			parents = append(parents, g.ID)
 		}
+	}
+	for _, parent := range distinct(parents) {
+		g := groups.ByID(parent)
+		rest := slices.DeleteFunc(slices.Clone(g.Entities), func(member string) bool { return slices.Contains(others, member) })
 		changed := g.Copy()
 		changed.Entities = distinct(append(rest, id))
 		if err := c.People.SaveGroup(changed); err != nil {

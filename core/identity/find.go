@@ -168,7 +168,7 @@ func lookUpGroup(c *core.Call, q *lookupRequest) (*groupResponse, error) {
 	}
 	g := groupAt(groups, key{string(q.ID), string(q.Name)})
 	if q.AliasID != "" {
-		g = groupOfAlias(groups, string(q.AliasID))
+		g = groups.ByAliasID(string(q.AliasID))
 	} else if q.Alias != "" {
 		g = groups.ByAlias(string(q.Accessor), name)
 	}

@@ -2,7 +2,6 @@ package identity
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/controls"
@@ -18,13 +17,6 @@ type groupAliasRequest struct {
 type groupAliasByID struct {
 	byID
 	aliasFields
-}
-
-func groupOfAlias(groups *people.Groups, id string) *people.Group {
-	if i := slices.IndexFunc(groups.All, func(g *people.Group) bool { return g.Alias != nil && g.Alias.ID == id }); i >= 0 {
-		return groups.All[i]
-	}
-	return nil
 }
 
 func groupAliasRoutes() []engine.Route {
@@ -51,7 +43,7 @@ func (q aliasFields) writeOfGroup(c *core.Call, id string) (*createdResponse, er
 		return nil, err
 	}
 	var alias people.Alias
-	from := groupOfAlias(groups, id)
+	from := groups.ByAliasID(id)
 	if from != nil {
 		alias = *from.Alias
 	} else if id != "" {
@@ -88,7 +80,7 @@ func readGroupAlias(c *core.Call, q *byID) (*aliasResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	g, err := need(groupOfAlias(groups, q.ID), nil, "alias", true)
+	g, err := need(groups.ByAliasID(q.ID), nil, "alias", true)
 	if err != nil {
 		return nil, err
 	}
@@ -97,10 +89,10 @@ func readGroupAlias(c *core.Call, q *byID) (*aliasResponse, error) {
 
 func removeGroupAlias(c *core.Call, q *byID) (*struct{}, error) {
 	groups, err := c.People.Groups()
-	if err != nil || groupOfAlias(groups, q.ID) == nil {
+	if err != nil || groups.ByAliasID(q.ID) == nil {
 		return nil, err
 	}
-	g := groupOfAlias(groups, q.ID).Copy()
+	g := groups.ByAliasID(q.ID).Copy()
 	g.Alias = nil
 	return nil, cmp.Or(keepAdmin(c, edit{groups: []*people.Group{g}}), c.People.SaveGroup(g), controls.Apply(c, controls.ChangeGroup(groups.ByID(g.ID), g)))
 }

@@ -43,7 +43,7 @@ func inUse(c *core.Call, id string) (bool, error) {
 	if e, err := c.People.ByAliasID(id); err != nil || e != nil {
 		return true, err
 	}
-	if groups, err := c.People.Groups(); err != nil || groups.ByID(id) != nil || groupOfAlias(groups, id) != nil {
+	if groups, err := c.People.Groups(); err != nil || groups.ByID(id) != nil || groups.ByAliasID(id) != nil {
 		return true, err
 	}
 	rules, err := c.Factors.Rules()

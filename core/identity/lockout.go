@@ -108,7 +108,7 @@ func joinedToSuspended(c *core.Call, e *people.Entity) (keys []string, err error
 	return keys, nil
 }
 
-// suspendLogins takes one step, before the commit. A token that a login creates meanwhile is denied through its entity.
+// suspendLogins takes one step, before the commit, and leaves the rest to the leader. A token that a login creates meanwhile is denied through its entity.
 func suspendLogins(c *core.Call, target revoke.Target) error {
 	table, err := c.Mounts.Table()
 	if err != nil {
@@ -126,6 +126,10 @@ func suspendLogins(c *core.Call, target revoke.Target) error {
 		return invalid("the entity is suspended, and you would lock yourself out")
 	}
 	c.Warn("%s is now suspended, because its entity is or was suspended or disabled: 'conclave identity resume' lifts that", strings.Join(names, " and "))
-	_, err = (&revoke.Progress{Target: target}).Step(&c.Leases)
+	progress := &revoke.Progress{Target: target}
+	done, err := progress.Step(&c.Leases)
+	if err == nil && done == nil {
+		err = progress.Begin(&c.Leases)
+	}
 	return cmp.Or(err, revoke.Suspend(&c.Leases, target))
 }

@@ -39,10 +39,6 @@ func (f *finder) either(text string) (*people.Entity, error) {
 	if err != nil || e != nil && (len(e.Aliases) > 0 || e.ID == text || !strings.Contains(text, "/")) {
 		return e, err
 	}
-	d, err := f.directory(text)
-	if err != nil {
-		return nil, err
-	}
 	table, err := f.c.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -50,6 +46,13 @@ func (f *finder) either(text string) (*people.Entity, error) {
 	mount, name := table.Find(mounts.AuthPrefix + strings.TrimPrefix(text, mounts.AuthPrefix))
 	if accessor, rest, _ := strings.Cut(text, "/"); mount == nil {
 		mount, name = table.ByAccessor(accessor), rest
+	}
+	if e, err := principal.Exact(&f.c.Tokens, mount, normalizeAlias(mount, name)); err != nil || e != nil {
+		return e, err
+	}
+	d, err := f.directory(text)
+	if err != nil {
+		return nil, err
 	}
 	// Aliases can differ in case alone, so an exact MOUNT/NAME must not match another login.
 	best, _ := d.Find(text)
@@ -90,7 +93,7 @@ const (
 func (f *finder) named(k key, how nameScope, verb engine.Verb) (*people.Entity, error) {
 	k.name = pathname.Unescape(k.name)
 	e, err := f.entity(k)
-	if err != nil || e != nil && (k.id != "" || len(e.Aliases) > 0) || k.id == "" && how == namesOnly {
+	if err != nil || e != nil && (k.id != "" || len(e.Aliases) > 0 || how == idsAndLogins) || k.id == "" && how == namesOnly {
 		return e, err
 	}
 	d, err := f.directory(cmp.Or(k.id, k.name))

@@ -65,7 +65,7 @@ func writeRole(c *core.Call, q *roleRequest) (*projects.Changed, error) {
 	if q.Remove {
 		return out, nil
 	}
-	return out, roster.WarnOfOverlaps(c, role, text, out.Users, out.Groups, q.Accounts)
+	return out, roster.WarnOfOverlaps(c, role, text, entities, out.Groups, q.Accounts)
 }
 
 // mayChange rejects a caller who may not change a role of an entity or group, so that it has these policies. kind says which it is.

@@ -122,8 +122,31 @@ func (t *Tx) EndFirst(all []*tokens.Token) {
 func CommitFirst(t *Tx, ends []*fsm.Batch) {
 	if len(ends) > 0 {
 		ledger := t.Ledger
-		t.First = append(t.First, func(ctx context.Context) error { return proposeAll(ctx, ledger, ends) })
+		t.First = append(t.First, func(ctx context.Context) error { return proposeJoined(ctx, ledger, ends) })
 	}
+}
+
+// proposeJoined proposes batches without guards in as few commits as possible. One of them can cause the rejection of a whole commit,
+// whose batches are then proposed separately.
+func proposeJoined(ctx context.Context, ledger txn.Ledger, all []*fsm.Batch) error {
+	if slices.ContainsFunc(all, func(b *fsm.Batch) bool { return len(b.Guards) > 0 }) {
+		return proposeAll(ctx, ledger, all)
+	}
+	for len(all) > 0 {
+		joined, n := &fsm.Batch{}, 0
+		for ; n < len(all) && (n == 0 || len(joined.Operations)+len(all[n].Operations) <= fsm.MaxOperations); n++ {
+			joined.Operations = append(joined.Operations, all[n].Operations...)
+		}
+		result, err := ledger.Propose(ctx, joined)
+		if err == nil && result.Code != fsm.Applied && n > 1 {
+			err = proposeAll(ctx, ledger, all[:n])
+		}
+		if err != nil {
+			return err
+		}
+		all = all[n:]
+	}
+	return nil
 }
 
 // EndWith stages the revocation of tokens in the request's own batch.

@@ -34,10 +34,9 @@ const (
 type Groups struct {
 	revision fsm.Revision
 	All      []*Group // by name
-	byID     map[string]*Group
-	byName   map[string]*Group
-	byAlias  map[string]*Group
-	around   map[string][]*Group // by the id of an entity or group: the groups that contain it
+	index    sharedMap[lookup, *Group]
+	around   sharedMap[string, []string] // by the id of an entity or group: the ids of the groups that contain it
+	journal  []change                    // that ends at revision
 }
 
 // Groups returns all groups, and guards them.
@@ -47,42 +46,35 @@ func (t *Tx) Groups() (*Groups, error) {
 		return nil, err
 	}
 	return memo.AtRevision(&t.Cache.groups, revision, func(s *Groups) fsm.Revision { return s.revision },
-		func() (*Groups, error) { return t.loadGroups(revision) })
+		func() (*Groups, error) { return t.loadGroups(revision, t.Cache.groups.Load()) })
 }
 
-func (t *Tx) loadGroups(revision fsm.Revision) (s *Groups, err error) {
-	s = &Groups{revision: revision, byID: map[string]*Group{}, byName: map[string]*Group{}, byAlias: map[string]*Group{}, around: map[string][]*Group{}}
-	if revision > 0 {
-		if s.All, err = all[Group](t, groupRows); err != nil {
-			return nil, err
-		}
-	}
-	slices.SortFunc(s.All, byName)
-	for _, g := range s.All {
-		s.byID[g.ID], s.byName[strings.ToLower(g.Name)] = g, g
-		if g.Alias != nil {
-			s.byAlias[g.Alias.loginKey()] = g
-		}
-		for _, member := range slices.Concat(g.Entities, g.Groups) {
-			s.around[member] = append(s.around[member], g)
-		}
-	}
-	return s, nil
+// byName orders groups. Two have the same name only while Groups.replace passes it from one to the other.
+func byName(a, b *Group) int {
+	return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.ID, b.ID))
 }
 
-func byName(a, b *Group) int { return strings.Compare(a.Name, b.Name) }
+// ByID, ByName, ByAlias and ByAliasID return nil if there is no such group. Names are case-insensitive.
+func (s *Groups) ByID(id string) *Group { return s.index.get(lookup{atID, id}) }
 
-// ByID, ByName and ByAlias return nil if there is no such group. Names are case-insensitive.
-func (s *Groups) ByID(id string) *Group { return s.byID[id] }
-
-func (s *Groups) ByName(name string) *Group { return s.byName[strings.ToLower(name)] }
+func (s *Groups) ByName(name string) *Group {
+	return s.index.get(lookup{atName, strings.ToLower(name)})
+}
 
 func (s *Groups) ByAlias(accessor, name string) *Group {
-	return s.byAlias[Alias{Accessor: accessor, Name: name}.loginKey()]
+	return s.index.get(lookup{atAlias, Alias{Accessor: accessor, Name: name}.loginKey()})
 }
 
-// Around returns the groups that directly contain an entity or group.
-func (s *Groups) Around(id string) []*Group { return s.around[id] }
+func (s *Groups) ByAliasID(id string) *Group { return s.index.get(lookup{atAliasID, id}) }
+
+// Around returns the groups that directly contain an entity or group, sorted by name.
+func (s *Groups) Around(id string) (found []*Group) {
+	for _, parent := range s.around.get(id) {
+		found = append(found, s.ByID(parent))
+	}
+	slices.SortFunc(found, byName)
+	return found
+}
 
 // Named returns the external groups that a provider's names stand for.
 func (s *Groups) Named(accessor string, names []string) (found []*Group) {
@@ -99,7 +91,7 @@ func (s *Groups) WithParents(groups []*Group) (found []*Group) {
 	seen := map[string]bool{}
 	for next := slices.Clone(groups); len(next) > 0; next = next[1:] {
 		if g := next[0]; !seen[g.ID] {
-			seen[g.ID], found, next = true, append(found, g), append(next, s.around[g.ID]...)
+			seen[g.ID], found, next = true, append(found, g), append(next, s.Around(g.ID)...)
 		}
 	}
 	slices.SortFunc(found, byName)
@@ -115,6 +107,9 @@ func (t *Tx) SaveGroup(changed ...*Group) error {
 	if err != nil {
 		return err
 	}
+	if len(changed) == 0 {
+		return nil
+	}
 	now := t.Now().UTC()
 	for _, g := range changed {
 		if why := s.against(g, changed); why != "" {
@@ -125,7 +120,7 @@ func (t *Tx) SaveGroup(changed ...*Group) error {
 			return err
 		}
 	}
-	return nil
+	return t.stageJournal(s)
 }
 
 // Check returns the error that SaveGroup would.
@@ -164,4 +159,10 @@ func (s *Groups) against(g *Group, changed []*Group) string {
 }
 
 // RemoveGroup stages the removal of a group.
-func (t *Tx) RemoveGroup(g *Group) error { return t.remove(groupRows, g.ID) }
+func (t *Tx) RemoveGroup(g *Group) error {
+	s, err := t.Groups()
+	if err := cmp.Or(err, t.remove(groupRows, g.ID)); err != nil {
+		return err
+	}
+	return t.stageJournal(s)
+}

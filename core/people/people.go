@@ -126,9 +126,11 @@ var (
 	groupRows  = table{txn.SpaceGroup, 1}  // by id: Group
 )
 
+func (in table) prefix() fsm.Key { return fsm.Key{byte(in.space), in.kind} }
+
 func (t *Tx) key(in table, name string) (fsm.Key, error) {
 	hash, err := t.Barrier.ID("people", append([]byte{byte(in.space), in.kind}, name...))
-	return append(fsm.Key{byte(in.space), in.kind}, hash...), err
+	return append(in.prefix(), hash...), err
 }
 
 func (t *Tx) get(in table, name string, v any) (bool, error) {
@@ -159,7 +161,7 @@ func all[R any](t *Tx, in table) (rows []*R, err error) {
 	if _, err := t.GuardSpace(in.space); err != nil {
 		return nil, err
 	}
-	err = txn.Each(t.View, fsm.Records, fsm.Key{byte(in.space), in.kind}, func(key fsm.Key) error {
+	err = txn.Each(t.View, fsm.Records, in.prefix(), func(key fsm.Key) error {
 		row := new(R)
 		there, err := t.peek(key, row)
 		if there {

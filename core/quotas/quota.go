@@ -151,7 +151,8 @@ func (t *Tx) Bounding(kind QuotaKind, path string) ([]*storev1.Quota, error) {
 	if m, _ := mounts.Find(path); m != nil {
 		proper = func(path string) string { return rights.Canonical(m, path) }
 	}
-	return slices.DeleteFunc(slices.Clone(table.byKind[kind]), func(q *storev1.Quota) bool { return !covers(proper(q.Path), proper(path)) }), nil
+	path = proper(path)
+	return slices.DeleteFunc(slices.Clone(table.byKind[kind]), func(q *storev1.Quota) bool { return !covers(proper(q.Path), path) }), nil
 }
 
 // covers reports whether a quota's path applies to path. A quota covers its own path and everything below it. With a trailing *,

@@ -97,7 +97,7 @@ func mountFeature() manifest.Manifest {
 			manifest.Other:                  {"leases", "revoke", "revoke-force", "revoke-prefix"},
 			manifest.Other | manifest.Calls: {"leases/renew", "renew"},
 		},
-		Jobs: []manifest.Job{jobs.Revocation, jobs.DisabledMounts},
+		Jobs: []manifest.Job{jobs.Revocation, jobs.DisabledMounts, jobs.RevokedTokens},
 		Paths: []manifest.Path{
 			{Name: "leases", OnMove: manifest.Follows, OnDisable: manifest.Revoked},
 		},

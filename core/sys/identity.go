@@ -42,7 +42,14 @@ func (f issuedFields) begin(c *core.Call, p *revoke.Progress, keys []string) (er
 		return err
 	}
 	c.Again()
-	return revoke.SpareCaller(&c.Leases, p.Target)
+	return cmp.Or(p.Begin(&c.Leases), revoke.SpareCaller(&c.Leases, p.Target))
+}
+
+// record audits what a complete revocation has revoked in mounts, and says what it leaves to the leader.
+func record(c *core.Call, r *revoke.Result) {
+	if c.RecordAlso(r.Records); r.Deferred > 0 {
+		c.Warn("all of the tokens are rejected already, and the leader removes the last %d in the background", r.Deferred)
+	}
 }
 
 type suspendRequest struct {
@@ -243,7 +250,7 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 	if off, err := c.Tokens.Off.Any(s.Target.Keys[:1]); err != nil || !off { // an administrator has lifted it meanwhile
 		s.Progress = revoke.Progress{Target: s.Target}
 		c.Again()
-		return nil, cmp.Or(err, revoke.Suspend(&c.Leases, s.Target))
+		return nil, cmp.Or(err, s.Begin(&c.Leases), revoke.Suspend(&c.Leases, s.Target))
 	}
 	if ended, err := s.endAccess(c); err != nil || ended {
 		c.Again()
@@ -254,7 +261,7 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 		c.Again()
 		return nil, err
 	}
-	c.RecordAlso(result.Records)
+	record(c, result)
 	return s.response(c, result)
 }
 

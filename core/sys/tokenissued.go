@@ -32,7 +32,7 @@ func revokeWithIssued(c *core.Call, r *revokeAccessorRequest) (*issued.Report, e
 		c.Again()
 		return nil, err
 	}
-	c.RecordAlso(result.Records)
+	record(c, result)
 	return &result.Report, nil
 }
 

@@ -1,7 +1,9 @@
 package tokens
 
 import (
+	"bytes"
 	"cmp"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
@@ -52,6 +54,9 @@ func recordOrigin(t *Tx, s *TokenSpec, token *storev1.Token) (err error) {
 // checkEntities denies a token whose entity, or whose issuer's entity, currently has no access. A suspension revokes the stored
 // tokens that it finds, but a login can join a suspended entity later, for example through a restore.
 func checkEntities(t *Tx, token *Token) error {
+	if revoked, err := awaitsRemoval(t, token); err != nil || revoked {
+		return cmp.Or[error](err, noteLeft(t, token), errBadToken())
+	}
 	if p := token.Person; p != nil && p.Disabled {
 		return fault.Denied("permission denied: the entity of this token is disabled")
 	} else if p != nil && p.Stored {
@@ -63,6 +68,19 @@ func checkEntities(t *Tx, token *Token) error {
 		return cmp.Or(err, errIssuer())
 	}
 	return nil
+}
+
+// awaitsRemoval reports whether a stored token is revoked, although its record is still there. See issuer.Backlog.
+func awaitsRemoval(t *Tx, token *Token) (bool, error) {
+	if token.Batch() {
+		return false, nil
+	}
+	b, err := issuer.ReadBacklog(t.Tx)
+	if err != nil {
+		return true, err
+	}
+	b = slices.DeleteFunc(b, func(r issuer.Removal) bool { return bytes.Equal(r.Caller, token.Key) })
+	return b.Covers(t.Rights.People, token.Key, token.Token)
 }
 
 // batchRevoked reports whether a batch token was revoked through its identity, its user or role, or its issuers.

@@ -434,7 +434,7 @@ func TestInterruptedSuspension(t *testing.T) {
 	if r.Ledger.Ledger = ledger; err == nil || !strings.Contains(err.Error(), "a part of its steps") {
 		t.Fatalf("got %v", err)
 	}
-	r.fails(orphan, write, "auth/token/create-orphan", "{}", "suspended")
+	r.fails(orphan, write, "auth/token/create-orphan", "{}", "the token is not valid")
 	r.Pipeline = r.NewNode()
 	if s := r.suspend("jwt/dana", ""); r.reads(orphan) || s.Ended != 2 {
 		t.Errorf("%+v", s)

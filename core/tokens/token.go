@@ -388,7 +388,13 @@ func batchWanted(mount, role string) bool {
 // TokenByText returns a valid token, or nil if there is none.
 func (t *Tx) TokenByText(text redact.Bytes) (*Token, error) {
 	who, err := t.identityOf(text)
-	return t.LookUp(who, err)
+	if err != nil || who == nil {
+		return nil, err
+	}
+	if revoked, err := awaitsRemoval(t, who.Token); err != nil || revoked {
+		return nil, err
+	}
+	return t.LookUp(who, nil)
 }
 
 // TokenByAccessor returns the token with an accessor, or nil if there is none.

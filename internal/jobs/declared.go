@@ -14,6 +14,8 @@ var (
 	// DisabledMounts is skipped on a copy, which needs the mounts' configuration for revocations once it is adopted.
 	DisabledMounts = manifest.Job{Name: "disabled-mounts", Reach: manifest.Outside, Every: 200 * time.Millisecond, AtOnce: true,
 		Does: "deletes a disabled mount once its credentials are revoked"}
+	RevokedTokens = manifest.Job{Name: "revoked-tokens", Reach: manifest.Inside, Every: time.Second,
+		Does: "removes the tokens that a large or interrupted suspension has left"}
 	DataKey = manifest.Job{Name: "data-key", Reach: manifest.Inside, Every: time.Minute,
 		Does: "rotates the data key when it exceeds the configured age"}
 	Rewrap = manifest.Job{Name: "rewrap", Reach: manifest.Inside, Every: time.Second,

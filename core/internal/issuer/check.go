@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // The checks guard whole spaces, so the number of guards does not grow with the number of keys.
@@ -43,17 +44,19 @@ func Revoked(t *people.Tx, chain Chain) (bool, error) {
 		if err != nil {
 			return true, err
 		}
-		var revoked bool
-		if i.Service {
-			revoked, err = cutOff(t.Tx, issued.Service, keys, i.At)
-		} else {
-			revoked, err = RevokedSince(t.Tx, keys, i.At)
-		}
-		if err != nil || revoked {
+		if revoked, err := revokedBy(t.Tx, i, keys); err != nil || revoked {
 			return true, err
 		}
 	}
 	return false, nil
+}
+
+// revokedBy is Revoked for one issuer, and some of its keys.
+func revokedBy(t *txn.Tx, i *storev1.Issuer, keys []string) (bool, error) {
+	if i.Service {
+		return cutOff(t, issued.Service, keys, i.At)
+	}
+	return RevokedSince(t, keys, i.At)
 }
 
 // RevokedSince reports whether one of the keys is suspended, or was suspended or cut off after the cluster time at.

@@ -52,6 +52,68 @@ func Load(t *tokens.Tx, text string) (*Directory, error) {
 	return d, d.Include(text)
 }
 
+// Exact returns the entity of the login with exactly this alias, if that login is a user of the mount or belongs to a stored entity. It
+// reads nothing else. Otherwise it returns nil, and only a Directory can resolve the name. mount may be nil.
+func Exact(t *tokens.Tx, mount *mounts.Mount, alias string) (*people.Entity, error) {
+	if mount == nil || alias == "" {
+		return nil, nil
+	}
+	defer func(writes bool) { t.Writes = writes }(t.Writes)
+	if _, err := t.GuardSpace(txn.SpaceEntity); err != nil {
+		return nil, err
+	}
+	t.Writes, t.Bare = false, true // as in Directory.read
+	for _, dir := range accountDirs(mount) {
+		if !dir.Named || strings.Contains(alias, "/") {
+			continue
+		}
+		var account engine.Account
+		if found, err := engine.GetJSON(t.Engines.Enter(mount.ID), engine.Path{dir.Dir, alias}, &account); err != nil {
+			return nil, err
+		} else if found {
+			return t.Rights.People.ByAlias(mount.Accessor, cmp.Or(account.RoleID, alias))
+		}
+	}
+	e, err := t.Rights.People.ByAlias(mount.Accessor, alias)
+	if err != nil || !e.Stored {
+		return nil, err
+	}
+	return e, nil
+}
+
+// OfUsers returns a directory of some entities alone, without their tokens and usage. It returns nil if one of them has a login that
+// its account does not describe completely.
+func OfUsers(t *tokens.Tx, entities []*people.Entity) (*Directory, error) {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	defer func(writes bool) { t.Writes = writes }(t.Writes)
+	t.Writes, t.Bare = false, true // as in Directory.read
+	d := &Directory{t: t, table: table, complete: true}
+	d.clear()
+	for _, e := range entities {
+		d.entity(e)
+		for _, a := range e.Aliases {
+			m := table.ByAccessor(a.Accessor)
+			if m == nil || !m.Manifest.Login.Local || m.Manifest.Login.ByRole || len(accountDirs(m)) != 1 || !accountDirs(m)[0].Named {
+				return nil, nil
+			}
+			if _, err := d.loginOf(e, &storev1.Issuer{MountAccessor: a.Accessor, Alias: a.Name}, true); err != nil {
+				return nil, err
+			}
+			if err := d.addAccount(t.Engines.Enter(m.ID), m, accountDirs(m)[0], a.Name); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return d, nil
+}
+
+func (d *Directory) clear() {
+	d.principals, d.logins, d.byName = map[string]*Principal{}, map[[2]string]Match{}, map[string][]Match{}
+}
+
 // Include reads all tokens unless a text is a known id or name.
 func (d *Directory) Include(text string) error {
 	if best, _ := d.Find(text); d.complete || text == "" || len(best) > 0 && best[0].rank <= byName {
@@ -64,7 +126,7 @@ func (d *Directory) Include(text string) error {
 func (d *Directory) read() error {
 	defer func(writes bool) { d.t.Writes = writes }(d.t.Writes)
 	d.t.Writes, d.t.Bare = false, true // a guard on each record would not fit into a batch
-	d.principals, d.logins, d.byName = map[string]*Principal{}, map[[2]string]Match{}, map[string][]Match{}
+	d.clear()
 	for _, add := range []func() error{d.addAccounts, d.addTokens, d.addRemembered, d.addEntities, d.addUsage, d.addSuspended} {
 		if err := add(); err != nil {
 			return err

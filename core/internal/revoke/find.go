@@ -1,8 +1,9 @@
 // Package revoke finds everything that an identity or a token holds or has issued, revokes it, and reports what stays.
 // Suspensions, incidents, alerts and offboarding a partner all use it. Start at Progress.Step.
 //
-// Invariant: a revocation is complete only when everything that a scan found is confirmed gone. That scan runs on a view that has
-// the record which stops the target from issuing more, so later steps read only the tokens and leases that it found.
+// Invariant: a revocation is complete only when everything that a scan found is confirmed gone, or is a token that issuer.Backlog
+// rejects until a Sweep removes it. That scan runs on a view that has the record which stops the target from issuing more, so later
+// steps read only the tokens and leases that it found.
 package revoke
 
 import (
@@ -78,8 +79,9 @@ type Found struct {
 
 	t          *leases.Tx
 	target     Target
-	batches    []*fsm.Batch // each revokes one credential other than a token
-	relevant   []fsm.Key    // the tokens and leases that are revoked or reported
+	batches    []*fsm.Batch   // each revokes one credential other than a token
+	relevant   []fsm.Key      // the tokens and leases that are revoked or reported
+	beyond     map[string]int // by mount id, the tokens to revoke that Tokens has no room for; nil: they are added to relevant
 	covered    map[login]bool
 	calls      []mountCall     // each revokes one credential
 	outlasting map[string]bool // the paths whose credentials outlast their leases
@@ -94,10 +96,10 @@ type mountCall struct {
 }
 
 // Find scans all credentials. It changes nothing, and needs a view that a quorum has confirmed.
-func Find(t *leases.Tx, target Target) (*Found, error) { return find(t, target, nil) }
+func Find(t *leases.Tx, target Target) (*Found, error) { return find(t, target, nil, true) }
 
-// find reads only the given tokens and leases, unless they are nil.
-func find(t *leases.Tx, target Target, only []fsm.Key) (*Found, error) {
+// find reads only the given tokens and leases, unless they are nil. With countAll, it sets Found.beyond.
+func find(t *leases.Tx, target Target, only []fsm.Key, countAll bool) (*Found, error) {
 	table, err := t.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -105,6 +107,9 @@ func find(t *leases.Tx, target Target, only []fsm.Key) (*Found, error) {
 	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	t.Writes, t.Bare = false, true // a guard on each record would not fit into a batch
 	f := newFound(t, target)
+	if countAll {
+		f.beyond = map[string]int{}
+	}
 	copied, err := leases.CopiedAt(t.View)
 	if f.OnCopy = !copied.IsZero(); err != nil {
 		return nil, err
@@ -268,7 +273,8 @@ func (f *Found) inMount(m *mounts.Mount, c issued.Credential) error {
 }
 
 func (f *Found) token(key fsm.Key) error {
-	if len(f.Tokens) == perStep { // for the next step
+	full := len(f.Tokens) == perStep
+	if full && f.beyond == nil { // for the next step
 		f.relevant = append(f.relevant, bytes.Clone(key))
 		return nil
 	}
@@ -285,12 +291,20 @@ func (f *Found) token(key fsm.Key) error {
 	if err != nil || !own && v == unrelated && (!created || len(row.Issuers) > 0) {
 		return err
 	}
+	counted := full && (own || v == revocable)
+	if counted {
+		if f.beyond[row.Mount]++; own || len(f.Revoked) == issued.MaxItems {
+			return nil
+		}
+	}
 	token, err := f.t.Tokens.LookUp(f.t.Tokens.IdentityAt(key))
 	if err != nil || token == nil {
 		return err
 	}
-	if f.relevant = append(f.relevant, token.Key); own || v == revocable {
-		f.Tokens = append(f.Tokens, token)
+	if !counted {
+		if f.relevant = append(f.relevant, token.Key); own || v == revocable {
+			f.Tokens = append(f.Tokens, token)
+		}
 	}
 	// A child is reported through its parent.
 	if !own && token.Alone() {

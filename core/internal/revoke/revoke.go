@@ -61,6 +61,8 @@ type Progress struct {
 	revoked  []issued.Item
 	relevant []fsm.Key   // see Found; nil before the first step
 	calls    []mountCall // left from the last scan
+	removal  uint64      // its id in the backlog; 0: Begin was not called
+	deferred int         // the tokens that are left to the leader
 }
 
 // sparedFor is far longer than a commit takes.
@@ -103,12 +105,16 @@ func (f *Found) WithoutCaller() []*tokens.Token {
 type Result struct {
 	issued.Report
 	Tokens map[string]int // how many were revoked, by mount id
+	// Deferred is how many of those the leader removes in the background.
+	Deferred int
 	// Records are for the audit log: one for each of Revoked that its mount has revoked, under its own path.
 	Records []audit.Entry
 }
 
 // Preview is the result that revoking would have.
-func (f *Found) Preview() *Result { return &Result{Report: f.Report, Tokens: count(nil, f.Tokens)} }
+func (f *Found) Preview() *Result {
+	return &Result{Report: f.Report, Tokens: count(f.beyond, f.Tokens)}
+}
 
 // Step revokes what a scan finds. It returns nil if it must be called again, on a view that shows this step's effects.
 // It needs the transaction of a request or of upkeep.Cluster.Step, because credentials are revoked before the batch commits.
@@ -116,7 +122,11 @@ func (p *Progress) Step(t *leases.Tx) (*Result, error) {
 	if len(p.calls) > 0 {
 		return nil, p.callMounts(t, p.calls)
 	}
-	found, err := find(t, p.Target, p.relevant)
+	backlog, err := issuer.ReadBacklog(t.Tx)
+	if err != nil {
+		return nil, err
+	}
+	found, err := find(t, p.Target, p.relevant, backlog.Has(p.removal))
 	if err != nil {
 		return nil, err
 	}
@@ -129,6 +139,9 @@ func (p *Progress) Step(t *leases.Tx) (*Result, error) {
 		leases.CommitFirst(t, found.batches)
 		t.First = append(t.First, func(context.Context) error {
 			p.tokens, p.revoked, p.relevant = count(p.tokens, others), union(p.revoked, found.Revoked), found.relevant
+			for mount, n := range found.beyond {
+				p.tokens[mount], p.deferred = p.tokens[mount]+n, p.deferred+n
+			}
 			return nil
 		})
 		return nil, tokens.Remember(t.Tokens, p.Target.Keys[0], others)
@@ -137,7 +150,7 @@ func (p *Progress) Step(t *leases.Tx) (*Result, error) {
 		p.revoked, p.relevant = union(p.revoked, found.Revoked), found.relevant
 		return nil, p.callMounts(t, found.calls)
 	}
-	r := &Result{Report: found.Report, Tokens: count(p.tokens, callers)}
+	r := &Result{Report: found.Report, Tokens: count(p.tokens, callers), Deferred: p.deferred}
 	r.Revoked = union(p.revoked, found.Revoked)
 	table, err := t.Mounts.Table()
 	if err != nil {
@@ -148,7 +161,10 @@ func (p *Progress) Step(t *leases.Tx) (*Result, error) {
 			r.Records = append(r.Records, audit.Entry{Operation: "revoke", Path: item.Path, Mount: m.Path, MountType: m.Type})
 		}
 	}
-	return r, t.EndWith(callers) // the caller's own token must last until the request ends
+	if backlog.Has(p.removal) {
+		err = p.end(t)
+	}
+	return r, cmp.Or(err, t.EndWith(callers)) // the caller's own token must last until the request ends
 }
 
 // callsPerStep is how many of a mount's revocations fit into a batch.

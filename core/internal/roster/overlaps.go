@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/policy"
@@ -58,16 +59,23 @@ func Overlaps(c *core.Call) ([]projects.Overlap, error) {
 }
 
 // WarnOfOverlaps adds a warning for each rule that will limit a role, or that the role will override. The role, whose policy has
-// this text, is about to be assigned to the entities with these ids, the groups with these names, and the accounts at these paths.
-func WarnOfOverlaps(c *core.Call, role projects.Role, text string, entities, groups, accounts []string) error {
-	keys := slices.Concat(entities, accounts)
+// this text, is about to be assigned to these entities, the groups with these names, and the accounts at these paths.
+func WarnOfOverlaps(c *core.Call, role projects.Role, text string, entities []*people.Entity, groups, accounts []string) error {
+	keys := slices.Clone(accounts)
+	for _, e := range entities {
+		keys = append(keys, e.ID)
+	}
 	for _, name := range groups {
 		keys = append(keys, groupKey(name))
 	}
 	if len(keys) == 0 {
 		return nil
 	}
-	r, err := Load(c)
+	load := Load
+	if len(accounts) == 0 {
+		load = func(c *core.Call) (*Roster, error) { return loadGaining(c, entities, groups) }
+	}
+	r, err := load(c)
 	if err != nil {
 		return err
 	}

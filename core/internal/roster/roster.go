@@ -72,18 +72,44 @@ type version struct {
 	minute int64 // invitations expire without a write
 }
 
-func load(c *core.Call, denied deny.Filter) (r *Roster, err error) {
-	l, r := &loader{c: c, denied: denied, verifiesNames: map[string]bool{}}, &Roster{}
-	var errs [4]error
-	r.Names, errs[0] = principal.Load(&c.Tokens, "")
-	l.table, errs[1] = c.Mounts.Table()
-	l.groups, errs[2] = c.People.Groups()
-	l.rules, errs[3] = c.Factors.Rules()
-	if err := cmp.Or(errs[:]...); err != nil {
+func newLoader(c *core.Call, denied deny.Filter) (*loader, error) {
+	l := &loader{c: c, denied: denied, verifiesNames: map[string]bool{}}
+	var errs [3]error
+	l.table, errs[0] = c.Mounts.Table()
+	l.groups, errs[1] = c.People.Groups()
+	l.rules, errs[2] = c.Factors.Rules()
+	return l, cmp.Or(errs[:]...)
+}
+
+func load(c *core.Call, denied deny.Filter) (*Roster, error) {
+	names, errNames := principal.Load(&c.Tokens, "")
+	l, err := newLoader(c, denied)
+	if err := cmp.Or(errNames, err); err != nil {
 		return nil, err
 	}
-	defer func(writes bool) { c.Tokens.Writes = writes }(c.Tokens.Writes)
-	c.Tokens.Writes = false // a guard on each record would not fit into a batch
+	r, err := l.describe(names, l.groups.All)
+	if err != nil {
+		return nil, err
+	}
+	defer l.unguarded()()
+	if r.Machines, err = l.machines(); err != nil {
+		return nil, err
+	}
+	l.addNamesakes(r)
+	return r, nil
+}
+
+// unguarded turns guards off until restore is called, because a guard on each record would not fit into a batch.
+func (l *loader) unguarded() (restore func()) {
+	writes := l.c.Tokens.Writes
+	l.c.Tokens.Writes = false
+	return func() { l.c.Tokens.Writes = writes }
+}
+
+// describe returns a roster with the users of a directory, and some groups.
+func (l *loader) describe(names *principal.Directory, groups []*people.Group) (*Roster, error) {
+	defer l.unguarded()()
+	r := &Roster{Names: names}
 	all, members := map[*principal.Principal]*users.User{}, map[string]int{}
 	for _, p := range r.Names.All() {
 		if u, err := l.user(p); err != nil {
@@ -101,11 +127,7 @@ func load(c *core.Call, denied deny.Filter) (r *Roster, err error) {
 			members[name]++
 		}
 	}
-	r.Groups = l.describeGroups(members)
-	if r.Machines, err = l.machines(); err != nil {
-		return nil, err
-	}
-	l.addNamesakes(r)
+	r.Groups = l.describeGroups(groups, members)
 	return r, nil
 }
 
@@ -224,9 +246,9 @@ func (l *loader) hidden(g *people.Group) bool {
 	return l.denied.Active() && (l.denied.Read("identity/group/name/"+g.Name) || l.denied.Read("identity/group/id/"+g.ID))
 }
 
-func (l *loader) describeGroups(members map[string]int) []users.Group {
+func (l *loader) describeGroups(groups []*people.Group, members map[string]int) []users.Group {
 	all := []users.Group{}
-	for _, g := range l.groups.All {
+	for _, g := range groups {
 		if l.hidden(g) {
 			continue
 		}
