@@ -50,6 +50,8 @@ type Guard struct {
 	logger  *slog.Logger
 	ended   chan struct{} // closed to release the writes that wait for space
 	end     sync.Once
+	// checking is held during each round of Run, so that Close can wait for it.
+	checking sync.Mutex
 
 	mu        sync.Mutex
 	available int64 // as of the last check; later writes may still find the disk full
@@ -78,8 +80,7 @@ func NewGuard(reserve, holds string, free vfs.SpaceChecker, logger *slog.Logger)
 func (d *Guard) Run() {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
-	for {
-		d.keepReserve(d.check())
+	for d.round() {
 		select {
 		case <-tick.C:
 		case <-d.ended:
@@ -88,8 +89,25 @@ func (d *Guard) Run() {
 	}
 }
 
-// Close fails the writes that are waiting for space.
-func (d *Guard) Close() { d.end.Do(func() { close(d.ended) }) }
+// round checks the disk and fills the reserve. It returns false if the guard is closed.
+func (d *Guard) round() bool {
+	d.checking.Lock()
+	defer d.checking.Unlock()
+	select {
+	case <-d.ended:
+		return false
+	default:
+		d.keepReserve(d.check())
+		return true
+	}
+}
+
+// Close fails the writes that are waiting for space. After it returns, Run no longer touches the disk.
+func (d *Guard) Close() {
+	d.end.Do(func() { close(d.ended) })
+	d.checking.Lock()
+	defer d.checking.Unlock()
+}
 
 // check measures the free space, and returns the amount outside the reserve.
 func (d *Guard) check() int64 {

@@ -169,3 +169,26 @@ func TestReserveGrowsWithTheLog(t *testing.T) {
 		t.Errorf("of 500 MiB, %d are in reserve", d.reserve.Held()>>20)
 	}
 }
+
+// Run creates no file after Close has returned, because the caller may then remove the directory, or give it to another node.
+func TestCloseWaitsForRun(t *testing.T) {
+	t.Parallel()
+	d := guardOf(t, &smallDisk{total: 1 << 30})
+	free, checking, done := d.free, make(chan struct{}), make(chan struct{})
+	d.free = func(dir string) (uint64, uint64, error) {
+		close(checking) // a second round would panic
+		<-d.ended
+		return free(dir)
+	}
+	go func() {
+		defer close(done)
+		d.Run()
+	}()
+	<-checking
+	d.Close()
+	if held := d.reserve.Held(); held != reserveChunks*reserveChunk {
+		t.Errorf("Close returned while the reserve was growing: it has %d bytes", held)
+	}
+	<-done
+	d.Run() // one that starts late does nothing
+}
