@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/cleanup"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
 
 const (
@@ -53,6 +54,15 @@ func (m *member) memberClocks() (clusterTime time.Time, skew time.Duration, ok b
 	now := n.Now()
 	skew, quorum := n.ClockSkew()
 	return now.Time(), skew, quorum && now != 0
+}
+
+// cleanupSamples returns the metrics of a guard.
+func cleanupSamples(g *cleanup.Guard) (all metrics.Samples) {
+	waiting := g.Waiting()
+	for _, why := range []cleanup.Reason{cleanup.NoQuorum, cleanup.Skew, cleanup.Jump} {
+		all = append(all, metrics.CleanupWaiting.Whether(why == waiting, string(why)))
+	}
+	return all
 }
 
 // saveClockState stores the guard's state regularly, until ctx is done.

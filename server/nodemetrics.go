@@ -52,7 +52,8 @@ func (m *member) metrics(ctx context.Context) metrics.Samples {
 	if removed {
 		return all
 	}
-	all = slices.Concat(all, m.members.metrics(), m.stateMetrics.effectMetrics(), m.jobs.Metrics(), m.scrubber.metrics(), m.auditMetrics())
+	all = slices.Concat(all, m.members.metrics(), m.stateMetrics.effectMetrics(), m.jobs.Metrics(), m.scrubber.metrics(), m.auditMetrics(),
+		cleanupSamples(m.cleanup))
 	counts := []func(context.Context) (metrics.Samples, error){m.stateMetrics.ledgerMetrics}
 	if barrier, err := m.gate.Barrier(); err == nil {
 		all = append(all, metrics.KeysLocked.Whether(barrier.MemoryWarning() == ""), metrics.UnsealFailing.Is(m.failingUnseals()),

@@ -77,20 +77,46 @@ func (g *Guard) Observe() State {
 // CleanupTime implements Rule. It returns the earliest of now, the wall clock and the cluster time. Cluster time does not follow
 // a jump while the cluster runs, so it protects the data even after the wait.
 func (g *Guard) CleanupTime(what string, now time.Time) (time.Time, bool) {
+	t, why, details := g.decide(now)
+	g.note(what, explanations[why], details...)
+	return t, why == ""
+}
+
+// A Reason is why clean-up waits.
+type Reason string
+
+// The reasons, as the metric's label has them.
+const (
+	NoQuorum Reason = "quorum"
+	Skew     Reason = "skew"
+	Jump     Reason = "jump"
+)
+
+var explanations = map[Reason]string{
+	NoQuorum: "this node has not compared its clock with a quorum of members",
+	Skew:     "the members' clocks disagree",
+	Jump:     "the wall clock has jumped, or this node was stopped",
+}
+
+// Waiting returns why clean-up would wait now, or "".
+func (g *Guard) Waiting() Reason {
+	_, why, _ := g.decide(time.Time{})
+	return why
+}
+
+// decide returns the time for clean-up, or why it must wait, with details for the log.
+func (g *Guard) decide(now time.Time) (t time.Time, why Reason, details []any) {
 	s := g.Observe()
 	clusterTime, skew, compared := g.members()
 	switch {
 	case !compared:
-		g.note(what, "this node has not compared its clock with a quorum of members")
+		return t, NoQuorum, nil
 	case skew > tolerance:
-		g.note(what, "the members' clocks disagree", "skew", skew.Round(time.Second))
+		return t, Skew, []any{"skew", skew.Round(time.Second)}
 	case s.Wait > 0:
-		g.note(what, "the wall clock has jumped, or this node was stopped", "by", s.Jump.Round(time.Second), "wait", s.Wait.Round(time.Second))
-	default:
-		g.note(what, "")
-		return slices.MinFunc([]time.Time{now, s.Wall, clusterTime}, time.Time.Compare), true
+		return t, Jump, []any{"by", s.Jump.Round(time.Second), "wait", s.Wait.Round(time.Second)}
 	}
-	return time.Time{}, false
+	return slices.MinFunc([]time.Time{now, s.Wall, clusterTime}, time.Time.Compare), "", nil
 }
 
 // note logs why a clean-up waits, if the reason has changed. An empty reason means that it runs.

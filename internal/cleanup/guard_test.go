@@ -50,12 +50,18 @@ func (n *testNode) runsAt(want time.Time) {
 	if got, ok := Time(n.Guard, "files", n.wall); !ok || !got.Equal(want) {
 		n.t.Errorf("got %v, %v; want clean-up at %v\n%s", got, ok, want, &n.log)
 	}
+	if why := n.Waiting(); why != "" {
+		n.t.Errorf("it reports waiting because of %s", why)
+	}
 }
 
 func (n *testNode) waits(why string) {
 	n.t.Helper()
 	if _, ok := Time(n.Guard, "files", n.wall); ok || !strings.Contains(n.log.String(), `what=files why="`+why) {
 		n.t.Errorf("clean-up runs: %v; want it to wait because %s\n%s", ok, why, &n.log)
+	}
+	if got := n.Waiting(); !strings.HasPrefix(explanations[got], why) {
+		n.t.Errorf("it reports the reason %q, want that %s", got, why)
 	}
 }
 
@@ -107,6 +113,63 @@ func TestACorrectionEndsTheWait(t *testing.T) {
 	n.waits("the wall clock has jumped")
 	n.wall = n.wall.Add(-year + time.Second)
 	n.runsAt(n.wall) // cluster time stays ahead
+}
+
+func TestDriftIsNoJump(t *testing.T) {
+	n := newNode(t)
+	for range 3 {
+		n.wall = n.wall.Add(tolerance)
+		n.runsAt(n.cluster)
+	}
+}
+
+// A step that is too small to be a jump does not correct one either.
+func TestSmallStepsDoNotEndTheWait(t *testing.T) {
+	n := newNode(t)
+	n.wall = n.wall.Add(2 * tolerance)
+	n.waits("the wall clock has jumped")
+	n.wall = n.wall.Add(-tolerance)
+	n.waits("the wall clock has jumped")
+}
+
+// A jump that has been waited for does not count towards the next one.
+func TestJumpIsForgottenAfterTheWait(t *testing.T) {
+	n := newNode(t)
+	n.restart(time.Hour)
+	n.waits("the wall clock has jumped")
+	n.run(time.Hour)
+	n.runsAt(n.wall)
+	n.wall = n.wall.Add(-time.Hour)
+	n.waits("the wall clock has jumped")
+}
+
+func TestOnlyJumpsAreLogged(t *testing.T) {
+	n := newNode(t)
+	n.wall = n.wall.Add(time.Hour)
+	n.Observe()
+	n.wall = n.wall.Add(-time.Hour)
+	if n.Observe(); strings.Count(n.log.String(), "has jumped") != 1 {
+		t.Errorf("want the jump, and not its correction:\n%s", &n.log)
+	}
+}
+
+func TestCleanupUsesTheEarliestTime(t *testing.T) {
+	for _, earliest := range []string{"caller", "wall", "cluster"} {
+		n := newNode(t)
+		now, want := n.wall, n.wall.Add(-time.Second)
+		*map[string]*time.Time{"caller": &now, "wall": &n.wall, "cluster": &n.cluster}[earliest] = want
+		if got, ok := Time(n.Guard, "files", now); !ok || !got.Equal(want) {
+			t.Errorf("%s: got %v, %v; want %v", earliest, got, ok, want)
+		}
+	}
+}
+
+func TestCleanupRunsOutsideANode(t *testing.T) {
+	now := time.Unix(1, 0)
+	Deleted(nil, "files", []string{"a"})
+	if got, ok := Time(nil, "files", now); !ok || !got.Equal(now) {
+		t.Errorf("got %v, %v; want %v", got, ok, now)
+	}
 }
 
 func TestDeletionsAreLogged(t *testing.T) {

@@ -323,6 +323,15 @@ func clusterTime(c *nodestatus.Cluster) (all []found, checked bool) {
 	return nil, checked
 }
 
+// cleanupWaits finds a node that deletes no old data, because it doubts the clocks. Other checks report a missing quorum.
+func cleanupWaits(_ *nodestatus.Cluster, n nodestatus.Node) string {
+	const waits = "Clean-up of old audit files, certificates and keys waits, because "
+	if n.Numbers.Sum(metrics.CleanupWaiting, "skew") > 0 {
+		return waits + "the members' clocks differ by more than a minute."
+	}
+	return when(n.Numbers.Sum(metrics.CleanupWaiting, "jump") > 0, waits+"the clock has jumped, or the node was stopped.")
+}
+
 // A disk is one of a node's file systems, by its metrics.
 type disk struct {
 	holds              string

@@ -35,6 +35,7 @@ func healthy(nodes int) *nodestatus.Cluster {
 				metrics.JobFailing.Is(60, "usage"),
 				metrics.OpenFiles.Is(50), metrics.OpenFilesLimit.Is(65536), metrics.Connections.Is(5), metrics.ConnectionsLimit.Is(100), metrics.Memory.Is(gib),
 				metrics.MemoryLimit.Is(2 * gib), metrics.KeysLocked.Is(1), metrics.Swap.Is(0), metrics.ReloadFailed.Is(0), metrics.ClusterTimeOffset.Is(30),
+				metrics.CleanupWaiting.Is(1, "quorum"),
 				metrics.FailureTolerance.Is(float64(nodes - nodes/2 - 1)), metrics.Members.Is(float64(nodes), "voter")}})
 	}
 	return c
@@ -138,6 +139,8 @@ var troubles = []struct {
 	{on(func(n *nodestatus.Node) { n.Status.LocalTime = now.Add(-time.Minute) }, 1), "", ""},
 	{has(metrics.ClusterTimeOffset.Is(3 * 3600)), "warning cluster-time", "3h0m0s ahead"},
 	{has(metrics.ClusterTimeOffset.Is(-31)), "warning cluster-time", "31s behind"},
+	{has(metrics.CleanupWaiting.Is(1, "skew")), "note clean-up n2", "clocks differ"},
+	{has(metrics.CleanupWaiting.Is(1, "jump")), "note clean-up n2", "has jumped"},
 	{on(func(n *nodestatus.Node) { n.Status.Hindrance = client.HindranceCertificate }, 2), "critical readiness n2", "not yet valid"},
 	{on(func(n *nodestatus.Node) { n.Status.Hindrance = client.HindranceBehind }, 2), "warning readiness n2", "does not apply"},
 	{on(func(n *nodestatus.Node) { n.Status.Hindrance = client.HindranceNoLeader }, 2), "warning readiness n2", "does not respond"},

@@ -113,6 +113,8 @@ var rules = []rule{
 	{"clocks", Warning, nodes(func(n nodestatus.Node) bool { return n.Status != nil && !n.Status.LocalTime.IsZero() }, clockAgainstOwn),
 		"Correct whichever clock is wrong. If all nodes are sealed, do so before you unseal one: cluster time then starts from their clocks."},
 	{"cluster-time", Warning, clusterTime, ""},
+	{"clean-up", Note, nodes(having(metrics.CleanupWaiting), cleanupWaits),
+		"Check the clocks. If they are right, clean-up continues by itself within 72 hours: docs/operations/node-maintenance.md#clean-up-and-wrong-clocks."},
 
 	{"readiness", Critical, notReady(client.HindranceCertificate, "Its certificate is expired or not yet valid, so clients reject it."), nextRenewal},
 	{"readiness", Warning, notReady(client.HindranceBehind, "It does not apply committed entries in time, so it fails its health check."),

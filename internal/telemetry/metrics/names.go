@@ -16,6 +16,7 @@ var (
 	ClockOffset       = gauge("clock_offset_seconds", "by how much this node's wall clock is ahead of the members' median")
 	WallTime          = gauge("wall_time_seconds", "the median of the members' wall clocks, in Unix seconds")
 	ClusterTimeOffset = gauge("cluster_time_offset_seconds", "how far cluster time, by which leases expire, is ahead of the members' wall clocks")
+	CleanupWaiting    = gauge("cleanup_waiting", "whether clean-up by age waits on this node: for a quorum of clocks, because of their skew, or after a jump", "reason")
 	ReloadFailed      = gauge("config_reload_failed", "whether the configuration was rejected at the last SIGHUP")
 	RestartNeeded     = gauge("config_restart_needed", "changed settings that need a restart, as of the last SIGHUP")
 	LogMessages       = counter("log_messages_total", "warnings and errors that this node has logged", "level")
