@@ -4,6 +4,7 @@
 package txn
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
@@ -51,8 +52,8 @@ type Tx struct {
 	Wishes
 	Passing
 
-	guarded map[guardName]bool
-	keyed   bool // the batch has a guard on the data keys
+	guarded map[guardName]bool // see hasGuard
+	keyed   bool               // the batch has a guard on the data keys
 }
 
 // Wishes are what a request needs besides its batch.
@@ -197,16 +198,28 @@ func (t *Tx) Guard(g fsm.Guard) int {
 	if !t.Writes {
 		return -1
 	}
-	name := guardName{g.Kind, string(g.Key), g.Number}
-	if t.guarded[name] {
+	if t.hasGuard(g) {
 		return -1
+	}
+	t.Batch.Guards = append(t.Batch.Guards, g)
+	return len(t.Batch.Guards) - 1
+}
+
+// fewGuards is up to how many guards searching them is cheaper than a map. Most requests have fewer.
+const fewGuards = 24
+
+func (t *Tx) hasGuard(g fsm.Guard) bool {
+	all := t.Batch.Guards
+	if len(all) <= fewGuards {
+		return slices.ContainsFunc(all, func(h fsm.Guard) bool { return h.Kind == g.Kind && h.Number == g.Number && bytes.Equal(h.Key, g.Key) })
 	}
 	if t.guarded == nil {
 		t.guarded = map[guardName]bool{}
 	}
-	t.guarded[name] = true
-	t.Batch.Guards = append(t.Batch.Guards, g)
-	return len(t.Batch.Guards) - 1
+	for _, h := range all[len(t.guarded):] {
+		t.guarded[guardName{h.Kind, string(h.Key), h.Number}] = true
+	}
+	return t.guarded[guardName{g.Kind, string(g.Key), g.Number}]
 }
 
 // GuardSpace guards all records of a space against changes, and returns their revision; 0: none was ever written.
