@@ -72,7 +72,7 @@ func checkEntities(t *Tx, token *Token) error {
 
 // awaitsRemoval reports whether a stored token is revoked, although its record is still there. See issuer.Backlog.
 func awaitsRemoval(t *Tx, token *Token) (bool, error) {
-	if token.Batch() {
+	if token.Batch() || token.Alias == nil && len(token.Issuers) == 0 { // only its own revocation covers the latter, and removes it at once
 		return false, nil
 	}
 	b, err := issuer.ReadBacklog(t.Tx)
