@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -47,8 +48,8 @@ type Promotion struct {
 	Member     string      `json:"member"`
 	At         fsm.LogTime `json:"at"`
 	Replicated fsm.LogTime `json:"replicated"` // writes after this time may be lost
-	Key        uint64      `json:"key"`        // the number of the key that signed it
-	Signature  string      `json:"signature"`  // in hex
+	Key        uint64      `json:"key"`        // the number of the newest key that signed it
+	Signature  string      `json:"signature"`  // by that key and those before it, in hex, separated by spaces
 }
 
 // Epoch returns the epoch that the promotion began.
@@ -63,9 +64,33 @@ func (p Promotion) message() []byte {
 	return append(m, p.Member...)
 }
 
+// signingKeys is how many keys sign a promotion. A member that has missed a key rotation does not trust the newest one yet.
+const signingKeys = 4
+
+// sign sets the signatures.
+func (p *Promotion) sign(sign func(key uint64, message []byte) ([]byte, error)) error {
+	var all []string
+	for age := range min(signingKeys, max(p.Key, 1)) {
+		signature, err := sign(p.Key-age, p.message())
+		if err != nil && age == 0 {
+			return err
+		}
+		if err != nil {
+			break // a rewrap has removed the older keys
+		}
+		all = append(all, hex.EncodeToString(signature))
+	}
+	p.Signature = strings.Join(all, " ")
+	return nil
+}
+
 func (p Promotion) provenBy(m Machine) bool {
-	signature, err := hex.DecodeString(p.Signature)
-	return err == nil && m.Proven(p.Key, p.message(), signature)
+	for age, text := range strings.SplitN(p.Signature, " ", signingKeys) {
+		if signature, err := hex.DecodeString(text); err == nil && m.Proven(p.Key-uint64(age), p.message(), signature) {
+			return true
+		}
+	}
+	return false
 }
 
 // keyPromotion is the stable store's key for the newest Promotion.
@@ -91,6 +116,7 @@ type epochs struct {
 
 	mu        sync.Mutex // serializes changes of the history
 	promotion atomic.Pointer[Promotion]
+	unproven  uint64 // the highest term of a promotion that was logged as unverifiable
 
 	gate  sync.Mutex      // held while a message is checked and passed to Raft
 	inbox chan<- raft.RPC // Raft's
@@ -151,7 +177,8 @@ func (e *epochs) learn(p Promotion) {
 	switch {
 	case p.Epoch() < e.current(), p.Term == e.promotion.Load().Term:
 	case e.cfg.Machine.TrustedKey() != 0 && !p.provenBy(e.cfg.Machine):
-		if p.Epoch() > e.current() {
+		if p.Epoch() > e.current() && p.Term > e.unproven {
+			e.unproven = p.Term
 			e.cfg.Logger.Error("a member reports a forced promotion that this node cannot verify; if its site was promoted, stop this node, "+
 				"and join it again with an empty data directory", "promoted", p.Member, "epoch", p.Epoch())
 		}

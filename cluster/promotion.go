@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -72,6 +71,15 @@ func (n *Node) CheckPromotion(ctx context.Context) error {
 	return nil
 }
 
+// Replicated returns the time up to which this node has all writes. A fenced node has none of the new epoch, however long its own
+// site kept writing.
+func (n *Node) Replicated() fsm.LogTime {
+	if n.Fenced() {
+		return min(n.cfg.Machine.Time(), n.LastPromotion().At)
+	}
+	return n.cfg.Machine.Time()
+}
+
 // ForcePromotion makes this node the only voter, in a new epoch, and returns when it is the leader. Writes that it has not received
 // are lost. sign signs with the cluster's key of that number, which proves to the other members that key holders decided this.
 func (n *Node) ForcePromotion(ctx context.Context, sign func(key uint64, message []byte) ([]byte, error)) (Promotion, error) {
@@ -108,12 +116,10 @@ func (n *Node) beginEpoch(sign func(uint64, []byte) ([]byte, error)) (p Promotio
 		return p, ErrRemoved
 	}
 	p = Promotion{Term: (next*branches + uint64(rank%branches)) * branchTerms, Member: n.cfg.ID,
-		At: n.clusterTime.latest(), Replicated: n.cfg.Machine.Time(), Key: n.cfg.Machine.TrustedKey()}
-	signature, err := sign(p.Key, p.message())
-	if err != nil {
+		At: n.clusterTime.latest(), Replicated: n.Replicated(), Key: n.cfg.Machine.TrustedKey()}
+	if err := p.sign(sign); err != nil {
 		return p, err
 	}
-	p.Signature = hex.EncodeToString(signature)
 	e.enter(p)
 	if err := n.commitLog(ctx, p.Term); err != nil {
 		return p, err

@@ -25,7 +25,7 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 			return nil, m.explainPromotion(err)
 		}
 		p := m.node.LastPromotion()
-		next := promotionOf(cluster.Promotion{Member: m.id.NodeID, Replicated: m.machine.Time()})
+		next := promotionOf(cluster.Promotion{Member: m.id.NodeID, Replicated: m.node.Replicated()})
 		next.Epoch = p.Epoch() + 1
 		return &conclavev1.PromoteSiteResponse{Promotion: next}, nil
 	}
