@@ -216,9 +216,12 @@ func (k *call) send(ctx context.Context, n *node, try attempt) *Error {
 	}
 	cfg := &k.client.config
 	if err = n.awaitHandshake(attemptCtx, conn, cfg.DialTimeout); err == nil {
-		err = try(cfg.withReason(attemptCtx), callIdentity{conn, k.token})
+		err = try(k.client.pool.sites.tag(cfg.withReason(attemptCtx)), callIdentity{conn, k.token})
 	}
 	if err == nil {
+		if header := note.epoch.Load(); header != nil {
+			k.client.followSites(*header)
+		}
 		return nil
 	}
 	awaitOwnDeadline(attemptCtx, err)

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 
+	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/network/flow"
 )
 
@@ -193,6 +194,8 @@ type attemptNote struct {
 	sent atomic.Bool
 	// answered: a gRPC server has responded, if only with an error.
 	answered atomic.Bool
+	// epoch is the response's header with that name; nil: it has none.
+	epoch atomic.Pointer[string]
 }
 
 type attemptKey struct{}
@@ -213,10 +216,15 @@ type attemptNotes struct{}
 
 func (attemptNotes) HandleRPC(ctx context.Context, s stats.RPCStats) {
 	note := noteOf(ctx)
-	switch s.(type) {
+	switch s := s.(type) {
 	case *stats.OutHeader:
 		note.sent.Store(true)
-	case *stats.InHeader, *stats.InTrailer:
+	case *stats.InHeader:
+		note.answered.Store(true)
+		if values := s.Header[epoch.Header]; len(values) > 0 {
+			note.epoch.Store(&values[0])
+		}
+	case *stats.InTrailer:
 		note.answered.Store(true)
 	}
 }

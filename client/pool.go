@@ -18,6 +18,7 @@ const (
 type pool struct {
 	nodes []*node // immutable
 	tasks *tasks  // of all clients that share the pool
+	sites siteFollower
 
 	mu      sync.Mutex
 	current int // index of the node that served last

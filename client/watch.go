@@ -114,6 +114,7 @@ func (w *watching[Got, Told]) listen(ctx context.Context, yield func(Told, error
 	k := call{client: w.c, activity: w.activity, effect: reads}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	era := w.c.pool.sites.current()
 	var stream grpc.ServerStreamingClient[Got]
 	err = k.run(ctx, func(attempt context.Context, conn grpc.ClientConnInterface) (err error) {
 		lasting, end := lasting(ctx, attempt)
@@ -130,9 +131,12 @@ func (w *watching[Got, Told]) listen(ctx context.Context, yield func(Told, error
 	if err != nil {
 		return false, false, err
 	}
+	defer context.AfterFunc(era, cancel)() // its node may be in an epoch that has ended
 	for {
 		got, err := stream.Recv()
-		if err != nil {
+		if err != nil && era.Err() != nil {
+			return told, false, nil
+		} else if err != nil {
 			return told, false, w.ended(ctx, &k, err)
 		}
 		told = true

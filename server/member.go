@@ -96,6 +96,8 @@ type member struct {
 
 	follows atomic.Uint64 // the revision of trusts that this node has fully adopted
 
+	hasSites atomic.Bool // the members are in several sites
+
 	leaving atomic.Bool // this node has asked to leave the cluster
 	gone    atomic.Bool // this node knows that it is no longer a member
 }

@@ -39,6 +39,7 @@ type readiness struct {
 // probe updates m.readiness until ctx is done.
 func (m *member) probe(ctx context.Context) {
 	for r := &m.readiness; ctx.Err() == nil; backoff.Sleep(ctx, probeInterval) {
+		m.hasSites.Store(len(m.members.sites()) > 1)
 		began := time.Now()
 		limited, cancel := context.WithTimeout(ctx, leaderTimeout)
 		err := m.node.Probe(limited)

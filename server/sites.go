@@ -103,6 +103,16 @@ func (m *member) addSiteStatus(s *conclavev1.GetStatusResponse, v *fsm.View) err
 	return err
 }
 
+// Epoch returns the epoch of this node's state, and whether its cluster has, or had, a standby site.
+func (n *Node) Epoch() (current uint64, sites bool) {
+	_, m := n.current()
+	if m == nil {
+		return 0, false
+	}
+	applied, _ := m.machine.Applied()
+	return epoch.Of(applied), epoch.Of(applied) > 0 || m.hasSites.Load()
+}
+
 // timestampOf returns nil for 0.
 func timestampOf(t fsm.LogTime) *timestamppb.Timestamp {
 	if t == 0 {

@@ -2,16 +2,20 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"log/slog"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -140,6 +144,80 @@ func TestForcedPromotion(t *testing.T) {
 		if got, err := f.client(old, f.made.RootToken).Secrets.Get(f.ctx, path, client.GetOptions{}); err != nil || got.Version.Number != 1 {
 			t.Errorf("after failback, %s is %+v: %v", path, got, err)
 		}
+	}
+}
+
+// fastClock makes a client's waits a hundred times shorter.
+type fastClock struct{}
+
+func (fastClock) Now() time.Time { return time.Now() }
+
+func (fastClock) Wait(ctx context.Context, d time.Duration) error { return backoff.Sleep(ctx, d/100) }
+
+// A client with both sites leaves an old site that is isolated and still serves. Its watch moves too, and it never goes back.
+func TestClientsFollowAPromotion(t *testing.T) {
+	t.Parallel()
+	f, standby := withStandby(t)
+	if err := errors.Join(standby.Close(), f.first.Close()); err != nil {
+		t.Fatal(err)
+	}
+	// At new addresses, the two cannot find each other.
+	old, promoted := startNode(t, withLogins(Config{DataDir: f.first.cfg.DataDir})), startNode(t, withLogins(Config{DataDir: standby.cfg.DataDir}))
+	f.unseal(old)
+	f.eventually("the old site is ready", func() error { return old.member.catchUp(f.ctx) })
+	c, err := client.New(client.Config{Addresses: []string{old.APIAddress(), promoted.APIAddress()}, CAFile: old.cfg.CAPath(),
+		Token: client.NewToken(f.made.RootToken), Clock: fastClock{}, RetryFor: time.Millisecond})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Paths.Write(f.ctx, "secret/data/app", map[string]any{"data": map[string]any{"v": "lost"}}, client.PathOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	for change, err := range c.Secrets.Watch(f.ctx, "app", client.WatchOptions{}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if epoch.Of(change.Index) == 1 && change.Version.Number == 1 {
+			break
+		}
+		if _, err := f.client(promoted, "").Operator.PromoteSite(f.ctx, f.shares()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := promoted.Close(); err != nil {
+		t.Fatal(err)
+	}
+	_, err = c.Secrets.Get(f.ctx, "app", client.GetOptions{})
+	refusedWith(t, err, "has seen a later epoch")
+	if _, err := f.client(old, f.made.RootToken).Secrets.Get(f.ctx, "app", client.GetOptions{}); err != nil {
+		t.Fatalf("the old site does not serve other clients: %v", err)
+	}
+}
+
+// After a planned switch, a client moves from the standby to the active site.
+func TestClientsFollowASwitch(t *testing.T) {
+	t.Parallel()
+	f, standby := withStandby(t)
+	f.unseal(standby)
+	c, err := client.New(client.Config{Addresses: []string{f.first.APIAddress(), standby.APIAddress()}, CAFile: standby.cfg.CAPath(),
+		Token: client.NewToken(f.made.RootToken), Clock: fastClock{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for _, site := range []string{"dr", "main"} {
+		if _, err := c.Operator.SwitchSite(f.ctx, site); err != nil {
+			t.Fatal(err)
+		}
+		f.eventually("the client uses "+site, func() error {
+			_, err := c.Secrets.Get(f.ctx, "app", client.GetOptions{})
+			s, serr := c.Status(f.ctx)
+			if s.Site != site {
+				return errNotYet
+			}
+			return errors.Join(err, serr)
+		})
 	}
 }
 

@@ -16,3 +16,7 @@ func Of(index uint64) uint64 { return index / indexes }
 
 // First returns the first index of an epoch.
 func First(epoch uint64) uint64 { return epoch * indexes }
+
+// Header is the gRPC metadata key for an epoch, in decimal. A node whose cluster has, or had, a standby site responds with its own. A
+// client sends the highest that it has seen, and a node of an earlier epoch rejects the call.
+const Header = "x-conclave-epoch"

@@ -20,6 +20,8 @@ var keyless = map[string]string{
 	// A restored cluster has the snapshot's idempotency records.
 	"Snapshots": "Save Restore",
 	"Status":    "Get",
+	// A switch and a drill can be repeated, and a repeated promotion is refused, because the cluster has a leader.
+	"Sites": "Switch Promote Drill",
 }
 
 // Every state-changing call can be retried: it takes an idempotency key.

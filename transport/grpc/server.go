@@ -92,7 +92,7 @@ func New(o Options) *Server {
 	calls := places.New(o.MaxInFlight, o.MaxInFlight, o.Busy)
 	served := methodMetrics{}
 	guards := []grpc.UnaryServerInterceptor{served.observe(o.Tracer), guardCall(o.Logger), findClient(o.Proxies),
-		limitCalls(calls, places.New(o.MaxInFlight, o.MaxInFlight, o.Busy))}
+		limitCalls(calls, places.New(o.MaxInFlight, o.MaxInFlight, o.Busy)), guardEpoch(o.Node)}
 	g := grpc.NewServer(
 		grpc.Creds(watchedCredentials{credentials.NewTLS(o.TLS), kept}),
 		grpc.ForceServerCodecV2(newCodec()),
@@ -107,7 +107,8 @@ func New(o Options) *Server {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.ChainUnaryInterceptor(append([]grpc.UnaryServerInterceptor{addressResponse}, append(guards, limitFields)...)...),
-		grpc.ChainStreamInterceptor(addressResponses, guardStream(guards[0]), guardStream(guards[1]), guardStream(guards[2]), guardStream(guards[3])),
+		grpc.ChainStreamInterceptor(addressResponses, guardStream(guards[0]), guardStream(guards[1]), guardStream(guards[2]), guardStream(guards[3]),
+			guardStream(guards[4])),
 	)
 	closing, ending := context.WithCancel(context.Background())
 	s := &Server{grpc: g, health: health.NewServer(), budget: kept, served: served, ending: ending}

@@ -38,11 +38,14 @@ func (s *runSecrets) changes(ctx context.Context, path reference.Path) iter.Seq2
 
 // follow watches a secret, and restarts or signals the command whenever a change affects its environment.
 func (s *runSecrets) follow(ctx context.Context, path reference.Path, restarts chan<- child.Restart) {
-	told := false
+	told, first := false, true
 	for ctx.Err() == nil {
 		for version, err := range s.changes(ctx, path) {
 			if err == nil {
-				told = false
+				if !first { // after a restore or a forced promotion, a known number can be another version
+					version = 0
+				}
+				told, first = false, false
 				s.changed(ctx, path, version, restarts)
 				continue
 			}
@@ -66,7 +69,7 @@ func (s *runSecrets) follow(ctx context.Context, path reference.Path, restarts c
 	}
 }
 
-// changed reads a secret that has changed since the command started.
+// changed reads a secret that has changed since the command started, unless it has that version. 0 is an unknown version.
 func (s *runSecrets) changed(ctx context.Context, path reference.Path, version uint64, restarts chan<- child.Restart) {
 	s.mu.Lock()
 	before, had := s.env, s.found[path].version
