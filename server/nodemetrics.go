@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -54,7 +56,7 @@ func (m *member) metrics(ctx context.Context) metrics.Samples {
 	}
 	all = slices.Concat(all, m.members.metrics(), m.stateMetrics.effectMetrics(), m.jobs.Metrics(), m.scrubber.metrics(), m.auditMetrics(),
 		cleanupSamples(m.cleanup))
-	counts := []func(context.Context) (metrics.Samples, error){m.stateMetrics.ledgerMetrics}
+	counts := []func(context.Context) (metrics.Samples, error){m.stateMetrics.ledgerMetrics, m.siteMetrics}
 	if barrier, err := m.gate.Barrier(); err == nil {
 		all = append(all, metrics.KeysLocked.Whether(barrier.MemoryWarning() == ""), metrics.UnsealFailing.Is(m.failingUnseals()),
 			metrics.UnsealProviders.Is(float64(len(m.opener.providers()))))
@@ -73,6 +75,23 @@ func (m *member) metrics(ctx context.Context) metrics.Samples {
 		}
 	}
 	return all
+}
+
+// siteMetrics returns what the status says about sites, which a sealed node knows too.
+func (m *member) siteMetrics(context.Context) (metrics.Samples, error) {
+	s := &conclavev1.GetStatusResponse{}
+	if err := readApplied(m.machine, func(v *fsm.View) error { return m.addSiteStatus(s, v) }); err != nil {
+		return nil, err
+	}
+	standby := !cluster.IsReader(m.id.NodeID) && m.members.isStandby(m.id.NodeID)
+	all := metrics.Samples{metrics.Standby.Whether(standby), metrics.Epoch.Is(float64(s.Epoch)), metrics.Fenced.Whether(m.node.Fenced())}
+	for _, site := range s.Sites {
+		if !site.Active {
+			all = append(all, metrics.StandbyLag.Is(site.Lag.AsDuration().Seconds(), site.Name), metrics.StandbyMembers.Is(float64(site.Members), site.Name),
+				metrics.StandbyResponding.Is(float64(site.Responding), site.Name), metrics.StandbyDrilled.Is(float64(site.DrilledAt.GetSeconds()), site.Name))
+		}
+	}
+	return all, nil
 }
 
 func (m *member) auditMetrics() (all metrics.Samples) {

@@ -176,6 +176,41 @@ func TestNumbersOfRemovedNode(t *testing.T) {
 	f.counts(gone, metrics.CanAnswer, 0)
 }
 
+// Both sites report the standby site, even on a sealed node. Only a sealed standby responds to the health check with drsecondarycode.
+func TestNumbersOfSites(t *testing.T) {
+	t.Parallel()
+	f, standby := withStandby(t)
+	f.counts(f.first, metrics.Standby, 0)
+	f.counts(standby, metrics.Standby, 1)
+	for _, n := range []*Node{f.first, standby} {
+		f.counts(n, metrics.Epoch, 0)
+		f.counts(n, metrics.Fenced, 0)
+		f.counts(n, metrics.StandbyLag, 0, "dr")
+		f.counts(n, metrics.StandbyMembers, 1)
+		f.counts(n, metrics.StandbyResponding, 1, "dr")
+		f.counts(n, metrics.StandbyDrilled, 0, "dr")
+	}
+	if _, err := f.client(standby, "").Operator.DrillSite(f.ctx, f.shares()); err != nil {
+		t.Fatal(err)
+	}
+	f.counts(f.first, metrics.StandbyDrilled, float64(f.status(standby).Sites[0].DrilledAt.Unix()), "dr")
+
+	const probe = "sys/health?drsecondarycode=200"
+	if plain, asked := f.send(standby, "GET", "sys/health", ""), f.send(standby, "GET", probe, ""); plain != 503 || asked != 200 {
+		t.Errorf("a sealed standby responds with %d, and to %s with %d", plain, probe, asked)
+	}
+	if err := standby.Close(); err != nil {
+		t.Fatal(err)
+	}
+	f.counts(f.first, metrics.StandbyResponding, 0, "dr")
+	if err := f.first.Seal(f.ctx, callerOf(f.made.RootToken)); err != nil {
+		t.Fatal(err)
+	}
+	if code := f.send(f.first, "GET", probe, ""); code != 503 {
+		t.Errorf("a sealed voter responds to %s with %d", probe, code)
+	}
+}
+
 // removed joins a node, and removes it.
 func (f *testCluster) removed(cfg Config) *Node {
 	f.t.Helper()

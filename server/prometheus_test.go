@@ -134,26 +134,27 @@ func (p prometheus) fires(alarms ...string) {
 	}
 }
 
-// A real Prometheus scrapes a serving node, a sealed one, a removed one and one that is down. Each dashboard panel has data, and
-// the alerts fire whose conditions can be produced here within seconds.
+// A real Prometheus scrapes a serving node, a sealed one, a removed one, a standby and one that is down. Each dashboard panel has
+// data, and the alerts fire whose conditions can be produced here within seconds.
 func TestWithPrometheus(t *testing.T) {
 	if testenv.Short(t) {
 		t.Skip("Prometheus takes five seconds to find its targets")
 	}
 	program := testenv.Program(t, "prometheus")
 	t.Parallel()
-	serving, sealed, removed, gone := testport.One(t), testport.One(t), testport.One(t), testport.One(t)
+	serving, sealed, removed, gone, standby := testport.One(t), testport.One(t), testport.One(t), testport.One(t), testport.One(t)
 	f := foundClusterWith(t, withLogins(Config{Metrics: MetricsConfig{Address: serving}}))
-	p := startPrometheus(f, program, serving, sealed, removed, gone)
+	p := startPrometheus(f, program, serving, sealed, removed, gone, standby)
 	n := f.first
 	f.removed(withLogins(Config{Metrics: MetricsConfig{Address: removed}}))
 	second := f.joinWith(withLogins(Config{Metrics: MetricsConfig{Address: sealed}}))
 	f.counts(n, metrics.Members, 2, "voter")
+	f.joinWith(withLogins(Config{Site: "dr", Metrics: MetricsConfig{Address: standby}}))
 	f.write("sys/auth/approle", map[string]any{"type": "approle"})
 	f.send(n, "GET", "secret/data/a", "")
-	p.fires("NodeDown", "RemovedNodeRuns", "SurvivesNoFailure", "NoBackups")
+	p.fires("NodeDown", "RemovedNodeRuns", "SurvivesNoFailure", "NoBackups", "StandbyNotDrilled")
 	p.finds(`ALERTS{alertname="ConclaveSealed"} and on (instance) up{instance="`+sealed+`"}`, "1")
-	p.finds(`count(ALERTS{alertname="ConclaveSealed"})`, "1") // and not the removed one
+	p.finds(`count(ALERTS{alertname="ConclaveSealed"})`, "1") // and neither the removed one nor the standby
 	p.finds(`up{instance="`+serving+`"}`, "1")
 
 	f.failRotation()
@@ -188,7 +189,7 @@ func TestWithPrometheus(t *testing.T) {
 	}
 	fill := strings.NewReplacer("$job", "conclave", "$instance", ".*", "$__rate_interval", "1m")
 	want := map[string][]string{"Nodes that answer": {"1"}, "Sealed": {"1"}, "Down": {"1"}, "Failures survived": {"0"}, "Failing rotations": {"1"},
-		"Nodes": {"1", "2", "4", "5"}} // leads, sealed, removed, down
+		"Nodes": {"1", "2", "4", "5", "6"}} // leads, sealed, removed, down, sealed standby
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
 			p.finds(fill.Replace(target.Expr), want[panel.Title]...)

@@ -21,3 +21,14 @@ tests:
         exp_samples:
           - {labels: '{alertname="ConclaveVersionsDiffer"}', value: 1}
           - {labels: '{alertname="ConclaveNoBackups"}', value: 1}
+  - interval: 1d
+    input_series:
+      - {series: 'conclave_standby_drill_seconds{instance="n1", standby_site="never"}', values: "0x95"}
+      - {series: 'conclave_standby_drill_seconds{instance="n1", standby_site="once"}', values: "3600x95"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 89d
+        exp_samples: [{labels: '{alertname="ConclaveStandbyNotDrilled"}', value: 1}]
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 93d
+        exp_samples: [{labels: '{alertname="ConclaveStandbyNotDrilled"}', value: 2}]

@@ -3,15 +3,19 @@ groups:
   - name: conclave
     rules:
       # A target is a node if it is in the job of docs/operations/monitoring.md, is a pod of the Helm chart, or has reported a node's metrics lately.
+      # ConclaveStandbyUnreachable reports the standbys that the leader misses too.
       - alert: ConclaveNodeDown
-        expr: up{job="conclave"} == 0 or up{app_kubernetes_io_name="conclave"} == 0 or (up == 0 and last_over_time(conclave_unsealed[1d]))
+        expr: >-
+          (up{job="conclave"} == 0 or up{app_kubernetes_io_name="conclave"} == 0 or (up == 0 and last_over_time(conclave_unsealed[1d])))
+          unless (last_over_time(conclave_standby[1d]) == 1
+            and on (job) (conclave_standby_members_responding < conclave_standby_members and on (job, instance) conclave_leads == 1))
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is down"
           action: "Restart it. A cluster of three keeps serving with two nodes, but not with one."
       - alert: ConclaveSealed
-        expr: conclave_unsealed == 0 unless conclave_removed == 1
+        expr: conclave_unsealed == 0 unless conclave_removed == 1 unless conclave_standby == 1 unless conclave_fenced == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -80,14 +84,14 @@ groups:
           summary: "{{ $labels.instance }} has not verified its data for a week"
           action: "See its log: the disk may be too slow."
       - alert: ConclaveServesNobody
-        expr: max by (job) (conclave_can_answer) == 0
+        expr: max by (job) (conclave_can_answer) == 0 unless min by (job) (conclave_standby) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "No node is ready to serve requests"
           action: "conclave operator diagnose"
       - alert: ConclaveNodeNotReady
-        expr: conclave_can_answer == 0 and conclave_unsealed == 1
+        expr: conclave_can_answer == 0 and conclave_unsealed == 1 unless (conclave_standby == 1 and conclave_raft_leader_known == 0)
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -101,21 +105,25 @@ groups:
           summary: "{{ $labels.instance }} was removed from the cluster, and still runs"
           action: "Stop it, and remove it from Prometheus, load balancers and clients."
       - alert: ConclaveSurvivesNoFailure
-        expr: max by (job) (conclave_raft_failure_tolerance) < 1
+        expr: max by (job) (conclave_raft_failure_tolerance unless conclave_standby == 1) < 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The next failure of a voter stops the cluster"
           action: "Restart the voters that are down, or add nodes until there are three. Restart no other until then."
+      # Indexes and terms jump at a forced promotion: each epoch has 1e13 indexes.
       - alert: ConclaveNodeBehind
-        expr: max by (job) (conclave_raft_applied_index) - on (job) group_right conclave_raft_applied_index > 50000
+        expr: >-
+          max by (job) (conclave_raft_applied_index) - on (job) group_right conclave_raft_applied_index > 50000
+          and floor(conclave_raft_applied_index / 1e13) == on (job) group_left floor(max by (job) (conclave_raft_applied_index) / 1e13)
+          unless (conclave_standby == 1 and conclave_raft_leader_known == 0)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} lags behind the other nodes"
           action: "Check with conclave operator members whether it is receiving a snapshot. If not, check its disk and its network."
       - alert: ConclaveElections
-        expr: max by (job) (delta(conclave_raft_term[15m])) > 10
+        expr: max by (job) (delta(conclave_raft_term[15m]) unless changes(conclave_epoch[1h]) > 0) > 10
         labels: {severity: warning}
         annotations:
           summary: "The leader keeps changing, and writes wait each time"
@@ -210,3 +218,39 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} may stay sealed after its next restart"
           action: "Its log names the failing auto-unseal provider. Fix it while the node runs."
+      # A node that is cut off itself overestimates the lag, so the lowest value counts.
+      - alert: ConclaveStandbyLags
+        expr: min by (job, standby_site) (conclave_standby_lag_seconds) > 30
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A forced promotion of site {{ $labels.standby_site }} would lose more than 30 seconds of writes"
+          action: "Check the network between the sites, and the standbys' disks: conclave operator site list"
+      - alert: ConclaveStandbyUnreachable
+        expr: max by (job, standby_site) (conclave_standby_members - conclave_standby_members_responding and on (job, instance) conclave_leads == 1) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader cannot reach {{ $value }} of the nodes in standby site {{ $labels.standby_site }}"
+          action: "Start them, or repair the network between the sites. The active site does not depend on them."
+      - alert: ConclaveStandbyNotDrilled
+        expr: max by (job, standby_site) (conclave_standby_drill_seconds) == 0 or time() - max by (job, standby_site) (conclave_standby_drill_seconds) > 90 * 86400
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "Standby site {{ $labels.standby_site }} has passed no drill in the last 90 days"
+          action: "conclave operator site drill"
+      - alert: ConclaveOldSiteRuns
+        expr: max by (job) (conclave_epoch) > min by (job) (conclave_epoch)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Some nodes have not learned of a forced promotion, and may accept writes that will be discarded"
+          action: "Stop them, or let them reach the promoted site: docs/operations/standby-site.md#fencing."
+      - alert: ConclaveFenced
+        expr: conclave_fenced == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is fenced, and has not received the promoted site's data"
+          action: "Check with conclave operator members whether it is receiving a snapshot. If not, check the network between the sites."

@@ -175,3 +175,59 @@ tests:
       - {series: 'conclave_unseal_ways_failing{job="conclave", instance="n1"}', values: "0x40"}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 70m, exp_samples: []}
+  # A job with only a sealed standby raises none.
+  - interval: 1m
+    input_series:
+      - {series: 'conclave_standby{job="conclave", instance="s1"}', values: "1x20"}
+      - {series: 'conclave_unsealed{job="conclave", instance="s1"}', values: "0x20"}
+      - {series: 'conclave_can_answer{job="conclave", instance="s1"}', values: "0x20"}
+      - {series: 'conclave_raft_leader_known{job="conclave", instance="s1"}', values: "1x20"}
+      - {series: 'conclave_standby_lag_seconds{job="conclave", instance="s1", standby_site="dr"}', values: "1x20"}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 15m, exp_samples: []}
+  # A standby site is cut off. Prometheus still reaches s1, but not s2.
+  - interval: 1m
+    input_series:
+      - {series: 'conclave_standby{job="conclave", instance="n1"}', values: "0x20"}
+      - {series: 'conclave_leads{job="conclave", instance="n1"}', values: "1x20"}
+      - {series: 'conclave_can_answer{job="conclave", instance="n1"}', values: "1x20"}
+      - {series: 'conclave_raft_leader_known{job="conclave", instance="n1"}', values: "1x20"}
+      - {series: 'conclave_raft_applied_index{job="conclave", instance="n1"}', values: "0+100000x20"}
+      - {series: 'conclave_standby_lag_seconds{job="conclave", instance="n1", standby_site="dr"}', values: "0+60x20"}
+      - {series: 'conclave_standby_members{job="conclave", instance="n1", standby_site="dr"}', values: "2x20"}
+      - {series: 'conclave_standby_members_responding{job="conclave", instance="n1", standby_site="dr"}', values: "0x20"}
+      - {series: 'conclave_standby{job="conclave", instance="s1"}', values: "1x20"}
+      - {series: 'conclave_unsealed{job="conclave", instance="s1"}', values: "1x20"}
+      - {series: 'conclave_can_answer{job="conclave", instance="s1"}', values: "0x20"}
+      - {series: 'conclave_raft_leader_known{job="conclave", instance="s1"}', values: "0x20"}
+      - {series: 'conclave_raft_applied_index{job="conclave", instance="s1"}', values: "5x20"}
+      - {series: 'conclave_raft_failure_tolerance{job="conclave", instance="s1"}', values: "-2x20"}
+      - {series: 'conclave_standby_lag_seconds{job="conclave", instance="s1", standby_site="dr"}', values: "0+60x20"}
+      - {series: 'conclave_standby_members{job="conclave", instance="s1", standby_site="dr"}', values: "2x20"}
+      - {series: 'conclave_standby_members_responding{job="conclave", instance="s1", standby_site="dr"}', values: "2x20"}
+      - {series: 'up{job="conclave", instance="s2"}', values: "1 0x20"}
+      - {series: 'conclave_standby{job="conclave", instance="s2"}', values: "1 stale"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="ConclaveStandbyLags"}', value: 1}
+          - {labels: '{alertname="ConclaveStandbyUnreachable"}', value: 1}
+  # After a forced promotion, n1 is still isolated and n2 is fenced. The jump of indexes and terms is neither lag nor elections.
+  - interval: 1m
+    input_series:
+      - {series: 'conclave_epoch{job="conclave", instance="s1"}', values: "0 1x20"}
+      - {series: 'conclave_raft_applied_index{job="conclave", instance="s1"}', values: "5 10000000000005x20"}
+      - {series: 'conclave_raft_term{job="conclave", instance="s1"}', values: "3 1000000x20"}
+      - {series: 'conclave_epoch{job="conclave", instance="n1"}', values: "0x20"}
+      - {series: 'conclave_raft_applied_index{job="conclave", instance="n1"}', values: "9x20"}
+      - {series: 'conclave_epoch{job="conclave", instance="n2"}', values: "1x20"}
+      - {series: 'conclave_fenced{job="conclave", instance="n2"}', values: "1x20"}
+      - {series: 'conclave_unsealed{job="conclave", instance="n2"}', values: "0x20"}
+      - {series: 'conclave_raft_applied_index{job="conclave", instance="n2"}', values: "9x20"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="ConclaveOldSiteRuns"}', value: 1}
+          - {labels: '{alertname="ConclaveFenced"}', value: 1}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -151,6 +152,8 @@ func (h *handler) health(w http.ResponseWriter, r *http.Request) {
 		status = code("uninitcode", http.StatusNotImplemented)
 	case s.Hindrance == conclavev1.Hindrance_HINDRANCE_REMOVED:
 		status = code("removedcode", code("sealedcode", statusRemoved))
+	case s.Sealed && isStandby(s):
+		status = code("drsecondarycode", code("sealedcode", http.StatusServiceUnavailable))
 	case s.Sealed:
 		status = code("sealedcode", http.StatusServiceUnavailable)
 	case s.Hindrance == conclavev1.Hindrance_HINDRANCE_NO_LEADER:
@@ -180,6 +183,11 @@ func (h *handler) health(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	write(w, status, out)
+}
+
+// isStandby reports whether the node is a non-voter outside the active site.
+func isStandby(s *conclavev1.GetStatusResponse) bool {
+	return s.Role == "non-voter" && slices.ContainsFunc(s.Sites, func(site *conclavev1.Site) bool { return site.Active && site.Name != s.Site })
 }
 
 func clusterName(s *conclavev1.GetStatusResponse) string {

@@ -90,6 +90,8 @@ type autopilotServer struct {
 	Healthy   bool   `json:"healthy"`
 	Status    string `json:"status"` // leader, voter, non-voter
 	Version   string `json:"version"`
+	// StandbySite is not Vault's, and appears only for a standby.
+	StandbySite string `json:"standby_site,omitempty"`
 }
 
 func (h *handler) autopilot(w http.ResponseWriter, r *http.Request) {
@@ -111,6 +113,9 @@ func stateOf(members []*conclavev1.Member) *autopilotState {
 		if n.Alive {
 			s.Node = "alive"
 		}
+		if n.Standby {
+			s.StandbySite = n.Site
+		}
 		if n.Voter {
 			s.Status, out.Voters = "voter", append(out.Voters, n.Id)
 			if healthy {
@@ -122,7 +127,7 @@ func stateOf(members []*conclavev1.Member) *autopilotState {
 		if n.Leader {
 			s.Status, out.Leader = "leader", n.Id
 		}
-		out.Healthy = out.Healthy && healthy
+		out.Healthy = out.Healthy && (healthy || n.Standby && !n.Voter) // the active site does not depend on a standby
 		out.Servers[n.Id] = s
 	}
 	out.Tolerance = max(0, live-len(out.Voters)/2-1)

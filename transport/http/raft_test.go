@@ -38,3 +38,11 @@ func TestFailureTolerance(t *testing.T) {
 		}
 	}
 }
+
+// A standby that is cut off is unhealthy itself, and the cluster is not.
+func TestCutOffStandbyLeavesTheClusterHealthy(t *testing.T) {
+	s := stateOf([]*conclavev1.Member{{Id: "a", Alive: true, Voter: true, Site: "main"}, {Id: "b", Standby: true, Site: "dr"}})
+	if b := s.Servers["b"]; !s.Healthy || b.Healthy || b.Status != "non-voter" || b.StandbySite != "dr" || s.Servers["a"].StandbySite != "" {
+		t.Errorf("%+v", s)
+	}
+}

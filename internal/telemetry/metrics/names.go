@@ -63,6 +63,18 @@ var (
 	FeatureLevel = gauge("feature_level", "the cluster's feature level, which all members support")
 )
 
+// Sites. The label is not "site", which scrape configurations often give to their targets.
+var (
+	Standby    = gauge("standby", "whether this node is a standby, which does not vote and may stay sealed")
+	Epoch      = gauge("epoch", "how many forced promotions this node knows of")
+	Fenced     = gauge("fenced", "whether this node has learned of a forced promotion, and waits for the promoted site's data")
+	StandbyLag = gauge("standby_lag_seconds", "how much time of writes a forced promotion of a standby site would lose, as this node sees it",
+		"standby_site")
+	StandbyMembers    = gauge("standby_members", "members of a standby site", "standby_site")
+	StandbyResponding = gauge("standby_members_responding", "members of a standby site that respond to this node", "standby_site")
+	StandbyDrilled    = gauge("standby_drill_seconds", "when a standby site last passed a drill, in Unix seconds; 0 if it never has", "standby_site")
+)
+
 // Stored objects and background jobs.
 var (
 	Tokens    = gauge("tokens", "service tokens; batch tokens are not stored").vault("token.count")
