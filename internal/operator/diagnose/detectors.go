@@ -57,13 +57,21 @@ func statuses(problem func(*client.NodeStatus) string) detector {
 // notReady finds unsealed nodes that are not ready for the given reason. The check "leader" covers nodes that know no leader.
 func notReady(hindrance, problem string) detector {
 	return nodes(func(n nodestatus.Node) bool { return n.Status != nil && !n.Status.Sealed }, func(_ *nodestatus.Cluster, n nodestatus.Node) string {
-		return when(n.Status.Hindrance == hindrance && n.Status.LeaderID != "", "%s", problem)
+		missing := n.Standby() && n.Member != nil && !n.Member.Alive
+		return when(n.Status.Hindrance == hindrance && n.Status.LeaderID != "" && !missing, "%s", problem)
 	})
 }
 
 // replicatedStatuses is statuses for fields from the replicated state, which only members have.
 func replicatedStatuses(problem func(now time.Time, s *client.NodeStatus) string) detector {
 	return clusterWide(nodes(inCluster, func(c *nodestatus.Cluster, n nodestatus.Node) string { return problem(c.Time, n.Status) }))
+}
+
+// current returns the cluster without the nodes that do not follow the active site.
+func current(c *nodestatus.Cluster) *nodestatus.Cluster {
+	rest := *c
+	rest.Nodes = slices.DeleteFunc(slices.Clone(c.Nodes), c.Outdated)
+	return &rest
 }
 
 func inCluster(n nodestatus.Node) bool {
@@ -111,7 +119,7 @@ func count(v float64) string { return fmt.Sprintf("%.0f", v) }
 // clusterWide turns a finding that every node would report into one for the cluster.
 func clusterWide(l detector) detector {
 	return func(c *nodestatus.Cluster) ([]found, bool) {
-		all, checked := l(c)
+		all, checked := l(current(c))
 		if len(all) > 0 {
 			all = []found{{problem: all[0].problem}}
 		}
@@ -173,7 +181,7 @@ func rejectedRequests(denied bool) detector {
 			}
 		}
 		tell("", "The members could not be listed, so some may be missing here", c.Unlisted)
-		for _, n := range c.Nodes {
+		for _, n := range current(c).Nodes {
 			tell(n.Name, "The metrics could not be read, so disk, certificates and limits were not checked", n.Untold)
 		}
 		return all, anyNode(c, nodestatus.Node.Open)
@@ -185,6 +193,9 @@ func rejectedRequests(denied bool) detector {
 func sealed(all bool) detector {
 	return nodes(func(n nodestatus.Node) bool { return inCluster(n) || n.Sealed() }, func(c *nodestatus.Cluster, n nodestatus.Node) string {
 		serves := c.Single || anyNode(c, func(o nodestatus.Node) bool { return o.Open() || o.Member != nil && o.Member.Alive && !o.Member.Sealed })
+		if n.Standby() || n.Fenced() {
+			return ""
+		}
 		if all {
 			return when(n.Sealed() && !serves, "Every node that responded is sealed, so no client is served.")
 		}
@@ -200,6 +211,9 @@ func leaderless(c *nodestatus.Cluster) bool {
 func cutLinks(c *nodestatus.Cluster, n nodestatus.Node) string {
 	var targets []string
 	for _, o := range c.Nodes {
+		if n.Standby() || o.Standby() {
+			continue
+		}
 		if o.Member != nil && (o.Member.Alive || inCluster(o)) && slices.Contains(strings.Fields(n.Member.CannotReach), o.Member.ID) {
 			targets = append(targets, fmt.Sprintf("%s at %s", o.Name, o.Member.PeerAddress))
 		}
@@ -220,7 +234,8 @@ func quorumOf(c *nodestatus.Cluster) *Quorum {
 				q.CutOff++
 			}
 		}
-		if tolerance, known := n.Numbers.Value(metrics.FailureTolerance); known && !c.Listed && (q.Voters == 0 || n.Numbers.Sum(metrics.Leads) == 1) {
+		if tolerance, known := n.Numbers.Value(metrics.FailureTolerance); known && !c.Listed && !c.Outdated(n) &&
+			(q.Voters == 0 || n.Numbers.Sum(metrics.Leads) == 1) {
 			q.Voters = int(n.Numbers.Sum(metrics.Members, "voter"))
 			q.Alive = int(tolerance) + q.Voters/2 + 1
 		}
@@ -304,7 +319,7 @@ func aheadOrBehind(offset time.Duration) string {
 
 // clusterTime finds cluster time that differs from the members' wall clocks by more than a restart can explain.
 func clusterTime(c *nodestatus.Cluster) (all []found, checked bool) {
-	for _, n := range c.Nodes {
+	for _, n := range current(c).Nodes {
 		value, known := n.Numbers.Value(metrics.ClusterTimeOffset)
 		checked = checked || known
 		if offset := seconds(value); offset.Abs() > 30*time.Second {

@@ -84,6 +84,34 @@ func cannotReach(ids string, cutOff bool) func(*nodestatus.Node) {
 	return func(n *nodestatus.Node) { n.Member.CannotReach, n.Member.CutOff = ids, cutOff }
 }
 
+// standby adds n4 and n5, the sealed nodes of the standby site dr, and lets change alter what all nodes say about that site.
+func standby(change func(*client.Site)) trouble {
+	return func(c *nodestatus.Cluster) {
+		c.Nodes = append(c.Nodes, healthy(5).Nodes[3:]...)
+		on(func(n *nodestatus.Node) {
+			seal(n)
+			n.Member.Voter, n.Member.Standby, n.Member.Site, n.Member.Lag, n.Status.Role, n.Status.Site = false, true, "dr", 2000, "non-voter", "dr"
+		}, 4, 5)(c)
+		dr := client.Site{Name: "dr", Members: 2, Responding: 2, Lag: maxStandbyLag, DrilledAt: now.Add(-maxDrillAge)}
+		if change != nil {
+			change(&dr)
+		}
+		for _, n := range c.Nodes {
+			n.Status.Sites = []client.Site{dr, {Name: "main", Active: true, Members: 3, Voters: 3, Responding: 3}}
+		}
+	}
+}
+
+// isolated is an unsealed standby that has been cut off for long, and that this machine still reaches.
+func isolated(n *nodestatus.Node) {
+	n.Member.Alive, n.Member.Lag, n.Untold = false, 0, errors.New("no leader")
+	n.Status.Sealed, n.Status.LeaderID, n.Status.Hindrance, n.Status.Backups = false, "", client.HindranceNoLeader, nil
+}
+
+func promoted(n *nodestatus.Node) {
+	n.Status.Epoch, n.Status.Promotion = 1, &client.Promotion{PromotedAt: now}
+}
+
 func slowCommits() metrics.Sample {
 	var h metrics.Histogram
 	for range 100 {
@@ -131,6 +159,25 @@ var troubles = []struct {
 	{and(unlisted, has(metrics.Leads.Is(1), metrics.FailureTolerance.Is(0))), "warning quorum", "2 of 3"},
 	{on(func(n *nodestatus.Node) { n.Member.Lag++ }, 2), "warning replication n2", "1001 entries"},
 	{on(func(n *nodestatus.Node) { n.Member.Lag, n.Member.SnapshotSize = 1e6, 3*gib }, 2), "note replication n2", "0 B of 3.0 GiB"},
+	{standby(nil), "", ""},
+	{and(standby(nil), func(c *nodestatus.Cluster) { c.Nodes = c.Nodes[3:4]; c.Nodes[0].Member, c.Listed = nil, false }), "", ""},
+	{and(standby(func(s *client.Site) { s.Responding, s.Lag = 0, time.Hour }), on(isolated, 4), on(down, 5), on(cannotReach("n4 n5", false), 1, 2, 3)),
+		"warning sites", "No node of the standby site dr responds to the active site. Its lag is 1h0m0s"},
+	{and(standby(nil), on(isolated, 4), func(c *nodestatus.Cluster) {
+		c.Nodes[3].Numbers = metrics.Samples{metrics.FailureTolerance.Is(-2), metrics.Members.Is(3, "voter")}
+		c.Nodes, c.Listed = c.Nodes[3:4], false
+		c.Nodes[0].Member = nil
+	}), "critical leader", "the active site is down, or cut off"},
+	{and(standby(func(s *client.Site) { s.Responding = 1 }), on(down, 5)), "warning sites", "1 of the 2 nodes of the standby site dr respond. Missing: n5"},
+	{and(standby(nil), on(cannotReach("n1", false), 4, 5)), "warning sites", "n4 to n1, n5 to n1"},
+	{standby(func(s *client.Site) { s.Lag = time.Minute }), "warning sites", "would lose 1m0s"},
+	{standby(func(s *client.Site) { s.DrilledAt = time.Time{} }), "warning sites", "never passed a drill"},
+	{standby(func(s *client.Site) { s.DrilledAt = now.Add(-91 * day) }), "warning sites", "91 days ago"},
+	{standby(func(s *client.Site) { s.Voters = 1 }), "warning sites", "dr and main have voters"},
+	{on(promoted, 1), "critical sites n2 n3", "may still serve"},
+	{and(on(promoted, 1, 2, 3), on(func(n *nodestatus.Node) { seal(n); noLeader(n); n.Status.Hindrance = client.HindranceFenced }, 2)),
+		"warning sites n2", "fenced"},
+	{on(func(n *nodestatus.Node) { promoted(n); n.Status.CopiedAt = now }, 1, 2, 3), "warning outside", "promoted by force"},
 	{has(slowCommits()), "warning replication n2", "250 ms"},
 	{on(func(n *nodestatus.Node) { n.Status.Version = "2" }, 1), "warning versions", "1 on n2, n3; 2 on n1"},
 	{on(func(n *nodestatus.Node) { n.Member.ClockOffset = -time.Minute }, 2), "warning clocks n2", "1m0s behind"},
@@ -222,7 +269,7 @@ func TestPassedAndUnchecked(t *testing.T) {
 	}
 	c := healthy(3)
 	and(on(seal, 1, 2, 3), unlisted)(c)
-	if r := Examine(c); strings.Join(r.Passed, " ") != "reach leader versions backups" || r.Quorum != nil {
+	if r := Examine(c); strings.Join(r.Passed, " ") != "reach leader sites versions backups" || r.Quorum != nil {
 		t.Errorf("of a sealed cluster: %+v", r)
 	}
 }

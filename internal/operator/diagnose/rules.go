@@ -40,7 +40,9 @@ var rules = []rule{
 	{"access", Warning, rejectedRequests(true), "Use a token that may read sys/metrics, and sys/members with sudo."},
 	{"access", Warning, rejectedRequests(false), "Fix the other findings first. This command cannot read the metrics of a node of an earlier release: upgrade it."},
 
-	{"members", Warning, members(func(m *client.Member) string { return when(!m.Alive, "The other members cannot reach it.") }),
+	{"members", Warning, nodes(listed, func(_ *nodestatus.Cluster, n nodestatus.Node) string {
+		return when(!n.Member.Alive && !n.Standby(), "The other members cannot reach it.")
+	}),
 		"Start it, or find out why it does not start with 'conclave operator diagnose --config FILE' on its machine. " +
 			"If it is permanently lost, run 'conclave operator remove NODE-ID'."},
 	{"members", Warning, nodes(listed, cutLinks),
@@ -68,10 +70,13 @@ var rules = []rule{
 		if c.Single {
 			text = "This node knows no leader, so its writes fail, and so do reads without local consistency."
 		}
-		return when(asked && leaderless(c), "%s", text), asked
+		return when(asked && leaderless(c) && !onlyStandbys(c), "%s", text), asked
 	}), "Start a quorum of voters, and check the network between their peer addresses. If they are permanently lost, see 'conclave operator recover --help'."},
+	{"leader", Critical, ofCluster(func(c *nodestatus.Cluster) (string, bool) {
+		return when(onlyStandbys(c), "Only standbys responded, and they know no leader: the active site is down, or cut off from them."), true
+	}), "Check the active site from another network. If it is lost, see 'conclave operator site promote --help'."},
 	{"leader", Warning, nodes(inCluster, func(c *nodestatus.Cluster, n nodestatus.Node) string {
-		return when(n.Status.LeaderID == "" && !leaderless(c), "It knows no leader, although others do, so it is partitioned from them.")
+		return when(n.Status.LeaderID == "" && !leaderless(c) && !c.Outdated(n), "It knows no leader, although others do, so it is partitioned from them.")
 	}), "Check the network between its peer address and those of the others."},
 
 	{"quorum", Critical, quorum(func(q Quorum) string {
@@ -95,7 +100,7 @@ var rules = []rule{
 	}), "Add one node, or remove one."},
 
 	{"replication", Warning, members(func(m *client.Member) string {
-		return when(m.Lag > 1000 && m.SnapshotSize == 0, "It is %d entries behind.", m.Lag)
+		return when(m.Lag > 1000 && (!m.Standby || m.Lag > 50_000) && m.SnapshotSize == 0, "It is %d entries behind.", m.Lag)
 	}), "Watch in 'conclave operator top' whether it catches up. If not, its disk or its network is too slow."},
 	{"replication", Note, members(func(m *client.Member) string {
 		return when(m.SnapshotSize > 0, "It is installing a snapshot, and has received %s of %s.", Size(float64(m.SnapshotArrived)),
@@ -106,6 +111,19 @@ var rules = []rule{
 		slow, _ := commits.Quantile(.9)
 		return when(commits.Count() >= 100 && slow > 250*time.Millisecond, "Since it started, one commit in ten has taken more than 250 ms.")
 	}), "A commit waits for the disks of a quorum: check their fsync latency, and the network between the nodes."},
+
+	{"sites", Critical, nodes(inCluster, oldEpoch),
+		"Stop it, or let it reach the promoted site, which fences it. Do so before 'conclave operator adopt': docs/operations/standby-site.md#fencing."},
+	{"sites", Warning, statuses(func(s *client.NodeStatus) string {
+		return when(s.Hindrance == client.HindranceFenced, "It is fenced, and stays sealed until it has the data of the promoted site.")
+	}), "See in 'conclave operator members' whether it is receiving a snapshot. If not, check the network between the sites."},
+	{"sites", Warning, standbySites(silentStandbys),
+		"Start them, or repair the network between the sites. Remove those that are permanently lost with 'conclave operator remove NODE-ID'."},
+	{"sites", Warning, standbySites(cutSiteLinks), "Check the firewalls and routes: the peer ports must be open between the sites in both directions."},
+	{"sites", Warning, standbySites(laggingSite), "Check the network between the sites, and the disks of the standbys."},
+	{"sites", Warning, ofCluster(splitVoters),
+		"A switch is in progress, or was interrupted. If this lasts, run 'conclave operator site switch SITE' again."},
+	{"sites", Warning, standbySites(overdueDrill), "Run 'conclave operator site drill SITE' with the addresses of its nodes."},
 
 	{"versions", Warning, differ("The nodes run different versions", versionOf),
 		"Finish the rolling upgrade. New features become available after the last node is upgraded."},
@@ -182,8 +200,13 @@ var rules = []rule{
 	{"outside", Warning, clusterWide(metricAboveZero(metrics.SystemsFailing, "Databases and other external systems on which revocation or rotation fails: %.0f.")),
 		"The leader's log names each, with the reason."},
 	{"outside", Warning, replicatedStatuses(func(_ time.Time, s *client.NodeStatus) string {
-		return when(!s.CopiedAt.IsZero(), "The cluster is a restored copy, so it neither revokes dynamic credentials nor rotates passwords.")
+		return when(!s.CopiedAt.IsZero() && !nodestatus.Unadopted(s),
+			"The cluster is a restored copy, so it neither revokes dynamic credentials nor rotates passwords.")
 	}), "If it replaces the original: 'conclave operator adopt'."},
+	{"outside", Warning, replicatedStatuses(func(_ time.Time, s *client.NodeStatus) string {
+		return when(nodestatus.Unadopted(s),
+			"The active site was promoted by force and is not adopted, so it issues no dynamic credentials, and neither rotates, revokes nor syncs.")
+	}), "When the old site is stopped or fenced: 'conclave operator adopt'."},
 	{"jobs", Warning, failingJobs, "The leader's log has the reason. The leader keeps retrying, so no restart is needed."},
 
 	{"controls", Warning, danglingControls, "Point it at what it should protect, or remove it."},

@@ -33,6 +33,9 @@ type Cluster struct {
 
 // Single builds a Cluster for a caller that can query only one node, and also returns that node. members is nil if unknown.
 func Single(status client.NodeStatus, members []client.Member) (*Cluster, *Node) {
+	if (Node{Status: &status}).Isolated() { // it considers the whole active site dead
+		members = nil
+	}
 	c := &Cluster{Time: time.Now(), Listed: members != nil, Single: true}
 	c.Nodes = []Node{{Name: cmp.Or(status.NodeName, status.NodeID), Status: &status}}
 	for _, m := range members {
@@ -191,7 +194,7 @@ func (s *Surveyor) pollAddresses(ctx context.Context, c *Cluster, addresses []st
 func (s *Surveyor) listMembers(ctx context.Context, c *Cluster) (members []client.Member) {
 	for _, leads := range []bool{true, false} {
 		for _, n := range c.Nodes {
-			if !n.Open() || n.Removed() || leads != (n.Status.Role == "leader") {
+			if !n.Open() || n.Removed() || c.Outdated(n) || leads != (n.Status.Role == "leader") {
 				continue
 			}
 			c.Unlisted = s.request(ctx, n.Address, 0, func(ctx context.Context, to *client.Client) (err error) {

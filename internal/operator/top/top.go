@@ -4,6 +4,8 @@ package top
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -20,6 +22,10 @@ type Frame struct {
 	Quorum   *diagnose.Quorum   `json:"quorum,omitempty"`
 	Nodes    []Row              `json:"nodes"`
 	Findings []diagnose.Finding `json:"findings"`
+
+	Epoch uint64 `json:"epoch,omitempty"`
+	// StandbyLag is the lag of each standby site.
+	StandbyLag map[string]float64 `json:"standby_lag_seconds,omitempty"`
 }
 
 // A Row is one node. Unknown values are nil, never 0.
@@ -50,18 +56,38 @@ type Row struct {
 // Between builds a frame from two polls. before is nil for the first frame, which has no rates.
 func Between(before, now *nodestatus.Cluster) Frame {
 	report := diagnose.Examine(now)
-	f := Frame{Time: now.Time.UTC(), Quorum: report.Quorum, Nodes: []Row{}, Findings: report.Findings}
+	f := Frame{Time: now.Time.UTC(), Quorum: report.Quorum, Nodes: []Row{}, Findings: report.Findings, Epoch: now.Epoch(), StandbyLag: map[string]float64{}}
+	for _, site := range now.Sites() {
+		if !site.Active {
+			f.StandbyLag[site.Name] = site.Lag.Seconds()
+		}
+	}
 	for _, n := range now.Nodes {
 		if now.Listed && n.Member == nil && n.Status == nil {
 			continue // skip unresponsive addresses; every member has its own row
 		}
 		r := rowOf(n)
+		if n.Fenced() || n.Status != nil && n.Status.Epoch < f.Epoch {
+			r.Lag = nil // its indexes belong to another history
+		}
 		if earlier := sameProcess(before, n); earlier != nil {
 			r.rates(*earlier, n)
 		}
 		f.Nodes = append(f.Nodes, r)
 	}
 	return f
+}
+
+// Sites describes the standby sites and the epoch. It is empty if there is neither.
+func (f Frame) Sites() string {
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(f.StandbyLag)) {
+		parts = append(parts, fmt.Sprintf("standby site %s: lag %s", name, duration(f.StandbyLag[name])))
+	}
+	if f.Epoch > 0 {
+		parts = append(parts, fmt.Sprint("epoch ", f.Epoch))
+	}
+	return strings.Join(parts, "; ")
 }
 
 func rowOf(n nodestatus.Node) Row {
@@ -77,12 +103,15 @@ func rowOf(n nodestatus.Node) Row {
 			r.Role = n.Status.Role
 		}
 	}
+	if n.Standby() && !n.Removed() {
+		r.Role = "standby"
+	}
 	return r
 }
 
 func stateOf(n nodestatus.Node) string {
 	switch {
-	case n.Sealed():
+	case n.Sealed() && !n.Fenced():
 		return "sealed"
 	case n.Status == nil && n.Member != nil && !n.Member.Alive:
 		return "down"

@@ -56,3 +56,18 @@ func TestScreen(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// A standby has its own role, and a node of an earlier epoch has no lag in entries.
+func TestSites(t *testing.T) {
+	node := func(name string, s client.NodeStatus, standby bool) nodestatus.Node {
+		s.Initialized, s.LeaderID, s.Sites = true, "a", []client.Site{{Name: "dr", Active: true}, {Name: "main", Lag: 2 * time.Second}}
+		return nodestatus.Node{Name: name, Status: &s, Member: &client.Member{Alive: true, Standby: standby}}
+	}
+	frame := Between(nil, &nodestatus.Cluster{Listed: true, Nodes: []nodestatus.Node{node("a", client.NodeStatus{Role: "leader", Epoch: 1}, false),
+		node("b", client.NodeStatus{Sealed: true, Epoch: 1}, true),
+		node("c", client.NodeStatus{Sealed: true, Epoch: 1, Hindrance: client.HindranceFenced}, true)}})
+	const want = "standby site main: lag 2.0s; epoch 1 [[a leader serving 0] [b standby sealed 0] [c standby fenced -]]"
+	if got := fmt.Sprint(frame.Sites(), " ", frame.Table(30)[1:]); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}

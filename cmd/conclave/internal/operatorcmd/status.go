@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 )
 
 // The exit codes of "conclave status", which differ from the common ones: 0 is unsealed.
@@ -160,7 +161,9 @@ func statusTable(out io.Writer, s client.NodeStatus) {
 	if s.DiskNearlyFull {
 		show.Row(out, "disk", "nearly full: the node rejects requests that add data; on a full disk, reads fail too")
 	}
-	if !s.CopiedAt.IsZero() {
+	if nodestatus.Unadopted(&s) {
+		show.Row(out, "adopted", "no: the site was promoted by force, and changes no external system until 'conclave operator adopt'")
+	} else if !s.CopiedAt.IsZero() {
 		show.Row(out, "copy", "since "+show.ShortStamp(s.CopiedAt)+"; it changes no external system until 'conclave operator adopt'")
 	}
 	siteRows(out, s)

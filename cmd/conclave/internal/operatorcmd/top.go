@@ -69,6 +69,9 @@ func renderFrame(inv *cli.Invocation, f top.Frame, width int) error {
 			head += "  " + f.Quorum.String()
 		}
 		show.Row(out, head)
+		if sites := f.Sites(); sites != "" {
+			show.Row(out, sites)
+		}
 		show.Row(out)
 		for _, cells := range f.Table(width) {
 			show.Row(out, cells...)

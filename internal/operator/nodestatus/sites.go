@@ -1,0 +1,60 @@
+package nodestatus
+
+import (
+	"slices"
+
+	"github.com/conclave-secrets/conclave/client"
+)
+
+// Standby reports whether the node is a non-voter outside the active site. It may stay sealed, and no quorum depends on it.
+func (n Node) Standby() bool {
+	if m := n.Member; m != nil {
+		return m.Standby && !m.Voter && !m.Reader
+	}
+	s := n.Status
+	return s != nil && s.Role == "non-voter" && slices.ContainsFunc(s.Sites, func(site client.Site) bool { return site.Active && site.Name != s.Site })
+}
+
+// Isolated reports whether the node is a standby that knows no leader. It cannot tell whether the active site is down or cut off
+// from it.
+func (n Node) Isolated() bool { return n.Standby() && n.Status != nil && n.Status.LeaderID == "" }
+
+// Fenced reports whether the node says that it waits for the data of a promoted site.
+func (n Node) Fenced() bool { return n.Status != nil && n.Status.Hindrance == client.HindranceFenced }
+
+// Epoch returns the highest epoch that a node reported.
+func (c *Cluster) Epoch() (epoch uint64) {
+	for _, n := range c.Nodes {
+		if n.Status != nil {
+			epoch = max(epoch, n.Status.Epoch)
+		}
+	}
+	return epoch
+}
+
+// Outdated reports whether what a node says about the cluster is out of date, because it does not follow the active site.
+func (c *Cluster) Outdated(n Node) bool {
+	return n.Status != nil && (n.Isolated() || n.Fenced() || n.Status.Epoch < c.Epoch())
+}
+
+// Sites returns the sites as the best informed node sees them: the leader, or else a node of the active site, or else a standby.
+func (c *Cluster) Sites() []client.Site {
+	for _, informed := range []func(Node) bool{
+		func(n Node) bool { return n.Status.Role == "leader" },
+		func(n Node) bool { return !n.Standby() && n.Status.LeaderID != "" },
+		func(n Node) bool { return n.Status.LeaderID != "" },
+		func(Node) bool { return true },
+	} {
+		if n := c.find(func(n Node) bool {
+			return n.Status != nil && n.Status.Initialized && n.Status.Epoch == c.Epoch() && !n.Removed() && !n.Fenced() && informed(n)
+		}); n != nil {
+			return n.Status.Sites
+		}
+	}
+	return nil
+}
+
+// Unadopted reports whether a node's site was promoted by force and not adopted since. CopiedAt is then the time of the promotion.
+func Unadopted(s *client.NodeStatus) bool {
+	return !s.CopiedAt.IsZero() && s.Promotion != nil && s.CopiedAt.Equal(s.Promotion.PromotedAt)
+}
