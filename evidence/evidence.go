@@ -64,6 +64,8 @@ type Report struct {
 	Chains     *auditlog.Status    `json:"audit_chains"`
 	// Findings counts the unresolved findings of secret scanning by risk. It is nil if the caller can read no findings mount.
 	Findings map[string]int `json:"findings"`
+	// Standbys is nil until CiteStandbys is called.
+	Standbys []Standby `json:"standby_sites"`
 
 	Controls []Control `json:"controls"`
 }

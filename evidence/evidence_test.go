@@ -82,3 +82,26 @@ func TestChangesOfAccess(t *testing.T) {
 		}
 	}
 }
+
+// The report cites each standby site with its last drill. One without a recent drill is a gap, and a cluster without any is not measured.
+func TestStandbySites(t *testing.T) {
+	now := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
+	for _, c := range []struct {
+		sites        []Standby
+		result, text string
+	}{
+		{nil, "not fully measured", "has no standby site"},
+		{[]Standby{{"dr", 3, 3, 0.1, now.AddDate(0, 0, -90)}}, "no gap found", "2026-09-02"},
+		{[]Standby{{"dr", 3, 3, 0.1, now.AddDate(0, 0, -91)}}, "1 gap", "without a drill in the last 90 days: dr"},
+		{[]Standby{{"dr", 3, 3, 0.1, time.Time{}}}, "1 gap", "never passed a drill: dr"},
+		{[]Standby{{"dr", 3, 0, 0.1, now}}, "1 gap", "no node responds: dr"},
+	} {
+		r := &Report{For: "soc2", Until: now}
+		r.CiteStandbys(c.sites)
+		var text strings.Builder
+		r.Sheet().Text(&text)
+		if got := r.Controls[0]; got.ID != "A1.3" || got.result().Text != c.result || !strings.Contains(text.String(), c.text) {
+			t.Errorf("%+v: got %+v, want %q, and %q in\n%s", c.sites, got, c.result, c.text, &text)
+		}
+	}
+}

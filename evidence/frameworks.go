@@ -32,6 +32,7 @@ func framework(name, title string, controls ...control) Framework {
 // Frameworks lists the supported frameworks.
 var Frameworks = []Framework{
 	framework("soc2", "SOC 2 (Trust Services Criteria of 2017)",
+		by("A1.3", "Recovery procedures are tested", recovery),
 		by("CC4.2", "Deficiencies are evaluated and communicated", exceptions),
 		by("CC6.1", "Logical access is restricted, and credentials are managed", whoCan, mfa, changed, leaks),
 		by("CC6.2", "Credentials are removed when access ends", offboarding, unusedAccounts),
@@ -47,6 +48,7 @@ var Frameworks = []Framework{
 		by("Art. 25(2)", "By default, access is limited to what is necessary", approvals, unused),
 		by("Art. 30(1)(g)", "The security measures are described", rules),
 		by("Art. 32(1)(b)", "Systems stay confidential", mfa, changed),
+		by("Art. 32(1)(c)", "Availability can be restored in time", recovery),
 		by("Art. 32(1)(d)", "Measures are regularly tested and evaluated", bounds),
 		by("Art. 32(2)", "The risk of unauthorised access is assessed", refused, alerts),
 		by("Art. 32(4)", "Those with access act only on instruction", whoDid, offboarding, unusedAccounts),
@@ -60,6 +62,7 @@ var Frameworks = []Framework{
 		by("§ 164.308(a)(5)(ii)(C)", "Log-in monitoring", refused),
 		by("§ 164.308(a)(5)(ii)(D)", "Password management", rules, changed),
 		by("§ 164.308(a)(6)(ii)", "Response and reporting", alerts, incidents),
+		by("§ 164.308(a)(7)(ii)(D)", "Testing of contingency plans", recovery),
 		by("§ 164.308(a)(8)", "Evaluation", bounds),
 		by("§ 164.312(a)(1)", "Access control", whoCan),
 		by("§ 164.312(b)", "Audit controls", integrity),

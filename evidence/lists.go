@@ -46,6 +46,7 @@ var lists = []list{
 	{"audit-logs", "Hash chains of the audit logs", (*Report).chainList},
 	{"alerts", "Alerts", (*Report).alertList},
 	{"incidents", "Incidents", func(r *Report) *sheet.Section { return section(r.Incidents, 0) }},
+	{"standby-sites", "Standby sites and their drills", (*Report).standbyList},
 }
 
 // ListNames returns the names of all lists.

@@ -54,6 +54,7 @@ const (
 	integrity
 	alerts
 	leaks
+	recovery
 )
 
 // topics has what each topic adds to a control, and the lists that it is based on.
@@ -79,6 +80,7 @@ var topics = map[topic]struct {
 	integrity:      {assessor.integrity, []string{"audit-logs"}},
 	alerts:         {assessor.alerts, []string{"alerts"}},
 	leaks:          {assessor.leaks, nil},
+	recovery:       {assessor.recovery, []string{"standby-sites"}},
 }
 
 func (r *Report) assess(f *Framework) (all []Control) {

@@ -253,3 +253,28 @@ func TestClusterCeremonies(t *testing.T) {
 	second.Sees("To create one, run conclave operator init")
 	second.Check("cluster-none")
 }
+
+// The cluster page, the dashboard and the report show a standby site and its drill. A sealed standby is no finding.
+func TestStandbySite(t *testing.T) {
+	w := ownWorld(t, 1)
+	standby, err := w.cluster.AddNode()
+	w.must(err)
+	standby.Args = append(standby.Args, "--site", "dr")
+	w.must(w.cluster.Join(t.Context(), standby))
+	c, err := standby.Client()
+	w.must(err)
+	defer c.Close()
+	w.awaitOutside("sealing the standby", func(ctx context.Context) bool { return c.Operator.Seal(ctx) == nil })
+	w.awaitOutside("the standby's response", func(ctx context.Context) bool {
+		status, err := w.root.Status(ctx)
+		return err == nil && len(status.Sites) == 2 && status.Sites[0].Responding == 1
+	})
+	tab := w.admin()
+	tab.Go(w.origin + "/ui/cluster")
+	tab.Sees("The active site is main.", "Standby site dr: lag", "1 of 1 node responding", "Last drill: never.", "dr has never passed a drill")
+	tab.Lacks("It is sealed")
+	tab.Go(w.origin + "/ui/dashboard")
+	tab.Sees("2 of 2 nodes up", "Standby site dr: lag", "standby")
+	tab.Go(w.origin + "/ui/report?for=soc2&since=2020-01-01")
+	tab.Sees("1 standby site that never passed a drill: dr.")
+}

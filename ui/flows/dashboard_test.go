@@ -329,7 +329,7 @@ func (l *workload) checkReports(tab *testbrowser.Tab) {
 		"changes to accounts, tokens, policies, rules and mounts": l.changes, "nodes": 3, "audit logs whose hash chain verifies": 3,
 		"alerts": -1, "alerts that were acknowledged": 0, "incidents": 0, "drills": 0, "unresolved findings of secret scanning": 7,
 		"grants of roles, policies and group memberships": 4 + 1, "grants confirmed in a review": 0, "grants revoked in a review": 0,
-		"roles and policies granted": 4 + 1, "of which admin or root": 0, "roles and policies removed": 0, "changes to policies": 2,
+		"roles and policies granted": 4 + 1, "of which admin or root": 0, "roles and policies removed": 0, "changes to policies": 2, "standby sites": 0,
 	}
 	printer := l.anonymous()
 	for _, framework := range evidence.Names() {
@@ -348,7 +348,7 @@ func (l *workload) checkReports(tab *testbrowser.Tab) {
 				seen++
 			}
 		}
-		if seen < len(want)-1 { // only PCI DSS has users' passwords
+		if seen < len(want)-1 { // only PCI DSS has users' passwords, and only it lacks standby sites
 			t.Errorf("%s has %d figures, want %d", framework, seen, len(want))
 		}
 		var html strings.Builder

@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/evidence"
+	"github.com/conclave-secrets/conclave/internal/command/dashboard"
+	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/operator/diagnose"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
@@ -168,6 +171,17 @@ func (*clusterPage) Disks(n nodestatus.Node) (all []clusterDisk) {
 	return all
 }
 
+// Standbys returns the standby sites.
+func (p *clusterPage) Standbys() []evidence.Standby { return dashboard.Standbys(p.Node.NodeStatus) }
+
+// OnStandby reports whether a standby serves the page.
+func (p *clusterPage) OnStandby() bool { return nodestatus.Node{Status: &p.Node.NodeStatus}.Standby() }
+
+// InOldEpoch reports whether a member lacks the data of the last promotion, so that it has no lag in entries.
+func (p *clusterPage) InOldEpoch(m *client.Member) bool {
+	return epoch.Of(m.AppliedIndex) < p.Node.Epoch
+}
+
 // readCeremonies only warns on failure, because the rest of the page matters most when requests fail.
 func (p *clusterPage) readCeremonies(v *ui.Visit) {
 	for _, c := range []*ceremony{rekeyCeremony, rootCeremony, peerCeremony} {
@@ -208,6 +222,9 @@ func adviceOf(next string) (steps []adviceText) {
 const clusterTemplates = `
 {{define "cluster-crumb"}}<nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/cluster">Cluster</a> /</nav>{{end}}
 
+{{define "cluster-standbys"}}{{range .}}<p>Standby site {{text .Name}}: lag {{.Lag.String}}, {{.Responding}} of {{count .Nodes "node"}} responding.
+  Last drill: {{if .DrilledAt.IsZero}}never{{else}}{{time .DrilledAt}}{{end}}.</p>{{end}}{{end}}
+
 {{define "cluster"}}{{$node := .Data.Node}}
 <div id="cluster-top" data-refresh>
 <div class="top"><h1>Cluster</h1><span class="quiet">as {{text $node.Name}} sees it</span></div>
@@ -221,7 +238,7 @@ const clusterTemplates = `
 <div class="card">
   <h2>This node is sealed</h2>
   <p>It cannot read any secret, and nobody can sign in here, until it has {{count $node.Threshold "key share"}}. It has {{len $node.ShareIndexes}}.
-    Other nodes may be unsealed.</p>
+    Other nodes may be unsealed.{{if .Data.OnStandby}} It is a standby, which may stay sealed.{{end}}</p>
   <p><a class="button primary" href="/ui/cluster/unseal">Submit a key share</a></p>
 </div>
 {{end}}
@@ -237,6 +254,11 @@ const clusterTemplates = `
     <p>{{with $node.Backups}}{{if .VerifiedAt.IsZero}}None yet.{{else}}Verified at {{time .VerifiedAt}}.{{end}}{{else}}None: there is no schedule.
       {{if $.CanOpen "/ui/setup/"}}<a href="/ui/setup/backups">Set up backups</a>{{end}}{{end}}</p>
   </div>
+  {{if or $node.Sites $node.Promotion}}<div class="card"><h2>Sites</h2>
+    {{range $node.Sites}}{{if .Active}}<p>The active site is {{text .Name}}.</p>{{end}}{{end}}{{template "cluster-standbys" .Data.Standbys}}
+    {{with $node.Promotion}}<p>Epoch {{.Epoch}}: site {{text .Site}} was promoted by force at {{time .PromotedAt}},
+      with the writes up to {{time .ReplicatedAt}}.</p>{{end}}
+  </div>{{end}}
 </div>
 {{end}}
 </div>
@@ -265,18 +287,22 @@ const clusterTemplates = `
   <li class="card">
     <h3 class="row">{{text .Name}}
       {{if $down}}<span class="tag bad">down</span>{{else if .Removed}}<span class="tag bad">removed</span>
-        {{- else if .Sealed}}<span class="tag warn">sealed</span>{{else}}<span class="tag good">unsealed</span>{{end}}
+        {{- else if .Fenced}}<span class="tag warn">fenced</span>
+        {{- else if .Sealed}}<span class="tag{{if not .Standby}} warn{{end}}">sealed</span>{{else}}<span class="tag good">unsealed</span>{{end}}
       {{if .Status}}<span class="tag">this node</span>{{end}}</h3>
     <dl>{{with .Member}}
-      <dt>Role</dt><dd>{{if and .Leader .Alive}}leader{{else if .Voter}}voter{{else if .Reader}}read replica{{else}}non-voter{{end}}</dd>
-      {{if .Alive}}<dt>Lag</dt><dd>{{if .Lag}}{{.Lag}} {{if eq .Lag 1}}entry{{else}}entries{{end}} behind{{else}}up to date{{end}}</dd><dt>Clock</dt>
+      <dt>Role</dt><dd>{{if and .Leader .Alive}}leader{{else if .Voter}}voter{{else if .Reader}}read replica{{else if .Standby}}standby
+        {{- else}}non-voter{{end}}</dd>
+      {{if $node.Sites}}<dt>Site</dt><dd>{{text .Site}}</dd>{{end}}
+      {{if .Alive}}<dt>Lag</dt><dd>{{if $.Data.InOldEpoch .}}in an earlier epoch
+        {{- else if .Lag}}{{.Lag}} {{if eq .Lag 1}}entry{{else}}entries{{end}} behind{{else}}up to date{{end}}</dd><dt>Clock</dt>
         <dd>{{$.Data.Clock .}}</dd>{{end}}
       {{with .Version}}<dt>Version</dt><dd>{{text .}}</dd>{{end}}
       {{with .Zone}}<dt>Zone</dt><dd>{{text .}}</dd>{{end}}
       {{if not .Alive}}<dt>Id</dt><dd class="mono">{{text .ID}}</dd>{{else if .HTTPURL}}<dt>Address</dt>
         <dd><a href="{{.HTTPURL}}/ui/cluster">{{text .HTTPURL}}</a></dd>{{end}}
     {{else}}
-      <dt>Role</dt><dd>{{.Status.Role}}</dd><dt>Version</dt><dd>{{text .Status.Version}}</dd>
+      <dt>Role</dt><dd>{{if .Standby}}standby{{else}}{{.Status.Role}}{{end}}</dd><dt>Version</dt><dd>{{text .Status.Version}}</dd>
     {{end}}{{range $.Data.Disks .}}<dt>{{.Holds}}</dt><dd>{{.Free}} of {{.Size}} free</dd>{{end}}</dl>
     <div class="row">{{if .Status}}{{if $.Data.MaySeal}}<a class="button small danger" href="/ui/cluster/seal">Seal {{text .Name}}…</a>{{end}}
     {{else if and .Sealed .Member.HTTPURL}}<a class="button small primary" href="{{.Member.HTTPURL}}/ui/cluster/unseal">Unseal {{text .Name}}</a>{{end}}

@@ -266,6 +266,9 @@ func (p *dashboardPage) Arcs() (all []dashboardArc) {
 	gap := min(2.5, each/4, 100-each)
 	for i, n := range p.Cluster.Nodes {
 		class := map[string]string{"up": "hue-green", "sealed": "hue-amber", "down": "hue-red"}[n.State]
+		if n.Well() {
+			class = "hue-green"
+		}
 		all = append(all, dashboardArc{class, fmt.Sprintf("%.1f 100", each-gap), fmt.Sprintf("%.1f", 3.6*(each*float64(i)+gap/2)-90)})
 	}
 	return all
@@ -302,9 +305,10 @@ const dashboardTemplates = `
     {{if gt .Survives 0}}Quorum survives {{count .Survives "failure"}}.{{else}}No voter may fail.{{end}}<br>
     {{if not .Scheduled}}{{if $.CanOpen "/ui/setup/"}}<a href="/ui/setup/backups">Set up backups</a>{{else}}No backup is scheduled.{{end}}
     {{- else if .Backup.IsZero}}No backup yet.{{else}}Backup: {{time .Backup}}{{end}}</p></div>
+  {{template "cluster-standbys" .Standbys}}{{with .Epoch}}<p>Epoch {{.}}, after a forced promotion.</p>{{end}}
   <table><thead class="unseen"><tr><th scope="col">Node</th><th scope="col">Role</th><th scope="col">State</th></tr></thead><tbody>{{range .Nodes}}
   <tr><th scope="row">{{text .Name}}</th><td class="quiet">{{.Role}}</td>
-    <td><span class="tag {{if eq .State "up"}}good{{else if eq .State "down"}}bad{{else}}warn{{end}}">{{.State}}</span></td></tr>{{end}}</tbody></table>
+    <td><span class="tag {{if .Well}}good{{else if eq .State "down"}}bad{{else}}warn{{end}}">{{.State}}</span></td></tr>{{end}}</tbody></table>
 </section>{{end}}
 {{if and $d.Inventory $d.Inventory.Ages}}<section class="card" id="chart-ages">
   <div class="top"><h2>Secret ages</h2><a href="/ui/insight/old">Oldest</a></div>

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/evidence"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -43,6 +44,7 @@ func showReport(v *ui.Visit) error {
 		return err
 	}
 	r.Cluster = node.ClusterID + " at " + v.Origin()
+	r.CiteStandbys(dashboard.Standbys(node.NodeStatus))
 	if v.Query("as") != "" || v.Query("list") != "" {
 		return downloadReport(v, r)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/evidence"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/auditlog"
@@ -76,20 +77,36 @@ type Leaks struct {
 // Cluster is the health of the members.
 type Cluster struct {
 	Nodes   []Node `json:"nodes"`
-	Serving int    `json:"serving"` // nodes that are up and unsealed
+	Serving int    `json:"serving"` // nodes that are up and unsealed, and standbys that are up
 	// Survives is how many more voters may fail.
 	Survives  int       `json:"survives"`
 	Scheduled bool      `json:"backups_scheduled"`
 	Backup    time.Time `json:"last_backup,omitzero"`
+
+	Standbys []evidence.Standby `json:"standby_sites,omitempty"`
+	Epoch    uint64             `json:"epoch,omitempty"`
+}
+
+// Standbys returns the standby sites in a node's status.
+func Standbys(status client.NodeStatus) (all []evidence.Standby) {
+	for _, s := range status.Sites {
+		if !s.Active {
+			all = append(all, evidence.Standby{Name: s.Name, Nodes: s.Members, Responding: s.Responding, LagSeconds: s.Lag.Seconds(), DrilledAt: s.DrilledAt})
+		}
+	}
+	return all
 }
 
 // A Node is a member.
 type Node struct {
 	Name  string `json:"name"`
-	Role  string `json:"role"`  // leader, voter, read replica or non-voter
+	Role  string `json:"role"`  // leader, voter, read replica, standby or non-voter
 	State string `json:"state"` // up, sealed or down
 	Lag   uint64 `json:"lag"`
 }
+
+// Well reports whether the node is in its normal state. A standby may stay sealed.
+func (n Node) Well() bool { return n.State == "up" || n.State == "sealed" && n.Role == "standby" }
 
 // The API paths that the dashboard needs, besides those of other packages.
 const (
@@ -195,14 +212,14 @@ func health(s Source) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Scheduled: status.Backups != nil}
+	c := &Cluster{Scheduled: status.Backups != nil, Standbys: Standbys(status), Epoch: status.Epoch}
 	if c.Scheduled {
 		c.Backup = status.Backups.VerifiedAt
 	}
 	voters, voting := 0, 0
 	for _, m := range members {
 		n := nodeOf(m)
-		if c.Nodes = append(c.Nodes, n); n.State == "up" {
+		if c.Nodes = append(c.Nodes, n); n.Well() {
 			c.Serving++
 		}
 		if m.Voter {
@@ -226,6 +243,8 @@ func nodeOf(m client.Member) Node {
 		n.Role = "voter"
 	case m.Reader:
 		n.Role = "read replica"
+	case m.Standby:
+		n.Role = "standby"
 	}
 	if !m.Alive {
 		n.State = "down"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/conclave-secrets/conclave/evidence"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/command/inventory"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
@@ -52,6 +53,12 @@ func (d *Dashboard) Sheet() *sheet.Sheet {
 		t := s.Add("Cluster health", "", "node", "role", "state", "lag")
 		for _, n := range d.Cluster.Nodes {
 			t.Row(n.Name, n.Role, n.State, n.Lag)
+		}
+		if d.Cluster.Epoch > 0 {
+			t.Say("The cluster is in epoch %d, after a forced promotion.", d.Cluster.Epoch)
+		}
+		if d.Cluster.Standbys != nil {
+			s.Sections = append(s.Sections, evidence.StandbyTable(d.Cluster.Standbys))
 		}
 	}
 	return s

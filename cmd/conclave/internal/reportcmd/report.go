@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/evidence"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 )
 
@@ -53,7 +54,7 @@ what was not measured. Parts that your token cannot read are omitted, and listed
 			if report.Failed > 0 {
 				inv.Warn([]string{"parts of the report are missing: its limits section says which, and why"})
 			}
-			if report.Cluster, err = clusterOf(inv); err != nil {
+			if err := addStatus(inv, report); err != nil {
 				return err
 			}
 			return write(inv, report, file, list)
@@ -81,13 +82,16 @@ func checkOutput(file, list string) error {
 	return nil
 }
 
-func clusterOf(inv *cli.Invocation) (name string, err error) {
-	err = inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+// addStatus adds what only a node's status has: the cluster's id and its standby sites.
+func addStatus(inv *cli.Invocation, r *evidence.Report) error {
+	return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
 		status, err := c.Status(ctx)
-		name = status.ClusterID + " at " + inv.Nodes()[0]
+		if err == nil {
+			r.Cluster = status.ClusterID + " at " + inv.Nodes()[0]
+			r.CiteStandbys(dashboard.Standbys(status))
+		}
 		return err
 	})
-	return name, err
 }
 
 func write(inv *cli.Invocation, r *evidence.Report, file, list string) error {
