@@ -291,16 +291,23 @@ func offerJoins(inv *cli.Invocation, all []users.User) {
 	}
 }
 
+// offboardTimeout replaces the default of --timeout, because the suspension and the final listing each scan all stored tokens.
+const offboardTimeout = 2 * time.Minute
+
 func teamOffboard(inv *cli.Invocation) *cobra.Command {
 	var yes, only, services bool
 	cmd := &cobra.Command{
 		Use:   "offboard WHO",
 		Short: "Suspend a person's logins, and remove their roles, groups, MFA and password",
 		Long: "Suspend a user and revoke their tokens, and then remove their roles, groups, MFA and password. Every other\n" +
-			"login with their verified e-mail address is suspended too. The result lists what still works. If it fails, repeat it.",
+			"login with their verified e-mail address is suspended too. The result lists what still works. If it fails, repeat it.\n" +
+			"It scans all stored tokens, so the default of --timeout is 2m here.",
 		Example: "  conclave team offboard ann@example.com --yes",
 		Args:    cli.ExactArgs("WHO"),
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !cli.Changed(cmd, "timeout") {
+				inv.Timeout = offboardTimeout
+			}
 			var leaver *users.Leaver
 			err := withTeam(inv, func(ctx context.Context, c *client.Client) (err error) {
 				leaver, err = users.FindLeaver(cli.API(ctx, inv, c), args[0], only)
