@@ -256,3 +256,29 @@ func TestSubchart(t *testing.T) {
 		t.Errorf("the StatefulSets and what they select:\n%s", diff)
 	}
 }
+
+// A standby site's pods need a join token to start, look for the cluster in both sites, and admit the other site's nodes.
+func TestStandbySite(t *testing.T) {
+	const site = "site: {name: dr, join: ['main:8210'], domain: dr.example}\n"
+	all := withValues(t, site+"replicas: 1\njoinSecret: invitation\nnetworkPolicy: {enabled: true, sites: [{ipBlock: {cidr: 10.1.0.0/16}}]}")
+	pod := at(all["StatefulSet"], "spec", "template", "spec")
+	volumes := at(pod, "volumes").([]any)
+	for what, pair := range map[string][2]any{
+		"addresses": {at(all["ConfigMap"], "data", "join-addresses"), "conclave-0.dr.example:8210,main:8210"},
+		"token": {at(volumes[slices.IndexFunc(volumes, func(v any) bool { return at(v, "name") == "join" })], "secret"),
+			object{"secretName": "invitation", "items": []any{object{"key": "token", "path": "token"}}, "defaultMode": 288}},
+		"peers": {at(all["NetworkPolicy"], "spec", "ingress", "from"),
+			[]any{object{"podSelector": at(all["StatefulSet"], "spec", "selector")}, object{"ipBlock": object{"cidr": "10.1.0.0/16"}}}},
+	} {
+		if !cmp.Equal(pair[0], pair[1]) {
+			t.Errorf("%s: got %v, want %v", what, pair[0], pair[1])
+		}
+	}
+	for values, want := range map[string]string{"site: {join: ['main:8210']}": "needs site.name", "site: {name: a--b}": "name",
+		"site: {name: dr, join: [main]}": "join", site + "networkPolicy: {enabled: true}": "needs networkPolicy.sites"} {
+		_, err := testkubernetes.Helm(t, values, "template", "conclave", "helm/conclave", "--kube-version", "1.30.0", "--values", "-")
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", values, err)
+		}
+	}
+}

@@ -9,6 +9,9 @@ image:
 replicas: 5
 storage: {size: 50Gi, className: fast}
 unseal: {keySecret: key}
+site: {name: dr, join: ["main.example.org:8210"], domain: dr.example.org}
+joinSecret: token
+networkPolicy: {enabled: true, sites: [{ipBlock: {cidr: 10.1.0.0/16}}], clients: [{namespaceSelector: {}}]}
 config: |
   log {
     format = "json"

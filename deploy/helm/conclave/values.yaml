@@ -26,6 +26,26 @@ unseal:
   # A Secret whose field "key" has 32 random bytes. It auto-unseals a pod after a restart.
   keySecret: ""
 
+# For a cluster in several sites, each with its own release.
+site:
+  # A node keeps its site for life. Existing nodes are in "main". With a name, the sealed pods of a standby site count as ready.
+  name: ""
+  # The API addresses (HOST:PORT) of another site's nodes. With these, the pods join that cluster, and never create one.
+  join: []
+  # The other sites reach each pod as POD-NAME.DOMAIN. Default: the name of the Service for nodes, in clusterDomain.
+  domain: ""
+
+# The Secret whose field "token" has the join token. Default: the name of all objects, followed by -join.
+joinSecret: ""
+
+# Restricts connections to the pods. Both lists take what a NetworkPolicy has under "from".
+networkPolicy:
+  enabled: false
+  # The nodes of other sites, such as {ipBlock: {cidr: 10.2.0.0/16}}. Only they and this release's pods reach the peer and gossip ports.
+  sites: []
+  # Who else reaches the APIs and the metrics. Default: everyone.
+  clients: []
+
 # Any other settings of a node, as in its configuration file, such as a block "unseal" or "audit".
 # The chart sets the addresses, the data directory, the node's name and how it joins, unless you set them here or in extraEnv.
 config: ""

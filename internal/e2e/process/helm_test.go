@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
 )
 
@@ -247,4 +249,74 @@ func TestHelmPage(t *testing.T) {
 	i.secret("conclave-join", nil)
 	i.start("conclave-0")
 	restored("conclave-0", restore("conclave-0", i.shares+snapshot), "adopt")
+}
+
+// A release with the page's values joins an existing one as a standby. Its pod is ready while it is sealed, but only until a switch.
+func TestHelmStandbySite(t *testing.T) {
+	t.Parallel()
+	chart := func(values string) string {
+		manifests, err := testkubernetes.Helm(t, values, "template", "conclave", "../../../deploy/helm/conclave",
+			"--namespace", "conclave", "--kube-version", "1.30.0", "--set", "replicas=1", "--values", "-")
+		must(t, err)
+		return manifests
+	}
+	const pod, heading = "conclave-0", "Add a standby site"
+	main := &installation{kubelet: newKubelet(t, chart("")), page: openPage(t, "operations/helm.md")}
+	run := func(i *installation, command string) string {
+		return i.do("kubectl exec -it " + pod + " -- conclave " + command)
+	}
+	main.start(pod)
+	run(main, "operator init")
+	id := regexp.MustCompile(`node=(\w+)`).FindStringSubmatch(main.log(pod))[1]
+	main.stop(pod)
+
+	// The existing release gets its site's name and domain.
+	main.set, main.domain = statefulSetOf(t, chart("site: {name: main, domain: main.conclave.example}")), "main.conclave.example"
+	main.start(pod)
+	run(main, "operator unseal --node-id "+id)
+	main.await("the active site is ready under its new name", func() bool { return main.exec(pod, "", "conclave", "status").code == 0 })
+	run(main, "login")
+	run(main, "kv put app/db user=app")
+
+	text, err := os.ReadFile("../../../docs/operations/helm.md")
+	must(t, err)
+	values := regexp.MustCompile("(?s)## " + heading + ".*?```yaml\n(.*?)```").FindSubmatch(text)[1]
+	dr := &installation{kubelet: main.otherSite(chart(string(values))), shares: main.shares, root: main.root}
+	dr.domain = "dr.conclave.example"
+	dr.secret("conclave-join", map[string]string{"token": "not a token"})
+	dr.start(pod)
+	dr.staysEmpty(pod, "second cluster")
+	main.do(regexp.MustCompile(`--context \w+ `).ReplaceAllString(main.page.commands(heading)[0], ""))
+	dr.secret("conclave-join", main.files["conclave-join"])
+	dr.await("the sealed standby is ready", func() bool { return dr.ready(pod) })
+	dr.stop(pod)
+	dr.start(pod)
+	dr.await("the restarted standby is ready", func() bool { return dr.ready(pod) })
+	if got := dr.exec(pod, "", "conclave", "status"); got.code != 2 {
+		t.Fatalf("the standby is not sealed: %+v", got)
+	}
+
+	run(dr, "operator unseal")
+	dr.await("the standby responds to the leader", func() bool {
+		return regexp.MustCompile(`dr +standby +1 +0 +1 +1 `).MatchString(run(main, "operator site list"))
+	})
+	run(main, "operator site switch dr")
+	run(dr, "login")
+	if got := run(dr, "kv get app/db --field user"); strings.TrimSpace(got) != "app" {
+		t.Errorf("the new site reads %q", got)
+	}
+	run(dr, "operator seal")
+	if dr.ready(pod) {
+		t.Error("a sealed pod of the active site is ready")
+	}
+}
+
+func statefulSetOf(t *testing.T, manifests string) manifest {
+	t.Helper()
+	for documents := yaml.NewDecoder(strings.NewReader(manifests)); ; {
+		var m manifest
+		if must(t, documents.Decode(&m)); m.Kind == "StatefulSet" {
+			return m
+		}
+	}
 }

@@ -34,6 +34,7 @@ type kubelet struct {
 	network    *fabric.Fabric
 	used       int // hosts of the network; the first one is the kubelet's
 	pods       map[string]*pod
+	remote     *kubelet // of another site, whose pods' names resolve here too; may be nil
 }
 
 type pod struct {
@@ -113,7 +114,21 @@ func newKubelet(t *testing.T, manifests string) *kubelet {
 		t.Skip(err)
 	}
 	must(t, err)
-	k := &kubelet{t: t, network: network, used: 1, files: map[string]map[string]string{}, pods: map[string]*pod{}}
+	t.Cleanup(func() { must(t, network.Close()) })
+	return kubeletOn(t, network, 1, manifests)
+}
+
+// otherSite returns a second Kubernetes cluster, in the upper half of the same network.
+func (k *kubelet) otherSite(manifests string) *kubelet {
+	k.remote = kubeletOn(k.t, k.network, len(k.network.Hosts)/2, manifests)
+	k.remote.remote = k
+	return k.remote
+}
+
+func kubeletOn(t *testing.T, network *fabric.Fabric, firstHost int, manifests string) *kubelet {
+	t.Helper()
+	var err error
+	k := &kubelet{t: t, network: network, used: firstHost, files: map[string]map[string]string{}, pods: map[string]*pod{}}
 	publishes := map[string]bool{}
 	for documents := yaml.NewDecoder(strings.NewReader(manifests)); ; {
 		var m manifest
@@ -149,7 +164,6 @@ func newKubelet(t *testing.T, manifests string) *kubelet {
 				t.Logf("the log of %s:\n%s", p.name, k.log(p.name))
 			}
 		}
-		must(t, network.Close())
 	})
 	return k
 }
@@ -269,15 +283,7 @@ func (k *kubelet) start(names ...string) {
 		k.pods[name].host = k.network.Hosts[k.used]
 		k.used++
 	}
-	var hosts strings.Builder
-	for _, p := range k.pods {
-		if p.host != nil {
-			fmt.Fprintf(&hosts, "%s %s.%s\n", p.host.Address, p.name, k.domain)
-		}
-	}
-	for _, p := range k.pods {
-		k.write(p, "/etc/hosts", hosts.String(), 0o644)
-	}
+	k.publishNames()
 	for _, name := range names {
 		p := k.pods[name]
 		k.mount(p)
@@ -290,6 +296,27 @@ func (k *kubelet) start(names ...string) {
 	}
 	for _, name := range names {
 		k.await(name+" is alive", func() bool { return k.passes(name, k.spec().Containers[0].Alive) })
+	}
+}
+
+// publishNames is the DNS of all sites.
+func (k *kubelet) publishNames() {
+	sites := []*kubelet{k}
+	if k.remote != nil {
+		sites = append(sites, k.remote)
+	}
+	var hosts strings.Builder
+	for _, site := range sites {
+		for _, p := range site.pods {
+			if p.host != nil {
+				fmt.Fprintf(&hosts, "%s %s.%s\n", p.host.Address, p.name, site.domain)
+			}
+		}
+	}
+	for _, site := range sites {
+		for _, p := range site.pods {
+			site.write(p, "/etc/hosts", hosts.String(), 0o644)
+		}
 	}
 }
 

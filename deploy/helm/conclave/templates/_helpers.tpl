@@ -12,14 +12,19 @@
 
 {{/* What follows a pod's name in DNS. */}}
 {{- define "conclave.domain" -}}
-{{ include "conclave.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- (.Values.site).domain | default (printf "%s-nodes.%s.svc.%s" (include "conclave.name" .) .Release.Namespace .Values.clusterDomain) -}}
 {{- end -}}
 
-{{/* The API addresses of all pods, separated by commas. */}}
+{{- define "conclave.joinSecret" -}}
+{{- .Values.joinSecret | default (printf "%s-join" (include "conclave.name" .)) -}}
+{{- end -}}
+
+{{/* The API addresses of all pods and of the other site, separated by commas. */}}
 {{- define "conclave.addresses" -}}
 {{- range $i := until (int .Values.replicas) -}}
 {{ if $i }},{{ end }}{{ include "conclave.name" $ }}-{{ $i }}.{{ include "conclave.domain" $ }}:8210
 {{- end -}}
+{{- range (.Values.site).join }},{{ . }}{{ end -}}
 {{- end -}}
 
 {{/* It follows podLabels, or it would not select the pods. */}}

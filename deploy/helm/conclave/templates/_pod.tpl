@@ -16,6 +16,11 @@ gossip.address: "[$(POD_IP)]:8202"
 join.addresses: $(JOIN_ADDRESSES)
 join.token_file: /run/conclave/join/token
 join.wait: "true"
+{{- with (.Values.site).name }}
+site: {{ . | quote }}
+{{- else }}
+{{- if (.Values.site).join }}{{ fail "site.join needs site.name, or the pods would become voters of the other site" }}{{ end }}
+{{- end }}
 {{- if .Values.metrics.enabled }}
 metrics.address: ":9102"
 {{- end }}
@@ -90,9 +95,14 @@ fsGroupChangePolicy: OnRootMismatch
 {{- $name := include "conclave.name" . -}}
 - name: config
   configMap: {name: {{ $name }}-config}
-# The operator creates this Secret after initialising the cluster.
 - name: join
-  secret: {secretName: {{ $name }}-join, optional: true, defaultMode: 288}
+{{- if (.Values.site).join }}
+  # No pod starts without a token, and a node with a token rejects "init", even while the other site is unreachable.
+  secret: {secretName: {{ include "conclave.joinSecret" . | quote }}, items: [{key: token, path: token}], defaultMode: 288}
+{{- else }}
+  # The operator creates this Secret after initialising the cluster.
+  secret: {secretName: {{ include "conclave.joinSecret" . | quote }}, optional: true, defaultMode: 288}
+{{- end }}
 {{- with .Values.unseal.keySecret }}
 # If the Secret is lost, the pods must still start, so that key shares can unseal them.
 - name: unseal

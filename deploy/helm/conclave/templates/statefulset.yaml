@@ -76,7 +76,7 @@ spec:
             - {name: metrics, containerPort: 9102}
             {{- end }}
           readinessProbe:
-            httpGet: {path: "/v1/sys/health?standbyok=true", port: https, scheme: HTTPS}
+            httpGet: {path: "/v1/sys/health?standbyok=true{{ if (.Values.site).name }}&drsecondarycode=200{{ end }}", port: https, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
