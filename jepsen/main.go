@@ -61,6 +61,6 @@ or was interrupted, 3 too little happened for a conclusive result.`,
 		SilenceUsage: true, SilenceErrors: true,
 	}
 	root.AddCommand(runCommand(), soakCommand(), simCommand(), replayCommand(), checkCommand(), reportCommand(), mutantsCommand(),
-		pairsCommand(), slipsCommand())
+		pairsCommand(), sitesCommand(), slipsCommand())
 	return root
 }

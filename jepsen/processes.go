@@ -38,6 +38,7 @@ func (f *realFlags) flags(c *cobra.Command, length time.Duration) {
 	s := c.Flags()
 	s.DurationVar(&f.options.For, "for", length, "how long faults are injected in a run")
 	s.IntVar(&f.options.Nodes, "nodes", 5, "3 or 5 nodes")
+	s.IntVar(&f.options.Standbys, "standbys", 0, "further nodes in a standby site, 80 ms away; enables the faults of sites")
 	s.IntVar(&f.options.Clients, "clients", 6, "clients")
 	s.DurationVar(&f.options.Pause, "pause", 25*time.Millisecond,
 		"the longest pause between a client's requests; longer pauses reduce the load on the machine")
@@ -180,8 +181,9 @@ func (f *realFlags) one(ctx context.Context, i int, dir string) (*report.Summary
 		return nil, "", err
 	}
 	run := &history.Run{
-		Header: history.Header{Kind: "real", Seed: o.Seed, Nodes: o.Nodes, Clients: o.Clients, Length: o.For, Commit: f.commit, Machine: machine(),
-			Disks: done.Disks, Started: done.Started, Replay: f.again(o), Violated: done.Violations, Invalid: done.Invalid, Notes: done.Notes, Gaps: done.Gaps},
+		Header: history.Header{Kind: "real", Seed: o.Seed, Nodes: o.Nodes + o.Standbys, Clients: o.Clients, Length: o.For, Commit: f.commit, Machine: machine(),
+			Disks: done.Disks, Started: done.Started, Replay: f.again(o), Violated: done.Violations, Invalid: done.Invalid, Notes: done.Notes, Gaps: done.Gaps,
+			Promotions: done.Promotions},
 		Ops: done.Ops, Faults: done.Faults,
 	}
 	s := report.Summarise(run)
@@ -192,6 +194,9 @@ func (f *realFlags) one(ctx context.Context, i int, dir string) (*report.Summary
 // again returns the command that repeats a run's fault schedule. Real processes do not repeat exactly.
 func (f *realFlags) again(o real.Options) string {
 	line := fmt.Sprintf("go run ./jepsen run --seed %d --for %v --nodes %d --clients %d", o.Seed, o.For, o.Nodes, o.Clients)
+	if o.Standbys > 0 {
+		line += fmt.Sprint(" --standbys ", o.Standbys)
+	}
 	if o.Unattended {
 		line += " --unattended"
 	}

@@ -77,6 +77,7 @@ func (o *simOptions) flags(c *cobra.Command) {
 	f.IntVar(&o.Stretch, "stretch", 1, "slow clients, faults and timers by this factor, so that hours cost as much as seconds")
 	f.IntVar(&o.Leisure, "leisure", 1, "lengthen the pauses between requests and between faults by this factor")
 	f.IntVar(&o.Nodes, "nodes", 0, "nodes (default 3, and 5 for every tenth seed)")
+	f.IntVar(&o.Standbys, "standbys", 0, "further nodes in a standby site (default 3 for every twentieth seed, without --nodes, --stretch and --leisure)")
 	f.IntVar(&o.Clients, "clients", 0, "clients (default 6)")
 	f.Func("workloads", "comma-separated workloads (default: all): "+strings.Join(workloadNames(), ", "), func(text string) error {
 		for _, name := range strings.Split(text, ",") {
@@ -279,6 +280,7 @@ func optionsLine(o sim.Options) (line string) {
 	add("stretch", o.Stretch, o.Stretch > 1)
 	add("leisure", o.Leisure, o.Leisure > 1)
 	add("nodes", o.Nodes, o.Nodes != 0)
+	add("standbys", o.Standbys, o.Standbys != 0)
 	add("clients", o.Clients, o.Clients != 0)
 	var workloads []string
 	for _, w := range o.Workloads {

@@ -1,6 +1,6 @@
 // Package check checks histories. Linearizable passes them to porcupine, key by key, with the models of jepsen/model. The other
 // checks are cheap, and use the index and cluster time in each response, which porcupine cannot see. Each returns its violations
-// as sentences. Start reading at All.
+// as sentences. Start reading at Run.
 package check
 
 import (
@@ -106,6 +106,16 @@ func Explain(ops []*history.Op, key string) (a *Account, ok bool) {
 		}
 	}
 	return a, true
+}
+
+// ExplainRun is like Explain, for the first epoch in which the key is not linearizable, or else the last that has it.
+func ExplainRun(run *history.Run, key string) (a *Account, ok bool) {
+	for _, ops := range Epochs(run.Ops, run.Promotions) {
+		if next, has := Explain(ops, key); has && (!ok || a.Stuck == nil) {
+			a, ok = next, true
+		}
+	}
+	return a, ok
 }
 
 // Draw writes porcupine's visualization as a self-contained HTML page.

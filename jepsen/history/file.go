@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/epoch"
 )
 
 // A Run is a history with everything needed to check it again: the configuration, the faults, and the clients' ops.
@@ -42,6 +44,8 @@ type Header struct {
 	Batch string `json:"batch,omitempty"`
 	// Gaps holds the write outage for each killed leader: the longest time between two acknowledged writes.
 	Gaps []time.Duration `json:"gaps,omitempty"`
+	// Promotions lists the forced promotions, in order.
+	Promotions []Promotion `json:"promotions,omitempty"`
 }
 
 // FormatVersion is the version of the files that Write makes.
@@ -157,8 +161,14 @@ func (r *Run) take(l *line, number int) error {
 
 // TimeAt returns the cluster time of the entry at index. ok is false if it was not observed.
 func (r *Run) TimeAt(index uint64) (at time.Time, ok bool) {
-	if index >= uint64(len(r.Times)) {
+	times := r.Times
+	for _, p := range r.Promotions {
+		if p.Epoch == epoch.Of(index) {
+			times, index = p.Times, index-epoch.First(p.Epoch)
+		}
+	}
+	if index >= uint64(len(times)) {
 		return time.Time{}, false
 	}
-	return time.Unix(0, r.Times[index]).UTC(), true
+	return time.Unix(0, times[index]).UTC(), true
 }

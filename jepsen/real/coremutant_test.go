@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Each of these mutants reports success and leaves access open. A test under core must fail on it.
+// Each of the first mutants reports success and leaves access open. A test under core must fail on it.
 var coreMutants = []struct{ name, file, old, new, test string }{
 	{"a suspension covers only the login that was named", "core/internal/principal/suspension.go",
 		"s.Keys = append(s.Keys, key)", "continue", "TestRevocationModel"},
@@ -24,6 +24,12 @@ var coreMutants = []struct{ name, file, old, new, test string }{
 		"if len(copies) == 0 {", "if len(copies) >= 0 {", "TestModelMountChangesKeepRestrictions"},
 	{"a restore revives an invitation", "auth/userpass/restore.go",
 		"now.Before(u.Invitation.Until)", "now.After(u.Invitation.Until)", "TestInvitationStaysUsedAcrossRestore"},
+
+	// These remove a guard of standby sites. The simulation must fail on them.
+	{"sites: a fenced node keeps its vote", "cluster/epochs.go", "return e.giveUpVote()", "return nil", "TestSites"},
+	{"sites: Raft gets the messages of all epochs", "cluster/epochs.go", "if err := e.admit(rpc); err != nil {", "if err := error(nil); err != nil {", "TestSites"},
+	{"sites: indexes do not jump", "cluster/promotion.go", "first := epoch.First(next)", "first := n.raft.LastIndex() + 1", "TestSites"},
+	{"sites: the autopilot promotes a standby", "cluster/autopilot.go", "if IsReader(m.ID) || u.cfg.isRemote(m.ID) {", "if IsReader(m.ID) {", "TestSites"},
 }
 
 // Without -mutants, this only checks that each mutant still fits the source.
@@ -34,8 +40,11 @@ func TestCoreMutants(t *testing.T) {
 			if !*mutantsFlag {
 				return
 			}
-			out, err := exec.CommandContext(t.Context(), "go", "test", "-overlay", changed, "-failfast", "-run", "^"+m.test+"$",
-				"../../core/...").CombinedOutput()
+			args := []string{"test", "-overlay", changed, "-failfast", "-run", "^" + m.test + "$", "../../core/..."}
+			if m.test == "TestSites" {
+				args = append(args[:len(args)-1], "../sim", "-site-seeds", "100")
+			}
+			out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 			if !strings.Contains(string(out), "--- FAIL: "+m.test) {
 				t.Errorf("%s did not fail (%v)", m.test, err)
 			}

@@ -75,6 +75,10 @@ func (b *injection) hangDatabase() error {
 
 // start starts a database in the fabric. If PostgreSQL is not installed, clients request no credentials.
 func (db *database) start() (err error) {
+	if db.run.options.promotes() {
+		db.missing = errPromotions
+		return nil
+	}
 	host := db.run.fabric.Hosts[db.run.databaseHost()]
 	db.server, err = testpostgres.In(testserver.Network{Host: host.Address.String(), Spawn: host.Start,
 		Dial: db.run.fabric.Hosts[db.run.operatorHost()].DialContext}, databasePort)

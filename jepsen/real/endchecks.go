@@ -167,7 +167,7 @@ func shareName(i int) string { return fmt.Sprintf("share %d", i+1) }
 
 // unsealCount returns how often a node's process may have been unsealed.
 func (r *run) unsealCount(node int) int {
-	n := 1
+	n := 1 + 4*len(r.promotions) // each may send the shares several times
 	for _, f := range r.nemesis.done {
 		if strings.HasSuffix(f.Name, "sealed") && len(f.Nodes) == 1 && f.Nodes[0] == node {
 			n++

@@ -36,13 +36,14 @@ func (c Counts) String() string {
 
 // Judge returns Violations plus those that jepsen/check finds in the history. It is slow.
 func (out *Outcome) Judge() []string {
-	return append(slices.Clone(out.Violations), check.All(out.Ops, nil)...)
+	found, search := check.Run(&history.Run{Header: history.Header{Promotions: out.Promotions}, Ops: out.Ops})
+	return slices.Concat(out.Violations, found, search.Found)
 }
 
 // sum fills the outcome.
 func (r *run) sum(ctx context.Context, out *Outcome) {
 	ops := r.world.Book.Ops()
-	out.Ops, out.NodeLogs = ops, r.logs()
+	out.Ops, out.NodeLogs, out.Promotions = ops, r.logs(), r.promotions
 	out.Faults, out.Gaps = r.nemesis.done, gaps(ops, r.nemesis.leaders, slices.DeleteFunc(slices.Clone(r.nemesis.done), ofDatabase), r.options.For)
 	out.Counts = count(ops, out.Faults)
 	out.Counts.OverHTTP = int(r.overHTTP.Load())
@@ -59,8 +60,9 @@ func (r *run) sum(ctx context.Context, out *Outcome) {
 			r.healthChecks.Load(), healthLag, r.freshClients.Load()))
 	out.Violations, out.Notes = r.found, r.notes
 	r.mu.Unlock()
-	out.Violations = append(out.Violations, check.LeaseTimes(ops, leastLogTime(ops))...)
-	out.Violations = append(out.Violations, workload.Judge(ops, logTimes(ops))...)
+	for _, ops := range check.Epochs(workload.WithoutCrossedLists(ops, r.promotions), r.promotions) {
+		out.Violations = slices.Concat(out.Violations, check.LeaseTimes(ops, leastLogTime(ops)), workload.Judge(ops, logTimes(ops)))
+	}
 	if right {
 		out.Violations = append(out.Violations, lateLeases(ops, r.began)...)
 	}

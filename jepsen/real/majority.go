@@ -2,6 +2,7 @@ package real
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/jepsen/fabric"
@@ -24,13 +25,18 @@ func (nb *netInjection) blockLeader() error {
 }
 
 // cutOff imposes a cut that affects only links of the injection's nodes. It is also the oracle that a connected majority serves:
-// if the other nodes are one, and no other fault is active, the cut lasts until each of them has served a write and a read.
+// if the other nodes include one, and no other fault is active, the cut lasts until each of them has served a write and a read.
 func (nb *netInjection) cutOff(e fabric.Effect, pairs []fabric.Pair) {
 	b := nb.injection
+	voters := nb.run.siteOf(0)
+	if nb.run.options.Standbys > 0 {
+		voters = nb.run.siteOf(b.leaderNow())
+	}
+	connected := slices.DeleteFunc(slices.Clone(voters), func(node int) bool { return slices.Contains(b.nodes, node) })
 	nb.imposeDuring(e, pairs, func() {
 		b.hold()
-		if majority := b.others(b.nodes); b.only && 2*len(majority) > nb.run.options.Nodes {
-			nb.checkServes(majority)
+		if b.only && 2*len(connected) > len(voters) {
+			nb.checkServes(b.others(b.nodes))
 		}
 	})
 }

@@ -116,7 +116,7 @@ func (b *injection) replace(node int) error {
 	return b.join(node)
 }
 
-// awaitVoters waits until every node is a live, unsealed voter.
+// awaitVoters waits until every node is live and unsealed, and the voters are those of the leader's site.
 func (r *run) awaitVoters(ctx context.Context) error {
 	last := errors.New("there is no leader")
 	for ctx.Err() == nil {
@@ -139,12 +139,12 @@ func (r *run) countVoters(ctx context.Context, leader int) error {
 	}
 	ready := 0
 	for _, m := range members {
-		if m.Voter && m.Alive && !m.Sealed {
+		if m.Voter != m.Standby && m.Alive && !m.Sealed {
 			ready++
 		}
 	}
 	if ready != r.options.Nodes || len(members) != ready {
-		return fmt.Errorf("of %d members %d are live, unsealed voters", len(members), ready)
+		return fmt.Errorf("of %d members %d are live, unsealed, and voters or standbys as their sites require", len(members), ready)
 	}
 	return nil
 }

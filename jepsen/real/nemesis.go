@@ -37,7 +37,7 @@ const (
 
 // faults lists all faults.
 var faults = slices.Concat(networkFaults, processFaults, rotateFaults, clockFaults, diskFaults, rotFaults, memberFaults,
-	identityFaults, releaseFaults, healthFaults, logFaults, operatorFaults, databaseFaults)
+	identityFaults, releaseFaults, healthFaults, logFaults, operatorFaults, databaseFaults, siteFaults)
 
 // FaultNames returns the names for Options.Faults.
 func FaultNames() (names []string) {
@@ -80,6 +80,10 @@ func (n *nemesis) choose() error {
 		switch {
 		case wanted == nil && !n.run.suits(f):
 		case wanted != nil && !slices.Contains(wanted, f.name):
+		case f.among(siteFaults) && n.run.options.Standbys == 0:
+			not = append(not, f.name+" needs --standbys")
+		case f.among(siteFaults):
+			n.offered = append(n.offered, f, f, f) // or the many other faults would make them rare
 		case f.least > n.run.options.Nodes:
 			not = append(not, fmt.Sprintf("%s needs %d nodes", f.name, f.least))
 		case (f.kind == clock || f.kind == allClocks) && !n.run.clocks.obeyed():
@@ -140,7 +144,7 @@ func (n *nemesis) work(ctx context.Context) {
 func (f fault) solitary() bool { return f.kind == alone || f.kind == damage || f.kind == allClocks }
 
 func compatible(a, b fault) bool {
-	return !a.solitary() && !b.solitary() && (a.kind == network || b.kind == network)
+	return a.name != b.name && !a.solitary() && !b.solitary() && (a.kind == network || b.kind == network)
 }
 
 // round injects faults together. It completes and heals them even after ctx is done.
@@ -153,7 +157,7 @@ func (n *nemesis) round(ctx context.Context, together []fault, serial uint64) {
 		hands.Go(b.inject)
 	}
 	hands.Wait()
-	n.run.fabric.Heal()
+	n.run.healNetwork()
 	n.run.rack.heal()
 	healing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
@@ -311,6 +315,11 @@ func (r *run) heal(ctx context.Context) {
 	}
 	if r.awaitLeader(ctx) < 0 {
 		r.report("the cluster has no leader although nothing is wrong any more")
+	}
+	if r.options.Standbys > 0 {
+		if err := r.awaitVoters(ctx); err != nil {
+			r.report("one site must have all votes: %v", err)
+		}
 	}
 	r.checkFreshClients(ctx, fmt.Sprint("at ", r.now().Round(time.Second), ", after the faults have healed"))
 	r.compareStates(ctx)

@@ -78,7 +78,9 @@ func (p *pacer) Send(o *history.Op, _ int, key string) *workload.Answer {
 func (p *pacer) work(ctx context.Context) {
 	for ctx.Err() == nil {
 		age := (p.run.paced[p.number].Add(1) - 1) / writesEach
+		p.run.pacing.RLock()
 		p.Put(pacePath(p.number, age), 0)
+		p.run.pacing.RUnlock()
 		pause(ctx, time.Duration(p.rng.Int64N(int64(p.run.options.Pause))))
 	}
 	if err := p.client.Close(); err != nil {

@@ -12,11 +12,10 @@ var releaseFaults = []fault{{"release changed", alone, 3, (*injection).changeRel
 // suits reports whether a fault is in the default set. In a run that upgrades nodes, that has only the faults that every release
 // tolerates.
 func (r *run) suits(f fault) bool {
-	upgrades := func(g fault) bool { return g.name == f.name }
 	if r.options.Earlier == "" {
-		return !slices.ContainsFunc(releaseFaults, upgrades)
+		return !f.among(releaseFaults) && (r.options.Standbys > 0 || !f.among(siteFaults))
 	}
-	return slices.ContainsFunc(slices.Concat(releaseFaults, networkFaults, processFaults), upgrades) &&
+	return f.among(slices.Concat(releaseFaults, networkFaults, processFaults)) &&
 		f.name != "slow line" && f.name != "leader unreachable"
 }
 

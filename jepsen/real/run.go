@@ -29,6 +29,8 @@ type Options struct {
 	Clients int           // default 6
 	Pause   time.Duration // the longest pause between a client's requests; default 25 ms
 	Faults  []string      // names, see FaultNames; nil: all that are possible
+	// Standbys is the number of further nodes in a standby site. During a run, Nodes includes them.
+	Standbys int
 	// PlainDisks uses the machine's own disks, without disk faults.
 	PlainDisks bool
 	// Unattended enables unsealing by peers, and auto-unseal with a key file on every second node. Key shares are submitted only if
@@ -44,6 +46,7 @@ func (o *Options) fill() {
 	if o.Nodes == 0 {
 		o.Nodes = 5
 	}
+	o.Nodes += o.Standbys
 	if o.For == 0 {
 		o.For = time.Minute
 	}
@@ -65,6 +68,7 @@ type Outcome struct {
 	Started    time.Time
 	Ops        []*history.Op
 	Faults     []history.Fault
+	Promotions []history.Promotion
 	Violations []string        // found during the run and in the nodes' files; see Judge
 	Invalid    []string        // why the run is inconclusive, which is neither pass nor fail
 	Notes      []string        // other observations
@@ -102,6 +106,9 @@ type run struct {
 	stalled         atomic.Int64  // audit failures without a disk fault
 	attemptTimeout  time.Duration // timeout of one attempt
 	resting         sync.RWMutex  // locked to pause the clients, which hold it for reading during a request
+	// pacing is like resting, for the pacers during a promotion. The history could not tell in which epochs the SDK's retries ran.
+	pacing     sync.RWMutex
+	promotions []history.Promotion // owned by the nemesis
 
 	healthChecks atomic.Int64 // those that a node answered after it had failed requests for healthLag
 	freshClients atomic.Int64
@@ -120,7 +127,7 @@ type run struct {
 
 // begin creates the network and the cluster.
 func begin(ctx context.Context, o Options) (r *run, err error) {
-	if o.Binary == "" || o.Dir == "" || o.Nodes < 3 {
+	if o.Binary == "" || o.Dir == "" || o.Standbys < 0 || o.Nodes-o.Standbys < 3 {
 		return nil, errors.New("running real processes: a binary, a directory and three nodes or more are needed")
 	}
 	r = &run{options: o, lives: make([]atomic.Int64, o.Nodes), hashes: map[uint64]string{}, attemptTimeout: 1500 * time.Millisecond}
@@ -139,15 +146,18 @@ func begin(ctx context.Context, o Options) (r *run, err error) {
 	starting, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	r.cluster, err = testprocess.Start(starting, testprocess.Options{
-		Binary: cmp.Or(o.Earlier, o.Binary), Dir: o.Dir, Nodes: o.Nodes,
+		Binary: cmp.Or(o.Earlier, o.Binary), Dir: o.Dir, Nodes: o.Nodes - o.Standbys,
 		Args:     []string{"--raft-snapshot-threshold", strconv.Itoa(snapshotEvery), "--raft-snapshot-interval", "500ms"},
-		NodeArgs: r.unsealArgs,
+		NodeArgs: func(n *testprocess.Node) []string { return append(r.unsealArgs(n), r.siteArgs(n.Name)...) },
 		DataDir:  r.rack.dataDir,
 		Host:     func(node int) string { return r.fabric.Hosts[node].Address.String() },
 		Spawn:    r.spawn,
 		Env:      func(node int) []string { return []string{clockVariable + "=" + r.clocks.file(node)} },
 		Dial:     r.dialFrom(r.operatorHost()),
 	})
+	if err == nil {
+		err = r.addStandbys(starting)
+	}
 	if err == nil {
 		err = r.prepare(starting)
 	}

@@ -113,7 +113,7 @@ func Write(dir string, run *history.Run, s *Summary, logs []string) (folder stri
 func (t *locator) draw(folder string, s *Summary) error {
 	s.Pictures = nil
 	for _, key := range t.keysOf(s) {
-		a, ok := check.Explain(t.run.Ops, key)
+		a, ok := check.ExplainRun(t.run, key)
 		if !ok {
 			continue
 		}

@@ -59,13 +59,9 @@ func Summarise(run *history.Run) *Summary {
 		s.Outcomes[o.Outcome.String()]++
 		s.Took = max(s.Took, o.Returned)
 	}
-	at := run.TimeAt
-	if len(run.Times) == 0 {
-		at = nil
-	}
-	search := check.Search(run.Ops)
+	found, search := check.Run(run)
 	s.Searched, s.Keys, s.Undecided, s.bad = search.Ops, search.Keys, search.Undecided, search.Bad
-	s.Found = slices.Concat(run.Violated, check.Witness(run.Ops, at), search.Found)
+	s.Found = slices.Concat(run.Violated, found, search.Found)
 	s.Gap = rank(run.Gaps)
 	switch {
 	case len(s.Found) > 0:

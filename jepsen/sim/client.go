@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/testkit/testcluster"
 	"github.com/conclave-secrets/conclave/jepsen/history"
 	"github.com/conclave-secrets/conclave/jepsen/model"
@@ -45,8 +46,13 @@ func (c *sender) Send(o *history.Op, node int, key string) *workload.Answer {
 	}
 	a.Life = p.Life
 	done := c.run.nemesis.track(node)
+	known := p.Node.LastPromotion().Epoch()
 	err := c.call(ctx, p, o, key, a)
 	done()
+	// A retry may get the stored response of an earlier epoch.
+	if err == nil && key == "" && a.Index > 0 && epoch.Of(a.Index) < known {
+		c.run.report("served by an epoch that had ended, which node %d knew: %v at index %d", node, o, a.Index)
+	}
 	if !leave() { // the process died before it could respond
 		*a = workload.Answer{Node: node, Life: p.Life}
 		err = &workload.Failure{Unknown: true}

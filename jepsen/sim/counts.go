@@ -14,6 +14,7 @@ import (
 // Counts holds the statistics of runs, so that runs in which too little happened do not pass.
 type Counts struct {
 	Seeds              int
+	SiteSeeds          int // those with a standby site
 	Ops                int
 	Calm, CalmOK       int // ops outside faults, and how many of them got a result
 	Unknown            int
@@ -76,6 +77,7 @@ func (c *Counts) tally(ops []*history.Op) {
 // Add adds the counts of other runs.
 func (c *Counts) Add(d Counts) {
 	c.Seeds += d.Seeds
+	c.SiteSeeds += d.SiteSeeds
 	c.Ops += d.Ops
 	c.Calm += d.Calm
 	c.CalmOK += d.CalmOK
@@ -110,6 +112,9 @@ func (c *Counts) Add(d Counts) {
 	}
 }
 
+// enoughSiteSeeds is the number of seeds with a standby site from which each of its faults must have occurred.
+const enoughSiteSeeds = 50
+
 // Vacuous lists the events that should have occurred in at least one run, but did not.
 func (c *Counts) Vacuous() (missing []string) {
 	need := map[string]int{
@@ -124,6 +129,12 @@ func (c *Counts) Vacuous() (missing []string) {
 	}
 	for _, f := range FaultNames() {
 		need["fault "+f] = c.Faults[f]
+	}
+	if c.SiteSeeds < enoughSiteSeeds {
+		for _, f := range siteFaults {
+			delete(need, "fault "+f.name)
+			delete(need, canMiss[f.name])
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(need)) {
 		if need[name] == 0 {

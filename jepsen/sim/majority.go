@@ -45,6 +45,9 @@ func (r *run) checkMajorityServes() {
 		r.report("the healed cluster has no leader with all its voters")
 		return
 	}
+	if node := r.nemesis.leaderNode(); node == nil || len(slices.DeleteFunc(node.Members(), func(m cluster.Member) bool { return !m.Voter })) < 3 {
+		return // a small site has no majority without its leader
+	}
 	network := r.sim.Network
 	cuts := []struct {
 		what string
@@ -72,11 +75,11 @@ func (r *run) checkMajorityServes() {
 	<-time.After(r.options.slow(aftermath))
 }
 
-// awaitAllVoters returns the leader once every node serves and has its vote, or nil.
+// awaitAllVoters returns the leader once every node serves, and those of its site have the votes, or nil.
 func (r *run) awaitAllVoters() *testcluster.Replica {
 	ctx, cancel := context.WithTimeout(context.Background(), r.options.slow(time.Minute))
 	defer cancel()
-	unfit := func(o *testcluster.Replica) bool { return !r.nemesis.votes(o.ID) || writeAndRead(ctx, o) != nil }
+	unfit := func(o *testcluster.Replica) bool { return r.misplaced(o) || writeAndRead(ctx, o) != nil }
 	for ; ctx.Err() == nil; pause(ctx, r.options.slow(100*time.Millisecond)) {
 		if !slices.ContainsFunc(r.sim.Replicas, unfit) && r.sim.Leader() != nil {
 			return r.sim.Leader()

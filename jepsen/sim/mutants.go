@@ -33,7 +33,7 @@ type Mutant struct {
 func Mutants() []Mutant {
 	var all []Mutant
 	for _, group := range [][]Mutant{readMutants, writeMutants, guardMutants, leaseMutants, accessMutants, stateMutants,
-		diskMutants, sealMutants, auditMutants} {
+		diskMutants, sealMutants, auditMutants, siteMutants} {
 		all = append(all, group...)
 	}
 	return all

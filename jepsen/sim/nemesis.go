@@ -33,6 +33,8 @@ type nemesis struct {
 	effects   map[string]int  // guarded by mu; effects of the faults that can have none
 	lingering []string        // guarded by mu; new members that could not be removed
 	faults    []history.Fault // guarded by mu
+
+	promotions []history.Promotion // owned by the goroutine of the process faults
 }
 
 func newNemesis(s *testcluster.Sim, o Options) *nemesis {
@@ -74,15 +76,23 @@ func (n *nemesis) prove(times int64) {
 	n.proof += times
 }
 
+// count records an event for the statistics.
+func (n *nemesis) count(what string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.effects[what]++
+}
+
 // cuts lists the faults whose evidence is failed RPCs.
 var cuts = []string{"leader cut off", "node cut off", "halves", "one-way cut", "lost messages", "leader killed",
-	"leader without power", "node killed", "blackout"}
+	"leader without power", "node killed", "blackout", "sites cut apart"}
 
 // canMiss maps the faults that can have no effect to the name of their effect.
 var canMiss = map[string]string{
 	"failing disk": "halts for a failing disk", "full disk": "halts for a full disk", "hanging disk": "halts for a hanging disk",
 	"new member": "new voters", "member without a vote": "votes taken away", "keys rotated": "new data keys",
 	"sealed member gone rogue": "orders of sealed members without effect",
+	"site switched":            "switches", "site destroyed": "promotions", "site isolated": "promotions",
 }
 
 var networkFaults = []fault{
@@ -120,7 +130,7 @@ var processFaults = []fault{
 
 // FaultNames returns the names of all faults.
 func FaultNames() (names []string) {
-	for _, f := range slices.Concat(networkFaults, processFaults, diskFaults, memberFaults) {
+	for _, f := range slices.Concat(networkFaults, processFaults, diskFaults, memberFaults, siteFaults) {
 		names = append(names, f.name)
 	}
 	return names
@@ -129,7 +139,11 @@ func FaultNames() (names []string) {
 func (n *nemesis) disturbNetwork(ctx context.Context) { n.disturb(ctx, networkFaults, 1) }
 
 func (n *nemesis) disturbProcesses(ctx context.Context) {
-	n.disturb(ctx, slices.Concat(processFaults, diskFaults, memberFaults), 2)
+	faults := slices.Concat(processFaults, diskFaults, memberFaults)
+	if n.options.Standbys > 0 {
+		faults = append(faults, slices.Repeat(siteFaults, 5)...) // more than half of all
+	}
+	n.disturb(ctx, faults, 2)
 }
 
 // disturb injects one fault after another, with pauses, until ctx is done.

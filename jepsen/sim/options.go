@@ -20,7 +20,11 @@ type Options struct {
 	Seed     uint64        `json:"seed"`
 	Nodes    int           `json:"nodes"`    // default: 3, and 5 for every tenth seed
 	Clients  int           `json:"clients"`  // default 6
-	Duration time.Duration `json:"duration"` // of the faults, in virtual time; default DefaultDuration
+	Duration time.Duration `json:"duration"` // of the faults, in virtual time; default DefaultDuration, twice with Standbys
+
+	// Standbys is the number of further nodes in a standby site. With them, one node is enough. By default, every twentieth seed has
+	// three, unless Nodes, Stretch or Leisure is set: the sites poll each other every second, which makes long runs expensive.
+	Standbys int `json:"standbys"`
 
 	Workloads []workload.Name `json:"workloads"` // default: all
 	Faults    []string        `json:"faults"`    // by name; nil for all of FaultNames, and empty for none
@@ -42,6 +46,9 @@ type Options struct {
 }
 
 func (o *Options) fill() error {
+	if o.Standbys == 0 && o.Nodes == 0 && o.Stretch <= 1 && o.Leisure <= 1 && o.Seed%20 == 7 {
+		o.Standbys = 3
+	}
 	if o.Nodes == 0 {
 		o.Nodes = 3
 		if o.Seed%10 == 9 {
@@ -59,6 +66,9 @@ func (o *Options) fill() error {
 	}
 	if o.Duration == 0 {
 		o.Duration = o.leisurely(DefaultDuration)
+		if o.Standbys > 0 {
+			o.Duration *= 2 // a promotion takes seconds, and requests must follow it
+		}
 	}
 	if o.Workloads == nil {
 		o.Workloads = workload.Names()
@@ -70,7 +80,7 @@ func (o *Options) fill() error {
 }
 
 func (o *Options) valid() error {
-	if o.Nodes < 3 || o.Clients < 1 || o.Duration < 0 || o.Stretch < 1 || o.Leisure < 1 {
+	if o.Nodes < 1 || o.Standbys < 0 || o.Nodes+o.Standbys < 3 || o.Clients < 1 || o.Duration < 0 || o.Stretch < 1 || o.Leisure < 1 {
 		return fmt.Errorf("a run needs three nodes, a client and a length, not %d, %d and %v, with a stretch of %d and a leisure of %d",
 			o.Nodes, o.Clients, o.Duration, o.Stretch, o.Leisure)
 	}

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testcluster"
 	"github.com/conclave-secrets/conclave/jepsen/bubble"
 	"github.com/conclave-secrets/conclave/jepsen/check"
@@ -22,9 +21,11 @@ import (
 type record struct {
 	counts Counts
 	ops    []*history.Op
-	times  []fsm.LogTime // by index
-	found  []string      // violations found during the run
+	times  []int64  // by index
+	found  []string // violations found during the run
 	faults []history.Fault
+
+	promotions []history.Promotion
 }
 
 // A Result is a run and its violations. It can be encoded as JSON.
@@ -36,7 +37,8 @@ type Result struct {
 
 // Violations returns all violations. It runs the linearizability search.
 func (r *Result) Violations() []string {
-	return slices.Concat(r.Run.Violated, check.All(r.Run.Ops, r.Run.TimeAt))
+	found, search := check.Run(r.Run)
+	return slices.Concat(r.Run.Violated, found, search.Found)
 }
 
 // Run simulates one seed on the virtual time of in. Violations are in the Result; an error means that the run could not execute.
@@ -52,15 +54,22 @@ func Run(in bubble.Runner, o Options) (*Result, error) {
 	}
 	out := &Result{Run: rec.history(o), Counts: rec.counts, Fingerprint: rec.fingerprint()}
 	// Store only the violations that package check cannot find again in the history.
-	out.Run.Violated = slices.Concat(rec.found, workload.Judge(rec.ops, rec.bounds))
+	out.Run.Violated = rec.found
+	bounds := func(o *history.Op) (least, most time.Time, applied bool) {
+		t, ok := out.Run.TimeAt(o.Index)
+		return t, t, ok
+	}
+	for _, ops := range check.Epochs(workload.WithoutCrossedLists(rec.ops, rec.promotions), rec.promotions) {
+		out.Run.Violated = append(out.Run.Violated, workload.Judge(ops, bounds)...)
+	}
 	return out, nil
 }
 
 // simulate runs one seed. Call it inside a bubble, and check the result outside, because the search takes real time.
 func simulate(o Options) *record {
-	rec := &record{counts: Counts{Seeds: 1}}
+	rec := &record{counts: Counts{Seeds: 1, SiteSeeds: min(o.Standbys, 1)}}
 	s, err := testcluster.New(testcluster.Options{
-		Seed: o.Seed, Nodes: o.Nodes, SnapshotThreshold: 24, SnapshotInterval: o.slow(400 * time.Millisecond),
+		Seed: o.Seed, Nodes: o.Nodes, Standbys: o.Standbys, SnapshotThreshold: 24, SnapshotInterval: o.slow(400 * time.Millisecond),
 		Stretch: o.Stretch, Seams: o.seams, Logger: o.Logger,
 	})
 	if err != nil {
@@ -115,6 +124,7 @@ func (r *run) play() {
 		r.report("restoring the cluster: %v", err)
 		return
 	}
+	r.checkStandbysStay()
 	r.checkMajorityServes()
 	r.finalReads()
 	quiet, cancel := context.WithTimeout(context.Background(), r.options.slow(time.Minute))
@@ -133,7 +143,16 @@ func (r *run) finalReads() {
 
 func (r *run) close(rec *record) {
 	w := r.sim.Witness
-	rec.ops, rec.times = r.world.Book.Ops(), w.Times()
+	times := func(in uint64) (all []int64) {
+		for _, t := range w.Times(in) {
+			all = append(all, int64(t))
+		}
+		return all
+	}
+	rec.ops, rec.times, rec.promotions = r.world.Book.Ops(), times(0), r.nemesis.promotions
+	for i, p := range rec.promotions {
+		rec.promotions[i].Times = times(p.Epoch)
+	}
 	rec.found = append(r.found, r.sim.Violations()...)
 	for _, err := range r.sim.Halts() {
 		rec.found = append(rec.found, err.Error())
@@ -153,12 +172,8 @@ func (r *run) close(rec *record) {
 }
 
 func (rec *record) history(o Options) *history.Run {
-	run := &history.Run{Header: history.Header{Kind: "sim", Seed: o.Seed, Nodes: o.Nodes, Clients: o.Clients, Length: o.Duration},
-		Ops: rec.ops, Faults: rec.faults}
-	for _, t := range rec.times {
-		run.Times = append(run.Times, int64(t))
-	}
-	return run
+	return &history.Run{Ops: rec.ops, Faults: rec.faults, Times: rec.times,
+		Header: history.Header{Kind: "sim", Seed: o.Seed, Nodes: o.Nodes + o.Standbys, Clients: o.Clients, Length: o.Duration, Promotions: rec.promotions}}
 }
 
 // fingerprint hashes everything that the clients saw. It is equal for runs of one seed and binary, as far as seeds repeat (see
@@ -169,19 +184,6 @@ func (rec *record) fingerprint() string {
 		fmt.Fprintln(h, o)
 	}
 	return hex.EncodeToString(h.Sum(nil)[:8])
-}
-
-func (rec *record) timeAt(index uint64) (time.Time, bool) {
-	if index >= uint64(len(rec.times)) {
-		return time.Time{}, false
-	}
-	return rec.times[index].Time(), true
-}
-
-// bounds tells the cluster time of an op's entry.
-func (rec *record) bounds(o *history.Op) (least, most time.Time, applied bool) {
-	t, ok := rec.timeAt(o.Index)
-	return t, t, ok
 }
 
 // newRand returns the random source for one purpose of the seed.

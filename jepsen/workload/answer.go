@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/jepsen/history"
 	"github.com/conclave-secrets/conclave/jepsen/model"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -133,9 +134,10 @@ func possible(o *history.Op, reason conclavev1.Reason) bool {
 	return false
 }
 
-// differs reports whether the responses to two copies of one request contradict each other.
+// differs reports whether the responses to two copies of one request contradict each other. Each epoch executes it once.
 func (a *Answer) differs(b *Answer) bool {
-	return a.Outcome == history.Done && b.Outcome == history.Done && (a.Number != b.Number || a.Index != b.Index || a.ID != b.ID)
+	return a.Outcome == history.Done && b.Outcome == history.Done && epoch.Of(a.Index) == epoch.Of(b.Index) &&
+		(a.Number != b.Number || a.Index != b.Index || a.ID != b.ID)
 }
 
 // either combines the results of two attempts of which at most one took effect.

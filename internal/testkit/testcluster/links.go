@@ -3,8 +3,10 @@ package testcluster
 import (
 	"hash/fnv"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 )
 
@@ -14,11 +16,34 @@ type Links struct {
 	network *clustertest.Network
 	seed    uint64
 	rands   map[[2]string]*rand.Rand // used under the network's lock only
+
+	wan   atomic.Int64 // the extra delay between sites
+	apart atomic.Bool  // the sites are cut apart
+}
+
+// WANDelay is the usual delay of a message between two sites.
+const WANDelay = 40 * time.Millisecond
+
+// SetWAN sets the delay between sites. It adds to the other delays.
+func (l *Links) SetWAN(d time.Duration) { l.wan.Store(int64(d)) }
+
+// Separate drops all requests between sites, or stops doing so. Network.Heal does not affect it.
+func (l *Links) Separate(apart bool) { l.apart.Store(apart) }
+
+func crosses(from, to string) bool { return cluster.SiteOf(from) != cluster.SiteOf(to) }
+
+func (l *Links) distance(from, to string) time.Duration {
+	if !crosses(from, to) {
+		return 0
+	}
+	return time.Duration(l.wan.Load())
 }
 
 func newLinks(n *clustertest.Network, seed uint64) *Links {
 	l := &Links{network: n, seed: seed, rands: map[[2]string]*rand.Rand{}}
+	l.SetWAN(WANDelay)
 	l.Quick()
+	l.Lose(0)
 	return l
 }
 
@@ -35,7 +60,7 @@ func (l *Links) between(from, to string) *rand.Rand {
 // Quick gives every message a latency of about half a millisecond.
 func (l *Links) Quick() {
 	l.network.SetDelay(func(_ *rand.Rand, from, to string, _ bool) time.Duration {
-		return quickly(l.between(from, to))
+		return l.distance(from, to) + quickly(l.between(from, to))
 	})
 }
 
@@ -48,13 +73,15 @@ func (l *Links) Slow(victim string, everybody bool, most time.Duration) {
 	l.network.SetDelay(func(_ *rand.Rand, from, to string, _ bool) time.Duration {
 		rng := l.between(from, to)
 		if !everybody && from != victim && to != victim {
-			return quickly(rng)
+			return l.distance(from, to) + quickly(rng)
 		}
-		return time.Duration(rng.Int64N(int64(most)))
+		return l.distance(from, to) + time.Duration(rng.Int64N(int64(most)))
 	})
 }
 
 // Lose drops requests with probability p.
 func (l *Links) Lose(p float64) {
-	l.network.SetDrop(func(from, to string, _ any) bool { return p > 0 && l.between(from, to).Float64() < p })
+	l.network.SetDrop(func(from, to string, _ any) bool {
+		return l.apart.Load() && crosses(from, to) || p > 0 && l.between(from, to).Float64() < p
+	})
 }

@@ -215,7 +215,7 @@ func (r *Replica) join(p *Process, dice *seededRand) error {
 	if wrap := o.Seams.Machine; wrap != nil {
 		inside = wrap(r, inside)
 	}
-	machine := &watchedMachine{Machine: inside, witness: r.sim.Witness, node: r.ID}
+	machine := &watchedMachine{Machine: inside, witness: r.sim.Witness, node: r.ID, forked: &r.forked, dead: &p.dead}
 	var clock cluster.Clock = r.Clock
 	if wrap := o.Seams.Clock; wrap != nil {
 		clock = wrap(clock)
@@ -237,6 +237,7 @@ func (r *Replica) join(p *Process, dice *seededRand) error {
 		Bootstrap: !r.late, Voters: r.sim.voters(),
 		Fatal:             func(err error) { r.sim.halted(r, p, err) },
 		Unsealed:          func() bool { return !p.Gate.Sealed() },
+		Fenced:            func() { r.fence(p) },
 		Signer:            r.sim.signer(p),
 		RPCTimeout:        o.RPCTimeout,
 		SnapshotThreshold: o.SnapshotThreshold, SnapshotInterval: o.SnapshotInterval, SnapshotRetain: snapshotRetain,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,6 +24,8 @@ type Replica struct {
 	disk  *disk
 	late  bool // it joined after initialization
 	full  atomic.Bool
+	// forked is the index below which the node's own promotion commits entries that the old site may have replaced.
+	forked atomic.Uint64
 
 	// The applied index and the newest snapshot's last index when the last process died. Owned by the goroutine that starts and
 	// kills.
@@ -107,14 +108,8 @@ func (r *Replica) UnsealWith(ctx context.Context, shares []string) error {
 	if p == nil {
 		return fmt.Errorf("unsealing %s: %w", r.ID, ErrDown)
 	}
-	cfg, err := r.sealConfig(ctx, p)
-	if err != nil {
+	if err := r.submit(ctx, p, p.Gate, shares); err != nil {
 		return fmt.Errorf("unsealing %s: %w", r.ID, err)
-	}
-	for _, share := range shares[:cfg.Threshold()] {
-		if _, err := p.Gate.Submit(cfg, share, netip.Addr{}); err != nil {
-			return fmt.Errorf("unsealing %s: %w", r.ID, err)
-		}
 	}
 	return nil
 }

@@ -37,6 +37,8 @@ type Seams struct {
 	Repair func(*raft.Log) *raft.Log
 	// Unsigned disables the state machine's signature checks.
 	Unsigned bool
+	// Unfenced lets a fenced node keep its keys.
+	Unfenced bool
 	// Recorder wraps the audit log.
 	Recorder func(core.Recorder) core.Recorder
 	// Peers changes the peer-unseal configuration of a node or an attacker.

@@ -20,6 +20,8 @@ import (
 type Options struct {
 	Seed  uint64
 	Nodes int // all of them voters; default 3
+	// Standbys is the number of further nodes in StandbySite, across a WAN. Default: none.
+	Standbys int
 
 	// SnapshotThreshold and SnapshotInterval are those of cluster.Config.
 	// Default 8192 entries, looked at every 30 s.
@@ -121,7 +123,7 @@ func (s *Sim) begin() (err error) {
 			return err
 		}
 	}
-	return nil
+	return s.addStandbys(ctx)
 }
 
 // Newcomer creates a non-member node with an empty disk and its own ID. Start it and have the leader add it. Clients do not know
@@ -272,7 +274,7 @@ func (s *Sim) nextLife() int {
 
 func (s *Sim) voters() []cluster.Peer {
 	var all []cluster.Peer
-	for _, r := range s.Replicas {
+	for _, r := range s.Replicas[:s.options.Nodes] {
 		all = append(all, r.peer())
 	}
 	return all

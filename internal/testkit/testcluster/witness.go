@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/epoch"
 )
 
 // Witness observes every state machine of a simulation, and checks that at each index all replicas applied the same entry and
@@ -100,18 +101,21 @@ func (w *Witness) Now() time.Time {
 	return w.newest.Time()
 }
 
-// Times returns the cluster time at every index. An entry without a time has that of the previous entry. The caller owns the
+// Times returns the cluster time at every index of an epoch. An entry without a time has that of the previous entry. The caller owns the
 // slice, whose element 0 is zero.
-func (w *Witness) Times() []fsm.LogTime {
+func (w *Witness) Times(in uint64) []fsm.LogTime {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var last uint64
+	first := epoch.First(in)
 	for i := range w.entries {
-		last = max(last, i)
+		if epoch.Of(i) == in {
+			last = max(last, i-first)
+		}
 	}
 	times := make([]fsm.LogTime, last+1)
 	for i := uint64(1); i <= last; i++ {
-		times[i] = max(times[i-1], w.entries[i].time)
+		times[i] = max(times[i-1], w.entries[first+i].time)
 	}
 	return times
 }
@@ -196,23 +200,26 @@ type watchedMachine struct {
 	cluster.Machine
 	witness *Witness
 	node    string
-	runs    atomic.Bool // the node has started, so a restore installs a leader's snapshot
+	forked  *atomic.Uint64 // see Replica
+	dead    *atomic.Bool   // a killed sole voter still commits entries while it closes, on a disk that is discarded
+	runs    atomic.Bool    // the node has started, so a restore installs a leader's snapshot
 }
 
 // Apply implements cluster.Machine.
 func (m *watchedMachine) Apply(entries []fsm.LogEntry) ([][]fsm.Result, error) {
 	from, _ := m.Applied()
 	results, err := m.Machine.Apply(entries)
-	if err != nil {
-		return nil, err
+	if err != nil || m.dead.Load() {
+		return results, err
 	}
-	fresh := slices.DeleteFunc(slices.Clone(entries), func(e fsm.LogEntry) bool { return e.Index <= from })
+	fresh := slices.DeleteFunc(slices.Clone(entries), func(e fsm.LogEntry) bool { return e.Index <= from || e.Index < m.forked.Load() })
 	if err := m.witness.apply(m.node, fresh); err != nil {
 		return nil, err
 	}
 	m.witness.answered(results)
-	index, hash := m.StateHash()
-	m.witness.state(m.node, index, hash)
+	if index, hash := m.StateHash(); index >= m.forked.Load() {
+		m.witness.state(m.node, index, hash)
+	}
 	return results, nil
 }
 

@@ -1,0 +1,101 @@
+package testcluster
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
+)
+
+// StandbySite is the site of Options.Standbys.
+const StandbySite = "dr"
+
+// addStandbys starts the nodes of the standby site, and makes them members.
+func (s *Sim) addStandbys(ctx context.Context) error {
+	for i := range s.options.Standbys {
+		r := &Replica{ID: cluster.InSite(fmt.Sprint("s", i), StandbySite), Clock: newClock(), sim: s, disk: newDisk(), Trail: newTrail(), late: true}
+		s.Replicas = append(s.Replicas, r)
+		if err := r.Start(); err != nil {
+			return err
+		}
+		if err := s.Replicas[0].Process().Node.Change(ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: r.ID, Address: r.ID}); err != nil {
+			return err
+		}
+		if err := r.Unseal(ctx); err != nil {
+			return err
+		}
+		// A promotion needs the signing key, which a new cluster does not have yet, in a state that survives a power cut.
+		for r.Process().Machine.TrustedKey() == 0 && !s.options.Seams.Unsigned {
+			if backoff.Sleep(ctx, s.options.slow(50*time.Millisecond)) != nil {
+				return fmt.Errorf("waiting for the signing key at %s: %w", r.ID, context.Cause(ctx))
+			}
+		}
+		if err := r.Process().Machine.Flush(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Promote forces a promotion of the running node with the initial key shares. It calls begins when the node has accepted the
+// request, and has changed nothing yet. The node is sealed afterwards.
+func (r *Replica) Promote(ctx context.Context, begins func(*Process)) (_ cluster.Promotion, err error) {
+	p := r.Process()
+	if p == nil {
+		return cluster.Promotion{}, ErrDown
+	}
+	ctx, leave, ok := p.Enter(ctx)
+	if !ok {
+		return cluster.Promotion{}, ErrDown
+	}
+	defer leave()
+	keys := core.NewGate(newSeededRand(r.sim.options.Seed, fmt.Sprint("promotion", p.Life)), r.sim.catalog(), nil)
+	defer func() {
+		if cerr := keys.Close(); err == nil {
+			err = cerr
+		}
+	}()
+	if err := r.submit(ctx, p, keys, r.sim.initial.Shares); err != nil {
+		return cluster.Promotion{}, err
+	}
+	return p.Node.ForcePromotion(ctx, func(key uint64, message []byte) ([]byte, error) {
+		applied, _ := p.Machine.Applied()
+		r.forked.Store(epoch.First(epoch.Of(applied) + 1))
+		begins(p)
+		return core.Signer{Gate: keys, View: p.Machine.View}.Sign(key, message)
+	})
+}
+
+// submit unseals gate from the state of p.
+func (r *Replica) submit(ctx context.Context, p *Process, gate *core.Gate, shares []string) error {
+	cfg, err := r.sealConfig(ctx, p)
+	if err != nil {
+		return err
+	}
+	for gate == p.Gate && p.Node.Fenced() { // the server refuses shares meanwhile
+		if err := backoff.Sleep(ctx, r.sim.options.slow(20*time.Millisecond)); err != nil {
+			return fmt.Errorf("the node is fenced: %w", context.Cause(ctx))
+		}
+	}
+	for _, share := range shares[:cfg.Threshold()] {
+		if _, err := gate.Submit(cfg, share, netip.Addr{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fence seals a process whose epoch has ended, as the server does.
+func (r *Replica) fence(p *Process) {
+	if r.sim.options.Seams.Unfenced {
+		return
+	}
+	if err := p.Gate.Close(); err != nil {
+		r.sim.halted(r, p, err)
+	}
+}

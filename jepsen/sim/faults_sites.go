@@ -1,0 +1,263 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/testkit/testcluster"
+	"github.com/conclave-secrets/conclave/jepsen/history"
+)
+
+// siteFaults need a standby site. They take turns with the process faults, and so overlap with the network faults. A switch that
+// follows a promotion is a failback.
+var siteFaults = []fault{
+	{"sites cut apart", func(n *nemesis, _ *rand.Rand, hold func()) {
+		n.sim.Links.Separate(true)
+		hold()
+		n.sim.Links.Separate(false)
+	}},
+	{"slow WAN", func(n *nemesis, rng *rand.Rand, hold func()) {
+		n.sim.Links.SetWAN(n.upTo(rng, 400*time.Millisecond))
+		hold()
+		n.sim.Links.SetWAN(testcluster.WANDelay)
+	}},
+	{"site switched", (*nemesis).switchSite},
+	{"site destroyed", func(n *nemesis, rng *rand.Rand, hold func()) { n.loseSite(rng, hold, true) }},
+	{"site isolated", func(n *nemesis, rng *rand.Rand, hold func()) { n.loseSite(rng, hold, false) }},
+}
+
+// siteTime is the timeout of each step of a forced promotion. It outlasts every network fault.
+const siteTime = 30 * time.Second // times the stretch
+
+func (n *nemesis) upTo(rng *rand.Rand, d time.Duration) time.Duration {
+	return n.options.slow(time.Duration(rng.Int64N(int64(d))))
+}
+
+// sites returns the nodes of the leader's site, or of a random one, and the others.
+func (n *nemesis) sites(rng *rand.Rand) (active, standby []*testcluster.Replica) {
+	site := cluster.SiteOf(n.sim.Replicas[n.leaderOr(rng)].ID)
+	for _, r := range n.sim.Replicas {
+		if cluster.SiteOf(r.ID) == site {
+			active = append(active, r)
+		} else {
+			standby = append(standby, r)
+		}
+	}
+	return active, standby
+}
+
+// switchSite moves the voters to the other site, which may fail. Sometimes a node loses power meanwhile.
+func (n *nemesis) switchSite(rng *rand.Rand, hold func()) {
+	_, standby := n.sites(rng)
+	p := n.sim.Replicas[rng.IntN(len(n.sim.Replicas))].Process()
+	if p == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(5*time.Second))
+	defer cancel()
+	done := make(chan error, 1)
+	go func() {
+		done <- p.Node.Change(ctx, cluster.Change{Kind: cluster.ChangeSite, ID: cluster.SiteOf(standby[0].ID)})
+	}()
+	if rng.IntN(3) == 0 {
+		<-time.After(n.upTo(rng, 1200*time.Millisecond))
+		n.kill(n.leaderOr(rng), testcluster.PowerCut, rng, hold)
+	}
+	if <-done == nil {
+		n.prove(1)
+	}
+}
+
+// loseSite cuts the active site off, and promotes the other one. The old site loses power, or keeps serving with its quorum. Then it
+// returns, and must become the standby.
+func (n *nemesis) loseSite(rng *rand.Rand, hold func(), destroyed bool) {
+	if len(n.lingering) > 0 {
+		return // a new member that no client knows would have to be fenced too
+	}
+	old, standby := n.sites(rng)
+	n.sim.Links.Separate(true)
+	p := history.Promotion{Cut: time.Since(n.began)}
+	for _, r := range standby {
+		p.Nodes = append(p.Nodes, n.place(r))
+	}
+	if destroyed {
+		<-time.After(n.upTo(rng, 200*time.Millisecond))
+		for _, r := range old {
+			r.Kill(testcluster.PowerCut)
+		}
+	}
+	hold()
+	p.Began = time.Since(n.began)
+	if err := n.promote(rng, standby, &p); err != nil {
+		n.fail(err)
+	}
+	hold()
+	hold()
+	for _, r := range old {
+		if r.Process() == nil {
+			n.revive(r, func() {})
+		}
+	}
+	p.Contact = time.Since(n.began)
+	n.reconnect(rng, p.Epoch)
+	if p.Fenced = time.Since(n.began); p.Epoch > 0 {
+		n.promotions = append(n.promotions, p)
+		n.prove(1)
+	}
+	for _, r := range n.sim.Replicas {
+		n.rejoin(r, p.Epoch)
+	}
+}
+
+// promote promotes a node of site, and completes p. It leaves p.Epoch at 0 if the site has a leader without that, after an
+// interrupted switch. In a third of the promotions, the node loses power in the middle.
+func (n *nemesis) promote(rng *rand.Rand, site []*testcluster.Replica, p *history.Promotion) error {
+	ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(siteTime))
+	defer cancel()
+	from, crash, last := newestEpoch(n.sim.Replicas), rng.IntN(3) == 0, errors.New("no node runs")
+	for i := rng.IntN(len(site)); ctx.Err() == nil; i++ {
+		r := site[i%len(site)]
+		node := r.Process()
+		switch {
+		case node == nil:
+		case node.Node.IsLeader() && !node.Node.Fenced() && node.Node.LastPromotion().Epoch() == newestEpoch(site):
+			if made := node.Node.LastPromotion(); made.Epoch() > from {
+				p.Epoch, p.Replicated = made.Epoch(), made.Replicated.Time()
+			}
+			for _, r := range site {
+				n.unseal(r)
+			}
+			return nil
+		case node.Node.LastPromotion().Epoch() == newestEpoch(site): // otherwise it could become the rival of the node that crashed
+			last = n.force(ctx, rng, r, &crash, func(applied uint64) {
+				if epoch.Of(applied) <= from {
+					p.Kept = applied
+				}
+			})
+		}
+		pause(ctx, n.options.slow(50*time.Millisecond))
+	}
+	return fmt.Errorf("the standby site cannot be promoted: %w", last)
+}
+
+// force makes one attempt to promote r. If r accepts and crash is set, it resets that, and cuts the power during the promotion.
+func (n *nemesis) force(ctx context.Context, rng *rand.Rand, r *testcluster.Replica, crash *bool, begins func(applied uint64)) error {
+	began, done := make(chan struct{}), make(chan error, 1)
+	go func() {
+		_, err := r.Promote(ctx, func(p *testcluster.Process) {
+			applied, _ := p.Machine.Applied()
+			if begins(applied); *crash {
+				r.SlowDisk(n.options.slow(10 * time.Millisecond)) // so that time passes between the steps
+				close(began)
+			}
+		})
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-began:
+	}
+	<-time.After(n.upTo(rng, 70*time.Millisecond))
+	r.Kill(testcluster.PowerCut)
+	err := <-done
+	*crash = false
+	n.count("promotions interrupted")
+	if err := r.Start(); err != nil {
+		n.fail(err)
+	}
+	return err
+}
+
+// newestEpoch returns the highest epoch that one of the running nodes knows of.
+func newestEpoch(among []*testcluster.Replica) (newest uint64) {
+	for _, r := range among {
+		if p := r.Process(); p != nil {
+			newest = max(newest, p.Node.LastPromotion().Epoch())
+		}
+	}
+	return newest
+}
+
+// reconnect restores the link between the sites, which fails again a few times, and waits until all nodes know of an epoch.
+func (n *nemesis) reconnect(rng *rand.Rand, in uint64) {
+	for range rng.IntN(4) {
+		n.sim.Links.Separate(false)
+		<-time.After(n.upTo(rng, 700*time.Millisecond))
+		n.sim.Links.Separate(true)
+		<-time.After(n.upTo(rng, 1200*time.Millisecond))
+		n.checkNoFencedLeader()
+	}
+	n.sim.Links.Separate(false)
+	unaware := func(r *testcluster.Replica) bool { return newestEpoch([]*testcluster.Replica{r}) < in }
+	if !n.await(func() bool { return !slices.ContainsFunc(n.sim.Replicas, unaware) }) {
+		n.fail(fmt.Errorf("a node is not fenced %v after contact with epoch %d", n.options.slow(siteTime), in))
+	}
+}
+
+// checkNoFencedLeader reports a node that leads a term of a new epoch with the state of an old one.
+func (n *nemesis) checkNoFencedLeader() {
+	for _, r := range n.sim.Replicas {
+		if p := r.Process(); p != nil && p.Node.Fenced() {
+			if s := p.Node.Stats(); s.State == "Leader" && s.Term >= p.Node.LastPromotion().Term {
+				n.fail(fmt.Errorf("%s is fenced, and leads term %d of the new epoch", r.ID, s.Term))
+			}
+		}
+	}
+}
+
+// rejoin waits until r has the state of an epoch, and unseals it.
+func (n *nemesis) rejoin(r *testcluster.Replica, in uint64) {
+	if p := r.Process(); p != nil && !n.await(func() bool { return epoch.Of(p.Node.Stats().Applied) >= in }) {
+		n.fail(fmt.Errorf("%s does not get the indexes of epoch %d: %+v", r.ID, in, p.Node.Stats()))
+	}
+	n.unseal(r)
+}
+
+// await reports whether done becomes true within siteTime.
+func (n *nemesis) await(done func() bool) bool {
+	for end := time.Now().Add(n.options.slow(siteTime)); !done(); <-time.After(n.options.slow(10 * time.Millisecond)) {
+		if time.Now().After(end) {
+			return false
+		}
+	}
+	return true
+}
+
+// checkStandbysStay demands of the healed cluster that one site has all votes, and keeps them. No write may need the other site.
+func (r *run) checkStandbysStay() {
+	if r.options.Standbys == 0 || len(r.nemesis.lingering) > 0 {
+		return
+	}
+	leader := r.awaitAllVoters()
+	if leader == nil {
+		r.report("the healed cluster has no leader whose site has all votes")
+		return
+	}
+	for range 100 {
+		if i := slices.IndexFunc(r.sim.Replicas, r.misplaced); i >= 0 {
+			r.report("a standby has got a vote, or a voter has lost it: %s", r.sim.Replicas[i].ID)
+			return
+		}
+		<-time.After(r.options.slow(25 * time.Millisecond))
+	}
+	r.sim.Links.Separate(true)
+	defer r.sim.Links.Separate(false)
+	ctx, cancel := context.WithTimeout(context.Background(), r.options.slow(testcluster.WANDelay))
+	defer cancel()
+	if err := writeAndRead(ctx, leader); err != nil {
+		r.report("a request waits for the standby site: %v", err)
+	}
+}
+
+// misplaced reports whether o votes outside the leader's site, or does not vote in it.
+func (r *run) misplaced(o *testcluster.Replica) bool {
+	leader := r.sim.Leader()
+	return leader == nil || r.nemesis.votes(o.ID) != (cluster.SiteOf(o.ID) == cluster.SiteOf(leader.ID))
+}
