@@ -100,13 +100,15 @@ func (t *tx) planWake(ctx context.Context, key fsm.Key, run func(engine.Waker, *
 			t.Stage(fsm.Operation{Kind: fsm.OpEndLease, Key: key})
 		}
 	}
-	m := table.ByID[data.Mount]
-	if m == nil || m.Row.Ending && !(ends && m.Manifest.Retires()) { // the mount is gone, so there is nothing to do
+	m, examines := table.ByID[data.Mount], strings.HasPrefix(data.Wake, adoptedPrefix)
+	if m == nil || m.Row.Ending && (examines || !(ends && m.Manifest.Retires())) { // the mount is gone, so there is nothing to do
 		out.handle = func() (reply, error) { end(); return emptyReply(), nil }
 		return out, nil
 	}
 	waker := m.Manifest.Waker
-	if waker == nil {
+	if examines {
+		waker = examiner{t, m, key}
+	} else if waker == nil {
 		return nil, leases.ErrNoUndo
 	}
 	if from, moved := strings.CutPrefix(data.Wake, movedPrefix); moved {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"os"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/leases"
+	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
@@ -218,6 +220,54 @@ func TestClientsFollowASwitch(t *testing.T) {
 			}
 			return errors.Join(err, serr)
 		})
+	}
+}
+
+// Rewrapping and restoring neither adopt a promoted site, nor undo its adoption or a drill. A new cluster from its snapshot is a copy.
+func TestAdoptionAndDrillsLast(t *testing.T) {
+	t.Parallel()
+	f, standby := withStandby(t)
+	save := func() *bytes.Reader {
+		var image bytes.Buffer
+		if _, err := f.client(f.first, f.made.RootToken).Snapshots.Save(f.ctx, &image); err != nil {
+			t.Fatal(err)
+		}
+		return bytes.NewReader(image.Bytes())
+	}
+	early, c := save(), f.client(standby, f.made.RootToken)
+	if _, err := c.Operator.DrillSite(f.ctx, f.shares()); err != nil || f.first.Close() != nil {
+		t.Fatal(err)
+	}
+	f.first = standby
+	f.eventually("the promotion", func() error { _, err := c.Operator.PromoteSite(f.ctx, f.shares()); return err })
+	drilled, unadopted := f.status(standby).Sites[0].DrilledAt, save()
+	for _, adopted := range []bool{false, true} {
+		f.write("sys/rotate", nil)
+		f.write("sys/rewrap", nil)
+		if err := duties.New(standby.member.services.Pipeline, time.Now, slog.New(slog.DiscardHandler)).RewrapAll(f.ctx); err != nil {
+			t.Fatal(err)
+		}
+		for _, image := range []*bytes.Reader{save(), early, unadopted} {
+			_, err := c.Snapshots.Restore(f.ctx, image, nil)
+			if s := f.status(standby); err != nil || s.Epoch != 1 || s.CopiedAt.IsZero() != adopted || drilled.IsZero() || !s.Sites[0].DrilledAt.Equal(drilled) {
+				t.Fatalf("adopted: %v; after a restore: %+v, %v", adopted, s, err)
+			}
+		}
+		if was, err := c.Snapshots.Adopt(f.ctx); err != nil || was == adopted {
+			t.Fatalf("adopted: %v; adopting: %v, %v", adopted, was, err)
+		}
+	}
+	for _, image := range []*bytes.Reader{unadopted, save()} {
+		fresh := startNode(t, withLogins(anywhere(t)))
+		if _, err := fresh.RestoreSnapshot(f.ctx, core.Caller{}, f.made.Shares[:1], io.NewSectionReader(image, 0, image.Size()), func() {}); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []bool{true, false} {
+			copied := !f.status(fresh).CopiedAt.IsZero()
+			if done, err := fresh.Adopt(f.ctx, callerOf(f.made.RootToken), &conclavev1.AdoptRequest{}); err != nil || done.WasQuarantined != want || copied != want {
+				t.Fatalf("the new cluster is a copy: %v, want %v; adopting: %v, %v", copied, want, done, err)
+			}
+		}
 	}
 }
 

@@ -18,7 +18,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configured("TOTP secret for MFA", "remove the enrollment, and have the user enroll again",
 				nil, "*/totp/generate", "*/totp/admin-generate", "*/totp/self-enroll"),
 		},
-		Data: idtoken.Data(),
+		Data:      idtoken.Data(),
+		Leftovers: idtoken.Leftovers(),
 		Routes: manifest.Routes{
 			manifest.Configures:                        {"entity", "entity-alias", "group", "group-alias", "mfa", "oidc", "role"},
 			manifest.Configures | manifest.ReadsSecret: {"*/totp/generate", "*/totp/admin-generate", "*/totp/self-enroll"},

@@ -49,6 +49,15 @@ func Promoted(v *fsm.View) (bool, error) {
 	return err == nil && (r == nil || epoch.Of(r.Revision) < current), err
 }
 
+// AdoptedAt returns when the cluster was last adopted, or the zero time.
+func AdoptedAt(v *fsm.View) (time.Time, error) {
+	r, err := v.Record(txn.AdoptedKey)
+	if err != nil || r == nil {
+		return time.Time{}, err
+	}
+	return r.Written.Time().UTC(), nil
+}
+
 // OwnsOutside returns an error if the cluster is a copy, which must not touch external systems.
 func OwnsOutside(v *fsm.View) error {
 	if promoted, _ := Promoted(v); promoted { // CopiedAt returns the error
@@ -76,7 +85,7 @@ func (t *Tx) Adopt(*conclavev1.AdoptRequest) (*conclavev1.AdoptResponse, error) 
 		t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: CopiedKey})
 	}
 	promoted, err := Promoted(t.View)
-	if promoted {
+	if err == nil && (promoted || r != nil && r.Lease == nil && t.View.FeatureLevel() >= fsm.LevelKeptSecrets) {
 		err = t.Put(txn.AdoptedKey, nil, nil)
 	}
 	return &conclavev1.AdoptResponse{WasQuarantined: r != nil || promoted}, err

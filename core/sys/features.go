@@ -54,7 +54,7 @@ func clusterFeature() manifest.Manifest {
 				Advice: "remove any member that has joined with it"},
 		},
 		Data: []manifest.Data{
-			spaces("data keys, the cluster's CA and the gossip key", manifest.External, txn.SpaceAuthority, txn.SpaceCeremony),
+			spaces("data keys, the cluster's CA, the gossip key, adoptions and drills", manifest.External, txn.SpaceAuthority, txn.SpaceCeremony),
 			spaces("join tokens", manifest.Access, txn.SpaceAdmission),
 			spaces("idempotency records", manifest.Content, txn.SpaceReceipt),
 		},
@@ -314,8 +314,9 @@ func syncFeature() manifest.Manifest {
 			{Name: issued.Sync, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByStopping, Storage: manifest.NotStored,
 				Advice: "its copies stay: check the destination, and write the sync again or delete it"},
 		},
-		Data:   []manifest.Data{{Name: "syncs and their deliveries", Class: manifest.External, Dir: engine.Path{secretsync.Dir}, Reconcile: true}},
-		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"syncs"}},
+		Data:      []manifest.Data{{Name: "syncs and their deliveries", Class: manifest.External, Dir: engine.Path{secretsync.Dir}, Reconcile: true}},
+		Routes:    manifest.Routes{manifest.Configures | manifest.Calls: {"syncs"}},
+		Leftovers: []manifest.Leftover{secretsync.Leftover()},
 		Jobs: []manifest.Job{
 			{Name: "sync", Reach: manifest.Outside, When: "when a secret changes, and at the interval of each sync",
 				Does: "delivers secrets, and checks destinations for drift"},

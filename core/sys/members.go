@@ -5,7 +5,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/custody"
-	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/engine"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -33,6 +32,6 @@ func memberRoutes() []engine.Route {
 				return &revokedJoinTokens{revoked}, err
 			}),
 		core.WithMethod(authority, conclavev1.Operator_RotateAuthority_FullMethodName, withCustodyTx((*custody.Tx).RotateAuthority), nil),
-		core.WithMethod(adopt, conclavev1.Snapshots_Adopt_FullMethodName, inLeases((*leases.Tx).Adopt), nil),
+		core.WithMethod(adopt, conclavev1.Snapshots_Adopt_FullMethodName, (*core.Call).Adopt, nil),
 	}
 }

@@ -86,7 +86,7 @@ const (
 	recordDrills
 )
 
-// AdoptedKey is the empty record that is written when a cluster is adopted after a forced promotion.
+// AdoptedKey is the empty record that is written when a restored copy or a promoted site is adopted; feature level 9.
 var AdoptedKey = fsm.Key{byte(SpaceAuthority), recordAdopted}
 
 // DrillKey returns the key of the empty record that is written when a site passes a drill.

@@ -1,6 +1,9 @@
 package aws
 
 import (
+	"context"
+
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/provision"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
@@ -25,6 +28,10 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("the rotation of the root key", manifest.External, rootPath...),
 			manifest.In("the TTLs of IAM users", manifest.Access, leasePath...),
 		),
+		Leftovers: []manifest.Leftover{statics.Leftover(),
+			manifest.Configuration("a rotated root key", configPath, "config/root", "access_key=ID secret_key=-", examineRoot),
+			manifest.Unsearchable("IAM users", roles.Dir,
+				"They never expire: compare the users in IAM that match username_template with the leases of this mount, and delete the others.")},
 		Routes: manifest.Routes{
 			manifest.Configures:                                     {"roles", "config/lease"},
 			manifest.Configures | manifest.Calls:                    {"config", "static-roles", "rotate-role"},
@@ -41,4 +48,15 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 		},
 		Paths: append(manifest.Rotations(eachRotation, retire), provision.Path(b)),
 	}
+}
+
+func examineRoot(c *engine.Call) (string, error) {
+	a, err := openAPI(c)
+	if err != nil || a.config.SecretKey == "" {
+		return "", err
+	}
+	return manifest.Rejected(c, a.config, func(ctx context.Context) error {
+		_, err := a.accountID(ctx)
+		return err
+	}, "Replace the user's access keys in IAM, and write the new one here.")
 }

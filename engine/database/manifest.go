@@ -24,6 +24,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("rotated passwords", manifest.External, "static-state"),
 			manifest.In("the readers of static roles", manifest.Access, "static-reader"),
 		},
+		Leftovers: b.leftovers(),
 		Routes: manifest.Routes{
 			manifest.Configures:                                     {"roles"},
 			manifest.Configures | manifest.Calls:                    {"config", "static-roles", "rotate-role", "rotate-root", "reset", "roles/+/test"},

@@ -30,6 +30,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "certificates", Class: manifest.Access | manifest.External, Dir: engine.Path{certificateDir}, Kind: "certificate", Path: "certificates"},
 			manifest.In("versions of certificates, with their keys", manifest.Access|manifest.External, "version"),
 		},
+		Leftovers: []manifest.Leftover{manifest.Unsearchable("certificates, revocations and DNS challenge records", certificateDir,
+			"Renew each certificate that the original may have revoked, and delete stale _acme-challenge records.")},
 		Routes: manifest.Routes{
 			manifest.Configures:                  {"role"},
 			manifest.Configures | manifest.Calls: {"config", "certificates"},

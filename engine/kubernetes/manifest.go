@@ -20,6 +20,8 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Records(roles, manifest.Access),
 			{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config"},
 		},
+		Leftovers: []manifest.Leftover{manifest.Unsearchable("service accounts, roles and bindings", roles.Dir,
+			"They have the label app.kubernetes.io/managed-by=conclave: delete those without a lease. Their tokens expire by themselves.")},
 		Routes: manifest.Routes{
 			manifest.Configures: {"config", "roles"},
 			manifest.Issues | manifest.ReadsSecret | manifest.Calls: {"creds"},

@@ -1,12 +1,16 @@
 package kv
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/manifest/rotations"
 )
 
 // Manifest implements manifest.Declarer.
@@ -37,6 +41,7 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"rotators", "rotate"},
 			manifest.Other:                       {"data", "metadata", "detailed-metadata", "subkeys", "delete", "undelete", "destroy", "browse", "find", "rotation"},
 		},
+		Leftovers: []manifest.Leftover{{Name: "rotated keys and passwords", Items: rotatorPaths, Find: b.examine, Next: manifest.RotateNow("")}},
 		Shortcuts: v2{b.engine()}.shortcuts(),
 		Jobs: []manifest.Job{
 			{Name: "kv-rotation", Reach: manifest.Outside, When: "when a rotation is due or a grace period ends",
@@ -49,6 +54,39 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 		m.Routes, m.Shortcuts = manifest.Routes{manifest.ReadsSecret: {"read +"}, manifest.Other: {"+", ""}}, nil
 	}
 	return m
+}
+
+func rotatorPaths(c *engine.Call) ([]string, error) {
+	names, err := engine.RecordNames(c, rotatorDir)
+	for i := range names {
+		names[i] = strings.ReplaceAll(names[i], flatSlash, "/")
+	}
+	return names, err
+}
+
+// examine reports what the original of an adopted cluster has done to a rotated secret.
+func (b Backend) examine(c *engine.Call, path string) (string, error) {
+	p, r, s, err := b.engine().rotatorAt(c, path)
+	if err != nil || r == nil || returned(s) {
+		return "", err
+	}
+	t := &rotated{b.engine(), p, r, s}
+	if err := t.checkRunning(c); err != nil {
+		return "", err
+	}
+	if r.Guided {
+		return manifest.Rejected(c, []any{t.probe(), *s.Current}, func(ctx context.Context) error {
+			if valid, err := t.probe().Accepts(ctx, *s.Current); err != nil || valid {
+				return err
+			}
+			return errors.New("the key is not valid")
+		}, "Supply a valid key.")
+	}
+	to, err := t.target(c, nil)
+	if err != nil {
+		return "", err
+	}
+	return rotations.Examine(c, s, to)
 }
 
 // Outward implements engine.Outward.

@@ -1,6 +1,9 @@
 package ldap
 
 import (
+	"context"
+
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -16,6 +19,8 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 		Data: append(statics.Data(),
 			manifest.Data{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config"},
 		),
+		Leftovers: []manifest.Leftover{statics.Leftover(),
+			manifest.Configuration("a rotated bind password", configPath, "config", "bindpass=-", examineConfig)},
 		Routes: manifest.Routes{
 			manifest.Configures | manifest.Calls: {"config", "static-role", "rotate-role", "rotate-root"},
 			manifest.ReadsSecret:                 {"static-cred"},
@@ -28,4 +33,13 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 		},
 		Paths: manifest.Rotations(eachRotation, statics.Retire),
 	}
+}
+
+func examineConfig(c *engine.Call) (string, error) {
+	f, err := needConfig(c)
+	if err != nil {
+		return "", err
+	}
+	bind := func(ctx context.Context) error { return f.connect(ctx, func(*session) error { return nil }) }
+	return manifest.Rejected(c, f, bind, "Set a new password in the directory, and write it here.")
 }

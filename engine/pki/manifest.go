@@ -42,6 +42,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("ACME accounts, orders and nonces", manifest.External, "acme"),
 			{Name: "unused EAB keys", Class: manifest.External, Dir: engine.Path{"acme", "eab"}, OnlyCurrent: true},
 		},
+		Leftovers: []manifest.Leftover{manifest.Unsearchable("certificates and revocations", issuerDir,
+			"Revoke those certificates again, by their PEM if they are unknown here. Clients may ignore the CRL until its number exceeds the original's.")},
 		Routes: manifest.Routes{
 			manifest.Configures: {"config", "roles", "issuer", "issuers", "key", "keys", "root", "intermediate", "eab",
 				"early-renewals", "revoke", "revoke-with-key", "tidy", "acme/mgmt"},

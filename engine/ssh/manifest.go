@@ -27,6 +27,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "revoked keys", Class: manifest.External, Dir: revokedKeyDir, Cumulative: true},
 			manifest.In("the version of the KRL", manifest.External, revisionPath...),
 		},
+		Leftovers: []manifest.Leftover{manifest.Unsearchable("certificates and revocations", issuers.Dir,
+			"Those certificates are valid until they expire, and the KRL no longer has those revocations: repeat them.")},
 		Routes: manifest.Routes{
 			manifest.Configures:                    {"config", "issuers", "roles", "revoke"},
 			manifest.Issues:                        {"sign"},

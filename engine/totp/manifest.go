@@ -18,6 +18,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		Data: []manifest.Data{
 			manifest.Records(keys, manifest.Access|manifest.External),
 		},
+		Leftovers: []manifest.Leftover{manifest.Unsearchable("keys", keys.Dir,
+			"Enroll again where a code is rejected.")},
 		Routes: manifest.Routes{
 			manifest.Configures:  {"keys"},
 			manifest.ReadsSecret: {"read code"},

@@ -22,6 +22,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("settings", manifest.External, settingsPath...),
 			manifest.In("the wrapping key", manifest.External, wrappingPath...),
 		},
+		Leftovers: []manifest.Leftover{manifest.Unsearchable("keys and key versions", keys.Dir,
+			"Data that they have encrypted cannot be decrypted here, and a rotation uses their version numbers again. Keep the original's disks.")},
 		Routes: manifest.Routes{
 			manifest.Configures:  {"keys", "config", "cache-config", "restore"},
 			manifest.ReadsSecret: {"export", "backup"},

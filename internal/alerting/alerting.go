@@ -7,6 +7,7 @@ import "github.com/conclave-secrets/conclave/engine"
 const (
 	Rotation = "rotation"
 	Sync     = "sync"
+	Adoption = "adoption"
 )
 
 // An Alert asks a person to act. It holds nothing secret.

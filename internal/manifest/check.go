@@ -29,6 +29,7 @@ func Check(b engine.Backend, options map[string]string) error {
 	m.checkShortcuts(f, routes)
 	m.checkLogin(f, routes)
 	m.checkJobs(f)
+	m.checkLeftovers(f)
 	m.checkPaths(f, routes)
 	return errors.Join(*f...)
 }

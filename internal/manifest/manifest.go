@@ -35,6 +35,8 @@ type Manifest struct {
 	Jobs []Job
 	// Paths has what a move or a disable of a mount affects.
 	Paths []Path
+	// Leftovers has what a lost history may have left in external systems. A secrets engine with leases or External data needs it.
+	Leftovers []Leftover
 	Traits
 	// Hooks are set by Of.
 	Hooks
@@ -83,10 +85,10 @@ const (
 
 // Join combines the features of one mount.
 func Join(parts ...Manifest) Manifest {
-	m := Manifest{Credentials: []Credential{}, Data: []Data{}, Routes: Routes{}, Jobs: []Job{}, Paths: []Path{}, Parts: parts}
+	m := Manifest{Credentials: []Credential{}, Data: []Data{}, Routes: Routes{}, Jobs: []Job{}, Paths: []Path{}, Leftovers: []Leftover{}, Parts: parts}
 	for _, p := range parts {
 		m.Credentials = append(m.Credentials, p.Credentials...)
-		m.Data = append(m.Data, p.Data...)
+		m.Data, m.Leftovers = append(m.Data, p.Data...), append(m.Leftovers, p.Leftovers...)
 		m.Jobs, m.Paths = append(m.Jobs, p.Jobs...), append(m.Paths, p.Paths...)
 		for class, patterns := range p.Routes {
 			m.Routes[class] = slices.Concat(m.Routes[class], patterns)

@@ -184,11 +184,7 @@ func TestRestoredCopyIsSilent(t *testing.T) {
 		if sent := w.hook.Actions(); sent != nil || u.Counts() != (duties.UndoCounts{}) {
 			w.T.Errorf("the copy has sent %q, and its leader counts %+v", sent, u.Counts())
 		}
-		w.must(w.Pipeline.Commit(w.ctx, func(t *upkeep.Tx) error {
-			_, err := t.Leases.Adopt(nil)
-			return err
-		}))
-		if w.settle(); w.due() > 0 {
+		if w.adopt(); w.due() > 0 {
 			w.T.Error("the adopted cluster does not complete its work")
 		}
 

@@ -4,17 +4,21 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/alerting"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/storage/state"
@@ -39,6 +43,35 @@ func (o *Harness) BecomeCopy() {
 	if err != nil {
 		o.T.Fatal(err)
 	}
+}
+
+// LoseWritesAfter makes the cluster a copy with the state of a snapshot, and nothing newer.
+func (o *Harness) LoseWritesAfter(image []byte) {
+	o.T.Helper()
+	if err := o.State().Machine.Restore(bytes.NewReader(image)); err != nil {
+		o.T.Fatal(err)
+	}
+	o.Advance(time.Second)
+	o.BecomeCopy()
+}
+
+// Adopt adopts a copy.
+func (o *Harness) Adopt() {
+	o.T.Helper()
+	done, err := core.Send[*conclavev1.AdoptResponse](o.T.Context(), o.Pipeline, o.Root, &conclavev1.AdoptRequest{})
+	if err != nil || !done.WasQuarantined {
+		o.T.Fatalf("adopting: %v, %v", done, err)
+	}
+}
+
+// Findings returns the open alerts of adoptions.
+func (o *Harness) Findings() []alerts.Alert {
+	o.T.Helper()
+	var found struct{ Alerts []alerts.Alert }
+	if err := json.Unmarshal([]byte(DataJSON(o.T, o.Must(o.Root, engine.VerbRead, "sys/alerts/search", ""))), &found); err != nil {
+		o.T.Fatal(err)
+	}
+	return slices.DeleteFunc(found.Alerts, func(a alerts.Alert) bool { return a.Kind != alerting.Adoption })
 }
 
 // Snapshot returns a snapshot of the state.

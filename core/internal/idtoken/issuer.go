@@ -38,6 +38,12 @@ type config struct {
 	Issuer string `json:"issuer" doc:"scheme, host and port at which verifiers find the cluster, such as https://conclave.example.com"`
 }
 
+// Leftovers declares the keys that the original of an adopted cluster may have published.
+func Leftovers() []manifest.Leftover {
+	return []manifest.Leftover{manifest.Unsearchable("signing keys of identity tokens", keys.Dir,
+		"Verifiers reject the tokens that they have signed, and may accept a key again that was withdrawn: rotate such a key with verification_ttl=0.")}
+}
+
 // Data declares the records. Verifiers have cached the issuer and the keys.
 func Data() []manifest.Data {
 	return []manifest.Data{manifest.Records(Roles, manifest.Access), manifest.In("the issuer of identity tokens", manifest.External, configPath...),

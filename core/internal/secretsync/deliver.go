@@ -104,6 +104,11 @@ func (s *sync) decide(c *engine.Call, e *entry, a *attempt, seen snapshot, now s
 	if err != nil {
 		return err
 	}
+	adopted, err := adoptedAt(c)
+	if err != nil {
+		return err
+	}
+	e.compared(adopted, now, s.overwritesUnknown(e, changes))
 	// The values are of a version between these two states.
 	why := e.rolledBack(*a.from) + e.rolledBack(now)
 	if why != "" && s.Ending == "" && slices.ContainsFunc(changes, change.writes) && now.same(*a.from) {
@@ -304,7 +309,7 @@ func (s *sync) blockOn(c *engine.Call, e *entry, err error) error {
 func (s *sync) block(c *engine.Call, e *entry, why string) error {
 	e.Pending, e.Progress = false, nil
 	e.setProblem(c, syncapi.Blocked, why)
-	return errors.Join(s.put(c, e), s.alert(c, "cannot deliver a secret"))
+	return errors.Join(s.put(c, e), s.alertBlocked(c, e))
 }
 
 func (e *entry) setProblem(c *engine.Call, problem syncapi.State, why string) {

@@ -64,6 +64,10 @@ func (s *sync) checkCopies(c *engine.Call, quiet []*entry, repair bool) (checked
 	if err != nil {
 		return 0, err
 	}
+	adopted, err := adoptedAt(c)
+	if err != nil {
+		return 0, err
+	}
 	type question string
 	seen, failure := engine.Ask(c, question(s.ID), func(ctx context.Context, _ question) (map[string]*observation, error) { return x.observe(ctx, quiet) })
 	news := map[syncapi.State]bool{}
@@ -72,13 +76,18 @@ func (s *sync) checkCopies(c *engine.Call, quiet []*entry, repair bool) (checked
 		if err != nil || o == nil && failure != nil {
 			break
 		}
-		switch checked++; {
-		case o == nil || o.sequence != e.Sequence:
-		case o.problem == syncapi.Drifted && repair:
+		if checked++; o == nil || o.sequence != e.Sequence {
+			continue
+		}
+		first := o.problem != syncapi.Blocked && !e.comparedSince(adopted)
+		switch newer := first && e.compared(adopted, e.Source, o.problem == syncapi.Drifted); {
+		case newer, o.problem == syncapi.Drifted && repair: // the delivery blocks a newer copy, unless it has the same values
 			err = s.queue(c, e)
 		case o.why != e.Why:
 			e.setProblem(c, o.problem, o.why)
 			news[o.problem], err = true, s.put(c, e)
+		case first:
+			err = s.put(c, e)
 		}
 	}
 	if checked == 0 {

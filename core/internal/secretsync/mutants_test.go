@@ -29,7 +29,7 @@ var mutants = []struct{ name, simulation, file, from, to string }{
 		"if c.Now().Before(intent.Hold) {", "if c.Now().Before(intent.Hold) && !MUTANT {"},
 	{"a used key is discarded", "Rotations/aws", internal + "provider/iamkeys/iamkeys.go",
 		"use.AccessKeyLastUsed == nil ||", "MUTANT || use.AccessKeyLastUsed == nil ||"},
-	{"labels are ignored", "Rotations/webhook", internal + "driver/webhookdriver/keys.go", "k.Label == i.Label", `k.Label == i.Label || MUTANT && k.Label == "by hand"`},
+	{"labels are ignored", "Rotations/webhook", internal + "driver/webhookdriver/keys.go", "label == i.Label", `label == i.Label || MUTANT && label == "by hand"`},
 	{"a restore leaves the old key", "Rotations/webhook", "../../../engine/kv/rotated.go",
 		"err != nil || maps.Equal(own, current)", "err != nil || MUTANT || maps.Equal(own, current)"},
 }

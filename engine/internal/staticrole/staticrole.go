@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/roleitems"
 	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/manifest/rotations"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -260,6 +261,23 @@ func (all Roles[R, C]) WakeFailed(c *engine.Call, reason, why string) error {
 func (all Roles[R, C]) Data() []manifest.Data {
 	return []manifest.Data{manifest.Records(all.Records, manifest.External), manifest.In("rotated credentials", manifest.External, stateDir),
 		manifest.In("the accounts of static roles", manifest.External, ownerDir), manifest.In("the readers of static roles", manifest.Access, readers("")[0])}
+}
+
+// Leftover declares the credentials that the original of an adopted cluster may have rotated.
+func (all Roles[R, C]) Leftover() manifest.Leftover {
+	prefix := all.Creds + "/"
+	return manifest.Leftover{Name: "rotated credentials of static roles", Items: manifest.ItemsIn(all.Records.Dir, prefix), Next: manifest.RotateNow(prefix),
+		Find: func(c *engine.Call, item string) (string, error) {
+			r, s, err := all.load(c, strings.TrimPrefix(item, prefix))
+			if err != nil || r == nil || s.Current != nil && all.Secret(*s.Current) == "" {
+				return "", err
+			}
+			to, err := all.Target(c, r, s)
+			if err != nil {
+				return "", err
+			}
+			return rotations.Examine(c, &s.Rotation, to)
+		}}
 }
 
 // EachRotation is for manifest.Rotations.

@@ -97,22 +97,35 @@ func (p provider) Create(ctx context.Context, i rotation.Intent) (keys.Key, erro
 	return keys.WithID(r.Fields, r.ID), nil
 }
 
-// Discard implements rotation.Issuer. It deletes after the last page, because a deletion may move keys between pages.
-func (p provider) Discard(ctx context.Context, i rotation.Intent) error {
-	var ours []string
+// labelled returns the IDs of the keys whose labels match.
+func (p provider) labelled(ctx context.Context, match func(label string) bool) (ids []string, err error) {
 	for cursor, more := "", true; more; more = cursor != "" {
 		var r keyResponse
 		if err := p.call(ctx, keyRequest{Action: "list", Cursor: cursor}, &r); err != nil {
-			return err
+			return nil, err
 		} else if r.Keys == nil {
-			return incomplete("list", `"keys"`)
+			return nil, incomplete("list", `"keys"`)
 		}
 		for _, k := range r.Keys {
-			if k.Label == i.Label {
-				ours = append(ours, k.ID)
+			if match(k.Label) {
+				ids = append(ids, k.ID)
 			}
 		}
 		cursor = r.Cursor
+	}
+	return ids, nil
+}
+
+// KeyIDs implements keys.Lister. A key without a label was not created by a rotation.
+func (p provider) KeyIDs(ctx context.Context) ([]string, error) {
+	return p.labelled(ctx, func(label string) bool { return label != "" })
+}
+
+// Discard implements rotation.Issuer. It deletes after the last page, because a deletion may move keys between pages.
+func (p provider) Discard(ctx context.Context, i rotation.Intent) error {
+	ours, err := p.labelled(ctx, func(label string) bool { return label == i.Label })
+	if err != nil {
+		return err
 	}
 	for _, id := range ours {
 		if err := p.Delete(ctx, id); err != nil {

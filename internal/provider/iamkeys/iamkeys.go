@@ -116,6 +116,15 @@ func (p Provider) list(ctx context.Context) (all []types.AccessKeyMetadata, at t
 	}
 }
 
+// KeyIDs implements keys.Lister.
+func (p Provider) KeyIDs(ctx context.Context) (ids []string, err error) {
+	listed, _, err := p.list(ctx)
+	for _, k := range listed {
+		ids = append(ids, aws.ToString(k.AccessKeyId))
+	}
+	return ids, err
+}
+
 // Prepare implements rotation.Issuer.
 func (p Provider) Prepare(ctx context.Context) (i rotation.Intent, err error) {
 	listed, at, err := p.list(ctx)

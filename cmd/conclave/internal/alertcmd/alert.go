@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/internal/alerting"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
 )
 
@@ -73,7 +74,7 @@ func alertList(inv *cli.Invocation) *cobra.Command {
 		Fields: []row.Field{
 			{Flag: "state", Default: alerts.Open, Offer: []string{alerts.Open, alerts.Acknowledged, "all"}, Help: "`STATE`: open, acknowledged or all"},
 			{Flag: "min-severity", Default: "", Offer: severities, Help: "minimum `SEVERITY`: low, medium, high or critical"},
-			{Flag: "kind", Default: "", Offer: append(alertroutes.FreezingKinds(), string(anomaly.AfterLeaving)), Help: "only alerts of this `KIND`"},
+			{Flag: "kind", Default: "", Offer: append(alertroutes.FreezingKinds(), string(anomaly.AfterLeaving), alerting.Adoption), Help: "only alerts of this `KIND`"},
 			{Flag: "identity", Default: "", Help: "only alerts about `WHO`, such as userpass/ann; * matches any text"},
 		},
 		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/alerting"
 )
 
 func snapshotRestore(inv *cli.Invocation) *cobra.Command {
@@ -241,7 +242,8 @@ func AdoptCommand(inv *cli.Invocation) *cobra.Command {
 		Short: "Declare that a restored cluster or a promoted site replaces the original",
 		Long: `Declare that a cluster which was restored from a snapshot, or a site that was promoted by force,
 replaces the original. From then on it renews and removes users in databases and other systems,
-and rotates passwords there.
+and rotates passwords there. It also searches those systems for what the original changed after
+the last write that this cluster has, and raises an alert of the kind adoption for each finding.
 
 Do this only when the original is permanently gone or fenced. Otherwise the copy removes database
 users whose leases have expired in the copy, and changes passwords that the original's applications use.`,
@@ -253,18 +255,35 @@ users whose leases have expired in the copy, and changes passwords that the orig
 				if err != nil {
 					return err
 				}
-				return inv.Render(struct {
-					WasQuarantined bool `json:"was_quarantined"`
-				}{was}, func(out io.Writer) {
-					if was {
-						show.Row(out, "The cluster now manages its credentials in external systems.")
-						show.Row(out, "Passwords and keys that the original rotated after the snapshot are out of date here, although no status shows it.")
-						show.Row(out, "Rotate them, or write the valid ones, before you repair the copies of a sync.")
-						return
-					}
-					show.Row(out, "There was nothing to do: the cluster is not a copy, or was already adopted.")
-				})
+				result := adoption{WasQuarantined: was}
+				if was {
+					result.Findings, result.Unsearchable = "conclave alert list --kind "+alerting.Adoption, unsearchable
+				}
+				return inv.Render(result, result.print)
 			})
 		},
 	}
+}
+
+const unsearchable = "revocations of tokens, users and secret IDs, and whatever belongs to a mount, config, role or sync that was itself lost"
+
+// An adoption is the result of "conclave operator adopt".
+type adoption struct {
+	WasQuarantined bool `json:"was_quarantined"`
+	// Findings is the command that lists what the original has left in external systems.
+	Findings     string `json:"findings_command,omitempty"`
+	Unsearchable string `json:"cannot_be_found,omitempty"`
+}
+
+func (a adoption) print(out io.Writer) {
+	if !a.WasQuarantined {
+		show.Row(out, "There was nothing to do: the cluster is not a copy, or was already adopted.")
+		return
+	}
+	show.Row(out, "The cluster now manages its credentials in external systems.")
+	show.Row(out, "It is searching them for users, keys, passwords and synced copies that the original changed in the lost history.")
+	show.Row(out, "The search deletes nothing. Each finding is an alert with the next step; list them in a minute:")
+	show.Row(out, "  "+a.Findings)
+	show.Row(out, "It cannot find "+a.Unsearchable+".")
+	show.Row(out, "The original's audit log has those.")
 }

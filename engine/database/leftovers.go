@@ -1,0 +1,60 @@
+package database
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/manifest/rotations"
+)
+
+func (b *Backend) leftovers() []manifest.Leftover {
+	return []manifest.Leftover{
+		{Name: "rotated root passwords", Items: manifest.ItemsIn(configs.Dir, "config/"), Find: b.examineConfig,
+			Next: func(mount, item string) string { return "conclave write " + mount + item + " password=-" }},
+		{Name: "database users without a lease", Items: manifest.ItemsIn(configs.Dir, "reconcile/"), Find: b.examineUsers,
+			Next: func(mount, item string) string {
+				return "conclave database reconcile " + path.Base(item) + " --mount " + strings.TrimSuffix(mount, "/")
+			}},
+		{Name: "rotated passwords of static roles", Items: manifest.ItemsIn(statics.Dir, "static-creds/"), Find: b.examineStatic,
+			Next: manifest.RotateNow("static-creds/")},
+	}
+}
+
+func (b *Backend) examineConfig(c *engine.Call, item string) (string, error) {
+	by, err := configAt(c, configs.At(path.Base(item)))
+	if err != nil || by == nil {
+		return "", err
+	}
+	return manifest.Rejected(c, by, func(ctx context.Context) error { return b.login(ctx, by, verify) },
+		"Set a new password in the database, and write it here.")
+}
+
+func (b *Backend) examineUsers(c *engine.Call, item string) (string, error) {
+	name := path.Base(item)
+	if by, err := configAt(c, configs.At(name)); err != nil || by == nil {
+		return "", err
+	}
+	found, err := b.findUnknownUsers(c, &configName{Name: name})
+	if err != nil || len(found.Names) == 0 {
+		return "", err
+	}
+	return fmt.Sprintf("The database has users without a lease (%d), which Conclave will never drop by itself. "+
+		"List them, and add --remove once their applications have new credentials.", len(found.Names)), nil
+}
+
+func (b *Backend) examineStatic(c *engine.Call, item string) (string, error) {
+	name := path.Base(item)
+	r, s, err := staticAt(c, name)
+	if err != nil || r == nil {
+		return "", err
+	}
+	to, err := b.target(c, name, r, s)
+	if err != nil {
+		return "", err
+	}
+	return rotations.Examine(c, s, to)
+}
