@@ -20,6 +20,8 @@ type Tap struct {
 	// Streams and Datagrams count what was passed on, TCP and UDP, in bytes.
 	Streams, Datagrams atomic.Int64
 
+	cut atomic.Bool
+
 	to       string
 	listener net.Listener
 	packets  net.PacketConn
@@ -83,25 +85,36 @@ func (t *Tap) acceptStreams() {
 			continue
 		}
 		if !t.keep(from, to) {
-			return
+			continue
 		}
 		t.work.Go(func() { t.copy(to, from) })
 		t.work.Go(func() { t.copy(from, to) })
 	}
 }
 
-// keep registers connections for Close. It returns false if the tap is already closed.
+// keep registers connections for Close. It returns false if the tap is cut or closed.
 func (t *Tap) keep(conns ...net.Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range conns {
-		if t.conns == nil {
+		if t.conns == nil || t.cut.Load() {
 			_ = c.Close()
 			continue
 		}
 		t.conns[c] = struct{}{}
 	}
-	return t.conns != nil
+	return t.conns != nil && !t.cut.Load()
+}
+
+// Cut ends all connections and forwards nothing, until it is called with false.
+func (t *Tap) Cut(cut bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.cut.Store(cut); cut {
+		for c := range t.conns {
+			_ = c.Close() // most are already closed
+		}
+	}
 }
 
 // copy forwards one direction, and closes both connections when it ends.
@@ -131,7 +144,7 @@ func (t *Tap) passDatagrams() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if n == 0 {
+		if n == 0 || t.cut.Load() {
 			continue
 		}
 		t.Datagrams.Add(int64(n))
