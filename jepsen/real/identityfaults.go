@@ -118,6 +118,11 @@ func (b *injection) moveAll() error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.ctx), memberTime)
 	defer cancel()
+	for _, n := range b.run.cluster.Nodes { // revive gives up early
+		if err := n.Unseal(ctx); err != nil {
+			return err
+		}
+	}
 	if err := b.run.awaitVoters(ctx); err != nil {
 		return err
 	}
