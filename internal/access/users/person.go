@@ -158,7 +158,9 @@ func (h Holding) Lines() (lines []string) {
 	list("Other policies", policies)
 	list("Groups", h.Groups)
 	c := h.Credentials
-	if c.Ended > 0 {
+	if c.Ended > 0 && !c.Since.IsZero() {
+		lines = append(lines, "The suspension has yet to remove "+humanize.Count(c.Ended, "stored token")+".")
+	} else if c.Ended > 0 {
 		lines = append(lines, "Has "+humanize.Count(c.Ended, "valid token")+".")
 	}
 	for _, item := range c.Revoked {
