@@ -156,7 +156,7 @@ func (fastClock) Now() time.Time { return time.Now() }
 
 func (fastClock) Wait(ctx context.Context, d time.Duration) error { return backoff.Sleep(ctx, d/100) }
 
-// A client with both sites leaves an old site that is isolated and still serves. Its watch moves too, and it never goes back.
+// A client with both sites leaves an old site that is isolated and still serves. Its watch moves too, and it never returns.
 func TestClientsFollowAPromotion(t *testing.T) {
 	t.Parallel()
 	f, standby := withStandby(t)
