@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
@@ -63,10 +64,13 @@ func (r *Replica) Promote(ctx context.Context, begins func(*Process)) (_ cluster
 	if err := r.submit(ctx, p, keys, r.sim.initial.Shares); err != nil {
 		return cluster.Promotion{}, err
 	}
-	return p.Node.ForcePromotion(ctx, func(key uint64, message []byte) ([]byte, error) {
+	begin := sync.OnceFunc(func() { // several keys sign
 		applied, _ := p.Machine.Applied()
 		r.forked.Store(epoch.First(epoch.Of(applied) + 1))
 		begins(p)
+	})
+	return p.Node.ForcePromotion(ctx, func(key uint64, message []byte) ([]byte, error) {
+		begin()
 		return core.Signer{Gate: keys, View: p.Machine.View}.Sign(key, message)
 	})
 }
