@@ -25,9 +25,11 @@ func Epochs(ops []*history.Op, promotions []history.Promotion) (all [][]*history
 	}
 	created := createdKeys(ops)
 	var inherited []*history.Op
+	var from uint64 // the epoch that p ended
 	for _, p := range promotions {
 		var own, copies []*history.Op
-		own, copies, ops = split(ops, p)
+		own, copies, ops = split(withoutEpochs(ops, from, p.Epoch), p)
+		from = p.Epoch
 		all = append(all, continued(inherited, slices.Concat(own, copies), created))
 		inherited = survivors(slices.Concat(inherited, own), p)
 	}
@@ -52,6 +54,19 @@ func Promotions(ops []*history.Op, promotions []history.Promotion) (found []stri
 		from = p.Epoch
 	}
 	return found
+}
+
+// withoutEpochs leaves out what the epochs between two others have served. They begin with a promotion that crashed and was repeated at
+// another node, so it is not known which of their writes are kept.
+func withoutEpochs(ops []*history.Op, from, to uint64) (rest []*history.Op) {
+	for _, o := range ops {
+		if in := epoch.Of(o.Index); in <= from || in >= to {
+			rest = append(rest, o)
+		} else if mayChange(o) {
+			rest = append(rest, unknown(o))
+		}
+	}
+	return rest
 }
 
 // split divides ops into those that the epochs before p served, and the later ones. A write that may have reached the other side
