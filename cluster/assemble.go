@@ -70,7 +70,7 @@ func (n *Node) assembleJobs(cfg *Config) {
 	n.manager = &memberManager{cfg: cfg, life: n.life, raft: n.raft, transport: n.transport, applyWait: n.applyWait,
 		committed: n.committed, leadership: n.leadership,
 		space: n.space, members: n.members, poller: n.poller, status: n.Status, transfer: make(chan struct{}, 1), votersLock: make(chan struct{}, 1)}
-	n.sites = &siteWatch{cfg: cfg, life: n.life, members: n.members, epochs: n.epochs, heard: map[string]siteReport{}}
+	n.sites = &siteWatch{cfg: cfg, life: n.life, members: n.members, epochs: n.epochs, space: n.space, heard: map[string]siteReport{}}
 	n.comparer = &comparer{cfg: cfg, life: n.life, members: n.members, epochs: n.epochs}
 	n.jobs = &leaderJobs{cfg: cfg, applier: n.applier, members: n.members, poller: n.poller, proposer: n.proposer}
 }

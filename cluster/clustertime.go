@@ -51,6 +51,15 @@ func (lt *clusterClock) now() fsm.LogTime {
 // latest returns the current cluster time, or the last entry's time if this node has no estimate yet.
 func (lt *clusterClock) latest() fsm.LogTime { return max(lt.now(), lt.cfg.Machine.Time()) }
 
+// estimate is latest, but uses the wall time while this node has not heard from a leader. It is for reports, and expires nothing.
+func (lt *clusterClock) estimate() fsm.LogTime {
+	if lt.now() != 0 {
+		return lt.latest()
+	}
+	wall, _ := lt.wallTime()
+	return max(wall, lt.cfg.Machine.Time())
+}
+
 // startTime returns the cluster time at which this newly elected leader starts its term.
 func (lt *clusterClock) startTime(ctx context.Context) (t fsm.LogTime, provisional bool, err error) {
 	for {

@@ -70,6 +70,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := checkLogComplete(&cfg); err != nil {
 		return nil, err
 	}
+	if err := replayCommitted(&cfg); err != nil {
+		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)
+	}
 	promised, err := promised(cfg.Stable)
 	if err != nil {
 		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)

@@ -116,7 +116,7 @@ func (n *Node) beginEpoch(sign func(uint64, []byte) ([]byte, error)) (p Promotio
 		return p, ErrRemoved
 	}
 	p = Promotion{Term: (next*branches + uint64(rank%branches)) * branchTerms, Member: n.cfg.ID,
-		At: n.clusterTime.latest(), Replicated: n.Replicated(), Key: n.cfg.Machine.TrustedKey()}
+		At: n.clusterTime.estimate(), Replicated: n.Replicated(), Key: n.cfg.Machine.TrustedKey()}
 	if err := p.sign(sign); err != nil {
 		return p, err
 	}

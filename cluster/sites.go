@@ -167,6 +167,9 @@ type siteWatch struct {
 	life    *lifecycle
 	members *membership
 	epochs  *epochs
+	space   *diskSpace
+
+	recorded uint64 // owned by run; see recordCommitted
 
 	mu    sync.Mutex
 	heard map[string]siteReport // by member
@@ -192,6 +195,7 @@ func (w *siteWatch) run() {
 	for ; w.life.ctx.Err() == nil; backoff.Sleep(w.life.ctx, siteRound) {
 		if members := w.lasting(); members != nil {
 			w.life.spawn(func() { w.poll(w.life.ctx, members) }) // a member that is cut off must not delay the next round
+			w.recordCommitted()
 		}
 	}
 }
@@ -217,6 +221,9 @@ func (w *siteWatch) poll(ctx context.Context, members []Member) {
 		asked.Go(func() {
 			for _, s := range askMembers(ctx, w.cfg, []Member{m}) {
 				w.epochs.learn(s.Promotion)
+				if epoch.Of(s.Applied) > w.epochs.current() { // its promotion cannot be verified, and it takes no entry from here
+					return
+				}
 				if epoch.Of(s.Applied) < w.epochs.current() { // its later entries are lost
 					s.Replicated = min(s.Replicated, w.epochs.promotion.Load().Replicated)
 				}
@@ -237,7 +244,7 @@ func (n *Node) Sites() []Site {
 	heard := maps.Clone(n.sites.heard)
 	n.sites.mu.Unlock()
 	// Without a leader no entries arrive, so the lag is measured against the clock.
-	newest, active := max(own.Replicated, own.Time), ""
+	newest, active := n.clusterTime.estimate(), ""
 	heard[own.ID] = siteReport{own, now, newest}
 	for _, m := range members {
 		if m.Leader {

@@ -346,6 +346,30 @@ func TestPromotionKeepsTheMost(t *testing.T) {
 	})
 }
 
+// A standby that crashes and finds no leader still has its newest state, and reports its lag and the time of a promotion by the clock.
+func TestStandbyRecoversWithoutALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSitePair(t, 10, 1, nil)
+		defer s.Close()
+		s.must(writeKey(s.main[0], "a"))
+		<-time.After(3 * time.Second)
+		written := s.main[0].Ledger.Time()
+		for _, r := range s.Replicas {
+			s.Kill(r)
+		}
+		<-time.After(time.Minute)
+		r := s.dr[0]
+		r.Ledger = clustertest.NewLedger() // nothing was flushed
+		s.Start(r)
+		if _, ok := r.Ledger.Get("a"); !ok || r.Node.Sites()[0].Lag < time.Minute {
+			t.Fatalf("it has the write: %v, and reports %+v", ok, r.Node.Sites())
+		}
+		if _, p := s.promote(s.dr[:1]); p.Replicated != written || p.At < written.Add(time.Minute) {
+			t.Fatalf("the promotion is %+v, and the last write was at %d", p, written)
+		}
+	})
+}
+
 // failsAtEpoch is a state machine that crashes before it reaches a new epoch.
 type failsAtEpoch struct{ *clustertest.Ledger }
 

@@ -93,7 +93,7 @@ func TestStandbySites(t *testing.T) {
 		{nil, "not fully measured", "has no standby site"},
 		{[]Standby{{"dr", 3, 3, 0.1, now.AddDate(0, 0, -90)}}, "no gap found", "2026-09-02"},
 		{[]Standby{{"dr", 3, 3, 0.1, now.AddDate(0, 0, -91)}}, "1 gap", "without a drill in the last 90 days: dr"},
-		{[]Standby{{"dr", 3, 3, 0.1, time.Time{}}}, "1 gap", "never passed a drill: dr"},
+		{[]Standby{{"dr", 3, 3, 0.1, time.Time{}}}, "1 gap", "never passed a drill with the current key shares: dr"},
 		{[]Standby{{"dr", 3, 0, 0.1, now}}, "1 gap", "no node responds: dr"},
 	} {
 		r := &Report{For: "soc2", Until: now}

@@ -45,7 +45,7 @@ func (a assessor) recovery() {
 	overdue := named(func(s Standby) bool { return !s.DrilledAt.IsZero() && a.Until.Sub(s.DrilledAt) > insight.Quarter })
 	silent := named(func(s Standby) bool { return s.Responding == 0 })
 	a.count("standby sites that passed a drill in the last 90 days", len(a.Standbys)-len(never)-len(overdue))
-	a.gap(len(never), "standby site", "that never passed a drill", never...)
+	a.gap(len(never), "standby site", "that never passed a drill with the current key shares", never...)
 	a.gap(len(overdue), "standby site", "without a drill in the last 90 days", overdue...)
 	a.gap(len(silent), "standby site", "in which no node responds", silent...)
 }

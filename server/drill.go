@@ -28,8 +28,9 @@ const (
 
 // A passedDrill is what a standby tells the leader. Only a node with the cluster's keys can send it.
 type passedDrill struct {
-	Site string     `json:"site"`
-	From netip.Addr `json:"from"` // of the key holders
+	Site       string     `json:"site"`
+	From       netip.Addr `json:"from"`       // of the key holders
+	Generation uint32     `json:"generation"` // of their shares
 }
 
 // DrillSite runs a drill on this standby.
@@ -45,12 +46,16 @@ func (n *Node) DrillSite(ctx context.Context, c core.Caller, r *conclavev1.Drill
 		return nil, reject(conclavev1.Reason_REASON_UNSAFE, "this standby does not have the newest writes: "+err.Error(),
 			"check its lag and its connection to the active site: conclave operator site list")
 	}
+	cfg, _, err := m.sealConfig()
+	if err != nil {
+		return nil, err
+	}
 	out := &conclavev1.DrillSiteResponse{Site: cluster.SiteOf(m.id.NodeID), NodeId: m.id.NodeID, ReplicatedAt: timestampOf(m.machine.Time())}
 	err = m.withShares(r.Shares, c.Address, func(keys *core.Gate) (err error) {
 		if out.Values, err = m.decryptAll(ctx, keys); err != nil {
 			return reject(conclavev1.Reason_REASON_UNSAFE, "this standby's data is not usable: "+err.Error(), seeRunbook)
 		}
-		if err := m.reportDrill(ctx, keys, passedDrill{out.Site, c.Address}); err != nil {
+		if err := m.reportDrill(ctx, keys, passedDrill{out.Site, c.Address, cfg.Generation}); err != nil {
 			return reject(conclavev1.Reason_REASON_UNSAFE, "the drill has passed, but the leader did not record it: "+err.Error(), "run it again")
 		}
 		return nil
@@ -108,5 +113,5 @@ func (m *member) reportDrill(ctx context.Context, keys *core.Gate, d passedDrill
 
 func (m *member) recordDrill(ctx context.Context, d passedDrill) (struct{}, error) {
 	return struct{}{}, m.services.Pipeline.StepByKeyHolders(ctx, d.From, "sys/sites/drill/"+d.Site,
-		func(t *upkeep.Tx) error { return t.Put(txn.DrillKey(d.Site), nil, nil) })
+		func(t *upkeep.Tx) error { return t.Put(txn.DrillKey(d.Site, d.Generation), nil, nil) })
 }

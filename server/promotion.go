@@ -67,6 +67,9 @@ func promotionOf(p cluster.Promotion) *conclavev1.Promotion {
 func (m *member) explainPromotion(err error) error {
 	var behind *cluster.BehindError
 	switch {
+	case errors.Is(err, cluster.ErrHasLeader) && !m.members.isStandby(m.id.NodeID):
+		return reject(conclavev1.Reason_REASON_UNSAFE, "this site is the active one already",
+			"if its nodes are sealed, run 'conclave operator unseal --all'")
 	case errors.Is(err, cluster.ErrHasLeader):
 		return reject(conclavev1.Reason_REASON_UNSAFE, "the active site still responds, so a forced promotion would lose writes needlessly",
 			"use 'conclave operator site switch'; if the active site must not continue, stop its nodes first")
@@ -86,6 +89,9 @@ func (m *member) withShares(shares []string, from netip.Addr, do func(*core.Gate
 	err := m.submitShares(keys, shares, from)
 	if err == nil {
 		err = do(keys)
+	}
+	if err != nil { // a sealed node has no audit log
+		m.logger.Warn("a drill or a forced promotion has failed; find out who requested it, if you did not", "from", from, "error", err)
 	}
 	if cerr := keys.Close(); err == nil { // not errors.Join, which would hide the reason from the transport
 		err = cerr

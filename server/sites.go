@@ -82,7 +82,7 @@ func (m *member) addSiteStatus(s *conclavev1.GetStatusResponse, v *fsm.View) err
 	p := m.node.LastPromotion()
 	s.Site, s.Epoch = cluster.SiteOf(m.id.NodeID), max(epoch.Of(v.Index()), p.Epoch())
 	for _, site := range m.node.Sites() {
-		drill, err := v.Record(txn.DrillKey(site.Name))
+		drill, err := v.Record(txn.DrillKey(site.Name, s.ShareGeneration))
 		if err != nil {
 			return err
 		}

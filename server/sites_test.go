@@ -75,6 +75,10 @@ func TestDrillAndSwitch(t *testing.T) {
 		t.Fatalf("the drill: %+v, %v; then %+v", drill, err, s)
 	}
 	f.audited(f.first, "sys/sites/drill/dr")
+	rekeyed := &conclavev1.GetStatusResponse{ShareGeneration: 2}
+	if err := readApplied(standby.member.machine, func(v *fsm.View) error { return standby.member.addSiteStatus(rekeyed, v) }); err != nil || rekeyed.Sites[0].DrilledAt != nil {
+		t.Fatalf("a drill counts after a rekey: %v", err)
+	}
 
 	_, err = root.SwitchSite(f.ctx, "dr")
 	refusedWith(t, err, "1 are sealed")

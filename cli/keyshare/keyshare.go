@@ -74,6 +74,9 @@ func Piped(in io.Reader) ShareSource {
 			}
 		}
 		if err := lines.Err(); err != nil {
+			if errors.Is(err, bufio.ErrTooLong) {
+				err = fmt.Errorf("a line is longer than the limit of %v", bounded.Limit(maxShareBytes))
+			}
 			return client.Share{}, exit.Fail(exit.Usage, fmt.Errorf("reading key shares from standard input: %w", err), "Pass one key share per line.")
 		}
 		return client.Share{}, io.EOF

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"bytes"
+	"fmt"
 
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/seal"
@@ -89,9 +90,9 @@ const (
 // AdoptedKey is the empty record that is written when a restored copy or a promoted site is adopted; feature level 9.
 var AdoptedKey = fsm.Key{byte(SpaceAuthority), recordAdopted}
 
-// DrillKey returns the key of the empty record that is written when a site passes a drill.
-func DrillKey(site string) fsm.Key {
-	return append(fsm.Key{byte(SpaceAuthority), recordDrills}, site...)
+// DrillKey returns the key of the empty record that is written when a site passes a drill with the key shares of a generation.
+func DrillKey(site string, generation uint32) fsm.Key {
+	return fmt.Appendf(fsm.Key{byte(SpaceAuthority), recordDrills}, "%s/%d", site, generation)
 }
 
 // Legible reports whether the value at key is stored without the barrier's encryption. That applies to the seal configuration,

@@ -276,5 +276,5 @@ func TestStandbySite(t *testing.T) {
 	tab.Go(w.origin + "/ui/dashboard")
 	tab.Sees("2 of 2 nodes up", "Standby site dr: lag", "standby")
 	tab.Go(w.origin + "/ui/report?for=soc2&since=2020-01-01")
-	tab.Sees("1 standby site that never passed a drill: dr.")
+	tab.Sees("1 standby site that never passed a drill with the current key shares: dr.")
 }

@@ -113,7 +113,8 @@ var rules = []rule{
 	}), "A commit waits for the disks of a quorum: check their fsync latency, and the network between the nodes."},
 
 	{"sites", Critical, nodes(inCluster, oldEpoch),
-		"Stop it, or let it reach the promoted site, which fences it. Do so before 'conclave operator adopt': docs/operations/standby-site.md#fencing."},
+		"Stop it. Contact with the promoted site fences it, unless its log says that it cannot verify the promotion. " +
+			"Do so before 'conclave operator adopt': docs/operations/standby-site.md#fencing."},
 	{"sites", Warning, statuses(func(s *client.NodeStatus) string {
 		return when(s.Hindrance == client.HindranceFenced, "It is fenced, and stays sealed until it has the data of the promoted site.")
 	}), "See in 'conclave operator members' whether it is receiving a snapshot. If not, check the network between the sites."},

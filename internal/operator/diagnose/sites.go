@@ -50,7 +50,7 @@ func laggingSite(_ *nodestatus.Cluster, s client.Site) string {
 
 func overdueDrill(c *nodestatus.Cluster, s client.Site) string {
 	if s.DrilledAt.IsZero() {
-		return "The standby site " + s.Name + " has never passed a drill."
+		return "The standby site " + s.Name + " has never passed a drill with the current key shares."
 	}
 	age := c.Time.Sub(s.DrilledAt)
 	return when(age > maxDrillAge, "The last drill of the standby site %s was %s ago.", s.Name, approximate(age))

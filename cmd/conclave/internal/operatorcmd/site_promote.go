@@ -217,11 +217,12 @@ func renderDrills(inv *cli.Invocation, nodes []*siteNode, drills []client.Drill)
 			}
 		}
 	})
-	if len(nodes) < members {
-		show.Tell(inv.Err, "", fmt.Sprintf("The drill covered %d of the site's %d nodes.", len(nodes), members))
-	}
 	if err == nil && failed {
 		return errors.New("some nodes have failed the drill")
+	}
+	if err == nil && len(nodes) < members {
+		return exit.Fail(exit.Waiting, fmt.Errorf("the drill has covered only %d of the site's %d nodes", len(nodes), members),
+			"Start the others, and give all their addresses with --address.")
 	}
 	return err
 }

@@ -283,7 +283,7 @@ func (a adoption) print(out io.Writer) {
 	show.Row(out, "The cluster now manages its credentials in external systems.")
 	show.Row(out, "It is searching them for users, keys, passwords and synced copies that the original changed in the lost history.")
 	show.Row(out, "The search deletes nothing. Each finding is an alert with the next step; list them in a minute:")
-	show.Row(out, "  "+a.Findings)
+	show.Row(out, show.Block("  "+a.Findings))
 	show.Row(out, "It cannot find "+a.Unsearchable+".")
 	show.Row(out, "The original's audit log has those.")
 }
