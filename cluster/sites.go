@@ -75,7 +75,8 @@ func (sw *memberManager) switchSite(ctx context.Context, site string) error {
 			return fmt.Errorf("switching to site %s, which has the leader now: %w", site, ErrNotLeader)
 		}
 	}
-	return err
+	// A transfer that has timed out may still succeed. The request is repeated, and ends if the site is no longer ready.
+	return fmt.Errorf("switching to site %s: %w: %s", site, fsm.ErrUnknown, err.Error())
 }
 
 // readyIn returns the members of site that are unsealed and caught up. It fails unless they are MinQuorum, or the whole site.

@@ -208,6 +208,23 @@ func TestSwitchAndBack(t *testing.T) {
 	}
 }
 
+// A switch whose leadership transfers fail at first is repeated.
+func TestSwitchOutlastsFailedTransfers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSitePair(t, 11, 3, nil)
+		defer s.Close()
+		until := time.Now().Add(6 * time.Second)
+		s.Network.SetDrop(func(from, to string, message any) bool {
+			_, transfer := message.(*raft.TimeoutNowRequest)
+			return transfer && from != to && time.Now().Before(until)
+		})
+		s.must(s.dr[0].Node.Change(timeout(30*time.Second), cluster.Change{Kind: cluster.ChangeSite, ID: "dr"}))
+		if got := voting(s.Cluster); got != inDR {
+			t.Fatalf("%s vote", got)
+		}
+	})
+}
+
 // Wherever a switch is interrupted, one site ends up with all votes.
 func TestInterruptedSwitch(t *testing.T) {
 	for step := range 16 {
