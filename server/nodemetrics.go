@@ -79,7 +79,11 @@ func (m *member) metrics(ctx context.Context) metrics.Samples {
 
 // siteMetrics returns what the status says about sites, which a sealed node knows too.
 func (m *member) siteMetrics(context.Context) (metrics.Samples, error) {
-	s := &conclavev1.GetStatusResponse{}
+	cfg, _, err := m.sealConfig()
+	if err != nil {
+		return nil, err
+	}
+	s := &conclavev1.GetStatusResponse{ShareGeneration: cfg.Generation}
 	if err := readApplied(m.machine, func(v *fsm.View) error { return m.addSiteStatus(s, v) }); err != nil {
 		return nil, err
 	}

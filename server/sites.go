@@ -77,7 +77,7 @@ func (r *memberList) isStandby(id string) bool {
 	return slices.ContainsFunc(r.node.Sites(), func(s cluster.Site) bool { return s.Active && s.Name != cluster.SiteOf(id) })
 }
 
-// addSiteStatus adds the sites and the epoch to a node's status.
+// addSiteStatus adds the sites and the epoch to a node's status, which has the generation of the key shares already.
 func (m *member) addSiteStatus(s *conclavev1.GetStatusResponse, v *fsm.View) error {
 	p := m.node.LastPromotion()
 	s.Site, s.Epoch = cluster.SiteOf(m.id.NodeID), max(epoch.Of(v.Index()), p.Epoch())
