@@ -88,7 +88,7 @@ func TestSettingsAreChecked(t *testing.T) {
 		{"github", object{"url": padded("https://", 2048)}, ""},
 		{"github", object{"url": padded("https://", 2049)}, "too long"},
 		{"github", object{"tls_ca": padded(ca, 64<<10)}, ""},
-		{"github", object{"tls_ca": padded(ca, 64<<10+1)}, "too long"},
+		{"github", object{"tls_ca": padded(ca, 64<<10+1)}, "limit of 64 KiB"},
 		{"github", object{"url": "http://github.example.com"}, "clear text"},
 		{"kubernetes", object{"url": ""}, "url must have"},
 		{"kubernetes", object{"identity_token_audience": "k8s"}, "set either token"},
