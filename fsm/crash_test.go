@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/crashfs"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/storage/state"
 	"github.com/conclave-secrets/conclave/storage/vfs"
@@ -139,7 +140,7 @@ func TestCrashAtEveryWriteBoundary(t *testing.T) {
 		var mu sync.Mutex
 		var cuts []cut
 		var durable atomic.Uint64
-		mem := vfs.NewCrashableMem()
+		mem := crashfs.New(vfs.NewCrashableMem())
 		dice := rand.New(rand.NewPCG(uint64(percent), 2))
 		fs := errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
@@ -179,7 +180,7 @@ func TestInjectedErrorAtEveryWrite(t *testing.T) {
 		}
 		for target := int64(0); ; target += step {
 			var count atomic.Int64
-			mem := vfs.NewCrashableMem()
+			mem := crashfs.New(vfs.NewCrashableMem())
 			fs := errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
 					return nil
