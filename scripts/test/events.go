@@ -61,5 +61,25 @@ func (p printer) add(e event) {
 		for _, line := range output {
 			fmt.Fprint(p.out, line.Output)
 		}
+		fmt.Fprint(p.out, timedOut(output))
 	}
+}
+
+// timedOut repeats the names and the stacks of the tests that ran when a package timed out. They are lost among hundreds of other
+// goroutines, and a CI system may show only the end of its log.
+func timedOut(output []event) string {
+	var all strings.Builder
+	for _, line := range output {
+		all.WriteString(line.Output)
+	}
+	const start = "panic: test timed out"
+	_, dump, found := strings.Cut(all.String(), start)
+	if !found {
+		return ""
+	}
+	parts := strings.Split(start+dump, "\n\n")
+	stacks := slices.DeleteFunc(parts[1:], func(stack string) bool {
+		return !strings.Contains(stack, "_test.go:") || strings.Contains(stack, "testing.(*T).Parallel")
+	})
+	return strings.Join(append(stacks, parts[0]), "\n\n") + "\n"
 }

@@ -53,6 +53,19 @@ func TestStages(t *testing.T) {
 }
 
 // A test counts once, with its slowest stage or subtest.
+func TestTimeoutNamesTheTestLast(t *testing.T) {
+	const head = "panic: test timed out after 20m0s\n\trunning tests:\n\t\tTestHangs (19m0s)"
+	const hung = "goroutine 7 [sync.Mutex.Lock]:\np.TestHangs()\n\tp/a_test.go:9"
+	const others = "goroutine 8 [chan receive]:\ntesting.(*T).Parallel()\n\tp/b_test.go:3\n\ngoroutine 9 [select]:\n\tq/idle.go:1\n"
+	var out strings.Builder
+	p := newPrinter(&out)
+	p.add(event{testID: testID{"p", "TestHangs"}, Action: "output", Output: head + "\n\n" + hung + "\n\n" + others})
+	p.add(event{testID: testID{Package: "p"}, Action: "fail"})
+	if !strings.HasSuffix(out.String(), others+hung+"\n\n"+head+"\n") {
+		t.Errorf("got\n%s", &out)
+	}
+}
+
 func TestSlowest(t *testing.T) {
 	all := results{}
 	for i := range 2 * slowestTests {
