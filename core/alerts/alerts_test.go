@@ -402,7 +402,9 @@ func TestLookoutMemory(t *testing.T) {
 	}
 	with := heap()
 	g.Detector = nil
-	if mib := float64(with-heap()) / (1 << 20); mib > 20 || mib < 10 {
+	without := heap()
+	runtime.KeepAlive(g) // or the difference would include the pipeline's route tables
+	if mib := float64(with-without) / (1 << 20); mib > 20 || mib < 10 {
 		t.Errorf("the lookout takes %.1f MiB", mib)
 	} else {
 		t.Logf("the lookout takes %.1f MiB", mib)
