@@ -14,11 +14,13 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/network/cname"
 )
 
 // An rfc2136 is a primary name server that accepts dynamic updates, signed with TSIG.
 type rfc2136 struct {
 	providerSettings
+	aliasSettings
 	Nameserver string        `json:"nameserver" doc:"HOST or HOST:PORT of the zone's primary name server"`
 	KeyName    string        `json:"tsig_key_name" doc:"name of the TSIG key"`
 	Algorithm  string        `json:"tsig_algorithm" doc:"hmac-sha256 (default), hmac-sha384 or hmac-sha512"`
@@ -47,28 +49,33 @@ func (p *rfc2136) check() error {
 	case undecodable != nil:
 		return invalid("tsig_secret must be in base64, without quotes")
 	}
-	return nil
+	return p.checkResolver()
 }
 
 func (p *rfc2136) change(ctx context.Context, r txtRecord, add bool) error {
-	soa, err := p.exchange(ctx, new(dns.Msg).SetQuestion(r.fqdn(), dns.TypeSOA))
-	if err != nil {
-		return err
-	}
-	records := slices.Concat(soa.Answer, soa.Ns)
-	i := slices.IndexFunc(records, func(rr dns.RR) bool { return rr.Header().Rrtype == dns.TypeSOA || rr.Header().Rrtype == dns.TypeCNAME })
-	if i < 0 || records[i].Header().Rrtype == dns.TypeCNAME {
-		return nameserverError(r.fqdn()+" is a CNAME or is in none of its zones: name the zone's primary, or use a webhook", nil)
-	}
-	update := new(dns.Msg).SetUpdate(records[i].Header().Name)
-	txt := []dns.RR{&dns.TXT{Hdr: dns.RR_Header{Name: r.fqdn(), Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: txtTTL}, Txt: []string{r.Value}}}
-	if add {
-		update.Insert(txt)
-	} else {
-		update.Remove(txt)
-	}
-	_, err = p.exchange(ctx, update)
-	return err
+	return p.atCanonicalName(ctx, r.fqdn(), func(name string) (alias string, _ error) {
+		soa, err := p.exchange(ctx, new(dns.Msg).SetQuestion(name, dns.TypeSOA))
+		if err != nil {
+			return "", err
+		}
+		if alias := cname.In(soa, name); alias != "" {
+			return alias, nil
+		}
+		records := slices.Concat(soa.Answer, soa.Ns)
+		i := slices.IndexFunc(records, func(rr dns.RR) bool { return rr.Header().Rrtype == dns.TypeSOA })
+		if i < 0 {
+			return "", errOtherZone
+		}
+		update := new(dns.Msg).SetUpdate(records[i].Header().Name)
+		txt := []dns.RR{&dns.TXT{Hdr: dns.RR_Header{Name: name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: txtTTL}, Txt: []string{r.Value}}}
+		if add {
+			update.Insert(txt)
+		} else {
+			update.Remove(txt)
+		}
+		_, err = p.exchange(ctx, update)
+		return "", err
+	})
 }
 
 // exchange signs queries too, because a server may select its view by the key.
@@ -82,6 +89,8 @@ func (p *rfc2136) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
 		return nil, nameserverError("it rejected the signature: check tsig_key_name, tsig_secret, tsig_algorithm and the clocks", err)
 	case err != nil:
 		return nil, nameserverError(reach.Why(ctx, err), err)
+	case answer.Rcode == dns.RcodeRefused && m.Opcode == dns.OpcodeQuery:
+		return nil, errOtherZone
 	case answer.Rcode != dns.RcodeSuccess && (answer.Rcode != dns.RcodeNameError || m.Opcode != dns.OpcodeQuery):
 		return nil, nameserverError("it answered "+dns.RcodeToString[answer.Rcode]+": check that it has the zone, and lets the key update TXT records", nil)
 	}

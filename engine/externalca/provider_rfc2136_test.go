@@ -34,7 +34,7 @@ func (p *primary) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	case q.RecursionDesired || !dns.IsSubDomain("example.com.", name):
 		out.Rcode = dns.RcodeRefused
 	case strings.Contains(name, "alias"):
-		out.Answer, out.Ns = []dns.RR{&dns.CNAME{Hdr: header(name, dns.TypeCNAME), Target: "example.org."}}, []dns.RR{soa}
+		out.Answer, out.Ns = []dns.RR{&dns.CNAME{Hdr: header(name, dns.TypeCNAME), Target: strings.Replace(name, ".alias", "", 1)}}, []dns.RR{soa}
 	case strings.Contains(name, "delegated"):
 		out.Ns = []dns.RR{&dns.NS{Hdr: header(name, dns.TypeNS), Ns: "ns."}}
 	case q.Opcode == dns.OpcodeQuery:
@@ -61,13 +61,18 @@ func TestDynamicUpdatesAreSignedAndStayInTheZone(t *testing.T) {
 	go func() { started <- server.ActivateAndServe() }()
 	must(t, <-started)
 	p := &rfc2136{Nameserver: listener.Addr().String(), KeyName: "Acme", Secret: primaryKey}
-	exercise(t, p, func() string {
+	p.Resolver = resolverOf(t, map[string]string{"_acme-challenge.shop.example.org.": "_ACME-challenge.alias.example.com.",
+		"_acme-challenge.loop.example.org.": "_acme-challenge.loop.example.org."})
+	values := func() string {
 		zone.mu.Lock()
 		defer zone.mu.Unlock()
 		return strings.Join(slices.Sorted(maps.Keys(zone.values)), " ")
-	})
-	for name, want := range map[string]string{"example.org": "REFUSED", "alias.example.com": "is a CNAME", "delegated.example.com": "in none of its zones",
-		"other.example.com": "NXDOMAIN"} {
+	}
+	exercise(t, p, values)
+	followsAliases(t, p, values)
+	for name, want := range map[string]string{"example.org": "is no CNAME", "loop.example.org": "form a loop", "failing.example.org": "check dns_resolver",
+		"delegated.example.com": "in none of its zones",
+		"other.example.com":     "NXDOMAIN"} {
 		wantError(t, p.change(t.Context(), txtRecord{name, "a"}, true), want)
 	}
 	p.Secret = "d3Jvbmc="

@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/route53"
 	"github.com/aws/aws-sdk-go-v2/service/route53/types"
 	"github.com/aws/smithy-go"
+	"github.com/miekg/dns"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
@@ -23,6 +24,7 @@ import (
 // A route53Zone is a hosted zone at Amazon Route 53. It never uses the node's IAM role, which a mount's administrator need not have.
 type route53Zone struct {
 	providerSettings
+	aliasSettings
 	Zone     string        `json:"hosted_zone_id" doc:"ID of the hosted zone"`
 	KeyID    string        `json:"access_key_id" doc:"an access key that may list and change the zone's records"`
 	Secret   engine.Secret `json:"secret_access_key,omitzero" secret:"true" doc:"its secret"`
@@ -48,7 +50,7 @@ func (p *route53Zone) check() error {
 		return invalid("endpoint must have at most 2048 bytes")
 	}
 	_, err := p.httpClient()
-	return err
+	return cmp.Or(err, p.checkResolver())
 }
 
 // call runs requests. The SDK repeats each one that is throttled.
@@ -60,8 +62,8 @@ func (p *route53Zone) call(ctx context.Context, requests func(*route53.Client) e
 	defer client.CloseIdleConnections()
 	err = requests(route53.New(route53.Options{Region: p.Region, BaseEndpoint: &p.Endpoint, HTTPClient: client,
 		Credentials: credentials.NewStaticCredentialsProvider(p.KeyID, string(p.Secret), "")}))
-	if err == nil {
-		return nil
+	if err == nil || errors.Is(err, errOtherZone) {
+		return err
 	}
 	failure := &engine.OutsideError{System: "Route 53", Why: reach.Why(ctx, err), Cause: err}
 	if refusal, ok := errors.AsType[smithy.APIError](err); ok {
@@ -79,18 +81,59 @@ func (p *route53Zone) call(ctx context.Context, requests func(*route53.Client) e
 }
 
 func (p *route53Zone) change(ctx context.Context, r txtRecord, add bool) error {
-	return p.call(ctx, func(api *route53.Client) error {
-		_, err := p.submit(ctx, api, r, add)
-		return err
-	})
+	_, err := p.apply(ctx, r, add)
+	return err
 }
 
 func (p *route53Zone) add(ctx context.Context, r txtRecord) (id string, err error) {
-	err = p.call(ctx, func(api *route53.Client) (err error) {
-		id, err = p.submit(ctx, api, r, true)
-		return err
+	return p.apply(ctx, r, true)
+}
+
+func (p *route53Zone) apply(ctx context.Context, r txtRecord, add bool) (id string, err error) {
+	err = p.atCanonicalName(ctx, r.fqdn(), func(name string) (alias string, err error) {
+		err = p.call(ctx, func(api *route53.Client) (err error) {
+			var old *types.ResourceRecordSet
+			if old, err = p.recordAt(ctx, api, name); err != nil {
+				return err
+			}
+			if old != nil && old.Type == types.RRTypeCname {
+				alias = dns.CanonicalName(aws.ToString(old.ResourceRecords[0].Value))
+				return nil
+			}
+			// Only a change that had no effect costs the request that tells whether the name is in the zone.
+			id, err = p.submit(ctx, api, name, old, r.Value, add)
+			if old == nil && (!add || errors.As(err, new(*types.InvalidChangeBatch))) {
+				return cmp.Or(p.checkInZone(ctx, api, name), err)
+			}
+			return err
+		})
+		return alias, err
 	})
 	return id, err
+}
+
+// recordAt returns the CNAME or the TXT record of a name, or nil.
+func (p *route53Zone) recordAt(ctx context.Context, api *route53.Client, name string) (*types.ResourceRecordSet, error) {
+	const typesOfOneName = 20
+	found, err := api.ListResourceRecordSets(ctx, &route53.ListResourceRecordSetsInput{HostedZoneId: &p.Zone, StartRecordName: &name, MaxItems: aws.Int32(typesOfOneName)})
+	if err != nil {
+		return nil, err
+	}
+	for _, set := range found.ResourceRecordSets {
+		if aws.ToString(set.Name) == name && (set.Type == types.RRTypeTxt || set.Type == types.RRTypeCname && len(set.ResourceRecords) > 0) {
+			return &set, nil
+		}
+	}
+	return nil, nil
+}
+
+// checkInZone needs no further permission, because a zone's first record has the zone's name.
+func (p *route53Zone) checkInZone(ctx context.Context, api *route53.Client, name string) error {
+	found, err := api.ListResourceRecordSets(ctx, &route53.ListResourceRecordSetsInput{HostedZoneId: &p.Zone, MaxItems: aws.Int32(1)})
+	if err == nil && len(found.ResourceRecordSets) > 0 && !dns.IsSubDomain(aws.ToString(found.ResourceRecordSets[0].Name), name) {
+		return errOtherZone
+	}
+	return err
 }
 
 func (p *route53Zone) complete(ctx context.Context, id string) (inSync bool, err error) {
@@ -104,18 +147,13 @@ func (p *route53Zone) complete(ctx context.Context, id string) (inSync bool, err
 
 // submit replaces the record by deleting its exact old values, so that it fails instead of losing a concurrent change. It submits
 // a value that exists again, because the ID of the change that has added it is lost.
-func (p *route53Zone) submit(ctx context.Context, api *route53.Client, r txtRecord, add bool) (id string, _ error) {
-	name, value := r.fqdn(), `"`+r.Value+`"`
-	found, err := api.ListResourceRecordSets(ctx,
-		&route53.ListResourceRecordSetsInput{HostedZoneId: &p.Zone, StartRecordName: &name, StartRecordType: types.RRTypeTxt, MaxItems: aws.Int32(1)})
-	if err != nil {
-		return "", err
-	}
+func (p *route53Zone) submit(ctx context.Context, api *route53.Client, name string, old *types.ResourceRecordSet, value string, add bool) (id string, _ error) {
+	value = `"` + value + `"`
 	var changes []types.Change
 	next := types.ResourceRecordSet{Name: &name, Type: types.RRTypeTxt, TTL: aws.Int64(txtTTL)}
-	if sets := found.ResourceRecordSets; len(sets) > 0 && aws.ToString(sets[0].Name) == name && sets[0].Type == types.RRTypeTxt {
-		changes = append(changes, types.Change{Action: types.ChangeActionDelete, ResourceRecordSet: &sets[0]})
-		next.ResourceRecords = slices.Clone(sets[0].ResourceRecords)
+	if old != nil {
+		changes = append(changes, types.Change{Action: types.ChangeActionDelete, ResourceRecordSet: old})
+		next.ResourceRecords = slices.Clone(old.ResourceRecords)
 	}
 	switch i := slices.IndexFunc(next.ResourceRecords, func(x types.ResourceRecord) bool { return aws.ToString(x.Value) == value }); {
 	case !add && i < 0:

@@ -126,12 +126,21 @@ func exercise(t *testing.T, p provider, values func() string) {
 func TestRFC2136(t *testing.T) {
 	bind := testacme.StartBIND(t)
 	p := &rfc2136{Nameserver: bind, KeyName: "Acme", Secret: testacme.TSIGSecret}
+	p.Resolver = resolverOf(t, map[string]string{"_acme-challenge.shop.example.org.": "_acme-challenge.alias.example.com."})
 	exercise(t, p, func() string {
 		values, err := testacme.TXT(bind, "_acme-challenge.example.com")
 		must(t, err)
 		return strings.Join(slices.Sorted(slices.Values(values)), " ")
 	})
-	wantError(t, p.change(t.Context(), txtRecord{"example.org", "a"}, true), "REFUSED")
+	for _, name := range []string{"alias.example.com", "shop.example.org"} {
+		for _, want := range [][]string{{"a"}, nil} {
+			must(t, p.change(t.Context(), txtRecord{name, "a"}, want != nil))
+			if got, err := testacme.TXT(bind, "challenges.example.net"); err != nil || !slices.Equal(got, want) {
+				t.Errorf("the target of %s has %q, %v; want %q", name, got, err, want)
+			}
+		}
+	}
+	wantError(t, p.change(t.Context(), txtRecord{"example.org", "a"}, true), "in none of its zones, and is no CNAME")
 	p.Secret = "d3Jvbmc="
 	wantError(t, p.change(t.Context(), txtRecord{"example.com", "a"}, true), "tsig_secret")
 }
@@ -163,6 +172,8 @@ func TestRoute53(t *testing.T) {
 		switch {
 		case !strings.Contains(r.URL.Path, "/hostedzone/Z1/") || !strings.Contains(r.Header.Get("Authorization"), "Credential=AKIA/"):
 			refuse("NoSuchHostedZone")
+		case r.Method == http.MethodGet && !r.URL.Query().Has("name"):
+			fmt.Fprint(w, "<R><ResourceRecordSets><ResourceRecordSet><Name>example.com.</Name><Type>NS</Type></ResourceRecordSet></ResourceRecordSets></R>")
 		case r.Method == http.MethodGet:
 			name, values := "_acme-challenge", stored
 			if stored == nil { // the listing continues with the next record
@@ -187,6 +198,7 @@ func TestRoute53(t *testing.T) {
 	}))
 	defer mock.Close()
 	p := &route53Zone{Zone: "/hostedzone/Z1", KeyID: "AKIA", Secret: "s", Endpoint: mock.URL}
+	p.Resolver = resolverOf(t, nil)
 	exercise(t, p, func() string {
 		mu.Lock()
 		defer mu.Unlock()

@@ -122,6 +122,8 @@ func features(t *testing.T) []feature {
 		{9, `POST sys/rules {"text": "rule \"reuse\" {\n paths = [\"secret/*\"]\n no_reuse = true\n}"}`},
 		{9, `DELETE sys/policies/role-overrides`},
 		{8, `POST sys/mounts/public {"type": "pki-external-ca"}`},
+		{9, `POST public/config/dns/rfc2136/aliases {"identifiers": "example.org", "nameserver": "127.0.0.1:1", "tsig_key_name": "k", "tsig_secret": "a2V5",
+			"dns_resolver": "127.0.0.1:1"}`},
 		{8, `POST sys/rules {"text": "rule \"fresh\" {\n paths = [\"secret/*\"]\n min_validity = \"30d\"\n}"}`},
 		{8, `POST sys/auth/github {"type": "github"}`},
 		{8, `POST sys/auth/imported {"type": "userpass", "import_accessor": "auth_userpass_0123abcd"}`},

@@ -24,17 +24,22 @@ options {
 controls { };
 key "acme" { algorithm hmac-sha256; secret "%s"; };
 zone "example.com" { type primary; file "zone"; update-policy { grant acme zonesub TXT; }; };
+zone "example.net" { type primary; file "aliases"; update-policy { grant acme zonesub TXT; }; };
 `
 
 const bindZone = "$TTL 60\n@ SOA ns hostmaster 1 60 60 60 60\n@ NS ns\nns A 127.0.0.1\n"
 
-// StartBIND runs BIND as the primary of example.com until the test ends, and returns its address.
+const bindAlias = "_acme-challenge.alias CNAME challenges.example.net.\n"
+
+// StartBIND runs BIND as the primary of example.com and example.net until the test ends, and returns its address. The challenges of
+// alias.example.com are delegated to challenges.example.net.
 func StartBIND(t testing.TB) string {
 	named := testenv.Program(t, "named", "/usr/sbin/named")
 	s, err := testserver.New("BIND", "bind")
 	testserver.Need(t, err)
 	t.Cleanup(func() { testserver.Need(t, s.Stop(syscall.SIGTERM)) })
-	testserver.Need(t, errors.Join(s.Write("named.conf", fmt.Appendf(nil, bindConfig, s.Path(""), s.Port, TSIGSecret)), s.Write("zone", []byte(bindZone))))
+	testserver.Need(t, errors.Join(s.Write("named.conf", fmt.Appendf(nil, bindConfig, s.Path(""), s.Port, TSIGSecret)),
+		s.Write("zone", []byte(bindZone+bindAlias)), s.Write("aliases", []byte(bindZone))))
 	testserver.Need(t, s.Start(func(context.Context) error {
 		_, err := TXT(s.Address(), "example.com")
 		return err

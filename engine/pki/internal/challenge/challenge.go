@@ -27,6 +27,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/network/cname"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 )
 
@@ -177,7 +178,7 @@ func (r Request) overHTTP(ctx context.Context, authorization string) *Failure {
 
 func (r Request) overDNS(ctx context.Context, digest [sha256.Size]byte) *Failure {
 	name := "_acme-challenge." + r.Host
-	records, err := r.resolver().LookupTXT(ctx, dns.Fqdn(name))
+	records, err := r.lookupTXT(ctx, dns.Fqdn(name))
 	if err != nil {
 		return failure("dns", "found no TXT record for %s: check that it has reached the CA's DNS resolver", name)
 	}
@@ -185,6 +186,19 @@ func (r Request) overDNS(ctx context.Context, digest [sha256.Size]byte) *Failure
 		return failure("incorrectResponse", "none of the %d TXT records for %s has the digest of the key authorization", len(records), name)
 	}
 	return nil
+}
+
+// lookupTXT follows the aliases that the resolver has not followed, as an authoritative server does not into another of its zones.
+func (n Network) lookupTXT(ctx context.Context, name string) (records []string, err error) {
+	for range cname.MaxChain {
+		if records, err = n.resolver().LookupTXT(ctx, name); err == nil {
+			break
+		}
+		if name, _ = cname.Lookup(ctx, n.Resolver, name); name == "" { // if this fails too, the missing TXT record is the error
+			break
+		}
+	}
+	return records, err
 }
 
 const alpnProtocol = "acme-tls/1"

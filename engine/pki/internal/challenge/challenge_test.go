@@ -1,6 +1,8 @@
 package challenge
 
 import (
+	"crypto/sha256"
+	"encoding/base64"
 	"fmt"
 	"net"
 	"net/http"
@@ -9,6 +11,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/miekg/dns"
 )
 
 func networks(texts ...string) (out []netip.Prefix) {
@@ -82,5 +86,31 @@ func TestTLSNeedsTheProtocol(t *testing.T) {
 	network := Network{Permitted: networks("127.0.0.1/32"), TLSPort: host.Listener.Addr().(*net.TCPAddr).Port}
 	if got := Validate(t.Context(), Request{TLS, "127.0.0.1", "token", "thumbprint", network}); got == nil || got.Type != "tls" {
 		t.Errorf("an ordinary HTTPS server: %v", got)
+	}
+}
+
+// The server is authoritative, so it returns an alias without the target's records.
+func TestDNSFollowsAliases(t *testing.T) {
+	digest := sha256.Sum256([]byte("token.print"))
+	zone := map[string]string{"_acme-challenge.example.com.": "CNAME a.example.net.", "a.example.net.": "CNAME b.example.org.",
+		"b.example.org.": "TXT " + base64.RawURLEncoding.EncodeToString(digest[:]), "_acme-challenge.loop.example.com.": "CNAME _acme-challenge.loop.example.com."}
+	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	go dns.ActivateAndServe(nil, conn, dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
+		out, name := new(dns.Msg).SetReply(q), q.Question[0].Name
+		if out.Authoritative = true; zone[name] != "" {
+			record, _ := dns.NewRR(name + " " + zone[name]) // the zone is well-formed
+			out.Answer = []dns.RR{record}
+		}
+		_ = w.WriteMsg(out) // the client reports a missing response
+	}))
+	for host, valid := range map[string]bool{"example.com": true, "loop.example.com": false, "other.example.com": false} {
+		r := Request{Type: DNS, Host: host, Token: "token", Thumbprint: "print", Network: Network{Resolver: conn.LocalAddr().String()}}
+		if failure := Validate(t.Context(), r); (failure == nil) != valid {
+			t.Errorf("%s: got %v", host, failure)
+		}
 	}
 }
