@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"reflect"
@@ -272,7 +273,8 @@ func TestRoutes(t *testing.T, b engine.Backend, o RouteOptions, asks ...Ask) {
 	}
 }
 
-// covered checks that every route has a successful request, because rejected ones prove nothing. A stray route may reject all.
+// covered checks that every route has a successful request, because rejected ones prove nothing. A stray route may reject all, and so may
+// one that reports the wrong method in a protocol's own format.
 func covered(t *testing.T, d *harness, asks []Ask) {
 	name := func(r *engine.Route, method string) string {
 		return strings.TrimSpace(method + " " + r.Verb.String() + " " + r.Path)
@@ -285,7 +287,8 @@ func covered(t *testing.T, d *harness, asks []Ask) {
 			continue
 		}
 		of := name(s.route, a.method)
-		succeeded[of] = succeeded[of] || s.err == nil
+		rejected, _ := errors.AsType[*engine.ProtocolError](s.err)
+		succeeded[of] = succeeded[of] || s.err == nil || rejected != nil && rejected.Response.Status == http.StatusMethodNotAllowed
 		wrote[of] = wrote[of] || s.err == nil && s.staged()
 	}
 	check := func(r *engine.Route, method string) {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/go-jose/go-jose/v4"
+
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -103,7 +105,8 @@ type problem struct {
 	Detail string `json:"detail"`
 	Status int    `json:"status"`
 
-	header http.Header
+	header     http.Header
+	algorithms []jose.SignatureAlgorithm // the ones to use instead (RFC 8555, 6.2)
 }
 
 func (p *problem) Error() string { return p.Detail }
@@ -157,7 +160,10 @@ func (q directoryRef) serve(c *engine.Call, handle func(*directory) (*engine.Raw
 	}
 	p, rejected := asProblem("malformed", err).(*problem)
 	if rejected {
-		raw, err = jsonResponse(p.Status, "", p.document())
+		raw, err = jsonResponse(p.Status, "", struct {
+			*problem
+			Algorithms []jose.SignatureAlgorithm `json:"algorithms,omitempty"`
+		}{p.document(), p.algorithms})
 		for name, values := range p.header {
 			raw.Header[name] = values
 		}
@@ -184,9 +190,17 @@ type renewalInfoRequest struct {
 	ID string `path:"id" doc:"the certificate's authority key identifier and serial number, as in RFC 9773"`
 }
 
-type acmeRequest struct {
+type resourceRef struct {
 	directoryRef
 	Resource string `path:"resource" doc:"a resource that the directory or a response has named"`
+}
+
+// errNotPOST is the response to a GET of a resource that needs a signed request (RFC 8555, 6.3).
+var errNotPOST = &problem{Status: http.StatusMethodNotAllowed, Type: "malformed", header: http.Header{"Allow": {http.MethodPost}},
+	Detail: "this resource takes only signed POST requests; read it with an empty payload"}
+
+type acmeRequest struct {
+	resourceRef
 	flattenedJWS
 }
 
@@ -203,6 +217,10 @@ func acmeRoutes() (all []engine.Route) {
 			engine.NewRoute(publicRoute(prefix+"acme/renewal-info/{id}", "Read when a certificate should be renewed (ARI)", jsonType),
 				func(c *engine.Call, q *renewalInfoRequest) (*engine.Raw, error) {
 					return q.serve(c, func(d *directory) (*engine.Raw, error) { return d.renewalInfo(q.ID) })
+				}),
+			engine.NewRoute(publicRoute(prefix+"acme/{resource...}", "Reject an ACME request that is not signed", problemType),
+				func(c *engine.Call, q *resourceRef) (*engine.Raw, error) {
+					return q.serve(c, func(*directory) (*engine.Raw, error) { return nil, errNotPOST })
 				}),
 			engine.NewRoute(post, postACME))
 	}

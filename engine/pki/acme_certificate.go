@@ -32,7 +32,45 @@ func (s *signedRequest) downloadCertificate(text string) (*engine.Raw, error) {
 	return &engine.Raw{ContentType: pemChainType, Body: pemFile(chain...), Header: http.Header{}}, nil
 }
 
-// revokeCertificate accepts the account that ordered the certificate, and the certificate's own key.
+// mayRevoke accepts the account that ordered a certificate, the certificate's own key, and an account that has validated all of its names
+// (RFC 8555, 7.6). The last applies only to certificates from ACME, because others may name more than hosts.
+func (s *signedRequest) mayRevoke(r *certificate) (bool, error) {
+	switch {
+	case s.account == nil:
+		return sameKey(s.key, r.parsed.PublicKey), nil
+	case r.Account == s.account.ID || r.Account == "":
+		return r.Account != "", nil
+	}
+	missing := map[identifier]bool{}
+	for _, name := range r.parsed.DNSNames {
+		missing[identifier{"dns", name}] = true
+	}
+	for _, ip := range r.parsed.IPAddresses {
+		missing[identifier{"ip", ip.String()}] = true
+	}
+	ids, err := s.orderIDs()
+	if err != nil {
+		return false, err
+	}
+	for _, id := range ids {
+		o, err := load[order](s.c, orderPath(s.account.ID)(id)...)
+		if err != nil {
+			return false, err
+		}
+		if o == nil || wall(s.c).After(o.Expires) {
+			continue
+		}
+		for _, a := range o.Authorizations {
+			if a.Status == statusValid && missing[a.Identifier] {
+				if delete(missing, a.Identifier); len(missing) == 0 {
+					return true, nil
+				}
+			}
+		}
+	}
+	return false, nil
+}
+
 func (s *signedRequest) revokeCertificate() (*engine.Raw, error) {
 	var q struct {
 		Certificate string `json:"certificate"`
@@ -47,13 +85,15 @@ func (s *signedRequest) revokeCertificate() (*engine.Raw, error) {
 		return nil, malformed("certificate is not a certificate in DER, in base64url")
 	}
 	r, err := findCertificate(s.c, serialOf(sent.SerialNumber))
-	switch {
+	if err != nil || r == nil || !bytes.Equal(r.DER, der) || r.parsed.IsCA {
+		return nil, cmp.Or[error](err, errNoResource)
+	}
+	switch allowed, err := s.mayRevoke(r); {
 	case err != nil:
 		return nil, err
-	case r == nil || !bytes.Equal(r.DER, der) || r.parsed.IsCA:
-		return nil, errNoResource
-	case s.account != nil && r.Account != s.account.ID, s.account == nil && !sameKey(s.key, r.parsed.PublicKey):
-		return nil, newProblem("unauthorized", "sign the request with the account that ordered the certificate, or with the certificate's key")
+	case !allowed:
+		return nil, newProblem("unauthorized",
+			"sign the request with the certificate's key, with the account that ordered it, or with an account that has validated all of its names")
 	case !slices.Contains(slices.Collect(maps.Values(reasons)), q.Reason):
 		return nil, newProblem("badRevocationReason", "reason must be one of %v", slices.Sorted(maps.Values(reasons)))
 	case r.revoked():

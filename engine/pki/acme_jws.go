@@ -86,7 +86,9 @@ func (f flattenedJWS) parse(url string, algorithms []jose.SignatureAlgorithm) (*
 	}
 	jws, err := jose.ParseSignedCompact(f.Protected+"."+f.Payload+"."+f.Signature, algorithms)
 	if _, ok := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); ok {
-		return nil, jose.Header{}, newProblem("badSignatureAlgorithm", "the JWS must use one of %v", algorithms)
+		p := newProblem("badSignatureAlgorithm", "the JWS must use one of %v", algorithms)
+		p.algorithms = algorithms
+		return nil, jose.Header{}, p
 	} else if err != nil {
 		return nil, jose.Header{}, malformed("the request is not a JWS in the flattened JSON serialization")
 	}

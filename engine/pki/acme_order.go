@@ -186,8 +186,14 @@ func (s *signedRequest) newOrder() (*engine.Raw, error) {
 	return s.orderResponse(http.StatusCreated, o)
 }
 
-func (s *signedRequest) listOrders() (*engine.Raw, error) {
+// orderIDs returns up to maxExamined of the account's orders.
+func (s *signedRequest) orderIDs() ([]string, error) {
 	ids, _, err := s.c.Records(orderPath(s.account.ID)("")[:3], "", maxExamined)
+	return ids, err
+}
+
+func (s *signedRequest) listOrders() (*engine.Raw, error) {
+	ids, err := s.orderIDs()
 	if err != nil {
 		return nil, err
 	}

@@ -314,13 +314,20 @@ func TestAuthorizationsShowTheirState(t *testing.T) {
 // validatedFor returns the URL of an order that is ready, as if each challenge had succeeded.
 func (a *acmeClient) validatedFor(name, replaces string) string {
 	url := a.post("new-order", object{"identifiers": []identifier{{"dns", name}}, "replaces": replaces}, "").location
+	a.authorize(url)
+	return url
+}
+
+// authorize marks all names of an order as validated.
+func (a *acmeClient) authorize(url string) {
 	tx := a.store.Begin(enginetest.Mount)
 	o, err := load[order](tx, orderPath(path.Base(a.kid))(path.Base(url))...)
-	o.Authorizations[0].Status = statusValid
+	for n := range o.Authorizations {
+		o.Authorizations[n].Status = statusValid
+	}
 	if err := errors.Join(err, o.put(tx), tx.Commit()); err != nil {
 		a.Fatal(err)
 	}
-	return url
 }
 
 func (a *acmeClient) finalize(url string, template *x509.CertificateRequest, problem string) *x509.Certificate {

@@ -43,6 +43,7 @@ func routeSuite(t testing.TB) (enginetest.RouteOptions, []enginetest.Ask) {
 		client := &acmeClient{m, newKey(t), prefix + "acme/", ""}
 		write(prefix+"acme/new-account", client.signed("new-account", object{}))
 		write(prefix+"acme/new-eab", nil)
+		add(engine.VerbRead, prefix+"acme/new-order", nil)
 		add(engine.VerbRead, prefix+"acme/directory "+prefix+"acme/new-nonce "+prefix+"acme/renewal-info/"+renewalID(m.parse(leaf.text("certificate"))), nil)
 	}
 	write("acme/new-order", a.signed("new-order", object{"identifiers": loopback}))
