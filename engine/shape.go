@@ -148,6 +148,9 @@ func (s *shape) bind(variables map[string]string, in Input, unknown []string) (a
 		if !f.limit.Allows(raw) {
 			return nil, &InvalidError{f.limit.Exceeded(f.name)}
 		}
+		if isSettingsMap(f.kind) {
+			raw = joinObjects(raw)
+		}
 		if err := json.Unmarshal(raw, to.Addr().Interface()); err != nil {
 			return nil, &InvalidError{fmt.Sprintf("the field %q %s", f.name, problem(err))}
 		}
@@ -156,6 +159,14 @@ func (s *shape) bind(variables map[string]string, in Input, unknown []string) (a
 		v.Elem().Field(s.body).Set(reflect.ValueOf(in.Body))
 	}
 	return v.Interface(), nil
+}
+
+// isSettingsMap reports whether a field is a map, except an Object, which is kept as it was written.
+func isSettingsMap(t reflect.Type) bool {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.Kind() == reflect.Map && t != reflect.TypeFor[Object]()
 }
 
 // empty binds null. For a list, map or string, null clears the stored value: otherwise a caller would believe that policies are

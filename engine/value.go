@@ -272,7 +272,7 @@ func (s *Ints) UnmarshalJSON(p []byte) error {
 	return nil
 }
 
-// A Map is an object of strings, a list of k=v pairs, or text with commas
+// A Map is an object of strings, a list of such objects or of k=v pairs, or text with commas
 // between such pairs.
 type Map map[string]string
 
@@ -282,10 +282,12 @@ func (m *Map) UnmarshalJSON(p []byte) error {
 	if tooManyElements(p) {
 		return errElements
 	}
-	if text, err := scalar(p); err == nil && strings.HasPrefix(strings.TrimSpace(text), "{") {
-		p = []byte(strings.TrimSpace(text)) // an object as text
+	if text, err := scalar(p); err == nil {
+		if inner := joinObjects([]byte(strings.TrimSpace(text))); bytes.HasPrefix(inner, []byte("{")) {
+			p = inner // an object as text
+		}
 	}
-	if len(p) > 0 && p[0] == '{' {
+	if p = joinObjects(p); len(p) > 0 && p[0] == '{' {
 		object, err := distinct[Text](p)
 		if errors.Is(err, errTwice) {
 			return err
@@ -310,6 +312,25 @@ func (m *Map) UnmarshalJSON(p []byte) error {
 		(*m)[strings.TrimSpace(k)] = strings.TrimSpace(v)
 	}
 	return nil
+}
+
+// joinObjects turns a list of objects into one object with all their members, and returns anything else unchanged. Vault accepts
+// such a list for a map, because HCL's blocks become one.
+func joinObjects(p []byte) []byte {
+	var list []json.RawMessage
+	if !bytes.HasPrefix(p, []byte("[")) || tooManyElements(p) || json.Unmarshal(p, &list) != nil {
+		return p
+	}
+	var parts [][]byte
+	for _, object := range list {
+		if object[0] != '{' {
+			return p
+		}
+		if inner := bytes.TrimSpace(object[1 : len(object)-1]); len(inner) > 0 {
+			parts = append(parts, inner)
+		}
+	}
+	return slices.Concat([]byte("{"), bytes.Join(parts, []byte(",")), []byte("}"))
 }
 
 // An Object is a JSON object whose values are kept as they were written: numbers

@@ -63,6 +63,9 @@ func TestSSH(t *testing.T) {
 		"a@b": {"allow_host_certificates": true, "allowed_domains": "example.com", "allow_subdomains": true, "allow_user_key_ids": true},
 		"hvac": {"allow_user_certificates": true, "default_user": "root", "allowed_users_template": "", "ttl": "", "key_bits": 1024, "port": 22,
 			"default_extensions": nil, "algorithm_signer": ""},
+		"lists": {"allow_user_certificates": true, "default_user": "ann", "allowed_extensions": "*",
+			"default_extensions":       []object{{"permit-pty": ""}, {"permit-user-rc": ""}},
+			"default_critical_options": []object{{"force-command": "id"}}, "allowed_user_key_lengths": []object{{"ed25519": 0}}},
 		"rsa": {"allow_user_certificates": true, "allowed_users": "*", "allowed_user_key_lengths": object{"rsa": []int{2048, 4096}, "ec": 384}},
 	}
 	for name, role := range roles {
@@ -93,6 +96,7 @@ func TestSSH(t *testing.T) {
 		{"sign/user", object{"cert_type": "host"}}, {"sign/user", object{"cert_type": "other"}},
 		{"sign/a@b", object{"cert_type": "host", "valid_principals": "a.example.com,*.b.example.com", "key_id": "mine"}},
 		{"sign/a@b", object{"cert_type": "host", "valid_principals": "example.com"}}, {"sign/a@b", object{"cert_type": "host"}},
+		{"sign/lists", object{}}, {"sign/lists", object{"extensions": []object{{"permit-X11-forwarding": ""}}}},
 		{"sign/rsa", object{"valid_principals": "a"}},
 		{"issue/user", object{"key_type": "ed25519"}}, {"issue/user", object{"key_bits": 2048}}, {"issue/user", object{"key_type": "ec"}},
 		{"issue/rsa", object{"valid_principals": "a", "key_bits": 2048}}, {"issue/rsa", object{"valid_principals": "a", "key_type": "ed25519"}},
