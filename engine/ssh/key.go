@@ -1,13 +1,11 @@
 package ssh
 
 import (
-	"bytes"
 	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
-	"encoding/base64"
 	"errors"
 	"io"
 	"strings"
@@ -25,7 +23,7 @@ const (
 	defaultRSABits = 4096
 )
 
-// parsePublicKey reads a line of authorized_keys, or only its base64 part. The result may be a certificate.
+// parsePublicKey reads the formats of sshkey.Parse. The result may be a certificate.
 func parsePublicKey(text string) (ssh.PublicKey, error) {
 	text = strings.TrimSpace(textfile.Lines(text))
 	switch {
@@ -36,15 +34,10 @@ func parsePublicKey(text string) (ssh.PublicKey, error) {
 	case strings.Contains(text, "PRIVATE KEY"):
 		return nil, invalid("public_key is a private key: send the file whose name ends in .pub")
 	}
-	if key, _, _, rest, err := ssh.ParseAuthorizedKey([]byte(text)); err == nil && len(bytes.TrimSpace(rest)) == 0 {
+	if key, ok := sshkey.Parse(text); ok {
 		return key, nil
 	}
-	if blob, err := base64.StdEncoding.DecodeString(text); err == nil {
-		if key, err := ssh.ParsePublicKey(blob); err == nil {
-			return key, nil
-		}
-	}
-	return nil, invalid("public_key is not one SSH public key: send a line such as the one in id_ed25519.pub")
+	return nil, invalid("public_key is not one SSH public key: send a line such as the one in id_ed25519.pub, or a key in the format of RFC 4716")
 }
 
 // parsePrivateKey reads a key in OpenSSH's format, PKCS #1, PKCS #8 or SEC 1.

@@ -95,7 +95,7 @@ const sshTemplates = `
 </p>{{end}}
 <h2>Sign your key</h2>
 <form method="post" class="card">{{.Hidden}}
-  <label>Public key <small>The contents of a file such as id_ed25519.pub.</small>
+  <label>Public key <small>The contents of a file such as id_ed25519.pub, or a public key that PuTTY has saved.</small>
     <textarea name="public_key" rows="3" required spellcheck="false">{{.Typed "public_key" ""}}</textarea></label>
   <div class="pair">
     <label>Role <input name="role" value="{{.Typed "role" "users"}}" required autocapitalize="none"></label>

@@ -1,4 +1,4 @@
-// Package sshkey describes SSH public keys, so that the SSH engine and the scanner agree on which are weak.
+// Package sshkey reads and describes SSH public keys, so that the SSH engine and the scanner agree on which are weak.
 package sshkey
 
 import (
