@@ -95,7 +95,7 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 		}
 		return nil
 	}
-	if len(t.Batch.Operations) == 0 && !t.continued {
+	if len(t.Batch.Operations) == 0 && !t.continued && !t.stateless {
 		return nil
 	}
 	table, err := t.Mounts.Table()

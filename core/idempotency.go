@@ -242,7 +242,7 @@ func (a *attempt) runIdempotent(t *tx, r *request, lease fsm.Key, look bool) err
 		}
 		return err
 	}
-	if a.reply.again || !t.Writes || !r.writes && len(t.Batch.Operations) == 0 { // it has more parts, or changes nothing
+	if a.reply.again || !t.Writes || (!r.writes || t.stateless) && len(t.Batch.Operations) == 0 { // it has more parts, or changes nothing
 		return nil
 	}
 	if t.Unstorable {

@@ -70,6 +70,10 @@ func (t *mounted) RevocationState() (string, error) {
 	return fmt.Sprint(revisions), nil
 }
 
+var _ issued.Stateless = (*mounted)(nil)
+
+func (t *mounted) IssueStateless() { t.stateless = true }
+
 var _ issued.Host = (*mounted)(nil)
 
 func (t *mounted) ServiceIssuers() (issued.Chain, error) {

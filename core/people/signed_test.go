@@ -96,6 +96,23 @@ func TestSuspensionRevokesSSHCertificates(t *testing.T) {
 	o.want("revoked", host)
 }
 
+// Signing with no_store commits nothing, not even an idempotency record. A suspension says that it cannot revoke such certificates.
+func TestUnstoredSSHCertificates(t *testing.T) {
+	o := newSSHCA(t)
+	o.write("ssh/roles/fast", `{"allow_user_certificates": true, "allowed_users": "u", "default_user": "u", "no_store": true}`)
+	ann := o.login("ann")
+	before := o.Index()
+	o.Must(ann, engine.VerbWrite, "ssh/issue/fast", `{"key_type": "ed25519"}`)
+	if _, err := o.SendOnce("k", ann, engine.VerbWrite, "ssh/issue/fast", `{"key_type": "ed25519"}`); err != nil || o.Index() != before {
+		t.Errorf("the index has gone from %d to %d: %v", before, o.Index(), err)
+	}
+	report := coretest.Data(t, o.write("sys/identity/off/ann", ""))
+	if got := fmt.Sprint(report["not_listed"]); !strings.Contains(got, "ssh/roles/fast") || !strings.Contains(got, "--key-id") || strings.Contains(got, "roles/any") {
+		t.Errorf("the report is %v", report)
+	}
+	o.MustFail(ann, engine.VerbWrite, "ssh/issue/fast", `{"key_type": "ed25519"}`)
+}
+
 // Deleting a user revokes their certificates, but not those of a later user with that name.
 func TestDeletionRevokesSSHCertificates(t *testing.T) {
 	o := newSSHCA(t)

@@ -2,7 +2,7 @@
 // revocation list (KRL).
 //
 // Invariant: a certificate is returned only after its record has committed, and the record outlives it. So every valid certificate
-// can be listed and revoked, and no serial number is used twice.
+// can be listed and revoked, and no serial number is used twice. Roles with no_store are the exception: see unstored.go.
 //
 // DESIGN.md describes the storage layout. Start reading at Backend.Routes, then Backend.certify.
 package ssh

@@ -61,11 +61,11 @@ func record(c *engine.Call, role, issuer string, signed *ssh.Certificate) (s ser
 		}
 	}
 	if inventoried {
-		if err := cert.putAlongside(c, append(cert.subjectDir(), s.name()), struct{}{}); err != nil {
+		if err := putUntil(c, append(cert.subjectDir(), s.name()), struct{}{}, cert.Expires); err != nil {
 			return 0, err
 		}
 	}
-	return s, cert.putAlongside(c, s.path(), cert)
+	return s, putUntil(c, s.path(), cert, cert.Expires)
 }
 
 func exists(c *engine.Call, path engine.Path) (bool, error) {
@@ -73,8 +73,8 @@ func exists(c *engine.Call, path engine.Path) (bool, error) {
 	return value != nil, err
 }
 
-// putAlongside guards and stages a record that expires with the certificate's own.
-func (cert *certificate) putAlongside(c *engine.Call, path engine.Path, value any) error {
+// putUntil guards and stages a record that is retained after a certificate's expiry.
+func putUntil(c *engine.Call, path engine.Path, value any, expires time.Time) error {
 	if _, err := c.Record(path); err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (cert *certificate) putAlongside(c *engine.Call, path engine.Path, value an
 	if err != nil {
 		return err
 	}
-	return c.PutExpiring(path, encoded, min(max(0, cert.Expires.Sub(c.Wall(c.Now)))+retention, engine.MaxDuration))
+	return c.PutExpiring(path, encoded, min(max(0, expires.Sub(c.Wall(c.Now)))+retention, engine.MaxDuration))
 }
 
 // loadCertificate returns nil if there is no such record.
@@ -197,6 +197,9 @@ func (d *description) mentions(text string) bool {
 
 // EachSigned implements issued.Signer.
 func (*Backend) EachSigned(c *engine.Call, visit func(issued.Credential) error) error {
+	if err := eachUnstored(c, visit); err != nil {
+		return err
+	}
 	now := c.Wall(c.Now)
 	return eachCertificate(c, firstSerial(now), func(s serial, cert *certificate) error {
 		if revoked, err := revokedByRequest(c, s, cert); err != nil || revoked || !cert.Expires.After(now) {

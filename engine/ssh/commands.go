@@ -10,7 +10,7 @@ func (*Backend) Commands() []engine.Command {
 		{Name: "sign", Verb: engine.VerbWrite, Path: "sign/{role}", Example: "users --public-key @id_ed25519.pub --field signed_key"},
 		{Name: "issue", Verb: engine.VerbWrite, Path: "issue/{role}", Example: "users --key-type ed25519"},
 		{Name: "revoke", Verb: engine.VerbWrite, Path: "revoke", Example: "--serial-number f3f04ac64204363", Done: "revoked",
-			Danger: "revokes the certificate or key permanently"},
+			Danger: "revokes the certificate, key or key id permanently"},
 		{Name: "cert read", Verb: engine.VerbRead, Path: "certs/{serial}", Example: "f3f04ac64204363"},
 		{Name: "issuer list", Verb: engine.VerbList, Path: "issuers", Columns: []string{"default", "trusted", "created"}},
 		{Name: "issuer read", Verb: engine.VerbRead, Path: one, Example: "5d41402abc4b2a76"},

@@ -111,7 +111,30 @@ func buildKRL(c *engine.Call, withdrawn map[string][]serial) ([]byte, error) {
 		}
 		list = append(list, section(sectionExplicitKeys, ssh.Marshal(struct{ Key []byte }{key}))...)
 	}
-	return list, nil
+	ids, err := keyIDsSection(c)
+	if err != nil {
+		return nil, err
+	}
+	return append(list, ids...), nil
+}
+
+// keyIDsSection returns the section with the revoked key ids, if there are any. It names no CA, so it applies to all of them.
+func keyIDsSection(c *engine.Call) ([]byte, error) {
+	var ids []byte
+	for name, err := range engine.RecordsIn(c, revokedIDDir) {
+		var r revokedID
+		if err == nil {
+			err = need(c, engine.Path{revokedIDDir[0], name}, &r)
+		}
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, ssh.Marshal(r)...)
+	}
+	if ids == nil {
+		return nil, nil
+	}
+	return certificatesSection(nil, sectionKeyIDs, ids), nil
 }
 
 // need reads a record that must exist. A KRL that omits something must not be published.
@@ -136,6 +159,7 @@ const (
 	sectionCertificates = 1
 	sectionExplicitKeys = 2
 	sectionSerialList   = 0x20 // within sectionCertificates
+	sectionKeyIDs       = 0x23 // likewise
 )
 
 func section(kind byte, data []byte) []byte {
@@ -147,5 +171,9 @@ func serialsSection(ca []byte, serials []serial) []byte {
 	for _, s := range slices.Compact(slices.Sorted(slices.Values(serials))) {
 		numbers = binary.BigEndian.AppendUint64(numbers, uint64(s))
 	}
-	return section(sectionCertificates, append(ssh.Marshal(struct{ CA, Reserved []byte }{CA: ca}), section(sectionSerialList, numbers)...))
+	return certificatesSection(ca, sectionSerialList, numbers)
+}
+
+func certificatesSection(ca []byte, kind byte, data []byte) []byte {
+	return section(sectionCertificates, append(ssh.Marshal(struct{ CA, Reserved []byte }{CA: ca}), section(kind, data)...))
 }

@@ -14,6 +14,9 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 				Cause: manifest.Personal, Expiry: manifest.AfterTTL, Revocation: manifest.ByMount, Storage: manifest.NotStored},
 			{Name: "SSH host certificate", Routes: []string{"sign", "issue"},
 				Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByMount, Storage: manifest.NotStored},
+			{Name: kindUnstored, Routes: []string{"sign", "issue"},
+				Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
+				Advice: "its role has no_store, so it stays valid: revoke it with 'conclave ssh revoke --key-id', or replace the CA key"},
 			manifest.Configured("CA's private key", "create another issuer, and delete this one", nil),
 		},
 		Data: []manifest.Data{
@@ -25,6 +28,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("the newest certificate of each subject", manifest.External, "subject"),
 			{Name: "revoked certificates", Class: manifest.External, Dir: revokedDir, Cumulative: true},
 			{Name: "revoked keys", Class: manifest.External, Dir: revokedKeyDir, Cumulative: true},
+			{Name: "revoked key ids", Class: manifest.External, Dir: revokedIDDir, Cumulative: true},
+			manifest.In("roles that had no_store", manifest.External, unstoredDir...),
 			manifest.In("the version of the KRL", manifest.External, revisionPath...),
 		},
 		Leftovers: []manifest.Leftover{manifest.Unsearchable("certificates and revocations", issuers.Dir,

@@ -2,6 +2,7 @@ package ssh
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
 	"io"
@@ -19,13 +20,24 @@ import (
 var (
 	revokedDir    = engine.Path{"revoked"}     // by serial: a revocation
 	revokedKeyDir = engine.Path{"revoked-key"} // by fingerprint: the key in wire format; never deleted
-	// revisionPath gets a new random value with each revocation. It guards listings of the two directories, and keys the KRL's cache.
+	revokedIDDir  = engine.Path{"revoked-id"}  // by hash: a revokedID; never deleted
+	// revisionPath gets a new random value with each revocation. It guards listings of these directories, and keys the KRL's cache.
 	revisionPath = engine.Path{"revision"}
 )
 
 // A revocation is the record of a certificate that was revoked by its serial number.
 type revocation struct {
 	Issuer string `json:"issuer_id"`
+}
+
+// A revokedID is the record of a revoked key id.
+type revokedID struct {
+	KeyID string `json:"key_id"`
+}
+
+func revokedIDPath(id string) engine.Path {
+	hash := sha256.Sum256([]byte(id))
+	return engine.Path{revokedIDDir[0], hex.EncodeToString(hash[:])}
 }
 
 func revokedPath(s serial) engine.Path { return engine.Path{revokedDir[0], s.name()} }
@@ -38,7 +50,7 @@ func revokedKeyPath(fingerprint string) engine.Path {
 func (b *Backend) revocationRoutes() []engine.Route {
 	return []engine.Route{
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "revoke", Writes: true,
-			Summary: "revoke a certificate, or a key with all its certificates"}, revoke),
+			Summary: "revoke a certificate, or a key or key id with all its certificates"}, revoke),
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "krl", Open: true, Public: true, ContentTypes: []string{"application/octet-stream"},
 			Summary: "download the key revocation list, without a token"},
 			func(c *engine.Call, _ *struct{}) (*engine.Raw, error) {
@@ -53,12 +65,15 @@ func (b *Backend) revocationRoutes() []engine.Route {
 type revokeRequest struct {
 	Serial    engine.Text `json:"serial_number" doc:"the certificate to revoke, in hexadecimal or as sshd logs it"`
 	PublicKey engine.Text `json:"public_key" doc:"the key to revoke permanently, or a certificate of it; hosts then reject it in authorized_keys too"`
+	KeyID     engine.Text `json:"key_id" doc:"the key id to revoke permanently, as sshd logs it; it covers all certificates with that id, also those of roles with no_store"`
 }
 
 func revoke(c *engine.Call, q *revokeRequest) (_ *struct{}, err error) {
 	switch {
-	case (q.Serial == "") == (q.PublicKey == ""):
-		err = invalid("send either serial_number or public_key")
+	case len(slices.DeleteFunc([]engine.Text{q.Serial, q.PublicKey, q.KeyID}, func(t engine.Text) bool { return t == "" })) != 1:
+		err = invalid("send either serial_number, public_key or key_id")
+	case q.KeyID != "":
+		err = revokeKeyID(c, string(q.KeyID))
 	case q.Serial != "":
 		err = revokeSerial(c, string(q.Serial))
 	default:
@@ -81,7 +96,8 @@ func revokeSerial(c *engine.Call, text string) error {
 	}
 	cert, err := loadCertificate(c, s)
 	if err != nil || cert == nil {
-		return cmp.Or(err, invalid("this mount has no certificate with that serial number: to revoke one that was signed elsewhere, send public_key"))
+		return cmp.Or(err, invalid("this mount has no certificate with that serial number: "+
+			"if its role has no_store, or it was signed elsewhere, send public_key or key_id"))
 	}
 	if err := deleteOldRevocations(c, s); err != nil {
 		return err
@@ -136,6 +152,21 @@ func revokeKey(c *engine.Call, text string) error {
 	return put(c, revokedKeyPath(ssh.FingerprintSHA256(key)), key.Marshal())
 }
 
+func revokeKeyID(c *engine.Call, id string) error {
+	if err := checkKeyID(id); err != nil {
+		return err
+	}
+	return put(c, revokedIDPath(id), revokedID{id})
+}
+
+func checkKeyIDNotRevoked(c *engine.Call, id string) error {
+	revoked, err := exists(c, revokedIDPath(id))
+	if revoked {
+		return invalid("the key id %q is revoked, so hosts would reject the certificate: it needs another key, key_id or key_id_format", id)
+	}
+	return err
+}
+
 func checkNotRevoked(c *engine.Call, key ssh.PublicKey) error {
 	revoked, err := exists(c, revokedKeyPath(ssh.FingerprintSHA256(key)))
 	if revoked {
@@ -144,9 +175,12 @@ func checkNotRevoked(c *engine.Call, key ssh.PublicKey) error {
 	return err
 }
 
-// revokedByRequest reports whether the route revoke has revoked a certificate or its key.
+// revokedByRequest reports whether the route revoke has revoked a certificate, its key id or its key.
 func revokedByRequest(c *engine.Call, s serial, cert *certificate) (bool, error) {
 	if revoked, err := exists(c, revokedPath(s)); err != nil || revoked {
+		return revoked, err
+	}
+	if revoked, err := exists(c, revokedIDPath(cert.KeyID)); err != nil || revoked {
 		return revoked, err
 	}
 	return exists(c, revokedKeyPath(cert.Fingerprint))

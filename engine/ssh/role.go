@@ -45,6 +45,9 @@ type role struct {
 	KeyLengths  map[string]engine.Ints `json:"allowed_user_key_lengths" doc:"the key types that may be signed, each with its sizes in bits; empty: all"`
 	Algorithm   engine.Text            `json:"algorithm_signer" doc:"for an RSA CA key: rsa-sha2-256, the default, or rsa-sha2-512"`
 
+	// NoStore is omitted when it is off, because Vault's SSH roles do not have it.
+	NoStore flag `json:"no_store,omitempty" doc:"do not record certificates; they are then not listed, no suspension revokes them, and revoking one needs its key id or key"`
+
 	EmptyPrincipals flag `json:"allow_empty_principals" doc:"must be false, because a certificate without principals can be valid for everyone"`
 }
 
@@ -60,8 +63,7 @@ func (f *flag) UnmarshalJSON(p []byte) error {
 	return (*engine.Bool)(f).UnmarshalJSON(p)
 }
 
-var roles = engine.Records[role]{What: "role", Path: "roles", Dir: "role", Fold: checkRoleName,
-	AfterDelete: "its certificates stay valid until they expire"}
+var roles = engine.Records[role]{What: "role", Path: "roles", Dir: "role", Fold: checkRoleName}
 
 // checkRoleName also accepts @, as Vault does.
 func checkRoleName(what, name string) (string, error) {
@@ -73,7 +75,14 @@ func roleRoutes() []engine.Route {
 		engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "roles", Summary: "list the roles"}, listRoles),
 		// Not OnWrite: in Vault, a new role takes the capability update.
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "roles/{name}", Writes: true,
-			Summary: "create a role, or replace it: omitted fields get their defaults"}, writeRole))
+			Summary: "create a role, or replace it: omitted fields get their defaults"}, writeRole),
+		engine.OnDelete(roles, "Remove a role; its certificates stay valid until they expire", func(c *engine.Call, _ *roleName, name string, old *role) error {
+			return noteUnstored(c, name, old)
+		}))
+}
+
+type roleName struct {
+	Name string `path:"name" doc:"name of the role"`
 }
 
 type roleInfo struct {
@@ -107,7 +116,7 @@ type roleRequest struct {
 const defaultBackdating = engine.Duration(30 * time.Second)
 
 func writeRole(c *engine.Call, q *roleRequest) (*struct{}, error) {
-	name, _, err := roles.Find(c, q.Name)
+	name, old, err := roles.Find(c, q.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +130,15 @@ func writeRole(c *engine.Call, q *roleRequest) (*struct{}, error) {
 	if err := cmp.Or(r.check(), r.checkTemplates(c)); err != nil {
 		return nil, err
 	}
+	if err := noteUnstored(c, name, old); err != nil {
+		return nil, err
+	}
 	return nil, roles.Put(c, name, &r)
+}
+
+// longestTTL returns the longest lifetime of the role's certificates.
+func (r *role) longestTTL(c *engine.Call) time.Duration {
+	return cmp.Or(time.Duration(r.MaxTTL), c.Mount.MaxTTL)
 }
 
 // notNil returns an empty map for nil, because clients expect an object.

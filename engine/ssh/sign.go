@@ -17,6 +17,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
 func (b *Backend) signRoutes() []engine.Route {
@@ -40,7 +41,7 @@ type certificateRequest struct {
 
 type signRequest struct {
 	certificateRequest
-	PublicKey engine.Text `json:"public_key" doc:"the key to sign, as in id_ed25519.pub"`
+	PublicKey engine.Text `json:"public_key" doc:"the key to sign, as in id_ed25519.pub, or in the format of RFC 4716"`
 }
 
 type signResponse struct {
@@ -154,7 +155,7 @@ func (q *certificateRequest) draft(c *engine.Call) (*role, *ssh.Certificate, err
 	if cert.Extensions, err = r.extensions(c, q.Extensions); err != nil {
 		return nil, nil, err
 	}
-	longest := cmp.Or(time.Duration(r.MaxTTL), c.Mount.MaxTTL)
+	longest := r.longestTTL(c)
 	if time.Duration(q.TTL) > longest {
 		return nil, nil, invalid("ttl is larger than maximum allowed %d", longest/time.Second)
 	}
@@ -227,13 +228,21 @@ const (
 	maxCertificateBytes = 64 << 10
 )
 
-// certify signs a draft that has its key, and stages its record.
+// checkKeyID also protects the KRL, which OpenSSH cannot parse if a key id has a NUL.
+func checkKeyID(id string) error {
+	if len(id) > maxKeyIDBytes || strings.ContainsFunc(id, unicode.IsControl) {
+		return invalid("the key id must have at most %d bytes, and no control character", maxKeyIDBytes)
+	}
+	return nil
+}
+
+// certify signs a draft that has its key, and stages its record unless the role has no_store.
 func (b *Backend) certify(c *engine.Call, name string, r *role, cert *ssh.Certificate) (*signResponse, error) {
 	if cert.KeyId == "" {
 		cert.KeyId = r.keyID(c, name, cert.Key)
 	}
-	if len(cert.KeyId) > maxKeyIDBytes || strings.ContainsFunc(cert.KeyId, unicode.IsControl) {
-		return nil, invalid("the key id must have at most %d bytes, and no control character", maxKeyIDBytes)
+	if err := cmp.Or(checkKeyID(cert.KeyId), checkKeyIDNotRevoked(c, cert.KeyId)); err != nil {
+		return nil, err
 	}
 	id, signer, err := b.signer(c)
 	if err != nil {
@@ -248,7 +257,13 @@ func (b *Backend) certify(c *engine.Call, name string, r *role, cert *ssh.Certif
 			return nil, err
 		}
 	}
-	number, err := record(c, name, id, cert)
+	var number serial
+	if r.NoStore {
+		issued.WithoutRecord(c)
+		number, err = randomSerial(c.Rand, time.Unix(int64(cert.ValidBefore), 0), false)
+	} else {
+		number, err = record(c, name, id, cert)
+	}
 	if err != nil {
 		return nil, err
 	}

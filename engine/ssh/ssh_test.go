@@ -272,6 +272,13 @@ func TestKRLWithOpenSSH(t *testing.T) {
 	m.must(engine.VerbDelete, "issuers/"+first, nil)
 	want("REVOKED", old.Certificate, newer.Certificate, ofLeaked.Certificate, leaked)
 	want("ok", kept.Certificate, m.key)
+	m.write("roles/unstored", object{"allow_user_certificates": true, "allowed_users": "ann", "default_user": "ann", "allow_user_key_ids": true,
+		"no_store": true})
+	gone, other := m.sign("unstored", object{"key_id": "jörg 1"}), m.sign("unstored", object{"key_id": "jörg"})
+	m.write("revoke", object{"key_id": "jörg 1"})
+	m.write("revoke", object{"key_id": "unused"})
+	want("REVOKED", gone.Certificate, old.Certificate)
+	want("ok", other.Certificate, kept.Certificate)
 	if _, err := m.send(engine.VerbWrite, "sign/users", object{"public_key": leaked}); err == nil {
 		t.Error("a revoked key was signed")
 	}

@@ -9,6 +9,17 @@ type Signer interface {
 	EachSigned(c *engine.Call, visit func(Credential) error) error
 }
 
+// Stateless is implemented by transactions that can complete a write without committing anything.
+type Stateless interface{ IssueStateless() }
+
+// WithoutRecord declares that the request issues a credential and stores nothing. It is audited as an issuance all the same. It gets
+// no idempotency record either, so a retry returns another credential.
+func WithoutRecord(c *engine.Call) {
+	if t, ok := c.Tx.(Stateless); ok {
+		t.IssueStateless()
+	}
+}
+
 // Withdrawals is implemented by transactions that know which identities are suspended or deleted.
 type Withdrawals interface {
 	Withdrawn(Chain) (bool, error)
