@@ -70,8 +70,8 @@ func (s *initializer) run() error {
 	if err != nil {
 		return err
 	}
-	show.Tell(s.inv.Err, "", "hosts need the CA key and the revocation list from "+s.mount.In("trust")+", and users the capability update on "+
-		s.mount.In("sign", userRole))
+	show.Tell(s.inv.Err, "", "run 'conclave ssh setup-host' on each host; it needs the capability read on "+s.mount.In("trust")+
+		", and users need update on "+s.mount.In("sign", userRole))
 	return s.inv.Render(ca, func(out io.Writer) { show.Row(out, strings.TrimSpace(ca.Public)) })
 }
 
@@ -96,7 +96,7 @@ func (s *initializer) roles(session setup.Session) (map[string]map[string]any, e
 			"allowed_critical_options": "force-command,source-address"}
 	}
 	if len(s.domains) > 0 {
-		roles["hosts"] = map[string]any{"allow_host_certificates": true, "allowed_domains": strings.Join(s.domains, ","), "allow_subdomains": true}
+		roles[hostRole] = map[string]any{"allow_host_certificates": true, "allowed_domains": strings.Join(s.domains, ","), "allow_subdomains": true}
 	}
 	return roles, nil
 }

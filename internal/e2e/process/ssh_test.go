@@ -22,6 +22,15 @@ import (
 
 // startSSHD starts OpenSSH's server on loopback, for the current user only. It takes its keys from the machine's folder.
 func (m *machine) startSSHD(program, account string) *testserver.Server {
+	return m.startSSHDWith(program, account, `HostKey DIR/host
+		HostCertificate DIR/host-cert.pub
+		TrustedUserCAKeys DIR/ca.pub
+		RevokedKeys DIR/krl
+		PidFile none`)
+}
+
+// startSSHDWith starts one whose configuration begins with some lines, in which DIR is the machine's folder.
+func (m *machine) startSSHDWith(program, account, lines string) *testserver.Server {
 	s, err := testserver.New("sshd", account)
 	if err != nil {
 		m.t.Fatal(err)
@@ -35,11 +44,8 @@ func (m *machine) startSSHD(program, account string) *testserver.Server {
 		err = os.MkdirAll("/run/sshd", 0o755) // its service unit would create it
 	}
 	m.file("principals", "ann\nbob\n")
-	m.file("sshd_config", strings.NewReplacer("DIR", m.dir, "ADDRESS", s.Address(), "ACCOUNT", account).Replace(`ListenAddress ADDRESS
-		HostKey DIR/host
-		HostCertificate DIR/host-cert.pub
-		TrustedUserCAKeys DIR/ca.pub
-		RevokedKeys DIR/krl
+	m.file("sshd_config", strings.NewReplacer("DIR", m.dir, "ADDRESS", s.Address(), "ACCOUNT", account).Replace(lines+`
+		ListenAddress ADDRESS
 		AuthorizedPrincipalsFile DIR/principals
 		AuthorizedKeysFile none
 		AuthenticationMethods publickey
@@ -47,7 +53,7 @@ func (m *machine) startSSHD(program, account string) *testserver.Server {
 		ForceCommand echo admitted; exit 3
 		DisableForwarding yes
 		StrictModes no
-		PidFile none
+		PermitUserRC no
 	`))
 	if err := errors.Join(err, s.Start(func(context.Context) error {
 		conn, err := net.Dial("tcp", s.Address())
@@ -150,6 +156,12 @@ func TestSSHD(t *testing.T) {
 		t.Errorf("bob: %v", err)
 	}
 	m.root.shows("ssh cert list --search ann", "revoked", "!valid")
+
+	hosts := strings.Fields(m.root.shows("ssh cert list --search web.example.com")) // a row of titles, and one certificate
+	m.root.shows("ssh revoke --yes --serial-number " + hosts[6])
+	if err := temporaryKey("bob"); err == nil || !strings.Contains(err.Error(), "revoked by file") {
+		t.Errorf("at a host whose certificate is revoked: got %v", err)
+	}
 
 	// The scanner finds the saved key, and the account that would accept it without a certificate.
 	public, err := exec.Command(keygen, "-y", "-f", m.path("ann")).Output()
