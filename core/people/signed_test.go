@@ -101,10 +101,11 @@ func TestUnstoredSSHCertificates(t *testing.T) {
 	o := newSSHCA(t)
 	o.write("ssh/roles/fast", `{"allow_user_certificates": true, "allowed_users": "u", "default_user": "u", "no_store": true}`)
 	ann := o.login("ann")
+	_, errFirst := o.SendOnce("first", ann, engine.VerbWrite, "ssh/issue/any", `{"key_type": "ed25519"}`) // grants the lease that all idempotency records share
 	before := o.Index()
 	o.Must(ann, engine.VerbWrite, "ssh/issue/fast", `{"key_type": "ed25519"}`)
-	if _, err := o.SendOnce("k", ann, engine.VerbWrite, "ssh/issue/fast", `{"key_type": "ed25519"}`); err != nil || o.Index() != before {
-		t.Errorf("the index has gone from %d to %d: %v", before, o.Index(), err)
+	if _, err := o.SendOnce("k", ann, engine.VerbWrite, "ssh/issue/fast", `{"key_type": "ed25519"}`); err != nil || errFirst != nil || o.Index() != before {
+		t.Errorf("the index has gone from %d to %d: %v, %v", before, o.Index(), errFirst, err)
 	}
 	report := coretest.Data(t, o.write("sys/identity/off/ann", ""))
 	if got := fmt.Sprint(report["not_listed"]); !strings.Contains(got, "ssh/roles/fast") || !strings.Contains(got, "--key-id") || strings.Contains(got, "roles/any") {
