@@ -13,7 +13,11 @@ func TestSSHView(t *testing.T) {
 	w.user("sara", `path "ssh/*" { capabilities = ["read", "update", "list"] }`)
 	tab := w.person("sara")
 	tab.Go(w.origin + "/ui/ssh/")
-	tab.Fill("Public key", "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIDtqJ7zOtqQtYqOo0CpvDXNlMhV3HeJDpjrASKGLWdop sara@laptop")
+	tab.Fill("Public key", `---- BEGIN SSH2 PUBLIC KEY ----
+Comment: "sara@laptop"
+AAAAC3NzaC1lZDI1NTE5AAAAIDtqJ7zOtqQtYqOo0CpvDXNlMhV3HeJDpjrASKGL
+Wdop
+---- END SSH2 PUBLIC KEY ----`)
 	tab.Fill("Principals", "root")
 	tab.Click("Sign the key")
 	tab.Sees("the role does not allow it")

@@ -183,7 +183,7 @@ func (h *host) run(ctx context.Context, first *client.Client) (err error) {
 	for {
 		err := h.round(ctx, c)
 		if err == nil { // otherwise the token could expire long before the certificate is due
-			limited, cancel := context.WithTimeout(ctx, h.current.wait())
+			limited, cancel := context.WithTimeout(ctx, max(h.current.wait(), time.Second))
 			err = c.EnsureToken(limited, 2*checkInterval)
 			cancel()
 		}
