@@ -2,6 +2,9 @@ module github.com/conclave-secrets/conclave
 
 go 1.26.0
 
+// Appliances and old CAs have certificates with negative serial numbers, which must show in inventories and be revocable.
+godebug x509negativeserial=1
+
 require (
 	dario.cat/mergo v1.0.1
 	filippo.io/age v1.3.2

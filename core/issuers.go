@@ -120,6 +120,27 @@ func (t *mounted) Certified(c *engine.Call, certificate *x509.Certificate) (by i
 	return by, false, nil
 }
 
+func (t *mounted) SignatureOf(c *engine.Call, ca *x509.Certificate) (found issued.Signature, err error) {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return found, err
+	}
+	defer func(writes bool) { t.Writes = writes }(t.Writes)
+	t.Writes = false // as in Certified
+	for _, m := range table.ByPath {
+		if m.Manifest.CA == nil || m.ID == t.id {
+			continue
+		}
+		// Several mounts may have the signer's key, and a revocation in any of them counts.
+		if s, err := m.Manifest.CA.Signature(t.Mounts.Call(c.Context, m), ca); err != nil || s.Revoked {
+			return s, err
+		} else if s.Signer != nil {
+			found = s
+		}
+	}
+	return found, nil
+}
+
 // CallerName lets an engine record who did something under the name that the rest of the product shows.
 func (t *mounted) CallerName() (string, error) {
 	if t.Tokens.Who == nil {

@@ -31,11 +31,11 @@ type Expiry struct {
 	Issued  time.Time   `json:"issued,omitzero"`
 	Expires time.Time   `json:"expires,omitzero"`
 	Stated  bool        `json:"stated,omitempty" doc:"the expiry comes from the secret's metadata"`
-	ActBy   time.Time   `json:"act_by,omitzero" doc:"from then on a CA cannot issue certificates of the usual lifetime"`
+	ActBy   time.Time   `json:"act_by,omitzero" doc:"from then on a CA cannot issue certificates of the usual lifetime, or a certificate has an expired CA"`
 	Owner   string      `json:"owner,omitempty"`
 	Renewer string      `json:"renewer,omitempty" doc:"what renews it; absent if nothing is known to"`
 	RenewBy time.Time   `json:"renew_by,omitzero" doc:"when the renewer should have replaced it"`
-	Failure string      `json:"failure,omitempty" doc:"why its renewal fails, or why its stated expiry cannot be read"`
+	Failure string      `json:"failure,omitempty" doc:"why its renewal fails, which CA of its chain is revoked or expired, or why its stated expiry cannot be read"`
 }
 
 // Due returns when the credential stops being useful.
@@ -100,6 +100,9 @@ func (e Expiry) cells() []any {
 	note := e.Failure
 	if note == "" && e.Due().Before(e.Expires) {
 		note = "too short-lived to issue from " + humanize.ShortStamp(e.ActBy)
+		if e.Type == "certificate" {
+			note = "a CA of its chain expires at " + humanize.ShortStamp(e.ActBy)
+		}
 	}
 	return []any{string(e.State), e.Expires, e.Type, path, e.Field, e.Name, e.Owner, cmp.Or(e.Renewer, "nobody"), note}
 }

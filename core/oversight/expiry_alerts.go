@@ -117,22 +117,25 @@ func expiryReports(group expiryGroup, all []insight.Expiry, now time.Time) (repo
 
 func expiryReport(e insight.Expiry, now time.Time) alerts.Report {
 	r := alerts.Report{Kind: alerts.KindExpiry, Severity: alerts.Medium, Secret: e.Path, Next: "conclave expiry --below " + humanize.ShellWord(e.Path)}
-	if e.Due().Sub(now) < e.Notice()/4 {
+	badChain := e.Failure != "" && !e.Stored && e.Renewer != "cluster" // the cluster does not renew it, so nothing else can have failed
+	if badChain || e.Due().Sub(now) < e.Notice()/4 {
 		r.Severity = alerts.High
 	}
 	r.Source = fmt.Sprint(e.State, " ", r.Severity, " ", e.Expires.Unix())
 	what, expires := "The "+e.Type+" at "+e.Path, humanize.ShortStamp(e.Expires)
 	switch {
+	case badChain:
+		r.Sentence = what + " is rejected by clients, because a CA of its chain is revoked or has expired."
 	case e.Failure != "" && e.Issued.IsZero():
 		r.Sentence, r.Source = what+" cannot be obtained.", string(e.State)
 	case e.State == insight.RenewalFailing:
 		r.Sentence = fmt.Sprintf("%s is not being renewed as it should be. Its expiry is %s.", what, expires)
 	case e.State == insight.Expired:
 		r.Sentence = fmt.Sprintf("%s expired at %s.", what, expires)
-	case e.Due().Before(e.Expires):
+	case e.Due().Before(e.Expires) && e.Type == credential.TypeCA:
 		r.Sentence = fmt.Sprintf("%s is too short-lived to issue from %s on, and expires at %s.", what, humanize.ShortStamp(e.ActBy), expires)
 	default:
-		r.Sentence = fmt.Sprintf("%s expires at %s, and nothing is known to renew it.", what, expires)
+		r.Sentence = fmt.Sprintf("%s expires at %s, and nothing is known to renew it.", what, humanize.ShortStamp(e.Due()))
 	}
 	return r
 }

@@ -150,6 +150,10 @@ func (d *directory) renewalInfo(id string) (*engine.Raw, error) {
 	if err != nil {
 		return nil, err
 	}
+	badChain, err := r.chainNeedsRenewal(d.c)
+	if err != nil {
+		return nil, err
+	}
 	var out struct {
 		Window struct {
 			Start time.Time `json:"start"`
@@ -163,6 +167,8 @@ func (d *directory) renewalInfo(id string) (*engine.Raw, error) {
 	switch { // a window in the past means at once
 	case r.revoked():
 		window.Start, window.End = r.RevokedAt.Add(-time.Hour), r.RevokedAt.Add(-time.Minute)
+	case badChain:
+		window.Start, window.End = r.Issued.Add(-time.Hour), r.Issued.Add(-time.Minute)
 	case early == nil:
 	case early.Within == 0:
 		window.Start, window.End, out.Explanation = early.Started.Add(-time.Hour), early.Started.Add(-time.Minute), early.Explanation

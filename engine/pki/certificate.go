@@ -25,6 +25,13 @@ type certificate struct {
 	Renewer   string       `json:"renewer,omitempty"` // see engine.Expiry
 	Account   string       `json:"account,omitempty"` // the ACME account
 	Issuers   origin.Chain `json:"issuers,omitempty"` // who requested it; see credentials.go
+	// Holder is a digest of the requester, the role and the names. Token is a digest of the requester's token, unless an account or an
+	// Instance identifies the server. See holder.go.
+	Holder   string `json:"holder,omitempty"`
+	Token    string `json:"token,omitempty"`
+	Instance string `json:"instance,omitempty"`
+	// NegativeSerial keeps the record out of a cluster with nodes that cannot parse such a certificate.
+	NegativeSerial bool `json:"negative_serial,omitempty"`
 	// ReplacedBy is set only by ACME orders. See replacement.
 	ReplacedBy serial    `json:"replaced_by,omitempty"`
 	RevokedAt  time.Time `json:"revoked_at,omitzero"`
@@ -36,7 +43,8 @@ type certificate struct {
 const certificateDir = "cert"
 
 func newCertificate(c *engine.Call, i *issuer, signed *x509.Certificate) *certificate {
-	return &certificate{DER: signed.Raw, IssuerID: i.ID, Authority: i.authority(), Issued: wall(c), Owner: c.Caller.DisplayName, parsed: signed}
+	return &certificate{DER: signed.Raw, IssuerID: i.ID, Authority: i.authority(), Issued: wall(c), Owner: c.Caller.DisplayName,
+		NegativeSerial: signed.SerialNumber.Sign() < 0, parsed: signed}
 }
 
 func (r *certificate) serial() serial { return serialOf(r.parsed.SerialNumber) }
@@ -59,17 +67,30 @@ func findCertificate(tx engine.Tx, s serial) (*certificate, error) {
 	return r, nil
 }
 
+// findSame returns the record of a certificate; nil: there is none, or another has its serial number.
+func findSame(tx engine.Tx, sent *x509.Certificate) (*certificate, error) {
+	if len(sent.SerialNumber.Bytes()) > maxSerialBytes {
+		return nil, nil
+	}
+	r, err := findCertificate(tx, serialOf(sent.SerialNumber))
+	if err != nil || r == nil || !sameContent(r.parsed, sent) {
+		return nil, err
+	}
+	return r, nil
+}
+
 // add stages a new certificate and its index entries. Reading its path guards that the serial number is unused.
-func (r *certificate) add(tx engine.Tx) error {
-	if old, err := tx.Record(r.path()); err != nil || old != nil {
+func (r *certificate) add(c *engine.Call) error {
+	if old, err := c.Record(r.path()); err != nil || old != nil {
 		return cmp.Or(err, errors.New("a random serial number is in use: the source of randomness is broken"))
 	}
+	r.setHolder(c)
 	for _, path := range r.indexEntries() {
-		if err := tx.PutRecord(path, indexValue); err != nil {
+		if err := c.PutRecord(path, indexValue); err != nil {
 			return err
 		}
 	}
-	return r.put(tx)
+	return r.put(c)
 }
 
 // indexValue is the value of a record whose path holds all of its information.
@@ -79,6 +100,9 @@ func (r *certificate) indexEntries() []engine.Path {
 	paths := []engine.Path{byExpiry.entry(r.parsed.NotAfter, r.serial())}
 	for _, name := range searchNames(r.parsed) {
 		paths = append(paths, byName(name).entry(r.parsed.NotAfter, r.serial()))
+	}
+	if r.Holder != "" {
+		paths = append(paths, index{holderDir, r.Holder}.entry(r.parsed.NotAfter, r.serial()))
 	}
 	return paths
 }
@@ -133,40 +157,6 @@ func (x index) walk(tx engine.Tx, below, start string, yield func(*certificate, 
 		}
 	}
 	return true
-}
-
-// maxSuccessors limits how many later certificates with the same main name replacement looks at.
-const maxSuccessors = 32
-
-// replacement returns a certificate that was issued from since on and has taken the place of r; nil: there is none. That is the one
-// that an ACME client has named, or else a later one that is not revoked, and has the same role, owner and names.
-func (r *certificate) replacement(tx engine.Tx, since time.Time) (*certificate, error) {
-	for next, n := r, 0; next.ReplacedBy != "" && n < maxSuccessors; n++ {
-		var err error
-		if next, err = findCertificate(tx, next.ReplacedBy); err != nil || next == nil {
-			return nil, err
-		}
-		if !next.Issued.Before(since) && !next.revoked() {
-			return next, nil
-		}
-	}
-	own := searchNames(r.parsed)
-	if len(own) == 0 {
-		return nil, nil
-	}
-	// A successor with the same lifetime expires no earlier than this.
-	earliest := r.parsed.NotAfter.Add(max(since.Sub(r.Issued), 0))
-	seen := 0
-	for next, err := range byName(own[0]).after(tx, positionAt(earliest)) {
-		if seen++; err != nil || seen > maxSuccessors {
-			return nil, err
-		}
-		if next.Issued.After(r.Issued) && !next.Issued.Before(since) && !next.revoked() && next.Role == r.Role && next.Owner == r.Owner &&
-			slices.Equal(slices.Sorted(slices.Values(searchNames(next.parsed))), slices.Sorted(slices.Values(own))) {
-			return next, nil
-		}
-	}
-	return nil, nil
 }
 
 // renewalTime is when clients usually renew: after two thirds of the lifetime.

@@ -112,11 +112,8 @@ func (*Backend) Certified(c *engine.Call, sent *x509.Certificate) (by origin.Cha
 			return nil, true, err
 		}
 	}
-	if len(sent.SerialNumber.Bytes()) > maxSerialBytes {
-		return nil, false, nil
-	}
-	r, err := findCertificate(c, serialOf(sent.SerialNumber))
-	if err != nil || r == nil || !sameContent(r.parsed, sent) {
+	r, err := findSame(c, sent)
+	if err != nil || r == nil {
 		return nil, false, err
 	}
 	return r.Issuers, r.revoked(), nil

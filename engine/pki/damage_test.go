@@ -96,7 +96,7 @@ func TestASerialNumberIsNeverUsedTwice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.add(tx); err == nil || !strings.Contains(err.Error(), "is in use") {
+	if err := r.add(m.call(tx, nil)); err == nil || !strings.Contains(err.Error(), "is in use") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -218,7 +218,15 @@ type serial string
 // maxSerialBytes leaves room for imported certificates that exceed the 20 bytes of RFC 5280.
 const maxSerialBytes = 32
 
-func serialOf(n *big.Int) serial { return serial(cmp.Or(hex.EncodeToString(n.Bytes()), "00")) }
+// negativeMark precedes a negative serial number. A minus sign would be a separator in the path of a CRL entry.
+const negativeMark = "n"
+
+func serialOf(n *big.Int) serial {
+	if n.Sign() < 0 {
+		return serial(negativeMark + hex.EncodeToString(n.Bytes()))
+	}
+	return serial(cmp.Or(hex.EncodeToString(n.Bytes()), "00"))
+}
 
 // parseSerial accepts hex with colons, hyphens or neither, as Vault and OpenSSL print it.
 func parseSerial(text string) (serial, error) {
@@ -227,16 +235,22 @@ func parseSerial(text string) (serial, error) {
 	if !ok || len(digits) > 2*maxSerialBytes {
 		return "", invalid("a serial number is hexadecimal, such as 1f:a0:3c")
 	}
+	if strings.HasPrefix(strings.TrimSpace(text), "-") {
+		n.Neg(n)
+	}
 	return serialOf(n), nil
 }
 
 func (s serial) number() *big.Int {
-	n, _ := new(big.Int).SetString(string(s), 16)
+	n, _ := new(big.Int).SetString(strings.Replace(string(s), negativeMark, "-", 1), 16)
 	return n
 }
 
 // colons returns the form that clients expect.
 func (s serial) colons() string {
+	if digits, negative := strings.CutPrefix(string(s), negativeMark); negative {
+		return "-" + serial(digits).colons()
+	}
 	var pairs []string
 	for pair := range slices.Chunk([]byte(s), 2) {
 		pairs = append(pairs, string(pair))

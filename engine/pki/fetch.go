@@ -117,7 +117,11 @@ func (b *Backend) fetch(c *engine.Call, q *serialRef) (*fetched, error) {
 		return nil, err
 	}
 	early, err := earlyRenewalOf(c, r)
-	out := &fetched{Certificate: toPEM(certificateBlock, r.DER), AuthorityID: colonHex(r.parsed.AuthorityKeyId), RenewEarly: early != nil,
+	if err != nil {
+		return nil, err
+	}
+	badChain, err := r.chainNeedsRenewal(c)
+	out := &fetched{Certificate: toPEM(certificateBlock, r.DER), AuthorityID: colonHex(r.parsed.AuthorityKeyId), RenewEarly: early != nil || badChain,
 		revocationTime: revocationTimeOf(r.RevokedAt)}
 	if r.revoked() {
 		out.IssuerID = r.IssuerID

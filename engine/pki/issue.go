@@ -20,6 +20,7 @@ type leafFields struct {
 	formats
 	RemoveRoots engine.Bool `json:"remove_roots_from_chain" doc:"leave self-signed CAs out of ca_chain"`
 	Renewer     engine.Text `json:"renewer" doc:"program that will renew the certificate, for the expiry inventory"`
+	Instance    engine.Text `json:"instance" doc:"identifies the server that gets the certificate, if several share a login and the names"`
 	_           struct{}    `accept:"issuer_ref,name"`
 }
 
@@ -91,12 +92,15 @@ func issueRoutes() (all []engine.Route) {
 	return all
 }
 
-const maxRenewerBytes = 64
+const maxRenewerBytes, maxInstanceBytes = 64, 256
 
 // begin validates what all requests have, and returns the role and the issuer.
 func (q *leafFields) begin(c *engine.Call) (r *role, i *issuer, err error) {
 	if len(q.Renewer) > maxRenewerBytes || !printable(string(q.Renewer)) {
 		return nil, nil, invalid("renewer must be one line of at most %d bytes", maxRenewerBytes)
+	}
+	if len(q.Instance) > maxInstanceBytes || !printable(string(q.Instance)) {
+		return nil, nil, invalid("instance must be one line of at most %d bytes", maxInstanceBytes)
 	}
 	if err := q.formats.check(); err != nil {
 		return nil, nil, err
@@ -154,7 +158,7 @@ func (q *leafFields) finish(c *engine.Call, r *role, i *issuer, t *x509.Certific
 	}
 	if !r.NoStore {
 		record := newCertificate(c, i, signed)
-		record.Role, record.Renewer = q.Role, string(q.Renewer)
+		record.Role, record.Renewer, record.Instance = q.Role, string(q.Renewer), string(q.Instance)
 		if err := record.addForCaller(c); err != nil {
 			return nil, err
 		}

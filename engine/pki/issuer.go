@@ -23,9 +23,12 @@ type issuer struct {
 	DER       []byte    `json:"der"`
 	Chain     [][]byte  `json:"chain"` // itself first
 	RevokedAt time.Time `json:"revoked_at,omitzero"`
+	// NegativeSerial keeps the record out of a cluster with nodes that cannot parse such a certificate.
+	NegativeSerial bool `json:"negative_serial,omitempty"`
 	issuerSettings
 
 	certificate *x509.Certificate
+	chain       chainStatus // set by checkChain
 }
 
 type issuerSettings struct {
@@ -129,6 +132,8 @@ type issuerEntry struct {
 	Serial     string    `json:"serial_number" doc:"serial number of its certificate"`
 	CommonName string    `json:"common_name" doc:"common name of its certificate"`
 	NotAfter   time.Time `json:"not_after" doc:"when it expires"`
+	Problem    string    `json:"chain_problem,omitempty" doc:"which CA of its chain is revoked or has expired"`
+	Broken     bool      `json:"chain_broken,omitempty" doc:"whether that problem keeps it from issuing"`
 }
 
 // publicIssuer is what anyone may read of an issuer.
@@ -201,9 +206,15 @@ func listIssuers(c *engine.Call, _ *none) (*listing[issuerEntry], error) {
 	if err != nil {
 		return nil, err
 	}
+	h := chainsOf(c)
+	for _, i := range all {
+		if _, err := h.status(i); err != nil {
+			return nil, err
+		}
+	}
 	return listingOf("issuer", all, func(i *issuer) (string, issuerEntry) {
 		return i.ID, issuerEntry{string(i.Name), i.ID == d.Issuer, i.KeyID, serialOf(i.certificate.SerialNumber).colons(), i.certificate.Subject.CommonName,
-			i.certificate.NotAfter}
+			i.certificate.NotAfter, h.statuses[i.ID].problem(), h.statuses[i.ID].broken()}
 	})
 }
 

@@ -36,6 +36,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "certificates", Class: manifest.External, Dir: engine.Path{certificateDir}, Cumulative: true},
 			{Name: "the index by expiry", Class: manifest.External, Dir: engine.Path(byExpiry), Cumulative: true},
 			{Name: "the index by name", Class: manifest.External, Dir: engine.Path{"name"}, Cumulative: true},
+			{Name: "the index by holder", Class: manifest.External, Dir: engine.Path{holderDir}, Cumulative: true},
 			{Name: "revocations", Class: manifest.External, Dir: engine.Path{revokedDir}, Cumulative: true},
 			{Name: "CRL numbers", Class: manifest.External, Dir: engine.Path{crlDir}, Cumulative: true},
 			manifest.In("the progress of tidy", manifest.External, "tidy"),

@@ -175,7 +175,7 @@ func startEarlyRenewal(c *engine.Call, q *renewalRequest) (*earlyRenewal, error)
 	if e.Serials = slices.Compact(slices.Sorted(slices.Values(e.Serials))); unknown != "" {
 		// Otherwise a typing error would look like a leak that is dealt with. A deleted role may still have certificates.
 		found := false
-		if _, err := new(renewalPage).page(c, e, maxBatchReads, func(_, _ *certificate) bool { found = true; return false }); err != nil || !found {
+		if _, err := new(renewalPage).page(c, e, maxBatchReads, func(*certificate, succession) bool { found = true; return false }); err != nil || !found {
 			return nil, cmp.Or(err, invalid("found no certificate with this %s: check it with 'conclave pki list'", unknown))
 		}
 	}
@@ -213,8 +213,9 @@ func (e *earlyRenewal) candidates(tx engine.Tx, start position) iter.Seq2[*certi
 
 // page calls visit with the unexpired certificates that an early renewal covers and their replacements, until visit returns false or
 // about reads records are read. It returns where to continue; "": it has seen all.
-func (q *renewalPage) page(c *engine.Call, e *earlyRenewal, reads int, visit func(r, replacement *certificate) (more bool)) (next string, _ error) {
+func (q *renewalPage) page(c *engine.Call, e *earlyRenewal, reads int, visit func(*certificate, succession) (more bool)) (next string, _ error) {
 	start, counted, more := max(position(q.After), positionAt(wall(c))), &countingTx{Tx: c}, true
+	h := chainsOf(c)
 	for r, err := range e.candidates(counted, start) {
 		if err != nil {
 			return "", err
@@ -223,7 +224,7 @@ func (q *renewalPage) page(c *engine.Call, e *earlyRenewal, reads int, visit fun
 			return string(start), nil
 		}
 		if start = r.position(); e.covers(r) {
-			replacement, err := r.replacement(counted, e.Started)
+			replacement, err := r.replacement(counted, h, e.Started)
 			if err != nil {
 				return "", err
 			}
@@ -250,10 +251,10 @@ func readEarlyRenewal(c *engine.Call, q *renewalPage) (*renewalStatus, error) {
 		return nil, err
 	}
 	out := &renewalStatus{*e, searchResult{Certificates: []summary{}}}
-	out.Next, err = q.page(c, e, maxExamined, func(r, replacement *certificate) bool {
+	out.Next, err = q.page(c, e, maxExamined, func(r *certificate, replacement succession) bool {
 		s := r.summary(wall(c))
-		if replacement != nil {
-			s.ReplacedBy = replacement.serial().colons()
+		if s.Ambiguous = replacement.ambiguous; replacement.by != nil {
+			s.ReplacedBy = replacement.by.serial().colons()
 		}
 		out.Certificates = append(out.Certificates, s)
 		return true
@@ -272,10 +273,10 @@ func revokeReplaced(c *engine.Call, q *renewalRevocation) (*renewalRevoked, erro
 	}
 	out := &renewalRevoked{}
 	var due []*certificate
-	out.Next, err = q.page(c, e, maxBatchReads, func(r, replacement *certificate) bool {
+	out.Next, err = q.page(c, e, maxBatchReads, func(r *certificate, replacement succession) bool {
 		switch {
 		case r.revoked():
-		case replacement != nil || bool(q.Pending):
+		case replacement.by != nil || bool(q.Pending):
 			due = append(due, r)
 		default:
 			out.Pending++

@@ -28,8 +28,10 @@ type summary struct {
 	IssuerID   string    `json:"issuer_id" doc:"id of its issuer"`
 	Issued     time.Time `json:"issued" doc:"when it was issued"`
 	NotAfter   time.Time `json:"not_after" doc:"when it expires"`
-	State      string    `json:"state" doc:"valid, expired or revoked"`
+	State      string    `json:"state" doc:"valid, expired or revoked; a search also has issuer-revoked and issuer-expired, for any CA in its chain"`
 	ReplacedBy string    `json:"replaced_by,omitempty" doc:"serial number of its replacement, in the status of an early renewal"`
+	Ambiguous  bool      `json:"ambiguous,omitempty" doc:"its requester has a newer certificate, but that may be for another server"`
+	Instance   string    `json:"instance,omitempty" doc:"where its renewer runs"`
 }
 
 func (r *certificate) summary(now time.Time) summary {
@@ -40,7 +42,21 @@ func (r *certificate) summary(now time.Time) summary {
 		state = "expired"
 	}
 	return summary{Serial: r.serial().colons(), Name: mainName(r.parsed), Names: searchNames(r.parsed), Role: r.Role, Owner: r.Owner, Renewer: r.Renewer,
-		IssuerID: r.IssuerID, Issued: r.Issued, NotAfter: r.parsed.NotAfter, State: state}
+		IssuerID: r.IssuerID, Issued: r.Issued, NotAfter: r.parsed.NotAfter, State: state, Instance: r.Instance}
+}
+
+// summaryWithChain is summary with a state that also considers the certificate's chain.
+func (r *certificate) summaryWithChain(h *chains) (summary, error) {
+	out := r.summary(wall(h.c))
+	switch s, err := h.statusOf(r); {
+	case err != nil || s == nil || out.State != "valid":
+		return out, err
+	case s.revoked != nil:
+		out.State = "issuer-revoked"
+	case s.expired():
+		out.State = "issuer-expired"
+	}
+	return out, nil
 }
 
 type searchResult struct {
@@ -51,6 +67,9 @@ type searchResult struct {
 // maxExamined limits the certificates that one request reads.
 const maxExamined = 5000
 
+// maxSearched is the same for a search, for which a user waits.
+const maxSearched = 2000
+
 func searchRoutes() []engine.Route {
 	return []engine.Route{
 		engine.NewRoute(listRoute("certs", "List the serial numbers of all certificates"), listCertificates),
@@ -59,7 +78,7 @@ func searchRoutes() []engine.Route {
 }
 
 func listCertificates(c *engine.Call, q *engine.PageRequest) (*engine.ListAnswer, error) {
-	page := engine.PageRequest{After: engine.Text(strings.ReplaceAll(string(q.After), ":", "")), Limit: q.Limit}
+	page := engine.PageRequest{After: engine.Text(strings.NewReplacer(":", "", "-", negativeMark).Replace(string(q.After))), Limit: q.Limit}
 	out, err := page.List(c, engine.Path{certificateDir}, "certificate")
 	for i, name := range out.Keys {
 		out.Keys[i] = serial(name).colons()
@@ -91,7 +110,7 @@ func search(c *engine.Call, q *searchRequest) (*searchResult, error) {
 	if !q.Expired {
 		start = max(start, positionAt(now))
 	}
-	out, examined := &searchResult{Certificates: []summary{}}, 0
+	out, examined, h := &searchResult{Certificates: []summary{}}, 0, chainsOf(c)
 	for r, err := range x.after(c, start) {
 		if err != nil {
 			return nil, err
@@ -99,12 +118,16 @@ func search(c *engine.Call, q *searchRequest) (*searchResult, error) {
 		if q.Within > 0 && r.parsed.NotAfter.After(now.Add(time.Duration(q.Within))) {
 			break
 		}
-		if examined++; examined > maxExamined || len(out.Certificates) == limit {
+		if examined++; examined > maxSearched || len(out.Certificates) == limit {
 			out.Next = string(start)
 			break
 		}
 		if start = r.position(); q.Role == "" || r.Role == string(q.Role) {
-			out.Certificates = append(out.Certificates, r.summary(now))
+			s, err := r.summaryWithChain(h)
+			if err != nil {
+				return nil, err
+			}
+			out.Certificates = append(out.Certificates, s)
 		}
 	}
 	return out, nil
@@ -112,7 +135,8 @@ func search(c *engine.Call, q *searchRequest) (*searchResult, error) {
 
 // Expiring implements engine.Issuer.
 func (*Backend) Expiring(c *engine.Call, q engine.ExpiryQuery) (found []engine.Expiry, more bool, _ error) {
-	cas, err := expiringIssuers(c, q)
+	h := chainsOf(c)
+	cas, err := expiringIssuers(h, q)
 	if err != nil || q.Authorities {
 		return cas[:min(len(cas), q.Limit)], len(cas) > q.Limit, err
 	}
@@ -131,15 +155,14 @@ func (*Backend) Expiring(c *engine.Call, q engine.ExpiryQuery) (found []engine.E
 		if r.revoked() || r.parsed.IsCA { // a CA is listed by the mount that has its key
 			continue
 		}
-		if next, err := r.replacement(c, time.Time{}); err != nil {
+		if next, err := r.replacement(c, h, time.Time{}); err != nil {
 			return nil, false, err
-		} else if next != nil {
+		} else if next.by != nil {
 			continue
 		}
-		e := engine.Expiry{Type: "certificate", Name: mainName(r.parsed), Path: "cert/" + r.serial().colons(), List: "certs", Expires: r.parsed.NotAfter,
-			Issued: r.Issued, Owner: r.Owner, Renewer: r.Renewer}
-		if r.Renewer != "" {
-			e.RenewBy = r.parsed.NotAfter.Add(-r.parsed.NotAfter.Sub(r.Issued) / 10) // agents renew at up to 90 % of the lifetime
+		e, err := r.expiry(h)
+		if err != nil {
+			return nil, false, err
 		}
 		found = append(found, e)
 	}
@@ -153,39 +176,105 @@ func (*Backend) Expiring(c *engine.Call, q engine.ExpiryQuery) (found []engine.E
 
 func byExpiryTime(a, b engine.Expiry) int { return a.Expires.Compare(b.Expires) }
 
-// expiringIssuers returns the issuers that are in use, and that expire or become too short-lived for one of their roles in the period.
-func expiringIssuers(c *engine.Call, q engine.ExpiryQuery) (found []engine.Expiry, _ error) {
-	all, err := loadAll[role](c, roles.Dir)
+// expiry describes a certificate, which is of use only as long as its chain is.
+func (r *certificate) expiry(h *chains) (engine.Expiry, error) {
+	e := engine.Expiry{Type: "certificate", Name: mainName(r.parsed), Path: "cert/" + r.serial().colons(), List: "certs", Expires: r.parsed.NotAfter,
+		Issued: r.Issued, Owner: r.Owner, Renewer: r.Renewer}
+	switch s, err := h.statusOf(r); {
+	case err != nil:
+		return e, err
+	case s == nil || !e.Expires.After(s.now):
+	case s.problem() != "":
+		e.Failure = s.problem()
+	case s.first.NotAfter.Before(e.Expires):
+		e.ActBy = s.first.NotAfter
+	}
+	if end := cmp.Or(e.ActBy, e.Expires); r.Renewer != "" {
+		e.RenewBy = end.Add(-end.Sub(r.Issued) / 10) // agents renew at up to 90 % of the lifetime
+	}
+	return e, nil
+}
+
+// expiringIssuers returns the issuers in use and their parents, if they expire or become too short-lived for one of their roles in
+// the period. One that cannot issue because of its chain is in every query for CAs.
+func expiringIssuers(h *chains, q engine.ExpiryQuery) (found []engine.Expiry, _ error) {
+	issuers, err := loadIssuers(h.c)
 	if err != nil {
 		return nil, err
 	}
-	lifetimes := map[engine.Text]time.Duration{defaultRef: 0} // the longest default lifetime, by issuer reference
-	for _, r := range all {
-		lifetime := min(cmp.Or(time.Duration(r.TTL), c.Mount.DefaultTTL), cmp.Or(time.Duration(r.MaxTTL), c.Mount.MaxTTL))
-		lifetimes[r.IssuerRef] = max(lifetimes[r.IssuerRef], lifetime)
+	lifetimes, err := issuersInUse(h.c, issuers)
+	if err != nil {
+		return nil, err
+	}
+	for _, i := range issuers {
+		lifetime, used := lifetimes[i]
+		if !used || i.KeyID == "" || !i.can(usageIssue) && i.RevokedAt.IsZero() {
+			continue
+		}
+		all, err := i.expiries(h, issuers)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range all {
+			if lifetime > 0 {
+				e.ActBy = e.Expires.Add(-lifetime)
+			}
+			due := !e.Expires.Before(q.From) && !e.Expires.Add(-lifetime).After(q.To) || e.Failure != "" && q.Authorities
+			if due && !slices.ContainsFunc(found, func(other engine.Expiry) bool { return other.Path == e.Path && other.Name == e.Name }) {
+				found = append(found, e)
+			}
+		}
+	}
+	slices.SortStableFunc(found, byExpiryTime)
+	return found, nil
+}
+
+// expiries describes an issuer, and each parent that expires before it does.
+func (i *issuer) expiries(h *chains, issuers []*issuer) ([]engine.Expiry, error) {
+	s, errStatus := h.status(i)
+	parents, err := i.parents()
+	if err := cmp.Or(errStatus, err); err != nil {
+		return nil, err
+	}
+	own := engine.Expiry{Type: "ca-certificate", Name: mainName(i.certificate), Path: "issuer/" + i.ID, Issued: i.certificate.NotBefore,
+		Expires: i.certificate.NotAfter}
+	if own.Expires.After(s.now) {
+		own.Failure = s.problem()
+	}
+	all := []engine.Expiry{own}
+	for _, ca := range append(parents, s.first) { // the latter may be known only to another mount
+		// Without a lifetime it gets the longest notice, because replacing a parent takes long.
+		e := engine.Expiry{Type: own.Type, Name: mainName(ca), Path: own.Path, Expires: ca.NotAfter}
+		if at := slices.IndexFunc(issuers, func(other *issuer) bool { return other.certificate.Equal(ca) }); at >= 0 {
+			e.Path = "issuer/" + issuers[at].ID
+		}
+		if e.Expires.Before(own.Expires) {
+			all = append(all, e)
+		}
+	}
+	return all, nil
+}
+
+// issuersInUse returns the default issuer and those that roles name, each with the longest default lifetime of its roles.
+func issuersInUse(c *engine.Call, issuers []*issuer) (map[*issuer]time.Duration, error) {
+	all, err := loadAll[role](c, roles.Dir)
+	if err != nil {
+		return nil, err
 	}
 	d, err := loadDefaults(c)
 	if err != nil {
 		return nil, err
 	}
-	issuers, err := loadIssuers(c)
+	lifetimes := map[*issuer]time.Duration{}
 	for _, i := range issuers {
-		var lifetime time.Duration
-		used := false
-		for ref, longest := range lifetimes {
-			if ref == engine.Text(i.ID) || ref == i.Name || ref == defaultRef && i.ID == d.Issuer {
-				used, lifetime = true, max(lifetime, longest)
+		if i.ID == d.Issuer {
+			lifetimes[i] = 0
+		}
+		for _, r := range all {
+			if ref := r.IssuerRef; ref == engine.Text(i.ID) || ref == i.Name || ref == defaultRef && i.ID == d.Issuer {
+				lifetimes[i] = max(lifetimes[i], min(cmp.Or(time.Duration(r.TTL), c.Mount.DefaultTTL), cmp.Or(time.Duration(r.MaxTTL), c.Mount.MaxTTL)))
 			}
 		}
-		e := engine.Expiry{Type: "ca-certificate", Name: mainName(i.certificate), Path: "issuer/" + i.ID, Issued: i.certificate.NotBefore,
-			Expires: i.certificate.NotAfter}
-		if lifetime > 0 {
-			e.ActBy = e.Expires.Add(-lifetime)
-		}
-		if used && i.can(usageIssue) && !e.Expires.Before(q.From) && !e.Expires.Add(-lifetime).After(q.To) {
-			found = append(found, e)
-		}
 	}
-	slices.SortStableFunc(found, byExpiryTime)
-	return found, err
+	return lifetimes, nil
 }

@@ -395,23 +395,24 @@ func TestTidyDeletesOnlyWhatItIsAskedTo(t *testing.T) {
 	m.equal("1 0", len(m.wakes), m.crl("root").Number.Cmp(before))
 }
 
+// Without a holder, a replacement is looked for among all certificates with the name.
 func TestOnlyAFewLaterCertificatesAreSearchedForAReplacement(t *testing.T) {
 	m := newMount(t)
-	first := m.leaf("a", "1h")
-	m.store.Advance(time.Second)
+	first := m.obtain(requester{}, "1h", true)
 	m.leaf("a", "3h")
 	m.caller = "bob"
 	for range maxSuccessors - 2 {
 		m.leaf("a", "2h")
 	}
 	for _, want := range []bool{true, false} {
-		tx := m.store.Begin(enginetest.Mount)
-		r, err := findCertificate(tx, serialOf(first.SerialNumber))
+		c := m.call(m.store.Begin(enginetest.Mount), nil)
+		var next succession
+		r, err := findCertificate(c, serialOf(first.SerialNumber))
 		if err == nil {
-			r, err = r.replacement(tx, time.Time{})
+			next, err = r.replacement(c, chainsOf(c), time.Time{})
 		}
-		if m.leaf("a", "2h"); err != nil || (r != nil) != want {
-			t.Errorf("it is replaced: %v, %v; want %v", r != nil, err, want)
+		if m.leaf("a", "2h"); err != nil || (next.by != nil) != want {
+			t.Errorf("it is replaced: %v, %v; want %v", next.by != nil, err, want)
 		}
 	}
 }

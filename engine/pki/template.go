@@ -168,6 +168,7 @@ func (r *role) setValidity(c *engine.Call, q lifetimeFields, t *x509.Certificate
 
 // limitValidity applies leaf_not_after_behavior to a template.
 func (i *issuer) limitValidity(c *engine.Call, t *x509.Certificate, behavior engine.Text) error {
+	i.warnOfChain(c, t)
 	switch end := i.certificate.NotAfter; {
 	case !end.After(wall(c)):
 		return invalid("the issuer expired at %s: replace it with 'conclave pki rotate'", end.Format(time.RFC3339))
@@ -201,7 +202,7 @@ func signingIssuer(c *engine.Call, ref string) (*issuer, error) {
 	case !i.can(usageIssue):
 		return nil, invalid("the issuer %s is revoked, or its usage lacks %s: use another issuer", i.ID, usageIssue)
 	}
-	return i, nil
+	return i, i.checkChain(c)
 }
 
 // sign completes a template, and signs it.

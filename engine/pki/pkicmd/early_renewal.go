@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -27,6 +29,10 @@ func renewalStatusCommand(inv *cli.Invocation) *cobra.Command {
 			}); err != nil {
 				return err
 			}
+			if slices.ContainsFunc(all, func(c certificate) bool { return c.Ambiguous && c.State == "valid" }) {
+				inv.Warn([]string{"some certificates stay pending although their requester has a newer one, because it had several and may be several " +
+					"servers; check those servers, then revoke with --include-pending"})
+			}
 			counts := map[string]int{}
 			for i, c := range all {
 				if c.State == "valid" && c.ReplacedBy != "" {
@@ -40,7 +46,7 @@ func renewalStatusCommand(inv *cli.Invocation) *cobra.Command {
 			return inv.Render(all, func(out io.Writer) {
 				show.Row(out, "NAME", "STATE", "OWNER", "RENEWED BY", "SERIAL")
 				for _, c := range all {
-					show.Row(out, c.Name, c.State, c.Owner, cmp.Or(c.Renewer, "nobody"), c.Serial)
+					show.Row(out, c.Name, c.State, c.Owner, strings.TrimSuffix(cmp.Or(c.Renewer, "nobody")+" at "+c.Instance, " at "), c.Serial)
 				}
 			})
 		},

@@ -1,6 +1,7 @@
 package pkicmd
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/url"
@@ -27,6 +28,8 @@ type certificate struct {
 	NotAfter   time.Time `json:"not_after"`
 	State      string    `json:"state"`
 	ReplacedBy string    `json:"replaced_by,omitempty"`
+	Ambiguous  bool      `json:"ambiguous,omitempty"`
+	Instance   string    `json:"instance,omitempty"`
 }
 
 // certificatesAt reads the pages of a path, until it has limit certificates; 0: all.
@@ -103,6 +106,30 @@ type issuerEntry struct {
 	IsDefault  bool      `json:"is_default"`
 	KeyID      string    `json:"key_id"`
 	NotAfter   time.Time `json:"not_after"`
+	Problem    string    `json:"chain_problem,omitempty"`
+	Broken     bool      `json:"chain_broken,omitempty"`
+}
+
+// issuersAt returns the issuers of a mount, the earliest expiry first.
+func issuersAt(ctx context.Context, c *client.Client, path string) ([]issuerEntry, error) {
+	var list struct {
+		Info map[string]issuerEntry `json:"key_info"`
+	}
+	answer, err := c.Paths.List(ctx, path, client.PathOptions{})
+	if err == nil {
+		err = answer.Decode(&list)
+	}
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
+		return nil, err
+	}
+	all := []issuerEntry{}
+	for _, id := range show.SortedKeys(list.Info) {
+		entry := list.Info[id]
+		entry.ID = id
+		all = append(all, entry)
+	}
+	slices.SortStableFunc(all, func(a, b issuerEntry) int { return a.NotAfter.Compare(b.NotAfter) })
+	return all, nil
 }
 
 func issuerListCommand(inv *cli.Invocation) *cobra.Command {
@@ -111,30 +138,20 @@ func issuerListCommand(inv *cli.Invocation) *cobra.Command {
 		Use: "list", Short: "List the issuers", Long: "List the CA certificates of a mount. One without a key only completes chains.",
 		Example: "  conclave pki issuer list", Args: cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
-			var list struct {
-				Info map[string]issuerEntry `json:"key_info"`
-			}
-			if err := setup.Run(inv, func(s setup.Session) error {
-				if err := mount.Mistaken(s.Context, s.Client, "pki"); err != nil {
-					return err
+			var all []issuerEntry
+			if err := setup.Run(inv, func(s setup.Session) (err error) {
+				if err = mount.Mistaken(s.Context, s.Client, "pki"); err == nil {
+					all, err = issuersAt(s.Context, s.Client, mount.In("issuers"))
 				}
-				answer, err := s.Client.Paths.List(s.Context, mount.In("issuers"), client.PathOptions{})
-				if errors.Is(err, client.ErrNotFound) {
-					return nil
-				} else if err != nil {
-					return err
-				}
-				return answer.Decode(&list)
+				return err
 			}); err != nil {
 				return err
 			}
-			all := []issuerEntry{}
-			for _, id := range show.SortedKeys(list.Info) {
-				entry := list.Info[id]
-				entry.ID = id
-				all = append(all, entry)
+			for _, i := range all {
+				if i.Problem != "" && i.KeyID != "" {
+					inv.Warn([]string{"clients reject the certificates of the issuer " + i.ID + ", because " + i.Problem})
+				}
 			}
-			slices.SortStableFunc(all, func(a, b issuerEntry) int { return a.NotAfter.Compare(b.NotAfter) })
 			return inv.Render(all, func(out io.Writer) {
 				show.Row(out, "COMMON NAME", "EXPIRES", "DEFAULT", "HAS KEY", "NAME", "ID")
 				for _, i := range all {

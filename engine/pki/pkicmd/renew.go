@@ -31,10 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/bounded"
-	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
@@ -42,12 +39,15 @@ const renewManual = `Keep a certificate fresh on this host, and reload its serve
 never leaves the host, so the token needs only update on MOUNT/sign/ROLE.
 
 The certificate is replaced, with a new key, after about two thirds of its lifetime, or if it is
-missing, lacks a requested name, does not match the key file, is revoked, or is part of an early
-renewal. The command after -- then runs, without a shell. If that fails, it is retried, also by a
-later run.
+missing, lacks a requested name, does not match the key file, is not from a CA of the mount, is part
+of an early renewal, or if it or a CA of its chain is revoked. The command after -- then runs,
+without a shell. If that fails, it is retried, also by a later run.
 
 --cert-file gets the certificate and its intermediates. If --key-file names the same file, that also
 gets the key. Each file is replaced atomically, and an existing one keeps its owner and mode.
+
+--pkcs12-file gets the key, the certificate and its intermediates as PKCS #12, for Java and Windows.
+Use it with the two PEM files, or instead of them.
 
 Without --once the command keeps running, and retries after failures.
 
@@ -81,23 +81,25 @@ type hostRenewer struct {
 	role, commonName, ttl, keyType string
 	altNames                       []string
 	ips                            []net.IP
-	certFile, keyFile              string
-	reload                         []string
-	once                           bool
+	hostFiles
+	reload []string
+	once   bool
 
+	interval time.Duration     // between checks
 	own      *x509.Certificate // the last one that this process has received
 	received time.Time
 	leased   bool // it is revoked with the token
 }
 
 func renewCommand(inv *cli.Invocation) *cobra.Command {
-	r := &hostRenewer{inv: inv}
+	r := &hostRenewer{inv: inv, interval: renewCheckInterval}
 	cmd := &cobra.Command{
 		Use:   "renew ROLE --common-name NAME --cert-file FILE --key-file FILE [-- COMMAND...]",
 		Short: "Keep a certificate fresh on this host, and reload its server",
 		Long:  renewManual,
 		Example: `  conclave pki renew web --common-name www.example.com --cert-file www.crt --key-file www.key -- nginx -s reload
-  conclave pki renew web --common-name www.example.com --cert-file www.pem --key-file www.pem --once`,
+  conclave pki renew web --common-name www.example.com --cert-file www.pem --key-file www.pem --once
+  conclave pki renew web --common-name www.example.com --pkcs12-file www.p12 --pkcs12-password-file password`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if dash := cmd.ArgsLenAtDash(); dash >= 0 {
 				args = args[:dash]
@@ -122,6 +124,8 @@ func renewCommand(inv *cli.Invocation) *cobra.Command {
 	f.StringVar(&r.keyType, "key-type", "", "`TYPE` of the key: "+strings.Join(show.SortedKeys(hostKeyTypes), ", ")+" (default: ec-p256, or else rsa-2048)")
 	f.StringVar(&r.certFile, "cert-file", "", "write the certificate and its intermediates to `FILE`")
 	f.StringVar(&r.keyFile, "key-file", "", "write the private key to `FILE`")
+	f.StringVar(&r.pkcs12File, "pkcs12-file", "", "write the key, the certificate and its intermediates to `FILE` as PKCS #12")
+	f.StringVar(&r.passwordFile, "pkcs12-password-file", "", "read the password of --pkcs12-file from `FILE`")
 	f.BoolVar(&r.once, "once", false, "renew if that is due, and exit; for cron and systemd timers")
 	cli.Complete(cmd, "key-type", show.SortedKeys(hostKeyTypes)...)
 	return cmd
@@ -132,8 +136,10 @@ func (r *hostRenewer) checkFlags() (err error) {
 	switch {
 	case r.role == "" || strings.Contains(r.role, "/"):
 		return exit.UsageError("Name the mount with --mount.", "ROLE must be a name without a slash")
-	case r.commonName == "" || r.certFile == "" || r.keyFile == "":
-		return exit.UsageError(hint, "--common-name, --cert-file and --key-file are required")
+	case r.commonName == "" || (r.certFile == "") != (r.keyFile == "") || r.certFile == "" && r.pkcs12File == "":
+		return exit.UsageError(hint, "--common-name, --cert-file and --key-file are required; --pkcs12-file can replace both files")
+	case (r.pkcs12File == "") != (r.passwordFile == ""):
+		return exit.UsageError(hint, "--pkcs12-file and --pkcs12-password-file need each other")
 	case r.keyType != "" && hostKeyTypes[r.keyType] == nil:
 		return exit.UsageError(hint, "--key-type is one of %s", strings.Join(show.SortedKeys(hostKeyTypes), ", "))
 	}
@@ -142,44 +148,8 @@ func (r *hostRenewer) checkFlags() (err error) {
 			return exit.UsageError("Pass the program and each argument as separate words.", "the reload command cannot run: %w", err)
 		}
 	}
-	_, _, err = r.targets()
+	_, err = r.open(r.commonName)
 	return err
-}
-
-// targets resolves both files. Others may read a new certificate file, but never a key.
-func (r *hostRenewer) targets() (cert, key outfile.Target, err error) {
-	cert, certErr := outfile.At(r.certFile)
-	key, keyErr := outfile.At(r.keyFile)
-	if err := cmp.Or(certErr, keyErr); err != nil {
-		return cert, key, exit.UsageError("Create its folder, and allow this user to write there.", "a file cannot be written: %w", err)
-	}
-	if !cert.Ordinary() || !key.Ordinary() {
-		return cert, key, exit.UsageError("Name files, not folders or devices.", "--cert-file and --key-file must be regular files")
-	}
-	if err := cmp.Or(mayReplace(cert.Path, "CERTIFICATE"), mayReplace(key.Path, "PRIVATE KEY")); err != nil {
-		return cert, key, exit.UsageError("Check --cert-file and --key-file. To replace the file, delete it first.", "%w", err)
-	}
-	cert.Mode = 0o644
-	cert.Keep()
-	key.Keep()
-	key.Mode &^= 0o007
-	return cert, key, nil
-}
-
-// mayReplace rejects a file that has other contents than a PEM block of this type, or that has only CA certificates.
-func mayReplace(file, block string) error {
-	text, err := bounded.PEM.ReadFile(file)
-	switch found := renewal.ParseBundle(text); {
-	case errors.Is(err, fs.ErrNotExist), err == nil && len(bytes.TrimSpace(text)) == 0:
-		return nil
-	case err != nil:
-		return err
-	case !bytes.Contains(textfile.PEM(text), []byte(block+"-----")):
-		return fmt.Errorf("%s exists, and has no %s", file, strings.ToLower(block))
-	case len(found.Leaves) == 0 && len(found.CAs) > 0:
-		return fmt.Errorf("%s has the certificate of a CA", file)
-	}
-	return nil
 }
 
 func (r *hostRenewer) run(ctx context.Context, first *client.Client) (err error) {
@@ -196,17 +166,17 @@ func (r *hostRenewer) run(ctx context.Context, first *client.Client) (err error)
 	if c != first {
 		defer func() { err = errors.Join(err, c.Close()) }()
 	}
-	retry, told := backoff.Exponential{First: time.Second, Max: 5 * time.Minute}, ""
+	retry, told := backoff.Exponential{First: time.Second, Max: renewCheckInterval}, ""
 	for {
 		due, err := r.round(ctx, c)
-		wait := min(time.Until(due), renewCheckInterval)
+		wait := min(time.Until(due), r.interval)
 		if err == nil { // otherwise the token could expire long before the certificate is due
 			limited, cancel := context.WithTimeout(ctx, max(wait, time.Second))
 			err = c.EnsureToken(limited, 2*renewCheckInterval)
 			cancel()
-			wait = min(time.Until(due), renewCheckInterval)
+			wait = min(time.Until(due), r.interval)
 		} else {
-			wait = retry.Next()
+			wait = min(retry.Next(), r.interval)
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -226,27 +196,32 @@ func (r *hostRenewer) run(ctx context.Context, first *client.Client) (err error)
 
 // round renews the certificate if it is due, and reloads the server if that is outstanding.
 func (r *hostRenewer) round(ctx context.Context, c *client.Client) (due time.Time, err error) {
-	cert, key, err := r.targets()
+	files, err := r.open(r.commonName)
 	if err != nil {
 		return due, err
 	}
 	// The marker outlives a failed reload and a crash, after which the files are new but the server has the old certificate.
-	marker := filepath.Join(filepath.Dir(cert.Path), "."+filepath.Base(cert.Path)+".reload")
-	leaf, due := r.due(cert.Path, key.Path)
-	if !time.Now().Before(due) || r.mustReplace(ctx, c, leaf) {
+	first := files.all[0].Path
+	marker := filepath.Join(filepath.Dir(first), "."+filepath.Base(first)+".reload")
+	installed := files.installed()
+	if due = r.due(installed); !due.IsZero() {
+		r.pace(installed.Leaves[0])
+	}
+	if !time.Now().Before(due) || r.mustReplace(ctx, c, installed) {
 		// Writing it first also shows whether the folder is writable, before a certificate is issued in vain.
 		_, statErr := os.Stat(marker)
 		if err := os.WriteFile(marker, nil, 0o600); err != nil {
 			return due, err
 		}
-		if err := r.renew(ctx, c, cert, key); err != nil {
+		if err := r.renew(ctx, c, files); err != nil {
 			if errors.Is(statErr, fs.ErrNotExist) {
 				err = errors.Join(err, os.Remove(marker))
 			}
 			return due, err
 		}
 		due = renewal.Due(r.own, r.received)
-		show.Tell(r.inv.Err, "", fmt.Sprintf("Wrote %s. It expires at %s, and is due at %s.", r.certFile,
+		r.pace(r.own)
+		show.Tell(r.inv.Err, "", fmt.Sprintf("Wrote %s. It expires at %s, and is due at %s.", cmp.Or(r.certFile, r.pkcs12File),
 			show.Stamp(r.own.NotAfter), show.Stamp(due.Truncate(time.Second))))
 	}
 	if _, err := os.Stat(marker); errors.Is(err, fs.ErrNotExist) {
@@ -258,43 +233,94 @@ func (r *hostRenewer) round(ctx context.Context, c *client.Client) (due time.Tim
 	return due, os.Remove(marker)
 }
 
-// mustReplace reports whether the CA has revoked a certificate, or asks for its early renewal. If it cannot say, the certificate stays.
-func (r *hostRenewer) mustReplace(ctx context.Context, c *client.Client, leaf *x509.Certificate) bool {
+// pace checks a short-lived certificate more often, so that a renewal that has failed is repeated in time.
+func (r *hostRenewer) pace(leaf *x509.Certificate) {
+	start := leaf.NotBefore
+	if leaf.Equal(r.own) {
+		start = r.received
+	}
+	r.interval = min(max(leaf.NotAfter.Sub(start)/30, time.Second), renewCheckInterval)
+}
+
+// mustReplace reports whether the mount has revoked a certificate, asks for its renewal, or has no CA for it. If the cluster cannot say,
+// the certificate stays.
+func (r *hostRenewer) mustReplace(ctx context.Context, c *client.Client, installed renewal.Bundle) bool {
 	var status struct {
-		Revoked int64 `json:"revocation_time"`
-		Early   bool  `json:"renew_early"`
+		Certificate string `json:"certificate"`
+		Revoked     int64  `json:"revocation_time"`
+		Early       bool   `json:"renew_early"`
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	serial := strings.ReplaceAll(fmt.Sprintf("% x", leaf.SerialNumber.Bytes()), " ", "-")
+	leaf := installed.Leaves[0]
+	serial := cmp.Or(strings.ReplaceAll(fmt.Sprintf("% x", leaf.SerialNumber.Bytes()), " ", "-"), "00")
 	answer, err := c.Paths.Read(ctx, r.mount.In("cert", serial), client.PathOptions{})
-	return err == nil && answer.Decode(&status) == nil && (status.Revoked > 0 || status.Early)
+	if err == nil {
+		err = answer.Decode(&status)
+	}
+	switch {
+	case err != nil && !errors.Is(err, client.ErrNotFound):
+		return false
+	case slices.ContainsFunc(renewal.ParseBundle([]byte(status.Certificate)).Leaves, leaf.Equal):
+		return status.Revoked > 0 || status.Early
+	}
+	good, err := r.hasIssuer(ctx, c, installed) // it is from elsewhere, or its role has no_store
+	return err == nil && !good
 }
 
-// due returns the certificate in the files, and when it must be replaced; nil and zero: at once.
-func (r *hostRenewer) due(certFile, keyFile string) (*x509.Certificate, time.Time) {
-	certText, certErr := bounded.PEM.ReadFile(certFile)
-	keyText, keyErr := bounded.PEM.ReadFile(keyFile)
-	leaves, names := renewal.ParseBundle(certText).Leaves, append([]string{r.commonName}, r.altNames...)
+// hasIssuer reports whether an issuer of the mount has signed a certificate, and its chain is intact.
+func (r *hostRenewer) hasIssuer(ctx context.Context, c *client.Client, installed renewal.Bundle) (good bool, _ error) {
+	all, err := issuersAt(ctx, c, r.mount.In("issuers"))
+	if err != nil {
+		return false, err
+	}
+	for _, i := range slices.Backward(all) {
+		var issuer struct{ Certificate string }
+		answer, err := c.Paths.Read(ctx, r.mount.In("issuer", i.ID, "json"), client.PathOptions{})
+		if err == nil {
+			err = answer.Decode(&issuer)
+		}
+		if err != nil {
+			return false, err
+		}
+		cas := renewal.ParseBundle([]byte(issuer.Certificate)).CAs
+		if len(cas) == 0 || !bytes.Equal(cas[0].RawSubject, installed.Leaves[0].RawIssuer) || installed.Leaves[0].CheckSignatureFrom(cas[0]) != nil {
+			continue
+		}
+		if slices.ContainsFunc(installed.CAs, cas[0].Equal) { // the server sends this one, whatever others have the same key
+			return !i.Broken, nil
+		}
+		good = good || !i.Broken
+	}
+	return good, nil
+}
+
+// due returns when the installed certificate must be replaced; zero: at once.
+func (r *hostRenewer) due(installed renewal.Bundle) time.Time {
+	names := append([]string{r.commonName}, r.altNames...)
 	for _, ip := range r.ips {
 		names = append(names, ip.String())
 	}
 	switch {
-	case certErr != nil || keyErr != nil || len(leaves) == 0 || renewal.ParseBundle(keyText).KeyOf(leaves[0]) == nil:
-		return nil, time.Time{}
-	case leaves[0].Equal(r.own): // even if the CA has left out a name: it would do so again
-		return r.own, renewal.Due(r.own, r.received)
-	case !renewal.HasNames(leaves[0], names...):
-		return nil, time.Time{}
+	case len(installed.Leaves) == 0:
+		return time.Time{}
+	case installed.Leaves[0].Equal(r.own): // even if the CA has left out a name: it would do so again
+		return renewal.Due(r.own, r.received)
+	case !renewal.HasNames(installed.Leaves[0], names...):
+		return time.Time{}
 	}
-	return leaves[0], renewal.Due(leaves[0], time.Time{})
+	return renewal.Due(installed.Leaves[0], time.Time{})
 }
 
-func (r *hostRenewer) renew(ctx context.Context, c *client.Client, cert, key outfile.Target) error {
-	keyText, issued, err := r.request(ctx, c, cmp.Or(r.keyType, "ec-p256"))
+func (r *hostRenewer) renew(ctx context.Context, c *client.Client, files *openFiles) error {
+	instance, err := files.instance()
+	if err != nil {
+		return err
+	}
+	keyText, issued, err := r.request(ctx, c, cmp.Or(r.keyType, "ec-p256"), instance)
 	if r.keyType == "" && errors.Is(err, client.ErrInvalid) { // roles require RSA unless they say otherwise
 		first := err
-		if keyText, issued, err = r.request(ctx, c, "rsa-2048"); err != nil && err.Error() != first.Error() {
+		if keyText, issued, err = r.request(ctx, c, "rsa-2048", instance); err != nil && err.Error() != first.Error() {
 			err = fmt.Errorf("with an ec-p256 key: %v; with an rsa-2048 key: %w", first, err)
 		}
 	}
@@ -312,33 +338,15 @@ func (r *hostRenewer) renew(ctx context.Context, c *client.Client, cert, key out
 			chain = append(chain, renewal.PEM(ca)...)
 		}
 	}
-	if err := writeKeyPair(cert, key, chain, keyText); err != nil {
+	if err := files.write(chain, keyText); err != nil {
 		return err
 	}
 	r.own, r.received = issued.Leaves[0], time.Now()
 	return nil
 }
 
-// writeKeyPair replaces both files, or neither. A crash in between leaves a pair that does not match, which the next run replaces.
-func writeKeyPair(cert, key outfile.Target, chain, keyText []byte) error {
-	if cert.Path == key.Path {
-		return key.Write(slices.Concat(chain, keyText))
-	}
-	before, err := bounded.PEM.ReadFile(key.Path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := key.Write(keyText); err != nil {
-		return err
-	}
-	if err = cert.Write(chain); err != nil && before != nil {
-		err = errors.Join(err, key.Write(before))
-	}
-	return err
-}
-
 // request generates a key, and has it signed.
-func (r *hostRenewer) request(ctx context.Context, c *client.Client, keyType string) (keyText []byte, issued renewal.Bundle, err error) {
+func (r *hostRenewer) request(ctx context.Context, c *client.Client, keyType, instance string) (keyText []byte, issued renewal.Bundle, err error) {
 	private, err := hostKeyTypes[keyType]()
 	if err != nil {
 		return nil, issued, err
@@ -357,7 +365,7 @@ func (r *hostRenewer) request(ctx context.Context, c *client.Client, keyType str
 		return nil, issued, fmt.Errorf("making a certificate request: %w", err)
 	}
 	body := map[string]any{"csr": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})), "common_name": r.commonName,
-		"alt_names": strings.Join(request.DNSNames, ","), "ip_sans": strings.Join(ips, ","), "renewer": "conclave pki renew"}
+		"alt_names": strings.Join(request.DNSNames, ","), "ip_sans": strings.Join(ips, ","), "renewer": "conclave pki renew", "instance": instance}
 	if r.ttl != "" {
 		body["ttl"] = r.ttl
 	}

@@ -64,6 +64,20 @@ func (s *scriptedCA) Call(ctx context.Context, r *conclavev1.CallPathRequest) (*
 	return s.CallOnce(ctx, r)
 }
 
+// writeSelfSignedCA does what "openssl req -x509" does, with the key of the present files.
+func writeSelfSignedCA(t *testing.T, name, cert, key string) {
+	pair, err := tls.LoadX509KeyPair(cert, key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: time.Now(), NotAfter: time.Now().Add(time.Hour), IsCA: true,
+		BasicConstraintsValid: true}
+	der, err := x509.CreateCertificate(rand.Reader, c, c, pair.Leaf.PublicKey, pair.PrivateKey)
+	if err := errors.Join(err, os.WriteFile(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // A certificate is replaced exactly when it has to be, and its server is then reloaded until that succeeds.
 func TestRenewOnce(t *testing.T) {
 	ca, dir := new(scriptedCA), t.TempDir()
@@ -74,6 +88,9 @@ func TestRenewOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	password := filepath.Join(dir, "password")
+	store := " --pkcs12-file " + filepath.Join(dir, "c.p12") + " --pkcs12-password-file " + password
+	selfSigned := func(name string) { writeSelfSignedCA(t, name, cert, key) }
 	for _, step := range []struct {
 		what, line       string
 		before           func()
@@ -94,6 +111,15 @@ func TestRenewOnce(t *testing.T) {
 		{what: "a missing program", line: "web --alt-names x.example -- ./absent", failure: "cannot run"},
 		{what: "a missing folder", line: "web --cert-file " + dir + "/no/c.pem", failure: "cannot be written"},
 		{what: "a certificate as the key file", line: "web --key-file " + cert, failure: "has no private key"},
+		{what: "a CA as the certificate file", line: "web", failure: "certificate of a CA", before: func() { selfSigned("Root") }},
+		{what: "a placeholder", line: "web", issues: true, before: func() { ca.age.Store(0); selfSigned("www.example") }},
+		{what: "a key store too", line: "web" + store, issues: true, before: func() { must(os.WriteFile(password, []byte("s3cret\r\n"), 0o600)) }},
+		{what: "a fresh key store", line: "web" + store},
+		{what: "a key store with another certificate", line: "web --alt-names y.example", issues: true},
+		{what: "an outdated key store", line: "web" + store, issues: true},
+		{what: "another password", line: "web" + store, failure: "password", before: func() { must(os.WriteFile(password, nil, 0)) }},
+		{what: "no password", line: "web --pkcs12-file x", failure: "need each other"},
+		{what: "PEM as the key store", line: "web" + store + " --pkcs12-file " + key, failure: "not a PKCS #12 file"},
 		{what: "one file", line: "web", keyFile: cert, issues: true, before: func() { ca.age.Store(0); must(os.Remove(cert)) }},
 		{what: "one file again", line: "web", keyFile: cert},
 	} {

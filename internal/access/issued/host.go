@@ -14,6 +14,7 @@ type Host interface {
 	Irrevocable(c *engine.Call, kind Kind, ttl time.Duration) error
 	Stopped(*engine.Author) (bool, error)
 	Certified(*engine.Call, *x509.Certificate) (by Chain, revoked bool, err error)
+	SignatureOf(*engine.Call, *x509.Certificate) (Signature, error)
 }
 
 // ByService is By with Service, for records that have an issuer from feature level 9 on. Below that level it returns nil.
@@ -58,6 +59,23 @@ type Authority interface {
 	Certified(*engine.Call, *x509.Certificate) (by Chain, revoked bool, err error)
 	// RevokedCertificates returns all unexpired ones that Certified reports as revoked.
 	RevokedCertificates(*engine.Call) ([]*x509.Certificate, error)
+	// Signature returns the zero value unless the mount has signed a CA's certificate, and has the signer's key.
+	Signature(*engine.Call, *x509.Certificate) (Signature, error)
+}
+
+// A Signature is what an Authority knows of a CA that it has signed.
+type Signature struct {
+	Signer        *x509.Certificate
+	Revoked       bool // the CA that was signed
+	SignerRevoked bool
+}
+
+// SignatureOf asks the other Authorities of the cluster.
+func SignatureOf(c *engine.Call, ca *x509.Certificate) (Signature, error) {
+	if h, ok := c.Tx.(Host); ok {
+		return h.SignatureOf(c, ca)
+	}
+	return Signature{}, nil
 }
 
 // Certified asks each Authority of the cluster.

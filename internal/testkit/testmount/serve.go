@@ -235,6 +235,11 @@ func (t *transaction) Irrevocable(_ *engine.Call, kind issued.Kind, ttl time.Dur
 // Stopped knows no author, because the transaction is no engine.Authors.
 func (t *transaction) Stopped(*engine.Author) (bool, error) { return false, t.count() }
 
+// SignatureOf knows no other mount.
+func (t *transaction) SignatureOf(*engine.Call, *x509.Certificate) (issued.Signature, error) {
+	return issued.Signature{}, t.count()
+}
+
 // Certified knows no other mount.
 func (t *transaction) Certified(*engine.Call, *x509.Certificate) (issued.Chain, bool, error) {
 	return nil, false, t.count()
