@@ -65,10 +65,13 @@ func TestWhatGoesTogether(t *testing.T) {
 	for _, a := range kinds {
 		for _, b := range kinds {
 			want := (a == network || b == network) && a != alone && b != alone && a != damage && b != damage
-			if got := compatible(fault{kind: a}, fault{kind: b}); got != want {
+			if got := compatible(fault{name: "a", kind: a}, fault{name: "b", kind: b}); got != want {
 				t.Errorf("%d and %d together: %v", a, b, got)
 			}
 		}
+	}
+	if f := (fault{name: "a", kind: network}); compatible(f, f) {
+		t.Error("a fault goes together with itself")
 	}
 }
 
