@@ -31,6 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/command/reload"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
@@ -56,7 +57,6 @@ Without --once the command keeps running, and retries after failures.
 const (
 	// renewCheckInterval bounds each wait, because a file may be deleted, and timers stand still while the machine sleeps.
 	renewCheckInterval = time.Minute
-	reloadTimeout      = 2 * time.Minute
 	statusTimeout      = 5 * time.Second
 )
 
@@ -393,13 +393,8 @@ func (r *hostRenewer) runReload(ctx context.Context) error {
 	if len(r.reload) == 0 {
 		return nil
 	}
-	token, _ := r.inv.Token() // without one, there is none to hide
-	ctx, cancel := context.WithTimeoutCause(ctx, reloadTimeout, fmt.Errorf("it was killed after %v", reloadTimeout))
-	defer cancel()
-	cmd := exec.CommandContext(ctx, r.reload[0], r.reload[1:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = cli.WithoutToken(os.Environ(), token), r.inv.Out, r.inv.Err, time.Second
-	if err := cmd.Run(); cmd.ProcessState == nil || !cmd.ProcessState.Success() { // a server that it has started may keep its output open
-		return fmt.Errorf("the new certificate is written, but the reload command has failed: %w", cmp.Or(context.Cause(ctx), err))
+	if err := reload.Run(ctx, r.inv, r.reload); err != nil {
+		return fmt.Errorf("the new certificate is written, but the reload command has failed: %w", err)
 	}
 	return nil
 }

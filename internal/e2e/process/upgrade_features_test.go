@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -92,6 +93,8 @@ func features(t *testing.T) []feature {
 		{8, `POST auth/userpass/users/shared {"disable_password_change": true}`},
 		{8, `POST auth/userpass/users/migrated {"cutover": true}`},
 		{8, `POST sys/mounts/ssh {"type": "ssh"}`},
+		{9, `POST ssh/roles/unstored {"allow_user_certificates": true, "no_store": true}`},
+		{9, `POST ssh/revoke {"key_id": "gone"}`},
 		{8, `POST sys/mounts/aws {"type": "aws"}`},
 		{8, `POST sys/mounts/kubernetes {"type": "kubernetes"}`},
 		{8, `POST sys/mounts/ldap {"type": "ldap"}`},
@@ -100,6 +103,7 @@ func features(t *testing.T) []feature {
 		{8, `POST pki/root/generate/internal {"common_name": "Root", "key_type": "ec"}`},
 		{8, `POST pki/roles/web {"allow_any_name": true, "key_type": "ec", "ttl": "1h"}`},
 		{8, `POST pki/issue/web {"common_name": "shop.example.com"}`},
+		{8, `POST pki/issue/web {"common_name": "shop.example.com", "instance": "a"}`},
 		{8, `POST sys/mounts/old-ssh {"type": "ssh"}`},
 		{8, `POST sys/remount {"from": "old-ssh", "to": "new-ssh"}`},
 		{8, `POST auth/approle/role/migrated {"cutover": true}`},
@@ -211,8 +215,10 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 		if needsLevel7 && level < 7 && got.status == http.StatusNotFound { // the request that creates it was rejected
 			continue
 		}
-		if got.status >= http.StatusBadRequest && (strings.Contains(f.request, " pki/") || strings.Contains(f.request, `"old-ssh"`) ||
-			level < 8 && strings.Contains(f.request, " sys/syncs/")) { // likewise
+		needsLevel8 := slices.ContainsFunc([]string{" pki/", `"old-ssh"`, " sys/syncs/", " ssh/", " public/"}, func(part string) bool {
+			return strings.Contains(f.request, part)
+		})
+		if needsLevel8 && level < 8 && got.status >= http.StatusBadRequest { // likewise
 			continue
 		}
 		if got.status != http.StatusBadRequest || !strings.Contains(got.text, "upgrade all nodes first") {
