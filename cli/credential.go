@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
@@ -102,11 +103,16 @@ func readSecretFile(name string) (string, error) {
 	return secretText(bounded.Credential.ReadFile(name))
 }
 
-// secretText decodes a credential that was read.
+// secretText decodes a credential that was read. A certificate or a key may be in a binary format.
 func secretText(raw []byte, err error) (string, error) {
 	if err != nil {
 		return "", err
 	}
 	text, err := textfile.Decode(raw)
+	if err != nil {
+		if converted := certfile.Text(raw); converted != "" {
+			return converted, nil
+		}
+	}
 	return string(text), err
 }

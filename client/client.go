@@ -152,6 +152,8 @@ type NodeStatus struct {
 	Backups *ScheduledBackups
 	// HTTPURL is this node's URL for browsers and Vault clients; empty: none.
 	HTTPURL string
+	// PKIURL is where clients get CA certificates, CRLs and OCSP over plain HTTP; empty: this node has no such listener.
+	PKIURL string
 	// FailingUnsealProviders are the auto-unseal providers of a sealed node whose last call failed.
 	FailingUnsealProviders []string
 	// LocalTime is the node's own wall clock; zero: its release does not report it.
@@ -224,6 +226,7 @@ func NodeStatusFromProto(s *conclavev1.GetStatusResponse) NodeStatus {
 		Backups:          backups,
 		AuthorityChange:  authorityChangeFromProto(s.GetAuthorityChange()),
 		HTTPURL:          s.GetHttpUrl(),
+		PKIURL:           s.GetPkiUrl(),
 		LocalTime:        timeFromProto(s.GetLocalTime()),
 
 		Site: s.GetSite(), Sites: sitesFromProto(s.GetSites()), Epoch: s.GetEpoch(), Promotion: promotionFromProto(s.GetPromotion()),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -205,7 +206,7 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 	if len(pem) == 0 {
 		return out, nil // the system's root CAs
 	}
-	if out.RootCAs = textfile.Authorities(pem); out.RootCAs == nil {
+	if out.RootCAs = x509.NewCertPool(); !out.RootCAs.AppendCertsFromPEM(textfile.PEM(pem)) {
 		return nil, fmt.Errorf("reading the CA certificate: no PEM certificate in %s", caName(c.CAFile))
 	}
 	return out, nil

@@ -164,7 +164,7 @@ func (t *tx) warnOfRemainingTokens(warnings []string, m *mounts.Mount, names []s
 func (t *tx) checkCopy(m *mounts.Mount, route *engine.Route, answer *engine.Answer, failure error) error {
 	class := m.Manifest.ClassOf(route)
 	question, asks := errors.AsType[*engine.Question](failure)
-	calls := asks && question.Outside && class&manifest.CallsMembers == 0 || failure == nil && (len(answer.Before) > 0 || answer.Intent != nil)
+	calls := asks && question.Outside && class&manifest.CallsMembers == 0 || failure == nil && (len(answer.Before) > 0 || answer.Intent != nil && answer.Intent.Wake == "")
 	if calls {
 		invariant.Check(class == 0 || class&manifest.Calls != 0,
 			"the manifest of %s does not say that %v %s calls an external system", m.Type, route.Verb, route.Path)

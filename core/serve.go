@@ -30,6 +30,8 @@ type Request struct {
 	// Head means that the caller of a read wants only the response headers. Only routes that return an engine.Raw and write nothing
 	// accept it, because other reads may create a credential that would never be delivered.
 	Head bool
+	// Public limits the request to routes that return only public data and write nothing. It is for listeners without TLS.
+	Public bool
 	// A positive WrapTTL wraps the response for that long.
 	WrapTTL time.Duration
 	Read    *conclavev1.ReadOptions
@@ -182,7 +184,7 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 	case !known && sent && q.typed.kind != "":
 		out.missed = &engine.InvalidError{Why: "this mount is not of the type " + q.typed.kind + ": use read, write, list and delete with the whole path"}
 		return out, nil
-	case !known:
+	case !known, q.Public && (match.Route == nil || !match.Route.Public || match.Route.Writes):
 		out.missed = unsupported(ErrNoRoute)
 		return out, nil
 	case match.Route == nil, q.Head && (!match.Route.AnswersRaw() || match.Route.Writes):

@@ -23,6 +23,9 @@ type Intent struct {
 	System string
 	// Undo has everything needed to undo or renew the effect. It is stored, encrypted, with the lease.
 	Undo []byte
+	// Wake replaces Undo for an effect within the mount. When the lease ends, the Waker gets this reason, so the backend needs no
+	// Effects. Such a lease cannot be Renewable.
+	Wake string
 	// Within is how long Act may take.
 	Within time.Duration
 	// Parallel limits one node's concurrent requests to the system; 0 means 32. Others wait before they commit anything.

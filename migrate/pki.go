@@ -13,7 +13,7 @@ var pkiRows = []row{
 	{path: "issuer/", listed: "issuers", kind: Settings, custom: (*pass).pkiIssuer},
 	{path: "config/issuers", kind: Settings},
 	{path: "cert/", listed: "certs/revoked", kind: Settings, custom: (*pass).pkiRevocation},
-	{path: "roles/", kind: Roles, lacks: pkiLeases},
+	{path: "roles/", kind: Roles},
 	{path: "config/acme", kind: Settings, initial: fields{"enabled": false}, shape: enabledACME,
 		lacks: always("the source does not export ACME accounts",
 			"Clients must register again, with new keys for external account binding if that is required.")},
@@ -71,14 +71,6 @@ func (p *pass) pkiRevocation(ctx context.Context, mount, serial string) (changed
 		return false, err
 	}
 	return p.settle(path, "", func() error { return p.target.write(ctx, mount+"revoke", fields{"certificate": from["certificate"]}) })
-}
-
-func pkiLeases(f fields) (why, next string) {
-	if f["generate_lease"] != true {
-		return "", ""
-	}
-	f["generate_lease"] = false
-	return "certificates have no leases here, so revoking a token does not revoke them", "Give the role a short max_ttl, and revoke by serial number."
 }
 
 // enabledACME skips an unused configuration, so that the cluster keeps its stricter defaults.

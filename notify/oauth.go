@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 )
@@ -88,7 +89,7 @@ func (t *target) requestToken(ctx context.Context) (*oauth2.Token, error) {
 	if err != nil {
 		return nil, err
 	}
-	roots.AppendCertsFromPEM([]byte(t.Authority))
+	roots.AppendCertsFromPEM(certfile.PEM([]byte(t.Authority)))
 	client := httpclient.New(httpclient.Options{TLS: &tls.Config{RootCAs: roots}})
 	asked := watchPauses(client)
 	config := clientcredentials.Config{TokenURL: t.TokenURL, ClientID: t.ClientID, ClientSecret: string(t.ClientSecret),

@@ -13,7 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/internal/bounded"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 )
 
 // An AuditSinkConfig configures a destination for audit records in addition to the file.
@@ -226,7 +226,7 @@ func (c tlsCollector) authorities() (*x509.CertPool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot be read: %w", err)
 	}
-	roots := textfile.Authorities(text)
+	roots := certfile.Authorities(text)
 	if roots == nil {
 		return nil, fmt.Errorf("%s holds no certificate in PEM", c.caFile)
 	}

@@ -43,6 +43,7 @@ type Config struct {
 	Join    JoinConfig
 	Unseal  UnsealConfig
 	Metrics MetricsConfig
+	PKI     PKIConfig
 	Tracing TracingConfig
 	Limits  LimitsConfig
 	Raft    RaftConfig
@@ -291,6 +292,7 @@ func (c *Config) validateAddresses(wrong settingError) {
 	}
 	c.HTTP.validate(wrong)
 	c.Metrics.validate(wrong)
+	c.PKI.validate(wrong)
 	c.validatePorts(wrong)
 	if (c.API.TLSCertFile == "") != (c.API.TLSKeyFile == "") {
 		wrong("api.tls_cert_file", "and api.tls_key_file must be set together")
@@ -300,7 +302,7 @@ func (c *Config) validateAddresses(wrong settingError) {
 // validatePorts detects two listeners on one port. Port 0 means any free port.
 func (c *Config) validatePorts(wrong settingError) {
 	listeners := []struct{ key, address string }{{"api.address", c.API.Address}, {"http.address", c.HTTP.Address},
-		{"peer.address", c.Peer.Address}, {"gossip.address", c.Gossip.Address}, {"metrics.address", c.Metrics.Address}}
+		{"peer.address", c.Peer.Address}, {"gossip.address", c.Gossip.Address}, {"metrics.address", c.Metrics.Address}, {"pki.address", c.PKI.Address}}
 	for i, l := range listeners {
 		for _, earlier := range listeners[:i] {
 			if samePort(l.address, earlier.address) {

@@ -10,10 +10,11 @@ import (
 
 // listeners are the node's ports.
 type listeners struct {
-	api, peer     net.Listener
-	gossip        *reservedPort
-	http, metrics *httpServer // nil: none
-	httpURL       string      // the node's URL for Vault clients; "": none
+	api, peer          net.Listener
+	gossip             *reservedPort
+	http, metrics, pki *httpServer // nil: none
+	httpURL            string      // the node's URL for Vault clients; "": none
+	pkiURL             string      // where clients reach pki; "": none
 }
 
 // A PortError reports an address that cannot be bound.
@@ -50,7 +51,7 @@ func (l *listeners) listen(cfg *Config, logger *slog.Logger) (err error) {
 	cfg.API.Advertise = advertised(cfg.API.ListenConfig, l.api.Addr())
 	cfg.Peer.Advertise = advertised(cfg.Peer, l.peer.Addr())
 	l.httpURL = cfg.HTTP.url(l.httpAddress(), cfg.API.Advertise)
-	return nil
+	return l.openPKI(cfg.PKI, cfg.API.Advertise)
 }
 
 func listenTCP(setting, address string) (net.Listener, error) {
@@ -84,7 +85,7 @@ func gossipAdvertised(cfg ListenConfig) (string, error) {
 
 // close releases ports that were never served.
 func (l *listeners) close() error {
-	err := errors.Join(l.http.close(context.Background()), l.metrics.close(context.Background()), l.gossip.release())
+	err := errors.Join(l.http.close(context.Background()), l.metrics.close(context.Background()), l.pki.close(context.Background()), l.gossip.release())
 	for _, each := range []interface{ Close() error }{l.api, l.peer} {
 		if each != nil {
 			err = errors.Join(err, each.Close())

@@ -121,6 +121,7 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 	}
 	n.serveHTTP()
 	n.serveMetrics()
+	n.servePKI()
 	go func() { n.served <- n.api.Serve(n.clients.listen(n.cfg.API.Proxies.Protocol.Listen(n.listeners.api))) }()
 	go n.publishReadiness()
 	go n.disks.Watch(n.closed)
@@ -196,7 +197,7 @@ func (n *Node) shutDown() error {
 		stop := context.AfterFunc(ctx, n.dir.disk.Close) // otherwise a write that waits for disk space blocks shutdown
 		defer stop()
 	}
-	errs = append(errs, n.listeners.http.close(ctx), n.listeners.metrics.close(ctx))
+	errs = append(errs, n.listeners.http.close(ctx), n.listeners.metrics.close(ctx), n.listeners.pki.close(ctx))
 	if n.api != nil {
 		n.api.Close(ctx)
 	}

@@ -79,7 +79,7 @@ func readApplied(machine *fsm.Machine, see func(*fsm.View) error) error {
 // Status implements grpc.Node. It is unauthenticated, and reveals no names.
 func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error) {
 	id, m := n.current()
-	s := &conclavev1.GetStatusResponse{NodeId: id.NodeID, NodeName: n.cfg.NodeName, HttpUrl: n.listeners.httpURL,
+	s := &conclavev1.GetStatusResponse{NodeId: id.NodeID, NodeName: n.cfg.NodeName, HttpUrl: n.listeners.httpURL, PkiUrl: n.listeners.pkiURL,
 		Version: Version, Sealed: true, Role: "uninitialized",
 		LocalTime: timestamppb.New(localTime())}
 	if m == nil {

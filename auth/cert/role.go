@@ -11,7 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 )
 
 // constraints are what readers see of a role. roleRequest says what each means.
@@ -125,7 +125,7 @@ func (r *role) check() error {
 
 // trusted returns the certificates of the role; none if its text has anything else.
 func (r *role) trusted() (all []*x509.Certificate) {
-	for block, rest := pem.Decode(textfile.PEM([]byte(r.Certificate))); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(certfile.PEM([]byte(r.Certificate))); block != nil; block, rest = pem.Decode(rest) {
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
 			return nil

@@ -16,6 +16,7 @@ import (
 
 	gojose "github.com/go-jose/go-jose/v4"
 
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -48,7 +49,7 @@ func ParseKeys(texts []string) ([]Key, error) {
 
 // parsePEM reads a public key or a certificate.
 func parsePEM(text string) (crypto.PublicKey, error) {
-	block, rest := pem.Decode(textfile.PEM([]byte(text)))
+	block, rest := pem.Decode(certfile.PEM([]byte(text)))
 	if block == nil || len(bytes.TrimSpace(rest)) > 0 {
 		return nil, errKey
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine/reach"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/internal/panics"
 )
@@ -62,7 +62,7 @@ func BadURL(text string) string {
 func TLS(ca string) (*tls.Config, error) {
 	trust := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca != "" {
-		if trust.RootCAs = textfile.Authorities([]byte(ca)); trust.RootCAs == nil {
+		if trust.RootCAs = certfile.Authorities([]byte(ca)); trust.RootCAs == nil {
 			return nil, errors.New("reading the issuer's CA certificates: no certificate found")
 		}
 	}

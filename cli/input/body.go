@@ -3,6 +3,7 @@ package input
 import (
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"io"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -41,6 +43,12 @@ func ParseBody(stdin io.Reader, warnings io.Writer, args []string, typed ...stri
 			text, err := textfile.Decode(v.Reveal()) // it may be UTF-16 text
 			if err != nil && name == "crl" {         // the usual form of a CRL is DER, which the cert auth method takes in base64
 				text, err = base64.StdEncoding.AppendEncode(nil, v.Reveal()), nil
+			}
+			if err != nil {
+				if converted := certfile.Text(v.Reveal()); converted != "" {
+					text, err = []byte(converted), nil
+					show.Tell(warnings, "note", fmt.Sprintf("field %q is a binary certificate or key file, and is sent as text", name))
+				}
 			}
 			if err != nil {
 				return nil, exit.UsageError("Save it as UTF-8, or encode it, for example with base64.",

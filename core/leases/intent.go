@@ -70,7 +70,7 @@ func (t *Tx) Undoing(visit func(undo []byte)) error {
 
 // Intend stages the pending lease of an intent and returns the lease's id.
 func (t *Tx) Intend(m *mounts.Mount, path string, i *engine.Intent) (*Intent, string, error) {
-	if i.Act == nil || i.System == "" || i.Within <= 0 || len(i.Undo) > maxUndo {
+	if i.Act == nil || i.System == "" || i.Within <= 0 || len(i.Undo) > maxUndo || i.Wake != "" && i.Renewable {
 		return nil, "", fmt.Errorf("a mount of type %s returned an incomplete intent", m.Type)
 	}
 	if err := OwnsOutside(t.View); err != nil {
@@ -111,7 +111,8 @@ func (t *Tx) Intend(m *mounts.Mount, path string, i *engine.Intent) (*Intent, st
 	if err != nil {
 		return nil, "", err
 	}
-	if op.Value, err = t.SealLease(key, &storev1.LeaseData{Id: id, Mount: m.ID, Undo: i.Undo, Fixed: !i.Renewable, Issuers: issuers}); err != nil {
+	if op.Value, err = t.SealLease(key, &storev1.LeaseData{Id: id, Mount: m.ID, Undo: i.Undo, Wake: i.Wake, Fixed: !i.Renewable,
+		Issuers: issuers}); err != nil {
 		return nil, "", err
 	}
 	t.Stage(op)

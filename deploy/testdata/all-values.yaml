@@ -26,6 +26,7 @@ extraContainers:
 service: {type: LoadBalancer, annotations: {example.org/internal: "true"}}
 serviceAccount: {reviewTokens: true, annotations: {example.org/role: conclave}}
 metrics: {enabled: false}
+pki: {enabled: true, url: "http://pki.example.org", serviceType: LoadBalancer}
 antiAffinity: preferred
 resources: {limits: {memory: 2Gi}}
 stopDelaySeconds: 20

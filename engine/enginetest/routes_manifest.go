@@ -23,7 +23,8 @@ func (s *routeSuite) declared() {
 		}
 	}
 	question, asks := errors.AsType[*engine.Question](got.err)
-	if (asks && question.Outside || got.answer.Intent != nil || got.answer.Before != nil) && m.ClassOf(got.route)&manifest.Calls == 0 {
+	intends := got.answer.Intent != nil && got.answer.Intent.Wake == ""
+	if (asks && question.Outside || intends || got.answer.Before != nil) && m.ClassOf(got.route)&manifest.Calls == 0 {
 		s.Errorf("the manifest does not say that %v %s calls an external system", got.route.Verb, got.route.Path)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -69,7 +70,7 @@ func (b Backend) writeAccount(c *engine.Call, q *accountWrite, _ string, old *ac
 		return nil, invalid("directory_url and key_type cannot change: create another account, and name it in the roles")
 	case !isHTTPS(a.Directory):
 		return nil, invalid("directory_url must have the form https://host/path")
-	case a.TrustedCA != "" && (len(a.TrustedCA) > 64<<10 || textfile.Authorities([]byte(a.TrustedCA)) == nil):
+	case a.TrustedCA != "" && (len(a.TrustedCA) > 64<<10 || certfile.Authorities([]byte(a.TrustedCA)) == nil):
 		return nil, invalid("trusted_ca must be at most 64 KiB of PEM certificates")
 	case len(a.Contacts) > 10 || slices.ContainsFunc(a.Contacts, func(s string) bool { return !isMailbox(s) }):
 		return nil, invalid("email_contacts must be at most 10 addresses such as ops@example.com")

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/ldap/wire"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -205,12 +206,12 @@ func (f *config) tls(host string) (*tls.Config, error) {
 		return nil, invalid("tls_min_version must be tls12 or tls13")
 	}
 	if f.Certificate != "" {
-		if out.RootCAs = textfile.Authorities([]byte(f.Certificate)); out.RootCAs == nil {
+		if out.RootCAs = certfile.Authorities([]byte(f.Certificate)); out.RootCAs == nil {
 			return nil, invalid("the field certificate holds no certificate in PEM")
 		}
 	}
 	if f.ClientCert != "" || f.ClientKey != "" {
-		own, err := tls.X509KeyPair(textfile.PEM([]byte(f.ClientCert)), textfile.PEM([]byte(f.ClientKey)))
+		own, err := tls.X509KeyPair(certfile.PEM([]byte(f.ClientCert)), certfile.PEM([]byte(f.ClientKey)))
 		if err != nil {
 			return nil, invalid("client_tls_cert and client_tls_key must be a certificate and its key, in PEM")
 		}

@@ -56,6 +56,8 @@ func (*Backend) Wake(c *engine.Call, reason string) error {
 		return startAutoTidy(c, rest)
 	case wakeCRLs:
 		return updateCRLs(c)
+	case wakeLease:
+		return endLease(c, rest)
 	case wakeChallenge:
 		return validateChallenge(c, rest)
 	}

@@ -8,10 +8,12 @@ import (
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"encoding/hex"
+	"errors"
 	"net"
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -28,6 +30,9 @@ func (f *caFields) template(key crypto.PublicKey) (*x509.Certificate, error) {
 	n, err := f.nameFields.parse()
 	if err != nil {
 		return nil, err
+	}
+	if n.literal = true; tooLong(n.common) {
+		return nil, invalid("common_name is longer than %d characters, which RFC 5280 forbids: choose a shorter one", maxCommonName)
 	}
 	t, err := usageFields{KeyUsage: f.KeyUsage}.parse()
 	if err := cmp.Or(err, f.formats.check(), n.normalize(bool(f.ExcludeCN))); err != nil {
@@ -53,7 +58,8 @@ type constraintFields struct {
 	ExcludedURIs    engine.Strings   `json:"excluded_uri_domains" doc:"domains of URIs that the CA cannot certify"`
 }
 
-func (f *constraintFields) setIn(c *engine.Call, t *x509.Certificate) (err error) {
+// setIn completes the template of a CA. A notAfter replaces that of the request, and is not limited by the mount.
+func (f *constraintFields) setIn(c *engine.Call, t *x509.Certificate, notAfter engine.Text) (err error) {
 	domains := func(texts []string) (out []string) {
 		for _, text := range texts {
 			rest, below := strings.CutPrefix(text, ".") // only subdomains
@@ -83,7 +89,7 @@ func (f *constraintFields) setIn(c *engine.Call, t *x509.Certificate) (err error
 	if t.MaxPathLen = -1; f.MaxPathLength != nil && *f.MaxPathLength >= 0 {
 		t.MaxPathLen, t.MaxPathLenZero = int(min(*f.MaxPathLength, maxAuthorities)), *f.MaxPathLength == 0
 	}
-	r := role{Backdate: defaultBackdate}
+	r := role{Backdate: defaultBackdate, NotAfter: notAfter}
 	engine.Set(&r.Backdate, f.Backdate)
 	return cmp.Or(err, r.setValidity(c, f.lifetimeFields, t))
 }
@@ -144,7 +150,7 @@ type intermediateRequest struct {
 	issuerRef
 	caFields
 	constraintFields
-	CSR          engine.Text `json:"csr" limit:"1MiB" doc:"certificate signing request in PEM"`
+	CSR          engine.Text `json:"csr" limit:"1MiB" doc:"certificate signing request in PEM, or DER in base64"`
 	UseCSRValues engine.Bool `json:"use_csr_values" doc:"take the subject and the extensions from the CSR"`
 	SKID         engine.Text `json:"skid" doc:"subject key identifier in hex, to match an existing certificate"`
 	Enforce      engine.Bool `json:"enforce_leaf_not_after_behavior" doc:"fail instead of shortening a certificate that would outlive its issuer"`
@@ -201,14 +207,21 @@ func generateRoot(c *engine.Call, q *rootRequest) (*newRoot, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := q.constraintFields.setIn(c, t); err != nil {
+	if err := q.constraintFields.setIn(c, t, q.NotAfter); err != nil {
+		return nil, err
+	}
+	if t.NotAfter.After(wall(c).Add(c.Mount.MaxTTL)) {
+		c.Warn("The root is valid until not_after, but the certificates that it signs are limited by the mount's max_lease_ttl of %v.", c.Mount.MaxTTL)
+	}
+	id, err := addOwnCRL(c, t)
+	if err != nil {
 		return nil, err
 	}
 	root, err := createCertificate(c, t, t, deterministic{key}, q.signatureOptions)
 	if err != nil {
 		return nil, err
 	}
-	i, _, err := a.addIssuer(root, "", q.IssuerName)
+	i, _, err := a.addIssuer(root, id, q.IssuerName)
 	if err != nil {
 		return nil, err
 	}
@@ -223,6 +236,22 @@ func generateRoot(c *engine.Call, q *rootRequest) (*newRoot, error) {
 		return nil, err
 	}
 	return &newRoot{*out, i.ID, string(i.Name), k.ID, k.Name}, nil
+}
+
+// addOwnCRL gives the template of a root the URLs of its own CRL, which OpenSSL needs to check a whole chain. It returns the id for the
+// issuer, because the URLs may contain it.
+func addOwnCRL(c *engine.Call, t *x509.Certificate) (id string, err error) {
+	if id, err = auth.NewUUID(c.Rand); err != nil {
+		return "", err
+	}
+	var all x509.Certificate
+	err = (&issuer{ID: id}).addURLs(c, &all)
+	if problem, ok := errors.AsType[*engine.InvalidError](err); ok {
+		c.Warn("The root names no CRL, because %s.", problem.Why)
+		return id, nil
+	}
+	t.CRLDistributionPoints = all.CRLDistributionPoints
+	return id, err
 }
 
 func rotateRoot(c *engine.Call, q *rootRequest) (*newRoot, error) {
@@ -255,6 +284,9 @@ func generateCSR(c *engine.Call, q *csrRequest) (*newCSR, error) {
 	if q.AddBasicConstraints {
 		isCA, _ := asn1.Marshal(struct{ IsCA bool }{true})
 		csr.ExtraExtensions = append(csr.ExtraExtensions, pkix.Extension{Id: oidBasicConstraints, Critical: true, Value: isCA})
+	}
+	if len(q.KeyUsage) > 0 {
+		c.Warn("The CSR has no key usages: send key_usage when it is signed.")
 	}
 	if csr.SignatureAlgorithm, err = q.algorithm(key.Public()); err != nil {
 		return nil, err
@@ -302,7 +334,7 @@ func signIntermediate(c *engine.Call, q *intermediateRequest) (*issued, error) {
 	if q.Enforce {
 		behavior = i.LeafNotAfter
 	}
-	if err := cmp.Or(q.constraintFields.setIn(c, t), i.limitValidity(c, t, behavior), i.limitPath(t)); err != nil {
+	if err := cmp.Or(q.constraintFields.setIn(c, t, ""), i.limitValidity(c, t, behavior), i.limitPath(c, t)); err != nil {
 		return nil, err
 	}
 	signed, err := i.sign(c, t, q.signatureOptions)
@@ -312,6 +344,7 @@ func signIntermediate(c *engine.Call, q *intermediateRequest) (*issued, error) {
 	if err := newCertificate(c, i, signed).addForCaller(c); err != nil {
 		return nil, err
 	}
+	q.warnOfDifferences(c, csr, signed)
 	out, err := q.respond(signed, i.Chain, false, nil)
 	if err == nil { // Vault's chain starts with the new CA
 		out.Chain = slices.Insert(out.Chain, 0, q.encode(certificateBlock, signed.Raw))
@@ -320,11 +353,14 @@ func signIntermediate(c *engine.Call, q *intermediateRequest) (*issued, error) {
 }
 
 // limitPath applies the issuer's path length constraint to the template of a CA below it.
-func (i *issuer) limitPath(t *x509.Certificate) error {
+func (i *issuer) limitPath(c *engine.Call, t *x509.Certificate) error {
 	switch limit := i.certificate.MaxPathLen; {
 	case i.certificate.MaxPathLenZero:
 		return invalid("the issuer has max_path_length 0, so it cannot sign a CA: use its parent")
 	case limit > 0 && (t.MaxPathLen < 0 || t.MaxPathLen >= limit):
+		if t.MaxPathLen >= 0 {
+			c.Warn("max_path_length is reduced to %d, because that of the issuer is %d.", limit-1, limit)
+		}
 		t.MaxPathLen, t.MaxPathLenZero = limit-1, limit == 1
 	}
 	return nil
@@ -345,6 +381,7 @@ func signSelfIssued(c *engine.Call, q *selfIssuedRequest) (*crossSigned, error) 
 		return nil, invalid("the certificate's key and the issuer's key have different algorithms")
 	}
 	t.SerialNumber, t.AuthorityKeyId = nil, i.certificate.SubjectKeyId // its own serial number is not unique at this issuer
+	t.ExtraExtensions = slices.DeleteFunc(slices.Clone(t.Extensions), func(e pkix.Extension) bool { return slices.ContainsFunc(parentExtensions, e.Id.Equal) })
 	if _, err := specOf(t.PublicKey); err != nil {
 		return nil, err
 	}

@@ -141,8 +141,9 @@ func TestAnIntermediateStaysWithinItsParent(t *testing.T) {
 		sub := m.parse(m.write("issuer/"+name+"/sign-intermediate", object{"csr": csr, "max_path_length": c[1]}).text("certificate"))
 		m.equal(fmt.Sprint(c[2], " CN=Sub"), sub.MaxPathLen, sub.Subject)
 	}
+	m.core.Info.MaxTTL *= 3
 	request := object{"csr": csr, "not_after": "2050-01-01T00:00:00Z", "use_csr_values": true, "skid": "0a:0b"}
-	r := m.warns(m.write("root/sign-intermediate", request), "expires with its issuer")
+	r := m.warns(m.write("root/sign-intermediate", request), "expires with its issuer", "a key usage")
 	sub := m.parse(r.text("certificate"))
 	m.equal("CN=Sub,O=shop [10 11] true true", sub.Subject, sub.SubjectKeyId, sub.NotAfter.Equal(m.issuer("root").NotAfter),
 		sub.KeyUsage&x509.KeyUsageCertSign != 0)

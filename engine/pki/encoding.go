@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"bytes"
 	"cmp"
 	"crypto"
 	"crypto/ecdsa"
@@ -9,14 +10,13 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/pem"
-	"fmt"
+	"errors"
 	"math/big"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 )
 
 // PEM block types.
@@ -108,88 +108,52 @@ func (f formats) export(key crypto.Signer) (exportedKey, error) {
 	return exportedKey{f.encode(block, der), spec.Type}, err
 }
 
-// A bundle is the contents of PEM text.
+// A bundle is the contents of a field.
 type bundle struct {
 	certificates []*x509.Certificate
 	keys         []crypto.Signer
 	csrs         []*x509.CertificateRequest
 }
 
-// pemBoundary also matches a boundary that is indented, or that follows other text, as when files without a final newline are joined.
-var pemBoundary = lazyregexp.New(`-----(BEGIN|END) [A-Z0-9 ]+-----`)
-
-// parseBundle reads the PEM text of a field, with blocks in any order. A damaged block is an error, although package pem skips it.
-func parseBundle(field string, text engine.Text) (b bundle, err error) {
+// parseBundle reads a field in PEM, or with DER or PKCS #7 in base64.
+func parseBundle(field string, text engine.Text) (bundle, error) {
 	if len(text) > maxPEMBytes {
-		return b, &engine.TooLargeError{What: field, Bytes: len(text), Limit: maxPEMBytes}
+		return bundle{}, &engine.TooLargeError{What: field, Bytes: len(text), Limit: maxPEMBytes}
 	}
-	var clean strings.Builder
-	for line := range strings.Lines(pemBoundary.ReplaceAllString(string(textfile.PEM([]byte(text))), "\n$0\n")) {
-		if line = strings.TrimSpace(line); line != "" {
-			clean.WriteString(line + "\n")
-		}
-	}
-	blocks := 0
-	for block, rest := pem.Decode([]byte(clean.String())); block != nil; block, rest = pem.Decode(rest) {
-		blocks++
-		if block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["DEK-Info"] != "" {
-			return b, invalid("%s has an encrypted private key: decrypt it first, with 'openssl pkey'", field)
-		}
-		if b.add(block) != nil {
-			return b, invalid("PEM block %d of %s is not a valid certificate, CSR or private key", blocks, field)
-		}
-	}
-	switch begun := strings.Count(clean.String(), "-----BEGIN"); {
-	case begun == 0:
-		return b, invalid("%s has no PEM data, which starts with -----BEGIN; on the command line, name a file as @FILE", field)
-	case begun != blocks:
-		return b, invalid("%s has a PEM block that is truncated or damaged: copy it again", field)
-	}
-	return b, nil
+	all, err := certfile.Parse([]byte(text))
+	return bundleOf(field, all, err)
 }
 
-func (b *bundle) add(block *pem.Block) error {
+// bundleOf converts the result of reading a field.
+func bundleOf(field string, all certfile.Contents, err error) (b bundle, _ error) {
 	switch {
-	case block.Type == "EC PARAMETERS": // OpenSSL writes them before a key, which repeats them
-		return nil
-	case strings.HasSuffix(block.Type, csrBlock):
-		csr, err := x509.ParseCertificateRequest(block.Bytes)
-		b.csrs = append(b.csrs, csr)
-		return err
-	case strings.HasSuffix(block.Type, "PRIVATE KEY"):
-		key, err := parsePrivateKey(block.Bytes)
-		b.keys = append(b.keys, key)
-		return err
+	case errors.Is(err, certfile.ErrFormat):
+		return b, invalid("%s has no PEM data, and no certificate, CSR or key in base64; on the command line, name a file as @FILE", field)
+	case errors.Is(err, certfile.ErrPassword):
+		return b, invalid("cannot read %s: %v: send it in the field password", field, err)
+	case err != nil:
+		return b, invalid("cannot read %s: %v", field, err)
+	case len(all.PublicKeys) > 0:
+		return b, invalid("%s has a public key, which is not a valid certificate, CSR or private key", field)
 	}
-	certificate, err := x509.ParseCertificate(block.Bytes)
-	b.certificates = append(b.certificates, certificate)
-	return err
+	return bundle{all.Certificates, all.Keys, all.Requests}, nil
 }
 
-// parsePrivateKey reads PKCS #8, PKCS #1 or SEC 1, whatever the block's label says.
-func parsePrivateKey(der []byte) (crypto.Signer, error) {
-	if key, err := x509.ParsePKCS8PrivateKey(der); err == nil {
-		if signer, ok := key.(crypto.Signer); ok {
-			return signer, nil
-		}
-	}
-	if key, err := x509.ParsePKCS1PrivateKey(der); err == nil {
-		return key, nil
-	}
-	key, err := x509.ParseECPrivateKey(der)
-	if err != nil {
-		return nil, fmt.Errorf("reading a private key: %w", err)
-	}
-	return key, nil
-}
-
-// parseCertificate reads the first certificate of a field.
+// parseCertificate reads the leaf of a chain, or else its lowest CA. PKCS #7 has no order.
 func parseCertificate(field string, text engine.Text) (*x509.Certificate, error) {
 	b, err := parseBundle(field, text)
 	if err != nil || len(b.certificates) == 0 {
 		return nil, cmp.Or(err, invalid("%s has a private key or a CSR instead of a certificate", field))
 	}
-	return b.certificates[0], nil
+	if at := slices.IndexFunc(b.certificates, func(c *x509.Certificate) bool { return !c.IsCA }); at >= 0 {
+		return b.certificates[at], nil
+	}
+	at := slices.IndexFunc(b.certificates, func(ca *x509.Certificate) bool {
+		return !slices.ContainsFunc(b.certificates, func(c *x509.Certificate) bool {
+			return bytes.Equal(c.RawIssuer, ca.RawSubject) && !bytes.Equal(c.RawSubject, ca.RawSubject)
+		})
+	})
+	return b.certificates[max(at, 0)], nil
 }
 
 // parseCSR reads the field csr.

@@ -1,9 +1,35 @@
 package pki
 
-import "github.com/conclave-secrets/conclave/engine"
+import (
+	"context"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/textfile"
+)
 
 type bundleImport struct {
-	Bundle engine.Text `json:"pem_bundle" secret:"true" limit:"1MiB" doc:"CA certificates and private keys in PEM, in any order"`
+	Bundle   engine.Text `json:"pem_bundle" secret:"true" limit:"1MiB" doc:"CA certificates and keys in any order: PEM, or DER, PKCS #7 or #12 in base64"`
+	Password engine.Text `json:"password" secret:"true" doc:"password of a PKCS #12 file"`
+}
+
+// parse opens PKCS #12 outside the transaction, because that can take seconds.
+func (q bundleImport) parse(c *engine.Call, field string) (bundle, error) {
+	if len(q.Bundle) > maxPEMBytes || !certfile.IsPKCS12([]byte(q.Bundle)) {
+		return parseBundle(field, q.Bundle)
+	}
+	type opened struct {
+		certfile.Contents
+		err error
+	}
+	result, err := engine.Work(c, q, func(_ context.Context, q bundleImport) (o opened, _ error) {
+		o.Contents, o.err = certfile.Open([]byte(q.Bundle), textfile.Line(string(q.Password)))
+		return o, nil
+	})
+	if err != nil {
+		return bundle{}, err
+	}
+	return bundleOf(field, result.Contents, result.err)
 }
 
 type certificateImport struct {
@@ -12,7 +38,7 @@ type certificateImport struct {
 }
 
 type signedImport struct {
-	Certificate engine.Text `json:"certificate" secret:"true" limit:"1MiB" doc:"the signed certificate in PEM, with its chain in any order"`
+	Certificate engine.Text `json:"certificate" secret:"true" limit:"1MiB" doc:"the signed certificate with its chain in any order: PEM, or DER or PKCS #7 in base64"`
 }
 
 type imported struct {
@@ -25,23 +51,23 @@ type imported struct {
 
 func importRoutes() []engine.Route {
 	withKeys := func(c *engine.Call, q *bundleImport) (*imported, error) {
-		return importBundle(c, "pem_bundle", q.Bundle, true, "")
+		return importBundle(c, "pem_bundle", *q, true, "")
 	}
 	return []engine.Route{
 		engine.NewRoute(writeRoute("config/ca", "Import CA certificates and keys"), withKeys),
 		engine.NewRoute(writeRoute("issuers/import/bundle", "Import CA certificates and keys"), withKeys),
 		engine.NewRoute(writeRoute("issuers/import/cert", "Import CA certificates"), func(c *engine.Call, q *certificateImport) (*imported, error) {
-			return importBundle(c, "pem_bundle", q.Bundle, false, string(q.IssuerID))
+			return importBundle(c, "pem_bundle", q.bundleImport, false, string(q.IssuerID))
 		}),
 		engine.NewRoute(writeRoute("intermediate/set-signed", "Import the signed certificate of an intermediate CA"),
 			func(c *engine.Call, q *signedImport) (*imported, error) {
-				return importBundle(c, "certificate", q.Certificate, false, "")
+				return importBundle(c, "certificate", bundleImport{Bundle: q.Certificate}, false, "")
 			}),
 	}
 }
 
-func importBundle(c *engine.Call, field string, text engine.Text, keysAllowed bool, id string) (*imported, error) {
-	b, err := parseBundle(field, text)
+func importBundle(c *engine.Call, field string, q bundleImport, keysAllowed bool, id string) (*imported, error) {
+	b, err := q.parse(c, field)
 	switch {
 	case err != nil:
 		return nil, err

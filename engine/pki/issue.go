@@ -7,8 +7,10 @@ import (
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/certdiff"
 )
 
 // leafFields are common to all requests for a leaf certificate.
@@ -32,7 +34,7 @@ type issueRequest struct {
 
 type signRequest struct {
 	leafFields
-	CSR engine.Text `json:"csr" limit:"1MiB" doc:"certificate signing request in PEM"`
+	CSR engine.Text `json:"csr" limit:"1MiB" doc:"certificate signing request in PEM, or DER in base64"`
 }
 
 type verbatimRequest struct {
@@ -128,13 +130,10 @@ func (q *leafFields) allowedNames(c *engine.Call, r *role, csr *x509.Certificate
 			n.serialNumber = cmp.Or(n.serialNumber, csr.Subject.SerialNumber)
 		}
 		if r.UseCSRSANs {
-			sent := slices.Concat(n.dns, n.emails)
 			n.useSANsOf(csr)
-			if slices.ContainsFunc(sent, func(name string) bool { return !slices.Contains(n.dns, name) && !slices.Contains(n.emails, name) }) {
-				c.Warn("The role has use_csr_sans, so the alternative names come from the CSR, and alt_names is ignored.")
-			}
 		}
 	}
+	n.literal = !bool(r.EnforceHostnames) || slices.Contains(r.CNValidations, "disabled")
 	if err := n.normalize(bool(q.ExcludeCN)); err != nil {
 		return nil, err
 	}
@@ -147,8 +146,32 @@ func (q *leafFields) allowedNames(c *engine.Call, r *role, csr *x509.Certificate
 	return &n, r.checkNames(c, &n)
 }
 
-// finish signs and stores a template that lacks only its times.
-func (q *leafFields) finish(c *engine.Call, r *role, i *issuer, t *x509.Certificate, key crypto.Signer) (*issued, error) {
+// warnOfDifferences says what a certificate lacks of the request's names, and of csr unless that is nil.
+func (f *nameFields) warnOfDifferences(c *engine.Call, csr *x509.CertificateRequest, signed *x509.Certificate) {
+	missing, common := f.missingIn(signed), strings.TrimSpace(string(f.CommonName))
+	if csr != nil {
+		if lacks := certdiff.Missing(signed, csr.Subject.Names, csr.Extensions); lacks != "" {
+			c.Warn("The certificate lacks these parts of the CSR: %s.", lacks)
+		}
+		common = cmp.Or(csr.Subject.CommonName, common)
+	}
+	switch ascii, _ := asciiName(common); {
+	case tooLong(signed.Subject.CommonName):
+		c.Warn("The common name is longer than %d characters, which RFC 5280 forbids. Some clients may reject it.", maxCommonName)
+	case tooLong(cmp.Or(ascii, common)) && signed.Subject.CommonName == "":
+		c.Warn("The subject has no common name, because RFC 5280 limits it to %d characters. A role with enforce_hostnames=false keeps it.", maxCommonName)
+		missing = slices.DeleteFunc(missing, func(field string) bool { return field == "common_name" })
+	case !isASCII(common) && signed.Subject.CommonName == ascii && ascii != "":
+		c.Warn("The common name is converted to the ASCII form of a host name. A role with enforce_hostnames=false keeps it.")
+		missing = slices.DeleteFunc(missing, func(field string) bool { return field == "common_name" })
+	}
+	if len(missing) > 0 {
+		c.Warn("The names come from the CSR, so the certificate lacks the request's %s. See use_csr_common_name and use_csr_sans.", strings.Join(missing, ", "))
+	}
+}
+
+// finish signs and stores a template that lacks only its times. One of csr and key is nil.
+func (q *leafFields) finish(c *engine.Call, r *role, i *issuer, t *x509.Certificate, csr *x509.CertificateRequest, key crypto.Signer) (*issued, error) {
 	if err := cmp.Or(r.setValidity(c, q.lifetimeFields, t), i.limitValidity(c, t, i.LeafNotAfter)); err != nil {
 		return nil, err
 	}
@@ -163,6 +186,12 @@ func (q *leafFields) finish(c *engine.Call, r *role, i *issuer, t *x509.Certific
 			return nil, err
 		}
 	}
+	if r.GenerateLease {
+		if err := leaseCertificate(c, signed); err != nil {
+			return nil, err
+		}
+	}
+	q.warnOfDifferences(c, csr, signed)
 	return q.respond(signed, i.Chain, bool(q.RemoveRoots), key)
 }
 
@@ -182,6 +211,9 @@ func issue(c *engine.Call, q *issueRequest) (*issued, error) {
 	if err != nil {
 		return nil, err
 	}
+	if r.KeyType != anyKey && (cmp.Or(q.KeyType, r.KeyType) != r.KeyType || cmp.Or(q.KeyBits, r.KeyBits) != r.KeyBits) {
+		c.Warn("key_type and key_bits are ignored, because the role's key_type is %s instead of any.", r.KeyType)
+	}
 	key, err := spec.generate(c)
 	if err != nil {
 		return nil, err
@@ -190,7 +222,7 @@ func issue(c *engine.Call, q *issueRequest) (*issued, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.finish(c, r, i, t, key)
+	return q.finish(c, r, i, t, nil, key)
 }
 
 func (r *role) templateFor(key crypto.PublicKey, n *names) (*x509.Certificate, error) {
@@ -221,15 +253,17 @@ func sign(c *engine.Call, q *signRequest) (*issued, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.finish(c, r, i, t, nil)
+	return q.finish(c, r, i, t, csr, nil)
 }
 
 var (
 	oidKeyUsage         = asn1.ObjectIdentifier{2, 5, 29, 15}
 	oidBasicConstraints = asn1.ObjectIdentifier{2, 5, 29, 19}
-	// issuerExtensions are set by the issuer, so sign-verbatim does not copy them: the two key identifiers, basic constraints,
-	// name constraints, CRL distribution points, and authority information access.
-	issuerExtensions = []asn1.ObjectIdentifier{{2, 5, 29, 14}, {2, 5, 29, 35}, oidBasicConstraints, {2, 5, 29, 30}, {2, 5, 29, 31}, {1, 3, 6, 1, 5, 5, 7, 1, 1}}
+	// parentExtensions describe a certificate's issuer: its key identifier, CRL distribution points, and authority information access.
+	parentExtensions = []asn1.ObjectIdentifier{{2, 5, 29, 35}, {2, 5, 29, 31}, {1, 3, 6, 1, 5, 5, 7, 1, 1}}
+	// issuerExtensions are set by the issuer, so sign-verbatim does not copy them: also the subject's key identifier, basic constraints
+	// and name constraints.
+	issuerExtensions = append([]asn1.ObjectIdentifier{{2, 5, 29, 14}, oidBasicConstraints, {2, 5, 29, 30}}, parentExtensions...)
 )
 
 const keyCertSignBit = 5 // RFC 5280, 4.2.1.3
@@ -255,7 +289,7 @@ func (r *role) checkLeafCSR(csr *x509.CertificateRequest) error {
 	return cmp.Or(err, r.checkKey(spec))
 }
 
-// signVerbatim takes only the lifetime, the issuer and no_store from the role.
+// signVerbatim takes only the lifetime, the issuer, no_store and generate_lease from the role.
 func signVerbatim(c *engine.Call, q *verbatimRequest) (*issued, error) {
 	named, i, err := q.begin(c)
 	if err != nil {
@@ -263,6 +297,7 @@ func signVerbatim(c *engine.Call, q *verbatimRequest) (*issued, error) {
 	}
 	r := unrestrictedRole()
 	r.TTL, r.MaxTTL, r.NotAfter, r.Backdate, r.NoStore = named.TTL, named.MaxTTL, named.NotAfter, named.Backdate, named.NoStore
+	r.GenerateLease = named.GenerateLease
 	if r.ServerFlag, r.usageFields, r.signatureOptions = false, q.usageFields, q.signatureOptions; q.KeyUsage == nil {
 		r.KeyUsage = defaultKeyUsage
 	}
@@ -278,7 +313,7 @@ func signVerbatim(c *engine.Call, q *verbatimRequest) (*issued, error) {
 		return nil, err
 	}
 	copyCSR(t, csr)
-	return q.finish(c, r, i, t, nil)
+	return q.finish(c, r, i, t, csr, nil)
 }
 
 // copyCSR copies the subject and the extensions of a CSR, without checking them.

@@ -24,7 +24,14 @@ const keyDir = "key"
 
 func (k *caKey) reference() (id, name string) { return k.ID, k.Name }
 
-func (k *caKey) signer() (crypto.Signer, error) { return parsePrivateKey(k.Private) }
+func (k *caKey) signer() (crypto.Signer, error) {
+	key, err := x509.ParsePKCS8PrivateKey(k.Private)
+	signer, ok := key.(crypto.Signer)
+	if !ok {
+		return nil, fmt.Errorf("reading a private key: %w", err)
+	}
+	return signer, nil
+}
 
 func (k *caKey) put(tx engine.Tx) error { return engine.PutJSON(tx, engine.Path{keyDir, k.ID}, k) }
 
@@ -128,7 +135,7 @@ func (f newKeyFields) generate(c *engine.Call) (crypto.Signer, error) {
 }
 
 type keyImport struct {
-	Bundle  engine.Text `json:"pem_bundle" secret:"true" limit:"1MiB" doc:"one private key in PEM"`
+	Bundle  engine.Text `json:"pem_bundle" secret:"true" limit:"1MiB" doc:"one private key in PEM, or DER in base64"`
 	KeyName engine.Text `json:"key_name" doc:"name for the key"`
 }
 

@@ -15,6 +15,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: kindUnstored, Routes: []string{"*/issue/+", "*/sign/+"},
 				Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
 				Advice: "its role has no_store: revoke it by its PEM, or replace its issuer"},
+			manifest.Leased("TLS certificate of a role with generate_lease", "*/issue/+", "*/sign/+"),
 			{Name: kindCA, Routes: []string{"*/sign-intermediate", "*/sign-self-issued"},
 				Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByHand, Storage: manifest.NotStored,
 				Advice: "all certificates below it depend on it: revoke it if someone else may have its key"},
@@ -63,6 +64,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 		Jobs: []manifest.Job{
 			{Name: "pki-tidy", Reach: manifest.Inside, When: "on request, at the interval of auto-tidy, and after a restore",
 				Does: "removes expired certificates, and updates CRLs and chains"},
+			{Name: "pki-lease", Reach: manifest.Inside, Reason: wakeLease, When: "when the lease of a certificate ends",
+				Does: "revokes the certificate, unless it has expired"},
 			{Name: "pki-acme", Reach: manifest.Outside, Reason: wakeChallenge, When: "when a client responds to a challenge",
 				Does: "validates ACME challenges"},
 		},

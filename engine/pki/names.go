@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -20,6 +21,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/certdiff"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
@@ -31,6 +33,8 @@ type names struct {
 	ips                  []net.IP
 	uris                 []*url.URL
 	others               []otherName
+	// literal means that the common name need not be a host name, so it is signed as it was sent.
+	literal bool
 }
 
 // Limits of RFC 5280, and of this engine, which indexes each name.
@@ -86,9 +90,14 @@ func (n *names) add(name string) {
 	}
 }
 
-// useSANsOf replaces the alternative names with those of a CSR.
+// useSANsOf replaces the alternative names with those of a CSR. As in Vault, its other names are added to those of the request.
 func (n *names) useSANsOf(csr *x509.CertificateRequest) {
 	n.dns, n.emails, n.ips, n.uris = csr.DNSNames, csr.EmailAddresses, csr.IPAddresses, csr.URIs
+	for _, o := range otherNamesIn(csr.Extensions) {
+		if len(n.others) <= maxNames && !slices.ContainsFunc(n.others, o.equal) {
+			n.others = append(n.others, o)
+		}
+	}
 }
 
 // normalize converts the names to the form in which they are signed, and rejects malformed ones. It adds a common name that is a host
@@ -97,7 +106,7 @@ func (n *names) normalize(excludeCN bool) (err error) {
 	dns, emails := n.dns, n.emails
 	n.dns, n.emails = nil, nil
 	if ascii, ok := asciiName(n.common); ok && !strings.ContainsRune(n.common, ' ') {
-		if !isASCII(n.common) {
+		if !isASCII(n.common) && !n.literal {
 			n.common = ascii
 		}
 		if !excludeCN && validName(ascii) {
@@ -224,7 +233,7 @@ func (r *role) checkNames(c *engine.Call, n *names) error {
 	}
 	switch {
 	case slices.ContainsFunc(n.others, func(o otherName) bool { return !r.allowsOther(o) }):
-		return invalid("a name in other_sans is not allowed by this role: see allowed_other_sans")
+		return invalid("an other name, such as a UPN, is not allowed by this role: see allowed_other_sans")
 	case n.serialNumber != "" && !matchesAny(r.AllowedSerials, n.serialNumber):
 		return invalid("serial_number not allowed by this role: see allowed_serial_numbers")
 	case slices.ContainsFunc(n.userIDs, func(id string) bool { return !matchesAny(r.AllowedUserIDs, id) }):
@@ -278,7 +287,7 @@ func (r *role) allowsCommonName(domains []string, name string) bool {
 		return false
 	case isIP(name): // some clients match an address against the common name
 		return r.allowsIP(net.ParseIP(name)) && (bool(r.AllowAnyName) || r.inDomains(domains, name))
-	case ok && !strings.ContainsRune(name, ' '):
+	case ok && !strings.ContainsRune(name, ' ') && !resemblesOther(name):
 		return r.allowsName(domains, ascii)
 	}
 	return r.allowsName(domains, strings.ToLower(name))
@@ -347,6 +356,28 @@ type otherName struct {
 	value string
 }
 
+func (o otherName) equal(p otherName) bool { return o.id.Equal(p.id) && o.value == p.value }
+
+// encodedOtherName is an otherName in a certificate, with the parameter "tag:0".
+type encodedOtherName struct {
+	ID    asn1.ObjectIdentifier
+	Value string `asn1:"utf8,explicit,tag:0"`
+}
+
+// otherNamesIn returns the other names that other_sans could express too: short texts in UTF-8.
+func otherNamesIn(extensions []pkix.Extension) (all []otherName) {
+	for _, name := range certdiff.AlternativeNames(extensions) {
+		var o encodedOtherName
+		if _, err := asn1.UnmarshalWithParams(name.FullBytes, &o, "tag:0"); err != nil || len(o.Value) > maxNameBytes || !printable(o.Value) {
+			continue
+		}
+		if der, err := asn1.MarshalWithParams(o, "tag:0"); err == nil && bytes.Equal(der, name.FullBytes) { // otherwise it has another string type
+			all = append(all, otherName{o.ID, o.Value})
+		}
+	}
+	return all
+}
+
 func parseOtherNames(texts []string) (out []otherName, _ error) {
 	for _, text := range texts {
 		oid, rest, _ := strings.Cut(text, ";")
@@ -365,10 +396,44 @@ var (
 	oidUserID         = asn1.ObjectIdentifier{0, 9, 2342, 19200300, 100, 1, 1}
 )
 
+func tooLong(commonName string) bool { return utf8.RuneCountInString(commonName) > maxCommonName }
+
+// missingIn returns the fields with a name that a certificate lacks.
+func (f *nameFields) missingIn(c *x509.Certificate) (fields []string) {
+	n, err := f.parse()
+	if err != nil { // sign-verbatim does not validate them
+		return []string{"ip_sans, uri_sans or other_sans"}
+	}
+	for field, has := range map[string]bool{
+		"common_name":   n.common == "" || n.common == c.Subject.CommonName,
+		"serial_number": n.serialNumber == "" || n.serialNumber == c.Subject.SerialNumber,
+		"alt_names": subset(slices.Concat(n.dns, n.emails), slices.Concat(c.DNSNames, c.EmailAddresses), func(sent, own string) bool {
+			ascii, _ := asciiName(sent)
+			return strings.EqualFold(ascii, own)
+		}),
+		"ip_sans":    subset(n.ips, c.IPAddresses, net.IP.Equal),
+		"uri_sans":   subset(n.uris, c.URIs, func(sent, own *url.URL) bool { return sent.String() == own.String() }),
+		"other_sans": len(n.others) == 0 || subset(n.others, otherNamesIn(c.Extensions), otherName.equal),
+		"user_ids": subset(n.userIDs, c.Subject.Names, func(sent string, own pkix.AttributeTypeAndValue) bool {
+			return own.Type.Equal(oidUserID) && own.Value == sent
+		}),
+	} {
+		if !has {
+			fields = append(fields, field)
+		}
+	}
+	slices.Sort(fields)
+	return fields
+}
+
+func subset[A, B any](some []A, all []B, equal func(A, B) bool) bool {
+	return !slices.ContainsFunc(some, func(a A) bool { return !slices.ContainsFunc(all, func(b B) bool { return equal(a, b) }) })
+}
+
 // setIn puts the names into a template, whose subject has its other attributes already.
 func (n *names) setIn(t *x509.Certificate) error {
 	t.Subject.CommonName, t.Subject.SerialNumber = n.common, n.serialNumber
-	if utf8.RuneCountInString(n.common) > maxCommonName {
+	if tooLong(n.common) && !n.literal {
 		if ascii, _ := asciiName(n.common); !slices.Contains(n.dns, ascii) && !slices.Contains(n.emails, ascii) {
 			return invalid("common_name is longer than %d characters, which RFC 5280 forbids: use alt_names", maxCommonName)
 		}
@@ -393,10 +458,7 @@ func (n *names) marshalAlternatives() ([]byte, error) {
 		all = append(all, asn1.RawValue{Class: asn1.ClassContextSpecific, Tag: tag, Bytes: value})
 	}
 	for _, o := range n.others {
-		der, err := asn1.MarshalWithParams(struct {
-			ID    asn1.ObjectIdentifier
-			Value string `asn1:"utf8,explicit,tag:0"`
-		}{o.id, o.value}, "tag:0")
+		der, err := asn1.MarshalWithParams(encodedOtherName{o.id, o.value}, "tag:0")
 		if err != nil {
 			return nil, fmt.Errorf("encoding an other name: %w", err)
 		}

@@ -1,10 +1,8 @@
 package pki
 
 import (
-	"bytes"
-	"crypto/x509"
+	"encoding/asn1"
 	"encoding/base64"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -35,12 +33,12 @@ func ocspRoutes() []engine.Route {
 	}
 }
 
-// respondOCSP reports "good" for every serial number of a known issuer that is not revoked, as RFC 6960 allows, because certificates
-// need not be stored.
+// respondOCSP reports the status of each certificate of a request. A response has one signature, so the first issuer that the request
+// names responds, and the certificates of other issuers are "unknown".
 func respondOCSP(c *engine.Call, encoded string) (*engine.Raw, error) {
-	der, errEncoding := base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(encoded))
-	request, err := ocsp.ParseRequest(der)
-	if err != nil || errEncoding != nil || len(request.SerialNumber.Bytes()) > maxSerialBytes {
+	der, err := base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(encoded))
+	request := parseOCSPRequest(der)
+	if err != nil || request == nil {
 		return &engine.Raw{Status: http.StatusBadRequest, Body: ocsp.MalformedRequestErrorResponse}, nil
 	}
 	config, err := crlSetting.load(c)
@@ -51,43 +49,51 @@ func respondOCSP(c *engine.Call, encoded string) (*engine.Raw, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := slices.IndexFunc(issuers, func(i *issuer) bool { return i.answers(request) })
-	if at < 0 || config.OCSPDisable {
+	i := request.responder(issuers)
+	if i == nil || config.OCSPDisable {
 		return &engine.Raw{Status: http.StatusUnauthorized, Body: ocsp.UnauthorizedErrorResponse}, nil
 	}
-	i, now := issuers[at], wall(c)
-	response := ocsp.Response{Status: ocsp.Good, SerialNumber: request.SerialNumber, IssuerHash: request.HashAlgorithm, ThisUpdate: now}
-	if lifetime := durationOf(config.OCSPExpiry); lifetime > 0 {
-		response.NextUpdate = now.Add(lifetime)
-	}
-	r, err := findCertificate(c, serialOf(request.SerialNumber))
-	switch {
-	case err != nil:
-		return nil, err
-	case r != nil && r.Authority != i.authority():
-		response.Status = ocsp.Unknown
-	case r != nil && r.revoked():
-		response.Status, response.RevokedAt, response.RevocationReason = ocsp.Revoked, r.RevokedAt, r.Reason
+	now := wall(c)
+	response := ocspResponseData{ProducedAt: now, Extensions: request.nonce()}
+	for _, one := range request.TBS.List {
+		status, err := i.statusOf(c, one.ID)
+		if err != nil {
+			return nil, err
+		}
+		if status.ThisUpdate = now; durationOf(config.OCSPExpiry) > 0 {
+			status.NextUpdate = now.Add(durationOf(config.OCSPExpiry))
+		}
+		response.Statuses = append(response.Statuses, status)
 	}
 	key, err := i.signer(c)
 	if err != nil {
 		return nil, err
 	}
-	if der, err = ocsp.CreateResponse(i.certificate, i.certificate, response, key); err != nil {
-		return nil, fmt.Errorf("signing an OCSP response: %w", err)
+	if der, err = response.sign(c.Rand, i.certificate, key); err != nil {
+		return nil, err
 	}
 	return &engine.Raw{Body: der}, nil
 }
 
-// answers reports whether a request names this issuer, and it can respond. Package ocsp cannot sign with Ed25519.
-func (i *issuer) answers(request *ocsp.Request) bool {
-	if !i.can(usageOCSP) || i.certificate.PublicKeyAlgorithm == x509.Ed25519 {
-		return false
+// responder returns the first issuer that the request names and that may respond; nil: there is none.
+func (q *ocspRequest) responder(issuers []*issuer) *issuer {
+	for _, one := range q.TBS.List {
+		if at := slices.IndexFunc(issuers, func(i *issuer) bool { return i.can(usageOCSP) && one.ID.issuedBy(i.certificate) }); at >= 0 {
+			return issuers[at]
+		}
 	}
-	der, err := ocsp.CreateRequest(i.certificate, i.certificate, &ocsp.RequestOptions{Hash: request.HashAlgorithm}) // it computes the hashes
-	if err != nil {
-		return false
+	return nil
+}
+
+// statusOf reports "good" for every serial number of this issuer that is not revoked, as RFC 6960 allows, because certificates need
+// not be stored.
+func (i *issuer) statusOf(tx engine.Tx, id ocspCertID) (ocspStatus, error) {
+	r, err := findCertificate(tx, serialOf(id.Serial))
+	switch {
+	case !id.issuedBy(i.certificate), r != nil && r.Authority != i.authority():
+		return ocspStatus{ID: id, Unknown: true}, err
+	case r != nil && r.revoked():
+		return ocspStatus{ID: id, Revoked: ocspRevocation{r.RevokedAt.UTC(), asn1.Enumerated(r.Reason)}}, err
 	}
-	own, err := ocsp.ParseRequest(der)
-	return err == nil && bytes.Equal(own.IssuerKeyHash, request.IssuerKeyHash) && bytes.Equal(own.IssuerNameHash, request.IssuerNameHash)
+	return ocspStatus{ID: id, Good: true}, err
 }

@@ -54,7 +54,7 @@ type role struct {
 	subjectFields
 
 	NoStore       engine.Bool `json:"no_store" doc:"do not store certificates; they are then not listed, and revoking one needs the certificate"`
-	GenerateLease engine.Bool `json:"generate_lease" doc:"must be false: certificates have no leases"`
+	GenerateLease engine.Bool `json:"generate_lease" doc:"give each certificate a lease; it is revoked when the lease or its token ends"`
 	_             struct{}    `accept:"no_store_metadata,backend,name"`
 	_             struct{}    `refuse:"allow_token_displayname" why:"use allowed_domains_template"`
 }
@@ -140,6 +140,14 @@ func storeRole(c *engine.Call, name string, r *role) (*role, error) {
 	if len(r.AllowedDomains) > 0 && !(r.AllowBareDomains || r.AllowSubdomains || r.AllowGlobs || r.AllowAnyName) {
 		c.Warn("allowed_domains has no effect without allow_bare_domains, allow_subdomains or allow_glob_domains.")
 	}
+	if r.GenerateLease && r.NoStore {
+		r.GenerateLease = false
+		c.Warn("generate_lease is turned off, because no_store takes priority.")
+	} else if r.GenerateLease {
+		if err := checkLeasesAllowed(c); err != nil {
+			return nil, err
+		}
+	}
 	return r, roles.Put(c, name, r)
 }
 
@@ -160,8 +168,6 @@ func (r *role) normalize() error {
 		return v != "email" && v != "hostname" && (v != "disabled" || len(r.CNValidations) > 1)
 	}
 	switch {
-	case bool(r.GenerateLease):
-		return invalid("generate_lease is not supported, because certificates have no leases: use short lifetimes, and revoke by serial number")
 	case r.MaxTTL > 0 && r.TTL > r.MaxTTL:
 		return invalid("ttl must not be longer than max_ttl")
 	case slices.ContainsFunc(r.CNValidations, unknownValidation):

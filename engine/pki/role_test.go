@@ -23,7 +23,6 @@ var anyName = object{"allow_any_name": true, "key_type": "ec", "ttl": "1h"}
 func TestRolesAreChecked(t *testing.T) {
 	m := newCheckedMount(t)
 	m.checks("roles/r", object{},
-		check{object{"generate_lease": true}, "no leases"},
 		check{object{"ttl": "1h", "max_ttl": "1h"}, ""},
 		check{object{"ttl": "61m", "max_ttl": "1h"}, "longer than max_ttl"},
 		check{object{"cn_validations": "disabled"}, ""},
@@ -69,7 +68,7 @@ func TestRequestsForCertificatesAreChecked(t *testing.T) {
 	m.checks("issue/r", object{"common_name": "a", "exclude_cn_from_sans": true},
 		check{object{"common_name": "", "alt_names": "a"}, "common_name field is required"},
 		check{object{"common_name": padded("", 64)}, ""},
-		check{object{"common_name": padded("", 65)}, "longer than 64 characters"},
+		check{object{"common_name": padded("", 254)}, "longer than 253 bytes"},
 		check{object{"common_name": "a\nb"}, "control character"},
 		check{object{"serial_number": padded("", 253)}, ""},
 		check{object{"serial_number": padded("", 254)}, "longer than 253 bytes"},
@@ -146,14 +145,14 @@ func TestNamesAreSignedInTheirNormalForm(t *testing.T) {
 	long := padded("", 60) + ".example.com"
 	for want, body := range map[string]object{
 		"CN=A.example.com [a.example.com b] [Ann@example.com]": {"common_name": " A.example.com", "alt_names": "a.example.com.,B,Ann@EXAMPLE.com,Ann@example.com"},
-		"CN=xn--bcher-kva.example [] []":                       {"common_name": "Bücher.example", "exclude_cn_from_sans": true},
+		"CN=Bücher.example [] []":                              {"common_name": "Bücher.example", "exclude_cn_from_sans": true},
 		"CN=Zoë Lee [] []":                                     {"common_name": "Zoë Lee"},
 		"CN=a_b [] []":                                         {"common_name": "a_b"},
 		"CN=10.0.0.1 [] []":                                    {"common_name": "10.0.0.1"},
 		"CN=*.example.com [*.example.com] []":                  {"common_name": "*.example.com"},
 		"CN=* [] []":                                           {"common_name": "*"},
-		" [" + long + "] []":                                   {"common_name": long},
-		" [] [a@" + long + "]":                                 {"common_name": "a@" + long},
+		"CN=" + long + " [" + long + "] []":                    {"common_name": long},
+		"CN=a@" + long + " [] [a@" + long + "]":                {"common_name": "a@" + long},
 		"0.9.2342.19200300.100.1.1=ann [a] []":                 {"alt_names": "a", "user_ids": "ann"},
 	} {
 		c := m.issue("r", body)
@@ -180,9 +179,10 @@ func TestTheRoleDecidesWhatIsTakenFromACSR(t *testing.T) {
 		altNames, want string
 		warnings       []string
 	}{
-		{nil, "a,a@example.com", "SERIALNUMBER=1,CN=csr [csr a] [10.0.0.1]", nil},
-		{nil, "b", "SERIALNUMBER=1,CN=csr [csr a] [10.0.0.1]", []string{"alt_names is ignored"}},
-		{object{"use_csr_sans": false, "use_csr_common_name": false, "serial_number_source": "json", "organization": "shop"}, "b", "CN=json,O=shop [json b] []", nil},
+		{nil, "a,a@example.com", "SERIALNUMBER=1,CN=csr [csr a] [10.0.0.1]", []string{"the subject's O.", "request's common_name."}},
+		{nil, "b", "SERIALNUMBER=1,CN=csr [csr a] [10.0.0.1]", []string{"the subject's O.", "request's alt_names, common_name."}},
+		{object{"use_csr_sans": false, "use_csr_common_name": false, "serial_number_source": "json", "organization": "shop"}, "b", "CN=json,O=shop [json b] []",
+			[]string{"the subject's CN, the subject's SERIALNUMBER, an alternative name of the type dNSName"}},
 	} {
 		m.write("roles/r", with(with(anyName, object{"allowed_serial_numbers": "*"}), c.role))
 		signed := m.parse(m.warns(m.write("sign/r", object{"csr": csr, "common_name": "json", "alt_names": c.altNames}), c.warnings...).text("certificate"))
@@ -290,14 +290,15 @@ func TestALifetimeIsShortenedWithAWarning(t *testing.T) {
 		{nil, object{"ttl": "10h"}, 10 * time.Hour, nil},
 		{nil, object{"ttl": "11h"}, 10 * time.Hour, []string{"shortened to 10h"}},
 		{object{"max_ttl": "2h"}, object{"not_after": inADay}, 2 * time.Hour, []string{"shortened to 2h"}},
-		{nil, object{"not_after": inADay}, 24 * time.Hour, nil},
-		{object{"max_ttl": "2h", "not_after": inADay}, object{"not_after": "2031-01-01T00:00:00Z"}, 24 * time.Hour, nil},
+		{nil, object{"not_after": inADay}, 10 * time.Hour, []string{"shortened to 10h"}},
+		{object{"ttl": "11h"}, nil, 10 * time.Hour, []string{"shortened to 10h"}},
+		{object{"max_ttl": "2h", "not_after": inADay}, object{"not_after": "2031-01-01T00:00:00Z"}, 24 * time.Hour, []string{"not_after is ignored"}},
 	} {
 		m.write("roles/r", with(anyName, c.role))
 		r := m.warns(m.write("issue/r", with(object{"common_name": "a"}, c.request)), c.warnings...)
 		m.equal(c.want.String(), m.parse(r.text("certificate")).NotAfter.Sub(m.now()))
 	}
-	m.write("roles/r", anyName)
+	m.write("roles/r", with(anyName, object{"max_ttl": "9999d"}))
 	beyond := object{"common_name": "a", "not_after": "2050-01-01T00:00:00Z"}
 	m.patch("issuer/root", object{"leaf_not_after_behavior": "truncate"})
 	m.warns(m.write("issue/r", beyond), "expires with its issuer")

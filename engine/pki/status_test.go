@@ -58,7 +58,6 @@ func TestOCSPAnswersOnlyForItsOwnIssuers(t *testing.T) {
 	wantStatus(400, serial(33), root)
 	wantStatus(401, c, &x509.Certificate{RawSubject: root.RawSubject, RawSubjectPublicKeyInfo: other.RawSubjectPublicKeyInfo})
 	wantStatus(401, c, &x509.Certificate{RawSubject: other.RawSubject, RawSubjectPublicKeyInfo: root.RawSubjectPublicKeyInfo})
-	wantStatus(401, c, m.parse(m.write("root/generate/internal", with(ecRoot, object{"key_type": "ed25519"})).text("certificate")))
 	m.patch("issuer/root", object{"usage": "crl-signing"})
 	wantStatus(401, c, root)
 	m.write("config/crl", object{"ocsp_disable": true})

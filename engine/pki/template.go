@@ -139,11 +139,14 @@ func parseNotAfter(text engine.Text) (time.Time, error) {
 }
 
 // setValidity sets a template's times from the request and the role. A ttl above the maximum is shortened, as in Vault. So is a
-// not_after in the request, which Vault accepts: otherwise it would bypass max_ttl.
+// not_after in the request, which Vault accepts: otherwise it would bypass the maximum.
 func (r *role) setValidity(c *engine.Call, q lifetimeFields, t *x509.Certificate) (err error) {
 	now := wall(c)
 	if t.NotBefore = now.Add(-time.Duration(r.Backdate)); r.NotAfter != "" {
-		q = lifetimeFields{TTL: q.TTL, NotAfter: r.NotAfter}
+		if q.NotAfter != "" && q.NotAfter != r.NotAfter {
+			c.Warn("not_after is ignored, because the role sets it.")
+		}
+		q.NotAfter = r.NotAfter
 	}
 	if t.NotAfter, err = parseNotAfter(q.NotAfter); err != nil {
 		return err
@@ -155,11 +158,11 @@ func (r *role) setValidity(c *engine.Call, q lifetimeFields, t *x509.Certificate
 		return invalid("ttl cannot be combined with not_after, in the request or in the role: omit one")
 	case !t.NotAfter.After(now):
 		return invalid("not_after is in the past")
-	case r.NotAfter != "" || r.MaxTTL == 0:
+	case r.NotAfter != "":
 		return nil
 	}
 	if limit := cmp.Or(time.Duration(r.MaxTTL), c.Mount.MaxTTL); t.NotAfter.After(now.Add(limit)) {
-		if t.NotAfter = now.Add(limit); q.TTL > 0 || q.NotAfter != "" {
+		if t.NotAfter = now.Add(limit); q.TTL > 0 || r.TTL > 0 || q.NotAfter != "" {
 			c.Warn("The lifetime is shortened to %v, which is the role's max_ttl or else the mount's max_lease_ttl.", limit)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
@@ -40,7 +40,7 @@ func (t TLS) Secure(to *tls.Config, host string) error {
 		to.ServerName, to.InsecureSkipVerify, to.VerifyPeerCertificate, to.VerifyConnection = cmp.Or(t.ServerName, host), false, nil, nil
 	}
 	if t.Authority != "" {
-		roots := textfile.Authorities([]byte(t.Authority))
+		roots := certfile.Authorities([]byte(t.Authority))
 		if roots == nil {
 			return &engine.InvalidError{Why: "tls_ca is not a PEM certificate"}
 		}
@@ -50,7 +50,7 @@ func (t TLS) Secure(to *tls.Config, host string) error {
 		to.InsecureSkipVerify, to.VerifyConnection = true, t.verify(to.RootCAs) // the library cannot check such names
 	}
 	if t.Certificate != "" {
-		own, err := tls.X509KeyPair(textfile.PEM([]byte(t.Certificate)), textfile.PEM(t.Key.Expose()))
+		own, err := tls.X509KeyPair(certfile.PEM([]byte(t.Certificate)), certfile.PEM(t.Key.Expose()))
 		if err != nil {
 			return &engine.InvalidError{Why: "tls_certificate and private_key are not a certificate and its key in PEM"}
 		}

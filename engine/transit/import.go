@@ -13,7 +13,7 @@ import (
 	kwp "github.com/tink-crypto/tink-go/v2/kwp/subtle"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 )
 
 // wrappingPath is the record of the mount's wrapping key, which is a key with one version.
@@ -111,7 +111,7 @@ func (m material) version(c *engine.Call, k *key) (version, error) {
 
 // fromPublicText reads PEM or, for the types whose public keys are shown that way, base64.
 func (t kind) fromPublicText(text string) (version, error) {
-	if block, _ := pem.Decode(textfile.PEM([]byte(text))); block != nil {
+	if block, _ := pem.Decode(certfile.PEM([]byte(text))); block != nil {
 		if public, err := x509.ParsePKIXPublicKey(block.Bytes); err == nil {
 			return t.fromPublic(public)
 		}

@@ -100,6 +100,29 @@ func PEM(file []byte) []byte {
 	return text
 }
 
+// Authorities returns the CA certificates in a file, or nil if there are none.
+func Authorities(file []byte) *x509.CertPool {
+	all := x509.NewCertPool()
+	if !all.AppendCertsFromPEM(PEM(file)) {
+		return nil
+	}
+	return all
+}
+
+// Text returns a binary file as the text that the API takes: PKCS #12 in base64, and other formats as PEM. It returns "" for a file
+// in none of the formats.
+func Text(file []byte) string {
+	if IsPKCS12(file) {
+		return base64.StdEncoding.EncodeToString(binary(file))
+	}
+	c, errParse := Parse(file)
+	text, err := c.PEM()
+	if errParse != nil || err != nil {
+		return ""
+	}
+	return string(text)
+}
+
 const pemStart = "-----BEGIN"
 
 var (
@@ -196,10 +219,11 @@ func privateKey(der []byte) crypto.Signer {
 	return nil
 }
 
+const maxDepth, maxBERBytes = 32, 32 << 10
+
 // pkcs7Certificates returns nil for anything but PKCS #7 with certificates. The library's time is quadratic in the depth of
 // nesting, so the depth of DER is limited, and the size of BER.
 func pkcs7Certificates(ber []byte) []*x509.Certificate {
-	const maxDepth, maxBERBytes = 32, 32 << 10
 	if len(ber) > maxBERBytes && !nestedAtMost(ber, maxDepth) {
 		return nil
 	}

@@ -121,6 +121,19 @@ func TestLargePKCS7HasALimitedDepth(t *testing.T) {
 	}
 }
 
+func TestPKCS12HasALimitedCost(t *testing.T) {
+	all := issued()
+	file := must(pkcs12.Modern2023.WithIterations(0x010203).Encode(all.Keys[0], all.Certificates[0], nil, "secret"))
+	wantContents(t, "66,051 iterations", file, "secret", Contents{Certificates: all.Certificates[:1], Keys: all.Keys})
+	for _, at := range []func(s, sep []byte) int{bytes.Index, bytes.LastIndex} { // of the certificates, and of the MAC
+		costly := bytes.Clone(file)
+		costly[at(file, []byte{asn1.TagInteger, 3, 1, 2, 3})+2] = 0x7f
+		if _, err := Open(costly, "secret"); err == nil || !strings.Contains(err.Error(), "iterations") {
+			t.Errorf("8 million iterations: %v", err)
+		}
+	}
+}
+
 // runner returns a function that runs a program in a folder with the files all.pem and all.p12.
 func runner(t *testing.T, program string, all Contents) func(args string) []byte {
 	path, dir := testenv.Program(t, program), t.TempDir()

@@ -3,6 +3,7 @@ package certfile
 import (
 	"crypto"
 	"crypto/x509"
+	"encoding/asn1"
 	"errors"
 	"fmt"
 	"slices"
@@ -23,6 +24,9 @@ func IsPKCS12(file []byte) bool {
 
 // openPKCS12 reads a key with its certificates, or a trust store of Java. The key's certificate comes first.
 func openPKCS12(der []byte, password string) (Contents, error) {
+	if iterations(der, maxDepth) > maxIterations {
+		return Contents{}, fmt.Errorf("it is a PKCS #12 file with more than %d iterations: export it again with fewer", maxIterations)
+	}
 	key, first, others, err := pkcs12.DecodeChain(der, password)
 	if errors.Is(err, pkcs12.ErrIncorrectPassword) {
 		return Contents{}, ErrPassword
@@ -38,6 +42,28 @@ func openPKCS12(der []byte, password string) (Contents, error) {
 		return Contents{}, errors.New("its private key is not an RSA, EC or Ed25519 key")
 	}
 	return Contents{Certificates: ownFirst(signer, append([]*x509.Certificate{first}, others...)), Keys: []crypto.Signer{signer}}, nil
+}
+
+// maxIterations takes a few seconds. Common programs use 2,000 to 600,000 for each of three keys.
+const maxIterations = 4_000_000
+
+// iterations adds up the iteration counts outside the encrypted parts of a file. Each is an integer that follows its salt.
+func iterations(der []byte, depth int) (sum int64) {
+	for previous := 0; depth > 0; {
+		var value asn1.RawValue
+		rest, err := asn1.Unmarshal(der, &value)
+		if err != nil {
+			break
+		}
+		var count int64
+		if value.IsCompound || value.Tag == asn1.TagOctetString {
+			sum += iterations(value.Bytes, depth-1)
+		} else if _, err := asn1.Unmarshal(value.FullBytes, &count); err == nil && previous == asn1.TagOctetString {
+			sum += min(max(count, 0), maxIterations+1)
+		}
+		der, previous = rest, value.Tag
+	}
+	return sum
 }
 
 func owns(key crypto.Signer, certificate *x509.Certificate) bool {

@@ -207,7 +207,7 @@ func (m *Manifest) checkCredentials(f *faults) {
 		f.unless(c.Name != "" && c.Cause != "" && c.Expiry != "" && c.Revocation != "" && c.Storage != "",
 			"the credential %q needs Name, Cause, Expiry, Revocation and Storage", c.Name)
 		f.unless(c.Advice != "" || !slices.Contains([]Revocation{ByStopping, ByHand, Impossible}, c.Revocation), "%s: Advice is missing", c.Name)
-		f.unless(c.Revocation != ByLease && c.Expiry != WithLease || m.Effects != nil, "%s: a lease needs engine.Effects", c.Name)
+		f.unless(c.Revocation != ByLease && c.Expiry != WithLease || m.Effects != nil || m.Waker != nil, "%s: a lease needs engine.Effects or engine.Waker", c.Name)
 		f.unless(c.Revocation != ByMount && c.Revocation != ByStopping && (c.Cause != Service || c.Revocation == ByCore) || m.Lister != nil || m.Signer != nil,
 			"%s: a revocation needs issued.Lister or issued.Signer to find it", c.Name)
 		f.unless(c.Cause != Reader && c.Revocation != ByRotation || m.Inventory != nil, "%s: readers and rotations need engine.Inventory or Items", c.Name)

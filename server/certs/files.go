@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
 
@@ -72,7 +72,7 @@ func (f *Files) readAll() (texts [3][]byte, err error) {
 
 func (f *Files) parse(texts [3][]byte) (m material, err error) {
 	if f.names.Cert != "" {
-		cert, err := tls.X509KeyPair(textfile.PEM(texts[0]), textfile.PEM(texts[1]))
+		cert, err := tls.X509KeyPair(certfile.PEM(texts[0]), certfile.PEM(texts[1]))
 		if err != nil {
 			return m, &FileError{Key: f.names.Listener + ".tls_cert_file",
 				Problem: fmt.Sprintf("and %s.tls_key_file must be a certificate and its key: %v", f.names.Listener, err)}
@@ -80,7 +80,7 @@ func (f *Files) parse(texts [3][]byte) (m material, err error) {
 		m.cert = &cert
 	}
 	if f.names.ClientCA != "" {
-		if m.authorities = textfile.Authorities(texts[2]); m.authorities == nil {
+		if m.authorities = certfile.Authorities(texts[2]); m.authorities == nil {
 			return m, &FileError{Key: f.names.Listener + ".client_ca_file", Problem: "holds no certificate in PEM"}
 		}
 	}

@@ -2,9 +2,19 @@
 
 package flows
 
-import "testing"
+import (
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
 
-// A user gets a certificate, finds it, and revokes it.
+	"github.com/conclave-secrets/conclave/internal/certfile"
+)
+
+// A user gets a certificate as PKCS #12 and another for a CSR in DER, finds one, and revokes it.
 func TestPKIView(t *testing.T) {
 	w := newWorld(t)
 	w.write("sys/mounts/pki", object{"type": "pki"})
@@ -22,6 +32,27 @@ func TestPKIView(t *testing.T) {
 	tab.Click("Issue the certificate")
 	tab.Sees("Your certificate", "Show the private key")
 	tab.Check("pki-issued")
+	tab.Fill("Password", "changeit")
+	var download struct{ Name, Base64 string }
+	tab.Eval(&download, `async () => { const form = document.querySelector("[type=password]").form;
+		const r = await fetch(form.action, {method: "POST", body: new URLSearchParams(new FormData(form))});
+		return {name: r.headers.get("Content-Disposition"), base64: btoa(String.fromCharCode(...new Uint8Array(await r.arrayBuffer())))} }`)
+	saved, err := certfile.Open([]byte(download.Base64), "changeit")
+	if err != nil || len(saved.Keys) != 1 || !strings.HasSuffix(download.Name, "www.example.com.p12") {
+		t.Fatalf("the download %s has %+v, %v", download.Name, saved, err)
+	}
+	tab.Click("Back to certificates")
+
+	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{CommonName: "der.example.com"}}, saved.Keys[0])
+	w.must(err)
+	file := filepath.Join(t.TempDir(), "request.der")
+	w.must(os.WriteFile(file, csr, 0o600))
+	tab.Attach(file)
+	tab.Sees("request.der is added.")
+	tab.Fill("Role", "web")
+	tab.Click("Issue the certificate")
+	tab.Sees("Your certificate")
+	tab.Lacks("PKCS #12")
 	tab.Click("Back to certificates")
 	tab.Fill("Exact name", "shop.example.com")
 	tab.Click("Find")

@@ -221,6 +221,20 @@ for (const place of all("[data-files]")) {
   for (const type of ["dragover", "dragleave", "drop"]) form.addEventListener(type, over);
 }
 
+// data-into: a chosen certificate, request or key goes into the form's field of that name: PEM as it is, and other files as base64.
+document.addEventListener("change", async ({ target }) => {
+  const file = target.dataset?.into && target.files[0];
+  if (!file) return;
+  if (file.size > 512 << 10) return say("The file is larger than 512 KiB.");
+  const bytes = Array.from(new Uint8Array(await file.arrayBuffer()), (byte) => String.fromCharCode(byte)).join("");
+  const wide = bytes.startsWith("\xff\xfe"); // UTF-16, as PowerShell writes it
+  const text = wide ? new TextDecoder("utf-16le").decode(await file.arrayBuffer()) : await file.text();
+  const field = target.form.elements[target.dataset.into];
+  field.value = wide || !/[\x00-\x08]/.test(bytes) ? text : btoa(bytes);
+  field.dispatchEvent(new Event("input", { bubbles: true }));
+  say(`${file.name} is added.`);
+});
+
 // data-code: the part of a link behind # goes into the form's field "code". Browsers never send it to a server, and this removes it from the history.
 function takeCode() {
   const form = document.querySelector("[data-code]");

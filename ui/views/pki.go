@@ -9,14 +9,15 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
-const pkiPage = "/ui/pki/"
+const pkiPage, pkcs12Page = "/ui/pki/", "/ui/pkcs12"
 
 // pkiView shows a mount's CAs, and issues, finds and revokes certificates. Roles and settings are edited in the generic view.
-var pkiView = &ui.View{Title: "Certificates", Home: pkiPage, Engine: "pki", Pages: []ui.Page{{Path: pkiPage + "{path...}", Get: showPKI, Post: postPKI}},
-	Templates: pkiTemplates}
+var pkiView = &ui.View{Title: "Certificates", Home: pkiPage, Engine: "pki", Templates: pkiTemplates,
+	Pages: []ui.Page{{Path: pkiPage + "{path...}", Get: showPKI, Post: postPKI}, {Path: pkcs12Page, Get: showPKCS12, Post: postPKCS12, Forgets: true}}}
 
 type pkiIssuer struct {
 	CommonName string    `json:"common_name"`
@@ -101,6 +102,21 @@ func postPKI(v *ui.Visit) error {
 		"Certificate": strings.Join(append([]string{issued.Certificate}, issued.Chain...), "\n")})
 }
 
+func showPKCS12(v *ui.Visit) error { return v.Show("pkcs12", "PKCS #12", nil) }
+
+// postPKCS12 converts what the page of a new certificate shows, because the cluster does not store the key.
+func postPKCS12(v *ui.Visit) error {
+	all, err := certfile.Parse([]byte(v.Form.Get("certificate") + "\n" + v.Form.Get("key")))
+	if err != nil {
+		return ui.Invalid("The certificate or its key cannot be read: " + err.Error() + ".")
+	}
+	file, err := all.PKCS12(v.Form.Get("password"))
+	if err != nil {
+		return ui.Invalid("The file cannot be written: " + err.Error() + ".")
+	}
+	return v.Send(file, cmp.Or(all.Certificates[0].Subject.CommonName, "certificate")+".p12")
+}
+
 const pkiTemplates = `
 {{define "pki"}}{{$d := .Data}}
 <div class="top"><h1>Certificates <span class="tag">{{text $d.Mount}}</span></h1></div>
@@ -122,6 +138,7 @@ const pkiTemplates = `
   <datalist id="pki-roles">{{range $d.Roles}}<option value="{{.}}"></option>{{end}}</datalist>
   <label>CSR <small>Optional. Without one, the cluster generates the private key.</small>
     <textarea name="csr" rows="3" spellcheck="false">{{.Typed "csr" ""}}</textarea></label>
+  <label data-script hidden>Or choose its file <input type="file" data-into="csr"></label>
   <button class="primary">Issue the certificate</button>
 </form>
 {{else}}{{empty "This mount has no CA yet. The guide creates one, in a new mount." "Set up a CA" "/ui/setup/pki"}}{{end}}
@@ -138,11 +155,24 @@ const pkiTemplates = `
 {{end}}
 {{end}}
 
+{{define "pkcs12"}}
+<h1>PKCS #12</h1>
+{{empty "The cluster stores no private keys of certificates, so only a new certificate can be downloaded." "Issue a certificate" "/ui/pki/"}}
+{{end}}
+
 {{define "pki-issued"}}{{$d := .Data}}
 <h1>Your certificate</h1>
-<label>Certificate <small>With its intermediates, as servers need it.</small> <textarea rows="8" readonly>{{$d.Certificate}}</textarea></label>
+<form method="post" action="/ui/pkcs12">{{.Hidden}}
+<label>Certificate <small>With its intermediates, as servers need it.</small>
+  <textarea name="certificate" rows="8" readonly>{{$d.Certificate}}</textarea></label>
 {{with $d.Key}}<details><summary>Show the private key</summary>
-  <label>Private key <small>It is not stored, so save it now.</small> <textarea rows="6" readonly>{{.}}</textarea></label></details>{{end}}
+  <label>Private key <small>It is not stored, so save it now.</small> <textarea name="key" rows="6" readonly>{{.}}</textarea></label></details>
+<div class="card"><h2>For Java and Windows</h2>
+  <label>Password <small>It protects the file, which has the key and the certificates. Use only ASCII characters.</small>
+    <input type="password" name="password" required pattern="[ -~]+" autocomplete="new-password"></label>
+  <button>Download as PKCS #12</button>
+</div>{{end}}
+</form>
 <p><a class="button" href="{{link "/ui/pki/" $d.Mount}}">Back to certificates</a></p>
 {{end}}
 `

@@ -33,6 +33,11 @@ type recordInput struct {
 	Present   string // the current value, which is not resubmitted
 }
 
+// TakesFile reports whether the field is for certificates or keys, which users have as files.
+func (in recordInput) TakesFile() bool {
+	return in.Kind == inputText && strings.Contains(in.Doc, "PEM")
+}
+
 type inputKind string
 
 const (
@@ -188,6 +193,7 @@ const recordFormTemplates = `
   {{else}}<textarea name="{{$name}}" rows="1" spellcheck="false" autocapitalize="none"{{if .Secret}} data-secret{{end}}>
 {{$value}}</textarea>{{end}}
 </label>
+{{if .TakesFile}}<label data-script hidden>Or choose a file<span class="unseen"> for {{.Name}}</span> <input type="file" data-into="{{$name}}"></label>{{end}}
 {{end}}
 {{range .Data.Kept}}{{$name := print "kept." .}}
 <div class="pair">

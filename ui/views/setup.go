@@ -156,11 +156,10 @@ func setupCluster(v *ui.Visit) (guides.Cluster, error) {
 			}
 			return string(reply.Auth.Text), nil
 		}}
-	if strings.HasPrefix(c.URL, "https:") {
-		return c, nil
+	status, err := v.Node().Status(v.Context())
+	if c.PKIURL = status.GetPkiUrl(); !strings.HasPrefix(c.URL, "https:") { // the relay of a development cluster serves only the web UI
+		c.URL = status.GetLeaderHttpUrl()
 	}
-	status, err := v.Node().Status(v.Context()) // the relay of a development cluster serves only the web UI
-	c.URL = status.GetLeaderHttpUrl()
 	return c, err
 }
 

@@ -23,7 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/bounded"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 )
 
 type inviteFlags struct {
@@ -134,7 +134,7 @@ func clusterCAHash(ctx context.Context, inv *cli.Invocation, addresses []string)
 	if err != nil {
 		return nil, err
 	}
-	trusted := textfile.Authorities(text)
+	trusted := certfile.Authorities(text)
 	found, err := caAt(ctx, inv, addresses, func(c *x509.Certificate) bool {
 		_, err := c.Verify(x509.VerifyOptions{Roots: trusted})
 		return err == nil

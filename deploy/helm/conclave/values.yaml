@@ -69,6 +69,13 @@ serviceAccount:
   # service accounts, pods and namespaces.
   reviewTokens: false
 
+# Serves CA certificates, CRLs and OCSP over plain HTTP, to everyone, through the Service NAME-pki.
+pki:
+  enabled: false
+  # Where verifiers reach that Service; "conclave pki init" puts it into certificates. Default: its name in the cluster.
+  url: ""
+  serviceType: ClusterIP
+
 # Prometheus scrapes port 9102 without a token, even on sealed pods.
 metrics:
   enabled: true

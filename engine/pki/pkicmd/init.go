@@ -2,6 +2,9 @@ package pkicmd
 
 import (
 	"cmp"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/rsa"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -32,16 +35,32 @@ type hierarchy struct {
 func (h *hierarchy) addFlags(cmd *cobra.Command) {
 	h.mount.Add(cmd, "pki")
 	cmd.Flags().StringVar(&h.rootFlag, "root-mount", "", "`PATH` of the root CA's mount (default: the mount's path with -root)")
-	cmd.Flags().StringVar(&h.keyType, "key-type", "", "`TYPE` of the new CA keys: ec or rsa (default: ec, or that of the CA to replace)")
+	cmd.Flags().StringVar(&h.keyType, "key-type", "", "`TYPE` of the new CA keys: ec or rsa (default: ec, or the type and size of the key to replace)")
 	cli.Complete(cmd, "key-type", "ec", "rsa")
 }
 
 func (h *hierarchy) root() string { return cmp.Or(strings.Trim(h.rootFlag, "/"), h.mount.In()+"-root") }
 
-// keyFields returns the fields that choose a key like that of old, which may be nil.
+// keyFields returns the fields that choose a key like that of old, which may be nil. Another --key-type gets its default size.
 func (h *hierarchy) keyFields(old *x509.Certificate) (object, error) {
+	kind, bits := "", 0
+	if old != nil {
+		switch key := old.PublicKey.(type) {
+		case *rsa.PublicKey:
+			kind, bits = "rsa", (key.N.BitLen()+1023)/1024*1024
+			if bits > 4096 { // the engine has no size between them
+				bits = 8192
+			}
+		case *ecdsa.PublicKey:
+			kind, bits = "ec", key.Params().BitSize
+		case ed25519.PublicKey:
+			kind = "ed25519"
+		}
+	}
 	switch {
-	case h.keyType == "rsa", h.keyType == "" && old != nil && old.PublicKeyAlgorithm == x509.RSA:
+	case kind != "" && cmp.Or(h.keyType, kind) == kind:
+		return object{"key_type": kind, "key_bits": bits}, nil
+	case h.keyType == "rsa":
 		return object{"key_type": "rsa", "key_bits": 3072}, nil
 	case h.keyType == "ec", h.keyType == "":
 		return object{"key_type": "ec"}, nil
@@ -75,9 +94,10 @@ func printRoot(inv *cli.Invocation, root *ca.Authority) error {
 
 type initializer struct {
 	hierarchy
-	domains         []string
-	name, role, url string
-	constrain       bool
+	domains     []string
+	name, role  string
+	url, pkiURL string
+	constrain   bool
 }
 
 func initCommand(inv *cli.Invocation) *cobra.Command {
@@ -89,8 +109,9 @@ func initCommand(inv *cli.Invocation) *cobra.Command {
 for the domains and their subdomains, for 30 days by default and 90 at most. It prints the root's
 certificate, which clients must trust. Whatever exists already is left as it is.
 
-Certificates name their CRL, OCSP responder and issuer at --url, so it must outlast them: use the
-address of your load balancer.`,
+Certificates name their CRL, OCSP responder and issuer at --pki-url, so it must outlast them: use
+the address of your load balancer. Most clients fetch these only over plain HTTP, which the nodes
+serve at their pki.address. Without that listener, certificates name --url.`,
 		Example: `  conclave pki init --domain example.com > root.pem
   conclave pki init --domain corp.example.com --name "Example Corp" --url https://conclave.example.com --constrain`,
 		Args: cli.ExactArgs(),
@@ -111,12 +132,13 @@ address of your load balancer.`,
 	f.StringVar(&in.name, "name", "", "`NAME` of the CAs (default: the first domain)")
 	f.StringVar(&in.role, "role", "web", "`NAME` of the role")
 	f.StringVar(&in.url, "url", "", "`URL` at which clients reach the cluster (default: the address of the leader)")
+	f.StringVar(&in.pkiURL, "pki-url", "", "`URL` at which clients get CRLs and OCSP over plain HTTP (default: the node's pki.url)")
 	f.BoolVar(&in.constrain, "constrain", false, "limit the intermediate CA to the domains, with name constraints that clients enforce")
 	return cmd
 }
 
 func (in *initializer) run() (*ca.Authority, error) {
-	origin, err := in.origin()
+	err := in.findOrigins()
 	key, errKey := in.keyFields(nil)
 	if err := cmp.Or(errKey, err); err != nil {
 		return nil, err
@@ -125,7 +147,7 @@ func (in *initializer) run() (*ca.Authority, error) {
 	if len(name) > ca.MaxName {
 		return nil, exit.UsageError("Choose a shorter one with --name.", "the CAs' name is longer than %d characters", ca.MaxName)
 	}
-	if err := in.enable(in.mount.In(), ca.IntermediateTTL, origin); err != nil {
+	if err := in.enable(in.mount.In(), ca.IntermediateTTL); err != nil {
 		return nil, err
 	}
 	intermediate, err := in.issuer(in.mount.In(), "default")
@@ -133,7 +155,7 @@ func (in *initializer) run() (*ca.Authority, error) {
 		return nil, err
 	}
 	if intermediate == nil {
-		if intermediate, err = in.createCAs(name, origin, key); err != nil {
+		if intermediate, err = in.createCAs(name, key); err != nil {
 			return nil, err
 		}
 	} else {
@@ -154,28 +176,55 @@ func (in *initializer) run() (*ca.Authority, error) {
 	}
 	in.Tell(fmt.Sprintf("clients need the capability update on %s, or on %s for a CSR", in.mount.In("issue", in.role), in.mount.In("sign", in.role)))
 	root := &ca.Authority{PEM: intermediate.Chain[len(intermediate.Chain)-1]}
-	return root, root.Parse()
+	return root, cmp.Or(root.Parse(), in.checkRevocationURL())
 }
 
-// origin returns the address of the HTTP API. That of the web UI will not do: it may serve nothing else.
-func (in *initializer) origin() (string, error) {
-	const hint = "Set --url to the address at which clients reach the cluster, such as https://conclave.example.com."
-	origin := strings.TrimRight(in.url, "/")
-	if origin == "" {
-		status, err := in.Client.Status(in.Context)
-		if err != nil {
-			return "", err
-		}
-		origin = status.LeaderHTTPURL
+// findOrigins completes url and pkiURL. The address of the web UI will not do: it may serve nothing else.
+func (in *initializer) findOrigins() error {
+	status, err := in.Client.Status(in.Context)
+	if err != nil {
+		return err
 	}
-	if u, err := url.Parse(origin); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || strings.HasSuffix(u.Path, "/v1") {
-		return "", exit.UsageError(hint, "%q is not the URL of an HTTP server", origin)
+	if in.url != "" && in.pkiURL == "" && status.PKIURL != "" && hostOf(status.PKIURL) == hostOf(status.HTTPURL) && hostOf(status.PKIURL) != hostOf(in.url) {
+		in.Invocation.Warn([]string{status.PKIURL + " is the address of a single node, which certificates may outlast. Set pki.url on the nodes, or pass --pki-url."})
 	}
-	return origin, nil
+	in.url, in.pkiURL = strings.TrimRight(cmp.Or(in.url, status.LeaderHTTPURL), "/"), strings.TrimRight(cmp.Or(in.pkiURL, status.PKIURL), "/")
+	switch {
+	case !isOrigin(in.url):
+		return exit.UsageError("Set --url to the address at which clients reach the cluster, such as https://conclave.example.com.",
+			"%q is not the URL of an HTTP server", in.url)
+	case in.pkiURL != "" && !isOrigin(in.pkiURL):
+		return exit.UsageError("Set --pki-url to an address such as http://pki.example.com.", "%q is not the URL of an HTTP server", in.pkiURL)
+	}
+	return nil
 }
 
-func (in *initializer) createCAs(name, origin string, key object) (*ca.Authority, error) {
-	if err := in.enable(in.root(), ca.RootTTL, origin); err != nil {
+func isOrigin(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http") && !strings.HasSuffix(u.Path, "/v1")
+}
+
+func hostOf(text string) string {
+	if u, err := url.Parse(text); err == nil {
+		return u.Hostname()
+	}
+	return ""
+}
+
+// checkRevocationURL warns if most clients cannot use the URLs in the mount's certificates.
+func (in *initializer) checkRevocationURL() error {
+	var cluster struct {
+		AIAPath string `json:"aia_path"`
+	}
+	err := in.Read(in.mount.In("config/cluster"), &cluster)
+	if strings.HasPrefix(cluster.AIAPath, "https:") {
+		in.Invocation.Warn([]string{ca.NeedsPlainHTTP})
+	}
+	return err
+}
+
+func (in *initializer) createCAs(name string, key object) (*ca.Authority, error) {
+	if err := in.enable(in.root(), ca.RootTTL); err != nil {
 		return nil, err
 	}
 	root, err := in.issuer(in.root(), "default")
@@ -196,7 +245,7 @@ func (in *initializer) createCAs(name, origin string, key object) (*ca.Authority
 }
 
 // enable mounts the engine. If the mount has neither a CA nor an address, it also gets URLs and periodic tidying.
-func (in *initializer) enable(mount, maxTTL, origin string) error {
+func (in *initializer) enable(mount, maxTTL string) error {
 	if err := in.Enable(mount, "pki", object{"max_lease_ttl": maxTTL}); err != nil {
 		return err
 	}
@@ -207,5 +256,5 @@ func (in *initializer) enable(mount, maxTTL, origin string) error {
 	if found, err := in.issuer(mount, "default"); err != nil || found != nil {
 		return err
 	}
-	return in.cas().Publish(mount, origin)
+	return in.cas().Publish(mount, in.url, in.pkiURL)
 }

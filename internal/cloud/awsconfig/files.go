@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 
 	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -73,10 +74,10 @@ func hasBOM(name string) bool {
 
 func readBundle(name string) ([]byte, error) {
 	text, err := readText("the CA bundle", name, bounded.PEM)
-	if err == nil && textfile.Authorities(text) == nil {
+	if err == nil && certfile.Authorities(text) == nil {
 		err = &Error{"the CA bundle " + name + " has no PEM certificate"}
 	}
-	return textfile.PEM(text), err
+	return certfile.PEM(text), err
 }
 
 // A tokenFile, unlike the SDK's, has a size limit, and may end with a newline.

@@ -40,6 +40,8 @@ type Hierarchy struct {
 	Mount, Root string
 	// Quiet is Write without the response's warnings.
 	Quiet func(path string, body map[string]any) error
+	// Prepare, if set, configures a new intermediate before it becomes the default.
+	Prepare func(added *Authority) error
 }
 
 // An Authority is the certificate of a CA.
@@ -71,9 +73,11 @@ func (a *Authority) Parse() (err error) {
 
 var datedName = lazyregexp.New(` \d{4}-\d\d-\d\d \d{6}$`)
 
-// Dated makes the names of a CA's generations differ, because some verifiers find a CRL by the issuer's name alone.
+// Dated makes the names of a CA's generations differ, because some verifiers find a CRL by the issuer's name alone. It shortens
+// a name that leaves no room for the date.
 func Dated(name string) string {
-	return datedName.ReplaceAllString(name, "") + time.Now().UTC().Format(" 2006-01-02 150405")
+	const layout, maxCommonName = " 2006-01-02 150405", 64
+	return fmt.Sprintf("%.*s", maxCommonName-len(layout), datedName.ReplaceAllString(name, "")) + time.Now().UTC().Format(layout)
 }
 
 func with(a, b object) object {
@@ -95,7 +99,7 @@ func (h Hierarchy) AddIntermediate(parent *Authority, key, fields object) error 
 		return err
 	}
 	if err := h.Write(h.Root+"/issuer/"+parent.ID+"/sign-intermediate",
-		with(fields, object{"csr": generated.CSR, "ttl": IntermediateTTL, "max_path_length": 0, "exclude_cn_from_sans": true}), &signed); err != nil {
+		with(object{"csr": generated.CSR, "ttl": IntermediateTTL, "max_path_length": 0, "exclude_cn_from_sans": true}, fields), &signed); err != nil {
 		return err
 	}
 	if err := h.Write(h.Mount+"/issuers/import/cert", object{"pem_bundle": signed.Certificate}, &imported); err != nil || len(imported.IDs) != 1 {
@@ -107,6 +111,11 @@ func (h Hierarchy) AddIntermediate(parent *Authority, key, fields object) error 
 	}
 	if len(added.Chain) == 1 { // otherwise the mount has the root, or a cross-signed certificate that must stay in the chain
 		if err := h.AddToChain(parent.Chain...); err != nil {
+			return err
+		}
+	}
+	if h.Prepare != nil {
+		if err := h.Prepare(added); err != nil {
 			return err
 		}
 	}
@@ -140,8 +149,13 @@ func Role(domains []string) map[string]any {
 		"max_ttl": leafMaxTTL}
 }
 
-// Publish gives a mount periodic tidying, and the URLs that its certificates name.
-func (h Hierarchy) Publish(mount, origin string) error {
+// NeedsPlainHTTP is the advice for a CA whose CRL and OCSP URLs use TLS.
+const NeedsPlainHTTP = "OpenSSL, Java and Windows do not fetch CRLs or OCSP responses over https, so they cannot check for revocation. " +
+	"Set pki.address on the nodes, and write that listener's URL for each mount as aia_path to its config/cluster."
+
+// Publish gives a mount periodic tidying, and the URLs that its certificates name. api and plain are the origins of the HTTP API and
+// of the listener for CRLs and OCSP; without the latter, the API serves those too.
+func (h Hierarchy) Publish(mount, api, plain string) error {
 	if err := h.Write(mount+"/config/auto-tidy",
 		object{"enabled": true, "tidy_cert_store": true, "tidy_revoked_certs": true, "safety_buffer": "90d"}, nil); err != nil {
 		return err
@@ -151,7 +165,7 @@ func (h Hierarchy) Publish(mount, origin string) error {
 		"crl_distribution_points": issuer + "/crl/der", "ocsp_servers": "{{cluster_aia_path}}/ocsp"}, nil); err != nil {
 		return err
 	}
-	address := origin + "/v1/" + mount
-	h.Tell("its certificates will point to " + address + "; change that at " + mount + "/config/cluster")
-	return h.Write(mount+"/config/cluster", object{"path": address, "aia_path": address}, nil)
+	aia := cmp.Or(plain, api) + "/v1/" + mount
+	h.Tell("its certificates will point to " + aia + "; change that at " + mount + "/config/cluster")
+	return h.Write(mount+"/config/cluster", object{"path": api + "/v1/" + mount, "aia_path": aia}, nil)
 }

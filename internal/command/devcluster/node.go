@@ -53,7 +53,7 @@ func (n *devNode) arguments(joinAddress string) []string {
 	args := []string{
 		"server", "--data-dir", n.dataDir, "--node-name", n.name,
 		"--api-address", n.ports.api(), "--peer-address", n.ports.peer(), "--gossip-address", n.ports.gossip(), "--http-address", n.ports.http(),
-		"--raft-promote-after", "100ms",
+		"--pki-address", n.ports.pki(), "--raft-promote-after", "100ms",
 	}
 	if joinAddress != "" {
 		args = append(args, "--join", joinAddress)

@@ -21,6 +21,7 @@ type devPorts struct {
 const (
 	peerOffset   = 1
 	gossipOffset = 2
+	pkiOffset    = 3
 	apiOffset    = 10
 	uiOffset     = 80 // first node only: the web UI without TLS
 	claimOffset  = 99 // see claim
@@ -33,6 +34,7 @@ func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 func (p devPorts) http() string   { return loopback(p.Base) }
 func (p devPorts) api() string    { return loopback(p.Base + apiOffset) }
 func (p devPorts) peer() string   { return loopback(p.Base + peerOffset) }
+func (p devPorts) pki() string    { return loopback(p.Base + pkiOffset) }
 func (p devPorts) gossip() string { return loopback(p.Base + gossipOffset) }
 
 func layoutPorts(base, nodes int) []devPorts {
@@ -101,7 +103,7 @@ func claim(layout []devPorts) (claimed claims, all bool) {
 // portsFree listens on each port for a moment.
 func portsFree(layout []devPorts) error {
 	for _, p := range layout {
-		for _, address := range []string{p.http(), p.api(), p.peer(), p.gossip()} {
+		for _, address := range []string{p.http(), p.api(), p.peer(), p.gossip(), p.pki()} {
 			if err := portFree(address, listenTCP); err != nil {
 				return err
 			}

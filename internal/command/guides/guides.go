@@ -62,6 +62,8 @@ type Cluster struct {
 	steps.API
 	// UI is the origin of the web UI, and URL that of the HTTP API.
 	UI, URL string
+	// PKIURL is the origin of the plain-HTTP listener for CRLs and OCSP; empty: none.
+	PKIURL string
 	// Nodes returns the gRPC addresses.
 	Nodes func() ([]string, error)
 	// Send is a write that drops the response's warnings, and returns the token that it has issued, if any.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/x509"
 	"regexp"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/command/ca"
 )
@@ -15,8 +16,8 @@ var pki = &Guide{Name: "pki", Title: "Private CA", Task: taskIssue, Page: "/ui/p
 		{Name: "domains", Label: "Domains", Help: "Certificates may name them and their subdomains. Separate several with commas.", Example: "corp.example.com",
 			format: matching(regexp.MustCompile(`^[a-z0-9][a-z0-9., -]*$`), "domain names in lower case, without wildcards")},
 		{Name: "name", Label: "Name of the CAs", Help: "By default, the first domain.", Optional: true},
-		{Name: "url", Label: "Address of the cluster", Help: "Certificates name it for revocation checks, so it must outlast them.", Default: "{api}",
-			format: anURL},
+		{Name: "url", Label: "Address of the cluster", Default: "{api}", format: anURL,
+			Help: "Unless the nodes have pki.address, certificates name it for revocation checks, so it must outlast them."},
 		groupsField("issuers", "Groups that may issue certificates", ""),
 		{Name: "key-type", Label: "Keys of the CAs", Kind: Choice, Default: "ec", Advanced: true, options: options("ec", "ECDSA P-256", "rsa", "RSA 3072")},
 		mountField("pki"),
@@ -60,6 +61,9 @@ var pki = &Guide{Name: "pki", Title: "Private CA", Task: taskIssue, Page: "/ui/p
 		r.changed("Created a root CA for 10 years in %s-root, and an intermediate CA for 3 years in %[1]s.", mount)
 		r.changed("Created the role web, whose certificates last 30 days by default.")
 		r.next("Add the root certificate to the trust stores of your clients.")
+		if r.cluster.PKIURL == "" && strings.HasPrefix(r.address("url"), "https:") {
+			r.next(ca.NeedsPlainHTTP)
+		}
 		r.snippet("root.pem", root.PEM)
 		return r.grant(mount+"-web", "update", r.in["issuers"], mount+"/issue/web", mount+"/sign/web")
 	},
@@ -84,7 +88,7 @@ func createCAs(r *run, mount, keyType string) (*ca.Authority, error) {
 		if err := r.newMount(m[0], object{"type": "pki", "config": object{"max_lease_ttl": m[1]}}); err != nil {
 			return nil, err
 		}
-		if err := h.Publish(m[0], r.address("url")); err != nil {
+		if err := h.Publish(m[0], r.address("url"), r.cluster.PKIURL); err != nil {
 			return nil, err
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/go-ldap/ldap/v3"
 
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testldap"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testsamba"
@@ -24,7 +24,7 @@ func binds(t *testing.T, url, ca, name, password string) bool {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := conn.StartTLS(&tls.Config{RootCAs: textfile.Authorities([]byte(ca)), ServerName: "127.0.0.1"}); err != nil {
+	if err := conn.StartTLS(&tls.Config{RootCAs: certfile.Authorities([]byte(ca)), ServerName: "127.0.0.1"}); err != nil {
 		t.Fatal(err)
 	}
 	return conn.Bind(name, password) == nil

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
@@ -139,7 +139,7 @@ func (s server) presenting(certificates ...tls.Certificate) server {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	config := &tls.Config{RootCAs: textfile.Authorities(ca)}
+	config := &tls.Config{RootCAs: certfile.Authorities(ca)}
 	if len(certificates) > 0 { // sent even if the server names other CAs
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &certificates[0], nil }
 	}
@@ -156,6 +156,7 @@ type response struct {
 	Warnings      []string `json:"warnings"`
 	LeaseID       string   `json:"lease_id"`
 	LeaseDuration int      `json:"lease_duration"`
+	Renewable     bool     `json:"renewable"`
 	Auth          struct {
 		Token         string            `json:"client_token"`
 		Policies      []string          `json:"policies"`

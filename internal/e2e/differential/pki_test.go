@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/base64"
 	"encoding/pem"
 	"fmt"
@@ -17,6 +18,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/format/certdiff"
 )
 
 // describeX509 returns the parts of a response with a certificate on which both servers have to agree.
@@ -45,9 +48,13 @@ func describeX509(t *testing.T, r response) string {
 	}
 	chain, _ := r.Data["ca_chain"].([]any)
 	return fmt.Sprintln(blocks, len(chain), r.text("private_key_type"), c.Subject, c.Issuer, slices.Sorted(slices.Values(c.DNSNames)), c.EmailAddresses,
-		c.IPAddresses, c.URIs, c.PublicKeyAlgorithm, c.SignatureAlgorithm, c.KeyUsage&^(x509.KeyUsageKeyAgreement|x509.KeyUsageKeyEncipherment), c.ExtKeyUsage,
+		otherNames(c), c.IPAddresses, c.URIs, c.PublicKeyAlgorithm, c.SignatureAlgorithm, c.KeyUsage&^(x509.KeyUsageKeyAgreement|x509.KeyUsageKeyEncipherment), c.ExtKeyUsage,
 		c.UnknownExtKeyUsage, c.Policies, c.BasicConstraintsValid, c.IsCA, c.MaxPathLen, c.PermittedDNSDomains,
 		c.NotAfter.Sub(c.NotBefore).Round(10*time.Second), c.CRLDistributionPoints, c.OCSPServer, c.IssuingCertificateURL)
+}
+
+func otherNames(c *x509.Certificate) []asn1.RawValue {
+	return slices.DeleteFunc(certdiff.AlternativeNames(c.Extensions), func(name asn1.RawValue) bool { return name.Tag != 0 })
 }
 
 func (p *pair) sameCertificate(path string, body object) (vault, conclave response) {
@@ -140,6 +147,10 @@ func TestPKI(t *testing.T) {
 	named := x509.CertificateRequest{Subject: pkix.Name{CommonName: "a.example.com", Organization: []string{"own"}}, DNSNames: []string{"b.example.com"},
 		IPAddresses: []net.IP{{10, 0, 0, 1}}}
 	csr := csrFor(t, named)
+	// The alternative names are the UPN ann@corp.
+	upn := csrFor(t, x509.CertificateRequest{ExtraExtensions: []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 17},
+		Value: []byte("\x30\x1a\xa0\x18\x06\x0a\x2b\x06\x01\x04\x01\x82\x37\x14\x02\x03\xa0\x0a\x0c\x08ann@corp")}}})
+	p.write("pki/roles/users", object{"allow_any_name": true, "enforce_hostnames": false, "key_type": "ec"})
 	for _, c := range []struct {
 		path string
 		body object
@@ -150,7 +161,8 @@ func TestPKI(t *testing.T) {
 		{"issue/none", nil}, {"issuer/default/issue/web", object{"ip_sans": "10.0.0.1,::1"}}, {"issue/glob", object{"ip_sans": "10.0.0.1"}},
 		{"sign/any", object{"common_name": "Ann Lee", "csr": csrFor(t, x509.CertificateRequest{}), "user_ids": "ann", "serial_number": "7"}},
 		{"issue/ids", object{"uri_sans": "spiffe://a/b", "other_sans": "1.3.6.1.4.1.311.20.2.3;UTF8:ann@corp"}},
-		{"issue/ids", object{"ttl": "50000h"}},
+		{"issue/ids", object{"ttl": "50000h"}}, {"sign/ids", object{"csr": upn}}, {"sign/web", object{"csr": upn}},
+		{"issue/users", object{"common_name": "jörg"}}, {"issue/users", object{"common_name": strings.Repeat("user.", 14) + "example.com"}},
 		// as the Vault Secrets Operator sends it
 		{"issue/web", object{"alt_names": "", "ip_sans": "", "uri_sans": "", "other_sans": "", "user_ids": "", "ttl": "", "not_after": "", "format": "pem",
 			"private_key_format": "", "exclude_cn_from_sans": false, "remove_roots_from_chain": true}},
@@ -175,6 +187,28 @@ func TestPKI(t *testing.T) {
 			fmt.Sprint(s.must("LIST", "pki/certs/revoked", nil).Data["keys"]) != "["+serial+"]" || !s.lists("pki", serial) {
 			t.Errorf("%s: revoked %v, read %v", s.name, revoked.Data, read.Data)
 		}
+	}
+}
+
+func TestPKILeases(t *testing.T) {
+	t.Parallel()
+	p := newPair(t)
+	p.setUpPKI()
+	role := object{"allow_any_name": true, "key_type": "ec", "ttl": "1h", "generate_lease": true}
+	p.same(http.MethodPost, "pki/roles/leased", role, "generate_lease")
+	role["no_store"] = true
+	p.same(http.MethodPost, "pki/roles/unstored", role, "generate_lease")
+	for _, s := range p.both() {
+		r := s.write("pki/issue/leased", object{"common_name": "a.example.com"})
+		if !strings.HasPrefix(r.LeaseID, "pki/issue/leased/") || r.Renewable || r.LeaseDuration < 3500 || r.LeaseDuration > 3600 || s.lists("pki", r.text("serial_number")) {
+			t.Errorf("%s: got the lease %q for %d seconds, renewable: %v", s.name, r.LeaseID, r.LeaseDuration, r.Renewable)
+		}
+		lease := object{"lease_id": r.LeaseID}
+		if s.write("sys/leases/lookup", lease); s.try(http.MethodPost, "sys/leases/renew", lease).Status != http.StatusBadRequest {
+			t.Errorf("%s: the renewal was not rejected", s.name)
+		}
+		s.write("sys/leases/revoke", lease)
+		until(t, s.name+" revokes the certificate", func() bool { return s.lists("pki", r.text("serial_number")) })
 	}
 }
 
@@ -208,12 +242,13 @@ func TestPKIMigrates(t *testing.T) {
 	revoked, valid := p.vault.write("pki/issue/web", name), p.vault.write("pki/issue/web", name)
 	p.vault.write("pki/revoke", object{"serial_number": revoked.text("serial_number")})
 	p.migrates(0, nil, "--dry-run")
-	if r := p.migrates(0, nil).String(); !strings.Contains(r, "does not export CA keys") || !strings.Contains(r, "no leases") {
-		t.Errorf("the report lacks the key or the leases:\n%s", r)
+	if r := p.migrates(0, nil).String(); !strings.Contains(r, "does not export CA keys") {
+		t.Errorf("the report lacks the key:\n%s", r)
 	}
 	p.conclave.write("pki/keys/import", object{"pem_bundle": key})
 	p.migrates(0, nil, "--compare")
 	p.sameFields("pki/issuer/default", "key_id", "revocation_signature_algorithm")
+	p.sameFields("pki/roles/leased")
 	p.sameFields("pki/config/acme")
 	p.sameFields("pki/config/crl")
 	p.sameCertificate("pki/issue/web", name)

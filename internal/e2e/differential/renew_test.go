@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
 )
 
@@ -28,7 +28,7 @@ func TestCertificateRenewal(t *testing.T) {
 	p.write("pki/root/generate/internal", object{"common_name": "Root", "key_type": "ec", "ttl": "720h"})
 	p.write("pki/roles/web", object{"allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec"})
 	p.write("pki/roles/rsa", object{"allowed_domains": "example.com", "allow_subdomains": true, "key_type": "rsa"})
-	root := textfile.Authorities([]byte(p.conclave.read("pki/cert/ca").text("certificate")))
+	root := certfile.Authorities([]byte(p.conclave.read("pki/cert/ca").text("certificate")))
 
 	t.Run("a restart", func(t *testing.T) {
 		t.Parallel()

@@ -22,7 +22,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
@@ -335,7 +335,7 @@ func TestAgentListenerWithTLS(t *testing.T) {
 		listener "tcp" { address = %q, %[2]s, tls_require_and_verify_client_cert = true, tls_client_ca_file = "ca.pem" }`, open, keys, closed))
 	m.start("--config", "agent.hcl")
 	m.awaits("log", "serving the API at "+closed)
-	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: textfile.Authorities([]byte(files.Authority))}}}
+	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: certfile.Authorities([]byte(files.Authority))}}}
 	for address, want := range map[string]bool{open: true, closed: false} {
 		got, err := c.Get("https://" + address + dbPath)
 		if served := err == nil && got.Body.Close() == nil && got.StatusCode == http.StatusOK; served != want {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/bounded"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 )
 
 // This file applies the variables that the exporter ignores when it is given an HTTP client.
@@ -36,14 +36,14 @@ func withCertificates(secure *tls.Config) (*tls.Config, error) {
 	secure = secure.Clone()
 	if file := variable("CERTIFICATE"); file != "" && secure.RootCAs == nil {
 		pem, err := bounded.PEM.ReadFile(file)
-		if secure.RootCAs = textfile.Authorities(pem); secure.RootCAs == nil {
+		if secure.RootCAs = certfile.Authorities(pem); secure.RootCAs == nil {
 			return nil, fmt.Errorf("reading OTEL_EXPORTER_OTLP_CERTIFICATE: %w", cmp.Or(err, errors.New("the file has no PEM certificate")))
 		}
 	}
 	if file := variable("CLIENT_CERTIFICATE"); file != "" {
 		certificate, certificateErr := bounded.PEM.ReadFile(file)
 		key, keyErr := bounded.PEM.ReadFile(variable("CLIENT_KEY"))
-		pair, err := tls.X509KeyPair(textfile.PEM(certificate), textfile.PEM(key))
+		pair, err := tls.X509KeyPair(certfile.PEM(certificate), certfile.PEM(key))
 		// Unwrap drops the file name, which may be the key itself by mistake.
 		if err := cmp.Or(certificateErr, errors.Unwrap(keyErr), err); err != nil {
 			return nil, fmt.Errorf("reading OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and OTEL_EXPORTER_OTLP_CLIENT_KEY: %w", err)

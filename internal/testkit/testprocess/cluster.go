@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/storage/vfs"
@@ -459,7 +459,7 @@ func (n *Node) ClientWith(cfg client.Config) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.TLS = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: textfile.Authorities(trusted), Time: cfg.Clock.Now}
+	cfg.TLS = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: certfile.Authorities(trusted), Time: cfg.Clock.Now}
 	return client.New(cfg)
 }
 

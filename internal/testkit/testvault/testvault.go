@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
@@ -105,7 +105,7 @@ func freePair() (string, error) {
 func (s *Server) ready(ctx context.Context) bool {
 	transport := &http.Transport{DisableKeepAlives: true}
 	if ca, err := os.ReadFile(s.CAFile); err == nil { // the server writes it while it starts
-		transport.TLSClientConfig = &tls.Config{RootCAs: textfile.Authorities(ca)}
+		transport.TLSClientConfig = &tls.Config{RootCAs: certfile.Authorities(ca)}
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.Address+"/v1/secret/config", nil)
 	if err != nil {

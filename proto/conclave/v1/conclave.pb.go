@@ -8169,6 +8169,7 @@ type GetStatusResponse struct {
 	Sites                  []*Site                `protobuf:"bytes,32,rep,name=sites,proto3" json:"sites,omitempty"`                                                                   // empty if all members are in one site
 	Epoch                  uint64                 `protobuf:"varint,33,opt,name=epoch,proto3" json:"epoch,omitempty"`                                                                  // how many forced promotions this node knows of; a node with a lower epoch than another has lost data
 	Promotion              *Promotion             `protobuf:"bytes,34,opt,name=promotion,proto3" json:"promotion,omitempty"`                                                           // the last one; unset if this node knows of none
+	PkiUrl                 string                 `protobuf:"bytes,35,opt,name=pki_url,json=pkiUrl,proto3" json:"pki_url,omitempty"`                                                   // where clients get CA certificates, CRLs and OCSP over plain HTTP; empty if this node has no such listener
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -8439,6 +8440,13 @@ func (x *GetStatusResponse) GetPromotion() *Promotion {
 		return x.Promotion
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetPkiUrl() string {
+	if x != nil {
+		return x.PkiUrl
+	}
+	return ""
 }
 
 // ScheduledBackups is the status of scheduled snapshots.
@@ -9955,7 +9963,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05write\x18\x01 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"8\n" +
 	"\rAdoptResponse\x12'\n" +
 	"\x0fwas_quarantined\x18\x01 \x01(\bR\x0ewasQuarantined\"\x12\n" +
-	"\x10GetStatusRequest\"\xaa\n" +
+	"\x10GetStatusRequest\"\xc3\n" +
 	"\n" +
 	"\x11GetStatusResponse\x12 \n" +
 	"\vinitialized\x18\x01 \x01(\bR\vinitialized\x12\x16\n" +
@@ -9995,7 +10003,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x04site\x18\x1f \x01(\tR\x04site\x12'\n" +
 	"\x05sites\x18  \x03(\v2\x11.conclave.v1.SiteR\x05sites\x12\x14\n" +
 	"\x05epoch\x18! \x01(\x04R\x05epoch\x124\n" +
-	"\tpromotion\x18\" \x01(\v2\x16.conclave.v1.PromotionR\tpromotion\"O\n" +
+	"\tpromotion\x18\" \x01(\v2\x16.conclave.v1.PromotionR\tpromotion\x12\x17\n" +
+	"\apki_url\x18# \x01(\tR\x06pkiUrl\"O\n" +
 	"\x10ScheduledBackups\x12;\n" +
 	"\vverified_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"verifiedAt\"\xc9\x02\n" +

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
 )
@@ -38,7 +38,7 @@ func StartVault(t testing.TB) *Vault {
 	s.Env = testvault.Offline()
 	t.Cleanup(func() { Must(t, s.Stop(syscall.SIGTERM)) })
 	v := &Vault{Server: s, client: &http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: textfile.Authorities([]byte(s.Authority))}}}}
+		DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: certfile.Authorities([]byte(s.Authority))}}}}
 	Must(t, s.Write("vault.hcl", fmt.Appendf(nil, `
 		disable_mlock      = true
 		disable_clustering = true

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/internal/network/loopback"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
@@ -176,7 +176,7 @@ func (k *wrapper) send(ctx context.Context, method, at, token string, fields map
 		if err != nil {
 			return 0, nil, fmt.Errorf("reading the CA certificates: %w", err)
 		}
-		if trust.RootCAs = textfile.Authorities(pem); trust.RootCAs == nil {
+		if trust.RootCAs = certfile.Authorities(pem); trust.RootCAs == nil {
 			return 0, nil, fmt.Errorf("%s has no certificate in PEM", k.caFile)
 		}
 	}

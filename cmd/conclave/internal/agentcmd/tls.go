@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/conclave-secrets/conclave/internal/bounded"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 )
 
 // trust is how the agent verifies nodes, beyond what the flags can express.
@@ -55,7 +55,7 @@ func readAuthorities(path string) (*x509.CertPool, error) {
 			return err // system folders have dangling links
 		}
 		text, err := bounded.PEM.ReadFile(name)
-		found = pool.AppendCertsFromPEM(textfile.PEM(text)) || found
+		found = pool.AppendCertsFromPEM(certfile.PEM(text)) || found
 		return err
 	})
 	if err == nil && !found {
@@ -106,6 +106,6 @@ func readKeyPair(certFile, keyFile string) (*tls.Certificate, error) {
 	if err := errors.Join(certErr, keyErr); err != nil {
 		return nil, err
 	}
-	pair, err := tls.X509KeyPair(textfile.PEM(certificate), textfile.PEM(key))
+	pair, err := tls.X509KeyPair(certfile.PEM(certificate), certfile.PEM(key))
 	return &pair, err
 }

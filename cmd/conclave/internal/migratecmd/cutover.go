@@ -23,7 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/bounded"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/migrate"
 )
@@ -318,7 +318,7 @@ func (o *cutover) startMount(ctx context.Context, m *cutoverMount, period time.D
 // certificates returns only the certificates of a PEM file, which may also have a private key.
 func certificates(file []byte) string {
 	var all []byte
-	for block, rest := pem.Decode(textfile.PEM(file)); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(certfile.PEM(file)); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == "CERTIFICATE" {
 			all = append(all, pem.EncodeToMemory(block)...)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/bounded"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/migrate"
 )
 
@@ -97,7 +97,7 @@ func (s *sourceFlags) tls(inv *cli.Invocation) (*tls.Config, error) {
 		if err != nil {
 			return nil, exit.UsageError("Check --source-cacert and VAULT_CACERT.", "reading the source's CA certificate: %w", err)
 		}
-		if config.RootCAs = textfile.Authorities(pem); config.RootCAs == nil {
+		if config.RootCAs = certfile.Authorities(pem); config.RootCAs == nil {
 			return nil, exit.UsageError("Check --source-cacert and VAULT_CACERT.", "%s has no PEM certificate", file)
 		}
 	}
@@ -117,5 +117,5 @@ func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	if err := cmp.Or(certErr, keyErr); err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair(certificate, key)
+	return tls.X509KeyPair(certfile.PEM(certificate), certfile.PEM(key))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 )
 
 // CACommand is "conclave ca".
@@ -50,7 +51,7 @@ Use this to copy ca.pem out of a container that has no other program.`,
 
 // onlyCertificates drops everything else in a PEM file, such as a key.
 func onlyCertificates(text []byte) (all string) {
-	for one, rest := pem.Decode(text); one != nil; one, rest = pem.Decode(rest) {
+	for one, rest := pem.Decode(certfile.PEM(text)); one != nil; one, rest = pem.Decode(rest) {
 		if one.Type == "CERTIFICATE" {
 			all += string(pem.EncodeToMemory(one))
 		}

@@ -126,6 +126,10 @@ var Settings = slices.Concat([]Setting{
 		set: text(func(c *server.Config) *string { return &c.Join.TokenFile })},
 	{Key: "metrics.address", Value: "HOST:PORT", Usage: "serve Prometheus metrics at /metrics on this address, " +
 		"without authentication and even while sealed (default: off)", set: text(func(c *server.Config) *string { return &c.Metrics.Address })},
+	{Key: "pki.address", Value: "HOST:PORT", Usage: "serve CA certificates, CRLs and OCSP, and nothing else, over plain HTTP on this address " +
+		"(default: off)", set: text(func(c *server.Config) *string { return &c.PKI.Address })},
+	{Key: "pki.url", Value: "URL", Usage: "where clients reach pki.address, such as a load balancer; 'conclave pki init' puts it into " +
+		"certificates (default: this node's address)", set: text(func(c *server.Config) *string { return &c.PKI.URL })},
 }, tracingSettings, terminationSettings, unsealSettings, []Setting{
 	{Key: "snapshots.iam_role_buckets", list: true, Value: "BUCKET",
 		Usage: "buckets for which snapshot schedules may use this node's AWS credentials: NAME, or https://HOST/NAME for a " +

@@ -24,6 +24,10 @@ site: {{ . | quote }}
 {{- if .Values.metrics.enabled }}
 metrics.address: ":9102"
 {{- end }}
+{{- if (.Values.pki).enabled }}
+pki.address: ":8203"
+pki.url: {{ .Values.pki.url | default (printf "http://%s-pki.%s.svc.%s" (include "conclave.name" .) .Release.Namespace .Values.clusterDomain) | quote }}
+{{- end }}
 {{- if .Values.unseal.keySecret }}
 unseal.key_file: /run/conclave/unseal/key
 {{- end }}

@@ -23,4 +23,8 @@ spec:
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if (.Values.pki).enabled }}
+    # Everyone who verifies a certificate needs its CRL.
+    - ports: [{port: 8203}]
+    {{- end }}
 {{- end }}

@@ -33,3 +33,18 @@ spec:
     {{- if .Values.metrics.enabled }}
     - {name: metrics, port: 9102, targetPort: metrics}
     {{- end }}
+{{- if (.Values.pki).enabled }}
+---
+# For verifiers: CA certificates, CRLs and OCSP. It is separate, so that it can be exposed without the APIs.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "conclave.name" . }}-pki
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "conclave.labels" . | nindent 4 }}
+spec:
+  type: {{ .Values.pki.serviceType | default "ClusterIP" }}
+  selector: {{- include "conclave.selector" . | nindent 4 }}
+  ports:
+    - {name: http, port: 80, targetPort: pki}
+{{- end }}

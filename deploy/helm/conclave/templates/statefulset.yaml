@@ -68,6 +68,9 @@ spec:
           env: {{- include "conclave.mergeList" (dict "chart" (include "conclave.env" . | fromYamlArray) "user" .Values.extraEnv "key" "name") | nindent 12 }}
           ports:
             - {name: https, containerPort: 8200}
+            {{- if (.Values.pki).enabled }}
+            - {name: pki, containerPort: 8203}
+            {{- end }}
             - {name: api, containerPort: 8210}
             - {name: peer, containerPort: 8201}
             - {name: gossip, containerPort: 8202}

@@ -9,6 +9,12 @@ data_dir = "/var/lib/conclave"
 # The node listens at the address that its machine has in this network.
 # network = "10.0.0.0/24"
 
+# Clients check certificates of the pki engine for revocation over plain HTTP. The URL is that of your load balancer.
+# pki {
+#   address = ":8203"
+#   url     = "http://pki.example.com"
+# }
+
 # An uninitialised node joins as soon as the file has a token from "conclave operator join-token".
 # join {
 #   addresses  = ["10.0.0.1:8210", "10.0.0.2:8210", "10.0.0.3:8210"]
