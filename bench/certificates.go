@@ -34,7 +34,7 @@ func certificates(ctx context.Context, s settings, r *report) error {
 }
 
 func withCertificateStore(ctx context.Context, s settings, name string, use func(*certificateStore) error) (err error) {
-	cluster, err := s.startCluster(ctx, name)
+	cluster, err := s.startCluster(ctx, name, "--limits-cache-bytes=67108864") // the default grows with the machine's memory
 	if err != nil {
 		return err
 	}
