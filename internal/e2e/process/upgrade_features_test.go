@@ -104,6 +104,7 @@ func features(t *testing.T) []feature {
 		{8, `POST pki/roles/web {"allow_any_name": true, "key_type": "ec", "ttl": "1h"}`},
 		{8, `POST pki/issue/web {"common_name": "shop.example.com"}`},
 		{8, `POST pki/issue/web {"common_name": "shop.example.com", "instance": "a"}`},
+		{9, `POST pki/roles/leased {"allow_any_name": true, "key_type": "ec", "ttl": "1h", "generate_lease": true}`},
 		{8, `POST sys/mounts/old-ssh {"type": "ssh"}`},
 		{8, `POST sys/remount {"from": "old-ssh", "to": "new-ssh"}`},
 		{8, `POST auth/approle/role/migrated {"cutover": true}`},
