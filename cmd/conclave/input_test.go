@@ -41,6 +41,7 @@ var otherInputs = []string{
 	"status --ca-cert huge", "login", "login --method token token=@huge", "login --method userpass username=x", "login --method approle role_id=x secret_id=@huge",
 	"login --method jwt role=x jwt=@huge", "unwrap", "kv find", "inject --in - --out out", "import x/ --from kubernetes --kubeconfig huge",
 	"rule test --path secret/x --rules huge fields.json", "team invite @huge",
+	"pki renew x --common-name x --pkcs12-file huge --pkcs12-password-file template", "pki renew x --common-name x --pkcs12-file p --pkcs12-password-file huge",
 	"agent --sink token --offline 1h --offline-file cache --offline-key huge", "run --project huge -- true", "run x --login approle+role_id=x+secret_id=@huge -- true",
 }
 
@@ -54,6 +55,8 @@ var notTried = map[string]string{
 	"operator generate-root": late, "operator rekey": late,
 	"kv find a=": "it takes a reference", "kv find @": "it takes a reference", "setup groups --login": "it names an auth method",
 	"import x --kubeconfig": other, "rule test --path secret/x --rules": other, "run x --": other,
+	"pki renew x --common-name x --cert-file cert --key-file key --pkcs12": other, "ssh known-hosts x --file": late, "ssh known-hosts x --krl-file": written,
+	"ssh setup-host ": "it needs OpenSSH's server first; TestReadsHaveALimit in internal/deptest covers it",
 }
 
 const (

@@ -161,7 +161,7 @@ func (f *nameFields) warnOfDifferences(c *engine.Call, csr *x509.CertificateRequ
 	case tooLong(cmp.Or(ascii, common)) && signed.Subject.CommonName == "":
 		c.Warn("The subject has no common name, because RFC 5280 limits it to %d characters. A role with enforce_hostnames=false keeps it.", maxCommonName)
 		missing = slices.DeleteFunc(missing, func(field string) bool { return field == "common_name" })
-	case !isASCII(common) && signed.Subject.CommonName == ascii && ascii != "":
+	case !isASCII(common) && signed.Subject.CommonName == ascii && ascii != "" && ascii != common:
 		c.Warn("The common name is converted to the ASCII form of a host name. A role with enforce_hostnames=false keeps it.")
 		missing = slices.DeleteFunc(missing, func(field string) bool { return field == "common_name" })
 	}

@@ -38,6 +38,7 @@ func TestACommonNameIsKeptOrTheChangeIsReported(t *testing.T) {
 		warnings   []string
 	}{
 		{object{"enforce_hostnames": false}, "jörg", "jörg", nil},
+		{object{"enforce_hostnames": false}, "jörg@example.com", "jörg@example.com", nil},
 		{object{"cn_validations": "disabled"}, "jörg", "jörg", nil},
 		{object{"enforce_hostnames": false}, long, long, []string{"longer than 64"}},
 		{nil, "jörg", "xn--jrg-sna", []string{"converted to the ASCII form"}},

@@ -156,6 +156,10 @@ func revokeKeyID(c *engine.Call, id string) error {
 	if err := checkKeyID(id); err != nil {
 		return err
 	}
+	if !strings.HasPrefix(id, "vault-") {
+		c.Warn("This covers only certificates with exactly this key id. Those of roles without a key_id_format have ids that start with vault-, " +
+			"and stay valid: find them with 'conclave ssh cert list --search'.")
+	}
 	return put(c, revokedIDPath(id), revokedID{id})
 }
 

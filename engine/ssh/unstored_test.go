@@ -30,7 +30,8 @@ func TestRevokingAKeyIDCoversStoredCertificates(t *testing.T) {
 	cert := ca.certificate(ca.sign(nil))
 	ca.Write("revoke", object{"key_id": "a\x00b"}).Invalid("no control character")
 	ca.Write("revoke", object{"key_id": cert.KeyId, "serial_number": hexOf(cert)}).Invalid("send either")
-	ca.Write("revoke", object{"key_id": cert.KeyId}).OK()
+	ca.Write("revoke", object{"key_id": "userpass-ann"}).Warns("exactly this key id")
+	ca.Write("revoke", object{"key_id": cert.KeyId}).Warns()
 	ca.Read("certs/" + hexOf(cert)).Has("status=revoked")
 }
 

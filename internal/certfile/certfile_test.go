@@ -174,5 +174,13 @@ func TestJavaOpensPKCS12(t *testing.T) {
 	if !bytes.Contains(out, []byte("PrivateKeyEntry")) {
 		t.Errorf("keytool found no key:\n%s", out)
 	}
+	if HasAlias(must(all.PKCS12("secret"))) {
+		t.Error("a new file has an alias")
+	}
+	store := filepath.Join(t.TempDir(), "java.p12")
+	runner(t, "keytool", all)("-genkeypair -alias tomcat -keyalg EC -dname CN=a -storepass:env PASSWORD -keystore " + store)
+	if !HasAlias(must(os.ReadFile(store))) {
+		t.Error("keytool's file has no alias")
+	}
 	wantContents(t, "keytool", out, "", Contents{Certificates: all.Certificates})
 }

@@ -1,6 +1,7 @@
 package certfile
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/x509"
 	"encoding/asn1"
@@ -20,6 +21,13 @@ var pkcs12Start = lazyregexp.New(`^30(..){1,5}02010330(..){1,5}06092a864886f70d0
 func IsPKCS12(file []byte) bool {
 	der := binary(file)
 	return pkcs12Start.Match(fmt.Appendf(nil, "%.32x", der))
+}
+
+// HasAlias reports whether the key in a PKCS #12 file has a name, as in every file that keytool has written. The attribute friendlyName
+// of a key is outside the encrypted parts.
+func HasAlias(file []byte) bool {
+	const friendlyName = "\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x09\x14"
+	return bytes.Contains(binary(file), []byte(friendlyName))
 }
 
 // openPKCS12 reads a key with its certificates, or a trust store of Java. The key's certificate comes first.

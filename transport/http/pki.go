@@ -78,8 +78,8 @@ func readPKIRequest(w http.ResponseWriter, r *http.Request) (q core.Request, err
 	return q, errMethod
 }
 
-// ask falls back to the node's own state if there is no quorum. Nothing can be revoked meanwhile, and clients that insist on a
-// revocation check would otherwise fail every handshake.
+// ask falls back to the node's own state if it reaches no quorum, because clients that insist on a revocation check would otherwise
+// fail every handshake. That state may be older than the majority's, as a cached CRL may be.
 func (h pkiHandler) ask(ctx context.Context, c core.Caller, q core.Request) (*core.Reply, error) {
 	waiting, cancel := context.WithTimeout(ctx, quorumWait)
 	defer cancel()

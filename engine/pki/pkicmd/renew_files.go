@@ -112,8 +112,10 @@ func (f *hostFile) read(password, commonName string) (err error) {
 	case !bytes.Contains(textfile.PEM(text), []byte(block+"-----")):
 		return fmt.Errorf("%s exists, and has no %s", f.Path, strings.ToLower(block))
 	case len(f.contents.Leaves) > 0 || len(cas) == 0:
-	case len(cas) > 1 || !bytes.Equal(cas[0].RawSubject, cas[0].RawIssuer) || !renewal.HasNames(cas[0], commonName):
+	case len(cas) > 1 || !bytes.Equal(cas[0].RawSubject, cas[0].RawIssuer):
 		return fmt.Errorf("%s has the certificate of a CA", f.Path)
+	case !renewal.HasNames(cas[0], commonName):
+		return fmt.Errorf("%s has the certificate of a CA, or a placeholder that is marked as one and is not for %s", f.Path, commonName)
 	}
 	return nil
 }
@@ -121,6 +123,9 @@ func (f *hostFile) read(password, commonName string) (err error) {
 func keyStoreAsPEM(file []byte, password string) ([]byte, error) {
 	if !certfile.IsPKCS12(file) {
 		return nil, errors.New("it is not a PKCS #12 file")
+	}
+	if certfile.HasAlias(file) {
+		return nil, errors.New("it has named entries, which would be lost; the key in a new file has the alias 1, and trusted certificates need a file of their own")
 	}
 	contents, err := certfile.Open(file, password)
 	if err != nil {

@@ -118,6 +118,10 @@ func TestRenewOnce(t *testing.T) {
 		{what: "a key store with another certificate", line: "web --alt-names y.example", issues: true},
 		{what: "an outdated key store", line: "web" + store, issues: true},
 		{what: "another password", line: "web" + store, failure: "password", before: func() { must(os.WriteFile(password, nil, 0)) }},
+		{what: "a key store with an alias", line: "web" + store, failure: "named entries", before: func() {
+			const start, friendlyName = "\x30\x20\x02\x01\x03\x30\x1b\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01", "\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x09\x14"
+			must(os.WriteFile(filepath.Join(dir, "c.p12"), []byte(start+friendlyName+"\x31\x03\x1e\x01a"), 0))
+		}},
 		{what: "no password", line: "web --pkcs12-file x", failure: "need each other"},
 		{what: "PEM as the key store", line: "web" + store + " --pkcs12-file " + key, failure: "not a PKCS #12 file"},
 		{what: "one file", line: "web", keyFile: cert, issues: true, before: func() { ca.age.Store(0); must(os.Remove(cert)) }},

@@ -109,6 +109,10 @@ func (h Hierarchy) AddIntermediate(parent *Authority, key, fields object) error 
 	if err != nil {
 		return err
 	}
+	if len(added.Certificate.CRLDistributionPoints)+len(added.Certificate.OCSPServer) == 0 {
+		h.Tell(fmt.Sprintf("warning: clients cannot check the new intermediate for revocation, because %s/config/urls names no CRL or OCSP "+
+			"responder; set those, then run 'conclave pki rotate'", h.Root))
+	}
 	if len(added.Chain) == 1 { // otherwise the mount has the root, or a cross-signed certificate that must stay in the chain
 		if err := h.AddToChain(parent.Chain...); err != nil {
 			return err

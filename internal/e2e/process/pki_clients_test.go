@@ -95,7 +95,7 @@ func TestAnImportedCAIsRotatedWithoutSilentLosses(t *testing.T) {
 	m.root.shows("write sys/mounts/pki-root/tune max_lease_ttl=3650d")
 	m.root.run("pki", "issuer", "import", "--mount", "pki-root", "--pem-bundle", "@ca.p12").wants(t, 1, "password is missing or wrong")
 	m.root.shows("pki issuer import --mount pki-root --pem-bundle @ca.p12 --password @password.txt")
-	m.root.shows("pki init --domain example.com --key-type rsa", "do not fetch CRLs or OCSP responses over https")
+	m.root.shows("pki init --domain example.com --key-type rsa", "do not fetch CRLs or OCSP responses over https", "cannot check the new intermediate")
 
 	m.mustTool("openssl req -subj /CN=a.example.com" + newKey + "-keyout a.key -outform DER -out a.csr")
 	m.file("a.crt", m.root.shows("pki sign web --csr @a.csr --field certificate")+"\n")
