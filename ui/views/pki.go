@@ -108,11 +108,11 @@ func showPKCS12(v *ui.Visit) error { return v.Show("pkcs12", "PKCS #12", nil) }
 func postPKCS12(v *ui.Visit) error {
 	all, err := certfile.Parse([]byte(v.Form.Get("certificate") + "\n" + v.Form.Get("key")))
 	if err != nil {
-		return ui.Invalid("The certificate or its key cannot be read: " + err.Error() + ".")
+		return ui.Invalid("The certificate or its key cannot be read: %v.", err)
 	}
 	file, err := all.PKCS12(v.Form.Get("password"))
 	if err != nil {
-		return ui.Invalid("The file cannot be written: " + err.Error() + ".")
+		return ui.Invalid("The file cannot be written: %v.", err)
 	}
 	return v.Send(file, cmp.Or(all.Certificates[0].Subject.CommonName, "certificate")+".p12")
 }
