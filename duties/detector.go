@@ -42,6 +42,8 @@ type watched struct {
 	used    int64
 }
 
+func (w *watched) isDue(now time.Time) bool { return w.due != 0 && w.due <= now.Unix() }
+
 const (
 	// A baseline is stored this long after it changes, or at once if it is new or caused an alert. The next leader misses at most
 	// that much.
@@ -132,16 +134,31 @@ func (l *Lookout) watch(t *upkeep.Tx, who string) (*watched, error) {
 	return w, nil
 }
 
-func (l *Lookout) raise(ctx context.Context) error {
+// raise commits the waiting alerts. Their baselines go first, so that a user who reads an alert finds its baseline. A baseline that
+// cannot be stored does not hold back an alert.
+func (l *Lookout) raise(ctx context.Context) (errStore error) {
 	for len(l.waiting) > 0 {
 		some := l.waiting[:min(len(l.waiting), alerts.MaxReports)]
+		if names := l.dueAmong(some); len(names) > 0 {
+			errStore = cmp.Or(errStore, l.store(ctx, names))
+		}
 		if err := l.d.cluster.Commit(ctx, func(t *upkeep.Tx) error { return alerts.Raise(t.Tx, l.d.now(), some...) }); err != nil {
 			return err
 		}
 		l.waiting = l.waiting[len(some):]
 	}
 	l.waiting = nil
-	return nil
+	return errStore
+}
+
+// dueAmong returns the identities of some reports whose baselines should be stored.
+func (l *Lookout) dueAmong(reports []alerts.Report) (names []string) {
+	for _, r := range reports {
+		if w := l.watched[r.UsageName]; w != nil && w.isDue(l.d.now()) && !slices.Contains(names, r.UsageName) {
+			names = append(names, r.UsageName)
+		}
+	}
+	return names
 }
 
 // evict stores and drops the least recently used baselines, if there are too many.
@@ -209,7 +226,7 @@ func (l *Lookout) due(now time.Time) (names []string) {
 		return nil
 	}
 	for who, w := range l.watched {
-		if w.due != 0 && w.due <= now.Unix() {
+		if w.isDue(now) {
 			if names = append(names, who); len(names) == profilesPerBatch {
 				break
 			}

@@ -173,6 +173,31 @@ func wantError(g *coretest.Alerts, c core.Caller, verb engine.Verb, path, body s
 	return err
 }
 
+// afterCommit is a cluster that calls a function after each commit.
+type afterCommit struct {
+	upkeep.Cluster
+	then func()
+}
+
+func (c afterCommit) Commit(ctx context.Context, stage func(*upkeep.Tx) error) error {
+	defer c.then()
+	return c.Cluster.Commit(ctx, stage)
+}
+
+// There is no moment at which an identity's first alert can be read, but its baseline cannot.
+func TestAnAlertComesWithItsBaseline(t *testing.T) {
+	t.Parallel()
+	g := coretest.NewAlerts(t)
+	g.Must(g.NewUser("eve", ""), read, "secret/data/prod/aws", "")
+	g.NewLeader(afterCommit{g.Pipeline, func() {
+		if len(g.OpenAlerts()) > 0 {
+			g.Must(g.Root, read, "sys/alerts/usual/userpass/eve", "")
+		}
+	}})
+	g.RunJobs()
+	g.AlertFor("userpass/eve", "honey")
+}
+
 // Baselines survive leader changes, and so do alerts marked as expected.
 func TestAnomaliesOutlastLeaders(t *testing.T) {
 	t.Parallel()
