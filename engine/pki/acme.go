@@ -85,18 +85,26 @@ func (q directoryRef) open(c *engine.Call) (*directory, error) {
 	return d, nil
 }
 
-// signingIssuer returns the directory's issuer, if the configuration allows it.
+// signingIssuer returns the directory's issuer, if the configuration allows it. That it cannot issue is the server's fault.
 func (d *directory) signingIssuer() (*issuer, error) {
-	i, err := signingIssuer(d.c, d.issuer)
-	if err != nil || slices.Contains(d.config.AllowedIssuers, "*") {
-		return i, err
+	i, err := needIssuer(d.c, d.issuer)
+	if err != nil && d.issuer == string(d.role.IssuerRef) { // the client has not chosen it
+		return nil, serverFault(err)
+	} else if err != nil {
+		return nil, err
 	}
-	for _, ref := range d.config.AllowedIssuers {
-		if allowed, err := findIssuer(d.c, ref); err != nil || allowed != nil && allowed.ID == i.ID {
-			return i, err
+	allowed := slices.Contains(d.config.AllowedIssuers, "*")
+	for n := 0; !allowed && n < len(d.config.AllowedIssuers); n++ {
+		other, err := findIssuer(d.c, d.config.AllowedIssuers[n])
+		if err != nil {
+			return nil, err
 		}
+		allowed = other != nil && other.ID == i.ID
 	}
-	return nil, invalid("the directory's issuer is not in allowed_issuers of the mount's config/acme")
+	if !allowed {
+		return nil, invalid("the directory's issuer is not in allowed_issuers of the mount's config/acme")
+	}
+	return i, serverFault(i.checkCanIssue(d.c))
 }
 
 // A problem is an ACME error (RFC 8555, 6.7).
@@ -121,7 +129,7 @@ func (p *problem) document() *problem {
 
 // problemStatuses has the status of each type of problem, unless that is 400.
 var problemStatuses = map[string]int{"unauthorized": http.StatusForbidden, "orderNotReady": http.StatusForbidden, "rateLimited": http.StatusTooManyRequests,
-	"alreadyReplaced": http.StatusConflict, "externalAccountRequired": http.StatusUnauthorized}
+	"alreadyReplaced": http.StatusConflict, "externalAccountRequired": http.StatusUnauthorized, "serverInternal": http.StatusInternalServerError}
 
 func newProblem(kind, format string, args ...any) *problem {
 	return &problem{Type: kind, Detail: fmt.Sprintf(format, args...), Status: cmp.Or(problemStatuses[kind], http.StatusBadRequest)}
@@ -138,6 +146,9 @@ func asProblem(kind string, err error) error {
 	}
 	return err
 }
+
+// serverFault is asProblem for a rejection that only the mount's operator can correct.
+func serverFault(err error) error { return asProblem("serverInternal", err) }
 
 const jsonType, problemType = "application/json", "application/problem+json"
 

@@ -302,7 +302,7 @@ func (s *signedRequest) finalize(o *order) (*engine.Raw, error) {
 		t.ExtKeyUsage, t.UnknownExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, nil
 	}
 	if err := cmp.Or(r.setValidity(s.c, lifetimeFields{}, t), i.limitValidity(s.c, t, i.unlessErr())); err != nil {
-		return nil, err
+		return nil, serverFault(err)
 	}
 	signed, err := i.sign(s.c, t, r.signatureOptions)
 	if err != nil {

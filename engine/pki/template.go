@@ -197,15 +197,20 @@ func (i *issuer) unlessErr() engine.Text {
 // signingIssuer returns an issuer that may issue certificates.
 func signingIssuer(c *engine.Call, ref string) (*issuer, error) {
 	i, err := needIssuer(c, ref)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case i.KeyID == "":
-		return nil, invalid("the mount lacks the private key of the issuer %s: import it, or use another issuer", i.ID)
-	case !i.can(usageIssue):
-		return nil, invalid("the issuer %s is revoked, or its usage lacks %s: use another issuer", i.ID, usageIssue)
 	}
-	return i, i.checkChain(c)
+	return i, i.checkCanIssue(c)
+}
+
+func (i *issuer) checkCanIssue(c *engine.Call) error {
+	switch {
+	case i.KeyID == "":
+		return invalid("the mount lacks the private key of the issuer %s: import it, or use another issuer", i.ID)
+	case !i.can(usageIssue):
+		return invalid("the issuer %s is revoked, or its usage lacks %s: use another issuer", i.ID, usageIssue)
+	}
+	return i.checkChain(c)
 }
 
 // sign completes a template, and signs it.
