@@ -349,7 +349,7 @@ func TestFinalizingAppliesTheCurrentRoleAndSettings(t *testing.T) {
 	a.patch("roles/web", object{"key_type": "ec", "key_bits": 256, "allow_subdomains": false})
 	a.finalize(url, named, "rejectedIdentifier")
 	a.patch("roles/web", object{"allow_subdomains": true, "issuer_ref": "missing"})
-	a.finalize(url, named, "malformed")
+	a.finalize(url, named, "serverInternal")
 	a.addIntermediate("limited", "root", object{"permitted_dns_domains": "example.org", "exclude_cn_from_sans": true})
 	a.patch("roles/web", object{"issuer_ref": "limited"})
 	a.finalize(url, named, "rejectedIdentifier")
@@ -359,7 +359,7 @@ func TestFinalizingAppliesTheCurrentRoleAndSettings(t *testing.T) {
 	c := a.finalize(url, named, "")
 	a.equal("CN=a.example.com [a.example.com] 5h0m0s 2", c.Subject, c.DNSNames, c.NotAfter.Sub(a.now()), len(c.ExtKeyUsage))
 	summary := a.read("certs/search", object{"name": "a.example.com"}).object["certificates"].([]any)[0].(object)
-	a.has(result{object: summary}, "role=web", "renewer=acme", "owner=acme-"+path.Base(a.kid))
+	a.has(result{object: summary}, "role=web", "renewer=acme", "owner=acme-"+path.Base(a.kid), "acme_account="+path.Base(a.kid))
 	a.post(a.validated("")+"/finalize", object{"csr": base64.RawURLEncoding.EncodeToString(csrDER(t, newKey(t),
 		&x509.CertificateRequest{Subject: pkix.Name{CommonName: "127.0.0.1"}}))}, "")
 
@@ -367,12 +367,28 @@ func TestFinalizingAppliesTheCurrentRoleAndSettings(t *testing.T) {
 	a.addIntermediate("short", "root", object{"ttl": "1h"})
 	a.patch("roles/web", object{"issuer_ref": "short"})
 	a.patch("issuer/short", object{"leaf_not_after_behavior": "always_enforce_err"})
-	a.finalize(url, named, "malformed")
+	a.finalize(url, named, "serverInternal")
 	a.patch("issuer/short", object{"leaf_not_after_behavior": "err"})
 	c = a.finalize(url, named, "")
 	a.equal("1h0m0s", c.NotAfter.Sub(a.now()))
 	a.must(engine.VerbDelete, "issuer/short", nil)
 	a.post("cert/"+numberOf(c), nil, "malformed")
+}
+
+func TestAnIssuerThatCannotIssueIsTheServersFault(t *testing.T) {
+	a := newCheckedClient(t)
+	a.addIntermediate("top", "root", nil)
+	a.addIntermediate("sub", "top", object{"ttl": "300d"})
+	a.patch("roles/web", object{"issuer_ref": "sub"})
+	url := a.validatedFor("a.example.com", "")
+	for _, revoked := range []string{"top", "sub"} {
+		a.write("issuer/"+revoked+"/revoke", nil)
+		a.shows(a.post("new-order", object{"identifiers": loopback}, "serverInternal"), "status=500")
+		a.finalize(url, &x509.CertificateRequest{DNSNames: []string{"a.example.com"}}, "serverInternal")
+	}
+	a.directory, a.kid = "issuer/missing/acme/", "" // the client has chosen this one
+	a.register()
+	a.post("new-order", object{"identifiers": loopback}, "malformed")
 }
 
 func TestAnOrderReplacesOnlyACertificateOfItsAccountAndNames(t *testing.T) {

@@ -238,3 +238,23 @@ func (r *certificate) chainNeedsRenewal(c *engine.Call) (bool, error) {
 	offered, err := h.status(i)
 	return err == nil && !offered.broken() && offered.first.NotAfter.After(own.first.NotAfter), err
 }
+
+// isNeededRoot reports whether i, which no longer issues, is a root that expires in the period and has signed a certificate that is
+// still valid. Clients may trust only that root. No index has the certificates of an issuer, so at the search limit it assumes one.
+func (i *issuer) isNeededRoot(c *engine.Call, q engine.ExpiryQuery, inUse map[*issuer]time.Duration) (bool, error) {
+	if end := i.certificate.NotAfter; i.KeyID == "" || !i.RevokedAt.IsZero() || !isRoot(i.certificate) || end.Before(q.From) || end.After(q.To) {
+		return false, nil
+	}
+	authority, examined := i.authority(), 0
+	for other := range inUse {
+		if other != i && other.authority() == authority { // the root was renewed with the same key
+			return false, nil
+		}
+	}
+	for r, err := range byExpiry.after(c, positionAt(wall(c))) {
+		if examined++; err != nil || examined > maxSearched || r.Authority == authority && !r.revoked() && !isRoot(r.parsed) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}

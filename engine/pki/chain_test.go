@@ -79,6 +79,31 @@ func TestAParentThatExpiresFirstIsReported(t *testing.T) {
 	m.equal("[a:issuer-expired]", found(m.testMount, m.read("certs/search", object{"name": "a.example.com"})))
 }
 
+func TestAFormerRootIsListedWhileACertificateDependsOnIt(t *testing.T) {
+	m := newCheckedMount(t)
+	q := engine.ExpiryQuery{To: m.now().Add(4000 * 24 * time.Hour), Authorities: true}
+	m.write("root/generate/internal", with(ecRoot, object{"issuer_name": "old", "common_name": "old", "ttl": "100d"}))
+	current := m.inventory(q)
+	sign := func() string {
+		return m.write("issuer/old/sign-intermediate", object{"common_name": "sub", "ttl": "10d", "csr": csrPEM(t, &x509.CertificateRequest{})}).text("serial_number")
+	}
+	if strings.Contains(current, "old") {
+		t.Errorf("a root that has signed nothing is listed: %s", current)
+	}
+	number := sign()
+	m.equal("old "+current, m.inventory(q))
+	m.write("revoke", object{"serial_number": number})
+	m.equal(current, m.inventory(q))
+	sign()
+	m.store.Advance(11 * 24 * time.Hour)
+	m.equal(current, m.inventory(q))
+	sign()
+	m.patch("issuer/old", object{"usage": "crl-signing"})
+	m.equal("old "+current, m.inventory(q))
+	m.write("issuer/old/revoke", nil)
+	m.equal(current, m.inventory(q))
+}
+
 func TestACertificateWithANegativeSerialNumberIsListedAndRevoked(t *testing.T) {
 	m := newCheckedMount(t)
 	root := m.write("root/generate/exported", with(ecRoot, object{"issuer_name": "old"}))

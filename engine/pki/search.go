@@ -32,6 +32,7 @@ type summary struct {
 	ReplacedBy string    `json:"replaced_by,omitempty" doc:"serial number of its replacement, in the status of an early renewal"`
 	Ambiguous  bool      `json:"ambiguous,omitempty" doc:"its requester has a newer certificate, but that may be for another server"`
 	Instance   string    `json:"instance,omitempty" doc:"where its renewer runs"`
+	Account    string    `json:"acme_account,omitempty" doc:"id of the ACME account that ordered it"`
 }
 
 func (r *certificate) summary(now time.Time) summary {
@@ -42,7 +43,7 @@ func (r *certificate) summary(now time.Time) summary {
 		state = "expired"
 	}
 	return summary{Serial: r.serial().colons(), Name: mainName(r.parsed), Names: searchNames(r.parsed), Role: r.Role, Owner: r.Owner, Renewer: r.Renewer,
-		IssuerID: r.IssuerID, Issued: r.Issued, NotAfter: r.parsed.NotAfter, State: state, Instance: r.Instance}
+		IssuerID: r.IssuerID, Issued: r.Issued, NotAfter: r.parsed.NotAfter, State: state, Instance: r.Instance, Account: r.Account}
 }
 
 // summaryWithChain is summary with a state that also considers the certificate's chain.
@@ -196,7 +197,7 @@ func (r *certificate) expiry(h *chains) (engine.Expiry, error) {
 }
 
 // expiringIssuers returns the issuers in use and their parents, if they expire or become too short-lived for one of their roles in
-// the period. One that cannot issue because of its chain is in every query for CAs.
+// the period. One that cannot issue because of its chain is in every query for CAs. A former root counts while it is needed.
 func expiringIssuers(h *chains, q engine.ExpiryQuery) (found []engine.Expiry, _ error) {
 	issuers, err := loadIssuers(h.c)
 	if err != nil {
@@ -209,7 +210,11 @@ func expiringIssuers(h *chains, q engine.ExpiryQuery) (found []engine.Expiry, _ 
 	for _, i := range issuers {
 		lifetime, used := lifetimes[i]
 		if !used || i.KeyID == "" || !i.can(usageIssue) && i.RevokedAt.IsZero() {
-			continue
+			if needed, err := i.isNeededRoot(h.c, q, lifetimes); err != nil {
+				return nil, err
+			} else if lifetime = 0; !needed {
+				continue
+			}
 		}
 		all, err := i.expiries(h, issuers)
 		if err != nil {

@@ -1,12 +1,10 @@
 package pkicmd
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -46,7 +44,7 @@ func renewalStatusCommand(inv *cli.Invocation) *cobra.Command {
 			return inv.Render(all, func(out io.Writer) {
 				show.Row(out, "NAME", "STATE", "OWNER", "RENEWED BY", "SERIAL")
 				for _, c := range all {
-					show.Row(out, c.Name, c.State, c.Owner, strings.TrimSuffix(cmp.Or(c.Renewer, "nobody")+" at "+c.Instance, " at "), c.Serial)
+					show.Row(out, c.Name, c.State, c.Owner, c.renewedBy(), c.Serial)
 				}
 			})
 		},

@@ -1,6 +1,7 @@
 package pkicmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -30,6 +31,19 @@ type certificate struct {
 	ReplacedBy string    `json:"replaced_by,omitempty"`
 	Ambiguous  bool      `json:"ambiguous,omitempty"`
 	Instance   string    `json:"instance,omitempty"`
+	Account    string    `json:"acme_account,omitempty"`
+}
+
+// renewedBy says what renews a certificate, and where to find it.
+func (c certificate) renewedBy() string {
+	switch renewer := cmp.Or(c.Renewer, "nobody"); {
+	case c.Account != "":
+		return "ACME account " + c.Account
+	case c.Instance != "":
+		return renewer + " at " + c.Instance
+	default:
+		return renewer
+	}
 }
 
 // certificatesAt reads the pages of a path, until it has limit certificates; 0: all.

@@ -260,7 +260,7 @@ func TestACMEClients(t *testing.T) {
 		m.awaits(file, "END CERTIFICATE", old)
 		m.wantStatus(survivor, file, ": OK")
 	}
-	m.root.shows("pki early-renewal status drill", "replaced", "!pending  ")
+	m.root.shows("pki early-renewal status drill", "replaced", "ACME account ", "!pending  ")
 	m.root.shows("pki early-renewal revoke drill", "0 not replaced")
 	m.file("old.crt", first[ofCaddy])
 	certbot("revoke --no-delete-after-revoke --reason superseded --cert-path " + ofCertbot)
