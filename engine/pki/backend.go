@@ -139,3 +139,9 @@ func listingOf[R, Info any](what string, all []*R, describe func(*R) (string, In
 	}
 	return out, nil
 }
+
+// checkStorable fails if the cluster's feature level does not allow a field of the record yet.
+func checkStorable(tx engine.Tx, record any) error {
+	_, err := engine.EncodeRecord(tx, record)
+	return err
+}

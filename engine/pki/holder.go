@@ -29,7 +29,7 @@ func (r *certificate) setHolder(c *engine.Call) {
 		who, r.Token = []string{"requester", r.Owner, cmp.Or(c.Caller.EntityID, c.Caller.TokenID)}, digest(c.Caller.TokenID)
 	}
 	r.Holder = digest(slices.Concat(who, []string{r.Role}, sortedNames(r))...)
-	if _, err := engine.EncodeRecord(c, &certificate{Holder: r.Holder}); err != nil {
+	if checkStorable(c, &certificate{Holder: r.Holder}) != nil {
 		r.Holder, r.Token, r.Instance = "", "", ""
 	}
 }

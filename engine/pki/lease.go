@@ -19,12 +19,6 @@ type lease struct {
 	Serial serial `json:"generate_lease"`
 }
 
-// checkLeasesAllowed fails while a node of the cluster may not know leases of certificates.
-func checkLeasesAllowed(tx engine.Tx) error {
-	_, err := engine.EncodeRecord(tx, lease{"00"})
-	return err
-}
-
 // leaseCertificate requests a lease that expires with a stored certificate.
 func leaseCertificate(c *engine.Call, signed *x509.Certificate) error {
 	record, err := engine.EncodeRecord(c, lease{serialOf(signed.SerialNumber)})

@@ -144,7 +144,7 @@ func storeRole(c *engine.Call, name string, r *role) (*role, error) {
 		r.GenerateLease = false
 		c.Warn("generate_lease is turned off, because no_store takes priority.")
 	} else if r.GenerateLease {
-		if err := checkLeasesAllowed(c); err != nil {
+		if err := checkStorable(c, lease{"00"}); err != nil {
 			return nil, err
 		}
 	}
