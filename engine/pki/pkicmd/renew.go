@@ -33,7 +33,6 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/command/reload"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
-	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
 const renewManual = `Keep a certificate fresh on this host, and reload its server. The private key is generated here and
@@ -54,11 +53,7 @@ Without --once the command keeps running, and retries after failures.
 
 ` + cli.LoginManual
 
-const (
-	// renewCheckInterval bounds each wait, because a file may be deleted, and timers stand still while the machine sleeps.
-	renewCheckInterval = time.Minute
-	statusTimeout      = 5 * time.Second
-)
+const statusTimeout = 5 * time.Second
 
 // hostKeyTypes generate the keys that --key-type names.
 var hostKeyTypes = map[string]func() (crypto.Signer, error){
@@ -92,7 +87,7 @@ type hostRenewer struct {
 }
 
 func renewCommand(inv *cli.Invocation) *cobra.Command {
-	r := &hostRenewer{inv: inv, interval: renewCheckInterval}
+	r := &hostRenewer{inv: inv, interval: renewal.CheckInterval}
 	cmd := &cobra.Command{
 		Use:   "renew ROLE --common-name NAME --cert-file FILE --key-file FILE [-- COMMAND...]",
 		Short: "Keep a certificate fresh on this host, and reload its server",
@@ -166,32 +161,14 @@ func (r *hostRenewer) run(ctx context.Context, first *client.Client) (err error)
 	if c != first {
 		defer func() { err = errors.Join(err, c.Close()) }()
 	}
-	retry, told := backoff.Exponential{First: time.Second, Max: renewCheckInterval}, ""
-	for {
-		due, err := r.round(ctx, c)
-		wait := min(time.Until(due), r.interval)
-		if err == nil { // otherwise the token could expire long before the certificate is due
-			limited, cancel := context.WithTimeout(ctx, max(wait, time.Second))
-			err = c.EnsureToken(limited, 2*renewCheckInterval)
-			cancel()
-			wait = min(time.Until(due), r.interval)
-		} else {
-			wait = min(retry.Next(), r.interval)
-		}
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err == nil:
-			retry.Reset()
-			told = ""
-		case err.Error() != told:
-			told = err.Error()
-			r.inv.Warn([]string{told + "; trying again"})
-		}
-		if backoff.Sleep(ctx, wait) != nil {
-			return nil
-		}
-	}
+	var due time.Time
+	renewal.Loop{
+		Round:        func(ctx context.Context) (err error) { due, err = r.round(ctx, c); return err },
+		Wait:         func() time.Duration { return min(time.Until(due), r.interval) },
+		LongestRetry: func() time.Duration { return r.interval },
+		Warn:         r.inv.Warn,
+	}.Run(ctx, c)
+	return nil
 }
 
 // round renews the certificate if it is due, and reloads the server if that is outstanding.
@@ -239,7 +216,7 @@ func (r *hostRenewer) pace(leaf *x509.Certificate) {
 	if leaf.Equal(r.own) {
 		start = r.received
 	}
-	r.interval = min(max(leaf.NotAfter.Sub(start)/30, time.Second), renewCheckInterval)
+	r.interval = min(max(leaf.NotAfter.Sub(start)/30, time.Second), renewal.CheckInterval)
 }
 
 // mustReplace reports whether the mount has revoked a certificate, asks for its renewal, or has no CA for it. If the cluster cannot say,

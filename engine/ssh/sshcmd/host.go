@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/command/renewal"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
@@ -54,9 +55,6 @@ const (
 	// reloadMarker exists from before a change until the reload has succeeded, so it outlives a failed reload and a crash.
 	reloadMarker = ".conclave.reload"
 )
-
-// checkInterval bounds each wait, because a file may be deleted, and timers stand still while the machine sleeps.
-const checkInterval = time.Minute
 
 // A host keeps the files of one sshd fresh.
 //
@@ -179,41 +177,20 @@ func (h *host) run(ctx context.Context, first *client.Client) (err error) {
 	for _, path := range h.trustPaths() {
 		watches.Go(func() { watch(ctx, c, path, changed) })
 	}
-	retry, told := backoff.Exponential{First: time.Second}, ""
-	for {
-		err := h.round(ctx, c)
-		if err == nil { // otherwise the token could expire long before the certificate is due
-			limited, cancel := context.WithTimeout(ctx, max(h.current.wait(), time.Second))
-			err = c.EnsureToken(limited, 2*checkInterval)
-			cancel()
-		}
-		wait := h.current.wait()
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err != nil:
-			retry.Max = h.current.longestRetry()
-			if wait = retry.Next(); err.Error() != told {
-				told = err.Error()
-				h.inv.Warn([]string{strings.ReplaceAll(told, "\n", "; ") + "; trying again"})
-			}
-		default:
-			retry.Reset()
-			told = ""
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-time.After(wait):
-		}
-	}
+	renewal.Loop{
+		Round:        func(ctx context.Context) error { return h.round(ctx, c) },
+		Wait:         func() time.Duration { return h.current.wait() },
+		LongestRetry: func() time.Duration { return h.current.longestRetry() },
+		Changed:      changed,
+		Warn:         h.inv.Warn,
+	}.Run(ctx, c)
+	return nil
 }
 
 // watch signals each change of a path, and each new connection, until ctx ends. It reports no errors: a round reads the same path
-// at least every checkInterval, and reports them.
+// at least every renewal.CheckInterval, and reports them.
 func watch(ctx context.Context, c *client.Client, path string, changed chan<- struct{}) {
-	retry := backoff.Exponential{First: time.Second, Max: checkInterval / 4}
+	retry := backoff.Exponential{First: time.Second, Max: renewal.CheckInterval / 4}
 	for {
 		for _, err := range c.Paths.Watch(ctx, path, client.WatchOptions{}) {
 			if err != nil {

@@ -236,16 +236,16 @@ func TestFilesAreReplacedOnlyWhenNeeded(t *testing.T) {
 }
 
 func TestTheLastGoodFileStays(t *testing.T) {
-	stranger, _ := newKey(t)
+	untrusted, _ := newKey(t)
 	altered := func(alter func(*ssh.Certificate)) func(*scriptedCA) { return func(ca *scriptedCA) { ca.alter = alter } }
 	for failure, change := range map[string]func(*scriptedCA){
 		"checking the revocation list": func(ca *scriptedCA) { ca.krl = append(krlOf(7), '\n') },
 		"ssh-keygen":                   func(ca *scriptedCA) { ca.krl = nil },
 		"line 2 is not":                func(ca *scriptedCA) { ca.keys += "<html>" },
 		"ssh/trust":                    func(ca *scriptedCA) { ca.denied = "ssh/" },
-		"is not trusted":               func(ca *scriptedCA) { ca.signer = stranger },
+		"is not trusted":               func(ca *scriptedCA) { ca.signer = untrusted },
 		"it is revoked":                altered(func(c *ssh.Certificate) { c.Serial = 99 }),
-		"for this key":                 altered(func(c *ssh.Certificate) { c.Key = stranger.PublicKey() }),
+		"for this key":                 altered(func(c *ssh.Certificate) { c.Key = untrusted.PublicKey() }),
 		"not a host certificate":       altered(func(c *ssh.Certificate) { c.CertType = ssh.UserCert }),
 		"other names":                  altered(func(c *ssh.Certificate) { c.ValidPrincipals = []string{"other"} }),
 		"this host's clock":            altered(func(c *ssh.Certificate) { c.ValidAfter, c.ValidBefore = 1, 2 }),

@@ -37,17 +37,17 @@ func (c hostCertificate) due() time.Time {
 // wait returns the time until the next round, after one that has succeeded.
 func (c hostCertificate) wait() time.Duration {
 	if c.Certificate == nil {
-		return checkInterval
+		return renewal.CheckInterval
 	}
-	return min(max(time.Until(c.due()), time.Second/4), checkInterval)
+	return min(max(time.Until(c.due()), time.Second/4), renewal.CheckInterval)
 }
 
 // longestRetry limits the wait after a failure, so that several attempts fit between the due time and the expiry.
 func (c hostCertificate) longestRetry() time.Duration {
 	if c.Certificate == nil {
-		return checkInterval
+		return renewal.CheckInterval
 	}
-	return min(max(unixTime(c.ValidBefore).Sub(c.due())/4, time.Second), checkInterval)
+	return min(max(unixTime(c.ValidBefore).Sub(c.due())/4, time.Second), renewal.CheckInterval)
 }
 
 func (h *host) certFile() string { return h.hostKey + "-cert.pub" }
