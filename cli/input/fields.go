@@ -17,7 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/bounded"
-	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/format/sshkey"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -221,9 +221,6 @@ func ValueFromJSON(raw json.RawMessage) (client.Value, error) {
 	return client.JSON(raw), nil
 }
 
-// sshPublicKey matches a line as ssh-keygen writes it, whose newline does no harm.
-var sshPublicKey = lazyregexp.New(`^(ssh|ecdsa|sk)-\S+ AAAA`)
-
 // warnOfTrailingNewline warns about single-line values with a trailing newline or a byte-order mark: such a password, saved by an
 // editor, never matches the typed one.
 func warnOfTrailingNewline(to io.Writer, data client.Data) {
@@ -232,7 +229,7 @@ func warnOfTrailingNewline(to io.Writer, data client.Data) {
 			what := "trailing newline"
 			if strings.HasPrefix(string(v.Reveal()), "\ufeff") {
 				what = "byte-order mark"
-			} else if sshPublicKey.Match(v.Reveal()) {
+			} else if _, isKey := sshkey.Parse(string(v.Reveal())); isKey { // its newline does no harm
 				continue
 			}
 			show.Tell(to, "warning", fmt.Sprintf("the %s is part of the value of %q; use printf %%s to omit it", what, name))
