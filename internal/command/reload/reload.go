@@ -16,6 +16,10 @@ const timeout = 2 * time.Minute
 
 // Run runs a command without a shell, and without the token in its environment.
 func Run(ctx context.Context, inv *cli.Invocation, argv []string) error {
+	return runWithin(ctx, inv, argv, timeout)
+}
+
+func runWithin(ctx context.Context, inv *cli.Invocation, argv []string, timeout time.Duration) error {
 	token, _ := inv.Token() // without one, there is none to hide
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("it was killed after %v", timeout))
 	defer cancel()
