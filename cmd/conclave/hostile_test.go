@@ -138,10 +138,10 @@ func TestHostileServers(t *testing.T) {
 	}
 }
 
-// notAsked reports whether a command does not contact this server, prints a raw value on request, or blocks.
+// notAsked reports whether a command does not contact this server, prints a raw value on request, blocks, or changes this host.
 func notAsked(line string) bool {
 	for _, word := range []string{"--address", "--config", "conclave server", "conclave dev", "conclave scan",
-		"conclave audit verify", "conclave audit query", "-field", "--wait", "--format", "-- nginx", "|", ">"} {
+		"conclave audit verify", "conclave audit query", "-field", "--wait", "--format", "-- nginx", "-- systemctl", "/etc/ssh", "|", ">"} {
 		if strings.Contains(line, word) {
 			return true
 		}
