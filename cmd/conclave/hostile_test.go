@@ -110,6 +110,8 @@ func fillHostile(m protoreflect.Message, raw []byte, depth int) {
 func TestHostileServers(t *testing.T) {
 	testenv.Extended(t)
 	t.Chdir(t.TempDir()) // some commands write files
+	t.Setenv("HOME", t.TempDir())
+	t.Setenv("PATH", t.TempDir()) // and some would start a program that connects to an example's host
 	for name, data := range hostileAnswers {
 		var calls atomic.Int64
 		address, ca := serveHostile(t, data, &calls)

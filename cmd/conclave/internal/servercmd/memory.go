@@ -19,7 +19,8 @@ const (
 	gcAtRest = 33 // percent, as GOGC
 	// gcInterval is how often the GC percentage is adjusted. A busy node gets headroom for gcSamples such intervals.
 	gcInterval, gcSamples = time.Second, 4
-	// gcHeadroom limits that headroom, in bytes, unless the heap itself is larger.
+	// gcHeadroom limits that headroom, in bytes, unless a collection has to scan more. Cached blocks and the key filter have no
+	// pointers, so they make a collection no slower, and get no headroom.
 	gcHeadroom = 96 << 20
 	// minHeap is the minimum heap size that Go's pacer assumes.
 	minHeap = 4 << 20
@@ -32,10 +33,10 @@ type collector struct {
 }
 
 // next sets the percentage for the next gcInterval, and reports whether it has changed enough to justify a stop-the-world pause.
-// allocated is the bytes allocated since the last call, and live is the heap after the last collection.
-func (c *collector) next(allocated, live uint64) (changed bool) {
+// allocated is the bytes allocated since the last call, live is the heap after the last collection, and scanned is the part of it with pointers.
+func (c *collector) next(allocated, live, scanned uint64) (changed bool) {
 	c.rate, live = max(allocated, c.rate-c.rate/8), max(live, minHeap)
-	percent := max(gcAtRest, int(min(c.rate*gcSamples, max(gcHeadroom, live))*100/live))
+	percent := max(gcAtRest, int(min(c.rate*gcSamples, max(gcHeadroom, scanned))*100/live))
 	if changed = percent != c.percent && (percent == gcAtRest || percent > c.percent*9/8 || percent < c.percent*7/8); changed {
 		c.percent = percent
 	}
@@ -56,7 +57,8 @@ func paceCollector(ctx context.Context) {
 	}
 	t := time.NewTicker(gcInterval)
 	defer t.Stop()
-	now := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
+	now := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(now)
 	for c, last := (collector{}), now[0].Value.Uint64(); ; {
 		select {
@@ -65,8 +67,9 @@ func paceCollector(ctx context.Context) {
 		case <-t.C:
 		}
 		metrics.Read(now)
-		total := now[0].Value.Uint64()
-		if c.next(total-last, now[1].Value.Uint64()) {
+		total, live, scannable, objects := now[0].Value.Uint64(), now[1].Value.Uint64(), now[2].Value.Uint64(), now[3].Value.Uint64()
+		recent := objects - min(live, objects) // allocated since the last collection; scannable includes most of it
+		if c.next(total-last, live, scannable-min(recent, scannable)) {
 			debug.SetGCPercent(c.percent)
 		}
 		last = total
