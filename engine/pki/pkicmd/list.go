@@ -39,6 +39,8 @@ func (c certificate) renewedBy() string {
 	switch renewer := cmp.Or(c.Renewer, "nobody"); {
 	case c.Account != "":
 		return "ACME account " + c.Account
+	case c.Instance != "" && c.Renewer == "":
+		return renewer + " (instance " + c.Instance + ")"
 	case c.Instance != "":
 		return renewer + " at " + c.Instance
 	default:

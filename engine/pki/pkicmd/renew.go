@@ -49,7 +49,8 @@ gets the key. Each file is replaced atomically, and an existing one keeps its ow
 --pkcs12-file gets the key, the certificate and its intermediates as PKCS #12, for Java and Windows.
 Use it with the two PEM files, or instead of them.
 
-Without --once the command keeps running, and retries after failures.
+If the cluster cannot be asked whether a certificate is revoked, the command warns, and keeps it
+until it is due. Without --once the command keeps running, and retries after failures.
 
 ` + cli.LoginManual
 
@@ -82,8 +83,11 @@ type hostRenewer struct {
 
 	interval time.Duration     // between checks
 	own      *x509.Certificate // the last one that this process has received
+	ownDue   time.Time
 	received time.Time
 	leased   bool // it is revoked with the token
+
+	unchecked string // why the last check for a revocation has failed; "": it has not
 }
 
 func renewCommand(inv *cli.Invocation) *cobra.Command {
@@ -196,7 +200,7 @@ func (r *hostRenewer) round(ctx context.Context, c *client.Client) (due time.Tim
 			}
 			return due, err
 		}
-		due = renewal.Due(r.own, r.received)
+		due = r.ownDue
 		r.pace(r.own)
 		show.Tell(r.inv.Err, "", fmt.Sprintf("Wrote %s. It expires at %s, and is due at %s.", cmp.Or(r.certFile, r.pkcs12File),
 			show.Stamp(r.own.NotAfter), show.Stamp(due.Truncate(time.Second))))
@@ -219,9 +223,21 @@ func (r *hostRenewer) pace(leaf *x509.Certificate) {
 	r.interval = min(max(leaf.NotAfter.Sub(start)/30, time.Second), renewal.CheckInterval)
 }
 
-// mustReplace reports whether the mount has revoked a certificate, asks for its renewal, or has no CA for it. If the cluster cannot say,
-// the certificate stays.
+// mustReplace is isOutdated. If the cluster cannot say, the certificate stays, with one warning for as long as the cause is the same.
 func (r *hostRenewer) mustReplace(ctx context.Context, c *client.Client, installed renewal.Bundle) bool {
+	outdated, err := r.isOutdated(ctx, c, installed)
+	if err == nil {
+		r.unchecked = ""
+	} else if ctx.Err() == nil && err.Error() != r.unchecked {
+		r.unchecked = err.Error()
+		r.inv.Warn([]string{"the certificate stays, but may be revoked: the cluster could not be asked about it, so check the address, the token " +
+			"and --mount: " + strings.ReplaceAll(r.unchecked, "\n", "; ")})
+	}
+	return outdated
+}
+
+// isOutdated reports whether the mount has revoked a certificate, asks for its renewal, or has no CA for it.
+func (r *hostRenewer) isOutdated(ctx context.Context, c *client.Client, installed renewal.Bundle) (bool, error) {
 	var status struct {
 		Certificate string `json:"certificate"`
 		Revoked     int64  `json:"revocation_time"`
@@ -237,12 +253,12 @@ func (r *hostRenewer) mustReplace(ctx context.Context, c *client.Client, install
 	}
 	switch {
 	case err != nil && !errors.Is(err, client.ErrNotFound):
-		return false
+		return false, err
 	case slices.ContainsFunc(renewal.ParseBundle([]byte(status.Certificate)).Leaves, leaf.Equal):
-		return status.Revoked > 0 || status.Early
+		return status.Revoked > 0 || status.Early, nil
 	}
 	good, err := r.hasIssuer(ctx, c, installed) // it is from elsewhere, or its role has no_store
-	return err == nil && !good
+	return err == nil && !good, err
 }
 
 // hasIssuer reports whether an issuer of the mount has signed a certificate, and its chain is intact.
@@ -282,11 +298,23 @@ func (r *hostRenewer) due(installed renewal.Bundle) time.Time {
 	case len(installed.Leaves) == 0:
 		return time.Time{}
 	case installed.Leaves[0].Equal(r.own): // even if the CA has left out a name: it would do so again
-		return renewal.Due(r.own, r.received)
+		return r.ownDue
 	case !renewal.HasNames(installed.Leaves[0], names...):
 		return time.Time{}
 	}
-	return renewal.Due(installed.Leaves[0], time.Time{})
+	return dueWithChain(installed, time.Time{})
+}
+
+// dueWithChain is renewal.Due, or the end of a CA if that is earlier. A CA that had expired before the certificate was issued does not
+// count, because each new certificate would then be due at once.
+func dueWithChain(b renewal.Bundle, received time.Time) time.Time {
+	due := renewal.Due(b.Leaves[0], received)
+	for _, ca := range b.CAs {
+		if end := ca.NotAfter; end.Before(due) && end.After(received) && end.After(b.Leaves[0].NotBefore) {
+			due = end
+		}
+	}
+	return due
 }
 
 func (r *hostRenewer) renew(ctx context.Context, c *client.Client, files *openFiles) error {
@@ -319,6 +347,7 @@ func (r *hostRenewer) renew(ctx context.Context, c *client.Client, files *openFi
 		return err
 	}
 	r.own, r.received = issued.Leaves[0], time.Now()
+	r.ownDue = dueWithChain(issued, r.received)
 	return nil
 }
 

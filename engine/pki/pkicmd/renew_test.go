@@ -13,6 +13,7 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"errors"
+	"math/big"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,6 +25,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/conclave-secrets/conclave/cli/clitest"
+	"github.com/conclave-secrets/conclave/internal/command/renewal"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -147,6 +149,45 @@ func TestRenewOnce(t *testing.T) {
 		_, err = tls.LoadX509KeyPair(cert, step.keyFile)
 		if info, statErr := os.Stat(step.keyFile); err != nil || statErr != nil || info.Mode()&0o007 != 0 {
 			t.Errorf("%s: the files are no pair, or others may read the key: %v", step.what, errors.Join(err, statErr))
+		}
+	}
+}
+
+// The scripted CA fails each request for a certificate's status.
+func TestRenewWarnsIfItCannotCheckForARevocation(t *testing.T) {
+	ca, file := new(scriptedCA), filepath.Join(t.TempDir(), "c.pem")
+	inv, _, said := clitest.Reach(t, func(g *grpc.Server) { conclavev1.RegisterPathsServer(g, ca) })
+	for _, warns := range []bool{false, true} {
+		cmd := renewCommand(inv)
+		cmd.SetArgs([]string{"web", "--once", "--common-name", "www.example", "--cert-file", file, "--key-file", file})
+		err := cmd.Execute()
+		if text := said.String(); err != nil || ca.issued.Load() != 1 || strings.Contains(text, "may be revoked") != warns || strings.Contains(text, "pki/cert/") != warns {
+			t.Errorf("got %v and %q, want a warning with the cause: %t", err, text, warns)
+		}
+	}
+}
+
+func TestACertificateIsDueByTheEndOfItsChain(t *testing.T) {
+	day := func(n int) time.Time { return time.Date(2030, 1, n, 0, 0, 0, 0, time.UTC) }
+	leaf := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: day(2), NotAfter: day(31)}
+	for _, c := range []struct{ received, end, want time.Time }{
+		{day(4), day(10), day(10)},
+		{time.Time{}, day(10), day(10)},
+		{day(4), day(30), renewal.Due(leaf, day(4))},
+		{day(4), day(3), renewal.Due(leaf, day(4))},
+		{time.Time{}, day(1), renewal.Due(leaf, time.Time{})},
+	} {
+		b := renewal.Bundle{Leaves: []*x509.Certificate{leaf}, CAs: []*x509.Certificate{{NotAfter: day(99)}, {NotAfter: c.end}}}
+		if got := dueWithChain(b, c.received); !got.Equal(c.want) {
+			t.Errorf("with a root until %v: got %v, want %v", c.end, got, c.want)
+		}
+	}
+}
+
+func TestAnInstanceIsShownWithAndWithoutARenewer(t *testing.T) {
+	for renewer, want := range map[string]string{"": "nobody (instance b)", "cron": "cron at b"} {
+		if got := (certificate{Renewer: renewer, Instance: "b"}).renewedBy(); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }
