@@ -51,6 +51,9 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 				Serves: func(r *engine.Route) bool { return r.Public || r.Path == "trust" }, // it needs a token only because a watch does
 				Disabled: manifest.IfAny(issuers.Dir, manifest.Reference{Kind: "CA", Path: "issuers",
 					Detail: "hosts keep the last CA keys and KRL, so certificates stay valid until they expire: remove the keys from TrustedUserCAKeys"})},
+			{Name: "the hosts that renew their certificates", OnMove: manifest.Named, OnDisable: manifest.Unaffected,
+				Moved: manifest.IfAny(roles.Dir, manifest.Reference{Kind: "roles", Path: roles.Path,
+					Detail: "host certificates are not renewed at the old path: give 'conclave ssh setup-host' the new --mount or --host-mount before they expire"})},
 		},
 	}
 }

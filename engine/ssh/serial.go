@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/sshkey"
 )
 
 // A serial is a certificate's serial number. It also locates the certificate's record, so no index or counter is needed:
@@ -23,9 +24,7 @@ type serial uint64
 
 const randomBits = 40
 
-func firstSerial(expires time.Time) serial {
-	return serial(min(max(0, expires.Unix()/3600), 1<<23-1)) << (randomBits + 1)
-}
+func firstSerial(expires time.Time) serial { return serial(sshkey.FirstSerial(expires)) }
 
 func randomSerial(rand io.Reader, expires time.Time, inventoried bool) (serial, error) {
 	var random [8]byte

@@ -215,6 +215,7 @@ func (h *host) round(ctx context.Context, c *client.Client) error {
 	if h.users == nil {
 		return errFetch
 	}
+	warnOfLostRevocations(h.inv, h.path(krlFile), h.users.krl)
 	if err := h.write(h.path(krlFile), h.users.krl); err != nil {
 		return errors.Join(errFetch, err)
 	}

@@ -93,6 +93,7 @@ func (k *knownHosts) run(ctx context.Context, c *client.Client) error {
 	if _, err := queryKRL(ctx, filepath.Dir(k.krlFile), krl); err != nil {
 		return err
 	}
+	warnOfLostRevocations(k.inv, k.krlFile, krl)
 	return k.write(k.krlFile, krl)
 }
 
