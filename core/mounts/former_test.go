@@ -313,7 +313,7 @@ func TestAMovedCAKeepsItsURLsWorking(t *testing.T) {
 			m.Write("pki/"+c.path, urls(c.base))
 			old, oldSerial := m.issue("pki")
 			if got := m.change("pki", "team/ca", "URLs pki/"+c.rewritten, "rewritten to http://ca.example.com/v1/team/ca", "path pki/: the CRL, OCSP",
-				"https://proxy.example.com/ca stay as they are"); strings.Contains(got, "{{") {
+				"https://proxy.example.com/ca stay as they are", "'conclave pki renew' the new --mount"); strings.Contains(got, "{{") {
 				t.Errorf("a template needs no change: %s", got)
 			}
 			fresh, freshSerial := m.issue("team/ca")
@@ -365,7 +365,8 @@ func TestHostsGetTheKRLOfAMovedMount(t *testing.T) {
 	watch := m.Watch(host, "ssh/trust", 0)
 	before := coretest.Data(t, watch.Next().Answer.(*core.Reply))["krl"]
 
-	m.change("ssh", "hosts", "path ssh/: the paths from which hosts get the CA keys and the KRL keep working")
+	m.change("ssh", "hosts", "path ssh/: the paths from which hosts get the CA keys and the KRL keep working",
+		"'conclave ssh setup-host' the new --mount")
 	m.Write("hosts/revoke", fmt.Sprintf(`{"serial_number": %q}`, serial))
 	watch.Next()
 	want := base64.StdEncoding.EncodeToString(m.fetch("GET", "/v1/hosts/krl", "", nil))

@@ -44,12 +44,15 @@ func (b *Backend) Routes(map[string]string) ([]engine.Route, error) {
 // Wake implements engine.Waker.
 func (*Backend) Wake(c *engine.Call, reason string) error {
 	switch kind, rest, _ := strings.Cut(reason, "/"); kind {
-	case engine.WentBack: // deleted issuers may have returned
+	case engine.WentBack: // deleted issuers may have returned, or a disabled mount with the CRL numbers of the snapshot
 		all, err := loadIssuers(c)
+		if err == nil {
+			err = storeChains(c, all)
+		}
 		if err != nil {
 			return err
 		}
-		return storeChains(c, all)
+		return updateCRLs(c)
 	case wakeTidy:
 		return continueTidy(c, rest)
 	case wakeAutoTidy:

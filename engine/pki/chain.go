@@ -6,10 +6,12 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	origin "github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // A chainStatus is what a client that verifies the whole chain would conclude about an issuer. Issuance, searches, the expiry inventory
@@ -189,6 +191,51 @@ func signatureOf(tx engine.Tx, ca *x509.Certificate) (s origin.Signature, _ erro
 		return s, err
 	}
 	return origin.Signature{Signer: i.certificate, Revoked: r.revoked(), SignerRevoked: !i.RevokedAt.IsZero()}, nil
+}
+
+// KeepRevocations implements manifest.RevocationKeeper. It revokes the mount's copy of each CA that the disabled mount has revoked, or
+// else the issuers below that CA. Only a revocation that counts now is kept: see signatureOf.
+func (*Backend) KeepRevocations(c *engine.Call, disabled manifest.Change, revoked []*x509.Certificate) (r manifest.Reference, _ error) {
+	all, err := loadIssuers(c)
+	if err != nil {
+		return r, err
+	}
+	var ids, names []string
+	h := chainsOf(c)
+	for _, i := range all {
+		s, err := h.status(i)
+		if err != nil {
+			return r, err
+		}
+		if s.revoked == nil || !slices.ContainsFunc(revoked, func(ca *x509.Certificate) bool { return sameContent(ca, s.revoked) }) {
+			continue
+		}
+		if at := slices.IndexFunc(all, func(other *issuer) bool { return other.certificate.Equal(s.revoked) }); at >= 0 {
+			i = all[at]
+		}
+		if i.RevokedAt.IsZero() && !slices.Contains(ids, i.ID) {
+			ids, names = append(ids, i.ID), append(names, fmt.Sprintf("%q (%s)", mainName(i.certificate), i.ID))
+		}
+	}
+	if ids == nil {
+		return r, nil
+	}
+	return manifest.Reference{Kind: "CA", Path: "issuers", Carried: true, Write: func() error { return keepRevoked(c, ids) },
+		Detail: fmt.Sprintf("the revocation by %s is now recorded here, for %s", disabled.From, strings.Join(names, ", "))}, nil
+}
+
+// keepRevoked reads the issuers again, because the reads of KeepRevocations are not guards.
+func keepRevoked(c *engine.Call, ids []string) error {
+	a, err := loadAuthorities(c)
+	if err != nil {
+		return err
+	}
+	for _, i := range a.issuers {
+		if slices.Contains(ids, i.ID) {
+			i.markRevoked(c)
+		}
+	}
+	return a.store()
 }
 
 // checkChain rejects an issuer whose certificates no client would accept. Its own expiry is left to limitValidity.

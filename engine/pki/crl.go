@@ -40,8 +40,25 @@ var crlSetting = setting[crlConfig]{name: "crl", what: "the settings of CRLs and
 		if _, err := engine.ParseDuration(string(r.OCSPExpiry)); err != nil || errCRL != nil || expiry < time.Minute {
 			return invalid("expiry and ocsp_expiry must be durations such as 72h, and expiry at least a minute")
 		}
+		r.warn(c)
 		return updateCRLs(c)
 	}}
+
+// longStatusLifetime is the longest that a CRL or an OCSP response may be valid without a warning.
+const longStatusLifetime = 31 * 24 * time.Hour
+
+// warn names the settings with which clients accept revoked certificates.
+func (r *crlConfig) warn(c *engine.Call) {
+	if r.Disable {
+		c.Warn("CRLs are disabled: the mount signs empty ones, so clients that check them accept revoked certificates. Set disable=false to end that.")
+	}
+	if durationOf(r.Expiry) > longStatusLifetime {
+		c.Warn("A client that has a CRL can miss revocations for %s, even if you shorten expiry later. Set it to 31 days or less.", r.Expiry)
+	}
+	if !bool(r.OCSPDisable) && durationOf(r.OCSPExpiry) > longStatusLifetime {
+		c.Warn("A client that has an OCSP response can miss a revocation for %s, even if you shorten ocsp_expiry later. Set it to 31 days or less.", r.OCSPExpiry)
+	}
+}
 
 // durationOf parses a stored setting, which was validated.
 func durationOf(text engine.Text) time.Duration {

@@ -314,6 +314,9 @@ func deleteIssuer(c *engine.Call, q *issuerRef) (*none, error) {
 		a.Issuer = ""
 		c.Warn("That was the default issuer. Roles that use the default cannot issue until you choose another at config/issuers.")
 	}
+	if !i.RevokedAt.IsZero() {
+		c.Warn("That issuer was revoked. If you import it again, revoke it again, or it may issue.")
+	}
 	if err := c.DeleteRecord(engine.Path{issuerDir, i.ID}); err != nil {
 		return nil, err
 	}

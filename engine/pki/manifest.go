@@ -75,6 +75,9 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 				Serves: func(r *engine.Route) bool { return r.Open },
 				Disabled: manifest.IfAny(issuerDir, manifest.Reference{Kind: "CA", Path: "issuers",
 					Detail: "certificates stay valid until they expire, but cannot be revoked, and their CRL and OCSP URLs stop working: remove the CA from trust stores"})},
+			{Name: "the clients that request certificates without ACME", OnMove: manifest.Named, OnDisable: manifest.Unaffected,
+				Moved: manifest.IfAny(roles.Dir, manifest.Reference{Kind: "roles", Path: roles.Path,
+					Detail: "certificates are not renewed at the old path: give 'conclave pki renew' the new --mount, and other clients the new path"})},
 		},
 	}
 }

@@ -209,9 +209,13 @@ func revokeIssuer(c *engine.Call, q *issuerRevocation) (*issuerInfo, error) {
 	if i.ID == a.Issuer {
 		c.Warn("This is the default issuer. Roles that use the default cannot issue until you choose another at config/issuers.")
 	}
-	i.RevokedAt, i.Usage = wall(c), slices.DeleteFunc(i.Usage, func(usage string) bool { return usage == usageIssue })
+	i.markRevoked(c)
 	a.replace(i)
 	return i.info(), a.store()
+}
+
+func (i *issuer) markRevoked(c *engine.Call) {
+	i.RevokedAt, i.Usage = wall(c), slices.DeleteFunc(i.Usage, func(usage string) bool { return usage == usageIssue })
 }
 
 func listRevoked(c *engine.Call, _ *none) (*engine.ListAnswer, error) {

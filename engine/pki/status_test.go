@@ -430,3 +430,17 @@ func TestAnyCertificateOfSignVerbatimCanBeIndexed(t *testing.T) {
 	malformed := pkix.Extension{Id: []int{2, 5, 29, 37}, Value: []byte{1}}
 	m.rejects("sign-verbatim", object{"csr": csrPEM(t, &x509.CertificateRequest{ExtraExtensions: []pkix.Extension{malformed}})}, "cannot be encoded")
 }
+
+func TestSettingsThatHideRevocationsGetWarnings(t *testing.T) {
+	m := newMount(t)
+	m.warns(m.write("config/crl", object{"expiry": "31d", "ocsp_expiry": "31d"}))
+	m.warns(m.write("config/crl", object{"expiry": "32d", "ocsp_expiry": "33d", "disable": true}), "signs empty ones", "for 32d", "for 33d")
+	m.warns(m.write("config/crl", object{"expiry": "72h", "ocsp_disable": true, "disable": false}))
+}
+
+func TestDeletingARevokedIssuerGetsAWarning(t *testing.T) {
+	m := newMount(t)
+	m.addIntermediate("sub", "root", nil)
+	m.write("issuer/sub/revoke", nil)
+	m.warns(m.must(engine.VerbDelete, "issuer/sub", nil), "revoke it again")
+}

@@ -113,8 +113,8 @@ type CertificateLogin interface {
 	Issuers(engine.Tx) ([][]byte, error)
 }
 
-// A RevocationKeeper is an auth method that rejects what an issued.Authority has revoked, even after that one's mount is disabled.
+// A RevocationKeeper is a backend that rejects what an issued.Authority has revoked, even after that one's mount is disabled.
 type RevocationKeeper interface {
-	// KeepRevocations stages nothing itself. The Reference's Write does.
+	// KeepRevocations stages nothing itself. The Reference's Write does. The zero Reference means that it has nothing to keep.
 	KeepRevocations(c *engine.Call, disabled Change, revoked []*x509.Certificate) (Reference, error)
 }

@@ -1,8 +1,10 @@
 package controls
 
 import (
+	"crypto/x509"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/mounts"
@@ -19,12 +21,15 @@ func (k *check) declared(m *mounts.Mount, to string) error {
 	system, _ := k.table.Find(mounts.SystemPath)
 	owners := []*mounts.Mount{m, system}
 	for _, other := range k.table.ByPath {
-		if to == "" && m.Manifest.CA != nil && other.Manifest.Revocations != nil {
+		if to == "" && m.Manifest.CA != nil && other.ID != m.ID && other.Manifest.Revocations != nil {
 			owners = append(owners, other)
 		}
 	}
+	revoked := sync.OnceValues(func() ([]*x509.Certificate, error) {
+		return m.Manifest.CA.RevokedCertificates(k.c.Mounts.Call(k.c.Context, m))
+	})
 	for _, owner := range owners {
-		found, err := k.references(owner, manifest.Change{MountID: m.ID, From: m.Path, To: to})
+		found, err := k.references(owner, manifest.Change{MountID: m.ID, From: m.Path, To: to}, revoked)
 		if err != nil {
 			return err
 		}
@@ -48,18 +53,20 @@ func (k *check) declared(m *mounts.Mount, to string) error {
 }
 
 // references guards only what a mount reads for its own move, which it may rewrite. The other hooks read more than a batch can guard.
-func (k *check) references(owner *mounts.Mount, change manifest.Change) (all []manifest.Reference, err error) {
+func (k *check) references(owner *mounts.Mount, change manifest.Change, revokedByMount func() ([]*x509.Certificate, error)) (all []manifest.Reference, err error) {
 	t := &k.c.Mounts
 	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	t.Writes = t.Writes && owner.ID == change.MountID && change.To != ""
 	if keeper := owner.Manifest.Revocations; keeper != nil && owner.ID != change.MountID {
-		m := k.table.ByID[change.MountID]
-		revoked, err := m.Manifest.CA.RevokedCertificates(t.Call(k.c.Context, m))
+		revoked, err := revokedByMount()
 		if err != nil || len(revoked) == 0 {
 			return nil, err
 		}
 		r, err := keeper.KeepRevocations(t.Call(k.c.Context, owner), change, revoked)
-		return []manifest.Reference{r}, err
+		if err != nil || r.Kind == "" {
+			return nil, err
+		}
+		return []manifest.Reference{r}, nil
 	}
 	for _, p := range owner.Manifest.Paths {
 		find := p.Moved
