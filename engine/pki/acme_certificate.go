@@ -163,7 +163,7 @@ func (d *directory) renewalInfo(id string) (*engine.Raw, error) {
 	}
 	lifetime, window := r.parsed.NotAfter.Sub(r.Issued), &out.Window
 	window.Start = r.renewalTime()
-	window.End = window.Start.Add(max(lifetime/12, time.Second)).Truncate(time.Second)
+	window.End = window.Start.Add(max(lifetime/12, time.Second))
 	switch { // a window in the past means at once
 	case r.revoked():
 		window.Start, window.End = r.RevokedAt.Add(-time.Hour), r.RevokedAt.Add(-time.Minute)
@@ -175,6 +175,7 @@ func (d *directory) renewalInfo(id string) (*engine.Raw, error) {
 	case early.Started.Add(time.Duration(early.Within)).Before(window.End):
 		window.Start, window.End, out.Explanation = early.Started, early.Started.Add(time.Duration(early.Within)), early.Explanation
 	}
+	window.Start, window.End = window.Start.Truncate(time.Second), window.End.Truncate(time.Second) // see nextStart
 	raw, err := jsonResponse(http.StatusOK, "", out)
 	raw.Header["Retry-After"] = []string{seconds(min(max(lifetime/100, time.Second), time.Hour))}
 	return raw, err

@@ -316,7 +316,7 @@ func (s *signedRequest) finalize(o *order) (*engine.Raw, error) {
 			return nil, err
 		}
 	}
-	if err := record.add(s.c); err != nil {
+	if err := record.addIssued(s.c); err != nil {
 		return nil, err
 	}
 	if err := o.put(s.c); err != nil {

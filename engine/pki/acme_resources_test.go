@@ -417,14 +417,14 @@ func TestAnOrderReplacesOnlyACertificateOfItsAccountAndNames(t *testing.T) {
 		convert(t, json.RawMessage(raw.Body), &info)
 		a.equal(want, info.SuggestedWindow.Start.Sub(a.now()), raw.Header["Retry-After"], info.ExplanationURL)
 	}
+	a.patch("roles/web", object{"ttl": "3h"})
+	last := a.finalize(a.validatedFor("a.example.com", id), names, "")
 	a.write("early-renewals/later", object{"all": true, "within": "60h", "explanation_url": "https://later"})
 	window("48h0m0s [2592] ")
 	a.write("early-renewals/at-once", object{"all": true, "explanation_url": "https://now"})
 	window("-59m59s [2592] https://now")
 
 	// Neither a replacement from before the early renewal counts, nor a revoked one.
-	a.patch("roles/web", object{"ttl": "3h"})
-	last := a.finalize(a.validatedFor("a.example.com", id), names, "")
 	a.store.Advance(time.Minute)
 	last = a.finalize(a.validatedFor("a.example.com", renewalID(last)), names, "")
 	request := func(c *x509.Certificate) object {

@@ -28,7 +28,7 @@ func (r *certificate) addForCaller(c *engine.Call) (err error) {
 	if r.Issuers, err = origin.ByService(c); err != nil {
 		return err
 	}
-	return r.add(c)
+	return r.addIssued(c)
 }
 
 // EachIssued implements issued.Lister.

@@ -22,6 +22,9 @@ func (earlierLevel) CheckLevel(record any) error {
 	if r, ok := record.(*certificate); ok && r.Holder+r.Token+r.Instance != "" {
 		return errors.New("it needs feature level 9")
 	}
+	if r, ok := record.(earlyRenewals); ok && !r.LastStart.IsZero() {
+		return errors.New("it needs feature level 9")
+	}
 	return nil
 }
 
@@ -141,4 +144,43 @@ func TestTheInventoryHasEachServerOfAName(t *testing.T) {
 	m.equal("map[1h0m0s:1 72h0m0s:62 73h0m0s:1]", listed())
 	m.store.Advance(2 * time.Hour)
 	m.equal("map[72h0m0s:63 73h0m0s:1]", listed())
+}
+
+// The clock stands still, so only the order of the requests can tell old certificates from their replacements.
+func TestAReplacementInTheSecondOfTheStartCounts(t *testing.T) {
+	m := newCheckedMount(t)
+	issue := func() string {
+		return "cert/" + numberOf(m.issue("web", object{"common_name": "a.example.com", "instance": "a"}))
+	}
+	issue()
+	old := issue()
+	for _, covered := range []string{"2", "1", "1"} {
+		m.write("early-renewals/7", object{"all": true})
+		m.has(m.write("early-renewals/7/revoke", nil), "revoked=0", "pending="+covered)
+		m.has(m.read(old, nil), "renew_early=true")
+		old = issue()
+		m.has(m.write("early-renewals/7/revoke", nil), "revoked="+covered, "pending=0")
+		m.has(m.read(old, nil), "renew_early=<nil>", "revocation_time=0")
+		m.must(engine.VerbDelete, "early-renewals/7", nil)
+	}
+}
+
+func TestAStartFromAWrongClockDoesNotDateCertificates(t *testing.T) {
+	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	r := earlyRenewals{LastStart: now.Add(time.Hour)}
+	if issued, start := r.issueTime(now), r.nextStart(now); !issued.Equal(now) || !start.Equal(now.Add(time.Second)) {
+		t.Errorf("got %v and %v", issued, start)
+	}
+}
+
+func TestBelowLevel9AReplacementNeedsTheNextSecond(t *testing.T) {
+	m := newMount(t)
+	run := *m
+	m.serve = func(handle func(*engine.Call) (engine.Answer, error)) (engine.Answer, error) {
+		return run.run(func(c *engine.Call) (engine.Answer, error) { c.Tx = earlierLevel{c.Tx}; return handle(c) })
+	}
+	m.leaf("a", "1h")
+	m.write("early-renewals/7", object{"all": true})
+	m.leaf("a", "1h")
+	m.has(m.write("early-renewals/7/revoke", nil), "revoked=0", "pending=2")
 }

@@ -26,6 +26,37 @@ type earlyRenewal struct {
 // earlyRenewals are one record, because each request for renewal information reads them all.
 type earlyRenewals struct {
 	All []*earlyRenewal `json:"all"`
+	// LastStart is Started of the latest one, even if that has ended. It is zero below feature level 9.
+	LastStart time.Time `json:"last_start,omitzero"`
+}
+
+// Times have whole seconds, and clocks cannot order the requests within one. So an early renewal starts at the next second, and a
+// certificate whose request has read it counts as issued at that start. A further early renewal in that second starts just after it.
+
+// issueTime returns when a new certificate counts as issued. It ignores a start that is further ahead, because a clock was wrong.
+func (r earlyRenewals) issueTime(now time.Time) time.Time {
+	if ahead := r.LastStart.Sub(now); ahead > 0 && ahead < 2*time.Second {
+		return r.LastStart
+	}
+	return now
+}
+
+// nextStart returns a time after that of every certificate so far.
+func (r earlyRenewals) nextStart(now time.Time) time.Time {
+	if next, last := now.Add(time.Second), r.issueTime(now); next.After(last) {
+		return next
+	}
+	return r.LastStart.Add(time.Nanosecond)
+}
+
+// addIssued is add for a certificate that this request has signed.
+func (r *certificate) addIssued(c *engine.Call) error {
+	renewals, err := loadEarlyRenewals(c)
+	if err != nil {
+		return err
+	}
+	r.Issued = renewals.issueTime(r.Issued)
+	return r.add(c)
 }
 
 var earlyRenewalsPath = engine.Path{"config", "early-renewals"}
@@ -117,7 +148,8 @@ func renewalRoutes() []engine.Route {
 			if err != nil {
 				return nil, err
 			}
-			return nil, engine.PutJSON(c, earlyRenewalsPath, earlyRenewals{slices.DeleteFunc(renewals.All, q.is)})
+			renewals.All = slices.DeleteFunc(renewals.All, q.is)
+			return nil, engine.PutJSON(c, earlyRenewalsPath, renewals)
 		}),
 	}
 }
@@ -142,8 +174,7 @@ func startEarlyRenewal(c *engine.Call, q *renewalRequest) (*earlyRenewal, error)
 	case q.Explanation != "" && !absoluteURL(string(q.Explanation)):
 		return nil, invalid("explanation_url must be an absolute URL")
 	}
-	// Times have whole seconds, so this covers the certificates of the current second too.
-	e := &earlyRenewal{Name: q.Name, Started: wall(c).Add(time.Second), Role: string(q.Role), Within: q.Within, Explanation: string(q.Explanation)}
+	e := &earlyRenewal{Name: q.Name, Started: renewals.nextStart(wall(c)), Role: string(q.Role), Within: q.Within, Explanation: string(q.Explanation)}
 	unknown := "" // a field that may be mistyped
 	if len(x) > 1 {
 		e.Domain, unknown = x[1], "certificate_name"
@@ -181,7 +212,10 @@ func startEarlyRenewal(c *engine.Call, q *renewalRequest) (*earlyRenewal, error)
 	}
 	all := append(renewals.All, e)
 	slices.SortFunc(all, func(a, b *earlyRenewal) int { return cmp.Compare(a.Name, b.Name) })
-	return e, engine.PutJSON(c, earlyRenewalsPath, earlyRenewals{all})
+	if renewals = (earlyRenewals{all, e.Started}); checkStorable(c, renewals) != nil {
+		renewals.LastStart = time.Time{}
+	}
+	return e, engine.PutJSON(c, earlyRenewalsPath, renewals)
 }
 
 // candidates iterates over the certificates after a position that e may cover, from the smallest source that has them all.
