@@ -563,3 +563,37 @@ func TestScansMatchCredentialsOfAuthMethods(t *testing.T) {
 	l.wantMatch("auth/kubernetes/config", `{"kubernetes_host": "https://127.0.0.1:1", "disable_local_ca_jwt": true, "token_reviewer_jwt": %q}`, jwt,
 		"auth/kubernetes/config#token_reviewer_jwt")
 }
+
+// A report names a role until the last certificate that it may have issued without a record has expired.
+func TestPKIRolesThatHadNoStore(t *testing.T) {
+	l := newLeak(t, fsm.FeatureLevel, "pki")
+	for _, name := range []string{"deleted", "patched", "replaced"} {
+		l.Write("pki/roles/"+name, `{"no_store": true, "max_ttl": "1h"}`)
+	}
+	l.Write("pki/roles/fixed", `{"no_store": true, "max_ttl": "1h", "not_after": "`+l.Now().Add(3*time.Hour).UTC().Format(time.RFC3339)+`"}`)
+	l.Write("pki/roles/stored", `{}`)
+	l.Must(l.Root, engine.VerbPatch, "pki/roles/patched", `{"no_store": false}`)
+	l.Write("pki/roles/replaced", `{"no_store": true, "max_ttl": "1m"}`)
+	l.Write("pki/roles/replaced", `{}`)
+	for _, name := range []string{"deleted", "fixed", "stored"} {
+		l.Must(l.Root, engine.VerbDelete, "pki/roles/"+name, "")
+	}
+	for _, want := range []string{"deleted fixed patched replaced", "fixed", "fixed", ""} {
+		l.Advance(55 * time.Minute)
+		var got []string
+		for _, item := range l.suspend().NotListed {
+			got = append(got, strings.TrimPrefix(item.Path, "pki/roles/"))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestPKIRolesAndKeysStayWritableDuringAnUpgrade(t *testing.T) {
+	l := newLeak(t, fsm.LevelRequesters-1, "pki")
+	l.Write("pki/roles/bulk", `{"no_store": true}`)
+	l.Write("pki/roles/bulk", `{"no_store": true}`)
+	l.Must(l.Root, engine.VerbDelete, "pki/roles/bulk", "")
+	l.Write("pki/keys/generate/exported", `{"key_type": "ec"}`)
+}

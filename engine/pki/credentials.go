@@ -5,10 +5,12 @@ import (
 	"cmp"
 	"crypto/x509"
 	"slices"
+	"time"
 
 	"golang.org/x/crypto/ocsp"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/unstored"
 	origin "github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
@@ -23,6 +25,17 @@ const (
 	kindEAB         origin.Kind = "unused EAB key"
 )
 
+// unstoredRoles has reports name the roles with no_store, because nothing connects their certificates to a requester.
+var unstoredRoles = unstored.Roles[role]{Records: roles, Kind: kindUnstored, Until: func(c *engine.Call, r *role) time.Time {
+	if !r.NoStore {
+		return time.Time{}
+	}
+	if fixed, err := parseNotAfter(r.NotAfter); err == nil && r.NotAfter != "" { // no max_ttl limits it
+		return fixed
+	}
+	return wall(c).Add(cmp.Or(time.Duration(r.MaxTTL), c.Mount.MaxTTL))
+}}
+
 // addForCaller is add for a certificate that the caller has requested.
 func (r *certificate) addForCaller(c *engine.Call) (err error) {
 	if r.Issuers, err = origin.ByService(c); err != nil {
@@ -34,14 +47,7 @@ func (r *certificate) addForCaller(c *engine.Call) (err error) {
 // EachIssued implements issued.Lister.
 func (*Backend) EachIssued(c *engine.Call, visit func(origin.Credential) error) error {
 	var all []origin.Credential
-	names, errRoles := engine.RecordNames(c, engine.Path{roles.Dir})
-	for _, name := range names {
-		if r, err := roles.Get(c, name); err != nil {
-			return err
-		} else if r != nil && r.NoStore {
-			all = append(all, origin.Credential{Kind: kindUnstored, Path: "roles/" + name})
-		}
-	}
+	errRoles := unstoredRoles.Each(c, visit)
 	keys, errKeys := loadAll[eabKey](c, eabPath("")[:2]...)
 	for _, k := range keys {
 		if k.Key != nil {

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/unstored"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -14,7 +15,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 				Advice: "'conclave pki revoke' revokes it alone"},
 			{Name: kindUnstored, Routes: []string{"*/issue/+", "*/sign/+"},
 				Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
-				Advice: "its role has no_store: revoke it by its PEM, or replace its issuer"},
+				Advice: "its role has or had no_store: revoke it by its PEM, or replace its issuer"},
 			manifest.Leased("TLS certificate of a role with generate_lease", "*/issue/+", "*/sign/+"),
 			{Name: kindCA, Routes: []string{"*/sign-intermediate", "*/sign-self-issued"},
 				Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByHand, Storage: manifest.NotStored,
@@ -40,6 +41,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "the index by holder", Class: manifest.External, Dir: engine.Path{holderDir}, Cumulative: true},
 			{Name: "revocations", Class: manifest.External, Dir: engine.Path{revokedDir}, Cumulative: true},
 			{Name: "CRL numbers", Class: manifest.External, Dir: engine.Path{crlDir}, Cumulative: true},
+			unstored.Data(),
 			manifest.In("the progress of tidy", manifest.External, "tidy"),
 			manifest.In("ACME accounts, orders and nonces", manifest.External, "acme"),
 			{Name: "unused EAB keys", Class: manifest.External, Dir: engine.Path{"acme", "eab"}, OnlyCurrent: true},

@@ -75,7 +75,7 @@ func unrestrictedRole() *role {
 	return r
 }
 
-var roles = engine.Records[role]{What: "role", Path: "roles", Dir: "role", AfterDelete: "its certificates stay valid"}
+var roles = engine.Records[role]{What: "role", Path: "roles", Dir: "role"}
 
 func needRole(c *engine.Call, name string) (*role, error) {
 	_, r, err := roles.Need(c, name, "unknown role: list the roles at "+c.Mount.Path+"roles")
@@ -87,6 +87,9 @@ func roleRoutes() []engine.Route {
 	patch.Verb = engine.VerbPatch
 	return roles.Routes(
 		engine.OnFields(writeRoute("roles/{name}", "Create or replace a role"), replaceRole),
+		engine.OnDelete(roles, "Remove a role; its certificates stay valid", func(c *engine.Call, _ *roleName, name string, _ *role) error {
+			return unstoredRoles.Note(c, name)
+		}),
 		engine.OnFields(patch, func(c *engine.Call, name string, apply func(*role)) (*role, error) {
 			r, err := needRole(c, name)
 			if err != nil {
@@ -95,6 +98,10 @@ func roleRoutes() []engine.Route {
 			apply(r)
 			return storeRole(c, name, r)
 		}))
+}
+
+type roleName struct {
+	Name string `path:"name" doc:"name of the role"`
 }
 
 type roleReplacement struct {
@@ -147,6 +154,9 @@ func storeRole(c *engine.Call, name string, r *role) (*role, error) {
 		if err := checkStorable(c, lease{"00"}); err != nil {
 			return nil, err
 		}
+	}
+	if err := unstoredRoles.Note(c, name); err != nil {
+		return nil, err
 	}
 	return r, roles.Put(c, name, r)
 }

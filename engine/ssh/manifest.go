@@ -2,6 +2,7 @@ package ssh
 
 import (
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/unstored"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
@@ -29,7 +30,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "revoked certificates", Class: manifest.External, Dir: revokedDir, Cumulative: true},
 			{Name: "revoked keys", Class: manifest.External, Dir: revokedKeyDir, Cumulative: true},
 			{Name: "revoked key ids", Class: manifest.External, Dir: revokedIDDir, Cumulative: true},
-			manifest.In("roles that had no_store", manifest.External, unstoredDir...),
+			unstored.Data(),
 			manifest.In("the version of the KRL", manifest.External, revisionPath...),
 		},
 		Leftovers: []manifest.Leftover{manifest.Unsearchable("certificates and revocations", issuers.Dir,

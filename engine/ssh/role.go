@@ -76,8 +76,8 @@ func roleRoutes() []engine.Route {
 		// Not OnWrite: in Vault, a new role takes the capability update.
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "roles/{name}", Writes: true,
 			Summary: "create a role, or replace it: omitted fields get their defaults"}, writeRole),
-		engine.OnDelete(roles, "Remove a role; its certificates stay valid until they expire", func(c *engine.Call, _ *roleName, name string, old *role) error {
-			return noteUnstored(c, name, old)
+		engine.OnDelete(roles, "Remove a role; its certificates stay valid until they expire", func(c *engine.Call, _ *roleName, name string, _ *role) error {
+			return unstoredRoles.Note(c, name)
 		}))
 }
 
@@ -116,7 +116,7 @@ type roleRequest struct {
 const defaultBackdating = engine.Duration(30 * time.Second)
 
 func writeRole(c *engine.Call, q *roleRequest) (*struct{}, error) {
-	name, old, err := roles.Find(c, q.Name)
+	name, _, err := roles.Find(c, q.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func writeRole(c *engine.Call, q *roleRequest) (*struct{}, error) {
 	if err := cmp.Or(r.check(), r.checkTemplates(c)); err != nil {
 		return nil, err
 	}
-	if err := noteUnstored(c, name, old); err != nil {
+	if err := unstoredRoles.Note(c, name); err != nil {
 		return nil, err
 	}
 	return nil, roles.Put(c, name, &r)
