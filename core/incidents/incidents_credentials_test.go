@@ -167,7 +167,7 @@ func TestCertificatesOfALeakedLogin(t *testing.T) {
 		hers = append(hers, l.issue(l.ann, "pki/issue/web"))
 	}
 	l.as(l.ann, engine.VerbWrite, "pki/root/generate/exported", `{"common_name": "Her CA", "key_type": "ec"}`)
-	if r := l.suspend(); len(r.Left) != 122 || len(r.Revoked) != 0 || l.inCRL(hers...) != 0 {
+	if r := l.suspend(); len(r.Left) != 123 || len(r.Revoked) != 0 || l.inCRL(hers...) != 0 {
 		t.Fatalf("a suspension has left %d, and revoked %v", len(r.Left), r.Revoked)
 	}
 	l.Elapse(time.Second)
@@ -180,7 +180,7 @@ func TestCertificatesOfALeakedLogin(t *testing.T) {
 	}
 	l.Run(plan.ID)
 	i := l.Load(plan.ID)
-	if l.inCRL(hers...) != len(hers) || l.inCRL(others, old) != 0 || kinds(i.StillValid.Left) != "CA certificate, TLS certificate" {
+	if l.inCRL(hers...) != len(hers) || l.inCRL(others, old) != 0 || kinds(i.StillValid.Left) != "CA certificate, TLS certificate, imported or exported CA key" {
 		t.Fatalf("%d of hers and %d others are revoked; still valid: %v", l.inCRL(hers...), l.inCRL(others, old), i.StillValid.Left)
 	}
 	l.WantLines(i, "revoked 120 credentials", "Credentials that still work", old.NotAfter.Format("2006-01-02 15:04"),
@@ -193,7 +193,7 @@ func TestCertificatesOfALeakedLogin(t *testing.T) {
 	if err := l.Runner().Close(t.Context(), i, "enough"); err != nil {
 		t.Fatal(err)
 	}
-	if left := l.Load(i.ID).StillValid.Left; kinds(left) != "CA certificate" {
+	if left := l.Load(i.ID).StillValid.Left; kinds(left) != "CA certificate, imported or exported CA key" {
 		t.Errorf("the closed incident lists %v", left)
 	}
 }
@@ -596,4 +596,40 @@ func TestPKIRolesAndKeysStayWritableDuringAnUpgrade(t *testing.T) {
 	l.Write("pki/roles/bulk", `{"no_store": true}`)
 	l.Must(l.Root, engine.VerbDelete, "pki/roles/bulk", "")
 	l.Write("pki/keys/generate/exported", `{"key_type": "ec"}`)
+}
+
+// Whoever has imported or exported a CA key can sign without the cluster, so reports list that key until it is deleted.
+func TestCopiesOfCAKeys(t *testing.T) {
+	l := newLeak(t, fsm.FeatureLevel, "pki", "ssh")
+	write := func(c core.Caller, path, body string) map[string]string { return l.as(c, engine.VerbWrite, path, body) }
+	others := write(l.Root, "pki/keys/generate/exported", `{"key_type": "ec"}`)
+	exported := write(l.ann, "pki/keys/generate/exported", `{"key_type": "ec"}`)
+	write(l.Root, "pki/keys/generate/exported", `{"key_type": "ec"}`)
+	write(l.ann, "pki/keys/generate/internal", `{"key_type": "ec"}`)
+	write(l.ann, "ssh/config/ca", `{"key_type": "ed25519"}`)
+	var issuer string
+	for _, c := range append([]core.Caller{l.ann, l.ann}, slices.Repeat([]core.Caller{l.Root}, 20)...) {
+		l.Advance(time.Second)
+		write(c, "pki/issuers/import/bundle", fmt.Sprintf(`{"pem_bundle": %q}`, others["private_key"]+"\n"+others["private_key"]))
+		issuer = "ssh/issuers/" + write(c, "ssh/issuers", fmt.Sprintf(`{"private_key": %q}`, others["private_key"]))["issuer_id"]
+	}
+	want := []string{"pki/key/" + others["key_id"], "pki/key/" + exported["key_id"], issuer}
+	slices.Sort(want)
+	suspension, i := l.suspend(), l.respond()
+	for _, left := range [][]issued.Item{suspension.Left, i.StillValid.Left} {
+		var got []string
+		for _, item := range left {
+			got = append(got, item.Path)
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+	l.WantLines(i, "conclave ssh issuer delete", "conclave pki rotate")
+	for _, path := range want {
+		l.Must(l.Root, engine.VerbDelete, path, "")
+	}
+	if left := l.Load(i.ID).StillValid.Left; len(left) > 0 {
+		t.Errorf("deleted keys are listed: %v", left)
+	}
 }

@@ -114,7 +114,7 @@ func (f caKeyFields) key(a *authorities) (k *caKey, key, exported crypto.Signer,
 	if f.Export == "exported" {
 		exported = key
 	}
-	k, _, err = a.addKey(key, f.KeyName)
+	k, _, err = a.addKey(key, f.KeyName, exported != nil)
 	return k, key, exported, err
 }
 

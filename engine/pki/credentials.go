@@ -21,6 +21,7 @@ const (
 	kindCertificate origin.Kind = "TLS certificate"
 	kindUnstored    origin.Kind = "unstored TLS certificate"
 	kindCA          origin.Kind = "CA certificate"
+	kindCopiedKey   origin.Kind = "imported or exported CA key"
 	kindAccount     origin.Kind = "ACME account"
 	kindEAB         origin.Kind = "unused EAB key"
 )
@@ -65,7 +66,16 @@ func (*Backend) EachIssued(c *engine.Call, visit func(origin.Credential) error) 
 	for i := 0; err == nil && i < len(all); i++ {
 		err = visit(all[i])
 	}
-	return cmp.Or(err, eachValidCertificate(c, visit))
+	return cmp.Or(err, eachValidCertificate(c, visit), eachCopiedKey(c, visit))
+}
+
+// eachCopiedKey visits the CA keys of which someone has a copy.
+func eachCopiedKey(c *engine.Call, visit func(origin.Credential) error) error {
+	keys, err := loadAll[caKey](c, keyDir)
+	for i := 0; err == nil && i < len(keys); i++ {
+		err = keys[i].Holders.Each(origin.Credential{Kind: kindCopiedKey, Path: "key/" + keys[i].ID, ID: keys[i].Name}, visit)
+	}
+	return err
 }
 
 // revoker returns a function that reads a record again, and revokes it.

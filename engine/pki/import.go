@@ -88,7 +88,7 @@ func importBundle(c *engine.Call, field string, q bundleImport, keysAllowed bool
 		*added = append(*added, id)
 	}
 	for _, key := range b.keys {
-		k, existed, err := a.addKey(key, "")
+		k, existed, err := a.addKey(key, "", true)
 		if err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	origin "github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
 // A caKey is the private key of one or more issuers. It cannot be read back.
@@ -18,6 +19,8 @@ type caKey struct {
 	Name    string `json:"name,omitempty"`
 	Private []byte `json:"private" secret:"true"` // PKCS #8
 	Public  []byte `json:"public"`                // PKIX
+
+	Holders origin.Holders `json:"holders,omitempty"` // who has imported or exported it
 }
 
 const keyDir = "key"
@@ -47,8 +50,8 @@ func needKey(c *engine.Call, ref string) (*caKey, error) {
 	return k, err
 }
 
-// addKey stores a key, unless the mount has it already.
-func (a *authorities) addKey(key crypto.Signer, name engine.Text) (k *caKey, existed bool, err error) {
+// addKey stores a key, unless the mount has it already. copied says that the caller has it too.
+func (a *authorities) addKey(key crypto.Signer, name engine.Text, copied bool) (k *caKey, existed bool, err error) {
 	if _, err := specOf(key.Public()); err != nil {
 		return nil, false, err
 	}
@@ -57,7 +60,12 @@ func (a *authorities) addKey(key crypto.Signer, name engine.Text) (k *caKey, exi
 		return nil, false, fmt.Errorf("encoding a public key: %w", err)
 	}
 	if old := a.keyFor(k.Public); old != nil {
-		return old, true, nil
+		return old, true, old.addHolder(a.c) // only an import can repeat a key
+	}
+	if copied {
+		if k.Holders, err = k.Holders.WithCaller(a.c); err != nil {
+			return nil, false, err
+		}
 	}
 	if k.Private, err = x509.MarshalPKCS8PrivateKey(key); err != nil {
 		return nil, false, fmt.Errorf("encoding a private key: %w", err)
@@ -70,6 +78,16 @@ func (a *authorities) addKey(key crypto.Signer, name engine.Text) (k *caKey, exi
 	}
 	a.keys, a.Key = append(a.keys, k), cmp.Or(a.Key, k.ID)
 	return k, false, k.put(a.c)
+}
+
+// addHolder records that the caller has a copy of a stored key.
+func (k *caKey) addHolder(c *engine.Call) error {
+	holders, err := k.Holders.WithCaller(c)
+	if err != nil || slices.EqualFunc(holders, k.Holders, slices.Equal) {
+		return err
+	}
+	k.Holders = holders
+	return k.put(c)
 }
 
 // keyFor returns the key with this public key; nil: there is none.
@@ -168,7 +186,7 @@ func generateKey(c *engine.Call, q *newKeyFields) (*keyInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	info, err := storeKey(c, key, q.KeyName)
+	info, err := storeKey(c, key, q.KeyName, q.Export == "exported")
 	if err != nil || q.Export != "exported" {
 		return info, err
 	}
@@ -182,15 +200,15 @@ func importKey(c *engine.Call, q *keyImport) (*keyInfo, error) {
 	if err != nil || len(b.keys) != 1 || len(b.certificates) > 0 {
 		return nil, cmp.Or(err, invalid("pem_bundle must have one private key and nothing else; import certificates at issuers/import/bundle"))
 	}
-	return storeKey(c, b.keys[0], q.KeyName)
+	return storeKey(c, b.keys[0], q.KeyName, true)
 }
 
-func storeKey(c *engine.Call, key crypto.Signer, name engine.Text) (*keyInfo, error) {
+func storeKey(c *engine.Call, key crypto.Signer, name engine.Text, copied bool) (*keyInfo, error) {
 	a, err := loadAuthorities(c)
 	if err != nil {
 		return nil, err
 	}
-	k, existed, err := a.addKey(key, name)
+	k, existed, err := a.addKey(key, name, copied)
 	if err != nil {
 		return nil, err
 	}

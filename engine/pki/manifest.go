@@ -26,6 +26,9 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: kindEAB, Routes: []string{"*/acme/new-eab"},
 				Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByMount, Storage: manifest.Unmatched,
 				Advice: "deleting it there revokes it alone"},
+			{Name: kindCopiedKey, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Unmatched,
+				Advice: "a copy of it signs certificates that clients accept: replace its issuers with 'conclave pki rotate', " +
+					"revoke them at their parent CA or remove them from trust stores, and then delete them and the key"},
 			manifest.Configured("CA's private key", "replace the issuer with 'conclave pki rotate', and open an incident for the old one", nil,
 				"root/generate", "root/rotate", "intermediate/generate", "issuers/generate", "keys/generate"),
 		},

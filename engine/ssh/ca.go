@@ -17,6 +17,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -28,9 +29,10 @@ type caConfig struct {
 
 // An issuer is the private record of a CA key.
 type issuer struct {
-	Private engine.Secret `json:"private_key" secret:"true"` // PKCS #8 in PEM
-	Public  string        `json:"public_key"`                // as it was imported, with its comment
-	Created time.Time     `json:"created"`
+	Private engine.Secret  `json:"private_key" secret:"true"` // PKCS #8 in PEM
+	Public  string         `json:"public_key"`                // as it was imported, with its comment
+	Created time.Time      `json:"created"`
+	Holders issued.Holders `json:"holders,omitempty"` // who has imported it
 }
 
 var (
@@ -180,6 +182,11 @@ func (b *Backend) storeIssuer(c *engine.Call, config caConfig, q *caRequest, def
 	if err := config.trust(id); err != nil {
 		return nil, err
 	}
+	if q.Private != "" {
+		if key.Holders, err = holdersAfterImport(c, id); err != nil {
+			return nil, err
+		}
+	}
 	config.Default = cmp.Or(config.Default, id)
 	if err := put(c, issuers.At(id), key); err != nil {
 		return nil, err
@@ -188,6 +195,29 @@ func (b *Backend) storeIssuer(c *engine.Call, config caConfig, q *caRequest, def
 		return nil, err
 	}
 	return describeIssuer(config, id, key), engine.PutJSON(c, configPath, config)
+}
+
+// holdersAfterImport keeps the earlier holders of a key that is imported again.
+func holdersAfterImport(c *engine.Call, id string) (issued.Holders, error) {
+	old, err := issuers.Get(c, id)
+	if err != nil {
+		return nil, err
+	}
+	return cmp.Or(old, &issuer{}).Holders.WithCaller(c)
+}
+
+const kindImportedKey issued.Kind = "imported CA key"
+
+// eachImportedKey visits the trusted CA keys of which someone has a copy.
+func eachImportedKey(c *engine.Call, visit func(issued.Credential) error) error {
+	config, err := loadConfig(c)
+	for i := 0; err == nil && i < len(config.Trusted); i++ {
+		var key *issuer
+		if _, key, err = issuers.Need(c, config.Trusted[i], ""); err == nil {
+			err = key.Holders.Each(issued.Credential{Kind: kindImportedKey, Path: "issuers/" + config.Trusted[i]}, visit)
+		}
+	}
+	return err
 }
 
 // put guards a record, and stages its new value.

@@ -197,7 +197,7 @@ func (d *description) mentions(text string) bool {
 
 // EachSigned implements issued.Signer.
 func (*Backend) EachSigned(c *engine.Call, visit func(issued.Credential) error) error {
-	if err := unstoredRoles.Each(c, visit); err != nil {
+	if err := cmp.Or(unstoredRoles.Each(c, visit), eachImportedKey(c, visit)); err != nil {
 		return err
 	}
 	now := c.Wall(c.Now)

@@ -18,6 +18,9 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: kindUnstored, Routes: []string{"sign", "issue"},
 				Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
 				Advice: "its role has no_store, so it stays valid: revoke it with 'conclave ssh revoke --key-id', or replace the CA key"},
+			{Name: kindImportedKey, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Unmatched,
+				Advice: "a copy of it signs certificates that hosts accept: make another key the default with 'conclave ssh issuer add' and " +
+					"'conclave ssh issuer default', and remove this one with 'conclave ssh issuer delete'"},
 			manifest.Configured("CA's private key", "create another issuer, and delete this one", nil),
 		},
 		Data: []manifest.Data{

@@ -250,6 +250,9 @@ func (f *Found) inMount(m *mounts.Mount, c issued.Credential) error {
 		f.Stopped = union(f.Stopped, []issued.Item{item})
 		return nil
 	case d.Revocation != manifest.ByMount:
+		if n := len(f.Left); n > 0 && f.Left[n-1].Kind == item.Kind && f.Left[n-1].Path == item.Path && f.Left[n-1].ID == item.ID {
+			return nil // a key is visited once for each of its issued.Holders
+		}
 		v, item.Why = min(v, kept), cmp.Or(c.Advice, d.Advice)
 	case v == kept && d.Advice != "":
 		item.Why = f.whyKept(chain) + "; " + d.Advice
