@@ -43,7 +43,8 @@ The command after -- reloads sshd. It runs without a shell, when the certificate
 have changed and sshd accepts its configuration. If it fails, it is retried, also by a later run.
 
 The token needs read on MOUNT/trust and, with --name, update on MOUNT/sign/ROLE. Without --once the
-command keeps running, and retries after failures.
+command keeps running, and retries after failures. If its login or token is rejected, a host that is
+set up still gets the CA keys and the KRL with each retry, from the paths that need no token.
 
 ` + cli.LoginManual
 
@@ -234,7 +235,7 @@ func (h *host) fetch(ctx context.Context, c *client.Client) error {
 	paths := h.trustPaths()
 	users, err := h.readTrust(ctx, c, paths[0], h.users)
 	if err != nil {
-		return err
+		return errors.Join(err, h.fetchPublic(ctx, c, err))
 	}
 	h.users = users
 	hosts := users
@@ -246,6 +247,35 @@ func (h *host) fetch(ctx context.Context, c *client.Client) error {
 	h.hosts = hosts
 	return nil
 }
+
+// fetchPublic reads the CA keys and the KRL without a token, so that a host whose login is rejected still learns of revocations.
+// It does not hide a wrong login from the first set-up, and does not wait for an unreachable cluster a second time.
+func (h *host) fetchPublic(ctx context.Context, c *client.Client, cause error) error {
+	_, errDropIn := os.Stat(h.path(dropInFile))
+	is := func(target error) bool { return errors.Is(cause, target) }
+	if h.users == nil && errDropIn != nil || slices.ContainsFunc([]error{errUnusable, client.ErrUnavailable, client.ErrNoLeader, client.ErrSealed}, is) {
+		return nil
+	}
+	anonymous, err := c.WithToken(client.Token{})
+	if err != nil {
+		return err
+	}
+	krl, err := download(ctx, anonymous, h.mount.In("krl"))
+	if err != nil {
+		return err
+	}
+	keys, err := download(ctx, anonymous, h.mount.In("trusted_keys"))
+	if err != nil {
+		return err
+	}
+	users, err := h.checkTrust(ctx, h.mount.Path, string(keys), krl, h.users)
+	if err == nil {
+		h.users = users
+	}
+	return err
+}
+
+var errUnusable = errors.New("cannot be used, so the files stay as they are")
 
 // readTrust reads and checks what a mount publishes. last is the previous result, or nil.
 func (h *host) readTrust(ctx context.Context, c *client.Client, path string, last *trust) (*trust, error) {
@@ -260,17 +290,21 @@ func (h *host) readTrust(ctx context.Context, c *client.Client, path string, las
 	if err := answer.Decode(&sent); err != nil {
 		return nil, err
 	}
-	keys, err := parseKeys(sent.Keys)
-	if err == nil && (last == nil || !bytes.Equal(last.krl, sent.KRL)) {
-		_, err = queryKRL(ctx, h.dir, sent.KRL)
+	return h.checkTrust(ctx, path, sent.Keys, sent.KRL, last)
+}
+
+func (h *host) checkTrust(ctx context.Context, path, keysText string, krl []byte, last *trust) (*trust, error) {
+	keys, err := parseKeys(keysText)
+	if err == nil && (last == nil || !bytes.Equal(last.krl, krl)) {
+		_, err = queryKRL(ctx, h.dir, krl)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s cannot be used, so the files stay as they are: %w", path, err)
+		return nil, fmt.Errorf("%s %w: %w", path, errUnusable, err)
 	}
 	if len(keys) == 0 && (last == nil || len(last.keys) > 0) {
 		h.inv.Warn([]string{path + " has no CA key, so its certificates are not accepted: create one with 'conclave ssh init'"})
 	}
-	return &trust{keys, sent.KRL}, nil
+	return &trust{keys, krl}, nil
 }
 
 func (h *host) readExtraCAs() error {
