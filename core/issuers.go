@@ -39,6 +39,25 @@ func (t *mounted) CallerIs(alias string) bool {
 	return who != nil && who.Token.Mount == t.id && who.Token.Alias.GetName() == alias
 }
 
+var _ issued.Namer = (*mounted)(nil)
+
+func (t *mounted) LoginOf(stored issued.Chain) (string, error) {
+	chain, err := issuer.Decode(stored)
+	if err != nil || len(chain) == 0 {
+		return "", err
+	}
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return "", err
+	}
+	for _, i := range slices.Backward(chain) {
+		if i.Alias != "" {
+			return issuer.Display(table, i), nil
+		}
+	}
+	return issuer.Display(table, chain[len(chain)-1]), nil
+}
+
 var _ issued.Withdrawals = (*mounted)(nil)
 
 func (t *mounted) Withdrawn(stored issued.Chain) (bool, error) {

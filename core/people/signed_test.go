@@ -201,3 +201,27 @@ func TestDenyOnSSHCAHoldsForIssuers(t *testing.T) {
 		}
 	}
 }
+
+// A user chooses the display name of a child token, but not the login that key ids and lists show.
+func TestSSHCertificatesNameTheLogin(t *testing.T) {
+	o := newSSHCA(t)
+	o.write("ssh/roles/named", `{"allow_user_certificates": true, "allowed_users": "u", "default_user": "u", "key_id_format": "{{requester_login}}"}`)
+	ann := o.login("ann")
+	child := coretest.CallerOf(o.Must(ann, engine.VerbWrite, "auth/token/create", `{"display_name": "ci"}`).Auth)
+	own, delegated, other := o.issue(ann, "named", ""), o.issue(child, "named", ""), o.issue(o.login("bob"), "named", "")
+	host := o.issue(child, "any", `, "cert_type": "host", "valid_principals": "web"`)
+	for serial, want := range map[string]string{host: "userpass/ann", o.issue(o.Root, "any", ""): "token/root"} {
+		if got := o.field("ssh/certs/"+serial, "requester_login"); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	if found := coretest.Data(t, o.Must(o.Root, engine.VerbList, "ssh/certs", `{"search": "userpass/ann"}`))["keys"].([]any); len(found) != 3 {
+		t.Errorf("the search has found %v", found)
+	}
+	o.write("ssh/revoke", `{"key_id": "userpass/ann"}`)
+	for serial, want := range map[string]string{own: "revoked", delegated: "revoked", other: "valid"} {
+		if got := o.field("ssh/certs/"+serial, "status"); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}

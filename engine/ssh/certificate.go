@@ -105,11 +105,16 @@ func certificateRoutes() []engine.Route {
 type certificateResponse struct {
 	Serial string `json:"serial_number"`
 	description
+	Login  string `json:"requester_login" doc:"the login behind the requester's token, such as approle/web"`
 	Status string `json:"status" doc:"valid, expired or revoked"`
 }
 
 func describe(c *engine.Call, s serial, cert *certificate) (*certificateResponse, error) {
-	out := &certificateResponse{s.String(), cert.description, "valid"}
+	login, err := issued.LoginOf(c, cert.Chain)
+	if err != nil {
+		return nil, err
+	}
+	out := &certificateResponse{s.String(), cert.description, login, "valid"}
 	revoked, err := isRevoked(c, s, cert)
 	if revoked {
 		out.Status = "revoked"
@@ -168,9 +173,12 @@ func listCertificates(c *engine.Call, q *listRequest) (*certificateList, error) 
 		first = max(first, firstSerial(now))
 	}
 	out := &certificateList{Info: map[string]*certificateResponse{}}
-	err := eachCertificate(c, first, func(s serial, cert *certificate) (err error) {
+	err := eachCertificate(c, first, func(s serial, cert *certificate) error {
+		login, err := issued.LoginOf(c, cert.Chain)
 		switch {
-		case !bool(q.Expired) && !cert.Expires.After(now), !cert.mentions(string(q.Search)):
+		case err != nil:
+			return err
+		case !bool(q.Expired) && !cert.Expires.After(now), !cert.mentions(string(q.Search)) && !strings.Contains(login, string(q.Search)):
 			return nil
 		case len(out.Keys) == limit:
 			return errEnough

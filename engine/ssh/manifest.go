@@ -17,7 +17,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 				Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByMount, Storage: manifest.NotStored},
 			{Name: kindUnstored, Routes: []string{"sign", "issue"},
 				Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
-				Advice: "its role has no_store, so it stays valid: revoke it with 'conclave ssh revoke --key-id', or replace the CA key"},
+				Advice: "its role has or had no_store, so it stays valid: revoke it with 'conclave ssh revoke --key-id', or replace the CA key; " +
+					"one key id covers all of a login's certificates only if key_id_format is {{requester_login}} and users cannot set key_id"},
 			{Name: kindImportedKey, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Unmatched,
 				Advice: "a copy of it signs certificates that hosts accept: make another key the default with 'conclave ssh issuer add' and " +
 					"'conclave ssh issuer default', and remove this one with 'conclave ssh issuer delete'"},

@@ -41,7 +41,7 @@ type role struct {
 	ExtensionsTemplate flag        `json:"default_extensions_template" doc:"expand identity templates in the values of default_extensions"`
 
 	KeyIDs      flag                   `json:"allow_user_key_ids" doc:"let a request choose the key id, which sshd logs"`
-	KeyIDFormat engine.Text            `json:"key_id_format" doc:"the key id, with {{token_display_name}}, {{role_name}} and {{public_key_hash}}"`
+	KeyIDFormat engine.Text            `json:"key_id_format" doc:"the key id, with {{requester_login}}, {{token_display_name}}, {{role_name}} and {{public_key_hash}}"`
 	KeyLengths  map[string]engine.Ints `json:"allowed_user_key_lengths" doc:"the key types that may be signed, each with its sizes in bits; empty: all"`
 	Algorithm   engine.Text            `json:"algorithm_signer" doc:"for an RSA CA key: rsa-sha2-256, the default, or rsa-sha2-512"`
 

@@ -214,13 +214,18 @@ func checkAllowed(field string, sent engine.Map, allowed []string) error {
 }
 
 // keyID returns the default key id. It begins with "vault-", because log parsers look for that.
-func (r *role) keyID(c *engine.Call, name string, key ssh.PublicKey) string {
+func (r *role) keyID(c *engine.Call, name string, key ssh.PublicKey) (string, error) {
 	hash := sha256.Sum256(key.Marshal())
 	if r.KeyIDFormat == "" {
-		return "vault-" + c.Caller.DisplayName + "-" + hex.EncodeToString(hash[:])
+		return "vault-" + c.Caller.DisplayName + "-" + hex.EncodeToString(hash[:]), nil
 	}
-	return strings.NewReplacer("{{token_display_name}}", c.Caller.DisplayName, "{{role_name}}", name,
-		"{{public_key_hash}}", hex.EncodeToString(hash[:])).Replace(string(r.KeyIDFormat))
+	chain, err := issued.By(c, issued.Personal)
+	if err != nil {
+		return "", err
+	}
+	login, err := issued.LoginOf(c, chain)
+	return strings.NewReplacer("{{token_display_name}}", c.Caller.DisplayName, "{{requester_login}}", login, "{{role_name}}", name,
+		"{{public_key_hash}}", hex.EncodeToString(hash[:])).Replace(string(r.KeyIDFormat)), err
 }
 
 const (
@@ -237,9 +242,11 @@ func checkKeyID(id string) error {
 }
 
 // certify signs a draft that has its key, and stages its record unless the role has no_store.
-func (b *Backend) certify(c *engine.Call, name string, r *role, cert *ssh.Certificate) (*signResponse, error) {
+func (b *Backend) certify(c *engine.Call, name string, r *role, cert *ssh.Certificate) (_ *signResponse, err error) {
 	if cert.KeyId == "" {
-		cert.KeyId = r.keyID(c, name, cert.Key)
+		if cert.KeyId, err = r.keyID(c, name, cert.Key); err != nil {
+			return nil, err
+		}
 	}
 	if err := cmp.Or(checkKeyID(cert.KeyId), checkKeyIDNotRevoked(c, cert.KeyId)); err != nil {
 		return nil, err

@@ -21,6 +21,7 @@ type sshCertificate struct {
 	Type       string   `json:"cert_type"`
 	Principals []string `json:"valid_principals"`
 	Requester  string
+	Login      string `json:"requester_login"`
 	Expires    time.Time
 	Status     string
 }
@@ -108,7 +109,7 @@ const sshTemplates = `
   <button>Find</button></form>
 {{if $d.Certificates}}<form method="post">{{.Hidden}}<ul class="list">{{range $d.Certificates}}<li>
   <span>{{text .Names}} <span class="tag">{{.Type}}</span>{{if eq .Status "revoked"}} <span class="tag bad">revoked</span>{{end}}</span>
-  <span class="quiet">{{.Serial}}, for {{text .Requester}}, expires {{time .Expires}}</span>
+  <span class="quiet">{{.Serial}}, for {{text (or .Login .Requester)}}, expires {{time .Expires}}</span>
   {{if and $d.Revokes (eq .Status "valid")}}<details><summary>Revoke<span class="unseen"> {{.Serial}}</span></summary>
     <button class="small danger" name="revoke" value="{{.Serial}}">Yes, revoke it permanently</button></details>{{end}}
 </li>{{end}}</ul></form>

@@ -1,6 +1,7 @@
 package sshcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -22,6 +23,7 @@ type certificate struct {
 	Type       string    `json:"cert_type"`
 	Principals []string  `json:"valid_principals"`
 	Requester  string    `json:"requester"`
+	Login      string    `json:"requester_login,omitempty"`
 	Expires    time.Time `json:"expires"`
 	Status     string    `json:"status"`
 }
@@ -71,7 +73,7 @@ func list(inv *cli.Invocation) *cobra.Command {
 			return inv.Render(all, func(out io.Writer) {
 				show.Row(out, "SERIAL", "TYPE", "PRINCIPALS", "REQUESTER", "EXPIRES", "STATUS")
 				for _, c := range all {
-					show.Row(out, c.Serial, c.Type, strings.Join(c.Principals, ","), c.Requester, c.Expires.Format(time.RFC3339), c.Status)
+					show.Row(out, c.Serial, c.Type, strings.Join(c.Principals, ","), cmp.Or(c.Login, c.Requester), c.Expires.Format(time.RFC3339), c.Status)
 				}
 			})
 		},

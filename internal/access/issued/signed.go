@@ -43,3 +43,15 @@ func RevocationState(c *engine.Call) (string, error) {
 	}
 	return "", nil
 }
+
+// Namer is implemented by transactions that can read a chain.
+type Namer interface{ LoginOf(Chain) (string, error) }
+
+// LoginOf returns the last login in a chain, such as userpass/ann or approle/web. Unlike a display name, it is the same for all tokens
+// that descend from that login. A chain without a login has the name of its last token, such as token/root.
+func LoginOf(c *engine.Call, chain Chain) (string, error) {
+	if t, ok := c.Tx.(Namer); ok && len(chain) > 0 {
+		return t.LoginOf(chain)
+	}
+	return "", nil
+}
