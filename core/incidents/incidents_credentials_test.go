@@ -184,7 +184,8 @@ func TestCertificatesOfALeakedLogin(t *testing.T) {
 		t.Fatalf("%d of hers and %d others are revoked; still valid: %v", l.inCRL(hers...), l.inCRL(others, old), i.StillValid.Left)
 	}
 	l.WantLines(i, "revoked 120 credentials", "Credentials that still work", old.NotAfter.Format("2006-01-02 15:04"),
-		"any unstored TLS certificate of pki/roles/bulk")
+		"any unstored TLS certificate of pki/roles/bulk",
+		"conclave audit query --event config,policy,access --who 'userpass/ann' --since "+since.UTC().Format(time.RFC3339))
 	if n := l.revocationRecords("pki/cert/"); n != len(hers) {
 		t.Errorf("the audit log has %d revocations of certificates", n)
 	}
