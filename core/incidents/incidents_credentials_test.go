@@ -634,3 +634,15 @@ func TestCopiesOfCAKeys(t *testing.T) {
 		t.Errorf("deleted keys are listed: %v", left)
 	}
 }
+
+// A suspension revokes a certificate that has a lease, and its report says so.
+func TestSuspensionRevokesALeasedCertificate(t *testing.T) {
+	l := newLeak(t, fsm.FeatureLevel, "pki")
+	l.setUpPKI()
+	l.Write("pki/roles/leased", `{"allow_any_name": true, "key_type": "ec", "ttl": "1h", "generate_lease": true}`)
+	hers, others := l.issue(l.ann, "pki/issue/leased"), l.issue(l.Root, "pki/issue/leased")
+	l.Elapse(time.Second)
+	if r := l.suspend(); len(r.Remaining()) > 0 || !strings.Contains(kinds(r.Revoked), "TLS certificate") || l.inCRL(hers) != 1 || l.inCRL(others) != 0 {
+		t.Errorf("it has revoked %v, and says %q", r.Revoked, r.Remaining())
+	}
+}

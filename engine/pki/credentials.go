@@ -45,6 +45,14 @@ func (r *certificate) addForCaller(c *engine.Call) (err error) {
 	return r.addIssued(c)
 }
 
+// addLeased is addForCaller for a certificate with a lease. It ends with its requester's token, so it is a personal credential.
+func (r *certificate) addLeased(c *engine.Call) (err error) {
+	if r.Issuers, err = origin.By(c, origin.Personal); err != nil {
+		return err
+	}
+	return r.add(c)
+}
+
 // EachIssued implements issued.Lister.
 func (*Backend) EachIssued(c *engine.Call, visit func(origin.Credential) error) error {
 	var all []origin.Credential

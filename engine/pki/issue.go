@@ -182,7 +182,11 @@ func (q *leafFields) finish(c *engine.Call, r *role, i *issuer, t *x509.Certific
 	if !r.NoStore {
 		record := newCertificate(c, i, signed)
 		record.Role, record.Renewer, record.Instance = q.Role, string(q.Renewer), string(q.Instance)
-		if err := record.addForCaller(c); err != nil {
+		add := record.addForCaller
+		if r.GenerateLease {
+			add = record.addLeased
+		}
+		if err := add(c); err != nil {
 			return nil, err
 		}
 	}

@@ -351,6 +351,7 @@ func (f *Found) lease(key fsm.Key) error {
 			f.report(v, data.Issuers, issued.Item{Kind: issued.Lease, Path: data.Id})
 		}
 		f.stage(v, fsm.Operation{Kind: fsm.OpRevokeLease, Key: bytes.Clone(key)})
+	case data.Wake != "": // its effect is within its mount, so no external system has to remove anything
 	case (v == revocable || f.target.ofRole(data.Mount, data.Id, time.Time{})) && len(f.Pending) < issued.MaxItems:
 		f.Pending = append(f.Pending, data.Id)
 	}
