@@ -147,7 +147,12 @@ func TestRestoreKeepsSSHState(t *testing.T) {
 	o.write("ssh/revoke", `{"serial_number": "`+root+`"}`)
 	o.write("sys/identity/off/ann", "")
 	o.Must(o.Root, engine.VerbDelete, "auth/userpass/users/bob", "")
-	o.Restore(image)
+	restoresIssuer := func() bool {
+		return strings.Contains(fmt.Sprint(o.RestoreChanges(image, core.RestoreOptions{})), "ssh/issuers/")
+	}
+	if restoresIssuer() {
+		t.Error("an untrusted CA key is said to restore access")
+	}
 	o.Advance(time.Hour)
 	o.want("revoked", ann, bob, root)
 	o.want("valid", newer)
@@ -157,8 +162,8 @@ func TestRestoreKeepsSSHState(t *testing.T) {
 	}
 	image = o.Snapshot()
 	o.Must(o.Root, engine.VerbDelete, "ssh/config/ca", "")
-	if o.Restore(image); o.field("ssh/trust", "trusted_keys") != trusted {
-		t.Error("the restore has not brought back the deleted CA key")
+	if !restoresIssuer() || o.field("ssh/trust", "trusted_keys") != trusted {
+		t.Error("the restore has not brought back and reported the deleted CA key")
 	}
 }
 

@@ -26,7 +26,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 		},
 		Data: []manifest.Data{
 			manifest.Records(roles, manifest.Access|manifest.External),
-			manifest.Records(issuers, manifest.Access|manifest.External),
+			{Name: "issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{issuers.Dir}, Kind: issuers.What, Path: issuers.Path,
+				DormantIf: configPath},
 			manifest.In("public keys of issuers", manifest.Access|manifest.External, "public"),
 			manifest.In("settings", manifest.Access|manifest.External, configPath...),
 			{Name: "certificates", Class: manifest.External, Dir: engine.Path{"cert"}, Cumulative: true},

@@ -42,6 +42,8 @@ type Data struct {
 	Kind, Path string
 	// OnReturn says what the operator must do about a record that returns.
 	OnReturn string
+	// DormantIf is a record that says which of these are in use. While the mount has it, one that returns grants no access.
+	DormantIf engine.Path
 
 	// Cumulative records are External, and the snapshot's always return too, because a missing one would grant access.
 	Cumulative bool

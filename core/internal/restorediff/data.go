@@ -66,6 +66,12 @@ func (c *comparison) returning(m *mounts.Mount, d manifest.Data) error {
 		return err
 	}
 	kind, present := strings.ReplaceAll(d.Kind, " ", "-"), c.now.table.ByID[m.ID]
+	var inUse []byte
+	if d.DormantIf != nil {
+		if inUse, _, err = c.record(m, d.DormantIf...); err != nil {
+			return err
+		}
+	}
 	return txn.Each(c.then.View, fsm.Records, prefix, func(key fsm.Key) error {
 		segments, err := c.now.Barrier.Unblind(txn.SpaceSecret, key)
 		if err != nil {
@@ -76,6 +82,8 @@ func (c *comparison) returning(m *mounts.Mount, d manifest.Data) error {
 		case err != nil || then == nil:
 		case (now == nil || present.Row.Ending) && c.keepAccess:
 			c.data.add(kind, name, "stays deleted: only a full restore brings it back")
+		case now == nil && inUse != nil && !present.Row.Ending:
+			c.data.add(kind, name, "was deleted and returns, but grants no access unless you put it into use again")
 		case now == nil || present.Row.Ending:
 			c.add(kind, name, "%s", strings.TrimSuffix("was deleted and returns; "+d.OnReturn, "; "))
 		case d.Class == manifest.Access && !c.keepAccess && !bytes.Equal(now, then):
