@@ -56,7 +56,12 @@ func (ca *testCA) wantStatus(want string, all ...*ssh.Certificate) {
 func (ca *testCA) signed() (paths []string) {
 	ca.Call(func(c *engine.Call) error {
 		paths = nil
-		return ca.backend.EachSigned(c, func(found issued.Credential) error { paths = append(paths, found.Path); return nil })
+		return ca.backend.EachSigned(c, func(found issued.Credential) error {
+			if found.Kind != kindImportedKey { // the tests import their CA key
+				paths = append(paths, found.Path)
+			}
+			return nil
+		})
 	}).OK()
 	return paths
 }

@@ -87,7 +87,7 @@ func (s *scriptedCA) Call(_ context.Context, r *conclavev1.CallPathRequest) (*co
 		return &conclavev1.CallPathResponse{Data: data}, err
 	}
 	switch path := r.GetPath(); {
-	case s.denied != "" && strings.HasPrefix(path, s.denied) && (s.denied != "ssh/trust" || path == s.denied):
+	case s.denied != "" && strings.HasPrefix(path+"/", s.denied):
 		return nil, clitest.Refuse(codes.PermissionDenied, conclavev1.Reason_REASON_DENIED)
 	case path == "users/trust":
 		return reply(map[string]any{"trusted_keys": "", "krl": emptyKRL})
@@ -272,11 +272,11 @@ func TestNoFailureHoldsBackARevocation(t *testing.T) {
 func TestAHostWithARejectedLoginStillGetsRevocations(t *testing.T) {
 	h := newHost(t)
 	next, _ := newKey(t)
-	h.script(func(ca *scriptedCA) { ca.denied = "ssh/trust" })
+	h.script(func(ca *scriptedCA) { ca.denied = "ssh/trust/" })
 	h.setUp("ssh/trust", nil)
 	h.script(func(ca *scriptedCA) { ca.denied = "" })
 	h.setUp("", everything)
-	h.script(func(ca *scriptedCA) { ca.krl, ca.keys, ca.denied = krlOf(1), ca.keys+lineOf(next), "ssh/trust" })
+	h.script(func(ca *scriptedCA) { ca.krl, ca.keys, ca.denied = krlOf(1), ca.keys+lineOf(next), "ssh/trust/" })
 	h.setUp("ssh/trust", []string{krlFile, caFile})
 	h.script(func(ca *scriptedCA) { ca.krl = krlOf(2)[:50] })
 	h.setUp("checking the revocation list", nil)
