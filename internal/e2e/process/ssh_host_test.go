@@ -241,7 +241,7 @@ func TestSSHHostLifetimes(t *testing.T) {
 			h.root.run(manualCommand(h.manual.Section("Roles").Blocks("console")[1].Replace("deploy", "bob"))...).wants(t, 0)
 			h.save("bob", "fast")
 			h.admits("bob")
-			h.root.shows("ssh revoke --yes --key-id userpass-bob")
+			h.root.shows("ssh revoke --yes --key-id userpass/bob")
 			h.soonRejects("bob")
 		},
 		16: h.outage,
