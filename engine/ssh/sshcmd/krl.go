@@ -71,5 +71,9 @@ func revocationsIn(krl cryptobyte.String, now time.Time) map[revocation]bool {
 // readString reads a string of SSH's wire format.
 func readString(from, to *cryptobyte.String) bool {
 	var length uint32
-	return from.ReadUint32(&length) && from.ReadBytes((*[]byte)(to), int(length))
+	if !from.ReadUint32(&length) || int64(length) > int64(len(*from)) {
+		return false
+	}
+	*to, *from = (*from)[:length], (*from)[length:]
+	return true
 }
