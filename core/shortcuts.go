@@ -221,6 +221,10 @@ func (g *grantors) applies(s shortcut, r policy.Request, d policy.Decision) (_ b
 		return true, ""
 	case s.scope == manifest.GrantedToRoles:
 		return g.rule == "", ""
+	case s.scope == manifest.Alias && notGranted(d):
+		return !named && g.withheld(r), ""
+	case s.scope == manifest.Alias:
+		return (!named || d.Why == policy.Denied) && (g.rule == "" || !covers(d.Pattern, g.request.Path)), ""
 	case g.vault && !named && (notGranted(d) || s.scope == manifest.Filtered && d.Why != policy.Denied):
 		return true, ", and a wildcard in a policy from Vault grants no more than it did there: an administrator can add a rule for " + s.name + "*"
 	case s.scope == manifest.Filtered, s.scope == manifest.UnlessNamed && named:
@@ -243,7 +247,11 @@ func (g *grantors) withheld(r policy.Request) (found bool) {
 // namedBy reports whether a rule spells the route's name. It may have + for the mount, as in +/rotate/*.
 func (s shortcut) namedBy(rule string) bool {
 	segments := strings.SplitN(rule, "/", strings.Count(s.mount, "/")+1)
-	return strings.HasPrefix(segments[len(segments)-1], strings.TrimPrefix(s.name, s.mount))
+	rest, name := segments[len(segments)-1], strings.TrimPrefix(s.name, s.mount)
+	if s.scope == manifest.Alias {
+		return slices.Contains(strings.Split(strings.TrimSuffix(rest, "*"), "/"), name)
+	}
+	return strings.HasPrefix(rest, name)
 }
 
 // covers reports whether a rule's pattern matches a path.

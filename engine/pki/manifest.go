@@ -60,12 +60,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other: {"ca", "ca_chain", "cert", "certs", "crl", "ocsp", "tidy-status",
 				"*/acme/directory", "*/acme/new-nonce", "*/acme/renewal-info"},
 		},
-		Shortcuts: []manifest.Shortcut{
-			{Routes: []string{"early-renewals/+/revoke"}, Operations: []manifest.Operation{
-				{Verb: engine.VerbWrite, Path: "revoke", Parameters: map[string]any{"serial_number": manifest.AnyValue{}}}}},
-			{Routes: []string{"certs/search", "read early-renewals/+"}, Scope: manifest.UnlessNamed,
-				Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "certs"}}},
-		},
+		Shortcuts: shortcuts,
 		Jobs: []manifest.Job{
 			{Name: "pki-tidy", Reach: manifest.Inside, When: "on request, at the interval of auto-tidy, and after a restore",
 				Does: "removes expired certificates, and updates CRLs and chains"},
@@ -85,6 +80,26 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 					Detail: "certificates are not renewed at the old path: give 'conclave pki renew' the new --mount, and other clients the new path"})},
 		},
 	}
+}
+
+// A path without an issuer or role does not amount to its longer forms. Otherwise a deny on issuer/* or roles/*, which is meant to
+// protect their settings, would stop all issuing.
+var shortcuts = []manifest.Shortcut{
+	{Routes: []string{"early-renewals/+/revoke"}, Operations: []manifest.Operation{
+		{Verb: engine.VerbWrite, Path: "revoke", Parameters: map[string]any{"serial_number": manifest.AnyValue{}}}}},
+	{Routes: []string{"certs/search", "read early-renewals/+"}, Scope: manifest.UnlessNamed,
+		Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "certs"}}},
+	manifest.IssueAsSign("csr", "issue", "issuer/+/issue"),
+	manifest.AliasOf("issue/{role}", "issuer/+/issue"),
+	manifest.AliasOf("sign/{role}", "issuer/+/sign"),
+	manifest.AliasOf("issuer/{issuer_ref}/sign-verbatim", "issuer/+/sign-verbatim/+"),
+	manifest.AliasOf("sign-verbatim", "sign-verbatim/+", "issuer/+/sign-verbatim"),
+	manifest.AliasOf("sign-verbatim/{role}", "issuer/+/sign-verbatim/+"),
+	manifest.AliasOf("root/sign-intermediate", "issuer/+/sign-intermediate"),
+	manifest.AliasOf("root/sign-self-issued", "issuer/+/sign-self-issued"),
+	manifest.AliasOf("acme/new-eab", "roles/+/acme/new-eab", "issuer/+/acme/new-eab", "issuer/+/roles/+/acme/new-eab"),
+	manifest.AliasOf("roles/{role}/acme/new-eab", "issuer/+/roles/+/acme/new-eab"),
+	manifest.AliasOf("issuer/{issuer_ref}/acme/new-eab", "issuer/+/roles/+/acme/new-eab"),
 }
 
 // Outward implements engine.Outward.

@@ -50,6 +50,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Routes: []string{"write issuers"}, Scope: manifest.Granted,
 				Operations: []manifest.Operation{{Verb: engine.VerbWrite, Path: "config/ca", Forwards: true}}},
 			{Routes: []string{"delete issuers"}, Scope: manifest.Granted, Operations: []manifest.Operation{{Verb: engine.VerbDelete, Path: "config/ca"}}},
+			manifest.IssueAsSign("public_key", "issue"),
 		},
 		Jobs: []manifest.Job{},
 		Paths: []manifest.Path{

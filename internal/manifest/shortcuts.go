@@ -40,6 +40,10 @@ const (
 	GrantedToRoles
 	// Filtered means that the handler omits what is denied, so no restriction rejects the request.
 	Filtered
+	// Alias is for a route of Vault's that has the same result as another, so the operations need never be granted. Their restrictions
+	// apply, except those of a rule that covers the route too. If a rule of the caller's own spells the last word of the route's path,
+	// only a deny applies.
+	Alias
 )
 
 // An Operation is a request that a shortcut amounts to.
@@ -80,9 +84,14 @@ func (s *Shortcut) pattern(r *engine.Route) string {
 	return pattern
 }
 
-// Name returns the path in the mount with which a policy rule must begin to name a route, such as "early-renewals".
+// Name returns the path in the mount with which a policy rule must begin to name a route, such as "early-renewals". For an Alias it
+// returns the segment that the rule must contain, such as "issue".
 func (s *Shortcut) Name(r *engine.Route) string {
 	_, path := cutVerb(s.pattern(r))
+	if s.Scope == Alias {
+		path = strings.TrimSuffix(path, "/+")
+		return path[strings.LastIndex(path, "/")+1:]
+	}
 	name, _, _ := strings.Cut(path, "/+")
 	return name
 }
@@ -109,6 +118,19 @@ func (s *Shortcut) Resolve(c *engine.Call, r *engine.Route, request any) ([]Oper
 	}
 	more, err := s.Of(c, request)
 	return append(all, more...), err
+}
+
+// AliasOf declares that the routes with a pattern have the same result as a write of the same fields to a path.
+func AliasOf(path string, routes ...string) Shortcut {
+	return Shortcut{Routes: routes, Scope: Alias, Operations: []Operation{{Verb: engine.VerbWrite, Path: path, Forwards: true}}}
+}
+
+// IssueAsSign declares that routes that generate a key and certify it amount to sign/{role}, which takes the key in a field. The
+// reverse does not hold, because sign returns no private key.
+func IssueAsSign(field string, routes ...string) Shortcut {
+	s := AliasOf("sign/{role}", routes...)
+	s.Operations[0].Parameters = map[string]any{field: AnyValue{}, "key_type": nil, "key_bits": nil, "private_key_format": nil}
+	return s
 }
 
 // RotationStatus declares that the routes below rotation/ show a part of the static roles in dir.
