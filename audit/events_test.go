@@ -47,6 +47,26 @@ func TestEvents(t *testing.T) {
 	}
 }
 
+func TestCertificatesAreFoundByTheirEvents(t *testing.T) {
+	o := testOptions(nil)
+	o.Path = t.TempDir() + "/audit.log"
+	l, e := mustOpen(t, o), entry("r")
+	e.Path, e.Events = "pki/issue/web", []auditevent.Event{{Action: auditevent.CredentialIssue, Kind: auditevent.Path, Target: "pki/cert/4a:0b",
+		Changes: []auditevent.Change{{Field: auditevent.FieldNames, To: "a.test, b.test"}, {Field: "role", To: "web"}}}}
+	if err := l.Append(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	for f, want := range map[Filter]int{
+		{Path: "pki/cert/4a:0b"}: 1, {Path: "pki/issue/web"}: 1, {Target: "4a:0b"}: 1, {Target: "4A0B"}: 1, {Target: "4a-0b"}: 1, {Target: "b.test"}: 1,
+		{Path: "pki/cert/4a"}: 0, {Target: "4a"}: 0, {Target: "web"}: 0,
+	} {
+		f.Limit = 10
+		if found, err := l.Find(t.Context(), f, false); err != nil || len(found.Records) != want {
+			t.Errorf("%+v finds %+v, %v; want %d records", f, found, err, want)
+		}
+	}
+}
+
 // No event makes a record too long to be read.
 func TestLongEvents(t *testing.T) {
 	long := strings.Repeat("\x01", 5000)

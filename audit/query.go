@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/auditevent"
 	"github.com/conclave-secrets/conclave/internal/format/wildcard"
 )
 
@@ -263,9 +264,15 @@ func (f *Filter) isPath(r *Record) bool {
 	return f.Path == "" || slices.ContainsFunc(r.pathForms(), func(path string) bool { return wildcard.MatchPath(f.Path, path) })
 }
 
-// pathForms returns the API path, and the secret's name with and without its mount.
+// pathForms returns the API path, the paths of the credentials that were issued or revoked, and the secret's name with and without its
+// mount.
 func (r *Record) pathForms() []string {
 	all := []string{r.Path}
+	for _, e := range r.Events {
+		if e.AboutCredential() && e.Kind == auditevent.Path {
+			all = append(all, e.Target)
+		}
+	}
 	rest, ok := strings.CutPrefix(r.Path, r.Mount)
 	if !ok || r.Mount == "" || r.MountType != "kv" {
 		return all

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/auditevent"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/policy"
@@ -32,6 +33,31 @@ type eventTrail struct {
 
 // commit notes that the current run has taken effect.
 func (e *eventTrail) commit() { e.committed, e.staged = append(e.committed, e.staged...), nil }
+
+// reportedEvents is what backends have told the audit log in one run of a handler.
+type reportedEvents struct {
+	byMount map[string][]auditevent.Event // by the mount's id
+	caller  string
+}
+
+var _ issued.Auditor = (*mounted)(nil)
+
+func (t *mounted) AuditEvent(e auditevent.Event) {
+	if t.reported.byMount == nil {
+		t.reported.byMount = map[string][]auditevent.Event{}
+	}
+	t.reported.byMount[t.id] = append(t.reported.byMount[t.id], e)
+}
+
+func (t *mounted) AuditCaller(name string) { t.reported.caller = name }
+
+// of returns the events of the request's own mount. What a suspension or an incident revokes in other mounts has its own records.
+func (r reportedEvents) of(p *plan) []auditevent.Event {
+	if p.mount == nil {
+		return nil
+	}
+	return r.byMount[p.mount.ID]
+}
 
 // nameOf returns the display name of a token's holder.
 func (t *tx) nameOf(token *tokens.Token) string {
@@ -80,6 +106,9 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 	if a.recorder == nil || !t.Writes && p.mount != nil && !p.open {
 		return nil
 	}
+	if name := t.reported.caller; name != "" {
+		a.entrant = &audit.Auth{DisplayName: strings.ReplaceAll(name, "/", "-"), Name: name}
+	}
 	out, _ := answer.value.(*Reply)
 	if p.open && p.match.Route != nil {
 		if err := cmp.Or(t.noteLogin(p, out), t.noteClaimant(p)); err != nil {
@@ -95,7 +124,7 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 		}
 		return nil
 	}
-	if len(t.Batch.Operations) == 0 && !t.continued && !t.stateless {
+	if len(t.Batch.Operations) == 0 && !t.continued && !t.stateless && t.reported.of(p) == nil {
 		return nil
 	}
 	table, err := t.Mounts.Table()
@@ -138,11 +167,11 @@ func (t *tx) routeEvents(p *plan, table *mounts.Table, out *Reply) ([]auditevent
 		return []auditevent.Event{{Action: auditevent.ClusterRestore}}, nil
 	case p.mount == nil && p.access.Path != SnapshotPath && p.access.Path != "" && len(a.staged) == 0:
 		return []auditevent.Event{{Action: auditevent.ClusterOperate, Kind: auditevent.Path, Target: p.access.Path}}, nil
-	case p.match.Route == nil:
-		return nil, nil
+	case p.match.Route == nil: // a wake-up
+		return t.reported.of(p), nil
 	}
 	r := events.Request{Mount: p.mount, Route: p.match.Route, Path: a.entry.Path, Fields: p.access.Parameters, Clear: a.entry.Request.Clear,
-		HashAll: p.hashAll, Described: len(a.staged)+len(a.committed) > 0}
+		HashAll: p.hashAll, Described: len(a.staged)+len(a.committed) > 0, Reported: t.reported.of(p)}
 	if out != nil && out.Auth != nil {
 		r.Token = out.Auth.Token
 	}

@@ -41,6 +41,7 @@ type tx struct {
 	cleanup    cleanup.Rule   // nil outside of a node
 	continued  bool           // see engine.Call
 	stateless  bool           // see issued.WithoutRecord
+	reported   reportedEvents // see issued.Audit
 	delegated  bool           // the cluster acts for the caller, whose token must not own the records that result
 	unanswered engine.Answers // for a transaction that is never rerun
 	revoked    fsm.Revision   // the last change that mounted.RevocationState has reported, so that a new watch does not miss it

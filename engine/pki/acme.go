@@ -215,9 +215,11 @@ type acmeRequest struct {
 	flattenedJWS
 }
 
+const acmeResourcePath = "acme/{resource...}"
+
 func acmeRoutes() (all []engine.Route) {
 	for _, prefix := range directoryPrefixes {
-		post := writeRoute(prefix+"acme/{resource...}", "Send a signed ACME request")
+		post := writeRoute(prefix+acmeResourcePath, "Send a signed ACME request")
 		post.Open, post.Parallel, post.ContentTypes = true, true, []string{jsonType, pemChainType}
 		all = append(all,
 			engine.NewRoute(publicRoute(prefix+"acme/directory", "Read the ACME directory", jsonType),
@@ -229,7 +231,7 @@ func acmeRoutes() (all []engine.Route) {
 				func(c *engine.Call, q *renewalInfoRequest) (*engine.Raw, error) {
 					return q.serve(c, func(d *directory) (*engine.Raw, error) { return d.renewalInfo(q.ID) })
 				}),
-			engine.NewRoute(publicRoute(prefix+"acme/{resource...}", "Reject an ACME request that is not signed", problemType),
+			engine.NewRoute(publicRoute(prefix+acmeResourcePath, "Reject an ACME request that is not signed", problemType),
 				func(c *engine.Call, q *resourceRef) (*engine.Raw, error) {
 					return q.serve(c, func(*directory) (*engine.Raw, error) { return nil, errNotPOST })
 				}),
@@ -261,7 +263,9 @@ func postACME(c *engine.Call, q *acmeRequest) (*engine.Raw, error) {
 		if err != nil {
 			return nil, err
 		}
-		verified = true
+		if verified = true; s.account != nil {
+			s.account.auditAsCaller(c)
+		}
 		return s.dispatch(q.Resource)
 	})
 	if _, rejected := err.(*engine.ProtocolError); rejected && verified { // the nonce is used up all the same

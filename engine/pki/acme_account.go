@@ -182,6 +182,7 @@ func (s *signedRequest) newAccount() (*engine.Raw, error) {
 	if err := s.storeWithKey(a, s.key); err != nil {
 		return nil, err
 	}
+	a.auditChanged(s.c, "registered")
 	return s.accountResponse(http.StatusCreated, a)
 }
 
@@ -257,6 +258,7 @@ func (s *signedRequest) updateAccount(id string) (*engine.Raw, error) {
 	if q.Status == statusDeactivated {
 		s.account.Status = q.Status
 	}
+	s.account.auditChanged(s.c, "updated")
 	if err := s.account.put(s.c); err != nil {
 		return nil, err
 	}
@@ -292,6 +294,7 @@ func (s *signedRequest) changeKey() (*engine.Raw, error) {
 		return nil, &problem{Status: http.StatusConflict, Type: "malformed", Detail: "an account has the new key already",
 			header: http.Header{"Location": {s.accountURL(other)}}}
 	}
+	s.account.auditChanged(s.c, "new key")
 	if err := s.storeWithKey(s.account, header.JSONWebKey.Key); err != nil {
 		return nil, err
 	}

@@ -316,6 +316,7 @@ func (s *signedRequest) finalize(o *order) (*engine.Raw, error) {
 			return nil, err
 		}
 	}
+	auditIssued(s.c, signed, map[string]string{"account": s.account.ID, "owner": s.account.Owner, "role": s.roleName})
 	if err := record.addIssued(s.c); err != nil {
 		return nil, err
 	}

@@ -228,6 +228,7 @@ func generateRoot(c *engine.Call, q *rootRequest) (*newRoot, error) {
 	if err := a.store(); err != nil {
 		return nil, err
 	}
+	auditIssued(c, root, nil)
 	if err := newCertificate(c, i, root).addForCaller(c); err != nil {
 		return nil, err
 	}
@@ -341,6 +342,7 @@ func signIntermediate(c *engine.Call, q *intermediateRequest) (*issued, error) {
 	if err != nil {
 		return nil, err
 	}
+	auditIssued(c, signed, nil)
 	if err := newCertificate(c, i, signed).addForCaller(c); err != nil {
 		return nil, err
 	}
@@ -389,5 +391,6 @@ func signSelfIssued(c *engine.Call, q *selfIssuedRequest) (*crossSigned, error) 
 	if err != nil {
 		return nil, err
 	}
+	auditIssued(c, signed, nil)
 	return &crossSigned{toPEM(certificateBlock, signed.Raw), toPEM(certificateBlock, i.DER)}, nil
 }

@@ -195,6 +195,7 @@ func (q *leafFields) finish(c *engine.Call, r *role, i *issuer, t *x509.Certific
 			return nil, err
 		}
 	}
+	auditIssued(c, signed, map[string]string{"role": q.Role})
 	q.warnOfDifferences(c, csr, signed)
 	return q.respond(signed, i.Chain, bool(q.RemoveRoots), key)
 }

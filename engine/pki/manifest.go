@@ -61,6 +61,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 				"*/acme/directory", "*/acme/new-nonce", "*/acme/renewal-info"},
 		},
 		Shortcuts: shortcuts,
+		Audit:     auditDeclaration(),
 		Jobs: []manifest.Job{
 			{Name: "pki-tidy", Reach: manifest.Inside, When: "on request, at the interval of auto-tidy, and after a restore",
 				Does: "removes expired certificates, and updates CRLs and chains"},

@@ -320,5 +320,9 @@ func revokeReplaced(c *engine.Call, q *renewalRevocation) (*renewalRevoked, erro
 	if out.Revoked = len(due); err != nil {
 		return nil, err
 	}
-	return out, revokeAll(c, reason, due...)
+	if err := revokeAll(c, reason, due...); err != nil {
+		return nil, err
+	}
+	auditMassRevocation(c, e, out)
+	return out, nil
 }

@@ -164,6 +164,7 @@ func revokeAll(c *engine.Call, reason int, all ...*certificate) error {
 			continue
 		}
 		r.RevokedAt, r.Reason, changed = wall(c), reason, append(changed, r.Authority)
+		r.auditRevoked(c)
 		if err := r.put(c); err != nil {
 			return err
 		}

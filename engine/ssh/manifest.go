@@ -52,7 +52,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			{Routes: []string{"delete issuers"}, Scope: manifest.Granted, Operations: []manifest.Operation{{Verb: engine.VerbDelete, Path: "config/ca"}}},
 			manifest.IssueAsSign("public_key", "issue"),
 		},
-		Jobs: []manifest.Job{},
+		Audit: manifest.Audit{Public: []string{"key_id", "valid_principals"}},
+		Jobs:  []manifest.Job{},
 		Paths: []manifest.Path{
 			{Name: "the paths from which hosts get the CA keys and the KRL", OnMove: manifest.Served, OnDisable: manifest.Named,
 				Serves: func(r *engine.Route) bool { return r.Public || r.Path == "trust" }, // it needs a token only because a watch does

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/auditevent"
 	"github.com/conclave-secrets/conclave/internal/cleanup"
 )
 
@@ -102,6 +103,7 @@ func revokeSerial(c *engine.Call, text string) error {
 	if err := deleteOldRevocations(c, s); err != nil {
 		return err
 	}
+	cert.audit(c, auditevent.CredentialRevoke, s)
 	return put(c, revokedPath(s), revocation{cert.Issuer})
 }
 
@@ -149,7 +151,9 @@ func revokeKey(c *engine.Call, text string) error {
 	if slices.Contains(config.Trusted, issuerID(key)) {
 		return invalid("this is a CA key of the mount, so every login would fail: rotate it and delete it first")
 	}
-	return put(c, revokedKeyPath(ssh.FingerprintSHA256(key)), key.Marshal())
+	fingerprint := ssh.FingerprintSHA256(key)
+	issued.Audit(c, auditevent.CredentialRevoke, "revoke", map[string]string{auditevent.FieldFingerprint: fingerprint})
+	return put(c, revokedKeyPath(fingerprint), key.Marshal())
 }
 
 func revokeKeyID(c *engine.Call, id string) error {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/auditevent"
 )
 
 func (b *Backend) signRoutes() []engine.Route {
@@ -282,5 +283,7 @@ func (b *Backend) certify(c *engine.Call, name string, r *role, cert *ssh.Certif
 	if len(text) > maxCertificateBytes {
 		return nil, &engine.TooLargeError{What: "certificate", Bytes: len(text), Limit: maxCertificateBytes}
 	}
+	description{Principals: cert.ValidPrincipals, KeyID: cert.KeyId, Fingerprint: ssh.FingerprintSHA256(cert.Key), Role: name}.
+		audit(c, auditevent.CredentialIssue, number)
 	return &signResponse{Serial: number.String(), Certificate: string(text)}, nil
 }

@@ -122,6 +122,45 @@ func (c Change) String() string {
 	return c.Field + ": " + c.From + " → " + c.To
 }
 
+// SortChanges sorts the changes by their fields.
+func (e Event) SortChanges() {
+	slices.SortFunc(e.Changes, func(a, b Change) int { return strings.Compare(a.Field, b.Field) })
+}
+
+// AboutCredential reports whether the event issues or revokes a credential.
+func (e Event) AboutCredential() bool {
+	return e.Action == CredentialIssue || e.Action == CredentialRevoke
+}
+
+// The fields by which Match finds a certificate.
+const (
+	FieldNames        = "names" // or an SSH certificate's principals, separated by NameSeparator
+	FieldKeyID        = "key_id"
+	FieldFingerprint  = "fingerprint"
+	FieldLoggedSerial = "decimal_serial" // as sshd logs it
+
+	NameSeparator = ", "
+)
+
+// otherNames returns what identifies the event's credential besides its target.
+func (e Event) otherNames() (all []string) {
+	if !e.AboutCredential() {
+		return nil
+	}
+	if serial := e.Target[strings.LastIndex(e.Target, "/")+1:]; strings.Contains(serial, ":") { // OpenSSL and Vault print these forms too
+		all = append(all, strings.ReplaceAll(serial, ":", ""), strings.ReplaceAll(serial, ":", "-"))
+	}
+	for _, c := range e.Changes {
+		switch c.Field {
+		case FieldNames:
+			all = append(all, strings.Split(c.To, NameSeparator)...)
+		case FieldKeyID, FieldFingerprint, FieldLoggedSerial:
+			all = append(all, c.To)
+		}
+	}
+	return all
+}
+
 // What names the access that the event concerns, such as "the role admin".
 func (e Event) What() string {
 	var parts []string
@@ -233,8 +272,8 @@ func Check(actions string) error {
 }
 
 // Match reports whether the event passes two filters, of which an empty one accepts everything. actions has actions and
-// categories, separated by commas. target is compared with the event's target, group and policies, whole or after any slash, so that
-// "admin" finds roles/admin. "*" matches any text.
+// categories, separated by commas. target is compared with the event's target, group and policies, and with what identifies its
+// certificate, whole or after any slash, so that "admin" finds roles/admin. "*" matches any text.
 func (e Event) Match(actions, target string) bool {
 	if actions != "" && !slices.ContainsFunc(strings.Split(actions, ","), func(name string) bool {
 		return name == All || name == string(e.Action) || name == e.Action.Category()
@@ -242,7 +281,7 @@ func (e Event) Match(actions, target string) bool {
 		return false
 	}
 	target = strings.ToLower(target)
-	return target == "" || slices.ContainsFunc(append([]string{e.Target, e.Group}, e.Policies...), func(name string) bool {
+	return target == "" || slices.ContainsFunc(slices.Concat([]string{e.Target, e.Group}, e.Policies, e.otherNames()), func(name string) bool {
 		name = strings.ToLower(name)
 		return name != "" && (wildcard.Match(target, name) || wildcard.Match("*/"+target, name))
 	})

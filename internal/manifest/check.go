@@ -27,6 +27,7 @@ func Check(b engine.Backend, options map[string]string) error {
 	m.checkData(f)
 	m.checkRoutes(f, routes)
 	m.checkShortcuts(f, routes)
+	m.checkAudit(f, routes)
 	m.checkLogin(f, routes)
 	m.checkJobs(f)
 	m.checkLeftovers(f)
@@ -39,6 +40,15 @@ type faults []error
 func (f *faults) unless(ok bool, format string, args ...any) {
 	if !ok {
 		*f = append(*f, fmt.Errorf(format, args...))
+	}
+}
+
+func (m *Manifest) checkAudit(f *faults, routes []engine.Route) {
+	for _, name := range m.Audit.Public {
+		f.unless(engine.CompileRoutes(routes).MayShow(name), "the public field %s is unknown or secret", name)
+	}
+	for _, path := range m.Audit.ByHandler {
+		f.unless(slices.ContainsFunc(routes, func(r engine.Route) bool { return r.Path == path }), "%s in ByHandler is no route", path)
 	}
 }
 

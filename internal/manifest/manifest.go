@@ -31,6 +31,8 @@ type Manifest struct {
 	Routes Routes
 	// Shortcuts has the routes that amount to other operations. It may be nil.
 	Shortcuts []Shortcut
+	// Audit refines the events in the audit log. It may be empty.
+	Audit Audit
 	// Jobs has all background work.
 	Jobs []Job
 	// Paths has what a move or a disable of a mount affects.
@@ -45,6 +47,14 @@ type Manifest struct {
 
 	classes   map[routeKey]RouteClass
 	shortcuts map[routeKey][]*Shortcut
+}
+
+// Audit says what the events of a mount show beyond what the core derives.
+type Audit struct {
+	// Public are request fields whose text is never secret. The tag secret overrides it.
+	Public []string
+	// ByHandler are the paths of routes that serve several kinds of requests. They have only the events of issued.Audit.
+	ByHandler []string
 }
 
 // Traits are the properties on which the core's treatment of a whole mount depends.

@@ -1,5 +1,5 @@
-// Package events derives the audit events of a request from its route and from the batch that it has staged. No handler records an
-// event, so none can forget to.
+// Package events derives the audit events of a request from its route and from the batch that it has staged. No handler has to record
+// an event, so none can forget to. A handler only adds what the core cannot know, such as a serial number (issued.Audit).
 //
 // Invariant: each batch that changes who has a policy, or what a policy says, has an event that names the change, whichever route
 // or job staged it.

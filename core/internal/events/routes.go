@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"iter"
 	"net/url"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -72,27 +73,38 @@ type Request struct {
 	Token *tokens.Token
 	// Described means that its batches have events.
 	Described bool
+	// Reported are the events of the handler.
+	Reported []auditevent.Event
 }
 
 // OfRoute returns the events that follow from a request's route, without their actor.
 func OfRoute(t *tokens.Tx, table *mounts.Table, r Request) ([]auditevent.Event, error) {
 	action := ActionOf(r.Mount.Path, r.Mount.Manifest.ClassOf(r.Route), r.Route)
-	if action == "" || r.Described && slices.ContainsFunc(described, func(prefix string) bool { return strings.HasPrefix(r.Path, prefix) }) {
-		return nil, nil
+	if action == "" || slices.Contains(r.Mount.Manifest.Audit.ByHandler, r.Route.Path) ||
+		r.Described && slices.ContainsFunc(described, func(prefix string) bool { return strings.HasPrefix(r.Path, prefix) }) {
+		return r.Reported, nil
 	}
-	return describe(t, table, r, event{Action: action, Kind: auditevent.Path, Target: r.Path})
+	e, others := event{Action: action, Kind: auditevent.Path, Target: r.Path}, r.Reported
+	if last := len(others) - 1; last >= 0 && others[last].Action == action {
+		e, others = others[last], others[:last]
+	}
+	own, err := describe(t, table, r, e)
+	return append(own, others...), err
 }
 
 // describe adds the request's fields to an event, or what they name.
 func describe(t *tokens.Tx, table *mounts.Table, r Request, e event) ([]event, error) {
 	var accessor string
+	reported := slices.Clone(e.Changes)
 	for name, value := range r.Fields {
 		if name == "accessor" {
 			accessor, _ = value.(string)
 		}
-		e.Changes = append(e.Changes, auditevent.Change{Field: name, To: r.show(name, value)})
+		if !slices.ContainsFunc(reported, func(c auditevent.Change) bool { return c.Field == name }) {
+			e.Changes = append(e.Changes, auditevent.Change{Field: name, To: r.show(name, value)})
+		}
 	}
-	slices.SortFunc(e.Changes, func(a, b auditevent.Change) int { return strings.Compare(a.Field, b.Field) })
+	e.SortChanges()
 	switch e.Action {
 	case auditevent.ApprovalWithdraw:
 		if request, err := approvals.Find(t.Tx, accessor); err != nil {
@@ -111,19 +123,30 @@ func describe(t *tokens.Tx, table *mounts.Table, r Request, e event) ([]event, e
 }
 
 // Text can be a secret even in a field that is not declared as one, such as a URL or an SQL statement. So an event has the text only
-// of fields whose names begin or end like these.
+// of fields whose names begin or end like these, and of those that the manifest declares as public.
 var (
 	plainPrefixes = []string{"allowed_", "disallowed_", "bound_", "member_"}
 	plainSuffixes = []string{"policies", "type", "ttl", "period", "cidrs", "groups", "users", "path", "paths", "from", "to", "common_name", "names",
 		"environments", "lease_id", "serial_number"}
 )
 
+// scalarTypes accept text only if it is a boolean, a number or a duration.
+var scalarTypes = []reflect.Type{reflect.TypeFor[engine.Bool](), reflect.TypeFor[*engine.Bool](), reflect.TypeFor[engine.Int](),
+	reflect.TypeFor[*engine.Int](), reflect.TypeFor[engine.Duration](), reflect.TypeFor[*engine.Duration]()}
+
+// declaredPlain reports whether the manifest or the type of a field says that its text is no secret.
+func (r Request) declaredPlain(name string) bool {
+	return slices.Contains(r.Mount.Manifest.Audit.Public, name) || slices.ContainsFunc(r.Route.Parameters(), func(p engine.Parameter) bool {
+		return p.Name == name && !p.InPath && slices.Contains(scalarTypes, p.Type)
+	})
+}
+
 // show returns a field's value, unless it may be a secret.
 func (r Request) show(name string, value any) string {
 	_, flag := value.(bool)
 	_, number := value.(float64)
 	plain := flag || number || slices.ContainsFunc(plainPrefixes, func(p string) bool { return strings.HasPrefix(name, p) }) ||
-		slices.ContainsFunc(plainSuffixes, func(s string) bool { return name == s || strings.HasSuffix(name, "_"+s) })
+		slices.ContainsFunc(plainSuffixes, func(s string) bool { return name == s || strings.HasSuffix(name, "_"+s) }) || r.declaredPlain(name)
 	if text, is := value.(string); is && name == "url" && !r.HashAll &&
 		engine.CompileRoutes([]engine.Route{*r.Route}).MayShow(name) { // other routes of the mount may have a secret of this name
 		if u, err := url.Parse(text); err == nil && (u.Scheme == "https" || u.Scheme == "http") && !strings.Contains(u.Path, "@") {

@@ -6,7 +6,24 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/cli/clitest"
 )
+
+// The operations that only additional records have are valid filters too, so the query gets as far as opening the file.
+func TestOperationsOfAdditionalRecords(t *testing.T) {
+	for operation, valid := range map[string]bool{"revoke": true, "events": true, "revoked": false} {
+		inv, _, _ := clitest.World(t, "", nil)
+		cmd := auditQuery(inv)
+		if err := cmd.Flags().Set("operation", operation); err != nil {
+			t.Fatal(err)
+		}
+		err := cmd.RunE(cmd, []string{filepath.Join(t.TempDir(), "missing.log")})
+		if err == nil || strings.Contains(err.Error(), "is not an operation") == valid {
+			t.Errorf("%s: got %v", operation, err)
+		}
+	}
+}
 
 // A shell expands audit.log* to all files of a log. Each counts once, under whichever name, and a compressed one is reported.
 func TestFilesOfOneLog(t *testing.T) {

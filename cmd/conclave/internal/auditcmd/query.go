@@ -37,7 +37,7 @@ type auditFound struct {
 }
 
 // operations are the values of --operation; write covers create, update and patch.
-var operations = []string{"read", "list", "scan", "create", "update", "patch", "write", "delete", "match"}
+var operations = []string{"read", "list", "scan", "create", "update", "patch", "write", "delete", "match", "revoke", "events"}
 
 func auditQuery(inv *cli.Invocation) *cobra.Command {
 	var q AuditQuestion
@@ -115,7 +115,7 @@ func (q *AuditQuestion) addFlags(flags *pflag.FlagSet) {
 func addEventFlags(cmd *cobra.Command, event, target *string) {
 	cmd.Flags().StringVar(event, "event", "", "only records with these `EVENTS`, separated by commas: an action such as access.grant, "+
 		"a category such as login, or all")
-	cmd.Flags().StringVar(target, "target", "", "only events whose target, group or policy matches `PATTERN`: admin finds the role admin")
+	cmd.Flags().StringVar(target, "target", "", "only events whose target, group, policy or certificate matches `PATTERN`: admin finds the role admin")
 	cli.Complete(cmd, "event", auditevent.Names()...)
 }
 
