@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth"
-	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cutover"
 )
 
 // A secret ID gets its tombstones when it is stored, not when it is removed. So they also cover expiry, revocation with its

@@ -3,8 +3,8 @@ package approle
 import (
 	"time"
 
-	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cutover"
 )
 
 // SingleUse returns the records of a snapshot's secret IDs that have a use limit. If a restore brings back a disabled mount,

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth"
-	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cutover"
 )
 
 // role is the record of a role.

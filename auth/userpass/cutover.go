@@ -4,9 +4,9 @@ import (
 	"errors"
 
 	"github.com/conclave-secrets/conclave/auth"
-	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/auth/lockout"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cutover"
 )
 
 var cutoverMethod = cutover.Method{Dir: users.Dir, Setters: []string{"", "/password"}}

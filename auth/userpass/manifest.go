@@ -1,9 +1,9 @@
 package userpass
 
 import (
-	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/cutover"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 

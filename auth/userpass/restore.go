@@ -3,8 +3,8 @@ package userpass
 import (
 	"time"
 
-	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cutover"
 )
 
 // SingleUse returns the records of a snapshot that a restore must leave as they are today: those of users whose invitation has not

@@ -4,12 +4,12 @@ import (
 	"context"
 
 	"github.com/conclave-secrets/conclave/auth"
-	"github.com/conclave-secrets/conclave/auth/internal/cutover"
 	"github.com/conclave-secrets/conclave/auth/lockout"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/cutover"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
