@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/cpulimit"
@@ -26,7 +27,30 @@ type item struct {
 	Padding        padding    `json:"padding_scheme" doc:"as for a single item"`
 	KeyVersion     engine.Int `json:"key_version" doc:"for encrypt and rewrap"`
 	Reference      string     `json:"reference" doc:"any text, which comes back with the result"`
+
+	misplaced bool // see requestFields
 }
+
+// requestFields apply to a whole request. VaultSharp sends them in each item too, where they are ignored, as in Vault.
+type requestFields struct {
+	Type       string `json:"type"`
+	Convergent bool   `json:"convergent_encryption"`
+	Code       int    `json:"partial_failure_response_code"`
+	Prehashed  bool   `json:"prehashed"`
+	Algorithm  string `json:"signature_algorithm"`
+	Marshaling string `json:"marshaling_algorithm"`
+	SaltLength string `json:"salt_length"`
+}
+
+// changed reports whether a field has another value than its default.
+func (f requestFields) changed() bool {
+	defaults := requestFields{Type: defaultKind, Code: rejectBatch, Algorithm: "pss", Marshaling: "asn1", SaltLength: "auto"}
+	return defaults != requestFields{cmp.Or(f.Type, defaults.Type), f.Convergent, cmp.Or(f.Code, defaults.Code), f.Prehashed,
+		cmp.Or(f.Algorithm, defaults.Algorithm), cmp.Or(f.Marshaling, defaults.Marshaling), cmp.Or(f.SaltLength, defaults.SaltLength)}
+}
+
+const misplacedWarning = "an item of batch_input has a field that was ignored, such as type, prehashed or signature_algorithm: " +
+	"send it beside batch_input, where it applies to all items"
 
 // A batch is a list of items; nil: none was sent.
 type batch []item
@@ -35,10 +59,14 @@ type batch []item
 func (b *batch) UnmarshalJSON(p []byte) error {
 	type sent struct {
 		item
-		Nonce string // some clients always send it, empty
+		requestFields
+		KeyVersion *engine.Int `json:"key_version"` // it may be null
+		Nonce      string      // some clients always send it, empty
 	}
 	return decodeItems(p, "the texts plaintext, ciphertext, associated_data, context, padding_scheme and reference, and the number key_version",
 		func(it sent) bool {
+			engine.Set(&it.item.KeyVersion, it.KeyVersion)
+			it.misplaced = it.changed()
 			*b = append(*b, it.item)
 			return it.Nonce == ""
 		})
@@ -141,6 +169,10 @@ type operation func(item) (result, error)
 // serve does an operation on the request's batch or, if it has none, on its single item.
 func (r *cryptRequest) serve(c *engine.Call, k *key, single item, p partial, do operation) (*answer, error) {
 	single.AssociatedData, single.Context, single.Padding = r.AssociatedData, r.Context, r.Padding
+	warnOfContext(c, !k.Derived && (len(r.Context) > 0 || slices.ContainsFunc(r.Batch, func(it item) bool { return len(it.Context) > 0 })))
+	if slices.ContainsFunc(r.Batch, func(it item) bool { return it.misplaced }) {
+		c.Warn(misplacedWarning)
+	}
 	switch {
 	case p.Code != 0 && p.Code != partialResponse && p.Code != rejectBatch:
 		return nil, invalid("partial_failure_response_code is %d or %d", partialResponse, rejectBatch)

@@ -146,6 +146,7 @@ func plainDataKey(c *engine.Call, r *dataKeyRequest) (*result, error) {
 	if err != nil {
 		return nil, err
 	}
+	warnOfContext(c, !k.Derived && len(r.Context) > 0)
 	out.Plaintext = dataKey
 	return &out, r.count(c, k, 1)
 }

@@ -152,13 +152,18 @@ func (k *key) parse(what, text string, encoding *base64.Encoding) (n int64, p []
 	return n, p, k.checkExists(n)
 }
 
-// checkContext rejects a context for a key that is not derived, because the caller expects that it binds the result.
+// warnOfContext warns of a context that has no effect, because the caller expects that it binds the result. Spring Vault sends one
+// with any key, so it is no error.
+func warnOfContext(c *engine.Call, ignored bool) {
+	if ignored {
+		c.Warn("context was ignored, and does not bind the result: it applies only to encryption and signatures with a key that has derived=true")
+	}
+}
+
 func (k *key) checkContext(context secret) error {
 	switch {
 	case k.Derived && len(context) == 0:
 		return invalid("missing 'context' for key derivation: the key is derived, so send a context in base64")
-	case !k.Derived && len(context) > 0:
-		return invalid("the key is not derived, so context would have no effect: leave it out, or create a key with derived=true")
 	case len(context) > maxBytes:
 		return invalid("context is longer than %d bytes: send a hash of it", maxBytes)
 	}
@@ -202,7 +207,7 @@ func (k *key) private(n int64, context secret) (crypto.PrivateKey, error) {
 
 // public returns the public key of version n.
 func (k *key) public(n int64, context secret) (crypto.PublicKey, error) {
-	if !k.Derived && len(context) == 0 {
+	if !k.Derived {
 		return k.cache.once(keyPart{n, false}, func() (any, error) { return k.kind().parsePublic(k.at(n).Public) })
 	}
 	private, err := k.private(n, context)

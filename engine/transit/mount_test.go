@@ -50,6 +50,7 @@ type response struct {
 	Batch                                                 []response `json:"batch_results"`
 
 	commits, questions int
+	warnings           []string
 }
 
 var testRoutes = sync.OnceValue(func() *engine.Routes {
@@ -85,6 +86,7 @@ func (m *mount) try(verb engine.Verb, path, body string) (r response, err error)
 			r.commits++
 			continue
 		}
+		r.warnings = answer.Warnings
 		encoded, err := json.Marshal(answer.Data)
 		return r, errors.Join(err, json.Unmarshal(encoded, &r))
 	}

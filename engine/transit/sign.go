@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"crypto/hmac"
 	"encoding/base64"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -18,14 +19,21 @@ type message struct {
 	Signature  string     `json:"signature" doc:"for verify"`
 	HMAC       string     `json:"hmac" doc:"for verify"`
 	Reference  string     `json:"reference" doc:"any text, which comes back with the result"`
+
+	misplaced bool // see requestFields
 }
 
 type messages []message
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (m *messages) UnmarshalJSON(p []byte) error {
-	return decodeItems(p, "the texts input, context, signature, hmac and reference, and the number key_version", func(it message) bool {
-		*m = append(*m, it)
+	type sent struct {
+		message
+		requestFields
+	}
+	return decodeItems(p, "the texts input, context, signature, hmac and reference, and the number key_version", func(it sent) bool {
+		it.misplaced = it.changed()
+		*m = append(*m, it.message)
 		return true
 	})
 }
@@ -89,6 +97,10 @@ type outcomes struct {
 // batch.
 func (r *messageRequest) serve(c *engine.Call, k *key, single message, do func(message) (outcome, error)) (*outcomes, error) {
 	single.Input, single.Context = r.Input, r.Context
+	warnOfContext(c, !k.Derived && (r.Context != "" || slices.ContainsFunc(r.Batch, func(m message) bool { return m.Context != "" })))
+	if slices.ContainsFunc(r.Batch, func(m message) bool { return m.misplaced }) {
+		c.Warn(misplacedWarning)
+	}
 	if r.Batch == nil {
 		made, err := do(single)
 		return &outcomes{outcome: made}, err
@@ -184,7 +196,7 @@ func (k *key) hmac(n int64, hash crypto.Hash, m message) ([]byte, error) {
 		return nil, err
 	case hash == 0:
 		return nil, invalid("an HMAC needs a hash algorithm: leave it out to use sha2-256")
-	case len(context) > 0:
+	case len(context) > 0 && k.Derived:
 		return nil, invalid("HMAC keys are not derived, so context would have no effect: make it a part of input")
 	}
 	hmacKey, err := k.hmacKey(n)
