@@ -1,6 +1,7 @@
 package jwt
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -107,9 +108,12 @@ func (r *role) login(c *engine.Call, name string, said jose.Claims) (_ *engine.L
 		return nil, jose.Denied("the user claim is missing, not a string, or longer than 512 bytes")
 	}
 	metadata := auth.Metadata{}
-	for claim, key := range r.Mappings {
+	for _, claim := range slices.Sorted(maps.Keys(r.Mappings)) {
 		if v, ok := jose.Text(said.At(claim)); ok {
-			metadata[key] = v
+			metadata[r.Mappings[claim]] = v
+		} else if said.At(claim) != nil {
+			c.Warn("the claim %q is a list or an object, so the token has no metadata %q, and policy templates with it match nothing: "+
+				"an administrator should remove it from the role's claim_mappings, or use groups_claim", claim, r.Mappings[claim])
 		}
 	}
 	l := &engine.Login{DisplayName: auth.DisplayName(c.Mount, user), Alias: user, Token: r.TokenSettings}
