@@ -99,7 +99,7 @@ func (a *approvalState) route(ctx context.Context, t *tx, p *plan) (_ *plan, err
 		}
 	}
 	p, err = t.plan(ctx, t.Caller,
-		&Request{Verb: h.Verb, Path: h.Path, Input: engine.Input{Body: h.Body, Query: h.Query}, WrapTTL: cmp.Or(h.WrapTTL, a.q.WrapTTL)})
+		&Request{Verb: h.Verb, Path: h.Path, Input: engine.Input{Body: h.Body, Query: h.Query, Lenient: true}, WrapTTL: cmp.Or(h.WrapTTL, a.q.WrapTTL)})
 	if err != nil {
 		return nil, err
 	}

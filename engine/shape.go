@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/url"
 	"reflect"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
-	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
 // A shape describes how a request's fields are bound. NewRoute computes it once.
@@ -104,19 +102,23 @@ func Variable(segment string) (string, bool) {
 type Input struct {
 	Body  Object     // nil: there was none
 	Query url.Values // parameters that stand for fields of the body
+	// Lenient is for clients whose requests their users cannot change. A mistyped name then fails the request only if ignoring it
+	// could admit more, and otherwise gets a warning.
+	Lenient bool
 }
 
 // bind builds the route's request. A field that is not sent stays zero. An unknown one is ignored, because Vault clients rely on
-// that; see Ignored. The error is an InvalidError that names the field but never its value. unknown lists the unknown fields in
-// the body.
-func (s *shape) bind(variables map[string]string, in Input, unknown []string) (any, error) {
+// that; see Ignored. The error is an InvalidError that names the field but never its value.
+func (s *shape) bind(variables map[string]string, in Input, typos []typo) (any, error) {
 	for _, f := range s.never {
 		if raw, sent := in.Body[f.name]; f.why != "" && (sent && !nothing(raw) || len(in.Query[f.name]) > 0) {
 			return nil, &InvalidError{fmt.Sprintf("the field %q is not supported: %s", f.name, f.why)}
 		}
 	}
-	if err := s.mistyped(slices.Concat(unknown, slices.Sorted(maps.Keys(in.Query)))); err != nil {
-		return nil, err
+	for _, t := range typos {
+		if !in.Lenient || t.restricts(in.Body[t.sent]) {
+			return nil, &InvalidError{t.String()}
+		}
 	}
 	v := reflect.New(s.of)
 	for _, f := range s.fields {
@@ -179,26 +181,6 @@ func empty(field reflect.Value) {
 	case reflect.Slice, reflect.Map, reflect.String:
 		field.Set(reflect.New(of))
 	}
-}
-
-// mistyped rejects a field whose name looks like a typing error for a known one. If it were ignored, the caller
-// would get the default, such as a token that never expires.
-func (s *shape) mistyped(names []string) error {
-	if len(names) == 0 || s.body >= 0 {
-		return nil
-	}
-	var known []string
-	for _, f := range s.fields {
-		if !f.path {
-			known = append(known, f.name)
-		}
-	}
-	for _, name := range names {
-		if meant := textfile.Meant(name, known); meant != "" && !slices.Contains(known, name) {
-			return &InvalidError{fmt.Sprintf("there is no field %q; did you mean %q?", name, meant)}
-		}
-	}
-	return nil
 }
 
 // nothing reports whether a value is empty. Many clients send all the fields that they know.
@@ -308,6 +290,7 @@ type Match struct {
 	method    *method // set for a message; nil: the request is JSON
 	variables map[string]string
 	unknown   []string // see Ignored; from Bind on
+	typos     []typo   // likewise
 }
 
 // Find returns the route for a verb on a path relative to the mount. If none has this verb, Route is nil, and
@@ -404,14 +387,21 @@ func match(pattern, path []string) (map[string]string, bool) {
 // Bind makes the request for the route's handler.
 func (m *Match) Bind(in Input) (any, error) {
 	m.unknown = m.Route.request.unknown(in.Body)
-	return m.Route.request.bind(m.variables, in, m.unknown)
+	m.typos = m.Route.request.typos(m.unknown, in.Query)
+	return m.Route.request.bind(m.variables, in, m.typos)
 }
 
 // Ignored returns a warning about unknown fields in the bound body, because a mistyped field would silently
 // have its default. The text is Vault's, so that people find it when they search.
 func (m Match) Ignored() (warnings []string) {
-	if len(m.unknown) == 0 || m.Route.Stray {
+	if m.Route == nil || m.Route.Stray {
 		return nil
+	}
+	for _, t := range m.typos[:min(len(m.typos), shownNames)] {
+		warnings = append(warnings, t.String())
+	}
+	if len(m.unknown) == 0 {
+		return warnings
 	}
 	var names []string
 	for _, name := range m.unknown[:min(len(m.unknown), shownNames)] {
@@ -421,7 +411,7 @@ func (m Match) Ignored() (warnings []string) {
 	if n := len(m.unknown) - shownNames; n > 0 {
 		more = fmt.Sprintf(" and %d more", n)
 	}
-	return []string{fmt.Sprintf("Endpoint ignored these unrecognized parameters: %v%s", names, more)}
+	return append([]string{fmt.Sprintf("Endpoint ignored these unrecognized parameters: %v%s", names, more)}, warnings...)
 }
 
 // Creates reports whether a write would create something. It runs before the policy check. For an invalid request it returns

@@ -119,7 +119,7 @@ func (h *handler) readRequest(r *http.Request, path string) (*core.Request, core
 	if q.IdempotencyKey, err = idempotencyKey(r.Header); err != nil {
 		return nil, c, err
 	}
-	q.Input.Query = query
+	q.Input.Query, q.Input.Lenient = query, true
 	if door.HasBody(r.Method) {
 		q.Raw, q.Input.Body, err = readBody(r)
 	}
