@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/upkeep"
@@ -415,6 +416,11 @@ func (n *Node) TransferLeadership(ctx context.Context, c core.Caller, id string)
 		if id, err = m.members.find(ctx, id); err != nil {
 			return "", err
 		}
+	}
+	if id == "" && len(m.node.Members()) == 1 {
+		e := reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership: "+fault.ErrOnlyNode.Error(), "join another node first")
+		e.Cause = fault.ErrOnlyNode
+		return "", e
 	}
 	if err := m.change(ctx, cluster.Change{Kind: cluster.ChangeLeader, ID: id}); err != nil {
 		return "", err

@@ -226,5 +226,8 @@ func RefusedBatch(r fsm.RefusedReason) *Error {
 // ErrInvalidToken is the Cause of REASON_UNAUTHENTICATED if the request had a token.
 var ErrInvalidToken = errors.New("invalid token")
 
+// ErrOnlyNode is the Cause of a rejected leadership transfer in a cluster of one node.
+var ErrOnlyNode = errors.New("the cluster has only one node")
+
 // ErrNoMount: nothing is mounted at the path.
 var ErrNoMount = errors.New("no mount at the path")

@@ -4,6 +4,7 @@ package version
 import (
 	"runtime/debug"
 	"strings"
+	"time"
 
 	"golang.org/x/mod/module"
 	"golang.org/x/mod/semver"
@@ -19,6 +20,19 @@ func Current() string {
 		return of(info.Main)
 	}
 	return Source
+}
+
+// Date returns the time of the commit that the program was built from, or the Unix epoch if the build does not know it. A build has
+// no time of its own, so that it is reproducible.
+func Date() time.Time {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			if t, err := time.Parse(time.RFC3339, s.Value); s.Key == "vcs.time" && err == nil {
+				return t.UTC()
+			}
+		}
+	}
+	return time.Unix(0, 0).UTC()
 }
 
 // of prefers the tag that the Go tool has built from, as in "go install …@v0.5.0-rc.1".

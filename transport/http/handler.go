@@ -117,7 +117,7 @@ func (h *handler) serve(w http.ResponseWriter, r *http.Request) {
 		h.watch(w, r, c, q)
 		return
 	}
-	reply, err := h.node.Serve(r.Context(), c, *q)
+	reply, err := h.serveRequest(r.Context(), c, q)
 	if err != nil {
 		h.reject(w, err)
 		return

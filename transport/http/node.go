@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
+	"github.com/conclave-secrets/conclave/internal/version"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )
@@ -226,7 +228,7 @@ func (h *handler) sealStatus(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) writeSealStatus(w http.ResponseWriter, s *conclavev1.GetStatusResponse) {
 	out := sealStatusResponse{Type: "shamir", Initialized: s.Initialized, Sealed: s.Sealed || !s.Initialized, T: s.Threshold, N: s.Shares,
-		Version: h.version, StorageType: "raft"}
+		Version: h.version, BuildDate: version.Date().Format(time.RFC3339), StorageType: "raft"}
 	if out.Sealed {
 		out.Progress = len(s.ShareIndexes)
 	} else {
@@ -365,7 +367,8 @@ func (h *handler) seal(w http.ResponseWriter, r *http.Request) {
 
 // stepDown transfers leadership.
 func (h *handler) stepDown(w http.ResponseWriter, r *http.Request) {
-	if _, err := h.node.TransferLeadership(r.Context(), caller(r), ""); err != nil {
+	// A single node of Vault steps down and becomes active again, so its clients expect success.
+	if _, err := h.node.TransferLeadership(r.Context(), caller(r), ""); err != nil && !errors.Is(err, fault.ErrOnlyNode) {
 		h.reject(w, err)
 		return
 	}

@@ -70,6 +70,11 @@ func (h *handler) respond(w http.ResponseWriter, asked *http.Request, r *core.Re
 		write(w, code, r.Data)
 		return
 	}
+	write(w, code, bodyOf(r))
+}
+
+// bodyOf returns a reply in its envelope.
+func bodyOf(r *core.Reply) any {
 	e := envelope{RequestID: r.RequestID, Data: r.Data, Warnings: r.Warnings, Auth: formatAuth(r.Auth), MountType: r.MountType,
 		LeaseID: r.LeaseID, LeaseDuration: int64(r.LeaseDuration / time.Second), Renewable: r.Renewable}
 	if r.Demand != nil {
@@ -81,10 +86,9 @@ func (h *handler) respond(w http.ResponseWriter, asked *http.Request, r *core.Re
 			r.Wrap.CreatedAt.UTC().Format(time.RFC3339Nano), r.Wrap.CreationPath, r.Wrap.WrappedAccessor}
 	}
 	if r.Data != nil && r.Form == engine.AtTop {
-		write(w, code, atTop(&e))
-		return
+		return atTop(&e)
 	}
-	write(w, code, &e)
+	return &e
 }
 
 func formatAuth(a *core.Auth) *authBlock {
