@@ -62,6 +62,8 @@ type config struct {
 	ClientKey  engine.Secret `json:"client_tls_key"`
 	// NewValues marks values that earlier releases store but would misread, so that they wait for the feature level.
 	NewValues bool `json:"new_values,omitempty"`
+	// LoginNames is set in mounts that were first configured at feature level 9 or later. See namesUsersByLogin.
+	LoginNames bool `json:"login_names,omitempty"`
 }
 
 // configResponse also has the settings that the record omits while they are false.
@@ -144,6 +146,8 @@ func writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
 			f.VaultNames = true
 			c.Warn("vault_names is on, because upndomain and userattr are both set: aliases are the values of userattr")
 		}
+		_, errLevel := engine.EncodeRecord(c, &config{LoginNames: true})
+		f.LoginNames = errLevel == nil
 	}
 	before := f.route
 	if err := q.apply(f); err != nil {
@@ -160,6 +164,7 @@ func writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
 	if f.BindDN != "" && f.BindPass == "" {
 		c.Warn("logins fail until you write bindpass, or an empty binddn")
 	}
+	f.warnOfUserNames(c)
 	if f.oldTLS() {
 		c.Warn("tls_min_version is below tls12, but connections still need TLS 1.2")
 	}

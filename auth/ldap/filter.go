@@ -3,6 +3,7 @@ package ldap
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/auth/ldap/wire"
@@ -80,4 +81,22 @@ func fill(filter engine.Text, values map[string]string) string {
 		}
 		return "("
 	})
+}
+
+// ignoresUserAttr reports whether userfilter finds users only by other attributes than userattr, so that nobody logs in with their alias.
+func (f *config) ignoresUserAttr() bool {
+	compared := comparison.FindAllStringSubmatch(f.userFilterBy(string(f.UserAttr), "{{.Username}}"), -1)
+	return f.UPNDomain == "" && !bool(f.TypedAlias) && !slices.ContainsFunc(compared, func(m []string) bool { return strings.EqualFold(m[1], string(f.UserAttr)) })
+}
+
+// namesUsersByLogin reports whether users/NAME means the typed name, and not the alias. Mounts of earlier releases keep the alias,
+// because their records may be named so.
+func (f *config) namesUsersByLogin() bool {
+	return bool(f.VaultNames && !f.TypedAlias) || f.LoginNames && f.ignoresUserAttr()
+}
+
+func (f *config) warnOfUserNames(c *engine.Call) {
+	if f != nil && f.ignoresUserAttr() && !f.namesUsersByLogin() {
+		c.Warn("users/NAME means the value of userattr here, not the login name that userfilter finds: to change that, write vault_names=true to config")
+	}
 }

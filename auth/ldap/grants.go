@@ -51,6 +51,7 @@ func checkUser(c *engine.Call, _ string, u *user) (err error) {
 	if err != nil {
 		return err
 	}
+	f.warnOfUserNames(c)
 	for i, name := range u.Groups {
 		if err := checkRecordName("group", name); err != nil {
 			return err

@@ -40,6 +40,7 @@ func (b *Backend) login(c *engine.Call, rule lockout.Rule, q *loginRequest) erro
 	if err != nil {
 		return err
 	}
+	attempt = attempt.Of(a.name)
 	// Bind even if the name has no entry, so that timing does not reveal which users exist.
 	p, err := engine.Work(c, bindAttempt{a.config, a.name, a.principal, engine.Secret(q.Password)}, b.authenticate)
 	switch {
@@ -139,9 +140,9 @@ func (p directoryUser) login(c *engine.Call, f *config, name string) (*engine.Lo
 	return l, nil
 }
 
-// recordName returns the user's name in users/: the alias without its domain, or in Vault the typed name.
+// recordName returns the user's name in users/: the alias without its domain, or the typed name.
 func (p directoryUser) recordName(f *config, typed string) string {
-	if f.VaultNames && !f.TypedAlias {
+	if f.namesUsersByLogin() {
 		return f.recordName(typed)
 	}
 	if at := strings.LastIndexByte(p.alias, '@'); at >= 0 && f.UPNDomain != "" && sameName(p.alias[at+1:])(string(f.UPNDomain)) {

@@ -1,13 +1,14 @@
 package ldap
 
 import (
+	"github.com/conclave-secrets/conclave/auth/lockout"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
 // Manifest implements manifest.Declarer.
-func (*Backend) Manifest(map[string]string) manifest.Manifest {
+func (*Backend) Manifest(options map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People, Accounts: "users/"}},
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People, Accounts: "users/", Locked: lockout.Locked(options)}},
 		Credentials: []manifest.Credential{
 			manifest.LoginToken("login"),
 			manifest.Configured("bind password or client key", manifest.Reconfigure,

@@ -2,6 +2,7 @@
 package lockout
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 
@@ -46,15 +47,27 @@ func Parse(options map[string]string) (l Rule, err error) {
 type failures struct {
 	Count int       `json:"count"`
 	Last  time.Time `json:"last"`
+	// User is the name to report, if the record's name is a hash. It is stored only with the lock, because a single failure may be
+	// a password that was typed as a name.
+	User string `json:"user,omitempty"`
 }
 
-func path(name string) engine.Path { return engine.Path{"failures", name} }
+const dir = "failures"
+
+func path(name string) engine.Path { return engine.Path{dir, name} }
 
 // An Attempt is a login of a name that is not locked. It ends with Fail or Succeed.
 type Attempt struct {
 	rule   Rule
 	name   string
 	before *failures // nil if there are no recent failures
+	user   string
+}
+
+// Of names the user, if the attempt's name is a hash.
+func (a Attempt) Of(user string) Attempt {
+	a.user = user
+	return a
 }
 
 // Begin rejects a locked name. It guards the count, so that two concurrent logins cannot both rely on the same value. For known,
@@ -68,7 +81,7 @@ func (l Rule) Begin(tx engine.Tx, name string, known bool) (Attempt, error) {
 	if found, err := engine.GetJSON(tx, path(name), f); err != nil || !found {
 		return a, err
 	}
-	if f.Count >= l.threshold && !l.forgotten(f, tx.Now()) {
+	if l.locks(f, tx.Now()) {
 		return a, &auth.CredentialError{Kind: auth.Locked, Text: "permission denied: too many logins have failed, try again later",
 			Why: "the name is locked", Known: known}
 	}
@@ -89,6 +102,11 @@ func (a Attempt) Fail(c *engine.Call, refusal error) error {
 	if err != nil {
 		return err
 	}
+	if next.User = a.user; next.Count >= a.rule.threshold {
+		if named, err := engine.EncodeRecord(c, next); err == nil { // it needs feature level 9
+			value = named
+		}
+	}
 	if err := c.PutExpiring(path(a.name), value, max(a.rule.window, a.rule.duration)); err != nil {
 		return err
 	}
@@ -106,6 +124,33 @@ func (a Attempt) Succeed(tx engine.Tx) error {
 
 // Forget unlocks a name.
 func Forget(tx engine.Tx, name string) error { return tx.DeleteRecord(path(name)) }
+
+// Locked returns a function that lists the locked names of a mount with these options, for its manifest.
+func Locked(options map[string]string) func(*engine.Call) ([]string, error) {
+	return func(c *engine.Call) (locked []string, _ error) {
+		l, err := Parse(options)
+		if err != nil || l.off {
+			return nil, err
+		}
+		for name, err := range engine.RecordsIn(c, engine.Path{dir}) {
+			var f failures
+			if err == nil {
+				_, err = engine.GetJSON(c, path(name), &f)
+			}
+			if err != nil {
+				return nil, err
+			}
+			if l.locks(&f, c.Now()) {
+				locked = append(locked, cmp.Or(f.User, name))
+			}
+		}
+		return locked, nil
+	}
+}
+
+func (l Rule) locks(f *failures, now time.Time) bool {
+	return f.Count >= l.threshold && !l.forgotten(f, now)
+}
 
 // forgotten reports whether f no longer counts, because its window or its lock is over.
 func (l Rule) forgotten(f *failures, now time.Time) bool {

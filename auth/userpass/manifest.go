@@ -1,6 +1,7 @@
 package userpass
 
 import (
+	"github.com/conclave-secrets/conclave/auth/lockout"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/cutover"
@@ -8,9 +9,9 @@ import (
 )
 
 // Manifest implements manifest.Declarer.
-func (*Backend) Manifest(map[string]string) manifest.Manifest {
+func (*Backend) Manifest(options map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People, Accounts: "users/", Local: true, Passwords: true}},
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People, Accounts: "users/", Local: true, Passwords: true, Locked: lockedUsers(options)}},
 		Credentials: []manifest.Credential{
 			manifest.LoginToken("login"),
 			{Name: issued.Invitation, Routes: []string{"invite"},
@@ -37,3 +38,18 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 
 // Outward implements engine.Outward.
 func (b *Backend) Outward() []engine.Staying { return manifest.Outward(b) }
+
+// lockedUsers leaves out locked names that have no user, as Vault does.
+func lockedUsers(options map[string]string) func(*engine.Call) ([]string, error) {
+	return func(c *engine.Call) (locked []string, _ error) {
+		names, err := lockout.Locked(options)(c)
+		for _, name := range names {
+			if _, u, err := users.Find(c, name); err != nil {
+				return nil, err
+			} else if u != nil {
+				locked = append(locked, name)
+			}
+		}
+		return locked, err
+	}
+}

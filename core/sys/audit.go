@@ -1,24 +1,12 @@
 package sys
 
 import (
-	"encoding/json"
-	"maps"
-	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
 )
-
-// auditDevice describes an audit sink in Vault's format.
-type auditDevice struct {
-	Type        string            `json:"type"`
-	Description string            `json:"description"`
-	Options     map[string]string `json:"options"`
-	Path        string            `json:"path"`
-	Local       bool              `json:"local"`
-}
 
 type auditPath struct {
 	Path string `path:"path" doc:"the name of a sink"`
@@ -43,7 +31,7 @@ type auditAnchor struct {
 	Time time.Time  `json:"time"`
 }
 
-// auditRoutes show the responding node's audit sinks, and the anchors of all nodes' audit logs. They change nothing: sinks are
+// auditRoutes show the responding node's audit sinks, and the anchors of all nodes' audit logs. They change no sink: those are
 // set in each node's configuration, so that no token can turn auditing off, whatever its permissions.
 func auditRoutes() []engine.Route {
 	return engine.Each([]engine.Route{
@@ -60,29 +48,15 @@ func auditRoutes() []engine.Route {
 		core.NewRoute(
 			engine.Route{Verb: engine.VerbRead, Path: "audit/anchors", Summary: "List the anchors (replicated head hashes) of all nodes' audit logs."},
 			listAnchors),
-		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "audit/{path...}", Sudo: true,
-			Summary: "Not supported: audit sinks are set in each node's configuration."},
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "audit/{path...}", Sudo: true, Writes: true,
+			Summary: "Accept an audit device of Vault as a name for the audit log, which is always on. It adds no sink."},
 			enableAudit),
-		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: "audit/{path...}", Sudo: true,
-			Summary: "Not supported: audit sinks are set in each node's configuration."},
+		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: "audit/{path...}", Sudo: true, Writes: true,
+			Summary: "Remove an audit device that was enabled through the API. The audit log and its sinks stay on."},
 			disableAudit),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "audit-hash/{path...}",
 			Summary: "Hash a value as earlier releases did, before audit hashes depended on the path."}, hashForAudit),
 	}, atTop)
-}
-
-func listAudit(c *core.Call, _ *struct{}) (*engine.Object, error) {
-	out := engine.Object{}
-	for _, sink := range c.AuditSinks() {
-		options := map[string]string{"strictness": sink.Strictness.String()}
-		maps.Copy(options, sink.Options)
-		raw, err := json.Marshal(auditDevice{Type: sink.Type, Options: options, Path: sink.Name + "/"})
-		if err != nil {
-			return nil, err
-		}
-		out[sink.Name+"/"] = raw
-	}
-	return &out, nil
 }
 
 func listAnchors(c *core.Call, _ *struct{}) (*auditAnchors, error) {
@@ -99,26 +73,17 @@ func listAnchors(c *core.Call, _ *struct{}) (*auditAnchors, error) {
 	return out, nil
 }
 
-func enableAudit(*core.Call, *auditPath) (*none, error) {
-	return nil, &engine.InvalidError{Why: "cannot enable audit device via API; use declarative configuration"}
-}
-
-// disableAudit succeeds only if there is nothing to disable, as a repeated delete does in Vault.
-func disableAudit(c *core.Call, r *auditPath) (*none, error) {
-	for _, sink := range c.AuditSinks() {
-		if sink.Name == strings.Trim(r.Path, "/") {
-			return nil, &engine.InvalidError{Why: "cannot disable audit device via API; use declarative configuration"}
-		}
-	}
-	c.Warn("nothing was disabled: this node has no such audit sink, and sinks are set in each node's configuration")
-	return nil, nil
-}
-
 func hashForAudit(c *core.Call, r *auditHashRequest) (*auditHash, error) {
 	if r.Input == nil || *r.Input == "" {
 		return nil, &engine.InvalidError{Why: `the "input" parameter is empty`}
 	}
-	hash, err := c.AuditHash(r.Path, string(*r.Input))
+	sink := r.Path
+	if e, err := auditDevices.Get(c.Mounts.Tx, r.name()); err != nil {
+		return nil, err
+	} else if e != nil {
+		sink = sinkOfType(c, e.Device.Type)
+	}
+	hash, err := c.AuditHash(sink, string(*r.Input))
 	if err != nil {
 		return nil, err
 	}

@@ -62,7 +62,7 @@ func clusterFeature() manifest.Manifest {
 			manifest.Configures:                         {"adopt", "config/names", "members", "rewrap", "rotate"},
 			manifest.Configures | manifest.CallsMembers: {"rekey", "rotate/root", "peer-unseal"},
 			manifest.Issues:                             {"generate-root", "generate-root-token"},
-			manifest.Other:                              {"config", "internal", "key-status", "namespaces", "plugins", "tools", "version-history"},
+			manifest.Other:                              {"config", "internal", "key-status", "locked-users", "namespaces", "plugins", "tools", "version-history"},
 		},
 		Jobs:  []manifest.Job{jobs.DataKey, jobs.Rewrap, jobs.GossipKey, jobs.ClusterCA, jobs.Version},
 		Paths: []manifest.Path{},
@@ -183,10 +183,13 @@ func auditFeature() manifest.Manifest {
 	return manifest.Manifest{
 		Name:        "audit log",
 		Credentials: []manifest.Credential{},
-		Data:        []manifest.Data{spaces("the anchors of audit logs", manifest.External, txn.SpaceAnchor)},
-		Routes:      manifest.Routes{manifest.Configures: {"audit", "config/auditing"}, manifest.Other: {"audit-hash"}},
-		Jobs:        []manifest.Job{},
-		Paths:       []manifest.Path{},
+		Data: []manifest.Data{
+			spaces("the anchors of audit logs", manifest.External, txn.SpaceAnchor),
+			spaces("audit devices that were enabled through the API", manifest.Content, txn.SpaceDevice),
+		},
+		Routes: manifest.Routes{manifest.Configures: {"audit", "config/auditing"}, manifest.Other: {"audit-hash"}},
+		Jobs:   []manifest.Job{},
+		Paths:  []manifest.Path{},
 	}
 }
 

@@ -2,7 +2,10 @@ package sys
 
 import (
 	"fmt"
+	"slices"
 
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -49,4 +52,61 @@ func (l *lockoutConfig) apply(row *storev1.Mount, login manifest.Login) error {
 
 func showLockout(row *storev1.Mount) lockoutData {
 	return lockoutData{row.Options["lockout_threshold"], row.Options["lockout_duration"], row.Options["lockout_counter_reset"], row.Options["lockout_disable"]}
+}
+
+type lockedUsersRequest struct {
+	Accessor engine.Text `json:"mount_accessor" doc:"only the auth method with this accessor"`
+}
+
+type lockedUsers struct {
+	Namespaces []lockedInNamespace `json:"by_namespace" doc:"empty, or one entry for the root namespace"`
+	Total      int                 `json:"total" doc:"the number of locked users"`
+}
+
+type lockedInNamespace struct {
+	ID     string          `json:"namespace_id"`
+	Path   string          `json:"namespace_path"`
+	Count  int             `json:"counts"`
+	Mounts []lockedInMount `json:"mount_accessors"`
+}
+
+type lockedInMount struct {
+	Accessor string   `json:"mount_accessor"`
+	Count    int      `json:"counts"`
+	Names    []string `json:"alias_identifiers"`
+}
+
+func lockedUserRoutes() []engine.Route {
+	return []engine.Route{core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "locked-users",
+		Summary: "List the users who are locked out after failed logins. auth/MOUNT/users/NAME/unlock unlocks one."}, listLockedUsers)}
+}
+
+func listLockedUsers(c *core.Call, r *lockedUsersRequest) (*lockedUsers, error) {
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	denied, err := deny.For(&c.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	root := lockedInNamespace{ID: "root"}
+	for _, m := range table.ByPath {
+		login := m.Manifest.Login
+		if login.Locked == nil || r.Accessor != "" && string(r.Accessor) != m.Row.Accessor || denied.List(m.Path+login.Accounts) {
+			continue
+		}
+		names, err := login.Locked(c.Mounts.Call(c.Context, m))
+		if err != nil {
+			return nil, err
+		}
+		if names = slices.DeleteFunc(names, func(name string) bool { return denied.Read(m.Path + login.Accounts + name) }); len(names) > 0 {
+			slices.Sort(names)
+			root.Mounts, root.Count = append(root.Mounts, lockedInMount{m.Row.Accessor, len(names), names}), root.Count+len(names)
+		}
+	}
+	if root.Count == 0 {
+		return &lockedUsers{Namespaces: []lockedInNamespace{}}, nil
+	}
+	return &lockedUsers{[]lockedInNamespace{root}, root.Count}, nil
 }

@@ -64,7 +64,28 @@ func pluginRoutes() []engine.Route {
 				}
 				return &pluginData{Name: r.Name, Builtin: true, Status: "supported"}, nil
 			}),
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "plugins/reload/backend", Parallel: true,
+			Summary: "No effect: plug-ins are built in, and their settings apply at once."}, reloadPlugins),
 	}
+}
+
+type reloadRequest struct {
+	Plugin engine.Text    `json:"plugin" doc:"the plug-in to reload"`
+	Mounts engine.Strings `json:"mounts" doc:"the mounts to reload"`
+	_      struct{}       `accept:"scope"`
+}
+
+type reloadResponse struct {
+	ID string `json:"reload_id" doc:"empty, because nothing is reloaded"`
+}
+
+// reloadPlugins exists because Terraform's provider reloads a transit mount after it has set the size of its cache.
+func reloadPlugins(c *core.Call, r *reloadRequest) (*reloadResponse, error) {
+	if r.Plugin == "" && len(r.Mounts) == 0 {
+		return nil, &engine.InvalidError{Why: "plugin or mounts must be provided"}
+	}
+	c.Warn("nothing was reloaded: plug-ins are built in, and their settings apply at once")
+	return &reloadResponse{}, nil
 }
 
 // mountablePlugins returns all plug-ins but those of the fixed mounts.

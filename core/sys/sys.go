@@ -23,14 +23,14 @@ type Backend struct{}
 
 func (Backend) Type() string { return "system" }
 
-func (Backend) Summary() string { return "administration of the cluster" }
+func (Backend) Summary() string { return "the system backend, which administers the cluster" }
 
 func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 	var all []engine.Route
 	for _, table := range [][]engine.Route{
 		policyRoutes(), passwordRoutes(), mountRoutes(), capabilityRoutes(), wrappingRoutes(), leaseRoutes(),
 		policyExplainRoutes(), rotateRoutes(), ceremonyRoutes(), peerUnsealRoutes(), counterRoutes(), openapiRoutes(),
-		auditRoutes(), quotaRoutes(), pluginRoutes(), tools.Routes("tools/"), versionRoutes(), scheduleRoutes(), memberRoutes(),
+		auditRoutes(), lockedUserRoutes(), quotaRoutes(), pluginRoutes(), tools.Routes("tools/"), versionRoutes(), scheduleRoutes(), memberRoutes(),
 		nameRoutes(), uiRoutes(), headerRoutes(), unsupportedRoutes(), identityRoutes(), factorRoutes(), matchRoutes(),
 		oversight.Routes(), incidents.Routes(), reviews.Routes(),
 		approvalroutes.Routes(), partnerroutes.Routes(),

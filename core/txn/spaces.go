@@ -56,6 +56,7 @@ const (
 	SpaceSpent    fsm.Space = 0x36 // MFA codes and passkey challenges that were used, by keyed hash
 	SpaceRevoked  fsm.Space = 0x34 // periods in which credentials issued by an identity or token are revoked
 	SpaceReview   fsm.Space = 0x39 // decisions of access reviews, by keyed hash; feature level 9
+	SpaceDevice   fsm.Space = 0x3a // audit devices that were enabled through the API, by keyed hash; feature level 9
 )
 
 // This table fails to compile if two spaces have the same number.
@@ -68,6 +69,7 @@ var _ = map[fsm.Space]bool{
 	SpaceSpent:   true,
 	SpaceRevoked: true,
 	SpaceReview:  true,
+	SpaceDevice:  true,
 }
 
 // The records of SpaceAuthority have fixed keys. The numbers are part of the format on disk, so a new one comes

@@ -77,6 +77,8 @@ type Login struct {
 	Local bool
 	// Passwords means that the mount stores passwords, and locks out users who fail to log in.
 	Passwords bool
+	// Locked, if set, lists the users who are locked out. Writing Accounts + "NAME/unlock" unlocks one.
+	Locked func(*engine.Call) ([]string, error)
 	// ByRole means that a login is known by the name of its role, because its alias is a credential.
 	ByRole bool
 	// OtherNames, if set, returns further names of a login from its metadata. mount is the mount's name, such as "kubernetes/".

@@ -92,6 +92,7 @@ func features(t *testing.T) []feature {
 		{8, `POST sys/incidents/1/confirm {"steps": "1"}`},
 		{8, `POST auth/userpass/users/shared {"disable_password_change": true}`},
 		{8, `POST auth/userpass/users/migrated {"cutover": true}`},
+		{9, `POST sys/audit/named {"type": "file"}`},
 		{8, `POST sys/mounts/ssh {"type": "ssh"}`},
 		{9, `POST ssh/roles/unstored {"allow_user_certificates": true, "no_store": true}`},
 		{9, `POST ssh/revoke {"key_id": "gone"}`},
