@@ -1,6 +1,8 @@
 package approle
 
 import (
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth"
@@ -55,6 +57,55 @@ func (r *role) retireSecretID(tx engine.Tx, name, id string) error {
 		return err
 	}
 	return cutover.SecretID(name, hash).Put(tx)
+}
+
+// destroyWaiting bars a secret ID that is unknown here, and then its accessor, so that it is no longer listed. The first tombstone is
+// committed before the source is queried, so that a revocation works while the source is down.
+func (r *role) destroyWaiting(c *engine.Call, name, id string) error {
+	source, err := r.source(c, name)
+	if err != nil {
+		return err
+	}
+	if source == nil || trimmed(id) == "" || len(id) > maxIDBytes {
+		return r.retireSecretID(c, name, id)
+	}
+	hash, err := c.Hash(trimmed(id))
+	if err != nil {
+		return err
+	}
+	if retired, err := cutover.SecretID(name, hash).Exists(c); err != nil {
+		return err
+	} else if !retired {
+		c.Again()
+		return cutover.SecretID(name, hash).Put(c)
+	}
+	there, err := source.LookUp(c, name, trimmed(id))
+	if errors.As(err, new(*auth.UnavailableError)) {
+		c.Warn("The secret ID no longer works here. Its accessor may still be listed, because the source of the cut-over did not respond.")
+		return nil
+	}
+	if err != nil || there == nil || !isAccessor(there.Accessor) {
+		return err
+	}
+	return cutover.Accessor(name, there.Accessor).Put(c)
+}
+
+// waitingAccessors returns the accessors, after a name, of the secret IDs that may still come from the source. It fails while the source
+// is down, because a caller who destroys all that are listed must not miss any.
+func (r *role) waitingAccessors(c *engine.Call, name, after string) ([]string, error) {
+	source, err := r.source(c, name)
+	if err != nil || source == nil {
+		return nil, err
+	}
+	there, err := source.ListAccessors(c, name)
+	if err != nil {
+		return nil, err
+	}
+	retired, err := engine.RecordNames(c, cutover.Accessors(name))
+	return slices.DeleteFunc(slices.Clone(there), func(accessor string) bool {
+		_, found := slices.BinarySearch(retired, accessor)
+		return found || accessor <= after || !isAccessor(accessor)
+	}), err
 }
 
 // retireAccessor bars a secret ID that is unknown here from coming from the source. It returns false if that changes nothing. It

@@ -26,8 +26,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("the accessors of secret IDs", manifest.External, "accessor"),
 		),
 		Routes: manifest.Routes{
-			manifest.Configures:                  {"role", "role/+/secret-id/destroy", "config", "tidy"},
-			manifest.Configures | manifest.Calls: {"cutover"},
+			manifest.Configures:                  {"role", "config", "tidy"},
+			manifest.Configures | manifest.Calls: {"cutover", "role/+/secret-id/destroy", "list role/+/secret-id"},
 			manifest.Issues:                      {"write role/+/secret-id", "role/+/custom-secret-id"},
 			manifest.Other | manifest.Calls:      {"role/+/secret-id/lookup", "role/+/secret-id-accessor/lookup"},
 			manifest.Issues | manifest.Calls:     {"login"},

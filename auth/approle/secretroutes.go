@@ -2,6 +2,8 @@ package approle
 
 import (
 	"cmp"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth"
@@ -34,12 +36,25 @@ type listAccessorsRequest struct {
 	engine.PageRequest
 }
 
+// listAccessors includes the secret IDs that have not moved yet, because they can log in too.
 func listAccessors(c *engine.Call, q *listAccessorsRequest) (*engine.ListAnswer, error) {
-	_, r, err := roles.Need(c, q.Name, "")
+	name, r, err := roles.Need(c, q.Name, "")
 	if err != nil {
 		return nil, err
 	}
-	return q.List(c, accessorsOf(r.UID), "secret id")
+	waiting, err := r.waitingAccessors(c, name, string(q.After))
+	if err != nil {
+		return nil, err
+	}
+	list, err := q.List(c, accessorsOf(r.UID), "secret id")
+	if len(waiting) == 0 || err != nil && !errors.As(err, new(*engine.NotFoundError)) {
+		return list, err
+	}
+	all := slices.Compact(slices.Sorted(slices.Values(append(waiting, list.Keys...))))
+	if q.Limit > 0 && int(q.Limit) < len(all) {
+		all = all[:q.Limit]
+	}
+	return &engine.ListAnswer{Keys: all}, nil
 }
 
 type generateRequest struct {
@@ -182,7 +197,7 @@ func destroy(c *engine.Call, q *secretIDRequest) (*struct{}, error) {
 	case err != nil:
 		return nil, err
 	case s == nil:
-		return nil, r.retireSecretID(c, name, string(q.SecretID))
+		return nil, r.destroyWaiting(c, name, string(q.SecretID))
 	}
 	return nil, s.remove(c)
 }

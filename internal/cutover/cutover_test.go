@@ -57,6 +57,8 @@ func (r *rig) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 		fmt.Fprintf(w, `{"cluster_id":"%t"}`, r.replaced.Load())
 	case route == "lookup-self", route == "revoke-self":
 		fmt.Fprint(w, `{}`)
+	case q.URL.Query().Has("list"):
+		fmt.Fprintf(w, `{"data":{"keys":["z-unused",%q]}}`, accessor)
 	case route == "destroy":
 		r.destroyed.Add(1)
 		w.WriteHeader(http.StatusNoContent)
@@ -307,4 +309,41 @@ func TestInvalidSettings(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A role's list has each secret id that can log in, whether it has moved or not, and no other.
+func TestListIncludesWaiting(t *testing.T) {
+	list := authtest.Request{Verb: engine.VerbList, Path: "role/app/secret-id"}
+	lists := func(r *rig, page, want string) {
+		t.Helper()
+		q := list
+		q.Body = page
+		if got := fmt.Sprint(r.must(q).Data); got != "&{["+want+"]}" {
+			t.Errorf("page %s: got %s, want %s", page, got, want)
+		}
+	}
+	byValue := write("role/app/secret-id/destroy", `{"secret_id":"`+credential+`"}`)
+	byAccessor := write("role/app/secret-id-accessor/destroy", `{"secret_id_accessor":"`+accessor+`"}`)
+	for _, destroy := range []authtest.Request{byValue, byAccessor} {
+		for _, moved := range []bool{false, true} {
+			r := newRole(t, "")
+			if moved {
+				r.must(r.login)
+			}
+			lists(r, `{}`, accessor+" z-unused")
+			lists(r, `{"limit":1}`, accessor)
+			lists(r, `{"after":"`+accessor+`"}`, "z-unused")
+			r.must(destroy)
+			lists(r, `{}`, "z-unused")
+			r.rejected("after it was destroyed")
+		}
+	}
+	r := newRole(t, "")
+	r.down.Store(true)
+	if _, err := r.do(list); !errors.As(err, new(*auth.UnavailableError)) {
+		t.Errorf("while the source is down, the list returns %v, want an unavailable source", err)
+	}
+	r.must(byValue)
+	r.down.Store(false)
+	r.rejected("after it was destroyed while the source was down")
 }

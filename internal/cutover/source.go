@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth/platform"
@@ -18,10 +19,14 @@ const system = "the source of the cut-over"
 // connections is shared by all mounts, so that its limit applies to the source as a whole.
 var connections platform.Client
 
-// send sends a request to the source, and decodes a response with status 200 into out. Without a body it is a GET.
+// send sends a request to the source, and decodes a response with status 200 into out. Without a body it is a GET, which lists a
+// path that ends in a slash.
 func (s Source) send(ctx context.Context, path string, token engine.Secret, body map[string]string, out any) (status int, err error) {
 	q := platform.Request{System: system, Method: http.MethodGet, URL: s.Address + (&url.URL{Path: "/v1/" + path}).EscapedPath(), CA: s.CA,
 		Header: http.Header{"X-Vault-Request": {"true"}}}
+	if strings.HasSuffix(path, "/") {
+		q.URL += "?list=true"
+	}
 	if token != "" {
 		q.Header.Set("X-Vault-Token", string(token))
 	}
@@ -164,20 +169,39 @@ func (s *Source) Destroy(c *engine.Call, role, id string) error {
 	return err
 }
 
+type listQuestion struct {
+	source Source
+	role   string
+}
+
+// ListAccessors returns the accessors of a role's secret IDs at the source, through engine.Ask. The caller must not modify them.
+func (s *Source) ListAccessors(c *engine.Call, role string) ([]string, error) {
+	return engine.Ask(c, listQuestion{*s, role}, func(ctx context.Context, q listQuestion) ([]string, error) {
+		var response struct{ Data struct{ Keys []string } }
+		err := q.source.sendToRole(ctx, q.role, "secret-id/", nil, &response)
+		return response.Data.Keys, err
+	})
+}
+
 func askSecret(ctx context.Context, q secretQuestion) (*Secret, error) {
 	var response struct{ Data *Secret }
-	s, role := q.source, "auth/"+q.source.Mount+"/role/"+q.role+"/"
-	status, err := s.send(ctx, role+q.route, s.Token, map[string]string{q.field: string(q.value)}, &response)
+	if err := q.source.sendToRole(ctx, q.role, q.route, map[string]string{q.field: string(q.value)}, &response); err != nil {
+		return nil, err
+	}
+	return response.Data, nil
+}
+
+// sendToRole sends a request with the cut-over's token. It leaves out unchanged if the source lacks the role or the item.
+func (s Source) sendToRole(ctx context.Context, name, route string, body map[string]string, out any) error {
+	role := "auth/" + s.Mount + "/role/" + name + "/"
+	status, err := s.send(ctx, role+route, s.Token, body, out)
 	if err != nil { // Vault also responds with 500 if the role does not exist
 		if status, roleErr := s.send(ctx, role+"bind-secret-id", s.Token, nil, &struct{}{}); roleErr == nil && status == http.StatusNotFound {
-			return nil, nil
+			return nil
 		}
 	}
 	if err == nil && (status == http.StatusForbidden || status == http.StatusUnauthorized) {
 		err = platform.Unavailable(system, "it rejects the cut-over's token; an administrator must start the cut-over again")
 	}
-	if err != nil {
-		return nil, err
-	}
-	return response.Data, nil
+	return err
 }

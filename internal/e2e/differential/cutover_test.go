@@ -154,6 +154,32 @@ func TestCutover(t *testing.T) {
 		expect(p.vault, 200, approleLogin, kept)
 	})
 
+	t.Run("destroy all that are listed", func(t *testing.T) {
+		p := p.in(t)
+		const role = "auth/team/approle/role/leaked"
+		p.migrated(role, object{"role_id": "leaked-id"})
+		p.same("LIST", role+"/secret-id", nil)
+		var logins []object
+		for _, s := range []server{p.vault, p.vault, p.vault, p.conclave} {
+			logins = append(logins, object{"role_id": "leaked-id", "secret_id": s.write(role+"/secret-id", nil).text("secret_id")})
+		}
+		expect(p.conclave, 200, approleLogin, logins[0])
+		p.conclave.write(role+"/secret-id/destroy", object{"secret_id": logins[1]["secret_id"]})
+		listed := p.conclave.must("LIST", role+"/secret-id", nil).Data["keys"].([]any)
+		if len(listed) != 3 {
+			t.Errorf("listed: %v, want one that has moved, one that has not, and one from here", listed)
+		}
+		for _, accessor := range listed {
+			p.conclave.write(role+"/secret-id-accessor/destroy", object{"secret_id_accessor": accessor})
+		}
+		for _, login := range logins {
+			expect(p.conclave, 400, approleLogin, login)
+		}
+		if r := p.conclave.try("LIST", role+"/secret-id", nil); r.Status != http.StatusNotFound {
+			t.Errorf("after all were destroyed, the list has %v, status %d", r.Data, r.Status)
+		}
+	})
+
 	t.Run("restrictions at the source", func(t *testing.T) {
 		p := p.in(t)
 		entity := func(name string) string {

@@ -358,6 +358,7 @@ func (o *cutover) writePolicy(ctx context.Context) error {
 		}
 		roles := "auth/" + m.SourceMount + "/role/+/"
 		allow("read", roles+"bind-secret-id") // shows whether a role exists
+		allow("list", roles+"secret-id")
 		allow("update", roles+"secret-id/lookup")
 		allow("update", roles+"secret-id-accessor/lookup")
 		if !m.KeepLimited {
