@@ -58,7 +58,11 @@ func (p *pass) extraIdentities(d directories) {
 				}
 			case to.Type == "" && len(to.Policies)+len(to.Metadata)+len(d.to.parents[to.ID]) == 0:
 			case slices.ContainsFunc(to.Aliases, migrated), to.Type == "internal" && hasSourceMember(d, to):
-				p.extra(path, kind.name)
+				if fitsPath(to.Name) {
+					p.extra(path, kind.name)
+				} else {
+					p.extra("identity/"+kind.name+"/id/"+to.ID, kind.name+", named "+to.Name)
+				}
 			}
 		}
 	}

@@ -114,6 +114,9 @@ func (p *pass) identity(ctx context.Context, kind string, from, to *identity, se
 	path := byName
 	send["metadata"], send["policies"] = orEmpty(from.Metadata), append([]string{}, from.Policies...)
 	if to == nil {
+		if !fitsPath(from.Name) {
+			path, send["name"] = "identity/"+kind, from.Name
+		}
 		p.keepID(send, "import_id", from.ID)
 	} else {
 		path, send["name"] = "identity/"+kind+"/id/"+to.ID, from.Name
@@ -145,6 +148,12 @@ func (p *pass) identity(ctx context.Context, kind string, from, to *identity, se
 		}
 		return err
 	})
+}
+
+// fitsPath reports whether a name can be the end of a path. One such as /shop/ops cannot.
+func fitsPath(name string) bool {
+	_, err := engine.ParsePath(name, 0)
+	return err == nil
 }
 
 func orEmpty(m map[string]string) map[string]string {

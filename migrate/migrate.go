@@ -7,7 +7,8 @@
 // A login gets no more from the cluster than from the source. So restrictions are copied before roles, and a role whose logins would
 // get more is held back (access.go).
 //
-// A pass visits everything in the source. The first one copies, and the second one compares. Start reading at Run.
+// A pass visits everything in the source. The first one copies, and the second one compares. A survey then names the data that
+// neither has visited (survey.go). Start reading at Run.
 package migrate
 
 import (
@@ -75,12 +76,20 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	o.root = slices.Contains(self.Policies, "root")
 	seen, done := digestsFor(ctx, o, clusterID)
 	defer done()
+	o.Source.asked.Clear()
 	all := newReport()
 	if err := prune(ctx, o, all); err != nil {
 		return nil, err
 	}
 	for _, stage := range []stage{(*pass).visit, (*pass).visitQuotas} { // quotas would slow the copy and the comparison
 		report, err := copyAndCompare(ctx, o, seen, stage)
+		if err != nil {
+			return nil, err
+		}
+		all.include(report)
+	}
+	if !o.skipSecrets {
+		report, err := runPass(ctx, o, seen, (*pass).survey)
 		if err != nil {
 			return nil, err
 		}
@@ -193,6 +202,7 @@ func (p *pass) visit(ctx context.Context) error {
 		}
 	}
 	p.identityTokens(ctx)
+	p.auditedHeaders(ctx)
 	p.remainders(ctx)
 	return nil
 }

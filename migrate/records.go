@@ -194,6 +194,9 @@ func (p *pass) record(ctx context.Context, r row, path string, f form, logins *a
 	if err != nil || equal {
 		return false, err
 	}
+	if !absent {
+		delete(send, r.once)
+	}
 	if absent {
 		// The cluster's defaults apply to unset fields. False and 0 are sent, because a default may be true or a limit.
 		maps.DeleteFunc(send, func(name string, value any) bool {

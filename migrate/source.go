@@ -43,6 +43,8 @@ type Source struct {
 	mu       sync.Mutex // guards what follows
 	next     time.Time  // no request starts before it
 	answered time.Time  // time of the last request that was not rate limited
+
+	asked sync.Map // the directories and settings that this run has requested, which the survey skips
 }
 
 // NewTransport returns a Source.Transport with a few connections. It uses HTTP/1.1, which is cheaper for both sides.
@@ -65,7 +67,8 @@ var errAbsent = errors.New("there is nothing at the path")
 var (
 	errDenied = &Finding{State: Denied, Why: "the source's token lacks permission for it",
 		Next: "Use a token with that permission, or use --only to select what this one can list and read."}
-	errGarbled = &Finding{State: Failed, Why: "the source's response does not match Vault's API", Next: "Copy it manually."}
+	errRejected = unanswered(http.StatusBadRequest)
+	errGarbled  = &Finding{State: Failed, Why: "the source's response does not match Vault's API", Next: "Copy it manually."}
 )
 
 // A listing is the response to a list request.
@@ -73,9 +76,11 @@ type listing struct {
 	Keys []string `json:"keys"`
 }
 
+const listQuery = "list=true"
+
 // list lists a directory. A missing directory is empty.
 func (s *Source) list(ctx context.Context, dir string) (l listing, err error) {
-	if err = s.get(ctx, dir, "list=true", &l); errors.Is(err, errAbsent) {
+	if err = s.get(ctx, dir, listQuery, &l); errors.Is(err, errAbsent) {
 		err = nil
 	}
 	return l, err
@@ -87,6 +92,9 @@ func (s *Source) read(ctx context.Context, path string, data any) error {
 
 // get reads a path, and decodes the response's data.
 func (s *Source) get(ctx context.Context, path, query string, data any) error {
+	if query == listQuery || strings.Contains(path, "config") {
+		s.asked.Store(strings.TrimSuffix(path, "/"), true)
+	}
 	body, err := s.request(ctx, path, query, s.Namespace)
 	if err != nil {
 		return err
@@ -95,6 +103,11 @@ func (s *Source) get(ctx context.Context, path, query string, data any) error {
 		return errGarbled
 	}
 	return nil
+}
+
+func (s *Source) wasAsked(path string) bool {
+	_, asked := s.asked.Load(path)
+	return asked
 }
 
 // clusterID returns the source's cluster ID, and also checks that the address is that of an unsealed server.
@@ -186,6 +199,8 @@ func checkStatus(got *http.Response, body []byte) error {
 		return errAbsent
 	case code == http.StatusForbidden, code == http.StatusUnauthorized:
 		return errDenied
+	case code == http.StatusBadRequest:
+		return errRejected
 	case code/100 == 3:
 		if to, err := got.Location(); err == nil && to.Host != got.Request.URL.Host {
 			return &SourceError{Why: "the source redirects to " + to.Scheme + "://" + to.Host, Next: "If that is its active node, pass it with --source."}

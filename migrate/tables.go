@@ -3,7 +3,11 @@ package migrate
 import (
 	"context"
 	"maps"
+	"net/url"
+	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/format/dsn"
 )
 
 // A row says how to copy the records in one directory of a mount, or one record.
@@ -29,6 +33,8 @@ type row struct {
 	restricts bool
 	// later is a field that the cluster accepts only together with a secret, so it is neither sent nor compared.
 	later string
+	// once is a secret that is sent only when the record is created, because the cluster may have rotated it since.
+	once string
 	// lacks describes what the source does not export, and what to do; "": nothing.
 	lacks func(f fields) (why, next string)
 	// custom copies a record that is not read and written at its own path.
@@ -87,20 +93,19 @@ var tables = map[string][]row{
 		{path: "config/sts/", stays: "Conclave assumes no roles in other AWS accounts", next: "Check that logins from those accounts work."}},
 	"auth/gcp":   {{path: "config", kind: Settings, restricts: true}, roles("role/")},
 	"auth/azure": {{path: "config", kind: Settings, shape: withoutDelays}, roles("role/")},
-	"pki":        pkiRows,
+	"pki":        slices.Concat(pkiRows, []row{autoTidy}),
 	"ssh":        sshRows,
 	"aws":        awsRows,
 	"kubernetes": kubernetesRows,
 	"ldap":       ldapRows,
 	"database": {
-		{path: "config/", kind: Settings, shape: flatConnection, first: func() fields { return fields{"verify_connection": false} },
-			lacks: always("the source does not export database passwords",
-				"Set it: 'conclave write database/config/NAME password=- verify_connection=true'.")},
+		{path: "config/", kind: Settings, shape: flatConnection, once: "password", first: func() fields { return fields{"verify_connection": false} },
+			lacks: databasePassword},
 		{path: "roles/", kind: Roles},
 		{path: "static-roles/", stays: "two stores that rotate one password would lock out each other's applications",
 			next: "When its applications move, delete the role at the source and write it here."},
 	},
-	"transit": {{path: "config/keys", kind: Settings}, {path: "keys/", kind: Secrets, custom: (*pass).transitKey}},
+	"transit": {{path: "config/keys", kind: Settings}, {path: "cache-config", kind: Settings}, {path: "keys/", kind: Secrets, custom: (*pass).transitKey}},
 	"totp":    {{path: "keys/", stays: "the source does not export TOTP keys", next: "Enrol the account again, with a key that you create here."}},
 	"pki-external-ca": {
 		{path: "config/acme-account/", stays: "the source does not export the keys of ACME accounts",
@@ -136,7 +141,7 @@ var notMigrated = []row{
 	{path: "sys/namespaces/", stays: "Conclave has no namespaces", next: "Migrate each with --source-namespace, into a cluster whose mounts have other names."},
 	{path: "sys/policies/egp/", stays: "Conclave has no Sentinel policies", next: "Express their restrictions in ordinary policies."},
 	{path: "sys/policies/rgp/", stays: "Conclave has no Sentinel policies", next: "Express their restrictions in ordinary policies."},
-	{path: "identity/oidc/client/", stays: "Conclave is no OIDC provider", next: "Keep the source for these applications."},
+	{path: "identity/oidc/client/", stays: noProvider, next: keepForProvider},
 }
 
 func always(why, next string) func(fields) (string, string) {
@@ -249,7 +254,26 @@ func flatConnection(_ context.Context, _ side, _ string, f fields) error {
 	for _, name := range []string{"connection_details", "root_credentials_rotate_statements", "verify_connection", "backend"} {
 		delete(f, name)
 	}
+	address := f.text("connection_url")
+	if plain, err := url.PathUnescape(address); err == nil && !strings.ContainsAny(address, " @") && !strings.Contains(address, "://") {
+		address = plain // Vault returns a keyword/value string as if it were the path of a URL
+	}
+	if without, password := dsn.CutPassword(address); address != "" {
+		if f["connection_url"] = without; password != "" && password != redactedPassword {
+			f["password"] = password
+		}
+	}
 	return nil
+}
+
+// redactedPassword is what Vault returns for the password of a URL. It returns those of other connection strings as they are.
+const redactedPassword = "xxxxx"
+
+func databasePassword(f fields) (why, next string) {
+	if f.text("password") != "" {
+		return "its password was copied from connection_url, and is not compared", "If either side rotates it, write the new one on the other side."
+	}
+	return "the source does not export database passwords", "Set it: 'conclave write database/config/NAME password=- verify_connection=true'."
 }
 
 func (r row) isDirectory() bool { return strings.HasSuffix(r.path, "/") }
