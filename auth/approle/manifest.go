@@ -27,9 +27,9 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		),
 		Routes: manifest.Routes{
 			manifest.Configures:                  {"role", "config", "tidy"},
-			manifest.Configures | manifest.Calls: {"cutover", "role/+/secret-id/destroy", "list role/+/secret-id"},
+			manifest.Configures | manifest.Calls: {"cutover", "role/+/secret-id/destroy"},
 			manifest.Issues:                      {"write role/+/secret-id", "role/+/custom-secret-id"},
-			manifest.Other | manifest.Calls:      {"role/+/secret-id/lookup", "role/+/secret-id-accessor/lookup"},
+			manifest.Other | manifest.Calls:      {"list role/+/secret-id", "role/+/secret-id/lookup", "role/+/secret-id-accessor/lookup"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
 		Shortcuts: []manifest.Shortcut{cutoverMethod.Shortcut(),
