@@ -63,14 +63,17 @@ func loginAt(c *core.Call, text string) (*mounts.Mount, error) {
 	return m, nil
 }
 
+// levelShownAliases is the first feature level with Alias.Shown.
+const levelShownAliases = 9
+
 // place sets the mount and the name of an alias.
 func (q aliasFields) place(c *core.Call, a *people.Alias) error {
 	m, err := loginAt(c, cmp.Or(string(q.Accessor), a.Accessor))
 	if err != nil {
 		return err
 	}
-	written := cmp.Or(string(q.Name), a.Spelling, a.Name)
-	if a.Accessor, a.Name, a.Spelling = m.Accessor, normalizeAlias(m, written), ""; !fit(a.Name) {
+	written := cmp.Or(string(q.Name), a.Spelling, a.Shown, a.Name)
+	if a.Accessor, a.Name, a.Spelling, a.Shown = m.Accessor, normalizeAlias(m, written), "", ""; !fit(a.Name) {
 		return invalid("the name of the alias " + unfit)
 	}
 	if a.FromVault() && written != a.Name {
@@ -81,6 +84,9 @@ func (q aliasFields) place(c *core.Call, a *people.Alias) error {
 		} else if keeps {
 			a.Spelling = written
 		}
+	}
+	if a.Spelling == "" && written != a.Name && fit(written) && c.People.View.FeatureLevel() >= levelShownAliases {
+		a.Shown = written // or Terraform would change it at each run
 	}
 	a.Updated = c.Now().UTC()
 	a.Created = cmp.Or(a.Created, a.Updated)
@@ -110,7 +116,7 @@ func showAlias(c *core.Call, of string, a people.Alias) (*aliasResponse, error) 
 }
 
 func aliasIn(table *mounts.Table, of string, a people.Alias) *aliasResponse {
-	out := &aliasResponse{ID: a.ID, Canonical: of, Name: cmp.Or(a.Spelling, a.Name), Accessor: a.Accessor, Custom: a.Custom, Namespace: "root",
+	out := &aliasResponse{ID: a.ID, Canonical: of, Name: cmp.Or(a.Spelling, a.Shown, a.Name), Accessor: a.Accessor, Custom: a.Custom, Namespace: "root",
 		shownTimes: shownTimes{a.Created, a.Updated}}
 	if m := table.ByAccessor(a.Accessor); m != nil {
 		out.Path, out.Type = m.Path, m.Type

@@ -38,6 +38,7 @@ type Alias struct {
 	Accessor string            `json:"accessor"` // of the mount
 	Name     string            `json:"name"`
 	Spelling string            `json:"spelling,omitempty"` // Name as it was written, if the mount keeps that (engine.Speller)
+	Shown    string            `json:"shown,omitempty"`    // the same at other mounts, where only responses have it, and templates do not
 	Custom   map[string]string `json:"custom,omitempty"`
 	Created  time.Time         `json:"created"`
 	Updated  time.Time         `json:"updated"`
