@@ -7,7 +7,8 @@ file gives them a new cluster of "conclave dev" instead:
     PYTHONPATH=.:CONCLAVE/bench/hvac CONCLAVE=/path/to/conclave NODES=3 \\
         python3 -m pytest -o addopts= -p conclave_hvac tests/integration_tests/api/system_backend …
 
-The tests of LDAP need slapd; see ldap_test.py. With three nodes each request goes to the next one, but for those that concern one node.
+The tests of LDAP need slapd; see ldap_test.py. Two tests decode a root token with the vault command.
+With three nodes each request goes to the next one, but for those that concern one node.
 """
 
 import itertools
@@ -19,6 +20,7 @@ import subprocess
 import tempfile
 import time
 import urllib.parse
+from collections.abc import Callable
 
 import requests
 from hvac import Client
@@ -104,8 +106,16 @@ class Cluster:
 def create_client(url, use_env=False, session=None, **rest):
     """Stands in for hvac's function, which knows the certificate of its own server only."""
     session = session or Turns()
-    session.verify = Cluster.authority
-    return Client(url=url, session=session, verify=Cluster.authority, **rest)
+    session.verify, session.cert = Cluster.authority, (config_file("client-cert.pem"), config_file("client-key.pem"))
+    return Client(url=url, session=session, verify=Cluster.authority, cert=session.cert, **rest)
+
+
+def config_file(name: str, find: Callable[[str], str] = utils.get_config_file_path) -> str:
+    """Stands in for hvac's function. Tests that make the server call itself pass it the server's certificate."""
+    return Cluster.authority if name == "server-cert.pem" and Cluster.authority else find(name)
+
+
+utils.get_config_file_path = config_file
 
 
 for module in (utils, server_manager, hvac_integration_test_case):
