@@ -3,7 +3,6 @@ package input
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -14,198 +13,163 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
-// Headings with a meaning, as heading returns them. Of those in one list, the first that a table has applies.
-var (
-	nameHeadings   = []string{"path", "name", "title", "titel", "secret_name", "account", "service", "system", "application", "site"}
-	folderHeadings = []string{"folder", "group", "grouping", "collections"}
-	// keyHeadings name the field whose value is in the column "value".
-	keyHeadings    = []string{"key", "field", "variable", "name"}
-	secretHeadings = []string{"password", "passwort", "value", "secret", "token", "api_key"}
-)
-
-// fieldNames unifies what password managers call the same field.
-var fieldNames = map[string]string{
-	"login_username": "username", "login_name": "username", "user_name": "username", "login_password": "password",
-	"login_uri": "url", "web_site": "url", "website": "url", "login_totp": "totp", "otpauth": "totp",
-	"note": "notes", "extra": "notes", "comments": "notes",
-}
-
-// bookkeeping lists the columns that a password manager exports for its own use, by a heading that identifies it.
-var bookkeeping = map[string][]string{
-	"reprompt":  {"favorite", "type", "reprompt", "archiveddate"},                                                // Bitwarden
-	"archived":  {"favorite", "archived"},                                                                        // 1Password
-	"icon":      {"icon", "last_modified", "created"},                                                            // KeePassXC
-	"grouping":  {"fav"},                                                                                         // LastPass
-	"httprealm": {"httprealm", "formactionorigin", "guid", "timecreated", "timelastused", "timepasswordchanged"}, // Firefox
-}
-
-// heading returns a header cell in lower case, with underscores between its words.
-func heading(cell string) string {
-	name := strings.ToLower(strings.Join(strings.Fields(cell), "_"))
-	return cmp.Or(fieldNames[name], name)
-}
-
-type headings []string
-
-func headingsOf(cells []string) (h headings) {
-	for _, cell := range cells {
-		h = append(h, heading(cell))
-	}
-	return h
-}
-
-// first returns the column of the first of the names that the table has, or -1.
-func (h headings) first(names ...string) int {
-	for _, name := range names {
-		if i := slices.Index(h, name); i >= 0 {
-			return i
-		}
-	}
-	return -1
-}
-
-// nameColumn returns the column that names the rows, or -1. Without a column "value", one named "key" has API keys, which must not
-// become paths.
-func (h headings) nameColumn() int {
-	if h.first("value") < 0 {
-		return h.first(nameHeadings...)
-	}
-	return h.first(slices.Concat(nameHeadings, keyHeadings)...)
-}
-
-// certainHeader is the score of a row with headings for both names and secrets. A title such as "Account,Acme" scores less.
-const certainHeader = 2
-
-func headerScore(cells []string) int {
-	h := headings(slices.DeleteFunc(headingsOf(cells), func(name string) bool { return name == "" }))
-	switch secret := h.first(secretHeadings...) >= 0; {
-	case secret && (h.nameColumn() >= 0 || h.first("url", "username", "user") >= 0):
-		return certainHeader
-	case len(h) > 1 && h.nameColumn() >= 0:
-		return 1
-	}
-	return 0
-}
-
 // A csvReader turns the rows of a table into secrets.
 type csvReader struct {
 	csvTable
 	headings
-	notes []string
+	*Import
 }
 
 // csvSecrets returns a secret for each row. If the table has a row for each field instead, it returns a secret for each path, or only one.
-func csvSecrets(text []byte, directory bool) (secrets []FileSecret, notes []string, err error) {
-	table, err := readCSV(text)
+func csvSecrets(text []byte, directory bool) (Import, error) {
+	var f Import
+	table, err := readCSV(text, &f)
 	if err != nil {
-		return nil, nil, err
+		return Import{}, err
 	}
-	r := &csvReader{csvTable: table, headings: headingsOf(table.header.cells)}
+	r := &csvReader{table, headingsOf(table.header.cells), &f}
 	for i, name := range r.headings {
 		if first := r.first(name); name != "" && first != i {
-			return nil, nil, fmt.Errorf("line %d: the columns %d and %d have the same heading; rename one", r.header.line, first+1, i+1)
+			return Import{}, fmt.Errorf("line %d: the columns %d and %d have the same heading; rename one", r.header.line, first+1, i+1)
 		}
 	}
 	key, value, path := r.first(keyHeadings...), r.first("value"), r.first("path")
 	if key >= 0 && value >= 0 && (path >= 0 || !directory) {
-		secrets, err = r.byField(path, key, value)
+		err = r.byField(path, key, value)
 	} else {
-		secrets, err = r.byRow()
+		r.distinct(r.byRow())
 	}
 	switch {
-	case err == nil && len(secrets) == 0:
+	case err == nil && len(f.Secrets) == 0:
 		err = errNoFields
-	case err == nil && len(secrets) > 1 && !directory:
-		err = fmt.Errorf("it has %d secrets for one path; import into a directory, with a trailing slash", len(secrets))
+	case err == nil && len(f.Secrets) > 1 && !directory:
+		err = fmt.Errorf("it has %d secrets for one path; import into a directory, with a trailing slash", len(f.Secrets))
 	}
-	return secrets, r.notes, err
+	return f, err
 }
 
-// rounded matches a long number as a spreadsheet shows and saves it.
-var rounded = lazyregexp.New(`^\d([.,]\d+)?E\+\d\d$`)
+var (
+	// rounded matches a long number as a spreadsheet shows and saves it.
+	rounded = lazyregexp.New(`^\d([.,]\d+)?E\+\d\d$`)
+	// failedFormula matches what a spreadsheet saves instead of a text that it took for a formula.
+	failedFormula = lazyregexp.New(`^(#(NAME\?|VALUE!|WERT!|REF!|NUM!|DIV/0!|ERROR!|N/A)|Err:5\d\d)$`)
+)
 
 // value returns a cell unchanged, and warns if it is probably not what its author meant.
 func (r *csvReader) value(row csvRow, column int) json.RawMessage {
 	cell := row.at(column)
-	if rounded.MatchString(cell) {
-		r.note(row, "column %d looks like a number that a spreadsheet has rounded; format the column as text, and enter it again", column+1)
-	} else if strings.TrimSpace(cell) != cell && !strings.Contains(cell, "\n") {
-		r.note(row, "column %d starts or ends with a space, which is part of the value", column+1)
+	_, below, several := strings.Cut(cell, "\n")
+	switch {
+	case rounded.MatchString(cell):
+		r.note(row.line, "column %d looks like a number that a spreadsheet has rounded; format the column as text, and enter it again", column+1)
+	case failedFormula.MatchString(cell):
+		r.note(row.line, "column %d has the error of a spreadsheet's formula; format the column as text, and enter it again", column+1)
+	case strings.TrimSpace(cell) != cell && !several:
+		r.note(row.line, "column %d starts or ends with a space, which is part of the value", column+1)
+	case r.headings[column] == "password" && strings.ContainsRune(below, r.delimiter):
+		r.note(row.line, "the quotes in column %d enclose several lines; if those are rows, double the quotes that belong to a password", column+1)
 	}
 	return show.JsonText(cell)
 }
 
-func (r *csvReader) note(row csvRow, format string, args ...any) {
-	r.notes = append(r.notes, fmt.Sprintf("line %d: ", row.line)+fmt.Sprintf(format, args...))
-}
-
-func (r *csvReader) byField(path, key, value int) (secrets []FileSecret, _ error) {
-	byName := map[string]map[string]json.RawMessage{}
+func (r *csvReader) byField(path, key, value int) error {
+	index := map[string]int{} // in Secrets, by name
 	for _, row := range r.rows {
 		name, field := cleanName(row.at(path)), strings.TrimSpace(row.at(key))
 		if len(row.cells) <= value {
-			r.note(row, "it has no value; skipped")
+			r.skip(row.line, "it has no value")
 			continue
 		}
 		if field == "" || path >= 0 && name == "" {
-			return nil, fmt.Errorf("line %d has a value without a name", row.line)
+			return fmt.Errorf("line %d has a value without a name", row.line)
 		}
-		if byName[name] == nil {
-			byName[name] = map[string]json.RawMessage{}
-			secrets = append(secrets, FileSecret{Name: name, Fields: byName[name]})
+		if _, known := index[name]; !known {
+			index[name] = len(r.Secrets)
+			r.Secrets = append(r.Secrets, FileSecret{Name: name, Fields: map[string]json.RawMessage{}})
 		}
-		if byName[name][field] != nil {
-			return nil, fmt.Errorf("line %d repeats the name of an earlier line; remove one of them", row.line)
+		s := &r.Secrets[index[name]]
+		if s.Fields[field] != nil {
+			return fmt.Errorf("line %d repeats the name of an earlier line; remove one of them", row.line)
 		}
-		byName[name][field] = r.value(row, value)
+		s.Fields[field], s.Lines = r.value(row, value), append(s.Lines, row.line)
 	}
 	for i, name := range r.headings {
 		if name != "" && i != path && i != key && i != value {
-			r.note(r.header, "column %d is not imported, because each row is one field", i+1)
+			r.note(r.header.line, "column %d is not imported, because each row is one field", i+1)
 		}
 	}
-	return secrets, nil
+	return nil
 }
 
 // An entry is the secret in one row.
 type entry struct {
 	FileSecret
-	row csvRow
+	row   csvRow
+	label string // tells it from others of its name
 }
 
-func (r *csvReader) byRow() ([]FileSecret, error) {
+func (r *csvReader) byRow() (entries []entry) {
 	name, folder := r.nameColumn(), r.first(folderHeadings...)
-	skipped := map[int]bool{name: true, folder: true}
-	for sign, columns := range bookkeeping {
-		for _, column := range columns {
-			skipped[r.first(column)] = skipped[r.first(column)] || r.first(sign) >= 0 && r.first("password") >= 0
-		}
-	}
-	var entries []entry
-	uses := map[string]int{}
+	omitted := append(r.bookkeeping(), name, folder)
 	for _, row := range r.rows {
-		fields := map[string]json.RawMessage{}
-		for i, cell := range row.cells {
-			if !skipped[i] && strings.TrimSpace(cell) != "" {
-				fields[r.fieldName(i)] = r.value(row, i)
-			}
-		}
-		own := cmp.Or(cleanName(row.at(name)), hostOf(row.at(r.first("url"))))
-		if name < 0 {
-			own = cmp.Or(own, cleanName(row.at(r.first("username", "user"))))
-		}
-		switch {
-		case len(fields) == 0:
-			r.note(row, "it has no values; skipped")
+		if r.inRecycleBin(row) {
+			r.skip(row.line, "it is in the recycle bin")
 			continue
-		case own == "":
-			return nil, fmt.Errorf("line %d has values, but no name", row.line)
 		}
+		fields := r.fieldsOf(row, omitted)
+		if len(fields) == 0 {
+			r.skip(row.line, "it has no values")
+			continue
+		}
+		r.noteArchived(row)
+		if secret := r.secretColumn(); secret >= len(row.cells) {
+			r.note(row.line, "it ends before column %d, so a separator may be missing", secret+1)
+		}
+		own, label := r.namesOf(row)
 		own = cleanName(strings.ReplaceAll(row.at(folder), `\`, "/") + "/" + own)
-		entries = append(entries, entry{FileSecret{Name: own, Fields: fields}, row})
-		uses[own]++
+		entries = append(entries, entry{FileSecret{Name: own, Fields: fields, Lines: []int{row.line}}, row, label})
 	}
-	return r.distinct(entries, uses)
+	return entries
+}
+
+func (r *csvReader) fieldsOf(row csvRow, omitted []int) map[string]json.RawMessage {
+	fields := map[string]json.RawMessage{}
+	for i, cell := range row.cells {
+		switch {
+		case cell == "" || slices.Contains(omitted, i):
+		case strings.TrimSpace(cell) != "":
+			fields[r.fieldName(i)] = r.value(row, i)
+		case i == r.secretColumn():
+			fields[r.fieldName(i)] = r.value(row, i) // spaces can be a password
+		case heading(r.header.at(i)) != "":
+			r.note(row.line, "column %d has only spaces, and is left out", i+1)
+		}
+	}
+	r.splitCustomFields(row, fields)
+	return fields
+}
+
+// namesOf returns a row's name, and a user or host that differs from it.
+func (r *csvReader) namesOf(row csvRow) (name, label string) {
+	var labels []string
+	for _, h := range labelHeadings {
+		labels = append(labels, cleanName(row.at(r.first(h))))
+	}
+	column := r.nameColumn()
+	if name = cleanName(row.at(column)); name == "" {
+		name = hostOf(row.at(r.first("url")))
+		if column < 0 {
+			name = cmp.Or(name, cmp.Or(labels...))
+		}
+		if column >= 0 || name == "" {
+			name = cmp.Or(name, "unnamed")
+			r.note(row.line, "it has no name, and is called %q", name)
+		}
+	}
+	if r.has("username") && column >= 0 || name != labels[0] && labels[0] != "" {
+		return name, labels[0]
+	}
+	return name, cmp.Or(slices.DeleteFunc(labels, func(l string) bool { return l == name })...)
 }
 
 // fieldName keeps the spelling of a heading such as DB_HOST, which may become a variable.
@@ -217,22 +181,43 @@ func (r *csvReader) fieldName(column int) string {
 	return r.headings[column]
 }
 
-// distinct appends the user name to entries that share a name, as a browser's logins for one site do.
-func (r *csvReader) distinct(entries []entry, uses map[string]int) (secrets []FileSecret, _ error) {
-	seen := map[string]entry{}
-	var conflicts []error
+// distinct appends the user name to entries that share a name, as a browser's logins for one site do, and then a number. It skips exact
+// copies.
+func (r *csvReader) distinct(entries []entry) {
+	uses, taken := map[string]int{}, map[string]bool{}
 	for _, e := range entries {
+		uses[e.Name]++
+	}
+	for i, e := range entries {
 		if uses[e.Name] > 1 {
-			e.Name = cleanName(e.Name + "/" + e.row.at(r.first("username")))
+			entries[i].Name = cleanName(e.Name + "/" + e.label)
 		}
-		if first, twice := seen[e.Name]; !twice {
-			seen[e.Name], secrets = e, append(secrets, e.FileSecret)
-		} else if !maps.EqualFunc(first.Fields, e.Fields, slices.Equal) && len(conflicts) < 10 {
-			conflicts = append(conflicts, fmt.Errorf("lines %d and %d have the same name and different values; rename or remove one",
-				first.row.line, e.row.line))
+		taken[entries[i].Name] = true
+	}
+	earlier := map[string][]entry{}
+	for _, e := range entries {
+		same := earlier[e.Name]
+		if i := slices.IndexFunc(same, func(other entry) bool { return maps.EqualFunc(other.Fields, e.Fields, slices.Equal) }); i >= 0 {
+			r.skip(e.row.line, "it repeats line %d", same[i].row.line)
+			continue
+		}
+		earlier[e.Name] = append(same, e)
+		if len(same) > 0 {
+			e.Name = numbered(e.Name, func(name string) bool { return taken[name] })
+			taken[e.Name] = true
+			r.note(e.row.line, "it has the name of line %d and other values, and is called %q", same[0].row.line, e.Name)
+		}
+		r.Secrets = append(r.Secrets, e.FileSecret)
+	}
+}
+
+// numbered returns the first of name-2, name-3 and so on that is not taken.
+func numbered(name string, taken func(string) bool) string {
+	for n := 2; ; n++ {
+		if next := fmt.Sprintf("%s-%d", name, n); !taken(next) {
+			return next
 		}
 	}
-	return secrets, errors.Join(conflicts...)
 }
 
 // cleanName removes empty segments from a path, and the spaces around the others.

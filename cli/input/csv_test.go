@@ -50,7 +50,11 @@ func TestExportsOfPasswordManagers(t *testing.T) {
 		}
 		for i, text := range []string{c.text, "\ufeff" + crlf, wide} {
 			for _, file := range []string{"export.csv", "standard input"} {
-				if got, want := imported(t, file, text, true), "{'"+c.path+"':"+login+"}"; got != want {
+				want := "{'" + c.path + "':" + login + "}"
+				if name == "a spreadsheet" {
+					want += " line 1: it is above the header in line 3; skipped"
+				}
+				if got := imported(t, file, text, true); got != want {
 					t.Errorf("%s, encoding %d, as %s:\ngot  %s\nwant %s", name, i, file, got, want)
 				}
 			}
@@ -59,6 +63,7 @@ func TestExportsOfPasswordManagers(t *testing.T) {
 }
 
 func TestTables(t *testing.T) {
+	const bitwarden = "type,name,reprompt,login_password,fields\nlogin,a,0,x,"
 	for _, c := range []struct {
 		text      string
 		directory bool
@@ -78,11 +83,47 @@ func TestTables(t *testing.T) {
 		{"name,password\na,x \nTotal,\n", true,
 			`{'a':{'password':'x '}} line 2: column 2 starts or ends with a space, which is part of the value line 3: it has no values`},
 
-		{"name,password\nsite,cAnArY\nsite,y\n", true, "error: lines 2 and 3 have the same name"},
+		{"name,password\nsite,x\nsite,y\nsite-2,z\nsite,y\n", true, `{'site':{'password':'x'},'site-2':{'password':'z'},'site-3':{'password':'y'}} ` +
+			`line 3: it has the name of line 2 and other values, and is called "site-3" line 5: it repeats line 3; skipped`},
+		{"name,password\n,x\n,y\n", true, `{'unnamed':{'password':'x'},'unnamed-2':{'password':'y'}} line 2: it has no name`},
+		{"Server,Login,Password\nweb1,deploy,a\nora1,system,b\n", true,
+			`{'ora1':{'login':'system','password':'b','server':'ora1'},'web1':{'login':'deploy','password':'a','server':'web1'}}`},
+		{"host,user,password\na,root,x\nb,root,y\n", true, `{'root/a':`},
+		{"service,client_secret\nmail,x\n", true, `{'mail':{'client_secret':'x'}}`},
+		{"name,user,password\na,b,c\nrouter,user,password\n", true, `'router':{'password':'password','user':'user'}`},
+		{"key,value\nuser,ann\n\npassword,secret1\n", false, `{'':{'password':'secret1','user':'ann'}}`},
+		{"name,password\na,x\n\nName,Password\nb,y\n", true, "line 4: it repeats the header; skipped"},
+		{"name,password\na,x\n\nKunde,Code\nb,y\n", true, "line 4: it is set apart"},
+		{"Exported,today\n\nname,password\na,x\n", true, "{'a':{'password':'x'}} line 1: it is above the header in line 3; skipped"},
+		{"name,password,icon,created\na,x,i,c\n", true, `{'a':{'created':'c','icon':'i','password':'x'}}`},
+		{"name,password,url\na,  , \n", true, `{'a':{'password':'  '}} line 2: column 2 starts or ends with a space, which is part of the value line 2: column 3 has only`},
+		{"name,password\na,#NAME?\n", true, "line 2: column 2 has the error of a spreadsheet's formula"},
+		{"name,password\na,\"x\nb,y\"\n", true, "line 2: the quotes in column 2 enclose several lines"},
+		{"name,password\na,\"x\r\ny\"\n", true, "line 2: a cell has a carriage return"},
+		{"name,user,password\na,x\n", true, "line 2: it ends before column 3"},
+		{"name, password\na, x\n", true, "line 1: a space follows the separator"},
+		{"title,password,favorite,archived\na,x,false,true\n", true, "line 2: it is archived"},
+		{"Group,Title,Password\nRoot/Recycle Bin/old,a,x\nRoot/Papierkorb,b,y\nRoot,a,z\n", true,
+			"{'Root/a':{'password':'z'}} line 2: it is in the recycle bin; skipped line 3: it is in the recycle bin; skipped"},
+		{bitwarden + "\"PIN: 007\npassword: y\nempty: \nhint: a: b\"\n", true,
+			`{'a':{'PIN':'007','empty':'','hint':'a: b','password':'x','password-2':'y'}} line 2: custom field 2 has the name of another`},
+		{bitwarden + "\"key: one\ntwo\"\n", true, `{'a':{'fields':'key: one\ntwo','password':'x'}} line 2: a custom field has several lines`},
+
+		{"Box,Who,Code\nweb1,deploy,x\nora1,system,cAnArY\nora2,app,y\n", true, "error: it has no header row"},
+		{"ora1,system,cAnArY\nora2,app,y\n", true, "error: it has no header row"},
+		{"ora1,system,password\nora2,app,cAnArY\n", true, "error: it has no header row"},
+		{"system,cAnArY\napp,y\n", true, "error: it has no header row"},
+		{"Box,Who,Code\nweb1,deploy,cAnArY\nora,system,password\n", true, "error: line 3 looks like a header, but line 1 above it"},
+		{"a,cAnArY\nname,password\nb,y\n", true, "error: line 2 looks like a header, but line 1"},
+		{"Box;Pw\na;cAnArY\n\nname,user,password\nb,c,d\n", true, "error: line 4 looks like a header, but line 1"},
+		{"name,code\na,cAnArY\n\nname,user,password\nb,c,d\n", true, "error: line 4 looks like a header, but line 1"},
+		{"name,user,password\na,b,c\nname,password,user\nd,cAnArY,f\n", true, "error: line 3 looks like the header of a second table"},
+		{"name,user,password\na,b,c\n,,\nBox,Pw,\nd,cAnArY,\n", true, "error: line 4 looks like the header of a second table"},
+		{"name,password\na,b\n\nservice,token\nd,cAnArY\n", true, "error: line 4 looks like the header of a second table"},
+		{"name,password\na,b\nname;user;password\nd;e;cAnArY\n", true, "error: line 3 looks like the header of a second table"},
 		{"key,value\nA,cAnArY\nA,y\n", false, "error: line 3 repeats the name"},
 		{"title\n\nname,password\na,cAn,ArY\n", true, "error: line 4 has a value in column 3, which has no heading"},
 		{"name,password\na,\"cAnArY\nb,y\n", true, "error: line 2 has a stray or unclosed quote"},
-		{"name,password\n,cAnArY\n", true, "error: line 2 has values, but no name"},
 		{"name,password,Password\na,x,y\n", true, "error: line 1: the columns 2 and 3 have the same heading"},
 		{"db,ann,cAnArY\n", true, "error: it has no header row"},
 		{"description,key\nmail,cAnArY\n", true, "error: it has no header row"},

@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"slices"
 	"strings"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -65,6 +68,7 @@ type FileSecret struct {
 	Name   string // "" where the file has none
 	Fields map[string]json.RawMessage
 	Type   string // of a Kubernetes Secret; "" in other files
+	Lines  []int  // on which its rows start; see Import.Rows
 }
 
 // A fieldFile is a parsed file: one object of fields, or Kubernetes Secrets.
@@ -76,17 +80,45 @@ type fieldFile struct {
 
 // ReadFieldFile parses a file in the format as, or detects the format if as is "". Neither notes nor errors contain a value.
 func ReadFieldFile(file string, text []byte, as string) (fieldFile, error) {
+	f, err := parseFieldFile(file, text, as)
+	notes := f.Warnings()
+	if skipped := len(f.Skipped); skipped > 0 && err == nil {
+		notes = append(notes, fmt.Sprintf("read %s: %d used, %d skipped", show.Count(f.Rows, "row"), f.Rows-skipped, skipped))
+	}
+	if err != nil {
+		return fieldFile{Notes: notes}, err
+	}
+	return fieldFile{f.fields, f.Secrets, notes}, nil
+}
+
+// A parsedFile has either fields, or the Secrets of manifests.
+type parsedFile struct {
+	Import
+	fields map[string]json.RawMessage
+	lines  map[string]int // of the fields, and of the members of those whose names end in a slash
+}
+
+// secret returns all fields as one secret.
+func (f parsedFile) secret(name string) FileSecret {
+	s := FileSecret{Name: name, Fields: f.fields}
+	for field := range f.fields {
+		s.Lines = append(s.Lines, f.lines[field])
+	}
+	slices.Sort(s.Lines)
+	return s
+}
+
+func parseFieldFile(file string, text []byte, as string) (parsedFile, error) {
 	told := as != "" || strings.EqualFold(path.Ext(file), ".json")
 	if as == "" {
 		as = FormatOf(file, text)
 	}
 	if as != FileJSON && bytes.HasPrefix(bytes.TrimSpace(text), []byte("```")) {
-		return fieldFile{}, errors.New("it is wrapped in a Markdown code fence; remove those two lines")
+		return parsedFile{}, errors.New("it is wrapped in a Markdown code fence; remove those two lines")
 	}
 	switch as {
 	case FileEnv:
-		fields, notes, err := readEnv(text)
-		return fieldFile{Fields: fields, Notes: notes}, err
+		return readEnv(text)
 	case FileYAML, FileKubernetes:
 		return readYAMLFile(text)
 	}
@@ -99,7 +131,43 @@ func ReadFieldFile(file string, text []byte, as string) (fieldFile, error) {
 	case err == nil && members == nil:
 		err = errors.New("it is null")
 	}
-	return fieldFile{Fields: members}, err
+	if err != nil {
+		return parsedFile{}, err
+	}
+	f := parsedFile{Import{Rows: len(members)}, members, map[string]int{}}
+	if text, err = textfile.Decode(text); err != nil {
+		return f, err
+	}
+	return f, f.locateMembers("", text, 1)
+}
+
+// locateMembers records the lines of the members of a JSON object that starts on the given line.
+func (f parsedFile) locateMembers(dir string, object []byte, line int) error {
+	d, counted := json.NewDecoder(bytes.NewReader(object)), 0
+	lineAt := func(offset int) int {
+		line += len(lineEndings(string(object[counted:offset])))
+		counted = offset
+		return line
+	}
+	if _, err := d.Token(); err != nil {
+		return err
+	}
+	for d.More() {
+		token, err := d.Token()
+		if err != nil {
+			return err
+		}
+		name := dir + fmt.Sprint(token)
+		f.lines[name] = lineAt(int(d.InputOffset()))
+		var value json.RawMessage
+		if err = d.Decode(&value); err == nil && strings.HasSuffix(name, "/") && value[0] == '{' {
+			err = f.locateMembers(name, value, lineAt(int(d.InputOffset())-len(value)))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 var errNoFormat = errors.New("it is not .env, JSON or YAML")
@@ -113,34 +181,31 @@ func unlikeJSON(text []byte) bool {
 
 var errNoFields = errors.New("it contains no fields")
 
-func readYAMLFile(text []byte) (fieldFile, error) {
-	y := &yamlReader{}
+func readYAMLFile(text []byte) (parsedFile, error) {
+	y := &yamlReader{parsedFile: parsedFile{lines: map[string]int{}}, noted: map[*yaml.Node]bool{}}
 	documents, err := y.documents(text)
 	if err != nil {
-		return fieldFile{}, err
+		return parsedFile{}, err
 	}
-	var f fieldFile
 	for _, document := range documents {
 		switch {
 		case isManifest(document):
-			found, err := y.manifest(document)
-			if err != nil {
-				return fieldFile{}, err
-			}
-			f.Secrets = append(f.Secrets, found...)
+			err = y.manifest(document)
 		case len(documents) > 1:
-			return fieldFile{}, yamlError(document, "the file has several documents, and this one is not a Kubernetes manifest")
+			err = yamlError(document, "the file has several documents, and this one is not a Kubernetes manifest")
 		default:
-			if f.Fields, err = y.members(document); err != nil {
-				return fieldFile{}, err
-			}
+			y.fields, err = y.members(document)
+			y.Rows = len(document.Content) / 2
+			y.locate("", document)
+		}
+		if err != nil {
+			return parsedFile{}, err
 		}
 	}
-	f.Notes = y.notes
-	if f.Fields == nil && len(f.Secrets) == 0 {
-		return f, errNoFields
+	if y.fields == nil && len(y.Secrets) == 0 {
+		return y.parsedFile, errNoFields
 	}
-	return f, nil
+	return y.parsedFile, nil
 }
 
 // ReadFields reads the fields of one secret from a file.
@@ -155,23 +220,27 @@ func ReadFields(file string, text []byte) (map[string]json.RawMessage, []string,
 	return f.Secrets[0].Fields, f.Notes, nil
 }
 
-func readEnv(text []byte) (map[string]json.RawMessage, []string, error) {
+func readEnv(text []byte) (parsedFile, error) {
 	entries, notes, err := dotenv.Parse(text)
 	if err != nil {
-		return nil, nil, err
+		return parsedFile{}, err
+	}
+	f := parsedFile{Import{Rows: len(entries)}, map[string]json.RawMessage{}, map[string]int{}}
+	for _, e := range entries {
+		f.fields[e.Name], f.lines[e.Name] = show.JsonText(e.Value), e.Line
+	}
+	for _, n := range notes {
+		if n.Skips {
+			f.Rows++
+			f.skip(n.Line, "%s", n.Text)
+		} else {
+			f.Notes = append(f.Notes, n.String())
+		}
 	}
 	if len(entries) == 0 {
-		return nil, nil, errNoFields
+		return f, errNoFields
 	}
-	fields := make(map[string]json.RawMessage, len(entries))
-	for _, e := range entries {
-		fields[e.Name] = show.JsonText(e.Value)
-	}
-	told := make([]string, len(notes))
-	for i, n := range notes {
-		told[i] = n.String()
-	}
-	return fields, told, nil
+	return f, nil
 }
 
 // IsFile reports whether an argument names a file that exists.

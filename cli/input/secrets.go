@@ -4,40 +4,98 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// SecretsIn returns the secrets in a file: one, or several if the target is a directory.
-func SecretsIn(file string, text []byte, as string, directory bool) ([]FileSecret, []string, error) {
-	if as == FileCSV || as == "" && isCSV(file, text) {
-		return csvSecrets(text, directory)
+// An Import is what a file holds.
+//
+// Invariant: Rows is the number of Lines in all Secrets, plus the number of Skipped.
+type Import struct {
+	Secrets []FileSecret
+	// Rows counts what was read: the rows of a table without its header, the entries of a .env file, Kubernetes objects, or else the
+	// fields of one secret or the secrets of a directory.
+	Rows    int
+	Skipped []Skip
+	Notes   []string // warnings about rows that were not skipped
+}
+
+// A Skip is a row that is not imported.
+type Skip struct {
+	Line   int
+	Reason string // contains no value
+}
+
+func (f *Import) skip(line int, format string, args ...any) {
+	f.Skipped = append(f.Skipped, Skip{line, fmt.Sprintf(format, args...)})
+}
+
+func (f *Import) note(line int, format string, args ...any) {
+	f.Notes = append(f.Notes, fmt.Sprintf("line %d: ", line)+fmt.Sprintf(format, args...))
+}
+
+// Warnings returns the notes, and a line for each skipped row.
+func (f Import) Warnings() []string {
+	all := slices.Clone(f.Notes)
+	for _, s := range f.Skipped {
+		all = append(all, fmt.Sprintf("line %d: %s; skipped", s.Line, s.Reason))
 	}
+	return all
+}
+
+// SecretsIn returns the secrets and the warnings of ReadImport.
+func SecretsIn(file string, text []byte, as string, directory bool) ([]FileSecret, []string, error) {
+	f, err := ReadImport(file, text, as, directory)
+	return f.Secrets, f.Warnings(), err
+}
+
+// ReadImport reads the secrets in a file: one, or several if the target is a directory. With an error it returns only warnings.
+func ReadImport(file string, text []byte, as string, directory bool) (f Import, err error) {
+	if as == FileCSV || as == "" && isCSV(file, text) {
+		f, err = csvSecrets(text, directory)
+	} else {
+		f, err = documentSecrets(file, text, as, directory)
+	}
+	if err != nil {
+		f.Secrets = nil
+	}
+	slices.SortStableFunc(f.Skipped, func(a, b Skip) int { return a.Line - b.Line })
+	return f, err
+}
+
+func documentSecrets(file string, text []byte, as string, directory bool) (Import, error) {
 	if as == "" && FormatOf(file, text) == FileJSON && hasManifest(text) {
 		as = FileKubernetes // 'kubectl get -o json'; JSON is YAML, too
 	}
-	f, err := ReadFieldFile(file, text, as)
+	parsed, err := parseFieldFile(file, text, as)
+	f := parsed.Import
 	switch {
 	case err != nil:
-		return nil, f.Notes, err
-	case len(f.Secrets) > 0 && !directory && len(f.Secrets) > 1:
-		return nil, f.Notes, fmt.Errorf("it has %d Secrets for one path; import into a directory, with a trailing slash", len(f.Secrets))
+	case !directory && len(f.Secrets) > 1:
+		err = fmt.Errorf("it has %d Secrets for one path; import into a directory, with a trailing slash", len(f.Secrets))
 	case len(f.Secrets) > 0:
-		return f.Secrets, f.Notes, nil
 	case !directory:
-		return []FileSecret{{Fields: f.Fields}}, f.Notes, nil
+		f.Secrets = []FileSecret{parsed.secret("")}
 	case as == FileEnv || as == "" && FormatOf(file, text) == FileEnv:
 		name := strings.TrimPrefix(strings.TrimSuffix(path.Base(file), ".env"), ".env.")
 		if name == "" || strings.HasPrefix(name, ".env") || file == "standard input" {
-			return nil, f.Notes,
-				errors.New("the secret's name cannot be derived from the file name; give the secret's path, without a trailing slash")
+			err = errors.New("the secret's name cannot be derived from the file name; give the secret's path, without a trailing slash")
 		}
-		return []FileSecret{{Name: name, Fields: f.Fields}}, f.Notes, nil
+		f.Secrets = []FileSecret{parsed.secret(name)}
+	default:
+		f.Secrets, err = secretsOf("", parsed.fields, parsed.lines)
+		f.Rows = len(f.Secrets)
 	}
-	secrets, err := secretsOf("", f.Fields)
-	return secrets, f.Notes, err
+	for _, s := range f.Secrets {
+		if err == nil && directory && strings.Trim(s.Name, "/") == "" {
+			err = fmt.Errorf("line %d: the secret has no name", s.Lines[0])
+		}
+	}
+	return f, err
 }
 
 // hasManifest reports whether a JSON document is a Kubernetes object.
@@ -47,18 +105,18 @@ func hasManifest(text []byte) bool {
 }
 
 // secretsOf treats an object's members as secrets, and those whose names end in a slash as directories.
-func secretsOf(dir string, members map[string]json.RawMessage) ([]FileSecret, error) {
+func secretsOf(dir string, members map[string]json.RawMessage, lines map[string]int) ([]FileSecret, error) {
 	var out []FileSecret
-	for name, raw := range members {
-		fields, err := engine.ParseObject(raw)
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		fields, err := engine.ParseObject(members[name])
 		if err != nil || fields == nil {
 			return nil, fmt.Errorf("%q is not an object of fields; to import the file as one secret, give PATH without a trailing slash", dir+name)
 		}
 		if !strings.HasSuffix(name, "/") {
-			out = append(out, FileSecret{Name: dir + name, Fields: fields})
+			out = append(out, FileSecret{Name: dir + name, Fields: fields, Lines: []int{lines[dir+name]}})
 			continue
 		}
-		below, err := secretsOf(dir+name, fields)
+		below, err := secretsOf(dir+name, fields, lines)
 		if err != nil {
 			return nil, err
 		}

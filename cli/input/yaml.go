@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -22,7 +23,8 @@ import (
 // A yamlReader converts YAML documents to JSON. An unquoted scalar that one YAML version reads as a number or boolean, and
 // another as a string, stays a string and gets a note: a password must not change. Neither errors nor notes contain a value.
 type yamlReader struct {
-	notes []string
+	parsedFile
+	noted map[*yaml.Node]bool // an alias repeats a node, but not its note
 }
 
 func yamlError(node *yaml.Node, format string, args ...any) error {
@@ -36,6 +38,7 @@ func (y *yamlReader) documents(text []byte) ([]*yaml.Node, error) {
 		return nil, err
 	}
 	var out []*yaml.Node
+	source := newYAMLSource(text, &y.Import)
 	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var document yaml.Node
 		err := decoder.Decode(&document)
@@ -43,9 +46,12 @@ func (y *yamlReader) documents(text []byte) ([]*yaml.Node, error) {
 			return out, nil
 		}
 		if err != nil {
-			return nil, yamlCause(err)
+			return nil, source.cause(err)
 		}
-		root := document.Content[0]
+		root, err := source.resolve(document.Content[0])
+		if err != nil {
+			return nil, err
+		}
 		switch {
 		case root.Kind == yaml.MappingNode:
 			out = append(out, root)
@@ -55,41 +61,36 @@ func (y *yamlReader) documents(text []byte) ([]*yaml.Node, error) {
 	}
 }
 
-// yamlCause returns the library's error without the text that it quotes from the file.
-func yamlCause(err error) error {
-	why := strings.TrimPrefix(err.Error(), "yaml: ")
-	if strings.Contains(why, "anchor") {
-		return errors.New("a value begins with *, which marks a YAML alias; quote it")
+// locate records the lines of a mapping's members.
+func (y *yamlReader) locate(dir string, node *yaml.Node) {
+	for key, value := range eachMember(node) {
+		if y.lines[dir+key.Value] = key.Line; strings.HasSuffix(key.Value, "/") {
+			y.locate(dir+key.Value, value)
+		}
 	}
-	return errors.New(why)
 }
 
 // members are the members of a mapping, as JSON.
 func (y *yamlReader) members(node *yaml.Node) (map[string]json.RawMessage, error) {
 	out := map[string]json.RawMessage{}
-	err := eachMember(node, func(name string, value *yaml.Node) (err error) {
-		out[name], err = y.json(name, value)
-		return err
-	})
-	return out, err
-}
-
-func eachMember(node *yaml.Node, do func(name string, value *yaml.Node) error) error {
-	seen := map[string]bool{}
-	for i := 0; i+1 < len(node.Content); i += 2 {
-		key := node.Content[i]
-		if key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge" {
-			return yamlError(key, "a name is not a plain string")
-		}
-		if seen[key.Value] {
-			return yamlError(key, "the name %q occurs twice", key.Value)
-		}
-		seen[key.Value] = true
-		if err := do(key.Value, node.Content[i+1]); err != nil {
-			return err
+	for key, value := range eachMember(node) {
+		var err error
+		if out[key.Value], err = y.json(key.Value, value); err != nil {
+			return nil, err
 		}
 	}
-	return nil
+	return out, nil
+}
+
+// eachMember yields the keys and values of a mapping, and nothing for another node or nil.
+func eachMember(node *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
+	return func(yield func(key, value *yaml.Node) bool) {
+		for i := 0; node != nil && node.Kind == yaml.MappingNode && i+1 < len(node.Content); i += 2 {
+			if !yield(node.Content[i], node.Content[i+1]) {
+				return
+			}
+		}
+	}
 }
 
 func (y *yamlReader) json(name string, node *yaml.Node) (json.RawMessage, error) {
@@ -109,14 +110,22 @@ func (y *yamlReader) json(name string, node *yaml.Node) (json.RawMessage, error)
 			}
 		}
 		return json.Marshal(list)
-	case yaml.ScalarNode:
-		return y.scalar(name, node)
 	}
-	return nil, yamlError(node, "%q is a YAML alias; write the value itself, quoted if it begins with *", name)
+	return y.scalar(name, node)
 }
 
 // oldWords matches the strings that older YAML parsers read as a boolean or a number.
 var oldWords = lazyregexp.New(`^(?i:y|n|yes|no|on|off)$|^[-+]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?$`)
+
+// inexactNumber matches the JSON numbers that a client which parses them prints differently.
+var inexactNumber = lazyregexp.New(`^-0$|^-?\d[\d.]*[eE]|\.\d*0$|[\d.]{16}`)
+
+func (y *yamlReader) noteOnce(node *yaml.Node, format string, args ...any) {
+	if !y.noted[node] {
+		y.noted[node] = true
+		y.note(node.Line, format, args...)
+	}
+}
 
 func (y *yamlReader) scalar(name string, node *yaml.Node) (json.RawMessage, error) {
 	tag := node.ShortTag()
@@ -127,19 +136,21 @@ func (y *yamlReader) scalar(name string, node *yaml.Node) (json.RawMessage, erro
 			return nil, yamlError(node, "%q is not valid base64", name)
 		}
 		return json.Marshal(map[string]string{binaryMember: encoded})
-	case node.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle) != 0:
+	case !isPlain(node), node.Style&yaml.TaggedStyle != 0 && tag == "!!str":
 	case slices.Contains([]string{"!!int", "!!float", "!!bool", "!!null"}, tag):
-		if text := strings.TrimPrefix(node.Value, "+"); json.Valid([]byte(text)) {
-			return json.RawMessage(text), nil
+		value := node.Value
+		if value == "" || value == "~" {
+			value = "null"
 		}
-		if node.Value == "" || node.Value == "~" {
-			return json.RawMessage("null"), nil
+		if json.Valid([]byte(value)) {
+			if isSecretName(name) && node.Value != "" && (value == "null" || inexactNumber.MatchString(value)) {
+				y.noteOnce(node, "the value of %q is unquoted, so it is stored as a number or null; quote it if it is text", name)
+			}
+			return json.RawMessage(value), nil
 		}
 		fallthrough
 	case tag == "!!timestamp", oldWords.MatchString(node.Value):
-		y.notes = append(y.notes,
-			fmt.Sprintf("line %d: the value of %q is unquoted, and some parsers read it as a number, boolean or timestamp; Conclave converts it",
-				node.Line, name))
+		y.noteOnce(node, "the value of %q is unquoted, and some parsers read it as a number, boolean or timestamp; Conclave keeps its text", name)
 	}
 	return show.JsonText(node.Value), nil
 }
@@ -151,12 +162,9 @@ func isManifest(node *yaml.Node) bool {
 
 // memberOf is a member of a mapping, or nil.
 func memberOf(node *yaml.Node, name string) *yaml.Node {
-	if node == nil || node.Kind != yaml.MappingNode {
-		return nil
-	}
-	for i := 0; i+1 < len(node.Content); i += 2 {
-		if node.Content[i].Value == name {
-			return node.Content[i+1]
+	for key, value := range eachMember(node) {
+		if key.Value == name {
+			return value
 		}
 	}
 	return nil
@@ -169,57 +177,59 @@ func yamlTextOf(node *yaml.Node, name string) string {
 	return ""
 }
 
-// manifest returns the Secrets in a Kubernetes object, which may be a list.
-func (y *yamlReader) manifest(node *yaml.Node) ([]FileSecret, error) {
+// manifest adds the Secrets in a Kubernetes object, which may be a list.
+func (y *yamlReader) manifest(node *yaml.Node) error {
 	kind, name := yamlTextOf(node, "kind"), yamlTextOf(memberOf(node, "metadata"), "name")
-	switch {
-	case strings.HasSuffix(kind, "List"):
-		var out []FileSecret
-		items := memberOf(node, "items")
-		if items == nil {
-			return nil, nil
-		}
+	if items := memberOf(node, "items"); strings.HasSuffix(kind, "List") && items != nil && items.Kind == yaml.SequenceNode {
 		for _, item := range items.Content {
-			found, err := y.manifest(item)
-			if err != nil {
-				return nil, err
+			if err := y.manifest(item); err != nil {
+				return err
 			}
-			out = append(out, found...)
 		}
-		return out, nil
-	case kind != "Secret" || yamlTextOf(node, "apiVersion") != "v1":
-		y.notes = append(y.notes, fmt.Sprintf("line %d: the %s %q is not a Kubernetes Secret; skipped", node.Line, kind, name))
-		return nil, nil
+		return nil
+	}
+	y.Rows++
+	if kind != "Secret" || yamlTextOf(node, "apiVersion") != "v1" {
+		y.skip(node.Line, "the %s %q is not a Kubernetes Secret", cmp.Or(kind, "object"), name)
+		return nil
+	}
+	for key := range eachMember(node) {
+		if !slices.Contains([]string{"apiVersion", "kind", "metadata", "type", "immutable", "data", "stringData"}, key.Value) {
+			y.note(key.Line, "a Secret has no member %q, so it is not imported; put values under data or stringData", key.Value)
+		}
 	}
 	fields := map[string]json.RawMessage{}
 	for _, part := range []string{"data", "stringData"} { // the second has priority, as in Kubernetes
-		values := memberOf(node, part)
-		if values == nil || values.ShortTag() == "!!null" {
-			continue
-		}
-		if values.Kind != yaml.MappingNode {
-			return nil, yamlError(values, "%s is not a mapping of names to values", part)
-		}
-		err := eachMember(values, func(field string, value *yaml.Node) error {
-			if value.Kind != yaml.ScalarNode {
-				return yamlError(value, "%s: the value of %q is not a string", part, field)
-			}
-			if part == "stringData" {
-				fields[field] = show.JsonText(value.Value)
-				return nil
-			}
-			decoded, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(value.Value), ""))
-			if err != nil {
-				return yamlError(value, "data: the value of %q is not valid base64; put unencoded values under stringData", field)
-			}
-			fields[field] = bytesJSON(decoded)
-			return nil
-		})
-		if err != nil {
-			return nil, err
+		if err := y.secretData(part, memberOf(node, part), fields); err != nil {
+			return err
 		}
 	}
-	return []FileSecret{{name, fields, cmp.Or(yamlTextOf(node, "type"), "Opaque")}}, nil
+	y.Secrets = append(y.Secrets, FileSecret{name, fields, cmp.Or(yamlTextOf(node, "type"), "Opaque"), []int{node.Line}})
+	return nil
+}
+
+// secretData adds a Secret's data or stringData to fields. values may be nil.
+func (y *yamlReader) secretData(part string, values *yaml.Node, fields map[string]json.RawMessage) error {
+	if values != nil && values.ShortTag() != "!!null" && values.Kind != yaml.MappingNode {
+		return yamlError(values, "%s is not a mapping of names to values", part)
+	}
+	for key, value := range eachMember(values) {
+		field, content := key.Value, []byte(value.Value)
+		if value.Kind != yaml.ScalarNode {
+			return yamlError(value, "%s: the value of %q is not a string", part, field)
+		}
+		if part == "data" || value.ShortTag() == "!!binary" {
+			var err error
+			if content, err = base64.StdEncoding.DecodeString(strings.Join(strings.Fields(value.Value), "")); err != nil {
+				return yamlError(value, "%s: the value of %q is not valid base64; put unencoded values under stringData", part, field)
+			}
+		}
+		if fields[field] != nil {
+			y.note(key.Line, "%q is also under data; as in Kubernetes, the value under stringData is used", field)
+		}
+		fields[field] = bytesJSON(content)
+	}
+	return nil
 }
 
 // bytesJSON encodes bytes as @FILE.json accepts them: as a string if they are valid text.

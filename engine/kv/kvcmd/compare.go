@@ -107,6 +107,11 @@ func dryRun(inv *cli.Invocation, path string, now client.Data) error {
 
 // renderDifferences prints the changes that were made, or that a dry run would make.
 func renderDifferences(inv *cli.Invocation, all []difference, dry bool) error {
+	return renderImport(inv, all, nil, dry)
+}
+
+// renderImport is renderDifferences with an account of the input, which may be nil.
+func renderImport(inv *cli.Invocation, all []difference, rows *rowAccount, dry bool) error {
 	count := map[string]int{}
 	for _, d := range all {
 		count[d.Result]++
@@ -119,7 +124,8 @@ func renderDifferences(inv *cli.Invocation, all []difference, dry bool) error {
 		DryRun  bool           `json:"dry_run"`
 		Count   map[string]int `json:"count"`
 		Secrets []difference   `json:"secrets"`
-	}{dry, count, all}
+		Rows    *rowAccount    `json:"rows,omitempty"`
+	}{dry, count, all, rows}
 	return inv.Render(view, func(out io.Writer) {
 		if dry || len(all) <= maxShown {
 			show.Row(out, "SECRET", "RESULT", "NEW", "CHANGED", "GONE")
@@ -138,6 +144,9 @@ func renderDifferences(inv *cli.Invocation, all []difference, dry bool) error {
 			if count[result] > 0 {
 				show.Row(out, result, count[result])
 			}
+		}
+		if rows != nil {
+			show.Row(out, rows.summary(dry))
 		}
 		if dry {
 			show.Row(out, "This was a dry run: nothing was written.")

@@ -53,7 +53,8 @@ PATH, with your own credentials or with --connection. Encrypted files, such as t
 
 The file's fields replace all fields of the secret; 'conclave kv patch PATH @.env' keeps the others.
 Unchanged secrets are not written again, so if an import stops half-way, run the same command
-again. --dry-run shows which fields would be added, changed and removed, without values.`,
+again. --dry-run shows which fields would be added, changed and removed, without values.
+Each row that is read is either stored, or skipped with its line and the reason.`,
 		Example: `  conclave import app/db .env --dry-run
   conclave import app/db .env
   conclave import app/ db.env mail.env
@@ -74,7 +75,8 @@ again. --dry-run shows which fields would be added, changed and removed, without
 			if err := checkFileFormat(as, importFormats); err != nil {
 				return err
 			}
-			secrets, err := readImport(inv, args[0], args[1:], as)
+			rows := newRowAccount()
+			secrets, err := readImport(inv, args[0], args[1:], as, rows)
 			if _, swapped := os.Stat(args[0]); errors.Is(err, fs.ErrNotExist) && swapped == nil {
 				return exit.UsageError(pathFirst(args[0]), "%w", err)
 			}
@@ -88,7 +90,7 @@ again. --dry-run shows which fields would be added, changed and removed, without
 				if store.from != "" {
 					return store.run(ctx, inv, c, args[0], dry)
 				}
-				return importAll(ctx, inv, c.Secrets, secrets, dry)
+				return importAll(ctx, inv, c.Secrets, secrets, rows, dry)
 			})
 		},
 	}
@@ -141,11 +143,12 @@ func isDirectory(path string) bool { return path == "" || strings.HasSuffix(path
 type importedSecret struct {
 	path string
 	data client.Data
-	kind string // the type of a Kubernetes Secret; "": it is none
+	kind string     // the type of a Kubernetes Secret; "": it is none
+	rows []rowPlace // from which it was read
 }
 
 // readImport reads all the files before anything is written, and sorts the secrets by their paths.
-func readImport(inv *cli.Invocation, target string, files []string, as string) ([]importedSecret, error) {
+func readImport(inv *cli.Invocation, target string, files []string, as string, rows *rowAccount) ([]importedSecret, error) {
 	p := &input.FieldParser{Stdin: inv.In, ReadFile: bounded.Bulk.ReadFile}
 	found := map[string]importedSecret{}
 	for _, file := range files {
@@ -156,14 +159,18 @@ func readImport(inv *cli.Invocation, target string, files []string, as string) (
 		if err := input.RejectEncrypted(target, name, text); err != nil {
 			return nil, err
 		}
-		secrets, notes, err := input.SecretsIn(name, text, as, isDirectory(target))
-		for _, note := range notes {
+		read, err := input.ReadImport(name, text, as, isDirectory(target))
+		for _, note := range read.Warnings() {
 			show.Tell(inv.Err, "warning", name+": "+note)
 		}
 		if err != nil {
 			return nil, exit.UsageError("", "reading %s: %w", name, err)
 		}
-		for _, s := range secrets {
+		rows.Read += read.Rows
+		for _, s := range read.Skipped {
+			rows.skip(rowPlace{File: name, Line: s.Line}, s.Reason)
+		}
+		for _, s := range read.Secrets {
 			to := target
 			if isDirectory(target) {
 				to = strings.Trim(target+s.Name, "/")
@@ -178,7 +185,7 @@ func readImport(inv *cli.Invocation, target string, files []string, as string) (
 			if err != nil {
 				return nil, exit.UsageError("", "%s: %w", name, err)
 			}
-			found[to] = importedSecret{to, data, s.Type}
+			found[to] = importedSecret{to, data, s.Type, linesOf(name, s.Lines)}
 		}
 	}
 	return sortedImport(inv, found), nil
@@ -214,7 +221,7 @@ func warnLineEndings(inv *cli.Invocation, secrets []importedSecret) {
 
 // importAll writes the secrets concurrently. A rejected secret does not stop the others; any other error, such as an unreachable
 // cluster, aborts the import.
-func importAll(ctx context.Context, inv *cli.Invocation, s client.Secrets, secrets []importedSecret, dry bool) error {
+func importAll(ctx context.Context, inv *cli.Invocation, s client.Secrets, secrets []importedSecret, rows *rowAccount, dry bool) error {
 	done := make([]*difference, len(secrets))
 	var first error // the first rejection
 	var mu sync.Mutex
@@ -237,7 +244,7 @@ func importAll(ctx context.Context, inv *cli.Invocation, s client.Secrets, secre
 		return nil
 	})
 	shown.End()
-	var told []difference
+	told := []difference{}
 	failed := 0
 	for _, d := range done {
 		if d != nil {
@@ -250,7 +257,8 @@ func importAll(ctx context.Context, inv *cli.Invocation, s client.Secrets, secre
 	if len(told) == 0 && stopped != nil {
 		return stopped
 	}
-	if err := renderDifferences(inv, told, dry); err != nil {
+	rows.settle(inv, secrets, done)
+	if err := renderImport(inv, told, rows, dry); err != nil {
 		return err
 	}
 	const again = "Then run the same command again: secrets that were already imported are skipped."

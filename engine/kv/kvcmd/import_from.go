@@ -78,20 +78,27 @@ func (s *storeImport) run(ctx context.Context, inv *cli.Invocation, c *client.Cl
 	if err != nil {
 		return err
 	}
-	found, unread := map[string]importedSecret{}, 0
-	walk := discovery.Walk{Account: account, Unread: func(name string, why error) {
+	found, unread, rows := map[string]importedSecret{}, 0, newRowAccount()
+	fail := func(name string, why error) {
 		unread++
+		rows.skip(rowPlace{Name: name}, why.Error())
 		show.Tell(inv.Err, "", fmt.Sprintf("not imported: %s: %v", show.Printable(name), why))
+	}
+	walk := discovery.Walk{Account: account, Unread: func(name string, why error) {
+		rows.Read++
+		fail(name, why)
 	}}
 	for _, walk.Scope = range account.Scopes {
 		if err := store.read(ctx, walk, s.prefix, func(secret discovery.Secret) error {
+			rows.Read++
 			if why := unwanted(account, secret); why != "" {
+				rows.skip(rowPlace{Name: secret.Name}, why)
 				show.Tell(inv.Err, "", fmt.Sprintf("skipped: %s: %s", show.Printable(secret.Name), why))
 				return nil
 			}
 			to := strings.Trim(target+s.nameOf(secret), "/")
 			if _, twice := found[to]; twice {
-				walk.Unread(secret.Name, fmt.Errorf("another secret has the same path, %s", show.Printable(to)))
+				fail(secret.Name, fmt.Errorf("another secret has the same path, %s", show.Printable(to)))
 			} else {
 				found[to] = s.secretOf(to, secret)
 			}
@@ -103,9 +110,7 @@ func (s *storeImport) run(ctx context.Context, inv *cli.Invocation, c *client.Cl
 	if len(found) == 0 && unread == 0 {
 		return exit.Fail(exit.NotFound, fmt.Errorf("%s has no such secrets in %s", s.from, account.Name), "Check --prefix, and the region or namespace.")
 	}
-	if len(found) > 0 {
-		err = importAll(ctx, inv, c.Secrets, sortedImport(inv, found), dry)
-	}
+	err = importAll(ctx, inv, c.Secrets, sortedImport(inv, found), rows, dry)
 	if err == nil && unread > 0 {
 		return exit.Fail(exit.Server, fmt.Errorf("%s could not be read or named", show.Count(unread, "secret")),
 			"Correct that, or leave them out with --prefix. Then run the same command again.")
@@ -140,7 +145,7 @@ func (s *storeImport) nameOf(secret discovery.Secret) string {
 
 // secretOf returns what to write to a path. In Secrets Manager the fields are usually a JSON object. A sync is the inverse of this.
 func (s *storeImport) secretOf(path string, secret discovery.Secret) importedSecret {
-	out := importedSecret{path: path, data: client.Data{}}
+	out := importedSecret{path: path, data: client.Data{}, rows: []rowPlace{{Name: secret.Name}}}
 	switch s.from {
 	case "kubernetes":
 		out.kind = secret.Type

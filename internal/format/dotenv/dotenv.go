@@ -32,6 +32,8 @@ func (e Entry) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "%s (line %d)", e.Na
 type Note struct {
 	Line int // 0 for the whole file
 	Text string
+	// Skips says that the line gives no entry. Every line with a name gives an entry or such a note.
+	Skips bool
 }
 
 func (n Note) String() string {
@@ -76,7 +78,11 @@ type parser struct {
 }
 
 func (p *parser) note(line int, format string, args ...any) {
-	p.notes = append(p.notes, Note{line, fmt.Sprintf(format, args...)})
+	p.notes = append(p.notes, Note{Line: line, Text: fmt.Sprintf(format, args...)})
+}
+
+func (p *parser) skip(line int, format string, args ...any) {
+	p.notes = append(p.notes, Note{Line: line, Text: fmt.Sprintf(format, args...), Skips: true})
 }
 
 // noteFile adds notes about the file's encoding and line endings.
@@ -127,6 +133,14 @@ var (
 	nodeName  = lazyregexp.New(`^[A-Za-z0-9_.-]+$`)
 )
 
+var base64Tail = lazyregexp.New(`^[A-Za-z0-9+/]{14,}==?$`)
+
+// isBase64Tail reports whether a line is the end of a wrapped value. Its padding would make it a name, and names are printed.
+func isBase64Tail(line string) bool {
+	return len(line)%4 == 0 && base64Tail.MatchString(line) && strings.ContainsAny(line, "0123456789+/") &&
+		line != strings.ToUpper(line) && line != strings.ToLower(line)
+}
+
 // entry reads one assignment.
 func (p *parser) entry() error {
 	start := p.line
@@ -135,10 +149,10 @@ func (p *parser) entry() error {
 	m := named.FindStringSubmatch(line[len(export):])
 	switch {
 	case m == nil && bare.MatchString(line[len(export):]):
-		p.note(start, "this name has no value, so docker compose takes it from its environment; Conclave skips it")
+		p.skip(start, "this name has no value, so docker compose takes it from its environment")
 		p.advance(len(line))
 		return nil
-	case m == nil:
+	case m == nil, isBase64Tail(line):
 		return &Error{start, "it is not NAME=value; put multi-line values in double quotes, and remove shell commands"}
 	}
 	name := m[1]
@@ -149,7 +163,7 @@ func (p *parser) entry() error {
 		return err
 	}
 	if before, twice := p.at[name]; twice {
-		p.note(start, "%s is also set on line %d; Conclave uses this one", name, p.entries[before].Line)
+		p.skip(p.entries[before].Line, "%s is set again on line %d", name, start)
 		p.entries[before] = Entry{name, value, start}
 		return nil
 	}
