@@ -69,8 +69,10 @@ func TestFromAnEmptyClusterToATeam(t *testing.T) {
 	root.Click("Users")
 	checkPlain(t, root, "users-empty")
 	root.Click("Invite users")
-	root.Fill("Who", "Lea Lead <lea@example.com>")
+	root.Fill("Who", "Name,Email,Department\nLea Lead,lea@example.com,Sales\nTim Roth,,Sales")
 	root.Fill("Role", "admin")
+	root.Click("Invite them")
+	root.Sees("Read 2 rows: 1 to invite, 1 skipped.", "Nobody is invited yet", "line 3: it has no user in the column Email")
 	root.Click("Invite them")
 	lead := w.acceptInvitation(shownLink(root))
 

@@ -1,12 +1,16 @@
 package views
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -19,7 +23,10 @@ func mailChannels(v *ui.Visit) ([]string, error) {
 	return names, err
 }
 
-func showInviteUsers(v *ui.Visit) error {
+func showInviteUsers(v *ui.Visit) error { return showInviteForm(v, nil) }
+
+// showInviteForm shows the form, below the list that was read from it. list may be nil.
+func showInviteForm(v *ui.Visit, list *users.List) error {
 	d, err := readDirectory(v, url.Values{"limit": {"1"}})
 	if err != nil {
 		return err
@@ -43,7 +50,13 @@ func showInviteUsers(v *ui.Visit) error {
 		}
 	}
 	return v.Show("users-invite", "Invite users", map[string]any{"Roles": roles, "Channels": channels, "Fresh": !v.Form.Has("people"), "Mounts": mounts,
+		"List": list, "Previewed": peopleHash(v),
 		"Groups": slices.DeleteFunc(teamGroups(d), func(g users.Group) bool { return g.External })})
+}
+
+// peopleHash identifies the list that a preview has shown, so that a changed one gets a new preview.
+func peopleHash(v *ui.Visit) string {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.TrimSpace(textfile.Lines(v.Form.Get("people"))))))
 }
 
 // invitationSite has no hash of the CA, because a browser does not need it.
@@ -54,14 +67,23 @@ func invitationSite(v *ui.Visit) (users.Site, error) {
 
 func inviteUsers(v *ui.Visit) (err error) {
 	in := users.Invitation{Groups: slices.Concat(v.Form["group"], namesTyped(v.Form.Get("new-groups"))), MFA: v.Form.Has("mfa"), Mount: v.Form.Get("mount")}
-	if in.Invitees, err = users.ParseInvitees(v.Form.Get("people")); err != nil {
+	list, err := users.ParseInvitees(v.Form.Get("people"))
+	if err != nil {
 		return err
 	}
+	in.Invitees = list.Invitees
 	if in.Roles, err = rolesTyped(v); err != nil {
 		return err
 	}
 	if in.ValidFor, err = time.ParseDuration(v.Form.Get("valid-for")); err != nil {
 		return ui.Invalid("Choose how long the links are valid.")
+	}
+	if (list.Table || len(list.Warnings()) > 0) && v.Form.Get("previewed") != peopleHash(v) {
+		if err := in.Check(v.API()); err != nil {
+			return err
+		}
+		v.Warn(list.Warnings()...)
+		return showInviteForm(v, list)
 	}
 	if in.Site, err = invitationSite(v); err != nil {
 		return err
@@ -138,6 +160,9 @@ const inviteTemplates = `
 <nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/users/">Users</a> /</nav>
 <h1>Invite users</h1>
 <form method="post" class="card">{{.Hidden}}
+  {{with $d.List}}<div class="note" role="status"><input type="hidden" name="previewed" value="{{$d.Previewed}}">
+    {{.Summary}} Nobody is invited yet. Check the list, and send the form again.
+    <ul>{{range .Invitees}}<li>{{text .Login}}{{with .Name}} <span class="quiet">{{text .}}</span>{{end}}</li>{{end}}</ul></div>{{end}}
   <label>Who <small>E-mail addresses or user names, up to 100. Paste them from a mail client or a spreadsheet, with or without full names.</small>
     <textarea name="people" class="tall" required autofocus autocapitalize="none" spellcheck="false"
       placeholder="Ann Lee &lt;ann@example.com&gt;&#10;bob@example.com">{{.Typed "people" ""}}</textarea></label>

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -153,18 +154,25 @@ func teamInvite(inv *cli.Invocation) *cobra.Command {
 		in       users.Invitation
 		roles    []string
 		delivery deliveryFlags
+		yes, dry bool
 	)
 	cmd := &cobra.Command{
 		Use:   "invite WHO...",
 		Short: "Invite several users, with groups, roles and MFA",
 		Long: `Create users, and print an invitation link for each. WHO is a user name, an e-mail address,
-'Full Name <address>', or @FILE with up to 100 of those. The command enables userpass, and creates
-missing groups and an MFA method. If a step fails, the earlier ones are undone.`,
+'Full Name <address>', or @FILE with up to 100 users: one in each line, the recipients of an e-mail,
+or a table. In a table, only the column of addresses or login names gives users.
+
+For a file, the command first lists whom it will invite and the rows that it skips, and on a terminal
+asks for confirmation. It enables userpass, and creates missing groups and an MFA method. If a step
+fails, the earlier ones are undone.`,
 		Example: `  conclave team invite ann@example.com bob@example.com --group developers --role shop/developer
+  conclave team invite @staff.csv --dry-run
   conclave team invite @people.txt --mail office`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(_ *cobra.Command, args []string) (err error) {
-			if in.Invitees, err = inviteesOf(args); err != nil {
+		RunE: func(_ *cobra.Command, args []string) error {
+			list, err := inviteesOf(inv, args)
+			if err != nil {
 				return exit.Fail(exit.Usage, err, "")
 			}
 			for _, text := range roles {
@@ -174,7 +182,12 @@ missing groups and an MFA method. If a step fails, the earlier ones are undone.`
 				}
 				in.Roles = append(in.Roles, role)
 			}
-			in.Mount = below(in.Mount)
+			in.Invitees, in.Mount = list.Invitees, below(in.Mount)
+			if dry || slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "@") }) {
+				if err := previewInvitation(inv, in, list, dry, yes); err != nil || dry {
+					return err
+				}
+			}
 			return withTeam(inv, func(ctx context.Context, c *client.Client) (err error) {
 				if in.Site, err = siteOf(ctx, inv, c, delivery.origin); err != nil {
 					return err
@@ -191,25 +204,68 @@ missing groups and an MFA method. If a step fails, the earlier ones are undone.`
 	cmd.Flags().StringSliceVar(&roles, "role", nil, "`ROLES` for the new or empty groups, or without --group for each user, such as shop/developer")
 	cmd.Flags().BoolVar(&in.MFA, "require-mfa", true, "make them enroll an authenticator app when they accept")
 	cmd.Flags().DurationVar(&in.ValidFor, "valid-for", 72*time.Hour, "how long the links can be used: a `DURATION` of 30 days at most")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "invite nobody, and list whom it would invite")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	mountFlag(cmd, &in.Mount)
 	return delivery.addTo(cmd)
 }
 
-func inviteesOf(args []string) ([]users.Invitee, error) {
-	var lines []string
-	for _, arg := range args {
+// inviteesOf reads each argument by itself, and prints the warnings.
+func inviteesOf(inv *cli.Invocation, args []string) (*users.List, error) {
+	list := &users.List{}
+	for i, arg := range args {
+		var err error
 		if file, ok := strings.CutPrefix(arg, "@"); ok {
-			content, err := bounded.Data.ReadFile(file)
-			if err == nil {
-				arg, err = textfile.Text(content)
-			}
-			if err != nil {
-				return nil, err
-			}
+			err = addInviteeFile(list, file)
+		} else {
+			err = list.AddArgument(fmt.Sprint("argument ", i+1), arg)
 		}
-		lines = append(lines, arg)
+		if err != nil {
+			return nil, err
+		}
 	}
-	return users.ParseInvitees(strings.Join(lines, "\n"))
+	for _, warning := range list.Warnings() {
+		show.Tell(inv.Err, "warning", warning)
+	}
+	return list, list.RequireInvitees()
+}
+
+func addInviteeFile(list *users.List, file string) error {
+	content, err := bounded.Data.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	text, err := textfile.Text(content)
+	if err != nil {
+		return fmt.Errorf("reading %s: %w", file, err)
+	}
+	return list.AddText(file, text)
+}
+
+// previewInvitation lists whom an invitation is for. It asks only on a terminal, so that scripts need no flag.
+func previewInvitation(inv *cli.Invocation, in users.Invitation, list *users.List, dry, yes bool) error {
+	if err := withTeam(inv, func(ctx context.Context, c *client.Client) error { return in.Check(cli.API(ctx, inv, c)) }); err != nil {
+		return err
+	}
+	if dry {
+		return inv.Render(list, func(w io.Writer) {
+			show.Row(w, "LOGIN", "NAME", "E-MAIL")
+			for _, i := range list.Invitees {
+				show.Row(w, i.Login, show.Cell(i.Name), show.Cell(i.Email))
+			}
+			show.Row(w, list.Summary()+" This was a dry run: nobody was invited.")
+		})
+	}
+	lines := []string{list.Summary()}
+	for _, i := range list.Invitees {
+		lines = append(lines, strings.TrimSpace(i.Login+"  "+show.Printable(i.Name)))
+	}
+	show.Tell(inv.Err, "", strings.Join(lines, "\n"))
+	what := "invites " + show.Count(len(list.Invitees), "user")
+	for _, role := range in.Roles {
+		what += ", as " + role.String()
+	}
+	return inv.Confirm(yes || !inv.InIsTerminal, what)
 }
 
 func teamReset(inv *cli.Invocation) *cobra.Command {

@@ -17,9 +17,9 @@ import (
 var site = users.Site{Origin: "https://secrets.example.com", Addresses: []string{"secrets.example.com:8210"}}
 
 func (g team) invitation(text string) users.Invitation {
-	invitees, err := users.ParseInvitees(text)
+	list, err := users.ParseInvitees(text)
 	g.must(err)
-	return users.Invitation{Site: site, Invitees: invitees, Groups: []string{"devs"}, Roles: []projects.Role{role("shop/viewer")}, MFA: true}
+	return users.Invitation{Site: site, Invitees: list.Invitees, Groups: []string{"devs"}, Roles: []projects.Role{role("shop/viewer")}, MFA: true}
 }
 
 func (g team) wantUser(name, want string) users.User {
@@ -33,7 +33,7 @@ func (g team) wantUser(name, want string) users.User {
 
 func TestFromInvitationToOffboarding(t *testing.T) {
 	g := newTeam(t)
-	links, err := users.Invite(g.root, g.invitation("Bob Roe <bob@example.com>, cat"))
+	links, err := users.Invite(g.root, g.invitation("Bob Roe <bob@example.com>\ncat"))
 	g.must(err)
 	const bob, has = "bob@example.com", "Bob Roe [devs mfa-required] [] "
 	g.wantUser(bob, has+"required invited")
@@ -55,7 +55,7 @@ func TestFromInvitationToOffboarding(t *testing.T) {
 		g.must(offboard(g.root, bob, false))
 	}
 	u = g.wantUser(bob, "Bob Roe [mfa-required] [] required offboarded")
-	_, err = users.Invite(g.root, g.invitation("ann, dan, "+bob))
+	_, err = users.Invite(g.root, g.invitation("ann\ndan\n"+bob))
 	g.refused(err, "ann, "+bob)
 	_, err = users.ResetPassword(g.root, site, u)
 	g.must(err)
@@ -106,7 +106,7 @@ func TestFailedInvitationLeavesNothing(t *testing.T) {
 	}
 	before := state()
 	for _, mount := range []string{"userpass", "staff"} {
-		in := g.invitation("bob@example.com, cat")
+		in := g.invitation("bob@example.com\ncat")
 		in.Mount, in.Roles = mount, append(in.Roles, role("wiki/viewer"))
 		_, err := users.Invite(g.root, in)
 		if g.refused(err, "does not exist"); state() != before {
@@ -136,7 +136,7 @@ func TestMail(t *testing.T) {
 	for name, address := range map[string]string{"office": server.Address, "down": closed.Addr().String()} {
 		g.AdminWrite("sys/alerts/channels/"+name, `{"url": "smtp://%s", "from": "conclave@example.com", "to": "security@example.com"}`, address)
 	}
-	made, err := users.Invite(g.root, g.invitation("bob@example.com, cat"))
+	made, err := users.Invite(g.root, g.invitation("bob@example.com\ncat"))
 	g.must(err)
 	wrongCode := invitation.Invitation{Addresses: site.Addresses, Mount: "userpass", Name: "bob@example.com", Code: "other"}.Line(site.Origin)
 	sent, err := users.Mail(g.root, "office", []string{made[0].Link, made[1].Link, wrongCode})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/mail"
 	"slices"
 	"strings"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
-	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
 func invalid(format string, args ...any) error {
@@ -28,57 +26,6 @@ type Invitee struct {
 
 // MaxInvitees limits one call of Invite, and one request to MailPath.
 const MaxInvitees = 100
-
-const maxName = 128 // bytes
-
-var loginPattern = lazyregexp.New(`^[a-z0-9_]([a-z0-9_.@+-]{0,126}[a-z0-9_])?$`)
-
-// ParseInvitees reads login names and e-mail addresses, as copied from a mail client or a spreadsheet. They are separated by lines,
-// commas or semicolons. A full name may precede an address, which then is the login.
-func ParseInvitees(text string) (all []Invitee, _ error) {
-	for n, line := range strings.Split(text, "\n") {
-		for _, entry := range entriesOf(line) {
-			i := Invitee{Login: strings.ToLower(entry)}
-			if at := strings.LastIndexAny(entry, " \t<"); strings.Contains(entry[at+1:], "@") {
-				i.Email = strings.ToLower(strings.TrimSuffix(entry[at+1:], ">"))
-				i.Login, i.Name = i.Email, strings.Join(strings.Fields(strings.Trim(entry[:at+1], " \t<\"")), " ")
-			}
-			if _, err := mail.ParseAddress(i.Email); i.Email != "" && err != nil || !loginPattern.MatchString(i.Login) || len(i.Name) > maxName {
-				return nil, invalid("line %d has an entry that is neither an e-mail address nor a login name, which has letters, digits and _ - . @ +", n+1)
-			}
-			if !slices.ContainsFunc(all, func(other Invitee) bool { return other.Login == i.Login }) {
-				all = append(all, i)
-			}
-			if len(all) > MaxInvitees {
-				return nil, invalid("you can invite %d users at a time", MaxInvitees)
-			}
-		}
-	}
-	if all == nil {
-		return nil, invalid("there is nobody to invite: enter a name or an e-mail address")
-	}
-	return all, nil
-}
-
-// entriesOf splits a line at separators outside of quotes. It rejoins a full name and the address in the next column.
-func entriesOf(line string) (entries []string) {
-	quoted := false
-	for _, part := range strings.FieldsFunc(line, func(r rune) bool {
-		quoted = quoted != (r == '"')
-		return !quoted && (r == ',' || r == ';')
-	}) {
-		part = strings.TrimSpace(part)
-		if strings.Count(part, "@") > 1 && !strings.Contains(part, "<") { // bare addresses, separated by spaces
-			entries = append(entries, strings.Fields(part)...)
-		} else if last := len(entries) - 1; last >= 0 && strings.Contains(part, "@") && !strings.ContainsAny(part, " <") &&
-			strings.Contains(entries[last], " ") && !strings.Contains(entries[last], "@") {
-			entries[last] += " " + part
-		} else if part != "" {
-			entries = append(entries, part)
-		}
-	}
-	return entries
-}
 
 // A Site is where invited users reach the cluster.
 type Site struct {
@@ -116,15 +63,7 @@ const (
 
 // Invite creates users and returns their links. If it fails, it leaves nothing behind.
 func Invite(api steps.API, in Invitation) (links []Link, err error) {
-	in.Mount = cmp.Or(strings.Trim(in.Mount, "/"), "userpass")
-	d, err := Read(api)
-	if err != nil {
-		return nil, err
-	}
-	if err := in.check(api, d); err != nil {
-		return nil, err
-	}
-	holders, err := in.roleGroups(d)
+	holders, err := in.prepare(api)
 	if err != nil {
 		return nil, err
 	}
@@ -165,6 +104,25 @@ func Invite(api steps.API, in Invitation) (links []Link, err error) {
 		return nil, err
 	}
 	return links, nil
+}
+
+// Check returns the error with which Invite would reject the invitation before it creates anything.
+func (in Invitation) Check(api steps.API) error {
+	_, err := in.prepare(api)
+	return err
+}
+
+// prepare sets the default mount, checks the invitation, and returns the result of roleGroups.
+func (in *Invitation) prepare(api steps.API) (map[projects.Role][]projects.Member, error) {
+	in.Mount = cmp.Or(strings.Trim(in.Mount, "/"), "userpass")
+	d, err := Read(api)
+	if err != nil {
+		return nil, err
+	}
+	if err := in.check(api, d); err != nil {
+		return nil, err
+	}
+	return in.roleGroups(d)
 }
 
 // check rejects names that are in use, because an invitation would reset that user's password, or inherit their permissions.
@@ -249,7 +207,7 @@ func (in Invitation) create(t *steps.Tx, i Invitee) (link Link, entity string, e
 		return link, "", err
 	}
 	t.Undo(entitiesPath+alias.Entity, func(api steps.API) error { return api.Delete(entitiesPath + alias.Entity) })
-	if link.Invitee = i; i.Email == "" {
+	if link.Invitee = i; i.Email == "" && i.Name == "" {
 		return link, alias.Entity, nil
 	}
 	about := map[string]string{"name": i.Name, "email": i.Email}
