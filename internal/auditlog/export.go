@@ -1,7 +1,6 @@
 package auditlog
 
 import (
-	"encoding/csv"
 	"encoding/json"
 	"errors"
 	"io"
@@ -106,10 +105,10 @@ func writeCSV(w io.Writer, page *Records) error {
 			page.Nodes.NameOf(r.Node), strconv.FormatUint(r.Seq, 10), r.RequestID, r.User,
 			strings.Join(slices.Compact(actions), " "), strings.Join(events, " | ")}
 		for j, cell := range rows[i] {
-			rows[i][j] = sheet.Inert(humanize.Lines(cell))
+			rows[i][j] = humanize.Lines(cell)
 		}
 	}
-	return csv.NewWriter(w).WriteAll(rows)
+	return sheet.WriteCSV(w, rows)
 }
 
 // PolicyOf returns the policy that decided, in a record that was decoded from a response.

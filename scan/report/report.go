@@ -2,7 +2,6 @@
 package report
 
 import (
-	"encoding/csv"
 	"html/template"
 	"io"
 	"strconv"
@@ -14,7 +13,6 @@ import (
 
 // CSV writes one finding per line. It prefixes an apostrophe to text that a spreadsheet would evaluate as a formula.
 func CSV(w io.Writer, r *scan.Result) error {
-	out := csv.NewWriter(w)
 	rows := [][]string{{"risk", "score", "rule", "kind", "value", "path", "line", "origin", "commit", "author", "date", "why", "id", "fingerprint"}}
 	for _, f := range r.Findings {
 		var c scan.Commit
@@ -23,12 +21,9 @@ func CSV(w io.Writer, r *scan.Result) error {
 		}
 		row := []string{f.Risk.Word, strconv.Itoa(f.Risk.Score), f.Rule, string(f.Kind), f.Masked, f.Place.Name(), strconv.Itoa(f.Place.Line),
 			f.Place.Origin, c.ID, c.Author, day(c.Date), f.Risk.Why, f.ID, f.Fingerprint}
-		for i, cell := range row {
-			row[i] = sheet.Inert(cell)
-		}
 		rows = append(rows, row)
 	}
-	return out.WriteAll(rows)
+	return sheet.WriteCSV(w, rows)
 }
 
 func day(t time.Time) string {

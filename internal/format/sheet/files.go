@@ -1,7 +1,6 @@
 package sheet
 
 import (
-	"encoding/csv"
 	"fmt"
 	"html/template"
 	"io"
@@ -10,15 +9,38 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
-// Inert prevents formula injection: it prefixes an apostrophe to text that a spreadsheet would evaluate, even after leading
-// spaces.
-func Inert(cell string) string {
-	if bare := strings.TrimLeft(cell, " "); bare != "" && strings.ContainsRune("=+-@\t\r\n", rune(bare[0])) {
-		return "'" + cell
+var (
+	// leadingFormula matches a cell that a spreadsheet would evaluate, even after spaces.
+	leadingFormula = lazyregexp.New(`^ *[=+@\t\r\n-]`)
+	// innerFormula matches a formula for a spreadsheet that splits lines at semicolons or tabs. To it, the quote after a comma is ordinary
+	// text, so quotes alone do not protect such a cell.
+	innerFormula = lazyregexp.New(`([;\t\r\n])([ "]*[=+@-])`)
+)
+
+// WriteCSV writes rows that are safe to open in a spreadsheet: an apostrophe precedes each possible formula. It also quotes cells with
+// semicolons and tabs, which encoding/csv cannot do.
+func WriteCSV(w io.Writer, rows [][]string) error {
+	var text strings.Builder
+	for _, row := range rows {
+		for i, cell := range row {
+			if cell = innerFormula.ReplaceAllString(cell, "$1'$2"); leadingFormula.MatchString(cell) {
+				cell = "'" + cell
+			}
+			if strings.ContainsAny(cell, ",;\t\r\n\"") || strings.HasPrefix(cell, " ") {
+				cell = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
+			}
+			if i > 0 {
+				text.WriteByte(',')
+			}
+			text.WriteString(cell)
+		}
+		text.WriteByte('\n')
 	}
-	return cell
+	_, err := io.WriteString(w, text.String())
+	return err
 }
 
 // CSV writes all sections as one table. Each line starts with its section's title and its kind: note, column headers or row. A
@@ -26,7 +48,7 @@ func Inert(cell string) string {
 func (s *Sheet) CSV(w io.Writer) error {
 	lines, width := [][]string{{"section", "line"}}, 0
 	add := func(section, kind string, cells ...any) {
-		line := append([]string{Inert(section), kind}, spreadsheetCells(cells)...)
+		line := append([]string{section, kind}, spreadsheetCells(cells)...)
 		lines, width = append(lines, line), max(width, len(line))
 	}
 	add(s.Title, "title")
@@ -45,7 +67,7 @@ func (s *Sheet) CSV(w io.Writer) error {
 	if _, err := io.WriteString(w, "\ufeff"); err != nil {
 		return err
 	}
-	return csv.NewWriter(w).WriteAll(lines)
+	return WriteCSV(w, lines)
 }
 
 // CSV writes only the section's table, with its column names in the first line.
@@ -57,7 +79,7 @@ func (s *Section) CSV(w io.Writer) error {
 	if _, err := io.WriteString(w, "\ufeff"); err != nil {
 		return err
 	}
-	return csv.NewWriter(w).WriteAll(lines)
+	return WriteCSV(w, lines)
 }
 
 func spreadsheetCells(cells []any) (line []string) {
@@ -65,7 +87,7 @@ func spreadsheetCells(cells []any) (line []string) {
 		if t, ok := cell.(time.Time); ok {
 			cell = humanize.Stamp(t)
 		}
-		line = append(line, Inert(fmt.Sprint(cell)))
+		line = append(line, fmt.Sprint(cell))
 	}
 	return line
 }

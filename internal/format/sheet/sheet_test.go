@@ -42,3 +42,21 @@ func TestNamesStayText(t *testing.T) {
 		t.Errorf("got %q, want %q", rows, names)
 	}
 }
+
+// No cell is a formula, at whichever separator a spreadsheet splits the lines. A cell without a formula is unchanged.
+func TestNoFormulaWithAnySeparator(t *testing.T) {
+	row := []string{"a;b", "shop/a;=1+1", "a; @b;;-c", `a;"=1`, "a\t+1", "a\n=1", "a,=1", "=1;=2"}
+	var text strings.Builder
+	if err := WriteCSV(&text, [][]string{row}); err != nil || !strings.HasPrefix(text.String(), `"a;b","shop/a;'=1+1",`) {
+		t.Fatalf("got %q, %v", &text, err)
+	}
+	cells, err := csv.NewReader(strings.NewReader(text.String())).Read()
+	if err != nil || strings.ReplaceAll(strings.Join(cells, "|"), "'", "") != strings.Join(row, "|") {
+		t.Errorf("got %q, %v; want %q", cells, err, row)
+	}
+	for _, cell := range append(cells, strings.FieldsFunc(text.String(), func(r rune) bool { return strings.ContainsRune(";\t\n", r) })...) {
+		if strings.IndexAny(strings.TrimLeft(cell, ` "`), "=+-@") == 0 {
+			t.Errorf("a spreadsheet would compute %q", cell)
+		}
+	}
+}
