@@ -21,7 +21,8 @@ const (
 
 // fallbackRules has the IDs of the rules in fallback.toml. Those that are true match words too, so only a random-looking value counts.
 var fallbackRules = map[string]bool{"putty-private-key": false, djangoRule: false, "generic-hex-key": false, "generic-authorization-scheme": true,
-	"desktop-client-password": false, "client-file-password": false, commandRule: true, "generic-call-argument": true, "generic-client-key": true}
+	"desktop-client-password": false, "client-file-password": false, commandRule: true, "generic-call-argument": true, "generic-client-key": true,
+	"registry-url-credential": false, "registry-url-token": true, "unseal-command-key": false, "unseal-script-key": true}
 
 var (
 	djangoKey = lazyregexp.New(`(?:django-insecure-)?[a-z0-9!@#$%^&*(_=+)-]{50}`)

@@ -49,6 +49,21 @@ var generated = []struct {
 		"a.sh mysqladmin -u root password '§'", `Dockerfile RUN echo "root:§" | chpasswd`, "a.sh ldapsearch -D cn=ann -w § -b o=shop",
 		"a.txt sqlcmd -S db -U sa -P §", "a.sh smbclient //files/a -U ann%§", "a.sh sqlplus ann/§@orcl", "a.sh mc alias set s3 http://s3 ann §",
 		"a.sh echo § | docker login -u ann --password-stdin", "a.sh npm config set //npm/:_authToken §", "a.sh mongosh -u ann -p §"}},
+	{"Windows commands", alphanumeric, 16, []string{
+		`a.bat psexec \\db -u SHOP\ann -p § cmd`, `a.cmd PsExec64.exe \\db -accepteula -u "Ann Lee" -h -p "§" cmd`, `a.ps1 & psexec.exe \\db /p § /u ann cmd`,
+		"a.bat plink -ssh ann@db -pw § ls", "a.bat SCHTASKS /Create /RU ann /RP § /TN a", "a.bat wmic /node:db /user:ann /password:§ os",
+		"a.sh xfreerdp /u:ann /p:§ /v:db", "a.bat signtool sign /f a.pfx /p § a.exe", `a.bat sc config shop obj= ann password= §`}},
+	{"lock files", alphanumeric, 32, []string{
+		`package-lock.json "resolved": "https://ann:§@npm.shop.test/a/-/a-1.0.0.tgz",`, `yarn.lock   resolved "https://npm.shop.test/a.tgz?token=§#1a2b"`,
+		"pnpm-lock.yaml tarball: https://§@npm.shop.test/a.tgz", `poetry.lock url = "https://__token__:§@pypi.shop.test/simple"`,
+		`Pipfile.lock "url": "https://§:@pypi.fury.io/shop/"`, "Gemfile.lock   remote: https://gem.fury.io/§/shop/",
+		`Cargo.lock source = "git+https://§:x-oauth-basic@git.shop.test/a#1a2b"`, `composer.lock "url": "https:\/\/ann:§@repo.shop.test\/a.zip"`,
+		`uv.lock source = { registry = "https://ann:§@pypi.shop.test/simple" }`, "requirements.txt --extra-index-url https://§@pypi.shop.test/"}},
+	{"unseal keys", alphanumeric + "+/", 44, []string{
+		"a.sh vault operator unseal §", `a.md bao operator unseal -address=$ADDR "§"`, "a.sh kubectl exec vault-0 -- vault unseal §",
+		`a.sh curl -X PUT -d '{"key": "§"}' $ADDR/v1/sys/unseal`, "a.sh K1=§\nvault operator unseal $K1",
+		"a.sh for k in Zq3vR8nT5wXy2LbKd9FhGj4MZq3vR8nT5wXy2LbKd9Fh § x\ndo vault operator unseal $k; done"}},
+	{"unseal keys in hexadecimal", hexDigits, 66, []string{"a.sh vault operator unseal §", "unseal KEYS=(\n  §\n)\nvault operator unseal $k"}},
 	{"calls", alphanumeric, 16, []string{
 		`a.cs new NetworkCredential("ann", "§")`, `A.java new UsernamePasswordCredentials(user, "§")`, `A.java new BasicAWSCredentials(id, "§")`,
 		`A.java new PasswordAuthentication("ann", "§".toCharArray())`, `a.py smtp.login("ann@shop.test", "§")`, `a.py ftplib.FTP(host, "ann", "§")`,
@@ -98,6 +113,12 @@ func TestLookalikes(t *testing.T) {
 		"package.json {\"scripts\": {\n\"reset-password\": \"ts-node\",\n\"db:password\": \"node a.js\",\n\"tokens\": \"build-tokens-v2\"}}",
 		"a.sh sshpass -p $PASSWORD ssh db", `a.sh docker login -u ann -p "${TOKEN}"`, "a.md Run docker login with -p followed by it.",
 		"a.sh vault login -method=ldap", "a.sh htpasswd -b users ann PASSWORD", "a.bat net user ann /delete", "a.sh docker run -p 8080:80 mongo",
+		`a.bat psexec \\db -u ann -p %PASSWORD% cmd`, `a.bat psexec \\db -u ann -p !secret! cmd`, `a.bat psexec \\db -u ann mkdir -p reports`,
+		"a.sh vault operator unseal $KEY", "a.sh vault operator unseal < /home/vault/secrets/production/cluster1/keys",
+		"a.sh vault operator unseal $K\nsum=47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=",
+		`package-lock.json "resolved": "git+ssh://git@github.com/shop/jsonwebtoken.git#3f786850e387550fdab836ed7e6dc921de23001b",`,
+		`package-lock.json "js-token": "Zq3vR8nT5wXy2LbKd9FhGj4M",`, `yarn.lock resolved "https://npm.shop.test:8443/@shop/a/-/a-1.0.0.tgz"`,
+		`Pipfile.lock "url": "https://${USER}:${PASSWORD}@pypi.shop.test/simple"`,
 		"a.sh docker run --name mongo -p 27017:27017 mongo", "a.sh echo yes | sudo -S true",
 		`a.js jwt.verify(jws, "keys/public2.pem")`, `a.py client.login("ann", "password")`, `A.java new HttpClient("customerDirectoryServiceEndpoint")`,
 		"a.http Authorization: Client-ID 7f3a9c1e5b2d846", "a.py authorization = settings.DEFAULT_AUTHORIZATION_V2", "a.yml authorization: ApiKey ${KEY}",
@@ -128,5 +149,22 @@ func TestFindingsKeepTheirRules(t *testing.T) {
 		if found := set.Find(path, text+"\n"); len(found) != 1 || found[0].Rule != want {
 			t.Errorf("%s: found %+v, want %s", sample, found, want)
 		}
+	}
+}
+
+// Lock files are read, except those of installed packages. A finding has its line, although other lines are not searched.
+func TestLockFilesAreRead(t *testing.T) {
+	set, err := rules.Default()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]bool{"web/yarn.lock": false, "poetry.lock": false, "node_modules/a/yarn.lock": true, "bun.lockb": true} {
+		if got := set.Passes(path); got != want {
+			t.Errorf("%s is skipped: %v, want %v", path, got, want)
+		}
+	}
+	found := set.Find("yarn.lock", "a@1:\n  resolved \"https://registry.npmjs.org/a.tgz\"\n  resolved \"https://ann:Ow7gahch"+"Zq3v@npm.shop.test/b.tgz\"\n")
+	if len(found) != 1 || found[0].Line != 3 {
+		t.Errorf("found %+v, want one secret in line 3", found)
 	}
 }

@@ -120,7 +120,7 @@ var (
 	// distributionDocs matches a distribution's documentation and examples, which every image has.
 	distributionDocs = lazyregexp.New(`(^|/)usr/share/(doc|info|locale|man|mime|perl5?|vim)/`)
 	// lockFiles matches lock files and vendored Yarn releases.
-	lockFiles = lazyregexp.New(`(?i)(^|/)([\w.-]+\.lock(\.(hcl|json|yaml))?|\.yarn/(releases|plugins)/.*)$`)
+	lockFiles = lazyregexp.New(`(?i)(^|/)([\w.-]+\.lock(\.(hcl|json|yaml))?|package-lock\.json|npm-shrinkwrap\.json|pnpm-lock\.yaml|\.yarn/(releases|plugins)/.*)$`)
 	// translated matches translation files.
 	translated = lazyregexp.New(`(?i)(^|/)(i18n|l10n|locales?|langs?|languages?|translations?)/` +
 		`|(^|/)(messages|strings|translations?|locales?)([_.-][a-z]{2,3}([_-][a-z]{2,4})?)?\.(properties|json|ya?ml|xml|[jt]s|php)$|\.(po|pot|xliff?|arb|resx|strings)$`)
@@ -156,7 +156,7 @@ func isProseOrName(path string, f detect.Finding) bool {
 	if f.Rule == basicAuthRule && !isBasicAuth(f.Secret) {
 		return true
 	}
-	if lockFiles.MatchString(path) || fields.Stands(f.Secret) || !variables.MatchString(path) && trivial(f.Secret) {
+	if lockFiles.MatchString(path) && !inURL(f) || fields.Stands(f.Secret) || !variables.MatchString(path) && trivial(f.Secret) {
 		return true
 	}
 	if name := login.FindStringSubmatch(f.Lines); name != nil && name[1] == f.Secret { // user=shop password=shop

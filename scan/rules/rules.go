@@ -30,7 +30,9 @@ type Set struct {
 var more string
 
 // defaults returns the text of the default rules. Files that extend the defaults get our rules too.
-func defaults() string { return borrowed.Rules + "\n" + more + "\n" + fallback + formatRules() }
+func defaults() string {
+	return withLockFiles.Replace(borrowed.Rules) + "\n" + more + "\n" + fallback + formatRules()
+}
 
 // Default returns the built-in rules: Betterleaks's plus our own.
 func Default() (*Set, error) {
@@ -88,6 +90,9 @@ const maxCached = 100_000
 
 // Find implements scan.Finder.
 func (s *Set) Find(path, text string) []scan.Match {
+	if largeLockFiles.MatchString(path) {
+		text = linesWithPrivateURLs(text)
+	}
 	var all, fallbacks []scan.Match
 	var decoded []bool
 	for _, f := range s.detector.Find(path, text) {
