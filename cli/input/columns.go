@@ -117,7 +117,7 @@ func (r *csvReader) byRow() (entries []entry) {
 			continue
 		}
 		fields := r.fieldsOf(row, omitted)
-		if len(fields) == 0 {
+		if len(fields) == 0 || name < 0 && r.secretColumn() > 0 && len(trimCells(row.cells)) == 1 { // such as "Total"
 			r.skip(row.line, "it has no values")
 			continue
 		}

@@ -88,6 +88,8 @@ func TestTables(t *testing.T) {
 		{"name,password\n,x\n,y\n", true, `{'unnamed':{'password':'x'},'unnamed-2':{'password':'y'}} line 2: it has no name`},
 		{"Server,Login,Password\nweb1,deploy,a\nora1,system,b\n", true,
 			`{'ora1':{'login':'system','password':'b','server':'ora1'},'web1':{'login':'deploy','password':'a','server':'web1'}}`},
+		{"server,password\na,x\nTotal,\n", true, `{'a':{'password':'x','server':'a'}} line 3: it has no values; skipped`},
+		{"name,password\nBu\u0308ro,x\n", true, "line 2: the name has decomposed accents"},
 		{"host,user,password\na,root,x\nb,root,y\n", true, `{'root/a':`},
 		{"service,client_secret\nmail,x\n", true, `{'mail':{'client_secret':'x'}}`},
 		{"name,user,password\na,b,c\nrouter,user,password\n", true, `'router':{'password':'password','user':'user'}`},

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -62,6 +64,11 @@ func ReadImport(file string, text []byte, as string, directory bool) (f Import, 
 	}
 	if err != nil {
 		f.Secrets = nil
+	}
+	for _, s := range f.Secrets {
+		if directory && !norm.NFC.IsNormalString(s.Name) {
+			f.note(s.Lines[0], "the name has decomposed accents, as macOS writes them, so a typed name will not match it; retype it in the file")
+		}
 	}
 	slices.SortStableFunc(f.Skipped, func(a, b Skip) int { return a.Line - b.Line })
 	return f, err

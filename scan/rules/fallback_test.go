@@ -51,7 +51,7 @@ var generated = []struct {
 		"a.sh echo § | docker login -u ann --password-stdin", "a.sh npm config set //npm/:_authToken §", "a.sh mongosh -u ann -p §"}},
 	{"Windows commands", alphanumeric, 16, []string{
 		`a.bat psexec \\db -u SHOP\ann -p § cmd`, `a.cmd PsExec64.exe \\db -accepteula -u "Ann Lee" -h -p "§" cmd`, `a.ps1 & psexec.exe \\db /p § /u ann cmd`,
-		"a.bat plink -ssh ann@db -pw § ls", "a.bat SCHTASKS /Create /RU ann /RP § /TN a", "a.bat wmic /node:db /user:ann /password:§ os",
+		`a.bat net use Z: \\db\c$ § /user:ann`, "a.bat plink -ssh ann@db -pw § ls", "a.bat SCHTASKS /Create /RU ann /RP § /TN a", "a.bat wmic /node:db /user:ann /password:§ os",
 		"a.sh xfreerdp /u:ann /p:§ /v:db", "a.bat signtool sign /f a.pfx /p § a.exe", `a.bat sc config shop obj= ann password= §`}},
 	{"lock files", alphanumeric, 32, []string{
 		`package-lock.json "resolved": "https://ann:§@npm.shop.test/a/-/a-1.0.0.tgz",`, `yarn.lock   resolved "https://npm.shop.test/a.tgz?token=§#1a2b"`,
@@ -114,7 +114,7 @@ func TestLookalikes(t *testing.T) {
 		"a.sh sshpass -p $PASSWORD ssh db", `a.sh docker login -u ann -p "${TOKEN}"`, "a.md Run docker login with -p followed by it.",
 		"a.sh vault login -method=ldap", "a.sh htpasswd -b users ann PASSWORD", "a.bat net user ann /delete", "a.sh docker run -p 8080:80 mongo",
 		`a.bat psexec \\db -u ann -p %PASSWORD% cmd`, `a.bat psexec \\db -u ann -p !secret! cmd`, `a.bat psexec \\db -u ann mkdir -p reports`,
-		"a.sh vault operator unseal $KEY", "a.sh vault operator unseal < /home/vault/secrets/production/cluster1/keys",
+		"a.sh vault operator unseal $KEY", `a.bat net use Z: \\db\files /persistent:yes`, "a.sh vault operator unseal < /home/vault/secrets/production/cluster1/keys",
 		"a.sh vault operator unseal $K\nsum=47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=",
 		`package-lock.json "resolved": "git+ssh://git@github.com/shop/jsonwebtoken.git#3f786850e387550fdab836ed7e6dc921de23001b",`,
 		`package-lock.json "js-token": "Zq3vR8nT5wXy2LbKd9FhGj4M",`, `yarn.lock resolved "https://npm.shop.test:8443/@shop/a/-/a-1.0.0.tgz"`,

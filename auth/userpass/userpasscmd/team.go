@@ -242,7 +242,7 @@ func addInviteeFile(list *users.List, file string) error {
 	return list.AddText(file, text)
 }
 
-// previewInvitation lists whom an invitation is for. It asks only on a terminal, so that scripts need no flag.
+// previewInvitation checks an invitation, and lists whom it is for.
 func previewInvitation(inv *cli.Invocation, in users.Invitation, list *users.List, dry, yes bool) error {
 	if err := withTeam(inv, func(ctx context.Context, c *client.Client) error { return in.Check(cli.API(ctx, inv, c)) }); err != nil {
 		return err
@@ -256,13 +256,18 @@ func previewInvitation(inv *cli.Invocation, in users.Invitation, list *users.Lis
 			show.Row(w, list.Summary()+" This was a dry run: nobody was invited.")
 		})
 	}
+	return confirmInvitation(inv, list, in.Roles, yes)
+}
+
+// confirmInvitation asks only on a terminal, so that scripts need no flag.
+func confirmInvitation(inv *cli.Invocation, list *users.List, roles []projects.Role, yes bool) error {
 	lines := []string{list.Summary()}
 	for _, i := range list.Invitees {
 		lines = append(lines, strings.TrimSpace(i.Login+"  "+show.Printable(i.Name)))
 	}
 	show.Tell(inv.Err, "", strings.Join(lines, "\n"))
 	what := "invites " + show.Count(len(list.Invitees), "user")
-	for _, role := range in.Roles {
+	for _, role := range roles {
 		what += ", as " + role.String()
 	}
 	return inv.Confirm(yes || !inv.InIsTerminal, what)
