@@ -14,7 +14,7 @@ func staticRoles(dir string) row {
 }
 
 var awsRows = []row{
-	{path: "config/root", kind: Settings, lacks: awsRoot, shape: without("identity_token_ttl", "disable_automated_rotation")},
+	{path: "config/root", kind: Settings, lacks: awsRoot, keeps: awsLogin, shape: without("identity_token_ttl", "disable_automated_rotation")},
 	{path: "config/lease", kind: Settings},
 	{path: "roles/", kind: Roles},
 	staticRoles("static-roles/"),
@@ -22,7 +22,7 @@ var awsRows = []row{
 
 var kubernetesRows = []row{
 	config("config", always("the source does not export service_account_jwt, and Conclave never uses the token of its own pod",
-		"Write the configuration again with kubernetes_host and service_account_jwt=@FILE.")),
+		"Write the configuration again with kubernetes_host and service_account_jwt=@FILE."), kubernetesLogin...),
 	{path: "roles/", kind: Roles, lacks: func(f fields) (why, next string) {
 		if f.text("service_account_name") == "" {
 			return "", ""
@@ -33,9 +33,10 @@ var kubernetesRows = []row{
 }
 
 var ldapRows = []row{
-	{path: "config", kind: Settings, lacks: ldapRoot, shape: without("anonymous_group_search", "case_sensitive_names", "deny_null_bind", "discoverdn",
-		"dereference_aliases", "enable_samaccountname_login", "groupattr", "groupdn", "groupfilter", "use_token_groups", "userfilter", "username_as_alias",
-		"tls_max_version", "last_bind_password_rotation", "disable_automated_rotation")},
+	{path: "config", kind: Settings, lacks: ldapRoot, keeps: ldapLogin,
+		shape: without("anonymous_group_search", "case_sensitive_names", "deny_null_bind", "discoverdn",
+			"dereference_aliases", "enable_samaccountname_login", "groupattr", "groupdn", "groupfilter", "use_token_groups", "userfilter", "username_as_alias",
+			"tls_max_version", "last_bind_password_rotation", "disable_automated_rotation")},
 	staticRoles("static-role/"),
 	{path: "role/", stays: "Conclave creates no LDAP accounts", next: "Use a static role, or keep the source for it."},
 	{path: "library/", stays: "Conclave has no check-out of LDAP accounts", next: "Use a static role for each account, or keep the source for them."},

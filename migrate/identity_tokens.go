@@ -6,7 +6,7 @@ import (
 
 // identityTokenRows are below identity/. Vault does not export signing keys, so the cluster generates its own.
 var identityTokenRows = []row{
-	{path: "oidc/config", kind: Settings},
+	{path: "oidc/config", kind: Settings, keeps: tokenIssuer},
 	{path: "oidc/key/", kind: Settings, shape: func(_ context.Context, _ side, _ string, f fields) error {
 		delete(f, "key_id")
 		delete(f, "next_rotation")

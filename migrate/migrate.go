@@ -4,6 +4,8 @@
 // Options.Overwrite is set; an unchanged default policy counts as absent. It deletes only what Options.Prune names. Each pass
 // decides from what both sides hold, so a killed run resumes when it is started again. The digests that it saves only avoid reads.
 //
+// Options.Overwrite replaces no setting that works here with one that cannot (overwrite.go).
+//
 // A login gets no more from the cluster than from the source. So restrictions are copied before roles, and a role whose logins would
 // get more is held back (access.go).
 //
@@ -60,12 +62,13 @@ type Options struct {
 	Scratch func(ctx context.Context, use func(*client.Client) error) error
 
 	root        bool // the cluster's token may keep ids and accessors
+	level       int  // the cluster's feature level
 	skipSecrets bool
 }
 
 // Run migrates. It returns an error only if it cannot continue at all: errors of individual items are in the report.
 func Run(ctx context.Context, o Options) (*Report, error) {
-	clusterID, err := distinct(ctx, o)
+	clusterID, err := distinct(ctx, &o)
 	if err != nil {
 		return nil, err
 	}
@@ -132,13 +135,13 @@ var ErrOldCluster = errors.New("a node of the cluster runs a release before 0.4.
 
 const minFeatureLevel = 8
 
-// distinct returns the cluster's ID, or ErrSameCluster if it is also the source.
-func distinct(ctx context.Context, o Options) (string, error) {
+// distinct returns the cluster's ID, or ErrSameCluster if it is also the source. It sets o.level.
+func distinct(ctx context.Context, o *Options) (string, error) {
 	status, err := o.Target.Status(ctx)
 	if err != nil {
 		return "", err
 	}
-	if status.FeatureLevel < minFeatureLevel {
+	if o.level = int(status.FeatureLevel); o.level < minFeatureLevel {
 		return "", ErrOldCluster
 	}
 	id, err := o.Source.clusterID(ctx)

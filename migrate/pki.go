@@ -1,54 +1,83 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"slices"
+	"strings"
 )
 
 // pkiRows are in an order in which each record finds what it refers to.
 var pkiRows = []row{
-	{path: "config/cluster", kind: Settings}, {path: "config/urls", kind: Settings},
+	{path: "config/cluster", kind: Settings, keeps: mountURLs("path", "aia_path")},
+	{path: "config/urls", kind: Settings, keeps: mountURLs(urlFields...)},
 	{path: "config/crl", kind: Settings, initial: fields{"expiry": "72h", "disable": false, "ocsp_expiry": "12h", "ocsp_disable": false}},
 	{path: "issuer/", listed: "issuers", kind: Settings, custom: (*pass).pkiIssuer},
-	{path: "config/issuers", kind: Settings},
-	{path: "cert/", listed: "certs/revoked", kind: Settings, custom: (*pass).pkiRevocation},
-	{path: "roles/", kind: Roles},
-	{path: "config/acme", kind: Settings, initial: fields{"enabled": false}, shape: enabledACME,
+	{path: "config/issuers", kind: Settings, keeps: signer("default")},
+	{path: "cert", kind: Settings, custom: (*pass).pkiCertificates},
+	{path: "roles/", kind: Roles, keeps: signer("issuer_ref")},
+	{path: "config/acme", kind: Settings, initial: fields{"enabled": false}, shape: enabledACME, keeps: signer("allowed_issuers"),
 		lacks: always("the source does not export ACME accounts",
 			"Clients must register again, with new keys for external account binding if that is required.")},
 }
 
-var pkiIssuerSettings = []string{"issuer_name", "leaf_not_after_behavior", "usage", "issuing_certificates", "crl_distribution_points", "ocsp_servers",
-	"enable_templating"}
+var pkiIssuerSettings = append([]string{"issuer_name", "leaf_not_after_behavior", "usage"}, urlFields...)
 
-// pkiIssuer copies an issuer's certificate and settings. It keeps the id, because issued certificates have it in their CRL URLs.
+// pkiIssuer copies an issuer, and reserves its names if its key stays at the source.
 func (p *pass) pkiIssuer(ctx context.Context, mount, id string) (changed bool, err error) {
 	path := mount + "issuer/" + id
-	var from, to fields
+	var from, key fields
 	if err := p.Source.read(ctx, path, &from); err != nil {
 		return false, err
 	}
-	present, err := p.target.list(ctx, mount+"issuers/")
-	exists := slices.Contains(present.Keys, id)
-	if exists {
-		err = p.target.read(ctx, path, &to)
-	}
+	to, err := p.issuerHere(ctx, mount, id)
 	if err != nil {
 		return false, err
-	}
-	if from.text("key_id") != "" && to.text("key_id") == "" {
-		p.leave(path, "the source does not export CA keys, so this issuer cannot sign here",
-			"If you have a copy, import it at "+mount+"keys/import. Otherwise have the source sign a new intermediate, and keep it for its CRLs.")
 	}
 	if meaning("manual_chain", from["manual_chain"]) != "" {
 		p.dropped(path, "manual_chain")
 	}
-	settings, differs := from.only(pkiIssuerSettings...), ""
-	if exists {
-		if differs = differences(settings, to); differs == "" {
-			return false, nil
+	changed, err = p.pkiIssuerRecord(ctx, mount, id, from, to)
+	if from.text("key_id") == "" || to.text("key_id") != "" {
+		return changed, err
+	}
+	if to == nil && err == nil && p.Mode == Copy {
+		if to, err = p.issuerHere(ctx, mount, id); err != nil || to.text("key_id") != "" { // the operator has imported the key first
+			return changed, err
 		}
+	}
+	p.leave(path, "the source does not export CA keys, so this issuer can neither sign nor revoke here, and its names are reserved",
+		"If you have a copy, import it at "+mount+"keys/import. Otherwise have the source sign a new intermediate with another common name, "+
+			"and make that the default at "+mount+"config/issuers.")
+	if to == nil {
+		return changed, err
+	}
+	p.unseen(ctx, mount+"key/"+from.text("key_id"), ignoreAbsent(p.Source.read(ctx, mount+"key/"+from.text("key_id"), &key)))
+	reserved, errReserve := p.reserve(ctx, mount, "issuer/"+id+"/reservation", fields{"key_name": key.text("key_name")})
+	return changed || reserved, cmp.Or(err, errReserve)
+}
+
+func ignoreAbsent(err error) error {
+	if errors.Is(err, errAbsent) {
+		return nil
+	}
+	return err
+}
+
+// pkiIssuerRecord copies an issuer's certificate and settings. It keeps the id, because issued certificates have it in their CRL URLs.
+func (p *pass) pkiIssuerRecord(ctx context.Context, mount, id string, from, to fields) (changed bool, err error) {
+	path, settings, here := mount+"issuer/"+id, from.only(pkiIssuerSettings...), to
+	if to == nil {
+		here = fields{"issuer_name": ""}
+	}
+	if err := (versus{p, mount, path, settings, here}).keep(ctx, issuerKeepers); err != nil {
+		return false, err
+	}
+	differs := differences(settings, to)
+	if to != nil && differs == "" {
+		return false, nil
+	} else if to != nil { // or the write would reset the other settings
+		settings[fieldMask] = strings.Split(differs, ", ")
 	}
 	return p.settle(path, differs, func() error {
 		if err := p.target.write(ctx, mount+"issuers/import/cert", fields{"pem_bundle": from["certificate"], "issuer_id": id}); err != nil {
@@ -56,21 +85,6 @@ func (p *pass) pkiIssuer(ctx context.Context, mount, id string) (changed bool, e
 		}
 		return p.target.write(ctx, path, settings)
 	})
-}
-
-// pkiRevocation revokes a certificate that the source has revoked, so that the cluster's CRL lists it once the CA's key is here.
-func (p *pass) pkiRevocation(ctx context.Context, mount, serial string) (changed bool, err error) {
-	path := mount + "cert/" + serial
-	var from, to fields
-	if _, err := p.target.has(ctx, path, &to); err != nil || meaning("", to["revocation_time"]) != "" {
-		return false, err
-	}
-	if err := p.Source.read(ctx, path, &from); errors.Is(err, errAbsent) { // tidied since it was listed
-		return false, nil
-	} else if err != nil {
-		return false, err
-	}
-	return p.settle(path, "", func() error { return p.target.write(ctx, mount+"revoke", fields{"certificate": from["certificate"]}) })
 }
 
 // enabledACME skips an unused configuration, so that the cluster keeps its stricter defaults.

@@ -172,9 +172,14 @@ func (p *pass) record(ctx context.Context, r row, path string, f form, logins *a
 	}
 	fresh := absent || !r.isDirectory() && blank(there) // a mount returns a configuration even before one is written
 	fresh = fresh || r.initial != nil && differences(r.initial, there) == ""
-	for _, name := range f.returned {
-		if _, shown := there[name]; !shown && !absent { // the cluster omits some fields that are empty
-			there[name] = nil
+	if !absent {
+		for _, name := range f.returned {
+			if _, shown := there[name]; !shown { // the cluster omits some fields that are empty
+				there[name] = nil
+			}
+		}
+		if err := (versus{p, path[:strings.LastIndex(path, r.path)], path, send, there}).keep(ctx, r.keeps); err != nil {
+			return false, err
 		}
 	}
 	differs := differences(send, there)

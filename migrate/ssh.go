@@ -1,14 +1,52 @@
 package migrate
 
-var sshRows = []row{{path: "roles/", kind: Roles, lacks: sshCAKey}}
+import (
+	"context"
+	"errors"
+	"strings"
 
-// sshCAKey also turns off allow_empty_principals, which the cluster rejects. The role then allows less, never more.
-func sshCAKey(f fields) (why, next string) {
-	why, next = "the source does not export its SSH CA key", "Import it if you have a copy. Otherwise generate one with 'conclave ssh issuer add', "+
-		"and let hosts trust both keys until the source's certificates have expired."
-	if f["allow_empty_principals"] == true {
-		f["allow_empty_principals"] = false
-		why += ", and Conclave signs no certificate without principals"
+	"github.com/conclave-secrets/conclave/client"
+)
+
+var sshRows = []row{{path: "config/ca", kind: Settings, custom: (*pass).sshCA}, {path: "roles/", kind: Roles, lacks: emptyPrincipals, keeps: sshPrincipals}}
+
+// sshCA reserves the mount for the source's CA key, until it has one.
+func (p *pass) sshCA(ctx context.Context, mount, _ string) (changed bool, err error) {
+	path := mount + "config/ca"
+	var from, to fields
+	if err := p.Source.read(ctx, path, &from); errors.Is(err, errRejected) { // it has no key
+		return false, errAbsent
+	} else if err != nil {
+		return false, err
 	}
-	return why, next
+	if _, err := p.target.has(ctx, path, &to); err != nil && !errors.Is(err, client.ErrInvalid) {
+		return false, err
+	}
+	public := withoutComment(from.text("public_key"))
+	if public == withoutComment(to.text("public_key")) {
+		return false, nil
+	}
+	next := "Let hosts trust both keys until the source's certificates have expired."
+	if to == nil {
+		next = "The mount is reserved for it: import it if you have a copy. Otherwise generate one with 'conclave ssh issuer add'. " + next
+		if _, err := p.reserve(ctx, mount, "config/reservation", fields{"public_key": public}); err != nil {
+			return false, err
+		}
+	}
+	p.leave(path, "the source does not export its SSH CA key", next)
+	return false, errAbsent
+}
+
+func withoutComment(publicKey string) string {
+	parts := strings.Fields(publicKey)
+	return strings.Join(parts[:min(2, len(parts))], " ")
+}
+
+// emptyPrincipals turns off allow_empty_principals, which the cluster rejects. The role then allows less, never more.
+func emptyPrincipals(f fields) (why, next string) {
+	if f["allow_empty_principals"] != true {
+		return "", ""
+	}
+	f["allow_empty_principals"] = false
+	return "Conclave signs no certificate without principals", "Have clients send valid_principals, or give the role a default_user."
 }

@@ -37,14 +37,16 @@ type row struct {
 	once string
 	// lacks describes what the source does not export, and what to do; "": nothing.
 	lacks func(f fields) (why, next string)
+	// keeps has the fields that the source's values must not replace.
+	keeps []keeper
 	// custom copies a record that is not read and written at its own path.
 	custom func(p *pass, ctx context.Context, mount, name string) (changed bool, err error)
 	// stays says why these records are not copied at all, and next what to do.
 	stays, next string
 }
 
-func config(path string, lacks func(fields) (string, string)) row {
-	return row{path: path, kind: Settings, lacks: lacks}
+func config(path string, lacks func(fields) (string, string), keeps ...keeper) row {
+	return row{path: path, kind: Settings, lacks: lacks, keeps: keeps}
 }
 
 // account returns the row for a configuration with an account name and its secret. An invented secret could lock the account.
@@ -55,6 +57,7 @@ func account(path, name, secret string) row {
 		}
 		return "", ""
 	})
+	r.keeps = []keeper{login(name, "endpoint", "iam_endpoint")}
 	r.later, r.restricts = name, true // the method admits logins even without a configuration
 	return r
 }
@@ -79,12 +82,14 @@ var tables = map[string][]row{
 		// At the source, knowing a password is not enough to change it, and any account may be shared.
 		first: func() fields { return fields{"cutover": true, "disable_password_change": true} },
 		lacks: passwords}},
-	"auth/jwt": {config("config", withheld("oidc_client_secret", "oidc_client_id")), {path: "role/", kind: Roles, admits: true, shape: jwtRole}},
+	"auth/jwt": {config("config", withheld("oidc_client_secret", "oidc_client_id"), oidcLogin...),
+		{path: "role/", kind: Roles, admits: true, shape: jwtRole}},
 	"auth/github": {{path: "config", kind: Settings, admits: true}, {path: "map/teams/", kind: Roles, admits: true, shape: mapping},
 		{path: "map/users/", kind: Roles, admits: true, shape: mapping}},
-	"auth/kubernetes": {{path: "config", kind: Settings, set: fields{"renew_unchecked": true}, lacks: withheld("token_reviewer_jwt", "token_reviewer_jwt_set")},
+	"auth/kubernetes": {{path: "config", kind: Settings, set: fields{"renew_unchecked": true}, keeps: reviewerLogin,
+		lacks: withheld("token_reviewer_jwt", "token_reviewer_jwt_set")},
 		roles("role/")},
-	"auth/ldap": {{path: "config", kind: Settings, admits: true, set: fields{"vault_names": true}, lacks: ldapAccount},
+	"auth/ldap": {{path: "config", kind: Settings, admits: true, set: fields{"vault_names": true}, lacks: ldapAccount, keeps: ldapLogin},
 		roles("groups/"), roles("users/")},
 	"auth/cert": {{path: "config", kind: Settings, restricts: true}, {path: "crls/", kind: Settings, restricts: true, shape: serials, lacks: fetchedCRL},
 		roles("certs/")},
@@ -100,7 +105,7 @@ var tables = map[string][]row{
 	"ldap":       ldapRows,
 	"database": {
 		{path: "config/", kind: Settings, shape: flatConnection, once: "password", first: func() fields { return fields{"verify_connection": false} },
-			lacks: databasePassword},
+			lacks: databasePassword, keeps: databaseLogin},
 		{path: "roles/", kind: Roles},
 		{path: "static-roles/", stays: "two stores that rotate one password would lock out each other's applications",
 			next: "When its applications move, delete the role at the source and write it here."},

@@ -1,8 +1,11 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"strconv"
+	"time"
 )
 
 // transitSettings are compared between the two copies of a transit key.
@@ -11,18 +14,23 @@ var transitSettings = []string{"min_decryption_version", "min_encryption_version
 // transitKey copies a key through its backup. A later pass adds the versions that the source has gained.
 func (p *pass) transitKey(ctx context.Context, mount, name string) (changed bool, err error) {
 	path := mount + "keys/" + name
-	var from, to fields
+	var from, to, held fields
 	if err := p.Source.read(ctx, path, &from); err != nil {
 		return false, err
 	}
-	if from["exportable"] != true || from["allow_plaintext_backup"] != true {
-		p.leave(path, "the source does not allow a backup of this transit key",
-			"Set exportable and allow_plaintext_backup in its config at the source, which cannot be undone. Or create a key here, and re-encrypt.")
-		return false, errAbsent
+	reserved, exists := false, false
+	if p.level >= reservationLevel {
+		reserved, err = p.target.has(ctx, mount+"reservations/"+name, &held)
 	}
-	exists, err := p.target.has(ctx, path, &to)
+	replaced := meaning("", held["first_version"]) != ""
+	if err == nil && (!reserved || replaced) { // otherwise a cut-over would show the source's key
+		exists, err = p.target.has(ctx, path, &to)
+	}
 	if err != nil {
 		return false, err
+	}
+	if from["exportable"] != true || from["allow_plaintext_backup"] != true || replaced {
+		return false, cmp.Or(p.transitStays(ctx, mount, name, from, to, reserved), errAbsent)
 	}
 	if meaning("", from["auto_rotate_period"]) != "" && meaning("", to["auto_rotate_period"]) == "" {
 		p.leave(path, "auto_rotate_period is not copied, because two stores that rotate one key would give one version different keys",
@@ -40,11 +48,11 @@ func (p *pass) transitKey(ctx context.Context, mount, name string) (changed bool
 		if err := p.Source.read(ctx, mount+"backup/"+name, &answer); err != nil {
 			return err
 		}
-		backup, err := withoutRotation(answer.Backup)
+		backup, err := withRotation(answer.Backup, to)
 		if err != nil {
 			return &Finding{State: Failed, Why: "the source's backup has an unknown format", Next: "Create a key here, and re-encrypt."}
 		}
-		return p.target.write(ctx, mount+"restore/"+name, fields{"backup": backup, "force": exists})
+		return p.target.write(ctx, mount+"restore/"+name, fields{"backup": backup, "force": exists || reserved})
 	})
 }
 
@@ -72,12 +80,48 @@ func (p *pass) lacksVersions(ctx context.Context, export string, to fields) (beh
 	return behind, nil
 }
 
-func withoutRotation(backup []byte) ([]byte, error) {
-	var parts map[string]map[string]json.RawMessage
-	if err := json.Unmarshal(backup, &parts); err != nil {
-		return nil, err
+// transitStays reserves the name of a key that cannot move. to is the cluster's key of that name, or nil.
+func (p *pass) transitStays(ctx context.Context, mount, name string, from, to fields, reserved bool) error {
+	path, why := mount+"keys/"+name, "the source does not allow a backup of this transit key"
+	switch {
+	case to == nil:
+		p.leave(path, why+", so its name is reserved, and requests for it fail",
+			"Set exportable and allow_plaintext_backup in its config at the source, which cannot be undone, and run the migration again. Or forward "+
+				"requests with 'conclave migrate cutover start', create a new key with 'conclave transit reservation replace', and rewrap.")
+	case to.number("min_available_version") > from.number("latest_version"):
+		p.leave(path, "the cluster has replaced this transit key, so its older versions stay at the source",
+			"Rewrap their ciphertexts during a cut-over, and then delete "+mount+"reservations/"+name+".")
+		if !reserved {
+			return nil
+		}
+	case p.accepts(path):
+		p.leave(path, why+", and the cluster has its own", "You accepted this with --accept.")
+		return nil
+	default:
+		return &Finding{State: Differs, Why: why + ", and the cluster has a key with the same name and version numbers",
+			Next: "Decrypt what the cluster's key has encrypted, delete that key, and run the migration again. To keep it, use --accept PATH."}
 	}
-	delete(parts["policy"], "auto_rotate_period")
-	delete(parts["policy"], "auto_rotate_encryptions")
+	want := from.only("type", "derived", "convergent_encryption", "latest_version")
+	if set := from.text("parameter_set"); set != "" {
+		want["type"] = from.text("type") + "-" + set
+	}
+	_, err := p.reserve(ctx, mount, "reservations/"+name, want)
+	return err
+}
+
+// number returns 0 for a field that is not an integer.
+func (f fields) number(name string) int64 {
+	n, _ := strconv.ParseInt(meaning(name, f[name]), 10, 64)
+	return n
+}
+
+// withRotation replaces the rotation settings in a backup with those of the cluster's key, which may be nil.
+func withRotation(backup []byte, to fields) ([]byte, error) {
+	var parts map[string]fields
+	if err := decodeJSON(backup, &parts); err != nil || parts["policy"] == nil {
+		return nil, cmp.Or[error](err, errGarbled)
+	}
+	parts["policy"]["auto_rotate_period"] = time.Duration(to.number("auto_rotate_period")) * time.Second
+	parts["policy"]["auto_rotate_encryptions"] = to.number("auto_rotate_encryptions")
 	return json.Marshal(parts)
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/x509"
 	"encoding/base64"
+	"errors"
 	"maps"
 	"math/big"
 	"net/http"
@@ -98,6 +99,12 @@ func (s *signedRequest) revokeCertificate() (*engine.Raw, error) {
 		return nil, newProblem("badRevocationReason", "reason must be one of %v", slices.Sorted(maps.Values(reasons)))
 	case r.revoked():
 		return nil, newProblem("alreadyRevoked", "the certificate is revoked already")
+	}
+	if err := r.checkRevocable(s.c); err != nil {
+		if refusal, ok := errors.AsType[*engine.InvalidError](err); ok {
+			err = newProblem("unauthorized", "%s", refusal.Why)
+		}
+		return nil, err
 	}
 	return &engine.Raw{Header: http.Header{}}, revokeAll(s.c, q.Reason, r)
 }

@@ -117,6 +117,11 @@ func (a *authorities) addIssuer(certificate *x509.Certificate, id string, name e
 			"basicConstraints=CA:true and keyUsage=keyCertSign,cRLSign, or remove it from the bundle",
 			serialOf(certificate.SerialNumber).colons())
 	}
+	if a.keyFor(certificate.RawSubjectPublicKeyInfo) != nil && id == "" {
+		if err := a.checkUnreserved(certificate.RawSubjectPublicKeyInfo, certificate.Subject.CommonName, ""); err != nil {
+			return nil, false, err
+		}
+	}
 	i = &issuer{DER: certificate.Raw, certificate: certificate, NegativeSerial: certificate.SerialNumber.Sign() < 0, issuerSettings: defaultIssuerSettings()}
 	if i.Name = name; certificate.KeyUsage&x509.KeyUsageCRLSign == 0 {
 		i.Usage = slices.DeleteFunc(i.Usage, func(usage string) bool { return usage == usageCRL })

@@ -38,7 +38,7 @@ func (*Backend) Summary() string { return "a certificate authority for TLS, with
 // Routes implements engine.Backend. There are no options.
 func (b *Backend) Routes(map[string]string) ([]engine.Route, error) {
 	return slices.Concat(roleRoutes(), issueRoutes(), caRoutes(), importRoutes(), issuerRoutes(), keyRoutes(), configRoutes(), b.fetchRoutes(),
-		searchRoutes(), revokeRoutes(), b.crlRoutes(), ocspRoutes(), tidyRoutes(), renewalRoutes(), acmeRoutes(), acmeAdminRoutes()), nil
+		searchRoutes(), revokeRoutes(), b.crlRoutes(), ocspRoutes(), tidyRoutes(), renewalRoutes(), reservationRoutes(), acmeRoutes(), acmeAdminRoutes()), nil
 }
 
 // Wake implements engine.Waker.

@@ -43,6 +43,15 @@ func (f *caFields) template(key crypto.PublicKey) (*x509.Certificate, error) {
 	return t, n.setIn(t)
 }
 
+// unreservedTemplate is template for a CA with a key of this mount.
+func (f *caFields) unreservedTemplate(a *authorities, k *caKey, public crypto.PublicKey) (*x509.Certificate, error) {
+	t, err := f.template(public)
+	if err != nil {
+		return nil, err
+	}
+	return t, a.checkUnreserved(k.Public, t.Subject.CommonName, "")
+}
+
 // constraintFields limit what a CA can sign.
 type constraintFields struct {
 	lifetimeFields
@@ -203,7 +212,7 @@ func generateRoot(c *engine.Call, q *rootRequest) (*newRoot, error) {
 	if err != nil {
 		return nil, err
 	}
-	t, err := q.template(key.Public())
+	t, err := q.unreservedTemplate(a, k, key.Public())
 	if err != nil {
 		return nil, err
 	}
@@ -276,7 +285,7 @@ func generateCSR(c *engine.Call, q *csrRequest) (*newCSR, error) {
 	if err != nil {
 		return nil, err
 	}
-	t, err := q.template(key.Public())
+	t, err := q.unreservedTemplate(a, k, key.Public())
 	if err != nil {
 		return nil, err
 	}

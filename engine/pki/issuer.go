@@ -25,6 +25,8 @@ type issuer struct {
 	RevokedAt time.Time `json:"revoked_at,omitzero"`
 	// NegativeSerial keeps the record out of a cluster with nodes that cannot parse such a certificate.
 	NegativeSerial bool `json:"negative_serial,omitempty"`
+	// Reservation is set if a migration could not copy the key. See source.
+	Reservation *reservation `json:"reservation,omitempty"`
 	issuerSettings
 
 	certificate *x509.Certificate

@@ -62,6 +62,9 @@ func (a *authorities) addKey(key crypto.Signer, name engine.Text, copied bool) (
 	if old := a.keyFor(k.Public); old != nil {
 		return old, true, old.addHolder(a.c) // only an import can repeat a key
 	}
+	if err := a.checkUnreserved(k.Public, "", k.Name); err != nil {
+		return nil, false, err
+	}
 	if copied {
 		if k.Holders, err = k.Holders.WithCaller(a.c); err != nil {
 			return nil, false, err

@@ -53,7 +53,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			"Revoke those certificates again, by their PEM if they are unknown here. Clients may ignore the CRL until its number exceeds the original's.")},
 		Routes: manifest.Routes{
 			manifest.Configures: {"config", "roles", "issuer", "issuers", "key", "keys", "root", "intermediate", "eab",
-				"early-renewals", "revoke", "revoke-with-key", "tidy", "acme/mgmt"},
+				"early-renewals", "revoke", "revoke-with-key", "tidy", "acme/mgmt", "certs/import"},
 			manifest.Configures | manifest.ReadsSecret: {"root/generate", "root/rotate", "intermediate/generate", "issuers/generate", "keys/generate"},
 			manifest.Issues:                        {"*/sign/+", "*/sign-verbatim", "*/sign-intermediate", "*/sign-self-issued", "*/acme/+", "*/acme/new-eab"},
 			manifest.Issues | manifest.ReadsSecret: {"*/issue/+"},
@@ -90,6 +90,10 @@ var shortcuts = []manifest.Shortcut{
 		{Verb: engine.VerbWrite, Path: "revoke", Parameters: map[string]any{"serial_number": manifest.AnyValue{}}}}},
 	{Routes: []string{"certs/search", "read early-renewals/+"}, Scope: manifest.UnlessNamed,
 		Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "certs"}}},
+	{Routes: []string{"certs/import"}, Scope: manifest.Granted, Operations: []manifest.Operation{
+		{Verb: engine.VerbWrite, Path: "revoke", Parameters: map[string]any{"certificate": manifest.AnyValue{}}}}},
+	{Routes: []string{"write issuer/+/reservation", "delete issuer/+/reservation"}, Scope: manifest.Granted,
+		Operations: []manifest.Operation{{Verb: engine.VerbWrite, Path: "issuer/{issuer_ref}"}}},
 	manifest.IssueAsSign("csr", "issue", "issuer/+/issue"),
 	manifest.AliasOf("issue/{role}", "issuer/+/issue"),
 	manifest.AliasOf("sign/{role}", "issuer/+/sign"),

@@ -305,11 +305,17 @@ func revokeReplaced(c *engine.Call, q *renewalRevocation) (*renewalRevoked, erro
 	if err != nil {
 		return nil, err
 	}
-	out := &renewalRevoked{}
+	issuers, err := loadIssuers(c)
+	if err != nil {
+		return nil, err
+	}
+	out, elsewhere := &renewalRevoked{}, ""
 	var due []*certificate
 	out.Next, err = q.page(c, e, maxBatchReads, func(r *certificate, replacement succession) bool {
-		switch {
+		switch source := sourceOf(issuers, r.Authority); {
 		case r.revoked():
+		case source != "":
+			out.Pending, elsewhere = out.Pending+1, source
 		case replacement.by != nil || bool(q.Pending):
 			due = append(due, r)
 		default:
@@ -322,6 +328,9 @@ func revokeReplaced(c *engine.Call, q *renewalRevocation) (*renewalRevoked, erro
 	}
 	if err := revokeAll(c, reason, due...); err != nil {
 		return nil, err
+	}
+	if elsewhere != "" {
+		c.Warn("Certificates of a CA whose key has stayed at the source of the migration count as pending. Revoke them at %srevoke.", elsewhere)
 	}
 	auditMassRevocation(c, e, out)
 	return out, nil

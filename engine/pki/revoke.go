@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/crypto/ocsp"
 
@@ -103,6 +104,9 @@ func (q *revokeRequest) revoke(c *engine.Call, authorize func(*x509.Certificate)
 			return nil, invalid("this is the certificate of an issuer: revoke it at issuer/%s/revoke", issuers[at].ID)
 		}
 	}
+	if err := r.checkRevocable(c); err != nil {
+		return nil, err
+	}
 	if err := revokeAll(c, reason, r); err != nil {
 		return nil, err
 	}
@@ -114,15 +118,7 @@ func (q *revokeRequest) find(c *engine.Call) (*certificate, error) {
 		return nil, invalid("send either serial_number or certificate")
 	}
 	if q.Certificate != "" {
-		sent, err := parseCertificate("certificate", q.Certificate)
-		if err != nil {
-			return nil, err
-		}
-		r, err := adopt(c, sent)
-		if err == nil && r == nil {
-			err = invalid("no issuer of this mount has signed the certificate")
-		}
-		return r, err
+		return adoptPEM(c, q.Certificate)
 	}
 	s, err := parseSerial(string(q.Serial))
 	if err != nil {
@@ -131,6 +127,19 @@ func (q *revokeRequest) find(c *engine.Call) (*certificate, error) {
 	r, err := findCertificate(c, s)
 	if err == nil && r == nil {
 		err = invalid("certificate with serial %s not found; if its role has no_store, or it was issued elsewhere, send certificate instead", s.colons())
+	}
+	return r, err
+}
+
+// adoptPEM is adopt for a certificate that an issuer of the mount must have signed.
+func adoptPEM(c *engine.Call, text engine.Text) (*certificate, error) {
+	sent, err := parseCertificate("certificate", text)
+	if err != nil {
+		return nil, err
+	}
+	r, err := adopt(c, sent)
+	if err == nil && r == nil {
+		err = invalid("no issuer of this mount has signed the certificate")
 	}
 	return r, err
 }
@@ -158,12 +167,16 @@ func adopt(c *engine.Call, sent *x509.Certificate) (*certificate, error) {
 
 // revokeAll revokes certificates. One that is revoked already keeps its time and reason.
 func revokeAll(c *engine.Call, reason int, all ...*certificate) error {
+	return revokeAt(c, wall(c), reason, all...)
+}
+
+func revokeAt(c *engine.Call, at time.Time, reason int, all ...*certificate) error {
 	var changed []string
 	for _, r := range all {
 		if r.revoked() {
 			continue
 		}
-		r.RevokedAt, r.Reason, changed = wall(c), reason, append(changed, r.Authority)
+		r.RevokedAt, r.Reason, changed = at, reason, append(changed, r.Authority)
 		r.auditRevoked(c)
 		if err := r.put(c); err != nil {
 			return err
@@ -196,7 +209,8 @@ func revokeIssuer(c *engine.Call, q *issuerRevocation) (*issuerInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	if parent := i.parent(a.issuers); parent != nil && parent.KeyID != "" {
+	switch parent := i.parent(a.issuers); {
+	case parent != nil && parent.KeyID != "":
 		r, err := adopt(c, i.certificate)
 		if err != nil || r == nil {
 			return nil, cmp.Or(err, invalid("the issuer's serial number is too long"))
@@ -204,7 +218,11 @@ func revokeIssuer(c *engine.Call, q *issuerRevocation) (*issuerInfo, error) {
 		if err := revokeAll(c, reason, r); err != nil {
 			return nil, err
 		}
-	} else {
+	case i.source() != "": // it issues nothing here, so that marking it would change nothing
+		return nil, errRevokeAt(i.source() + "issuer/" + i.ID + "/revoke")
+	case parent != nil && parent.source() != "":
+		c.Warn("No CRL of this mount can list the issuer. Revoke its certificate at %srevoke too.", parent.source())
+	default:
 		c.Warn("No CRL of this mount can list the issuer. Revoke its certificate at its parent CA, or remove it from trust stores if it is a root.")
 	}
 	if i.ID == a.Issuer {

@@ -24,6 +24,7 @@ func routeSuite(t testing.TB) (enginetest.RouteOptions, []enginetest.Ask) {
 	m.write("revoke", object{"serial_number": numberOf(m.issue("web", object{"common_name": "b.example.com"}))})
 	m.write("early-renewals/all", object{"all": true})
 	foreignCA := foreign.write("root/generate/exported", object{"common_name": "Other", "key_type": "ec"})
+	old := m.migrateFrom(newMount(t))
 	csr := csrPEM(t, &x509.CertificateRequest{Subject: pkix.Name{CommonName: "a.example.com"}})
 	name, ca := object{"common_name": "a.example.com"}, object{"common_name": "CA", "key_type": "ec"}
 	serial, account := leaf.text("serial_number"), "acme/mgmt/account/keyid/"+path.Base(a.kid)
@@ -68,6 +69,10 @@ func routeSuite(t testing.TB) (enginetest.RouteOptions, []enginetest.Ask) {
 	write("key/spare", object{"key_name": "renamed"})
 	write("config/issuers root/replace config/keys", object{"default": "root"})
 	write("revoke revoke-with-key", object{"serial_number": serial, "private_key": leaf.text("private_key")})
+	write("issuer/"+old.id+"/reservation", object{"source": sourceURL})
+	add(engine.VerbRead, "issuer/"+old.id+"/reservation", nil)
+	add(engine.VerbDelete, "issuer/"+old.id+"/reservation", nil)
+	write("certs/import", object{"certificate": old.leaf.text("certificate"), "revocation_time": 1})
 	write("tidy", object{"tidy_cert_store": true})
 	write("early-renewals/new", object{"certificate_name": "a.example.com"})
 	write("early-renewals/all/revoke", object{"include_pending": true})

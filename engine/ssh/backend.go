@@ -46,7 +46,7 @@ func (*Backend) Summary() string {
 
 // Routes implements engine.Backend. There are no options.
 func (b *Backend) Routes(map[string]string) ([]engine.Route, error) {
-	return slices.Concat(b.caRoutes(), roleRoutes(), b.signRoutes(), certificateRoutes(), b.revocationRoutes(),
+	return slices.Concat(b.caRoutes(), reservationRoutes(), roleRoutes(), b.signRoutes(), certificateRoutes(), b.revocationRoutes(),
 		[]engine.Route{lacking(engine.VerbRead), lacking(engine.VerbWrite)}), nil
 }
 

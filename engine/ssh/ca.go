@@ -96,7 +96,7 @@ func defaultIssuer(c *engine.Call) (id string, key *issuer, err error) {
 func (b *Backend) signer(c *engine.Call) (id string, _ ssh.Signer, _ error) {
 	id, key, err := defaultIssuer(c)
 	if errors.Is(err, errNoCA) {
-		return "", nil, invalid("the mount has no CA key: create one with 'conclave ssh init'")
+		return "", nil, cmp.Or(checkUnreserved(c, &caRequest{}), invalid("the mount has no CA key: create one with 'conclave ssh init'"))
 	} else if err != nil {
 		return "", nil, err
 	}
@@ -187,6 +187,9 @@ func (b *Backend) storeIssuer(c *engine.Call, config caConfig, q *caRequest, def
 			return nil, err
 		}
 	}
+	if err := release(c); err != nil {
+		return nil, err
+	}
 	config.Default = cmp.Or(config.Default, id)
 	if err := put(c, issuers.At(id), key); err != nil {
 		return nil, err
@@ -251,6 +254,11 @@ func (b *Backend) configureCA(c *engine.Call, q *caRequest) (*caResponse, error)
 	}
 	if config.Default != "" && !q.imports(config.Default) { // so that an import can be retried
 		return nil, invalid("keys are already configured; delete them before reconfiguring, or rotate with 'conclave ssh issuer add'")
+	}
+	if config.Default == "" {
+		if err := checkUnreserved(c, q); err != nil {
+			return nil, err
+		}
 	}
 	key, err := b.storeIssuer(c, config, q, "rsa")
 	if err != nil || q.Private != "" {

@@ -135,6 +135,7 @@ func prepared(t testing.TB) (enginetest.RouteOptions, []enginetest.Ask) {
 	prepare := func(t testing.TB, store *enginetest.Store) {
 		m := stock(t, store)
 		id, serial, key = m.addIssuer(), m.sign("users", object{}).Serial, m.key
+		m.write(reservationRoute, object{"source": "https://vault.example/v1/ssh", "public_key": key})
 	}
 	prepare(t, enginetest.NewStore(start))
 	ca, _ := testKey(t, 1)
@@ -152,6 +153,8 @@ func prepared(t testing.TB) (enginetest.RouteOptions, []enginetest.Ask) {
 		ask(engine.VerbWrite, "issue/users", object{"key_type": "ed25519"}),
 		ask(engine.VerbWrite, "revoke", object{"serial_number": serial}), ask(engine.VerbWrite, "revoke", object{"public_key": key}),
 		ask(engine.VerbWrite, "creds/users", nil), ask(engine.VerbWrite, "config/ca", object{"private_key": ca}),
+		ask(engine.VerbWrite, reservationRoute, object{"source": "https://vault.example/v1/ssh", "public_key": key}),
+		ask(engine.VerbRead, reservationRoute, nil), ask(engine.VerbDelete, reservationRoute, nil),
 	}
 	for verb, paths := range map[engine.Verb]string{engine.VerbList: "roles issuers certs", engine.VerbDelete: "config/ca roles/users issuers/" + id,
 		engine.VerbRead: "config/ca public_key trusted_keys krl trust roles/users issuers/" + id + " certs/" + serial} {

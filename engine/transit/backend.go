@@ -41,7 +41,7 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 	change := func(path, summary string) engine.Route {
 		return engine.Route{Verb: engine.VerbWrite, Path: path, Writes: true, Summary: summary}
 	}
-	return append(slices.Concat(tools.Routes(""), keys.Routes(
+	return append(slices.Concat(tools.Routes(""), reservationRoutes(), cutoverMethod.Routes(), keys.Routes(
 		engine.NewRoute(get("keys/{name}", "describe a key and its versions"), show),
 		// Not OnWrite: the write answers with the key, and takes the capability update even for a new one.
 		engine.NewRoute(change("keys/{name}", "create a key, unless it exists"), create),

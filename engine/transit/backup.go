@@ -157,7 +157,7 @@ var errOutdated = invalid("the key uses a format of Vault before 0.11: decrypt i
 type restoreRequest struct {
 	Name   string        `path:"name" doc:"name of the key; default: its name in the backup"`
 	Backup engine.Secret `json:"backup" secret:"true" limit:"32MiB" doc:"as backup/NAME of Conclave or Vault has returned it"`
-	Force  engine.Bool   `json:"force" doc:"restore even if the key exists; it keeps the versions that the backup lacks"`
+	Force  engine.Bool   `json:"force" doc:"restore even if the name is reserved, or the key exists; it keeps the versions that the backup lacks"`
 }
 
 func restore(c *engine.Call, r *restoreRequest) (*struct{}, error) {
@@ -173,6 +173,9 @@ func restore(c *engine.Call, r *restoreRequest) (*struct{}, error) {
 	case !target.mayCreate(c):
 		return nil, &engine.DeniedError{Why: "restoring a key also needs the capability update on " + c.Mount.Path + "keys/NAME"}
 	case old == nil:
+		if err := target.takeReservation(c, k, bool(r.Force)); err != nil {
+			return nil, err
+		}
 	case !bool(r.Force):
 		return nil, invalid("the key already exists: restore it under another name, or send force=true")
 	case !k.continues(old):

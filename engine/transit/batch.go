@@ -166,9 +166,23 @@ type batchResult struct {
 // An operation encrypts, decrypts or rewraps an item.
 type operation func(item) (result, error)
 
+// items returns the request's batch, or else its single item, with the fields that apply to all.
+func (r *cryptRequest) items(single item) []item {
+	if r.Batch == nil {
+		single.AssociatedData, single.Context, single.Padding = r.AssociatedData, r.Context, r.Padding
+		return []item{single}
+	}
+	all := make([]item, len(r.Batch))
+	for i, it := range r.Batch {
+		it.Padding = cmp.Or(it.Padding, r.Padding)
+		all[i] = it
+	}
+	return all
+}
+
 // serve does an operation on the request's batch or, if it has none, on its single item.
 func (r *cryptRequest) serve(c *engine.Call, k *key, single item, p partial, do operation) (*answer, error) {
-	single.AssociatedData, single.Context, single.Padding = r.AssociatedData, r.Context, r.Padding
+	items := r.items(single)
 	warnOfContext(c, !k.Derived && (len(r.Context) > 0 || slices.ContainsFunc(r.Batch, func(it item) bool { return len(it.Context) > 0 })))
 	if slices.ContainsFunc(r.Batch, func(it item) bool { return it.misplaced }) {
 		c.Warn(misplacedWarning)
@@ -177,13 +191,12 @@ func (r *cryptRequest) serve(c *engine.Call, k *key, single item, p partial, do 
 	case p.Code != 0 && p.Code != partialResponse && p.Code != rejectBatch:
 		return nil, invalid("partial_failure_response_code is %d or %d", partialResponse, rejectBatch)
 	case r.Batch == nil:
-		made, err := do(single)
+		made, err := do(items[0])
 		return &answer{result: made}, err
-	case len(single.Plaintext)+len(single.Ciphertext)+len(single.AssociatedData)+len(single.Context) > 0 || single.KeyVersion != 0:
+	case len(single.Plaintext)+len(single.Ciphertext)+len(r.AssociatedData)+len(r.Context) > 0 || single.KeyVersion != 0:
 		return nil, invalid("plaintext, ciphertext, associated_data, context and key_version beside batch_input would have no effect: put them into its items")
 	}
-	results, err := each(c, k, r.Batch, func(it item) (batchResult, error) {
-		it.Padding = cmp.Or(it.Padding, r.Padding)
+	results, err := each(c, k, items, func(it item) (batchResult, error) {
 		made, err := do(it)
 		return batchResult{result: made}, err
 	}, func(it item, made batchResult, refusal string) batchResult {

@@ -68,7 +68,7 @@ func (r named) find(c *engine.Call) (*key, error) {
 func (r named) usable(c *engine.Call) (*key, error) {
 	k, err := r.find(c)
 	if err == nil && k == nil {
-		err = errNoKey(c)
+		err = r.missing(c)
 	}
 	return k, err
 }

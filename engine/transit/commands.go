@@ -18,5 +18,8 @@ func (Backend) Commands() []engine.Command {
 		{Name: "key restore", Verb: engine.VerbWrite, Path: "restore/{name*}", Example: "orders --backup @orders.backup", Done: "restored key {name}"},
 		{Name: "key delete", Verb: engine.VerbDelete, Path: one, Example: "orders", Done: "deleted key {name}",
 			Danger: "deletes the key {name}, and nothing that it encrypted can be decrypted again"},
+		{Name: "reservation list", Verb: engine.VerbList, Path: "reservations", Columns: []string{"type", "latest_version", "first_version", "source"}},
+		{Name: "reservation read", Verb: engine.VerbRead, Path: "reservations/{name}", Example: "orders"},
+		{Name: "reservation replace", Verb: engine.VerbWrite, Path: "reservations/{name}/replace", Example: "orders"},
 	}
 }

@@ -27,6 +27,9 @@ func createsNoKey(c *engine.Call, r *encryptRequest) (bool, error) {
 	if k, err := r.find(c); k != nil || err != nil {
 		return true, err
 	}
+	if held, err := reservations.Get(c, r.Name); held != nil || err != nil {
+		return true, err
+	}
 	s, _, err := loadSettings(c)
 	return !s.Upsert, err
 }
@@ -52,7 +55,7 @@ func (r *encryptRequest) newKey(c *engine.Call) (*key, error) {
 }
 
 func encrypt(c *engine.Call, r *encryptRequest) (*answer, error) {
-	k, err := r.find(c)
+	k, away, err := r.locate(c)
 	missing := k == nil
 	if err == nil && missing {
 		k, err = r.newKey(c)
@@ -63,12 +66,17 @@ func encrypt(c *engine.Call, r *encryptRequest) (*answer, error) {
 	if bool(r.Convergent) && !k.Convergent {
 		return nil, invalid("the key is not convergent, and that cannot change: leave out convergent_encryption, or choose another name")
 	}
-	out, err := r.serve(c, k, item{Plaintext: r.Plaintext, KeyVersion: r.KeyVersion}, r.partial, func(it item) (result, error) {
+	single := item{Plaintext: r.Plaintext, KeyVersion: r.KeyVersion}
+	do, err := away.encryption().around(c, away, r.items(single), func(it item) (result, error) {
 		if it.Plaintext == nil {
 			return result{}, invalid("missing plaintext to encrypt")
 		}
 		return k.encrypt(c.Rand, it, it.Padding)
 	})
+	if err != nil {
+		return nil, err
+	}
+	out, err := r.serve(c, k, single, r.partial, do)
 	switch {
 	case err != nil:
 	case missing:
@@ -86,12 +94,22 @@ type decryptRequest struct {
 }
 
 func decrypt(c *engine.Call, r *decryptRequest) (*answer, error) {
-	k, err := r.usable(c)
+	k, away, err := r.reachable(c)
 	if err != nil {
 		return nil, err
 	}
-	return r.serve(c, k, item{Ciphertext: r.Ciphertext}, r.partial, func(it item) (result, error) {
-		plaintext, err := k.decrypt(it, it.Padding)
+	single := item{Ciphertext: r.Ciphertext}
+	do, err := k.decryption(c, away, r.items(single), "")
+	if err != nil {
+		return nil, err
+	}
+	return r.serve(c, k, single, r.partial, do)
+}
+
+// decryption returns the operation that decrypts the items. scheme, if it is set, replaces their padding.
+func (k *key) decryption(c *engine.Call, away *remote, items []item, scheme padding) (operation, error) {
+	return away.decryption(scheme).around(c, away, items, func(it item) (result, error) {
+		plaintext, err := k.decrypt(it, cmp.Or(scheme, it.Padding))
 		return result{Plaintext: plaintext}, err
 	})
 }
@@ -106,20 +124,36 @@ type rewrapRequest struct {
 
 // rewrap always returns partial results for a batch in which only some items fail, as Vault does.
 func rewrap(c *engine.Call, r *rewrapRequest) (*answer, error) {
-	k, err := r.usable(c)
+	k, away, err := r.reachable(c)
 	if err != nil {
 		return nil, err
 	}
-	out, err := r.serve(c, k, item{Ciphertext: r.Ciphertext, KeyVersion: r.KeyVersion}, partial{partialResponse}, func(it item) (_ result, err error) {
-		if it.Plaintext, err = k.decrypt(it, cmp.Or(r.DecryptPadding, it.Padding)); err != nil {
-			return result{}, err
-		}
-		return k.encrypt(c.Rand, it, cmp.Or(r.EncryptPadding, it.Padding))
-	})
+	single := item{Ciphertext: r.Ciphertext, KeyVersion: r.KeyVersion}
+	do, err := r.operation(c, k, away, r.items(single))
+	if err != nil {
+		return nil, err
+	}
+	out, err := r.serve(c, k, single, partial{partialResponse}, do)
 	if err != nil {
 		return nil, err
 	}
 	return out, r.count(c, k, max(1, len(r.Batch)))
+}
+
+// operation rewraps with the key here if there is one, even what the source has encrypted.
+func (r *rewrapRequest) operation(c *engine.Call, k *key, away *remote, items []item) (operation, error) {
+	if away.whole() {
+		return away.rewrapping(r).around(c, away, items, nil)
+	}
+	decrypt, err := k.decryption(c, away, items, r.DecryptPadding)
+	return func(it item) (result, error) {
+		opened, err := decrypt(it)
+		if err != nil {
+			return result{}, err
+		}
+		it.Plaintext = opened.Plaintext
+		return k.encrypt(c.Rand, it, cmp.Or(r.EncryptPadding, it.Padding))
+	}, err
 }
 
 type dataKeyRequest struct {
@@ -134,20 +168,26 @@ func plainDataKey(c *engine.Call, r *dataKeyRequest) (*result, error) {
 	if bits != 128 && bits != 256 && bits != 512 {
 		return nil, invalid("invalid bit length: bits is 128, 256 or 512")
 	}
-	k, err := r.usable(c)
+	k, away, err := r.reachable(c)
 	if err != nil {
 		return nil, err
 	}
-	dataKey, err := generate(c.Rand, int(bits/8))
+	single := item{KeyVersion: r.KeyVersion, AssociatedData: r.AssociatedData, Context: r.Context, Padding: r.Padding}
+	do, err := away.dataKeys(bits).around(c, away, []item{single}, func(it item) (out result, err error) {
+		if it.Plaintext, err = generate(c.Rand, int(bits/8)); err == nil {
+			out, err = k.encrypt(c.Rand, it, it.Padding)
+			out.Plaintext = it.Plaintext
+		}
+		return out, err
+	})
 	if err != nil {
 		return nil, err
 	}
-	out, err := k.encrypt(c.Rand, item{Plaintext: dataKey, KeyVersion: r.KeyVersion, AssociatedData: r.AssociatedData, Context: r.Context}, r.Padding)
+	out, err := do(single)
 	if err != nil {
 		return nil, err
 	}
 	warnOfContext(c, !k.Derived && len(r.Context) > 0)
-	out.Plaintext = dataKey
 	return &out, r.count(c, k, 1)
 }
 

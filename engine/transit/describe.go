@@ -108,9 +108,11 @@ type showRequest struct {
 }
 
 func show(c *engine.Call, r *showRequest) (*description, error) {
-	k, err := r.readable(c)
+	k, err := r.find(c)
 	if err != nil {
 		return nil, err
+	} else if k == nil {
+		return showRemote(c, r)
 	}
 	if (k.RotatePeriod != 0 || k.RotateAfter != 0) && k.full() {
 		c.Warn(fullWarning)

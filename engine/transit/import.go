@@ -150,6 +150,9 @@ func importKey(c *engine.Call, r *importRequest) (*struct{}, error) {
 	if old, err := keys.Get(c, r.Name); err != nil || old != nil {
 		return nil, cmp.Or(err, invalid("the key already exists: choose another name, or add a version with keys/NAME/import_version"))
 	}
+	if err := r.checkUnreserved(c); err != nil {
+		return nil, err
+	}
 	v, err := r.version(c, k)
 	if err != nil {
 		return nil, err

@@ -228,7 +228,7 @@ type named struct {
 func (r named) existing(c *engine.Call) (*key, error) {
 	k, err := keys.Get(c, r.Name)
 	if err == nil && k == nil {
-		err = errNoKey(c)
+		err = r.missing(c)
 	}
 	return k, err
 }

@@ -91,6 +91,9 @@ func create(c *engine.Call, r *createRequest) (*description, error) {
 	case err != nil:
 		return nil, err
 	case old == nil:
+		if err := r.checkUnreserved(c); err != nil {
+			return nil, err
+		}
 	case r.Type != "" && k.Type != old.Type:
 		return nil, invalid("the key exists with the type %s, which cannot change: choose another name", old.Type)
 	case k.Derived && !old.Derived, k.Convergent && !old.Convergent, r.Size != 0 && k.Size != old.Size:
@@ -192,9 +195,9 @@ func trim(c *engine.Call, r *trimRequest) (*description, error) {
 	return r.put(c, k)
 }
 
-func mayDelete(c *engine.Call, _ *named, _ string, k *key) error {
+func mayDelete(c *engine.Call, r *named, _ string, k *key) error {
 	if k == nil {
-		return errNoKey(c)
+		return r.missing(c)
 	}
 	if !k.DeletionAllowed {
 		return invalid("deletion is not allowed for this key, because its ciphertexts would be lost: first set deletion_allowed in keys/NAME/config")

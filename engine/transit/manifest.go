@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/cutover"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
@@ -16,25 +17,42 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 				Cause: manifest.Reader, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Unmatched,
 				Advice: "rotate the key, rewrap or sign its data again, and raise min_decryption_version; whoever has the old versions can still decrypt old ciphertexts",
 				Items:  &manifest.Items{Dirs: []string{"backup/", "export/encryption-key/", "export/signing-key/", "export/hmac-key/"}, Describe: describeExport}},
+			cutover.Credential(),
 		},
 		Data: []manifest.Data{
 			manifest.Records(keys, manifest.Access|manifest.External),
+			manifest.In("reserved names", manifest.External, reservations.Dir),
+			cutover.SourceData(),
 			manifest.In("settings", manifest.External, settingsPath...),
 			manifest.In("the wrapping key", manifest.External, wrappingPath...),
 		},
 		Leftovers: []manifest.Leftover{manifest.Unsearchable("keys and key versions", keys.Dir,
 			"Data that they have encrypted cannot be decrypted here, and a rotation uses their version numbers again. Keep the original's disks.")},
 		Routes: manifest.Routes{
-			manifest.Configures:  {"keys", "config", "cache-config", "restore"},
-			manifest.ReadsSecret: {"export", "backup"},
-			manifest.Other:       {"encrypt", "decrypt", "rewrap", "datakey", "sign", "verify", "hmac", "hash", "random", "wrapping_key"},
+			manifest.Configures:                  {"keys", "config", "cache-config", "restore", "reservations"},
+			manifest.Configures | manifest.Calls: {"cutover"},
+			manifest.ReadsSecret:                 {"export", "backup"},
+			manifest.Other:                       {"hash", "random", "wrapping_key"},
+			manifest.Other | manifest.Calls:      {"encrypt", "decrypt", "rewrap", "datakey", "sign", "verify", "hmac", "read keys/+"},
 		},
+		Shortcuts: shortcuts,
 		Jobs: []manifest.Job{
 			{Name: "transit-rotation", Reach: manifest.Inside, When: "when a rotation is due",
 				Does: "rotates keys that have auto_rotate_period"},
 		},
 		Paths: []manifest.Path{},
 	}
+}
+
+var shortcuts = []manifest.Shortcut{
+	{Routes: []string{"write reservations"}, Scope: manifest.Granted,
+		Operations: []manifest.Operation{{Verb: engine.VerbWrite, Path: "keys/{name}", Forwards: true}}},
+	{Routes: []string{"delete reservations"}, Scope: manifest.Granted, Operations: []manifest.Operation{{Verb: engine.VerbDelete, Path: "keys/{name}"}}},
+	{Routes: []string{"read reservations"}, Operations: []manifest.Operation{{Verb: engine.VerbRead, Path: "keys/{name}"}}},
+	{Routes: []string{"list reservations"}, Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "keys"}}},
+	// Whoever chooses the source sees the plaintexts, and decides what is valid.
+	{Routes: []string{"write cutover"}, Scope: manifest.Granted,
+		Operations: []manifest.Operation{{Verb: engine.VerbWrite, Path: "keys/+"}, {Verb: engine.VerbWrite, Path: "decrypt/+"}}},
 }
 
 // Outward implements engine.Outward.

@@ -62,14 +62,14 @@ type messageRequest struct {
 	Batch      messages `json:"batch_input" secret:"true" limit:"32MiB" doc:"up to 1000 items, in place of the fields of a single one"`
 }
 
-// begin returns the key and the hash function.
-func (r *messageRequest) begin(c *engine.Call) (*key, crypto.Hash, error) {
+// begin returns the key, its remote part, and the hash function.
+func (r *messageRequest) begin(c *engine.Call) (*key, *remote, crypto.Hash, error) {
 	hash, known := hashes[cmp.Or(r.HashInPath, r.Hash, r.OldHash, "sha2-256")]
 	if !known {
-		return nil, 0, invalid("the hash algorithm must be sha2- or sha3- with 224, 256, 384 or 512, sha1, or none")
+		return nil, nil, 0, invalid("the hash algorithm must be sha2- or sha3- with 224, 256, 384 or 512, sha1, or none")
 	}
-	k, err := r.usable(c)
-	return k, hash, err
+	k, away, err := r.reachable(c)
+	return k, away, hash, err
 }
 
 // An outcome is what sign, hmac or verify has made of one message.
@@ -93,23 +93,36 @@ type outcomes struct {
 	Batch []batchOutcome `json:"batch_results,omitempty" secret:"true" doc:"for each item of batch_input, in its order"`
 }
 
+// items returns the request's batch, or else its single item, with the fields that apply to all.
+func (r *messageRequest) items(single message) []message {
+	if r.Batch == nil {
+		single.Input, single.Context = r.Input, r.Context
+		return []message{single}
+	}
+	all := make([]message, len(r.Batch))
+	for i, m := range r.Batch {
+		m.KeyVersion = cmp.Or(m.KeyVersion, single.KeyVersion)
+		all[i] = m
+	}
+	return all
+}
+
 // serve does an operation on the request's batch or, if it has none, on its single message. An item that fails does not fail the
 // batch.
 func (r *messageRequest) serve(c *engine.Call, k *key, single message, do func(message) (outcome, error)) (*outcomes, error) {
-	single.Input, single.Context = r.Input, r.Context
+	items := r.items(single)
 	warnOfContext(c, !k.Derived && (r.Context != "" || slices.ContainsFunc(r.Batch, func(m message) bool { return m.Context != "" })))
 	if slices.ContainsFunc(r.Batch, func(m message) bool { return m.misplaced }) {
 		c.Warn(misplacedWarning)
 	}
 	if r.Batch == nil {
-		made, err := do(single)
+		made, err := do(items[0])
 		return &outcomes{outcome: made}, err
 	}
-	if r.Input != nil && *r.Input != "" || single.Context+single.Signature+single.HMAC != "" {
+	if r.Input != nil && *r.Input != "" || r.Context+single.Signature+single.HMAC != "" {
 		return nil, invalid("input, context, signature and hmac beside batch_input would have no effect: put them into its items")
 	}
-	results, err := each(c, k, r.Batch, func(m message) (batchOutcome, error) {
-		m.KeyVersion = cmp.Or(m.KeyVersion, single.KeyVersion)
+	results, err := each(c, k, items, func(m message) (batchOutcome, error) {
 		made, err := do(m)
 		return batchOutcome{outcome: made}, err
 	}, func(m message, made batchOutcome, refusal string) batchOutcome {
@@ -125,7 +138,7 @@ type signRequest struct {
 }
 
 func signInput(c *engine.Call, r *signRequest) (*outcomes, error) {
-	k, hash, err := r.begin(c)
+	k, away, hash, err := r.begin(c)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +146,7 @@ func signInput(c *engine.Call, r *signRequest) (*outcomes, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.serve(c, k, message{KeyVersion: r.KeyVersion}, func(m message) (out outcome, err error) {
+	return r.forwarded(c, k, away, "sign", r.schemeFields, message{KeyVersion: r.KeyVersion}, func(m message) (out outcome, err error) {
 		n, err := k.forWriting(int64(m.KeyVersion))
 		if err != nil {
 			return out, err
@@ -172,11 +185,11 @@ type hmacRequest struct {
 }
 
 func hmacInput(c *engine.Call, r *hmacRequest) (*outcomes, error) {
-	k, hash, err := r.begin(c)
+	k, away, hash, err := r.begin(c)
 	if err != nil {
 		return nil, err
 	}
-	return r.serve(c, k, message{KeyVersion: r.KeyVersion}, func(m message) (outcome, error) {
+	return r.forwarded(c, k, away, "hmac", schemeFields{}, message{KeyVersion: r.KeyVersion}, func(m message) (outcome, error) {
 		n, err := k.forWriting(int64(m.KeyVersion))
 		if err != nil {
 			return outcome{}, err
@@ -216,11 +229,11 @@ type verifyRequest struct {
 }
 
 func verifyInput(c *engine.Call, r *verifyRequest) (*outcomes, error) {
-	k, hash, err := r.begin(c)
+	k, away, hash, err := r.begin(c)
 	if err != nil {
 		return nil, err
 	}
-	return r.serve(c, k, message{Signature: r.Signature, HMAC: r.HMAC}, func(m message) (_ outcome, err error) {
+	return r.forwarded(c, k, away, "verify", r.schemeFields, message{Signature: r.Signature, HMAC: r.HMAC}, func(m message) (_ outcome, err error) {
 		valid := false
 		switch {
 		case (m.Signature == "") == (m.HMAC == ""):

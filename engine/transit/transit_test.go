@@ -5,12 +5,14 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
+	"github.com/conclave-secrets/conclave/internal/cutover"
 )
 
 // ofVault has keys that Vault 2.0 made and exported, and what it made with them of "hello" and the associated data "row 7".
@@ -48,12 +50,13 @@ func stock(t testing.TB, store *enginetest.Store) {
 	for _, a := range []enginetest.Ask{write("keys/old", ""), write("keys/old/rotate", ""),
 		write("keys/old/config", `{"min_decryption_version":2,"min_encryption_version":2,"deletion_allowed":true}`),
 		write("keys/signer", `{"type":"ed25519","exportable":true,"allow_plaintext_backup":true}`),
-		write("keys/verifier/import", publicOnly)} {
+		write("keys/verifier/import", publicOnly), write("reservations/stays", reserving)} {
 		if err := try(store, a); err != nil {
 			t.Fatal(err)
 		}
 	}
 	saveAt(t, store, wrappingPath, rsaKey(t))
+	saveAt(t, store, engine.Path{"cutover", "source"}, &cutover.Source{Mount: "transit"}) // it has expired
 }
 
 func load(t *testing.T, store *enginetest.Store, name string) *key {
@@ -67,9 +70,11 @@ func load(t *testing.T, store *enginetest.Store, name string) *key {
 
 const publicOnly = `{"type":"ed25519","public_key":"tpTM/gPbUnryiJ8WFB6qYeTH3CC4Xlcm3zoSIEr//bE="}`
 
-var routeOptions = enginetest.RouteOptions{Prepare: stock, SeldomWrite: []string{"encrypt/{name}"}}
+var routeOptions = enginetest.RouteOptions{Prepare: stock, Outside: true, SeldomWrite: []string{"encrypt/{name}"}}
 
 func asks(t testing.TB) []enginetest.Ask {
+	source := httptest.NewServer(&faultySource{})
+	t.Cleanup(source.Close)
 	sealed := fmt.Sprintf(`{"ciphertext":%q,"associated_data":"cm93IDc="}`, ofVault[0].ciphertext)
 	return []enginetest.Ask{
 		enginetest.Asking(engine.VerbList, "keys", ""),
@@ -100,6 +105,14 @@ func asks(t testing.TB) []enginetest.Ask {
 		enginetest.Asking(engine.VerbRead, "cache-config", ""),
 		write("cache-config", `{"size":10}`),
 		write("cmac/old", ""),
+		enginetest.Asking(engine.VerbList, "reservations", ""),
+		enginetest.Asking(engine.VerbRead, "reservations/stays", ""),
+		enginetest.Asking(engine.VerbDelete, "reservations/stays", ""),
+		write("reservations/new", reserving),
+		write("reservations/stays/replace", ""),
+		enginetest.Asking(engine.VerbRead, "cutover", ""),
+		enginetest.Asking(engine.VerbDelete, "cutover", ""),
+		write("cutover", `{"address":"`+source.URL+`","token":"t","ttl":"1h"}`),
 	}
 }
 
@@ -201,10 +214,10 @@ func save(t *testing.T, store *enginetest.Store, name string, k *key) {
 	saveAt(t, store, keys.At(name), k)
 }
 
-func saveAt(t testing.TB, store *enginetest.Store, path engine.Path, k *key) {
+func saveAt(t testing.TB, store *enginetest.Store, path engine.Path, record any) {
 	t.Helper()
 	tx := store.Begin(enginetest.Mount)
-	if err := engine.PutJSON(tx, path, k); err != nil {
+	if err := engine.PutJSON(tx, path, record); err != nil {
 		t.Fatal(err)
 	}
 	if err := tx.Commit(); err != nil {

@@ -1,5 +1,6 @@
 // Package cutover lets a migrated userpass or AppRole mount verify unknown credentials at the Vault that it came from, for a
-// limited time. The methods decide what to store; nothing that the source says grants a permission.
+// limited time. The methods decide what to store; nothing that the source says grants a permission. A transit mount forwards the
+// operations on keys that have stayed there (forward.go).
 //
 // Its records, relative to the mount:
 //
@@ -64,7 +65,7 @@ func (s *Source) active(c *engine.Call) (bool, error) {
 	return !revoked, err
 }
 
-// A Method describes an auth method to Routes.
+// A Method describes an auth method or an engine to Routes.
 type Method struct {
 	// Dir is both the directory and the route of its users or roles.
 	Dir string
@@ -72,14 +73,20 @@ type Method struct {
 	Setters []string
 	// NeedsToken means that it queries the source with a token.
 	NeedsToken bool
+	// Forwards means that it is a secrets engine that uses Source.Forward. It has neither Dir nor Setters.
+	Forwards bool
 }
 
 // Routes returns the routes that start, show and end a cut-over.
 func (m Method) Routes() []engine.Route {
+	does := "Verify unknown credentials at"
+	if m.Forwards {
+		does = "Forward operations on reserved keys to"
+	}
 	return []engine.Route{
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "cutover", Sudo: true, Summary: "Read the cut-over, without its token"}, read),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "cutover", Sudo: true, Writes: true,
-			Summary: "Verify unknown credentials at the server that the mount was migrated from, for a limited time"}, m.write),
+			Summary: does + " the server that the mount was migrated from, for a limited time"}, m.write),
 		engine.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: "cutover", Sudo: true, Writes: true, Summary: "End the cut-over"},
 			func(c *engine.Call, _ *struct{}) (*struct{}, error) { return nil, c.DeleteRecord(sourcePath) }),
 	}
@@ -113,8 +120,8 @@ type request struct {
 	Address     engine.Text     `json:"address" doc:"URL at which the nodes reach the source"`
 	CA          engine.Text     `json:"ca_cert" limit:"1MiB" doc:"CA of the source's certificate, in PEM; the default is the system's"`
 	Namespace   engine.Text     `json:"namespace" doc:"namespace at the source"`
-	Mount       engine.Text     `json:"mount" doc:"path of the method at the source, below auth/; the default is the path of this mount"`
-	Token       engine.Text     `json:"token" secret:"true" doc:"AppRole only: a token of the source that may list, look up and destroy secret ids"`
+	Mount       engine.Text     `json:"mount" doc:"path of the mount at the source, without auth/; the default is the path of this mount"`
+	Token       engine.Text     `json:"token" secret:"true" doc:"a token of the source that may list, look up and destroy secret ids, or use the transit keys; not for userpass"`
 	TTL         engine.Duration `json:"ttl" doc:"length of the period; 30 days at most"`
 	KeepLimited engine.Bool     `json:"keep_limited" doc:"AppRole only: leave moved secret ids with a use limit valid at the source too"`
 }
@@ -148,8 +155,8 @@ func (m Method) parse(here engine.Mount, q *request) (*Source, error) {
 		return nil, platform.Invalid(`the field "ttl" is required, and must be 30 days at most`)
 	case m.NeedsToken && s.Token == "":
 		return nil, platform.Invalid(`the field "token" is required: 'conclave migrate cutover start' creates one`)
-	case !m.NeedsToken && (s.Token != "" || s.KeepLimited):
-		return nil, platform.Invalid(`the fields "token" and "keep_limited" are only for AppRole: omit them`)
+	case !m.NeedsToken && s.Token != "", s.KeepLimited && (!m.NeedsToken || m.Forwards):
+		return nil, platform.Invalid(`the field "keep_limited" is only for AppRole, and "token" is not for userpass: omit them`)
 	case len(s.Token) > maxFieldBytes || len(s.CA) > 1<<18:
 		return nil, platform.Invalid(`the field "token" has at most 1024 bytes, and "ca_cert" 256 KiB`)
 	case !isPath(s.Mount) || s.Namespace != "" && !isPath(s.Namespace):

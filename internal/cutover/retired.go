@@ -48,8 +48,13 @@ func Admit(c *engine.Call, name string, sent *engine.Bool) (bool, error) {
 
 // Data declares the records of a cut-over. A restore neither removes a tombstone, nor restarts a cut-over that has ended.
 func Data() []manifest.Data {
-	return []manifest.Data{manifest.In("a cut-over from Vault", manifest.External, sourcePath[0]),
+	return []manifest.Data{SourceData(),
 		{Name: "what a cut-over no longer accepts", Class: manifest.External, Dir: engine.Path{retiredDir}, Cumulative: true}}
+}
+
+// SourceData is Data for a mount without tombstones.
+func SourceData() manifest.Data {
+	return manifest.In("a cut-over from Vault", manifest.External, sourcePath[0])
 }
 
 // Credential declares the token of a cut-over.

@@ -21,7 +21,7 @@ var connections platform.Client
 
 // send sends a request to the source, and decodes a response with status 200 into out. Without a body it is a GET, which lists a
 // path that ends in a slash.
-func (s Source) send(ctx context.Context, path string, token engine.Secret, body map[string]string, out any) (status int, err error) {
+func (s Source) send(ctx context.Context, path string, token engine.Secret, body, out any) (status int, err error) {
 	q := platform.Request{System: system, Method: http.MethodGet, URL: s.Address + (&url.URL{Path: "/v1/" + path}).EscapedPath(), CA: s.CA,
 		Header: http.Header{"X-Vault-Request": {"true"}}}
 	if strings.HasSuffix(path, "/") {
@@ -41,7 +41,7 @@ func (s Source) send(ctx context.Context, path string, token engine.Secret, body
 	}
 	status, raw, err := connections.Ask(ctx, q)
 	if err == nil && status == http.StatusOK && json.Unmarshal(raw, out) != nil {
-		err = platform.Unavailable(system, "its response does not match Vault's API")
+		err = ErrGarbled
 	}
 	return status, err
 }
@@ -192,7 +192,7 @@ func askSecret(ctx context.Context, q secretQuestion) (*Secret, error) {
 }
 
 // sendToRole sends a request with the cut-over's token. It leaves out unchanged if the source lacks the role or the item.
-func (s Source) sendToRole(ctx context.Context, name, route string, body map[string]string, out any) error {
+func (s Source) sendToRole(ctx context.Context, name, route string, body, out any) error {
 	role := "auth/" + s.Mount + "/role/" + name + "/"
 	status, err := s.send(ctx, role+route, s.Token, body, out)
 	if err != nil { // Vault also responds with 500 if the role does not exist
@@ -201,7 +201,7 @@ func (s Source) sendToRole(ctx context.Context, name, route string, body map[str
 		}
 	}
 	if err == nil && (status == http.StatusForbidden || status == http.StatusUnauthorized) {
-		err = platform.Unavailable(system, "it rejects the cut-over's token; an administrator must start the cut-over again")
+		err = errToken
 	}
 	return err
 }

@@ -94,6 +94,7 @@ func editCases(t *testing.T) []editCase {
 		{"ssh/roles/x", object{"allow_user_certificates": true, "allowed_users": "a", "default_extensions": object{"permit-pty": ""}}, "ttl", "1h"},
 		{"cubbyhole/x", object{"a": "b", "c": 1}, "a", "d"},
 		{"transit/keys/x", object{}, "", ""},
+		{"transit/cutover", object{"address": hook.URL, "ttl": "1h", "token": "canary"}, "", ""},
 		{"totp/keys/x", object{"key": "JBSWY3DPEHPK3PXP", "issuer": "a", "digits": 8}, "", ""},
 		{"database/config/x", object{"plugin_name": "webhook", "connection_url": hook.URL, "username": "root", "password": "canary", "allowed_roles": "*"},
 			"allowed_roles", "x"},
@@ -135,6 +136,8 @@ func editablePaths(w *world) (paths []string) {
 	actions := []string{"totp/code/x", "pki/early-renewals/x", "pki/acme/mgmt/account/keyid/x", "aws/creds/x", "aws/sts/x"} // they edit no record
 	// These need a server, and change only the fields that are sent.
 	actions = append(actions, "aws/static-roles/x", "ldap/static-role/x")
+	// These exist only while the mount lacks the key that other cases need.
+	actions = append(actions, "transit/reservations/x", "pki/issuer/x/reservation", "ssh/config/reservation")
 	paths = slices.DeleteFunc(paths, func(p string) bool { return slices.Contains(actions, p) })
 	return slices.Compact(slices.Sorted(slices.Values(paths)))
 }

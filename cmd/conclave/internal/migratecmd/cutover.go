@@ -44,12 +44,13 @@ type cutover struct {
 
 	cluster *client.Client
 	source  *migrate.Source // nil until connect
-	mounts  []*cutoverMount // all userpass and AppRole mounts of the cluster
+	mounts  []*cutoverMount // the cluster's userpass and AppRole mounts, and its transit mounts with reserved keys
 }
 
 // A cutoverMount is a mount with its cut-over, which is nil if it has none.
 type cutoverMount struct {
-	path, kind string // path is below auth/, without a trailing slash
+	path, kind string   // path has neither auth/ nor a trailing slash
+	reserved   []string // the transit keys that have stayed at the source
 	*cutoverState
 }
 
@@ -63,28 +64,50 @@ type cutoverState struct {
 	Active      bool      `json:"active"`
 }
 
-func (m *cutoverMount) at(route string) string { return "auth/" + m.path + "/" + route }
+// prefix is what precedes the mount's path, on both sides.
+func (m *cutoverMount) prefix() string {
+	if m.kind == transit {
+		return ""
+	}
+	return "auth/"
+}
+
+func (m *cutoverMount) name() string { return m.prefix() + m.path }
+
+func (m *cutoverMount) at(route string) string { return m.name() + "/" + route }
+
+// policy is that of the mount's token at the source.
+func (m *cutoverMount) policy() string {
+	if m.kind == transit {
+		return cutoverPolicy + "/" + m.sourceMount()
+	}
+	return cutoverPolicy
+}
 
 func cutoverCommand(inv *cli.Invocation) *cobra.Command {
 	o := &cutover{inv: inv}
-	start := o.command("start", "Accept passwords and secret ids from the source, for a limited time", o.start,
-		`Start the cut-over of the named mounts, or of each userpass and AppRole mount that both sides have.
+	start := o.command("start", "Accept passwords and secret ids from the source, and use its transit keys, for a limited time", o.start,
+		`Start the cut-over of the named mounts, or of each userpass and AppRole mount that both sides have,
+and of each transit mount with keys that could not be copied.
 Run it again to change the period. The nodes must reach the source at the same address as this command.
 
 For AppRole, it writes the policy conclave-cutover at the source, and creates a token for each mount
 that expires with the period. A secret id with a use limit is destroyed at the source when it moves,
-so that its uses cannot be spent twice.`, "start --for 14d", "start approle --source https://vault-old.example:8200")
+so that its uses cannot be spent twice.
+
+For transit, the policy is conclave-cutover/MOUNT, and its token can use only the reserved keys.`, "start --for 14d", "start approle --source https://vault-old.example:8200")
 	start.Flags().StringVar(&o.period, "for", "7d", "length of the period: a `DURATION` of 30 days at most")
 	start.Flags().BoolVar(&o.keepLimited, "keep-limited", false, "leave moved secret ids with a use limit valid at the source too")
 	return cli.Group("cutover", "Keep existing passwords and secret ids working after a migration",
 		`Vault exports no passwords or secret ids. During a cut-over, a migrated userpass or AppRole mount verifies
 an unknown credential at the source once, and then stores it. Permissions come only from the user or
-role in this cluster, and a credential that was revoked or changed here never returns.
+role in this cluster, and a credential that was revoked or changed here never returns. A transit
+mount forwards the operations on keys that have stayed at the source.
 
 The source is configured as for 'conclave migrate'.`, start,
 		o.command("status", "Show the users and secret ids that have not moved yet", o.status,
 			`Show each mount's period, the users whose password is still at the source, and the accessors of the
-secret ids that only the source has. The source is needed only for AppRole.`, "status", "status approle --format json"),
+secret ids and the transit keys that only the source has. The source is needed only for AppRole.`, "status", "status approle --format json"),
 		o.command("end", "Stop accepting credentials from the source", o.end,
 			`End the cut-over of the named mounts, or of all. Credentials that have moved stay valid.
 It then revokes the cut-over's tokens at the source, and removes their permissions.`, "end"))
@@ -109,11 +132,11 @@ func (o *cutover) command(name, short string, run func(context.Context, []*cutov
 	return cmd
 }
 
-type authMounts map[string]struct{ Type string }
+type mountTable map[string]struct{ Type string }
 
 // choose reads the cluster's mounts, and returns the named ones, or all.
 func (o *cutover) choose(ctx context.Context, names []string) (chosen []*cutoverMount, _ error) {
-	var table authMounts
+	var table mountTable
 	if err := o.read(ctx, "sys/auth", &table); err != nil {
 		return nil, err
 	}
@@ -125,13 +148,19 @@ func (o *cutover) choose(ctx context.Context, names []string) (chosen []*cutover
 			o.mounts = append(o.mounts, m)
 		}
 	}
+	if err := o.addTransitMounts(ctx); err != nil {
+		return nil, err
+	}
 	if len(names) == 0 {
 		return slices.Clone(o.mounts), nil
 	}
 	for _, name := range names {
-		i := slices.IndexFunc(o.mounts, func(m *cutoverMount) bool { return m.path == strings.TrimPrefix(strings.Trim(name, "/"), "auth/") })
+		i := slices.IndexFunc(o.mounts, func(m *cutoverMount) bool {
+			return slices.Contains([]string{m.path, m.name()}, strings.Trim(name, "/"))
+		})
 		if i < 0 {
-			return nil, exit.UsageError("'conclave auth list' shows the mounts.", "%q is not a userpass or AppRole mount of this cluster", name)
+			return nil, exit.UsageError("'conclave auth list' shows the mounts.",
+				"%q is not a userpass or AppRole mount of this cluster, nor a transit mount with reserved keys", name)
 		}
 		if !slices.Contains(chosen, o.mounts[i]) {
 			chosen = append(chosen, o.mounts[i])
@@ -256,21 +285,27 @@ func (o *cutover) start(ctx context.Context, chosen []*cutoverMount, named bool)
 	if err := o.connect(ctx); err != nil {
 		return err
 	}
-	var there struct{ Data authMounts }
-	if err := o.call(ctx, http.MethodGet, "sys/auth", nil, &there); err != nil {
-		return err
+	tables := map[string]mountTable{} // by prefix
+	for prefix, path := range map[string]string{"auth/": "sys/auth", "": "sys/mounts"} {
+		var there struct{ Data mountTable }
+		if slices.ContainsFunc(chosen, func(m *cutoverMount) bool { return m.prefix() == prefix }) {
+			if err := o.call(ctx, http.MethodGet, path, nil, &there); err != nil {
+				return err
+			}
+		}
+		tables[prefix] = there.Data
 	}
-	lacking := func(m *cutoverMount) bool { return there.Data[m.sourceMount()+"/"].Type != m.kind }
+	lacking := func(m *cutoverMount) bool { return tables[m.prefix()][m.sourceMount()+"/"].Type != m.kind }
 	if i := slices.IndexFunc(chosen, lacking); named && i >= 0 {
 		return exit.UsageError("Name a mount that was migrated from this source.",
-			"the source has no %s mount at auth/%s", chosen[i].kind, chosen[i].sourceMount())
+			"the source has no %s mount at %s", chosen[i].kind, chosen[i].prefix()+chosen[i].sourceMount())
 	}
 	if chosen = slices.DeleteFunc(chosen, lacking); len(chosen) == 0 {
-		return exit.UsageError("Run 'conclave migrate' first.", "the cluster has none of the source's userpass and AppRole mounts")
+		return exit.UsageError("Run 'conclave migrate' first.", "the cluster has none of the source's userpass and AppRole mounts, and no reserved transit key")
 	}
 	for _, m := range chosen {
 		if err := o.startMount(ctx, m, period); err != nil {
-			return fmt.Errorf("starting the cut-over of auth/%s: %w", m.path, err)
+			return fmt.Errorf("starting the cut-over of %s: %w", m.name(), err)
 		}
 	}
 	return o.report(ctx, chosen, false)
@@ -294,17 +329,17 @@ func (o *cutover) startMount(ctx context.Context, m *cutoverMount, period time.D
 		body["ca_cert"] = certificates(content)
 	}
 	previous, accessor := m.cutoverState, ""
-	if m.kind == approle {
+	if m.kind != userpass {
 		m.cutoverState = &cutoverState{SourceMount: m.sourceMount(), KeepLimited: o.keepLimited}
 		t, err := o.createToken(ctx, m, period)
 		if m.cutoverState = previous; err != nil {
 			return err
 		}
-		accessor, body["token"], body["keep_limited"], body["ttl"] = t.Accessor, t.Token, o.keepLimited, t.TTL
+		accessor, body["token"], body["keep_limited"], body["ttl"] = t.Accessor, t.Token, o.keepLimited && m.kind == approle, t.TTL
 	}
 	if _, err := o.cluster.Paths.Write(ctx, m.at("cutover"), body, client.PathOptions{}); err != nil {
-		if m.kind == approle {
-			err = errors.Join(err, o.revoke(ctx, accessor), o.writePolicy(ctx))
+		if m.kind != userpass {
+			err = errors.Join(err, o.revoke(ctx, accessor), o.writePolicy(ctx, m))
 		}
 		return err
 	}
@@ -334,24 +369,25 @@ type sourceToken struct {
 
 // createToken creates an orphan, because the administrator's own token usually expires before the period does.
 func (o *cutover) createToken(ctx context.Context, m *cutoverMount, period time.Duration) (*sourceToken, error) {
-	if err := o.writePolicy(ctx); err != nil {
+	if err := o.writePolicy(ctx, m); err != nil {
 		return nil, err
 	}
 	var created struct{ Auth sourceToken }
-	err := o.call(ctx, http.MethodPost, "auth/token/create-orphan", map[string]any{"policies": []string{cutoverPolicy}, "no_default_policy": true,
+	err := o.call(ctx, http.MethodPost, "auth/token/create-orphan", map[string]any{"policies": []string{m.policy()}, "no_default_policy": true,
 		"ttl": period.String(), "renewable": false, "display_name": cutoverPolicy}, &created)
 	if granted := cli.DurationOf(created.Auth.TTL); err == nil && granted < period.Truncate(time.Second) {
-		o.inv.Warn([]string{fmt.Sprintf("the source limits tokens to %v, so the cut-over of auth/%s expires then: start it again in time", granted, m.path)})
+		o.inv.Warn([]string{fmt.Sprintf("the source limits tokens to %v, so the cut-over of %s expires then: start it again in time", granted, m.name())})
 	}
 	return &created.Auth, err
 }
 
-// writePolicy makes the source's policy match the AppRole mounts that have a cut-over, and deletes it if there are none.
-func (o *cutover) writePolicy(ctx context.Context) error {
-	var rules strings.Builder
-	allow := func(capability, path string) {
-		fmt.Fprintf(&rules, "path %q { capabilities = [%q] }\n", path, capability)
+// writePolicy updates a mount's policy at the source. All AppRole mounts with a cut-over share one, which is deleted if there are none.
+func (o *cutover) writePolicy(ctx context.Context, changed *cutoverMount) error {
+	if changed.kind == transit {
+		return o.writeTransitPolicy(ctx, changed)
 	}
+	var rules strings.Builder
+	allow := func(capability, path string) { rules.WriteString(policyRule(capability, path)) }
 	for _, m := range o.mounts {
 		if m.kind != approle || m.cutoverState == nil {
 			continue
@@ -382,8 +418,8 @@ func (o *cutover) revoke(ctx context.Context, accessor string) error {
 
 // end changes the cluster first, so that it stops trusting the source even if that cannot be reached.
 func (o *cutover) end(ctx context.Context, chosen []*cutoverMount, _ bool) error {
-	var withToken []*cutoverState
-	var accessors []string
+	var withToken []cutoverMount // as they were
+	var accessors, policies []string
 	var ended []*cutoverMount
 	for _, m := range chosen {
 		if m.cutoverState == nil {
@@ -393,7 +429,8 @@ func (o *cutover) end(ctx context.Context, chosen []*cutoverMount, _ bool) error
 			return err
 		}
 		if m.Accessor != "" {
-			withToken, accessors = append(withToken, m.cutoverState), append(accessors, m.Accessor)
+			withToken, accessors = append(withToken, *m), append(accessors, m.Accessor)
+			policies = append(policies, m.policy())
 		}
 		m.cutoverState, ended = nil, append(ended, m)
 	}
@@ -406,35 +443,39 @@ func (o *cutover) end(ctx context.Context, chosen []*cutoverMount, _ bool) error
 	if err := o.cleanUp(ctx, withToken); err != nil {
 		return exit.Fail(exit.Waiting, fmt.Errorf("the cut-over has ended, but its token and policy remain at the source: %w", err),
 			fmt.Sprintf("There, run 'vault token revoke -accessor' for %s, and after the last mount 'vault policy delete %s'.",
-				strings.Join(accessors, " and "), cutoverPolicy))
+				strings.Join(accessors, " and "), strings.Join(slices.Compact(policies), "' and 'vault policy delete ")))
 	}
 	return nil
 }
 
-func (o *cutover) cleanUp(ctx context.Context, ended []*cutoverState) error {
-	for _, state := range ended {
-		if err := o.connectTo(ctx, state); err != nil {
+func (o *cutover) cleanUp(ctx context.Context, ended []cutoverMount) error {
+	for _, m := range ended {
+		if err := o.connectTo(ctx, m.cutoverState); err != nil {
 			return err
 		}
-		if err := o.revoke(ctx, state.Accessor); err != nil {
+		if err := o.revoke(ctx, m.Accessor); err != nil {
+			return err
+		}
+		if err := o.writePolicy(ctx, &cutoverMount{path: m.sourceMount(), kind: m.kind}); err != nil {
 			return err
 		}
 	}
-	return o.writePolicy(ctx)
+	return nil
 }
 
 func (o *cutover) status(ctx context.Context, chosen []*cutoverMount, _ bool) error {
 	return o.report(ctx, chosen, true)
 }
 
-// A mountStatus is one row of the output. Only "status" fills in Waiting.
+// A mountStatus is one row of the output. Only "status" fills in Waiting and Keys.
 type mountStatus struct {
-	Mount   string    `json:"mount"`
-	Type    string    `json:"type"`
-	State   string    `json:"state"` // active, expired or off
-	Source  string    `json:"source,omitempty"`
-	Until   time.Time `json:"until,omitzero"`
-	Waiting []waiter  `json:"waiting,omitzero"`
+	Mount   string        `json:"mount"`
+	Type    string        `json:"type"`
+	State   string        `json:"state"` // active, expired or off
+	Source  string        `json:"source,omitempty"`
+	Until   time.Time     `json:"until,omitzero"`
+	Waiting []waiter      `json:"waiting,omitzero"`
+	Keys    []reservedKey `json:"keys,omitempty"`
 }
 
 // A waiter is a user, or a secret ID of a role, that has not moved.
@@ -448,16 +489,19 @@ func (o *cutover) report(ctx context.Context, mounts []*cutoverMount, details bo
 		Mounts []mountStatus `json:"mounts"`
 	}{[]mountStatus{}}
 	for _, m := range mounts {
-		s := mountStatus{Mount: "auth/" + m.path, Type: m.kind, State: "off"}
+		s := mountStatus{Mount: m.name(), Type: m.kind, State: "off"}
 		if m.cutoverState != nil {
 			if s.State, s.Source, s.Until = "expired", m.Address, m.Until; m.Active {
 				s.State = "active"
 			}
 		}
-		if details {
-			if s.Waiting, err = o.waiting(ctx, m); err != nil {
-				return err
-			}
+		if details && m.kind == transit {
+			s.Keys, err = o.reservedKeys(ctx, m)
+		} else if details {
+			s.Waiting, err = o.waiting(ctx, m)
+		}
+		if err != nil {
+			return err
 		}
 		view.Mounts = append(view.Mounts, s)
 	}
@@ -467,9 +511,6 @@ func (o *cutover) report(ctx context.Context, mounts []*cutoverMount, details bo
 func showCutover(w io.Writer, mounts []mountStatus, details bool) {
 	if len(mounts) == 0 {
 		fmt.Fprintln(w, "There is no cut-over to show. 'conclave migrate cutover start' begins one for migrated userpass and AppRole mounts.")
-		return
-	}
-	if len(mounts) == 0 {
 		return
 	}
 	show.Row(w, "MOUNT", "CUT-OVER", "UNTIL", "SOURCE")
@@ -485,6 +526,7 @@ func showCutover(w io.Writer, mounts []mountStatus, details bool) {
 	if !details {
 		return
 	}
+	showReservedKeys(w, mounts)
 	if total == 0 {
 		fmt.Fprintln(w, "\nNo user or secret id is waiting to move.")
 		return
