@@ -234,6 +234,7 @@ func TestDiscoveryInAWS(t *testing.T) {
 	fail("GetSecretValue", 400, "AccessDeniedException", 1)
 	root.run(from...).wants(t, 2, "not imported: shop/", "1 secret could not be read")
 	root.run(from...).wants(t, 0, "unchanged")
+	root.run(append(from, "--format", "json")...).wants(t, 0, `"skipped": 1`, `"name": "shop/own"`)
 	root.run("export", "app/", "--as", "json").wants(t, 0, `"port": 5432`, leaked+"-db", base64Of("\xff\x00"+leaked), "!own")
 	root.run(only("secrets-manager", "--store", "--exit-code", "0")...).wants(t, 0, `"path": "secret/app/db"`, "stored in Conclave too")
 
@@ -241,7 +242,7 @@ func TestDiscoveryInAWS(t *testing.T) {
 	own := root.with("AWS_ACCESS_KEY_ID="+key.ID, "AWS_SECRET_ACCESS_KEY="+key.Secret, "AWS_SESSION_TOKEN=", "AWS_PROFILE=", "AWS_REGION="+testmoto.Region,
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_CONFIG_FILE="+os.DevNull, "AWS_SHARED_CREDENTIALS_FILE="+os.DevNull, "AWS_ENDPOINT_URL="+front.URL)
 	hasFindings(t, own.run("scan", "aws", "--only", "lambda", "--format", "json", "--endpoint-url", front.URL), 8, lambda)
-	own.run("import", "ssm/", "--from", "parameter-store", "--prefix", "/shop/s").wants(t, 0, "ssm/signing", "ssm/smtp_password", "!setting")
+	own.run("import", "ssm/", "--from", "parameter-store", "--prefix", "/shop/s").wants(t, 0, "ssm/signing", "ssm/smtp_password", "!setting", "Read 2 rows: 2 stored, 0 skipped.")
 	root.run("kv", "get", "ssm/signing", "--field", "value").wants(t, 0, leaked+"-secure")
 
 	front.Close()
