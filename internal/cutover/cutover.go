@@ -121,7 +121,7 @@ type request struct {
 	CA          engine.Text     `json:"ca_cert" limit:"1MiB" doc:"CA of the source's certificate, in PEM; the default is the system's"`
 	Namespace   engine.Text     `json:"namespace" doc:"namespace at the source"`
 	Mount       engine.Text     `json:"mount" doc:"path of the mount at the source, without auth/; the default is the path of this mount"`
-	Token       engine.Text     `json:"token" secret:"true" doc:"a token of the source that may list, look up and destroy secret ids, or use the transit keys; not for userpass"`
+	Token       engine.Text     `json:"token" secret:"true" doc:"not for userpass: a token of the source, for its secret ids or transit keys"`
 	TTL         engine.Duration `json:"ttl" doc:"length of the period; 30 days at most"`
 	KeepLimited engine.Bool     `json:"keep_limited" doc:"AppRole only: leave moved secret ids with a use limit valid at the source too"`
 }

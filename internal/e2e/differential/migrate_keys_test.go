@@ -79,7 +79,8 @@ func TestTransitKeyThatStays(t *testing.T) {
 	}
 	c.refuses("cutover start", "transit/decrypt/orders", old)
 	p.same("POST", "transit/decrypt/later", later, "plaintext")
-	if got := c.write("transit/decrypt/orders", rewrapped).text("plaintext"); got != "aGk=" || !strings.HasPrefix(fmt.Sprint(rewrapped["ciphertext"]), "vault:v1001:") {
+	got := c.write("transit/decrypt/orders", rewrapped).text("plaintext")
+	if got != "aGk=" || !strings.HasPrefix(fmt.Sprint(rewrapped["ciphertext"]), "vault:v1001:") {
 		t.Errorf("%v decrypts to %q", rewrapped, got)
 	}
 }
@@ -88,7 +89,8 @@ func TestTransitKeyThatStays(t *testing.T) {
 func forwardsToVault(p *pair, old object) {
 	opens := func(name string, made response, more object, want string) {
 		p.t.Helper()
-		if got, _ := p.same("POST", "transit/decrypt/"+name, merged(more, object{"ciphertext": made.text("ciphertext")}), "plaintext"); got.text("plaintext") != want {
+		got, _ := p.same("POST", "transit/decrypt/"+name, merged(more, object{"ciphertext": made.text("ciphertext")}), "plaintext")
+		if got.text("plaintext") != want {
 			p.t.Errorf("%s: Vault decrypts %v, want %q", name, got, want)
 		}
 	}
@@ -132,7 +134,8 @@ func TestCAThatStays(t *testing.T) {
 	valid, revoked := v.write("pki/issue/web", name).text("serial_number"), v.write("pki/issue/web", name).text("serial_number")
 	v.write("pki/revoke", object{"serial_number": revoked})
 	v.write("pki/config/cluster", object{"path": "https://vault.example/v1/pki"})
-	v.write("pki/config/urls", object{"crl_distribution_points": "{{cluster_path}}/{{issuer_id}}", "ocsp_servers": "http://ocsp.example", "enable_templating": true})
+	v.write("pki/config/urls", object{"crl_distribution_points": "{{cluster_path}}/{{issuer_id}}", "ocsp_servers": "http://ocsp.example",
+		"enable_templating": true})
 	v.write("sys/mounts/ssh", object{"type": "ssh"})
 	v.write("sys/mounts/unused", object{"type": "ssh"})
 	v.write("ssh/config/ca", object{"key_type": "ed25519"})

@@ -86,7 +86,7 @@ func (m *cutoverMount) policy() string {
 
 func cutoverCommand(inv *cli.Invocation) *cobra.Command {
 	o := &cutover{inv: inv}
-	start := o.command("start", "Accept passwords and secret ids from the source, and use its transit keys, for a limited time", o.start,
+	start := o.command("start", "Use the source's passwords, secret ids and transit keys, for a limited time", o.start,
 		`Start the cut-over of the named mounts, or of each userpass and AppRole mount that both sides have,
 and of each transit mount with keys that could not be copied.
 Run it again to change the period. The nodes must reach the source at the same address as this command.
@@ -95,7 +95,8 @@ For AppRole, it writes the policy conclave-cutover at the source, and creates a 
 that expires with the period. A secret id with a use limit is destroyed at the source when it moves,
 so that its uses cannot be spent twice.
 
-For transit, the policy is conclave-cutover/MOUNT, and its token can use only the reserved keys.`, "start --for 14d", "start approle --source https://vault-old.example:8200")
+For transit, the policy is conclave-cutover/MOUNT, and its token can use only the reserved keys.`,
+		"start --for 14d", "start approle --source https://vault-old.example:8200")
 	start.Flags().StringVar(&o.period, "for", "7d", "length of the period: a `DURATION` of 30 days at most")
 	start.Flags().BoolVar(&o.keepLimited, "keep-limited", false, "leave moved secret ids with a use limit valid at the source too")
 	return cli.Group("cutover", "Keep existing passwords and secret ids working after a migration",
