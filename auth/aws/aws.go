@@ -7,6 +7,7 @@
 //	certificate/NAME  a certificate with which Amazon signs instance documents
 //	role/NAME         who may log in, and what they get
 //	instance/ID       the hash of the nonce with which an instance has first logged in
+//	sts/ACCOUNT       settings without effect, as is tidy/NAME (unused.go)
 //
 // The nodes have no AWS credentials. So a role can bind only what STS returns or a signed document contains; other bindings are
 // rejected when the role is written.
@@ -49,7 +50,7 @@ func (b *Backend) Routes(map[string]string) ([]engine.Route, error) {
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "config/identity", Writes: true, Summary: "Configure how identity aliases are named"},
 			writeIdentity),
 		roles.ListAt("roles"), certificates.ListAt("config/certificates"),
-	}, certificates.Routes(), instanceRoutes(), roles.Routes(
+	}, certificates.Routes(), instanceRoutes(), unusedRoutes(), roles.Routes(
 		engine.OnRead(roles, "Read a role", showRole),
 		engine.OnWrite(roles, "Create a role, or update the given fields", updateRole),
 		platform.RemoveRole(roles))), nil

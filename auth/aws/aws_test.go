@@ -81,6 +81,7 @@ func TestContract(t *testing.T) {
 		Backend: &Backend{},
 		Prepare: []authtest.Request{configuration(sts.URL), write("role/web", webRole),
 			write("role/vm", `{"auth_type":"ec2","bound_account_id":"123456789012"}`),
+			write("config/sts/1", `{"sts_role":"arn"}`), write("config/tidy/"+denyList, `{}`),
 			send(t, "config/certificate/dsa", fields{"aws_public_cert": fixture(t, "dsa.crt")}),
 			send(t, "login", fields{"role": "vm", "pkcs7": fixture(t, "dsa.pkcs7"), "nonce": "swordfish"})},
 		Good:    proof{}.login(t, "web"),
@@ -95,6 +96,8 @@ func TestContract(t *testing.T) {
 			authtest.List("config/certificate"), authtest.List("config/certificates"), authtest.Read("config/certificate/dsa"),
 			authtest.Delete("config/certificate/dsa"),
 			send(t, "config/certificate/rsa", fields{"aws_public_cert": fixture(t, "rsa.crt"), "type": "identity"}),
+			write("config/sts/1", `{"sts_role":"arn"}`), authtest.List("config/sts"), authtest.Read("config/sts/1"), authtest.Delete("config/sts/1"),
+			write("config/tidy/"+denyList, `{}`), authtest.List("config/tidy"), authtest.Read("config/tidy/" + denyList), authtest.Delete("config/tidy/" + denyList),
 			authtest.List("identity-accesslist"), authtest.Read("identity-accesslist/i-1"), authtest.Delete("identity-accesslist/i-1")},
 	})
 }
@@ -300,4 +303,19 @@ func FuzzPKCS7(f *testing.F) {
 			t.Fatalf("%q passes", s.document)
 		}
 	})
+}
+
+// Settings without effect are returned as they were written, because Terraform compares them.
+func TestUnusedSettings(t *testing.T) {
+	m := mount(t, awstest.Start(t).URL)
+	m.Must(t, authtest.Dice(1), send(t, "config/client", fields{"endpoint": "https://ec2.test"}), send(t, "config/sts/1", fields{"sts_role": "arn"}),
+		send(t, "config/tidy/identity-whitelist", fields{"disable_periodic_tidy": true}), send(t, "role/vm", fields{"auth_type": "ec2", "bound_account_id": "1"}))
+	for _, c := range [][3]string{{"config/client", "endpoint", "https://ec2.test"}, {"config/sts/1", "sts_role", "arn"},
+		{"config/tidy/identity-accesslist", "safety_buffer", "259200"}, {"role/vm", "resolve_aws_unique_ids", "true"}} {
+		if got := authtest.Data(t, m.Must(t, authtest.Dice(1), authtest.Request{Verb: engine.VerbRead, Path: c[0]}))[c[1]]; fmt.Sprint(got) != c[2] {
+			t.Errorf("%s has %s %v, want %s", c[0], c[1], got, c[2])
+		}
+	}
+	wants(t, "no role", try(m, send(t, "config/sts/2", fields{})), "invalid", "sts_role")
+	wants(t, "another list", try(m, send(t, "config/tidy/other", fields{})), "invalid", "roletag-denylist")
 }

@@ -19,6 +19,8 @@ type config struct {
 	ServerID     string         `json:"iam_server_id_header_value"`
 	Headers      engine.Strings `json:"allowed_sts_header_values"`
 	Retries      engine.Int     `json:"max_retries"`
+	EC2          string         `json:"endpoint,omitempty"`
+	IAM          string         `json:"iam_endpoint,omitempty"`
 }
 
 type configRequest struct {
@@ -28,9 +30,10 @@ type configRequest struct {
 	ServerID     *engine.Text    `json:"iam_server_id_header_value" doc:"what clients must sign as X-Vault-AWS-IAM-Server-ID, such as the cluster's name"`
 	Headers      *engine.Strings `json:"allowed_sts_header_values" doc:"further headers that clients may sign"`
 	Retries      *engine.Int     `json:"max_retries" doc:"stored and returned, but ignored"`
+	EC2          *engine.Text    `json:"endpoint" doc:"stored and returned, but the nodes never call EC2"`
+	IAM          *engine.Text    `json:"iam_endpoint" doc:"stored and returned, but the nodes never call IAM"`
 	_            struct{}        `refuse:"access_key" why:"the nodes need no credentials for AWS; leave it out"`
 	_            struct{}        `refuse:"secret_key" why:"the nodes need no credentials for AWS; leave it out"`
-	_            struct{}        `accept:"endpoint,iam_endpoint"` // endpoints of APIs that are never called
 }
 
 // isRegion must not match names such as s3-us-west-2: sts.s3-us-west-2.amazonaws.com would be an S3 bucket that anyone could own.
@@ -52,6 +55,12 @@ func writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
 	}
 	if err := cmp.Or(platform.CheckURL("sts_endpoint", f.Endpoint), platform.CheckBounds(f.Headers)); err != nil {
 		return nil, err
+	}
+	with := *f
+	engine.Set((*engine.Text)(&with.EC2), q.EC2)
+	engine.Set((*engine.Text)(&with.IAM), q.IAM)
+	if _, err := engine.EncodeRecord(c.Tx, &with); err == nil { // below feature level 9 they are ignored, as earlier releases do
+		f = &with
 	}
 	return nil, engine.PutJSON(c, platform.ConfigPath, f)
 }

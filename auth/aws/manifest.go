@@ -15,6 +15,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("roles", manifest.Access, "role"),
 			manifest.In("the choice of aliases", manifest.Access, identityPath...),
 			manifest.In("AWS's certificates", manifest.Access, certificateDir),
+			manifest.In("STS roles", manifest.Access, stsRoles.Dir),
+			manifest.In("tidy settings", manifest.Access, tidySettings.Dir),
 			manifest.In("the nonces of instances", manifest.Access|manifest.External, instances.Dir),
 		},
 		Routes: manifest.Routes{

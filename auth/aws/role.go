@@ -23,7 +23,7 @@ type role struct {
 	Instances  engine.Strings `json:"bound_ec2_instance_id"`
 	Migration  engine.Bool    `json:"allow_instance_migration"`
 	Once       engine.Bool    `json:"disallow_reauthentication"`
-	Resolve    engine.Bool    `json:"resolve_aws_unique_ids"` // always false; clients compare it with what they have sent
+	Resolve    engine.Bool    `json:"resolve_aws_unique_ids"` // true only for ec2, where it has no effect; clients compare it with what they have sent
 }
 
 // Values of auth_type.
@@ -47,7 +47,7 @@ type writeRoleRequest struct {
 	Instances  *engine.Strings `json:"bound_ec2_instance_id" doc:"ec2: instances that may log in"`
 	Migration  *engine.Bool    `json:"allow_instance_migration" doc:"ec2: an instance that was stopped and started may set a new nonce"`
 	Once       *engine.Bool    `json:"disallow_reauthentication" doc:"ec2: an instance may log in only once"`
-	Resolve    *engine.Bool    `json:"resolve_aws_unique_ids" doc:"must be false, because the nodes do not call IAM"`
+	Resolve    *engine.Bool    `json:"resolve_aws_unique_ids" doc:"iam: must be false, because the nodes do not call IAM"`
 	_          struct{}        `refuse:"bound_vpc_id" why:"the nodes do not ask EC2; bind the instance's IAM role with auth_type=iam"`
 	_          struct{}        `refuse:"bound_subnet_id" why:"the nodes do not ask EC2; bind the instance's IAM role with auth_type=iam"`
 	_          struct{}        `refuse:"bound_iam_role_arn" why:"the nodes do not ask EC2; use bound_iam_principal_arn with auth_type=iam"`
@@ -70,7 +70,7 @@ func updateRole(c *engine.Call, q *writeRoleRequest, _ string, r *role) (*role, 
 		if err := q.MayCreate(); err != nil {
 			return nil, err
 		}
-		r = &role{Kind: cmp.Or(string(kind), kindIAM)}
+		r = &role{Kind: cmp.Or(string(kind), kindIAM), Resolve: kind == kindEC2} // Vault's default, which Terraform expects
 	}
 	if kind != "" && string(kind) != r.Kind {
 		return nil, platform.Invalid("the field \"auth_type\" cannot be changed; write another role")
@@ -110,7 +110,7 @@ func (r *role) check() error {
 		return platform.Invalid("the field \"auth_type\" must be iam or ec2")
 	case len(r.ID) > 128:
 		return platform.Invalid("the field \"role_id\" has more than 128 bytes")
-	case bool(r.Resolve):
+	case iam && bool(r.Resolve):
 		return platform.Invalid("set resolve_aws_unique_ids=false: the nodes do not call IAM, so a principal that is recreated under the same name can log in")
 	case iam && (len(r.Images)+len(r.Regions)+len(r.Instances) > 0 || bool(r.Migration || r.Once)):
 		return platform.Invalid("images, regions, instances and their nonces can be checked only with auth_type=ec2")

@@ -324,7 +324,11 @@ func signVerbatim(c *engine.Call, q *verbatimRequest) (*issued, error) {
 // copyCSR copies the subject and the extensions of a CSR, without checking them.
 func copyCSR(t *x509.Certificate, csr *x509.CertificateRequest) {
 	t.RawSubject = csr.RawSubject
-	t.ExtraExtensions = slices.DeleteFunc(slices.Clone(csr.Extensions), func(e pkix.Extension) bool {
+	extensions, isPolicies := slices.Clone(csr.Extensions), func(e pkix.Extension) bool { return e.Id.Equal(oidCertificatePolicies) }
+	if i := slices.IndexFunc(t.ExtraExtensions, isPolicies); i >= 0 && !slices.ContainsFunc(extensions, isPolicies) {
+		extensions = append(extensions, t.ExtraExtensions[i]) // the role's, with their qualifiers
+	}
+	t.ExtraExtensions = slices.DeleteFunc(extensions, func(e pkix.Extension) bool {
 		return slices.ContainsFunc(issuerExtensions, e.Id.Equal) || t.IsCA && e.Id.Equal(oidKeyUsage)
 	})
 }

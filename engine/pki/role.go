@@ -49,8 +49,8 @@ type role struct {
 	CodeSigningFlag     engine.Bool `json:"code_signing_flag" doc:"allow code signing"`
 	EmailProtectionFlag engine.Bool `json:"email_protection_flag" doc:"allow e-mail protection"`
 	usageFields
-	Policies         engine.Strings `json:"policy_identifiers" doc:"OIDs of certificate policies"`
-	BasicConstraints engine.Bool    `json:"basic_constraints_valid_for_non_ca" doc:"state in certificates that they are not CAs"`
+	Policies         policyList  `json:"policy_identifiers" doc:"OIDs of certificate policies, or a JSON list of objects with oid, cps and notice"`
+	BasicConstraints engine.Bool `json:"basic_constraints_valid_for_non_ca" doc:"state in certificates that they are not CAs"`
 	subjectFields
 
 	NoStore       engine.Bool `json:"no_store" doc:"do not store certificates; they are then not listed, and revoking one needs the certificate"`
@@ -155,6 +155,11 @@ func storeRole(c *engine.Call, name string, r *role) (*role, error) {
 			return nil, err
 		}
 	}
+	if slices.ContainsFunc(r.Policies, isQualified) { // earlier releases could not issue with the role
+		if err := checkStorable(c, qualifiedPolicy{OID: "0.0"}); err != nil {
+			return nil, err
+		}
+	}
 	if err := unstoredRoles.Note(c, name); err != nil {
 		return nil, err
 	}
@@ -190,7 +195,7 @@ func (r *role) normalize() error {
 	_, errAlgorithm := r.algorithm(nil)
 	_, errNotAfter := parseNotAfter(r.NotAfter)
 	_, errNetworks := parseNetworks("allowed_ip_sans_cidr", r.AllowedIPs)
-	_, errPolicies := parseOIDs("policy_identifiers", r.Policies)
+	errPolicies := r.Policies.normalize()
 	_, errOther := parseOtherNames(slices.DeleteFunc(slices.Clone(r.AllowedOtherSANs), func(s string) bool { return s == "*" }))
 	_, errUsage := r.usageFields.parse()
 	return cmp.Or(engine.CheckName("issuer_ref", string(r.IssuerRef)), errAlgorithm, errNotAfter, errNetworks, errPolicies, errOther, errUsage)

@@ -114,12 +114,8 @@ func (r *role) template(key crypto.PublicKey) (*x509.Certificate, error) {
 		}
 	}
 	t.ExtKeyUsage = slices.Compact(slices.Sorted(slices.Values(t.ExtKeyUsage)))
-	for _, text := range r.Policies {
-		policy, err := x509.ParseOID(text)
-		if err != nil {
-			return nil, fmt.Errorf("reading a stored policy identifier: %w", err)
-		}
-		t.Policies = append(t.Policies, policy)
+	if err := r.Policies.addTo(t); err != nil {
+		return nil, err
 	}
 	t.PublicKey, t.Subject, t.KeyUsage, t.BasicConstraintsValid = key, r.subject(), leafKeyUsage(t.KeyUsage, key), bool(r.BasicConstraints)
 	return t, nil

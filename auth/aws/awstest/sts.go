@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -67,6 +68,7 @@ func (s *STS) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		strings.ReplaceAll(r.Header.Get("Authorization"), ", ", ",") != authorization(r, body, parts[1], parts[2], parts[3]):
 		refuse("SignatureDoesNotMatch")
 	default:
+		w.Header().Set("Content-Type", "text/xml")
 		fmt.Fprintf(w, `<GetCallerIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><GetCallerIdentityResult><Arn>%s</Arn><UserId>%s</UserId>`+
 			`<Account>%s</Account></GetCallerIdentityResult></GetCallerIdentityResponse>`, who[0], who[1], strings.Split(who[0], ":")[4])
 	}
@@ -87,7 +89,7 @@ func Sign(r *http.Request, body []byte, key, region string, at time.Time) {
 }
 
 func authorization(r *http.Request, body []byte, key, region, signed string) string {
-	canonical := r.Method + "\n" + cmp.Or(r.URL.Path, "/") + "\n" + r.URL.RawQuery + "\n"
+	canonical := r.Method + "\n" + path.Clean("/"+r.URL.Path) + "\n" + r.URL.RawQuery + "\n"
 	for name := range strings.SplitSeq(signed, ";") {
 		canonical += name + ":" + cmp.Or(map[string]string{"host": r.Host}[name], r.Header.Get(name)) + "\n"
 	}

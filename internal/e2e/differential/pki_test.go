@@ -270,3 +270,30 @@ func TestPKIWithTerraform(t *testing.T) {
 		run(s, "second", "destroy", "-auto-approve")
 	}
 }
+
+// Both servers return a role's policy qualifiers in the same form, and encode them in the same way.
+func TestPolicyQualifiers(t *testing.T) {
+	t.Parallel()
+	p := sharedPair(t, "sys/mounts/qualified")
+	p.write("sys/mounts/qualified", object{"type": "pki"})
+	p.write("qualified/root/generate/internal", object{"common_name": "ca", "key_type": "ec", "ttl": "2h"})
+	p.write("qualified/roles/r", object{"allow_any_name": true, "key_type": "ec", "ttl": "1h",
+		"policy_identifiers": `[{"cps": "https://example.com/?a&b", "notice": "für Tests, nur", "oid": "1.2.3"}, {"oid": "1.2.4"}]`})
+	p.same("GET", "qualified/roles/r", nil, "policy_identifiers")
+	var encoded []string
+	for _, s := range p.both() {
+		block, _ := pem.Decode([]byte(s.write("qualified/issue/r", object{"common_name": "a"}).text("certificate")))
+		leaf, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, e := range leaf.Extensions {
+			if e.Id.String() == "2.5.29.32" {
+				encoded = append(encoded, string(e.Value))
+			}
+		}
+	}
+	if len(encoded) != 2 || encoded[0] != encoded[1] {
+		t.Errorf("the extensions are %x", encoded)
+	}
+}
