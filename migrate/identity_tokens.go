@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"slices"
 )
 
 // identityTokenRows are below identity/. Vault does not export signing keys, so the cluster generates its own.
@@ -16,14 +17,16 @@ var identityTokenRows = []row{
 		"Check the issuer with 'conclave identity oidc config read', and make verifiers fetch the cluster's keys.")},
 }
 
-// identityTokens copies the issuer, the keys' settings and the roles. A source without roles has only Vault's built-in key, which is skipped.
+// identityTokens copies the issuer, the keys' settings and the roles. It skips a source that has only Vault's built-in key.
 func (p *pass) identityTokens(ctx context.Context) {
-	const roles = "identity/oidc/role/"
+	const roles, keys = "identity/oidc/role/", "identity/oidc/key/"
 	if !p.enters("identity/oidc/") {
 		return
 	}
 	l, err := p.Source.list(ctx, roles)
-	if p.unseen(ctx, roles, err); len(l.Keys) > 0 {
+	p.unseen(ctx, roles, err)
+	own, err := p.Source.list(ctx, keys)
+	if p.unseen(ctx, keys, err); len(l.Keys) > 0 || slices.ContainsFunc(own.Keys, func(name string) bool { return name != "default" }) {
 		p.records(ctx, mount{path: "identity/", Type: "identity"}, identityTokenRows)
 	}
 }

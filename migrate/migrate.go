@@ -92,11 +92,13 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		all.include(report)
 	}
 	if !o.skipSecrets {
-		report, err := runPass(ctx, o, seen, (*pass).survey)
-		if err != nil {
-			return nil, err
+		for _, stage := range []stage{(*pass).survey, func(p *pass, ctx context.Context) error { return p.terraform(ctx, all.Findings) }} {
+			report, err := runPass(ctx, o, seen, stage)
+			if err != nil {
+				return nil, err
+			}
+			all.include(report)
 		}
-		all.include(report)
 	}
 	for _, only := range o.Only {
 		if !all.selected[only] {

@@ -21,7 +21,7 @@ func (p *pass) records(ctx context.Context, m mount, rows []row) {
 			p.remainder(ctx, m.path, r)
 			continue
 		}
-		if !p.enters(m.path+r.path) && !r.restricts {
+		if !p.enters(m.path+r.path) && !r.restricts || p.level < r.level {
 			continue
 		}
 		names, example, listErr := []string{""}, r.path, error(nil)
@@ -261,10 +261,12 @@ func (p *pass) remainder(ctx context.Context, prefix string, r row) {
 	}
 }
 
+const whyUnseen = "it is not migrated, and the source does not show whether it is in use"
+
 // unseen records a failure to read something that would not be copied anyway.
 func (p *pass) unseen(ctx context.Context, path string, err error) {
 	if errors.As(err, new(*Finding)) {
-		p.leave(path, "it is not migrated, and the source does not show whether it is in use", "Check the source with a token that has access to it.")
+		p.leave(path, whyUnseen, "Check the source with a token that has access to it.")
 	} else if err != nil {
 		p.note(ctx, Settings, path, false, err)
 	}

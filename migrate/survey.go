@@ -63,7 +63,6 @@ var topics = map[string]topic{
 		next: "Give each rate limit a path that excludes those that must stay reachable.",
 		usual: fields{"rate_limit_exempt_paths": []any{"sys/generate-recovery-token/attempt", "sys/generate-recovery-token/update",
 			"sys/generate-root/attempt", "sys/generate-root/update", "sys/health", "sys/seal-status", "sys/unseal"}}},
-	"identity oidc/key":           {builtin: []string{"default"}},
 	"identity oidc/provider":      {builtin: []string{"default"}, why: noProvider, next: keepForProvider},
 	"identity oidc/assignment":    {builtin: []string{"allow_all"}, why: noProvider, next: keepForProvider},
 	"identity oidc/scope":         {why: noProvider, next: keepForProvider},
@@ -132,7 +131,7 @@ func (p *pass) examine(ctx context.Context, m mount, below string, e endpoint) {
 		p.unseen(ctx, path, err)
 	}
 	if holds != "" {
-		p.leave(path, cmp.Or(t.why, "it is not migrated")+": the source "+holds,
+		p.leave(path, cmp.Or(t.why, "it is not migrated")+holds,
 			cmp.Or(t.next, "If you rely on it, write it here manually, or keep the source for it."))
 	}
 }
@@ -144,7 +143,7 @@ func (t topic) items(ctx context.Context, s *Source, dir string) (string, error)
 	if len(names) == 0 {
 		return "", err
 	}
-	return fmt.Sprintf("lists %d there", len(names)), err
+	return fmt.Sprintf(" (%d at the source)", len(names)), err
 }
 
 // settings names the fields that somebody has set; "": none. It omits their values, which may be secret.
@@ -155,7 +154,7 @@ func (t topic) settings(ctx context.Context, s *Source, path string) (string, er
 	if len(shown) == 0 {
 		return "", err
 	}
-	return "sets " + strings.Join(slices.Sorted(maps.Keys(shown)), ", "), err
+	return " (the source sets " + strings.Join(slices.Sorted(maps.Keys(shown)), ", ") + ")", err
 }
 
 const leaseDir = "sys/leases/lookup/"

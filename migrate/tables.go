@@ -14,6 +14,8 @@ import (
 type row struct {
 	path string // below the mount; a directory ends in a slash
 	kind Kind
+	// level is the feature level that the cluster needs for these records. Below it, the survey names them.
+	level int
 	// listed is where the source lists the directory; "": at path.
 	listed string
 	// shape converts a side's response to the fields of a write. Nil: they are the same.
@@ -95,7 +97,8 @@ var tables = map[string][]row{
 		roles("certs/")},
 	"auth/aws": {account("config/client", "access_key", "secret_key"), {path: "config/identity", kind: Settings, restricts: true, shape: awsIdentity},
 		{path: "config/certificate/", listed: "config/certificates", kind: Settings}, {path: "role/", kind: Roles, admits: true, shape: awsRole},
-		{path: "config/sts/", stays: "Conclave assumes no roles in other AWS accounts", next: "Check that logins from those accounts work."}},
+		{path: "config/sts/", kind: Settings, level: 9, shape: without("account_id")},
+		{path: "config/tidy/identity-accesslist", kind: Settings, level: 9}, {path: "config/tidy/roletag-denylist", kind: Settings, level: 9}},
 	"auth/gcp":   {{path: "config", kind: Settings, restricts: true}, roles("role/")},
 	"auth/azure": {{path: "config", kind: Settings, shape: withoutDelays}, roles("role/")},
 	"pki":        slices.Concat(pkiRows, []row{autoTidy}),
@@ -229,9 +232,11 @@ func fetchedCRL(f fields) (why, next string) {
 	return "the source fetches this CRL from a URL, and the cluster has only its current serial numbers", "Write each new CRL to this path."
 }
 
-// awsRole turns off a default that has no effect on a role without principals, and that the cluster rejects.
+// awsRole handles a default that has no effect on a role without principals. The cluster sets it for ec2, and rejects it for iam.
 func awsRole(_ context.Context, _ side, _ string, f fields) error {
-	if len(f.list("bound_iam_principal_arn")) == 0 {
+	if f["auth_type"] == "ec2" {
+		delete(f, "resolve_aws_unique_ids")
+	} else if len(f.list("bound_iam_principal_arn")) == 0 {
 		f["resolve_aws_unique_ids"] = false
 	}
 	return nil

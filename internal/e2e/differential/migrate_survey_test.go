@@ -26,7 +26,7 @@ func TestDryRunNamesWhatStays(t *testing.T) {
 	for _, kind := range []string{"approle", "userpass", "jwt", "github", "kubernetes", "ldap", "cert", "aws", "gcp", "azure"} {
 		v.write("sys/auth/"+kind, object{"type": kind})
 	}
-	if r := p.migrates(0, nil, "--dry-run"); strings.Contains(r.String(), "not migrated") || strings.Contains(r.String(), ": the source") {
+	if r := p.migrates(0, nil, "--dry-run"); strings.Contains(r.String(), "not migrated") || strings.Contains(r.String(), "Terraform") {
 		t.Errorf("unused mounts are reported:\n%s", r)
 	}
 
@@ -39,14 +39,15 @@ func TestDryRunNamesWhatStays(t *testing.T) {
 	v.write("pki/issue/leased", object{"common_name": "a", "ttl": "1h"})
 	v.must("DELETE", "pki/roles/leased", nil)
 	v.write("identity/oidc/scope/mail", nil)
-	v.write("auth/aws/config/tidy/identity-accesslist", object{"safety_buffer": 60})
+	v.write("ssh/roles/otp", object{"key_type": "otp", "default_user": "ubuntu"})
+	v.write("ssh/config/zeroaddress", object{"roles": "otp"})
 	v.write("transit/cache-config", object{"size": 50})
 	crl := v.read("pki/cert/crl").text("certificate")
 	for _, args := range [][]string{{"--dry-run"}, nil, {"--compare"}} {
-		r := p.migrates(0, nil, args...)
+		r := p.migrates(7, []string{"failed ssh/roles/otp"}, args...)
 		for path, word := range map[string]string{"auth/token/create": "periodic", "sys/quotas/config": "rate_limit_exempt_paths",
-			"pki/config/auto-tidy": "tidy_expired_issuers", "sys/leases/lookup/pki/issue/leased": "has 1", "identity/oidc/scope": "lists 1",
-			"auth/aws/config/tidy/identity-accesslist": "safety_buffer"} {
+			"pki/config/auto-tidy": "tidy_expired_issuers", "sys/leases/lookup/pki/issue/leased": "has 1", "identity/oidc/scope": "1 at the source",
+			"ssh/config/zeroaddress": "roles"} {
 			if !r.names(path, word) {
 				t.Errorf("%v: the report lacks %s with %q:\n%s", args, path, word, r)
 			}
