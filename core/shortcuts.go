@@ -224,7 +224,7 @@ func (g *grantors) applies(s shortcut, r policy.Request, d policy.Decision) (_ b
 	case s.scope == manifest.Alias && notGranted(d):
 		return !named && g.withheld(r), ""
 	case s.scope == manifest.Alias:
-		return (!named || d.Why == policy.Denied) && (g.rule == "" || !covers(d.Pattern, g.request.Path)), ""
+		return !named && (g.rule == "" || !covers(d.Pattern, g.request.Path)), ""
 	case g.vault && !named && (notGranted(d) || s.scope == manifest.Filtered && d.Why != policy.Denied):
 		return true, ", and a wildcard in a policy from Vault grants no more than it did there: an administrator can add a rule for " + s.name + "*"
 	case s.scope == manifest.Filtered, s.scope == manifest.UnlessNamed && named:

@@ -42,7 +42,7 @@ const (
 	Filtered
 	// Alias is for a route of Vault's that has the same result as another, so the operations need never be granted. Their restrictions
 	// apply, except those of a rule that covers the route too. If a rule of the caller's own spells the last word of the route's path,
-	// only a deny applies.
+	// none applies: a policy may allow issue and deny sign.
 	Alias
 )
 

@@ -41,7 +41,7 @@ func TestAliasesOfIssuingPaths(t *testing.T) {
 			alias = mount + alias
 			exact := rule(alias, update, "")
 			want(true, alias, all+rule(path, deny, ""))
-			want(true, alias, exact+rule(path, deny, ""))
+			want(false, alias, exact+rule(path, deny, ""))
 			want(true, alias, all+rule(path, `"read"`, ""))
 			want(true, alias, all+reason)
 			want(false, alias, exact)
