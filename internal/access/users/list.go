@@ -94,6 +94,7 @@ type listLine struct {
 	people []string // the cells with an address
 	before []string // the other cells, up to the first address
 	after  []string
+	first  listCell // of people
 }
 
 func (r listLine) isRow() bool { return len(r.people) > 0 && len(r.before)+len(r.after) > 0 }
@@ -112,6 +113,9 @@ func (l *List) AddText(file, text string) error {
 	lines := listLines(text)
 	table := slices.ContainsFunc(lines, listLine.isRow)
 	l.Table = l.Table || table
+	if err := l.requireOneColumn(lines); err != nil {
+		return err
+	}
 	for i, r := range lines {
 		var err error
 		switch {
@@ -132,6 +136,25 @@ func (l *List) AddText(file, text string) error {
 		}
 		if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// requireOneColumn rejects a table whose addresses are in different columns. If a user has no address, the cell with an @ in that row
+// is a manager's address or a password.
+func (l *List) requireOneColumn(lines []listLine) error {
+	firsts := map[rune]listLine{} // by separator
+	for _, r := range lines {
+		if len(r.people) != 1 || !r.isRow() && r.first.column == 0 {
+			continue
+		}
+		separator := cmp.Or(r.first.start, r.first.end)
+		if other, seen := firsts[separator]; !seen {
+			firsts[separator] = r
+		} else if other.first.column != r.first.column {
+			return l.reject(r.number, "has an @ in column %d, but line %d has it in column %d; add a header with a column email",
+				r.first.column+1, other.number, other.first.column+1)
 		}
 	}
 	return nil
@@ -167,10 +190,14 @@ func listLines(text string) (lines []listLine) {
 			line, r.before = "", []string{"#"}
 		}
 		cells := splitCells(recipientField.ReplaceAllString(line, ""))
-		for j := 0; j < len(cells); j++ {
+		for j, joined := 0, 0; j < len(cells); j++ {
 			cell := cells[j].text
+			if len(r.people) == 0 {
+				r.first = cells[j]
+				r.first.column -= joined
+			}
 			if j+1 < len(cells) && cells[j].end == ',' && !hasAt(cell) && cells[j+1].continuesName() {
-				j++
+				j, joined = j+1, joined+1
 				cell += ", " + cells[j].text
 			}
 			switch {
@@ -192,8 +219,9 @@ func listLines(text string) (lines []listLine) {
 }
 
 type listCell struct {
-	text string
-	end  rune // the separator after it
+	text       string
+	column     int  // from 0; empty cells count
+	start, end rune // the separators around it; start is 0 in the first column
 }
 
 // continuesName reports whether the comma before a cell is part of a name. Outlook does not quote "Weber, Lea <lea@example.com>", nor does
@@ -205,14 +233,16 @@ func (c listCell) continuesName() bool {
 // splitCells splits a line at separators outside of quotes and parentheses, and unquotes the cells. It omits empty ones.
 func splitCells(line string) (cells []listCell) {
 	start, quoted, comment := 0, false, false
+	column, previous := 0, rune(0)
 	add := func(to int, end rune) {
 		text := strings.TrimSpace(line[start:to])
 		if len(text) > 1 && text[0] == '"' && text[len(text)-1] == '"' {
 			text = strings.TrimSpace(strings.ReplaceAll(text[1:len(text)-1], `""`, `"`))
 		}
 		if start = to + len(string(end)); text != "" {
-			cells = append(cells, listCell{text, end})
+			cells = append(cells, listCell{text, column, previous, end})
 		}
+		column, previous = column+1, end
 	}
 	for i, r := range line {
 		switch {

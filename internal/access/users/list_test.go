@@ -2,6 +2,7 @@ package users
 
 import (
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -52,6 +53,17 @@ func TestParseInvitees(t *testing.T) {
 		"email\nann@x.de":                                                    "ann@x.de",
 		"Name\nann\nbob":                                                     "ann|bob",
 
+		"Staff,,,\n\nFirst Name [Required],Last Name [Required],Email Address [Required],Password [Required]\n" +
+			"Ann,Lee,ann@x.de,cAnArY\nBob,Ray,,cAn@ArY.pw\nTotal,2,,": "ann@x.de=Ann Lee|skip 1|skip 5|skip 6",
+		"Name,Password\nBob,cAn@ArY.pw":   "error: line 1 is a header that does not say",
+		"Ann,ann@x.de,\nBob,,cAn@ArY.pw":  "error: line 2 has an @ in column 3, but line 1 has it in column 2",
+		",,cAn@ArY.pw\nAnn,ann@x.de":      "error: line 2 has an @ in column 2",
+		"Lee, Ann;ann@x.de\nBob;bob@x.de": "ann@x.de=Lee, Ann|bob@x.de=Bob",
+		"Ann,,ann@x.de\nBob,Ray,bob@x.de": "ann@x.de=Ann|bob@x.de=Bob Ray",
+
+		"ann@x.de,bob@x.de, cy@x.de\n": "ann@x.de|bob@x.de|cy@x.de",
+		"ann,bob,cy\n":                 "ann|bob|cy",
+
 		"": "error: there is nobody", " ,\n": "error: there is nobody", "Email": "error: there is nobody",
 		"Ann Lee": "error: line 1 has an entry", "a/b": "error: line 1 has an entry", "ann@": "error: line 1 has an entry",
 		"a@b@c": "error: line 1 has an entry", "ann@x.de bob@x.de/x": "error: line 1 has an entry", "a\u200bb@x.de": "error: line 1 has an entry",
@@ -90,6 +102,14 @@ func TestArgumentsAreNoTables(t *testing.T) {
 		if got := described(l, l.AddArgument("argument 1", text)); !strings.HasPrefix(got, want) {
 			t.Errorf("%q: got %s, want %s", text, got, want)
 		}
+	}
+}
+
+func TestArgumentsMixAddressesAndLogins(t *testing.T) {
+	l := &List{}
+	err := errors.Join(l.AddArgument("argument 1", "ann@example.com"), l.AddArgument("argument 2", "bob"))
+	if got, want := described(l, err), "ann@example.com|bob"; got != want || len(l.Warnings()) > 0 {
+		t.Errorf("got %s with the warnings %q, want %s", got, l.Warnings(), want)
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
 // A columnKind is what a heading says about its column.
@@ -19,6 +21,7 @@ const (
 	nameColumn
 	firstNameColumn
 	lastNameColumn
+	passwordColumn
 	otherColumn // known, and not used
 )
 
@@ -30,10 +33,15 @@ var columnHeadings = map[columnKind][]string{
 	nameColumn:      {"name", "names", "fullname", "displayname", "anzeigename", "employee", "mitarbeiter", "nom", "nombre"},
 	firstNameColumn: {"firstname", "givenname", "forename", "vorname", "prénom"},
 	lastNameColumn:  {"lastname", "surname", "familyname", "nachname", "apellido"},
-	otherColumn:     {"department", "abteilung", "role", "rolle", "group", "gruppe", "title", "phone", "telefon", "address", "adresse", "password"},
+	passwordColumn:  {"password", "passwords", "initialpassword", "temporarypassword", "pw", "pwd", "passwort", "kennwort"},
+	otherColumn:     {"department", "abteilung", "role", "rolle", "group", "gruppe", "title", "phone", "telefon", "address", "adresse"},
 }
 
+// headingRemark matches what a template adds to a heading, such as Google Workspace's "Email Address [Required]".
+var headingRemark = lazyregexp.New(`(?i)[\[(](required|optional|read only|upload only)[\])]`)
+
 func kindOf(cell string) columnKind {
+	cell = headingRemark.ReplaceAllString(cell, "")
 	letters := strings.Join(strings.FieldsFunc(strings.ToLower(cell), func(r rune) bool { return !unicode.IsLetter(r) }), "")
 	for kind, names := range columnHeadings {
 		if slices.Contains(names, letters) && (kind == emailColumn || !strings.ContainsAny(cell, "0123456789")) { // user1 is a login
@@ -125,8 +133,8 @@ func readRows(text string, delimiter rune) (rows []tableRow, brokenLine int) {
 // userColumn returns the column that identifies the users, and whether it has only addresses.
 func (t *peopleTable) userColumn() (column int, addresses bool) {
 	var filled []int // with addresses
-	for i := range t.kinds {
-		if slices.ContainsFunc(t.rows, func(r tableRow) bool { return hasAt(r.at(i)) }) {
+	for i, kind := range t.kinds {
+		if kind != passwordColumn && slices.ContainsFunc(t.rows, func(r tableRow) bool { return hasAt(r.at(i)) }) {
 			filled = append(filled, i)
 		}
 	}
