@@ -53,6 +53,13 @@ var generated = []struct {
 		`a.bat psexec \\db -u SHOP\ann -p § cmd`, `a.cmd PsExec64.exe \\db -accepteula -u "Ann Lee" -h -p "§" cmd`, `a.ps1 & psexec.exe \\db /p § /u ann cmd`,
 		`a.bat net use Z: \\db\c$ § /user:ann`, "a.bat plink -ssh ann@db -pw § ls", "a.bat SCHTASKS /Create /RU ann /RP § /TN a", "a.bat wmic /node:db /user:ann /password:§ os",
 		"a.sh xfreerdp /u:ann /p:§ /v:db", "a.bat signtool sign /f a.pfx /p § a.exe", `a.bat sc config shop obj= ann password= §`}},
+	{"Windows scripts", alphanumeric, 13, []string{
+		`a.bat NET USE Z: \\db\a /user:SHOP\ann § /persistent:yes`, "a.bat NET USER ann § /ADD", "a.bat CMDKEY /add:db /user:ann /PASS:§",
+		"a.cmd schtasks /create /ru ann ^\r\n /rp \"§\" /tr a.exe", "a.ps1 schtasks /create `\n/ru ann `\n/rp §",
+		"a.ps1 $p = '§' | ConvertTo-SecureString -AsPlainText -Force", "a.bat setx DB_PASSWORD §", `a.bat SETX /M API_TOKEN "§"`,
+		`a.bat reg add "HKLM\Winlogon" /v DefaultPassword /t REG_SZ /d § /f`}},
+	{"escaped slashes", alphanumeric, 24, []string{
+		`composer.lock {"url":"https:\/\/dl.cloudsmith.io\/§\/shop\/a.zip"}`, `composer.lock {"url":"https:\/\/npm.fury.io\/§\/shop\/a.zip"}`}},
 	{"lock files", alphanumeric, 32, []string{
 		`package-lock.json "resolved": "https://ann:§@npm.shop.test/a/-/a-1.0.0.tgz",`, `yarn.lock   resolved "https://npm.shop.test/a.tgz?token=§#1a2b"`,
 		"pnpm-lock.yaml tarball: https://§@npm.shop.test/a.tgz", `poetry.lock url = "https://__token__:§@pypi.shop.test/simple"`,
@@ -114,6 +121,8 @@ func TestLookalikes(t *testing.T) {
 		"a.sh sshpass -p $PASSWORD ssh db", `a.sh docker login -u ann -p "${TOKEN}"`, "a.md Run docker login with -p followed by it.",
 		"a.sh vault login -method=ldap", "a.sh htpasswd -b users ann PASSWORD", "a.bat net user ann /delete", "a.sh docker run -p 8080:80 mongo",
 		`a.bat psexec \\db -u ann -p %PASSWORD% cmd`, `a.bat psexec \\db -u ann -p !secret! cmd`, `a.bat psexec \\db -u ann mkdir -p reports`,
+		"a.bat setx DB_PASSWORD %1", "a.bat setx TOKEN_FILE token.txt", `a.bat reg add HKLM\a /v DisablePassword /t REG_DWORD /d 0x00000001`,
+		"a.bat schtasks /run /tn a\nmkdir /p reports", `a.ps1 "$env:PW" | ConvertTo-SecureString -AsPlainText -Force`,
 		"a.sh vault operator unseal $KEY", `a.bat net use Z: \\db\files /persistent:yes`, "a.sh vault operator unseal < /home/vault/secrets/production/cluster1/keys",
 		"a.sh vault operator unseal $K\nsum=47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=",
 		`package-lock.json "resolved": "git+ssh://git@github.com/shop/jsonwebtoken.git#3f786850e387550fdab836ed7e6dc921de23001b",`,
