@@ -71,7 +71,12 @@ func TestFieldsAreAccountedFor(t *testing.T) {
 	if got := strings.Join(notes, "\n"); err != nil || got != want {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
-	if _, _, err := ReadFields(".env", []byte("KEY=abc\ncAnArY0123456789abcdef==\n")); err == nil || strings.Contains(err.Error(), "cAn") {
-		t.Errorf("the end of a wrapped value: got %v, want an error without it", err)
+	for _, tail := range []string{"cAnArY0123456789abcdef==", "cAnbase64wrapped==", "cAnArY== ", "cAnArY012345678="} {
+		if _, _, err := ReadFields(".env", []byte("KEY=abc\n"+tail+"\n")); err == nil || strings.Contains(err.Error(), "cAn") {
+			t.Errorf("%q ends a wrapped value: got %v, want an error without it", tail, err)
+		}
+	}
+	if fields, _, err := ReadFields(".env", []byte("SEP==\nkvSeparator==\ns3Token=\n")); err != nil || len(fields) != 3 {
+		t.Errorf("got %d fields and %v, want 3", len(fields), err)
 	}
 }

@@ -133,12 +133,19 @@ var (
 	nodeName  = lazyregexp.New(`^[A-Za-z0-9_.-]+$`)
 )
 
-var base64Tail = lazyregexp.New(`^[A-Za-z0-9+/]{14,}==?$`)
+var base64Tail = lazyregexp.New(`^[A-Za-z0-9+/]+==?$`)
 
 // isBase64Tail reports whether a line is the end of a wrapped value. Its padding would make it a name, and names are printed.
 func isBase64Tail(line string) bool {
-	return len(line)%4 == 0 && base64Tail.MatchString(line) && strings.ContainsAny(line, "0123456789+/") &&
-		line != strings.ToUpper(line) && line != strings.ToLower(line)
+	line = strings.TrimRight(line, blanks)
+	if !base64Tail.MatchString(line) || line == strings.ToUpper(line) || line == strings.ToLower(line) {
+		return false
+	}
+	whole, unlikeName := len(line)%4 == 0, strings.ContainsAny(line, "0123456789+/")
+	if strings.HasSuffix(line, "==") { // few settings have the value "=", but many are empty
+		return whole || unlikeName
+	}
+	return whole && unlikeName && len(line) >= 16
 }
 
 // entry reads one assignment.
