@@ -116,6 +116,10 @@ func (r *csvReader) byRow() (entries []entry) {
 			r.skip(row.line, "it is in the recycle bin")
 			continue
 		}
+		if r.isFolderMarker(row) {
+			r.skip(row.line, "it only marks a folder")
+			continue
+		}
 		fields := r.fieldsOf(row, omitted)
 		if len(fields) == 0 || name < 0 && r.secretColumn() > 0 && len(trimCells(row.cells)) == 1 { // such as "Total"
 			r.skip(row.line, "it has no values")
@@ -126,7 +130,7 @@ func (r *csvReader) byRow() (entries []entry) {
 			r.note(row.line, "it ends before column %d, so a separator may be missing", secret+1)
 		}
 		own, label := r.namesOf(row)
-		own = cleanName(strings.ReplaceAll(row.at(folder), `\`, "/") + "/" + own)
+		own = cleanName(r.folderOf(row) + "/" + own)
 		entries = append(entries, entry{FileSecret{Name: own, Fields: fields, Lines: []int{row.line}}, row, label})
 	}
 	return entries

@@ -107,6 +107,8 @@ func TestTables(t *testing.T) {
 		{"title,password,favorite,archived\na,x,false,true\n", true, "line 2: it is archived"},
 		{"Group,Title,Password\nRoot/Recycle Bin/old,a,x\nRoot/Papierkorb,b,y\nRoot,a,z\n", true,
 			"{'Root/a':{'password':'z'}} line 2: it is in the recycle bin; skipped line 3: it is in the recycle bin; skipped"},
+		{"url,username,password,totp,extra,name,grouping,fav\nhttp://group,,,,,,Empty,0\n,,x,,,srv,(none),0\nhttp://group,,,,n,g,A,0\n", true,
+			"{'A/g':{'notes':'n','url':'http://group'},'srv':{'password':'x'}} line 2: it only marks a folder; skipped"},
 		{bitwarden + "\"PIN: 007\npassword: y\nempty: \nhint: a: b\"\n", true,
 			`{'a':{'PIN':'007','empty':'','hint':'a: b','password':'x','password-2':'y'}} line 2: custom field 2 has the name of another`},
 		{bitwarden + "\"key: one\ntwo\"\n", true, `{'a':{'fields':'key: one\ntwo','password':'x'}} line 2: a custom field has several lines`},

@@ -42,6 +42,21 @@ func (r *csvReader) inRecycleBin(row csvRow) bool {
 	return slices.ContainsFunc(groups[:min(2, len(groups))], func(g string) bool { return slices.Contains(recycleBins, g) })
 }
 
+// isFolderMarker reports whether a row is what LastPass exports for a folder.
+func (r *csvReader) isFolderMarker(row csvRow) bool {
+	return r.has("grouping") && row.at(r.first("url")) == "http://group" &&
+		!slices.ContainsFunc([]string{"username", "password", "totp", "notes"}, func(h string) bool { return row.at(r.first(h)) != "" })
+}
+
+// folderOf returns a row's folder. LastPass writes "(none)" for an entry without one.
+func (r *csvReader) folderOf(row csvRow) string {
+	folder := row.at(r.first(folderHeadings...))
+	if r.has("grouping") && folder == "(none)" {
+		return ""
+	}
+	return strings.ReplaceAll(folder, `\`, "/")
+}
+
 func (r *csvReader) noteArchived(row csvRow) {
 	if strings.EqualFold(row.at(r.first("archived")), "true") || row.at(r.first("archiveddate")) != "" {
 		r.note(row.line, "it is archived, and is imported like the others")
