@@ -1,6 +1,7 @@
 package input
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,6 +20,7 @@ type yamlSource struct {
 	sizes map[*yaml.Node]int // of resolved nodes, in about as many bytes as their JSON
 	limit int                // of those sizes
 	used  map[*yaml.Node]bool
+	json  bool // the file is JSON, where a backslash cannot be meant literally
 }
 
 const (
@@ -29,14 +31,16 @@ const (
 var (
 	yamlBreak = lazyregexp.New(`\r\n|[\r\n\x{85}\x{2028}\x{2029}]`)
 	// tightComment matches a comment that may be the rest of a value.
-	tightComment  = lazyregexp.New(`^[ \t]*#\S`)
+	tightComment = lazyregexp.New(`^[ \t]*#\S`)
+	// yamlEscape matches a double-quoted value up to an escape that gives another character than the one after the backslash.
+	yamlEscape    = lazyregexp.New(`^[^"]*"(?:[^"\\]|\\["\\])*\\[^"\\]`)
 	unknownAnchor = lazyregexp.New(`^unknown anchor '(.*)' referenced$`)
 	standardTags  = map[yaml.Kind][]string{yaml.MappingNode: {"!!map"}, yaml.SequenceNode: {"!!seq"},
 		yaml.ScalarNode: {"!!str", "!!int", "!!float", "!!bool", "!!null", "!!binary", "!!timestamp", "!!merge"}}
 )
 
 func newYAMLSource(text []byte, file *Import) *yamlSource {
-	s := &yamlSource{file: file, sizes: map[*yaml.Node]int{}, limit: yamlNodeSize*len(text) + maxAliased}
+	s := &yamlSource{file: file, sizes: map[*yaml.Node]int{}, limit: yamlNodeSize*len(text) + maxAliased, json: json.Valid(text)}
 	for line := range strings.SplitSeq(yamlBreak.ReplaceAllString(string(text), "\n"), "\n") {
 		s.lines = append(s.lines, []rune(line))
 	}
@@ -153,6 +157,8 @@ func (s *yamlSource) doubt(name string, node *yaml.Node) string {
 		return "begins with | or >, which starts a block of lines, and is stored as empty; quote it if it is text"
 	case strings.HasPrefix(node.Value, "-----BEGIN ") && !strings.Contains(strings.TrimSpace(node.Value), "\n"):
 		return "is a key or certificate without line breaks; write it as a block that starts with |"
+	case node.Style&yaml.DoubleQuotedStyle != 0 && !s.json && !isLines(node.Value) && yamlEscape.MatchString(s.at(node, 0, 2*length+lookAhead)):
+		return `has a backslash in double quotes, which starts an escape such as \n or \t; use single quotes to keep the backslash`
 	case !isPlain(node) || node.Style&yaml.TaggedStyle != 0:
 	case node.Anchor != "" && !s.used[node]:
 		return "begins with &, so its first word is a YAML anchor and is not stored; quote the value to keep that word"
@@ -163,6 +169,11 @@ func (s *yamlSource) doubt(name string, node *yaml.Node) string {
 		return "ends at a #, which starts a comment; quote the value if the rest belongs to it"
 	}
 	return ""
+}
+
+// isLines reports whether a value is a file or a PEM block, whose line breaks are intended.
+func isLines(value string) bool {
+	return strings.HasSuffix(value, "\n") || strings.HasPrefix(value, "-----BEGIN ")
 }
 
 // merge replaces "<<" in a mapping by the members that it refers to. The mapping's own members have priority, and then earlier ones.

@@ -80,3 +80,15 @@ func TestFieldsAreAccountedFor(t *testing.T) {
 		t.Errorf("got %d fields and %v, want 3", len(fields), err)
 	}
 }
+
+func TestYAMLEscapes(t *testing.T) {
+	for text, want := range map[string]bool{
+		`a: "C:\new\temp"`: true, `a: !!str "x\"\by"`: true, `a: 'C:\new'`: false, `a: C:\new`: false, `a: "C:\\new\"" # \n`: false,
+		`a: "x\ny\n"`: false, `{"apiVersion":"v1","kind":"Secret","stringData":{"a":"x\ty"}}`: false,
+	} {
+		got := imported(t, "a.yaml", text, false)
+		if strings.HasPrefix(got, "error") || strings.Contains(got, `line 1: the value of "a" has a backslash`) != want {
+			t.Errorf("%s: got %s, want a warning: %v", text, got, want)
+		}
+	}
+}
