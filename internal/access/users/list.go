@@ -94,6 +94,8 @@ type listLine struct {
 	people []string // the cells with an address
 	before []string // the other cells, up to the first address
 	after  []string
+	sender bool     // it is the From field of an e-mail
+	lists  int      // recipients without an address, which are not among the other cells
 	first  listCell // of people
 }
 
@@ -102,6 +104,12 @@ func (r listLine) isRow() bool { return len(r.people) > 0 && len(r.before)+len(r
 // mixesLogins reports whether a cell beside an address could be a login name.
 func (r listLine) mixesLogins() bool {
 	return r.isRow() && slices.ContainsFunc(slices.Concat(r.before, r.after), loginPattern.MatchString)
+}
+
+// isOutlookList reports whether a line has the form in which Outlook copies recipients. It gives a distribution list only by name.
+func (r listLine) isOutlookList(line string) bool {
+	return len(r.people) > 1 && !r.mixesLogins() && strings.Contains(line, "<") &&
+		strings.Count(line, "; ") >= len(r.people)+len(r.before)+len(r.after)-1
 }
 
 // AddText reads a file or a pasted text: a table, the recipients of an e-mail, or a login name in each line. file may be empty.
@@ -180,12 +188,20 @@ func (l *List) AddArgument(source, text string) error {
 
 func hasUpper(s string) bool { return s != strings.ToLower(s) }
 
-var recipientField = lazyregexp.New(`(?i)^\s*(to|cc|bcc|from|an|von):\s`)
+var (
+	recipientField = lazyregexp.New(`(?i)^\s*(to|cc|bcc|from|an|von):\s`)
+	senderField    = lazyregexp.New(`(?i)^\s*(from|von):\s`)
+	// directionMark matches the invisible characters that Outlook puts around an address. U+202E is not among them: it reverses what is shown.
+	directionMark = lazyregexp.New(`[\x{200E}\x{200F}\x{202A}-\x{202D}\x{2066}-\x{2069}]`)
+	// linkedAddress matches an address with its link, as Outlook converts it to plain text.
+	linkedAddress = lazyregexp.New(`([^\s<>]+)<mailto:([^\s<>]+)>`)
+)
 
 // listLines returns the lines that are not empty.
 func listLines(text string) (lines []listLine) {
 	for i, line := range strings.Split(text, "\n") {
-		r := listLine{number: i + 1}
+		line = directionMark.ReplaceAllString(line, "")
+		r := listLine{number: i + 1, sender: senderField.MatchString(line)}
 		if strings.HasPrefix(strings.TrimSpace(line), "#") {
 			line, r.before = "", []string{"#"}
 		}
@@ -210,6 +226,9 @@ func listLines(text string) (lines []listLine) {
 			default:
 				r.after = append(r.after, cell)
 			}
+		}
+		if (recipientField.MatchString(line) || strings.TrimSpace(line) == strings.TrimSpace(text)) && r.isOutlookList(line) {
+			r.lists, r.before, r.after = len(r.before)+len(r.after), nil, nil
 		}
 		if len(r.people)+len(r.before) > 0 {
 			lines = append(lines, r)
@@ -273,6 +292,12 @@ func (l *List) addAddresses(r listLine) error {
 	if r.isRow() && len(r.people) > 1 {
 		return l.reject(r.number, "has several addresses and other cells; write one user in each line, or add a header with a column email")
 	}
+	if r.sender {
+		l.note(r.number, "it names the sender of an e-mail, who is invited too")
+	}
+	for range r.lists {
+		l.skip(r.number, "a recipient has no e-mail address, and may be a distribution list")
+	}
 	for _, cell := range r.people {
 		i, unused := parseMailbox(cell), len(r.before)+len(r.after)
 		if name := strings.Join(r.before, " "); i.Name == "" && len(r.before) <= 2 && personName.MatchString(name) {
@@ -302,6 +327,10 @@ const maxName = 256 // bytes
 
 // parseMailbox reads an address, with or without a full name. The result is empty if the cell is no such thing.
 func parseMailbox(cell string) Invitee {
+	cell = directionMark.ReplaceAllString(cell, "")
+	if m := linkedAddress.FindStringSubmatch(cell); m != nil && strings.EqualFold(m[1], m[2]) {
+		cell = strings.Replace(cell, m[0], m[1], 1)
+	}
 	if len(cell) > 1 && cell[0] == '\'' && cell[len(cell)-1] == '\'' {
 		cell = cell[1 : len(cell)-1]
 	}

@@ -61,8 +61,14 @@ func TestParseInvitees(t *testing.T) {
 		"Lee, Ann;ann@x.de\nBob;bob@x.de": "ann@x.de=Lee, Ann|bob@x.de=Bob",
 		"Ann,,ann@x.de\nBob,Ray,bob@x.de": "ann@x.de=Ann|bob@x.de=Bob Ray",
 
-		"ann@x.de,bob@x.de, cy@x.de\n": "ann@x.de|bob@x.de|cy@x.de",
-		"ann,bob,cy\n":                 "ann|bob|cy",
+		"ann@x.de,bob@x.de, cy@x.de\n":                                 "ann@x.de|bob@x.de|cy@x.de",
+		"Ann Lee <ann@x.de<mailto:ann@x.de>>; bo@x.de<mailto:bo@x.de>": "ann@x.de=Ann Lee|bo@x.de",
+		"Ann <ann@x.de<mailto:bo@x.de>>":                               "error: line 1 has an entry",
+		"\u202aann@x.de\u202c; Bo <\u202abo@x.de\u202c>":               "ann@x.de|bo@x.de=Bo",
+		"Weber, Lea <lea@x.de>; Sales Team; tim@x.de\n":                "lea@x.de=Weber, Lea|tim@x.de|skip 1",
+		"Lea <lea@x.de>;Sales;cAn@ArY.pw":                              "error: line 1 has several addresses",
+
+		"ann,bob,cy\n": "ann|bob|cy",
 
 		"": "error: there is nobody", " ,\n": "error: there is nobody", "Email": "error: there is nobody",
 		"Ann Lee": "error: line 1 has an entry", "a/b": "error: line 1 has an entry", "ann@": "error: line 1 has an entry",
@@ -110,6 +116,13 @@ func TestArgumentsMixAddressesAndLogins(t *testing.T) {
 	err := errors.Join(l.AddArgument("argument 1", "ann@example.com"), l.AddArgument("argument 2", "bob"))
 	if got, want := described(l, err), "ann@example.com|bob"; got != want || len(l.Warnings()) > 0 {
 		t.Errorf("got %s with the warnings %q, want %s", got, l.Warnings(), want)
+	}
+}
+
+func TestSenderIsNamed(t *testing.T) {
+	l, err := ParseInvitees("From: Boss <boss@x.de>\nTo: Ann <ann@x.de>")
+	if err != nil || !slices.Equal(l.Warnings(), []string{"line 1: it names the sender of an e-mail, who is invited too"}) {
+		t.Errorf("got %+v and %v, want a warning about line 1", l, err)
 	}
 }
 
