@@ -2,6 +2,7 @@ package input
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -128,7 +129,9 @@ func parseFieldFile(file string, text []byte, as string) (parsedFile, error) {
 		err = errNoFields
 	case err != nil && !told && unlikeJSON(text):
 		err = errNoFormat
-	case err == nil && members == nil:
+	case err != nil:
+		err = cmp.Or(locateAmbiguity(text), err)
+	case members == nil:
 		err = errors.New("it is null")
 	}
 	if err != nil {
@@ -141,6 +144,25 @@ func parseFieldFile(file string, text []byte, as string) (parsedFile, error) {
 	return f, f.locateMembers("", text, 1)
 }
 
+// locateAmbiguity returns an error with the line of a repeated name or an unpaired surrogate in a well-formed JSON object, or nil.
+func locateAmbiguity(file []byte) error {
+	text, err := textfile.Decode(file)
+	if err != nil || !json.Valid(text) || bytes.TrimSpace(text)[0] != '{' {
+		return nil
+	}
+	if err := (parsedFile{lines: map[string]int{}}).locateMembers("", text, 1); err != nil {
+		return err
+	}
+	for _, at := range jsonString.FindAllStringIndex(string(text), -1) {
+		if engine.CheckJSON(text[at[0]:at[1]]) != nil {
+			return fmt.Errorf(`line %d: it has an unpaired surrogate in a string; complete or remove that \u escape`, 1+len(lineEndings(string(text[:at[0]]))))
+		}
+	}
+	return nil
+}
+
+var jsonString = lazyregexp.New(`"(?:[^"\\]|\\.)*"`)
+
 // locateMembers records the lines of the members of a JSON object that starts on the given line.
 func (f parsedFile) locateMembers(dir string, object []byte, line int) error {
 	d, counted := json.NewDecoder(bytes.NewReader(object)), 0
@@ -152,13 +174,18 @@ func (f parsedFile) locateMembers(dir string, object []byte, line int) error {
 	if _, err := d.Token(); err != nil {
 		return err
 	}
+	seen := map[string]bool{}
 	for d.More() {
 		token, err := d.Token()
 		if err != nil {
 			return err
 		}
 		name := dir + fmt.Sprint(token)
-		f.lines[name] = lineAt(int(d.InputOffset()))
+		here := lineAt(int(d.InputOffset()))
+		if seen[name] && dir == "" {
+			return fmt.Errorf("line %d: it has a name twice, here and in line %d; remove one of them", here, f.lines[name])
+		}
+		seen[name], f.lines[name] = true, here
 		var value json.RawMessage
 		if err = d.Decode(&value); err == nil && strings.HasSuffix(name, "/") && value[0] == '{' {
 			err = f.locateMembers(name, value, lineAt(int(d.InputOffset())-len(value)))

@@ -116,8 +116,13 @@ func secretsOf(dir string, members map[string]json.RawMessage, lines map[string]
 	var out []FileSecret
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		fields, err := engine.ParseObject(members[name])
-		if err != nil || fields == nil {
-			return nil, fmt.Errorf("%q is not an object of fields; to import the file as one secret, give PATH without a trailing slash", dir+name)
+		switch line := lines[dir+name]; {
+		case err != nil && members[name][0] == '{':
+			return nil, fmt.Errorf("line %d: reading %q: %w", line, dir+name, err)
+		case fields == nil && dir != "":
+			return nil, fmt.Errorf("line %d: %q ends in a slash, so it is a directory, but its member %q is not an object of fields", line, dir, name)
+		case fields == nil:
+			return nil, fmt.Errorf("line %d: %q is not an object of fields; to import the file as one secret, give PATH without a trailing slash", line, name)
 		}
 		if !strings.HasSuffix(name, "/") {
 			out = append(out, FileSecret{Name: dir + name, Fields: fields, Lines: []int{lines[dir+name]}})

@@ -92,3 +92,17 @@ func TestYAMLEscapes(t *testing.T) {
 		}
 	}
 }
+
+func TestJSONErrorsHaveLines(t *testing.T) {
+	for text, want := range map[string]string{
+		"\n{\"a\":\"cAn\",\n\"a\":\"cAn\"}":               "line 3: it has a name twice, here and in line 2",
+		"{\"a\":{\"b\":\"\\\"\",\n\"c\":\"cAn\\ud83d\"}}": "line 2: it has an unpaired surrogate",
+		"{\n\"a\":{\"p\":\"cAn\",\"p\":\"cAn\"}}":         `line 2: reading "a": it has a name twice`,
+		"{\"db/\":{\n\"p\":\"cAn\"}}":                     `line 2: "db/" ends in a slash, so it is a directory`,
+		"{\n\"p\":\"cAn\"}":                               `line 2: "p" is not an object of fields`,
+	} {
+		if got := imported(t, "a.json", text, true); !strings.HasPrefix(got, "error: "+want) || strings.Contains(got, "cAn") {
+			t.Errorf("%q:\ngot  %s\nwant %s", text, got, want)
+		}
+	}
+}
