@@ -42,7 +42,8 @@ func (s *shape) typos(unknown []string, query url.Values) (found []typo) {
 var restrictingWords = strings.Fields(`
 	ttl lease period expir duration until after before max min limit uses rate burst interval threshold lockout renewable
 	allow bound bind den disallow exclu permitted requir enforce disable block only strict verif valid cidr critical constraint
-	polic principal audience issuer scope role group namespace usage user
+	polic principal audience issuer scope role group namespace usage user flag csr subject tenant organization network header
+	approv mfa method accessor entit environment path prefix fields protected ocsp within skew leeway
 	cas options dry associated context pgp wrap tls starttls hmac secret password token`)
 
 // restricts reports whether the request could admit more without the field. value is nil for a query parameter.

@@ -16,6 +16,7 @@ func TestALenientRequestFailsOnlyIfATypoCouldAdmitMore(t *testing.T) {
 		Uses       engine.Int      `json:"num_uses"`
 		Renewable  engine.Bool     `json:"renewable"`
 		Extensions engine.Map      `json:"extensions"`
+		Client     engine.Bool     `json:"client_flag"`
 		Version    engine.Int      `json:"version"`
 	}
 	routes := engine.CompileRoutes([]engine.Route{
@@ -25,7 +26,8 @@ func TestALenientRequestFailsOnlyIfATypoCouldAdmitMore(t *testing.T) {
 		rejected    bool
 	}{
 		{`{"tll":"1h"}`, "", true}, {`{"token_bound_cidr":"10.0.0.0/8"}`, "", true}, {`{"num_use":1}`, "", true}, {`{"renewabel":false}`, "", true},
-		{`{}`, "tll=1h", true}, {`{"tll":null}`, "", false}, {`{"extension":{"permit-pty":""}}`, "", false}, {`{}`, "versoin=2", false},
+		{`{"client_flags":false}`, "", true}, {`{}`, "tll=1h", true},
+		{`{"tll":null}`, "", false}, {`{"extension":{"permit-pty":""}}`, "", false}, {`{}`, "versoin=2", false},
 	} {
 		body, errBody := engine.ParseBody([]byte(c.body))
 		query, errQuery := url.ParseQuery(c.query)

@@ -79,7 +79,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	o.root = slices.Contains(self.Policies, "root")
 	seen, done := digestsFor(ctx, o, clusterID)
 	defer done()
-	o.Source.asked.Clear()
+	o.Source.asked = new(sync.Map)
 	all := newReport()
 	if err := prune(ctx, o, all); err != nil {
 		return nil, err

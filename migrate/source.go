@@ -44,7 +44,7 @@ type Source struct {
 	next     time.Time  // no request starts before it
 	answered time.Time  // time of the last request that was not rate limited
 
-	asked sync.Map // the directories and settings that this run has requested, which the survey skips
+	asked *sync.Map // the directories and settings that this run has requested, which the survey skips; nil outside of a run
 }
 
 // NewTransport returns a Source.Transport with a few connections. It uses HTTP/1.1, which is cheaper for both sides.
@@ -92,7 +92,7 @@ func (s *Source) read(ctx context.Context, path string, data any) error {
 
 // get reads a path, and decodes the response's data.
 func (s *Source) get(ctx context.Context, path, query string, data any) error {
-	if query == listQuery || strings.Contains(path, "config") {
+	if s.asked != nil && (query == listQuery || strings.Contains(path, "config")) {
 		s.asked.Store(strings.TrimSuffix(path, "/"), true)
 	}
 	body, err := s.request(ctx, path, query, s.Namespace)

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -40,7 +41,7 @@ func TestSurveyOfUnknownPaths(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := Options{Source: &Source{Address: address, Transport: server.Client().Transport}, Backends: map[string]engine.Backend{"pki": nil}}
+	o := Options{Source: &Source{Address: address, Transport: server.Client().Transport, asked: new(sync.Map)}, Backends: map[string]engine.Backend{"pki": nil}}
 	if _, err := o.Source.list(t.Context(), "a/b/copied/"); err != nil {
 		t.Fatal(err)
 	}

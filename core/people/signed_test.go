@@ -107,7 +107,7 @@ func TestUnstoredSSHCertificates(t *testing.T) {
 	if _, err := o.SendOnce("k", ann, engine.VerbWrite, "ssh/issue/fast", `{"key_type": "ed25519"}`); err != nil || errFirst != nil || o.Index() != before {
 		t.Errorf("the index has gone from %d to %d: %v, %v", before, o.Index(), errFirst, err)
 	}
-	if events := fmt.Sprint(o.Audit.Last().Events); !strings.Contains(events, "issued a credential: ssh/issue/fast") {
+	if events := fmt.Sprint(o.Audit.Last().Events); !strings.Contains(events, "issued a credential: ssh/certs/") {
 		t.Errorf("the audit log has the events %s", events)
 	}
 	report := coretest.Data(t, o.write("sys/identity/off/ann", ""))

@@ -146,6 +146,8 @@ func (s *schemas) of(t reflect.Type, d direction) *Schema {
 		return s.nullable(s.of(t.Elem(), d), d)
 	case t.Implements(message) || reflect.PointerTo(t).Implements(message):
 		return &Schema{Type: "object"}
+	case t.Implements(reflect.TypeFor[interface{ AsStrings() engine.Strings }]()):
+		return s.of(reflect.TypeFor[engine.Strings](), d)
 	case t.Implements(marshaler) || reflect.PointerTo(t).Implements(marshaler):
 		return &Schema{} // it has its own form, which reflection does not show
 	}

@@ -44,7 +44,10 @@ func (l *policyList) UnmarshalJSON(p []byte) error {
 }
 
 // MarshalJSON implements json.Marshaler.
-func (l policyList) MarshalJSON() ([]byte, error) { return engine.Strings(l).MarshalJSON() }
+func (l policyList) MarshalJSON() ([]byte, error) { return l.AsStrings().MarshalJSON() }
+
+// AsStrings tells the OpenAPI document which form the list has.
+func (l policyList) AsStrings() engine.Strings { return engine.Strings(l) }
 
 func isQualified(policy string) bool { return strings.HasPrefix(policy, "{") }
 
