@@ -110,14 +110,17 @@ func TestFaultySource(t *testing.T) {
 	m, source := forwardingMount(t)
 	requests := map[string]string{"encrypt/k": `{"plaintext":"aGk="}`, "decrypt/k": `{"batch_input":[{"ciphertext":"vault:v1:aGk="}]}`,
 		"rewrap/k": `{"ciphertext":"vault:v1:aGk="}`, "datakey/wrapped/k": "", "hmac/k": `{"input":"aGk="}`, "verify/k": `{"input":"aGk=","hmac":"vault:v1:aGk="}`}
-	for _, status := range []int{200, 204, 307, 400, 403, 429, 500} {
+	for _, status := range []int{200, 204, 307, 400, 403, 404, 429, 500} {
 		for _, body := range []string{"", "canary", `{"data":null}`, `{"data":{}}`, `{"data":[]}`, `{"errors":["canary"]}`, strings.Repeat(" ", 2<<20),
 			`{"data":{"ciphertext":"canary","plaintext":"canary","hmac":"vault:v0:canary","valid":"canary"}}`} {
 			source.respond(status, body)
+			rejected := (status == 400 || status == 404) && strings.HasPrefix(body, `{"errors"`)
+			if _, err := m.try(engine.VerbRead, "keys/k", ""); errors.As(err, new(*auth.UnavailableError)) == rejected {
+				t.Errorf("a read with %d %.40q: %v", status, body, err)
+			}
 			for path, request := range requests {
 				_, err := m.try(engine.VerbWrite, path, request)
-				unavailable := status != 400 || len(body) > 1<<20
-				if err == nil || errors.As(err, new(*auth.UnavailableError)) != unavailable || strings.Contains(err.Error(), "canary") {
+				if err == nil || errors.As(err, new(*auth.UnavailableError)) == rejected || strings.Contains(err.Error(), "canary") {
 					t.Errorf("%s with %d %.40q: %v", path, status, body, err)
 				}
 			}

@@ -43,6 +43,12 @@ type rig struct {
 	secret                    string // further fields of the source's description of the secret id
 	down, replaced, noDestroy atomic.Bool
 	checks, destroyed         atomic.Int32
+	fixed                     atomic.Pointer[response] // replaces each response below auth/
+}
+
+type response struct {
+	status int
+	body   string
 }
 
 func (r *rig) ServeHTTP(w http.ResponseWriter, q *http.Request) {
@@ -55,6 +61,9 @@ func (r *rig) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case route == "seal-status":
 		fmt.Fprintf(w, `{"cluster_id":"%t"}`, r.replaced.Load())
+	case r.fixed.Load() != nil:
+		w.WriteHeader(r.fixed.Load().status)
+		fmt.Fprint(w, r.fixed.Load().body)
 	case route == "lookup-self", route == "revoke-self":
 		fmt.Fprint(w, `{}`)
 	case q.URL.Query().Has("list"):
@@ -67,7 +76,7 @@ func (r *rig) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 		fmt.Fprintf(w, `{"auth":{"client_token":"t","policies":["admin"]},"data":{"secret_id_accessor":%q%s}}`, accessor, r.secret)
 	default:
 		r.checks.Add(1)
-		w.WriteHeader(http.StatusBadRequest)
+		http.Error(w, `{"errors":["invalid"]}`, http.StatusBadRequest)
 	}
 }
 
@@ -284,6 +293,32 @@ func TestOutage(t *testing.T) {
 		r.unavailable("during the outage")
 	}
 	r.rejected("after five guesses")
+}
+
+// A response that is not Vault's, such as a proxy's, neither rejects a credential nor shortens a list.
+func TestMalformedResponse(t *testing.T) {
+	user, role := newUser(t), newRole(t, "")
+	list := authtest.Request{Verb: engine.VerbList, Path: "role/app/secret-id"}
+	for _, fixed := range []response{{200, "null"}, {200, "{}"}, {200, `{"data":null}`}, {200, `{"data":{}}`}, {200, "<html>"}, {204, ""},
+		{400, "<html>"}, {403, "<html>"}, {404, "<html>"}, {404, ""}, {404, `{"message":"no route"}`}, {405, `{"errors":[]}`}} {
+		user.fixed.Store(&fixed)
+		role.fixed.Store(&fixed)
+		user.unavailable(fmt.Sprint("a password with ", fixed))
+		if fixed.status != http.StatusNoContent { // Vault's response for an unknown secret id
+			role.unavailable(fmt.Sprint("a secret id with ", fixed))
+		}
+		if _, err := role.do(list); !errors.As(err, new(*auth.UnavailableError)) {
+			t.Errorf("the list with %v returns %v, want an unavailable source", fixed, err)
+		}
+	}
+	for _, fixed := range []response{{204, ""}, {404, `{"errors":[]}`}, {404, `{"data":{"error":"failed to find accessor entry"}}`}} {
+		role.fixed.Store(&fixed)
+		role.rejected(fmt.Sprint("Vault's ", fixed))
+	}
+	for _, r := range []*rig{user, role} {
+		r.fixed.Store(nil)
+		r.must(r.login)
+	}
 }
 
 // No password goes to another cluster that has taken over the source's address.

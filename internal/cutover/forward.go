@@ -43,7 +43,7 @@ func (s *Source) Forward(c *engine.Call, route string, bodies []engine.Secret) (
 				return nil, err
 			case status == http.StatusForbidden, status == http.StatusUnauthorized:
 				return nil, errToken
-			case status == http.StatusBadRequest, status == http.StatusNotFound:
+			case rejects(status):
 			case response.Data == nil:
 				return nil, ErrGarbled
 			default:

@@ -20,7 +20,7 @@ const system = "the source of the cut-over"
 var connections platform.Client
 
 // send sends a request to the source, and decodes a response with status 200 into out. Without a body it is a GET, which lists a
-// path that ends in a slash.
+// path that ends in a slash. An error status is returned only if it comes from Vault: a proxy's says nothing about the request.
 func (s Source) send(ctx context.Context, path string, token engine.Secret, body, out any) (status int, err error) {
 	q := platform.Request{System: system, Method: http.MethodGet, URL: s.Address + (&url.URL{Path: "/v1/" + path}).EscapedPath(), CA: s.CA,
 		Header: http.Header{"X-Vault-Request": {"true"}}}
@@ -40,10 +40,26 @@ func (s Source) send(ctx context.Context, path string, token engine.Secret, body
 		}
 	}
 	status, raw, err := connections.Ask(ctx, q)
-	if err == nil && status == http.StatusOK && json.Unmarshal(raw, out) != nil {
+	switch {
+	case err != nil, status == http.StatusNoContent:
+	case status == http.StatusOK && json.Unmarshal(raw, out) != nil, status != http.StatusOK && !isVaultError(raw):
 		err = ErrGarbled
 	}
 	return status, err
+}
+
+// isVaultError reports whether a body has one of Vault's two formats for errors. The lookup of an unknown accessor uses the second.
+func isVaultError(body []byte) bool {
+	var response struct {
+		Errors []string
+		Data   struct{ Error string }
+	}
+	return json.Unmarshal(body, &response) == nil && (response.Errors != nil || response.Data.Error != "")
+}
+
+// rejects reports whether Vault's status means that the request is invalid, or names something that does not exist.
+func rejects(status int) bool {
+	return status == http.StatusBadRequest || status == http.StatusNotFound
 }
 
 // clusterID returns the ID of the server at the source's address; "" if a proxy blocks that route.
@@ -52,7 +68,10 @@ func (s Source) clusterID(ctx context.Context) (string, error) {
 		ID string `json:"cluster_id"`
 	}
 	s.Namespace = ""
-	_, err := s.send(ctx, "sys/seal-status", "", nil, &status)
+	code, err := s.send(ctx, "sys/seal-status", "", nil, &status)
+	if code >= http.StatusBadRequest {
+		return "", nil
+	}
 	return status.ID, err
 }
 
@@ -127,8 +146,10 @@ func (s Source) logIn(ctx context.Context, name, password string) (Verdict, erro
 		return Denied, nil
 	case response.Auth.MFA != nil:
 		return NeedsMFA, nil
-	case response.Auth.Token == "":
+	case rejects(status):
 		return Wrong, nil
+	case response.Auth.Token == "":
+		return Wrong, ErrGarbled
 	}
 	// A batch token, or one without the default policy, cannot revoke itself. Nobody keeps it, so it may as well expire.
 	_, _ = s.send(ctx, "auth/token/revoke-self", response.Auth.Token, map[string]string{}, &struct{}{})
@@ -178,30 +199,36 @@ type listQuestion struct {
 func (s *Source) ListAccessors(c *engine.Call, role string) ([]string, error) {
 	return engine.Ask(c, listQuestion{*s, role}, func(ctx context.Context, q listQuestion) ([]string, error) {
 		var response struct{ Data struct{ Keys []string } }
-		err := q.source.sendToRole(ctx, q.role, "secret-id/", nil, &response)
+		status, err := q.source.sendToRole(ctx, q.role, "secret-id/", nil, &response)
+		if err == nil && !rejects(status) && response.Data.Keys == nil {
+			err = ErrGarbled
+		}
 		return response.Data.Keys, err
 	})
 }
 
 func askSecret(ctx context.Context, q secretQuestion) (*Secret, error) {
 	var response struct{ Data *Secret }
-	if err := q.source.sendToRole(ctx, q.role, q.route, map[string]string{q.field: string(q.value)}, &response); err != nil {
+	switch status, err := q.source.sendToRole(ctx, q.role, q.route, map[string]string{q.field: string(q.value)}, &response); {
+	case err != nil, rejects(status), status == http.StatusNoContent: // Vault sends 204 for an unknown secret ID, and after a destroy
 		return nil, err
+	case response.Data == nil || response.Data.Accessor == "":
+		return nil, ErrGarbled
 	}
 	return response.Data, nil
 }
 
-// sendToRole sends a request with the cut-over's token. It leaves out unchanged if the source lacks the role or the item.
-func (s Source) sendToRole(ctx context.Context, name, route string, body, out any) error {
+// sendToRole sends a request with the cut-over's token. A role that the source lacks gives status 400 or 404.
+func (s Source) sendToRole(ctx context.Context, name, route string, body, out any) (int, error) {
 	role := "auth/" + s.Mount + "/role/" + name + "/"
 	status, err := s.send(ctx, role+route, s.Token, body, out)
 	if err != nil { // Vault also responds with 500 if the role does not exist
 		if status, roleErr := s.send(ctx, role+"bind-secret-id", s.Token, nil, &struct{}{}); roleErr == nil && status == http.StatusNotFound {
-			return nil
+			return status, nil
 		}
 	}
 	if err == nil && (status == http.StatusForbidden || status == http.StatusUnauthorized) {
 		err = errToken
 	}
-	return err
+	return status, err
 }
