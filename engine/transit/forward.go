@@ -3,6 +3,7 @@ package transit
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"reflect"
 	"strconv"
@@ -21,6 +22,8 @@ type remote struct {
 	name  string
 	url   string
 	below int64 // the first version of the replacement; 0: there is none, so all versions are at the source
+	// readOnly means that the replacement's min_encryption_version is set, which is above all versions at the source.
+	readOnly bool
 }
 
 // locate returns the key to use, and its remote part. If all versions are remote, the key only describes them.
@@ -36,12 +39,12 @@ func (r named) locate(c *engine.Call) (*key, *remote, error) {
 	case k != nil && k.MinDecryption > held.First: // that has retired the source's versions too
 		return k, nil, nil
 	case k != nil:
-		return k, &remote{r.Name, held.Source, held.First}, nil
+		return k, &remote{name: r.Name, url: held.Source, below: held.First, readOnly: k.MinEncryption != 0}, nil
 	}
 	if source, err := cutover.Active(c); err != nil || source == nil {
 		return nil, nil, cmp.Or(err, r.checkUnreserved(c))
 	}
-	return &key{Type: held.Type, Derived: held.Derived, Convergent: held.Convergent}, &remote{r.Name, held.Source, 0}, nil
+	return &key{Type: held.Type, Derived: held.Derived, Convergent: held.Convergent}, &remote{name: r.Name, url: held.Source}, nil
 }
 
 // reachable is locate for a key that must exist.
@@ -58,6 +61,20 @@ func (r *remote) whole() bool { return r != nil && r.below == 0 }
 
 // has reports whether a version is at the source; 0: the latest.
 func (r *remote) has(n int64) bool { return r.whole() || r != nil && n > 0 && n < r.below }
+
+// writes reports whether the source is to encrypt or sign with a version; 0: the latest.
+func (r *remote) writes(n engine.Int) bool { return r.has(int64(n)) && !r.readOnly }
+
+// warnOfRemote is for a write of min_decryption_version. Its lowest value is the replacement's first version, which looks as if it
+// retired the versions at the source.
+func (r named) warnOfRemote(c *engine.Call, k *key) error {
+	held, err := reservations.Get(c, r.Name)
+	if held != nil && k.MinDecryption == held.First {
+		c.Warn(fmt.Sprintf("the versions below %d are at the source of the migration, and still decrypt during a cut-over: to retire them, "+
+			"rotate the key, rewrap, and set min_decryption_version to %d", held.First, held.First+1))
+	}
+	return err
+}
 
 // made reports whether a version at the source has made a ciphertext, a signature or an HMAC.
 func (r *remote) made(text string) bool { return r.has(versionOf(text)) }
@@ -162,7 +179,7 @@ func (r *remote) takeCiphertext(made result) (result, bool) {
 
 func (r *remote) encryption() forwarding[item, result] {
 	return forwarding[item, result]{route: "encrypt", take: r.takeCiphertext,
-		request: func(it item) fields { return it.fields().when(it.Plaintext != nil && r.has(int64(it.KeyVersion))) }}
+		request: func(it item) fields { return it.fields().when(it.Plaintext != nil && r.writes(it.KeyVersion)) }}
 }
 
 func (r *remote) decryption(scheme padding) forwarding[item, result] {
@@ -193,7 +210,7 @@ func (r *remote) dataKeys(bits engine.Int) forwarding[item, result] {
 		request: func(it item) fields {
 			f := it.fields()
 			f["bits"] = bits
-			return f.when(r.has(int64(it.KeyVersion)))
+			return f.when(r.writes(it.KeyVersion))
 		}}
 }
 
@@ -201,7 +218,7 @@ func (r *remote) dataKeys(bits engine.Int) forwarding[item, result] {
 func (r *messageRequest) forwarded(c *engine.Call, k *key, away *remote, route string, s schemeFields, single message,
 	local func(message) (outcome, error)) (*outcomes, error) {
 	f := forwarding[message, outcome]{route: route, request: func(m message) fields {
-		remote := away.has(int64(m.KeyVersion))
+		remote := away.writes(m.KeyVersion)
 		if route == "verify" {
 			remote = away.made(cmp.Or(m.Signature, m.HMAC))
 		}

@@ -158,6 +158,11 @@ func configure(c *engine.Call, r *configRequest) (*description, error) {
 	if err := k.checkMinimums(); err != nil {
 		return nil, err
 	}
+	if r.MinDecryption != nil {
+		if err := r.warnOfRemote(c, k); err != nil {
+			return nil, err
+		}
+	}
 	return r.put(c, k)
 }
 

@@ -153,3 +153,25 @@ func TestWhatIsForwarded(t *testing.T) {
 		t.Errorf("the source got %d requests, want 2", n)
 	}
 }
+
+// A replacement's minimum versions apply to those at the source, or else the caller is warned.
+func TestMinimumsOfAReplacement(t *testing.T) {
+	m, source := forwardingMount(t)
+	m.write("reservations/k/replace", "")
+	source.respond(200, `{"data":{"plaintext":"aGk=","ciphertext":"vault:v1:aGk="}}`)
+	const hello = `{"plaintext":"aGk=","key_version":1}`
+	m.write("keys/k/config", `{"min_encryption_version":1001}`)
+	for path, body := range map[string]string{"encrypt/k": hello, "datakey/wrapped/k": `{"key_version":1}`, "hmac/k": `{"input":"aGk=","key_version":1}`} {
+		m.rejects("key_version is below 1001", path, "%s", body)
+	}
+	m.write("decrypt/k", `{"ciphertext":"vault:v1:aGk="}`)
+	m.write("keys/k/config", `{"min_encryption_version":0}`)
+	m.write("encrypt/k", hello)
+
+	m.write("keys/k/rotate", "")
+	for version, warns := range map[int]bool{1001: true, 1002: false} {
+		if got := m.write("keys/k/config", `{"min_decryption_version":%d}`, version).warnings; strings.Contains(fmt.Sprint(got), "still decrypt") != warns {
+			t.Errorf("min_decryption_version %d: the warnings are %q", version, got)
+		}
+	}
+}
