@@ -10,6 +10,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
@@ -50,6 +51,22 @@ func Unavailable(system, why string) error {
 	return &auth.UnavailableError{What: what, Retry: retry, Cause: errors.New(what)}
 }
 
+// A RateLimitError is the cause of Ask's error for status 429.
+type RateLimitError struct {
+	After time.Duration // from Retry-After; 0: there is none
+	error
+}
+
+func rateLimited(system, retryAfter string) error {
+	seconds, _ := strconv.ParseUint(retryAfter, 10, 31) // 0 if it is absent or a date
+	after := time.Duration(seconds) * time.Second
+	if until, err := http.ParseTime(retryAfter); err == nil {
+		after = max(0, time.Until(until))
+	}
+	err := Unavailable(system, "it returned status 429")
+	return &auth.UnavailableError{What: err.Error(), Retry: retry, Cause: &RateLimitError{after, err}}
+}
+
 // Ask sends a request, and returns the response's status and body. If the system is down, slow or overloaded, the error comes
 // from Unavailable.
 func (c *Client) Ask(ctx context.Context, q Request) (status int, body []byte, err error) {
@@ -74,7 +91,9 @@ func (c *Client) Ask(ctx context.Context, q Request) (status int, body []byte, e
 		return 0, nil, Unavailable(q.System, "its certificate is not trusted; if it was rebuilt, an administrator must reconfigure the auth method")
 	case err != nil:
 		return 0, nil, Unavailable(q.System, reach.Why(ctx, err))
-	case answer.StatusCode >= http.StatusInternalServerError, answer.StatusCode == http.StatusTooManyRequests, answer.StatusCode/100 == 3:
+	case answer.StatusCode == http.StatusTooManyRequests:
+		return 0, nil, rateLimited(q.System, answer.Header.Get("Retry-After"))
+	case answer.StatusCode >= http.StatusInternalServerError, answer.StatusCode/100 == 3:
 		return 0, nil, Unavailable(q.System, fmt.Sprintf("it returned status %d", answer.StatusCode))
 	}
 	return answer.StatusCode, body, nil

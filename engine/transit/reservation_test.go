@@ -92,6 +92,7 @@ func (s *faultySource) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests++
+	w.Header().Set("Retry-After", "3600") // too long to wait for after status 429
 	w.WriteHeader(s.status)
 	_, _ = io.WriteString(w, s.body) // the client hangs up on a body that is too large
 }
