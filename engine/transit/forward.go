@@ -126,17 +126,17 @@ func (f forwarding[I, R]) around(c *engine.Call, away *remote, items []I, local 
 			bodies = append(bodies, body)
 		}
 	}
-	responses, err := away.send(c, f.route+"/"+away.name+f.suffix, bodies)
+	source, responses, err := forward(c, f.route+"/"+away.name+f.suffix, bodies)
 	return func(it I) (made R, _ error) {
 		switch {
 		case f.request(it) == nil:
 			return local(it)
-		case responses == nil:
+		case source == nil:
 			return made, invalid("that version of the key has stayed at %s: forward requests to it with 'conclave migrate cutover start'", away.url)
 		}
 		response := responses[0]
 		if responses = responses[1:]; response == nil {
-			return made, invalid("the key is at %s, which rejects the request: check the input, its version, context and associated_data", away.url)
+			return made, invalid("the key is at %s, which rejects the request: check the input, its version, context and associated_data", source.URL())
 		}
 		var sent R
 		if json.Unmarshal(response, &sent) == nil {
@@ -148,16 +148,17 @@ func (f forwarding[I, R]) around(c *engine.Call, away *remote, items []I, local 
 	}, err
 }
 
-// send returns nil if there is nothing to send, or no cut-over.
-func (r *remote) send(c *engine.Call, route string, bodies []engine.Secret) ([]json.RawMessage, error) {
+// forward returns the cut-over's source and its responses; nil if there is nothing to send, or no cut-over.
+func forward(c *engine.Call, route string, bodies []engine.Secret) (*cutover.Source, []json.RawMessage, error) {
 	if len(bodies) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 	source, err := cutover.Active(c)
 	if err != nil || source == nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return source.Forward(c, route, bodies)
+	responses, err := source.Forward(c, route, bodies)
+	return source, responses, err
 }
 
 // when returns the fields only if the source is to get them.
@@ -253,7 +254,7 @@ func showRemote(c *engine.Call, r *showRequest) (*description, error) {
 	if len(r.Context) > 0 {
 		return nil, invalid("the key has stayed at the source of the migration: read its public keys in a context there")
 	}
-	responses, err := new(remote).send(c, "keys/"+r.Name, []engine.Secret{""})
+	_, responses, err := forward(c, "keys/"+r.Name, []engine.Secret{""})
 	if err != nil || responses == nil || responses[0] == nil {
 		return nil, cmp.Or[error](err, notFound)
 	}

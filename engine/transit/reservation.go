@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/reserved"
+	"github.com/conclave-secrets/conclave/internal/cutover"
 )
 
 // A reservation holds the name of a key that a migration could not copy. Another key of that name would use the same version
@@ -124,13 +125,26 @@ func replace(c *engine.Call, q *replaceRequest) (*description, error) {
 	return q.putNew(c, k)
 }
 
+// url returns where the key is. The cut-over's address takes precedence, because the migration's may now belong to this cluster.
+func (r *reservation) url(c *engine.Call) (string, error) {
+	source, err := cutover.Active(c)
+	if err != nil || source == nil {
+		return r.Source, err
+	}
+	return source.URL(), nil
+}
+
 // checkUnreserved is for a name that no key has.
 func (r named) checkUnreserved(c *engine.Call) error {
 	held, err := reservations.Get(c, r.Name)
 	if err != nil || held == nil {
 		return err
 	}
-	return reserved.Error(c, "the key's name", held.Source, "allow its backup there and migrate again, forward requests with "+
+	url, err := held.url(c)
+	if err != nil {
+		return err
+	}
+	return reserved.Error(c, "the key's name", url, "allow its backup there and migrate again, forward requests with "+
 		"'conclave migrate cutover start', or create its successor with 'conclave transit reservation replace'", reservations.Path+"/"+r.Name)
 }
 
@@ -144,7 +158,8 @@ func (r named) takeReservation(c *engine.Call, k *key, force bool) error {
 	case err != nil || held == nil || held.First != 0 && k.first() >= held.First: // the latter is a backup of the replacement
 		return err
 	case !force:
-		return invalid("the name is reserved for the key at %s: if this is its backup, send force=true; otherwise choose another name", held.Source)
+		url, err := held.url(c)
+		return cmp.Or(err, invalid("the name is reserved for the key at %s: if this is its backup, send force=true; otherwise choose another name", url))
 	}
 	return c.DeleteRecord(reservations.At(r.Name))
 }

@@ -71,6 +71,8 @@ func TestReplacementHasOtherVersions(t *testing.T) {
 
 // A faultySource gives each request for a key the same response. The differential suite uses the real Vault.
 type faultySource struct {
+	address string
+
 	mu       sync.Mutex // guards what follows
 	status   int
 	body     string
@@ -101,6 +103,7 @@ func forwardingMount(t *testing.T) (*mount, *faultySource) {
 	m, source := newMount(t), &faultySource{}
 	server := httptest.NewServer(source)
 	t.Cleanup(server.Close)
+	source.address = server.URL
 	m.write("reservations/k", reserving)
 	m.write("cutover", `{"address":%q,"mount":"transit","token":"canary","ttl":"1h"}`, server.URL)
 	return m, source
@@ -174,5 +177,16 @@ func TestMinimumsOfAReplacement(t *testing.T) {
 		if got := m.write("keys/k/config", `{"min_decryption_version":%d}`, version).warnings; strings.Contains(fmt.Sprint(got), "still decrypt") != warns {
 			t.Errorf("min_decryption_version %d: the warnings are %q", version, got)
 		}
+	}
+}
+
+// During a cut-over, errors name its address instead of the migration's.
+func TestErrorsNameTheCutover(t *testing.T) {
+	m, source := forwardingMount(t)
+	source.respond(400, `{"errors":["invalid"]}`)
+	m.write("keys/other", `{"exportable":true,"allow_plaintext_backup":true}`)
+	backup := fmt.Sprintf(`{"backup":%q}`, m.read("backup/other").Backup)
+	for path, body := range map[string]string{"decrypt/k": `{"ciphertext":"vault:v1:aGk="}`, "keys/k": "", "restore/k": backup} {
+		m.rejects(source.address+"/v1/transit/", path, "%s", body)
 	}
 }

@@ -12,6 +12,7 @@ package cutover
 
 import (
 	"cmp"
+	"path"
 	"strings"
 	"time"
 
@@ -55,6 +56,9 @@ func Active(c *engine.Call) (*Source, error) {
 	}
 	return s, nil
 }
+
+// URL returns the URL of a secrets engine's mount at the source.
+func (s *Source) URL() string { return s.Address + path.Join("/v1", s.Namespace, s.Mount) + "/" }
 
 func (s *Source) active(c *engine.Call) (bool, error) {
 	if !c.Now().Before(s.Until) {
