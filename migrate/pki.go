@@ -46,7 +46,7 @@ func (p *pass) pkiIssuer(ctx context.Context, mount, id string) (changed bool, e
 			return changed, err
 		}
 	}
-	p.leave(path, "the source does not export CA keys, so this issuer can neither sign nor revoke here, and its names are reserved",
+	p.leave(path, whyNoCAKey,
 		"If you have a copy, import it at "+mount+"keys/import. Otherwise have the source sign a new intermediate with another common name, "+
 			"and make that the default at "+mount+"config/issuers.")
 	if to == nil {

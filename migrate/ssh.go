@@ -33,7 +33,7 @@ func (p *pass) sshCA(ctx context.Context, mount, _ string) (changed bool, err er
 			return false, err
 		}
 	}
-	p.leave(path, "the source does not export its SSH CA key", next)
+	p.leave(path, whyNoSSHKey, next)
 	return false, errAbsent
 }
 

@@ -33,8 +33,7 @@ func (p *pass) transitKey(ctx context.Context, mount, name string) (changed bool
 		return false, cmp.Or(p.transitStays(ctx, mount, name, from, to, reserved), errAbsent)
 	}
 	if meaning("", from["auto_rotate_period"]) != "" && meaning("", to["auto_rotate_period"]) == "" {
-		p.leave(path, "auto_rotate_period is not copied, because two stores that rotate one key would give one version different keys",
-			"Set it here when no application encrypts at the source any more.")
+		p.leave(path, whyNoRotation, "Set it here when no application encrypts at the source any more.")
 	}
 	differs := ""
 	if exists {
@@ -82,10 +81,10 @@ func (p *pass) lacksVersions(ctx context.Context, export string, to fields) (beh
 
 // transitStays reserves the name of a key that cannot move. to is the cluster's key of that name, or nil.
 func (p *pass) transitStays(ctx context.Context, mount, name string, from, to fields, reserved bool) error {
-	path, why := mount+"keys/"+name, "the source does not allow a backup of this transit key"
+	path, why := mount+"keys/"+name, whyNoBackup
 	switch {
 	case to == nil:
-		p.leave(path, why+", so its name is reserved, and requests for it fail",
+		p.leave(path, whyReserved,
 			"Set exportable and allow_plaintext_backup in its config at the source, which cannot be undone, and run the migration again. Or forward "+
 				"requests with 'conclave migrate cutover start', create a new key with 'conclave transit reservation replace', and rewrap.")
 	case to.number("min_available_version") > from.number("latest_version"):

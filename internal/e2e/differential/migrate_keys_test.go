@@ -21,6 +21,17 @@ func (s server) refuses(words, path string, body object) {
 	}
 }
 
+func (r report) omits(t *testing.T, texts ...string) {
+	t.Helper()
+	for _, f := range r.Findings {
+		for _, text := range texts {
+			if strings.Contains(f.Path+": "+f.Why+". "+f.Next, text) {
+				t.Errorf("the report has %q: %+v", text, f)
+			}
+		}
+	}
+}
+
 func (r report) mentions(t *testing.T, texts ...string) {
 	t.Helper()
 	for _, text := range texts {
@@ -58,10 +69,14 @@ func TestTransitKeyThatStays(t *testing.T) {
 	v.write("transit/keys/later/config", backupAllowed)
 	migrate()
 	c.write("transit/keys/later/config", object{"auto_rotate_period": "24h"})
+	v.write("transit/keys/later/config", object{"auto_rotate_period": "48h"})
 	v.write("transit/keys/later/rotate", nil)
 	if r := p.run("transit", "reservation", "replace", "orders"); r.code != 0 {
 		t.Fatalf("%+v", r)
 	}
+	plan := p.migrates(0, nil, "--dry-run", "--overwrite", "--accept", "transit/keys/forked")
+	plan.mentions(t, "has replaced this transit key", "unless a cut-over forwards them")
+	plan.omits(t, "transit/keys/orders: the source does not allow", "auto_rotate_period is not copied")
 	migrate()
 	if got := c.read("transit/keys/later").Data; got["auto_rotate_period"] != 86400.0 || got["latest_version"] != 2.0 {
 		t.Errorf("the key that has moved: %v", got)
@@ -162,6 +177,7 @@ func TestCAThatStays(t *testing.T) {
 	c.write("ssh/issuers", nil)
 	v.write("pki/revoke", object{"serial_number": valid})
 	v.write("pki/roles/pinned", object{"allow_any_name": true, "key_type": "ec", "ttl": "2h", "issuer_ref": id})
+	p.migrates(0, nil, "--dry-run", "--only", "ssh").omits(t, "The mount is reserved")
 	p.migrates(5, []string{"differs pki/roles/pinned"})
 	p.migrates(0, nil, "--overwrite").mentions(t, "keeps its own default", "keeps its own issuer_ref")
 	p.same("GET", "pki/cert/"+valid, nil, "revocation_time")
