@@ -23,13 +23,16 @@ type policyWrite struct {
 	ForVault bool `json:"written_for_vault"`
 }
 
-// notCopied are Vault's policy for registered agents, and the one that "conclave migrate cutover" creates at the source.
-var notCopied = []string{"root", "default-ceiling", "conclave-cutover"}
+// cutoverPolicy is what "conclave migrate cutover" creates at the source for AppRole. Those for transit mounts are below it.
+const cutoverPolicy = "conclave-cutover"
+
+// notCopied includes Vault's policy for registered agents.
+var notCopied = []string{"root", "default-ceiling", cutoverPolicy}
 
 func (p *pass) policies(ctx context.Context) {
 	names, complete := p.names(ctx, Policies, policyDir)
 	p.each(ctx, names, func(name string) {
-		if path := policyDir + name; !slices.Contains(notCopied, name) && p.wants(path) {
+		if path := policyDir + name; !slices.Contains(notCopied, name) && !strings.HasPrefix(name, cutoverPolicy+"/") && p.wants(path) {
 			changed, err := p.policy(ctx, name)
 			p.note(ctx, Policies, path, changed, err)
 		}

@@ -81,6 +81,9 @@ func TestTransitKeyThatStays(t *testing.T) {
 	if got := c.read("transit/keys/later").Data; got["auto_rotate_period"] != 86400.0 || got["latest_version"] != 2.0 {
 		t.Errorf("the key that has moved: %v", got)
 	}
+	if policies := c.must("LIST", "sys/policies/acl", nil); strings.Contains(fmt.Sprint(policies.Data), "cutover") {
+		t.Errorf("the cut-over's policy was copied: %v", policies.Data)
+	}
 	if status := p.cutover("status"); !strings.Contains(status, "versions below 1001") || strings.Contains(status, "later") {
 		t.Errorf("status:\n%s", status)
 	}
