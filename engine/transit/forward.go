@@ -254,12 +254,21 @@ func showRemote(c *engine.Call, r *showRequest) (*description, error) {
 	if len(r.Context) > 0 {
 		return nil, invalid("the key has stayed at the source of the migration: read its public keys in a context there")
 	}
-	_, responses, err := forward(c, "keys/"+r.Name, []engine.Secret{""})
-	if err != nil || responses == nil || responses[0] == nil {
+	d, err := describeRemote(c, r.Name)
+	if d == nil {
 		return nil, cmp.Or[error](err, notFound)
 	}
+	return d, nil
+}
+
+// describeRemote returns nil if there is no cut-over, or its source lacks the key.
+func describeRemote(c *engine.Call, name string) (*description, error) {
+	_, responses, err := forward(c, "keys/"+name, []engine.Secret{""})
+	if err != nil || responses == nil || responses[0] == nil {
+		return nil, err
+	}
 	d := new(description)
-	if json.Unmarshal(responses[0], d) != nil || d.Name != r.Name {
+	if json.Unmarshal(responses[0], d) != nil || d.Name != name {
 		return nil, cutover.ErrGarbled
 	}
 	return d, nil

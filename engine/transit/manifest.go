@@ -30,7 +30,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			"Data that they have encrypted cannot be decrypted here, and a rotation uses their version numbers again. Keep the original's disks.")},
 		Routes: manifest.Routes{
 			manifest.Configures:                  {"keys", "config", "cache-config", "restore", "reservations"},
-			manifest.Configures | manifest.Calls: {"cutover"},
+			manifest.Configures | manifest.Calls: {"cutover", "reservations/+/replace"},
 			manifest.ReadsSecret:                 {"export", "backup"},
 			manifest.Other:                       {"hash", "random", "wrapping_key"},
 			manifest.Other | manifest.Calls:      {"encrypt", "decrypt", "rewrap", "datakey", "sign", "verify", "hmac", "read keys/+"},

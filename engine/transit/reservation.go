@@ -2,6 +2,7 @@ package transit
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/reserved"
@@ -107,6 +108,11 @@ func replace(c *engine.Call, q *replaceRequest) (*description, error) {
 	if err != nil {
 		return nil, err
 	}
+	if q.First != 0 { // the default leaves room for rotations, so it works while the source is down
+		if err := r.refresh(c, q.Name); err != nil {
+			return nil, err
+		}
+	}
 	if r.First = cmp.Or(int64(q.First), max(r.Latest, r.First)+versionGap); r.First <= r.Latest || r.First > maxFirstVersion {
 		return nil, invalid("first_version must be above %d, the latest version at the source, and at most %d", r.Latest, maxFirstVersion)
 	}
@@ -123,6 +129,20 @@ func replace(c *engine.Call, q *replaceRequest) (*description, error) {
 		c.Warn("the new key gives other results for the same input, so stored values no longer match new ones until you compute them again")
 	}
 	return q.putNew(c, k)
+}
+
+// refresh updates Latest, because the source may have rotated the key since the migration. It warns if it cannot.
+func (r *reservation) refresh(c *engine.Call, name string) error {
+	d, err := describeRemote(c, name)
+	switch {
+	case err != nil:
+	case d == nil:
+		c.Warn(fmt.Sprintf("first_version was compared only with version %d from the migration, because no cut-over shows the key: "+
+			"if the source has since rotated it up to first_version, delete the new key before you use it, and replace it again", r.Latest))
+	default:
+		r.Latest = max(r.Latest, d.Latest)
+	}
+	return err
 }
 
 // url returns where the key is. The cut-over's address takes precedence, because the migration's may now belong to this cluster.

@@ -190,3 +190,22 @@ func TestErrorsNameTheCutover(t *testing.T) {
 		m.rejects(source.address+"/v1/transit/", path, "%s", body)
 	}
 }
+
+// first_version must be above the version that the source has now. If that is unknown, the caller is told.
+func TestFirstVersionAfterRotations(t *testing.T) {
+	m, source := forwardingMount(t)
+	source.respond(500, "")
+	if _, err := m.try(engine.VerbWrite, "reservations/k/replace", `{"first_version":5}`); !errors.As(err, new(*auth.UnavailableError)) {
+		t.Errorf("while the source is down: %v", err)
+	}
+	source.respond(200, `{"data":{"name":"k","latest_version":4}}`)
+	m.rejects("must be above 4", "reservations/k/replace", `{"first_version":4}`)
+	if got := m.write("reservations/k/replace", `{"first_version":5}`).warnings; len(got) > 0 {
+		t.Errorf("during the cut-over, the warnings are %q", got)
+	}
+	m.must(engine.VerbDelete, "cutover", "")
+	m.write("reservations/late", reserving)
+	if got := m.write("reservations/late/replace", `{"first_version":2}`).warnings; !strings.Contains(fmt.Sprint(got), "only with version 1") {
+		t.Errorf("without a cut-over, the warnings are %q", got)
+	}
+}

@@ -71,6 +71,8 @@ func TestTransitKeyThatStays(t *testing.T) {
 	c.write("transit/keys/later/config", object{"auto_rotate_period": "24h"})
 	v.write("transit/keys/later/config", object{"auto_rotate_period": "48h"})
 	v.write("transit/keys/later/rotate", nil)
+	v.write("transit/keys/signer/rotate", nil)
+	c.refuses("must be above 2", "transit/reservations/signer/replace", object{"first_version": 2})
 	if r := p.run("transit", "reservation", "replace", "orders"); r.code != 0 {
 		t.Fatalf("%+v", r)
 	}
