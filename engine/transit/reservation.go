@@ -22,8 +22,7 @@ type reservation struct {
 	First      int64  `json:"first,omitempty"` // 0: there has been no replacement
 }
 
-var reservations = engine.Records[reservation]{What: "reservation", Path: "reservations", Dir: "reservation",
-	AfterDelete: "any key may then have the name, and nothing is forwarded to the source"}
+var reservations = engine.Records[reservation]{What: "reservation", Path: "reservations", Dir: "reservation"}
 
 const (
 	// versionGap leaves room for rotations at the source: it exceeds those of an hourly rotation during the longest cut-over.
@@ -36,7 +35,8 @@ const (
 func reservationRoutes() []engine.Route {
 	return append(reservations.Routes(
 		engine.OnRead(reservations, "describe a key that has stayed at the source of a migration", showReservation),
-		engine.OnWrite(reservations, "reserve the name of a key that a migration could not copy", reserve)),
+		engine.OnWrite(reservations, "reserve the name of a key that a migration could not copy", reserve),
+		engine.OnDelete(reservations, "Remove a reservation; any key may then have the name, and nothing is forwarded to the source", release)),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "reservations/{name}/replace", Writes: true,
 			Summary: "create a key under a reserved name, whose versions begin above those at the source"}, replace))
 }
@@ -87,6 +87,21 @@ func reserve(c *engine.Call, q *reserveRequest, name string, old *reservation) (
 		r.First = k.first()
 	}
 	return r, nil
+}
+
+type releaseRequest struct {
+	Name string `path:"name" doc:"name of the reservation"`
+}
+
+// release says how to undo the deletion for a replaced key, because neither a migration nor a restore does that.
+func release(c *engine.Call, _ *releaseRequest, name string, r *reservation) error {
+	k, err := keys.Get(c, name)
+	if k != nil && r != nil {
+		c.Warn(fmt.Sprintf("the key's versions below %d no longer decrypt or verify here: to undo this, run 'conclave write %s%s/%s source=%s type=%s "+
+			"derived=%t convergent_encryption=%t latest_version=%d' and 'conclave migrate cutover start'",
+			r.First, c.Mount.Path, reservations.Path, name, r.Source, r.Type, r.Derived, r.Convergent, r.Latest))
+	}
+	return err
 }
 
 type replaceRequest struct {

@@ -209,3 +209,22 @@ func TestFirstVersionAfterRotations(t *testing.T) {
 		t.Errorf("without a cut-over, the warnings are %q", got)
 	}
 }
+
+// Deleting the reservation of a replaced key shows a command that undoes it.
+func TestReleaseCanBeUndone(t *testing.T) {
+	m, source := forwardingMount(t)
+	source.respond(200, `{"data":{"plaintext":"aGk="}}`)
+	m.write("reservations/k/replace", "")
+	warning := fmt.Sprint(m.must(engine.VerbDelete, "reservations/k", "").warnings)
+	m.rejects("too old", "decrypt/k", `{"ciphertext":"vault:v1:aGk="}`)
+	_, arguments, _ := strings.Cut(warning, "reservations/k ")
+	arguments, _, _ = strings.Cut(arguments, "'")
+	request := map[string]string{}
+	for argument := range strings.FieldsSeq(arguments) {
+		name, value, _ := strings.Cut(argument, "=")
+		request[name] = value
+	}
+	body, _ := json.Marshal(request)
+	m.write("reservations/k", "%s", body)
+	m.write("decrypt/k", `{"ciphertext":"vault:v1:aGk="}`)
+}

@@ -103,6 +103,12 @@ func TestTransitKeyThatStays(t *testing.T) {
 	if got != "aGk=" || !strings.HasPrefix(fmt.Sprint(rewrapped["ciphertext"]), "vault:v1001:") {
 		t.Errorf("%v decrypts to %q", rewrapped, got)
 	}
+	if r := p.run("delete", "transit/reservations/orders"); r.code != 0 || !strings.Contains(fmt.Sprint(r), "conclave write transit/reservations/orders source=") {
+		t.Errorf("deleting the reservation: %+v", r)
+	}
+	if r := p.migrates(0, nil, "--only", "transit/keys/orders"); !strings.Contains(fmt.Sprint(r.Findings), "write transit/reservations/orders") {
+		t.Errorf("the report does not say how to reserve the name again: %v", r.Findings)
+	}
 }
 
 // forwardsToVault checks that Vault accepts what each operation at Conclave returns.
@@ -160,7 +166,8 @@ func TestCAThatStays(t *testing.T) {
 	v.write("sys/mounts/unused", object{"type": "ssh"})
 	v.write("ssh/config/ca", object{"key_type": "ed25519"})
 	for _, args := range [][]string{{"--dry-run"}, nil, {"--compare"}} {
-		p.migrates(0, nil, args...).mentions(t, "http://first.example/crl", "https://vault.example/v1/pki/"+id, "http://ocsp.example", "ssh/config/ca")
+		p.migrates(0, nil, args...).mentions(t, "http://first.example/crl", "https://vault.example/v1/pki/"+id, "http://ocsp.example", "ssh/config/ca",
+			"does not export CA keys")
 	}
 	p.same("LIST", "pki/certs", nil, "keys")
 	p.same("GET", "pki/cert/"+revoked, nil, "revocation_time")
