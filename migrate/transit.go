@@ -59,7 +59,8 @@ func (p *pass) transitKey(ctx context.Context, mount, name string) (changed bool
 // identifies it whatever the key's type.
 func (p *pass) lacksVersions(ctx context.Context, export string, to fields) (behind bool, err error) {
 	errOther := &Finding{State: Differs, Why: "the cluster has another key under this name, or has rotated its copy",
-		Next: "Rewrap what the cluster's key has encrypted, delete that key, and run the migration again. --overwrite never replaces a key."}
+		Next: "Decrypt here what the cluster's key has encrypted, and encrypt it with the source's key or one of another name; rewrap does not change the key. " +
+			"Only then delete the cluster's key, which makes its ciphertexts unreadable, and run the migration again. --overwrite never replaces a key."}
 	if to["exportable"] != true {
 		return false, errOther
 	}

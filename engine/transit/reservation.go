@@ -82,7 +82,8 @@ func reserve(c *engine.Call, q *reserveRequest, name string, old *reservation) (
 	case r.Latest < 1 || r.Latest >= maxFirstVersion || len(r.Type) > maxTypeBytes:
 		return nil, invalid("latest_version must be from 1 to %d, and type has at most %d bytes", maxFirstVersion-1, maxTypeBytes)
 	case k != nil && k.first() <= r.Latest, k != nil && old != nil && r.First <= r.Latest:
-		return nil, invalid("a key here has this name and the same version numbers: rewrap what it has encrypted, and delete it")
+		return nil, invalid("a key here has this name and the same version numbers: decrypt what it has encrypted, " +
+			"encrypt that with a key of another name, and only then delete it")
 	case k != nil && old == nil: // a replacement whose reservation was released
 		r.First = k.first()
 	}
