@@ -3,13 +3,8 @@ package users
 import (
 	"cmp"
 	"fmt"
-	"net/mail"
 	"slices"
 	"strings"
-	"unicode"
-
-	"golang.org/x/net/idna"
-	"golang.org/x/text/unicode/norm"
 
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
@@ -88,30 +83,6 @@ func (l *List) skip(line int, reason string) {
 	l.Skipped = append(l.Skipped, SkippedRow{l.source, line, reason})
 }
 
-// A listLine is a line without a header to explain it.
-type listLine struct {
-	number int
-	people []string // the cells with an address
-	before []string // the other cells, up to the first address
-	after  []string
-	sender bool     // it is the From field of an e-mail
-	lists  int      // recipients without an address, which are not among the other cells
-	first  listCell // of people
-}
-
-func (r listLine) isRow() bool { return len(r.people) > 0 && len(r.before)+len(r.after) > 0 }
-
-// mixesLogins reports whether a cell beside an address could be a login name.
-func (r listLine) mixesLogins() bool {
-	return r.isRow() && slices.ContainsFunc(slices.Concat(r.before, r.after), loginPattern.MatchString)
-}
-
-// isOutlookList reports whether a line has the form in which Outlook copies recipients. It gives a distribution list only by name.
-func (r listLine) isOutlookList(line string) bool {
-	return len(r.people) > 1 && !r.mixesLogins() && strings.Contains(line, "<") &&
-		strings.Count(line, "; ") >= len(r.people)+len(r.before)+len(r.after)-1
-}
-
 // AddText reads a file or a pasted text: a table, the recipients of an e-mail, or a login name in each line. file may be empty.
 func (l *List) AddText(file, text string) error {
 	l.source, text = file, textfile.Lines(text)
@@ -188,96 +159,6 @@ func (l *List) AddArgument(source, text string) error {
 
 func hasUpper(s string) bool { return s != strings.ToLower(s) }
 
-var (
-	recipientField = lazyregexp.New(`(?i)^\s*(to|cc|bcc|from|an|von):\s`)
-	senderField    = lazyregexp.New(`(?i)^\s*(from|von):\s`)
-	// directionMark matches the invisible characters that Outlook puts around an address. U+202E is not among them: it reverses what is shown.
-	directionMark = lazyregexp.New(`[\x{200E}\x{200F}\x{202A}-\x{202D}\x{2066}-\x{2069}]`)
-	// linkedAddress matches an address with its link, as Outlook converts it to plain text.
-	linkedAddress = lazyregexp.New(`([^\s<>]+)<mailto:([^\s<>]+)>`)
-)
-
-// listLines returns the lines that are not empty.
-func listLines(text string) (lines []listLine) {
-	for i, line := range strings.Split(text, "\n") {
-		line = directionMark.ReplaceAllString(line, "")
-		r := listLine{number: i + 1, sender: senderField.MatchString(line)}
-		if strings.HasPrefix(strings.TrimSpace(line), "#") {
-			line, r.before = "", []string{"#"}
-		}
-		cells := splitCells(recipientField.ReplaceAllString(line, ""))
-		for j, joined := 0, 0; j < len(cells); j++ {
-			cell := cells[j].text
-			if len(r.people) == 0 {
-				r.first = cells[j]
-				r.first.column -= joined
-			}
-			if j+1 < len(cells) && cells[j].end == ',' && !hasAt(cell) && cells[j+1].continuesName() {
-				j, joined = j+1, joined+1
-				cell += ", " + cells[j].text
-			}
-			switch {
-			case strings.Count(cell, "@") > 1 && !strings.ContainsAny(cell, "<[("): // bare addresses, separated by spaces
-				r.people = append(r.people, strings.Fields(cell)...)
-			case strings.Contains(cell, "@"):
-				r.people = append(r.people, cell)
-			case len(r.people) == 0:
-				r.before = append(r.before, cell)
-			default:
-				r.after = append(r.after, cell)
-			}
-		}
-		if (recipientField.MatchString(line) || strings.TrimSpace(line) == strings.TrimSpace(text)) && r.isOutlookList(line) {
-			r.lists, r.before, r.after = len(r.before)+len(r.after), nil, nil
-		}
-		if len(r.people)+len(r.before) > 0 {
-			lines = append(lines, r)
-		}
-	}
-	return lines
-}
-
-type listCell struct {
-	text       string
-	column     int  // from 0; empty cells count
-	start, end rune // the separators around it; start is 0 in the first column
-}
-
-// continuesName reports whether the comma before a cell is part of a name. Outlook does not quote "Weber, Lea <lea@example.com>", nor does
-// a table with another separator.
-func (c listCell) continuesName() bool {
-	return strings.Index(c.text, "<") > 0 || !hasAt(c.text) && (c.end == ';' || c.end == '\t')
-}
-
-// splitCells splits a line at separators outside of quotes and parentheses, and unquotes the cells. It omits empty ones.
-func splitCells(line string) (cells []listCell) {
-	start, quoted, comment := 0, false, false
-	column, previous := 0, rune(0)
-	add := func(to int, end rune) {
-		text := strings.TrimSpace(line[start:to])
-		if len(text) > 1 && text[0] == '"' && text[len(text)-1] == '"' {
-			text = strings.TrimSpace(strings.ReplaceAll(text[1:len(text)-1], `""`, `"`))
-		}
-		if start = to + len(string(end)); text != "" {
-			cells = append(cells, listCell{text, column, previous, end})
-		}
-		column, previous = column+1, end
-	}
-	for i, r := range line {
-		switch {
-		case r == '"' && !strings.HasSuffix(line[:i], `\`):
-			quoted = !quoted
-		case quoted:
-		case r == '(' || r == ')':
-			comment = r == '(' && strings.Contains(line[i:], ")")
-		case !comment && strings.ContainsRune(",;\t|，；、", r):
-			add(i, r)
-		}
-	}
-	add(len(line), '\n')
-	return cells
-}
-
 func (l *List) addLogins(r listLine) error {
 	for _, login := range r.before {
 		if err := l.add(r.number, Invitee{Login: strings.ToLower(login)}); err != nil {
@@ -319,68 +200,9 @@ func (l *List) addAddresses(r listLine) error {
 var (
 	loginPattern = lazyregexp.New(`^[a-z0-9_]([a-z0-9_.@+-]{0,126}[a-z0-9_])?$`)
 	personName   = lazyregexp.New(`^[\pL\pM\pZ.,'’"()·・-]+$`)
-	// lastAddress splits the forms that are not those of RFC 5322, such as "Lee, Ann <address>" and "Ann Lee [mailto:address]".
-	lastAddress = lazyregexp.New(`^(?:(.*?)[\s\pZ<\[(]+)??(?i:mailto:)?([^\s\pZ<>\[\]():]+@[^\s\pZ<>\[\]()]+)[>\])]?$`)
 )
 
 const maxName = 256 // bytes
-
-// parseMailbox reads an address, with or without a full name. The result is empty if the cell is no such thing.
-func parseMailbox(cell string) Invitee {
-	cell = directionMark.ReplaceAllString(cell, "")
-	if m := linkedAddress.FindStringSubmatch(cell); m != nil && strings.EqualFold(m[1], m[2]) {
-		cell = strings.Replace(cell, m[0], m[1], 1)
-	}
-	if len(cell) > 1 && cell[0] == '\'' && cell[len(cell)-1] == '\'' {
-		cell = cell[1 : len(cell)-1]
-	}
-	a, err := mail.ParseAddress(cell)
-	if m := lastAddress.FindStringSubmatch(cell); err != nil && m != nil {
-		if a, err = mail.ParseAddress(m[2]); err == nil && !strings.EqualFold(cleanFullName(m[1]), a.Address) {
-			if a.Name = m[1]; strings.Contains(a.Name, "@") { // another user, without a separator
-				return Invitee{}
-			}
-		}
-	}
-	if err != nil {
-		return Invitee{}
-	}
-	email := norm.NFC.String(strings.ToLower(a.Address))
-	return Invitee{Login: loginOf(email), Name: cleanFullName(a.Name), Email: email}
-}
-
-func cleanFullName(name string) string {
-	name = strings.Join(strings.Fields(name), " ")
-	if len(name) > 1 && strings.ContainsAny(name[:1], `"'`) && name[len(name)-1] == name[0] {
-		return name[1 : len(name)-1]
-	}
-	return name
-}
-
-// loginOf returns an address in the characters that userpass allows: without apostrophes and accents, and other letters in Punycode.
-func loginOf(email string) string {
-	plain, latin := "", false
-	for _, r := range norm.NFD.String(strings.NewReplacer("'", "", "’", "", "ß", "ss", "æ", "ae", "ø", "o", "ł", "l", "ı", "i").Replace(email)) {
-		switch mark := unicode.IsMark(r); {
-		case r > unicode.MaxASCII && !mark && !unicode.IsLetter(r) && !unicode.IsDigit(r): // such as an invisible character
-			return ""
-		case !mark:
-			plain, latin = plain+string(r), r <= unicode.MaxASCII
-		case !latin:
-			plain += string(r)
-		}
-	}
-	parts := strings.Split(norm.NFC.String(plain), "@")
-	for i, part := range parts {
-		if strings.ContainsFunc(part, func(r rune) bool { return r > unicode.MaxASCII }) {
-			var err error
-			if parts[i], err = idna.Punycode.ToASCII(part); err != nil {
-				return ""
-			}
-		}
-	}
-	return strings.Join(parts, "@")
-}
 
 func (l *List) add(line int, i Invitee) error {
 	if !loginPattern.MatchString(i.Login) {
