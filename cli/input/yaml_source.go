@@ -34,6 +34,7 @@ var (
 	tightComment = lazyregexp.New(`^[ \t]*#\S`)
 	// yamlEscape matches a double-quoted value up to an escape that gives another character than the one after the backslash.
 	yamlEscape    = lazyregexp.New(`^[^"]*"(?:[^"\\]|\\["\\])*\\[^"\\]`)
+	driveLetter   = lazyregexp.New(`^[A-Za-z]:[^/ ]`)
 	unknownAnchor = lazyregexp.New(`^unknown anchor '(.*)' referenced$`)
 	standardTags  = map[yaml.Kind][]string{yaml.MappingNode: {"!!map"}, yaml.SequenceNode: {"!!seq"},
 		yaml.ScalarNode: {"!!str", "!!int", "!!float", "!!bool", "!!null", "!!binary", "!!timestamp", "!!merge"}}
@@ -157,7 +158,7 @@ func (s *yamlSource) doubt(name string, node *yaml.Node) string {
 		return "begins with | or >, which starts a block of lines, and is stored as empty; quote it if it is text"
 	case strings.HasPrefix(node.Value, "-----BEGIN ") && !strings.Contains(strings.TrimSpace(node.Value), "\n"):
 		return "is a key or certificate without line breaks; write it as a block that starts with |"
-	case node.Style&yaml.DoubleQuotedStyle != 0 && !s.json && !isLines(node.Value) && yamlEscape.MatchString(s.at(node, 0, 2*length+lookAhead)):
+	case node.Style&yaml.DoubleQuotedStyle != 0 && !s.json && meansBackslashes(name, node.Value) && yamlEscape.MatchString(s.at(node, 0, 2*length+lookAhead)):
 		return `has a backslash in double quotes, which starts an escape such as \n or \t; use single quotes to keep the backslash`
 	case !isPlain(node) || node.Style&yaml.TaggedStyle != 0:
 	case node.Anchor != "" && !s.used[node]:
@@ -171,9 +172,11 @@ func (s *yamlSource) doubt(name string, node *yaml.Node) string {
 	return ""
 }
 
-// isLines reports whether a value is a file or a PEM block, whose line breaks are intended.
-func isLines(value string) bool {
-	return strings.HasSuffix(value, "\n") || strings.HasPrefix(value, "-----BEGIN ")
+// meansBackslashes reports whether the backslashes of a value were probably not meant as escapes: it is a password or a Windows path.
+// Programs that write YAML, including export, use escapes for any other control characters.
+func meansBackslashes(name, value string) bool {
+	lines := strings.HasSuffix(value, "\n") || strings.HasPrefix(value, "-----BEGIN ")
+	return !lines && (isSecretName(name) || driveLetter.MatchString(value))
 }
 
 // merge replaces "<<" in a mapping by the members that it refers to. The mapping's own members have priority, and then earlier ones.

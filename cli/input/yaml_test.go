@@ -83,11 +83,12 @@ func TestFieldsAreAccountedFor(t *testing.T) {
 
 func TestYAMLEscapes(t *testing.T) {
 	for text, want := range map[string]bool{
-		`a: "C:\new\temp"`: true, `a: !!str "x\"\by"`: true, `a: 'C:\new'`: false, `a: C:\new`: false, `a: "C:\\new\"" # \n`: false,
-		`a: "x\ny\n"`: false, `{"apiVersion":"v1","kind":"Secret","stringData":{"a":"x\ty"}}`: false,
+		`password: "C:\new\temp"`: true, `password: !!str "x\"\by"`: true, `password: 'C:\new'`: false, `password: C:\new`: false, `password: "C:\\new\"" # \n`: false,
+		`password: "x\ny\n"`: false, `{"apiVersion":"v1","kind":"Secret","stringData":{"password":"x\ty"}}`: false,
+		`dir: "C:\temp"`: true, `banner: "x\ty"`: false,
 	} {
 		got := imported(t, "a.yaml", text, false)
-		if strings.HasPrefix(got, "error") || strings.Contains(got, `line 1: the value of "a" has a backslash`) != want {
+		if strings.HasPrefix(got, "error") || strings.Contains(got, "has a backslash") != want {
 			t.Errorf("%s: got %s, want a warning: %v", text, got, want)
 		}
 	}
