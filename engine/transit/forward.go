@@ -3,7 +3,6 @@ package transit
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"reflect"
 	"strconv"
@@ -70,8 +69,8 @@ func (r *remote) writes(n engine.Int) bool { return r.has(int64(n)) && !r.readOn
 func (r named) warnOfRemote(c *engine.Call, k *key) error {
 	held, err := reservations.Get(c, r.Name)
 	if held != nil && k.MinDecryption == held.First {
-		c.Warn("%s", fmt.Sprintf("the versions below %d are at the source of the migration, and still decrypt during a cut-over: to retire them, "+
-			"rotate the key, rewrap, and set min_decryption_version to %d", held.First, held.First+1))
+		c.Warn("the versions below %d are at the source of the migration, and still decrypt during a cut-over: to retire them, "+
+			"rotate the key, rewrap, and set min_decryption_version to %d", held.First, held.First+1)
 	}
 	return err
 }

@@ -2,7 +2,6 @@ package transit
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/reserved"
@@ -98,9 +97,9 @@ type releaseRequest struct {
 func release(c *engine.Call, _ *releaseRequest, name string, r *reservation) error {
 	k, err := keys.Get(c, name)
 	if k != nil && r != nil {
-		c.Warn("%s", fmt.Sprintf("the key's versions below %d no longer decrypt or verify here: to undo this, run 'conclave write %s%s/%s source=%s type=%s "+
+		c.Warn("the key's versions below %d no longer decrypt or verify here: to undo this, run 'conclave write %s%s/%s source=%s type=%s "+
 			"derived=%t convergent_encryption=%t latest_version=%d' and 'conclave migrate cutover start'",
-			r.First, c.Mount.Path, reservations.Path, name, r.Source, r.Type, r.Derived, r.Convergent, r.Latest))
+			r.First, c.Mount.Path, reservations.Path, name, r.Source, r.Type, r.Derived, r.Convergent, r.Latest)
 	}
 	return err
 }
@@ -153,8 +152,8 @@ func (r *reservation) refresh(c *engine.Call, name string) error {
 	switch {
 	case err != nil:
 	case d == nil:
-		c.Warn("%s", fmt.Sprintf("first_version was compared only with version %d from the migration, because no cut-over shows the key: "+
-			"if the source has since rotated it up to first_version, delete the new key before you use it, and replace it again", r.Latest))
+		c.Warn("first_version was compared only with version %d from the migration, because no cut-over shows the key: "+
+			"if the source has since rotated it up to first_version, delete the new key before you use it, and replace it again", r.Latest)
 	default:
 		r.Latest = max(r.Latest, d.Latest)
 	}
