@@ -241,10 +241,9 @@ func (p *planner) bearer(by, value string) (*Bearer, error) {
 		err = errOwn
 	}
 	p.Scope.Tokens, p.Scope.Leases = p.Scope.Tokens+b.Tokens, append(p.Scope.Leases, b.Leases...)
-	if err == nil {
+	if err == nil { // the text has no time, because a confirmed plan must equal its preview
 		p.gap("No step undoes what %s has configured, such as policies, roles, or a CA's ACME and CRL settings. Review those changes: "+
-			"conclave audit query --event config,policy,access --who '%s' --since %s",
-			b.Who, strings.ReplaceAll(b.Who, "'", `'\''`), p.Since.Format(time.RFC3339))
+			"conclave audit query --event config,policy,access --who '%s'", b.Who, strings.ReplaceAll(b.Who, "'", `'\''`))
 	}
 	if b.Root {
 		p.gap("A root token may have created users, policies and other tokens. The report lists what it has done.")

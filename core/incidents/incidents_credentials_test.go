@@ -185,7 +185,7 @@ func TestCertificatesOfALeakedLogin(t *testing.T) {
 	}
 	l.WantLines(i, "revoked 120 credentials", "Credentials that still work", old.NotAfter.Format("2006-01-02 15:04"),
 		"any unstored TLS certificate of pki/roles/bulk",
-		"conclave audit query --event config,policy,access --who 'userpass/ann' --since "+since.UTC().Format(time.RFC3339))
+		"conclave audit query --event config,policy,access --who 'userpass/ann'")
 	if n := l.revocationRecords("pki/cert/"); n != len(hers) {
 		t.Errorf("the audit log has %d revocations of certificates", n)
 	}

@@ -57,6 +57,8 @@ func editCases(t *testing.T) []editCase {
 		role("auth/gcp/role/x", object{"type": "iam", "bound_service_accounts": "a@b.iam.gserviceaccount.com"}),
 		{"auth/aws/config/client", object{"sts_endpoint": hook.URL, "iam_server_id_header_value": "c"}, "sts_region", "eu-west-1"},
 		{"auth/aws/config/identity", object{"iam_alias": "full_arn"}, "ec2_alias", "image_id"},
+		{"auth/aws/config/sts/x", object{"sts_role": "arn:aws:iam::123456789012:role/a", "external_id": "b"}, "external_id", "c"},
+		{"auth/aws/config/tidy/identity-accesslist", object{"safety_buffer": "1h", "disable_periodic_tidy": true}, "safety_buffer", "2h"},
 		{"auth/aws/config/certificate/x", object{"aws_public_cert": josetest.NewIssuer(t).CA(), "type": "identity"}, "type", "pkcs7"},
 		role("auth/aws/role/x", object{"auth_type": "iam", "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/a", "resolve_aws_unique_ids": false}),
 		role("auth/ldap/config", object{"url": "ldaps://127.0.0.1:1", "userdn": "dc=a", "binddn": "cn=b", "bindpass": "canary"}),
@@ -139,6 +141,9 @@ func editablePaths(w *world) (paths []string) {
 	// These exist only while the mount lacks the key that other cases need.
 	actions = append(actions, "transit/reservations/x", "pki/issuer/x/reservation", "ssh/config/reservation")
 	paths = slices.DeleteFunc(paths, func(p string) bool { return slices.Contains(actions, p) })
+	if i := slices.Index(paths, "auth/aws/config/tidy/x"); i >= 0 { // it has fixed names
+		paths[i] = "auth/aws/config/tidy/identity-accesslist"
+	}
 	return slices.Compact(slices.Sorted(slices.Values(paths)))
 }
 
