@@ -1,0 +1,124 @@
+package environments
+
+import (
+	"time"
+)
+
+// A Change is written to Path + PROJECT, which returns a Result. It takes effect completely or not at all.
+type Change struct {
+	Edits []Edit `json:"edits" limit:"8MiB" secret:"true"`
+	// Inherit has PROJECT/ENVIRONMENT, or "" to stop inheriting, by the name of an environment.
+	Inherit map[string]string `json:"inherit,omitempty" doc:"by environment: the PROJECT/ENVIRONMENT to inherit from; empty: none"`
+	// Revisions has Environment.Revision by name.
+	Revisions map[string]string `json:"revisions,omitempty" doc:"by environment: fail unless it still has this revision"`
+	Options
+}
+
+// Options are those of a Change and a Rollback.
+type Options struct {
+	DryRun bool   `json:"dry_run,omitempty" doc:"only check it, and return the differences"`
+	Values bool   `json:"values,omitempty" doc:"return the differences with their values, which counts as reading them"`
+	Reason string `json:"reason,omitempty" doc:"for the approvers, if it becomes a change request"`
+}
+
+// An Edit changes one variable. It has Value, Unset or only Comment.
+type Edit struct {
+	Environment string  `json:"environment"`
+	Name        string  `json:"name"`
+	Value       *Value  `json:"value,omitempty"`
+	Literal     bool    `json:"literal,omitempty" doc:"the value is text, even if it looks like a reference"`
+	Unset       bool    `json:"unset,omitempty"`
+	Comment     *string `json:"comment,omitempty" doc:"empty removes it"`
+	Personal    bool    `json:"personal,omitempty" doc:"set or unset the caller's personal override instead, which is always text"`
+}
+
+// A Result describes a Change or a Rollback.
+type Result struct {
+	Differences []Difference `json:"differences"`
+	// Revisions are those before the change. After a dry run, send them with the real one.
+	Revisions map[string]string `json:"revisions"`
+	Needs     string            `json:"needs,omitempty" doc:"the approvals that it needs, in words"`
+	Request   string            `json:"request,omitempty" doc:"the id of the change request; nothing has changed yet"`
+	Applied   bool              `json:"applied" doc:"false after a dry run, for a change request, and without differences"`
+	Notes     []string          `json:"notes,omitempty" doc:"what to know before applying it"`
+}
+
+// An Action says what happens to a variable.
+type Action string
+
+// The actions.
+const (
+	Added     Action = "added"
+	Changed   Action = "changed"
+	Removed   Action = "removed"
+	Commented Action = "commented" // only its comment changes
+	Inherits  Action = "inherits"  // the environment's parent changes: Name is empty, and Before and After always have the parents
+)
+
+// A Difference is the change of one variable.
+type Difference struct {
+	Environment string  `json:"environment"`
+	Name        string  `json:"name"`
+	Action      Action  `json:"action"`
+	Personal    bool    `json:"personal,omitempty"`
+	Comment     *string `json:"comment,omitempty" doc:"the new comment, if it changes"`
+	UsedBy      Uses    `json:"used_by,omitzero"`
+	// Before and After are as they are stored, without expanding references. They are absent unless values were requested, and
+	// the caller may read them.
+	Before *Value `json:"before,omitempty"`
+	After  *Value `json:"after,omitempty"`
+}
+
+// A Request is the response to a read of RequestsPath + ID, which takes values=true. The requester applies it, once it is approved, by
+// writing to RequestsPath + ID + "/apply", which returns a Result. The routes of sys/control-group list, approve, reject and withdraw it.
+type Request struct {
+	ID          string       `json:"id"`
+	Project     string       `json:"project"`
+	Differences []Difference `json:"differences"`
+	Outdated    bool         `json:"outdated" doc:"a secret that it changes has changed since, so it can no longer be applied"`
+	Notes       []string     `json:"notes,omitempty"`
+}
+
+// History is the response to a read of Name.Path + "/history". It has no values. The parameter variable selects one.
+type History struct {
+	Events []Event `json:"events" doc:"the newest first"`
+	Gone   []Gone  `json:"gone,omitempty"`
+}
+
+// An Event is one version of one of an environment's secrets, or its deletion.
+type Event struct {
+	Time        time.Time    `json:"time" doc:"a rollback to this time returns to the state just after the event"`
+	Author      string       `json:"author,omitempty"`
+	Secret      string       `json:"secret" doc:"with its mount"`
+	Version     uint64       `json:"version"`
+	Differences []Difference `json:"differences"`
+	Incomplete  bool         `json:"incomplete,omitempty" doc:"the previous version is gone, so the differences are unknown"`
+}
+
+// Gone names versions that can no longer be read.
+type Gone struct {
+	Secret   string `json:"secret" doc:"with its mount"`
+	Versions string `json:"versions" doc:"such as 4 or 1-7"`
+	Why      string `json:"why" doc:"deleted, destroyed, denied, or removed by the limit of versions"`
+}
+
+// A Rollback is written to Name.Path + "/rollback", which returns a RollbackResult.
+type Rollback struct {
+	To       time.Time `json:"to" doc:"RFC 3339"`
+	Revision string    `json:"revision,omitempty" doc:"fail unless the environment still has this revision"`
+	Partial  bool      `json:"partial,omitempty" doc:"if versions are gone, roll back the other secrets; otherwise only a dry run succeeds"`
+	Options
+}
+
+// A RollbackResult also says what a rollback leaves as it is.
+type RollbackResult struct {
+	Result
+	Kept []Kept `json:"kept,omitempty"`
+	Gone []Gone `json:"gone,omitempty"`
+}
+
+// Kept is a variable that a rollback does not change.
+type Kept struct {
+	Name string `json:"name"`
+	Why  string `json:"why"`
+}

@@ -1,0 +1,194 @@
+// Package environments has the requests and responses of sys/environments, for the server, the CLI and the web UI.
+// docs/guides/environments.md describes the behaviour, and package core/internal/workspace implements it.
+//
+// Start reading at Resolved, then at Table and Change.
+package environments
+
+import (
+	"encoding/base64"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/access/projects"
+)
+
+// The prefixes of the API paths.
+const (
+	Path           = "sys/environments/"
+	RequestsPath   = "sys/change-requests/"
+	ReferencesPath = "sys/references/"
+	OverridesPath  = "sys/overrides/"
+)
+
+// MainSecret is the secret in an environment's folder that gets new variables.
+const MainSecret = "variables"
+
+// ChangeOperation is the request_operation of a change request among the approval requests.
+const ChangeOperation = "change"
+
+// Limits.
+const (
+	MaxDepth         = 8       // references in a chain
+	MaxParents       = 4       // environments in a chain of inheritance
+	MaxValueBytes    = 1 << 20 // a value after its references are expanded
+	MaxTotalBytes    = 8 << 20 // all values of one response
+	MaxSecrets       = 1000    // in one environment
+	MaxEdits         = 2000    // in one change
+	MaxEditedSecrets = 20      // in one change
+	MaxCommentBytes  = 500
+)
+
+// A Name names an environment. Its text form is PROJECT/ENVIRONMENT.
+type Name struct{ Project, Environment string }
+
+// ParseName is the inverse of Name.String.
+func ParseName(text string) (Name, error) {
+	project, environment, _ := strings.Cut(strings.Trim(text, "/"), "/")
+	if (projects.Project{Name: project, Environments: []string{environment}}).Check() != nil {
+		return Name{}, &projects.InvalidError{Why: "an environment is named PROJECT/ENVIRONMENT, as in shop/development"}
+	}
+	return Name{project, environment}, nil
+}
+
+func (n Name) String() string { return n.Project + "/" + n.Environment }
+
+// Path returns the API path that reads the environment as Resolved, and can be watched. Below it are "/history" and "/rollback".
+func (n Name) Path() string { return Path + n.String() }
+
+// A Value is the value of a variable.
+type Value struct {
+	Text   string `json:"text" secret:"true"`
+	Base64 bool   `json:"base64,omitempty" doc:"the value is binary, and text is its base64 encoding"`
+}
+
+// Bytes returns the value as a command gets it.
+func (v Value) Bytes() ([]byte, error) {
+	if v.Base64 {
+		return base64.StdEncoding.DecodeString(v.Text)
+	}
+	return []byte(v.Text), nil
+}
+
+// Resolved is what an application gets from Name.Path: all variables, or an error. The parameter overrides=false omits the caller's
+// personal overrides.
+type Resolved struct {
+	Variables  map[string]Value `json:"variables"`
+	Overridden []string         `json:"overridden,omitempty" doc:"the variables that have the caller's personal override"`
+	Parts      []Part           `json:"parts" doc:"the secrets that were read"`
+}
+
+// A Part is a secret that an environment's variables depend on.
+type Part struct {
+	Mount   string `json:"mount"`
+	Secret  string `json:"secret"`
+	Version uint64 `json:"version"`
+}
+
+// A Table is the response to a read of Path + PROJECT: the project's variables in each environment. A problem fails only the variable or
+// environment that has it. The parameters are
+//
+//	environments   a comma-separated selection
+//	variables      a comma-separated selection
+//	values=true    also return the values. Only then do their secrets count as read.
+type Table struct {
+	Project      string        `json:"project"`
+	Mount        string        `json:"mount"`
+	Environments []Environment `json:"environments"`
+}
+
+// An Environment is one column of a Table.
+type Environment struct {
+	Name     string `json:"name"`
+	Closed   bool   `json:"closed,omitempty" doc:"the caller may not read it"`
+	Writable bool   `json:"writable" doc:"the caller may change it, perhaps after an approval"`
+	// Revision is for Change.Revisions.
+	Revision   string      `json:"revision,omitempty" doc:"changes whenever one of its own secrets does"`
+	Inherits   string      `json:"inherits,omitempty" doc:"PROJECT/ENVIRONMENT"`
+	Heirs      []string    `json:"heirs,omitempty" doc:"the environments that inherit from it, as far as the caller may read them"`
+	Protection *Protection `json:"protection,omitempty"`
+	Problems   []Problem   `json:"problems,omitempty" doc:"those that belong to no variable, such as a denied secret"`
+	Variables  []Variable  `json:"variables" doc:"by name"`
+}
+
+// Protection says who must approve the changes of an environment. It is written to, and deleted at, ProtectionPath.
+type Protection struct {
+	Approvers []string `json:"approvers" doc:"names of groups"`
+	Approvals int      `json:"approvals"`
+}
+
+// ProtectionPath returns the API path of an environment's Protection.
+func (n Name) ProtectionPath() string {
+	return "sys/projects/" + n.Project + "/protection/" + n.Environment
+}
+
+// A Variable is one cell of a Table. It describes what everyone gets; the caller's own override is apart.
+type Variable struct {
+	Name string `json:"name"`
+	// Secret is empty if the variable exists only as an override.
+	Secret    string    `json:"secret,omitempty" doc:"the secret that stores it, with its mount"`
+	Field     string    `json:"field,omitempty"`
+	Inherited string    `json:"inherited_from,omitempty" doc:"PROJECT/ENVIRONMENT"`
+	Shadows   bool      `json:"shadows,omitempty" doc:"it replaces an inherited variable"`
+	Refers    []string  `json:"references,omitempty" doc:"the fields that it refers to, as PATH#FIELD"`
+	Inactive  bool      `json:"inactive_reference,omitempty" doc:"it looks like a reference, but was written as text"`
+	Rotated   bool      `json:"rotated,omitempty" doc:"a rotator manages it"`
+	Comment   string    `json:"comment,omitempty"`
+	Author    string    `json:"author,omitempty"`
+	Changed   time.Time `json:"changed,omitzero"`
+	Empty     bool      `json:"empty,omitempty"`
+	Group     string    `json:"group,omitempty" doc:"a letter that the environments with an equal value share; empty with a problem"`
+	UsedBy    Uses      `json:"used_by,omitzero"`
+	Problem   *Problem  `json:"problem,omitempty"`
+	Personal  bool      `json:"overridden,omitempty" doc:"the caller has a personal override"`
+
+	// With values=true:
+	Value    *Value `json:"value,omitempty" doc:"with its references expanded; absent with a problem"`
+	Stored   *Value `json:"stored,omitempty" doc:"as it was written, which is what to edit"`
+	Override *Value `json:"override,omitempty"`
+}
+
+// A ProblemKind classifies a Problem.
+type ProblemKind string
+
+// The kinds of problems.
+const (
+	Denied   ProblemKind = "denied"
+	Dangling ProblemKind = "dangling"
+	Cycle    ProblemKind = "cycle"
+	TooLarge ProblemKind = "too-large" // in depth, size or number
+	Conflict ProblemKind = "conflict"  // two fields set one variable
+	Invalid  ProblemKind = "invalid"
+)
+
+// A Problem keeps an environment from being resolved.
+type Problem struct {
+	Kind    ProblemKind `json:"kind"`
+	Message string      `json:"message" doc:"the cause and the next step"`
+	Path    string      `json:"path,omitempty" doc:"if it is denied: the API path to request access to"`
+}
+
+// Uses are the variables that refer to something. A read of ReferencesPath + MOUNT/SECRET returns those of a whole secret.
+type Uses struct {
+	Uses   []Use `json:"uses,omitempty"`
+	Hidden int   `json:"hidden,omitempty" doc:"how many more there are in secrets that the caller may not read"`
+}
+
+// A Use is a variable that refers to a field.
+type Use struct {
+	Field       string `json:"field" doc:"the field that is referred to"`
+	Environment string `json:"environment" doc:"PROJECT/ENVIRONMENT"`
+	Variable    string `json:"variable"`
+}
+
+// String lists the uses in words, or returns "" if there are none.
+func (u Uses) String() string {
+	var all []string
+	for _, use := range u.Uses {
+		all = append(all, use.Variable+" in "+use.Environment)
+	}
+	if u.Hidden > 0 {
+		all = append(all, fmt.Sprintf("%d that you may not read", u.Hidden))
+	}
+	return strings.Join(all, ", ")
+}
