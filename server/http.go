@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -106,7 +107,8 @@ func (n *Node) serveHTTP() {
 		Version: n.cfg.HTTP.ReportedVersion, Door: front})
 	s := &http.Server{Handler: n.listeners.http.api}
 	if n.cfg.Page != nil && !n.cfg.HTTP.UIDisable {
-		s.Handler = n.cfg.Page.Before(s.Handler, ui.Options{Node: n, Door: front, Logger: n.logger.With("part", "ui"), CA: n.creds.Trusted})
+		s.Handler = n.cfg.Page.Before(s.Handler, ui.Options{Node: n, Door: front, Logger: n.logger.With("part", "ui"), CA: n.creds.Trusted,
+			APIAddresses: n.apiAddresses, ExternalAPICertificate: n.cfg.API.TLSCertFile != ""})
 	}
 	door.Harden(s)
 	s.RegisterOnShutdown(cancel)
@@ -124,6 +126,20 @@ func (n *Node) serveHTTP() {
 		s.TLSConfig = secure
 	}
 	go n.serveListener(s, l)
+}
+
+// apiAddresses returns the gRPC addresses of this node, and then of the others that are alive.
+func (n *Node) apiAddresses() []string {
+	all := []string{n.cfg.API.Advertise}
+	if m, err := n.membership(); err == nil { // otherwise it knows no others yet
+		for _, other := range m.members.neighbours() {
+			if other.ApiAddress != "" && !slices.Contains(all, other.ApiAddress) {
+				all = append(all, other.ApiAddress)
+			}
+		}
+	}
+	slices.Sort(all[1:])
+	return all
 }
 
 // serveListener serves on l until s is closed. Any other error is fatal for the node.

@@ -16,6 +16,9 @@ var invited = &View{
 	Templates: invitationTemplates,
 }
 
+// afterInvitation is the page to return to, by which a sign-in remembers through its MFA prompt that it came from an invitation.
+const afterInvitation = "/ui/?joined"
+
 // showInvitation keeps the invitation in a rejected form, because the link is no longer in the browser's history.
 func showInvitation(v *Visit) error {
 	i, _ := invitation.Parse(v.Form.Get("code")) // initially only the browser has it
@@ -67,6 +70,7 @@ func postInvitation(v *Visit) error {
 		return err
 	}
 	token, err := tokenOf(v, reply)
+	v.Form.Set("next", afterInvitation)
 	v.Warn("From now on you sign in with the name " + i.Name + " and your password.")
 	return v.arrive(token, true, err)
 }

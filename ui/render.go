@@ -104,6 +104,7 @@ type Shown struct {
 	Menu     []MenuItem
 	Search   string
 	Notice   string
+	Welcome  string // the login command, on the first page after an invitation
 	Warnings []string
 	Problem  *Problem
 	Main     template.HTML
@@ -167,6 +168,9 @@ func (v *Visit) render(status int, name, title string, data any) error {
 	if v.session != nil {
 		s.Who, s.Menu, s.Search = v.session.Who, v.menu(), v.Query("q")
 		s.Notice, v.session.Notice = strings.TrimSpace(v.session.Notice), ""
+		if v.session.Joined {
+			s.Welcome, v.session.Joined = v.LoginCommand(), false
+		}
 	}
 	var main, whole bytes.Buffer
 	if err := v.h.templates().ExecuteTemplate(&main, name, s); err != nil {

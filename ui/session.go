@@ -20,6 +20,7 @@ const (
 	idleTimeout   = 15 * time.Minute
 	maxSessionAge = 12 * time.Hour
 	maxNotice     = 600 // bytes; a cookie is limited to 4,096
+	maxOrigin     = 300
 )
 
 // A session is the content of the cookie. It is encrypted with a cluster key, so every unsealed node can read it and the browser
@@ -33,7 +34,9 @@ type session struct {
 	Who    string // display name
 	Forms  string // CSRF token; see fieldToken
 	Seen   time.Time
+	Origin string     `json:",omitempty"` // at which the browser signed in
 	Notice string     `json:",omitempty"` // flash message for the next page
+	Joined bool       `json:",omitempty"` // the user has accepted an invitation, and the next page shows the login command
 	Menu   *menuState `json:",omitempty"`
 }
 
@@ -156,6 +159,7 @@ func (v *Visit) ReadOwnToken(out any) error {
 // begin starts a session for a token.
 func (v *Visit) begin(token string, own bool) error {
 	v.session = &session{Token: token, Own: own, Forms: rand.Text()}
+	v.session.Origin = clip(v.Origin(), maxOrigin)
 	var self struct {
 		Name string `json:"identity"`
 	}

@@ -105,6 +105,9 @@ func (v *Visit) arrive(token string, own bool, err error) error {
 		return err
 	}
 	page := v.signInForm()
+	if page.Next == afterInvitation {
+		page.Next, v.session.Joined = "/ui/", true
+	}
 	if len(page.Kept) == 0 {
 		return v.Redirect(page.Next, "")
 	}

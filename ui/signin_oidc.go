@@ -17,7 +17,7 @@ const returnPath = "/ui/sign-in/oidc"
 
 // An oidcFlow is a pending OIDC sign-in, kept in a separate cookie. Completing the login requires its nonce, which prevents login
 // CSRF: sending someone the callback URL does not sign them in.
-type oidcFlow struct{ Mount, Nonce, Next string }
+type oidcFlow struct{ Mount, Nonce, Next, Origin string }
 
 const oidcFlowSeconds = 15 * 60
 
@@ -30,6 +30,7 @@ func (v *Visit) oidcFlowCookie(value string, maxAge int) *http.Cookie {
 // content security policy, which also applies to redirects after a form.
 func redirectToProvider(v *Visit) error {
 	t := oidcFlow{Mount: "auth/" + strings.TrimPrefix(strings.Trim(v.Form.Get("provider"), "/"), "auth/"), Nonce: rand.Text(), Next: v.signInForm().Next}
+	t.Origin = clip(v.Origin(), maxOrigin)
 	if len(t.Next) > 2048 { // a cookie is limited to 4,096 bytes
 		t.Next = "/ui/"
 	}
@@ -111,6 +112,7 @@ func returnFromProvider(v *Visit) error {
 	if err := v.enter(string(reply.Auth.Text), true); err != nil {
 		return err
 	}
+	v.session.Origin = t.Origin
 	if err := v.keepSession(); err != nil {
 		return err
 	}

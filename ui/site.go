@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/access/devicelogin"
 	"github.com/conclave-secrets/conclave/transport"
 	"github.com/conclave-secrets/conclave/transport/door"
 )
@@ -96,6 +97,10 @@ type Options struct {
 	Logger *slog.Logger
 	Now    func() time.Time // defaults to time.Now
 	CA     func() []byte    // returns the cluster's CA certificates in PEM; optional
+	// APIAddresses returns the gRPC addresses of the live nodes, this node's first. It is optional.
+	APIAddresses func() []string
+	// ExternalAPICertificate means that the gRPC listener's certificate is not from the cluster's CA.
+	ExternalAPICertificate bool
 }
 
 // policy is the content security policy: only same-origin resources, and no inline scripts.
@@ -115,6 +120,7 @@ func (s *Site) Before(api http.Handler, o Options) http.Handler {
 	h := &handler{o, s}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ui/static/{name}", serveStatic)
+	mux.HandleFunc("GET "+devicelogin.SitePath, h.serveSite)
 	mux.Handle("/ui/", h.serve(&View{}, Page{Get: unknownAddress}))
 	for _, view := range s.views {
 		for _, page := range view.Pages {

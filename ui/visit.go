@@ -66,6 +66,9 @@ func (v *Visit) Origin() string {
 	if origin := v.r.Header.Get("Origin"); origin != "" && origin != "null" { // also correct behind proxies
 		return origin
 	}
+	if v.session != nil && v.session.Origin != "" { // browsers send the header only with forms
+		return v.session.Origin
+	}
 	return "https://" + v.r.Host
 }
 

@@ -59,10 +59,9 @@ func peopleHash(v *ui.Visit) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.TrimSpace(textfile.Lines(v.Form.Get("people"))))))
 }
 
-// invitationSite has no hash of the CA, because a browser does not need it.
 func invitationSite(v *ui.Visit) (users.Site, error) {
 	status, err := v.Node().Status(v.Context())
-	return users.Site{Origin: v.Origin(), Addresses: []string{status.GetLeaderApiAddress()}}, err
+	return users.Site{Origin: v.Origin(), Addresses: []string{status.GetLeaderApiAddress()}, Authority: v.InvitationCA()}, err
 }
 
 func inviteUsers(v *ui.Visit) (err error) {
