@@ -13,8 +13,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 )
 
-// hasBrowser reports whether a browser started by this process would be visible to the user.
-func (s Streams) hasBrowser() bool {
+// HasBrowser reports whether a browser started by this process would be visible to the user.
+func (s Streams) HasBrowser() bool {
 	set := func(name string) bool { value, _ := s.Env(name); return value != "" }
 	desktop := runtime.GOOS == "darwin" || runtime.GOOS == "windows"
 	return set("BROWSER") || set("DISPLAY") || set("WAYLAND_DISPLAY") || desktop && !set("SSH_CONNECTION")

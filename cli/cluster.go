@@ -32,8 +32,26 @@ func (inv *Invocation) named() []string {
 	return inv.Addresses
 }
 
-// kept returns the cluster of the last login, if that applies.
+// namedURL returns the web UI's URL if that is given instead of addresses. Commands for one node take none, because a URL may stand
+// for any node.
+func (inv *Invocation) namedURL() string {
+	if named := inv.named(); len(named) == 1 && IsURL(named[0]) && !inv.operates {
+		return named[0]
+	}
+	return ""
+}
+
+// namedCAFile returns the CA file from the flag or the environment.
+func (inv *Invocation) namedCAFile() string {
+	fromEnv, _ := inv.Env("CONCLAVE_CACERT")
+	return cmp.Or(inv.CaCert, fromEnv)
+}
+
+// kept returns the cluster of the given URL, or that of the last login if it applies.
 func (inv *Invocation) kept() (tokenfile.Cluster, error) {
+	if link := inv.namedURL(); link != "" {
+		return inv.clusterAt(link)
+	}
 	if inv.operates || len(inv.named()) > 0 || inv.TokenSource() != "" || inv.LogsInItself() {
 		return tokenfile.Cluster{}, nil
 	}
@@ -43,7 +61,7 @@ func (inv *Invocation) kept() (tokenfile.Cluster, error) {
 // Nodes returns the addresses of the cluster.
 func (inv *Invocation) Nodes() []string {
 	kept, _ := inv.kept() // ConnectBy reports it
-	for _, addresses := range [][]string{inv.named(), kept.Addresses} {
+	for _, addresses := range [][]string{kept.Addresses, inv.named()} {
 		if len(addresses) > 0 {
 			return addresses
 		}
@@ -53,15 +71,18 @@ func (inv *Invocation) Nodes() []string {
 
 // CAFile returns the file with the cluster's CA certificate, or "" for the system's CAs.
 func (inv *Invocation) CAFile() string {
-	fromEnv, _ := inv.Env("CONCLAVE_CACERT")
 	kept, _ := inv.kept() // ConnectBy reports it
-	return cmp.Or(inv.CaCert, fromEnv, kept.CAFile)
+	if inv.namedURL() != "" {
+		return kept.CAFile // the named file may be only for the web UI
+	}
+	return cmp.Or(inv.namedCAFile(), kept.CAFile)
 }
 
 // KeepCluster records this command's cluster for later commands. If the cluster has changed, it first removes the stored token,
 // which they would otherwise send to the new one.
 func (inv *Invocation) KeepCluster() (err error) {
-	c, file := tokenfile.Cluster{Addresses: inv.Nodes(), CAFile: inv.CAFile()}, tokenfile.Beside(inv.Env, tokenfile.ClusterFile)
+	kept, _ := inv.kept() // ConnectBy has reported it
+	c, file := tokenfile.Cluster{Addresses: inv.Nodes(), CAFile: inv.CAFile(), URL: kept.URL}, tokenfile.Beside(inv.Env, tokenfile.ClusterFile)
 	if file == "" {
 		return errNoHome
 	}
@@ -90,7 +111,8 @@ func (inv *Invocation) KeepCluster() (err error) {
 func PageOrigin(ctx context.Context, inv *Invocation, c *client.Client, given string) (string, error) {
 	const hint = "Set the URL of the web UI with --url, such as https://secrets.example.com:8200."
 	fromEnv, _ := inv.Env("CONCLAVE_UI")
-	origin := cmp.Or(given, fromEnv)
+	kept, _ := inv.kept() // ConnectBy has reported it
+	origin := cmp.Or(given, fromEnv, kept.URL)
 	told := origin != ""
 	if !told {
 		status, err := c.Status(ctx)

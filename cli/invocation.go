@@ -47,14 +47,15 @@ type Invocation struct {
 	Mount       string // of the kv commands
 	OwnLogin    OwnLogin
 	// AdjustTLS, if set, changes the TLS settings that the flags select.
-	AdjustTLS func(*tls.Config)
-	lost      string // the hint if the output cannot be written; "": the default
+	AdjustTLS  func(*tls.Config)
+	discovered *discovered // nil: the address is no URL, or has not been needed yet
+	lost       string      // the hint if the output cannot be written; "": the default
 }
 
 // AddGlobalFlags adds the flags that every command has, and their validation.
 func (inv *Invocation) AddGlobalFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
-	f.StringSliceVar(&inv.Addresses, "address", nil, "gRPC `HOST:PORT` of nodes, repeatable or comma-separated; operator init, "+
+	f.StringSliceVar(&inv.Addresses, "address", nil, "gRPC `HOST:PORT` of nodes, repeatable or comma-separated, or the web UI's URL; operator init, "+
 		"unseal, seal and status use only the first (env CONCLAVE_ADDR; default: those of the last login, otherwise, "+
 		"and always for operator commands, "+defaultAddress+")")
 	f.StringVar(&inv.CaCert, "cacert", "", "PEM `FILE` with the cluster's CA certificate: ca.pem in a node's data directory (env CONCLAVE_CACERT)")
@@ -192,7 +193,9 @@ func (inv *Invocation) ConnectBy(addresses []string, identify func(*client.Confi
 	if err != nil {
 		return nil, err
 	}
-	if _, err := inv.kept(); err != nil {
+	if _, err := inv.kept(); err != nil && inv.namedURL() != "" {
+		return nil, err
+	} else if err != nil {
 		return nil, exit.Fail(exit.Usage, err, "Remove that file, or log in again with --address.")
 	}
 	cfg := client.Config{

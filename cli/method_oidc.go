@@ -43,7 +43,7 @@ func loginWithOIDC(ctx context.Context, inv *Invocation, c *client.Client, mount
 	if mode != "" && mode != "client" && mode != "device" {
 		return nil, exit.UsageError("Use client for a browser on this machine, or device for a device code.", "unknown callbackmode %q", mode)
 	}
-	if mode == "" && !inv.hasBrowser() {
+	if mode == "" && !inv.HasBrowser() {
 		mode = "device"
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, signInTime, errSignInTimeout)
@@ -146,7 +146,7 @@ func (l oidcLogin) await(ctx context.Context, listener net.Listener, address str
 		_ = server.Shutdown(short) // this only gives the browser time to load its page
 	}()
 	fmt.Fprintf(l.inv.Err, "Sign in at this address:\n\n    %s\n\n", show.Printable(address))
-	if l.inv.hasBrowser() {
+	if l.inv.HasBrowser() {
 		if err := l.inv.Browse(address); err != nil {
 			show.Tell(l.inv.Err, "warning", "Open the URL yourself; the browser failed to start: "+err.Error())
 		}

@@ -18,7 +18,7 @@ import (
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	m := manifest.Join(clusterFeature(), backupFeature(), mountFeature(), policyFeature(), tokenFeature(), identityFeature(), quotaFeature(),
 		auditFeature(), insightFeature(), ruleFeature(), alertFeature(), incidentFeature(), approvalFeature(), partnerFeature(), connectionFeature(),
-		syncFeature(), reviewFeature())
+		deviceLoginFeature(), syncFeature(), reviewFeature())
 	m.Shortcuts = shortcuts()
 	return m
 }
@@ -136,6 +136,21 @@ func tokenFeature() manifest.Manifest {
 		Paths: []manifest.Path{
 			{Name: "the tokens of an auth method", OnMove: manifest.Follows, OnDisable: manifest.Revoked},
 		},
+	}
+}
+
+// deviceLoginFeature issues no token: it hands over the approver's.
+func deviceLoginFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name: "logins through a browser",
+		Credentials: []manifest.Credential{
+			{Name: "device code", Routes: []string{"device-login/start"},
+				Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByCore, Storage: manifest.NotStored},
+		},
+		Data:   []manifest.Data{manifest.In("logins that wait for a browser", manifest.External, deviceLoginDir)},
+		Routes: manifest.Routes{manifest.Issues: {"device-login/start"}, manifest.Other: {"device-login"}},
+		Jobs:   []manifest.Job{},
+		Paths:  []manifest.Path{},
 	}
 }
 

@@ -35,7 +35,7 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 		oversight.Routes(), incidents.Routes(), reviews.Routes(),
 		approvalroutes.Routes(), partnerroutes.Routes(),
 		alertroutes.Routes(), readonly.Routes(),
-		controlRoutes(), projectRoutes(), invitationRoutes(),
+		controlRoutes(), projectRoutes(), invitationRoutes(), deviceLoginRoutes(),
 		connection.Routes(usersOfConnection), secretsync.Routes(),
 	} {
 		all = append(all, table...)

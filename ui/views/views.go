@@ -45,6 +45,7 @@ func Site() *ui.Site {
 		clusterView,
 		share,
 		own,
+		device,
 		engines,
 	)
 }

@@ -5,11 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,8 +15,6 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
-	"github.com/conclave-secrets/conclave/internal/command/outfile"
-	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 )
 
 // AcceptCommand is "conclave accept".
@@ -77,13 +71,8 @@ func trust(ctx context.Context, inv *cli.Invocation, i invitation.Invitation) er
 		return exit.Fail(exit.Denied, errors.New("the node at this address does not belong to the cluster that invited you, so nothing was sent to it"),
 			"Tell the person who invited you. If the cluster's CA was rotated, ask for a new link.")
 	}
-	if inv.CaCert = tokenfile.Beside(inv.Env, fmt.Sprintf("ca-%x.pem", i.Authority[:6])); inv.CaCert == "" {
-		return exit.UsageError("Set CONCLAVE_HOME.", "there is no home directory in which to store the cluster's CA certificate")
-	}
-	if err := os.MkdirAll(filepath.Dir(inv.CaCert), 0o700); err != nil {
-		return err
-	}
-	return outfile.Write(inv.CaCert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: found.Raw}))
+	inv.CaCert, err = inv.StoreCA(found.Raw)
+	return err
 }
 
 // newPassword prompts twice on a terminal, because the input is hidden.

@@ -15,6 +15,7 @@ import (
 type Cluster struct {
 	Addresses []string `json:"addresses"`
 	CAFile    string   `json:"ca_file,omitempty"`
+	URL       string   `json:"url,omitempty"` // origin of the web UI, if the login named it
 }
 
 // Beside returns the path of a file in the token's directory, or "" if there is no home directory.

@@ -23,7 +23,8 @@ import (
 
 type loginFlags struct {
 	method, mount, field, code string
-	noStore                    bool
+	noStore, noBrowser         bool
+	caHash                     *string // nil: not given
 }
 
 // ldapTimeout lets a bind wait for a push notification. The first node gets half of it, which is as long as it serves a request;
@@ -32,32 +33,64 @@ const ldapTimeout = 2 * time.Minute
 
 // Command is "conclave login".
 func Command(inv *cli.Invocation) *cobra.Command {
-	var o loginFlags
+	var (
+		o      loginFlags
+		caHash string
+	)
 	cmd := &cobra.Command{
-		Use:   "login [METHOD] [NAME=VALUE...]",
+		Use:   "login [URL] [METHOD] [NAME=VALUE...]",
 		Short: "Log in, and store the token for later commands",
 		Long: `Log in, and store the token for later commands in $CONCLAVE_HOME/token or
 ~/.config/conclave/token, which only you can read. Those commands use the same cluster.
+
+With the URL of any page of the web UI, the command finds the nodes and their CA, and
+you approve the login in a browser: on this machine, or with a code on another device.
+If this machine does not trust the web UI's certificate, the CA must match --ca-hash, or
+you confirm its fingerprint. The page /ui/device shows both. A METHOD after the URL
+replaces the browser.
 
 Auth methods and their arguments:
 ` + methodsHelp() + `
 The password, secret id, JWT or token is read from a hidden prompt, from
 standard input, or from a file: password=@FILE, secret_id=@FILE, jwt=@FILE,
 token=@FILE. It is never accepted as an argument.`,
-		Example: `  conclave login
+		Example: `  conclave login https://secrets.example.com
+  conclave login https://secrets.example.com --no-browser
+  conclave login
   conclave login userpass alice
   conclave login --method userpass username=alice
   conclave login --method approle role_id=@role-id secret_id=@secret-id
   conclave login --method jwt --path ci role=deploy jwt=@token.jwt --no-store --field token`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !cli.Changed(cmd, "method") {
-				o.method, args = cli.MethodFirst(o.method, args)
+			direct := func() error {
+				if !cli.Changed(cmd, "method") {
+					o.method, args = cli.MethodFirst(o.method, args)
+				}
+				if o.method == "ldap" && !cli.Changed(cmd, "timeout") {
+					inv.Timeout = ldapTimeout
+				}
+				return login(inv, o, cli.NameFirst(o.method, args))
 			}
-			if o.method == "ldap" && !cli.Changed(cmd, "timeout") {
-				inv.Timeout = ldapTimeout
+			if cli.Changed(cmd, "ca-hash") {
+				o.caHash = &caHash
 			}
-			return login(inv, o, cli.NameFirst(o.method, args))
+			link := ""
+			if len(args) > 0 && cli.IsURL(args[0]) {
+				link, args = args[0], args[1:]
+			}
+			browser := link != "" && len(args) == 0 && !cli.Changed(cmd, "method")
+			switch {
+			case link == "" && o.caHash != nil, !browser && o.noBrowser:
+				return exit.UsageError("Write 'conclave login URL'.", "--ca-hash needs the web UI's URL, and --no-browser needs it without a method")
+			case browser && (o.mount != "" || o.code != ""):
+				return exit.UsageError("Enter them in the browser, or write 'conclave login URL METHOD'.", "a mount or an MFA code needs an auth method")
+			case link == "":
+				return direct()
+			case browser:
+				return loginAt(cmd.Context(), inv, o, link, nil)
+			}
+			return loginAt(cmd.Context(), inv, o, link, direct)
 		},
 	}
 	var names []string
@@ -68,6 +101,8 @@ token=@FILE. It is never accepted as an argument.`,
 	cmd.Flags().StringVar(&o.mount, "path", "", "`MOUNT` of the auth method below auth/ (default: its name)")
 	cmd.Flags().StringVar(&o.field, "field", "", "print only the raw value of the field `NAME`")
 	cmd.Flags().BoolVar(&o.noStore, "no-store", false, "print the token instead of storing it")
+	cmd.Flags().StringVar(&caHash, "ca-hash", "", "with a URL: the `HASH` that the cluster's CA must have, as the web UI shows it")
+	cmd.Flags().BoolVar(&o.noBrowser, "no-browser", false, "with a URL: show a code to enter on another device, instead of opening a browser")
 	cli.CodeFlag(cmd, &o.code)
 	cli.Complete(cmd, "method", names...)
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
