@@ -20,7 +20,7 @@ func TestLoginCommandHasTheBrowsersAddress(t *testing.T) {
 	hash := fmt.Sprintf(" --ca-hash sha256:%x", sha256.Sum256([]byte("ca")))
 	for origin, want := range map[string]string{
 		"https://secrets.example.com": "https://secrets.example.com" + hash,
-		"https://[::1]:8200":          "'https://[::1]:8200'" + hash,
+		"https://[::1]:8200":          `"https://[::1]:8200"` + hash,
 		"http://127.0.0.1:8280":       "http://127.0.0.1:8280",
 		"":                            "https://upstream" + hash,
 	} {

@@ -117,7 +117,8 @@ const ownTemplates = `
 {{define "own"}}
 <div class="narrow">
 <h1>Your account</h1>
-<p>You are signed in as {{text .Who}}, with the policies {{range $i, $p := .Data.Policies}}{{if $i}}, {{end}}{{text $p}}{{end}}.</p>
+<p>You are signed in as {{text .Who}}, with the policies {{range $i, $p := .Data.Policies}}{{if $i}}, {{end}}{{text $p}}{{end}}.
+  To use the CLI, <a href="/ui/device">log in a terminal</a>.</p>
 {{range .Data.Factors}}{{$method := .ID}}{{$has := or .Codes .Passkeys}}
 <div class="card">
   <h2>Second factor{{if gt (len $.Data.Factors) 1}}: {{text .Name}}{{end}}</h2>
