@@ -247,16 +247,21 @@ func (a *approvalState) consume(t *tx, p *plan, r *approvals.Request, approvers 
 		if err != nil {
 			return answer, err
 		}
-		by := strings.Join(approvers.Names(), ", ")
-		used, err := engine.MarshalJSON(map[string]string{"approval": r.ID, "request_path": r.Path, "approved_by": by})
-		event := events.OfApproval(auditevent.ApprovalUse, r)
-		event.Approved = approvers.Names()
-		t.trail.approval = []audit.Entry{{Operation: "update", Path: mounts.SystemPath + ApprovalsPath + "use", Mount: mounts.SystemPath, MountType: "system",
-			Events: []auditevent.Event{event},
-			Reason: "approved by " + by, Request: audit.Data{JSON: used, Clear: []string{"approval", "request_path", "approved_by"}}}}
-		t.Dated = true // the batch has an operation, but must still be decided on a current view
-		return answer, cmp.Or(err, approvals.End(&t.Tx, r))
+		return answer, t.useApprovals(r, approvers)
 	}
+}
+
+// useApprovals stages the end of an approval request, and records its approvers.
+func (t *tx) useApprovals(r *approvals.Request, approvers approvals.Approvers) error {
+	by := strings.Join(approvers.Names(), ", ")
+	used, err := engine.MarshalJSON(map[string]string{"approval": r.ID, "request_path": r.Path, "approved_by": by})
+	event := events.OfApproval(auditevent.ApprovalUse, r)
+	event.Approved = approvers.Names()
+	t.trail.approval = []audit.Entry{{Operation: "update", Path: mounts.SystemPath + ApprovalsPath + "use", Mount: mounts.SystemPath, MountType: "system",
+		Events: []auditevent.Event{event},
+		Reason: "approved by " + by, Request: audit.Data{JSON: used, Clear: []string{"approval", "request_path", "approved_by"}}}}
+	t.Dated = true // the batch has an operation, but must still be decided on a current view
+	return cmp.Or(err, approvals.End(&t.Tx, r))
 }
 
 // holdWrapped stages an approval request, and responds with the wrapping token that executes it later.

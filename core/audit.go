@@ -61,6 +61,7 @@ type auditTrail struct {
 	header    func(name string) []string // the request's headers; see Caller
 	also      []audit.Entry              // additional records, set by the last run of the handler
 	approval  []audit.Entry              // an additional record if the request consumed approvals
+	parts     []audit.Entry              // the records of its parts
 	eventTrail
 }
 
@@ -95,13 +96,18 @@ func newAuditTrail(recorder Recorder, r *request) *auditTrail {
 	a.header = r.caller.Header
 	a.batcher, _ = recorder.(batchingRecorder)
 	a.enter()
+	a.describe(r)
+	return a
+}
+
+// describe records what a request has sent.
+func (a *auditTrail) describe(r *request) {
 	a.entry.Operation, a.entry.Reason, a.entry.RequestID = r.name, r.caller.Reason, r.id
 	if r.caller.Address.IsValid() {
 		a.entry.Remote = r.caller.Address.String()
 	}
 	a.entry.Consistency = consistencyName(r.read)
 	a.entry.Request.JSON, a.entry.Request.Message, a.entry.Request.Omit = r.body, r.message, requestOptions
-	return a
 }
 
 // Fields of typed messages that a record omits, because it has them elsewhere or does not need them.
@@ -265,7 +271,7 @@ func (a *auditTrail) response(ctx context.Context, value any, refusal *Error) er
 	if refusal == nil {
 		also = slices.Concat(a.also, a.approval, also)
 	}
-	if err := a.recordAlso(context.WithoutCancel(ctx), also); err != nil {
+	if err := a.recordAlso(context.WithoutCancel(ctx), slices.Concat(a.parts, also)); err != nil {
 		return err
 	}
 	return a.append(context.WithoutCancel(ctx))

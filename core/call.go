@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"reflect"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/policy"
 	"github.com/conclave-secrets/conclave/scan/match/kept"
@@ -53,6 +55,14 @@ func WithExists[Req any](r engine.Route, exists func(*Call, *Req) (bool, error))
 	return engine.WithExists(r, func(c *engine.Call, req *Req) (bool, error) {
 		return exists(callOf(c), req)
 	})
+}
+
+// References is manifest.Path.Moved for core's own backends.
+func References(find func(*Call, *manifest.Change) (*[]manifest.Reference, error)) func(*engine.Call, manifest.Change) ([]manifest.Reference, error) {
+	return func(c *engine.Call, change manifest.Change) ([]manifest.Reference, error) {
+		all, err := find(callOf(c), &change)
+		return *cmp.Or(all, new([]manifest.Reference)), err
+	}
 }
 
 // WithMethod is engine.WithMethod for core's own backends.

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/inquiry"
 	"github.com/conclave-secrets/conclave/core/internal/handover"
+	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
@@ -139,6 +140,7 @@ type request struct {
 	approval  approvalState
 	onReport  func() // set by do for a watch; counts a reported change as a use
 	access    accessEvent
+	parts     partState
 }
 
 // plan is a request routed on one view.
@@ -211,9 +213,12 @@ func (p *Pipeline) do(ctx context.Context, r *request) (any, error) {
 	r.anonymousCall.end(refusal)
 	var use usage.Sight
 	counts := p.describeAccess(&use, r, value, refusal)
+	done := r.parts.settle(refusal)
+	account.parts = partEntries(done)
 	if err := account.response(ctx, value, refusal); err != nil {
 		return nil, r.explain(err)
 	}
+	p.recordParts(ctx, keys, done)
 	if counts {
 		p.recordUse(ctx, keys, r, &use)
 	}
@@ -388,7 +393,7 @@ func (t *tx) admit(r *request) (*plan, error) {
 // routeAndIdentify routes the request and identifies the caller. If the route was found, it returns the plan even with an
 // error.
 func (t *tx) routeAndIdentify(r *request) (*plan, error) {
-	t.Caller = r.caller
+	t.Caller, t.running, r.parts.done = r.caller, r, nil
 	plan, err := r.route(t)
 	if err != nil {
 		return nil, err
@@ -434,13 +439,13 @@ func (t *tx) authorize(r *request, plan *plan) error {
 	t.asked = plan
 	d := t.decide(plan)
 	if plan.filtered && (d.Why == policy.NoRule || d.Why == policy.CapabilityMissing || d.Why == policy.FactorRequired && neededForMFA(plan)) &&
-		t.Tokens.Who.ACL.MayAny(plan.mount.Path) {
+		(t.Tokens.Who.ACL.MayAny(plan.mount.Path) || parts.IsComposite(plan.input)) {
 		d = policy.Decision{Allowed: true, Why: policy.Granted}
 	}
 	var err error
 	why := ""
-	if plan.shortcuts != nil && plan.missed == nil && (d.Allowed || d.Why == policy.ApprovalRequired) {
-		if err := t.findObstacles(plan); err != nil {
+	if plan.missed == nil && (d.Allowed || d.Why == policy.ApprovalRequired) {
+		if err := cmp.Or(t.findObstacles(plan), t.findProtection(plan)); err != nil {
 			return err
 		}
 		if plan.obstacles != nil {
@@ -523,7 +528,10 @@ func (a *attempt) evaluate(t *tx, r *request, recordLease fsm.Key, look bool) (e
 	defer r.access.noteLeft(&t.Tokens)
 	t.trail.staged, t.trail.login = nil, nil
 	if r.idempotency != nil {
-		return a.runIdempotent(t, r, recordLease, look)
+		if err = a.runIdempotent(t, r, recordLease, look); a.replay {
+			r.parts.done = nil
+		}
+		return err
 	}
 	a.reply, err = t.run(r)
 	return err

@@ -38,7 +38,8 @@ type shortcut struct {
 // An obstacle is an operation of a shortcut that the caller's policies do not allow, at least without approvals.
 type obstacle struct {
 	policy.Request
-	why string // for the caller
+	why string      // for the caller
+	acl *policy.ACL // decides it
 }
 
 // shortcutsOf resolves the shortcuts of a routed request.
@@ -55,6 +56,9 @@ func shortcutsOf(p *plan, call *engine.Call) (all []shortcut, _ error) {
 
 // findObstacles sets the obstacles of a request that its own rule allows.
 func (t *tx) findObstacles(p *plan) error {
+	if p.shortcuts == nil {
+		return nil
+	}
 	all, err := p.shortcuts()
 	if err != nil {
 		return err
@@ -77,10 +81,26 @@ func (t *tx) findObstacles(p *plan) error {
 					}
 				}
 				if applies, hint := g.applies(s, r, d); applies {
-					p.obstacles = append(p.obstacles, obstacle{r, "this request amounts to " + r.Capability.String() + " on " + s.absolute(o.Path) + hint})
+					p.obstacles = append(p.obstacles, obstacle{r, "this request amounts to " + r.Capability.String() + " on " + s.absolute(o.Path) + hint,
+						t.Tokens.Who.ACL})
 				}
 			}
 		}
+	}
+	return nil
+}
+
+// findProtection adds the approvals that a write needs in a protected environment.
+func (t *tx) findProtection(p *plan) error {
+	if p.mount == nil || !p.mount.Manifest.Versioned || !p.match.Route.Writes || t.Tokens.Who.Root() {
+		return nil
+	}
+	acl, err := t.Rights.Protection()
+	if err != nil {
+		return err
+	}
+	if r := (policy.Request{Path: rights.Canonical(p.mount, p.access.Path), Capability: p.access.Capability}); acl.Decide(r).Why == policy.ApprovalRequired {
+		p.obstacles = append(p.obstacles, obstacle{r, "the environment is protected", acl})
 	}
 	return nil
 }
@@ -263,7 +283,7 @@ func (t *tx) decideAll(p *plan) (d policy.Decision, why string) {
 	d = t.decide(p)
 	for _, o := range p.obstacles {
 		o.Approved = p.access.Approved
-		if other := t.Tokens.Who.ACL.Decide(o.Request); !other.Allowed && (d.Allowed || d.Why == policy.ApprovalRequired) {
+		if other := o.acl.Decide(o.Request); !other.Allowed && (d.Allowed || d.Why == policy.ApprovalRequired) {
 			d, why = other, o.why
 		}
 	}

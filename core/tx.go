@@ -46,6 +46,7 @@ type tx struct {
 	unanswered engine.Answers // for a transaction that is never rerun
 	revoked    fsm.Revision   // the last change that mounted.RevocationState has reported, so that a new watch does not miss it
 	asked      *plan          // the plan that the policies evaluated; nil: none yet
+	running    *request       // nil outside of a request
 	limited    string         // see limitedIdentity
 
 	// Caches of blinded names and secret heads. Handlers look up the same few repeatedly, and a view never changes.

@@ -38,6 +38,8 @@ type accessTable struct {
 	lists    memo.Map[string, accessList]     // by the sorted policy names and, with templates, by identity
 	parsed   memo.Map[string, *policy.Policy] // by name, so that the lists share their rules
 	projects atomic.Pointer[[]projects.Project]
+	// protection is the result of Tx.Protection.
+	protection atomic.Pointer[policy.ACL]
 }
 
 // accessList is either a compiled ACL, or a set of templated policies, which must be compiled for each identity.

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
+	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
@@ -245,7 +246,7 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 		if err := r.begin(c, &s.Progress, scope.Keys); err != nil {
 			return nil, err
 		}
-		return nil, cmp.Or(revoke.Suspend(&c.Leases, s.Target), scope.Remember(c.Tokens.Tx, true))
+		return nil, cmp.Or(revoke.Suspend(&c.Leases, s.Target), scope.Remember(c.Tokens.Tx, true), workspace.RemoveOverrides(c, s.entities))
 	}
 	if off, err := c.Tokens.Off.Any(s.Target.Keys[:1]); err != nil || !off { // an administrator has lifted it meanwhile
 		s.Progress = revoke.Progress{Target: s.Target}

@@ -45,17 +45,9 @@ func projectRoutes() []engine.Route {
 	}
 }
 
-// seesProject reports whether the caller has one of a project's roles, or an explicit permission to read it.
-func seesProject(c *core.Call, name string) bool {
-	return c.MayAt("sys/projects/"+name, engine.VerbRead) || slices.ContainsFunc(c.Tokens.Who.Token.AllPolicies(), func(policy string) bool {
-		role, ok := projects.RoleOf(policy)
-		return ok && role.Project == name
-	})
-}
-
 func listProjects(c *core.Call, _ *struct{}) (*projectList, error) {
 	all, err := c.Rights.Projects()
-	return &projectList{slices.DeleteFunc(append([]projects.Project{}, all...), func(p projects.Project) bool { return !seesProject(c, p.Name) })}, err
+	return &projectList{slices.DeleteFunc(append([]projects.Project{}, all...), func(p projects.Project) bool { return !roster.SeesProject(c, p.Name) })}, err
 }
 
 func (r projectName) members(c *core.Call) ([]projects.Assignment, error) {
@@ -67,7 +59,7 @@ func (r projectName) members(c *core.Call) ([]projects.Assignment, error) {
 }
 
 func readProject(c *core.Call, r *projectName) (*projects.Details, error) {
-	if !seesProject(c, r.Name) {
+	if !roster.SeesProject(c, r.Name) {
 		return nil, &engine.DeniedError{Why: "permission denied: you have no role in a project of this name"}
 	}
 	p, exists, err := c.Rights.Project(r.Name)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/manifest/rotations"
 )
@@ -34,6 +35,8 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 			manifest.In("settings", manifest.Content, configPath...),
 			manifest.In("limits of secrets", manifest.Content, ownSegment, "limit"),
 			manifest.In("the ages of credentials", manifest.Content, ownSegment, "fingerprints"),
+			manifest.In("the comments, references and parents of environments", manifest.Content, kvapi.NotesDir...),
+			{Name: "the index of references", Class: manifest.External, Dir: kvapi.UsesDir, Cumulative: true},
 		},
 		Routes: manifest.Routes{
 			manifest.ReadsSecret:                 {"read data"},

@@ -254,6 +254,7 @@ func rotatedSecrets(now, snapshot engine.Tx, visit func(engine.Path)) error {
 		if err == nil && !v.Deleted && !v.Destroyed {
 			visit(p)
 			visit(fingerprintPath(p))
+			visit(kvapi.NotesPath(p))
 		}
 	}
 	return nil

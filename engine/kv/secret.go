@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -247,6 +248,9 @@ func (e *Engine) purge(tx engine.Tx, p engine.Path) error {
 		return err
 	}
 	if err := deleteLimit(tx, p, c); err != nil {
+		return err
+	}
+	if err := tx.DeleteRecord(kvapi.NotesPath(p)); err != nil {
 		return err
 	}
 	if storesFingerprints(tx) {

@@ -102,3 +102,11 @@ func adminText(c *core.Call, name string, with ...projects.Project) (string, err
 
 // IsAdmin reports whether a token has the role admin.
 func IsAdmin(t *tokens.Token) bool { return slices.Contains(t.AllPolicies(), projects.AdminPolicy) }
+
+// SeesProject reports whether the caller has one of a project's roles, or an explicit permission to read it.
+func SeesProject(c *core.Call, name string) bool {
+	return c.MayAt("sys/projects/"+name, engine.VerbRead) || slices.ContainsFunc(c.Tokens.Who.Token.AllPolicies(), func(policy string) bool {
+		role, ok := projects.RoleOf(policy)
+		return ok && role.Project == name
+	})
+}

@@ -107,6 +107,8 @@ type Rollback struct {
 	To       time.Time `json:"to" doc:"RFC 3339"`
 	Revision string    `json:"revision,omitempty" doc:"fail unless the environment still has this revision"`
 	Partial  bool      `json:"partial,omitempty" doc:"if versions are gone, roll back the other secrets; otherwise only a dry run succeeds"`
+	// Credentials are kept by default, because one that was replaced or removed has probably been revoked.
+	Credentials []string `json:"credentials,omitempty" doc:"the passwords and keys to bring back too, by variable; * for all that are neither rotated nor leaked"`
 	Options
 }
 
@@ -119,6 +121,7 @@ type RollbackResult struct {
 
 // Kept is a variable that a rollback does not change.
 type Kept struct {
-	Name string `json:"name"`
-	Why  string `json:"why"`
+	Name     string `json:"name"`
+	Why      string `json:"why"`
+	Optional bool   `json:"optional,omitempty" doc:"naming it in credentials would bring it back"`
 }

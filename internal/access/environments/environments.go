@@ -18,7 +18,6 @@ const (
 	Path           = "sys/environments/"
 	RequestsPath   = "sys/change-requests/"
 	ReferencesPath = "sys/references/"
-	OverridesPath  = "sys/overrides/"
 )
 
 // MainSecret is the secret in an environment's folder that gets new variables.
@@ -76,13 +75,14 @@ type Resolved struct {
 	Variables  map[string]Value `json:"variables"`
 	Overridden []string         `json:"overridden,omitempty" doc:"the variables that have the caller's personal override"`
 	Parts      []Part           `json:"parts" doc:"the secrets that were read"`
+	Folders    []Part           `json:"folders" doc:"those of the environment and its ancestors, in which a new secret would be read too"`
 }
 
 // A Part is a secret that an environment's variables depend on.
 type Part struct {
 	Mount   string `json:"mount"`
 	Secret  string `json:"secret"`
-	Version uint64 `json:"version"`
+	Version uint64 `json:"version,omitempty"`
 }
 
 // A Table is the response to a read of Path + PROJECT: the project's variables in each environment. A problem fails only the variable or

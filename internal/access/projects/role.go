@@ -49,6 +49,9 @@ const PolicyPrefix = "roles/"
 // AdminPolicy is the policy of the role admin.
 const AdminPolicy = PolicyPrefix + string(Admin)
 
+// ProtectionPolicy has the control groups of all protected environments.
+const ProtectionPolicy = PolicyPrefix + "protected-environments"
+
 func (r Role) String() string {
 	return strings.Join(slices.DeleteFunc([]string{r.Project, r.Environment, string(r.Level)}, func(s string) bool { return s == "" }), "/")
 }

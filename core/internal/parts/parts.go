@@ -1,0 +1,56 @@
+// Package parts lets a handler of sys/ send further requests as its caller, within its own transaction. Package core implements it
+// (core/part.go), and package workspace uses it.
+//
+// Invariant: a part is an ordinary request. Policies, compliance rules, quotas, honeytokens, the audit log and usage see its real
+// path, so a route that consists of parts needs no permission of its own.
+package parts
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/core/approvals"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+// A Request is a gRPC message, or else a verb on a path.
+type Request struct {
+	Message proto.Message
+	Verb    engine.Verb
+	Path    string
+	Body    engine.Object
+	// Trial means that it is authorized and evaluated, but has no effect and is not recorded. The caller must not get a value from it.
+	Trial bool
+	// Approved says which control groups are satisfied; nil: none.
+	Approved func(policy.Control) bool
+}
+
+// A Response is the result of a part.
+type Response struct {
+	Data     any
+	Warnings []string
+}
+
+// Runner is implemented by the transaction of a request.
+type Runner interface {
+	// RunPart executes a request. If it fails, it has staged nothing.
+	RunPart(ctx context.Context, r Request) (Response, error)
+	// UseApprovals consumes an approval request, and records who has approved it.
+	UseApprovals(r *approvals.Request, by approvals.Approvers) error
+	// Delegated reports whether the cluster sends the request for the caller, as for a sync.
+	Delegated() bool
+}
+
+// Composite is embedded in the request of a Filtered route that consists of parts. Any token may call that route, even one without a
+// permission in sys/.
+type Composite struct{}
+
+func (Composite) composite() {}
+
+// IsComposite reports whether a route's request embeds Composite.
+func IsComposite(request any) bool {
+	_, is := request.(interface{ composite() })
+	return is
+}

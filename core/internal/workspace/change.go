@@ -1,0 +1,418 @@
+package workspace
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/approvals"
+	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/policy"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+type changeRequest struct {
+	projectName
+	environments.Change
+}
+
+// writeChange plans the edits of a request, and submits them.
+func writeChange(r *reader, q *changeRequest) (*environments.Result, error) {
+	if len(q.Edits) > environments.MaxEdits {
+		return nil, invalid("a change can have %d edits at most", environments.MaxEdits)
+	}
+	if err := r.takeReason(q.Reason); err != nil {
+		return nil, err
+	}
+	c := &change{reader: r, plan: &plan{}, options: q.Options, out: &environments.Result{Revisions: map[string]string{}}}
+	names := slices.Collect(maps.Keys(q.Inherit))
+	for _, edit := range q.Edits {
+		names = append(names, edit.Environment)
+	}
+	if len(names) == 0 {
+		return nil, invalid("a change needs edits or inherit")
+	}
+	byName := map[string]*environment{}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		e, err := r.open(q.Project, name)
+		if err == nil {
+			c.out.Revisions[name], err = r.checkRevision(e, q.Revisions[name])
+		}
+		if byName[name] = e; err != nil {
+			return nil, err
+		}
+	}
+	if err := c.planEdits(byName, q.Edits); err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(q.Inherit)) {
+		from := q.Inherit[name]
+		if from != "" {
+			parent, err := environments.ParseName(from)
+			if err != nil {
+				return nil, invalid("inherit: %v", err)
+			}
+			from = parent.String()
+		}
+		if err := c.plan.inherit(r, byName[name], from); err != nil {
+			return nil, err
+		}
+	}
+	return c.out, c.submit()
+}
+
+// takeReason uses a field as the reason of the request and its parts.
+func (r *reader) takeReason(reason string) error {
+	caller := &r.c.Tokens.Caller
+	caller.Reason = cmp.Or(reason, caller.Reason)
+	return caller.CheckReason()
+}
+
+// A change is a plan on its way to a commit.
+type change struct {
+	*reader
+	plan    *plan
+	options environments.Options
+	out     *environments.Result
+
+	personal  []environments.Difference
+	overrides []byte // the caller's record after the change
+	next      []*secret
+	links     [][2]place // the targets of new references and parents, each with its user
+}
+
+func (c *change) planEdits(byName map[string]*environment, edits []environments.Edit) error {
+	var overrides map[string]map[string]override
+	seen := map[environments.Edit]bool{}
+	for _, edit := range edits {
+		err := checkEdit(edit)
+		key := environments.Edit{Environment: edit.Environment, Name: edit.Name, Personal: edit.Personal}
+		switch {
+		case err != nil:
+		case seen[key]:
+			err = invalid("the change has two edits of %s in %s: keep one", edit.Name, byName[edit.Environment].name)
+		case !edit.Personal:
+			err = c.plan.edit(c.reader, byName[edit.Environment], edit)
+		case overrides == nil:
+			err = c.guarded(func() (err error) { overrides, err = c.allOverrides(); return err })
+		}
+		if seen[key] = true; err != nil {
+			return err
+		} else if !edit.Personal {
+			continue
+		}
+		if d, err := c.override(overrides, byName[edit.Environment], edit); err != nil {
+			return err
+		} else if d != nil {
+			c.personal = append(c.personal, *d)
+		}
+	}
+	var err error
+	c.overrides, err = c.encodeOverrides(overrides)
+	return err
+}
+
+// submit checks a plan, and then applies it, or requests the approvals that it needs.
+func (c *change) submit() (err error) {
+	needs, err := c.prepare()
+	if err != nil {
+		return err
+	}
+	if c.out.Needs = approvals.Demands(needs); needs != nil && c.personal != nil {
+		return invalid("this change needs approval, so it cannot include personal overrides: save them separately")
+	}
+	switch {
+	case c.options.DryRun || len(c.out.Differences) == 0:
+		return nil
+	case needs != nil:
+		return c.guarded(func() error { return c.request(needs) })
+	}
+	return c.commit(nil)
+}
+
+// prepare checks everything but the approvals, which it returns, and describes the change.
+func (c *change) prepare() (needs []policy.Control, err error) {
+	if len(c.plan.Patches) > environments.MaxEditedSecrets {
+		return nil, invalid("this would change %d secrets, and one change can have %d at most: split it", len(c.plan.Patches), environments.MaxEditedSecrets)
+	}
+	author, err := c.c.Tx.(kvapi.Authored).VersionAuthor()
+	if err != nil {
+		return nil, err
+	}
+	collect := func(control policy.Control) bool {
+		if !slices.ContainsFunc(needs, control.Same) {
+			needs = append(needs, control)
+		}
+		return true
+	}
+	drafts := map[place]*secret{}
+	for _, p := range c.plan.Patches {
+		s, err := c.base(p)
+		if err != nil {
+			return nil, err
+		}
+		next, err := p.apply(c.reader, s, stamp{author, c.c.Now().UTC()})
+		if err != nil {
+			return nil, err
+		}
+		warnings, err := c.put(next, true, collect)
+		if _, tooEarly := engine.EncodeRecord(c.c, next.notes); cmp.Or(err, tooEarly) != nil {
+			return nil, cmp.Or(err, tooEarly)
+		}
+		c.next, c.out.Notes, drafts[s.place] = append(c.next, next), append(c.out.Notes, warnings...), next
+	}
+	if err := c.check(c.with(drafts)); err != nil {
+		return nil, err
+	}
+	if c.out.Differences, err = c.differences(c.plan, c.options.Values); err != nil {
+		return nil, err
+	}
+	for _, d := range c.personal {
+		if !c.options.Values {
+			d.Before, d.After = nil, nil
+		}
+		c.out.Differences = append(c.out.Differences, d)
+	}
+	return needs, nil
+}
+
+// base returns the secret that a patch changes, and fails if that has changed since.
+func (c *change) base(p *patch) (*secret, error) {
+	m := c.table.ByID[c.plan.Mount]
+	if m == nil || m.Row.Ending {
+		return nil, errOutdated("the project's mount")
+	}
+	s, err := c.writable(place{m, p.Secret})
+	if err == nil && !s.state.equal(p.Base) {
+		err = errOutdated(s.place.String())
+	}
+	return s, err
+}
+
+func errOutdated(what string) error {
+	return changedMeanwhile(what+" has changed since the request was made, so it cannot be applied",
+		"withdraw the request with 'conclave approval withdraw', and make the change again")
+}
+
+// maxNewLinks keeps a change within one batch.
+const maxNewLinks = 100
+
+// check rejects a change that would leave a variable without a value. after sees the change. It resolves as the caller, so nobody can
+// refer to something that they may not read, and have a reader with more permissions deliver it.
+func (c *change) check(after *reader) error {
+	for i, p := range c.plan.Patches {
+		s := c.next[i]
+		e, err := after.open(c.plan.Project, p.Environment)
+		if err != nil {
+			return err
+		}
+		if e.folder.mount != s.mount {
+			return errOutdated("the project's mount")
+		}
+		var targets []place
+		if p.Parents != nil && p.Parents[1] != "" {
+			_, problems, err := after.variables(e)
+			if problems = problems[min(len(problems), len(e.problems)):]; err != nil || len(problems) > 0 {
+				return cmp.Or(err, failureOf(problems))
+			}
+			name, _ := environments.ParseName(p.Parents[1])
+			targets = append(targets, after.environments[name].folder)
+		}
+		uses, err := after.references(s)
+		if err != nil {
+			return err
+		}
+		for _, f := range p.Fields {
+			if err := c.checkField(after, e, s, f); err != nil {
+				return err
+			}
+			for _, u := range uses {
+				if u.from.name == f.Field && f.Action != environments.Commented && !slices.Contains(targets, u.to.place) {
+					targets = append(targets, u.to.place)
+				}
+			}
+		}
+		for _, target := range targets {
+			if err := c.dependOn(e, target); err != nil {
+				return err
+			}
+			c.links = append(c.links, [2]place{target, s.place})
+		}
+	}
+	if len(c.links) > maxNewLinks {
+		return invalid("one change can refer to %d secrets at most: split it", maxNewLinks)
+	}
+	return nil
+}
+
+func failureOf(problems []*problem) error {
+	if len(problems) == 0 {
+		return nil
+	}
+	return failure(problems...)
+}
+
+func (c *change) checkField(after *reader, e *environment, s *secret, f fieldPatch) error {
+	switch v := e.own[f.Variable]; {
+	case f.Action == environments.Removed:
+		uses, err := after.usedBy(s.place, f.Field)
+		if err == nil && uses.String() != "" {
+			err = invalid("%s cannot be removed from %s, because other variables refer to it (%.500s): change those first", f.Variable, e.name, uses)
+		}
+		return err
+	case f.Action == environments.Commented, v == nil:
+		return nil
+	default:
+		value, err := after.valueOf(f.Variable, v)
+		if err == nil && value.problem != nil {
+			err = failure(value.problem.within("%s: ", e.name))
+		}
+		return err
+	}
+}
+
+// dependOn checks that an environment may take values from a target, and says what that means.
+func (c *change) dependOn(e *environment, target place) error {
+	if target.mount == e.folder.mount && strings.HasPrefix(target.name, e.folder.name) {
+		return nil
+	}
+	note := fmt.Sprintf("Every user, machine and sync that reads %s must also be allowed to read %s.", e.name, target)
+	protected, err := c.protection(e.folder)
+	if err != nil {
+		return err
+	}
+	if protected != nil {
+		if open, err := c.checkSource(e.name, target); err != nil {
+			return err
+		} else if open {
+			note += fmt.Sprintf(" Changes there reach %s without approval.", e.name)
+		}
+	}
+	if !slices.Contains(c.out.Notes, note) {
+		c.out.Notes = append(c.out.Notes, note)
+	}
+	return nil
+}
+
+// differences describes a plan. With values, it has those of the secrets that the caller may read, and counts them as read.
+func (r *reader) differences(p *plan, values bool) (all []environments.Difference, _ error) {
+	all = []environments.Difference{}
+	for _, patch := range p.Patches {
+		if patch.Parents != nil {
+			all = append(all, inherits(patch.Environment, patch.Parents[0], patch.Parents[1]))
+		}
+		at := place{r.table.ByID[p.Mount], patch.Secret}
+		s := &secret{denial: fault.Denied("")}
+		if at.mount != nil {
+			var err error
+			if s, err = r.secret(at); err != nil {
+				return nil, err
+			}
+		}
+		if values && s.denial == nil {
+			if err := r.count(s); err != nil && !absent(err) {
+				return nil, err
+			}
+		}
+		for _, f := range patch.Fields {
+			d := environments.Difference{Environment: patch.Environment, Name: f.Variable, Action: f.Action, Comment: f.Comment}
+			value, err := f.value()
+			if err == nil && s.denial == nil && f.Action != environments.Commented {
+				d.UsedBy, err = r.usedBy(at, f.Field)
+			}
+			if err != nil {
+				return nil, err
+			}
+			if values && s.denial == nil && value != nil {
+				d.After = valueOf(bytesOf(value))
+			}
+			if before := s.fields[f.Field]; values && before != nil && f.Action != environments.Commented && s.state.equal(patch.Base) {
+				d.Before = valueOf(bytesOf(before))
+			}
+			all = append(all, d)
+		}
+	}
+	return all, nil
+}
+
+func inherits(environment, before, after string) environments.Difference {
+	return environments.Difference{Environment: environment, Action: environments.Inherits,
+		Before: &environments.Value{Text: before}, After: &environments.Value{Text: after}}
+}
+
+// put writes a version as the caller.
+func (c *change) put(s *secret, trial bool, approved func(policy.Control) bool) (warnings []string, err error) {
+	q := parts.Request{Trial: trial, Approved: approved,
+		Message: &conclavev1.PutSecretRequest{Mount: s.mount.Path, Path: s.name, Data: s.fields, Cas: new(s.Version - 1)}}
+	if len(s.fields) == 0 { // Deleting the version would hide it from the history, and the gRPC method needs a field.
+		q.Message, q.Verb, q.Path = nil, engine.VerbWrite, s.dataPath()
+		q.Body = engine.Object{"data": json.RawMessage("{}"), "options": fmt.Appendf(nil, `{"cas":%d}`, s.Version-1)}
+	}
+	err = c.guarded(func() error {
+		out, err := c.parts.RunPart(c.c.Context, q)
+		warnings = out.Warnings
+		return err
+	})
+	if denial := denialIn(err); denial != nil && denial.Message == "permission denied" {
+		named := *denial
+		named.Message += ": you may not write " + s.place.String()
+		return nil, &named
+	}
+	return warnings, err
+}
+
+// mainVersions is how many versions a new main secret keeps, because it has the history of all its variables.
+const mainVersions = 100
+
+// commit stages a prepared change. approved says which control groups are satisfied.
+func (c *change) commit(approved func(policy.Control) bool) error {
+	c.c.Timely()
+	c.out.Applied = true
+	return c.guarded(func() error {
+		for _, s := range c.next {
+			if _, err := c.put(s, false, approved); err != nil {
+				return err
+			}
+			if err := engine.PutJSON(c.mounted(s.mount), kvapi.NotesPath(s.path()), s.notes); err != nil {
+				return err
+			}
+			if err := c.keepHistory(s, approved); err != nil {
+				return err
+			}
+		}
+		for _, l := range c.links {
+			if err := c.link(l[0], l[1]); err != nil {
+				return err
+			}
+		}
+		if c.personal == nil {
+			return nil
+		}
+		return c.putOverrides(c.overrides)
+	})
+}
+
+// keepHistory raises the limit of versions of a new main secret, if the caller may.
+func (c *change) keepHistory(s *secret, approved func(policy.Control) bool) error {
+	if name, _ := environmentOf(s.place); s.name != name.String()+"/"+environments.MainSecret {
+		return nil
+	}
+	if head, err := c.mounted(s.mount).Head(s.path()); err != nil || head != nil {
+		return err
+	}
+	q := parts.Request{Trial: true, Approved: approved,
+		Message: &conclavev1.PutMetadataRequest{Mount: s.mount.Path, Path: s.name, MaxVersions: new(uint64(mainVersions))}}
+	if _, err := c.parts.RunPart(c.c.Context, q); denialIn(err) != nil {
+		return nil
+	}
+	q.Trial = false
+	_, err := c.parts.RunPart(c.c.Context, q)
+	return err
+}

@@ -1,0 +1,295 @@
+package workspace
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/core/internal/roster"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+// An environment is a folder of secrets, as the caller sees it.
+type environment struct {
+	name     environments.Name
+	folder   place    // its mount is nil if the environment does not exist
+	unusable *problem // it does not exist, or the caller may not read it
+	secrets  []*secret
+	own      map[string]*variable
+	parent   string
+	problems []*problem
+}
+
+// A field is one value of a secret.
+type field struct {
+	place
+	name string
+}
+
+func (f field) String() string { return f.place.String() + "#" + f.name }
+
+// A variable is a field under its name in an environment.
+type variable struct {
+	*secret
+	field    string
+	in       *environment // the one that stores it
+	shadows  bool
+	conflict *problem
+}
+
+func (v *variable) at() field { return field{v.place, v.field} }
+
+func (e *environment) main() place { return e.folder.in(environments.MainSecret) }
+
+// environmentOf returns the environment whose folder has a secret, judging by its path.
+func environmentOf(at place) (_ environments.Name, ok bool) {
+	segments := strings.SplitN(at.name, "/", 3)
+	if len(segments) < 3 {
+		return environments.Name{}, false
+	}
+	return environments.Name{Project: segments[0], Environment: segments[1]}, true
+}
+
+// variableName returns the name of a field's variable. It is that of 'conclave run SECRET', but the main secret keeps lower case.
+func variableName(at place, field string) (string, error) {
+	if name, _ := environmentOf(at); at.name == name.String()+"/"+environments.MainSecret && reference.IsVariable(field) {
+		return field, nil
+	}
+	return reference.Variable("", field)
+}
+
+// locate returns the folder of an environment, whatever the caller may read. Only those who see the project learn why there is none.
+func (r *reader) locate(name environments.Name) (place, *problem, error) {
+	p, exists, err := r.c.Rights.Project(name.Project)
+	if err != nil {
+		return place{}, nil, err
+	}
+	m, _ := r.table.Find(p.Mount + kvapi.Data)
+	switch mounted := m != nil && m.Path == p.Mount && m.Manifest.Versioned; {
+	case exists && mounted && slices.Contains(p.Environments, name.Environment):
+		return place{m, name.String() + "/"}, nil, nil
+	case !roster.SeesProject(r.c, name.Project):
+		return place{}, closed(name, cmp.Or(p.Mount, projects.DefaultMount)), nil
+	case !exists:
+		return place{}, problemf(environments.Dangling, "there is no project %s: 'conclave project list' shows them", name.Project), nil
+	case !mounted:
+		return place{}, problemf(environments.Invalid, "the project %s is in %s, where no kv version 2 engine is mounted: if that was moved, "+
+			"an administrator must run 'conclave write sys/projects/%s mount=NEW'", p.Name, p.Mount, p.Name), nil
+	}
+	return place{}, problemf(environments.Dangling, "the project %s has no environment %s: it has %s", p.Name, name.Environment,
+		strings.Join(p.Environments, ", ")), nil
+}
+
+func closed(name environments.Name, mount string) *problem {
+	p := problemf(environments.Denied, "you may not read the environment %s, or it does not exist: reading it needs a role such as %s/viewer", name, name)
+	p.Path = kvapi.DataPath(mount, name.String()+"/"+environments.MainSecret)
+	return p
+}
+
+// environment reads an environment's own secrets.
+func (r *reader) environment(name environments.Name) (e *environment, err error) {
+	if e := r.environments[name]; e != nil {
+		return e, nil
+	}
+	e = &environment{name: name, own: map[string]*variable{}}
+	r.environments[name] = e
+	if e.folder, e.unusable, err = r.locate(name); err != nil || e.unusable != nil {
+		return e, err
+	}
+	places, err := r.secretsIn(e)
+	if err != nil || e.unusable != nil {
+		return e, err
+	}
+	for _, at := range places {
+		s, err := r.secret(at)
+		if err != nil {
+			return nil, err
+		}
+		e.add(s)
+	}
+	return e, nil
+}
+
+func (e *environment) add(s *secret) {
+	if s.denial != nil {
+		e.problems = append(e.problems, denied(s.place, s.denial))
+		return
+	}
+	if e.secrets = append(e.secrets, s); s.place == e.main() && s.Readable {
+		e.parent = s.notes.parentAt(s.Version)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.fields)) {
+		v := &variable{secret: s, field: name, in: e}
+		as, err := variableName(s.place, name)
+		if err != nil {
+			e.problems = append(e.problems, problemf(environments.Invalid, "%s cannot be a variable, because its name begins with a digit: rename the field", v.at()))
+		} else if other := e.own[as]; other != nil {
+			other.conflict = problemf(environments.Conflict, "%s and %s both set it: rename or remove one of the fields with 'conclave kv patch'", other.at(), v.at())
+		} else {
+			e.own[as] = v
+		}
+	}
+}
+
+// secretsIn returns the secrets of an environment that the caller can see, and those that a change would create.
+func (r *reader) secretsIn(e *environment) (all []place, _ error) {
+	for pending, seen := []place{e.folder}, 0; len(pending) > 0; pending = pending[1:] {
+		dir := pending[0]
+		names, err := r.browse(dir)
+		if denial := denialIn(err); denial != nil && dir == e.folder {
+			e.unusable = closed(e.name, dir.mount.Path)
+			e.unusable.denial = denial
+			return nil, r.recordDenial(e)
+		} else if denial != nil {
+			e.problems = append(e.problems, denied(dir, denial))
+		} else if err != nil {
+			return nil, err
+		}
+		if seen += len(names); seen > environments.MaxSecrets {
+			e.problems = append(e.problems, problemf(environments.TooLarge, "%s has more than %d secrets and folders: move some out of it", e.name,
+				environments.MaxSecrets))
+			return nil, nil
+		}
+		for _, name := range names {
+			if strings.HasSuffix(name, "/") {
+				pending = append(pending, dir.in(name))
+			} else {
+				all = append(all, dir.in(name))
+			}
+		}
+	}
+	if all == nil && !r.could(kvapi.MetadataPath(e.folder.mount.Path, e.folder.name), policy.CapabilityList) && !r.could(e.main().dataPath(), policy.CapabilityRead) {
+		e.unusable = closed(e.name, e.folder.mount.Path)
+		return nil, r.recordDenial(e)
+	}
+	for at := range r.drafts {
+		if at.mount == e.folder.mount && strings.HasPrefix(at.name, e.folder.name) && !slices.Contains(all, at) {
+			all = append(all, at)
+		}
+	}
+	slices.SortFunc(all, func(a, b place) int { return strings.Compare(a.name, b.name) })
+	return all, nil
+}
+
+// recordDenial makes an attempt to run a closed environment show in the audit log as a denied read of its main secret.
+func (r *reader) recordDenial(e *environment) error {
+	if !r.counts || r.could(e.main().dataPath(), policy.CapabilityRead) {
+		return nil
+	}
+	_, err := r.secret(e.main())
+	return err
+}
+
+// browse returns the names in a folder that the caller can see, or more than MaxSecrets of them.
+func (r *reader) browse(dir place) (names []string, _ error) {
+	for after := ""; ; {
+		cursor, err := engine.MarshalJSON(after)
+		if err != nil {
+			return nil, err
+		}
+		out, err := r.parts.RunPart(r.c.Context, parts.Request{Trial: true, Verb: engine.VerbList, Path: dir.mount.Path + "browse/" + dir.name,
+			Body: engine.Object{"after": cursor, "limit": json.RawMessage("1000")}})
+		if err != nil {
+			return nil, err
+		}
+		var page struct {
+			Entries []struct{ Name string }
+			After   string
+		}
+		if raw, err := engine.MarshalJSON(out.Data); err != nil || json.Unmarshal(raw, &page) != nil {
+			return nil, fmt.Errorf("listing %s: the response is not a list of names", dir)
+		}
+		for _, entry := range page.Entries {
+			names = append(names, entry.Name)
+		}
+		if after = page.After; after == "" || len(names) > environments.MaxSecrets {
+			return names, nil
+		}
+	}
+}
+
+// variables returns an environment's own and inherited variables, and the problems that belong to none of them.
+func (r *reader) variables(e *environment) (all map[string]*variable, problems []*problem, err error) {
+	all, chain := map[string]*variable{}, []string{}
+	for {
+		chain, problems = append(chain, e.name.String()), append(problems, e.problems...)
+		for name, v := range e.own {
+			if all[name] != nil {
+				all[name].shadows = true
+			} else {
+				all[name] = new(*v)
+			}
+		}
+		var p *problem
+		switch {
+		case e.parent == "":
+			return all, problems, nil
+		case slices.Contains(chain, e.parent):
+			p = problemf(environments.Cycle, "environments inherit from each other (%s, %s): remove one of the parents", strings.Join(chain, ", "), e.parent)
+		case len(chain) > environments.MaxParents:
+			p = problemf(environments.TooLarge, "%s inherits through more than %d environments: shorten the chain", chain[0], environments.MaxParents)
+		default:
+			name, err := environments.ParseName(e.parent)
+			if err == nil {
+				e, err = r.environment(name)
+			}
+			if err != nil {
+				return nil, nil, err
+			} else if e.unusable == nil {
+				continue
+			}
+			p = e.unusable.within("%s inherits from %s, but ", chain[len(chain)-1], name)
+		}
+		return all, append(problems, p), nil
+	}
+}
+
+// open returns an environment that the caller may read, or else an error.
+func (r *reader) open(project, name string) (*environment, error) {
+	parsed, err := environments.ParseName(project + "/" + name)
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	e, err := r.environment(parsed)
+	if err == nil && e.unusable != nil {
+		err = failure(e.unusable)
+	}
+	return e, err
+}
+
+// revision returns a text that changes with any of the environment's own secrets.
+func (r *reader) revision(e *environment) (string, error) {
+	var text strings.Builder
+	for _, s := range e.secrets {
+		if s.Version > 0 {
+			fmt.Fprintln(&text, s.name, s.Version, s.Created.UnixNano(), s.Readable)
+		}
+	}
+	hash, err := r.mounted(e.folder.mount).Hash("revision\x00" + e.folder.name + text.String())
+	return hash[:min(len(hash), 16)], err
+}
+
+// checkRevision returns an environment's revision, and fails if the caller expects another.
+func (r *reader) checkRevision(e *environment, expected string) (string, error) {
+	revision, err := r.revision(e)
+	if err == nil && expected != "" && expected != revision {
+		return "", changedMeanwhile(e.name.String()+" has changed since you read it, so nothing was saved", "review its current variables, and send the change again")
+	}
+	return revision, err
+}
+
+func changedMeanwhile(message, hint string) error {
+	e := fault.Explain(&engine.CheckAndSetError{}, false)
+	e.Message, e.Hint = message, hint
+	return e
+}

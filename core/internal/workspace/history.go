@@ -1,0 +1,151 @@
+package workspace
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+)
+
+// A past version of a secret, as the caller may read it.
+type past struct {
+	*engine.Version
+	number uint64
+	fields fields
+	gone   string // why it cannot be read; "": it can
+}
+
+const (
+	trimmed = "removed by the limit of versions"
+	// maxHistory limits the versions that a history reads of one secret, and maxHistoryBytes their size for all secrets.
+	maxHistory      = 2 * mainVersions
+	maxHistoryBytes = 64 << 20
+)
+
+// version reads a past version as the caller, without counting it as read. Its Version is nil if it is trimmed.
+func (r *reader) version(s *secret, n uint64) (p past, err error) {
+	p.number = n
+	switch p.Version, err = r.mounted(s.mount).Version(s.path(), n); {
+	case err != nil:
+	case p.Version == nil:
+		p.gone = trimmed
+	case p.Destroyed:
+		p.gone = "destroyed"
+	case p.Deleted:
+		p.gone = "deleted"
+	default:
+		if p.fields, err = r.get(s.place, n, true); denialIn(err) != nil {
+			p.gone, err = "denied", nil
+		}
+	}
+	return p, err
+}
+
+func gone(s *secret, from, to uint64, why string) environments.Gone {
+	versions := fmt.Sprint(from)
+	if to > from {
+		versions += fmt.Sprint("-", to)
+	}
+	return environments.Gone{Secret: s.place.String(), Versions: versions, Why: why}
+}
+
+type historyRequest struct {
+	environmentName
+	Variable engine.Text `json:"variable" doc:"only the events of this variable"`
+}
+
+func readHistory(r *reader, q *historyRequest) (*environments.History, error) {
+	e, err := r.open(q.Project, q.Environment)
+	if err != nil {
+		return nil, err
+	}
+	out, room := &environments.History{Events: []environments.Event{}}, maxHistoryBytes
+	for _, p := range e.problems {
+		if p.Kind != environments.Invalid {
+			r.c.Warn("The history is incomplete: %s.", p.Message)
+		}
+	}
+	for _, s := range e.secrets {
+		if err := r.history(out, e, s, &room); err != nil {
+			return nil, err
+		}
+	}
+	for i := range out.Events {
+		event := &out.Events[i]
+		event.Differences = slices.DeleteFunc(event.Differences, func(d environments.Difference) bool { return q.Variable != "" && d.Name != string(q.Variable) })
+	}
+	out.Events = slices.DeleteFunc(out.Events, func(e environments.Event) bool { return len(e.Differences) == 0 && !e.Incomplete })
+	slices.SortStableFunc(out.Events, func(a, b environments.Event) int { return b.Time.Compare(a.Time) })
+	return out, nil
+}
+
+// history adds the events of a secret, the newest first.
+func (r *reader) history(out *environments.History, e *environment, s *secret, room *int) error {
+	if s.Version == 0 {
+		return nil
+	}
+	newer, err := r.version(s, s.Version)
+	if err != nil {
+		return err
+	}
+	if newer.Version != nil && newer.Deleted {
+		out.Events = append(out.Events, environments.Event{Time: newer.DeletedAt, Secret: s.place.String(), Version: s.Version, Incomplete: true,
+			Differences: []environments.Difference{}})
+	}
+	for n := s.Version; n > 0; n-- {
+		if newer.gone == trimmed {
+			out.Gone = append(out.Gone, gone(s, 1, n, trimmed))
+			return nil
+		} else if *room -= len(newer.Value); *room < 0 || s.Version-n == maxHistory {
+			r.c.Warn("The history omits the versions of %s up to %d.", s.place, n)
+			return nil
+		}
+		older := past{fields: fields{}}
+		if n > 1 {
+			if older, err = r.version(s, n-1); err != nil {
+				return err
+			}
+		}
+		event := environments.Event{Time: newer.Created, Secret: s.place.String(), Version: n, Incomplete: newer.gone != "" || older.gone != "",
+			Differences: []environments.Difference{}}
+		if _, event.Author = kvapi.CutAuthor(newer.Value); newer.gone != "" {
+			event.Author, out.Gone = "", append(out.Gone, gone(s, n, n, newer.gone))
+		} else if older.gone == "" {
+			event.Differences = changesBetween(e, s, older.fields, newer.fields)
+		}
+		if before, after := s.notes.parentAt(n-1), s.notes.parentAt(n); before != after {
+			event.Differences = append(event.Differences, inherits(e.name.Environment, before, after))
+		}
+		out.Events, newer = append(out.Events, event), older
+	}
+	return nil
+}
+
+// fieldNames returns the names in any of the versions, sorted.
+func fieldNames(a, b fields) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b)))))
+}
+
+func changesBetween(e *environment, s *secret, before, after fields) []environments.Difference {
+	all := []environments.Difference{}
+	for _, field := range fieldNames(before, after) {
+		name, _ := variableName(s.place, field)
+		d := environments.Difference{Environment: e.name.Environment, Name: cmp.Or(name, field), Action: environments.Changed}
+		switch {
+		case before[field] == nil:
+			d.Action = environments.Added
+		case after[field] == nil:
+			d.Action = environments.Removed
+		case proto.Equal(before[field], after[field]):
+			continue
+		}
+		all = append(all, d)
+	}
+	return all
+}

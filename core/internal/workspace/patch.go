@@ -1,0 +1,264 @@
+package workspace
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// A patch changes one secret of an environment. Edits and rollbacks become patches, and a change request stores them.
+type patch struct {
+	Environment string       `json:"environment"`
+	Secret      string       `json:"secret"` // its name in the mount
+	Base        state        `json:"base"`
+	Fields      []fieldPatch `json:"fields,omitempty"`
+	// Parents has the environment's parent before and after, if that changes.
+	Parents *[2]string `json:"parents,omitempty"`
+}
+
+type fieldPatch struct {
+	Field     string              `json:"field"`
+	Variable  string              `json:"variable"`
+	Action    environments.Action `json:"action"`
+	Value     []byte              `json:"value,omitempty"` // a conclave.v1.Field, if it is added or changed
+	Reference bool                `json:"reference,omitempty"`
+	Comment   *string             `json:"comment,omitempty"`
+}
+
+// value returns the new value, or nil if there is none.
+func (p fieldPatch) value() (*conclavev1.Field, error) {
+	if p.Action != environments.Added && p.Action != environments.Changed {
+		return nil, nil
+	}
+	f := &conclavev1.Field{}
+	return f, proto.Unmarshal(p.Value, f)
+}
+
+// A plan is a change of one project.
+type plan struct {
+	Project string   `json:"project"`
+	Mount   string   `json:"mount"` // its id
+	Patches []*patch `json:"patches"`
+}
+
+// patchOf returns the patch of a secret, and adds it if necessary.
+func (p *plan) patchOf(e *environment, s *secret) *patch {
+	for _, known := range p.Patches {
+		if known.Secret == s.name {
+			return known
+		}
+	}
+	p.Project, p.Mount = e.name.Project, s.mount.ID
+	p.Patches = append(p.Patches, &patch{Environment: e.name.Environment, Secret: s.name, Base: s.state})
+	return p.Patches[len(p.Patches)-1]
+}
+
+// set plans a field's new value, or for nil its removal. It plans nothing if the field is like that already.
+func (p *plan) set(r *reader, e *environment, s *secret, name string, to *conclavev1.Field, refers bool, comment *string) error {
+	before := s.fields[name]
+	_, referred, err := r.template(s, name, before)
+	if err != nil {
+		return err
+	}
+	if comment != nil && *comment == s.notes.Fields[name].Comment {
+		comment = nil
+	}
+	change := fieldPatch{Field: name, Action: environments.Changed, Reference: refers, Comment: comment}
+	if change.Variable, err = variableName(s.place, name); err != nil {
+		change.Variable = name
+	}
+	switch same := proto.Equal(before, to) && referred == refers; {
+	case same && (comment == nil || to == nil):
+		return nil
+	case same:
+		change.Action = environments.Commented
+	case to == nil:
+		change.Action = environments.Removed
+	default:
+		if before == nil {
+			change.Action = environments.Added
+		}
+		if change.Value, err = (proto.MarshalOptions{Deterministic: true}).Marshal(to); err != nil {
+			return err
+		}
+	}
+	patch := p.patchOf(e, s)
+	patch.Fields = append(patch.Fields, change)
+	return nil
+}
+
+// writable reads a secret that is to be changed. Its other fields are written back, so the caller must be able to read it.
+func (r *reader) writable(at place) (*secret, error) {
+	s, err := r.secret(at)
+	if err == nil && s.denial != nil {
+		err = failure(denied(at, s.denial))
+	}
+	return s, err
+}
+
+// inherit plans an environment's parent.
+func (p *plan) inherit(r *reader, e *environment, from string) error {
+	if from == e.parent {
+		return nil
+	}
+	s, err := r.writable(e.main())
+	if err == nil {
+		p.patchOf(e, s).Parents = &[2]string{e.parent, from}
+	}
+	return err
+}
+
+const maxNameBytes = 256
+
+// checkEdit rejects a malformed edit. Its errors quote no name that may be a pasted value.
+func checkEdit(edit environments.Edit) error {
+	switch {
+	case !reference.IsVariable(edit.Name) || len(edit.Name) > maxNameBytes:
+		return invalid("the name of a variable has up to %d letters, digits and _, and does not begin with a digit", maxNameBytes)
+	case edit.Unset && (edit.Value != nil || edit.Comment != nil):
+		return invalid("%s: an edit that removes a variable has no value and no comment", edit.Name)
+	case !edit.Unset && edit.Value == nil && edit.Comment == nil:
+		return invalid("%s: an edit needs value, unset or comment", edit.Name)
+	case edit.Comment != nil && (len(*edit.Comment) > environments.MaxCommentBytes || strings.ContainsFunc(*edit.Comment, unicode.IsControl)):
+		return invalid("%s: a comment is one line of up to %d bytes", edit.Name, environments.MaxCommentBytes)
+	}
+	return nil
+}
+
+func bytesIn(edit environments.Edit) ([]byte, error) {
+	value, err := edit.Value.Bytes()
+	if err != nil {
+		return nil, invalid("%s: the value is not valid base64", edit.Name)
+	} else if len(value) > environments.MaxValueBytes {
+		return nil, invalid("%s: a value can have %d KiB at most", edit.Name, environments.MaxValueBytes>>10)
+	}
+	return value, nil
+}
+
+// fieldFor returns the field for an edit's value. It keeps the kind of the field that it replaces, where it can.
+func fieldFor(edit environments.Edit, before *conclavev1.Field) (f *conclavev1.Field, refers bool, _ error) {
+	value, err := bytesIn(edit)
+	if err != nil {
+		return nil, false, err
+	}
+	_, wasJSON := before.GetKind().(*conclavev1.Field_Json)
+	switch {
+	case before != nil && bytes.Equal(value, bytesOf(before)) && before.GetText() == "":
+		return before, false, nil
+	case !utf8.Valid(value):
+		return &conclavev1.Field{Kind: &conclavev1.Field_Binary{Binary: value}}, false, nil
+	}
+	if !edit.Literal {
+		text, err := reference.ParseText(string(value))
+		if err != nil {
+			return nil, false, invalid("%s: %v; if this is no reference, save the value as literal text", edit.Name, err)
+		}
+		refers = text.References() != nil
+	}
+	if wasJSON && !refers && json.Valid(value) && value[0] != '"' && len(bytes.TrimSpace(value)) == len(value) {
+		return &conclavev1.Field{Kind: &conclavev1.Field_Json{Json: string(value)}}, false, nil
+	}
+	return &conclavev1.Field{Kind: &conclavev1.Field_Text{Text: string(value)}}, refers, nil
+}
+
+// edit plans an edit of a shared variable.
+func (p *plan) edit(r *reader, e *environment, edit environments.Edit) error {
+	v := e.own[edit.Name]
+	switch {
+	case v != nil && v.conflict != nil:
+		return failure(v.conflict.within("%s: ", edit.Name))
+	case v == nil && edit.Value == nil:
+		all, _, err := r.variables(e)
+		if inherited := all[edit.Name]; inherited != nil {
+			return invalid("%s inherits %s from %s: change it there, or give it a value here", e.name, edit.Name, inherited.in.name)
+		} else if err == nil {
+			err = failure(problemf(environments.Dangling, "%s has no variable %s", e.name, edit.Name))
+		}
+		return err
+	case v == nil:
+		if len(e.problems) > 0 && e.problems[0].Kind != environments.Invalid { // a secret that is not read may have the variable
+			return failure(e.problems[0].within("%s cannot be added to %s, because ", edit.Name, e.name))
+		}
+		s, err := r.writable(e.main())
+		if err != nil {
+			return err
+		}
+		if v = (&variable{secret: s, field: edit.Name}); edit.Comment == nil {
+			edit.Comment = new("") // drops that of an earlier variable with this name
+		}
+	}
+	to := v.fields[v.field]
+	_, refers, err := r.template(v.secret, v.field, to)
+	if edit.Unset {
+		to, refers = nil, false
+	} else if edit.Value != nil && err == nil {
+		to, refers, err = fieldFor(edit, to)
+	}
+	if err != nil {
+		return err
+	}
+	return p.set(r, e, v.secret, v.field, to, refers, edit.Comment)
+}
+
+// apply returns a secret as a patch would leave it.
+func (p *patch) apply(r *reader, s *secret, by stamp) (*secret, error) {
+	stamps, err := r.stamps(s)
+	if err != nil {
+		return nil, err
+	}
+	next := &secret{place: s.place, state: state{s.Version + 1, by.Changed, true}, fields: fields{}, rotated: s.rotated,
+		notes: &notes{Version: s.Version + 1, Fields: map[string]note{}, Parents: slices.Clone(s.notes.Parents)}}
+	maps.Copy(next.fields, s.fields)
+	for name, n := range s.notes.Fields {
+		n.stamp = stamp{}
+		next.notes.Fields[name] = n
+	}
+	for _, change := range p.Fields {
+		n := next.notes.Fields[change.Field]
+		if change.Comment != nil {
+			n.Comment = *change.Comment
+		}
+		value, err := change.value()
+		if err != nil {
+			return nil, err
+		} else if value != nil {
+			mark, err := r.mark(s.place, value.GetText())
+			if err != nil {
+				return nil, err
+			}
+			if n.References = slices.DeleteFunc(slices.Clone(n.References), func(m string) bool { return m == mark }); change.Reference {
+				n.References = lastOf(append(n.References, mark), maxFormer)
+			}
+			next.fields[change.Field], stamps[change.Field] = value, by
+		} else if change.Action == environments.Removed {
+			delete(next.fields, change.Field)
+		}
+		next.notes.Fields[change.Field] = n
+	}
+	for name := range next.fields {
+		n := next.notes.Fields[name]
+		n.stamp = stamps[name]
+		next.notes.Fields[name] = n
+	}
+	next.notes.prune(next.fields)
+	from := s.notes.parentAt(s.Version)
+	if p.Parents != nil {
+		from = p.Parents[1]
+	} else if !s.Readable { // a deleted secret has no parent, and a new variable must not bring it back
+		from = ""
+	}
+	if from != s.notes.parentAt(s.Version) {
+		next.notes.Parents = lastOf(append(next.notes.Parents, parent{next.Version, from}), maxFormer)
+	}
+	return next, nil
+}

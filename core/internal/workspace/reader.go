@@ -1,0 +1,240 @@
+// Package workspace serves the environments of projects: it resolves their variables, and changes them. DESIGN.md has the invariants.
+//
+// Start at Routes, then read reader.go, environment.go and resolve.go.
+package workspace
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/policy"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// fields are the data of one version, by name.
+type fields = map[string]*conclavev1.Field
+
+// A place is where a secret, or with a trailing slash a folder, is in a kv version 2 mount.
+type place struct {
+	mount *mounts.Mount
+	name  string
+}
+
+func (p place) String() string       { return p.mount.Path + p.name }
+func (p place) path() engine.Path    { return strings.Split(p.name, "/") }
+func (p place) dataPath() string     { return kvapi.DataPath(p.mount.Path, p.name) }
+func (p place) in(name string) place { return place{p.mount, p.name + name} }
+
+// A state identifies what a secret currently has. It is stored in change requests.
+type state struct {
+	Version  uint64    `json:"version,omitempty"` // 0: there is none
+	Created  time.Time `json:"created,omitzero"`
+	Readable bool      `json:"readable,omitempty"`
+}
+
+func (s state) equal(other state) bool {
+	return s.Version == other.Version && s.Created.Equal(other.Created) && s.Readable == other.Readable
+}
+
+// A secret is the current version of a secret, as the caller may read it.
+type secret struct {
+	place
+	state
+	fields  fields // nil if it is denied, missing or deleted
+	notes   *notes
+	rotated map[string]string // by the fields that a rotator manages
+	denial  *fault.Error
+	counted bool // its read is recorded
+}
+
+// A reader reads secrets and environments as the caller, each once.
+type reader struct {
+	c     *core.Call
+	parts parts.Runner
+	table *mounts.Table
+	// counts means that each secret is recorded as read at once, because the response will have all values. Otherwise see count.
+	counts bool
+	// drafts replace stored secrets, to find what a change would break.
+	drafts map[place]*secret
+
+	secrets      map[place]*secret
+	stored       map[place]*secret // see unchecked
+	environments map[environments.Name]*environment
+	values       map[field]*value
+	uses         map[place][]use
+	expanded     int // bytes that references have produced
+}
+
+// newReader stops guarding what is read, because an environment may have more secrets than a batch has guards. What a change depends on
+// is guarded again when it is written. A watch needs all guards, and has no batch.
+func newReader(c *core.Call) (r *reader, done func(), err error) {
+	r = &reader{c: c, parts: c.Tx.(parts.Runner)}
+	r.table, err = c.Mounts.Table()
+	writes := c.Mounts.Writes
+	c.Mounts.Writes = writes && c.Call.Watched
+	return r.with(nil), func() { c.Mounts.Writes = writes }, err
+}
+
+// with returns a reader that sees drafts in place of the stored secrets.
+func (r *reader) with(drafts map[place]*secret) *reader {
+	next := &reader{c: r.c, parts: r.parts, table: r.table, drafts: drafts, secrets: r.secrets, stored: r.stored,
+		environments: map[environments.Name]*environment{}, values: map[field]*value{}, uses: map[place][]use{}}
+	if next.secrets == nil {
+		next.secrets, next.stored = map[place]*secret{}, map[place]*secret{}
+	}
+	return next
+}
+
+// guarded runs do with guards. Those of a request that only reads are dropped.
+func (r *reader) guarded(do func() error) error {
+	defer func(writes bool) { r.c.Mounts.Writes = writes }(r.c.Mounts.Writes)
+	r.c.Mounts.Writes = true
+	return do()
+}
+
+// mounted returns the transaction of a mount, which checks no permission.
+func (r *reader) mounted(m *mounts.Mount) *engine.Call { return r.c.Mounts.Call(r.c.Context, m) }
+
+// could reports whether a rule grants the caller a capability, perhaps on conditions.
+func (r *reader) could(path string, capability policy.Capability) bool {
+	return r.c.Tokens.Who.ACL.Decide(policy.Request{Path: path, Capability: capability}).Why > policy.CapabilityMissing
+}
+
+// denialIn returns the denial in the error of a part, or nil.
+func denialIn(err error) *fault.Error {
+	if err == nil {
+		return nil
+	}
+	if e := fault.Explain(err, false); e.Reason == conclavev1.Reason_REASON_DENIED {
+		return e
+	}
+	return nil
+}
+
+// absent reports whether a read has failed because the secret or version is missing, deleted or destroyed.
+func absent(err error) bool {
+	return errors.As(err, new(*engine.NotFoundError)) || errors.As(err, new(*engine.GoneError))
+}
+
+// get reads a version as the caller; 0 is the current one.
+func (r *reader) get(at place, version uint64, trial bool) (fields, error) {
+	out, err := r.parts.RunPart(r.c.Context, parts.Request{Trial: trial,
+		Message: &conclavev1.GetSecretRequest{Mount: at.mount.Path, Path: at.name, Version: version}})
+	if err != nil {
+		return nil, err
+	}
+	if data := out.Data.(*conclavev1.GetSecretResponse).Secret.Data; data != nil {
+		return data, nil
+	}
+	return fields{}, nil
+}
+
+// describe returns a secret without its fields, and its current version if that is readable.
+func (r *reader) describe(at place) (s *secret, current *engine.Version, err error) {
+	s, tx := &secret{place: at, notes: &notes{}}, r.mounted(at.mount)
+	head, err := tx.Head(at.path())
+	if err != nil || head == nil || head.Current == 0 {
+		return s, nil, err
+	}
+	v, err := tx.Version(at.path(), head.Current)
+	if err != nil || v == nil {
+		return s, nil, err
+	}
+	if s.state = (state{head.Current, v.Created, !v.Deleted && !v.Destroyed}); s.Readable {
+		current = v
+	}
+	if _, err := engine.GetJSON(tx, kvapi.NotesPath(at.path()), s.notes); err != nil {
+		return nil, nil, err
+	}
+	s.rotated, err = at.mount.Manifest.History.RotatedFields(tx, at.name)
+	return s, current, err
+}
+
+// secret reads a secret as the caller. A denial is part of the result.
+func (r *reader) secret(at place) (*secret, error) {
+	if s := cmp.Or(r.drafts[at], r.secrets[at]); s != nil {
+		return s, nil
+	}
+	if len(r.secrets) >= maxSecretsRead {
+		return nil, invalid("this request would read more than %d secrets: select fewer environments", maxSecretsRead)
+	}
+	s, _, err := r.describe(at)
+	if err != nil {
+		return nil, err
+	}
+	// A deleted secret in the folder must not cause a failed read in each run of an application.
+	if r.counts && (s.Readable || !r.could(at.dataPath(), policy.CapabilityRead)) {
+		err = r.count(s)
+	} else {
+		s.fields, err = r.get(at, 0, true)
+	}
+	if denial := denialIn(err); denial != nil {
+		s = &secret{place: at, notes: &notes{}, denial: denial}
+	} else if err != nil && !absent(err) {
+		return nil, err
+	}
+	r.secrets[at] = s
+	return s, nil
+}
+
+// maxSecretsRead bounds the work of one request.
+const maxSecretsRead = 5 * environments.MaxSecrets
+
+// count records a secret as read. It must precede any response that has one of its values.
+func (r *reader) count(s *secret) (err error) {
+	if s.counted {
+		return nil
+	}
+	read := func() error {
+		s.fields, err = r.get(s.place, 0, false)
+		return err
+	}
+	if s.counted = true; s.rotated != nil { // the read may store that its token has this version
+		return r.guarded(read)
+	}
+	return read()
+}
+
+// unchecked reads a secret without the caller's permissions, to find out what it refers to. No value of it may reach a response.
+func (r *reader) unchecked(at place) (*secret, error) {
+	if s := cmp.Or(r.drafts[at], r.stored[at]); s != nil {
+		return s, nil
+	}
+	s, current, err := r.describe(at)
+	if err == nil && current != nil && s.notes.Version > 0 {
+		s.fields, err = decode(current)
+	}
+	r.stored[at] = s
+	return s, err
+}
+
+func decode(v *engine.Version) (fields, error) {
+	var stored storev1.SecretData
+	if proto.Unmarshal(v.Value, &stored) != nil {
+		return nil, errors.New("reading a secret: its version is damaged")
+	}
+	return stored.Data, nil
+}
+
+// bytesOf returns the value of a field as a command gets it.
+func bytesOf(f *conclavev1.Field) []byte {
+	switch kind := f.GetKind().(type) {
+	case *conclavev1.Field_Binary:
+		return kind.Binary
+	case *conclavev1.Field_Json:
+		return []byte(strings.TrimSpace(kind.Json))
+	}
+	return []byte(f.GetText())
+}

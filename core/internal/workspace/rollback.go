@@ -1,0 +1,239 @@
+package workspace
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/core/internal/incidentlist"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/secret/credential"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// Invariant: a rollback leaves the fields of a rotator as they are, and brings back no credential that an incident or a scan has covered. Any other
+// credential returns only if the caller names it.
+
+type rollbackRequest struct {
+	environmentName
+	environments.Rollback
+}
+
+// A rollback is a change under construction.
+type rollback struct {
+	*change
+	e     *environment
+	q     *rollbackRequest
+	out   *environments.RollbackResult
+	leaks map[place]leak
+	found map[string]bool // the secrets of which a scan has found a value; nil until it is needed
+}
+
+func writeRollback(r *reader, q *rollbackRequest) (*environments.RollbackResult, error) {
+	if q.To.IsZero() {
+		return nil, invalid("to needs the time to return to: 'conclave env history' shows the times of changes")
+	}
+	if err := r.takeReason(q.Reason); err != nil {
+		return nil, err
+	}
+	e, err := r.open(q.Project, q.Environment)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(e.problems, func(p *problem) bool { return p.Kind != environments.Invalid }); i >= 0 {
+		return nil, failure(e.problems[i].within("%s cannot be rolled back, because ", e.name))
+	}
+	b := &rollback{e: e, q: q, out: &environments.RollbackResult{}}
+	b.change = &change{reader: r, plan: &plan{}, options: q.Options, out: &b.out.Result}
+	revision, err := r.checkRevision(e, q.Revision)
+	if err != nil {
+		return nil, err
+	}
+	if b.leaks, err = r.leaks(e); err != nil {
+		return nil, err
+	}
+	b.out.Revisions = map[string]string{q.Environment: revision}
+	for _, s := range e.secrets {
+		if err := b.planSecret(s); err != nil {
+			return nil, err
+		}
+	}
+	if len(b.out.Gone) > 0 && !q.Partial && !q.DryRun {
+		first := b.out.Gone[0]
+		return nil, invalid("%d of the secrets cannot be rolled back, such as %s, whose version %s is %s: choose another time, or allow a partial rollback",
+			len(b.out.Gone), first.Secret, first.Versions, first.Why)
+	}
+	return b.out, b.submit()
+}
+
+// then returns the version that a secret had at the time. It has no fields if there was none, or if it was deleted by then.
+func (b *rollback) then(s *secret) (past, error) {
+	tx := b.mounted(s.mount)
+	for n := s.Version; n > 0; n-- {
+		v, err := tx.Version(s.path(), n)
+		switch {
+		case err != nil:
+			return past{}, err
+		case v == nil:
+			head, err := tx.Head(s.path())
+			if err != nil || head.Created.After(b.q.To) {
+				return past{}, err
+			}
+			return past{number: n, gone: trimmed}, nil
+		case v.Created.After(b.q.To):
+		case v.Deleted && !v.DeletedAt.After(b.q.To):
+			return past{}, nil
+		default:
+			return b.version(s, n)
+		}
+	}
+	return past{}, nil
+}
+
+func (b *rollback) planSecret(s *secret) error {
+	old, err := b.then(s)
+	if err != nil {
+		return err
+	} else if old.gone == trimmed {
+		b.out.Gone = append(b.out.Gone, gone(s, 1, old.number, trimmed))
+		return nil
+	} else if old.gone != "" {
+		b.out.Gone = append(b.out.Gone, gone(s, old.number, old.number, old.gone))
+		return nil
+	}
+	planned := len(b.plan.Patches)
+	for _, name := range fieldNames(old.fields, s.fields) {
+		value := old.fields[name]
+		if proto.Equal(value, s.fields[name]) {
+			continue
+		}
+		text, refers, err := b.template(s, name, value)
+		if err != nil {
+			return err
+		}
+		if kept, err := b.keeps(s, name, old, ownText(text, refers, value)); err != nil {
+			return err
+		} else if kept != nil {
+			b.out.Kept = append(b.out.Kept, *kept)
+		} else if err := b.plan.set(b.reader, b.e, s, name, value, refers, nil); err != nil {
+			return err
+		}
+	}
+	// Copying an old version is reading it, as for 'conclave kv rollback', and the differences may show it.
+	if len(b.plan.Patches) > planned && old.fields != nil && (b.q.Values || !b.q.DryRun) {
+		if _, err := b.get(s.place, old.number, false); err != nil {
+			return err
+		}
+	}
+	if s.place != b.e.main() {
+		return nil
+	}
+	return b.plan.inherit(b.reader, b.e, s.notes.parentAt(old.number))
+}
+
+// ownText returns a value without its references, which are no credentials of its own.
+func ownText(text reference.Text, refers bool, value *conclavev1.Field) []byte {
+	if !refers {
+		return bytesOf(value)
+	}
+	own, _ := text.Fill(func(reference.Reference) ([]byte, error) { return nil, nil })
+	return own
+}
+
+// keeps returns why a field must stay as it is, or nil. value is what it would get.
+func (b *rollback) keeps(s *secret, field string, old past, value []byte) (*environments.Kept, error) {
+	name, _ := variableName(s.place, field)
+	kept := &environments.Kept{Name: cmp.Or(name, field)}
+	if _, is := s.rotated[field]; is {
+		kept.Why = "a rotator manages it"
+		return kept, nil
+	} else if old.fields[field] == nil {
+		return nil, nil
+	}
+	current := credential.Find(map[string][]byte{field: bytesOf(s.fields[field])})
+	returns := slices.ContainsFunc(credential.Find(map[string][]byte{field: value}), func(v credential.Value) bool {
+		return !slices.ContainsFunc(current, func(c credential.Value) bool { return c.Text == v.Text })
+	})
+	// If no field is recognized as a credential, an incident treats all as leaked.
+	if l := b.leaks[s.place]; l.covers(old.Created) && (returns || !hasCredential(old.fields)) {
+		kept.Why = "its old value has leaked, according to incident " + strconv.Itoa(l.incident)
+		return kept, nil
+	} else if !returns {
+		return nil, nil
+	}
+	if err := b.loadFindings(); err != nil || b.found[s.place.String()] {
+		kept.Why = "a scan has found a leaked value of its secret, which may be this one"
+		return kept, err
+	}
+	if slices.Contains(b.q.Credentials, kept.Name) || slices.Contains(b.q.Credentials, "*") {
+		return nil, nil
+	}
+	kept.Why, kept.Optional = "its old value is a password or key that was replaced or removed, and may have been revoked", true
+	return kept, nil
+}
+
+func (b *rollback) loadFindings() error {
+	if b.found != nil {
+		return nil
+	}
+	b.found = map[string]bool{}
+	for _, id := range b.table.IDs() {
+		if m := b.table.ByID[id]; m.Manifest.Leaks != nil && !m.Row.Ending {
+			err := m.Manifest.Leaks.Leaks(b.mounted(m), func(secret string, _ engine.Leak) { b.found[b.e.folder.mount.Current(secret)] = true })
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func hasCredential(all fields) bool {
+	values := map[string][]byte{}
+	for name, f := range all {
+		values[name] = bytesOf(f)
+	}
+	return len(credential.Find(values)) > 0
+}
+
+// A leak is the last incident that has covered a secret.
+type leak struct {
+	incident int
+	closed   time.Time // zero: it is open
+}
+
+// covers reports whether a version may have a leaked value.
+func (l leak) covers(created time.Time) bool {
+	return l.incident != 0 && (l.closed.IsZero() || !created.After(l.closed))
+}
+
+// leaks returns the secrets of an environment whose values an incident has had to replace.
+func (r *reader) leaks(e *environment) (map[place]leak, error) {
+	byPath, all := map[string]place{}, map[place]leak{}
+	for _, s := range e.secrets {
+		byPath[s.place.String()] = s.place
+	}
+	err := incidentlist.Plans.Each(r.c.Tokens.Tx, func(i *incident.Incident) error {
+		for _, step := range i.Steps {
+			at, ours := byPath[e.folder.mount.Current(step.Target)]
+			if !ours || i.Drill || step.Kind != incident.Replace && step.Kind != incident.Rotate && step.Kind != incident.RotateNow {
+				continue
+			}
+			if known := all[at]; known.incident == 0 || !known.closed.IsZero() && (i.Open() || i.Closed.At.After(known.closed)) {
+				all[at] = leak{i.ID, i.Closed.At}
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading the incidents: %w", err)
+	}
+	return all, nil
+}

@@ -1,0 +1,48 @@
+package workspace
+
+import (
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Routes returns the system mount's routes for environments.
+func Routes() []engine.Route {
+	const (
+		project    = "environments/{project}"
+		one        = project + "/{environment}"
+		protection = "projects/{name}/protection/{environment}"
+		byParts    = "Any token may call this. Each secret is read and written with the caller's own permissions."
+	)
+	read := func(path, summary string) engine.Route {
+		return engine.Route{Verb: engine.VerbRead, Path: path, Filtered: true, Summary: summary, Description: byParts}
+	}
+	write := func(path, summary string) engine.Route {
+		return engine.Route{Verb: engine.VerbWrite, Path: path, Writes: true, Filtered: true, Summary: summary, Description: byParts}
+	}
+	return []engine.Route{
+		core.NewRoute(read(project, "Compare the variables of a project's environments."), handler(readTable)),
+		core.NewRoute(write(project, "Change variables and parents atomically, or request approval for that."), handler(writeChange)),
+		core.NewRoute(read(one, "Read the variables of an environment, with references expanded."), handler(readResolved)),
+		core.NewRoute(read(one+"/history", "List the changes of an environment."), handler(readHistory)),
+		core.NewRoute(write(one+"/rollback", "Return an environment to an earlier time."), handler(writeRollback)),
+		core.NewRoute(read("change-requests/{id}", "Read the differences of a change request."), handler(readRequest)),
+		core.NewRoute(write("change-requests/{id}/apply", "Apply an approved change request."), handler(applyRequest)),
+		core.NewRoute(read("references/{path...}", "List the variables that refer to a secret."), handler(readUses)),
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: protection, Writes: true, Together: "projects",
+			Summary: "Require approvals for each change of an environment."}, handler(protect)),
+		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: protection, Writes: true, Together: "projects",
+			Summary: "End the protection of an environment."}, handler(unprotect)),
+	}
+}
+
+// handler gives each run of a handler its own reader.
+func handler[Req, Resp any](handle func(*reader, *Req) (*Resp, error)) func(*core.Call, *Req) (*Resp, error) {
+	return func(c *core.Call, q *Req) (*Resp, error) {
+		r, done, err := newReader(c)
+		defer done()
+		if err != nil {
+			return nil, err
+		}
+		return handle(r, q)
+	}
+}

@@ -1,0 +1,218 @@
+package workspace
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+// This file finds what refers to a secret or inherits from a folder. The target's mount has a link for each secret that has ever done so.
+// Links are never removed, so no kv route or restore can outdate them: each is checked against its secret when it is read.
+
+// A link names the secret that refers to a target.
+type link struct {
+	Mount  string `json:"mount"` // its id
+	Secret string `json:"secret"`
+}
+
+// maxLinks limits the links of one target.
+const maxLinks = 1000
+
+func (r *reader) linksDir(target place) (engine.Path, error) {
+	hash, err := r.mounted(target.mount).Hash("target\x00" + target.name)
+	return append(engine.Path(slices.Clone(kvapi.UsesDir)), hash), err
+}
+
+// link stages a link unless it exists.
+func (r *reader) link(target, user place) error {
+	tx := r.mounted(target.mount)
+	dir, err := r.linksDir(target)
+	if err != nil {
+		return err
+	}
+	name, err := tx.Hash("user\x00" + user.mount.ID + "/" + user.name)
+	if err != nil {
+		return err
+	}
+	names, full, err := tx.Records(dir, "", maxLinks-1)
+	if err != nil || slices.Contains(names, name) {
+		return err
+	} else if full {
+		return invalid("%d secrets refer to %s or have done so, which is the limit: refer to a copy of it, or inherit it", maxLinks, target)
+	}
+	return engine.PutJSON(tx, append(dir, name), link{user.mount.ID, user.name})
+}
+
+// linked returns the secrets that may refer to a target.
+func (r *reader) linked(target place) (all []*secret, _ error) {
+	tx := r.mounted(target.mount)
+	dir, err := r.linksDir(target)
+	if err != nil {
+		return nil, err
+	}
+	names, err := engine.RecordNames(tx, dir)
+	if err != nil {
+		return nil, err
+	}
+	places := slices.Collect(maps.Keys(r.drafts))
+	for _, name := range names {
+		var l link
+		if _, err := engine.GetJSON(tx, append(dir[:len(dir):len(dir)], name), &l); err != nil {
+			return nil, err
+		}
+		if at := (place{r.table.ByID[l.Mount], l.Secret}); at.mount != nil && !at.mount.Row.Ending && r.drafts[at] == nil {
+			places = append(places, at)
+		}
+	}
+	slices.SortFunc(places, func(a, b place) int { return strings.Compare(a.String(), b.String()) })
+	for _, at := range places {
+		s, err := r.unchecked(at)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, s)
+	}
+	return all, nil
+}
+
+// A use is a reference from one field to another.
+type use struct{ from, to field }
+
+// references returns the references of a secret, except those whose target cannot exist.
+func (r *reader) references(s *secret) (all []use, _ error) {
+	for _, name := range slices.Sorted(maps.Keys(s.fields)) {
+		text, _, err := r.template(s, name, s.fields[name])
+		if err != nil {
+			return nil, err
+		}
+		for _, ref := range text.References() {
+			if to, p := r.target(s.place, ref); p == nil {
+				all = append(all, use{field{s.place, name}, to})
+			}
+		}
+	}
+	return all, nil
+}
+
+// usedBy returns the variables that refer to a field, or for "" to any field of the secret.
+func (r *reader) usedBy(target place, name string) (out environments.Uses, _ error) {
+	if _, known := r.uses[target]; !known {
+		users, err := r.linked(target)
+		if err != nil {
+			return out, err
+		}
+		r.uses[target] = nil
+		for _, s := range users {
+			all, err := r.references(s)
+			if err != nil {
+				return out, err
+			}
+			r.uses[target] = append(r.uses[target], slices.DeleteFunc(all, func(u use) bool { return u.to.place != target })...)
+		}
+	}
+	for _, u := range r.uses[target] {
+		if name != "" && u.to.name != name {
+			continue
+		}
+		in, _ := environmentOf(u.from.place)
+		if as, err := variableName(u.from.place, u.from.name); err == nil && r.c.MayAt(u.from.dataPath(), engine.VerbRead) {
+			out.Uses = append(out.Uses, environments.Use{Field: u.to.name, Environment: in.String(), Variable: as})
+		} else {
+			out.Hidden++
+		}
+	}
+	return out, nil
+}
+
+// heirs returns the environments that inherit from one, as far as the caller may read them.
+func (r *reader) heirs(e *environment) (names []string, _ error) {
+	users, err := r.linked(e.folder)
+	for _, s := range users {
+		if heir, _ := environmentOf(s.place); s.Readable && s.notes.parentAt(s.Version) == e.name.String() && r.c.MayAt(s.dataPath(), engine.VerbRead) {
+			names = append(names, heir.String())
+		}
+	}
+	return names, err
+}
+
+type usesRequest struct {
+	parts.Composite
+	Path string `path:"path" doc:"a secret with its mount, such as secret/shop/shared/db"`
+}
+
+// readUses tells the readers and writers of a secret what depends on it.
+func readUses(r *reader, q *usesRequest) (*environments.Uses, error) {
+	m, name := r.table.Find(q.Path)
+	if m == nil || !m.Manifest.Versioned || name == "" {
+		return &environments.Uses{}, nil
+	}
+	at := place{m, strings.TrimSuffix(name, "/")}
+	if !r.could(at.dataPath(), policy.CapabilityRead) && !r.could(at.dataPath(), policy.CapabilityUpdate) && !r.could(at.dataPath(), policy.CapabilityDelete) {
+		return nil, &engine.DeniedError{Why: "permission denied"}
+	}
+	out, err := r.usedBy(at, "")
+	return &out, err
+}
+
+// Into names the secrets of other mounts that refer into a mount which is moved or disabled.
+var Into = core.References(handler(func(r *reader, change *manifest.Change) (*[]manifest.Reference, error) {
+	m := r.table.ByID[change.MountID]
+	if m == nil || !m.Manifest.Versioned {
+		return nil, nil
+	}
+	users, err := r.linkedFromElsewhere(place{mount: m})
+	if err != nil {
+		return nil, err
+	}
+	var all []manifest.Reference
+	for _, at := range users {
+		s, err := r.unchecked(at)
+		if err != nil {
+			return nil, err
+		}
+		uses, err := r.references(s)
+		if err != nil {
+			return nil, err
+		}
+		if in, _ := environmentOf(at); slices.ContainsFunc(uses, func(u use) bool { return u.to.mount == m }) {
+			all = append(all, manifest.Reference{Kind: "environment", Path: strings.TrimPrefix(in.Path(), "sys/"),
+				Detail: "refers to secrets in " + change.From + ", and does not resolve until you change those references to " + cmp.Or(change.To, "another mount")})
+		}
+	}
+	return new(slices.CompactFunc(all, func(a, b manifest.Reference) bool { return a.Path == b.Path })), nil
+}))
+
+// linkedFromElsewhere returns the secrets of other mounts that have a link in a mount.
+func (r *reader) linkedFromElsewhere(root place) (all []place, _ error) {
+	tx := r.mounted(root.mount)
+	targets, err := engine.RecordNames(tx, kvapi.UsesDir)
+	if err != nil {
+		return nil, err
+	}
+	for _, target := range targets {
+		dir := append(engine.Path(slices.Clone(kvapi.UsesDir)), strings.TrimSuffix(target, "/"))
+		for name, err := range engine.RecordsIn(tx, dir) {
+			var l link
+			if err == nil {
+				_, err = engine.GetJSON(tx, append(dir[:len(dir):len(dir)], name), &l)
+			}
+			if err != nil {
+				return nil, err
+			}
+			if m := r.table.ByID[l.Mount]; m != nil && m != root.mount && !m.Row.Ending {
+				all = append(all, place{m, l.Secret})
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b place) int { return strings.Compare(a.String(), b.String()) })
+	return slices.Compact(all), nil
+}
