@@ -3,6 +3,7 @@ package sys
 import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -18,7 +19,7 @@ import (
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	m := manifest.Join(clusterFeature(), backupFeature(), mountFeature(), policyFeature(), tokenFeature(), identityFeature(), quotaFeature(),
 		auditFeature(), insightFeature(), ruleFeature(), alertFeature(), incidentFeature(), approvalFeature(), partnerFeature(), connectionFeature(),
-		deviceLoginFeature(), syncFeature(), reviewFeature())
+		deviceLoginFeature(), syncFeature(), reviewFeature(), environmentFeature())
 	m.Shortcuts = shortcuts()
 	return m
 }
@@ -322,6 +323,22 @@ func connectionFeature() manifest.Manifest {
 		Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"connections"}, manifest.Other | manifest.Calls: {"connections/+/read"}},
 		Jobs:   []manifest.Job{},
 		Paths:  []manifest.Path{},
+	}
+}
+
+// environmentFeature has the personal overrides. Package kv declares what environments store in its mounts, and change requests are
+// approval requests.
+func environmentFeature() manifest.Manifest {
+	return manifest.Manifest{
+		Name:        "environments",
+		Credentials: []manifest.Credential{},
+		Data:        []manifest.Data{manifest.In("personal overrides", manifest.External, workspace.OverridesDir)},
+		Routes:      manifest.Routes{manifest.Other: {"environments", "change-requests", "references"}},
+		Jobs:        []manifest.Job{},
+		Paths: []manifest.Path{
+			{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
+			{Name: "references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
+		},
 	}
 }
 

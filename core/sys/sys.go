@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/incidents"
 	"github.com/conclave-secrets/conclave/core/internal/reviews"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
 	"github.com/conclave-secrets/conclave/engine"
@@ -36,7 +37,7 @@ func (Backend) Routes(map[string]string) ([]engine.Route, error) {
 		approvalroutes.Routes(), partnerroutes.Routes(),
 		alertroutes.Routes(), readonly.Routes(),
 		controlRoutes(), projectRoutes(), invitationRoutes(), deviceLoginRoutes(),
-		connection.Routes(usersOfConnection), secretsync.Routes(),
+		connection.Routes(usersOfConnection), secretsync.Routes(), workspace.Routes(),
 	} {
 		all = append(all, table...)
 	}

@@ -108,11 +108,8 @@ func (r *reader) writable(at place) (*secret, error) {
 
 // inherit plans an environment's parent.
 func (p *plan) inherit(r *reader, e *environment, from string) error {
-	if from == e.parent {
-		return nil
-	}
 	s, err := r.writable(e.main())
-	if err == nil {
+	if err == nil && from != e.parent {
 		p.patchOf(e, s).Parents = &[2]string{e.parent, from}
 	}
 	return err
