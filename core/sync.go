@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -53,6 +54,21 @@ func (t *mounted) Undelivered(path []string, at time.Time) ([]string, error) {
 }
 
 func (t *mounted) MountsTx() *mounts.Tx { return &t.Mounts }
+
+func (t *mounted) MountOf(e environments.Name) (*mounts.Mount, error) {
+	p, exists, err := t.tx.Rights.Project(e.Project)
+	if err != nil || !exists || !slices.Contains(p.Environments, e.Environment) {
+		return nil, err
+	}
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	if m, _ := table.Find(p.Mount + kvapi.Data); m != nil && m.Path == p.Mount && m.Manifest.Versioned {
+		return m, nil
+	}
+	return nil, nil
+}
 
 func (t *mounted) Delegate() (delegation []byte, ends string, err error) {
 	d, err := (&Call{callerAccess: t.callerAccess}).Delegation()
@@ -99,8 +115,12 @@ func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, st
 		reply, err := p.serveAs(ctx, &d, Request{Verb: engine.VerbRead, Path: path}, func(_ *tx, who *tokens.Identity) error { return mayUse(&d, who, use) })
 		refusal, refused := errors.AsType[*Error](err)
 		switch {
-		case err == nil && reply.Missing, refused && refusal.Reason == conclavev1.Reason_REASON_NOT_FOUND:
-			return nil, nil
+		case err == nil && reply.Missing:
+			return secretsync.Missing("it is deleted"), nil
+		case refused && refusal.Reason == conclavev1.Reason_REASON_NOT_FOUND:
+			return secretsync.Missing(refusal.Message), nil
+		case refused && refusal.Reason == conclavev1.Reason_REASON_INVALID:
+			return nil, &engine.InvalidError{Why: refusal.Message}
 		case err == nil && reply.Data != nil:
 			return reply.response, nil
 		case err == nil:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
@@ -110,10 +111,11 @@ func (s *sync) open(c *engine.Call) (*session, error) {
 
 // A snapshot is a secret's values and the destination's state, as they were read outside of the transaction.
 type snapshot struct {
-	secret  destination.Source
-	wanted  []destination.Object
-	remotes map[string]destination.Remote
-	stopped string // the last name in remotes, if more are left
+	secret   destination.Source
+	resolved *environments.Resolved // of an environment
+	wanted   []destination.Object
+	remotes  map[string]destination.Remote
+	stopped  string // the last name in remotes, if more are left
 
 	// A plan sets the fields below. planned counts the names that its earlier steps would create.
 	planned int
@@ -124,7 +126,7 @@ type snapshot struct {
 // fetch reads a secret as the author, and then the destination. With resume, it may read only a part of the names.
 func (s *session) fetch(ctx context.Context, e *entry, from source, resume bool) (out snapshot, err error) {
 	if s.Ending == "" {
-		out.secret, err = s.readSecret(ctx, e.Path)
+		out.secret, out.resolved, err = s.readSecret(ctx, e.Path)
 		switch {
 		case err != nil:
 			return out, err

@@ -61,7 +61,7 @@ func (s *sync) deliver(c *engine.Call, secret string) error {
 	if err != nil {
 		return s.blockOn(c, e, err)
 	}
-	now, err := sourceOf(c, x.mount, secret)
+	now, err := s.stateOf(c, x.mount, e)
 	if err != nil {
 		return err
 	} else if c.Continued {
@@ -95,6 +95,14 @@ func (s *sync) deliver(c *engine.Call, secret string) error {
 	} else if err != nil {
 		return s.blockOn(c, e, err)
 	}
+	if seen.resolved != nil {
+		if again, err := s.follow(c, e, seen.resolved); again || err != nil && !now.same(*a.from) {
+			c.Wake(s.deliveryWake(secret, 0))
+			return s.put(c, e)
+		} else if err != nil {
+			return s.blockOn(c, e, err)
+		}
+	}
 	return s.decide(c, e, a, seen, now)
 }
 
@@ -125,15 +133,20 @@ func (s *sync) decide(c *engine.Call, e *entry, a *attempt, seen snapshot, now s
 	sent := digestOf(seen.wanted)
 	if held := c.Now().Before(e.Hold) && sent != e.Sent; held || stale { // an earlier request could still overwrite these values
 		c.Wake(s.deliveryWake(e.Path, map[bool]time.Duration{true: e.Hold.Sub(c.Now())}[held]))
-		return nil
+		return s.putLinks(c, e)
 	}
 	if wait := reuseWait(changes, c.Now()); wait > 0 {
 		c.Wake(s.deliveryWake(e.Path, wait))
-		return nil
+		return s.putLinks(c, e)
 	}
 	s.intendRestart(e, changes)
 	if err := s.record(c, e, changes); err != nil {
 		return err
+	}
+	if seen.resolved != nil {
+		if err := e.recordParts(c, seen.resolved); err != nil {
+			return err
+		}
 	}
 	if why == "" && now.Created.After(e.Newest) {
 		e.Newest = now.Created
@@ -275,7 +288,7 @@ func (s *sync) finish(c *engine.Call, e *entry, delivered, now source) error {
 	s.beginRestart(c, e)
 	if e.Pending = !now.same(delivered); e.Pending {
 		c.Wake(s.deliveryWake(e.Path, 0))
-	} else if len(e.Objects) == 0 && (!now.Readable || s.Ending != "") {
+	} else if len(e.Objects) == 0 && (!now.Readable && !s.Resolves || s.Ending != "") {
 		if !c.Now().Before(e.Hold) {
 			return s.drop(c, e)
 		}

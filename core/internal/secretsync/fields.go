@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
@@ -47,24 +48,34 @@ type typedSecret interface {
 	Typed() (fields map[string]*conclavev1.Field, metadata map[string]string)
 }
 
-// readSecret returns a secret, without fields if it is deleted.
-func (s *session) readSecret(ctx context.Context, secret string) (destination.Source, error) {
-	from := destination.Source{Below: strings.TrimPrefix(secret, s.Path), Base: path.Base(secret)}
-	data, err := s.read(ctx, readPath(s.mount, secret))
+// readSecret returns a secret, without fields if it is deleted. For an environment, it also returns the response.
+func (s *session) readSecret(ctx context.Context, secret string) (from destination.Source, resolved *environments.Resolved, _ error) {
+	from = destination.Source{Below: strings.TrimPrefix(secret, s.Path), Base: path.Base(secret)}
+	at := readPath(s.mount, secret)
+	if s.Resolves {
+		from.Base, at = secret, environments.Path+secret
+	}
+	data, err := s.read(ctx, at)
 	if err != nil {
-		return from, err
+		return from, nil, err
 	}
 	switch data := data.(type) {
-	case nil:
+	case Missing:
+		if s.Resolves { // a dangling reference
+			return from, nil, invalid("%s", data)
+		}
+	case *environments.Resolved:
+		from.Fields, err = variablesOf(data)
+		return from, data, err
 	case *engine.Object:
 		from.Fields = destination.FieldsOf(*data)
 	case typedSecret:
 		fields, metadata := data.Typed()
 		from.Fields, from.Metadata = fieldsOf(fields), metadata
 	default:
-		return from, fmt.Errorf("reading the source of the sync %s: the response is not a secret", s.name)
+		return from, nil, fmt.Errorf("reading the source of the sync %s: the response is not a secret", s.name)
 	}
-	return from, nil
+	return from, nil, nil
 }
 
 func fieldsOf(stored map[string]*conclavev1.Field) map[string]destination.Field {
@@ -101,7 +112,7 @@ func (r *review) visit(c *engine.Call, e *entry) (state syncapi.State, warning s
 	if state = e.state(); state == syncapi.Synced && len(e.Objects) == 0 {
 		state = syncapi.Skipped
 	}
-	if r.mount == nil || !e.Source.Readable || len(r.missing) == 0 && r.Format() != syncapi.Legacy {
+	if r.mount == nil || r.Resolves || !e.Source.Readable || len(r.missing) == 0 && r.Format() != syncapi.Legacy {
 		return state, "", nil
 	}
 	v, err := host(c).MountsTx().Call(c.Context, r.mount).Version(strings.Split(e.Path, "/"), e.Source.Version)

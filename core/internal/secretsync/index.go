@@ -1,6 +1,7 @@
 package secretsync
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -15,16 +16,40 @@ import (
 
 // This file finds the syncs of a secret. Each source has a record with the names of its syncs.
 
-// markMount stages the flag in the mount table that makes the source's writes call Changed. Writes to other mounts cost nothing.
-func (s *sync) markMount(c *engine.Call) error {
-	m, err := s.sourceMount(c)
-	if err != nil || m == nil || m.Row.Synced {
-		return err
+// markMounts stages the flag in the mount table that makes a mount's writes call Changed. Writes to other mounts cost nothing. A
+// transaction can change the table only once, so marked means that further mounts may lack the flag.
+func (s *sync) markMounts(c *engine.Call, more []location) (marked bool, _ error) {
+	table, err := host(c).MountsTx().Table()
+	if err != nil {
+		return false, err
 	}
-	return host(c).MountsTx().Change(m.Path, func(row *storev1.Mount) error {
-		row.Synced = true
-		return nil
-	})
+	for _, at := range append([]location{s.indexed()}, more...) {
+		if m := table.ByID[at.Mount]; m != nil && !m.Row.Ending && !m.Row.Synced {
+			return true, host(c).MountsTx().Change(m.Path, func(row *storev1.Mount) error {
+				row.Synced = true
+				return nil
+			})
+		}
+	}
+	return false, nil
+}
+
+// markMount is markMounts for everything that the sync depends on.
+func (s *sync) markMount(c *engine.Call) error {
+	links, err := s.links(c)
+	if err == nil {
+		_, err = s.markMounts(c, links)
+	}
+	return err
+}
+
+// links returns where the sync of an environment is in the index, besides its own folder.
+func (s *sync) links(tx engine.Tx) ([]location, error) {
+	if !s.Resolves {
+		return nil, nil
+	}
+	e, _, err := s.entry(tx, s.Path)
+	return e.Depends.Links, err
 }
 
 func sourcePath(tx engine.Tx, mount, path string) (engine.Path, error) {
@@ -36,7 +61,15 @@ const maxSyncs = 32
 
 // link adds a sync to the index, or removes it.
 func (s *sync) link(tx engine.Tx, on bool) error {
-	at, err := sourcePath(tx, s.Mount, s.Path)
+	links, err := s.links(tx)
+	for _, l := range append(links, s.indexed()) {
+		err = cmp.Or(err, s.linkAt(tx, l, on))
+	}
+	return err
+}
+
+func (s *sync) linkAt(tx engine.Tx, l location, on bool) error {
+	at, err := sourcePath(tx, l.Mount, l.Path)
 	if err != nil {
 		return err
 	}
@@ -61,6 +94,7 @@ func covering(tx engine.Tx, mount string, secret engine.Path, visit func(s *sync
 	for depth := 1; depth < len(secret); depth++ {
 		sources = append(sources, secret[:depth].String()+"/")
 	}
+	visited := map[string]bool{} // the sync of an environment may be at a secret and at its folder
 	for _, source := range sources {
 		var names []string
 		at, err := sourcePath(tx, mount, source)
@@ -71,11 +105,18 @@ func covering(tx engine.Tx, mount string, secret engine.Path, visit func(s *sync
 			return err
 		}
 		for _, name := range names {
+			if visited[name] {
+				continue
+			}
 			s, err := load(tx, name)
-			if err != nil {
+			if visited[name] = true; err != nil {
 				return err
 			}
-			e, found, err := s.entry(tx, secret.String())
+			path := secret.String()
+			if s.Resolves {
+				path = s.Path
+			}
+			e, found, err := s.entry(tx, path)
 			if err == nil {
 				err = visit(s, e, found)
 			}
@@ -94,13 +135,15 @@ const maxWakes = 3 * maxSyncs
 // system mount.
 func Changed(tx engine.Tx, mount string, secret engine.Path, purged bool) (wakes []engine.Wake, err error) {
 	err = covering(tx, mount, secret, func(s *sync, e *entry, found bool) error {
-		if e.Pending && e.Purged == purged || purged && !found || len(wakes) == maxWakes {
+		if len(wakes) == maxWakes || !s.Resolves && (e.Pending && e.Purged == purged || purged && !found) {
 			return nil
+		} else if s.Resolves {
+			e.Depends.changed(location{mount, secret.String()}, tx.Now())
 		}
 		if !e.Pending {
 			wakes = append(wakes, s.deliveryWake(e.Path, 0))
 		}
-		e.Pending, e.Purged = true, purged
+		e.Pending, e.Purged = true, purged && !s.Resolves
 		return s.put(tx, e)
 	})
 	return wakes, err
@@ -142,6 +185,9 @@ func From(c *engine.Call, change manifest.Change) (all []manifest.Reference, err
 		detail := "stops, and its copies stay at the destination: delete the sync"
 		if change.To != "" {
 			detail = "follows the mount, but is blocked unless its " + map[bool]string{true: "author", false: "owner"}[s.Owner == ""] + " may read " + change.To + s.Path
+		}
+		if s.Resolves && change.To != "" {
+			detail = "is blocked until its project has the new mount"
 		}
 		if s.Mount == change.MountID {
 			all = append(all, manifest.Reference{Kind: "sync", Path: settingsRecords.Path + "/" + s.name, Detail: detail})

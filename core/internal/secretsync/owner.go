@@ -17,10 +17,10 @@ import (
 
 // permission returns what is needed for the source as a whole.
 func (s *sync) permission(m *mounts.Mount) (path string, verb engine.Verb) {
-	if s.single() {
+	if s.single() && !s.Resolves {
 		return readPath(m, s.Path), engine.VerbRead
 	}
-	return listPath(m, s.Path), engine.VerbList
+	return listPath(m, s.indexed().Path), engine.VerbList
 }
 
 // authorize makes the caller the author. Each delivery checks the permission again, for its secret. ends says when a sync without an
@@ -41,6 +41,11 @@ func (s *sync) authorize(c *engine.Call, m *mounts.Mount) (ends string, err erro
 		return "", invalid("%v", err)
 	}
 	source := readPath(m, s.Path+map[bool]string{false: "*"}[s.single()])
+	if scope, isProject := strings.CutPrefix(s.Owner, syncapi.ProjectOwner); s.Resolves && isProject {
+		source = readPath(m, scope+"/*") // references reach whatever the owner may read
+	} else if s.Resolves {
+		source = readPath(m, s.Path+"/*")
+	}
 	if s.Delegation, err = host(c).DelegateTo(c.Context, s.Owner, source); err != nil {
 		return "", err
 	}
@@ -77,7 +82,7 @@ func (s *sync) foresee(c *engine.Call, m *mounts.Mount) (func(secret string) str
 		return func(string) string { return "the auth method of " + s.reader() + " fails (" + down.Error() + ")" }, nil
 	}
 	return func(secret string) string {
-		if denied, ok := errors.AsType[*engine.DeniedError](may(readPath(m, secret), engine.VerbRead)); ok {
+		if denied, ok := errors.AsType[*engine.DeniedError](may(readPath(m, s.representative(secret)), engine.VerbRead)); ok {
 			return s.whyDenied(denied)
 		}
 		return ""

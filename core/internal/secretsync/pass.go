@@ -142,9 +142,9 @@ func (s *sync) add(c *engine.Call, p *pass) (fsm.Key, error) {
 		if err != nil || found {
 			return err
 		}
-		if from, err := sourceOf(c, m, secret); err != nil || !from.Readable {
+		if from, err := s.stateOf(c, m, e); err != nil || !from.Readable {
 			return err
-		} else if p.Restored && !p.Rollback {
+		} else if p.Restored && !p.Rollback && !s.Resolves {
 			e.Newest = from.Created.Add(1) // its deletion was delivered
 		}
 		return s.queue(c, e)
@@ -164,7 +164,7 @@ func (s *sync) check(c *engine.Call, p *pass) (next fsm.Key, err error) {
 	var quiet []*entry
 	names := 0
 	visit := func(e *entry) error {
-		from, err := sourceOf(c, m, e.Path)
+		from, err := s.stateOf(c, m, e)
 		switch {
 		case err != nil:
 			return err

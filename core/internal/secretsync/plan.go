@@ -118,14 +118,18 @@ func (s *session) planRows(c *engine.Call, cursor *planCursor, out *syncapi.Plan
 	for range planPage {
 		row := planRow{}
 		cursor.after, err = s.secrets(c, cursor.after, 1, func(secret string) (err error) {
-			if row.from, err = sourceOf(c, s.mount, secret); err != nil || !row.from.Readable {
-				return err
-			} else if !visible(c, s.mount, secret) {
-				out.Hidden++
-				return nil
+			e, _, err := s.entry(c, secret)
+			if err == nil {
+				row.from, err = s.stateOf(c, s.mount, e)
 			}
-			row.entry, _, err = s.entry(c, secret)
-			return err
+			if err != nil || !row.from.Readable {
+				return err
+			} else if !visible(c, s.mount, s.representative(secret)) {
+				out.Hidden++
+			} else {
+				row.entry = e
+			}
+			return nil
 		})
 		if row.after, row.hidden = cursor.after, out.Hidden; row.entry != nil {
 			rows = append(rows, row)

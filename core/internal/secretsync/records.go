@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 )
 
@@ -28,12 +29,17 @@ type Host interface {
 	// Foresee returns a function whose error is an *engine.DeniedError if ReadAs would be rejected now. It makes no request.
 	Foresee(ctx context.Context, delegation []byte, use string) (may func(path string, verb engine.Verb) error, err error)
 	// ReadAs returns a function that reads an API path for a delegation, outside of the transaction. It is a request like any other. The
-	// data is nil if there is none, and the error is an *engine.DeniedError if the request was rejected.
+	// data is Missing if there is none, and the error is an *engine.DeniedError or *engine.InvalidError if the request was rejected.
 	// The delegation must also still have update on the path use, and its MFA does not count.
 	ReadAs(delegation []byte, use string) func(ctx context.Context, path string) (data any, err error)
+	// MountOf returns the mount of an environment, or nil if there is no such environment.
+	MountOf(environments.Name) (*mounts.Mount, error)
 	// MaySend reports whether the caller could write a body to an API path now, without an approval.
 	MaySend(path string, exists bool, body map[string]any) bool
 }
+
+// Missing says why a read has found nothing.
+type Missing string
 
 func host(c *engine.Call) Host { return c.Tx.(Host) }
 
@@ -49,6 +55,8 @@ type binding struct {
 	// Mount is the ID of the source's mount, and Path the secret in it, or a directory: "" or with a trailing slash.
 	Mount string `json:"mount"`
 	Path  string `json:"path"`
+	// Resolves means that Path is an environment, PROJECT/ENVIRONMENT; see environment.go.
+	Resolves bool `json:"resolves,omitempty"`
 	// Endpoint identifies where the connection led. If that changes, the author has not agreed to it.
 	Endpoint string `json:"endpoint"`
 	// ClaimedAt is the first Endpoint, if the author has confirmed another since. The sync's claims stay under it.
@@ -135,7 +143,8 @@ type entry struct {
 	// Progress is nil unless a delivery is under way that takes several attempts.
 	Progress *progress `json:"progress,omitempty"`
 
-	Restart *restart `json:"restart,omitempty"`
+	Restart *restart     `json:"restart,omitempty"`
+	Depends dependencies `json:"depends,omitzero"` // of an environment
 }
 
 // An object is a name at the destination that belongs to an entry.

@@ -73,7 +73,7 @@ func existing(c *engine.Call, name string) (*sync, *mounts.Mount, error) {
 	}
 	s.ValueFormat = s.Format()
 	m, err := s.sourceMount(c)
-	if m != nil {
+	if m != nil && !s.Resolves {
 		s.Source = m.Path + s.Path
 	}
 	return s, m, err
@@ -133,15 +133,17 @@ func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, end
 		s.ID = hex.EncodeToString(id[:])
 	case old.Ending != "":
 		return nil, "", invalid("the sync is being deleted: wait until it is gone")
-	case old.Place != s.Place || old.Mount != s.Mount || old.Path != s.Path:
+	case old.Place != s.Place || old.Mount != s.Mount || old.Path != s.Path || old.Resolves != s.Resolves:
 		return nil, "", invalid("the source, the destination and the names of a sync cannot change: create another one, and delete this one")
 	default:
 		if s.ID = old.ID; old.claimedAt() != s.Endpoint {
 			s.ClaimedAt = old.claimedAt()
 		}
 	}
-	ends, err = s.authorize(c, m)
-	return s, ends, err
+	if ends, err = s.authorize(c, m); err != nil {
+		return nil, "", err
+	}
+	return s, ends, s.warnOfReferences(c, m)
 }
 
 func (s *sync) checkSettings(via connection.Connection) error {
@@ -159,6 +161,9 @@ func (s *sync) checkSettings(via connection.Connection) error {
 
 // resolve finds the source's mount. An unchanged source keeps its mount, even if that has moved.
 func (s *sync) resolve(c *engine.Call, old *sync) (*mounts.Mount, error) {
+	if name, is := strings.CutPrefix(s.Source, syncapi.EnvironmentSource); is {
+		return s.resolveEnvironment(c, name)
+	}
 	table, err := host(c).MountsTx().Table()
 	if err != nil {
 		return nil, err
@@ -168,7 +173,8 @@ func (s *sync) resolve(c *engine.Call, old *sync) (*mounts.Mount, error) {
 		m, within = table.ByID[old.Mount], old.Path
 	}
 	if m == nil || !m.Manifest.KeyValue || m.Row.Ending {
-		return nil, invalid("source must be in a kv mount, such as secret/app/api for one secret, or secret/app/ for a directory")
+		return nil, invalid("source must be in a kv mount, such as secret/app/api for one secret, or secret/app/ for a directory, " +
+			"or be an environment such as environment:shop/production")
 	}
 	if _, err := engine.ParseDirectory(within, 0); err != nil {
 		return nil, err
@@ -243,8 +249,11 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 		if warning != "" {
 			out.WrongEncoding++
 		}
-		if out.Counts[state]++; out.Counts[state] <= maxRows && visible(c, m, e.Path) {
+		if out.Counts[state]++; out.Counts[state] <= maxRows && visible(c, m, s.representative(e.Path)) {
 			row := syncapi.Secret{Path: m.Path + e.Path, State: state, Names: slices.Sorted(maps.Keys(e.Objects)), Version: e.Source.Version, Delivered: e.Delivered}
+			if s.Resolves {
+				row.Path, row.Version = s.Source, 0
+			}
 			if row.Warning = warning; state == e.Problem {
 				row.Why = e.Why
 			} else if e.Restart != nil {
@@ -276,7 +285,7 @@ func Using(c *engine.Call, name string) (uses []connection.Use, err error) {
 		m, err := s.sourceMount(c)
 		if m != nil {
 			at, verb := s.permission(m)
-			use.Needs = append(use.Needs, connection.Need{Path: at, Verb: verb}, connection.Need{Path: readPath(m, s.Path), Verb: engine.VerbRead})
+			use.Needs = append(use.Needs, connection.Need{Path: at, Verb: verb}, connection.Need{Path: readPath(m, s.representative(s.Path)), Verb: engine.VerbRead})
 		}
 		uses = append(uses, use)
 		return err
@@ -294,10 +303,14 @@ func EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
 					return err
 				}
 				_, err = s.entries(c, nil, math.MaxInt, func(e *entry) error {
-					if e.Sequence > max(since.UnixMicro(), 0) {
-						visit(m.Path + e.Path)
+					if e.Sequence <= max(since.UnixMicro(), 0) {
+						return nil
 					}
-					return nil
+					paths, err := s.sent(c, m, e)
+					for _, path := range paths {
+						visit(path)
+					}
+					return err
 				})
 				return err
 			}})

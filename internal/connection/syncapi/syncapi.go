@@ -32,7 +32,7 @@ func (p Place) String() string {
 
 // Settings are what the author of a sync writes.
 type Settings struct {
-	Source string `json:"source" doc:"a kv secret with its mount, or a directory with a trailing slash"`
+	Source string `json:"source" doc:"a kv secret with its mount, a directory with a trailing slash, or environment:PROJECT/ENVIRONMENT for its resolved variables"`
 	Place
 	Output
 	Fields        engine.Strings  `json:"fields" doc:"deliver only these fields"`
@@ -43,6 +43,9 @@ type Settings struct {
 	Paused        bool            `json:"paused" doc:"deliver nothing for now"`
 	CheckInterval engine.Duration `json:"check_interval" doc:"how often the destination is checked for drift; default 1h"`
 }
+
+// EnvironmentSource precedes PROJECT/ENVIRONMENT in Settings.Source.
+const EnvironmentSource = "environment:"
 
 // The prefixes of Settings.Owner.
 const (
