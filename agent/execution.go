@@ -105,10 +105,11 @@ func (r *renderer) statefulFunctions() template.FuncMap {
 		"secret": func(path string, fields ...string) (*Secret, error) {
 			return r.secret(query{path: path, fields: fields})
 		},
-		"secrets": r.list,
-		"pkiCert": r.pkiCert,
-		"scratch": func() scratch { return r.running.scratch },
-		"file":    func(name string) (string, error) { return r.running.file(name) },
+		"secrets":     r.list,
+		"environment": r.environment,
+		"pkiCert":     r.pkiCert,
+		"scratch":     func() scratch { return r.running.scratch },
+		"file":        func(name string) (string, error) { return r.running.file(name) },
 		"executeTemplate": func(name string, data ...any) (string, error) {
 			return r.running.executeTemplate(name, append(data, nil)[0])
 		},

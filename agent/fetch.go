@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 )
 
@@ -81,6 +82,9 @@ var errDeleted = fmt.Errorf("%w: the version is deleted", client.ErrNotFound)
 
 // locate returns the API path to request. For kv version 2, a template may omit "data/" and "metadata/".
 func (a *agent) locate(ctx context.Context, path string, list bool) (at string, versioned bool, err error) {
+	if strings.HasPrefix(path, environments.Path) {
+		return path, false, nil
+	}
 	answer, err := a.Client.Paths.Read(ctx, "sys/internal/ui/mounts/"+path, client.PathOptions{})
 	var mount struct {
 		Path, Type string

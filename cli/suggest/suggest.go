@@ -90,6 +90,9 @@ func UnknownCommand(cmd *cobra.Command, words ...string) error {
 	if len(near) > 0 {
 		what = "Did you mean " + strings.Join(near, " or ") + "?"
 	}
+	if cmd.CommandPath() == "conclave kv" && (name == "set" || name == "add") { // its synonym, put, would drop the other fields
+		what = "'conclave kv patch' sets fields of a secret and keeps the others. 'conclave env set' sets a variable of an environment."
+	}
 	return exit.UsageError(what, "unknown command %q for %q", name, cmd.CommandPath())
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/approvalcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/auditcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/devcmd"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/identitycmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/incidentcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/insightcmd"
@@ -65,7 +66,8 @@ func commands(inv *cli.Invocation) *cobra.Command {
 		logincmd.LogoutCommand(inv),
 		uicmd.Command(inv),
 		runcmd.Command(inv),
-		runcmd.EnvCommand(inv),
+		envcmd.InitCommand(inv),
+		envcmd.Command(inv, runcmd.CheckCommand(inv)),
 		runcmd.InjectCommand(inv),
 		agentcmd.Command(inv),
 		scancmd.Command(inv),

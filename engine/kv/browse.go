@@ -49,8 +49,13 @@ type fieldOutline struct {
 	Kind string `json:"kind" doc:"text, binary or json"`
 }
 
+type outlineRequest struct {
+	secretPath
+	Version engine.Int `json:"version" doc:"the version to describe; 0 or absent: the current one"`
+}
+
 type outlineResponse struct {
-	State   string         `json:"state" doc:"of the current version: readable, deleted or destroyed; conditional: a rule demands more of the request, such as a reason; closed: the caller may not read it"`
+	State   string         `json:"state" doc:"of the version: readable, deleted or destroyed; conditional: a rule demands more of the request, such as a reason; closed: the caller may not read it"`
 	Version uint64         `json:"version,omitempty"`
 	Created time.Time      `json:"created_time,omitzero"`
 	Author  string         `json:"author,omitempty"`
@@ -226,7 +231,7 @@ func (s browser) search(dir engine.Path, after string, limit int, words []string
 			break
 		}
 		path := slices.Concat(dir, strings.Split(name, "/"))
-		about, err := s.outline(path)
+		about, err := s.outline(path, 0)
 		if err != nil && !missing(err) {
 			return nil, err
 		}
@@ -243,7 +248,7 @@ func (s browser) search(dir engine.Path, after string, limit int, words []string
 	return out, nil
 }
 
-func (k v2) outline(c *engine.Call, r *secretPath) (*outlineResponse, error) {
+func (k v2) outline(c *engine.Call, r *outlineRequest) (*outlineResponse, error) {
 	path, err := k.path(r.Path)
 	if err != nil {
 		return nil, err
@@ -258,19 +263,19 @@ func (k v2) outline(c *engine.Call, r *secretPath) (*outlineResponse, error) {
 	case head == nil:
 		return nil, &engine.NotFoundError{What: "secret"}
 	}
-	about, err := s.outline(path)
+	about, err := s.outline(path, uint64(max(r.Version, 0)))
 	return &about, err
 }
 
-// outline describes a secret that the caller sees.
-func (s browser) outline(path engine.Path) (about outlineResponse, err error) {
+// outline describes a version of a secret that the caller sees; 0 is the current one.
+func (s browser) outline(path engine.Path, number uint64) (about outlineResponse, err error) {
 	switch data := s.data + path.String(); {
 	case !s.c.Could(data, engine.VerbRead):
 		return outlineResponse{State: "closed"}, nil
 	case !s.c.May(data, engine.VerbRead):
 		return outlineResponse{State: "conditional"}, nil
 	}
-	n, v, err := version(s.c, path, 0)
+	n, v, err := version(s.c, path, number)
 	if err != nil {
 		return about, err
 	}

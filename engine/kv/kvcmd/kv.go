@@ -50,7 +50,7 @@ func kvPut(inv *cli.Invocation) *cobra.Command {
 		Use:   "put PATH FIELD...",
 		Short: "Write a new version of a secret",
 		Long: "Write a new version of a secret. It replaces all the fields: 'conclave kv patch' changes some\n" +
-			"of them. On a terminal a warning lists the removed fields.\n\n" + input.FieldsHelp,
+			"of them. A warning lists the removed fields.\n\n" + input.FieldsHelp,
 		Example: `  conclave kv put app/db user=app password=@password.txt
   conclave kv put app/db user=app --generate password
   printf %s "$(pwgen 30 1)" | conclave kv put app/db password=-
@@ -75,17 +75,11 @@ func kvPut(inv *cli.Invocation) *cobra.Command {
 				return dryRun(inv, args[0], data)
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				dropped, of := droppedBy(ctx, inv, c, args[0], data)
 				written, err := c.Secrets.Put(ctx, args[0], data, client.PutOptions{CAS: o.Check(cmd), TTL: ttl, WriteOptions: o.Options()})
 				if err != nil {
 					return err
 				}
-				if len(dropped) > 0 {
-					show.Tell(inv.Err, "warning",
-						fmt.Sprintf("%s had other fields, which this version lacks: %s. 'conclave kv patch' changes some "+
-							"fields and keeps the others; 'conclave kv rollback %s --version %d' restores them",
-							args[0], strings.Join(dropped, ", "), show.ShellWord(args[0]), of))
-				}
+				warnOfDropped(ctx, inv, c, args[0], data, written.Version.Number)
 				if written.Version.Number == 1 && !cmd.Flag("mount").Changed {
 					kvpath.TellOtherMount(ctx, inv, c, args[0])
 				}
@@ -99,24 +93,6 @@ func kvPut(inv *cli.Invocation) *cobra.Command {
 	cmd.Flags().StringArrayVar(&generated, "generate", nil, generateHelp)
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "the version expires after this `DURATION`")
 	return cmd
-}
-
-// droppedBy returns the fields that a put would drop, and the version that has them, for a warning on a terminal. Scripts get no
-// warning. It is not a prompt, because a script can run on a terminal too.
-func droppedBy(ctx context.Context, inv *cli.Invocation, c *client.Client, path string, data client.Data) (dropped []string, version uint64) {
-	if !inv.InIsTerminal || !inv.ErrIsTerminal {
-		return nil, 0
-	}
-	present, err := c.Secrets.Get(ctx, path, client.GetOptions{})
-	if err != nil {
-		return nil, 0 // the secret does not exist, or the writer may not read it
-	}
-	for _, name := range slices.Sorted(maps.Keys(present.Data)) {
-		if _, stays := data[name]; !stays {
-			dropped = append(dropped, name)
-		}
-	}
-	return dropped, present.Version.Number
 }
 
 // versionView is a version in JSON and YAML.
@@ -211,7 +187,7 @@ With --field only that value is printed, byte for byte; a newline is added only 
 				}
 				secret, err := c.Secrets.Get(ctx, args[0], client.GetOptions{Version: version})
 				if err != nil {
-					return suggestRequest(ctx, inv, c, args[0], err)
+					return offer.RequestAccess(ctx, c, dataPath(inv, args[0]), err)
 				}
 				if cmd.Flags().Changed("field") {
 					return writeField(inv, secret, args[0], field)
@@ -309,6 +285,7 @@ func kvList(inv *cli.Invocation) *cobra.Command {
 		Use:   "list [PATH]",
 		Short: "List the names in a directory",
 		Long: `List the names in a directory; without PATH, in the root. A trailing slash marks a directory.
+If you may not list the directory, you see the names in it that lead to secrets which you can access.
 
 With --recursive all secrets below the directory are listed. That needs the scan capability
 for each directory.`,
@@ -329,6 +306,9 @@ for each directory.`,
 					}
 				}
 				page, err := allNames(ctx, path, list)
+				if err != nil && !recursive {
+					page, err = accessibleNames(ctx, inv, c, path, err)
+				}
 				if err != nil {
 					return err
 				}

@@ -180,6 +180,7 @@ func kvMetadataDelete(inv *cli.Invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				warnOfUses(ctx, inv, c, args[0], changeReferences)
 				return answers.RenderDone(inv, "removed", args[0]+" with all its versions", index)
 			})
 		},

@@ -30,18 +30,23 @@ func targetOf(inv *cli.Invocation, cmd *cobra.Command, args []string) string {
 
 func kvRename(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
-		Use: "rename PATH NEW", Short: "Move a secret with its versions and settings to another path",
+		Use: "rename PATH NEW", Aliases: []string{"mv"}, Short: "Move a secret with its versions and settings to another path",
 		Long: `Move a secret with its readable versions and its settings to an unused path in the same mount.
 The copies are new versions, with you as their author. Policies and applications that name the old
-path do not follow. If you may not remove the old path permanently, its current version is deleted.`,
+path do not follow. If you may not remove the old path permanently, its current version is deleted.
+
+References in an environment's variables do not follow either, and those in the secret itself are
+copied as plain text. A warning names the variables.`,
 		Example: "  conclave kv rename shop/staging/db shop/staging/database", Args: cli.ExactArgs("PATH", "NEW"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			from, to := strings.Trim(args[0], "/"), targetOf(inv, cmd, args)
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				done, err := rename.Secret(rename.Store{API: cli.API(ctx, inv, c), Mount: strings.Trim(inv.Mount, "/") + "/",
+				var referring []string // in the last version that was copied
+				done, err := rename.Secret(rename.Store{API: cli.API(ctx, inv, c), Mount: mountOf(inv),
 					Copy: func(from string, version uint64, to string, cas uint64) error {
 						old, err := c.Secrets.Get(ctx, from, client.GetOptions{Version: version})
 						if err == nil {
+							referring = referringFields(old.Data)
 							_, err = c.Secrets.Put(ctx, to, old.Data, client.PutOptions{CAS: &cas})
 						}
 						return err
@@ -54,6 +59,11 @@ path do not follow. If you may not remove the old path permanently, its current 
 				if done.Kept != "" {
 					show.Tell(inv.Err, "warning", "the old path remains, with its current version deleted, because "+done.Kept)
 				}
+				if len(referring) > 0 {
+					show.Tell(inv.Err, "warning", "the references in these fields were copied as plain text, and are not resolved: "+
+						strings.Join(referring, ", ")+". In an environment, save them again with 'conclave env set'.")
+				}
+				warnOfUses(ctx, inv, c, from, changeReferences)
 				return inv.Render(done, func(out io.Writer) {
 					show.Row(out, "renamed", from, "to "+to+", with "+show.Count(done.Versions, "version"))
 				})

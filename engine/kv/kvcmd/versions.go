@@ -54,6 +54,9 @@ func versionsCommand(inv *cli.Invocation, name, short, long, example, done strin
 			if err != nil {
 				return err
 			}
+			if name != "undelete" {
+				warnOfUses(ctx, inv, c, args[0], "Check them with 'conclave env list'.")
+			}
 			return answers.RenderDone(inv, done, args[0], index)
 		})
 	}

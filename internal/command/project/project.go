@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
@@ -33,6 +34,10 @@ type File struct {
 	Path  string
 	Mount string // the kv mount of relative paths; empty for the default
 	Login string // arguments of 'conclave login' to use when there is no token; may be empty
+	// Environment is the cluster's environment whose variables the application gets; zero: none.
+	Environment environments.Name
+	// Allow names the variables that it may set although they control which code runs.
+	Allow []string
 	// environments holds the variables by environment name; "" applies to all environments.
 	environments map[string][]Variable
 }
@@ -109,8 +114,12 @@ func (f *File) read(body *hclsyntax.Body) (err error) {
 			f.Mount, err = text(a.Expr)
 		case "login":
 			f.Login, err = text(a.Expr)
+		case "environment":
+			f.Environment, err = environmentName(a.Expr)
+		case "allow":
+			f.Allow, err = variableNames(a.Expr)
 		default:
-			return wrong(a.NameRange, "unknown setting %q; a file has mount, login, and variables in env { }", a.Name)
+			return wrong(a.NameRange, "unknown setting %q; a file has environment, allow, mount, login, and variables in env { }", a.Name)
 		}
 		if err != nil {
 			return err

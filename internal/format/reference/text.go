@@ -32,6 +32,9 @@ var ErrOpen = errors.New("unterminated reference: }} is missing in this line")
 
 var opening = regexp.MustCompile(`\{\{[ \t]*conclave:`)
 
+// Occurs reports whether a text contains the beginning of a reference, valid or not.
+func Occurs(s string) bool { return opening.MatchString(s) }
+
 // ParseText finds the references in a text. The error is a SyntaxError.
 func ParseText(s string) (Text, error) {
 	var t Text

@@ -34,6 +34,9 @@ renews its token, and logs in again when the token expires. Flags or a configura
 Templates use the language and the functions of consul-template, including Sprig:
   {{ with secret "secret/app/db" }}password={{ .Data.data.password }}{{ end }}
 
+This template renders all variables of an environment as a .env file:
+  {{ environment "shop/production" | toDotenv }}
+
 --config reads a Vault Agent configuration, in HCL or JSON. Flags add to it and take precedence.
 
 After a failure the agent leaves its files unchanged, logs the cause and retries. It exits on

@@ -19,9 +19,10 @@ import (
 
 const below = "sys/control-group/"
 
-const help = `Two kinds of request need approval. A request to a path whose rule has a control_group is denied
+const help = `Three kinds of request need approval. A request to a path whose rule has a control_group is denied
 and returns an ID; after approval, the same command succeeds once. A request for temporary access
-to a policy applies, after approval, to all your tokens until it expires.
+to a policy applies, after approval, to all your tokens until it expires. A change of a
+protected environment is a change request; after approval, its author runs 'conclave env apply'.
 
 You cannot approve your own request, and one denial overrides all approvals.`
 
@@ -29,8 +30,7 @@ You cannot approve your own request, and one denial overrides all approvals.`
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("approval", "Request, approve and deny temporary (just-in-time) access", help,
 		requestAccess(inv), list(inv),
-		onRequest(inv, "request", row.Command{Use: "show ID", Short: "Show a request, with its reason and approvals",
-			Example: "  conclave approval show 4fKq9ZxB2mWc"}),
+		showCommand(inv),
 		onRequest(inv, "authorize",
 			row.Command{Use: "approve ID", Short: "Approve a request", Example: "  conclave approval approve 4fKq9ZxB2mWc --reason 'we have spoken'"}),
 		onRequest(inv, "refuse", row.Command{Use: "deny ID", Aliases: []string{"refuse"}, Short: "Deny a request; the requester sees your reason",
@@ -53,10 +53,18 @@ func onRequest(inv *cli.Invocation, route string, c row.Command) *cobra.Command 
 		r.Body = map[string]any{"accessor": r.Args[0]}
 		return nil
 	}
-	if c.Done == "" {
-		c.Show = showRequest(inv)
+	if c.Done == "" && c.Show == nil {
+		c.Show = showRequest(inv, new(bool))
 	}
 	return c.For(inv)
+}
+
+func showCommand(inv *cli.Invocation) *cobra.Command {
+	var values bool
+	cmd := onRequest(inv, "request", row.Command{Use: "show ID", Short: "Show a request, with its reason, approvals and differences",
+		Example: "  conclave approval show 4fKq9ZxB2mWc\n  conclave approval show 4fKq9ZxB2mWc --values", Show: showRequest(inv, &values)})
+	cmd.Flags().BoolVar(&values, "values", false, "show the old and new values of a change request, if you may read them")
+	return cmd
 }
 
 func requests(ctx context.Context, c *client.Client) (all approvalroutes.Requests, err error) {
@@ -87,10 +95,18 @@ func list(inv *cli.Invocation) *cobra.Command {
 					return err
 				}
 				all.All = slices.DeleteFunc(all.All, func(r *approvalroutes.Request) bool { return mine && !r.Yours })
-				return inv.Render(all, func(w io.Writer) {
+				shown := make([]request, len(all.All))
+				for i, r := range all.All {
+					shown[i].Request = r
+					shown[i].readChange(ctx, inv, c, false)
+					if r.Own && r.State == approvalroutes.Approved && shown[i].isChange() {
+						show.Tell(inv.Err, "", r.Accessor+" is approved. Next: "+shown[i].next())
+					}
+				}
+				return inv.Render(map[string][]request{"requests": shown}, func(w io.Writer) {
 					show.Row(w, "ID", "STATE", "WHO", "WHAT", "UNTIL", "REASON")
-					for _, r := range all.All {
-						show.Row(w, r.Accessor, state(r), r.Who, r.What(), show.ShortStamp(r.Until), show.Cell(r.Reason))
+					for _, r := range shown {
+						show.Row(w, r.Accessor, state(r.Request), r.Who, r.summary(), show.ShortStamp(r.Until), show.Cell(r.Reason))
 					}
 				})
 			})
@@ -106,21 +122,29 @@ func state(r *approvalroutes.Request) string {
 	return r.State
 }
 
-func showRequest(inv *cli.Invocation) func(*row.Request, *client.Answer) error {
+func showRequest(inv *cli.Invocation, values *bool) func(*row.Request, *client.Answer) error {
 	return func(_ *row.Request, answer *client.Answer) error {
-		var r approvalroutes.Request
-		if err := answer.Decode(&r); err != nil {
+		var r request
+		if err := answer.Decode(&r.Request); err != nil {
 			return err
 		}
-		return inv.Render(r, func(w io.Writer) { tableRequest(w, &r) })
+		if r.isChange() {
+			if err := inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				r.readChange(ctx, inv, c, *values)
+				return nil
+			}); err != nil {
+				return err
+			}
+		}
+		return inv.Render(r, func(w io.Writer) { tableRequest(w, r) })
 	}
 }
 
-func tableRequest(w io.Writer, r *approvalroutes.Request) {
+func tableRequest(w io.Writer, r request) {
 	show.Row(w, "id", r.Accessor)
-	show.Row(w, "state", state(r))
+	show.Row(w, "state", state(r.Request))
 	show.Row(w, "who", r.Who)
-	show.Row(w, "what", r.What())
+	show.Row(w, "what", r.summary())
 	for _, name := range show.SortedKeys(r.Data) {
 		show.Row(w, "field "+name, show.Compact(r.Data[name]))
 	}
@@ -136,15 +160,10 @@ func tableRequest(w io.Writer, r *approvalroutes.Request) {
 	if r.Refusal != nil {
 		show.Row(w, "denied by", voted(*r.Refusal))
 	}
-	switch {
-	case !r.Own:
-	case r.State == approvalroutes.Waiting:
-		show.Row(w, "next", "approvers use the web UI, or: conclave approval approve "+r.Accessor)
-	case r.State == approvalroutes.Approved && r.Wrapped:
-		show.Row(w, "next", "unwrap its wrapping token")
-	case r.State == approvalroutes.Approved:
-		show.Row(w, "next", "run the same command again")
+	if next := r.next(); next != "" {
+		show.Row(w, "next", next)
 	}
+	r.tableChange(w)
 }
 
 func voted(v approvalroutes.Vote) string {

@@ -17,11 +17,12 @@ import (
 // changes yields the changes of a path: the version of a kv secret, or 0 for other paths.
 func (s *runSecrets) changes(ctx context.Context, path reference.Path) iter.Seq2[uint64, error] {
 	return func(yield func(uint64, error) bool) {
-		if !path.InKV() {
-			s.mu.Lock()
-			known := s.found[path].index
-			s.mu.Unlock()
-			for _, err := range s.c.Paths.Watch(ctx, path.API(), client.WatchOptions{After: known}) {
+		known, watched := s.last(path), path.API()
+		if known.environment != nil {
+			watched = known.environment.Name.Path()
+		}
+		if watched != "" {
+			for _, err := range s.c.Paths.Watch(ctx, watched, client.WatchOptions{After: known.index}) {
 				if !yield(0, err) {
 					return
 				}
@@ -50,6 +51,9 @@ func (s *runSecrets) follow(ctx context.Context, path reference.Path, restarts c
 				continue
 			}
 			final := errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrInvalid)
+			if s.last(path).environment != nil && !errors.Is(err, client.ErrUnauthenticated) {
+				final = false // the next change may remove the reference that has failed
+			}
 			if errors.Is(err, client.ErrUnauthenticated) && s.inv.Replaceable() {
 				final = false // there may be another token soon
 			}
@@ -58,7 +62,7 @@ func (s *runSecrets) follow(ctx context.Context, path reference.Path, restarts c
 				if final {
 					then = "its changes are no longer detected"
 				}
-				show.Tell(s.inv.Err, "warning", fmt.Sprintf("watching %s: %v; the command keeps running, and %s", path, err, then))
+				show.Tell(s.inv.Err, "warning", fmt.Sprintf("watching %s: %v; the command keeps running, and %s", s.nameOf(path), err, then))
 			}
 			if final {
 				return
@@ -72,14 +76,15 @@ func (s *runSecrets) follow(ctx context.Context, path reference.Path, restarts c
 // changed reads a secret that has changed since the command started, unless it has that version. 0 is an unknown version.
 func (s *runSecrets) changed(ctx context.Context, path reference.Path, version uint64, restarts chan<- child.Restart) {
 	s.mu.Lock()
-	before, had := s.env, s.found[path].version
+	before, had := s.env, s.found[path]
 	s.mu.Unlock()
-	if path.InKV() && version == had {
+	// An environment is read after every event, even if no value changes, because a rotation waits for that read.
+	if path.InKV() && had.environment == nil && version == had.version {
 		return
 	}
 	if _, err := s.replace(ctx, path); err != nil {
 		if ctx.Err() == nil {
-			show.Tell(s.inv.Err, "warning", fmt.Sprintf("%s has changed, but the command keeps its old values: %v", path, err))
+			show.Tell(s.inv.Err, "warning", fmt.Sprintf("%s has changed, but the command keeps its old values: %v", s.nameOf(path), err))
 		}
 		return
 	}
@@ -90,11 +95,19 @@ func (s *runSecrets) changed(ctx context.Context, path reference.Path, version u
 	if s.onChange != 0 {
 		what = "notifying the command with " + child.SignalName(s.onChange)
 	}
-	show.Tell(s.inv.Err, "", fmt.Sprintf("conclave: %s has changed; %s", path, what))
+	show.Tell(s.inv.Err, "", fmt.Sprintf("conclave: %s has changed; %s", s.nameOf(path), what))
 	select {
 	case restarts <- child.Restart{Started: func() {}, Instead: s.onChange}:
 	case <-ctx.Done():
 	}
+}
+
+// nameOf names a path in messages.
+func (s *runSecrets) nameOf(path reference.Path) string {
+	if e := s.last(path).environment; e != nil {
+		return e.Name.String()
+	}
+	return string(path)
 }
 
 // followed returns the paths to watch. A dynamic secret that was created for this command has a lease instead.

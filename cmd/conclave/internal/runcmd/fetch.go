@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/kvpath"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 )
 
@@ -33,6 +34,8 @@ type fetched struct {
 	index    uint64         // of the state that the response reflects, for other paths
 	rotated  bool           // it is a static role's password, which all readers share
 	tools    []toolVariable // replace the variables that are named after fields
+	// environment is set if the fields are the variables of an environment.
+	environment *envclient.Variables
 }
 
 // fields returns the fields that become variables if none is named.
@@ -48,13 +51,17 @@ func (f *fetched) fields() []string {
 
 // fetch reads the paths concurrently. A kv path may begin with the mount front.
 func fetch(ctx context.Context, c *client.Client, front string, paths []reference.Path) map[reference.Path]fetched {
+	return fetchEach(paths, func(path reference.Path) fetched { return fetchOne(ctx, c, front, path) })
+}
+
+func fetchEach(paths []reference.Path, read func(reference.Path) fetched) map[reference.Path]fetched {
 	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
 	answers := make([]fetched, len(paths))
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentFetches)
 	for i, path := range paths {
 		group.Go(func() error {
-			answers[i] = fetchOne(ctx, c, front, path)
+			answers[i] = read(path)
 			return nil
 		})
 	}
@@ -76,6 +83,10 @@ func fetchOne(ctx context.Context, c *client.Client, front string, path referenc
 	if path.InKV() {
 		secret, err := c.Secrets.Get(ctx, kvName(front, path), client.GetOptions{})
 		return fetched{data: secret.Data, err: err, version: secret.Version.Number}
+	}
+	if name, isEnvironment := environmentAt(path); isEnvironment {
+		f, _ := fetchEnvironment(ctx, c, name, true)
+		return f
 	}
 	from, err := sourceOf(ctx, c, path)
 	if err != nil {
@@ -120,6 +131,10 @@ type need struct {
 	fallback *string        // the value if something is missing; nil: see required
 	required bool
 	where    string // its position in the project file; empty: on the command line
+
+	// If all is an environment:
+	replaced []string // the variables that the project file sets instead
+	allowed  []string // those that may control which code runs
 }
 
 func (n need) paths() []reference.Path {
@@ -196,6 +211,15 @@ func resolve(needs []need, found map[reference.Path]fetched) ([]variable, error)
 	for _, n := range needs {
 		if n.all != "" {
 			f := found[n.all]
+			if f.environment != nil {
+				p.add(n, f.environment.Name.String(), f.err)
+				own, err := n.variablesOf(f)
+				if err != nil {
+					return nil, err
+				}
+				vars = append(vars, own...)
+				continue
+			}
 			p.add(n, string(n.all), f.err)
 			for _, v := range f.tools {
 				value := v.valueOf(f.data)
@@ -216,7 +240,7 @@ func resolve(needs []need, found map[reference.Path]fetched) ([]variable, error)
 			vars = append(vars, v)
 		}
 	}
-	if err := p.err(); err != nil {
+	if err := p.err(found); err != nil {
 		return nil, err
 	}
 	return vars, clash(vars)
@@ -265,6 +289,10 @@ func fieldOf(found map[reference.Path]fetched, r reference.Reference) ([]byte, e
 		return nil, f.err
 	}
 	value, ok := f.data[r.Field]
+	if !ok && f.environment != nil {
+		return nil, exit.Fail(exit.NotFound, fmt.Errorf("%s has no variable %q", f.environment.Name, r.Field),
+			"List its variables with 'conclave env list --env "+f.environment.Name.String()+"'.")
+	}
 	if !ok {
 		return nil, exit.Fail(exit.NotFound, fmt.Errorf("secret %q has no field %q", r.Path, r.Field),
 			"Available fields: "+strings.Join(slices.Sorted(maps.Keys(f.data)), ", "))
@@ -303,22 +331,27 @@ func (p *problems) add(n need, what string, err error) {
 
 // An unreadError has its own text, and wraps the first problem.
 type unreadError struct {
-	text  string
-	first error
+	text      string
+	first     error
+	path      reference.Path // of the first
+	explained bool           // the first is an environment's, and has its hint
 }
 
 func (e *unreadError) Error() string { return e.text }
 func (e *unreadError) Unwrap() error { return e.first }
 
-func (p *problems) err() error {
+func (p *problems) err(found map[reference.Path]fetched) error {
 	if len(p.lines) == 0 {
 		return nil
 	}
-	e := &unreadError{p.lines[0], p.first}
+	e := &unreadError{text: p.lines[0], first: p.first, path: reference.Path(p.path)}
+	for _, f := range found {
+		e.explained = e.explained || f.environment != nil && errors.Is(p.first, f.err)
+	}
 	if len(p.lines) > 1 {
 		e.text = fmt.Sprintf("%d secrets cannot be read:\n%s", len(p.lines), strings.Join(p.lines, "\n"))
 	}
-	if client.AsError(p.first) == nil || !errors.Is(p.first, client.ErrNotFound) {
+	if e.explained || client.AsError(p.first) == nil || !errors.Is(p.first, client.ErrNotFound) {
 		return e
 	}
 	look := "List the existing secrets with '" + strings.TrimRight("conclave kv list "+kvpath.ParentOf(p.path), " ") + "'."

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
 	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
@@ -30,6 +31,7 @@ type injectRequest struct {
 	mode, owner string
 	escape      string
 	front       string
+	noOverrides bool
 }
 
 // InjectCommand is "conclave inject".
@@ -42,7 +44,8 @@ func InjectCommand(inv *cli.Invocation) *cobra.Command {
 that do not fit into an environment variable.
 
 In the template, {{conclave:app/db#password}} is replaced by a field of a secret. Everything else
-is unchanged, including the braces of other template languages.
+is unchanged, including the braces of other template languages. A variable of an environment is
+{{conclave:/sys/environments/shop/production#DATABASE_URL}}; 'conclave env export' writes all of them.
 
 FILE is replaced atomically; if anything fails, it does not change. A new file is owned by you and
 readable only by you, unless you set --mode and --owner. An existing file keeps its owner and mode,
@@ -72,6 +75,7 @@ would renew their lease: see 'conclave run --help'.
 	f.StringVar(&r.mode, "mode", "", "permissions of the file, `OCTAL` as in chmod (default: 0600, or the existing mode without permissions for others)")
 	f.StringVar(&r.owner, "owner", "", "`USER[:GROUP]` of the file (default: the current owner, or you)")
 	f.StringVar(&r.escape, "escape", "", "`FORMAT` is json: escape values for use inside double quotes in JSON, YAML and TOML")
+	envclient.AddNoOverridesFlag(cmd, &r.noOverrides)
 	inv.OwnLogin.Add(cmd)
 	f.StringVar(&inv.Mount, "mount", "secret", "`PATH` of the kv version 2 mount")
 	cli.Complete(cmd, "escape", "json")
@@ -108,8 +112,13 @@ func inject(inv *cli.Invocation, r injectRequest) error {
 	var filled []byte
 	if err := inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
 		defer inv.LogOut(c)
-		filled, err = r.fill(template, fetch(ctx, c, r.front, paths))
-		return err
+		s := &runSecrets{inv: inv, c: c, needs: []need{{text: template}}, front: r.front, noOverrides: r.noOverrides}
+		found := fetchEach(paths, func(path reference.Path) fetched { return s.read(ctx, path, fetched{}) })
+		if filled, err = r.fill(template, found); err != nil {
+			return withAccessHint(ctx, c, inv.Mount, r.front, err)
+		}
+		s.tellAll(found)
+		return nil
 	}); err != nil {
 		return err
 	}
@@ -164,7 +173,7 @@ func (r injectRequest) fill(template reference.Text, found map[reference.Path]fe
 		p.add(need{}, ref.String(), err)
 		return value, nil
 	})
-	return filled, errors.Join(err, p.err())
+	return filled, errors.Join(err, p.err(found))
 }
 
 var errNoText = errors.New("it is binary, and JSON holds only text")

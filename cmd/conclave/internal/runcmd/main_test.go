@@ -17,5 +17,5 @@ func TestMain(m *testing.M) {
 }
 
 func ownCommands(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("conclave", "", "", Command(inv), EnvCommand(inv), InjectCommand(inv))
+	return cli.Group("conclave", "", "", Command(inv), cli.Group("env", "", "", CheckCommand(inv)), InjectCommand(inv))
 }

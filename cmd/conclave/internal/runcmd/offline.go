@@ -16,6 +16,8 @@ import (
 	"github.com/conclave-secrets/conclave/cli/input"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/offline"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
@@ -38,12 +40,19 @@ type cacheFile map[reference.Path]map[string]json.RawMessage
 type copyText struct {
 	MadeAt  time.Time `json:"made_at"`
 	Secrets cacheFile `json:"secrets"`
+	// Environments says which of the secrets are environments.
+	Environments map[reference.Path]cachedEnvironment `json:"environments,omitempty"`
+}
+
+type cachedEnvironment struct {
+	Name       environments.Name `json:"name"`
+	Overridden []string          `json:"overridden,omitempty"`
 }
 
 // offlineCacheFor returns the cache for a request. The secrets' paths are part of its key.
 func offlineCacheFor(inv *cli.Invocation, paths []reference.Path, lasts time.Duration) (*offlineCache, error) {
 	for _, path := range paths {
-		if !path.InKV() {
+		if _, isEnvironment := environmentAt(path); !path.InKV() && !isEnvironment {
 			return nil, exit.UsageError("Omit --offline, or this secret.", "%s cannot be cached for --offline: only kv secrets can", path.API())
 		}
 	}
@@ -78,7 +87,7 @@ func (s *offlineCache) save(found map[reference.Path]fetched) error {
 		return err
 	}
 	s.sweep()
-	text := copyText{s.now(), cacheFile{}}
+	text := copyText{s.now(), cacheFile{}, map[reference.Path]cachedEnvironment{}}
 	for at, f := range found {
 		switch {
 		case errors.Is(f.err, client.ErrNotFound):
@@ -86,6 +95,9 @@ func (s *offlineCache) save(found map[reference.Path]fetched) error {
 		case f.err != nil:
 			return removeIfThere(path)
 		default:
+			if e := f.environment; e != nil {
+				text.Environments[at] = cachedEnvironment{e.Name, e.Overridden}
+			}
 			raw, err := json.Marshal(input.DataView(f.data))
 			if err == nil {
 				members := map[string]json.RawMessage{}
@@ -165,7 +177,11 @@ func (s *offlineCache) open() (found map[reference.Path]fetched, madeAt time.Tim
 				return nil, madeAt, fmt.Errorf("field %q: %w", name, err)
 			}
 		}
-		found[at] = fetched{data: data}
+		f := fetched{data: data}
+		if e, isEnvironment := text.Environments[at]; isEnvironment {
+			f.environment = &envclient.Variables{Name: e.Name, Overridden: e.Overridden}
+		}
+		found[at] = f
 	}
 	return found, text.MadeAt, nil
 }

@@ -1,33 +1,37 @@
 package runcmd
 
 import (
-	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
 	"github.com/conclave-secrets/conclave/internal/command/project"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
 )
 
 // projectFlags select the project file and its environment.
 type projectFlags struct {
 	env, file  string
 	mountGiven bool
+	allow      []string
 }
 
 func (p *projectFlags) add(cmd *cobra.Command, inv *cli.Invocation) {
-	cmd.Flags().StringVar(&p.env, "env", "", "the environment `NAME` of the project file, such as staging")
-	cli.CompleteWith(cmd, "env", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	cmd.Flags().StringVar(&p.env, "env", "", "the environment `NAME`: one of the project file or its project, such as staging, or PROJECT/ENVIRONMENT")
+	cli.CompleteWith(cmd, "env", func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 		file, err := p.read(inv)
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
+		if err != nil || file.Environment.Project != "" {
+			return envclient.Complete(inv)(cmd, args, typed)
 		}
 		return file.Environments(), cobra.ShellCompDirectiveNoFileComp
 	})
-	cmd.Flags().StringVar(&p.file, "project", "", "the project `FILE` (default: "+project.Name+" in this or a parent folder)")
+	envclient.AddProjectFlag(cmd, &p.file)
+	envclient.AddAllowFlag(cmd, &p.allow)
 	inv.OwnLogin.Add(cmd)
 	cmd.Flags().StringVar(&inv.Mount, "mount", "secret", "`PATH` of the kv version 2 mount")
 }
@@ -44,38 +48,32 @@ func (p *projectFlags) given() bool { return p.env != "" || p.file != "" }
 
 // read finds and parses the file. Without --mount, the file's mount applies.
 func (p *projectFlags) read(inv *cli.Invocation) (*project.File, error) {
-	path := p.file
-	if path == "" {
-		var err error
-		switch path, err = project.Find("."); {
-		case errors.Is(err, project.ErrForeign):
-			return nil, exit.UsageError("If you trust it, select it with --project "+show.ShellWord(path)+".", "%s is not used: %w", path, err)
-		case errors.Is(err, project.ErrNone):
-			return nil, exit.UsageError("Create one, as 'conclave env check --help' shows, or select another file with --project.", "%w", err)
-		case err != nil:
-			return nil, err
-		}
-	}
-	file, err := project.Read(path)
+	file, err := envclient.ReadProject(inv, p.file, strings.Contains(p.env, "/"))
 	if err != nil {
-		return nil, exit.UsageError("", "reading the project file: %w", err)
+		return nil, err
 	}
 	if file.Mount != "" && !p.mountGiven {
 		inv.Mount = file.Mount
 	}
-	inv.OwnLogin.Project = file.Login
 	return file, nil
 }
 
-// needsOf returns the variables of an environment.
-func needsOf(file *project.File, env string) ([]need, error) {
-	vars, err := file.In(env)
-	if err != nil {
+// needsOf returns what --env selects: the variables of the cluster's environment with a prefix, and the file's own on top.
+func (p *projectFlags) needsOf(file *project.File, env, prefix string) (needs []need, _ error) {
+	name, vars, err := file.Select(env)
+	switch {
+	case err != nil:
 		return nil, exit.UsageError("", "--env: %w", err)
+	case name.Project == "" && prefix != "":
+		return nil, exit.UsageError("Omit it, or name a secret.", "--prefix does not apply to a project file, which names each variable")
 	}
-	var needs []need
+	whole := need{name: prefix, all: reference.OfAPI(name.Path()), required: true, allowed: slices.Concat(file.Allow, p.allow)}
 	for _, v := range vars {
 		needs = append(needs, need{name: v.Name, text: v.From, fallback: v.Default, required: v.Required, where: fmt.Sprintf("%s:%d", file.Path, v.Line)})
+		whole.replaced = append(whole.replaced, v.Name)
+	}
+	if name.Project != "" {
+		needs = slices.Insert(needs, 0, whole)
 	}
 	return needs, nil
 }

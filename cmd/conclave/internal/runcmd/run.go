@@ -1,4 +1,4 @@
-// Package runcmd holds "conclave run", "env" and "inject", which deliver secrets to applications.
+// Package runcmd holds "conclave run", "env check" and "inject", which deliver secrets to applications.
 package runcmd
 
 import (
@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/kvpath"
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
 	"github.com/conclave-secrets/conclave/internal/command/child"
 	"github.com/conclave-secrets/conclave/internal/command/project"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
@@ -27,21 +28,27 @@ import (
 
 // A runRequest holds the flags and arguments of "conclave run".
 type runRequest struct {
-	secrets   []string // before "--"; none: those of the project file
-	command   []string // after "--"
-	prefix    string
-	project   projectFlags
-	keepToken bool
-	mask      bool
-	offline   time.Duration
-	watch     bool
-	signal    string
+	secrets     []string // before "--"; none: those of the project file
+	command     []string // after "--"
+	prefix      string
+	project     projectFlags
+	keepToken   bool
+	noOverrides bool
+	mask        bool
+	offline     time.Duration
+	watch       bool
+	signal      string
 }
 
 const runManual = `Run a command with secrets in its environment. They appear in no argument, file or
 other process.
 
-Each SECRET is one of
+After 'conclave init', the command gets all variables of the environment that conclave.hcl names,
+in this or a parent folder, and those that the file itself declares. --env selects another one.
+If a variable cannot be resolved, the command is not started.
+
+Otherwise, each SECRET is one of
+  shop/staging                all variables of this environment, unless you can read such a secret
   app/db                      all fields: password becomes PASSWORD, api-key becomes API_KEY
   app/db#password             only this field
   DB_=app/db                  all fields, with this prefix: DB_PASSWORD
@@ -54,11 +61,9 @@ Each SECRET is one of
                               add ?kubernetes_namespace=NAME if the role allows several
   /ldap/static-cred/ROLE      LDAP_USERNAME, LDAP_PASSWORD and LDAP_BIND_DN
 
-Without a SECRET the variables come from conclave.hcl, in this or a parent folder.
-
 A secret replaces a variable that is already set. Two secrets for one variable are an error.
 A field never sets PATH, LD_PRELOAD or another variable that controls which code runs, unless
-you name the variable explicitly.
+you name the variable explicitly. For an environment, name it in --allow.
 
 The command replaces Conclave's own process, so signals, the terminal and the exit code work as
 usual. With --mask, --watch or a database user it runs as a child, and these are forwarded.
@@ -83,7 +88,8 @@ func Command(inv *cli.Invocation) *cobra.Command {
 		Use:   "run [SECRET...] -- COMMAND [ARG...]",
 		Short: "Run a command with secrets in its environment",
 		Long:  runManual,
-		Example: `  conclave run app/db -- ./server
+		Example: `  conclave run -- ./server
+  conclave run app/db -- ./server
   conclave run app/db MAIL_=app/mail -- ./server --port 8080
   conclave run PGPASSWORD=app/db#password -- psql -h db.example -U app
   conclave run --env staging -- ./server`,
@@ -114,6 +120,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 		},
 	}
 	r.project.add(cmd, inv)
+	envclient.AddNoOverridesFlag(cmd, &r.noOverrides)
 	cmd.Flags().StringVar(&r.prefix, "prefix", "", "prefix the names of all variables derived from fields with `TEXT`, such as DB_")
 	cmd.Flags().BoolVar(&r.keepToken, "keep-token", false, "keep CONCLAVE_TOKEN in the command's environment")
 	cmd.Flags().BoolVar(&r.mask, "mask", false, "mask secret values in the command's output, which is then not a terminal")
@@ -139,20 +146,22 @@ func (r *runRequest) needs(inv *cli.Invocation) ([]need, error) {
 		return nil, exit.UsageError("Omit either the secrets or the flags.",
 			"--env and --project use a project file, but there are also secrets on the command line")
 	case len(r.secrets) > 0:
-		return parseNeeds(r.secrets, r.prefix)
-	case r.prefix != "":
-		return nil, exit.UsageError("Omit it, or name a secret.", "--prefix does not apply to a project file, which names each variable")
+		needs, err := parseNeeds(r.secrets, r.prefix)
+		for i := range needs {
+			needs[i].allowed = r.project.allow
+		}
+		return needs, err
 	}
 	file, err := r.project.read(inv)
 	if errors.Is(err, project.ErrNone) {
-		return nil, exit.UsageError("Name a secret, as in 'conclave run app/db -- "+show.ShellWord(r.command[0])+"', or write a project file: "+
-			"see 'conclave env check --help'.",
+		return nil, exit.UsageError("Select an environment with 'conclave init', or name a secret, as in 'conclave run app/db -- "+
+			show.ShellWord(r.command[0])+"'.",
 			"no secret is named, and %w", err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	needs, err := needsOf(file, r.project.env)
+	needs, err := r.project.needsOf(file, r.project.env, r.prefix)
 	for _, n := range needs {
 		if why := n.forgottenBraces(); why != "" {
 			show.Tell(inv.Err, "warning", n.where+": "+n.name+": "+why)
@@ -180,7 +189,7 @@ func run(inv *cli.Invocation, r runRequest) (err error) {
 	defer stop()
 
 	s := &runSecrets{inv: inv, c: c, needs: needs, front: r.project.front(inv), watch: r.watch, keepToken: r.keepToken,
-		timeout: renewal.Patience, held: map[string]reference.Path{}}
+		guess: len(r.secrets) > 0 && !r.project.mountGiven, noOverrides: r.noOverrides, timeout: renewal.Patience, held: map[string]reference.Path{}}
 	if r.mask {
 		s.masker = &mask.Masker{}
 	}
@@ -192,6 +201,9 @@ func run(inv *cli.Invocation, r runRequest) (err error) {
 	if r.offline != 0 {
 		if s.cache, err = offlineCacheFor(inv, pathsOf(needs), r.offline); err != nil {
 			return err
+		}
+		if r.noOverrides { // other values need a cache of their own
+			s.cache.request += " without overrides"
 		}
 	}
 	defer func() {

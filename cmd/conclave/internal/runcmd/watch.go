@@ -24,16 +24,18 @@ const restartGrace = 10 * time.Second
 
 // runSecrets holds a command's secrets while it runs.
 type runSecrets struct {
-	inv       *cli.Invocation
-	c         *client.Client
-	needs     []need
-	front     string // the mount, if a path may begin with it
-	keepToken bool
-	watch     bool           // follow changes
-	onChange  syscall.Signal // 0: restart
-	masker    *mask.Masker   // nil: the output is not masked
-	cache     *offlineCache  // nil: no offline cache
-	timeout   time.Duration  // between attempts that fail
+	inv         *cli.Invocation
+	c           *client.Client
+	needs       []need
+	front       string // the mount, if a path may begin with it
+	keepToken   bool
+	guess       bool // a path such as shop/staging may name an environment
+	noOverrides bool
+	watch       bool           // follow changes
+	onChange    syscall.Signal // 0: restart
+	masker      *mask.Masker   // nil: the output is not masked
+	cache       *offlineCache  // nil: no offline cache
+	timeout     time.Duration  // between attempts that fail
 
 	mu    sync.Mutex // guards what follows
 	found map[reference.Path]fetched
@@ -45,7 +47,7 @@ type runSecrets struct {
 func (s *runSecrets) fetch(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.inv.Timeout)
 	defer cancel()
-	found := fetch(ctx, s.c, s.front, pathsOf(s.needs))
+	found := fetchEach(pathsOf(s.needs), func(path reference.Path) fetched { return s.readFirst(ctx, path) })
 	if s.cache != nil {
 		var err error
 		if found, err = s.cache.orCached(s.inv, found); err != nil {
@@ -58,13 +60,24 @@ func (s *runSecrets) fetch(ctx context.Context) error {
 	for path, f := range found {
 		s.hold(path, f)
 	}
-	return s.update()
+	if err := s.update(); err != nil {
+		return withAccessHint(ctx, s.c, s.inv.Mount, s.front, err)
+	}
+	s.tellAll(found)
+	return nil
 }
 
 func (s *runSecrets) environment() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.env
+}
+
+// last returns what was last read from a path.
+func (s *runSecrets) last(path reference.Path) fetched {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.found[path]
 }
 
 func (s *runSecrets) hold(path reference.Path, f fetched) {
@@ -186,7 +199,7 @@ func (s *runSecrets) maintain(ctx context.Context, path reference.Path, f fetche
 
 // replace reads one secret again. If the command cannot use it, nothing changes.
 func (s *runSecrets) replace(ctx context.Context, path reference.Path) (fetched, error) {
-	next := fetchOne(ctx, s.c, s.front, path)
+	next := s.read(ctx, path, s.last(path))
 	s.mu.Lock()
 	s.hold(path, next)
 	old := s.found[path]
@@ -194,6 +207,8 @@ func (s *runSecrets) replace(ctx context.Context, path reference.Path) (fetched,
 	err := s.update()
 	if err != nil {
 		s.found[path] = old
+	} else {
+		s.tell(path, next, old)
 	}
 	s.mu.Unlock()
 	if err != nil && next.lease != "" {

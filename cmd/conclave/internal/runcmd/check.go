@@ -15,19 +15,12 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/command/project"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
-// EnvCommand is "conclave env".
-func EnvCommand(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("env", "Check the project file", "Check "+project.Name+", the file in which a repository declares the secrets that its application needs.",
-		envCheck(inv),
-	)
-}
-
-func envCheck(inv *cli.Invocation) *cobra.Command {
+// CheckCommand is "conclave env check".
+func CheckCommand(inv *cli.Invocation) *cobra.Command {
 	var p projectFlags
 	cmd := &cobra.Command{
 		Use:   "check",
@@ -38,6 +31,7 @@ No value is shown, and no database user is created.
 
 The file, conclave.hcl, holds no secrets, only references to them:
 
+  environment = "shop/development"      # optional: all its variables, with those below on top
   env {
     API_KEY      = "{{conclave:app/api#key}}"
     DATABASE_URL = "postgres://app:{{conclave:app/db#password}}@db.example/app"
@@ -110,7 +104,7 @@ func checkProject(inv *cli.Invocation, p *projectFlags) error {
 	needs := map[string][]need{}
 	var paths []reference.Path
 	for _, env := range environments {
-		if needs[env], err = needsOf(file, env); err != nil {
+		if needs[env], err = p.needsOf(file, env, ""); err != nil {
 			return err
 		}
 		paths = append(paths, pathsOf(needs[env])...)
@@ -126,7 +120,7 @@ func checkProject(inv *cli.Invocation, p *projectFlags) error {
 			}
 		}
 		check.findUnused(needs, found)
-		return check.findOpen(ctx, c, inv.Mount, p.front(inv), paths)
+		return check.findOpen(ctx, c, inv.Mount, p.front(inv), secretsOf(paths, found))
 	}); err != nil {
 		return err
 	}
@@ -195,6 +189,12 @@ func checkRole(ctx context.Context, c *client.Client, path reference.Path) fetch
 
 func (k *projectCheck) add(env string, n need, found map[reference.Path]fetched) {
 	v := variableCheck{Environment: env, Name: n.name, Needs: []string{}, State: stateThere, Why: n.forgottenBraces()}
+	if n.all != "" { // a whole environment
+		v.Name, v.Needs = "*", []string{found[n.all].environment.Name.String()}
+		if _, err := resolve([]need{n}, found); err != nil {
+			v.State, v.Why, k.worst = stateOf(err), err.Error(), err
+		}
+	}
 	for _, r := range n.text.References() {
 		v.Needs = append(v.Needs, r.String())
 		_, err := fieldOf(found, r)
@@ -215,17 +215,37 @@ func (k *projectCheck) add(env string, n need, found map[reference.Path]fetched)
 		case code == exit.NotFound && !n.required:
 			v.State = stateUnset
 			continue
-		case code == exit.NotFound:
-			v.State = stateMissing
-		case code == exit.Denied:
-			v.State = stateDenied
-		default:
-			v.State = stateFailed
 		}
-		k.worst = err
+		v.State, k.worst = stateOf(err), err
 		break
 	}
 	k.Variables = append(k.Variables, v)
+}
+
+// stateOf returns the state of a variable that keeps the command from starting.
+func stateOf(err error) string {
+	switch exit.Code(err) {
+	case exit.NotFound:
+		return stateMissing
+	case exit.Denied:
+		return stateDenied
+	}
+	return stateFailed
+}
+
+// secretsOf replaces each environment by the secrets that its variables depend on.
+func secretsOf(paths []reference.Path, found map[reference.Path]fetched) (secrets []reference.Path) {
+	for _, path := range paths {
+		e := found[path].environment
+		if e == nil {
+			secrets = append(secrets, path)
+			continue
+		}
+		for _, part := range e.Parts {
+			secrets = append(secrets, reference.OfKV(part.Mount, part.Secret))
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(secrets)))
 }
 
 func (k *projectCheck) findUnused(needs map[string][]need, found map[reference.Path]fetched) {
@@ -238,7 +258,7 @@ func (k *projectCheck) findUnused(needs map[string][]need, found map[reference.P
 		}
 	}
 	for path, f := range found {
-		if path.Leased() || f.rotated || f.tools != nil {
+		if path.Leased() || f.rotated || f.tools != nil || f.environment != nil {
 			continue // the user does not choose these fields
 		}
 		for field := range f.data {

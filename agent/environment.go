@@ -1,0 +1,69 @@
+package agent
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/format/dotenv"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
+)
+
+// environment returns the resolved variables of PROJECT/ENVIRONMENT. The cluster reports a change in any of their parts as a change of
+// the one path.
+func (r *renderer) environment(text string) (map[string]any, error) {
+	name, err := environments.ParseName(text)
+	if err != nil {
+		return nil, safeError{err}
+	}
+	s, err := r.secret(query{path: name.Path()})
+	if err != nil {
+		return nil, err
+	}
+	var resolved environments.Resolved
+	raw, err := json.Marshal(s.Data)
+	if err == nil {
+		err = json.Unmarshal(raw, &resolved)
+	}
+	if err != nil {
+		return nil, err
+	}
+	variables := map[string]any{}
+	for variable, value := range resolved.Variables {
+		if variables[variable], err = asText(value.Bytes()); err != nil {
+			return nil, err
+		}
+	}
+	for _, warning := range s.Warnings {
+		r.Tell(true, name.String()+": "+warning)
+	}
+	return variables, nil
+}
+
+// toDotenv formats its last argument, a map, as a .env file. The others name the variables that may control which code runs.
+func toDotenv(args ...any) (string, error) {
+	var variables map[string]any
+	if len(args) > 0 {
+		variables, _ = args[len(args)-1].(map[string]any)
+	}
+	if variables == nil {
+		return "", safeError{errors.New("toDotenv takes a map, such as the result of environment")}
+	}
+	var entries []dotenv.Entry
+	for _, name := range slices.Sorted(maps.Keys(variables)) {
+		value, isString := variables[name].(string)
+		switch {
+		case !reference.IsVariable(name): // the keys of an arbitrary map may be secret
+			return "", safeError{errors.New("toDotenv has a key that is not a valid variable name")}
+		case !isString || !dotenv.IsText(value):
+			return "", safeError{fmt.Errorf("the value of %s is not text, so a .env file cannot hold it", name)}
+		case reference.Steers(name) && !in(args[:len(args)-1], name):
+			return "", safeError{fmt.Errorf("%s controls which code runs; to allow it, write toDotenv %[1]q", name)}
+		}
+		entries = append(entries, dotenv.Entry{Name: name, Value: value})
+	}
+	return asText(dotenv.Format(entries))
+}

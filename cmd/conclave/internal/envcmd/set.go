@@ -1,0 +1,192 @@
+package envcmd
+
+import (
+	"encoding/base64"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/input"
+	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/format/dotenv"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
+)
+
+const setHelp = `Set variables in each --env, all together or not at all. The other variables stay as they are.
+
+Each VARIABLE is one of
+  NAME          type the value at a prompt that does not show it, or pipe it in
+  NAME=VALUE    this text (NAME=\@text and NAME=\- if it begins with @ or is -)
+  NAME=@FILE    the contents of a file
+  NAME=-        standard input
+Arguments are visible in process lists and shell history, so do not write a secret as NAME=VALUE.
+
+In a value that you type, {{conclave:shop/shared/db#password}} refers to a field of a secret, unless you
+pass --literal. Values from files and standard input are text, unless you pass --references.
+
+` + protectedHelp
+
+// A setRequest holds the flags of "conclave env set".
+type setRequest struct {
+	file, as, comment             string
+	literal, references, personal bool
+}
+
+func set(inv *cli.Invocation) *cobra.Command {
+	var r setRequest
+	cmd := &cobra.Command{
+		Use:   "set [VARIABLE...]",
+		Short: "Set variables",
+		Long:  setHelp,
+		Example: `  conclave env set STRIPE_KEY --comment 'the restricted key for refunds'
+  conclave env set LOG_LEVEL=info --env development --env staging --env production
+  conclave env set 'DATABASE_URL=postgres://app:{{conclave:shop/shared/db#password}}@db/shop'
+  conclave env set --from-file .env --dry-run
+  conclave env set LOG_LEVEL=debug --personal`,
+		Args: cobra.ArbitraryArgs,
+	}
+	s, o, f := addSelector(cmd, inv), addOptions(cmd), cmd.Flags()
+	f.StringVar(&r.file, "from-file", "", "set the variables in `FILE`: a .env file, JSON or YAML; - is standard input")
+	f.StringVar(&r.as, "as", "", "`FORMAT` is docker: read --from-file as Docker's --env-file, in which quotes are part of a value")
+	f.StringVar(&r.comment, "comment", "", "set the comment of the variables to `TEXT`")
+	f.BoolVar(&r.literal, "literal", false, "store the values as text, even if they look like references")
+	f.BoolVar(&r.references, "references", false, "also resolve the references in values from files and standard input")
+	f.BoolVar(&r.personal, "personal", false, "set your personal overrides, which nobody else gets")
+	cli.Complete(cmd, "as", formatDocker)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if _, err := s.all(); err != nil { // before the user types a value
+			return err
+		}
+		edits, err := r.edits(inv, args)
+		if err != nil {
+			return err
+		}
+		for i := range edits {
+			if cli.Changed(cmd, "comment") {
+				edits[i].Comment = &r.comment
+			}
+		}
+		return changeEach(s, edits, *o)
+	}
+	return cmd
+}
+
+func (r setRequest) check(args []string) error {
+	bare := slices.IndexFunc(args, func(arg string) bool { return !strings.Contains(arg, "=") })
+	switch {
+	case len(args) == 0 && r.file == "":
+		return exit.UsageError("Write NAME to be asked for its value, NAME=VALUE, or --from-file .env.", "there is no variable to set")
+	case r.references && (r.literal || r.personal):
+		return exit.UsageError("Omit one of them. A personal override is always text.", "--references excludes --literal and --personal")
+	case r.as != "" && (r.as != formatDocker || r.file == ""):
+		return exit.UsageError("Omit it: the other formats are detected.", "--as takes only docker, together with --from-file")
+	case bare >= 0 && !reference.IsVariable(args[bare]) && input.IsFile(strings.TrimPrefix(args[bare], "@")):
+		return exit.UsageError("To set the variables in a file, use --from-file.", "argument %d is a file", bare+1)
+	case bare >= 0 && (len(args) > 1 || !reference.IsVariable(args[bare])): // it may be a value, so it is not quoted
+		return exit.UsageError("Write NAME=VALUE, or one NAME alone to be asked for its value.", "argument %d has no '='", bare+1)
+	}
+	for i, arg := range args {
+		if name, _, _ := strings.Cut(arg, "="); !reference.IsVariable(name) {
+			return exit.UsageError("A name has letters, digits and _, and does not start with a digit.", "argument %d has no valid name before '='", i+1)
+		}
+	}
+	return nil
+}
+
+// edits reads the values. They have no environment yet.
+func (r setRequest) edits(inv *cli.Invocation, args []string) (edits []environments.Edit, _ error) {
+	if err := r.check(args); err != nil {
+		return nil, err
+	}
+	data, typed, err := r.values(inv, args)
+	if err != nil {
+		return nil, err
+	}
+	var inactive []string
+	for _, name := range show.SortedKeys(data) {
+		raw := data[name].Reveal()
+		e := environments.Edit{Name: name, Value: &environments.Value{Text: string(raw)}, Personal: r.personal}
+		if data[name].Kind() == client.KindBinary {
+			e.Value = &environments.Value{Text: base64.StdEncoding.EncodeToString(raw), Base64: true}
+		}
+		// Otherwise the author of a file could make it read any secret that its importer can, and an export would not be imported as it was.
+		e.Literal = r.literal || r.personal || !r.references && !typed[name]
+		if e.Literal && !r.literal && reference.Occurs(string(raw)) {
+			inactive = append(inactive, name)
+		}
+		edits = append(edits, e)
+	}
+	if len(inactive) > 0 {
+		next := "add --references to resolve them"
+		if r.personal {
+			next = "a personal override is always text"
+		}
+		inv.Warn([]string{"these values look like references, and are stored as text: " + strings.Join(inactive, ", ") + "; " + next})
+	}
+	return edits, nil
+}
+
+// values also returns the names of the values that the user has typed.
+func (r setRequest) values(inv *cli.Invocation, args []string) (data client.Data, typed map[string]bool, err error) {
+	var fields []string
+	typed = map[string]bool{}
+	asked, entered := "", ""
+	for _, arg := range args {
+		name, value, hasValue := strings.Cut(arg, "=")
+		switch {
+		case hasValue:
+			fields, typed[name] = append(fields, arg), value != "-" && !strings.HasPrefix(value, "@")
+		case inv.InIsTerminal:
+			if entered, err = inv.Prompt("value of " + name); err != nil {
+				return nil, nil, err
+			}
+			fields, typed[name], asked = append(fields, name+"="), true, name
+		default:
+			fields, asked = append(fields, name+"=-"), name
+		}
+	}
+	if r.file != "" && r.as == "" {
+		fields = append(fields, "@"+r.file)
+	}
+	if data, err = input.ParseFields(inv.In, inv.Err, fields); err != nil {
+		return nil, nil, err
+	}
+	if entered != "" { // it is taken as typed, even with a leading @
+		data[asked] = input.TextOrBinary([]byte(entered))
+	}
+	if asked != "" && len(data[asked].Reveal()) == 0 {
+		return nil, nil, exit.UsageError("For an empty value, write "+asked+"=.", "no value was given for %s", asked)
+	}
+	if r.as == formatDocker {
+		err = r.addDockerFile(inv, data)
+	}
+	return data, typed, err
+}
+
+func (r setRequest) addDockerFile(inv *cli.Invocation, data client.Data) error {
+	text, name, err := (&input.FieldParser{Stdin: inv.In, ReadFile: bounded.Data.ReadFile}).Contents(r.file)
+	if err != nil {
+		return err
+	}
+	entries, err := dotenv.ParseDocker(text)
+	if err == nil && len(entries) == 0 {
+		err = errors.New("it has no variables")
+	}
+	if err != nil {
+		return exit.UsageError("", "reading %s: %w", name, err)
+	}
+	for _, e := range entries {
+		if _, twice := data[e.Name]; twice {
+			return exit.UsageError("Remove one of them.", "%s is given twice", e.Name)
+		}
+		data[e.Name] = client.Text(e.Value)
+	}
+	return nil
+}

@@ -1,0 +1,111 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/cli/offer"
+	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/command/offline"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
+)
+
+// A project's environment is fetched like one secret, whose fields are its resolved variables.
+
+// environmentAt returns the environment that a path names by its API path, as in /sys/environments/shop/staging.
+func environmentAt(path reference.Path) (environments.Name, bool) {
+	text, found := strings.CutPrefix(path.API(), environments.Path)
+	name, err := environments.ParseName(text)
+	return name, found && err == nil
+}
+
+// fetchEnvironment also reports whether the environment is known to exist.
+func fetchEnvironment(ctx context.Context, c *client.Client, name environments.Name, overrides bool) (_ fetched, exists bool) {
+	v, err := envclient.Resolve(ctx, c, name, overrides)
+	if err != nil {
+		exists, err = envclient.Explain(ctx, c, name, err)
+		return fetched{err: err, environment: &envclient.Variables{Name: name}}, exists
+	}
+	return fetched{data: v.Data, index: v.Index, environment: &v}, true
+}
+
+// readFirst reads a path before the command starts. An argument such as shop/staging is a kv secret if that can be read, as it was
+// before there were environments, and otherwise the environment, if one has that name.
+func (s *runSecrets) readFirst(ctx context.Context, path reference.Path) fetched {
+	f := s.read(ctx, path, fetched{})
+	name, invalid := environments.ParseName(string(path))
+	e := client.AsError(f.err)
+	absent := e != nil && (e.Reason == client.ReasonDenied || errors.Is(e, client.ErrNotFound))
+	if !s.guess || !path.InKV() || invalid != nil || !absent {
+		return f
+	}
+	if instead, exists := fetchEnvironment(ctx, s.c, name, !s.noOverrides); exists || s.cache != nil && offline.Silence(instead.err) != "" {
+		return instead
+	}
+	return f
+}
+
+// read reads a path as what it was before: a secret never becomes an environment while the command runs.
+func (s *runSecrets) read(ctx context.Context, path reference.Path, before fetched) fetched {
+	name, isEnvironment := environmentAt(path)
+	if before.environment != nil {
+		name, isEnvironment = before.environment.Name, true
+	}
+	if !isEnvironment {
+		return fetchOne(ctx, s.c, s.front, path)
+	}
+	f, _ := fetchEnvironment(ctx, s.c, name, !s.noOverrides)
+	return f
+}
+
+// variablesOf returns an environment's variables under their exact names, except those that the project file replaces.
+func (n need) variablesOf(f fetched) (vars []variable, err error) {
+	for _, field := range show.SortedKeys(f.data) {
+		name := n.name + field
+		if slices.Contains(n.replaced, name) {
+			continue
+		}
+		if err := f.environment.CheckName(name, n.allowed); err != nil {
+			return nil, err
+		}
+		vars = append(vars, variable{name, reference.Reference{Path: n.all, Field: field}.String(), f.data[field], true})
+	}
+	return vars, nil
+}
+
+func (s *runSecrets) tellAll(found map[reference.Path]fetched) {
+	for _, path := range slices.Sorted(maps.Keys(found)) {
+		s.tell(path, found[path], fetched{})
+	}
+}
+
+// tell prints the warnings of an environment and the personal overrides that apply, unless they are the same as before.
+func (s *runSecrets) tell(path reference.Path, f, before fetched) {
+	now, old := f.environment, before.environment
+	if now == nil || old != nil && slices.Equal(now.Overridden, old.Overridden) && slices.Equal(now.Warnings, old.Warnings) {
+		return
+	}
+	used := *now
+	used.Overridden = slices.DeleteFunc(slices.Clone(now.Overridden), func(field string) bool {
+		return !slices.ContainsFunc(s.needs, func(n need) bool {
+			return n.all == path && !slices.Contains(n.replaced, n.name+field) ||
+				slices.Contains(n.text.References(), reference.Reference{Path: path, Field: field})
+		})
+	})
+	used.Tell(s.inv)
+}
+
+// withAccessHint adds the command that requests access, if the first problem is a denied secret.
+func withAccessHint(ctx context.Context, c *client.Client, mount, front string, err error) error {
+	var unread *unreadError
+	if !errors.As(err, &unread) || unread.explained {
+		return err
+	}
+	return offer.RequestAccess(ctx, c, fullPath(mount, front, unread.path), err)
+}

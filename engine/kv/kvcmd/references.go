@@ -1,0 +1,44 @@
+package kvcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
+)
+
+// warnOfUses names the variables that refer to a secret which was deleted or moved. next says how to repair them.
+func warnOfUses(ctx context.Context, inv *cli.Invocation, c *client.Client, secret, next string) {
+	var uses environments.Uses
+	answer, err := c.Paths.Read(ctx, environments.ReferencesPath+mountOf(inv)+strings.Trim(secret, "/"), client.PathOptions{})
+	if err == nil {
+		err = answer.Decode(&uses)
+	}
+	switch {
+	case errors.Is(err, client.ErrNotFound), errors.Is(err, client.ErrDenied), errors.Is(err, client.ErrInvalid):
+		// An earlier release has no references, and a caller who may not read the secret is not told of them.
+	case err != nil:
+		show.Tell(inv.Err, "warning", fmt.Sprintf("looking for variables that refer to %s: %v", secret, err))
+	case uses.String() != "":
+		show.Tell(inv.Err, "warning", fmt.Sprintf("variables refer to %s: %s. Without its current version, their environments cannot be read. %s",
+			secret, uses, next))
+	}
+}
+
+const changeReferences = "Change the references with 'conclave env set'."
+
+// referringFields returns the fields that contain the text of a reference.
+func referringFields(data client.Data) (names []string) {
+	for _, name := range show.SortedKeys(data) {
+		if reference.Occurs(string(data[name].Reveal())) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
