@@ -45,6 +45,8 @@ var scriptCommands = map[string]func(*testscript.TestScript, bool, []string){
 	"allstopped": allStopped,
 	"needs":      needs,
 	"webhook":    startWebhook,
+	"saveas":     saveAs,
+	"manual":     manualScript,
 }
 
 type testKey struct{}

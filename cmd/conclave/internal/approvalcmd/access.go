@@ -29,7 +29,7 @@ func requestAccess(inv *cli.Invocation) *cobra.Command {
 			"until it expires. The approvers see your --reason.",
 		Example: "  conclave approval request production --until friday --reason 'INC-4711: orders are stuck'\n  conclave approval " +
 			"request production --until 4h --reason 'release 2.3'",
-		Offer: offer.Names(inv, requestablePolicies), Verb: row.Write, Path: below + "access", Show: showRequest(inv),
+		Offer: offer.Names(inv, requestablePolicies), Verb: row.Write, Path: below + "access", Show: showRequest(inv, new(bool)),
 		Prepare: func(r *row.Request) error {
 			if until.IsZero() {
 				return exit.UsageError("Use --until friday, --until 4h or --until 2027-01-31.", "--until is required: temporary access must expire")

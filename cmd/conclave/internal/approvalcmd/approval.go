@@ -146,7 +146,9 @@ func tableRequest(w io.Writer, r request) {
 	show.Row(w, "who", r.Who)
 	show.Row(w, "what", r.summary())
 	for _, name := range show.SortedKeys(r.Data) {
-		show.Row(w, "field "+name, show.Compact(r.Data[name]))
+		if r.Change == nil { // otherwise the differences say more
+			show.Row(w, "field "+name, show.Compact(r.Data[name]))
+		}
 	}
 	for _, rule := range r.Opens {
 		show.Row(w, "opens", rule.Path+" ("+strings.Join(rule.Capabilities, ", ")+")")
