@@ -26,6 +26,7 @@ var required = map[string]string{
 	"auth buildkite": "--repo a/b --branch main --policy p",
 	"auth circleci":  "--repo github.com/a/b --branch main --policy p --org-id " + someUUID + " --project-id " + someUUID,
 	"auth github":    "--repo a/b --branch main --policy p", "auth gitlab": "--repo a/b --branch main --policy p",
+	"env edit": "--yes", "env inherit": "x", "env rollback": "--to 1h",
 	"import":                    "x",
 	"inject":                    "--in template --out out",
 	"migrate":                   "--from vault",
@@ -40,6 +41,8 @@ var required = map[string]string{
 var otherInputs = []string{
 	"status --ca-cert huge", "login", "login --method token token=@huge", "login --method userpass username=x", "login --method approle role_id=x secret_id=@huge",
 	"login --method jwt role=x jwt=@huge", "unwrap", "kv find", "inject --in - --out out", "import x/ --from kubernetes --kubeconfig huge",
+	"env edit --yes --dir . --login approle+role_id=x+secret_id=@huge",
+	"env set A=@huge", "env set A", "env set --from-file -", "env set --from-file huge --as docker",
 	"rule test --path secret/x --rules huge fields.json", "team invite @huge",
 	"pki renew x --common-name x --pkcs12-file huge --pkcs12-password-file template", "pki renew x --common-name x --pkcs12-file p --pkcs12-password-file huge",
 	"agent --sink token --offline 1h --offline-file cache --offline-key huge", "run --project huge -- true", "run x --login approle+role_id=x+secret_id=@huge -- true",
@@ -49,8 +52,9 @@ var otherInputs = []string{
 var notTried = map[string]string{
 	"audit query huge": streamed, "audit verify huge": streamed, "scan cloud": streamed, "backup ": streamed,
 	"operator snapshot extract": streamed, "operator snapshot inspect": streamed, "operator snapshot restore": streamed, "operator snapshot verify": streamed,
-	"operator snapshot save": written, "operator debug": written, "export ": written, "agent --sink token --offline-file": written,
+	"operator snapshot save": written, "operator debug": written, "export ": written, "env export huge": written, "agent --sink token --offline-file": written,
 	"agent --sink token --offline-key": other,
+	"env edit --yes --login":           other,
 	"mfa ":                             late, "migrate cutover": late, "password ": late, "rotation supply": late,
 	"operator generate-root": late, "operator rekey": late,
 	"kv find a=": "it takes a reference", "kv find @": "it takes a reference", "setup groups --login": "it names an auth method",
@@ -132,7 +136,8 @@ func TestEveryInputHasALimit(t *testing.T) {
 	if err := errors.Join(os.WriteFile("huge", nil, 0o600), os.Truncate("huge", int64(bounded.Bulk)+1)); err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range map[string]string{"template": "{{conclave:x#a}}", "conclave.hcl": `env { A = "{{conclave:x#a}}" }`, "fields.json": `{"a": "b"}`} {
+	for name, text := range map[string]string{"template": "{{conclave:x#a}}",
+		"conclave.hcl": "environment = \"x/y\"\nenv { A = \"{{conclave:x#a}}\" }", "fields.json": `{"a": "b"}`} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

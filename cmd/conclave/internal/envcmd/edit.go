@@ -131,6 +131,9 @@ func (r editRequest) submit(inv *cli.Invocation, d *draft) (result environments.
 			plan.Notes = append(plan.Notes, e.Name+" stays plain text; 'conclave env set' can make it a reference")
 		}
 	}
+	if !r.yes { // Ctrl-C at the prompt ends the process without a message
+		show.Tell(inv.Err, "", "Until they are saved, your edits are in "+d.dir+".")
+	}
 	if err := confirm(inv, name, plan, r.yes); err != nil {
 		return result, err
 	}

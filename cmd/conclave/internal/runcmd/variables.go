@@ -41,7 +41,8 @@ func (s *runSecrets) readFirst(ctx context.Context, path reference.Path) fetched
 	f := s.read(ctx, path, fetched{})
 	name, invalid := environments.ParseName(string(path))
 	e := client.AsError(f.err)
-	absent := e != nil && (e.Reason == client.ReasonDenied || errors.Is(e, client.ErrNotFound))
+	// A deleted secret, and a denial with a next step such as an approval, show that the secret was meant.
+	absent := e != nil && (e.Reason == client.ReasonDenied && e.Hint == "" || e.Reason == client.ReasonNotFound)
 	if !s.guess || !path.InKV() || invalid != nil || !absent {
 		return f
 	}
