@@ -26,7 +26,7 @@ var required = map[string]string{
 	"auth buildkite": "--repo a/b --branch main --policy p",
 	"auth circleci":  "--repo github.com/a/b --branch main --policy p --org-id " + someUUID + " --project-id " + someUUID,
 	"auth github":    "--repo a/b --branch main --policy p", "auth gitlab": "--repo a/b --branch main --policy p",
-	"env edit": "--yes", "env inherit": "x", "env rollback": "--to 1h",
+	"env edit": "--yes", "env inherit": "x", "env rollback": "--to 1h", "env set": "B=1",
 	"import":                    "x",
 	"inject":                    "--in template --out out",
 	"migrate":                   "--from vault",

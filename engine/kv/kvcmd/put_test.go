@@ -32,7 +32,7 @@ func (s *oneSecret) Get(_ context.Context, r *conclavev1.GetSecretRequest) (*con
 		Data: map[string]*conclavev1.Field{"v": {Kind: &conclavev1.Field_Text{Text: "one"}}}}}, nil
 }
 
-// When a put drops fields, an interactive user is told which, and how to restore them. Scripts get no message.
+// With a node that has no outlines, the names of dropped fields need a read of their values. Only an interactive user gets that.
 func TestDroppedFieldsAreTold(t *testing.T) {
 	for name, c := range map[string]struct {
 		terminal bool

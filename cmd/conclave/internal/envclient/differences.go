@@ -1,6 +1,7 @@
 package envclient
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"strings"
@@ -29,7 +30,9 @@ func WriteDifferences(w io.Writer, all []environments.Difference) {
 		return
 	}
 	columns := 3
-	if slices.ContainsFunc(all, func(d environments.Difference) bool { return d.Before != nil || d.After != nil }) {
+	if slices.ContainsFunc(all, func(d environments.Difference) bool {
+		return d.Action != environments.Inherits && (d.Before != nil || d.After != nil)
+	}) {
 		columns = 5
 	}
 	show.Row(w, []any{"ENVIRONMENT", "VARIABLE", "CHANGE", "BEFORE", "AFTER"}[:columns]...)
@@ -40,6 +43,9 @@ func WriteDifferences(w io.Writer, all []environments.Difference) {
 
 func describe(d environments.Difference) string {
 	words := []string{string(d.Action)}
+	if d.Action == environments.Inherits && d.Before != nil && d.After != nil {
+		words[0] = "inherits from " + cmp.Or(d.After.Text, "nothing") + " instead of " + cmp.Or(d.Before.Text, "nothing")
+	}
 	if d.Personal {
 		words = append(words, "personal override")
 	}

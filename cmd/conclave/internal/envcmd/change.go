@@ -74,10 +74,24 @@ func writeWith(ctx context.Context, inv *cli.Invocation, c *client.Client, path 
 	if errors.Is(err, client.ErrUnknownOutcome) {
 		return exit.Fail(exit.Server, err, "Check with 'conclave env history' and 'conclave approval list' whether it took effect.")
 	} else if err != nil {
-		return err
+		return orUnknown(err)
 	}
 	inv.Warn(answer.Warnings)
 	return answer.Decode(result)
+}
+
+// orUnknown adds the next step to an error about a missing environment, variable or referenced field.
+func orUnknown(err error) error {
+	if e := client.AsError(err); e != nil && e.Reason == client.ReasonNotFound && e.Hint == "" {
+		return exit.Fail(exit.NotFound, err, "List what exists with 'conclave env list', 'conclave project list' and 'conclave kv list'.")
+	}
+	return err
+}
+
+func tellNotes(inv *cli.Invocation, r environments.Result) {
+	for _, note := range r.Notes {
+		show.Tell(inv.Err, "note", show.Printable(note))
+	}
 }
 
 // change sends a change, and reports its result.
@@ -101,7 +115,7 @@ func report(inv *cli.Invocation, view any, r environments.Result, dry, table boo
 		return err
 	}
 	if table {
-		inv.Warn(r.Notes)
+		tellNotes(inv, r)
 	}
 	switch {
 	case r.Applied:
@@ -126,7 +140,7 @@ func confirm(inv *cli.Invocation, name environments.Name, r environments.Result,
 		return err
 	}
 	fmt.Fprint(inv.Err, text.String())
-	inv.Warn(r.Notes)
+	tellNotes(inv, r)
 	if r.Needs != "" {
 		return inv.Confirm(yes, "creates a change request for "+name.String()+", which needs "+r.Needs)
 	}

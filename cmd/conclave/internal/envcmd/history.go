@@ -42,7 +42,7 @@ func history(inv *cli.Invocation) *cobra.Command {
 			}
 			answer, err := c.Paths.Read(ctx, name.Path()+"/history", o)
 			if err != nil {
-				return err
+				return orUnknown(err)
 			}
 			return answer.Decode(&h)
 		}); err != nil {
