@@ -59,10 +59,7 @@ copied as plain text. A warning names the variables.`,
 				if done.Kept != "" {
 					show.Tell(inv.Err, "warning", "the old path remains, with its current version deleted, because "+done.Kept)
 				}
-				if len(referring) > 0 {
-					show.Tell(inv.Err, "warning", "the references in these fields were copied as plain text, and are not resolved: "+
-						strings.Join(referring, ", ")+". In an environment, save them again with 'conclave env set'.")
-				}
+				warnOfCopied(inv, referring)
 				warnOfUses(ctx, inv, c, from, changeReferences)
 				return inv.Render(done, func(out io.Writer) {
 					show.Row(out, "renamed", from, "to "+to+", with "+show.Count(done.Versions, "version"))
@@ -127,6 +124,7 @@ func promote(ctx context.Context, inv *cli.Invocation, s client.Secrets, from, t
 			return err
 		}
 		d.Version, d.Warning = written.Version.Number, written.Warning
+		warnOfCopied(inv, slices.DeleteFunc(referringFields(source.Data), func(name string) bool { return !slices.Contains(names, name) }))
 	}
 	return renderDifferences(inv, []difference{d}, dry)
 }

@@ -51,3 +51,11 @@ func referringFields(data client.Data) (names []string) {
 	}
 	return names
 }
+
+// warnOfCopied says that the references in some fields have become text.
+func warnOfCopied(inv *cli.Invocation, fields []string) {
+	if len(fields) > 0 {
+		show.Tell(inv.Err, "warning", "the references in these fields were copied as plain text, and are not resolved: "+
+			strings.Join(fields, ", ")+". In an environment, save them again with 'conclave env set'.")
+	}
+}
