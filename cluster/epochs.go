@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -114,13 +113,20 @@ type epochs struct {
 	rival    atomic.Uint64 // the last epoch in which another history was seen
 	fetching atomic.Bool
 
-	mu        sync.Mutex // serializes changes of the history
+	mu        waitLock // serializes changes of the history
 	promotion atomic.Pointer[Promotion]
 	unproven  uint64 // the highest term of a promotion that was logged as unverifiable
 
-	gate  sync.Mutex      // held while a message is checked and passed to Raft
+	gate  waitLock        // held while a message is checked and passed to Raft
 	inbox chan<- raft.RPC // Raft's
 }
+
+// A waitLock is a mutex whose holder waits for the disk. It is a channel of capacity 1, because virtual time stands still while a
+// goroutine waits for a sync.Mutex.
+type waitLock chan struct{}
+
+func (l waitLock) Lock()   { l <- struct{}{} }
+func (l waitLock) Unlock() { <-l }
 
 // load reads the history from the stable store.
 func (e *epochs) load() error {

@@ -357,6 +357,33 @@ func TestL6FailedTransferFreezesNothing(t *testing.T) {
 	})
 }
 
+// L6: a second transfer to a member that gets no entries would block a goroutine of the library for ever, which the bubble reports.
+func TestL6NoSecondTransferToAStuckTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 6, 3, nil)
+		defer c.Close()
+		c.Network.SetTimeout(10 * time.Second)
+		l, f := c.Leader(), c.Follower()
+		<-time.After(time.Second)
+		c.Network.SetDrop(func(_, to string, message any) bool {
+			m, ok := message.(*raft.AppendEntriesRequest)
+			return ok && to == f.ID && len(m.Entries) > 0
+		})
+		propose(t, l.Node, put("k", "1"))
+		if err := l.Node.TransferLeadership(timeout(time.Minute), f.ID); err == nil || errors.Is(err, cluster.ErrNoTarget) {
+			t.Fatalf("first transfer: %v", err)
+		}
+		if err := l.Node.TransferLeadership(timeout(time.Minute), f.ID); !errors.Is(err, cluster.ErrNoTarget) {
+			t.Errorf("second transfer: %v", err)
+		}
+		c.Network.SetDrop(nil)
+		<-time.After(30 * time.Second)
+		if err := l.Node.TransferLeadership(timeout(time.Minute), f.ID); err != nil {
+			t.Errorf("once it has caught up: %v", err)
+		}
+	})
+}
+
 // L8: plain Raft continues after a failed write. Here the replica halts, the write's outcome is unknown, and the others continue.
 func TestL8FailedWriteStopsTheReplica(t *testing.T) {
 	broken := errors.New("input/output error")

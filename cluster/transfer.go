@@ -34,6 +34,9 @@ func (sw *memberManager) transferLeadership(ctx context.Context, id string) erro
 	if _, err := sw.checkCanLead(ctx, m); err != nil {
 		return fmt.Errorf("transferring leadership to %s: %w", id, err)
 	}
+	if err := sw.offer(id, o.number); err != nil {
+		return fmt.Errorf("transferring leadership to %s: %w", id, err)
+	}
 	ctx, cancel := context.WithTimeout(ctx, transferStuck)
 	defer cancel()
 	done := make(chan error, 1)
@@ -55,6 +58,21 @@ func (sw *memberManager) transferLeadership(ctx context.Context, id string) erro
 	case <-sw.life.stop:
 		return ErrClosed
 	}
+}
+
+type logPosition struct{ term, index uint64 }
+
+// offer notes a transfer to a member, and rejects it while the member lacks entries for which an earlier transfer has waited. That one
+// has left a message for the member's replicator, and behind it the library would wait for ever if the replicator ended (L6).
+func (sw *memberManager) offer(id string, term uint64) error {
+	if matched, _, _ := sw.transport.progress(raft.ServerID(id), term); sw.offered[id].term == term && matched < sw.offered[id].index {
+		return fmt.Errorf("it has not caught up since the last attempt: %w", ErrNoTarget)
+	}
+	if sw.offered == nil {
+		sw.offered = map[string]logPosition{}
+	}
+	sw.offered[id] = logPosition{term, sw.raft.LastIndex()}
+	return nil
 }
 
 // checkCanLead asks a member whether it can take over. Raft itself would reject writes while it waits for an unresponsive target.
