@@ -60,7 +60,8 @@ func newTarget(t *testing.T) *target {
 	g.set("secret/data/shop/unlisted-secret", `{"data": {"password": "stored value"}}`)
 	g.set("secret/rotators/shop/unlisted-secret", rotator, hook)
 	g.set("sys/rules", "%s", coretest.RuleBody("long", "secret/*", "min_length = 30"))
-	g.set("sys/projects/shop", "")
+	g.set("sys/projects/shop", `{"environments": "web"}`)
+	g.set("sys/environments/shop", `{"edits": [{"environment": "web", "name": "URL", "value": {"text": "{{conclave:shop/db#password}}"}}]}`)
 	g.set("auth/userpass/users/web", `{"cutover": true}`)
 	g.set("identity/group/name/unlisted-group", "")
 	self, err := g.send(g.ann, request{read, "auth/token/lookup-self", ""})
@@ -180,7 +181,7 @@ func probes(t *testing.T) (all []probe) {
 			case v == "/{path...}" && searched[i] == "sys/":
 				return "/secret/shop/db"
 			}
-			return cmp.Or(map[string]string{"/{path...}": "/shop/db", "/{path*}": "/shop", "/{type}": "/internal"}[v], "/web")
+			return cmp.Or(map[string]string{"/{path...}": "/shop/db", "/{path*}": "/shop", "/{type}": "/internal", "/{project}": "/shop"}[v], "/web")
 		})
 		if match, _ := tables[searched[i]].Find(p.verb, strings.TrimPrefix(p.path, searched[i])); match.Route != nil {
 			for _, parameter := range match.Route.Parameters() {
