@@ -28,8 +28,8 @@ type memberManager struct {
 	status func() Status // this node's status
 
 	transfer chan struct{} // capacity 1: a lock held during a leadership transfer
-	// offered has the leader's last index when each member was last offered leadership. The lock transfer guards it.
-	offered    map[string]logPosition
+	// failed has the end of the log when the last transfer to each member failed. The lock transfer guards it.
+	failed     map[string]logPosition
 	votersLock chan struct{} // capacity 1: a lock held while promoting or demoting
 	demoting   sync.Map      // set of raft.ServerID: members being demoted by demoteTruncated
 }

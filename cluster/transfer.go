@@ -34,8 +34,8 @@ func (sw *memberManager) transferLeadership(ctx context.Context, id string) erro
 	if _, err := sw.checkCanLead(ctx, m); err != nil {
 		return fmt.Errorf("transferring leadership to %s: %w", id, err)
 	}
-	if err := sw.offer(id, o.number); err != nil {
-		return fmt.Errorf("transferring leadership to %s: %w", id, err)
+	if at := sw.failed[id]; at.term == o.number && !sw.transport.continuedAfter(raft.ServerID(id), at) {
+		return fmt.Errorf("transferring leadership to %s: it has not caught up since the last attempt: %w", id, ErrNoTarget)
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferStuck)
 	defer cancel()
@@ -50,10 +50,12 @@ func (sw *memberManager) transferLeadership(ctx context.Context, id string) erro
 	select {
 	case err := <-done:
 		if err != nil {
+			sw.noteFailure(id, o.number)
 			return fmt.Errorf("transferring leadership to %s: %w", id, err)
 		}
 		return nil
 	case <-ctx.Done():
+		sw.noteFailure(id, o.number)
 		return fmt.Errorf("transferring leadership to %s: %w", id, context.Cause(ctx))
 	case <-sw.life.stop:
 		return ErrClosed
@@ -62,17 +64,13 @@ func (sw *memberManager) transferLeadership(ctx context.Context, id string) erro
 
 type logPosition struct{ term, index uint64 }
 
-// offer notes a transfer to a member, and rejects it while the member lacks entries for which an earlier transfer has waited. That one
-// has left a message for the member's replicator, and behind it the library would wait for ever if the replicator ended (L6).
-func (sw *memberManager) offer(id string, term uint64) error {
-	if matched, _, _ := sw.transport.progress(raft.ServerID(id), term); sw.offered[id].term == term && matched < sw.offered[id].index {
-		return fmt.Errorf("it has not caught up since the last attempt: %w", ErrNoTarget)
+// noteFailure records that a transfer may have left a message for the member's replicator. Behind that, the library's next transfer would
+// wait for ever if the replicator ended. So there is none until the replicator has begun another round (L6).
+func (sw *memberManager) noteFailure(id string, term uint64) {
+	if sw.failed == nil {
+		sw.failed = map[string]logPosition{}
 	}
-	if sw.offered == nil {
-		sw.offered = map[string]logPosition{}
-	}
-	sw.offered[id] = logPosition{term, sw.raft.LastIndex()}
-	return nil
+	sw.failed[id] = logPosition{term, sw.raft.LastIndex()}
 }
 
 // checkCanLead asks a member whether it can take over. Raft itself would reject writes while it waits for an unresponsive target.

@@ -58,6 +58,7 @@ type trackedTransport struct {
 type acceptance struct {
 	term, number uint64
 	matched      uint64 // highest index known to agree with the leader's log
+	continued    uint64 // highest index after which an accepted message began
 	commitSent   uint64 // highest index that the node knows to be committed
 	at           time.Duration
 	// behind is by how many entries the last message with a previous entry ended before the commit index when it was sent, which
@@ -213,7 +214,7 @@ func (w *trackedTransport) accept(id raft.ServerID, req *raft.AppendEntriesReque
 		a = acceptance{term: term}
 	}
 	a.number = max(a.number, number)
-	a.matched = max(a.matched, matched)
+	a.matched, a.continued = max(a.matched, matched), max(a.continued, req.PrevLogEntry)
 	a.commitSent = max(a.commitSent, req.LeaderCommitIndex)
 	a.at = w.clock.Monotonic()
 	w.accepted[id] = a
@@ -319,6 +320,13 @@ func (w *trackedTransport) progress(id raft.ServerID, term uint64) (matched uint
 		return 0, 0, false
 	}
 	return a.matched, w.clock.Monotonic() - a.at, true
+}
+
+// continuedAfter reports whether a node has accepted a message that began after a position in the log.
+func (w *trackedTransport) continuedAfter(id raft.ServerID, at logPosition) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.accepted[id].term == at.term && w.accepted[id].continued >= at.index
 }
 
 func (w *trackedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {

@@ -25,6 +25,8 @@ type note struct {
 	stamp
 	// References are keyed hashes of the texts that were saved as references, the newest last. Any other value is plain text.
 	References []string `json:"references,omitempty"`
+	// Literal is the keyed hash of a text that looks like a reference, and was saved as text on purpose.
+	Literal string `json:"literal,omitempty"`
 }
 
 // A stamp says who gave a field its value, and when.

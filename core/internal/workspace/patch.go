@@ -77,7 +77,11 @@ func (p *plan) set(r *reader, e *environment, s *secret, name string, to *concla
 	if change.Variable, err = variableName(s.place, name); err != nil {
 		change.Variable = name
 	}
-	switch same := proto.Equal(before, to) && referred == refers; {
+	unconfirmed, err := r.unconfirmed(s, name)
+	if err != nil {
+		return err
+	}
+	switch same := proto.Equal(before, to) && referred == refers && (!unconfirmed || comment != nil); {
 	case same && (comment == nil || to == nil):
 		return nil
 	case same:
@@ -235,6 +239,9 @@ func (p *patch) apply(r *reader, s *secret, by stamp) (*secret, error) {
 			}
 			if n.References = slices.DeleteFunc(slices.Clone(n.References), func(m string) bool { return m == mark }); change.Reference {
 				n.References = lastOf(append(n.References, mark), maxFormer)
+			}
+			if _, looks := parse(value); looks && !change.Reference {
+				n.Literal = mark
 			}
 			next.fields[change.Field], stamps[change.Field] = value, by
 		} else if change.Action == environments.Removed {

@@ -58,7 +58,7 @@ func failure(all ...*problem) error {
 			e.NeedsReason, e.NeedsFactor = first.denial.NeedsReason, first.denial.NeedsFactor
 		}
 	case environments.Dangling:
-		e.Reason = conclavev1.Reason_REASON_NOT_FOUND
+		e.Reason, e.Cause = conclavev1.Reason_REASON_NOT_FOUND, &engine.NotFoundError{What: "secret"} // so a watch reports it, and continues
 	}
 	return e
 }

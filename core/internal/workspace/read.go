@@ -64,7 +64,7 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 			return nil, errTooLarge()
 		}
 		out.Variables[name] = *valueOf(v.bytes)
-		if is, err := r.inactive(all[name]); err != nil {
+		if is, err := r.unconfirmed(all[name].secret, all[name].field); err != nil {
 			return nil, err
 		} else if is {
 			inactive = append(inactive, name)
@@ -74,8 +74,12 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 		return nil, failure(problems...)
 	}
 	if inactive != nil {
-		r.c.Warn("These variables look like references, but were written as text, and stay text: %.300s. To make one a reference, write it with 'conclave env set'.",
+		r.c.Warn("These variables look like references, but were written as text, and stay text: %.300s. "+
+			"Write each with 'conclave env set' to make it a reference, or with --literal to confirm that it is text.",
 			strings.Join(inactive, ", "))
+	}
+	for _, value := range slices.SortedFunc(maps.Values(r.referenced), bytes.Compare) {
+		out.Referenced = append(out.Referenced, *valueOf(value))
 	}
 	for at, s := range r.secrets {
 		if s.Readable {
@@ -212,7 +216,7 @@ func (t *table) fill(cell *environments.Variable, e *environment, v *variable) (
 	for _, ref := range text.References() {
 		cell.Refers = append(cell.Refers, ref.String())
 	}
-	if cell.Inactive, err = t.inactive(v); err != nil {
+	if cell.Inactive, err = t.inactive(v.secret, v.field); err != nil {
 		return err
 	}
 	if cell.UsedBy, err = t.usedBy(v.place, v.field); err != nil {

@@ -74,7 +74,8 @@ type reader struct {
 	environments map[environments.Name]*environment
 	values       map[field]*value
 	uses         map[place][]use
-	expanded     int // bytes that references have produced
+	referenced   map[field][]byte // the plain values that references have led to
+	expanded     int              // bytes that references have produced
 }
 
 // newReader stops guarding what is read, because an environment may have more secrets than a batch has guards. What a change depends on
@@ -90,7 +91,7 @@ func newReader(c *core.Call) (r *reader, done func(), err error) {
 // with returns a reader that sees drafts in place of the stored secrets.
 func (r *reader) with(drafts map[place]*secret) *reader {
 	next := &reader{c: r.c, parts: r.parts, table: r.table, drafts: drafts, secrets: r.secrets, stored: r.stored,
-		environments: map[environments.Name]*environment{}, values: map[field]*value{}, uses: map[place][]use{}}
+		environments: map[environments.Name]*environment{}, values: map[field]*value{}, uses: map[place][]use{}, referenced: map[field][]byte{}}
 	if next.secrets == nil {
 		next.secrets, next.stored = map[place]*secret{}, map[place]*secret{}
 	}

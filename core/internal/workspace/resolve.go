@@ -19,7 +19,8 @@ import (
 type value struct {
 	bytes   []byte
 	from    []*secret // what it is made of
-	depth   int       // the references in its longest chain
+	refers  bool
+	depth   int // the references in its longest chain
 	problem *problem
 }
 
@@ -89,6 +90,7 @@ func (r *reader) expand(at field, chain []field) (*value, error) {
 		return v, err
 	}
 	size := len(v.bytes)
+	v.refers = true
 	v.bytes, err = text.Fill(func(ref reference.Reference) ([]byte, error) {
 		to, p := r.target(s.place, ref)
 		part := &value{problem: p}
@@ -109,6 +111,9 @@ func (r *reader) expand(at field, chain []field) (*value, error) {
 				if !slices.Contains(v.from, from) {
 					v.from = append(v.from, from)
 				}
+			}
+			if !part.refers {
+				r.referenced[to] = part.bytes
 			}
 			v.depth = max(v.depth, part.depth+1)
 			return part.bytes, nil
@@ -137,13 +142,22 @@ func (r *reader) valueOf(name string, v *variable) (*value, error) {
 	return out, err
 }
 
-// inactive reports whether a variable looks like a reference, and is text.
-func (r *reader) inactive(v *variable) (bool, error) {
-	f := v.fields[v.field]
+// unconfirmed reports whether a field is inactive, although nobody has saved it as literal text.
+func (r *reader) unconfirmed(s *secret, name string) (bool, error) {
+	if is, err := r.inactive(s, name); err != nil || !is {
+		return false, err
+	}
+	mark, err := r.mark(s.place, s.fields[name].GetText())
+	return mark != s.notes.Fields[name].Literal, err
+}
+
+// inactive reports whether a field looks like a reference, and is text.
+func (r *reader) inactive(s *secret, name string) (bool, error) {
+	f := s.fields[name]
 	if !strings.Contains(f.GetText(), "conclave:") {
 		return false, nil
 	}
 	_, looks := parse(f)
-	_, is, err := r.template(v.secret, v.field, f)
+	_, is, err := r.template(s, name, f)
 	return looks && !is, err
 }

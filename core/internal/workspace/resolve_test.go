@@ -41,7 +41,11 @@ func TestOnlyASavedReferenceIsResolved(t *testing.T) {
 	w.set("development:A="+password, "development:OTHER=${A} {{ .Values.a }} shop/shared/db#password")
 	w.Must(w.ann, engine.VerbPatch, "secret/data/shop/development/variables", `{"data": {"B": "`+password+`"}}`)
 	w.want(w.ann, "development", "A=s3cret-1 B="+password+" LITERAL="+password+" OTHER=${A} {{ .Values.a }} shop/shared/db#password")
-	coretest.WantText(t, fmt.Sprint(w.Must(w.ann, read, shop+"/development", "").Warnings), "stay text: B, LITERAL.")
+	coretest.WantText(t, fmt.Sprint(w.Must(w.ann, read, shop+"/development", "").Warnings), "stay text: B.")
+	literal.Edits[0].Name = "B"
+	w.change(w.ann, literal)
+	equal(t, len(w.Must(w.ann, read, shop+"/development", "").Warnings), 0)
+	equal(t, fmt.Sprint(must[environments.Resolved](w, w.ann, read, shop+"/development", "").Referenced), "[{s3cret-1 false}]")
 	w.rejects(w.ann, shop, edits("development:C={{conclave:a#b"), "unterminated", "literal")
 
 	w.Must(w.Root, engine.VerbDelete, "secret/metadata/shop/development/variables", "")
@@ -215,6 +219,8 @@ func TestAWatchFollowsEachPart(t *testing.T) {
 	watch.Next()
 	for _, change := range []func(){
 		func() { w.Write("secret/data/shop/shared/db", `{"data": {"password": "s3cret-2"}}`) },
+		func() { w.Must(w.Root, engine.VerbDelete, "secret/data/shop/shared/db", "") },
+		func() { w.Write("secret/undelete/shop/shared/db", `{"versions": [2]}`) },
 		func() { w.set("staging:A=1") },
 		func() { w.set("~development:A=2") },
 	} {

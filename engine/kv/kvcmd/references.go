@@ -27,17 +27,8 @@ func warnOfUses(ctx context.Context, inv *cli.Invocation, c *client.Client, secr
 		show.Tell(inv.Err, "warning", fmt.Sprintf("looking for variables that refer to %s: %v", secret, err))
 	case uses.String() != "":
 		show.Tell(inv.Err, "warning", fmt.Sprintf("variables refer to %s: %s. Without its current version, their environments cannot be read. %s",
-			secret, brief(uses), next))
+			secret, uses, next))
 	}
-}
-
-// brief names the first uses, and counts the others.
-func brief(u environments.Uses) string {
-	const most = 10
-	if len(u.Uses) <= most {
-		return u.String()
-	}
-	return fmt.Sprintf("%s, and %d more", environments.Uses{Uses: u.Uses[:most]}, len(u.Uses)-most+u.Hidden)
 }
 
 const changeReferences = "Change the references with 'conclave env set'."

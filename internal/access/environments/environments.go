@@ -74,6 +74,7 @@ func (v Value) Bytes() ([]byte, error) {
 type Resolved struct {
 	Variables  map[string]Value `json:"variables"`
 	Overridden []string         `json:"overridden,omitempty" doc:"the variables that have the caller's personal override"`
+	Referenced []Value          `json:"referenced,omitempty" doc:"the values that references have inserted, for masking"`
 	Parts      []Part           `json:"parts" doc:"the secrets that were read"`
 	Folders    []Part           `json:"folders" doc:"those of the environment and its ancestors, in which a new secret would be read too"`
 }
@@ -183,9 +184,13 @@ type Use struct {
 
 // String lists the uses in words, or returns "" if there are none.
 func (u Uses) String() string {
+	const most = 10
 	var all []string
-	for _, use := range u.Uses {
+	for _, use := range u.Uses[:min(len(u.Uses), most)] {
 		all = append(all, use.Variable+" in "+use.Environment)
+	}
+	if len(u.Uses) > most {
+		all = append(all, fmt.Sprintf("%d more", len(u.Uses)-most))
 	}
 	if u.Hidden > 0 {
 		all = append(all, fmt.Sprintf("%d that you may not read", u.Hidden))

@@ -27,6 +27,7 @@ type Variables struct {
 	Name       environments.Name
 	Data       client.Data
 	Overridden []string
+	Referenced []client.Value // each is a part of some variable
 	Parts      []environments.Part
 	Warnings   []string
 	Index      uint64 // of the state that they reflect
@@ -47,6 +48,13 @@ func Resolve(ctx context.Context, c *client.Client, name environments.Name, over
 		return v, err
 	}
 	v.Overridden, v.Parts, v.Warnings, v.Index = resolved.Overridden, resolved.Parts, answer.Warnings, answer.Index
+	for _, value := range resolved.Referenced {
+		part, err := ValueOf(value)
+		if err != nil {
+			return v, fmt.Errorf("decoding a referenced value: %w", err)
+		}
+		v.Referenced = append(v.Referenced, part)
+	}
 	for variable, value := range resolved.Variables {
 		if v.Data[variable], err = ValueOf(value); err != nil {
 			return v, fmt.Errorf("decoding %s: %w", variable, err)

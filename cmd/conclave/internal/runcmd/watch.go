@@ -102,6 +102,9 @@ func (s *runSecrets) update() error {
 			for _, value := range f.data {
 				s.masker.Add(value)
 			}
+			for i := 0; f.environment != nil && i < len(f.environment.Referenced); i++ {
+				s.masker.Add(f.environment.Referenced[i])
+			}
 		}
 	}
 	env, err := environment(s.inv, vars, s.keepToken)
