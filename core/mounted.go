@@ -296,12 +296,21 @@ func (t *mounted) Records(dir engine.Path, after string, limit int) (names []str
 	})
 }
 
+// A listing is a directory that a watched request has listed.
+type listing struct {
+	table  fsm.Table
+	prefix fsm.Key
+}
+
 // list lists the direct children of a directory in a table. Keys are sorted by their blinded names, so each page has to scan
 // every child. Below a child, it stops at the first existing row.
 func (t *mounted) list(table fsm.Table, dir engine.Path, after string, limit int, there func(fsm.Key) (bool, error)) (names []string, more bool, err error) {
 	parent, err := t.name(dir)
 	if err != nil {
 		return nil, false, err
+	}
+	if t.Watched {
+		t.listed = append(t.listed, listing{table, parent})
 	}
 	keys, err := t.View.Keys(table, parent)
 	if err != nil {

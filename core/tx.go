@@ -53,6 +53,7 @@ type tx struct {
 	names map[string]fsm.Key   // by path
 	heads map[string]*fsm.Head // by key; nil: there is none
 
+	listed   []listing
 	appended appended    // for compliance rules
 	synced   engine.Path // the last secret whose deliveries were scheduled
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -186,7 +187,9 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err err
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "reading this path has side effects, so it cannot be watched", "read it when you need it")
 	}
 	s = &watchRead{change: Change{Index: view.Index()}, basis: basis{passing: t.Passing}, walked: view.Walked(), newest: t.revoked}
-	s.passing.Clocked = s.passing.Clocked || s.walked // so it is read again every recheck
+	if err := s.coverListings(t, plan); err != nil {
+		return nil, err
+	}
 	for i, g := range t.Batch.Guards {
 		if g.Kind == fsm.GuardBefore || g.Key[0] == byte(txn.SpaceToken) {
 			s.own = append(s.own, g)
@@ -198,6 +201,24 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err err
 		}
 	}
 	return s, s.setResult(answer, err, engine.Commit{Index: view.Index(), Time: t.Now()})
+}
+
+// coverListings makes a watch notice new names. A listing is read again every recheck. That would cost too much for a request with parts, so
+// only the keys in its folders are compared.
+func (s *watchRead) coverListings(t *tx, p *plan) (err error) {
+	if !parts.IsComposite(p.input) {
+		s.passing.Clocked = s.passing.Clocked || s.walked
+		return nil
+	}
+	s.folders = map[string][sha256.Size]byte{}
+	for _, l := range t.listed {
+		if l.table != fsm.Secrets {
+			s.passing.Clocked = true
+		} else if s.folders[string(l.prefix)], err = folderDigest(t.View, string(l.prefix)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // setResult stores the result of a read.

@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"crypto/sha256"
 	"slices"
 	"sync"
 	"time"
@@ -37,6 +38,19 @@ type basis struct {
 	guards  []fsm.Guard // shared by all watches of the path, so they are checked after each entry
 	own     []fsm.Guard // guards on the caller's token, which are checked at least every recheck
 	passing txn.Passing // time-dependent conditions; checked together with own
+	// folders have a digest of the secrets' keys below each prefix. They are checked every recheck, once for all watches.
+	folders map[string][sha256.Size]byte
+}
+
+// folderDigest returns a digest of the keys of the secrets below a prefix.
+func folderDigest(view *fsm.View, prefix string) (digest [sha256.Size]byte, _ error) {
+	hash := sha256.New()
+	err := txn.Each(view, fsm.Secrets, fsm.Key(prefix), func(key fsm.Key) error {
+		_, err := hash.Write(key)
+		return err
+	})
+	hash.Sum(digest[:0])
+	return digest, err
 }
 
 // recheck is how long a watch may take to notice a change that shared guards do not cover: its token is no longer valid, a
@@ -130,7 +144,23 @@ func (w *watches) poll(whole bool) (index uint64, err error) {
 	}
 	defer closeView(view, &err)
 	known := map[seenGuard]bool{}
+	digests := map[string][sha256.Size]byte{}
 	w.wake(func(one *watcher) bool {
+		for prefix, was := range one.folders {
+			if !whole {
+				break
+			}
+			if _, looked := digests[prefix]; !looked {
+				digest, err := folderDigest(view, prefix)
+				if err != nil {
+					return true
+				}
+				digests[prefix] = digest
+			}
+			if digests[prefix] != was {
+				return true
+			}
+		}
 		for _, g := range one.guards {
 			name := seenGuard{g.Kind, string(g.Key), g.Number, g.Revision, g.State}
 			still, looked := known[name]

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/policy"
@@ -69,6 +71,11 @@ func explain(c *core.Call, r *explainRequest) (*policy.Explanation, error) {
 	}
 	if err := warnOfNoMount(c, strings.Trim(r.Path, "/")); err != nil {
 		return nil, err
+	}
+	if protected, err := workspace.Protected(c, strings.Trim(r.Path, "/"), capability); err != nil {
+		return nil, err
+	} else if protected {
+		c.Warn("this path is in a protected environment, so every token but root also needs the approvals in the policy %s", projects.ProtectionPolicy)
 	}
 	var row *storev1.Token
 	if token != nil {

@@ -11,9 +11,11 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/policy"
 )
 
 // These routes write the policies of a project's roles in one batch. The caller must also be allowed to write each of them directly.
@@ -112,7 +114,6 @@ func versionedMount(c *core.Call, path string) (bool, error) {
 	return m != nil && m.Path == path && m.Manifest.Versioned, nil
 }
 
-// deleteProject insists that the members are removed first, because they would have their roles in the next project of this name.
 func syncsOf(c *core.Call, project string) ([]string, error) {
 	t := c.Tx.(secretsync.Host).MountsTx()
 	defer func(writes bool) { t.Writes = writes }(t.Writes)
@@ -120,6 +121,7 @@ func syncsOf(c *core.Call, project string) ([]string, error) {
 	return secretsync.OwnedBy(c.Tx, project)
 }
 
+// deleteProject insists that the members are removed first, because they would have their roles in the next project of this name.
 func deleteProject(c *core.Call, r *projectName) (*none, error) {
 	p, exists, err := c.Rights.Project(r.Name)
 	if err != nil || !exists {
@@ -131,6 +133,11 @@ func deleteProject(c *core.Call, r *projectName) (*none, error) {
 	if syncs, err := syncsOf(c, p.Name); err != nil || len(syncs) > 0 { // a later project with this name would resume them
 		return nil, cmp.Or[error](err, &engine.InvalidError{Why: fmt.Sprintf("the project owns syncs (%.300s): delete them, or give them another owner",
 			strings.Join(syncs, ", "))})
+	}
+	for _, name := range p.Environments { // nothing could end the protection afterwards
+		if protected, err := workspace.Protected(c, kvapi.DataPath(p.Mount, p.Name+"/"+name+"/"), policy.CapabilityUpdate); err != nil || protected {
+			return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the environment " + name + " is protected: end that first with 'conclave project unprotect'"})
+		}
 	}
 	for _, role := range p.Roles() {
 		name := role.Policy()

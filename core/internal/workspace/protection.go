@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
@@ -36,6 +37,12 @@ func (r *reader) protection(at place) (out *environments.Protection, _ error) {
 		return false
 	}})
 	return out, nil
+}
+
+// Protected reports whether a write to an API path needs the approvals of a protected environment.
+func Protected(c *core.Call, path string, capability policy.Capability) (bool, error) {
+	acl, err := c.Rights.Protection()
+	return err == nil && acl.Decide(policy.Request{Path: path, Capability: capability}).Why == policy.ApprovalRequired, err
 }
 
 // checkSource checks a target of a protected environment. open means that its changes need no approval, and are not the project's.

@@ -158,3 +158,16 @@ func TestProtectingChecksItsSettings(t *testing.T) {
 	w.Write(protection+"staging", `{"approvers": "leads"}`)
 	w.want(w.ann, "staging", "URL=s3cret-1")
 }
+
+func TestProtectionIsExplainedAndKeepsItsProject(t *testing.T) {
+	w, _, _ := withProtection(t)
+	explained := w.Write("sys/policies/explain", `{"policies": "roles/shop/developer", "capability": "update", "path": "secret/data/shop/production/a"}`)
+	coretest.WantText(t, fmt.Sprint(explained.Warnings), "protected environment")
+	w.Write("sys/projects/bank", "{}")
+	w.Write("sys/projects/bank/protection/staging", `{"approvers": "leads"}`)
+	_, err := w.Send(w.Root, engine.VerbDelete, "sys/projects/bank", "")
+	coretest.WantText(t, fmt.Sprint(err), "staging is protected")
+	w.Must(w.Root, engine.VerbDelete, "sys/projects/bank/protection/staging", "")
+	w.Must(w.Root, engine.VerbDelete, "sys/projects/bank", "")
+	equal(t, w.change(w.ann, edits("production:A=new")).Applied, false)
+}

@@ -222,6 +222,7 @@ func TestAWatchFollowsEachPart(t *testing.T) {
 		func() { w.Must(w.Root, engine.VerbDelete, "secret/data/shop/shared/db", "") },
 		func() { w.Write("secret/undelete/shop/shared/db", `{"versions": [2]}`) },
 		func() { w.set("staging:A=1") },
+		func() { w.Write("secret/data/shop/staging/new/secret", `{"data": {"n": "1"}}`) },
 		func() { w.set("~development:A=2") },
 	} {
 		before := w.Index()
