@@ -13,6 +13,14 @@ import (
 // API adapts the visit for the code that views share with the CLI.
 func (v *Visit) API() steps.API { return stepsAPI{v} }
 
+// APIWith is like API with another token, for checking a credential that the user has just issued.
+func (v *Visit) APIWith(token string) steps.API {
+	other, session := *v, *v.session
+	session.Token = token
+	other.session = &session
+	return stepsAPI{&other}
+}
+
 // stepsAPI sends no idempotency keys, because a resubmitted form must repeat the steps that were undone.
 type stepsAPI struct{ *Visit }
 

@@ -39,6 +39,14 @@ func (v *Visit) InvitationCA() []byte {
 	return hash[:]
 }
 
+// ClientCA returns the certificates with which a client verifies the nodes, or nil if those have certificates from another CA.
+func (v *Visit) ClientCA() []byte {
+	if v.h.ExternalAPICertificate {
+		return nil
+	}
+	return v.CA()
+}
+
 // DisownToken keeps signing out from revoking the session's token, because a terminal has it too.
 func (v *Visit) DisownToken() { v.session.Own = false }
 

@@ -190,3 +190,13 @@ func clip(text string, most int) string {
 	}
 	return strings.ToValidUTF8(text[:most], "") + "…"
 }
+
+// Moved sends a request on to the present URL of its page, with its query, its form and a pending notice.
+func (v *Visit) Moved(to string) error {
+	if v.r.URL.RawQuery != "" {
+		to += "?" + v.r.URL.RawQuery
+	}
+	v.w.Header().Set("Location", to)
+	v.w.WriteHeader(http.StatusTemporaryRedirect)
+	return nil
+}

@@ -228,8 +228,14 @@ func TestComeAndLeave(t *testing.T) {
 	user := w.write("auth/userpass/login/max", object{"password": strongPassword}).Auth.Token
 	works(user, true)
 
-	tab.Click("Access")
-	tab.Click("Applications")
+	tab.Go(w.origin + "/ui/access/login/auth/userpass/users/max")
+	tab.Sees("Groups", "Password account", "What max can access")
+	tab.Click("Forbid self-service changes")
+	tab.Sees("The setting is saved", "Only an administrator can change it")
+	tab.Check("user-account")
+
+	tab.Click("Users")
+	tab.Click("Machines")
 	tab.Click("New application at auth/approle/")
 	tab.Fill("Name", "grinder")
 	tab.Click("Create the application")

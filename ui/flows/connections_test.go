@@ -32,6 +32,15 @@ func (g guided) connections() {
 	g.open("API key rotation", "Secret", "secret/keys/stripe", "New keys come from", "A person, who is reminded", "Address that tests a key", service.URL+"/balance")
 	g.press("Set up", "is rotated every 30 days")
 
+	g.edit("connection", "gitlab", "Access token", "wrong")
+	g.press("Save", "Nothing was changed", "was denied")
+	g.fill("Access token", testprovider.Admin)
+	g.press("Save", "The settings are saved")
+	g.edit("sync", "ci", "Existing names to overwrite", "OLD")
+	g.press("Save", "OLD, instead of none")
+	g.edit("api-key", "keys/deploy", "Days between rotations", "60")
+	g.press("Save", "60, instead of 30")
+
 	g.tab.Click("See the rotations")
 	g.tab.Check("api-keys")
 	g.press("Rotate now", "secret/keys/deploy has a new credential", "at most until", "Key expires", "Also stored in", "secret/elsewhere/deploy")

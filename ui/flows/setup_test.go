@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -47,7 +48,8 @@ func TestGuidedSetUp(t *testing.T) {
 	for _, part := range []struct {
 		name string
 		run  func(guided)
-	}{{"sso", guided.sso}, {"half-way", guided.halfWay}, {"ldap", guided.ldap}, {"ci", guided.ci}, {"kubernetes", guided.kubernetes},
+	}{{"sso", guided.sso}, {"half-way", guided.halfWay}, {"ldap", guided.ldap}, {"ci", guided.ci}, {"machine", guided.machine},
+		{"kubernetes", guided.kubernetes},
 		{"postgresql", guided.postgreSQL}, {"mariadb", guided.mariaDB}, {"pki", guided.pki}, {"partner", guided.partner}, {"alerts", guided.alerts},
 		{"rules", guided.rules}, {"backups", guided.backups}, {"connections", guided.connections}, {"mfa", guided.mfa}} {
 		t.Run(part.name, func(t *testing.T) {
@@ -147,12 +149,72 @@ func (g guided) sso() {
 	ann.Go(g.origin + "/ui/secrets/secret/shop/production/db")
 	ann.Lacks("Copy password")
 
-	g.open("Single sign-on", "Provider", "Keycloak", "Issuer URL", p.Issuer, "Client ID", "post", "Client secret", secret)
+	g.open("Single sign-on")
+	g.tab.Click("Add another")
+	g.fill("Provider", "Keycloak", "Issuer URL", p.Issuer, "Client ID", "post", "Client secret", secret)
 	g.press("Set up", "Nothing was changed", "auth/oidc already exists")
 	g.open("Roles for SSO", "Auth method", "oidc", "Group", "group-7", "Gets the role", "viewer in shop, production")
 	g.press("Set up", "Members of group-7 join")
 	ann = g.anonymous()
 	annReads("production", "short")
+
+	// The provider has a new secret, so the stored one is wrong. The guide does not know the response mode.
+	g.write("auth/oidc/config", object{"oidc_client_secret": "cAnArY", "oidc_response_mode": "form_post", "update_fields": "oidc_client_secret,oidc_response_mode"})
+	g.open("Single sign-on")
+	g.tab.Sees("Settings of oidc")
+	g.tab.Lacks("cAnArY")
+	g.tab.Check("setup-sso-edit")
+	g.press("Test", "rejects the client ID or the client secret")
+	g.fill("Client secret", "also wrong")
+	g.press("Save", "Nothing was changed", "rejects the client ID or the client secret")
+	g.write("sys/auth/oidc/tune", object{"description": "SSO of a colleague"})
+	g.fill("Client secret", secret, "Gets the role", "viewer in shop, development")
+	g.press("Test", "accepts the client ID and the secret", "Client secret: a new value")
+	g.tab.Check("setup-sso-review")
+	g.press("Save now", "The settings are saved", "added developers=shop/development/viewer; removed developers=shop/staging/viewer")
+	g.tab.Lacks(secret, "Name on the sign-in form")
+	g.tab.Click("Back to the settings")
+	g.fill("Client ID", "unknown")
+	g.press("Save", "Nothing was changed")
+	var config object
+	if g.read("auth/oidc/config", &config); config["oidc_response_mode"] != "form_post" || config["oidc_client_id"] != "conclave" {
+		g.t.Errorf("the configuration is %v", config)
+	}
+	g.put("shop/development/db", "password", "developed")
+	ann = g.anonymous()
+	annReads("development", "developed")
+	ann.Go(g.origin + "/ui/secrets/secret/shop/staging/db")
+	ann.Lacks("Copy password")
+}
+
+// edit opens the settings of something that a guide has set up, and fills in alternating labels and values.
+func (g guided) edit(guide, name string, pairs ...string) {
+	g.t.Helper()
+	g.tab.Go(g.origin + "/ui/setup/" + guide + "?edit=" + name)
+	g.tab.Eval(nil, `() => void document.querySelector("main details")?.setAttribute("open", "")`)
+	g.fill(pairs...)
+}
+
+func (g guided) machine() {
+	g.write("sys/projects/mill", object{})
+	g.put("mill/staging/db", "color", "red")
+	g.write("sys/environments/mill", object{"inherit": object{"production": "mill/staging"}})
+	g.tab.Go(g.origin + "/ui/setup/machine?environment=mill/production")
+	g.fill("Name of the machine", "web")
+	g.tab.Check("setup-machine")
+	g.press("Set up", "also gets the role viewer in mill/staging", "revoked that token. Variables: 1.", "It expires at")
+	g.tab.Check("setup-machine-done")
+	var command string
+	g.tab.Eval(&command, `() => document.getElementById("snippet-1").textContent`)
+	dir := g.t.TempDir()
+	g.must(os.WriteFile(dir+"/secret-id", []byte(g.snippet()+"\n"), 0o600))
+	g.must(os.Symlink(binary, dir+"/conclave"))
+	run := exec.CommandContext(g.t.Context(), "sh", "-c", strings.Replace(command, "./server", "printenv COLOR", 1))
+	run.Dir, run.Env = dir, []string{"CONCLAVE_HOME=" + dir, "PATH=" + dir + ":" + os.Getenv("PATH")}
+	if out, err := run.CombinedOutput(); err != nil || !strings.HasSuffix(string(out), "red\n") {
+		g.t.Errorf("%s: %s, %v", command, out, err)
+	}
+	g.press("See the machines", "web")
 }
 
 // halfWay fails at the last step, in a browser without the script.
@@ -162,7 +224,7 @@ func (g guided) halfWay() {
 		path "identity/group-alias" { capabilities = ["deny"] }`)
 	g.tab = g.person("almost")
 	g.tab.Call("Emulation.setScriptExecutionDisabled", object{"value": true}, nil)
-	g.tab.Go(g.origin + "/ui/setup/sso")
+	g.tab.Go(g.origin + "/ui/setup/sso?new=1")
 	g.tab.Fill("Provider", "Another")
 	g.tab.Click("Show the fields")
 	g.tab.Tap("Advanced settings")
@@ -193,6 +255,11 @@ func (g guided) ldap() {
 	g.press("Test", "Groups: Developers, engineering, staff, unix", "alice would get shop/staging/developer")
 	g.press("Set up now", "It is set up")
 	g.reads(g.write("auth/ldap/login/alice", object{"password": testldap.Password}).Auth.Token, "staging", "production")
+	g.edit("ldap", "ldap", "Base DN of users", "ou=nowhere", "User to look up", "alice")
+	g.press("Save", "Nothing was changed", "Looking the user up")
+	g.edit("ldap", "ldap", "Password", s.Password, "User to look up", "alice", "Gets the role", "viewer in shop, production")
+	g.press("Save", "The settings are saved", "alice would get shop/production/viewer")
+	g.reads(g.write("auth/ldap/login/alice", object{"password": testldap.Password}).Auth.Token, "production", "staging")
 	alice := g.anonymous()
 	alice.Go(g.origin + "/ui/")
 	alice.Sees("Company directory")
@@ -224,6 +291,10 @@ func (g guided) ci() {
 		if _, err := g.root.Paths.Write(g.t.Context(), "auth/"+mount+"/login", login(), client.PathOptions{}); err == nil {
 			g.t.Errorf("%s: a job of another branch logs in", mount)
 		}
+		g.edit(mount, "acme-shop-main", "Branch", "other", "Role", "viewer in shop, staging")
+		g.press("Save", "Branch: other, instead of main")
+		c.claims["ref"] = map[string]string{"github": "refs/heads/other", "gitlab": "other"}[mount]
+		g.reads(g.write("auth/"+mount+"/login", login()).Auth.Token, "staging", "production")
 	}
 }
 
@@ -244,6 +315,10 @@ func (g guided) kubernetes() {
 	g.reads(login.Auth.Token, "production", "staging")
 	g.open("Kubernetes", "Kubernetes cluster", "One that is", "Namespace", "default", "Service account", "jobs", "Role", "viewer in shop, staging")
 	g.press("Set up", "Created the login role default-jobs")
+	g.edit("kubernetes", "default-web", "Token", k.Token(g.t, "kube-system", "conclave", ""), "Role", "viewer in shop, staging")
+	g.press("Save", "The settings are saved", "accepts a TokenReview")
+	login = g.write("auth/kubernetes/login", object{"role": "default-web", "jwt": k.Token(g.t, "default", "web", "", "conclave")})
+	g.reads(login.Auth.Token, "staging", "production")
 }
 
 func (g guided) postgreSQL() {
@@ -263,6 +338,14 @@ func (g guided) postgreSQL() {
 		g.t.Errorf("the test has left %q", left)
 	}
 	g.press("Set up now", "It is set up")
+
+	pg.Exec(g.t, "ALTER ROLE owner PASSWORD 'the next one'")
+	g.edit("database", "postgres-readonly", "Password", "wrong", "Users expire after", "8 hours")
+	g.press("Save", "Nothing was changed", "Connecting to the database")
+	g.fill("Password", "the next one")
+	g.press("Save", "The settings are saved", "8h, instead of 1h")
+	g.edit("database", "postgres-readonly", "SQL", "NOT SQL {{name}} {{password}}")
+	g.press("Save", "Nothing was changed", "Testing the role")
 
 	dev := g.person("dev")
 	dev.Click("Databases")
@@ -316,6 +399,8 @@ func (g guided) partner() {
 	g.press("Test", "The partner could read: db.")
 	g.press("Set up now", "shown only once")
 	g.reads(client.NewToken(g.snippet()), "staging", "production")
+	g.edit("partner", "acme", "Access expires after", "7 days")
+	g.press("Save", "Access expires after: 7d")
 }
 
 // alerts also covers the guides whose outcome is a message.
@@ -348,6 +433,13 @@ func (g guided) alerts() {
 	g.fill("Webhook URL", slack.URL+"/hook")
 	g.press("Set up", "Created the channel slack")
 	receives("tests the channel slack")
+	g.edit("alerts", "slack", "Webhook URL", slack.URL+"/wrong")
+	g.press("Save", "Nothing was changed", "404")
+	g.fill("Webhook URL", "", "Alerts to send", "All")
+	g.press("Save", "low, instead of medium")
+	g.edit("alerts", "slack", "Webhook URL", slack.URL+"/hook")
+	g.press("Save", "The settings are saved")
+	receives("tests the channel setup-test")
 
 	for _, other := range [][]string{{"Send to", "Microsoft Teams", "Webhook URL", slack.URL + "/hook"},
 		{"Send to", "A webhook", "Webhook URL", slack.URL + "/hook", "Signing key", "sixteen characters"},
@@ -398,6 +490,8 @@ func (g guided) backups() {
 	}
 	g.fill("Storage", "An S3-compatible", "Endpoint", bucket.URL, "Bucket", tests3.Bucket, "Access key ID", "id", "Secret access key", "key")
 	g.press("Set up", "It is set up", "The first backup is")
+	g.open("Backups", "Secret access key", "next", "How often", "Every hour")
+	g.press("Save", "wrote a test file", "1h, instead of 24h")
 }
 
 func (g guided) mfa() {

@@ -15,8 +15,8 @@ const accessPage = "/ui/access/"
 // access_*.go.
 var access = &ui.View{
 	Title: "Access", Home: accessPage, Group: ui.GroupTeam,
-	Pages: slices.Concat([]ui.Page{{Path: accessPage + "{$}", Get: showOwnAccess}}, accountPages, grantPages, policyPages, tokenPages, offboardingPages),
-	Templates: accessTemplates + accountTemplates + grantTemplates + policyTemplates + tokenTemplates + offboardingTemplates +
+	Pages: slices.Concat([]ui.Page{{Path: accessPage + "{$}", Get: showOwnAccess}}, grantPages, policyPages, tokenPages, offboardingPages),
+	Templates: accessTemplates + grantTemplates + policyTemplates + tokenTemplates + offboardingTemplates +
 		reachTemplates + trialTemplates + highlightTemplate + pastReadsTemplate,
 }
 
@@ -27,7 +27,6 @@ func showAccessTab(v *ui.Visit, name, title string, data map[string]any) error {
 		return err
 	}
 	data["Tab"], data["May"] = name, map[string]bool{
-		"Enable":   rights.Has(enableLoginPath+"userpass", "update"),
 		"Accounts": rights.Has(enableLoginPath+"userpass", "update") || len(accountMounts(v)) > 0,
 		"Policies": rights.Has(policiesPath, "list"),
 		"Tokens":   rights.Has(accessorsPath, "list") || rights.Has(createTokenPath, "update"),
@@ -127,8 +126,7 @@ const accessTemplates = `
 <h1>Access</h1>
 <nav class="tabs" aria-label="Access sections">
   <a href="/ui/access/"{{if eq .Tab "own-access"}} aria-current="page"{{end}}>Yours</a>
-  {{if .May.Accounts}}<a href="/ui/access/logins"{{if eq .Tab "accounts"}} aria-current="page"{{end}}>
-    {{- if .May.Users}}Users and applications{{else}}Applications{{end}}</a>{{end}}
+  {{if and .May.Accounts .May.Users}}<a href="/ui/users/machines">Users and machines</a>{{end}}
   {{if .May.Policies}}<a href="/ui/access/policies"{{if eq .Tab "policies"}} aria-current="page"{{end}}>Policies</a>{{end}}
   {{if .May.Tokens}}<a href="/ui/access/tokens"{{if eq .Tab "tokens"}} aria-current="page"{{end}}>Tokens</a>{{end}}
   {{if .May.Partners}}<a href="/ui/access/partners"{{if eq .Tab "partners"}} aria-current="page"{{end}}>Partners</a>{{end}}

@@ -54,19 +54,20 @@ func guideOf(v *ui.Visit) (*guides.Guide, error) {
 	return nil, &ui.Problem{Status: http.StatusNotFound, Title: "There is no such guide", Link: setupPage, Label: "See all guides"}
 }
 
-// setupPrefix keeps the fields of a guide apart from those that every form has.
-const setupPrefix = "f-"
+// The prefixes keep the fields of a guide apart from those that every form has. An edit's form also has the values that it was
+// opened with, so that it changes only what the user has changed.
+const setupPrefix, shownPrefix = "f-", "was-"
 
 // setupInput returns the submitted fields. The rows of a mapping are joined.
-func setupInput(v *ui.Visit, g *guides.Guide) url.Values {
+func setupInput(v *ui.Visit, fields []guides.Field, prefix string) url.Values {
 	input := url.Values{}
-	for _, f := range g.Fields {
-		sent := v.Form[setupPrefix+f.Name]
-		if f.Kind != guides.Mapping {
+	for _, f := range fields {
+		sent := v.Form[prefix+f.Name]
+		if f.Kind != guides.Mapping || prefix == shownPrefix {
 			input[f.Name] = sent
 			continue
 		}
-		options := v.Form[setupPrefix+f.Name+"-option"]
+		options := v.Form[prefix+f.Name+"-option"]
 		for i := range min(len(sent), len(options)) {
 			if sent[i] != "" || options[i] != "" {
 				input.Add(f.Name, sent[i]+"="+options[i])
@@ -76,11 +77,30 @@ func setupInput(v *ui.Visit, g *guides.Guide) url.Values {
 	return input
 }
 
+// setupChanges returns what the user has changed in an edit's form, and what that form has shown.
+func setupChanges(v *ui.Visit, s *guides.Settings) (changed, shown url.Values) {
+	shown = setupInput(v, s.Fields, shownPrefix)
+	return s.Changed(setupInput(v, s.Fields, setupPrefix), shown), shown
+}
+
+// editedSettings returns nil unless the URL names something to edit.
+func editedSettings(v *ui.Visit, g *guides.Guide) (*guides.Settings, error) {
+	if v.Query("edit") == "" {
+		return nil, nil
+	}
+	s, err := g.Settings(v.API(), v.Query("edit"))
+	if errors.Is(err, guides.ErrUnknownName) || errors.Is(err, guides.ErrRejected) {
+		err = &ui.Problem{Status: http.StatusNotFound, Title: "There is nothing to edit", Text: exit.Sentence(err.Error()), Link: setupPage, Label: "See all guides"}
+	}
+	return s, err
+}
+
 // A setupField is a field with its state.
 type setupField struct {
 	guides.Field
 	Index   int
 	Applies bool
+	Edited  bool
 	Value   string
 	Values  []string
 	List    []guides.Option
@@ -89,32 +109,72 @@ type setupField struct {
 
 func (f setupField) Has(value string) bool { return slices.Contains(f.Values, value) }
 
+// A guideForm is the page of a guide.
+type guideForm struct {
+	Guide            *guides.Guide
+	Existing         []string         // the names that it can edit
+	Edited           *guides.Settings // nil: it sets up a new one
+	Fields, Advanced []setupField
+	Open, Choices    bool // the advanced fields are shown; some fields depend on others
+	Result           *guides.Result
+}
+
 func showGuide(v *ui.Visit, result *guides.Result) error {
 	g, err := guideOf(v)
 	if err != nil {
 		return err
 	}
-	input, fields, advancedTyped := setupInput(v, g), map[bool][]setupField{}, false
-	for i, f := range g.Fields {
-		shown := setupField{Field: f, Index: i, Applies: g.Applies(f, input), Value: input.Get(f.Name), Values: input[f.Name]}
-		if shown.List, err = f.Options(v.API()); err != nil {
+	form := &guideForm{Guide: g, Result: result}
+	if g.Editable() {
+		if form.Existing, err = g.Configured(v.API()); err != nil && !ui.Denied(err) {
 			return err
 		}
-		advancedTyped = advancedTyped || f.Advanced && shown.Value != "" && shown.Value != f.Default
-		// The default is a placeholder if it depends on the origin, which is certain only when the form arrives.
-		if expanded := (guides.Cluster{UI: v.Origin(), URL: v.Origin()}).Expand(f.Default); expanded != f.Default && f.Kind != guides.Note {
-			shown.Example = expanded
-		} else if shown.Value == "" {
-			shown.Value = expanded
-		}
-		for _, value := range append(slices.Clone(shown.Values), "=", "=") {
-			name, option := guides.SplitMapping(value)
-			shown.Rows = append(shown.Rows, guides.Option{Value: option, Label: name})
-		}
-		fields[f.Advanced] = append(fields[f.Advanced], shown)
 	}
-	return v.Show("setup-guide", g.Title, map[string]any{"Guide": g, "Fields": fields[false], "Advanced": fields[true], "Open": advancedTyped,
-		"Result": result, "Choices": slices.ContainsFunc(g.Fields, func(f guides.Field) bool { return f.When.Field != "" })})
+	if g.Single && len(form.Existing) > 0 && len(v.Form) == 0 && v.Query("edit")+v.Query("new") == "" {
+		return v.Redirect(setupPage+g.Name+"?edit="+url.QueryEscape(form.Existing[0]), "")
+	}
+	if form.Edited, err = editedSettings(v, g); err != nil {
+		return err
+	}
+	fields, input, stored := g.Fields, setupInput(v, g.Fields, setupPrefix), url.Values{}
+	if s := form.Edited; s != nil {
+		changed, _ := setupChanges(v, s)
+		fields, input, stored = s.Fields, s.With(changed), s.Values
+	}
+	if asked := v.Query("environment"); asked != "" && g.Name == "machine" && len(v.Form) == 0 {
+		input.Set("environment", asked)
+	}
+	for i, f := range fields {
+		if err := form.add(v, i, f, input, stored.Get(f.Name)); err != nil {
+			return err
+		}
+	}
+	return v.Show("setup-guide", g.Title, form)
+}
+
+func (form *guideForm) add(v *ui.Visit, index int, f guides.Field, input url.Values, stored string) (err error) {
+	shown := setupField{Field: f, Index: index, Applies: form.Guide.Applies(f, input), Edited: form.Edited != nil, Value: input.Get(f.Name), Values: input[f.Name]}
+	if shown.List, err = f.Options(v.API()); err != nil {
+		return err
+	}
+	form.Open = form.Open || f.Advanced && shown.Value != "" && shown.Value != f.Default && shown.Value != stored
+	form.Choices = form.Choices || f.When.Field != ""
+	// The default is a placeholder if it depends on the origin, which is certain only when the form arrives.
+	if expanded := (guides.Cluster{UI: v.Origin(), URL: v.Origin()}).Expand(f.Default); expanded != f.Default && f.Kind != guides.Note {
+		shown.Example = expanded
+	} else if shown.Value == "" {
+		shown.Value = expanded
+	}
+	for _, value := range append(slices.Clone(shown.Values), "=", "=") {
+		name, option := guides.SplitMapping(value)
+		shown.Rows = append(shown.Rows, guides.Option{Value: option, Label: name})
+	}
+	if f.Advanced {
+		form.Advanced = append(form.Advanced, shown)
+	} else {
+		form.Fields = append(form.Fields, shown)
+	}
+	return nil
 }
 
 func postGuide(v *ui.Visit) error {
@@ -126,18 +186,33 @@ func postGuide(v *ui.Visit) error {
 	if action != "test" && action != "apply" {
 		return showGuide(v, nil)
 	}
-	cluster, err := setupCluster(v)
-	if err != nil {
-		return err
-	}
-	result, err := g.Run(cluster, setupInput(v, g), action == "apply")
+	result, err := runGuide(v, g, action == "apply")
 	switch {
 	case err != nil:
 		return setupProblem(err, action)
 	case !result.Applied:
 		return showGuide(v, result)
 	}
-	return v.Show("setup-done", g.Title, map[string]any{"Guide": g, "Result": result}) // no redirect, because it may show a token
+	// No redirect, because it may show a token.
+	return v.Show("setup-done", g.Title, map[string]any{"Guide": g, "Result": result, "Edited": v.Query("edit")})
+}
+
+func runGuide(v *ui.Visit, g *guides.Guide, apply bool) (*guides.Result, error) {
+	cluster, err := setupCluster(v)
+	if err != nil {
+		return nil, err
+	}
+	s, err := editedSettings(v, g)
+	if err != nil {
+		return nil, err
+	} else if s == nil {
+		return g.Run(cluster, setupInput(v, g.Fields, setupPrefix), apply)
+	}
+	changed, shown := setupChanges(v, s)
+	if err := s.Conflict(changed, shown); err != nil {
+		return nil, err
+	}
+	return g.Edit(cluster, s.Name, changed, apply)
 }
 
 func setupCluster(v *ui.Visit) (guides.Cluster, error) {
@@ -155,7 +230,13 @@ func setupCluster(v *ui.Visit) (guides.Cluster, error) {
 				return "", err
 			}
 			return string(reply.Auth.Text), nil
-		}}
+		},
+		Patch: func(path string, body map[string]any) error {
+			_, err := v.Do(ui.Request{Verb: engine.VerbPatch, Path: path, Body: body}, nil)
+			return err
+		},
+		As: func(token string, do func(steps.API) error) error { return do(v.APIWith(token)) },
+		CA: func() ([]byte, error) { return v.ClientCA(), nil }}
 	status, err := v.Node().Status(v.Context())
 	if c.PKIURL = status.GetPkiUrl(); !strings.HasPrefix(c.URL, "https:") { // the relay of a development cluster serves only the web UI
 		c.URL = status.GetLeaderHttpUrl()
@@ -186,7 +267,7 @@ func setupProblem(err error, action string) error {
 const setupTemplates = `
 {{define "setup"}}
 <h1>Set-up</h1>
-<p class="quiet">Each guide tests your settings against the real system before it changes anything.</p>
+<p class="quiet">Each guide tests your settings against the real system before it changes anything. Open one that is set up to change its settings.</p>
 {{range .Data}}<h2>{{(index . 0).Task}}</h2>
 <ul class="cards setup-guides">{{range .}}<li class="card">
   <a href="/ui/setup/{{.Name}}">{{.Title}}</a><p class="quiet">{{.Summary}}.</p>
@@ -201,9 +282,10 @@ const setupTemplates = `
 {{define "setup-lines"}}<ul class="setup-lines">
 {{- range .Checks}}<li><span class="tag good">Passed</span><span>{{text .}}</span></li>{{end}}
 {{- range .Warnings}}<li><span class="tag warn">Warning</span><span>{{text .}}</span></li>{{end}}
+{{- range .Planned}}<li><span class="tag">To save</span><span>{{text .}}</span></li>{{end}}
 {{- range .Changes}}<li><span class="tag good">Done</span><span>{{text .}}</span></li>{{end}}</ul>{{end}}
 
-{{define "setup-label"}}{{.Label}}{{if .Optional}} <span class="quiet">(optional)</span>{{end}}{{with .Help}} <small>{{.}}</small>{{end}}{{end}}
+{{define "setup-label"}}{{.Label}}{{if and .Optional (not .Edited)}} <span class="quiet">(optional)</span>{{end}}{{with .Help}} <small>{{.}}</small>{{end}}{{end}}
 
 {{define "setup-field"}}{{$f := .}}
 <div{{with .When.Field}} data-when="f-{{.}}" data-is="{{range $f.When.Values}}{{.}} {{end}}"{{end}}{{if not .Applies}} hidden{{end}}>
@@ -217,7 +299,7 @@ const setupTemplates = `
   {{- else}}<span class="quiet">There are none yet.</span>{{end}}</fieldset>
 {{- else if eq .Kind "mapping"}}<fieldset><legend>{{template "setup-label" .}}</legend><div id="rows-{{.Name}}">{{range $row := .Rows}}<div class="pair">
   <label>Group <input name="f-{{$f.Name}}" value="{{.Label}}" autocomplete="off" autocapitalize="none"></label>
-  <label>Gets the role <select name="f-{{$f.Name}}-option"><option value="">Choose…</option>
+  <label>Gets the role <select name="f-{{$f.Name}}-option"><option value="">{{if $f.Edited}}No role{{else}}Choose…{{end}}</option>
     {{- range $f.List}}<option value="{{.Value}}"{{if eq .Value $row.Value}} selected{{end}}>{{plain .Label}}</option>{{end}}</select></label>
   </div>{{end}}</div>
   <button type="button" class="small" data-repeat="rows-{{.Name}}" data-script hidden>Add a group</button></fieldset>
@@ -232,15 +314,21 @@ const setupTemplates = `
 {{template "setup-top"}}
 <h1>{{$d.Guide.Title}}</h1>
 <p class="quiet">{{$d.Guide.Summary}}.</p>
+{{with $d.Existing}}<nav class="row" aria-label="What is set up"><span>Set up already:</span>
+  {{range .}}{{if and $d.Edited (eq . $d.Edited.Name)}}<strong aria-current="page">{{text .}}</strong>
+    {{else}}<a class="button small" href="/ui/setup/{{$d.Guide.Name}}?edit={{.}}">Edit {{text .}}</a>{{end}}{{end}}
+  {{if $d.Edited}}<a class="button small" href="/ui/setup/{{$d.Guide.Name}}?new=1">Add another</a>{{end}}</nav>
+<h2>{{with $d.Edited}}Settings of {{text .Name}}{{else}}Add another{{end}}</h2>{{end}}
 <form method="post" class="setup">{{.Hidden}}
+{{with $d.Edited}}{{range $name, $values := .Values}}{{range $values}}<input type="hidden" name="was-{{$name}}" value="{{.}}">{{end}}{{end}}{{end}}
 <button name="do" value="test" class="unseen" tabindex="-1" aria-hidden="true"></button>{{/* Enter submits the first button: it must test, and never apply */}}
-{{with $d.Result}}<section class="card" role="status"><h2>The test passed</h2>{{template "setup-lines" .}}
-  <p class="row"><button class="primary" name="do" value="apply">Set up now</button> <span class="quiet">Nothing has been changed yet.</span></p>
+{{with $d.Result}}<section class="card" role="status"><h2>{{if or .Checks (not $d.Edited)}}The test passed{{else}}Review the changes{{end}}</h2>{{template "setup-lines" .}}
+  <p class="row"><button class="primary" name="do" value="apply">{{if $d.Edited}}Save now{{else}}Set up now{{end}}</button> <span class="quiet">Nothing has been changed yet.</span></p>
 </section>{{end}}
 <div class="card">
   {{range $d.Fields}}{{template "setup-field" .}}{{end}}
   {{with $d.Advanced}}<details{{if $d.Open}} open{{end}}><summary>Advanced settings</summary>{{range .}}{{template "setup-field" .}}{{end}}</details>{{end}}
-  <p class="row"><button name="do" value="test">Test</button><button name="do" value="apply" class="primary">Set up</button>
+  <p class="row"><button name="do" value="test">Test</button><button name="do" value="apply" class="primary">{{if $d.Edited}}Save{{else}}Set up{{end}}</button>
     {{- if $d.Choices}}<noscript><button name="do" value="choose">Show the fields for these choices</button></noscript>{{end}}</p>
 </div></form>
 {{end}}
@@ -248,13 +336,14 @@ const setupTemplates = `
 {{define "setup-done"}}{{$d := .Data}}
 {{template "setup-top"}}
 <h1>{{$d.Guide.Title}}</h1>
-<section class="card setup" role="status"><h2>It is set up</h2>{{template "setup-lines" $d.Result}}</section>
+<section class="card setup" role="status"><h2>{{if $d.Edited}}The settings are saved{{else}}It is set up{{end}}</h2>{{template "setup-lines" $d.Result}}</section>
 <section class="card setup"><h2>Next</h2>
   {{range $d.Result.Next}}<p>{{text .}}</p>{{end}}
   {{range $i, $s := $d.Result.Snippets}}<div{{if .Secret}} data-secret{{end}}><div class="top"><strong>{{.Title}}</strong>
     <button class="small" data-copy-of="snippet-{{$i}}" aria-label="Copy {{.Title}}" data-script hidden>Copy</button></div>
     <pre id="snippet-{{$i}}" tabindex="0">{{.Text}}</pre></div>{{end}}
   <p class="row">{{with $d.Guide.Page}}<a class="button primary" href="{{.}}">{{$d.Guide.PageLabel}}</a>{{end}}
+    {{with $d.Edited}}<a class="button" href="/ui/setup/{{$d.Guide.Name}}?edit={{.}}">Back to the settings</a>{{end}}
     <a class="button" href="/ui/setup/">All guides</a></p>
 </section>
 {{end}}

@@ -20,16 +20,16 @@ const (
 
 var needsDirectory = []ui.Need{{Path: users.DirectoryPath, Capability: "read"}}
 
-// usersView lists the users of all auth methods, and manages one of them.
+// usersView lists the users of all auth methods, and manages one of them. Its second tab has the machines.
 var usersView = &ui.View{
 	Title: "Users", Home: usersPage, Group: ui.GroupTeam, Needs: needsDirectory,
-	Pages: []ui.Page{
+	Pages: append([]ui.Page{
 		{Path: usersPage + "{$}", Get: listUsers},
 		{Path: usersPage + "invite", Get: showInviteUsers, Post: explainingTeam(inviteUsers)},
 		{Path: usersPage + "mail", Get: func(v *ui.Visit) error { return v.Redirect(usersPage, "") }, Post: mailInvitations, Forgets: true},
 		{Path: userPage + "{name...}", Get: showUser, Post: explainingTeam(changeUser)},
-	},
-	Templates: userTemplates + inviteTemplates,
+	}, accountPages...),
+	Templates: userTemplates + inviteTemplates + accountTemplates,
 }
 
 func readDirectory(v *ui.Visit, query url.Values) (d users.Directory, err error) {
@@ -151,7 +151,16 @@ func showUser(v *ui.Visit) error {
 			others = append(others, g)
 		}
 	}
-	return v.Show("user", u.Name, map[string]any{"User": u, "Roles": roles, "Joined": joined, "Others": others,
+	var settings map[string]any
+	included := ""
+	if a, has := passwordAccount(v, u.User); has {
+		if settings, err = accountDetails(v, a); err == nil {
+			settings["Included"], included = true, a.Path()
+		} else if !ui.Denied(err) && !ui.NotFound(err) {
+			return err
+		}
+	}
+	return v.Show("user", u.Name, map[string]any{"User": u, "Account": settings, "Included": included, "Roles": roles, "Joined": joined, "Others": others,
 		"Invites": u.Password() != nil && u.Status != users.Suspended && rights.Has(invitePath, "update"),
 		"Resets":  u.MFA == users.MFAEnrolled && rights.Has(resetPath, "update"), "Suspends": rights.Has(suspendedPath+anyName, "update"),
 		"Groups": rights.Has(groupsPath+anyName, "update"), "Joins": rights.Has(users.MergePath, "update"),
@@ -178,7 +187,10 @@ func changeUser(v *ui.Visit) error {
 		return err
 	}
 	action, known := userActions[v.Form.Get("do")]
+	a, hasAccount := passwordAccount(v, u.User)
 	switch {
+	case hasAccount && slices.ContainsFunc([]string{"unlock", "disable-password-change", "policies"}, v.Form.Has):
+		return changeAccount(v, a)
 	case v.Form.Has("unassign"):
 		return removeRole(v, u.Link())
 	case v.Form.Has("role"):
@@ -246,6 +258,11 @@ const userTemplates = `
 {{define "user-mfa"}}{{if eq . "enrolled"}}<span class="tag good">enrolled</span>{{else if eq . "required"}}<span class="tag">pending</span>
   {{- else}}<span class="tag warn">none</span>{{end}}{{end}}
 
+{{define "users-tabs"}}<nav class="tabs" aria-label="Kinds of users">
+  <a href="/ui/users/"{{if eq . "people"}} aria-current="page"{{end}}>People</a>
+  <a href="/ui/users/machines"{{if eq . "machines"}} aria-current="page"{{end}}>Machines</a>
+</nav>{{end}}
+
 {{define "user-table"}}
 <div class="scroll" tabindex="0" role="region" aria-label="Users"><table class="user-table"{{if .Paged}} data-unsorted{{end}}>
   <thead><tr><th>Name</th><th>Groups</th><th>MFA</th><th>Last active</th><th>Status</th>{{if .Removes}}<td></td>{{end}}</tr></thead>
@@ -271,6 +288,7 @@ const userTemplates = `
   <h1>Users</h1>
   {{if and $any $d.Invites}}<a class="button primary" href="/ui/users/invite">Invite users</a>{{end}}
 </div>
+{{template "users-tabs" "people"}}
 {{if $any}}<form action="/ui/users/" class="team-inline">
   <label>Name or e-mail <input type="search" name="search" value="{{$d.Asked.search}}" maxlength="200" autocapitalize="none"></label>
   <label>Group <select name="group"><option value="">any</option>{{range $d.Groups}}
@@ -313,7 +331,8 @@ const userTemplates = `
   <dt>Shown as</dt><dd>{{text $u.Login}}</dd>
   {{with $u.Email}}<dt>E-mail</dt><dd>{{text .}}</dd>{{end}}
   <dt>Signs in as</dt><dd>{{range $u.Logins}}<div>{{text .Name}} <span class="quiet">at {{text .Mount}}</span>
-    {{if and .Account (eq .Type "userpass")}} · <a href="{{link "/ui/access/login/" .Account}}">Account settings</a>{{end}}</div>{{else}}–{{end}}</dd>
+    {{if and .Account (eq .Type "userpass") (ne .Account $d.Included)}} · <a href="{{link "/ui/users/account/" .Account}}">Account settings</a>
+    {{- end}}</div>{{else}}–{{end}}</dd>
   <dt>MFA</dt><dd>{{template "user-mfa" $u.MFA}}{{if eq $u.MFA "required"}} They enrol at their next login.{{end}}</dd>
   {{if not $u.LastLogin.IsZero}}<dt>Last login</dt><dd>{{time $u.LastLogin}}</dd>{{end}}
   <dt>Last active</dt><dd>{{if $u.LastActive.IsZero}}never{{else}}{{time $u.LastActive}}{{end}} ·
@@ -332,5 +351,7 @@ const userTemplates = `
     <option value="{{.Name}}">{{plain .Name}}</option>{{end}}</select></label>
   <button>Add to the group</button>
 </form>{{end}}
+{{with $d.Account}}<div class="top"><h2>Password account</h2>{{template "account-actions" $.With .}}</div>
+{{template "account-settings" $.With .}}{{end}}
 {{end}}
 `

@@ -194,7 +194,7 @@ const inviteTemplates = `
   <div class="row"><button class="primary">Invite them</button><a class="button" href="/ui/users/">Cancel</a></div>
 </form>
 {{if not $d.Channels}}<p class="quiet">To send invitations by e-mail, first <a href="/ui/setup/alerts">add a mail channel</a>.</p>{{end}}
-{{range $d.Mounts}}<p class="quiet">For a shared account, <a href="{{link "/ui/access/new-login/" .Path}}">create a user with a password
+{{range $d.Mounts}}<p class="quiet">For a shared account, <a href="{{link "/ui/users/new-account/" .Path}}">create a user with a password
   {{- if gt (len $d.Mounts) 1}} at {{text .Mount.Path}}{{end}}</a>.</p>{{end}}
 {{end}}
 

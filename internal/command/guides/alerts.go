@@ -43,24 +43,85 @@ var alerts = &Guide{Name: "alerts", Title: "Alert channel", Task: taskOperate, P
 			format: anURL},
 		uiField, caField("the receiver", when("type", "mail", "syslog", "webhook")),
 	},
-	Configured: keysOf(channelsPath),
+	Configured: keysOf(channelsPath), open: openChannel,
 	check: func(r *run) error {
 		name, body := channel(r)
 		if err := r.Create(channelsPath+name, body, nil); err != nil {
 			return err
 		}
-		if r.get("protocol") == "udp" {
-			r.warn("UDP does not confirm delivery, so look for the message at the collector.")
-		}
-		r.passed("Sent a test message. Check that it has arrived.")
-		return during("sending a test message", r.Write(channelsPath+name+"/test", nil, nil),
-			"Check the address and the credentials, and that the nodes can reach the receiver.")
+		return testChannel(r, name)
 	},
 	apply: func(r *run) error {
 		name, body := channel(r)
 		r.changed("Created the channel %s, which sends the alerts that are raised from now on.", name)
 		return r.Create(channelsPath+name, body, nil)
 	},
+}
+
+func testChannel(r *run, name string) error {
+	if r.get("protocol") == "udp" {
+		r.warn("UDP does not confirm delivery, so look for the message at the collector.")
+	}
+	r.passed("Sent a test message. Check that it has arrived.")
+	return during("sending a test message", r.Write(channelsPath+name+"/test", nil, nil),
+		"Check the address and the credentials, and that the nodes can reach the receiver.")
+}
+
+func mailURL(r *run) string {
+	if strings.HasSuffix(r.get("server"), ":465") {
+		return "smtps://" + r.get("server")
+	}
+	return "smtp://" + r.get("server")
+}
+
+func openChannel(e *edit) {
+	// Two records of one path, because only a change of the receiver needs a test message.
+	terms := e.record(channelsPath+e.Name, partial).bind("severity", "min_severity", "ui-url", "ui_url")
+	receiver := e.recordOf(terms.path, partial, terms.stored)
+	receiver.tested = true
+	place := terms.text("place")
+	scheme, host, _ := strings.Cut(place, "://")
+	if kind := terms.text("type"); kind != "syslog" && terms.text("format") != "pagerduty" {
+		terms.flag("approvals", "approvals")
+	}
+	switch kind := cmp.Or(terms.text("format"), terms.text("type")); kind {
+	case "mail":
+		terms.stored["url"] = place
+		receiver.bind("username", "username", "from", "from", "ca", "tls_ca").list("to", "to")
+		receiver.custom("server", []string{host}, func(r *run, body object) error { body["url"] = mailURL(r); return nil })
+		if terms.text("oauth_token_url") == "" {
+			receiver.bind("password", "password")
+		} else {
+			receiver.bind("oauth-token-url", "oauth_token_url", "oauth-client-id", "oauth_client_id", "oauth-client-secret", "oauth_client_secret")
+		}
+	case "syslog":
+		terms.stored["url"] = place
+		put := func(r *run, body object) error {
+			body["url"] = "syslog+" + r.get("protocol") + "://" + r.get("collector")
+			return nil
+		}
+		receiver.bind("ca", "tls_ca").custom("collector", []string{host}, put)
+		receiver.custom("protocol", []string{strings.TrimPrefix(scheme, "syslog+")}, put)
+	case "pagerduty":
+		terms.stored["url"] = place + "/v2/enqueue" // only for the copy
+		receiver.bind("routing-key", "routing_key")
+	case "json":
+		receiver.bind("webhook-url", "url", "signing-key", "signing_key", "ca", "tls_ca")
+	default:
+		receiver.bind("webhook-url", "url")
+	}
+	e.verify = func(r *run) error { return testChannel(r, e.Name) }
+	e.try = func(r *run) error {
+		if e.Values.Has("signing-key") && r.in.Has("signing-key") != r.in.Has("webhook-url") {
+			return reject("Enter both.", "a new webhook URL or signing key is tested on a temporary channel, which cannot use the stored one")
+		}
+		name := scratchName()
+		trial := receiver.next("name", "type", "place", "last_sent", "consecutive_errors", "last_error", "last_error_time")
+		if err := r.Create(channelsPath+name, trial, nil); err != nil {
+			return err
+		}
+		return testChannel(r, name)
+	}
 }
 
 var byMail = when("type", "mail")
@@ -71,11 +132,7 @@ func channel(r *run) (name string, body object) {
 		"approvals": r.get("approvals") == "yes", "tls_ca": r.get("ca")}
 	switch kind {
 	case "mail":
-		scheme := "smtp://"
-		if strings.HasSuffix(r.get("server"), ":465") {
-			scheme = "smtps://"
-		}
-		maps.Copy(body, object{"url": scheme + r.get("server"), "username": r.get("username"), "password": r.get("password"), "from": r.get("from"),
+		maps.Copy(body, object{"url": mailURL(r), "username": r.get("username"), "password": r.get("password"), "from": r.get("from"),
 			"to": r.list("to")})
 		for _, field := range []string{"oauth-token-url", "oauth-client-id", "oauth-client-secret"} {
 			if value := r.get(field); value != "" {

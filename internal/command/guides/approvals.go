@@ -29,30 +29,14 @@ var approvals = &Guide{Name: "approvals", Title: "Approval policy", Task: taskPr
 		}
 		return names, err
 	},
+	open: openOffer,
 	check: func(r *run) error {
 		if all, err := offers(r); err != nil {
 			return err
 		} else if slices.Contains(all, policyOf(r.get("role"))) {
 			return &steps.ExistsError{Path: offersPath + "/" + policyOf(r.get("role"))}
 		}
-		members, external, err := membersOf(r, r.in["approvers"])
-		if err != nil {
-			return err
-		}
-		needed, err := strconv.Atoi(r.get("approvals"))
-		switch {
-		case err != nil:
-			return err
-		case external:
-			r.warn("An identity provider supplies some approvers, so they cannot all be counted. Known now: %d.", len(members))
-		case len(members) < needed:
-			return reject("Add members to these groups, or require fewer approvals.",
-				"no request could be approved: approvals needed: %d, approvers: %d", needed, len(members))
-		case len(members) == needed:
-			r.warn("Every approver must approve, so a request waits while one is away. An approver's own request can never be approved.")
-		}
-		r.passed("Users who can approve: %d.", len(members))
-		return r.checkChannels("a request", true)
+		return checkApprovers(r)
 	},
 	apply: func(r *run) error {
 		policies, err := r.policiesOf(r.get("role"))
@@ -65,6 +49,41 @@ var approvals = &Guide{Name: "approvals", Title: "Approval policy", Task: taskPr
 		return r.Change(at, object{"askers": append([]string{}, r.in["requesters"]...), "approvers": r.in["approvers"], "approvals": r.get("approvals"),
 			"longest": r.get("longest")}, nil, func(api steps.API) error { return api.Delete(at) })
 	},
+}
+
+func checkApprovers(r *run) error {
+	members, external, err := membersOf(r, r.in["approvers"])
+	if err != nil {
+		return err
+	}
+	needed, err := strconv.Atoi(r.get("approvals"))
+	switch {
+	case err != nil:
+		return err
+	case external:
+		r.warn("An identity provider supplies some approvers, so they cannot all be counted. Known now: %d.", len(members))
+	case len(members) < needed:
+		return reject("Add members to these groups, or require fewer approvals.",
+			"no request could be approved: approvals needed: %d, approvers: %d", needed, len(members))
+	case len(members) == needed:
+		r.warn("Every approver must approve, so a request waits while one is away. An approver's own request can never be approved.")
+	}
+	r.passed("Users who can approve: %d.", len(members))
+	return r.checkChannels("a request", true)
+}
+
+func openOffer(e *edit) {
+	var all struct{ Offers []object }
+	e.failed(e.Read(offersPath, &all))
+	for _, o := range all.Offers {
+		if policy, _ := o["policy"].(string); strings.TrimPrefix(policy, projects.PolicyPrefix) == e.Name {
+			delete(o, "policy")
+			delete(o, "open_to_caller")
+			e.recordOf(offersPath+"/"+policy, whole, o).bind("requesters", "askers", "approvers", "approvers", "approvals", "approvals").duration("longest", "longest")
+			break
+		}
+	}
+	e.previews, e.try = true, checkApprovers
 }
 
 func offers(api steps.API) (policies []string, _ error) {

@@ -26,14 +26,13 @@ var backups = &Guide{Name: "backups", Title: "Backups", Task: taskOperate, Page:
 		{Name: "prefix", Label: "Prefix of the objects", Default: "conclave/", Advanced: true, When: inBucket},
 		{Name: "name", Label: "Name of the schedule", Default: "backups", Advanced: true, format: aName},
 	},
-	Configured: keysOf(snapshotAuto + "config"),
+	Configured: keysOf(snapshotAuto + "config"), Single: true, open: openSchedule,
 	check: func(r *run) error {
 		path := snapshotAuto + "config/" + r.get("name")
 		if err := r.unused(path); err != nil {
 			return err
 		}
-		r.passed("A node wrote a test file, read it back and deleted it.")
-		return during("writing a test file", r.Write(path+"/test", schedule(r), nil), "Correct that, and test again.")
+		return testSchedule(r, path, schedule(r))
 	},
 	apply: func(r *run) error {
 		if err := r.Create(snapshotAuto+"config/"+r.get("name"), schedule(r), nil); err != nil {
@@ -43,6 +42,38 @@ var backups = &Guide{Name: "backups", Title: "Backups", Task: taskOperate, Page:
 		r.next("Backups are encrypted. To restore one you also need the unseal key shares or the auto-unseal key, so keep those elsewhere.")
 		return awaitBackup(r)
 	},
+}
+
+func testSchedule(r *run, path string, settings object) error {
+	r.passed("A node wrote a test file, read it back and deleted it.")
+	return during("writing a test file", r.Write(path+"/test", settings, nil), "Correct that, and test again.")
+}
+
+func openSchedule(e *edit) {
+	s := e.record(snapshotAuto+"config/"+e.Name, partial).bind("retain", "retain")
+	s.duration("interval", "interval")
+	if s.text("storage_type") == "local" {
+		s.bind("directory", "path_prefix")
+	} else {
+		s.bind("bucket", "aws_s3_bucket", "region", "aws_s3_region", "prefix", "path_prefix")
+	}
+	if s.text("aws_s3_endpoint") != "" {
+		s.custom("endpoint", []string{s.text("aws_s3_endpoint")}, func(r *run, body object) error {
+			body["aws_s3_endpoint"], body["aws_s3_disable_tls"] = r.get("endpoint"), strings.HasPrefix(r.get("endpoint"), "http://")
+			return nil
+		})
+	}
+	if s.text("aws_use_iam_role") == "no" {
+		s.secret("access-key-id", "aws_access_key_id")
+		s.secret("secret-key", "aws_secret_access_key")
+	}
+	e.previews, e.try = true, func(r *run) error {
+		if s.text("aws_use_iam_role") == "yes" {
+			r.warn("Only a scheduled backup can use the IAM role. 'conclave operator snapshot schedules' shows its result.")
+			return nil
+		}
+		return testSchedule(r, s.path, s.body)
+	}
 }
 
 var inBucket = when("storage", "s3", "compatible")

@@ -29,7 +29,7 @@ func ci(name string) *Guide {
 		fields = append(fields, Field{Name: "url", Label: "Address at which jobs reach the cluster", Default: "{api}", Advanced: true, format: anURL})
 	}
 	return &Guide{Name: name, Title: s.Title, Task: taskMachines, Summary: "Let the jobs of a repository log in without a stored secret",
-		Example: "--repo acme/shop --branch main --role shop/production/viewer", Fields: fields, check: s.check, apply: s.apply,
+		Example: "--repo acme/shop --branch main --role shop/production/viewer", Fields: fields, check: s.check, apply: s.apply, open: s.open,
 		Configured: func(api steps.API) ([]string, error) {
 			mounts, err := mountsOf(api, "auth/", "jwt")
 			if !slices.Contains(mounts, "auth/"+name) {
@@ -48,10 +48,39 @@ func (s ciService) settings(r *run) (mount string, jobs *pipelines.Jobs, config 
 	return "auth/" + jobs.Mount, jobs, object{"oidc_discovery_url": jobs.Issuer, "bound_issuer": jobs.Issuer, "oidc_discovery_ca_pem": r.get("ca")}
 }
 
+// open leaves the repository alone, because the role is named after it, and the issuer, because other roles depend on it.
+func (s ciService) open(e *edit) {
+	role := e.record("auth/"+s.Name+"/role/"+e.Name, partial)
+	role.machineAccess()
+	claims := role.inner("bound_claims")
+	refs := texts(claims["ref"])
+	if len(refs) != 1 {
+		return
+	}
+	field, prefix := "branch", ""
+	switch {
+	case strings.HasPrefix(refs[0], "refs/heads/"):
+		prefix = "refs/heads/"
+	case strings.HasPrefix(refs[0], "refs/tags/"):
+		field, prefix = "tag", "refs/tags/"
+	case slices.Equal(texts(claims["ref_type"]), []string{"tag"}):
+		field = "tag"
+	}
+	role.custom(field, []string{strings.TrimPrefix(refs[0], prefix)}, func(r *run, body object) error {
+		if jobs := (&pipelines.Jobs{Branch: r.get("branch"), Tag: r.get("tag")}); !jobs.HasRef() {
+			return errRef
+		}
+		claims["ref"], body["bound_claims"] = prefix+r.get(field), claims
+		return nil
+	}).Default = ""
+}
+
+var errRef = reject("Write it as main, release/* or v*.", "the branch or tag is not valid")
+
 func (s ciService) check(r *run) error {
 	mount, jobs, config := s.settings(r)
 	if !jobs.HasRef() {
-		return reject("Write it as main, release/* or v*.", "the branch or tag is not valid")
+		return errRef
 	}
 	exists, err := r.mounted(mount, "jwt")
 	if err != nil {

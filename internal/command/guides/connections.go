@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/command/syncplan"
 	"github.com/conclave-secrets/conclave/internal/connection"
@@ -53,23 +55,55 @@ var connectionGuide = &Guide{Name: "connection", Title: "Connection", Task: task
 			Optional: true, Advanced: true, When: when("type", connection.Kubernetes, connection.GitHub, gitHubApp, connection.GitLab)},
 	},
 	Configured: keysOf(connectionsPath),
+	open:       openConnection,
 	check: func(r *run) error {
-		var who connection.Identity
 		scratch := connectionsPath + scratchName()
 		if err := r.unused(connectionsPath + r.get("name")); err != nil {
 			return err
 		} else if err := createConnection(r, scratch); err != nil {
 			return err
 		}
-		err := r.Write(scratch+"/use", nil, &who)
-		r.passed("The service accepts the credential, as %s.", who.Identity)
-		return during("testing the connection", err, "Check the address and the credential, and that the nodes can reach the service.")
+		return testConnection(r, scratch)
 	},
 	apply: func(r *run) error {
 		r.changed("Created the connection %s.", r.get("name"))
 		r.next("Use it in the guides “API key rotation” and “Sync”. Others need the capability update on %s for that.", connection.UsePath(r.get("name")))
 		return createConnection(r, connectionsPath+r.get("name"))
 	},
+}
+
+func testConnection(r *run, path string) error {
+	var who connection.Identity
+	err := r.Write(path+"/use", nil, &who)
+	r.passed("The service accepts the credential, as %s.", who.Identity)
+	return during("testing the connection", err, "Check the address and the credential, and that the nodes can reach the service.")
+}
+
+func openConnection(e *edit) {
+	c := e.record(connectionsPath+e.Name, partial).bind("ca", "tls_ca", "allowed-prefixes", "allowed_prefixes")
+	c.tested = true
+	switch kind := c.text("type"); {
+	case kind == connection.AWS && c.text("access_key_id") == "": // it logs in with an identity token
+		c.bind("api-url", "url", "region", "region", "role-arn", "role_arn")
+	case kind == connection.AWS:
+		c.bind("api-url", "url", "region", "region", "role-arn", "role_arn", "access-key-id", "access_key_id", "secret-key", "secret_access_key")
+	case kind == connection.Webhook:
+		c.bind("url", "url", "username", "username", "password", "password")
+	case kind == connection.Kubernetes:
+		c.bind("url", "url", "access-token", "token", "allowed-targets", "allowed_targets")
+	case c.text("app_id") != "":
+		c.bind("api-url", "url", "app-id", "app_id", "installation-id", "installation_id", "private-key", "private_key", "allowed-targets", "allowed_targets")
+	case kind == connection.GitHub, kind == connection.GitLab:
+		c.bind("api-url", "url", "access-token", "token", "allowed-targets", "allowed_targets")
+	}
+	e.verify = func(r *run) error { return testConnection(r, c.path) }
+	e.try = func(r *run) error {
+		scratch := connectionsPath + scratchName()
+		if err := r.Create(scratch, c.next("account", "stopped"), nil); err != nil {
+			return err
+		}
+		return testConnection(r, scratch)
+	}
 }
 
 func createConnection(r *run, path string) error {
@@ -101,7 +135,7 @@ var apiKey = &Guide{Name: "api-key", Title: "API key rotation", Task: taskIssue,
 		{Name: "fields", Label: "Fields with the key", Help: "For AWS, the ID comes first.", Optional: true, Advanced: true},
 		caField("the service", guided),
 	},
-	Configured: rotatedSecrets,
+	Configured: rotatedSecrets, open: openRotator,
 	check: func(r *run) error {
 		r.passed("The provider accepts the key in %s.", r.get("secret"))
 		return during("testing the key", createRotator(r), "Check the key in the secret, and the permissions of the connection.")
@@ -130,14 +164,30 @@ func versionedMounts(api steps.API) (paths []string, err error) {
 	return paths, err
 }
 
-func rotatedSecrets(api steps.API) (all []string, err error) {
+func rotatedSecrets(api steps.API) ([]string, error) {
 	mounts, err := versionedMounts(api)
-	for i := 0; err == nil && i < len(mounts); i++ {
-		var names []string
-		names, err = api.List(mounts[i] + "rotation")
-		all = append(all, names...)
+	if err != nil {
+		return nil, err
 	}
-	return all, err
+	return shownNames(recordsIn(api, slices.Sorted(slices.Values(mounts)), "rotation"))
+}
+
+// openRotator has no test, because the route tests the key with changed settings.
+func openRotator(e *edit) {
+	mounts, err := versionedMounts(e)
+	e.failed(err)
+	mount, name := e.locateIn(mounts, "rotation")
+	rotator := e.record(mount+"/rotators/"+name, partial)
+	var days []string
+	if period, err := engine.ParseDuration(rotator.text("rotation_period")); !e.failed(err) && period > 0 {
+		days = texts(period.Hours() / 24)
+	}
+	rotator.custom("days", days, func(r *run, body object) error { body["rotation_period"] = r.get("days") + "d"; return nil })
+	if rotator.text("guided") == "yes" {
+		rotator.bind("url", "url", "header", "header", "ca", "tls_ca")
+	} else if rotator.text("connection") != "" {
+		rotator.bind("connection", "connection", "account", "account")
+	}
 }
 
 func createRotator(r *run) error {
@@ -178,7 +228,21 @@ var syncGuide = &Guide{Name: "sync", Title: "Sync", Task: taskMachines, Page: "/
 		{Name: "adopt", Label: "Existing names to overwrite", Help: "The sync never deletes them.", Optional: true, Advanced: true},
 	},
 	Configured: keysOf(syncapi.Path + "/"),
-	check:      planSync,
+	check: func(r *run) error {
+		if err := r.unused(syncapi.Path + "/" + r.get("name")); err != nil {
+			return err
+		}
+		return planSync(r, r.get("name"), syncSettings(r))
+	},
+	open: func(e *edit) { // the route keeps the source, the destination and the names from changing
+		s := e.record(syncapi.Path+"/"+e.Name, partial).bind("owner", "owner", "fields", "fields", "key-names", "key_names", "adopt", "adopt")
+		if destination := s.text("destination"); destination == "kubernetes" {
+			s.bind("secret-type", "secret_type").flag("restart-workloads", "restart_workloads")
+		} else if destination != "webhook" {
+			s.bind("value-format", "value_format")
+		}
+		e.previews, e.try = true, func(r *run) error { return planSync(r, e.Name, s.body) }
+	},
 	apply: func(r *run) error {
 		r.changed("Created the sync %s. It reads with %s permissions, and delivers in the background.", r.get("name"),
 			map[bool]string{true: "your", false: "its owner's"}[r.get("owner") == ""])
@@ -203,11 +267,8 @@ func syncSettings(r *run) object {
 // maxPlanRows limits the steps that a guide shows.
 const maxPlanRows = 50
 
-func planSync(r *run) error {
-	if err := r.unused(syncapi.Path + "/" + r.get("name")); err != nil {
-		return err
-	}
-	plan, err := syncplan.Of(r, r.get("name"), syncSettings(r), nil)
+func planSync(r *run, name string, settings object) error {
+	plan, err := syncplan.Of(r, name, settings, nil)
 	if err != nil {
 		return during("comparing the source with the destination", err, "Check the settings, and the permissions of the connection.")
 	}

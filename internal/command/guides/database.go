@@ -2,6 +2,7 @@ package guides
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
 	"strings"
 )
@@ -60,7 +61,7 @@ var database = &Guide{Name: "database", Title: "Database", Task: taskIssue, Page
 		{Name: "name", Label: "Name of the connection", Help: "By default, that of the database.", Optional: true, Advanced: true, format: aName},
 		mountField("database"),
 	},
-	Configured: recordsOf("", "database", "roles"),
+	Configured: recordsOf("", "database", "roles"), open: openDatabase,
 	check: func(r *run) error {
 		name, roles := databaseRoles(r)
 		exists, err := r.mounted(r.get("path"), "database")
@@ -84,11 +85,9 @@ var database = &Guide{Name: "database", Title: "Database", Task: taskIssue, Page
 		}
 		r.passed("Logged in to %s as %s.", r.get("host"), r.get("username"))
 		for _, role := range roles {
-			if err := r.Write(mount+"/roles/"+role.name+"/test", nil, nil); err != nil {
-				return during("testing the role "+role.name,
-					err, "Check that the schema exists, and that "+r.get("username")+" may create users and grant access.")
+			if err := testDatabaseRole(r, mount, role.name); err != nil {
+				return err
 			}
-			r.passed("Created a user of the role %s, logged in with it, and dropped it.", role.name)
 		}
 		return nil
 	},
@@ -111,6 +110,55 @@ var database = &Guide{Name: "database", Title: "Database", Task: taskIssue, Page
 		r.next("To give applications a user, choose one of these policies when you set up Kubernetes or CI/CD.")
 		return nil
 	},
+}
+
+func whileConnecting(err error) error {
+	return during("connecting to the database", err, "Check the host, the TLS settings, the user and the password, and that the nodes can reach the server.")
+}
+
+func testDatabaseRole(r *run, mount, role string) error {
+	r.passed("Created a user of the role %s, logged in with it, and dropped it.", role)
+	return during("testing the role "+role, r.Write(mount+"/roles/"+role+"/test", nil, nil),
+		"Check that the schema exists, and that "+r.get("username")+" may create users and grant access.")
+}
+
+// hostInURL matches the connection URLs that have no password of their own.
+var hostInURL = regexp.MustCompile(`^(.*\{\{password\}\}@(?:tcp\()?)([^/()?]+)(.*)$`)
+
+// openDatabase opens a role with its connection, which other roles may share.
+func openDatabase(e *edit) {
+	mount, name := e.locate("", "database", "roles")
+	role := e.record(mount+"/roles/"+name, partial)
+	role.duration("ttl", "default_ttl")
+	role.custom("sql", []string{strings.Join(texts(role.stored["creation_statements"]), "\n")}, func(r *run, body object) error {
+		body["creation_statements"], role.tested = r.get("sql"), true
+		return nil
+	})
+	e.grants(cmp.Or(map[string]string{"readonly": "readers", "readwrite": "writers"}[name[strings.LastIndex(name, "-")+1:]], "users"), mount+"-"+name)
+	config := e.record(mount+"/config/"+role.text("db_name"), partial)
+	maps.Copy(config.stored, config.inner("connection_details"))
+	config.bind("username", "username", "password", "password", "ca", "tls_ca").tested = true
+	if parts := hostInURL.FindStringSubmatch(config.text("connection_url")); parts != nil {
+		config.custom("host", parts[2:3], func(r *run, body object) error {
+			body["connection_url"] = parts[1] + r.get("host") + parts[3]
+			return nil
+		})
+	}
+	e.verify = func(r *run) error { return testDatabaseRole(r, mount, name) }
+	e.try = func(r *run) error {
+		scratch, err := r.scratch("", "database")
+		if err != nil {
+			return err
+		}
+		trial := config.next("connection_details", "plugin_version", "root_credentials_rotate_statements", "former_servers")
+		if err := r.Write(scratch+"/config/"+role.text("db_name"), trial, nil); err != nil {
+			return whileConnecting(err)
+		}
+		if err := r.Write(scratch+"/roles/"+name, role.next(), nil); err != nil {
+			return err
+		}
+		return testDatabaseRole(r, scratch, name)
+	}
 }
 
 type databaseRole struct {
@@ -143,8 +191,7 @@ func writeDatabase(r *run, mount string, write func(string, object, any) error) 
 	if err := write(mount+"/config/"+name, object{"plugin_name": kind, "connection_url": address + "?" + tlsParameters[kind][r.get("tls")],
 		"tls_ca":   r.get("ca"),
 		"username": r.get("username"), "password": r.get("password"), "allowed_roles": name + "-*"}, nil); err != nil {
-		return during("connecting to the database",
-			err, "Check the host, the TLS settings, the user and the password, and that the nodes can reach the server.")
+		return whileConnecting(err)
 	}
 	for _, role := range roles {
 		if err := write(mount+"/roles/"+role.name, object{"db_name": name, "creation_statements": role.sql, "default_ttl": r.get("ttl"), "max_ttl": "24h"},

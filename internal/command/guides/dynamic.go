@@ -19,6 +19,8 @@ type engineSetup struct {
 	advice string
 	test   func(r *run, mount string) error
 	finish func(r *run, creds string)
+	// bind makes the fields editable. Those of the credential are fixed if a connection has it.
+	bind func(config, role *record)
 }
 
 func (e engineSetup) policy(r *run) string { return r.get("path") + "-" + r.get("name") }
@@ -32,6 +34,35 @@ func (e engineSetup) write(r *run, mount string, more object) error {
 	return during("writing the role", r.Write(mount+"/"+e.roles+"/"+r.get("name"), role, nil), e.advice)
 }
 
+func (e engineSetup) try(r *run) error {
+	mount, err := r.scratch("", e.kind)
+	if err == nil {
+		err = e.write(r, mount, e.trial)
+	}
+	if err != nil {
+		return err
+	}
+	return during("testing the role", e.test(r, mount), e.advice)
+}
+
+func (e engineSetup) open(ed *edit) {
+	mount, name := ed.locate("", e.kind, e.roles)
+	ed.fixed.Set("name", name)
+	config, role := ed.record(mount+"/"+e.configPath, partial), ed.record(mount+"/"+e.roles+"/"+name, partial)
+	config.tested, ed.try = true, e.try
+	if config.text("connection") != "" {
+		config.bind("connection", "connection")
+	}
+	e.bind(config, role)
+	ed.grants("groups", mount+"-"+name)
+	switch {
+	case len(role.bindings) == 0: // the guide cannot test this kind of role
+		config.tested, ed.try = false, nil
+	case e.trial == nil: // otherwise only a new role can be tested
+		role.tested, ed.verify = true, func(r *run) error { return during("testing the role", e.test(r, mount), e.advice) }
+	}
+}
+
 func (e engineSetup) in(g *Guide, roleExample string) *Guide {
 	g.Task, g.Configured = taskIssue, recordsOf("", e.kind, e.roles)
 	g.Fields = slices.Concat(g.Fields, []Field{{Name: "name", Label: "Name of the role", Example: roleExample, format: aName},
@@ -43,15 +74,9 @@ func (e engineSetup) in(g *Guide, roleExample string) *Guide {
 		if err := r.unused(policyPath + e.policy(r)); err != nil {
 			return err
 		}
-		mount, err := r.scratch("", e.kind)
-		if err == nil {
-			err = e.write(r, mount, e.trial)
-		}
-		if err != nil {
-			return err
-		}
-		return during("testing the role", e.test(r, mount), e.advice)
+		return e.try(r)
 	}
+	g.open = e.open
 	g.apply = func(r *run) error {
 		mount := r.get("path")
 		creds := mount + "/" + e.creds + "/" + r.get("name")
@@ -84,6 +109,15 @@ var awsCredentials = engineSetup{kind: "aws", configPath: "config/root", roles: 
 		_, err := r.cluster.Send(mount+"/sts/"+r.get("name"), object{"ttl": "15m"})
 		r.passed("Assumed the role %s, and discarded its credentials.", r.get("role-arn"))
 		return err
+	},
+	bind: func(config, role *record) {
+		if role.text("credential_type") != "assumed_role" { // the test assumes a role
+			return
+		}
+		if role.bind("role-arn", "role_arns"); config.text("access_key") != "" {
+			config.bind("access-key", "access_key", "secret-key", "secret_key", "region", "region")
+			config.e.fixed.Set("endpoint", config.text("sts_endpoint"))
+		}
 	},
 	finish: func(r *run, creds string) {
 		r.warn("AWS cannot revoke STS credentials. They stay valid for their hour, even if their lease is revoked.")
@@ -119,6 +153,12 @@ var kubernetesTokens = engineSetup{kind: "kubernetes", configPath: "config", rol
 		r.passed("Created a service account with a token in %s. It is deleted after the test.", r.get("kubernetes-namespace"))
 		return err
 	},
+	bind: func(config, role *record) {
+		role.bind("kubernetes-namespace", "allowed_kubernetes_namespaces", "cluster-role", "kubernetes_role_name")
+		if config.text("connection") == "" {
+			config.bind("host", "kubernetes_host", "ca", "kubernetes_ca_cert", "jwt", "service_account_jwt")
+		}
+	},
 	finish: func(r *run, _ string) {
 		r.snippet("Get a kubeconfig", "conclave secrets kubernetes kubeconfig "+r.get("name")+" --mount "+r.get("path"))
 	},
@@ -144,8 +184,14 @@ var ldapPasswords = engineSetup{kind: "ldap", configPath: "config", roles: "stat
 	trial: object{"skip_import_rotation": true},
 	test: func(r *run, _ string) error {
 		r.passed("Logged in as %s, and found the account %s.", r.get("binddn"), r.get("username"))
-		r.warn("The test changes no password, so it cannot show that the bind DN may do that. Applying this replaces the account's password at once.")
+		r.warn("The test changes no password, so it cannot show that the bind DN may do that. Setting up a role replaces its password at once.")
 		return nil
+	},
+	bind: func(config, role *record) {
+		config.bind("url", "url", "ca", "certificate", "binddn", "binddn", "bindpass", "bindpass", "userdn", "userdn", "userattr", "userattr")
+		role.duration("period", "rotation_period")
+		config.e.fixed.Set("schema", config.text("schema"))
+		config.e.fixed.Set("username", role.text("username"))
 	},
 	finish: func(r *run, creds string) {
 		r.snippet("Run a command with the password", "conclave run /"+creds+" -- ./backup")

@@ -38,6 +38,7 @@ type Field struct {
 	options []Option
 	from    func(steps.API) ([]Option, error) // options that depend on the cluster
 	format  format
+	current []string // the stored values, in an edit
 }
 
 // When makes a field apply only if the earlier field Field has one of the Values. The zero value is always true.
@@ -64,10 +65,36 @@ func (f Field) Fixed() []Option { return f.options }
 
 // Options returns all options.
 func (f Field) Options(api steps.API) ([]Option, error) {
-	if f.from == nil {
-		return f.options, nil
+	all := slices.Clone(f.options)
+	if f.from != nil {
+		var err error
+		if all, err = f.from(api); err != nil {
+			return nil, err
+		}
 	}
-	return f.from(api)
+	for _, value := range f.current {
+		if f.Kind == Mapping {
+			_, value = SplitMapping(value)
+		}
+		if !slices.Contains(valuesOf(all), value) {
+			all = append(all, Option{value, value})
+		}
+	}
+	return all, nil
+}
+
+// clean drops empty and repeated values, and the spaces around all but secrets. Browsers send line ends as CRLF.
+func (f Field) clean(values []string) (out []string) {
+	seen := map[string]bool{"": true}
+	for _, value := range values {
+		if f.Kind != Secret {
+			value = strings.TrimSpace(strings.ReplaceAll(value, "\r\n", "\n"))
+		}
+		if !seen[value] {
+			seen[value], out = true, append(out, value)
+		}
+	}
+	return out
 }
 
 // A format restricts a text that becomes part of a path, a URL or a statement.
@@ -121,16 +148,10 @@ func (g *Guide) read(c Cluster, input url.Values) (url.Values, error) {
 		if f.Kind == Note || !g.Applies(f, input) {
 			continue
 		}
-		for _, value := range input[f.Name] {
-			if f.Kind != Secret {
-				value = strings.TrimSpace(value)
-			}
-			if value != "" && !slices.Contains(out[f.Name], value) {
-				out.Add(f.Name, value)
-			}
-			if len(out[f.Name]) > maxValues {
-				return nil, &FieldError{f, fmt.Sprintf("has more than %d values", maxValues)}
-			}
+		if values := f.clean(input[f.Name]); len(values) > maxValues {
+			return nil, &FieldError{f, fmt.Sprintf("has more than %d values", maxValues)}
+		} else if values != nil {
+			out[f.Name] = values
 		}
 		if !out.Has(f.Name) && f.Default != "" {
 			out.Set(f.Name, c.Expand(f.Default))

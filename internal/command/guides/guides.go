@@ -4,7 +4,7 @@
 // Invariants:
 //
 //   - A check leaves nothing behind. What it needs, such as a mount, is temporary.
-//   - Applying a guide runs its check first, overwrites nothing, and undoes its steps if one fails.
+//   - Applying a guide runs its check first, overwrites nothing, and undoes its steps if one fails. Only Edit changes what exists.
 //
 // Start reading at Guide. To add one, write it like backups, and list it in All.
 package guides
@@ -29,7 +29,11 @@ type Guide struct {
 	// Configured names what has been set up already, by the guide or otherwise.
 	Configured func(steps.API) ([]string, error)
 
+	// Single means that most clusters have it once, so the web UI opens the existing one.
+	Single bool
+
 	check, apply func(*run) error
+	open         func(*edit) // nil: it cannot edit
 }
 
 // The tasks.
@@ -43,7 +47,7 @@ const (
 
 // All returns the guides, ordered by task.
 func All() []*Guide {
-	return []*Guide{sso, ldap, groupRoles, kubernetes, ci("github"), ci("gitlab"), connectionGuide, syncGuide,
+	return []*Guide{sso, ldap, groupRoles, machine, kubernetes, ci("github"), ci("gitlab"), connectionGuide, syncGuide,
 		database, apiKey, awsCredentials, kubernetesTokens, ldapPasswords, pki, identityTokens,
 		partner, mfa, approvals, rules, alerts, honeytoken, discovery, backups}
 }
@@ -68,6 +72,12 @@ type Cluster struct {
 	Nodes func() ([]string, error)
 	// Send is a write that drops the response's warnings, and returns the token that it has issued, if any.
 	Send func(path string, body map[string]any) (token string, err error)
+	// Patch sends a request with the verb patch.
+	Patch func(path string, body map[string]any) error
+	// As sends requests with another token.
+	As func(token string, do func(steps.API) error) error
+	// CA returns the certificates that a client needs to verify the nodes, in PEM; empty: the system's.
+	CA func() ([]byte, error)
 }
 
 // Expand replaces {ui} and {api} in a field's default.
@@ -80,6 +90,7 @@ type Result struct {
 	Applied  bool      `json:"applied"`
 	Checks   []string  `json:"checks"`
 	Warnings []string  `json:"warnings,omitempty"`
+	Planned  []string  `json:"planned,omitempty"` // what an edit would change
 	Changes  []string  `json:"changes,omitempty"`
 	Next     []string  `json:"next_steps,omitempty"`
 	Snippets []Snippet `json:"snippets,omitempty"`

@@ -29,6 +29,14 @@ var identityTokens = &Guide{Name: "identity-tokens", Title: "Identity tokens", T
 	},
 	Configured: keysOf(oidcPath + "role"),
 	check:      checkIdentityTokens,
+	open: func(e *edit) {
+		role := e.record(oidcPath+"role/"+e.Name, partial)
+		role.custom("audience", []string{role.text("client_id")}, func(r *run, body object) error {
+			body["client_id"] = r.get("audience")
+			return checkAudience(r, role.text("key"), r.get("audience"))
+		}).Optional = false
+		e.grants("groups", "identity-token-"+e.Name)
+	},
 	apply: func(r *run) error {
 		issuer, err := identityIssuer(r)
 		if err != nil {
@@ -73,6 +81,19 @@ func identityIssuer(r *run) (string, error) {
 	return cmp.Or(config.Issuer, r.address("issuer")) + "/v1/identity/oidc", nil
 }
 
+func checkAudience(r *run, name, audience string) error {
+	var key struct {
+		Audiences []string `json:"allowed_client_ids"`
+	}
+	err := r.cluster.Read(oidcPath+"key/"+name, &key)
+	if err == nil && !slices.Contains(key.Audiences, "*") && !slices.Contains(key.Audiences, audience) {
+		return reject("Add it with 'conclave identity oidc key write "+name+" --allowed-client-ids'.", "the key %s does not allow the audience %s", name, audience)
+	} else if r.cluster.Missing(err) {
+		return nil
+	}
+	return err
+}
+
 func checkIdentityTokens(r *run) error {
 	audience := identityAudience(r)
 	if audience == "" {
@@ -81,13 +102,7 @@ func checkIdentityTokens(r *run) error {
 	if err := r.unused(oidcPath+"role/"+r.get("role"), policyPath+"identity-token-"+r.get("role")); err != nil {
 		return err
 	}
-	var key struct {
-		Audiences []string `json:"allowed_client_ids"`
-	}
-	if err := r.Read(oidcPath+"key/default", &key); err == nil && !slices.Contains(key.Audiences, "*") && !slices.Contains(key.Audiences, audience) {
-		return reject("Add it with 'conclave identity oidc key write default --allowed-client-ids'.",
-			"the key default does not allow the audience %s", audience)
-	} else if err != nil && !r.Missing(err) {
+	if err := checkAudience(r, "default", audience); err != nil {
 		return err
 	}
 	issuer, err := identityIssuer(r)

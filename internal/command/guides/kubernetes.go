@@ -69,10 +69,10 @@ var kubernetes = &Guide{Name: "kubernetes", Title: "Kubernetes", Task: taskMachi
 		{Name: "account", Label: "Service account", format: aKubernetesName},
 		roleField, policiesField, mountField("kubernetes"),
 	},
-	Configured: recordsOf("auth/", "kubernetes", "role"),
+	Configured: recordsOf("auth/", "kubernetes", "role"), open: openKubernetes,
 	check: func(r *run) (err error) {
 		mount, role, config := kubernetesSettings(r)
-		var found struct{ Reviewer string }
+		var found tokenReview
 		switch exists, failure := r.mounted(mount, "kubernetes"); {
 		case failure != nil:
 			return failure
@@ -85,10 +85,7 @@ var kubernetes = &Guide{Name: "kubernetes", Title: "Kubernetes", Task: taskMachi
 		default:
 			err = cmp.Or(r.unused(mount+"/role/"+role), r.Write(mount+"/config/test", nil, &found))
 		}
-		if found.Reviewer != "" { // otherwise the mount verifies tokens offline
-			r.passed("The API server accepts a TokenReview from %s.", found.Reviewer)
-		}
-		return during("sending a TokenReview", err, "Check the URL, the CA certificate and the token, and that the nodes can reach the API server.")
+		return found.report(r, err)
 	},
 	apply: func(r *run) error {
 		mount, role, config := kubernetesSettings(r)
@@ -113,6 +110,28 @@ var kubernetes = &Guide{Name: "kubernetes", Title: "Kubernetes", Task: taskMachi
 			"--mount, "+secretMount+", "+secret))
 		return err
 	},
+}
+
+// A tokenReview is the result of a test.
+type tokenReview struct{ Reviewer string }
+
+func (t *tokenReview) report(r *run, err error) error {
+	if t.Reviewer != "" { // otherwise the mount verifies tokens offline
+		r.passed("The API server accepts a TokenReview from %s.", t.Reviewer)
+	}
+	return during("sending a TokenReview", err, "Check the URL, the CA certificate and the token, and that the nodes can reach the API server.")
+}
+
+func openKubernetes(e *edit) {
+	mount, name := e.locate("auth/", "kubernetes", "role")
+	e.record(mount+"/role/"+name, partial).bind("namespace", "bound_service_account_namespaces", "account", "bound_service_account_names").machineAccess()
+	config := e.record(mount+"/config", masked).bind("host", "kubernetes_host", "ca", "kubernetes_ca_cert", "reviewer-token", "token_reviewer_jwt")
+	config.tested = true
+	var found tokenReview
+	e.verify = func(r *run) error { return found.report(r, r.Write(mount+"/config/test", nil, &found)) }
+	e.try = func(r *run) error {
+		return found.report(r, r.tryLogin("kubernetes", config.next("token_reviewer_jwt_set"), nil, &found))
+	}
 }
 
 // kubernetesSettings returns no config for a cluster that is connected already.

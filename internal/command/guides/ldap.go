@@ -27,6 +27,7 @@ var ldap = &Guide{Name: "ldap", Title: "LDAP and Active Directory", Task: taskUs
 		{Name: "title", Label: "Name on the sign-in form", Default: "Company directory", Advanced: true},
 		caField("the server", When{}), mountField("ldap"),
 	},
+	Single: true, open: openLDAP,
 	Configured: func(api steps.API) ([]string, error) {
 		all, err := loginOptions("ldap")(api)
 		return valuesOf(all), err
@@ -38,27 +39,7 @@ var ldap = &Guide{Name: "ldap", Title: "LDAP and Active Directory", Task: taskUs
 		if err := r.checkMappings(r.get("path")); err != nil {
 			return err
 		}
-		var user struct {
-			Alias  string
-			Groups []string
-		}
-		if err := r.tryLogin("ldap", ldapConfig(r), object{"username": r.get("test-user")}, &user); err != nil {
-			return during("looking the user up", err, "Check the URL and its CA certificate, the service account and its password, and the base DNs.")
-		}
-		r.passed("Connected with TLS, and bound as %s.", r.get("bind-dn"))
-		r.passed("Found the user %s. Groups: %s.", user.Alias, listed(slices.Sorted(slices.Values(user.Groups))))
-		var roles []string
-		for _, m := range r.mappings("") {
-			if slices.ContainsFunc(user.Groups, func(name string) bool { return strings.EqualFold(name, m.alias) }) {
-				roles = append(roles, m.roles...)
-			}
-		}
-		if roles == nil {
-			r.warn("%s would get no role. Give one of their groups a role.", user.Alias)
-		} else {
-			r.passed("%s would get %s.", user.Alias, listed(roles))
-		}
-		return nil
+		return testDirectory(r, func(test object, out any) error { return r.tryLogin("ldap", ldapConfig(r), test, out) })
 	},
 	apply: func(r *run) error {
 		if err := r.newLogin("auth/"+r.get("path"), "ldap", r.get("title"), ldapConfig(r)); err != nil {
@@ -78,4 +59,48 @@ func ldapConfig(r *run) object {
 		config["userattr"], config["groupdn"], config["nested_groups"] = "uid", r.get("group-dn"), 4
 	}
 	return config
+}
+
+// testDirectory sends a test to an auth method, and reports its result.
+func testDirectory(r *run, send func(test object, out any) error) error {
+	if !r.in.Has("test-user") {
+		return reject("Enter a user to look up.", "these settings are tested with a user's name")
+	}
+	var user struct {
+		Alias  string
+		Groups []string
+	}
+	if err := send(object{"username": r.get("test-user")}, &user); err != nil {
+		return during("looking the user up", err, "Check the URL and its CA certificate, the service account and its password, and the base DNs.")
+	}
+	r.passed("Connected, and bound as %s.", r.get("bind-dn"))
+	r.passed("Found the user %s. Groups: %s.", user.Alias, listed(slices.Sorted(slices.Values(user.Groups))))
+	var roles []string
+	for _, m := range r.mappings("") {
+		if slices.ContainsFunc(user.Groups, func(name string) bool { return strings.EqualFold(name, m.alias) }) {
+			roles = append(roles, m.roles...)
+		}
+	}
+	if roles == nil {
+		r.warn("%s would get no role. Give one of their groups a role.", user.Alias)
+	} else {
+		r.passed("%s would get %s.", user.Alias, listed(roles))
+	}
+	return nil
+}
+
+func openLDAP(e *edit) {
+	mount := "auth/" + e.Name
+	e.title(mount)
+	e.mappings(e.Name)
+	config := e.record(mount+"/config", partial).
+		bind("url", "url", "bind-dn", "binddn", "bind-password", "bindpass", "user-dn", "userdn", "group-dn", "groupdn", "ca", "certificate")
+	config.tested = true
+	e.ask("test-user").Help = "Needed to test the connection, and to change its settings."
+	e.verify = func(r *run) error {
+		return testDirectory(r, func(test object, out any) error { return r.Write(mount+"/config/test", test, out) })
+	}
+	e.try = func(r *run) error {
+		return testDirectory(r, func(test object, out any) error { return r.tryLogin("ldap", config.next(), test, out) })
+	}
 }

@@ -26,6 +26,13 @@ var partner = &Guide{Name: "partner", Title: "Partner", Task: taskIssue, Page: "
 		{Name: "rate", Label: "Requests per hour", Help: "By default, unlimited.", Optional: true, Advanced: true, format: aNumber},
 	},
 	Configured: keysOf(partnersPath),
+	open: func(e *edit) {
+		terms := e.record(partnersPath+e.Name, patched).bind("until", "until", "purpose", "purpose", "sponsor", "sponsor", "networks", "networks")
+		terms.custom("rate", without([]string{terms.text("rate")}, []string{"0"}), func(r *run, body object) error {
+			body["rate"] = cmp.Or(r.get("rate"), "0")
+			return nil
+		})
+	},
 	check: func(r *run) error {
 		if _, err := addPartner(r); err != nil {
 			return err

@@ -41,12 +41,20 @@ func roleOptions(api steps.API) (all []Option, _ error) {
 	}
 	policies, err := policyOptions(api)
 	for _, o := range policies {
-		if _, err := projects.ParseRole(o.Value); err == nil || strings.HasPrefix(o.Value, asPolicy) {
-			o.Value = asPolicy + o.Value
-		}
-		all = append(all, Option{o.Value, "policy " + o.Label})
+		all = append(all, Option{optionOf(o.Value), "policy " + o.Label})
 	}
 	return all, err
+}
+
+// optionOf is the inverse of policyOf.
+func optionOf(policy string) string {
+	if role, ok := projects.RoleOf(policy); ok {
+		return role.String()
+	}
+	if _, err := projects.ParseRole(policy); err == nil || strings.HasPrefix(policy, asPolicy) {
+		return asPolicy + policy
+	}
+	return policy
 }
 
 // policyOf returns the policy for one of roleOptions.

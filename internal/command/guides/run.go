@@ -134,29 +134,37 @@ const (
 	groupPath  = "identity/group/name/"
 )
 
-// grant writes a policy with one capability on some paths, and adds it to groups.
-func (r *run) grant(policy, capability string, groups []string, paths ...string) error {
+func policyText(capability string, paths ...string) string {
 	var text strings.Builder
 	for _, path := range paths {
 		fmt.Fprintf(&text, "path %q {\n  capabilities = [%q]\n}\n", path, capability)
 	}
-	if err := r.Create(policyPath+policy, object{"policy": text.String()}, nil); err != nil {
+	return text.String()
+}
+
+// grant writes a policy with one capability on some paths, and adds it to groups.
+func (r *run) grant(policy, capability string, groups []string, paths ...string) error {
+	if err := r.Create(policyPath+policy, object{"policy": policyText(capability, paths...)}, nil); err != nil {
 		return err
 	}
 	for _, name := range groups {
-		var group struct{ Policies []string }
-		if err := r.Read(groupPath+name, &group); err != nil {
-			return err
-		}
-		undo := func(api steps.API) error {
-			return api.Write(groupPath+name, object{"policies": append([]string{}, group.Policies...)}, nil)
-		}
-		if err := r.Change(groupPath+name, object{"policies": append(slices.Clone(group.Policies), policy)}, nil, undo); err != nil {
+		if err := r.changeList(groupPath+name, "policies", []string{policy}, nil); err != nil {
 			return err
 		}
 	}
 	r.changed("Created the policy %s. Groups that have it: %s.", policy, listed(groups))
 	return nil
+}
+
+// changeList adds to and removes from a list in a record whose route keeps omitted keys.
+func (r *run) changeList(path, key string, add, remove []string) error {
+	var stored object
+	if err := r.Read(path, &stored); err != nil {
+		return err
+	}
+	old := without(texts(stored[key]), nil)
+	return r.Change(path, object{key: append(without(old, remove), without(add, old)...)}, nil,
+		func(api steps.API) error { return api.Write(path, object{key: old}, nil) })
 }
 
 // keysOf returns a Guide.Configured that lists a directory.
@@ -166,15 +174,44 @@ func keysOf(dir string) func(steps.API) ([]string, error) {
 
 // recordsOf returns a Guide.Configured that lists a directory of each mount of a type.
 func recordsOf(prefix, kind, dir string) func(steps.API) ([]string, error) {
-	return func(api steps.API) (all []string, err error) {
+	return func(api steps.API) ([]string, error) {
 		mounts, err := mountsOf(api, prefix, kind)
-		for i := 0; err == nil && i < len(mounts); i++ {
-			var names []string
-			names, err = api.List(mounts[i] + "/" + dir)
-			all = append(all, names...)
+		if err != nil {
+			return nil, err
 		}
-		return all, err
+		return shownNames(recordsIn(api, mounts, dir))
 	}
+}
+
+// A located is a record of a mount. It is shown with the mount only if another one has the same name.
+type located struct{ mount, name, shown string }
+
+func recordsIn(api steps.API, mounts []string, dir string) (all []located, _ error) {
+	count := map[string]int{}
+	for _, mount := range mounts {
+		mount = strings.TrimSuffix(mount, "/")
+		names, err := api.List(mount + "/" + dir)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			all = append(all, located{mount, name, name})
+			count[name]++
+		}
+	}
+	for i, l := range all {
+		if count[l.name] > 1 {
+			all[i].shown = l.mount + "/" + l.name
+		}
+	}
+	return all, nil
+}
+
+func shownNames(all []located, err error) (names []string, _ error) {
+	for _, l := range all {
+		names = append(names, l.shown)
+	}
+	return names, err
 }
 
 func plainOptions(names []string, err error) ([]Option, error) {

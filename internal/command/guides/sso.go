@@ -2,7 +2,9 @@ package guides
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/steps"
@@ -91,7 +93,7 @@ func ssoFields() []Field {
 var sso = &Guide{Name: "sso", Title: "Single sign-on", Task: taskUsers, Page: "/ui/groups/", PageLabel: "See the groups",
 	Summary: "Sign in with Entra ID, Okta, Google, Keycloak, Auth0, GitLab or any OIDC provider",
 	Example: "--provider okta --domain example.okta.com --client-id CLIENT-ID --client-secret @secret.txt --map platform=admin",
-	Fields:  ssoFields(),
+	Fields:  ssoFields(), Single: true, open: openSSO,
 	Configured: func(api steps.API) ([]string, error) {
 		all, err := loginOptions("oidc")(api)
 		return valuesOf(all), err
@@ -107,23 +109,11 @@ var sso = &Guide{Name: "sso", Title: "Single sign-on", Task: taskUsers, Page: "/
 		if err := r.checkMappings(r.get("path")); err != nil {
 			return err
 		}
-		var found struct {
-			Client   bool `json:"client_verified"`
-			Rejected bool `json:"redirect_rejected"`
-		}
 		_, config, _ := ssoSettings(r)
-		redirect := r.address("ui-url") + uiCallback
-		if err := r.tryLogin("oidc", config, object{"redirect_uri": redirect}, &found); err != nil {
-			return during("contacting the provider", err, "Compare the address, the client ID and the secret with those at the provider.")
-		}
-		if found.Rejected {
-			return reject("Register the redirect URI "+redirect+" for this client.", "the provider rejects the start of a sign-in")
-		}
-		r.passed("Fetched the discovery document and the signing keys of %s.", config["oidc_discovery_url"])
-		if found.Client {
-			r.passed("The provider accepts the client ID and the secret.")
-		} else {
-			r.warn("This provider checks the client secret only during a real sign-in.")
+		err := testProvider(r, config["oidc_discovery_url"], r.address("ui-url")+uiCallback,
+			func(test object, out any) error { return r.tryLogin("oidc", config, test, out) })
+		if err != nil {
+			return err
 		}
 		if !r.in.Has("workspace") && !r.in.Has("gitlab-group") {
 			r.warn("Everyone whom the provider allows to use this client can sign in, though without a role. Limit the client's users at the provider.")
@@ -150,6 +140,102 @@ var sso = &Guide{Name: "sso", Title: "Single sign-on", Task: taskUsers, Page: "/
 		r.snippet("Sign in with the CLI", "conclave login oidc --path "+r.get("path"))
 		return r.mapGroups(r.get("path"))
 	},
+}
+
+// testProvider sends a test to an auth method, and reports its result.
+func testProvider(r *run, issuer any, redirect string, send func(test object, out any) error) error {
+	var found struct {
+		Client   bool `json:"client_verified"`
+		Rejected bool `json:"redirect_rejected"`
+	}
+	if err := send(object{"redirect_uri": redirect}, &found); err != nil {
+		return during("contacting the provider", err, "Compare the address, the client ID and the secret with those at the provider.")
+	}
+	if found.Rejected {
+		return reject("Register the redirect URI "+redirect+" for this client.", "the provider rejects the start of a sign-in")
+	}
+	r.passed("Fetched the discovery document and the signing keys of %s.", issuer)
+	if found.Client {
+		r.passed("The provider accepts the client ID and the secret.")
+	} else {
+		r.warn("This provider checks the client secret only during a real sign-in.")
+	}
+	return nil
+}
+
+// openSSO shows the settings themselves, because the preset that they came from is not stored.
+func openSSO(e *edit) {
+	mount := "auth/" + e.Name
+	e.title(mount)
+	e.mappings(e.Name)
+	config := e.record(mount+"/config", masked).
+		bind("issuer", "oidc_discovery_url", "client-id", "oidc_client_id", "client-secret", "oidc_client_secret", "ca", "oidc_discovery_ca_pem")
+	config.tested = true
+	if google := config.inner("provider_config"); google["provider"] == "gsuite" {
+		put := func(r *run, body object) error {
+			if !r.in.Has("service-account") {
+				return reject("Enter the service account key too.", "the administrator is stored with the service account key")
+			}
+			google["gsuite_service_account"], google["gsuite_admin_impersonate"] = r.get("service-account"), r.get("google-admin")
+			body["provider_config"] = google
+			return nil
+		}
+		config.customSecret("service-account", put)
+		config.custom("google-admin", texts(google["gsuite_admin_impersonate"]), put)
+	}
+	var redirects []string
+	if name := config.text("default_role"); name != "" {
+		redirects = openSSORole(e.record(mount+"/role/"+name, partial))
+	}
+	test := func(r *run, send func(object, any) error) error {
+		redirect := cmp.Or(append(redirects, "")...)
+		if r.in.Has("ui-url") {
+			redirect = r.address("ui-url") + uiCallback
+		}
+		return testProvider(r, r.get("issuer"), redirect, send)
+	}
+	e.verify = func(r *run) error {
+		return test(r, func(body object, out any) error { return r.Write(mount+"/config/test", body, out) })
+	}
+	e.try = func(r *run) error {
+		if r.in.Has("client-secret") {
+			return test(r, func(body object, out any) error { return r.tryLogin("oidc", config.next("provider_config"), body, out) })
+		}
+		r.warn("Only a sign-in shows whether Google accepts the service account key.")
+		return nil
+	}
+}
+
+// openSSORole returns the role's redirect URIs.
+func openSSORole(role *record) []string {
+	role.list("scopes", "oidc_scopes")
+	groups := role.custom("groups-claim", []string{role.text("groups_claim")}, func(r *run, body object) error {
+		body["groups_claim"] = r.get("groups-claim")
+		return nil
+	})
+	groups.Default, groups.Optional = "", true
+	for field, claim := range map[string]string{"workspace": "hd", "gitlab-group": "groups"} {
+		if bound := texts(role.inner("bound_claims")[claim]); len(bound) == 1 {
+			f := role.custom(field, bound, func(r *run, body object) error {
+				claims := role.inner("bound_claims")
+				claims[claim], body["bound_claims"] = r.get(field), claims
+				return nil
+			})
+			if claim == "groups" { // other providers have this claim too
+				f.Label = "Required group"
+			}
+		}
+	}
+	redirects := texts(role.stored["allowed_redirect_uris"])
+	var own, origin []string
+	if i := slices.IndexFunc(redirects, func(uri string) bool { return strings.HasSuffix(uri, uiCallback) }); i >= 0 {
+		own, origin = redirects[i:i+1], []string{strings.TrimSuffix(redirects[i], uiCallback)}
+	}
+	role.custom("ui-url", origin, func(r *run, body object) error {
+		body["allowed_redirect_uris"], role.tested = append(without(redirects, own), r.address("ui-url")+uiCallback), true
+		return nil
+	})
+	return redirects
 }
 
 func ssoSettings(r *run) (title string, config, role object) {
@@ -239,17 +325,79 @@ func (r *run) checkMappings(login string) error {
 
 func (r *run) mapGroups(login string) error {
 	for _, m := range r.mappings(login) {
-		policies, err := r.policiesOf(m.roles...)
-		if err != nil {
+		if err := r.mapGroup(login, m); err != nil {
 			return err
 		}
-		if err := r.Create(groupPath+m.group, object{"type": "external", "policies": policies}, nil); err != nil {
-			return err
-		}
-		if err := r.Write("identity/group-alias", object{"name": m.alias, "mount_accessor": login, "canonical_id": m.group}, nil); err != nil {
-			return err
-		}
-		r.changed("Members of %s join the group %s, which has %s.", m.alias, m.group, listed(m.roles))
 	}
 	return nil
+}
+
+func (r *run) mapGroup(login string, m *mapping) error {
+	policies, err := r.policiesOf(m.roles...)
+	if err != nil {
+		return err
+	}
+	if err := r.Create(groupPath+m.group, object{"type": "external", "policies": policies}, nil); err != nil {
+		return err
+	}
+	r.changed("Members of %s join the group %s, which has %s.", m.alias, m.group, listed(m.roles))
+	return r.Write("identity/group-alias", object{"name": m.alias, "mount_accessor": login, "canonical_id": m.group}, nil)
+}
+
+// mappings binds mappingField to the external groups of an auth method. A group that loses its roles is kept, because other settings
+// may name it.
+func (e *edit) mappings(login string) {
+	var current []string
+	paths, had := map[string]string{}, map[string][]string{} // by alias
+	ids, err := e.List("identity/group-alias/id")
+	for i := 0; !e.failed(err) && i < len(ids); i++ {
+		var alias struct {
+			Name  string
+			Group string `json:"canonical_id"`
+			Mount string `json:"mount_path"`
+		}
+		if err = e.Read("identity/group-alias/id/"+ids[i], &alias); err != nil || alias.Mount != "auth/"+login+"/" {
+			continue
+		}
+		var group struct{ Policies []string }
+		paths[alias.Name] = "identity/group/id/" + alias.Group
+		err = e.Read(paths[alias.Name], &group)
+		had[alias.Name] = group.Policies
+		for _, policy := range group.Policies {
+			current = append(current, alias.Name+"="+optionOf(policy))
+		}
+	}
+	slices.Sort(current)
+	e.offer("map", current...).Optional = true
+	e.step("map", func(r *run) error {
+		wanted := map[string][]string{}
+		for _, entry := range r.in["map"] {
+			alias, role := SplitMapping(entry)
+			wanted[alias] = append(wanted[alias], role)
+		}
+		for _, alias := range slices.Sorted(maps.Keys(wanted)) {
+			if paths[alias] == "" {
+				if err := r.mapGroup(login, &mapping{login + "-" + strings.ToLower(alias), alias, wanted[alias]}); err != nil {
+					return err
+				}
+			}
+		}
+		for _, alias := range slices.Sorted(maps.Keys(paths)) {
+			var old, removed []string
+			for _, policy := range had[alias] {
+				if old = append(old, optionOf(policy)); !slices.Contains(wanted[alias], optionOf(policy)) {
+					removed = append(removed, policy)
+				}
+			}
+			added, err := r.policiesOf(without(wanted[alias], old)...)
+			if err == nil && len(added)+len(removed) > 0 {
+				err = r.changeList(paths[alias], "policies", added, removed)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		r.next("A changed role applies to a group's members at once. A new group gets its members when they sign in.")
+		return nil
+	})
 }

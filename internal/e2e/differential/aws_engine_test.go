@@ -203,6 +203,9 @@ func TestAWSEngine(t *testing.T) {
 			"access_key_id": moto.Admin.ID, "secret_access_key": moto.Admin.Secret})
 		p.printed("setup", "aws-credentials", "--account", "connection", "--connection", "moto", "--role-arn", roleARN, "--name", "deploy", "--path", "guided")
 		p.conclave.read("guided/creds/deploy")
+		if got := p.printed("setup", "aws-credentials", "--edit", "deploy", "--test"); !strings.Contains(got, "Assumed the role "+roleARN) {
+			t.Errorf("the test of the stored settings prints %s", got)
+		}
 		p.conclave.write("sys/policies/acl/configure", object{"policy": `path "guided/config/root" { capabilities = ["update"] }`})
 		limited := p.conclave.as(p.conclave.write("auth/token/create", object{"policies": "configure"}).Auth.Token)
 		limited.rejects("guided/config/root", object{"connection": "moto"}, "sys/connections/moto/use")

@@ -86,6 +86,10 @@ func TestKubernetesEngine(t *testing.T) {
 	}
 	p.printed("setup", "kubernetes-tokens", "--host", "https://"+k.Address(), "--ca", "@"+ca, "--jwt", "@"+token, "--kubernetes-namespace", "shop",
 		"--name", "deploy", "--path", "guided")
+	p.printed("setup", "kubernetes-tokens", "--edit", "deploy", "--jwt", "@"+token, "--cluster-role", "edit")
+	if got := s.read("guided/roles/deploy").text("kubernetes_role_name"); got != "edit" {
+		t.Errorf("the edited role has %s", got)
+	}
 
 	// The service account is created, and its role is rejected.
 	s.write("kubernetes/roles/broken", object{"allowed_kubernetes_namespaces": "shop", "generated_role_rules": `{"rules": [{"resources": ["pods"]}]}`})

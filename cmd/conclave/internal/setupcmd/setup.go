@@ -17,8 +17,10 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/devicelogin"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/command/guides"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
@@ -31,7 +33,8 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	}
 	return cli.Group("setup", "Test and set up SSO, CI/CD, databases, backups and more",
 		"Each command tests its settings against the real system, and then applies them. With --test it only\n"+
-			"tests. Nothing is overwritten, and a set-up that fails is undone. The web UI has the same guides.", all...)
+			"tests. Nothing is overwritten, and a set-up that fails is undone. With --edit NAME, a command shows or\n"+
+			"changes what is set up already. The web UI has the same guides.", all...)
 }
 
 func list(inv *cli.Invocation) *cobra.Command {
@@ -68,7 +71,15 @@ func guide(inv *cli.Invocation, g *guides.Guide) *cobra.Command {
 	cmd := &cobra.Command{Use: g.Name, Short: g.Summary, Long: g.Summary + ".", Args: cli.ExactArgs(),
 		Example: "  " + strings.Join([]string{"conclave", "setup", g.Name, g.Example, "--test"}, " ")}
 	test := cmd.Flags().Bool("test", false, "only test the settings, and change nothing")
-	flags := map[string]*[]string{}
+	flags, edited := map[string]*[]string{}, new(string)
+	if g.Editable() {
+		cmd.Flags().StringVar(edited, "edit", "", "change the `NAME` that 'conclave setup list' shows, and keep each setting that has no flag; "+
+			"without other flags, show its settings")
+		cli.CompleteWith(cmd, "edit", offer.Flag(inv, func(ctx context.Context, c *client.Client, dir string) ([]string, error) {
+			names, err := g.Configured(cli.API(ctx, inv, c))
+			return offer.Below(dir, names), err
+		}))
+	}
 	for _, f := range g.Fields {
 		if f.Kind == guides.Note {
 			cmd.Long += "\n\n" + note(f)
@@ -85,26 +96,68 @@ func guide(inv *cli.Invocation, g *guides.Guide) *cobra.Command {
 		}
 	}
 	cmd.RunE = func(*cobra.Command, []string) error {
-		input, err := read(inv, g, flags)
+		editing := cmd.Flags().Changed("edit")
+		input, err := read(inv, g, flags, editing)
 		if err != nil {
 			return err
 		}
 		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+			if editing && len(input) == 0 && !*test {
+				return showSettings(inv, cli.API(ctx, inv, c), g, *edited)
+			}
 			cluster, err := clusterOf(ctx, inv, c)
 			if err != nil {
 				return err
 			}
-			result, err := g.Run(cluster, input, !*test)
+			var result *guides.Result
+			if editing {
+				result, err = g.Edit(cluster, *edited, input, !*test)
+			} else {
+				result, err = g.Run(cluster, input, !*test)
+			}
 			if err != nil {
 				return explain(err)
 			}
 			return inv.Render(result, func(out io.Writer) { table(out, result) })
 		})
 	}
-	if g.Name == "partner" {
-		return cli.ShowsOnce(inv, cmd, "The partner's token was lost with this output: issue another with 'conclave partner token'.")
+	if lost := lostHints[g.Name]; lost != "" {
+		return cli.ShowsOnce(inv, cmd, lost)
 	}
 	return cmd
+}
+
+// lostHints are for the guides whose output has a credential.
+var lostHints = map[string]string{
+	"partner": "The partner's token was lost with this output: issue another with 'conclave partner token'.",
+	"machine": "The machine's secret ID was lost with this output: issue another with 'conclave setup machine --edit NAME --environment PROJECT/ENVIRONMENT'.",
+}
+
+func showSettings(inv *cli.Invocation, api steps.API, g *guides.Guide, name string) error {
+	s, err := g.Settings(api, name)
+	if err != nil {
+		return explain(err)
+	}
+	settings, secrets := map[string][]string{}, []string{}
+	for _, f := range s.Fields {
+		if f.Kind == guides.Secret {
+			secrets = append(secrets, f.Name)
+		} else {
+			settings[f.Name] = append([]string{}, s.Values[f.Name]...)
+		}
+	}
+	return inv.Render(map[string]any{"name": s.Name, "settings": settings, "secrets": secrets}, func(out io.Writer) {
+		show.Row(out, "FLAG", "VALUE")
+		for _, f := range s.Fields {
+			value := strings.Join(s.Values[f.Name], ", ")
+			if lines := strings.Count(value, "\n"); f.Kind == guides.Secret {
+				value = "(never shown)"
+			} else if lines > 0 {
+				value = fmt.Sprintf("(%d lines; see --format json)", lines+1)
+			}
+			show.Row(out, "--"+f.Name, show.Cell(value))
+		}
+	})
 }
 
 func values(all []guides.Option) (names []string) {
@@ -144,7 +197,7 @@ func note(f guides.Field) string {
 
 func help(f guides.Field) string {
 	form := map[guides.Kind]string{"": "`TEXT`", guides.Secret: "`@FILE` or -", guides.Lines: "`@FILE`", guides.Choice: "`NAME`",
-		guides.Choices: "`NAMES`, comma-separated", guides.Mapping: "`GROUP=ROLE`, repeatable"}[f.Kind]
+		guides.Choices: "`NAMES`, comma-separated", guides.Mapping: "`GROUP=ROLE`, repeatable; with --edit, GROUP= removes a group's roles"}[f.Kind]
 	if fixed := values(f.Fixed()); fixed != nil {
 		form += " (" + strings.Join(fixed, ", ") + ")"
 	}
@@ -161,8 +214,8 @@ func help(f guides.Field) string {
 	return strings.Join(parts, ". ")
 }
 
-// read turns flags into input. It prompts for a secret that is required and not given.
-func read(inv *cli.Invocation, g *guides.Guide, flags map[string]*[]string) (url.Values, error) {
+// read turns flags into input. It prompts for a secret that is required and not given. In an edit, the stored settings decide which flags apply.
+func read(inv *cli.Invocation, g *guides.Guide, flags map[string]*[]string, editing bool) (url.Values, error) {
 	input := url.Values{}
 	for _, f := range g.Fields {
 		if f.Kind == guides.Note {
@@ -170,11 +223,11 @@ func read(inv *cli.Invocation, g *guides.Guide, flags map[string]*[]string) (url
 		}
 		given, applies := *flags[f.Name], g.Applies(f, input)
 		switch {
-		case given != nil && !applies:
+		case given != nil && !applies && !editing:
 			return nil, exit.UsageError("Omit it, or add "+condition(f.When)+".", "--%s does not apply to this choice", f.Name)
 		case len(given) > 1 && f.Kind != guides.Choices && f.Kind != guides.Mapping:
 			return nil, exit.UsageError("", "--%s is given more than once", f.Name)
-		case given == nil && applies && f.Kind == guides.Secret && !f.Optional && inv.InIsTerminal:
+		case given == nil && applies && !editing && f.Kind == guides.Secret && !f.Optional && inv.InIsTerminal:
 			given = []string{"-"}
 		}
 		for _, value := range given {
@@ -225,7 +278,33 @@ func clusterOf(ctx context.Context, inv *cli.Invocation, c *client.Client) (guid
 				return "", err
 			}
 			return answer.Auth.Token.Reveal(), nil
+		},
+		Patch: func(path string, body map[string]any) error {
+			_, err := c.Paths.Patch(ctx, path, body, client.PathOptions{})
+			return err
+		},
+		As: func(token string, do func(steps.API) error) error {
+			other, err := inv.ConnectAs(client.NewToken(token))()
+			if err != nil {
+				return err
+			}
+			return errors.Join(do(cli.API(ctx, inv, other)), other.Close())
+		},
+		CA: func() ([]byte, error) {
+			if inv.CAFile() == "" {
+				return nil, nil
+			}
+			return caCertificates(inv.CAFile())
 		}}, nil
+}
+
+// caCertificates returns only the certificates of a file, which may also have a key.
+func caCertificates(file string) ([]byte, error) {
+	text, err := bounded.PEM.ReadFile(file)
+	if err != nil {
+		return nil, fmt.Errorf("reading the CA certificate: %w", err)
+	}
+	return devicelogin.ParseCA(certfile.PEM(text)).PEM(), nil
 }
 
 // explain gives a guide's error its exit code and its hint.
@@ -239,6 +318,8 @@ func explain(err error) error {
 	}
 	if errors.As(err, new(*steps.ExistsError)) {
 		code = exit.Conflict
+	} else if errors.Is(err, guides.ErrUnknownName) {
+		code = exit.NotFound
 	} else if errors.Is(err, guides.ErrRejected) {
 		code = exit.Usage
 	}
@@ -249,13 +330,13 @@ func table(out io.Writer, r *guides.Result) {
 	for _, part := range []struct {
 		label string
 		lines []string
-	}{{"ok", r.Checks}, {"warning", r.Warnings}, {"changed", r.Changes}, {"next", r.Next}} {
+	}{{"ok", r.Checks}, {"warning", r.Warnings}, {"would change", r.Planned}, {"changed", r.Changes}, {"next", r.Next}} {
 		for _, line := range part.lines {
 			show.Row(out, part.label, line)
 		}
 	}
 	if !r.Applied {
-		show.Row(out, "next", "The test has passed, and nothing was changed. Run the command without --test to apply it.")
+		show.Row(out, "next", "Nothing was changed. Run the command without --test to apply it.")
 	}
 	for _, s := range r.Snippets {
 		fmt.Fprintf(out, "\n# %s\n%s\n", s.Title, show.Block(strings.TrimSpace(s.Text)).String())

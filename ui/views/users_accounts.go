@@ -15,18 +15,33 @@ import (
 )
 
 const (
-	accountsPage    = accessPage + "logins"
-	accountPage     = accessPage + "login/"
-	enableLoginPath = "sys/auth/"
+	accountsPage      = usersPage + "machines"
+	accountPage       = usersPage + "account/"
+	newAccountPage    = usersPage + "new-account/"
+	passwordPage      = usersPage + "password/"
+	deleteAccountPage = usersPage + "delete-account/"
+	enableLoginPath   = "sys/auth/"
 )
 
-// accountPages manage users and roles. Their URLs end in the API path.
+// accountPages manage the users and roles that auth methods store. Their URLs end in the API path.
 var accountPages = []ui.Page{
 	{Path: accountsPage, Get: listAccounts, Post: enableAccounts},
-	{Path: accountPage + "{path...}", Get: showAccount, Post: changeAccount},
-	{Path: accessPage + "new-login/{path...}", Get: showNewAccount, Post: createAccount, Forgets: true},
-	{Path: accessPage + "password/{path...}", Get: showNewPassword, Post: setAccountPassword, Forgets: true},
-	{Path: accessPage + "delete-login/{path...}", Get: confirmDeleteAccount, Post: deleteAccount},
+	{Path: accountPage + "{path...}", Get: showAccount, Post: postAccount},
+	{Path: newAccountPage + "{path...}", Get: showNewAccount, Post: createAccount, Forgets: true},
+	{Path: passwordPage + "{path...}", Get: showNewPassword, Post: setAccountPassword, Forgets: true},
+	{Path: deleteAccountPage + "{path...}", Get: confirmDeleteAccount, Post: deleteAccount},
+
+	movedPage(accessPage+"logins", accountsPage),
+	movedPage(accessPage+"login/{path...}", accountPage),
+	movedPage(accessPage+"new-login/{path...}", newAccountPage),
+	movedPage(accessPage+"password/{path...}", passwordPage),
+	movedPage(accessPage+"delete-login/{path...}", deleteAccountPage),
+}
+
+// movedPage keeps a released URL valid.
+func movedPage(from, to string) ui.Page {
+	moved := func(v *ui.Visit) error { return v.Moved(ui.Link(to, v.Part("path"))) }
+	return ui.Page{Path: from, Get: moved, Post: moved, Forgets: true}
 }
 
 // accountKinds are the auth method types that store users or roles.
@@ -68,13 +83,15 @@ func (a account) Heading() string { return accountKinds[a.Mount.Type].heading }
 // clients.
 func (a account) Simple() bool { return a.Mount.Type == "userpass" || a.Mount.Type == "approle" }
 
-var errNoAccount = &ui.Problem{Status: http.StatusNotFound, Title: "Not found", Link: accountsPage, Label: "See the applications",
+var errNoAccount = &ui.Problem{Status: http.StatusNotFound, Title: "Not found", Link: accountsPage, Label: "See the machines",
 	Text: "No user or role that you can see exists at this address. It may have been removed."}
 
 // accountOf parses the {path...} variable of a page. named says whether it must include a name or must not.
-func accountOf(v *ui.Visit, named bool) (account, error) {
+func accountOf(v *ui.Visit, named bool) (account, error) { return accountAt(v, v.Part("path"), named) }
+
+func accountAt(v *ui.Visit, path string, named bool) (account, error) {
 	for _, m := range accountMounts(v) {
-		if name, ok := strings.CutPrefix(v.Part("path"), account{Mount: m}.Path()); ok && (name != "") == named && !strings.Contains(name, "/") {
+		if name, ok := strings.CutPrefix(path, account{Mount: m}.Path()); ok && (name != "") == named && !strings.Contains(name, "/") {
 			return account{m, name}, nil
 		}
 	}
@@ -115,13 +132,13 @@ func listAccounts(v *ui.Visit) error {
 		Closed    bool
 		Next      string
 	}
-	rights, err := v.Rights(users.DirectoryPath)
+	rights, err := v.Rights(users.DirectoryPath, enableLoginPath+"userpass")
 	if err != nil {
 		return err
 	}
 	var groups []group
 	have := map[string]bool{"userpass": rights.Has(users.DirectoryPath, "read")}
-	elsewhere := have["userpass"] // users have their own section
+	elsewhere := have["userpass"] // users have their own tab
 	for _, m := range accountMounts(v) {
 		have[m.Type] = true
 		if at := v.Query("at"); at != "" && at != m.Path || at == "" && m.Type == "userpass" && elsewhere {
@@ -140,7 +157,8 @@ func listAccounts(v *ui.Visit) error {
 		groups = append(groups, g)
 	}
 	slices.SortStableFunc(groups, func(a, b group) int { return strings.Compare(b.Directory.Mount.Type, a.Directory.Mount.Type) }) // users first
-	return showAccessTab(v, "accounts", "Applications", map[string]any{"Groups": groups, "Have": have})
+	return v.Show("accounts", "Machines", map[string]any{"Groups": groups, "Have": have, "Listed": elsewhere,
+		"Enables": rights.Has(enableLoginPath+"userpass", "update")})
 }
 
 // enableAccounts enables an auth method at its default path.
@@ -160,55 +178,85 @@ func showAccount(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	settings, err := a.read(v)
+	details, err := accountDetails(v, a)
 	if ui.NotFound(err) {
 		return errNoAccount
 	} else if err != nil {
 		return err
 	}
+	if details["Listed"] == true && len(v.Form) == 0 { // the user's page has all of this
+		u, _, err := users.Find(v.API(), strings.TrimPrefix(a.Mount.Path, "auth/")+a.Name)
+		if err != nil && !ui.NotFound(err) && !isTeamInput(err) {
+			return err
+		} else if own, has := passwordAccount(v, u); err == nil && has && own.Path() == a.Path() {
+			return v.Moved(userRow{u}.Link())
+		}
+	}
+	return v.Show("account", a.Name, details)
+}
+
+// passwordAccount returns the account that a user's page includes.
+func passwordAccount(v *ui.Visit, u users.User) (account, bool) {
+	if u.Password() == nil {
+		return account{}, false
+	}
+	a, err := accountAt(v, u.Password().Account, true)
+	return a, err == nil
+}
+
+// accountDetails returns the data of the templates "account-…".
+func accountDetails(v *ui.Visit, a account) (map[string]any, error) {
+	settings, err := a.read(v)
+	if err != nil {
+		return nil, err
+	}
 	v.Warn(settings.Warnings...)
 	more, err := identityPolicies(v, a)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	inForce := slices.Compact(slices.Sorted(slices.Values(append(settings.inForce(), more...))))
 	set, err := newPolicyCache(v).set(inForce)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	rights, err := v.Rights(a.Path(), a.Path()+"/password", a.Path()+"/unlock", a.Path()+"/secret-id", suspendedPath+a.Name, users.DirectoryPath)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var id struct {
 		Role string `json:"role_id"`
 	}
 	if a.Mount.Type == "approle" {
 		if err := v.Read(a.Path()+"/role-id", &id); err != nil && !ui.Denied(err) {
-			return err
+			return nil, err
 		}
 	}
 	granted, err := grantedTo(v, a)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	tried, err := tryStored(v, inForce)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	user := a.Mount.Type == "userpass"
-	return v.Show("account", a.Name, map[string]any{"Account": a, "Settings": settings, "InForce": inForce, "Typed": strings.Join(settings.Policies, ", "),
+	return map[string]any{"Account": a, "Settings": settings, "InForce": inForce, "Typed": strings.Join(settings.Policies, ", "),
 		"Reach": set.reach(v), "Granted": granted, "Trial": tried, "RoleID": id.Role, "Listed": user && rights.Has(users.DirectoryPath, "read"),
 		"Changes": rights.Has(a.Path(), "update"), "Deletes": rights.Has(a.Path(), "delete"), "Ends": a.Simple() && rights.Has(suspendedPath+a.Name, "update"),
 		"SetsPassword": user && rights.Has(a.Path()+"/password", "update"), "Unlocks": user && rights.Has(a.Path()+"/unlock", "update"),
-		"MakesSecret": a.Mount.Type == "approle" && rights.Has(a.Path()+"/secret-id", "update")})
+		"MakesSecret": a.Mount.Type == "approle" && rights.Has(a.Path()+"/secret-id", "update")}, nil
 }
 
-func changeAccount(v *ui.Visit) error {
+func postAccount(v *ui.Visit) error {
 	a, err := accountOf(v, true)
 	if err != nil {
 		return err
 	}
+	return changeAccount(v, a)
+}
+
+func changeAccount(v *ui.Visit, a account) (err error) {
 	done := ""
 	switch {
 	case v.Form.Has("secret-id"):
@@ -331,16 +379,26 @@ func deleteAccount(v *ui.Visit) error {
 	if _, err := v.Do(ui.Request{Verb: engine.VerbDelete, Path: a.Path(), Query: url.Values{"revoke_tokens": {"true"}}, Once: true}, nil); err != nil {
 		return err
 	}
-	return v.Redirect(accountsPage, "The "+a.Noun()+" is deleted, and its tokens are revoked.")
+	back := accountsPage
+	if rights, err := v.Rights(users.DirectoryPath); err != nil {
+		return err
+	} else if a.Mount.Type == "userpass" && rights.Has(users.DirectoryPath, "read") {
+		back = usersPage
+	}
+	return v.Redirect(back, "The "+a.Noun()+" is deleted, and its tokens are revoked.")
 }
 
 const accountTemplates = `
 {{define "accounts"}}{{$d := .Data}}
-{{template "access-top" $d}}
+<div class="top">
+  <h1>{{if $d.Listed}}Users{{else}}Users and machines{{end}}</h1>
+  {{if $d.Enables}}<a class="button primary" href="/ui/setup/machine">Add a machine</a>{{end}}
+</div>
+{{if $d.Listed}}{{template "users-tabs" "machines"}}{{end}}
 {{range $d.Groups}}{{$dir := .Directory}}
 <div class="top">
   <h2>{{$dir.Heading}} <small class="quiet">{{text $dir.Mount.Path}}</small></h2>
-  {{if $dir.Simple}}<a class="button" href="{{link "/ui/access/new-login/" $dir.Path}}">New {{$dir.Noun}}<span class="unseen">
+  {{if $dir.Simple}}<a class="button" href="{{link "/ui/users/new-account/" $dir.Path}}">New {{$dir.Noun}}<span class="unseen">
     at {{text $dir.Mount.Path}}</span></a>{{end}}
 </div>
 {{if .Accounts}}<ul class="list">{{range .Accounts}}<li><a href="{{.Link}}">{{text .Name}}</a></li>{{end}}</ul>
@@ -348,7 +406,7 @@ const accountTemplates = `
 {{with .Next}}<p><a class="button" href="?at={{$dir.Mount.Path}}&amp;after={{.}}">Next names<span class="unseen"> at {{text $dir.Mount.Path}}</span></a></p>
   {{- end}}
 {{else}}<p class="card empty">No application or CI job can log in yet.</p>{{end}}
-{{if $d.May.Enable}}<form method="post" action="/ui/access/logins" class="row">{{.Hidden}}
+{{if $d.Enables}}<form method="post" action="/ui/users/machines" class="row">{{.Hidden}}
   {{if not $d.Have.userpass}}<button name="enable" value="userpass">Let users sign in with a password</button>{{end}}
   {{if not $d.Have.approle}}<button name="enable" value="approle">Let applications log in (AppRole)</button>{{end}}
 </form>{{end}}
@@ -356,23 +414,31 @@ const accountTemplates = `
 
 {{define "account"}}{{$d := .Data}}{{$a := $d.Account}}
 <nav class="crumbs" aria-label="Breadcrumb">{{if $d.Listed}}<a href="/ui/users/">Users</a>
-  {{- else}}<a href="/ui/access/logins">Applications</a>{{end}} /</nav>
+  {{- else}}<a href="/ui/users/machines">Machines</a>{{end}} /</nav>
 <div class="top">
   <h1>{{text $a.Name}}</h1>
-  <form method="post" action="{{$a.Link}}" class="row">{{.Hidden}}
-    {{if $d.SetsPassword}}<a class="button" href="{{link "/ui/access/password/" $a.Path}}">Set the password</a>{{end}}
+  {{template "account-actions" .}}
+</div>
+{{template "account-settings" .}}
+{{end}}
+
+{{define "account-actions"}}{{$d := .Data}}{{$a := $d.Account}}
+  <form method="post" class="row">{{.Hidden}}
+    {{if $d.SetsPassword}}<a class="button" href="{{link "/ui/users/password/" $a.Path}}">Set the password</a>{{end}}
     {{if $d.Unlocks}}<button name="unlock" value="1">Unlock</button>{{end}}
     {{if $d.MakesSecret}}<button name="secret-id" value="1">New secret id</button>{{end}}
-    {{if $d.Ends}}<a class="button" href="/ui/access/leave?name={{$a.Name}}">Suspend access</a>{{end}}
-    {{if $d.Deletes}}<a class="button danger" href="{{link "/ui/access/delete-login/" $a.Path}}">Delete</a>{{end}}
+    {{if and $d.Ends (not $d.Included)}}<a class="button" href="/ui/access/leave?name={{$a.Name}}">Suspend access</a>{{end}}
+    {{if $d.Deletes}}<a class="button danger" href="{{link "/ui/users/delete-account/" $a.Path}}">Delete{{if $d.Included}} the account{{end}}</a>{{end}}
   </form>
-</div>
+{{end}}
+
+{{define "account-settings"}}{{$d := .Data}}{{$a := $d.Account}}
 <dl class="card">
   <dt>Account</dt><dd>{{$a.Noun}} at {{text $a.Mount.Path}}</dd>
   {{with $d.RoleID}}<dt>Role id</dt><dd><code id="role-id">{{.}}</code> <button class="small" data-copy-of="role-id" data-script hidden>Copy the role
     id</button>
     <div class="quiet">The application logs in with this and a secret id, as a user does with a name and a password.</div></dd>{{end}}
-  {{if eq $a.Mount.Type "userpass"}}{{$off := $d.Settings.NoPasswordChange}}<dt>Password</dt><dd><form method="post" action="{{$a.Link}}">{{.Hidden}}
+  {{if eq $a.Mount.Type "userpass"}}{{$off := $d.Settings.NoPasswordChange}}<dt>Password</dt><dd><form method="post">{{.Hidden}}
     {{if $off}}Only an administrator can change it.{{else}}Anyone who knows it can change it.{{end}}
     {{if $d.Changes}}<button class="small" name="disable-password-change" value="{{not $off}}">{{if $off}}Allow
       {{- else}}Forbid{{end}} self-service changes</button>{{end}}
@@ -382,7 +448,7 @@ const accountTemplates = `
     <dd>{{text $group}} also gets {{template "policy-links" $names}}, which is not counted below</dd>{{end}}
 </dl>
 {{if $d.Changes}}<details{{if .Typed "policies" ""}} open{{end}}><summary>Change the policies</summary>
-<form method="post" action="{{$a.Link}}" class="card">{{.Hidden}}{{range $d.Settings.Policies}}<input type="hidden" name="before" value="{{.}}">{{end}}
+<form method="post" class="card">{{.Hidden}}{{range $d.Settings.Policies}}<input type="hidden" name="before" value="{{.}}">{{end}}
   <label>Policies <small>Comma-separated.</small><input name="policies" value="{{.Typed "policies" $d.Typed}}" autocapitalize="none"></label>
   <button>Save the policies</button>
 </form></details>{{end}}
@@ -402,7 +468,7 @@ const accountTemplates = `
     {{- end}}
   <label>Policies <small>Comma-separated. You can leave this empty, and grant access in the next step.</small>
     <input name="policies" value="{{.Data.Policies}}" autocapitalize="none"></label>
-  <div class="row"><button class="primary">Create the {{$dir.Noun}}</button><a class="button" href="/ui/access/logins">Cancel</a></div>
+  <div class="row"><button class="primary">Create the {{$dir.Noun}}</button><a class="button" href="/ui/users/machines">Cancel</a></div>
 </form>
 </div>
 {{end}}

@@ -1,0 +1,141 @@
+package guides
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/access/steps"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+)
+
+// needs are what a reader of an environment must be able to read.
+type needs struct {
+	chain     []string // the environment, and then those that it inherits from
+	secrets   []string // the API paths of the secrets outside of them that it refers to
+	variables int
+}
+
+// needsOf follows inheritance and references. It reads no values, so the user does not become a consumer that a rotation waits for.
+func needsOf(api steps.API, environment string) (n needs, _ error) {
+	list, err := projects.List(api)
+	if err != nil {
+		return n, err
+	}
+	w := &walk{API: api, projects: list, tables: map[string]*environments.Table{}, seen: map[string]bool{}}
+	var variables []environments.Variable
+	for next := environment; next != "" && !slices.Contains(n.chain, next); {
+		e, err := w.environment(next)
+		if err != nil {
+			return n, err
+		}
+		if n.chain = append(n.chain, next); next == environment {
+			variables = e.Variables // with the inherited ones
+		}
+		next = e.Inherits
+	}
+	for _, v := range variables {
+		if v.Problem != nil {
+			return n, reject("Correct that on the project's page.", "%s in %s has a problem: %s", v.Name, environment, v.Problem.Message)
+		}
+		if v.Secret != "" { // otherwise it is the user's own override
+			n.variables++
+		}
+		if err := w.follow(v); err != nil {
+			return n, err
+		}
+	}
+	for _, path := range slices.Compact(slices.Sorted(slices.Values(w.referred))) {
+		if p, rest := w.projectOf(path); slices.ContainsFunc(n.chain, func(name string) bool { return p != nil && strings.HasPrefix(rest, name+"/") }) {
+			continue
+		}
+		if strings.ContainsAny(path, "*+{") {
+			return n, reject("Rename that secret.", "a policy cannot name only %s, because it would be a pattern", path)
+		}
+		n.secrets = append(n.secrets, path)
+	}
+	return n, nil
+}
+
+type walk struct {
+	steps.API
+	projects []projects.Project
+	tables   map[string]*environments.Table
+	seen     map[string]bool // PATH#FIELD
+	referred []string
+}
+
+func (w *walk) table(project string) (*environments.Table, error) {
+	if w.tables[project] == nil {
+		t := &environments.Table{}
+		if err := w.Read(environments.Path+project, t); err != nil {
+			return nil, err
+		}
+		w.tables[project] = t
+	}
+	return w.tables[project], nil
+}
+
+func (w *walk) environment(text string) (e environments.Environment, _ error) {
+	name, err := environments.ParseName(text)
+	if err != nil {
+		return e, err
+	}
+	t, err := w.table(name.Project)
+	if err != nil {
+		return e, err
+	}
+	i := slices.IndexFunc(t.Environments, func(e environments.Environment) bool { return e.Name == name.Environment })
+	if i < 0 || t.Environments[i].Closed {
+		return e, reject("Ask for the role viewer there.", "you may not read %s, so what it refers to is unknown", text)
+	}
+	if e = t.Environments[i]; len(e.Problems) > 0 {
+		return e, reject("Correct that on the project's page.", "%s has a problem: %s", text, e.Problems[0].Message)
+	}
+	return e, nil
+}
+
+// projectOf returns the project that has the secret at an API path, or nil, and the secret's path in the mount.
+func (w *walk) projectOf(path string) (*projects.Project, string) {
+	for i, p := range w.projects {
+		if rest, ok := strings.CutPrefix(path, p.Mount+kvapi.Data); ok && strings.HasPrefix(rest, p.Name+"/") {
+			return &w.projects[i], rest
+		}
+	}
+	return nil, ""
+}
+
+// follow records what a variable refers to, directly or through other variables.
+func (w *walk) follow(v environments.Variable) error {
+	for _, ref := range v.Refers {
+		target, field, _ := strings.Cut(ref, "#")
+		path, absolute := strings.CutPrefix(target, "/")
+		if i := slices.IndexFunc(w.projects, func(p projects.Project) bool { return strings.HasPrefix(v.Secret, p.Folder("")) }); !absolute && i >= 0 {
+			path = kvapi.DataPath(w.projects[i].Mount, target)
+		}
+		if w.seen[path+"#"+field] {
+			continue
+		}
+		w.seen[path+"#"+field], w.referred = true, append(w.referred, path)
+		p, rest := w.projectOf(path)
+		if p == nil {
+			continue
+		}
+		t, err := w.table(p.Name)
+		if err != nil {
+			return err
+		}
+		for _, e := range t.Environments {
+			for _, other := range e.Variables {
+				if other.Secret != p.Mount+rest || other.Field != field {
+					continue
+				}
+				if err := w.follow(other); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
