@@ -123,3 +123,6 @@ func (v *Visit) Offers(home string) bool {
 	_, allowed := cmp.Or(v.session.Menu, &menuState{}).Entries[home]
 	return allowed
 }
+
+// Forward redirects a request for a page to another page, which then shows the pending notice.
+func (v *Visit) Forward(to string) error { return v.Redirect(to, v.session.Notice) }

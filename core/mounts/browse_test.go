@@ -58,6 +58,31 @@ func TestBrowsing(t *testing.T) {
 	}
 }
 
+// A listing describes a secret's current version only to a caller who may read its data or its metadata.
+func TestBrowsingWithDetails(t *testing.T) {
+	t.Parallel()
+	o := coretest.New(t)
+	for _, name := range []string{"data", "deleted", "listed", "metadata", "reason", "sub/db"} {
+		o.Must(o.Root, write, "secret/data/shop/"+name, `{"data": {"user": "canary"}}`)
+	}
+	o.Must(o.Root, engine.VerbDelete, "secret/data/shop/deleted", "")
+	o.PutPolicy("some", `
+		path "secret/metadata/shop/" { capabilities = ["list"] }
+		path "secret/data/shop/d*" { capabilities = ["read"] }
+		path "secret/metadata/shop/metadata" { capabilities = ["read"] }
+		path "secret/data/shop/reason" {
+			capabilities = ["read"]
+			required_reason = true
+		}`)
+	c, _ := o.CreateToken(`{"policies": ["some"]}`)
+	for asked, want := range map[string]string{"shop": "data deleted listed metadata reason sub/",
+		"shop?details=true": "datareadable deleteddeleted listed metadatareadable reason sub/"} {
+		if got := o.Browse(c, engine.VerbList, "secret/browse/", asked); got != want {
+			t.Errorf("%q: got %q, want %q", asked, got, want)
+		}
+	}
+}
+
 // The search in kv version 1 shows exactly what the caller may list or read. No secret's name is mistaken for a route.
 func TestSearchInVersion1(t *testing.T) {
 	t.Parallel()

@@ -12,7 +12,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// Invariant: these routes name a secret only if the caller may list or read it, and its fields only if the caller may read it.
+// Invariant: these routes name a secret only if the caller may list or read it, and its fields and versions only if the caller may read it.
 // They show no name from a directory whose listing a rule denies.
 
 const (
@@ -22,7 +22,8 @@ const (
 )
 
 type browseRequest struct {
-	Path string `path:"path" doc:"the directory; empty: the whole mount"`
+	Path    string      `path:"path" doc:"the directory; empty: the whole mount"`
+	Details engine.Bool `json:"details" doc:"also describe the current version of each secret whose data or metadata the caller may read"`
 	searchRequest
 }
 
@@ -42,6 +43,12 @@ type browsed struct {
 	Name    string         `json:"name" doc:"its path from the directory; that of a directory ends in a slash"`
 	Fields  []fieldOutline `json:"fields,omitempty" doc:"in a search, if the caller may read them"`
 	Matched []string       `json:"matching_fields,omitempty" doc:"in a search, the fields whose names have the words that the path lacks"`
+
+	// With details:
+	State   string    `json:"state,omitempty" doc:"of the current version: readable, deleted or destroyed"`
+	Version uint64    `json:"version,omitempty"`
+	Created time.Time `json:"created_time,omitzero"`
+	Author  string    `json:"author,omitempty"`
 }
 
 type fieldOutline struct {
@@ -144,7 +151,43 @@ func (k v2) browse(c *engine.Call, r *browseRequest) (*browseResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	return k.browser(c).browse(dir, &r.searchRequest)
+	s := k.browser(c)
+	out, err := s.browse(dir, &r.searchRequest)
+	if err != nil || !r.Details {
+		return out, err
+	}
+	for i := range out.Entries {
+		if err := s.describe(dir, &out.Entries[i]); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// describe adds the current version to the entry of a secret, if a read of its data or metadata would show it.
+func (s browser) describe(dir engine.Path, entry *browsed) error {
+	path := below(dir) + entry.Name
+	if strings.HasSuffix(path, "/") || !s.c.May(s.data+path, engine.VerbRead) && !s.c.May(s.metadata+path, engine.VerbRead) {
+		return nil
+	}
+	n, v, err := version(s.c, slices.Concat(dir, strings.Split(entry.Name, "/")), 0)
+	if missing(err) { // it has only metadata
+		return nil
+	} else if err != nil {
+		return err
+	}
+	entry.State, entry.Version, entry.Created, entry.Author = stateOf(v), n, v.Created, authorOf(v)
+	return nil
+}
+
+func stateOf(v *engine.Version) string {
+	switch {
+	case v.Destroyed:
+		return "destroyed"
+	case v.Deleted:
+		return "deleted"
+	}
+	return "readable"
 }
 
 func (s browser) browse(dir engine.Path, r *searchRequest) (*browseResponse, error) {
@@ -279,13 +322,8 @@ func (s browser) outline(path engine.Path, number uint64) (about outlineResponse
 	if err != nil {
 		return about, err
 	}
-	about = outlineResponse{State: "readable", Version: n, Created: v.Created, Author: authorOf(v)}
-	switch {
-	case v.Destroyed:
-		about.State = "destroyed"
-	case v.Deleted:
-		about.State = "deleted"
-	default:
+	about = outlineResponse{State: stateOf(v), Version: n, Created: v.Created, Author: authorOf(v)}
+	if !v.Destroyed && !v.Deleted {
 		data, err := open(v)
 		if err != nil {
 			return about, err

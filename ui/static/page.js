@@ -180,7 +180,7 @@ addEventListener("click", (event) => {
     event.preventDefault();
     copyAnswer(button);
   } else if ("generate" in button.dataset) {
-    button.closest(".field").querySelector("textarea").value = randomPassword();
+    button.closest(".field, .editor").querySelector("textarea").value = randomPassword();
   } else if ("sort" in button.dataset) {
     sortBy(button.parentElement);
   } else if ("unfold" in button.dataset) {
@@ -307,10 +307,29 @@ all("[data-countdown]").forEach(countDown);
 
 // data-secret: a displayed value is cleared when the user leaves the page, so that "back" cannot bring it up.
 // The history entry of a revealed secret becomes a plain link, so that "back" does not offer to submit the form again.
-if (location.pathname.startsWith("/ui/secrets/")) history.replaceState(null, "", location.href);
+if (/^\/ui\/(secrets\/|project\/[^/]+$)/.test(location.pathname)) history.replaceState(null, "", location.href);
 addEventListener("pagehide", () => all("[data-secret]").forEach((part) => part.remove()));
 
 // Projects and users.
+
+// data-kinds: the form "filter" hides the rows of variables while the user types. An open row stays.
+for (const form of all("#filter")) {
+  const filter = () => {
+    const { filter: { value: words }, only: { value: kind } } = form.elements;
+    const rows = all("tr[data-kinds]");
+    for (const row of rows) {
+      const matches = row.querySelector("button").textContent.toLowerCase().includes(words.trim().toLowerCase()) && row.dataset.kinds.includes(kind);
+      row.hidden = !matches && !row.nextElementSibling?.matches(".editors");
+    }
+    document.getElementById("no-match").textContent = rows.every((row) => row.hidden) ? "No variable matches the filter." : "";
+    form.nextElementSibling.action = `?${new URLSearchParams(new FormData(form))}`; // so that it lasts through the next click
+  };
+  addEventListener("input", ({ target }) => target.form === form && filter());
+  form.addEventListener("submit", (event) => event.preventDefault());
+}
+
+// The cursor of an opened cell is at the end of its value.
+for (const field of all(".editor textarea[autofocus]")) field.setSelectionRange(field.value.length, field.value.length);
 
 // data-mail: the form sends invitations in the background, at once if the value is "now", and is replaced by the outcome.
 async function mailInvitations(form) {

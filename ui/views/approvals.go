@@ -1,12 +1,16 @@
 package views
 
 import (
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -35,7 +39,58 @@ func countApprovals(v *ui.Visit) (int, error) {
 type shownApproval struct {
 	*approvalroutes.Request
 	Fields map[string]string
-	Secret string // the page of the requested secret
+	Secret string                // the page of the requested secret
+	Change *environments.Request // of a change request
+	Values bool                  // the user has asked for its values
+	Back   string                // the project whose page shows it, or ""
+}
+
+// Diff returns the differences of a change request.
+func (a shownApproval) Diff() []variableChange { return diffOf(a.Change.Differences) }
+
+// Environments returns those that a change request changes.
+func (a shownApproval) Environments() string { return changedEnvironments(a.Change.Differences) }
+
+// Withheld reports whether the user has asked for values, and has not got all of them.
+func (a shownApproval) Withheld() bool {
+	return a.Values && slices.ContainsFunc(a.Change.Differences, func(d environments.Difference) bool {
+		return d.Before == nil && d.After == nil && d.Action != environments.Commented
+	})
+}
+
+// readChange adds the diff to a change request. The user may see a request without being allowed to read its diff.
+func (a *shownApproval) readChange(v *ui.Visit) error {
+	if a.Operation != environments.ChangeOperation {
+		return nil
+	}
+	a.Values = v.Form.Get("values") == a.Accessor
+	query := url.Values{"values": {strconv.FormatBool(a.Values)}}
+	_, err := v.Do(ui.Request{Verb: engine.VerbRead, Path: environments.RequestsPath + a.Accessor, Query: query}, &a.Change)
+	if ui.PlainDenial(err) || ui.NotFound(err) {
+		return nil
+	}
+	return err
+}
+
+// changeRequestsOf returns a project's pending change requests.
+func changeRequestsOf(v *ui.Visit, project string) (pending []shownApproval, _ error) {
+	var requests approvalroutes.Requests
+	if err := v.Read(approvalsPath+"requests", &requests); err != nil && !ui.Denied(err) {
+		return nil, err
+	}
+	for _, r := range requests.All {
+		one := shownApproval{Request: r, Back: project}
+		if r.Refusal != nil && !r.Own {
+			continue
+		}
+		if err := one.readChange(v); err != nil {
+			return nil, err
+		}
+		if one.Change != nil && one.Change.Project == project {
+			pending = append(pending, one)
+		}
+	}
+	return pending, nil
 }
 
 // Role returns the requested role in words, or "" if the request is for something else.
@@ -62,7 +117,10 @@ func showApprovals(v *ui.Visit) error {
 	}
 	lists, waiting := map[string][]shownApproval{}, false
 	for _, r := range requests.All {
-		one, list := shownApproval{r, map[string]string{}, secretLinkOf(r.Path)}, "Others"
+		one, list := shownApproval{Request: r, Fields: map[string]string{}, Secret: secretLinkOf(r.Path)}, "Others"
+		if err := one.readChange(v); err != nil {
+			return err
+		}
 		for name, value := range r.Data {
 			one.Fields[name] = show.Compact(value)
 		}
@@ -82,13 +140,25 @@ func showApprovals(v *ui.Visit) error {
 		return err
 	}
 	return v.Show("approvals", "Approvals", map[string]any{"Yours": lists["Yours"], "Own": lists["Own"], "Others": lists["Others"], "Offers": open,
-		"Waiting": waiting, "Configures": rights.Has(approvalsPath+"offers/any", "sudo")})
+		"Waiting": waiting && !v.Form.Has("values"), "Configures": rights.Has(approvalsPath+"offers/any", "sudo")})
 }
 
 func postApprovals(v *ui.Visit) error {
+	back := approvalsPage
+	if project := v.Form.Get("project"); (projects.Project{Name: project}).Check() == nil {
+		back = projectPage + project
+	}
 	route, done := "access", "Your request is submitted. The approvers see it on this page."
 	body := map[string]any{"policy": v.Form.Get("policy"), "until": v.Form.Get("for"), "reason": v.Form.Get("why")}
 	switch {
+	case v.Form.Has("values"):
+		return showApprovals(v)
+	case v.Form.Has("apply"):
+		var result environments.Result
+		if err := v.Write(environments.RequestsPath+v.Form.Get("apply")+"/apply", nil, &result); err != nil {
+			return err
+		}
+		return v.Redirect(back, outcome(result))
 	case v.Form.Has("approve"):
 		route, done, body = "authorize", "You have approved the request.", map[string]any{"accessor": v.Form.Get("approve"), "reason": v.Form.Get("comment")}
 	case v.Form.Has("refuse"):
@@ -99,19 +169,30 @@ func postApprovals(v *ui.Visit) error {
 	if err := v.Write(approvalsPath+route, body, nil); err != nil {
 		return err
 	}
-	return v.Redirect(approvalsPage, done)
+	return v.Redirect(back, done)
 }
 
 // The comment is a textarea, because Enter in an input would trigger the first button, which approves.
 const approvalsTemplates = `
-{{define "approval"}}{{$r := .Data}}<form method="post" class="card" id="request-{{$r.Accessor}}">{{.Hidden}}
-  <p><b>{{text $r.Who}}</b> requests {{if $r.Role}}the role <b>{{$r.Role}}</b>{{else if $r.Policy}}<code>policy {{text $r.Policy}}</code>
-  {{- else}}<code>{{text $r.What}}</code>{{end}}
-  <span class="tag {{if $r.Approved}}good{{else if $r.Refusal}}bad{{else}}warn{{end}}">
-    {{- if eq $r.State "given"}}granted{{else if $r.Refusal}}denied{{else}}{{$r.State}}{{end -}}
-  </span></p>
+{{define "approval-summary"}}<b>{{text .Who}}</b> requests
+  {{if .Change}}{{count (len .Change.Differences) "change"}} in <b>{{.Change.Project}}: {{.Environments}}</b>
+  {{- else if .Role}}the role <b>{{.Role}}</b>{{else if .Policy}}<code>policy {{text .Policy}}</code>{{else}}<code>{{text .What}}</code>{{end}}
+  <span class="tag {{if .Approved}}good{{else if .Refusal}}bad{{else}}warn{{end}}">
+    {{- if eq .State "given"}}granted{{else if .Refusal}}denied{{else}}{{.State}}{{end -}}
+  </span>{{if and .Change .Change.Outdated}} <span class="tag bad">outdated</span>{{end}}{{end}}
+
+{{define "approval"}}{{$r := .Data}}<form method="post" action="/ui/approvals" id="request-{{$r.Accessor}}"{{if not $r.Back}} class="card"{{end}}>{{.Hidden}}
+  {{with $r.Back}}<input type="hidden" name="project" value="{{.}}">{{else}}<p>{{template "approval-summary" $r}}</p>{{end}}
+  {{with $r.Change}}
+  {{if .Outdated}}<p class="note bad">A secret that this request changes has changed since, so it can no longer be applied. Withdraw it, and make
+    the change again.</p>{{end}}
+  {{range .Notes}}<p class="note warn">{{sentence .}}</p>{{end}}
+  {{template "variable-diff" $r.Diff}}
+  {{if $r.Withheld}}<p class="note">You see only the values that you may read.</p>{{end}}
+  <p><button class="small" name="values" value="{{if not $r.Values}}{{$r.Accessor}}{{end}}" formaction="/ui/approvals#request-{{$r.Accessor}}">
+    {{- if $r.Values}}Hide{{else}}Show{{end}} values</button></p>{{end}}
   <dl class="record"><dt>Reason</dt><dd>{{with $r.Reason}}{{text .}}{{else}}None was given.{{end}}</dd>
-  {{range $name, $value := $r.Fields}}<dt>Field {{text $name}}</dt><dd><code>{{text $value}}</code></dd>{{end}}
+  {{if not $r.Change}}{{range $name, $value := $r.Fields}}<dt>Field {{text $name}}</dt><dd><code>{{text $value}}</code></dd>{{end}}{{end}}
   {{if and $r.Policy $r.Path}}<dt>To read</dt><dd><code>{{text $r.Path}}</code></dd>{{end}}
   {{with $r.Opens}}<dt>Opens</dt><dd>{{range .}}<div><code>{{text .Path}}</code>{{range .Capabilities}}
     <span class="tag">{{.}}</span>{{end}}</div>{{end}}</dd>{{end}}
@@ -120,13 +201,16 @@ const approvalsTemplates = `
   {{with $r.Refusal}}<dt>Denied by</dt><dd>{{text .Who}}{{with .Comment}}: {{text .}}{{end}}</dd>{{end}}
   <dt>ID</dt><dd><code>{{$r.Accessor}}</code></dd></dl>
   {{if $r.Yours}}<label>Comment <small>Optional, one line. The requester sees it.</small><textarea name="comment" rows="1" maxlength="512"></textarea></label>
-  <div class="row"><button class="primary" name="approve" value="{{$r.Accessor}}">Approve</button>
+  <div class="row">{{if not (and $r.Change $r.Change.Outdated)}}<button class="primary" name="approve" value="{{$r.Accessor}}">Approve</button>{{end}}
     <button class="danger" name="refuse" value="{{$r.Accessor}}">Deny</button></div>
   {{else if eq $r.State "given"}}<div class="row">{{if not (and $r.Own $r.Secret)}}
     {{else if $r.Folder}}<a class="button primary" href="{{$r.Secret}}">Open the folder</a>
     {{else}}<button class="primary" formaction="{{$r.Secret}}" name="all" value="show">
     Reveal the secret</button>{{end}}
     <button class="danger" name="end" value="{{$r.Accessor}}">Revoke now</button></div>
+  {{else if and $r.Own $r.Change}}<div class="row">
+    {{if and $r.Approved (not $r.Change.Outdated)}}<button class="primary" name="apply" value="{{$r.Accessor}}">Apply the change</button>{{end}}
+    <button name="end" value="{{$r.Accessor}}">Withdraw</button></div>
   {{else if $r.Own}}{{if $r.Approved}}<p>{{if $r.Wrapped}}Unwrap its wrapping token.{{else}}Repeat your request. It works once.{{end}}</p>{{end -}}
     <button name="end" value="{{$r.Accessor}}">Withdraw</button>{{end}}
 </form>{{end}}

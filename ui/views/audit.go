@@ -266,7 +266,7 @@ const auditTemplates = `
 <td>{{.Remote}}</td><td>{{text ($found.Nodes.NameOf .Node)}}</td></tr>{{end}}</tbody>
 </table></div>
 {{else if .Next}}{{else if or $f.Values $d.Paged}}{{empty "No record matches." "Clear the filters" "/ui/audit"}}
-{{else}}{{empty "No request is recorded yet." "Go to the secrets" "/ui/"}}{{end}}
+{{else}}{{empty "No request is recorded yet." "Go to the secrets" "/ui/secrets/"}}{{end}}
 <p class="row">{{if $d.Paged}}<a class="button" href="{{$f.Link ""}}">Newest</a>{{end}}
 {{with .Next}}<a class="button" href="{{$f.Link "" "after" .}}">{{if $found.Back.IsZero}}Older{{else}}Search further back{{end}}</a>{{end}}
 {{if not .Back.IsZero}}<span class="quiet">Searched back to {{time .Back}}.</span>{{end}}</p>

@@ -58,6 +58,7 @@ type dashboardPage struct {
 	Range   *auditlog.Range
 	Ranges  []auditlog.Range
 	NoLeaks bool // there is no findings mount
+	Fresh   bool // the cluster is not set up yet
 	Rights  ui.Rights
 }
 
@@ -81,6 +82,9 @@ func showDashboard(v *ui.Visit) error {
 		return err
 	}
 	p.NoLeaks = findings == nil && p.Rights.Has("sys/mounts/findings", "update")
+	if p.Fresh, err = isFresh(v); err != nil {
+		return err
+	}
 	v.Warn(p.Warnings()...)
 	return v.Show("dashboard", "Dashboard", p)
 }
@@ -276,10 +280,11 @@ func (p *dashboardPage) Arcs() (all []dashboardArc) {
 
 const dashboardTemplates = `
 {{define "dashboard"}}{{$d := .Data}}
+{{if $d.Fresh}}{{template "start-banner"}}{{end}}
 <div class="top"><h1>Dashboard</h1>
 {{if $d.Activity}}<nav class="segments" aria-label="Range">{{range $d.Ranges}}<a href="/ui/dashboard?range={{.Name}}"
   {{- if eq .Name $d.Range.Name}} aria-current="true"{{end}}>{{.Name}}</a>{{end}}</nav>{{end}}</div>
-{{if $d.Blank}}{{empty "Your role includes no part of the dashboard. An administrator can give you the auditor role." "Go to your secrets" "/ui/"}}{{end}}
+{{if $d.Blank}}{{empty "Your role includes no part of the dashboard. An administrator can give you the auditor role." "Go to your secrets" "/ui/secrets/"}}{{end}}
 {{if and $d.Alerts $d.Alerts.Critical}}<section class="urgent" aria-label="Open critical alerts">{{range $d.Urgent}}
   <div><span class="tag">Critical</span><p>{{text ($d.Sentence .)}} <small>{{time .Time}}</small></p>
   <div class="row">{{with $d.IncidentFor .}}<a class="button small" href="{{.}}">Open incident</a>{{end -}}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -48,8 +49,14 @@ func showEdit(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	var about outline
+	var (
+		about outline
+		uses  environments.Uses
+	)
 	if !p.IsFolder() {
+		if uses, err = usesOf(v, p); err != nil {
+			return err
+		}
 		if about, err = p.outline(v); err != nil && !ui.NotFound(err) {
 			return err
 		}
@@ -62,7 +69,7 @@ func showEdit(v *ui.Visit) error {
 	if p.IsFolder() {
 		title = "New secret"
 	}
-	return v.Show("edit", title, map[string]any{"Place": p, "About": about, "Added": append(added(v.Form), pair{}, pair{})})
+	return v.Show("edit", title, map[string]any{"Place": p, "About": about, "Uses": uses, "Added": append(added(v.Form), pair{}, pair{})})
 }
 
 // textFor converts user input to a field. A JSON field stays JSON if the input is valid JSON.
@@ -98,6 +105,25 @@ func fromFile(v *ui.Visit, name string, text []byte) (fields, error) {
 	return out, nil
 }
 
+// submittedFiles parses the inputs of the template "file-fields": the pasted text, and the uploaded file.
+func submittedFiles(v *ui.Visit) (all []fields, _ error) {
+	dropped, err := base64.StdEncoding.DecodeString(v.Form.Get("file"))
+	if err != nil {
+		return nil, ui.Invalid("The file upload was incomplete. Add it again.")
+	}
+	for _, file := range []pair{{"", v.Form.Get("pasted")}, {v.Form.Get("file_name"), string(dropped)}} {
+		if file.Name == "" && strings.TrimSpace(file.Value) == "" {
+			continue
+		}
+		parsed, err := fromFile(v, file.Name, []byte(file.Value))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, parsed)
+	}
+	return all, nil
+}
+
 // edited applies the form to the fields of a version.
 func edited(v *ui.Visit, before fields) (fields, error) {
 	set := fields{}
@@ -119,19 +145,12 @@ func edited(v *ui.Visit, before fields) (fields, error) {
 		}
 		add(row.Name, textFor(before[row.Name], row.Value))
 	}
-	dropped, err := base64.StdEncoding.DecodeString(v.Form.Get("file"))
+	files, err := submittedFiles(v)
 	if err != nil {
-		return nil, ui.Invalid("The file upload was incomplete. Add it again.")
+		return nil, err
 	}
-	for _, file := range []pair{{"", v.Form.Get("pasted")}, {v.Form.Get("file_name"), string(dropped)}} {
-		if file.Name == "" && strings.TrimSpace(file.Value) == "" {
-			continue
-		}
-		more, err := fromFile(v, file.Name, []byte(file.Value))
-		if err != nil {
-			return nil, err
-		}
-		for name, f := range more {
+	for _, file := range files {
+		for name, f := range file {
 			add(name, f)
 		}
 	}
@@ -153,6 +172,7 @@ type review struct {
 	Base   uint64 // the version that the change applies to
 	Mine   difference
 	Theirs *difference // concurrent changes since the form was opened
+	Uses   environments.Uses
 	Values bool
 	Form   url.Values
 }
@@ -197,6 +217,9 @@ func postEdit(v *ui.Visit) error {
 		theirs := differenceOf(first, before, r.Values)
 		r.Theirs = &theirs
 	}
+	if r.Uses, err = usesOf(v, p); err != nil {
+		return err
+	}
 	r.Form = maps.Clone(v.Form)
 	maps.DeleteFunc(r.Form, func(name string, _ []string) bool {
 		return name == "do" || name == "reason" || strings.HasPrefix(name, "_")
@@ -227,9 +250,18 @@ func overtaken(v *ui.Visit, p secretRef, err error) (current uint64, moved bool)
 }
 
 const editTemplates = `
+{{define "file-fields"}}
+  <label>Paste a .env, JSON or YAML file <textarea class="tall" name="pasted">
+{{.Typed "pasted" ""}}</textarea></label>
+  <label data-script hidden>Or choose a file, or drop it here <input type="file"></label>
+  <output>{{with .Typed "file_name" ""}}{{text .}} is added.{{end}}</output>
+  <input type="hidden" name="file" value="{{.Typed "file" ""}}"><input type="hidden" name="file_name" value="{{.Typed "file_name" ""}}">
+{{end}}
+
 {{define "edit"}}{{$p := .Data.Place}}
 {{template "crumbs" $p}}
 <h1>{{if $p.IsFolder}}New secret in{{else}}Edit{{end}} {{text $p.Name}}</h1>
+{{template "uses" .Data.Uses}}
 <form method="post" action="{{link "/ui/edit/" $p.Full}}" autocomplete="off" spellcheck="false">{{.Hidden}}
 <input type="hidden" name="opened" value="{{.Typed "opened" .Data.About.Version}}">
   <input type="hidden" name="base" value="{{.Typed "base" .Data.About.Version}}">
@@ -256,11 +288,7 @@ const editTemplates = `
 <button type="button" class="small" data-repeat="added" data-script hidden>Add a row</button>
 </div>
 <div class="card" data-files><h2>Many fields at once</h2>
-  <label>Paste a .env, JSON or YAML file <textarea class="tall" name="pasted">
-{{.Typed "pasted" ""}}</textarea></label>
-  <label data-script hidden>Or choose a file, or drop it here <input type="file"></label>
-  <output>{{with .Typed "file_name" ""}}{{text .}} is added.{{end}}</output>
-  <input type="hidden" name="file" value="{{.Typed "file" ""}}"><input type="hidden" name="file_name" value="{{.Typed "file_name" ""}}">
+{{template "file-fields" .}}
 </div>
 <div class="row"><button class="primary" name="do" value="review">Review the change</button><a class="button" href="{{link "/ui/secrets/" $p.Full}}">Cancel</a>
   </div>
@@ -270,6 +298,7 @@ const editTemplates = `
 {{define "review"}}{{$r := .Data}}
 {{template "crumbs" $r.Place}}
 <h1>Review the change to {{text $r.Place.Name}}</h1>
+{{template "uses" $r.Uses}}
 {{with $r.Theirs}}
 <p class="note warn" role="alert">Someone else has saved version {{$r.Base}}, and your change is not saved yet. If you save now, it is applied on top of
   theirs.</p>

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,9 +16,9 @@ import (
 
 const gridPage = "/ui/grid/"
 
-// grid compares the environments in a folder side by side. They are either its subfolders, as in shop/staging/db, or its secrets,
-// as in shop/staging. It reads the values with the user's token to mark equal ones, so each read is in the audit log.
-var grid = &ui.View{Home: secretsPage, Pages: []ui.Page{{Path: gridPage + "{path...}", Get: showGrid, Post: postGrid}}, Templates: gridTemplates}
+// grid compares the environments in a folder that is not a project. They are either its subfolders, as in shop/staging/db, or its
+// secrets, as in shop/staging. It reads the values with the user's token to mark equal ones, so each read is in the audit log.
+var grid = &ui.View{Home: secretsPage, Pages: []ui.Page{{Path: gridPage + "{path...}", Get: showGrid}}, Templates: gridTemplates}
 
 const (
 	maxEnvironments = 8
@@ -32,9 +31,6 @@ type gridSheet struct {
 	Choices      []string // all names in the folder
 	Environments []string // as listed: either all end in a slash or none does
 	Rows         []*gridRow
-	Versions     map[string]uint64 // by path relative to the folder
-	Chosen       gridKey           // preselected in the form
-	Review       *gridReview       // nil until the form is submitted
 }
 
 type gridKey struct{ Secret, Field string } // Secret is a path within each environment, or empty if the environments are secrets
@@ -56,18 +52,8 @@ func (s gridSheet) Nested() bool { return strings.HasSuffix(s.Environments[0], "
 // Has reports whether an environment is shown.
 func (s gridSheet) Has(name string) bool { return slices.Contains(s.Environments, name) }
 
-// Link returns the URL of this grid.
-func (s gridSheet) Link() string {
-	return ui.Link(gridPage, s.Place.Full()) + "?" + url.Values{"env": s.Environments}.Encode()
-}
-
-func sheetOf(v *ui.Visit) (s gridSheet, err error) {
-	if s.Place, err = secretRefOf(v); err != nil {
-		return s, err
-	}
-	if !s.Place.IsFolder() {
-		s.Place = s.Place.Join("/")
-	}
+func sheetOf(v *ui.Visit, folder secretRef) (s gridSheet, err error) {
+	s.Place = folder
 	list, err := s.Place.browse(v, nil)
 	if err != nil {
 		return s, err
@@ -121,21 +107,25 @@ func (s gridSheet) secretsOf(v *ui.Visit, environment string) (paths []string, e
 	return paths, err
 }
 
-// Preselected reports whether an environment gets the common value by default. One with an unknown name may be production.
-func (gridSheet) Preselected(name string) bool { return nonProduction.MatchString(name) }
-
-var nonProduction = regexp.MustCompile(`(?i)^(local|dev|develop|development|test|testing|qa|stage|staging)[-_]?[0-9]*/?$`)
-
 func showGrid(v *ui.Visit) error {
-	s, err := sheetOf(v)
+	folder, err := secretRefOf(v)
 	if err != nil {
 		return err
 	}
-	return s.show(v)
-}
-
-func (s gridSheet) show(v *ui.Visit) error {
-	s.Versions, s.Chosen = map[string]uint64{}, gridKey{v.Query("secret"), v.Query("field")}
+	if !folder.IsFolder() {
+		folder = folder.Join("/")
+	}
+	own, err := ownProjects(v)
+	if err != nil {
+		return err
+	}
+	if project := projectAt(own, folder); project != "" {
+		return v.Forward(projectPage + project)
+	}
+	s, err := sheetOf(v, folder)
+	if err != nil {
+		return err
+	}
 	rows, closed := map[gridKey]*gridRow{}, map[string]bool{}
 	for i, environment := range s.Environments {
 		paths, err := s.secretsOf(v, environment)
@@ -154,7 +144,6 @@ func (s gridSheet) show(v *ui.Visit) error {
 			if err != nil {
 				return err
 			}
-			s.Versions[environment+path] = about.Version
 			for name, value := range data {
 				key := gridKey{path, name}
 				if rows[key] == nil {
@@ -167,9 +156,6 @@ func (s gridSheet) show(v *ui.Visit) error {
 	s.Rows = slices.SortedFunc(maps.Values(rows), func(a, b *gridRow) int { return cmp.Or(cmp.Compare(a.Secret, b.Secret), cmp.Compare(a.Field, b.Field)) })
 	for _, row := range s.Rows {
 		row.mark(func(i int) bool { return closed[s.Environments[i]+row.Secret] })
-	}
-	if s.Review != nil {
-		maps.Copy(s.Versions, s.Review.versions)
 	}
 	return v.Show("grid", "Environments in "+s.Place.Full(), s)
 }
@@ -204,40 +190,17 @@ const gridTemplates = `
 <thead><tr><th scope="col">Field</th>
   {{- range $s.Environments}}<th scope="col"><a href="{{link "/ui/secrets/" $s.Place.Full .}}">{{text ($s.Place.Join .).Bare}}</a></th>{{end}}</tr></thead>
 <tbody>{{range $s.Rows}}<tr>
-  <th scope="row"><a class="mono" href="{{$s.Link}}&secret={{.Secret}}&field={{.Field}}#set">{{with .Secret}}<span class="quiet">{{text .}}#</span>{{end -}}
-    {{text .Field}}</a></th>
+  <th scope="row"><span class="mono">{{with .Secret}}<span class="quiet">{{text .}}#</span>{{end -}}
+    {{text .Field}}</span></th>
   {{range .Cells}}<td>{{if eq .State "missing"}}<span class="tag bad">missing</span>{{else if eq .State "same"}}<span class="tag warn">same {{.Group}}</span>
   {{- else if eq .State "closed"}}<span class="tag">not readable</span>{{else}}<span class="tag good">unique</span>{{end}}</td>{{end}}
 </tr>{{end}}</tbody>
 </table></div>
 <p class="quiet">In a row, cells with the same letter have the same value, and “unique” is a value that no other cell has.
-  The audit log records this table as a read of its secrets.</p>
+  The audit log records this table as a read of its secrets. In a <a href="/ui/projects/">project</a>, you can also edit the values side by side.</p>
 {{if gt (len $s.Choices) 2}}<details><summary>Choose the environments</summary>
 <form>{{range $s.Choices}}<label><input type="checkbox" name="env" value="{{.}}"{{if $s.Has .}} checked{{end}}> {{text .}}</label>{{end -}}
   <button class="small">Show these</button></form>
 </details>{{end}}
-
-<h2 id="set">Set a field</h2>
-<form method="post" action="{{$s.Link}}" class="card" autocomplete="off" spellcheck="false">{{.Hidden}}
-  {{range $path, $version := $s.Versions}}<input type="hidden" name="version.{{$path}}" value="{{$version}}">{{end}}
-  <div class="pair">
-    {{if $s.Nested}}<label>Secret <input name="secret" value="{{.Typed "secret" $s.Chosen.Secret}}" autocapitalize="none" required></label>{{end}}
-    <label>Field <input name="field" value="{{.Typed "field" $s.Chosen.Field}}" autocapitalize="none" required></label>
-  </div>
-  <label>Common value <textarea name="value" rows="1">
-{{.Typed "value" ""}}</textarea></label>
-  <fieldset><legend>Apply the common value to</legend>
-    {{range $s.Environments}}<label><input type="checkbox" name="common"
-      value="{{.}}"{{if or ($.Ticked "common" .) (and (not $.Problem) (not $s.Review) ($s.Preselected .))}} checked{{end -}}
-      > {{text ($s.Place.Join .).Bare}}</label>{{end}}
-  </fieldset>
-  <div class="pair">{{range $s.Environments}}<label>Separate value for {{text ($s.Place.Join .).Bare}} <textarea name="value.{{.}}" rows="1">
-{{$.Typed (print "value." .) ""}}</textarea></label>{{end}}</div>
-  {{with $s.Review}}<h3 tabindex="-1" autofocus>Nothing is saved yet. These are the changes:</h3>
-  {{range .Edits}}<h4 class="mono">{{text .Place.Full}}</h4>{{template "difference" .Difference}}{{end}}
-  <input type="hidden" name="reviewed" value="{{.Digest}}">
-  <button name="values" value="1">Show the values</button> <button class="primary" name="save" value="1">Save</button>
-  {{else}}<button class="primary">Review the changes</button>{{end}}
-</form>
 {{end}}
 `

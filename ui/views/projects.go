@@ -2,7 +2,6 @@ package views
 
 import (
 	"cmp"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -19,13 +18,13 @@ const (
 	projectsPath = "sys/projects/"
 )
 
-// projectsView shows projects with their environments and members.
+// projectsView lists and creates projects, and shows their members.
 var projectsView = &ui.View{
 	Title: "Projects", Home: projectsPage, Group: ui.GroupSecrets,
 	Pages: []ui.Page{
 		{Path: projectsPage + "{$}", Get: listProjects},
 		{Path: projectsPage + "new", Get: showNewProject, Post: explainingTeam(createProject)},
-		{Path: projectPage + "{name}", Get: showProject, Post: explainingTeam(changeProject)},
+		{Path: projectPage + "{name}/members", Get: showMembers, Post: explainingTeam(changeMembers)},
 	},
 	Templates: projectTemplates + roleTemplates,
 }
@@ -66,48 +65,31 @@ func createProject(v *ui.Visit) error {
 	return v.Redirect(projectPage+p.Name, "The project is created, with its roles.")
 }
 
-// A projectEnvironment is one card of a project's page.
-type projectEnvironment struct {
-	Name, Folder string
-	Secrets      []secretRef // the first few
-	More         bool
-	Reads, Adds  bool
-}
+// A projectTop is the heading and the tabs of a project's pages.
+type projectTop struct{ Name, Tab string }
 
 type projectMember struct {
 	roleRow
 	Link string // empty if the user may not open it
 }
 
-func showProject(v *ui.Visit) error {
+func showMembers(v *ui.Visit) error {
 	p, err := projects.Read(v.API(), v.Part("name"))
 	if ui.NotFound(err) || isTeamInput(err) {
-		return &ui.Problem{Status: http.StatusNotFound, Title: "There is no such project", Link: projectsPage, Label: "See the projects"}
+		return errNoProject
 	} else if err != nil {
 		return err
 	}
-	paths, scopes := []string{projectsPath + p.Name, users.DirectoryPath}, append([]string{""}, p.Environments...)
-	probe := func(environment string) string { return p.Mount + "data/" + p.Name + "/" + environment + "/" + anyName }
+	paths, scopes := []string{users.DirectoryPath}, append([]string{""}, p.Environments...)
 	assigns := func(environment string) string {
 		return rolesPath + projects.Role{Project: p.Name, Environment: environment, Level: projects.Viewer}.String()
 	}
 	for _, environment := range p.Environments {
-		paths = append(paths, probe(environment), assigns(environment))
+		paths = append(paths, assigns(environment))
 	}
 	rights, err := v.Rights(append(paths, assigns(""), accessreview.Path(p.Name, "grants"))...)
 	if err != nil {
 		return err
-	}
-	var cards []projectEnvironment
-	filled := 0
-	for _, name := range p.Environments {
-		card := projectEnvironment{Name: name, Folder: p.Folder(name), Reads: rights.Has(probe(name), "read"), Adds: rights.Has(probe(name), "create")}
-		if err := card.list(v, secretRef{p.Mount, p.Name + "/" + name + "/"}); err != nil {
-			return err
-		}
-		if cards = append(cards, card); len(card.Secrets) > 0 {
-			filled++
-		}
 	}
 	scopes = slices.DeleteFunc(scopes, func(environment string) bool { return !rights.Has(assigns(environment), "update") })
 	seesAll := rights.Has(users.DirectoryPath, "read")
@@ -124,24 +106,8 @@ func showProject(v *ui.Visit) error {
 		}
 		members = append(members, m)
 	}
-	return v.Show("project", p.Name, map[string]any{"Project": p, "Cards": cards, "Filled": filled, "Members": members, "Scopes": scopes, "Choices": choices,
-		"Reviews":  rights.Has(accessreview.Path(p.Name, "grants"), "sudo"),
-		"Machines": seesAll, "Changes": rights.Has(projectsPath+p.Name, "update"), "Deletes": rights.Has(projectsPath+p.Name, "delete")})
-}
-
-func (e *projectEnvironment) list(v *ui.Visit, folder secretRef) error {
-	if !e.Reads {
-		return nil
-	}
-	found, err := folder.browse(v, url.Values{"limit": {"5"}})
-	if ui.Denied(err) || ui.NotFound(err) {
-		return nil
-	}
-	for _, entry := range found.Entries {
-		e.Secrets = append(e.Secrets, folder.Join(entry.Name))
-	}
-	e.More = found.After != ""
-	return err
+	return v.Show("project-members", "Members of "+p.Name, map[string]any{"Top": projectTop{p.Name, "members"}, "Members": members, "Scopes": scopes,
+		"Choices": choices, "Reviews": rights.Has(accessreview.Path(p.Name, "grants"), "sudo"), "Machines": seesAll})
 }
 
 // memberChoices returns everyone who can be given a role, or nil if the form must ask for a name instead.
@@ -158,31 +124,20 @@ func memberChoices(v *ui.Visit, allowed bool) (*users.Directory, error) {
 	return &d, nil
 }
 
-func changeProject(v *ui.Visit) error {
-	name := v.Part("name")
-	switch here := projectPage + name; {
-	case v.Form.Has("unassign"):
-		return removeRole(v, here)
-	case v.Form.Has("new-environment"):
-		if err := projects.AddEnvironment(v.API(), name, projectNameTyped(v.Form.Get("new-environment"))); err != nil {
-			return err
-		}
-		return v.Redirect(here, "The environment is added.")
-	case v.Form.Has("delete") && !v.Form.Has("sure"):
-		return confirmation{Button: "Delete the project", Back: here, Fields: map[string][]string{"delete": {"1"}},
-			Text: "This deletes the project's roles, so its members lose their access. The secrets stay in their folder."}.ask(v, "Delete "+name+"?")
-	case v.Form.Has("delete"):
-		if err := projects.Delete(v.API(), name); err != nil {
-			return err
-		}
-		return v.Redirect(projectsPage, "The project is deleted. Its secrets are kept.")
-	default:
-		member, err := memberTyped(v)
-		if err != nil {
-			return err
-		}
-		return assignRole(v, here, projects.Role{Project: name, Environment: v.Form.Get("environment"), Level: projects.Level(v.Form.Get("level"))}, member)
+func changeMembers(v *ui.Visit) error {
+	name, err := projectOf(v)
+	if err != nil {
+		return err
 	}
+	here := projectPage + name + "/members"
+	if v.Form.Has("unassign") {
+		return removeRole(v, here)
+	}
+	member, err := memberTyped(v)
+	if err != nil {
+		return err
+	}
+	return assignRole(v, here, projects.Role{Project: name, Environment: v.Form.Get("environment"), Level: projects.Level(v.Form.Get("level"))}, member)
 }
 
 // memberTyped reads the choice from the list, or else the kind and the name.
@@ -230,29 +185,21 @@ const projectTemplates = `
 </div>
 {{end}}
 
-{{define "project"}}{{$d := .Data}}{{$p := $d.Project}}
+{{define "project-top"}}
 <nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/projects/">Projects</a> /</nav>
-<div class="top">
-  <h1>{{$p.Name}}</h1>
-  <div class="row">
-    {{if $d.Filled}}<a class="button" href="{{link "/ui/secrets/" ($p.Folder "")}}">All secrets</a>
-    <a class="button" href="{{link "/ui/grid/" ($p.Folder "")}}">Compare environments</a>
-    {{else}}<a class="button" href="{{link "/ui/secrets/" $p.Mount}}">All secrets</a>
-    <button disabled title="Add a secret first">Compare environments</button>{{end}}
-    <a class="button" href="#members">Who has access</a>
-    {{if $d.Reviews}}<a class="button" href="/ui/review?project={{$d.Project.Name}}">Review access</a>{{end}}
-  </div>
-</div>
-<ul class="cards project-environments">{{range $d.Cards}}<li class="card">
-  <h2>{{if .Secrets}}<a href="{{link "/ui/secrets/" .Folder}}">{{.Name}}</a>{{else}}{{.Name}}{{end}}</h2>
-  {{if .Secrets}}<ul>{{range .Secrets}}<li><a class="mono" href="{{link "/ui/secrets/" .Full}}">{{text .Name}}</a></li>{{end}}
-    {{if .More}}<li><a href="{{link "/ui/secrets/" .Folder}}">More<span class="unseen"> in {{.Name}}</span> …</a></li>{{end}}</ul>
-  {{else}}<p class="quiet">{{if .Reads}}No secret yet.{{else}}You have no role here.{{end}}</p>{{end}}
-  {{if not .Reads}}<a class="button small" href="{{link "/ui/secrets/" .Folder}}?request=1">Request access<span class="unseen"> to {{.Name}}</span></a>{{end}}
-  {{if .Adds}}<a class="button small" href="{{link "/ui/edit/" .Folder}}">Add a secret<span class="unseen"> to {{.Name}}</span></a>{{end}}
-</li>{{end}}</ul>
+<h1>{{.Name}}</h1>
+<nav class="tabs" aria-label="Project sections">
+  <a href="/ui/project/{{.Name}}"{{if eq .Tab "variables"}} aria-current="page"{{end}}>Variables</a>
+  <a href="/ui/project/{{.Name}}/use"{{if eq .Tab "use"}} aria-current="page"{{end}}>Use it</a>
+  <a href="/ui/project/{{.Name}}/history"{{if eq .Tab "history"}} aria-current="page"{{end}}>History</a>
+  <a href="/ui/project/{{.Name}}/members"{{if eq .Tab "members"}} aria-current="page"{{end}}>Members</a>
+  <a href="/ui/project/{{.Name}}/settings"{{if eq .Tab "settings"}} aria-current="page"{{end}}>Settings</a>
+</nav>
+{{end}}
 
-<h2 id="members">Who has access</h2>
+{{define "project-members"}}{{$d := .Data}}
+{{template "project-top" $d.Top}}
+<div class="top"><h2>Who has access</h2>{{if $d.Reviews}}<a class="button" href="/ui/review?project={{$d.Top.Name}}">Review access</a>{{end}}</div>
 {{if $d.Members}}<form method="post">{{.Hidden}}<div class="scroll"><table>
   <thead><tr><th>Member</th><th>Role</th><td></td></tr></thead>
   <tbody>{{range $d.Members}}<tr>
@@ -292,12 +239,5 @@ const projectTemplates = `
   </fieldset>
   <button class="primary">Assign the role</button>
 </form>{{end}}
-{{if $d.Changes}}<h2>Settings</h2>
-<div class="card">
-  <form method="post" class="team-inline">{{.Hidden}}
-    <label>New environment <input name="new-environment" value="{{.Typed "new-environment" ""}}" maxlength="40" required autocomplete="off"
-      autocapitalize="none"></label><button>Add the environment</button></form>
-  {{if $d.Deletes}}<form method="post">{{.Hidden}}<button class="danger" name="delete" value="1">Delete the project</button></form>{{end}}
-</div>{{end}}
 {{end}}
 `

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/access/projects"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -47,8 +46,8 @@ func environmentsIn(v *ui.Visit, folder secretRef) (names []string, err error) {
 	for _, e := range list.Entries {
 		names = append(names, e.Name)
 	}
-	all, err := projects.List(v.API())
-	if err != nil && !ui.Denied(err) && !ui.NotFound(err) {
+	all, err := ownProjects(v)
+	if err != nil {
 		return nil, err
 	}
 	for _, p := range all {

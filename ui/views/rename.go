@@ -18,7 +18,11 @@ func showRename(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	return v.Show("rename", "Rename "+p.Full(), p)
+	uses, err := usesOf(v, p)
+	if err != nil {
+		return err
+	}
+	return v.Show("rename", "Rename "+p.Full(), map[string]any{"Place": p, "Uses": uses})
 }
 
 // otherSecret parses a path that the user has entered as the target of p.
@@ -59,13 +63,14 @@ func postRename(v *ui.Visit) error {
 }
 
 const renameTemplates = `
-{{define "rename"}}{{$p := .Data}}
+{{define "rename"}}{{$p := .Data.Place}}
 {{template "crumbs" $p}}
 <h1>Rename {{text $p.Name}}</h1>
+{{template "uses" .Data.Uses}}
 <form method="post" class="card" spellcheck="false">{{.Hidden}}
   <label>New path <small>In {{text $p.Mount}}. Change a folder to move the secret.</small>
     <input name="to" value="{{.Typed "to" $p.Path}}" autocapitalize="none" required></label>
-  <p>Its versions and notes are copied, with you as their author, and the old path is removed. Applications and policies that name the old path do not
+  <p>Its versions and notes are copied, with you as their author, and the old path is removed. Applications, references and policies that name the old path do not
     follow. <a href="{{link "/ui/access/secret/" $p.Full}}">See who reads it</a>.</p>
   <div class="row"><button class="primary">Rename</button><a class="button" href="{{link "/ui/secrets/" $p.Full}}">Cancel</a></div>
 </form>

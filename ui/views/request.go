@@ -55,6 +55,15 @@ func accessFormFor(v *ui.Visit, p secretRef) (*accessForm, error) {
 	return form, nil
 }
 
+// requestLink returns the page that requests access to a folder, or "" if no approval policy covers it.
+func requestLink(v *ui.Visit, folder secretRef) (string, error) {
+	form, err := accessFormFor(v, folder)
+	if err != nil || len(form.Offers) == 0 {
+		return "", err
+	}
+	return ui.Link(secretsPage, folder.Full()) + "?request=1", nil
+}
+
 func durationChoice(d time.Duration) pair {
 	if d == time.Hour {
 		return pair{d.String(), "1 hour"}

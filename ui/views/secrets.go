@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/dotenv"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
@@ -19,7 +20,6 @@ const secretsPage = "/ui/secrets/"
 var secrets = &ui.View{
 	Title: "Secrets", Home: secretsPage, Engine: "kv",
 	Pages: []ui.Page{
-		{Path: "/ui/{$}", Get: showMounts},
 		{Path: secretsPage + "{path...}", Get: showPlace, Post: takeValue},
 	},
 	Templates: secretsTemplates + requestTemplates,
@@ -66,8 +66,8 @@ func showPlace(v *ui.Visit) error {
 type listing struct {
 	Entries []struct {
 		Name    string
-		Fields  []fieldName
 		Matched []string `json:"matching_fields"`
+		outline
 	}
 	After string
 }
@@ -79,34 +79,46 @@ func (p secretRef) browse(v *ui.Visit, query url.Values) (found listing, err err
 	return found, err
 }
 
+// A folderEntry is a folder, or a secret with its current version.
+type folderEntry struct {
+	secretRef
+	About outline
+}
+
 func showFolder(v *ui.Visit, p secretRef, others []linkedMount) error {
-	found, err := p.browse(v, url.Values{"after": {v.Query("after")}})
+	found, err := p.browse(v, url.Values{"after": {v.Query("after")}, "details": {"true"}})
 	if err != nil {
 		return err
 	}
 	if (len(found.Entries) == 0 || v.Query("request") != "") && p.Path != "" && v.Query("after") == "" {
 		return showUnseen(v, p)
 	}
-	var folders, rest []secretRef
+	var folders, rest []folderEntry
 	for _, e := range found.Entries {
-		if inner := p.Join(e.Name); inner.IsFolder() {
+		if inner := (folderEntry{p.Join(e.Name), e.outline}); inner.IsFolder() {
 			folders = append(folders, inner)
 		} else {
 			rest = append(rest, inner)
 		}
 	}
 	var rights ui.Rights // nil allows everything
+	var own []projects.Project
 	inside := p.Join("new").At("data")
 	if !v.Scripted("more") {
-		if rights, err = v.Rights(startNeed.Path, inside); err != nil {
+		if rights, err = v.Rights(inside); err != nil {
+			return err
+		}
+		if own, err = ownProjects(v); err != nil {
 			return err
 		}
 	}
-	fresh := len(found.Entries) == 0 && p.Path == "" && rights != nil && rights.Allows(startNeed)
-	creates := rights.Has(inside, "create") || len(folders) == 0 // without a subfolder, the permission may be for a name that only the user knows
-	return v.Show("folder", p.Full(), map[string]any{"Fresh": fresh, "Creates": creates,
+	// Without a subfolder, the permission may be for a name that only the user knows. That of a project's role is not.
+	creates := rights.Has(inside, "create") || len(folders) == 0 && len(own) == 0
+	return v.Show("folder", p.Full(), map[string]any{"Creates": creates,
 		"Place": p, "Entries": append(folders, rest...), "After": found.After, "Others": others,
-		"Comparable": len(folders) > 1 || len(rest) > 1})
+		"Project": projectAt(own, p), "Comparable": (len(folders) > 1 || len(rest) > 1) && !slices.ContainsFunc(own, func(project projects.Project) bool {
+			return strings.HasPrefix(p.Full(), project.Folder("")) || p.Full() == project.Mount
+		})})
 }
 
 // An outline is a secret without its values.
@@ -157,7 +169,11 @@ func showSecret(v *ui.Visit, p secretRef, shown map[string]string) error {
 			return err
 		}
 	}
-	return v.Show("secret", p.Full(), map[string]any{"Place": p, "Tab": "fields", "About": about, "Shown": shown, "Notes": meta.Custom[notesKey],
+	uses, err := usesOf(v, p)
+	if err != nil {
+		return err
+	}
+	return v.Show("secret", p.Full(), map[string]any{"Uses": uses, "Place": p, "Tab": "fields", "About": about, "Shown": shown, "Notes": meta.Custom[notesKey],
 		"Writes": rights.Has(p.At("data"), "update"), "Renames": rights.Has(p.At("data"), "delete") && rights.Has(p.At("metadata"), "read"),
 		"Request": request})
 }
@@ -264,11 +280,11 @@ const secretsTemplates = `
 {{end}}
 
 {{define "folder"}}{{$p := .Data.Place}}
-{{if .Data.Fresh}}{{template "start-banner"}}{{end}}
 {{if $p.Path}}{{template "crumbs" $p}}{{end}}
 <div class="top">
   <h1>{{text $p.Name}}</h1>
   <div class="row">
+    {{with .Data.Project}}<a class="button" href="/ui/project/{{.}}">Open the project</a>{{end}}
     {{if .Data.Comparable}}<a class="button" href="{{link "/ui/grid/" $p.Full}}">Compare environments</a>{{end}}
     {{if .Data.Creates}}<a class="button primary" href="{{link "/ui/edit/" $p.Full}}">New secret</a>{{end}}
   </div>
@@ -276,9 +292,12 @@ const secretsTemplates = `
 {{if .Data.Entries}}
 <ul class="list tree" data-branch>{{range .Data.Entries}}<li>
   <span>{{if .IsFolder}}<button data-unfold aria-expanded="false" aria-label="Expand {{plain .Name}}" data-script hidden></button>{{end -}}
-    <a{{if .IsFolder}} class="folder"{{end}} href="{{link "/ui/secrets/" .Full}}">{{text .Name}}</a></span>
+    <a{{if .IsFolder}} class="folder"{{end}} href="{{link "/ui/secrets/" .Full}}">{{text .Name}}</a>
+    {{- with .About.State}}{{if ne . "readable"}} <span class="tag bad">{{.}}</span>{{end}}{{end}}</span>
+  {{- with .About}}{{if .Version}}<small class="quiet">{{with .Author}}{{text .}}, {{end}}{{time .Created}}</small>{{end}}{{end}}
 </li>{{end}}
 {{with .Data.After}}<li><span><a href="{{link "/ui/secrets/" $p.Full}}?after={{.}}">Next names …</a></span></li>{{end}}</ul>
+{{else if not .Data.Creates}}{{empty "There are no secrets here that you can see. Your variables are in your projects." "Open your projects" "/ui/projects/"}}
 {{else}}{{empty "There are no secrets here that you can see. Type the first one, or paste a .env file." "Add a secret" (link "/ui/edit/" $p.Full)}}{{end}}
 {{template "other-mounts" .Data.Others}}
 {{end}}
@@ -303,6 +322,7 @@ const secretsTemplates = `
 {{define "secret"}}{{$p := .Data.Place}}{{$about := .Data.About}}
 {{template "secret-top" .Data}}
 {{with .Data.Notes}}<p class="note">{{lines .}}</p>{{end}}
+{{template "uses" .Data.Uses}}
 {{if eq $about.State "closed"}}<p>You can see that this secret exists, but not read it.</p>{{template "access-form" $.With .Data.Request}}
 {{else if ne $about.State "readable"}}<p class="card empty">Version {{$about.Version}} is {{$about.State}}. <a href="{{link "/ui/versions/" $p.Full}}">See the
   versions</a>.</p>

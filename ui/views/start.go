@@ -1,6 +1,8 @@
 package views
 
 import (
+	"net/url"
+
 	"github.com/conclave-secrets/conclave/internal/command/checklist"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -12,6 +14,25 @@ var start = &ui.View{Title: "Get started", Home: startPage, Group: ui.GroupOverv
 	Pages: []ui.Page{{Path: startPage, Get: showStart}}, Templates: startTemplates}
 
 var startNeed = ui.Need{Path: "sys/auth/new", Capability: "update"}
+
+// isFresh reports whether the user could set up a cluster that has neither projects nor secrets.
+func isFresh(v *ui.Visit) (bool, error) {
+	if !v.Offers(startPage) {
+		return false, nil
+	}
+	for _, m := range v.Mounts() {
+		if !m.Versioned() {
+			continue
+		}
+		if found, err := (secretRef{Mount: m.Path}).browse(v, url.Values{"limit": {"1"}}); ui.Denied(err) {
+			return false, nil
+		} else if err != nil || len(found.Entries) > 0 {
+			return false, err
+		}
+	}
+	own, err := ownProjects(v)
+	return len(own) == 0, err
+}
 
 func showStart(v *ui.Visit) error {
 	list, err := checklist.Read(v.API(), ui.Denied)

@@ -107,6 +107,12 @@ func postVersions(v *ui.Visit) error {
 	case v.Form.Has("undelete"):
 		done, err = "The version can be read again.", v.Write(p.At("undelete"), map[string]any{"versions": []uint64{number("undelete")}}, nil)
 	case v.Form.Has("delete"):
+		if uses, err := usesOf(v, p); err != nil {
+			return err
+		} else if uses.String() != "" && !v.Form.Has("sure") {
+			return confirmation{Button: "Delete it anyway", Back: ui.Link(versionsPage, p.Full()), Fields: map[string][]string{"delete": {"1"}},
+				Text: "These variables refer to it, so their applications would no longer start: " + uses.String() + "."}.ask(v, "Delete "+p.Name()+"?")
+		}
 		done, err = "The current version is deleted. It can be undeleted.", v.Delete(p.At("data"))
 	default:
 		done, err = "The notes are saved.", annotate(v, p)

@@ -7,9 +7,12 @@ import "github.com/conclave-secrets/conclave/ui"
 // Site lists the views in menu order.
 func Site() *ui.Site {
 	return ui.NewSite(
+		home,
 		start,
 		dashboardView,
 		projectsView,
+		variablesView,
+		environmentsView,
 		secrets,
 		search,
 		edit,

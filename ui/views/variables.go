@@ -1,0 +1,392 @@
+package views
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/ui"
+)
+
+// variablesView is a project's first tab: a row for each variable, and a column for each environment. The whole table is one form, so
+// each click carries the edits that are not saved yet; see variables_edit.go. It reads values only for open cells and revealed columns.
+var variablesView = &ui.View{Home: projectsPage, Pages: []ui.Page{{Path: projectPage + "{name}", Get: showVariables, Post: postVariables}},
+	Templates: variablesTemplates + editorTemplates + changeTemplates}
+
+var errNoProject = &ui.Problem{Status: http.StatusNotFound, Title: "There is no such project", Link: projectsPage, Label: "See the projects"}
+
+// projectOf returns the name of the project in the page's URL.
+func projectOf(v *ui.Visit) (string, error) {
+	if (projects.Project{Name: v.Part("name")}).Check() != nil {
+		return "", errNoProject
+	}
+	return v.Part("name"), nil
+}
+
+// readTable reads the project of the page's URL. Its shared environments come last.
+func readTable(v *ui.Visit, query url.Values) (t environments.Table, _ error) {
+	name, err := projectOf(v)
+	if err != nil {
+		return t, err
+	}
+	if _, err = v.Do(ui.Request{Verb: engine.VerbRead, Path: environments.Path + name, Query: query}, &t); ui.NotFound(err) {
+		return t, errNoProject
+	}
+	var own, shared []environments.Environment
+	for _, e := range t.Environments {
+		if isShared(e) {
+			shared = append(shared, e)
+		} else {
+			own = append(own, e)
+		}
+	}
+	t.Environments = append(own, shared...)
+	return t, err
+}
+
+// isShared reports whether an environment only holds values for others, so that no variable is missing from it.
+func isShared(e environments.Environment) bool {
+	return e.Name == "shared" || e.Name == "common" || len(e.Heirs) > 0 && stage(e.Name) == stage("")
+}
+
+type variablesPage struct {
+	projectTop
+	Columns      []*variableColumn
+	Rows         []*variableRow
+	Requests     []shownApproval
+	Use          *usage // of the first environment that the user may read
+	Filter, Only string
+	Editing      bool // a cell is open
+	Writable     bool
+	Revealed     bool // in all columns
+}
+
+type variableColumn struct {
+	environments.Environment
+	Shared, Revealed bool
+	// Adds and Imports preselect it in these forms.
+	Adds, Imports bool
+	Request       string // of a closed environment: the page that requests access, if an approval policy covers it
+	Base          string // the revision at which its first cell was opened
+	values        map[string]*environments.Variable
+}
+
+// nonProduction matches the environments that get a new variable by default. One with an unknown name may be production.
+var nonProduction = regexp.MustCompile(`^(local|dev|develop|development|test|testing|qa|stage|staging)[-_]?[0-9]*$`)
+
+type variableRow struct {
+	Name, Comment, Author string
+	Changed               time.Time
+	Kinds                 string // those of "missing", "different" and "problem" that apply, for the filter
+	Hidden                bool
+	Cells                 []variableCell
+	Editors               []*cellEditor
+}
+
+// Age returns the time since the latest change in any environment.
+func (r *variableRow) Age() string { return ago(r.Changed) }
+
+func ago(t time.Time) string {
+	if time.Since(t) < 2*time.Minute {
+		return "just now"
+	}
+	return show.Age(time.Since(t)) + " ago"
+}
+
+// A variableCell is a button. The style sheet draws its class.
+type variableCell struct {
+	Key   string // ENVIRONMENT/NAME; empty if it cannot be opened
+	Class string
+	Label string
+	Value string // the beginning, if it is revealed
+	Marks []string
+	of    *environments.Variable
+}
+
+func showVariables(v *ui.Visit) error {
+	t, err := readTable(v, nil)
+	if err != nil {
+		return err
+	}
+	p := &variablesPage{projectTop: projectTop{t.Project, "variables"}, Filter: v.Query("filter"), Only: v.Query("only"), Revealed: true}
+	open := openCells(v, t)
+	for _, e := range t.Environments {
+		c := &variableColumn{Environment: e, Shared: isShared(e), Revealed: !e.Closed && revealed(v.Form, e.Name)}
+		if e.Closed {
+			c.Request, err = requestLink(v, secretRef{t.Mount, t.Project + "/" + e.Name + "/"})
+		} else {
+			err = c.readValues(v, open[e.Name])
+		}
+		if err != nil {
+			return err
+		}
+		if c.Writable = e.Writable && !e.Closed; c.Writable {
+			c.Adds, c.Imports, p.Writable = e.Protection == nil && nonProduction.MatchString(e.Name), !p.Writable, true
+		}
+		if len(v.Form) > 0 {
+			c.Adds, c.Imports = slices.Contains(v.Form["add-to"], e.Name), slices.Contains(v.Form["import-to"], e.Name)
+		}
+		if p.Use == nil && !e.Closed {
+			p.Use = usageOf(v, t.Project, e)
+		}
+		p.Columns, p.Revealed = append(p.Columns, c), p.Revealed && (c.Revealed || e.Closed)
+	}
+	if err := p.fill(v, open); err != nil {
+		return err
+	}
+	if p.Requests, err = changeRequestsOf(v, t.Project); err != nil {
+		return err
+	}
+	return v.Show("variables", t.Project, p)
+}
+
+// revealed applies the form's button to the columns that were revealed before.
+func revealed(form url.Values, environment string) bool {
+	names := func(field string) bool { return form.Get(field) == environment || form.Get(field) == "*" }
+	return names("reveal") || slices.Contains(form["revealed"], environment) && !names("conceal")
+}
+
+// maxSelected is the number of variables beyond which it is simpler to read their whole environment.
+const maxSelected = 50
+
+func (c *variableColumn) readValues(v *ui.Visit, open []string) error {
+	if len(open) == 0 && !c.Revealed {
+		return nil
+	}
+	query := url.Values{"environments": {c.Name}, "values": {"true"}}
+	if !c.Revealed && len(open) <= maxSelected {
+		query.Set("variables", strings.Join(open, ","))
+	}
+	t, err := readTable(v, query)
+	c.values = map[string]*environments.Variable{}
+	for _, e := range t.Environments {
+		for i, variable := range e.Variables {
+			c.values[variable.Name] = &e.Variables[i]
+		}
+		if len(open) > 0 {
+			c.Base = cmp.Or(v.Form.Get(revisionField+c.Name), e.Revision)
+		}
+	}
+	return err
+}
+
+// fill builds the rows, with an editor for each open cell.
+func (p *variablesPage) fill(v *ui.Visit, open map[string][]string) error {
+	rows, focused := map[string]*variableRow{}, false
+	row := func(name string) *variableRow {
+		if rows[name] == nil {
+			rows[name] = &variableRow{Name: name, Cells: make([]variableCell, len(p.Columns))}
+		}
+		return rows[name]
+	}
+	for i, c := range p.Columns {
+		for j, variable := range c.Variables {
+			row(variable.Name).Cells[i].of = &c.Variables[j]
+		}
+		for _, name := range open[c.Name] {
+			e, err := newCellEditor(v, p.Name, c, name)
+			if err != nil {
+				return err
+			}
+			e.Focus = e.Focus && !focused
+			row(name).Editors, p.Editing, focused = append(row(name).Editors, e), true, focused || e.Focus
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(rows)) {
+		r := rows[name]
+		r.mark(p.Columns)
+		matches := strings.Contains(strings.ToLower(r.Name), strings.ToLower(strings.TrimSpace(p.Filter))) && strings.Contains(r.Kinds, p.Only)
+		r.Hidden, p.Rows = !matches && r.Editors == nil, append(p.Rows, r)
+	}
+	return nil
+}
+
+// mark describes the row's cells. A shared environment is not compared with the others.
+func (r *variableRow) mark(columns []*variableColumn) {
+	groups, compared := map[string]bool{}, 0
+	for i, cell := range r.Cells {
+		if cell.of == nil {
+			continue
+		}
+		if r.Comment = cmp.Or(r.Comment, cell.of.Comment); cell.of.Changed.After(r.Changed) {
+			r.Changed, r.Author = cell.of.Changed, cell.of.Author
+		}
+		if !columns[i].Shared && cell.of.Secret != "" {
+			if compared++; cell.of.Problem == nil {
+				groups[cmp.Or(cell.of.Group, columns[i].Name)] = true
+			}
+		}
+	}
+	kinds := map[string]bool{}
+	for i, c := range columns {
+		cell := &r.Cells[i]
+		cell.Key, cell.Marks = c.Name+"/"+r.Name, marksOf(cell.of)
+		switch absent := cell.of == nil || cell.of.Secret == ""; {
+		case c.Closed:
+			cell.Key, cell.Class, cell.Label = "", "closed", "no access"
+		case cell.of != nil && cell.of.Problem != nil:
+			cell.Class, cell.Label, kinds["problem"] = "problem", problemLabel(cell.of.Problem.Kind), true
+		case absent && (c.Shared || compared == 0):
+			cell.Class, cell.Label = "unset", "not set"
+		case absent:
+			cell.Class, cell.Label, kinds["missing"] = "missing", "missing", true
+		case len(groups) > 1 && !c.Shared:
+			cell.Class, cell.Label, kinds["different"] = "differs", cmp.Or(cell.of.Group, "differs"), true
+		case compared > 1 && !c.Shared:
+			cell.Label = "same"
+		default:
+			cell.Label = "set"
+		}
+		if read := c.values[r.Name]; c.Revealed && read != nil {
+			cell.Value = beginning(cmp.Or(read.Override, read.Value))
+		}
+	}
+	r.Kinds = strings.Join(slices.Sorted(maps.Keys(kinds)), " ")
+}
+
+func problemLabel(kind environments.ProblemKind) string {
+	return cmp.Or(map[environments.ProblemKind]string{environments.Dangling: "broken reference", environments.TooLarge: "too large"}[kind], string(kind))
+}
+
+func marksOf(variable *environments.Variable) (marks []string) {
+	if variable == nil {
+		return nil
+	}
+	add := func(mark string, applies bool) {
+		if applies {
+			marks = append(marks, mark)
+		}
+	}
+	add("empty", variable.Empty)
+	add("inherited", variable.Inherited != "")
+	add("reference", len(variable.Refers) > 0)
+	add("rotated", variable.Rotated)
+	add("overridden", variable.Personal)
+	return marks
+}
+
+// beginning returns as much of a value as fits a cell, or "" for nil.
+func beginning(value *environments.Value) string {
+	const fits = 120 // bytes
+	text := shownValue(value)
+	if line, _, more := strings.Cut(text, "\n"); more || len(line) > fits {
+		return strings.ToValidUTF8(line[:min(len(line), fits)], "") + " …"
+	}
+	return text
+}
+
+// Span returns the number of the table's columns.
+func (p *variablesPage) Span() int { return len(p.Columns) + 1 }
+
+// Heading returns the data of a column's heading.
+func (p *variablesPage) Heading(c *variableColumn) map[string]any {
+	return map[string]any{"Project": p.Name, "Column": c}
+}
+
+// SecretLink returns the page of the secret at an API path, or "".
+func (*variablesPage) SecretLink(path string) string { return secretLinkOf(path) }
+
+// NoMatch reports whether the filter hides all rows.
+func (p *variablesPage) NoMatch() bool {
+	return !slices.ContainsFunc(p.Rows, func(r *variableRow) bool { return !r.Hidden })
+}
+
+// Kinds returns the filter's options, each with its number of rows.
+func (p *variablesPage) Kinds() (options []pair) {
+	for _, kind := range []pair{{"missing", "Missing somewhere"}, {"different", "With different values"}, {"problem", "With a problem"}} {
+		n := 0
+		for _, r := range p.Rows {
+			if strings.Contains(r.Kinds, kind.Name) {
+				n++
+			}
+		}
+		options = append(options, pair{kind.Name, fmt.Sprintf("%s (%d)", kind.Value, n)})
+	}
+	return options
+}
+
+const variablesTemplates = `
+{{define "variable-targets"}}{{range .}}{{if .Writable}}<label><input type="checkbox" name="add-to" value="{{.Name}}"
+  {{- if .Adds}} checked{{end}}>{{.Name}}</label>{{end}}{{end}}{{end}}
+
+{{define "variables-add"}}{{$d := .Data}}<div class="card variables-add">
+  <div class="field">
+    <label>Name <input class="mono" name="add-name" value="{{.Typed "add-name" ""}}" maxlength="256" placeholder="NEW_VARIABLE" autocapitalize="none"></label>
+    <label>Value <textarea name="add-value" rows="1">
+{{.Typed "add-value" ""}}</textarea></label>
+    <fieldset class="row"><legend class="unseen">Add it to</legend>{{template "variable-targets" $d.Columns}}</fieldset>
+    <div class="row"><button class="primary" name="do" value="save">Add</button>
+      <button name="do" value="separate" title="Enter another value for each environment">Separate values</button></div>
+  </div>
+  <details data-files{{if or (.Typed "pasted" "") (.Typed "file" "") (not $d.Rows)}} open{{end}}><summary>Import a .env file</summary>
+    {{template "file-fields" .}}
+    <fieldset><legend>Import into</legend>{{range $d.Columns}}{{if .Writable}}<label><input type="checkbox" name="import-to" value="{{.Name}}"
+      {{- if .Imports}} checked{{end}}><span class="unseen">Import into </span>{{.Name}}</label>{{end}}{{end}}</fieldset>
+    <label><input type="checkbox" name="import-references" value="1"{{if .Ticked "import-references" "1"}} checked{{end}}>Resolve references in its values</label>
+    <div><button name="do" value="review">Review the import</button></div>
+  </details>
+</div>{{end}}
+
+{{define "variables-heading"}}{{$c := .Column}}<th scope="col"><strong>{{$c.Name}}</strong>
+  {{- if $c.Protection}} <span class="tag">protected</span>{{end}}
+  {{- if not (or $c.Closed $c.Writable)}} <span class="tag">read-only</span>{{end}}
+  {{- with $c.Inherits}}<small>inherits {{.}}</small>{{end}}
+  <div>{{if $c.Request}}<a href="{{$c.Request}}">Request access<span class="unseen"> to {{$c.Name}}</span></a>
+  {{- else if $c.Closed}}<a href="/ui/project/{{.Project}}/members">Ask a maintainer<span class="unseen"> for {{$c.Name}}</span></a>
+  {{- else}}{{if $c.Revealed}}<input type="hidden" name="revealed" value="{{$c.Name}}">
+    <button name="conceal" value="{{$c.Name}}" aria-label="Hide {{$c.Name}}">Hide</button>
+    {{- else if $c.Variables}}<button name="reveal" value="{{$c.Name}}" aria-label="Reveal {{$c.Name}}">Reveal</button>{{end}}
+    <a href="/ui/project/{{.Project}}/use?environment={{$c.Name}}" aria-label="Use it: {{$c.Name}}">Use it</a>{{end}}</div>
+  {{- with $c.Base}}<input type="hidden" name="revision.{{$c.Name}}" value="{{.}}">{{end}}</th>{{end}}
+
+{{define "variables"}}{{$d := .Data}}
+{{template "project-top" $d}}
+{{range $d.Requests}}<details class="card change-request"{{if .Approved}} open{{end}}><summary>{{template "approval-summary" .}}</summary>
+  {{template "approval" $.With .}}</details>{{end}}
+{{range $c := $d.Columns}}{{range .Problems}}<p class="note bad"><strong>{{$c.Name}}:</strong> {{lines .Message}}
+  {{with $d.SecretLink .Path}}<a href="{{.}}">Request access</a>{{end}}</p>{{end}}{{end}}
+<form id="filter"></form>
+<form method="post" autocomplete="off" spellcheck="false">{{.Hidden}}
+{{if $d.Writable}}{{template "variables-add" .}}{{else}}<button class="unseen" name="do" value="review" tabindex="-1" aria-hidden="true"></button>{{end}}
+{{if $d.Rows}}<div class="variables-tools">
+  <div class="row"{{if $d.Editing}} data-script hidden{{end}}>
+    <input form="filter" type="search" name="filter" value="{{$d.Filter}}" aria-label="Filter by name" placeholder="Filter by name" autocapitalize="none">
+    <select form="filter" name="only" aria-label="Rows to show"><option value="">All {{count (len $d.Rows) "variable"}}</option>
+      {{- range $d.Kinds}}<option value="{{.Name}}"{{if eq .Name $d.Only}} selected{{end}}>{{.Value}}</option>{{end}}</select>
+    <noscript><button form="filter">Filter</button></noscript></div>
+  {{if $d.Revealed}}<button name="conceal" value="*">Hide all</button>{{else}}<button name="reveal" value="*">Reveal all</button>{{end}}
+</div>{{end}}
+<div class="scroll"><table class="variables" data-unsorted>
+<thead><tr><th scope="col">Variable</th>{{range $d.Columns}}{{template "variables-heading" $d.Heading .}}{{end}}</tr></thead>
+<tbody>{{range $d.Rows}}
+<tr data-kinds="{{.Kinds}}"{{if .Hidden}} hidden{{end}}><th scope="row"><button name="open" value="/{{.Name}}">{{plain .Name}}</button>
+{{- with .Comment}}<small>{{text .}}</small>{{end}}{{if not .Changed.IsZero}}<small>{{with .Author}}{{plain .}}, {{end}}{{.Age}}</small>{{end}}</th>
+{{- range .Cells}}<td{{with .Class}} class="{{.}}"{{end}}>{{if .Key}}<button name="open" value="{{.Key}}">
+  {{- with .Value}}<code data-secret>{{text .}}</code>{{end}}<b>{{.Label}}</b>{{range .Marks}} <i>{{.}}</i>{{end}}</button>{{else}}{{.Label}}{{end}}</td>
+{{- end}}</tr>
+{{- with .Editors}}<tr class="editors" data-secret><td colspan="{{$d.Span}}">{{range .}}{{template "cell-editor" .}}{{end}}</td></tr>{{end}}
+{{- else}}<tr><td colspan="{{$d.Span}}" class="empty">No variable yet.{{if $d.Writable}} Add the first one above, or import a .env file.{{end}}</td></tr>
+{{- end}}</tbody>
+</table></div>
+{{if $d.Rows}}<p class="quiet variables-legend"><span id="no-match" role="status">{{if $d.NoMatch}}No variable matches the filter.{{end}}</span>
+  Click a cell to see or edit its value, or a name for the whole row. In a row, equal values have the same letter.
+  The audit log records each value that you open or reveal.</p>{{end}}
+{{if $d.Editing}}<div class="variables-save row"><span>Edits take effect when you save them, all at once.</span>
+  <a class="button" href="/ui/project/{{$d.Name}}">Discard</a><button name="do" value="review">Review changes</button>
+  <button class="primary" name="do" value="save">Save</button></div>{{end}}
+</form>
+{{with $d.Use}}<section class="card usage"><div class="top"><h2>Run your application with {{.Environment}}</h2>
+  <a href="/ui/project/{{$d.Name}}/use?environment={{.Environment}}">Docker, Kubernetes and CI</a></div>
+  {{template "usage-commands" index .Terminal 0}}</section>{{end}}
+{{end}}
+`

@@ -1,0 +1,201 @@
+package views
+
+import (
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/ui"
+)
+
+// revisionField, followed by an environment's name, has the revision that the user has seen.
+const revisionField = "revision."
+
+// A proposal is a change to environments: edits, a new parent or a rollback. It is shown as a diff, and then applied to the revisions
+// of that diff. The form's field "do" says which step is next.
+type proposal struct {
+	Project, Title string
+	Back           string // the page that it comes from
+	Edits          bool   // that page takes the form back
+	Values         bool
+	To             time.Time // of a rollback
+	send           func(o environments.Options, revisions map[string]string) (environments.RollbackResult, error)
+	// obvious reports whether a difference can be saved without a review. It is optional.
+	obvious func(environments.Difference) bool
+
+	environments.RollbackResult
+	Overtaken []string // the environments that someone else has changed since the user saw them
+	Form      url.Values
+}
+
+func changeProposal(v *ui.Visit, project string, change environments.Change) *proposal {
+	return &proposal{Project: project, send: func(o environments.Options, revisions map[string]string) (r environments.RollbackResult, err error) {
+		change.Options, change.Revisions = o, revisions
+		_, err = v.Do(ui.Request{Verb: engine.VerbWrite, Path: environments.Path + project, Body: change, Once: !o.DryRun}, &r)
+		return r, err
+	}}
+}
+
+func (p *proposal) handle(v *ui.Visit) error {
+	do := v.Form.Get("do")
+	p.Values = do == "values" || p.Values && do != "names"
+	if do == "confirm" || do == "save" {
+		if err := p.preview(v, false); err != nil {
+			return err
+		}
+		if len(p.Differences) > 0 && p.Overtaken == nil && (do == "confirm" || p.needsNoReview()) {
+			done, err := p.send(environments.Options{Reason: v.Form.Get("why")}, p.Revisions)
+			if err == nil {
+				return v.Redirect(p.Back, outcome(done.Result))
+			} else if !ui.Is(err, conclavev1.Reason_REASON_CAS_MISMATCH) {
+				return err
+			}
+			p.remember(v.Form) // so that the next preview finds who has overtaken it
+		}
+	}
+	if err := p.preview(v, p.Values); err != nil {
+		return err
+	}
+	p.Form = maps.Clone(v.Form)
+	maps.DeleteFunc(p.Form, func(name string, _ []string) bool {
+		return name == "do" || name == "why" || name == "reason" || strings.HasPrefix(name, "_")
+	})
+	p.remember(p.Form)
+	return v.Show("change-review", p.Title, p)
+}
+
+func (p *proposal) preview(v *ui.Visit, values bool) (err error) {
+	p.RollbackResult, err = p.send(environments.Options{DryRun: true, Values: values}, nil)
+	p.Overtaken = nil
+	for _, name := range slices.Sorted(maps.Keys(p.Revisions)) {
+		if seen := v.Form.Get(revisionField + name); seen != "" && seen != p.Revisions[name] {
+			p.Overtaken = append(p.Overtaken, name)
+		}
+	}
+	return err
+}
+
+func (p *proposal) remember(form url.Values) {
+	for name, revision := range p.Revisions {
+		form.Set(revisionField+name, revision)
+	}
+}
+
+func (p *proposal) needsNoReview() bool {
+	return p.obvious != nil && p.Needs == "" && len(p.Notes) == 0 && !slices.ContainsFunc(p.Differences, func(d environments.Difference) bool {
+		return !p.obvious(d) || d.Action == environments.Removed && !d.Personal || d.UsedBy.String() != ""
+	})
+}
+
+// Diff returns the differences for the template "variable-diff".
+func (p *proposal) Diff() []variableChange { return diffOf(p.Differences) }
+
+// outcome says what a change has done.
+func outcome(r environments.Result) string {
+	switch {
+	case r.Request != "":
+		return "Your change request is submitted. Nothing changes until it is approved, and you apply it."
+	case !r.Applied:
+		return "Nothing was changed, because there is no difference."
+	}
+	return "Saved " + show.Count(len(r.Differences), "change") + " in " + changedEnvironments(r.Differences) + "."
+}
+
+func changedEnvironments(differences []environments.Difference) string {
+	var names []string
+	for _, d := range differences {
+		if !slices.Contains(names, d.Environment) {
+			names = append(names, d.Environment)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// A variableChange is a difference with its values formatted.
+type variableChange struct {
+	environments.Difference
+	Change change
+}
+
+// CommentText returns the new comment, which must not be nil.
+func (c variableChange) CommentText() string { return *c.Comment }
+
+func diffOf(differences []environments.Difference) (all []variableChange) {
+	for _, d := range differences {
+		c := change{Name: d.Name, How: string(d.Action), Before: shownValue(d.Before), After: shownValue(d.After)}
+		if d.Action == environments.Inherits {
+			c.Before, c.After = strings.Replace(c.Before, "(empty)", "(none)", 1), strings.Replace(c.After, "(empty)", "(none)", 1)
+			c.Name, c.How = "Parent environment", string(environments.Changed)
+		}
+		all = append(all, variableChange{d, c})
+	}
+	return all
+}
+
+// shownValue is like formatValue, and returns "" for nil.
+func shownValue(value *environments.Value) string {
+	if value == nil {
+		return ""
+	}
+	if raw, err := value.Bytes(); err == nil && value.Base64 {
+		return formatValue(&conclavev1.Field{Kind: &conclavev1.Field_Binary{Binary: raw}})
+	}
+	return formatValue(textFor(nil, value.Text))
+}
+
+// usesOf returns the variables that refer to a secret. It returns none if the user may not ask.
+func usesOf(v *ui.Visit, p secretRef) (uses environments.Uses, err error) {
+	if err = v.Read(environments.ReferencesPath+p.Full(), &uses); ui.Denied(err) || ui.NotFound(err) {
+		err = nil
+	}
+	return uses, err
+}
+
+const changeTemplates = `
+{{define "uses"}}{{if .String}}<div class="note warn uses"><strong>Variables refer to this secret.</strong> They follow its changes, and an
+  application does not start if a field that they need is removed.
+  <ul>{{range .Uses}}<li><span class="mono">{{text .Field}}</span> is used by <span class="mono">{{text .Variable}}</span> in {{.Environment}}</li>{{end}}
+  {{with .Hidden}}<li>{{count . "variable"}} that you may not read</li>{{end}}</ul></div>{{end}}{{end}}
+
+{{define "variable-diff"}}<ul class="list">{{range $change := .}}<li>
+  <span><span{{if .Name}} class="mono"{{end}}>{{text .Change.Name}}</span> <span class="quiet">in {{.Environment}}</span>
+    {{- if .Personal}} <span class="tag">only for you</span>{{end}}</span>{{template "change" .Change}}
+  {{- if .Comment}}<span class="wide quiet">Comment: {{with $change.CommentText}}{{text .}}{{else}}none{{end}}</span>{{end}}
+  {{- with .UsedBy.String}}<span class="wide"><mark>Used by {{text .}}</mark></span>{{end}}
+</li>{{end}}</ul>{{end}}
+
+{{define "versions-gone"}}<ul class="list">{{range .}}<li><span class="mono">{{text .Secret}}</span>
+  <span>version {{.Versions}}</span><span class="tag bad">{{.Why}}</span></li>{{end}}</ul>{{end}}
+
+{{define "change-review"}}{{$p := .Data}}
+<nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/projects/">Projects</a> / <a href="/ui/project/{{$p.Project}}">{{$p.Project}}</a> /</nav>
+<h1>{{.Title}}{{if not $p.To.IsZero}} to {{time $p.To}}{{end}}</h1>
+{{with $p.Overtaken}}<p class="note warn" role="alert">Someone else has changed {{range $i, $name := .}}{{if $i}}, {{end -}}
+  <a href="/ui/project/{{$p.Project}}/history?environment={{$name}}" target="_blank">{{$name}}</a>{{end}} in the meantime. Nothing is saved yet,
+  and your input is kept. This diff compares it with the current values.</p>{{end}}
+{{range $p.Notes}}<p class="note warn">{{sentence .}}</p>{{end}}
+{{with $p.Diff}}{{template "variable-diff" .}}{{else}}<p class="card empty">There is no difference.</p>{{end}}
+<form method="post" autocomplete="off">{{.Hidden}}<div data-secret>{{template "fields" $p.Form}}</div>
+{{$optional := false}}{{with $p.Kept}}<h2>Kept as they are</h2>
+<ul class="list">{{range .}}<li><span class="mono">{{text .Name}}</span><span class="quiet">{{text .Why}}</span>
+  {{if .Optional}}{{$optional = true}}<label><input type="checkbox" name="restore" value="{{.Name}}">Roll back<span class="unseen">
+    {{text .Name}}</span> too</label>{{end}}</li>{{end}}</ul>{{end}}
+{{with $p.Gone}}<h2>Versions that are gone</h2><p>These secrets cannot be rolled back, and stay as they are.</p>{{template "versions-gone" .}}{{end}}
+  {{if and $p.Needs $p.Differences}}<div class="card"><p>This change needs the approval of {{text $p.Needs}}. It becomes one change request.</p>
+    <label>Why <small>The approvers see it.</small><input name="why" maxlength="512" value="{{.Typed "why" ""}}"></label></div>{{end}}
+  {{if $p.Gone}}<input type="hidden" name="partial" value="1">{{end}}
+  <div class="row">{{if $p.Differences}}
+    <button class="primary" name="do" value="confirm">{{if $p.Needs}}Request the change{{else if $p.Gone}}Save the rest{{else}}Save{{end}}</button>
+    {{if not (index $p.Differences 0).Name}}{{else if $p.Values}}<button name="do" value="names">Hide values</button>
+    {{else}}<button name="do" value="values">Show values</button>{{end}}{{end}}
+    {{if $optional}}<button name="do" value="review">Update the diff</button>{{end}}
+    {{if $p.Edits}}<button name="do" value="back">Back to editing</button>{{else}}<a class="button" href="{{$p.Back}}">Cancel</a>{{end}}</div>
+</form>
+{{end}}
+`
