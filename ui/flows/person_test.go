@@ -26,7 +26,7 @@ func TestOnePersonWithTwoLogins(t *testing.T) {
 	w.write("identity/role/shop/viewer", object{"users": "userpass/eli@example.com,corp/eli@example.com"})
 
 	tab := w.admin()
-	tab.Go(w.origin + "/ui/project/shop")
+	tab.Go(w.origin + "/ui/project/shop/members")
 	tab.Lacks("corp/browser")
 	tab.Click("Users")
 	tab.Lacks("join corp/fay")

@@ -37,7 +37,7 @@ func TestAccessReview(t *testing.T) {
 
 	w.write("sys/projects/shop", object{})
 	w.write("identity/role/shop/viewer", object{"users": "userpass/ann"})
-	tab.Go(w.origin + "/ui/project/shop")
+	tab.Go(w.origin + "/ui/project/shop/members")
 	tab.Click("Review access")
 	tab.Click("Revoke the role shop/viewer of userpass/ann")
 	tab.Sees("Access review of shop", "You have revoked the role shop/viewer", "Confirmed: 0 of 0 grants")

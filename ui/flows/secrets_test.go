@@ -241,7 +241,7 @@ func TestFiles(t *testing.T) {
 	w.has("files/app", "A=one B=2 CITY=Zürich")
 }
 
-// One form puts a new variable into three environments.
+// A folder that is not a project compares its environments.
 func TestGrid(t *testing.T) {
 	w := newWorld(t)
 	w.put("web/dev/app", "DB_URL", "canary-dev", "API_KEY", "canary-test", "DEBUG", "canary")
@@ -255,34 +255,6 @@ func TestGrid(t *testing.T) {
 		"mail#password missing missing unique")
 	tab.Lacks("canary")
 	tab.Check("grid")
-	w.leaderDies()
-	tab.Fill("Secret", "mail")
-	tab.Fill("Field", "host")
-	tab.Fill("Common value", "test")
-	tab.Fill("Separate value for production", "lvie")
-	tab.Click("Review the changes")
-	tab.Sees("Nothing is saved yet", "secret/web/production/mail host added Unchanged: 1 field")
-	tab.Lacks("canary")
-	tab.Check("grid-review")
-	tab.Fill("Separate value for production", "live")
-	tab.Click("Save")
-	tab.Sees("Nothing is saved yet")
-	w.has("web/production/mail", "password=canary")
-	tab.Click("Save")
-	tab.Sees("Saved in dev, staging, production.", "mail#host same A same A unique")
-	w.has("web/staging/mail", "host=test")
-	w.has("web/production/mail", "host=live password=canary")
-
-	tab.Click("mail#host")
-	tab.Fill("Common value", "next")
-	tab.Click("Review the changes")
-	tab.Click("Show the values")
-	tab.Sees("secret/web/staging/mail host changed", "− test", "+ next")
-	tab.Lacks("secret/web/production/mail")
-	w.put("web/staging/mail", "host", "theirs")
-	tab.Click("Save")
-	tab.Sees("Saved in dev.", "web/staging/mail has a version that the table did not show")
-	w.has("web/staging/mail", "host=theirs")
 
 	w.put("flat/dev", "a", "1")
 	w.put("flat/prod", "b", "1")

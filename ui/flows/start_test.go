@@ -64,7 +64,8 @@ func TestFirstRunAndSample(t *testing.T) {
 		return found.Open["critical"] > 0
 	})
 	ann := as("ann")
-	ann.Sees("Approvals 1 waiting")
+	ann.Sees("Approvals 1 waiting", "Open incident")
+	ann.Lacks("Open the checklist")
 	for _, entry := range sidebar(ann) {
 		ann.Go(entry.Link)
 		ann.Lacks("Permission denied", "Internal error")
@@ -75,6 +76,7 @@ func TestFirstRunAndSample(t *testing.T) {
 
 	for _, name := range []string{"sam", "dan"} {
 		tab := as(name)
+		tab.Sees(map[string]string{"sam": "Critical", "dan": "DATABASE_URL"}[name])
 		entries := sidebar(tab)
 		if audits := slices.ContainsFunc(entries, func(e menuEntry) bool { return e.Link == w.origin+"/ui/audit" }); audits != (name == "sam") {
 			t.Errorf("%s has the entries %v", name, entries)
@@ -84,6 +86,11 @@ func TestFirstRunAndSample(t *testing.T) {
 			tab.Lacks("Permission denied", "Internal error")
 		}
 	}
+	bob := as("bob")
+	bob.Click("shop")
+	bob.Sees("requests 1 change in shop: production", "inherited", "reference", "missing")
+	bob.Lacks(`class="problem"`)
+	bob.Check("sample-project") // docs/project.png
 	requestAccess(w, as("gus"), func(link string) *testbrowser.Tab { return openAs("bob", link) })
 }
 

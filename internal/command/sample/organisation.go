@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 )
 
@@ -14,10 +15,10 @@ var organisation = []struct {
 }{
 	{"shop", "web team", "bob", map[string]string{
 		"app":      "SESSION_SECRET={random} LOG_LEVEL=info PUBLIC_URL=https://{env}.shop.example.com",
-		"database": "host=db.{env}.example.com username=shop password={random}",
-		"redis":    "url=redis://cache.{env}.example.com password=shop2024",
-		"shipping": "api_key={random}",
-		"mail":     "SMTP_HOST=mail.example.com SMTP_USER=shop SMTP_PASSWORD={shared}",
+		"database": "DB_PASSWORD={random}",
+		"redis":    "REDIS_PASSWORD=shop2024",
+		"shipping": "SHIPPING_API_KEY={random}",
+		"mail":     "SMTP_PASSWORD={shared}",
 	}},
 	{"payments", "payments team", "cat", map[string]string{
 		"gateway":  "API_KEY={random} WEBHOOK_SECRET={random}",
@@ -36,8 +37,8 @@ var teams = []struct {
 }{
 	{"platform", []string{"ann", "pat"}, []string{"admin"}},
 	{"leads", []string{"bob", "cat"}, []string{"shop/maintainer", "payments/maintainer"}},
-	{"web", []string{"dan", "fay", "gus", stillInvited}, []string{"shop/development/developer", "shop/staging/developer"}},
-	{"payments", []string{"ivy", "jon"}, []string{"payments/development/developer", "payments/staging/developer", "shop/staging/viewer"}},
+	{"web", []string{"dan", "fay", "gus", stillInvited}, []string{"shop/development/developer", "shop/staging/developer", "shop/shared/viewer"}},
+	{"payments", []string{"ivy", "jon"}, []string{"payments/development/developer", "payments/staging/developer", "shop/staging/viewer", "shop/shared/viewer"}},
 	{"data", []string{"kim", "lee"}, []string{"analytics/developer"}},
 	{"security", []string{"sam"}, []string{"auditor"}},
 }
@@ -68,6 +69,30 @@ func (l *loader) secrets() {
 		"PUBLIC_URL": "https://staging.shop.example.com", "SEARCH_API_KEY": rand.Text()}}, nil)
 }
 
+// variables gives the shop a shared environment, references, a protected production, and a change request for it.
+func (l *loader) variables() {
+	set := func(environment, name, value, comment string) environments.Edit {
+		edit := environments.Edit{Environment: environment, Name: name, Value: &environments.Value{Text: value}}
+		if comment != "" {
+			edit.Comment = &comment
+		}
+		return edit
+	}
+	const shop = environments.Path + "shop"
+	edits, parents := []environments.Edit{set("shared", "SMTP_HOST", "mail.example.com", "The company's relay")}, map[string]string{}
+	for _, e := range projects.DefaultEnvironments() {
+		url := "postgres://shop:{{conclave:shop/" + e + "/database#DB_PASSWORD}}@db." + e + ".example.com/shop"
+		edits, parents[e] = append(edits, set(e, "DATABASE_URL", url, "Primary database")), "shop/shared"
+	}
+	l.write("bob", shop, object{"edits": edits, "inherit": parents}, nil)
+	l.write("dan", shop, object{"edits": []environments.Edit{
+		{Environment: "development", Name: "LOG_LEVEL", Value: &environments.Value{Text: "trace"}, Personal: true}}}, nil)
+	for _, e := range []string{"shared", "production"} {
+		l.write("ann", environments.Name{Project: "shop", Environment: e}.ProtectionPath(), object{"approvers": []string{"leads"}, "approvals": 1}, nil)
+	}
+	l.write("cat", shop, object{"edits": []environments.Edit{set("production", "SEARCH_API_KEY", rand.Text(), "")}, "reason": "The new search goes live"}, nil)
+}
+
 // machines gives each project an AppRole that reads production, as its deployment would.
 func (l *loader) machines() {
 	l.write("ann", "sys/auth/approle", object{"type": "approle"}, nil)
@@ -75,6 +100,9 @@ func (l *loader) machines() {
 		role := "auth/approle/role/" + p.name + "-deploy"
 		l.write("ann", role, object{"token_ttl": "8h"}, nil)
 		l.assign(p.name+"/production/viewer", projects.Member{Kind: projects.Machine, Name: role})
+		if p.name == "shop" {
+			l.assign("shop/shared/viewer", projects.Member{Kind: projects.Machine, Name: role})
+		}
 		var ids struct {
 			Role   string `json:"role_id"`
 			Secret string `json:"secret_id"`

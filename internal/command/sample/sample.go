@@ -44,7 +44,7 @@ func Load(ctx context.Context, config client.Config, apiURL string) (password st
 		return "", err
 	}
 	l.clients[""] = root
-	for _, part := range []func(){l.projects, l.people, l.controls, l.secrets, l.machines, l.certificates, l.leaks, l.activity, l.incident} {
+	for _, part := range []func(){l.projects, l.people, l.controls, l.secrets, l.machines, l.certificates, l.variables, l.leaks, l.activity, l.incident} {
 		if l.err == nil {
 			part()
 		}
@@ -118,6 +118,7 @@ func (l *loader) projects() {
 		l.check("creating "+p.name, projects.Create(l.as(""), projects.Project{Name: p.name}))
 		l.write("", "sys/insight/owners/secret/"+p.name, object{"owner": p.owner}, nil)
 	}
+	l.check("adding an environment", projects.AddEnvironment(l.as(""), "shop", "shared"))
 }
 
 func (l *loader) people() {

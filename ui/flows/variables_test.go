@@ -1,0 +1,419 @@
+//go:build unix
+
+package flows
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/testkit/testbrowser"
+)
+
+// project creates a project with the environments development, staging, production and shared.
+func (w *world) project(name string) {
+	w.t.Helper()
+	w.write("sys/projects/"+name, object{"environments": []string{"development", "staging", "production", "shared"}})
+}
+
+// member returns a browser in which a new user is signed in, who has only these roles.
+func (w *world) member(name string, roles ...string) *testbrowser.Tab {
+	w.t.Helper()
+	w.user(name, "# no rules")
+	for _, role := range roles {
+		w.write("identity/role/"+role, object{"users": "userpass/" + name})
+	}
+	return w.person(name)
+}
+
+// set sets variables as root, from alternating names and values.
+func (w *world) set(environment string, pairs ...string) {
+	w.t.Helper()
+	name, err := environments.ParseName(environment)
+	w.must(err)
+	var edits []environments.Edit
+	for i := 0; i < len(pairs); i += 2 {
+		edits = append(edits, environments.Edit{Environment: name.Environment, Name: pairs[i], Value: &environments.Value{Text: pairs[i+1]}})
+	}
+	w.write(environments.Path+name.Project, object{"edits": edits})
+}
+
+// resolves checks what an application gets, from alternating names and values. The value "-" means that it is not set.
+func (w *world) resolves(environment string, pairs ...string) {
+	w.t.Helper()
+	var got environments.Resolved
+	w.read(environments.Path+environment, &got)
+	for i := 0; i < len(pairs); i += 2 {
+		if value, set := got.Variables[pairs[i]]; set == (pairs[i+1] == "-") || set && value.Text != pairs[i+1] {
+			w.t.Fatalf("%s in %s is %q (set: %t), want %q", pairs[i], environment, value.Text, set, pairs[i+1])
+		}
+	}
+}
+
+// openCell clicks the cell ENVIRONMENT/NAME, or the name of the row /NAME.
+func openCell(tab *testbrowser.Tab, key string) {
+	tab.Loads(func() {
+		tab.Eval(nil, `(key) => [...document.querySelectorAll("[name=open]")].find((button) => button.value === key).click()`, key)
+	})
+}
+
+func fieldValue(tab *testbrowser.Tab, name string) (value string) {
+	tab.Eval(&value, `(name) => document.getElementsByName(name)[0].value`, name)
+	return value
+}
+
+// A developer lands on the project, and adds, imports, changes and removes variables.
+func TestVariables(t *testing.T) {
+	w := newWorld(t)
+	w.project("cart")
+	dev := w.member("cara", "cart/developer")
+	dev.Sees("No variable yet", "conclave login "+w.origin, "conclave init cart/development")
+	checkPlain(t, dev, "variables-empty")
+
+	file := filepath.Join(t.TempDir(), ".env")
+	w.must(os.WriteFile(file, []byte("\ufeffAPI_KEY=canary-1\r\nLOG_LEVEL=debug\r\nTEMPLATE='{{conclave:cart/shared/db#password}}'\r\n"), 0o600))
+	dev.Attach(file)
+	dev.Sees(".env is added")
+	dev.Fill("Paste a .env", "BROKEN=\"no end")
+	dev.Click("Review the import")
+	dev.Sees("The fields cannot be read", ".env is added")
+	dev.Fill("Paste a .env", "PORT=8080")
+	dev.Click("Review the import")
+	dev.Sees("API_KEY in development added", "PORT in development added")
+	dev.Click("Save")
+	dev.Sees("Saved 4 changes in development.")
+	w.resolves("cart/development", "API_KEY", "canary-1", "PORT", "8080", "TEMPLATE", "{{conclave:cart/shared/db#password}}")
+
+	// A variable for three environments takes two clicks.
+	dev.Fill("Name", "REGION")
+	dev.Fill("Value", "eu")
+	dev.Tap("production")
+	dev.Click("Add")
+	dev.Sees("Saved 3 changes", "REGION cara", "same same same", "missing missing")
+	w.resolves("cart/production", "REGION", "eu")
+	dev.Lacks("canary")
+
+	// One character takes two clicks.
+	openCell(dev, "development/API_KEY")
+	dev.Type("2")
+	dev.Click("Save")
+	w.resolves("cart/development", "API_KEY", "canary-12")
+
+	// The form for new variables does not replace a value without a review.
+	dev.Fill("Name", "PORT")
+	dev.Fill("Value", "9090")
+	dev.Click("Add")
+	dev.Sees("PORT in development changed", "PORT in staging added")
+	dev.Click("Back to editing")
+	dev.Click("Separate values")
+	dev.Fill("PORT in production", "80")
+	dev.Fill("Comment on production/PORT", "Behind the load balancer")
+	openCell(dev, "development/LOG_LEVEL")
+	dev.Tap("Remove development/LOG_LEVEL")
+	openCell(dev, "development/TEMPLATE")
+	dev.Check("variables-editing")
+	dev.Click("Save")
+	dev.Sees("LOG_LEVEL in development removed", "− 8080", "+ 9090", "Comment: Behind the load balancer")
+	dev.Lacks("TEMPLATE</bdi>")
+	dev.Check("variables-review")
+
+	w.set("cart/staging", "PORT", "7070")
+	dev.Click("Save")
+	dev.Sees("Someone else has changed staging", "− 7070")
+	w.resolves("cart/development", "PORT", "8080", "LOG_LEVEL", "debug")
+	dev.Click("Save")
+	dev.Sees("Saved 4 changes", "Behind the load balancer", "A A B")
+	w.resolves("cart/development", "PORT", "9090", "LOG_LEVEL", "-", "TEMPLATE", "{{conclave:cart/shared/db#password}}")
+	w.resolves("cart/production", "PORT", "80")
+
+	// A change between opening a cell and saving it is noticed too.
+	openCell(dev, "staging/PORT")
+	dev.Fill("PORT in staging", "6060")
+	w.set("cart/staging", "PORT", "5050")
+	dev.Click("Save")
+	dev.Sees("Someone else has changed staging", "− 5050", "+ 6060")
+	dev.Click("Back to editing")
+	if typed := fieldValue(dev, "value.staging/PORT"); typed != "6060" {
+		t.Errorf("the editor has %q", typed)
+	}
+	dev.Click("Discard")
+
+	dev.Fill("Filter by name", "api")
+	if text := dev.Text(); !strings.Contains(text, "API_KEY") || strings.Contains(text, "REGION") {
+		t.Errorf("the filter leaves:\n%s", text)
+	}
+	dev.Click("Reveal development")
+	dev.Sees("canary-12")
+	if strings.Contains(dev.Text(), "REGION") {
+		t.Error("the filter is lost")
+	}
+	openCell(dev, "development/API_KEY")
+	dev.Tap("Copy development/API_KEY")
+	if dev.Sees("Copied."); dev.Clipboard() != "canary-12" {
+		t.Errorf("the clipboard has %q", dev.Clipboard())
+	}
+	dev.Click("History")
+	dev.Back()
+	dev.Lacks("canary")
+
+	// No page offers what the role does not allow.
+	for _, entry := range sidebar(dev) {
+		dev.Go(entry.Link)
+		dev.Lacks("Permission denied", "Internal error", "Add a secret", "New secret")
+	}
+	dev.Go(w.origin + "/ui/grid/secret/cart/")
+	dev.Click("Settings")
+	dev.Lacks("Protection", "Delete the project")
+	dev.Click("Use it")
+	dev.Click("production")
+	dev.Sees("conclave run cart/production -- docker run --env PORT --env REGION IMAGE", "--source environment:cart/production")
+	dev.Check("variables-use")
+}
+
+// Browsers send every line ending as CRLF, and drop a textarea's first one. Neither changes a value, with or without the script.
+func TestVariablesKeepTheirLineEndings(t *testing.T) {
+	w := newWorld(t)
+	w.project("lines")
+	values := []string{"UNIX", "\none\ntwo\n", "WINDOWS", "one\r\ntwo\r\n", "MIXED", "one\r\ntwo\nthree\r", "MARKUP", "</textarea>&amp; "}
+	w.set("lines/development", values...)
+	dev := w.member("lina", "lines/developer")
+	dev.Call("Emulation.setScriptExecutionDisabled", object{"value": true}, nil)
+	dev.Go(w.origin + "/ui/")
+	for i := 0; i < len(values); i += 2 {
+		openCell(dev, "development/"+values[i])
+	}
+	dev.Click("Save")
+	if text := dev.Text(); !strings.Contains(text, "There is nothing to save") || !strings.Contains(text, "cannot be edited as text") {
+		t.Fatal(text)
+	}
+	for _, name := range []string{"UNIX", "WINDOWS", "MARKUP"} {
+		dev.Fill(name+" in development", fieldValue(dev, "value.development/"+name)+"x\n")
+	}
+	dev.Click("Save")
+	dev.Click("Save")
+	w.resolves("lines/development", "UNIX", "\none\ntwo\nx\n", "WINDOWS", "one\r\ntwo\r\nx\r\n", "MIXED", values[5], "MARKUP", values[7]+"x\n")
+}
+
+// The pages say where a value comes from, and what uses it.
+func TestReferencesAndOverrides(t *testing.T) {
+	w := newWorld(t)
+	w.project("books")
+	w.put("books/shared/db", "DB_PASSWORD", "canary-db")
+	w.put("books/shared/old", "OLD", "x")
+	w.set("books/production", "LOG_LEVEL", "warn")
+	w.set("books/staging", "LOG_LEVEL", "info", "LEGACY", "{{conclave:books/shared/old#OLD}}")
+	w.write("sys/control-group/offers/roles/books/production/viewer", object{"approvers": w.group("books-leads")})
+	dev := w.member("bea", "books/development/developer", "books/staging/developer", "books/shared/developer")
+	dev.Sees("no access")
+
+	dev.Fill("Name", "DATABASE_URL")
+	dev.Fill("Value", "pg://app:{{conclave:books/shared/none#password}}@db")
+	dev.Click("Add")
+	dev.Sees("Nothing was changed")
+	dev.Fill("Value", "pg://app:{{conclave:books/shared/db#DB_PASSWORD}}@db")
+	dev.Click("Add")
+	w.resolves("books/staging", "DATABASE_URL", "pg://app:canary-db@db")
+
+	dev.Go(w.origin + "/ui/secrets/secret/books/shared/old")
+	dev.Sees("OLD is used by LEGACY in books/staging")
+	dev.Check("secret-used")
+	dev.Click("Edit")
+	dev.Sees("OLD is used by LEGACY")
+	dev.Back()
+	dev.Click("Versions")
+	dev.Click("Delete")
+	dev.Sees("These variables refer to it", "LEGACY in books/staging")
+	dev.Click("Delete it anyway")
+	dev.Click("shared")
+	dev.Sees("db token/root", "old deleted")
+	dev.Check("folder-details")
+
+	dev.Go(w.origin + "/ui/project/books/settings")
+	dev.Tap("Inheritance of development")
+	dev.Fill("Parent of development", "books/shared")
+	dev.Check("project-settings-developer")
+	dev.Click("Review the change of development")
+	dev.Sees("Parent environment in development", "+ books/shared")
+	dev.Click("Save")
+	w.resolves("books/development", "DB_PASSWORD", "canary-db")
+
+	dev.Click("Variables")
+	openCell(dev, "development/LOG_LEVEL")
+	dev.Tap("Personal override of development/LOG_LEVEL")
+	dev.Fill("Your value of development/LOG_LEVEL", "trace")
+	dev.Click("Save")
+	dev.Sees("inherits books/shared", "inherited", "reference", "overridden", "broken reference")
+	dev.Lacks("canary", "trace")
+	w.resolves("books/development", "LOG_LEVEL", "-")
+	checkPlain(t, dev, "variables")
+	dev.Click("Reveal all")
+	dev.Sees("pg://app:canary-db@db", "trace")
+	dev.Check("variables-revealed")
+	dev.Click("Hide all")
+
+	openCell(dev, "development/DATABASE_URL")
+	dev.Sees("Resolves to pg://app:canary-db@db", "books/shared/db#DB_PASSWORD")
+	openCell(dev, "development/DB_PASSWORD")
+	dev.Sees("Inherited from books/shared")
+	openCell(dev, "development/LOG_LEVEL")
+	dev.Tap("Remove your override")
+	openCell(dev, "shared/DB_PASSWORD")
+	dev.Type("2")
+	dev.Check("variables-origin")
+	dev.Click("Save")
+	dev.Sees("Used by DATABASE_URL in books/development, DATABASE_URL in books/staging", "only for you removed")
+	dev.Click("Save")
+	dev.Sees("Saved 2 changes")
+	dev.Lacks("overridden")
+	w.resolves("books/development", "DATABASE_URL", "pg://app:canary-db2@db", "DB_PASSWORD", "canary-db2")
+
+	dev.Click("Request access to production")
+	dev.Sees("Request temporary access")
+
+	viewer := w.member("vic", "books/viewer")
+	viewer.Lacks("NEW_VARIABLE")
+	openCell(viewer, "production/LOG_LEVEL")
+	viewer.Sees("warn", "read-only")
+	viewer.Check("variables-viewer")
+}
+
+// group creates a group of users who have signed in, and returns its name.
+func (w *world) group(name string, users ...string) string {
+	w.t.Helper()
+	ids := []string{}
+	for _, user := range users {
+		var entity struct{ ID string }
+		w.read("identity/entity/name/userpass/"+user, &entity)
+		ids = append(ids, entity.ID)
+	}
+	w.write("identity/group/name/"+name, object{"member_entity_ids": ids})
+	return name
+}
+
+// A change to a protected environment is requested, approved and applied, unless it is outdated by then.
+func TestChangeRequests(t *testing.T) {
+	w := newWorld(t)
+	w.project("bank")
+	w.set("bank/production", "LIMIT", "canary-1")
+	dev, approver := w.member("ben", "bank/developer"), w.member("abe", "bank/staging/viewer")
+	admin := w.admin()
+	admin.Go(w.origin + "/ui/project/bank/settings")
+	admin.Tap("Protection of production")
+	admin.Fill("Approvers of production", w.group("bank-leads", "abe"))
+	admin.Click("Protect production")
+	admin.Sees("need 1 approval from bank-leads")
+	admin.Check("project-settings")
+
+	request := func(value string) {
+		dev.Go(w.origin + "/ui/")
+		openCell(dev, "production/LIMIT")
+		dev.Fill("LIMIT in production", value)
+		dev.Click("Save")
+		dev.Sees("It becomes one change request")
+		dev.Fill("Why", "More traffic")
+	}
+	request("canary-2")
+	dev.Check("change-request-review")
+	dev.Click("Request the change")
+	dev.Sees("Your change request is submitted", "requests 1 change in bank: production waiting")
+	w.resolves("bank/production", "LIMIT", "canary-1")
+
+	approver.Click("Approvals")
+	approver.Sees("LIMIT in production changed", "More traffic")
+	approver.Click("Show values")
+	approver.Sees("You see only the values that you may read")
+	approver.Lacks("canary")
+	w.write("identity/role/bank/viewer", object{"users": "userpass/abe"})
+	approver.Click("Approvals")
+	approver.Lacks("canary")
+	approver.Click("Show values")
+	approver.Sees("− canary-1", "+ canary-2")
+	approver.Check("change-request")
+	approver.Click("Approve")
+
+	dev.Go(w.origin + "/ui/")
+	dev.Check("variables-request")
+	dev.Click("Apply the change")
+	dev.Sees("Saved 1 change in production.")
+	dev.Lacks("requests 1 change")
+	w.resolves("bank/production", "LIMIT", "canary-2")
+
+	request("canary-3")
+	dev.Click("Request the change")
+	approver.Click("Approvals")
+	approver.Click("Approve")
+	w.set("bank/production", "LIMIT", "canary-4")
+	dev.Go(w.origin + "/ui/")
+	dev.Sees("outdated", "can no longer be applied")
+	dev.Lacks("Apply the change")
+	dev.Click("Withdraw")
+
+	admin.Tap("Protection of production")
+	admin.Click("Remove the protection")
+	admin.Click("Remove the protection")
+	admin.Lacks("bank-leads")
+}
+
+// A rollback shows its diff first, and brings back a credential only on request.
+func TestRollback(t *testing.T) {
+	w := newWorld(t)
+	w.project("maps")
+	w.set("maps/development", "ZOOM", "3", "DB_PASSWORD", "canary-Xq7vL2mPz9RtK4wB")
+	w.set("maps/development", "ZOOM", "4", "DB_PASSWORD", "canary-Hn5cJ8sYd3FgA6uE", "TILES", "new")
+	dev := w.member("mia", "maps/developer")
+	dev.Click("History")
+	dev.Sees("changed ZOOM", "added TILES", "version 1")
+	dev.Lacks("canary")
+	dev.Check("history")
+	dev.Click("Roll back to here")
+	dev.Sees("TILES in development removed", "ZOOM in development changed", "Kept as they are DB_PASSWORD")
+	dev.Lacks("canary")
+	dev.Check("rollback")
+	dev.Tap("Roll back DB_PASSWORD too")
+	dev.Click("Save")
+	dev.Sees("Nothing is saved yet", "DB_PASSWORD in development changed")
+	w.set("maps/development", "ZOOM", "5")
+	dev.Click("Save")
+	dev.Sees("Someone else has changed development")
+	dev.Click("Save")
+	dev.Sees("Saved 3 changes in development")
+	w.resolves("maps/development", "ZOOM", "3", "TILES", "-", "DB_PASSWORD", "canary-Xq7vL2mPz9RtK4wB")
+
+	w.write("secret/destroy/maps/development/variables", object{"versions": []int{1}})
+	dev.Click("History")
+	dev.Sees("Versions that are gone", "version 1 destroyed")
+}
+
+// The page stays small with 500 variables in 5 environments. The log has its time.
+func TestManyVariables(t *testing.T) {
+	w := newWorld(t)
+	names := []string{"development", "test", "qa", "staging", "production"}
+	w.write("sys/projects/large", object{"environments": names})
+	for _, environment := range names {
+		var pairs []string
+		for i := range 500 {
+			pairs = append(pairs, fmt.Sprintf("SERVICE_SETTING_%03d", i), fmt.Sprint("value-", i, environment[:i%2]))
+		}
+		w.set("large/"+environment, pairs...)
+	}
+	dev := w.member("lars", "large/developer")
+	dev.Sees("SERVICE_SETTING_499")
+	var served, loaded []float64
+	var page struct{ Served, Loaded, Bytes float64 }
+	for range 9 {
+		dev.Go(w.origin + "/ui/project/large")
+		dev.Eval(&page, `() => { const [n] = performance.getEntriesByType("navigation");
+			return {Served: n.responseEnd - n.requestStart, Loaded: n.domContentLoadedEventEnd, Bytes: n.decodedBodySize} }`)
+		served, loaded = append(served, page.Served), append(loaded, page.Loaded)
+	}
+	slices.Sort(served)
+	slices.Sort(loaded)
+	t.Logf("medians: the response takes %.0f ms, and the page is ready after %.0f ms; it has %.0f bytes", served[4], loaded[4], page.Bytes)
+	if page.Bytes > 350<<10 {
+		t.Errorf("the page has %.0f bytes", page.Bytes)
+	}
+}
