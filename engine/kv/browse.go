@@ -176,11 +176,11 @@ func (s browser) describe(dir engine.Path, entry *browsed) error {
 	} else if err != nil {
 		return err
 	}
-	entry.State, entry.Version, entry.Created, entry.Author = stateOf(v), n, v.Created, authorOf(v)
+	entry.State, entry.Version, entry.Created, entry.Author = browseState(v), n, v.Created, authorOf(v)
 	return nil
 }
 
-func stateOf(v *engine.Version) string {
+func browseState(v *engine.Version) string {
 	switch {
 	case v.Destroyed:
 		return "destroyed"
@@ -322,7 +322,7 @@ func (s browser) outline(path engine.Path, number uint64) (about outlineResponse
 	if err != nil {
 		return about, err
 	}
-	about = outlineResponse{State: stateOf(v), Version: n, Created: v.Created, Author: authorOf(v)}
+	about = outlineResponse{State: browseState(v), Version: n, Created: v.Created, Author: authorOf(v)}
 	if !v.Destroyed && !v.Deleted {
 		data, err := open(v)
 		if err != nil {

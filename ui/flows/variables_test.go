@@ -206,7 +206,7 @@ func TestReferencesAndOverrides(t *testing.T) {
 	w.put("books/shared/old", "OLD", "x")
 	w.set("books/production", "LOG_LEVEL", "warn")
 	w.set("books/staging", "LOG_LEVEL", "info", "LEGACY", "{{conclave:books/shared/old#OLD}}")
-	w.write("sys/control-group/offers/roles/books/production/viewer", object{"approvers": w.group("books-leads")})
+	w.write("sys/control-group/offers/roles/books/production/viewer", object{"approvers": w.group("books-leads"), "approvals": 1})
 	dev := w.member("bea", "books/development/developer", "books/staging/developer", "books/shared/developer")
 	dev.Sees("no access")
 
@@ -281,16 +281,10 @@ func TestReferencesAndOverrides(t *testing.T) {
 	viewer.Check("variables-viewer")
 }
 
-// group creates a group of users who have signed in, and returns its name.
+// group creates a group of users, and returns its name.
 func (w *world) group(name string, users ...string) string {
 	w.t.Helper()
-	ids := []string{}
-	for _, user := range users {
-		var entity struct{ ID string }
-		w.read("identity/entity/name/userpass/"+user, &entity)
-		ids = append(ids, entity.ID)
-	}
-	w.write("identity/group/name/"+name, object{"member_entity_ids": ids})
+	w.write("identity/group/name/"+name, object{"add_entities": append([]string{}, users...)})
 	return name
 }
 
@@ -303,7 +297,7 @@ func TestChangeRequests(t *testing.T) {
 	admin := w.admin()
 	admin.Go(w.origin + "/ui/project/bank/settings")
 	admin.Tap("Protection of production")
-	admin.Fill("Approvers of production", w.group("bank-leads", "abe"))
+	admin.Fill("Approvers of production", w.group("bank-leads", "userpass/abe"))
 	admin.Click("Protect production")
 	admin.Sees("need 1 approval from bank-leads")
 	admin.Check("project-settings")

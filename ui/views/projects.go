@@ -24,7 +24,7 @@ var projectsView = &ui.View{
 	Pages: []ui.Page{
 		{Path: projectsPage + "{$}", Get: listProjects},
 		{Path: projectsPage + "new", Get: showNewProject, Post: explainingTeam(createProject)},
-		{Path: projectPage + "{name}/members", Get: showMembers, Post: explainingTeam(changeMembers)},
+		{Path: projectPage + "{name}/members", Get: showMembers, Post: explainingTeam(changeProjectMembers)},
 	},
 	Templates: projectTemplates + roleTemplates,
 }
@@ -124,7 +124,7 @@ func memberChoices(v *ui.Visit, allowed bool) (*users.Directory, error) {
 	return &d, nil
 }
 
-func changeMembers(v *ui.Visit) error {
+func changeProjectMembers(v *ui.Visit) error {
 	name, err := projectOf(v)
 	if err != nil {
 		return err
