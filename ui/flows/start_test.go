@@ -88,7 +88,7 @@ func TestFirstRunAndSample(t *testing.T) {
 	}
 	bob := as("bob")
 	bob.Click("shop")
-	bob.Sees("requests 1 change in shop: production", "inherited", "reference", "missing")
+	bob.Sees("requests 1 change in shop/production", "inherited", "reference", "missing")
 	bob.Lacks(`class="problem"`)
 	bob.Check("sample-project") // docs/project.png
 	requestAccess(w, as("gus"), func(link string) *testbrowser.Tab { return openAs("bob", link) })

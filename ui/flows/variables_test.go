@@ -93,7 +93,7 @@ func TestVariables(t *testing.T) {
 	dev.Fill("Value", "eu")
 	dev.Tap("production")
 	dev.Click("Add")
-	dev.Sees("Saved 3 changes", "REGION cara", "same same same", "missing missing")
+	dev.Sees("Saved 3 changes", "REGION userpass/cara, just now", "same same same", "missing missing")
 	w.resolves("cart/production", "REGION", "eu")
 	dev.Lacks("canary")
 
@@ -213,9 +213,11 @@ func TestReferencesAndOverrides(t *testing.T) {
 	dev.Fill("Name", "DATABASE_URL")
 	dev.Fill("Value", "pg://app:{{conclave:books/shared/none#password}}@db")
 	dev.Click("Add")
-	dev.Sees("Nothing was changed")
+	dev.Sees("Nothing was changed", "books/shared/none does not exist")
 	dev.Fill("Value", "pg://app:{{conclave:books/shared/db#DB_PASSWORD}}@db")
 	dev.Click("Add")
+	dev.Sees("DATABASE_URL in staging added")
+	dev.Click("Save")
 	w.resolves("books/staging", "DATABASE_URL", "pg://app:canary-db@db")
 
 	dev.Go(w.origin + "/ui/secrets/secret/books/shared/old")
@@ -313,7 +315,7 @@ func TestChangeRequests(t *testing.T) {
 	request("canary-2")
 	dev.Check("change-request-review")
 	dev.Click("Request the change")
-	dev.Sees("Your change request is submitted", "requests 1 change in bank: production waiting")
+	dev.Sees("Your change request is submitted", "requests 1 change in bank/production waiting")
 	w.resolves("bank/production", "LIMIT", "canary-1")
 
 	approver.Click("Approvals")
@@ -395,7 +397,8 @@ func TestManyVariables(t *testing.T) {
 		w.set("large/"+environment, pairs...)
 	}
 	dev := w.member("lars", "large/developer")
-	dev.Sees("SERVICE_SETTING_499")
+	dev.Fill("Filter by name", "499")
+	dev.Sees("All variables (500)", "SERVICE_SETTING_499")
 	var served, loaded []float64
 	var page struct{ Served, Loaded, Bytes float64 }
 	for range 9 {

@@ -48,9 +48,6 @@ type shownApproval struct {
 // Diff returns the differences of a change request.
 func (a shownApproval) Diff() []variableChange { return diffOf(a.Change.Differences) }
 
-// Environments returns those that a change request changes.
-func (a shownApproval) Environments() string { return changedEnvironments(a.Change.Differences) }
-
 // Withheld reports whether the user has asked for values, and has not got all of them.
 func (a shownApproval) Withheld() bool {
 	return a.Values && slices.ContainsFunc(a.Change.Differences, func(d environments.Difference) bool {
@@ -80,13 +77,13 @@ func changeRequestsOf(v *ui.Visit, project string) (pending []shownApproval, _ e
 	}
 	for _, r := range requests.All {
 		one := shownApproval{Request: r, Back: project}
-		if r.Refusal != nil && !r.Own {
+		if !strings.HasPrefix(r.Path, project+"/") || r.Refusal != nil && !r.Own {
 			continue
 		}
 		if err := one.readChange(v); err != nil {
 			return nil, err
 		}
-		if one.Change != nil && one.Change.Project == project {
+		if one.Change != nil {
 			pending = append(pending, one)
 		}
 	}
@@ -175,7 +172,7 @@ func postApprovals(v *ui.Visit) error {
 // The comment is a textarea, because Enter in an input would trigger the first button, which approves.
 const approvalsTemplates = `
 {{define "approval-summary"}}<b>{{text .Who}}</b> requests
-  {{if .Change}}{{count (len .Change.Differences) "change"}} in <b>{{.Change.Project}}: {{.Environments}}</b>
+  {{if .Change}}{{count (len .Change.Differences) "change"}} in <b>{{text .Path}}</b>
   {{- else if .Role}}the role <b>{{.Role}}</b>{{else if .Policy}}<code>policy {{text .Policy}}</code>{{else}}<code>{{text .What}}</code>{{end}}
   <span class="tag {{if .Approved}}good{{else if .Refusal}}bad{{else}}warn{{end}}">
     {{- if eq .State "given"}}granted{{else if .Refusal}}denied{{else}}{{.State}}{{end -}}

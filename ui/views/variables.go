@@ -250,6 +250,9 @@ func (r *variableRow) mark(columns []*variableColumn) {
 		if read := c.values[r.Name]; c.Revealed && read != nil {
 			cell.Value = beginning(cmp.Or(read.Override, read.Value))
 		}
+		if cell.Value != "" {
+			cell.Class += " revealed"
+		}
 	}
 	r.Kinds = strings.Join(slices.Sorted(maps.Keys(kinds)), " ")
 }
@@ -316,15 +319,13 @@ func (p *variablesPage) Kinds() (options []pair) {
 }
 
 const variablesTemplates = `
-{{define "variable-targets"}}{{range .}}{{if .Writable}}<label><input type="checkbox" name="add-to" value="{{.Name}}"
-  {{- if .Adds}} checked{{end}}>{{.Name}}</label>{{end}}{{end}}{{end}}
-
 {{define "variables-add"}}{{$d := .Data}}<div class="card variables-add">
   <div class="field">
     <label>Name <input class="mono" name="add-name" value="{{.Typed "add-name" ""}}" maxlength="256" placeholder="NEW_VARIABLE" autocapitalize="none"></label>
     <label>Value <textarea name="add-value" rows="1">
 {{.Typed "add-value" ""}}</textarea></label>
-    <fieldset class="row"><legend class="unseen">Add it to</legend>{{template "variable-targets" $d.Columns}}</fieldset>
+    <div class="row" role="group" aria-label="Add it to">{{range $d.Columns}}{{if .Writable}}<label><input type="checkbox" name="add-to" value="{{.Name}}"
+      {{- if .Adds}} checked{{end}}>{{.Name}}</label>{{end}}{{end}}</div>
     <div class="row"><button class="primary" name="do" value="save">Add</button>
       <button name="do" value="separate" title="Enter another value for each environment">Separate values</button></div>
   </div>
@@ -353,15 +354,15 @@ const variablesTemplates = `
 {{template "project-top" $d}}
 {{range $d.Requests}}<details class="card change-request"{{if .Approved}} open{{end}}><summary>{{template "approval-summary" .}}</summary>
   {{template "approval" $.With .}}</details>{{end}}
-{{range $c := $d.Columns}}{{range .Problems}}<p class="note bad"><strong>{{$c.Name}}:</strong> {{lines .Message}}
-  {{with $d.SecretLink .Path}}<a href="{{.}}">Request access</a>{{end}}</p>{{end}}{{end}}
+{{range $c := $d.Columns}}{{if not .Closed}}{{range .Problems}}<p class="note bad"><strong>{{$c.Name}}:</strong> {{lines .Message}}
+  {{with $d.SecretLink .Path}}<a href="{{.}}">Request access</a>{{end}}</p>{{end}}{{end}}{{end}}
 <form id="filter"></form>
 <form method="post" autocomplete="off" spellcheck="false">{{.Hidden}}
 {{if $d.Writable}}{{template "variables-add" .}}{{else}}<button class="unseen" name="do" value="review" tabindex="-1" aria-hidden="true"></button>{{end}}
 {{if $d.Rows}}<div class="variables-tools">
   <div class="row"{{if $d.Editing}} data-script hidden{{end}}>
     <input form="filter" type="search" name="filter" value="{{$d.Filter}}" aria-label="Filter by name" placeholder="Filter by name" autocapitalize="none">
-    <select form="filter" name="only" aria-label="Rows to show"><option value="">All {{count (len $d.Rows) "variable"}}</option>
+    <select form="filter" name="only" aria-label="Rows to show"><option value="">All variables ({{len $d.Rows}})</option>
       {{- range $d.Kinds}}<option value="{{.Name}}"{{if eq .Name $d.Only}} selected{{end}}>{{.Value}}</option>{{end}}</select>
     <noscript><button form="filter">Filter</button></noscript></div>
   {{if $d.Revealed}}<button name="conceal" value="*">Hide all</button>{{else}}<button name="reveal" value="*">Reveal all</button>{{end}}

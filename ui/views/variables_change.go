@@ -1,6 +1,7 @@
 package views
 
 import (
+	"errors"
 	"maps"
 	"net/url"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -72,6 +74,10 @@ func (p *proposal) handle(v *ui.Visit) error {
 
 func (p *proposal) preview(v *ui.Visit, values bool) (err error) {
 	p.RollbackResult, err = p.send(environments.Options{DryRun: true, Values: values}, nil)
+	if e, ok := errors.AsType[*core.Error](err); ok && (ui.NotFound(e) || e.Reason == conclavev1.Reason_REASON_INVALID) {
+		// The message begins with a name, and what is not found is a reference's target.
+		return ui.Invalid("The change is not valid: %s.", strings.TrimSuffix(e.Message+"; "+e.Hint, "; "))
+	}
 	p.Overtaken = nil
 	for _, name := range slices.Sorted(maps.Keys(p.Revisions)) {
 		if seen := v.Form.Get(revisionField + name); seen != "" && seen != p.Revisions[name] {
@@ -104,17 +110,13 @@ func outcome(r environments.Result) string {
 	case !r.Applied:
 		return "Nothing was changed, because there is no difference."
 	}
-	return "Saved " + show.Count(len(r.Differences), "change") + " in " + changedEnvironments(r.Differences) + "."
-}
-
-func changedEnvironments(differences []environments.Difference) string {
 	var names []string
-	for _, d := range differences {
+	for _, d := range r.Differences {
 		if !slices.Contains(names, d.Environment) {
 			names = append(names, d.Environment)
 		}
 	}
-	return strings.Join(names, ", ")
+	return "Saved " + show.Count(len(r.Differences), "change") + " in " + strings.Join(names, ", ") + "."
 }
 
 // A variableChange is a difference with its values formatted.
