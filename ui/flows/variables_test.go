@@ -277,7 +277,7 @@ func TestReferencesAndOverrides(t *testing.T) {
 	dev.Sees("Request temporary access")
 
 	viewer := w.member("vic", "books/viewer")
-	viewer.Lacks("NEW_VARIABLE")
+	viewer.Lacks("add-name")
 	openCell(viewer, "production/LOG_LEVEL")
 	viewer.Sees("warn", "read-only")
 	viewer.Check("variables-viewer")

@@ -321,7 +321,7 @@ func (p *variablesPage) Kinds() (options []pair) {
 const variablesTemplates = `
 {{define "variables-add"}}{{$d := .Data}}<div class="card variables-add">
   <div class="field">
-    <label>Name <input class="mono" name="add-name" value="{{.Typed "add-name" ""}}" maxlength="256" placeholder="NEW_VARIABLE" autocapitalize="none"></label>
+    <label>Name <input class="mono" name="add-name" value="{{.Typed "add-name" ""}}" maxlength="256" autocapitalize="none"></label>
     <label>Value <textarea name="add-value" rows="1">
 {{.Typed "add-value" ""}}</textarea></label>
     <div class="row" role="group" aria-label="Add it to">{{range $d.Columns}}{{if .Writable}}<label><input type="checkbox" name="add-to" value="{{.Name}}"
@@ -338,10 +338,10 @@ const variablesTemplates = `
   </details>
 </div>{{end}}
 
-{{define "variables-heading"}}{{$c := .Column}}<th scope="col"><strong>{{$c.Name}}</strong>
+{{define "variables-heading"}}{{$c := .Column}}<th scope="col"><span><strong>{{$c.Name}}</strong>
   {{- if $c.Protection}} <span class="tag">protected</span>{{end}}
   {{- if not (or $c.Closed $c.Writable)}} <span class="tag">read-only</span>{{end}}
-  {{- with $c.Inherits}}<small>inherits {{.}}</small>{{end}}
+  {{- with $c.Inherits}}<small>inherits {{.}}</small>{{end}}</span>
   <div>{{if $c.Request}}<a href="{{$c.Request}}">Request access<span class="unseen"> to {{$c.Name}}</span></a>
   {{- else if $c.Closed}}<a href="/ui/project/{{.Project}}/members">Ask a maintainer<span class="unseen"> for {{$c.Name}}</span></a>
   {{- else}}{{if $c.Revealed}}<input type="hidden" name="revealed" value="{{$c.Name}}">

@@ -294,7 +294,8 @@ func copyVariable(v *ui.Visit) error {
 
 const editorTemplates = `
 {{define "cell-origin"}}<dl>
-  {{- if .Secret}}<dt>Stored in</dt><dd><a href="{{link "/ui/secrets/" .Secret}}">{{text .Secret}}</a> <span class="quiet">as {{text .Field}}</span></dd>{{end}}
+  {{- if .Secret}}<dt>Stored in</dt><dd><a href="{{link "/ui/secrets/" .Secret}}">{{text .Secret}}</a>
+    {{- if ne .Field .Name}} <span class="quiet">as {{text .Field}}</span>{{end}}</dd>{{end}}
   {{- with .Inherited}}<dt>Inherited from</dt><dd>{{.}}{{if $.Column.Writable}}. A change here applies only to {{$.Column.Name}}.{{end}}</dd>{{end}}
   {{- if .Shadows}}<dt>Replaces</dt><dd>the value from {{.Column.Inherits}}</dd>{{end}}
   {{- with .Refers}}<dt>Refers to</dt><dd>{{range .}}<div><code>{{text .}}</code></div>{{end}}</dd>{{end}}
