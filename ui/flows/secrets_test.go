@@ -20,6 +20,7 @@ func TestFindAndCopy(t *testing.T) {
 	w.put("shop/production/mail", "smtp_password", "canary-2")
 	w.put("shop/staging/db", "user", "shop", "password", "canary-3")
 	tab := w.admin()
+	tab.Click("Secrets")
 	tab.Tap("Expand shop/")
 	tab.Sees("production/ staging/")
 	tab.Tap("Expand production/")

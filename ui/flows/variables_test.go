@@ -3,15 +3,19 @@
 package flows
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/testkit/testbrowser"
+	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
 )
 
 // project creates a project with the environments development, staging, production and shared.
@@ -168,10 +172,56 @@ func TestVariables(t *testing.T) {
 	dev.Go(w.origin + "/ui/grid/secret/cart/")
 	dev.Click("Settings")
 	dev.Lacks("Protection", "Delete the project")
-	dev.Click("Use it")
-	dev.Click("production")
-	dev.Sees("conclave run cart/production -- docker run --env PORT --env REGION IMAGE", "--source environment:cart/production")
+}
+
+// The commands under "Use it" work as they are printed, once their placeholders are replaced.
+func TestUseItCommands(t *testing.T) {
+	w := ownWorld(t, 1)
+	w.project("news")
+	w.set("news/staging", "PORT", "80", "REGION", "eu")
+	dev := w.member("nia", "news/developer")
+	dev.Click("Use it: staging")
 	dev.Check("variables-use")
+	printed := func(id string) (text string) {
+		dev.Eval(&text, `(id) => document.getElementById(id).textContent`, id)
+		return text
+	}
+
+	service := testprovider.New(t, time.Now)
+	var connection object
+	w.must(json.Unmarshal([]byte(service.Connection("github")), &connection))
+	w.write("sys/connections/news", connection)
+	w.write("sys/auth/approle", object{"type": "approle"})
+	w.write("auth/approle/role/news", object{"role_id": "news", "token_policies": "roles/news/staging/viewer"})
+	w.write("auth/approle/role/news/custom-secret-id", object{"secret_id": "canary-of-the-machine"})
+	dir := t.TempDir()
+	w.must(os.WriteFile(filepath.Join(dir, "secret-id"), []byte("canary-of-the-machine"), 0o600))
+	w.must(os.WriteFile(filepath.Join(dir, "docker"), []byte("#!/bin/sh\necho \"$* with $PORT\"\n"), 0o700))
+	placeholders := strings.NewReplacer("COMMAND", "printenv REGION", "ROLE_ID", "news", "FILE", "secret-id", "CONNECTION", "news", "NAMESPACE", "acme/shop")
+	run := func(s shell, lines, want string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), "sh", "-ec", placeholders.Replace(lines))
+		cmd.Dir, cmd.Env = dir, append(s.env, "PATH="+dir+":"+filepath.Dir(binary)+":"+os.Getenv("PATH"))
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
+			t.Fatalf("%s: %v, want %q in:\n%s", lines, err, want, out)
+		}
+	}
+
+	laptop := w.newShell()
+	login, rest, _ := strings.Cut(printed("use-run"), "\n")
+	code, ends := laptop.login(login)
+	dev.Go(w.origin + "/ui/device")
+	dev.Fill("Code", code)
+	dev.Click("Continue")
+	dev.Click("Approve")
+	ends(true, "conclave init")
+	dev.Go(w.origin + "/ui/project/news/use?environment=staging")
+	run(laptop, rest, "eu\n")
+	run(laptop, printed("use-export"), "PORT=80\nREGION=eu\n")
+	run(laptop, printed("use-docker"), "run --env PORT --env REGION IMAGE with 80")
+	cluster := []string{"CONCLAVE_ADDR=" + strings.Join(w.cluster.Addresses(), ","), "CONCLAVE_CACERT=" + w.cluster.CAFile()}
+	run(w.newShell(cluster...), printed("use-ci"), "eu\n")
+	run(w.newShell(append(cluster, "CONCLAVE_TOKEN="+w.cluster.RootToken.Reveal())...), printed("use-sync")+" --yes", "environment:news/staging")
 }
 
 // Browsers send every line ending as CRLF, and drop a textarea's first one. Neither changes a value, with or without the script.
@@ -293,15 +343,15 @@ func (w *world) group(name string, users ...string) string {
 // A change to a protected environment is requested, approved and applied, unless it is outdated by then.
 func TestChangeRequests(t *testing.T) {
 	w := newWorld(t)
-	w.project("bank")
-	w.set("bank/production", "LIMIT", "canary-1")
-	dev, approver := w.member("ben", "bank/developer"), w.member("abe", "bank/staging/viewer")
+	w.project("loans")
+	w.set("loans/production", "LIMIT", "canary-1")
+	dev, approver := w.member("ben", "loans/developer"), w.member("abe", "loans/staging/viewer")
 	admin := w.admin()
-	admin.Go(w.origin + "/ui/project/bank/settings")
+	admin.Go(w.origin + "/ui/project/loans/settings")
 	admin.Tap("Protection of production")
-	admin.Fill("Approvers of production", w.group("bank-leads", "userpass/abe"))
+	admin.Fill("Approvers of production", w.group("loans-leads", "userpass/abe"))
 	admin.Click("Protect production")
-	admin.Sees("need 1 approval from bank-leads")
+	admin.Sees("need 1 approval from loans-leads")
 	admin.Check("project-settings")
 
 	request := func(value string) {
@@ -315,15 +365,15 @@ func TestChangeRequests(t *testing.T) {
 	request("canary-2")
 	dev.Check("change-request-review")
 	dev.Click("Request the change")
-	dev.Sees("Your change request is submitted", "requests 1 change in bank/production waiting")
-	w.resolves("bank/production", "LIMIT", "canary-1")
+	dev.Sees("Your change request is submitted", "requests 1 change in loans/production waiting")
+	w.resolves("loans/production", "LIMIT", "canary-1")
 
 	approver.Click("Approvals")
 	approver.Sees("LIMIT in production changed", "More traffic")
 	approver.Click("Show values")
 	approver.Sees("You see only the values that you may read")
 	approver.Lacks("canary")
-	w.write("identity/role/bank/viewer", object{"users": "userpass/abe"})
+	w.write("identity/role/loans/viewer", object{"users": "userpass/abe"})
 	approver.Click("Approvals")
 	approver.Lacks("canary")
 	approver.Click("Show values")
@@ -336,13 +386,13 @@ func TestChangeRequests(t *testing.T) {
 	dev.Click("Apply the change")
 	dev.Sees("Saved 1 change in production.")
 	dev.Lacks("requests 1 change")
-	w.resolves("bank/production", "LIMIT", "canary-2")
+	w.resolves("loans/production", "LIMIT", "canary-2")
 
 	request("canary-3")
 	dev.Click("Request the change")
 	approver.Click("Approvals")
 	approver.Click("Approve")
-	w.set("bank/production", "LIMIT", "canary-4")
+	w.set("loans/production", "LIMIT", "canary-4")
 	dev.Go(w.origin + "/ui/")
 	dev.Sees("outdated", "can no longer be applied")
 	dev.Lacks("Apply the change")
@@ -351,7 +401,7 @@ func TestChangeRequests(t *testing.T) {
 	admin.Tap("Protection of production")
 	admin.Click("Remove the protection")
 	admin.Click("Remove the protection")
-	admin.Lacks("bank-leads")
+	admin.Lacks("loans-leads")
 }
 
 // A rollback shows its diff first, and brings back a credential only on request.

@@ -5,7 +5,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
-	"github.com/conclave-secrets/conclave/internal/command/guides"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -28,10 +27,10 @@ func usageOf(v *ui.Visit, project string, e environments.Environment) *usage {
 		Terminal: []usageCommands{
 			{"use-run", "In your application's folder, with your own command in place of COMMAND:",
 				login + "\nconclave init " + name + "\nconclave run -- COMMAND"},
-			{"use-export", "For a tool that needs a .env file, this prints one:", "conclave env export --env " + name + " --format dotenv"},
+			{"use-export", "For a tool that needs a .env file, this prints one:", "conclave env export --env " + name},
 		},
 		Docker: []usageCommands{{"use-docker", "After the login, Docker takes the values from its own environment, so they are in no file and no argument:",
-			"conclave run " + name + " -- docker run " + passed.String() + "IMAGE"}},
+			"conclave run --env " + name + " -- docker run " + passed.String() + "IMAGE"}},
 		Kubernetes: []usageCommands{
 			{"use-sync", "A sync keeps a Kubernetes Secret current. An administrator creates it, with a connection to the cluster:",
 				"conclave sync write " + secret + " --source environment:" + name + " --connection CONNECTION --target NAMESPACE --rename " + secret},
@@ -39,7 +38,7 @@ func usageOf(v *ui.Visit, project string, e environments.Environment) *usage {
 		},
 		CI: []usageCommands{{"use-ci", "A job logs in as a machine that has the role viewer in " + name + ". FILE has its secret ID, and " +
 			"CONCLAVE_ADDR and CONCLAVE_CACERT name the cluster:",
-			"conclave run --login 'approle role_id=ROLE_ID secret_id=@FILE' " + name + " -- COMMAND"}},
+			"conclave run --login 'approle role_id=ROLE_ID secret_id=@FILE' --env " + name + " -- COMMAND"}},
 	}
 }
 
@@ -48,7 +47,7 @@ func showUsage(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	data := map[string]any{"Choice": c, "MachineGuide": guides.Named("machine") != nil}
+	data := map[string]any{"Choice": c}
 	if c.Chosen != nil {
 		data["Use"] = usageOf(v, c.Name, *c.Chosen)
 	}
@@ -68,7 +67,8 @@ const usageTemplates = `
 <section class="card usage"><h2>Kubernetes</h2>{{range .Kubernetes}}{{template "usage-commands" .}}{{end}}
   {{if $admin}}<p><a href="/ui/setup/connection">Connect a Kubernetes cluster</a></p>{{end}}</section>
 <section class="card usage"><h2>CI and servers</h2>{{range .CI}}{{template "usage-commands" .}}{{end}}
-  {{if $admin}}<p class="row">{{if $d.MachineGuide}}<a class="button" href="/ui/setup/machine">Create a machine identity</a>{{end}}
+  {{if $admin}}<p class="row">
+    <a class="button" href="/ui/setup/machine?environment={{$d.Choice.Name}}/{{.Environment}}">Create a machine identity</a>
     <a class="button" href="/ui/setup/">Connect a CI service without a stored secret</a></p>
   {{else}}<p>An administrator creates the machine identity.</p>{{end}}</section>
 {{end}}
