@@ -24,7 +24,7 @@ func TestFindAndCopy(t *testing.T) {
 	tab.Tap("Expand shop/")
 	tab.Sees("production/ staging/")
 	tab.Tap("Expand production/")
-	tab.Sees("production/ db mail staging/")
+	tab.Sees("production/ db token/root", "mail token/root")
 	tab.Check("home")
 	w.leaderDies()
 

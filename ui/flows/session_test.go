@@ -66,7 +66,7 @@ func TestSignOut(t *testing.T) {
 	atEach := func(want int) {
 		t.Helper()
 		for _, n := range w.cluster.Nodes {
-			if status, _ := w.sent("https://"+n.HTTP+"/ui/", nil, "Cookie", stolen); status != want {
+			if status, _ := w.sent("https://"+n.HTTP+"/ui/secrets/", nil, "Cookie", stolen); status != want {
 				t.Errorf("%s answers %d to the cookie, want %d", n.Name, status, want)
 			}
 		}

@@ -165,9 +165,23 @@ func TestVariables(t *testing.T) {
 	dev.Lacks("canary")
 
 	// No page offers what the role does not allow.
-	for _, entry := range sidebar(dev) {
-		dev.Go(entry.Link)
-		dev.Lacks("Permission denied", "Internal error", "Add a secret", "New secret")
+	dev.Click("Secrets")
+	dev.Lacks("Add a secret", "New secret")
+	var broken []string
+	dev.Eval(&broken, `async () => {
+		const seen = new Set([location.origin + "/ui/projects/"]), broken = [];
+		for (const address of seen) {
+			const response = await fetch(address);
+			if (!response.ok) broken.push(response.status + " " + address);
+			for (const a of new DOMParser().parseFromString(await response.text(), "text/html").querySelectorAll("a[href]")) {
+				const to = new URL(a.getAttribute("href"), address);
+				to.hash = "";
+				if (to.origin === location.origin && !/^\/ui\/engines\/./.test(to.pathname)) seen.add(to.href); // generated views list all routes
+			}
+		}
+		return seen.size > 30 ? broken : [...broken, "only " + seen.size + " pages"] }`)
+	if len(broken) > 0 {
+		t.Errorf("links lead to %q", broken)
 	}
 	dev.Go(w.origin + "/ui/grid/secret/cart/")
 	dev.Click("Settings")
@@ -331,6 +345,23 @@ func TestReferencesAndOverrides(t *testing.T) {
 	openCell(viewer, "production/LOG_LEVEL")
 	viewer.Sees("warn", "read-only")
 	viewer.Check("variables-viewer")
+}
+
+// A policy that requires a reason closes its environment until the user gives one.
+func TestVariablesWithAReason(t *testing.T) {
+	w := newWorld(t)
+	w.project("wards")
+	w.set("wards/production", "KEY", "canary-1")
+	w.user("rae", `path "secret/data/wards/production/*" { capabilities = ["read", "update"], required_reason = true }`)
+	w.write("identity/role/wards/staging/developer", object{"users": "userpass/rae"})
+	dev := w.person("rae")
+	dev.Click("Give a reason")
+	dev.Fill("Reason", "INC-7")
+	dev.Click("Continue")
+	openCell(dev, "production/KEY")
+	dev.Type("2")
+	dev.Click("Save")
+	w.resolves("wards/production", "KEY", "canary-12")
 }
 
 // group creates a group of users, and returns its name.

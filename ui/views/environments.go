@@ -257,7 +257,8 @@ const environmentTemplates = `
   <dl>{{if not .Closed}}<dt>Secrets</dt><dd>{{if .Variables}}<a href="{{link "/ui/secrets/" ($d.Project.Folder .Name)}}">{{text ($d.Project.Folder .Name)}}</a>
     {{- else}}{{text ($d.Project.Folder .Name)}}{{end}}</dd><dt>Parent</dt><dd>{{or .Inherits "none"}}</dd>{{else}}<dt>Secrets</dt><dd>no access</dd>{{end}}
     {{with .Heirs}}<dt>Inherited by</dt><dd>{{range .}}<div>{{.}}</div>{{end}}</dd>{{end}}
-    <dt>Changes</dt><dd>{{with .Protection}}need {{count .Approvals "approval"}} from {{text $e.Approvers}}{{else}}need no approval{{end}}</dd></dl>
+    {{if not .Closed}}<dt>Changes</dt>
+    <dd>{{with .Protection}}need {{count .Approvals "approval"}} from {{text $e.Approvers}}{{else}}need no approval{{end}}</dd>{{end}}</dl>
   {{if and .Writable (not .Closed)}}<details{{if $.Typed (print "parent." .Name) ""}} open{{end}}><summary>Inheritance<span class="unseen"> of {{.Name}}</span></summary>
   <form method="post">{{$.Hidden}}<input type="hidden" name="environment" value="{{.Name}}">{{$parent := $.Typed (print "parent." .Name) .Inherits}}
     <label>Parent of {{.Name}} <small>It supplies the variables that {{.Name}} does not set. Readers need access to both.</small>

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -69,6 +70,7 @@ type variablesPage struct {
 	Editing      bool // a cell is open
 	Writable     bool
 	Revealed     bool // in all columns
+	Conditional  bool // a policy demands more of the request, such as a reason, before it opens a secret
 }
 
 type variableColumn struct {
@@ -144,10 +146,34 @@ func showVariables(v *ui.Visit) error {
 	if err := p.fill(v, open); err != nil {
 		return err
 	}
+	if p.Conditional, err = hasConditional(v, t); err != nil {
+		return err
+	}
 	if p.Requests, err = changeRequestsOf(v, t.Project); err != nil {
 		return err
 	}
 	return v.Show("variables", t.Project, p)
+}
+
+// hasConditional asks about the first denied secret of each environment.
+func hasConditional(v *ui.Visit, t environments.Table) (bool, error) {
+	for _, e := range t.Environments {
+		i := slices.IndexFunc(e.Problems, func(p environments.Problem) bool { return p.Kind == environments.Denied })
+		if e.Closed || i < 0 {
+			continue
+		}
+		path, inMount := strings.CutPrefix(e.Problems[i].Path, t.Mount+kvapi.Data)
+		if !inMount {
+			continue
+		}
+		var about outline
+		if err := v.Read(secretRef{t.Mount, path}.At("browse"), &about); err != nil && !ui.Denied(err) && !ui.NotFound(err) {
+			return false, err
+		} else if about.State == "conditional" {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // revealed applies the form's button to the columns that were revealed before.
@@ -272,7 +298,7 @@ func marksOf(variable *environments.Variable) (marks []string) {
 	}
 	add("empty", variable.Empty)
 	add("inherited", variable.Inherited != "")
-	add("reference", len(variable.Refers) > 0)
+	add("reference", len(variable.Refers) > 0 && (variable.Problem == nil || variable.Problem.Kind != environments.Dangling))
 	add("rotated", variable.Rotated)
 	add("overridden", variable.Personal)
 	return marks
@@ -356,6 +382,7 @@ const variablesTemplates = `
   {{template "approval" $.With .}}</details>{{end}}
 {{range $c := $d.Columns}}{{if not .Closed}}{{range .Problems}}<p class="note bad"><strong>{{$c.Name}}:</strong> {{lines .Message}}
   {{with $d.SecretLink .Path}}<a href="{{.}}">Request access</a>{{end}}</p>{{end}}{{end}}{{end}}
+{{if and $d.Conditional (not $d.Editing)}}<form method="post">{{.Token}}<p><button name="justify" value="1">Give a reason</button></p></form>{{end}}
 <form id="filter"></form>
 <form method="post" autocomplete="off" spellcheck="false">{{.Hidden}}
 {{if $d.Writable}}{{template "variables-add" .}}{{else}}<button class="unseen" name="do" value="review" tabindex="-1" aria-hidden="true"></button>{{end}}

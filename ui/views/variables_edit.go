@@ -225,6 +225,8 @@ func postVariables(v *ui.Visit) error {
 		return err
 	case v.Form.Has("copy"):
 		return copyVariable(v)
+	case v.Form.Has("justify") && strings.TrimSpace(v.Form.Get("reason")) == "":
+		return ui.ErrNeedsReason
 	case do == "separate":
 		return separateValues(v)
 	case do == "" || do == "back":
@@ -299,7 +301,7 @@ const editorTemplates = `
   {{- with .Inherited}}<dt>Inherited from</dt><dd>{{.}}{{if $.Column.Writable}}. A change here applies only to {{$.Column.Name}}.{{end}}</dd>{{end}}
   {{- if .Shadows}}<dt>Replaces</dt><dd>the value from {{.Column.Inherits}}</dd>{{end}}
   {{- with .Refers}}<dt>Refers to</dt><dd>{{range .}}<div><code>{{text .}}</code></div>{{end}}</dd>{{end}}
-  {{- with .UsedBy.String}}<dt>Used by</dt><dd><mark>{{text .}}</mark></dd>{{end}}
+  {{- if not .Inherited}}{{with .UsedBy.String}}<dt>Used by</dt><dd><mark>{{text .}}</mark></dd>{{end}}{{end}}
   {{- with .Column.Heirs}}<dt>Inherited by</dt><dd>{{range $i, $heir := .}}{{if $i}}, {{end}}{{$heir}}{{end}}</dd>{{end}}
   {{- if .Rotated}}<dt>Rotation</dt><dd>A rotator manages this value.</dd>{{end}}
   {{- if not .Changed.IsZero}}<dt>Changed</dt><dd>{{time .Changed}}{{with .Author}} by {{text .}}{{end}}.
