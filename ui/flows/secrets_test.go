@@ -58,7 +58,7 @@ func TestFindAndCopy(t *testing.T) {
 	tab.Click("Hide smtp_password")
 	tab.Lacks("canary")
 	tab.Click("production")
-	tab.Sees("db mail")
+	tab.Sees("db token/root", "mail token/root")
 	tab.Check("folder")
 
 	addresses, _ := tab.Traffic()

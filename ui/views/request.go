@@ -3,6 +3,7 @@ package views
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -83,6 +84,15 @@ func showUnseen(v *ui.Visit, p secretRef) error {
 			return err
 		} else if len(form.Offers) > 0 || v.Query("request") != "" {
 			return v.ShowWithStatus(http.StatusForbidden, "denied-secret", "Permission denied", form)
+		}
+	}
+	own, err := ownProjects(v)
+	if err != nil {
+		return err
+	}
+	for _, project := range own { // an environment exists before its first secret
+		if slices.ContainsFunc(append(project.Environments, ""), func(e string) bool { return project.Folder(e) == p.Full() }) {
+			return v.Forward(projectPage + project.Name)
 		}
 	}
 	return ui.Gone("This folder has nothing that you can see. A folder disappears with its last secret.", p.Path)
