@@ -239,7 +239,7 @@ func (p *variablesPage) fill(v *ui.Visit, open map[string][]string) error {
 
 // mark describes the row's cells. A shared environment is not compared with the others.
 func (r *variableRow) mark(columns []*variableColumn) {
-	groups, compared := map[string]bool{}, 0
+	groups, present, compared := map[string]bool{}, 0, 0
 	for i, cell := range r.Cells {
 		if cell.of == nil {
 			continue
@@ -248,7 +248,8 @@ func (r *variableRow) mark(columns []*variableColumn) {
 			r.Changed, r.Author = cell.of.Changed, cell.of.Author
 		}
 		if !columns[i].Shared && cell.of.Secret != "" {
-			if compared++; cell.of.Problem == nil {
+			if present++; cell.of.Problem == nil {
+				compared++
 				groups[cmp.Or(cell.of.Group, columns[i].Name)] = true
 			}
 		}
@@ -262,7 +263,7 @@ func (r *variableRow) mark(columns []*variableColumn) {
 			cell.Key, cell.Class, cell.Label = "", "closed", "no access"
 		case cell.of != nil && cell.of.Problem != nil:
 			cell.Class, cell.Label, kinds["problem"] = "problem", problemLabel(cell.of.Problem.Kind), true
-		case absent && (c.Shared || compared == 0):
+		case absent && (c.Shared || present == 0):
 			cell.Class, cell.Label = "unset", "not set"
 		case absent:
 			cell.Class, cell.Label, kinds["missing"] = "missing", "missing", true
