@@ -229,7 +229,10 @@ func TestComeAndLeave(t *testing.T) {
 	works(user, true)
 
 	tab.Go(w.origin + "/ui/access/login/auth/userpass/users/max")
-	tab.Sees("Groups", "Password account", "What max can access")
+	tab.Click("Overview")
+	tab.Sees("Last active")
+	tab.Click("Password and permissions")
+	tab.Sees("What max can access")
 	tab.Click("Forbid self-service changes")
 	tab.Sees("The setting is saved", "Only an administrator can change it")
 	tab.Check("user-account")
@@ -259,6 +262,7 @@ func TestComeAndLeave(t *testing.T) {
 	tab.Click("Delete the application")
 	works(application, false)
 
+	tab.Click("Access")
 	tab.Click("Tokens")
 	tab.Click("New token")
 	tab.Fill("Name", "sack")

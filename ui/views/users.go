@@ -53,6 +53,20 @@ func (u userRow) Holdings() string { return offboardingPage + "?name=" + url.Que
 
 func (u userRow) member() projects.Member { return projects.Member{Kind: projects.User, Name: u.Login} }
 
+// Tabs returns the user's page, and a page for each of their password accounts. shown is the API path of the current one, if any.
+func (u userRow) Tabs(shown string) []ui.MenuItem {
+	tabs := []ui.MenuItem{{Title: "Overview", Link: u.Link(), Current: shown == ""}}
+	accounts := slices.DeleteFunc(slices.Clone(u.Logins), func(l users.Login) bool { return l.Type != "userpass" || l.Account == "" })
+	for _, l := range accounts {
+		title := "Password and permissions"
+		if len(accounts) > 1 {
+			title += " at " + l.Mount
+		}
+		tabs = append(tabs, ui.MenuItem{Title: title, Link: ui.Link(accountPage, l.Account), Current: l.Account == shown})
+	}
+	return tabs
+}
+
 // OtherEmail returns the e-mail address, unless the login shows it.
 func (u userRow) OtherEmail() string {
 	if strings.HasSuffix(strings.ToLower(u.Login), "/"+strings.ToLower(u.Email)) {
@@ -151,16 +165,7 @@ func showUser(v *ui.Visit) error {
 			others = append(others, g)
 		}
 	}
-	var settings map[string]any
-	included := ""
-	if a, has := passwordAccount(v, u.User); has {
-		if settings, err = accountDetails(v, a); err == nil {
-			settings["Included"], included = true, a.Path()
-		} else if !ui.Denied(err) && !ui.NotFound(err) {
-			return err
-		}
-	}
-	return v.Show("user", u.Name, map[string]any{"User": u, "Account": settings, "Included": included, "Roles": roles, "Joined": joined, "Others": others,
+	return v.Show("user", u.Name, map[string]any{"User": u, "Roles": roles, "Joined": joined, "Others": others,
 		"Invites": u.Password() != nil && u.Status != users.Suspended && rights.Has(invitePath, "update"),
 		"Resets":  u.MFA == users.MFAEnrolled && rights.Has(resetPath, "update"), "Suspends": rights.Has(suspendedPath+anyName, "update"),
 		"Groups": rights.Has(groupsPath+anyName, "update"), "Joins": rights.Has(users.MergePath, "update"),
@@ -187,10 +192,7 @@ func changeUser(v *ui.Visit) error {
 		return err
 	}
 	action, known := userActions[v.Form.Get("do")]
-	a, hasAccount := passwordAccount(v, u.User)
 	switch {
-	case hasAccount && slices.ContainsFunc([]string{"unlock", "disable-password-change", "policies"}, v.Form.Has):
-		return changeAccount(v, a)
 	case v.Form.Has("unassign"):
 		return removeRole(v, u.Link())
 	case v.Form.Has("role"):
@@ -263,6 +265,10 @@ const userTemplates = `
   <a href="/ui/users/machines"{{if eq . "machines"}} aria-current="page"{{end}}>Machines</a>
 </nav>{{end}}
 
+{{define "user-tabs"}}{{if gt (len .) 1}}<nav class="tabs" aria-label="Sections of this user">
+  {{range .}}<a href="{{.Link}}"{{if .Current}} aria-current="page"{{end}}>{{text .Title}}</a>{{end}}
+</nav>{{end}}{{end}}
+
 {{define "user-table"}}
 <div class="scroll" tabindex="0" role="region" aria-label="Users"><table class="user-table"{{if .Paged}} data-unsorted{{end}}>
   <thead><tr><th>Name</th><th>Groups</th><th>MFA</th><th>Last active</th><th>Status</th>{{if .Removes}}<td></td>{{end}}</tr></thead>
@@ -319,6 +325,7 @@ const userTemplates = `
     {{if $d.Offboards}}<button class="danger" name="do" value="offboard">Offboard</button>{{end}}{{end}}
   </form>
 </div>
+{{template "user-tabs" ($u.Tabs "")}}
 {{with $u.Namesakes}}<form method="post" id="same-address">{{$.Hidden}}<ul class="list">{{range .}}<li>
   <span><a href="{{link "/ui/user/" .Login}}">{{text .Login}}</a> {{template "user-status" .Status}} also has the address {{text .Email}}.
     {{with .Obstacle}}<span class="quiet">The two cannot be joined, because {{text .}}.</span>{{else}}It is verified for both.{{end}}</span>
@@ -330,9 +337,7 @@ const userTemplates = `
 <dl class="card record">
   <dt>Shown as</dt><dd>{{text $u.Login}}</dd>
   {{with $u.Email}}<dt>E-mail</dt><dd>{{text .}}</dd>{{end}}
-  <dt>Signs in as</dt><dd>{{range $u.Logins}}<div>{{text .Name}} <span class="quiet">at {{text .Mount}}</span>
-    {{if and .Account (eq .Type "userpass") (ne .Account $d.Included)}} · <a href="{{link "/ui/users/account/" .Account}}">Account settings</a>
-    {{- end}}</div>{{else}}–{{end}}</dd>
+  <dt>Signs in as</dt><dd>{{range $u.Logins}}<div>{{text .Name}} <span class="quiet">at {{text .Mount}}</span></div>{{else}}–{{end}}</dd>
   <dt>MFA</dt><dd>{{template "user-mfa" $u.MFA}}{{if eq $u.MFA "required"}} They enrol at their next login.{{end}}</dd>
   {{if not $u.LastLogin.IsZero}}<dt>Last login</dt><dd>{{time $u.LastLogin}}</dd>{{end}}
   <dt>Last active</dt><dd>{{if $u.LastActive.IsZero}}never{{else}}{{time $u.LastActive}}{{end}} ·
@@ -351,7 +356,5 @@ const userTemplates = `
     <option value="{{.Name}}">{{plain .Name}}</option>{{end}}</select></label>
   <button>Add to the group</button>
 </form>{{end}}
-{{with $d.Account}}<div class="top"><h2>Password account</h2>{{template "account-actions" $.With .}}</div>
-{{template "account-settings" $.With .}}{{end}}
 {{end}}
 `

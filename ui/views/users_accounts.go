@@ -26,7 +26,7 @@ const (
 // accountPages manage the users and roles that auth methods store. Their URLs end in the API path.
 var accountPages = []ui.Page{
 	{Path: accountsPage, Get: listAccounts, Post: enableAccounts},
-	{Path: accountPage + "{path...}", Get: showAccount, Post: postAccount},
+	{Path: accountPage + "{path...}", Get: showAccount, Post: changeAccount},
 	{Path: newAccountPage + "{path...}", Get: showNewAccount, Post: createAccount, Forgets: true},
 	{Path: passwordPage + "{path...}", Get: showNewPassword, Post: setAccountPassword, Forgets: true},
 	{Path: deleteAccountPage + "{path...}", Get: confirmDeleteAccount, Post: deleteAccount},
@@ -87,11 +87,9 @@ var errNoAccount = &ui.Problem{Status: http.StatusNotFound, Title: "Not found", 
 	Text: "No user or role that you can see exists at this address. It may have been removed."}
 
 // accountOf parses the {path...} variable of a page. named says whether it must include a name or must not.
-func accountOf(v *ui.Visit, named bool) (account, error) { return accountAt(v, v.Part("path"), named) }
-
-func accountAt(v *ui.Visit, path string, named bool) (account, error) {
+func accountOf(v *ui.Visit, named bool) (account, error) {
 	for _, m := range accountMounts(v) {
-		if name, ok := strings.CutPrefix(path, account{Mount: m}.Path()); ok && (name != "") == named && !strings.Contains(name, "/") {
+		if name, ok := strings.CutPrefix(v.Part("path"), account{Mount: m}.Path()); ok && (name != "") == named && !strings.Contains(name, "/") {
 			return account{m, name}, nil
 		}
 	}
@@ -184,27 +182,18 @@ func showAccount(v *ui.Visit) error {
 	} else if err != nil {
 		return err
 	}
-	if details["Listed"] == true && len(v.Form) == 0 { // the user's page has all of this
+	if details["Listed"] == true { // then this is a tab of the user's page
 		u, _, err := users.Find(v.API(), strings.TrimPrefix(a.Mount.Path, "auth/")+a.Name)
-		if err != nil && !ui.NotFound(err) && !isTeamInput(err) {
+		if err == nil {
+			details["User"] = userRow{u}
+		} else if !ui.NotFound(err) && !isTeamInput(err) {
 			return err
-		} else if own, has := passwordAccount(v, u); err == nil && has && own.Path() == a.Path() {
-			return v.Moved(userRow{u}.Link())
 		}
 	}
 	return v.Show("account", a.Name, details)
 }
 
-// passwordAccount returns the account that a user's page includes.
-func passwordAccount(v *ui.Visit, u users.User) (account, bool) {
-	if u.Password() == nil {
-		return account{}, false
-	}
-	a, err := accountAt(v, u.Password().Account, true)
-	return a, err == nil
-}
-
-// accountDetails returns the data of the templates "account-…".
+// accountDetails returns the data of an account's page.
 func accountDetails(v *ui.Visit, a account) (map[string]any, error) {
 	settings, err := a.read(v)
 	if err != nil {
@@ -248,15 +237,11 @@ func accountDetails(v *ui.Visit, a account) (map[string]any, error) {
 		"MakesSecret": a.Mount.Type == "approle" && rights.Has(a.Path()+"/secret-id", "update")}, nil
 }
 
-func postAccount(v *ui.Visit) error {
+func changeAccount(v *ui.Visit) error {
 	a, err := accountOf(v, true)
 	if err != nil {
 		return err
 	}
-	return changeAccount(v, a)
-}
-
-func changeAccount(v *ui.Visit, a account) (err error) {
 	done := ""
 	switch {
 	case v.Form.Has("secret-id"):
@@ -416,23 +401,16 @@ const accountTemplates = `
 <nav class="crumbs" aria-label="Breadcrumb">{{if $d.Listed}}<a href="/ui/users/">Users</a>
   {{- else}}<a href="/ui/users/machines">Machines</a>{{end}} /</nav>
 <div class="top">
-  <h1>{{text $a.Name}}</h1>
-  {{template "account-actions" .}}
-</div>
-{{template "account-settings" .}}
-{{end}}
-
-{{define "account-actions"}}{{$d := .Data}}{{$a := $d.Account}}
+  <h1>{{with $d.User}}{{text .Name}} {{template "user-status" .Status}}{{else}}{{text $a.Name}}{{end}}</h1>
   <form method="post" class="row">{{.Hidden}}
     {{if $d.SetsPassword}}<a class="button" href="{{link "/ui/users/password/" $a.Path}}">Set the password</a>{{end}}
     {{if $d.Unlocks}}<button name="unlock" value="1">Unlock</button>{{end}}
     {{if $d.MakesSecret}}<button name="secret-id" value="1">New secret id</button>{{end}}
-    {{if and $d.Ends (not $d.Included)}}<a class="button" href="/ui/access/leave?name={{$a.Name}}">Suspend access</a>{{end}}
-    {{if $d.Deletes}}<a class="button danger" href="{{link "/ui/users/delete-account/" $a.Path}}">Delete{{if $d.Included}} the account{{end}}</a>{{end}}
+    {{if and $d.Ends (not $d.User)}}<a class="button" href="/ui/access/leave?name={{$a.Name}}">Suspend access</a>{{end}}
+    {{if $d.Deletes}}<a class="button danger" href="{{link "/ui/users/delete-account/" $a.Path}}">Delete</a>{{end}}
   </form>
-{{end}}
-
-{{define "account-settings"}}{{$d := .Data}}{{$a := $d.Account}}
+</div>
+{{with $d.User}}{{template "user-tabs" (.Tabs $a.Path)}}{{end}}
 <dl class="card">
   <dt>Account</dt><dd>{{$a.Noun}} at {{text $a.Mount.Path}}</dd>
   {{with $d.RoleID}}<dt>Role id</dt><dd><code id="role-id">{{.}}</code> <button class="small" data-copy-of="role-id" data-script hidden>Copy the role

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,7 +28,7 @@ var machine = &Guide{Name: "machine", Title: "Machine identity", Task: taskMachi
 			format: format{lazyregexp.New(`^https?://[\w.:\[\]-]+/?$`), "an address that starts with https://, without a path"}},
 		mountField("approle"),
 	},
-	Configured: recordsOf("auth/", "approle", "role"),
+	Configured: machineNames,
 	check: func(r *run) error {
 		exists, err := r.mounted("auth/"+r.get("path"), "approle")
 		if err == nil && exists {
@@ -68,6 +69,8 @@ var machine = &Guide{Name: "machine", Title: "Machine identity", Task: taskMachi
 	},
 }
 
+var machineNames = recordsOf("auth/", "approle", "role")
+
 func machinePath(r *run) string { return "auth/" + r.get("path") + "/role/" + r.get("name") }
 
 // referencePolicy names the policy for the secrets that an environment refers to. Each machine has its own.
@@ -105,7 +108,13 @@ func connectMachine(r *run) error {
 	if err := readAsMachine(r, role.ID, secretID); err != nil {
 		return during("reading "+r.get("environment")+" as the machine", err, "Check the policies and rules that apply to this environment's secrets.")
 	}
-	again := fmt.Sprintf("conclave setup machine --edit %s --environment %s", r.get("name"), r.get("environment"))
+	name := r.get("name")
+	if all, err := machineNames(r); err != nil {
+		return err
+	} else if !slices.Contains(all, name) { // another mount has this name too
+		name = "auth/" + r.get("path") + "/" + name
+	}
+	again := fmt.Sprintf("conclave setup machine --edit %s --environment %s", name, r.get("environment"))
 	r.next("On the machine, save the secret ID as the file secret-id, readable only by the application's user. It is shown only once.")
 	r.next("It expires at %s. Before then, replace the file with a new one: open this machine in this guide, or run '%s'. "+
 		"Do the same when the environment refers to further secrets.", expires.UTC().Format(time.RFC3339), again)

@@ -99,8 +99,8 @@ func TestLDAPEngine(t *testing.T) {
 	}
 	p.printed("setup", "ldap-passwords", "--schema", "openldap", "--url", d.URL(), "--ca", "@"+dir+"/ca", "--binddn", testldap.Reader,
 		"--bindpass", "@"+dir+"/password", "--userdn", testldap.People, "--username", "guided", "--name", "app", "--path", "guided")
-	p.printed("setup", "ldap-passwords", "--edit", "app", "--bindpass", "@"+dir+"/password", "--period", "24h")
-	if got := p.printed("setup", "ldap-passwords", "--edit", "app", "--format", "json"); !strings.Contains(got, `"24h"`) {
+	p.printed("setup", "ldap-passwords", "--edit", "guided/app", "--bindpass", "@"+dir+"/password", "--period", "24h")
+	if got := p.printed("setup", "ldap-passwords", "--edit", "guided/app", "--format", "json"); !strings.Contains(got, `"24h"`) {
 		t.Errorf("the edited settings are %s", got)
 	}
 	if !works("guided", s.read("guided/static-cred/app").text("password")) {
