@@ -42,6 +42,8 @@ type edit struct {
 	verify func(*run) error // tests the stored settings; nil: a tested record changes only together with its secret
 	// previews means that try needs no secret.
 	previews bool
+	// testInput names a field without which there can be no test.
+	testInput string
 }
 
 // An editStep applies the change of a field that is not stored in one record.
@@ -206,6 +208,9 @@ func (g *Guide) Edit(c Cluster, name string, input url.Values, apply bool) (*Res
 		r.warn("The new settings can be tested only with what is stored. Saving tests them, and restores the present ones if that fails.")
 	case !apply:
 		before = e.verify
+	}
+	if e.testInput != "" && !r.in.Has(e.testInput) && (before != nil || after != nil) {
+		return nil, &FieldError{g.Fields[g.index(e.testInput)], "is required to test these settings"}
 	}
 	if before != nil {
 		if err := steps.Try(c.API, func(t *steps.Tx) error { r.Tx = t; return before(r) }); err != nil {

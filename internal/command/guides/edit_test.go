@@ -140,6 +140,13 @@ func TestAFailedEditChangesNothing(t *testing.T) {
 	}
 }
 
+func TestAChangeThatCannotBeTestedIsNotWritten(t *testing.T) {
+	s := storeOf(t, `{"sys/auth": {"ldap/": {"type": "ldap"}}, "sys/auth/ldap/tune": {}, "auth/ldap/config": {"userdn": "ou=old"}}`)
+	if _, err := ldap.Edit(Cluster{API: s}, "ldap", url.Values{"user-dn": {"ou=new"}}, true); !errors.As(err, new(*FieldError)) || s.log != nil {
+		t.Errorf("got %v after %q", err, s.log)
+	}
+}
+
 func TestAFormChangesOnlyWhatItsUserChanged(t *testing.T) {
 	s, err := sso.Settings(storeOf(t, withSSO), "oidc")
 	if err != nil {

@@ -63,9 +63,6 @@ func ldapConfig(r *run) object {
 
 // testDirectory sends a test to an auth method, and reports its result.
 func testDirectory(r *run, send func(test object, out any) error) error {
-	if !r.in.Has("test-user") {
-		return reject("Enter a user to look up.", "these settings are tested with a user's name")
-	}
 	var user struct {
 		Alias  string
 		Groups []string
@@ -96,6 +93,7 @@ func openLDAP(e *edit) {
 	config := e.record(mount+"/config", partial).
 		bind("url", "url", "bind-dn", "binddn", "bind-password", "bindpass", "user-dn", "userdn", "group-dn", "groupdn", "ca", "certificate")
 	config.tested = true
+	e.testInput = "test-user"
 	e.ask("test-user").Help = "Needed to test the connection, and to change its settings."
 	e.verify = func(r *run) error {
 		return testDirectory(r, func(test object, out any) error { return r.Write(mount+"/config/test", test, out) })

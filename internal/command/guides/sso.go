@@ -273,7 +273,8 @@ func ssoSettings(r *run) (title string, config, role object) {
 var groupRoles = &Guide{Name: "groups", Title: "Roles for SSO and LDAP groups", Task: taskUsers, Page: "/ui/groups/", PageLabel: "See the groups",
 	Summary: "Give a role to further groups of your identity provider or directory",
 	Example: "--login oidc --map security=auditor",
-	Fields: []Field{{Name: "login", Label: "Auth method", Kind: Choice, from: loginOptions("oidc", "ldap")},
+	Fields: []Field{{Kind: Note, Help: "To change or remove the role of a group, edit its auth method in the guide for single sign-on or LDAP."},
+		{Name: "login", Label: "Auth method", Kind: Choice, from: loginOptions("oidc", "ldap")},
 		{Name: "map", Label: mappingField.Label, Kind: Mapping, from: roleOptions}},
 	Configured: func(api steps.API) (names []string, _ error) {
 		ids, err := api.List("identity/group-alias/id")
