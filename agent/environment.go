@@ -43,8 +43,9 @@ func (r *renderer) environment(text string) (map[string]any, error) {
 	return variables, nil
 }
 
-// toDotenv formats its last argument, a map, as a .env file. The others name the variables that may control which code runs.
-func toDotenv(args ...any) (string, error) {
+// toDotenv formats its last argument, a map, as a .env file. The others name the variables that may control which code runs. It omits
+// any other such variable: failing would withhold the rest, although a rotation counts them as delivered.
+func (r *renderer) toDotenv(args ...any) (string, error) {
 	var variables map[string]any
 	if len(args) > 0 {
 		variables, _ = args[len(args)-1].(map[string]any)
@@ -61,7 +62,8 @@ func toDotenv(args ...any) (string, error) {
 		case !isString || !dotenv.IsText(value):
 			return "", safeError{fmt.Errorf("the value of %s is not text, so a .env file cannot hold it", name)}
 		case reference.Steers(name) && !in(args[:len(args)-1], name):
-			return "", safeError{fmt.Errorf("%s controls which code runs; to allow it, write toDotenv %[1]q", name)}
+			r.Tell(true, fmt.Sprintf("%s is omitted, because it controls which code runs; to allow it, write toDotenv %[1]q", name))
+			continue
 		}
 		entries = append(entries, dotenv.Entry{Name: name, Value: value})
 	}

@@ -10,9 +10,10 @@ func TestToDotenv(t *testing.T) {
 	if text, err := once(t, Template{Contents: `{{ ` + steering + ` | toDotenv "NODE_OPTIONS" }}`}); err != nil || text != "B='two words'\nNODE_OPTIONS=s3cret\n" {
 		t.Errorf("%q, %v", text, err)
 	}
+	if text, err := once(t, Template{Contents: `{{ ` + steering + ` | toDotenv "PATH" }}`}); err != nil || text != "B='two words'\n" {
+		t.Errorf("without permission for NODE_OPTIONS: got %q, %v", text, err)
+	}
 	for contents, want := range map[string]string{
-		steering + ` | toDotenv`:                            `write toDotenv "NODE_OPTIONS"`,
-		steering + ` | toDotenv "PATH"`:                     `write toDotenv "NODE_OPTIONS"`,
 		`sprig_dict "A" (base64Decode "/wA=") | toDotenv`:   "A is not text",
 		`sprig_dict (print (env "WORD") "=") "" | toDotenv`: "not a valid variable name",
 		`env "WORD" | toDotenv`:                             "takes a map",

@@ -107,6 +107,7 @@ func (r *renderer) statefulFunctions() template.FuncMap {
 		},
 		"secrets":     r.list,
 		"environment": r.environment,
+		"toDotenv":    r.toDotenv,
 		"pkiCert":     r.pkiCert,
 		"scratch":     func() scratch { return r.running.scratch },
 		"file":        func(name string) (string, error) { return r.running.file(name) },

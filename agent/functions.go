@@ -65,7 +65,6 @@ func functions(env []string) template.FuncMap {
 		"toJSONPretty":          toJSON("  ", true),
 		"toUnescapedJSON":       toJSON("", false),
 		"toUnescapedJSONPretty": toJSON("  ", false),
-		"toDotenv":              toDotenv,
 		"toYAML":                toYAML,
 		"toTOML":                func(v any) (string, error) { return trimmed(toml.Marshal(withNumbers(v))) },
 		"parseJSON":             parser(json.Unmarshal),

@@ -7,10 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/command/offline"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
 )
@@ -103,7 +105,7 @@ func (f *watchedSecret) follow(ctx context.Context, changed notifier) {
 			await(ctx, pause, f.ends)
 		} else {
 			pause = 0
-			f.awaitChange(ctx)
+			f.awaitChange(ctx, changed)
 		}
 		if ctx.Err() != nil {
 			return
@@ -113,7 +115,7 @@ func (f *watchedSecret) follow(ctx context.Context, changed notifier) {
 	}
 }
 
-func (f *watchedSecret) awaitChange(ctx context.Context) {
+func (f *watchedSecret) awaitChange(ctx context.Context, changed notifier) {
 	refresh := cmp.Or(f.config.Refresh, DefaultRefresh)
 	if f.config.CopyFor > 0 {
 		refresh = min(refresh, max(f.config.CopyFor/4, time.Second)) // otherwise the cache would be stale when an outage begins
@@ -128,20 +130,29 @@ func (f *watchedSecret) awaitChange(ctx context.Context) {
 	case f.query.list:
 		await(ctx, refresh, nil)
 	default:
-		ctx, cancel := context.WithTimeout(ctx, refresh)
+		until, cancel := context.WithTimeout(ctx, refresh)
 		defer cancel()
-		f.watch(ctx)
+		f.watch(until, func() bool {
+			if !strings.HasPrefix(f.last.path, environments.Path) {
+				return false
+			}
+			f.update(ctx) // a new watch of an environment would report its state again at once
+			changed.notify()
+			return f.failure == nil
+		})
 	}
 }
 
-// watch returns when the cluster reports a change, or the watch fails.
-func (f *watchedSecret) watch(ctx context.Context) {
+// watch returns when the watch fails, or the cluster reports a change that handle leaves to the caller.
+func (f *watchedSecret) watch(ctx context.Context, handle func() bool) {
 	for _, err := range f.Client.Paths.Watch(ctx, f.last.path, client.WatchOptions{After: f.last.index}) {
 		switch {
 		case errors.Is(err, client.ErrInvalid): // this path cannot be watched
 			<-ctx.Done()
 		case err != nil:
 			await(ctx, time.Second, nil)
+		case handle():
+			continue
 		}
 		return
 	}

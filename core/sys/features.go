@@ -337,7 +337,7 @@ func environmentFeature() manifest.Manifest {
 		Jobs:        []manifest.Job{},
 		Paths: []manifest.Path{
 			{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
-			{Name: "references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
+			{Name: "projects, and references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
 		},
 	}
 }

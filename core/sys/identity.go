@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
@@ -158,14 +159,14 @@ func (s *suspension) describe(d *principal.Directory, scope *principal.Scope, te
 	}
 }
 
-// findAccess returns the identities' requests for temporary access, granted or not, and adds them to the response.
+// findAccess returns the identities' change requests and requests for temporary access, granted or not, and adds them to the response.
 func (s *suspension) findAccess(c *core.Call) ([]*approvals.Request, error) {
 	all, err := approvals.All(c.Tokens.Tx)
 	all = slices.DeleteFunc(all, func(r *approvals.Request) bool {
-		return r.Policy == "" || r.Refusal != nil || !slices.Contains(s.entities, r.Asker.Entity)
+		return r.Policy == "" && r.Operation != environments.ChangeOperation || r.Refusal != nil || !slices.Contains(s.entities, r.Asker.Entity)
 	})
 	for _, r := range all {
-		item := issued.Item{Kind: issued.TemporaryAccess, Path: r.Policy, ID: r.ID, Issued: r.Given, Until: r.Expires}
+		item := issued.Item{Kind: issued.TemporaryAccess, Path: cmp.Or(r.Policy, approvals.Describe("", r.Operation, r.Path)), ID: r.ID, Issued: r.Given, Until: r.Expires}
 		if r.Given.IsZero() {
 			item.Kind = issued.AccessRequest
 		}

@@ -68,8 +68,20 @@ func readProject(c *core.Call, r *projectName) (*projects.Details, error) {
 	if err != nil || !exists {
 		return nil, cmp.Or[error](err, &engine.NotFoundError{What: "project"})
 	}
+	protected, errProtected := protectedIn(c, p)
 	members, err := r.members(c)
-	return &projects.Details{Project: p, Members: members}, err
+	return &projects.Details{Project: p, Members: members, Protected: protected}, cmp.Or(err, errProtected)
+}
+
+func protectedIn(c *core.Call, p projects.Project) (names []string, _ error) {
+	for _, name := range p.Environments {
+		if is, err := workspace.Protected(c, kvapi.DataPath(p.Mount, p.Name+"/"+name+"/"), policy.CapabilityUpdate); err != nil {
+			return nil, err
+		} else if is {
+			names = append(names, name)
+		}
+	}
+	return names, nil
 }
 
 func writeProject(c *core.Call, r *projectRequest) (*projects.Project, error) {
@@ -134,10 +146,8 @@ func deleteProject(c *core.Call, r *projectName) (*none, error) {
 		return nil, cmp.Or[error](err, &engine.InvalidError{Why: fmt.Sprintf("the project owns syncs (%.300s): delete them, or give them another owner",
 			strings.Join(syncs, ", "))})
 	}
-	for _, name := range p.Environments { // nothing could end the protection afterwards
-		if protected, err := workspace.Protected(c, kvapi.DataPath(p.Mount, p.Name+"/"+name+"/"), policy.CapabilityUpdate); err != nil || protected {
-			return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the environment " + name + " is protected: end that first with 'conclave project unprotect'"})
-		}
+	if protected, err := protectedIn(c, p); err != nil || protected != nil { // nothing could end the protection afterwards
+		return nil, cmp.Or[error](err, &engine.InvalidError{Why: strings.Join(protected, " and ") + " is protected: end that first with 'conclave project unprotect'"})
 	}
 	for _, role := range p.Roles() {
 		name := role.Policy()

@@ -57,6 +57,11 @@ func TestASyncFollowsEachPartOfAnEnvironment(t *testing.T) {
 	w.Must(w.Root, engine.VerbDelete, "secret/metadata/shop/shared/more", "")
 	w.wantDelivered("REGION=eu URL=https://second@api")
 
+	w.put("shop/shared/more", "{{conclave:app/api#key}}")
+	w.wantDelivered("REGION=eu URL=https://second@api")
+	w.wantStatus("1 blocked", "KEY would be delivered as the text of a reference")
+	w.Must(w.Root, engine.VerbDelete, "secret/metadata/shop/shared/more", "")
+
 	w.Write("sys/mounts/team", `{"type": "kv", "options": {"version": "2"}}`)
 	w.Write("team/data/mail", `{"data": {"key": "a"}}`)
 	w.setVariable("production", "URL", "{{conclave:/team/data/mail#key}}")

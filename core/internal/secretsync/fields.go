@@ -65,6 +65,10 @@ func (s *session) readSecret(ctx context.Context, secret string) (from destinati
 			return from, nil, invalid("%s", data)
 		}
 	case *environments.Resolved:
+		if data.Unconfirmed != nil { // as after a rename, which copies references as text
+			return from, nil, invalid("%.300s would be delivered as the text of a reference: write each with 'conclave env set', "+
+				"with --literal if it is text", strings.Join(data.Unconfirmed, ", "))
+		}
 		from.Fields, err = variablesOf(data)
 		return from, data, err
 	case *engine.Object:

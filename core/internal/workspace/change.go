@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/fault"
@@ -280,7 +279,7 @@ func (c *change) checkField(after *reader, e *environment, s *secret, f fieldPat
 
 // dependOn checks that an environment may take values from a target, and says what that means.
 func (c *change) dependOn(e *environment, target place) error {
-	if target.mount == e.folder.mount && strings.HasPrefix(target.name, e.folder.name) {
+	if target.within(e.folder) {
 		return nil
 	}
 	note := fmt.Sprintf("Every user, machine and sync that reads %s must also be allowed to read %s.", e.name, target)

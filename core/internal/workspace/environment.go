@@ -173,7 +173,7 @@ func (r *reader) secretsIn(e *environment) (all []place, _ error) {
 		return nil, r.recordDenial(e)
 	}
 	for at := range r.drafts {
-		if at.mount == e.folder.mount && strings.HasPrefix(at.name, e.folder.name) && !slices.Contains(all, at) {
+		if at.within(e.folder) && !slices.Contains(all, at) {
 			all = append(all, at)
 		}
 	}

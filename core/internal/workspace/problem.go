@@ -52,13 +52,15 @@ func failure(all ...*problem) error {
 		lines = append(lines, fmt.Sprintf("and %d more", len(all)-most))
 	}
 	e := fault.Refuse(conclavev1.Reason_REASON_INVALID, strings.Join(lines, "; "), "")
+	e.Cause = &engine.NotFoundError{What: "secret"} // so a watch reports that there is nothing to read, and continues
 	switch first := all[0]; first.Kind {
 	case environments.Denied:
+		e.Cause = nil
 		if e.Reason, e.Message = conclavev1.Reason_REASON_DENIED, "permission denied: "+e.Message; first.denial != nil {
 			e.NeedsReason, e.NeedsFactor = first.denial.NeedsReason, first.denial.NeedsFactor
 		}
 	case environments.Dangling:
-		e.Reason, e.Cause = conclavev1.Reason_REASON_NOT_FOUND, &engine.NotFoundError{What: "secret"} // so a watch reports it, and continues
+		e.Reason = conclavev1.Reason_REASON_NOT_FOUND
 	}
 	return e
 }

@@ -18,11 +18,18 @@ import (
 
 // Protection is a control group in the policy projects.ProtectionPolicy, which the request pipeline applies to every write.
 //
-// Invariant: a protected environment takes values only from those environments of its project that are protected too. Otherwise a
+// Invariant: a protected environment takes values only from those secrets of its project that are protected too. Otherwise a
 // developer could change it through a shared one.
 
-// protectedRoutes are those that change what an environment resolves to. A rotation itself needs no approval.
-var protectedRoutes = []string{"data/", "metadata/", "delete/", "undelete/", "destroy/", "rotators/"}
+// protectedPaths returns the patterns in a mount that change what an environment resolves to. A rotation itself needs no approval. A secret
+// with the environment's own name would take its place in 'conclave run PROJECT/ENVIRONMENT'.
+func protectedPaths(e environments.Name) []string {
+	all := []string{"data/" + e.String(), "undelete/" + e.String()}
+	for _, route := range []string{"data/", "metadata/", "delete/", "undelete/", "destroy/", "rotators/"} {
+		all = append(all, route+e.String()+"/*")
+	}
+	return all
+}
 
 const protectionHeading = projects.Heading + "of protected environments. It is generated, and applies to every token: do not attach it.\n"
 
@@ -51,33 +58,34 @@ func (r *reader) checkSource(e environments.Name, target place) (open bool, _ er
 	if err != nil || protected != nil {
 		return false, err
 	}
-	if source, is, err := r.sibling(e, target); err != nil || is {
-		return false, cmp.Or(err, errOpenSource(e, source))
-	}
-	return true, nil
+	return true, r.checkOpenSource(e, target)
 }
 
-// sibling returns the other environment of the same project that a target is in.
-func (r *reader) sibling(e environments.Name, target place) (source environments.Name, is bool, _ error) {
+// checkOpenSource rejects an unprotected target that the project's developers can write.
+func (r *reader) checkOpenSource(e environments.Name, target place) error {
 	p, _, err := r.c.Rights.Project(e.Project)
-	source, _ = environmentOf(target)
-	return source, source != e && source.Project == e.Project && target.mount.Path == p.Mount && slices.Contains(p.Environments, source.Environment), err
+	if err != nil || !strings.HasPrefix(target.String(), p.Folder("")) {
+		return err
+	}
+	next := "move it into a protected environment"
+	if source, ok := environmentOf(target); ok {
+		next = "run 'conclave project protect " + source.String() + "' first"
+		if !slices.Contains(p.Environments, source.Environment) {
+			next = "run 'conclave project add-environment " + p.Name + " " + source.Environment + "', and protect that first"
+		}
+	}
+	return invalid("%s would be protected, but take values from %s, whose changes would bypass the approvers: %s", e, target, next)
 }
 
-func errOpenSource(e, source environments.Name) error {
-	return invalid("%s would be protected, but take values from %s, which would not be: a change there would bypass the approvers. "+
-		"Protect both with 'conclave project protect', %s first", e, source, source)
-}
-
-// sources returns the other environments of its project from which one takes values.
-func (r *reader) sources(e environments.Name, dir place) (all []environments.Name, _ error) {
+// sources returns the secrets and folders from which the secrets in a folder take values.
+func (r *reader) sources(dir place) (all []place, _ error) {
 	names, _, err := r.mounted(dir.mount).Children(place{dir.mount, strings.TrimSuffix(dir.name, "/")}.path(), "", environments.MaxSecrets)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range names {
 		if strings.HasSuffix(name, "/") {
-			below, err := r.sources(e, dir.in(name))
+			below, err := r.sources(dir.in(name))
 			if all = append(all, below...); err != nil {
 				return nil, err
 			}
@@ -92,13 +100,16 @@ func (r *reader) sources(e environments.Name, dir place) (all []environments.Nam
 			return nil, err
 		}
 		if from := s.notes.parentAt(s.Version); from != "" && s.Readable {
-			uses = append(uses, use{to: field{place: place{dir.mount, from + "/"}}})
+			name, _ := environments.ParseName(from)
+			if parent, _, err := r.locate(name); err != nil {
+				return nil, err
+			} else if parent.mount != nil {
+				all = append(all, parent)
+			}
 		}
 		for _, u := range uses {
-			if source, is, err := r.sibling(e, u.to.place); err != nil {
-				return nil, err
-			} else if is {
-				all = append(all, source)
+			if !slices.Contains(all, u.to.place) {
+				all = append(all, u.to.place)
 			}
 		}
 	}
@@ -159,49 +170,55 @@ func (r *reader) setProtection(q protectionName, to *environments.Protection) er
 	} else if missing != nil {
 		return failure(missing)
 	}
-	if err := r.checkSources(e, folder, to != nil); err != nil {
+	check := r.checkSources
+	if to == nil {
+		check = r.checkUsers
+	}
+	if err := check(e, folder); err != nil {
 		return err
 	}
-	return r.guarded(func() error { return r.writeProtection(e.String()+"/", folder.mount.Path, to) })
+	return r.guarded(func() error { return r.writeProtection(protectedPaths(e), folder.mount.Path, to) })
 }
 
-// checkSources checks that the invariant holds once an environment is protected, or is no longer.
-func (r *reader) checkSources(changed environments.Name, folder place, protects bool) error {
-	project, _, err := r.c.Rights.Project(changed.Project)
+// checkSources checks that the invariant holds once an environment is protected.
+func (r *reader) checkSources(e environments.Name, folder place) error {
+	targets, err := r.sources(folder)
+	for _, target := range targets {
+		if target.within(folder) {
+			continue
+		}
+		if open, err := r.checkSource(e, target); err != nil {
+			return err
+		} else if open {
+			r.c.Warn("%s takes values from %s. Changes there reach it without approval.", e, target)
+		}
+	}
+	return err
+}
+
+// checkUsers checks that the invariant holds once an environment is no longer protected.
+func (r *reader) checkUsers(e environments.Name, folder place) error {
+	project, _, err := r.c.Rights.Project(e.Project)
 	if err != nil {
 		return err
 	}
-	protected := map[environments.Name]bool{}
 	for _, name := range project.Environments {
-		e := environments.Name{Project: changed.Project, Environment: name}
-		p, err := r.protection(place{folder.mount, e.String() + "/"})
-		if protected[e] = p != nil; err != nil {
+		other := place{folder.mount, e.Project + "/" + name + "/"}
+		if p, err := r.protection(other); err != nil {
 			return err
-		}
-	}
-	protected[changed] = protects
-	for _, name := range project.Environments {
-		e := environments.Name{Project: changed.Project, Environment: name}
-		if !protected[e] {
+		} else if p == nil || other == folder {
 			continue
 		}
-		sources, err := r.sources(e, place{folder.mount, e.String() + "/"})
-		if err != nil {
-			return err
-		}
-		for _, source := range sources {
-			if e == changed && !protected[source] {
-				return errOpenSource(e, source)
-			} else if source == changed && !protects {
-				return invalid("%s is protected, and takes values from %s: end its protection first, or remove its references and its parent", e, source)
-			}
+		if targets, err := r.sources(other); err != nil || slices.ContainsFunc(targets, func(at place) bool { return at.within(folder) }) {
+			return cmp.Or(err, invalid("%s/%s is protected, and takes values from %s: end its protection first, or remove its references and its parent",
+				e.Project, name, e))
 		}
 	}
 	return nil
 }
 
-// writeProtection replaces the rules for a folder, also those at former paths of its mount, and keeps all others.
-func (r *reader) writeProtection(folder, mount string, to *environments.Protection) error {
+// writeProtection replaces the rules for some paths, also those at former paths of their mount, and keeps all others.
+func (r *reader) writeProtection(paths []string, mount string, to *environments.Protection) error {
 	old, exists, err := r.c.Rights.PolicyText(projects.ProtectionPolicy)
 	if err != nil {
 		return err
@@ -212,14 +229,14 @@ func (r *reader) writeProtection(folder, mount string, to *environments.Protecti
 	}
 	var text strings.Builder
 	for _, b := range blocks {
-		if !slices.ContainsFunc(protectedRoutes, func(route string) bool { return strings.HasSuffix(b.Pattern, "/"+route+folder+"*") }) {
+		if !slices.ContainsFunc(paths, func(path string) bool { return strings.HasSuffix(b.Pattern, "/"+path) }) {
 			for _, c := range b.Controls {
 				writeRule(&text, b.Pattern, c.GroupNames, c.Approvals)
 			}
 		}
 	}
-	for i := 0; to != nil && i < len(protectedRoutes); i++ {
-		writeRule(&text, mount+protectedRoutes[i]+folder+"*", to.Approvers, to.Approvals)
+	for i := 0; to != nil && i < len(paths); i++ {
+		writeRule(&text, mount+paths[i], to.Approvers, to.Approvals)
 	}
 	switch {
 	case text.Len() > policy.MaxText-len(protectionHeading):

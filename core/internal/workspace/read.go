@@ -49,7 +49,6 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 		maps.Copy(out.Variables, overrides)
 		out.Overridden = slices.Sorted(maps.Keys(overrides))
 	}
-	var inactive []string
 	size := 0
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if _, overridden := out.Variables[name]; overridden {
@@ -67,16 +66,16 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 		if is, err := r.unconfirmed(all[name].secret, all[name].field); err != nil {
 			return nil, err
 		} else if is {
-			inactive = append(inactive, name)
+			out.Unconfirmed = append(out.Unconfirmed, name)
 		}
 	}
 	if problems != nil {
 		return nil, failure(problems...)
 	}
-	if inactive != nil {
+	if out.Unconfirmed != nil {
 		r.c.Warn("These variables look like references, but were written as text, and stay text: %.300s. "+
 			"Write each with 'conclave env set' to make it a reference, or with --literal to confirm that it is text.",
-			strings.Join(inactive, ", "))
+			strings.Join(out.Unconfirmed, ", "))
 	}
 	for _, value := range slices.SortedFunc(maps.Values(r.referenced), bytes.Compare) {
 		out.Referenced = append(out.Referenced, *valueOf(value))

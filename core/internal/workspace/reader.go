@@ -37,6 +37,10 @@ func (p place) path() engine.Path    { return strings.Split(p.name, "/") }
 func (p place) dataPath() string     { return kvapi.DataPath(p.mount.Path, p.name) }
 func (p place) in(name string) place { return place{p.mount, p.name + name} }
 
+func (p place) within(folder place) bool {
+	return p.mount == folder.mount && strings.HasPrefix(p.name, folder.name)
+}
+
 // A state identifies what a secret currently has. It is stored in change requests.
 type state struct {
 	Version  uint64    `json:"version,omitempty"` // 0: there is none

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
@@ -60,6 +61,9 @@ func (c *change) request(needs []policy.Control) error {
 			return err
 		}
 	}
+	if err := c.checkApprovers(needs); err != nil {
+		return err
+	}
 	wait, err := approvals.Wait(t, needs)
 	if err != nil {
 		return err
@@ -76,6 +80,21 @@ func (c *change) request(needs []policy.Control) error {
 		return err
 	}
 	return t.Put(key, record, r.Lease)
+}
+
+// checkApprovers rejects a request that nobody could approve.
+func (c *change) checkApprovers(needs []policy.Control) error {
+	groups, err := c.c.People.Groups()
+	if err != nil {
+		return err
+	}
+	for _, need := range needs {
+		if need.GroupIDs == nil && !slices.ContainsFunc(need.GroupNames, func(name string) bool { return groups.ByName(name) != nil }) {
+			return invalid("this change needs the approval of %s, and there is no such group: an administrator must create it, or choose other approvers",
+				strings.Join(need.GroupNames, " or "))
+		}
+	}
+	return nil
 }
 
 // summary returns the environments of a change, and the names of its first variables, for lists and notifications.
@@ -157,6 +176,11 @@ func readRequest(r *reader, q *showRequest) (*environments.Request, error) {
 		out.Outdated = !s.state.equal(change.Patches[i].Base)
 	}
 	out.Differences, err = r.differences(&change.plan, bool(q.Values))
+	for _, p := range change.Patches {
+		if s := r.secrets[place{m, p.Secret}]; bool(q.Values) && s != nil && s.denial != nil {
+			out.Notes = append(out.Notes, "The values in "+s.place.String()+" are not shown, because you may not read it.")
+		}
+	}
 	return out, err
 }
 
@@ -178,6 +202,9 @@ func applyRequest(r *reader, q *requestID) (*environments.Result, error) {
 		return nil, err
 	}
 	return c.out, r.guarded(func() error {
+		if still, err := tokens.Still(&r.c.Tokens, request.Asker.Alias, request.Asker.At); err != nil || still == nil {
+			return cmp.Or[error](err, fault.Denied("permission denied: you were suspended after this request was made, so make the change again"))
+		}
 		approvers, err := approvals.Count(&r.c.Tokens, request)
 		switch {
 		case err != nil:

@@ -53,6 +53,7 @@ func TestAChangeRequest(t *testing.T) {
 	if text := listed + shown(lea, "") + shown(max, `{"values": true}`); strings.Contains(text, "s3cret") || strings.Contains(text, `"old"`) {
 		t.Fatal(text)
 	}
+	coretest.WantText(t, shown(max, `{"values": true}`), "are not shown, because you may not read it")
 	w.MustFail(w.user("bob", "roles/shop/developer"), read, environments.RequestsPath+id, "")
 
 	w.rejects(w.ann, applying(id), "", "waits for the approval of 1 of leads")
@@ -76,8 +77,13 @@ func TestAChangeRequestFailsIfItsConditionsHaveChanged(t *testing.T) {
 			w.Write("secret/data/shop/production/variables", `{"data": {"A": "another version 1"}}`)
 		},
 		"may not write": func(w *world, _ string) { w.ann = w.user("ann", "roles/shop/viewer") },
-		"has rejected":  func(w *world, id string) { w.vote(w.login("max"), "refuse", id) },
-		"waits for":     func(w *world, _ string) { w.Write("sys/identity/off/userpass/lea", "{}") },
+		"no such change request": func(w *world, _ string) {
+			w.Write("sys/identity/off/userpass/ann", "{}")
+			w.Must(w.Root, engine.VerbDelete, "sys/identity/off/userpass/ann", "")
+			w.ann = w.login("ann")
+		},
+		"has rejected": func(w *world, id string) { w.vote(w.login("max"), "refuse", id) },
+		"waits for":    func(w *world, _ string) { w.Write("sys/identity/off/userpass/lea", "{}") },
 		"approvals have changed": func(w *world, _ string) {
 			w.Write(protection+"production", `{"approvers": "leads", "approvals": 2}`)
 		},
@@ -87,7 +93,9 @@ func TestAChangeRequestFailsIfItsConditionsHaveChanged(t *testing.T) {
 			id := w.change(w.ann, edits("production:A=new", "staging:A=new")).Request
 			w.vote(lea, "authorize", id)
 			meanwhile(w, id)
-			w.rejects(w.ann, applying(id), "", want)
+			if w.rejects(w.ann, applying(id), "", want); strings.HasPrefix(want, "no such") {
+				return
+			}
 			equal(t, must[environments.Request](w, w.ann, read, environments.RequestsPath+id, "").Outdated, strings.Contains(want, "since") || want[:2] == "so")
 		})
 	}
@@ -113,6 +121,7 @@ func TestNoRouteBypassesProtection(t *testing.T) {
 		{write, "data/" + main, `{"data": {"A": "new"}}`},
 		{write, "data/" + main + "/", `{"data": {"A": "new"}}`},
 		{write, "data/shop/production/more", `{"data": {"B": "new"}}`},
+		{write, "data/shop/production", `{"data": {"A": "new"}}`},
 		{engine.VerbPatch, "data/" + main, `{"data": {"A": "new"}}`},
 		{engine.VerbDelete, "data/" + main, ""},
 		{engine.VerbDelete, "metadata/" + main, ""},
@@ -127,7 +136,7 @@ func TestNoRouteBypassesProtection(t *testing.T) {
 	}
 	w.want(admin, "production", "A=old")
 
-	w.rejects(w.ann, shop, edits("production:URL="+password), "would bypass the approvers", "shop/shared first")
+	w.rejects(w.ann, shop, edits("production:URL="+password), "would bypass the approvers", "protect shop/shared' first")
 	w.rejects(w.ann, shop, inherit("production", "shop/shared"), "would bypass the approvers")
 	w.rejects(w.ann, shop, edits("~production:A=mine"), "no personal overrides")
 	w.rejects(w.ann, protection+"production", `{"approvers": "leads"}`, "permission denied")
@@ -151,12 +160,21 @@ func TestNoRouteBypassesProtection(t *testing.T) {
 func TestProtectingChecksItsSettings(t *testing.T) {
 	w, _, _ := withProtection(t)
 	w.set("staging:URL="+password, "~staging:URL=mine")
-	w.rejects(w.Root, protection+"staging", `{"approvers": "leads"}`, "shop/shared first")
+	w.rejects(w.Root, protection+"staging", `{"approvers": "leads"}`, "protect shop/shared' first")
 	w.rejects(w.Root, protection+"shared", `{"approvers": "nobody"}`, "there is no group")
 	w.rejects(w.Root, protection+"shared", `{"approvers": "leads", "approvals": 17}`, "1 to 16 approvals")
 	w.Write(protection+"shared", `{"approvers": "leads"}`)
-	w.Write(protection+"staging", `{"approvers": "leads"}`)
+	w.Write("secret/data/shop/common/mail", `{"data": {"key": "k"}}`)
+	w.Write("secret/data/platform/mail", `{"data": {"key": "k"}}`)
+	w.change(w.Root, edits("staging:KEY={{conclave:shop/common/mail#key}}"))
+	w.rejects(w.Root, protection+"staging", `{"approvers": "leads"}`, "add-environment shop common")
+	w.change(w.Root, edits("staging:KEY={{conclave:platform/mail#key}}"))
+	coretest.WantText(t, fmt.Sprint(w.Write(protection+"staging", `{"approvers": "leads"}`).Warnings), "secret/platform/mail. Changes there reach it")
+	w.change(w.Root, edits("staging:KEY"))
 	w.want(w.ann, "staging", "URL=s3cret-1")
+
+	w.Must(w.Root, engine.VerbDelete, "identity/group/name/leads", "")
+	w.rejects(w.ann, shop, edits("staging:A=1"), "there is no such group")
 }
 
 func TestProtectionIsExplainedAndKeepsItsProject(t *testing.T) {

@@ -221,6 +221,8 @@ func TestAWatchFollowsEachPart(t *testing.T) {
 		func() { w.Write("secret/data/shop/shared/db", `{"data": {"password": "s3cret-2"}}`) },
 		func() { w.Must(w.Root, engine.VerbDelete, "secret/data/shop/shared/db", "") },
 		func() { w.Write("secret/undelete/shop/shared/db", `{"versions": [2]}`) },
+		func() { w.Write("sys/remount", `{"from": "secret", "to": "kv"}`) },
+		func() { w.Write("sys/remount", `{"from": "kv", "to": "secret"}`) },
 		func() { w.set("staging:A=1") },
 		func() { w.Write("secret/data/shop/staging/new/secret", `{"data": {"n": "1"}}`) },
 		func() { w.set("~development:A=2") },

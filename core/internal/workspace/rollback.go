@@ -13,9 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
-	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
-	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // Invariant: a rollback leaves the fields of a rotator as they are, and brings back no credential that an incident or a scan has covered. Any other
@@ -114,11 +112,11 @@ func (b *rollback) planSecret(s *secret) error {
 		if proto.Equal(value, s.fields[name]) {
 			continue
 		}
-		text, refers, err := b.template(s, name, value)
+		_, refers, err := b.template(s, name, value)
 		if err != nil {
 			return err
 		}
-		if kept, err := b.keeps(s, name, old, ownText(text, refers, value)); err != nil {
+		if kept, err := b.keeps(s, name, old, bytesOf(value)); err != nil {
 			return err
 		} else if kept != nil {
 			b.out.Kept = append(b.out.Kept, *kept)
@@ -136,15 +134,6 @@ func (b *rollback) planSecret(s *secret) error {
 		return nil
 	}
 	return b.plan.inherit(b.reader, b.e, s.notes.parentAt(old.number))
-}
-
-// ownText returns a value without its references, which are no credentials of its own.
-func ownText(text reference.Text, refers bool, value *conclavev1.Field) []byte {
-	if !refers {
-		return bytesOf(value)
-	}
-	own, _ := text.Fill(func(reference.Reference) ([]byte, error) { return nil, nil })
-	return own
 }
 
 // keeps returns why a field must stay as it is, or nil. value is what it would get.

@@ -150,30 +150,41 @@ type usesRequest struct {
 }
 
 // readUses tells the readers and writers of a secret what depends on it.
-func readUses(r *reader, q *usesRequest) (*environments.Uses, error) {
+func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 	m, name := r.table.Find(q.Path)
 	if m == nil || !m.Manifest.Versioned || name == "" {
-		return &environments.Uses{}, nil
+		return &environments.Dependents{}, nil
 	}
 	at := place{m, strings.TrimSuffix(name, "/")}
 	if !r.could(at.dataPath(), policy.CapabilityRead) && !r.could(at.dataPath(), policy.CapabilityUpdate) && !r.could(at.dataPath(), policy.CapabilityDelete) {
 		return nil, &engine.DeniedError{Why: "permission denied"}
 	}
-	out, err := r.usedBy(at, "")
-	return &out, err
+	uses, err := r.usedBy(at, "")
+	if err != nil {
+		return nil, err
+	}
+	protection, err := r.protection(at)
+	return &environments.Dependents{Uses: uses, Protected: protection != nil && !r.c.Tokens.Who.Root()}, err
 }
 
-// Into names the secrets of other mounts that refer into a mount which is moved or disabled.
+// Into names the projects in a mount that is moved, and the environments of other mounts that refer into one that is moved or disabled.
 var Into = core.References(handler(func(r *reader, change *manifest.Change) (*[]manifest.Reference, error) {
 	m := r.table.ByID[change.MountID]
 	if m == nil || !m.Manifest.Versioned {
 		return nil, nil
 	}
-	users, err := r.linkedFromElsewhere(place{mount: m})
-	if err != nil {
+	users, errUsers := r.linkedFromElsewhere(place{mount: m})
+	projects, err := r.c.Rights.Projects()
+	if err := cmp.Or(err, errUsers); err != nil {
 		return nil, err
 	}
 	var all []manifest.Reference
+	for _, p := range projects {
+		if p.Mount == change.From && change.To != "" {
+			all = append(all, manifest.Reference{Kind: "project", Path: "projects/" + p.Name,
+				Detail: "its roles and environments work again after 'conclave write sys/projects/" + p.Name + " mount=" + change.To + "'"})
+		}
+	}
 	for _, at := range users {
 		s, err := r.unchecked(at)
 		if err != nil {

@@ -72,11 +72,12 @@ func (v Value) Bytes() ([]byte, error) {
 // Resolved is what an application gets from Name.Path: all variables, or an error. The parameter overrides=false omits the caller's
 // personal overrides.
 type Resolved struct {
-	Variables  map[string]Value `json:"variables"`
-	Overridden []string         `json:"overridden,omitempty" doc:"the variables that have the caller's personal override"`
-	Referenced []Value          `json:"referenced,omitempty" doc:"the values that references have inserted, for masking"`
-	Parts      []Part           `json:"parts" doc:"the secrets that were read"`
-	Folders    []Part           `json:"folders" doc:"those of the environment and its ancestors, in which a new secret would be read too"`
+	Variables   map[string]Value `json:"variables"`
+	Overridden  []string         `json:"overridden,omitempty" doc:"the variables that have the caller's personal override"`
+	Unconfirmed []string         `json:"unconfirmed,omitempty" doc:"the variables that look like references, and were saved neither as such nor as literal text"`
+	Referenced  []Value          `json:"referenced,omitempty" doc:"the values that references have inserted, for masking"`
+	Parts       []Part           `json:"parts" doc:"the secrets that were read"`
+	Folders     []Part           `json:"folders" doc:"those of the environment and its ancestors, in which a new secret would be read too"`
 }
 
 // A Part is a secret that an environment's variables depend on.
@@ -169,7 +170,13 @@ type Problem struct {
 	Path    string      `json:"path,omitempty" doc:"if it is denied: the API path to request access to"`
 }
 
-// Uses are the variables that refer to something. A read of ReferencesPath + MOUNT/SECRET returns those of a whole secret.
+// Dependents is the response to a read of ReferencesPath + MOUNT/SECRET: what to know before changing that secret.
+type Dependents struct {
+	Uses
+	Protected bool `json:"protected,omitempty" doc:"the caller's changes need the approvals of a protected environment"`
+}
+
+// Uses are the variables that refer to something.
 type Uses struct {
 	Uses   []Use `json:"uses,omitempty"`
 	Hidden int   `json:"hidden,omitempty" doc:"how many more there are in secrets that the caller may not read"`

@@ -44,7 +44,8 @@ type Assignment struct {
 // Details are a project and its members.
 type Details struct {
 	Project
-	Members []Assignment `json:"members"`
+	Members   []Assignment `json:"members"`
+	Protected []string     `json:"protected,omitempty" doc:"the environments whose changes need approval"`
 }
 
 // List returns the projects that the user can see, by name.

@@ -220,7 +220,7 @@ func machineCommand(r *run, roleID string) error {
 		login += " path=" + r.get("path")
 	}
 	r.next("Then run this command in that folder, with your application instead of ./server.")
-	r.snippet("Command", fmt.Sprintf("%s \\\n  --login %s \\\n  %s -- ./server", command, humanize.ShellWord(login), r.get("environment")))
+	r.snippet("Command", fmt.Sprintf("%s \\\n  --login %s \\\n  --env %s -- ./server", command, humanize.ShellWord(login), r.get("environment")))
 	return nil
 }
 

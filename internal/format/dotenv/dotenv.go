@@ -182,9 +182,9 @@ func (p *parser) entry() error {
 func (p *parser) noteName(line int, name string, m []string) {
 	switch {
 	case !nodeName.MatchString(name):
-		p.note(line, "the name %q has characters that most tools reject; Conclave accepts it", name)
+		p.note(line, "the name %q has characters that most tools reject", name)
 	case !shellName.MatchString(name):
-		p.note(line, "shells reject the name %s; Conclave accepts it", name)
+		p.note(line, "shells reject the name %s", name)
 	}
 	switch {
 	case m[3] != "=":

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/secret/fieldname"
 )
 
@@ -50,17 +51,33 @@ func Find(secret map[string][]byte) []Value {
 }
 
 // Split returns a secret's values, sorted by field. It splits fields that contain JSON or a .env file, and reduces a URL or
-// connection string to the passwords in it.
+// connection string to the passwords in it. Of a value with references, it returns only the credentials of its own.
 func Split(secret map[string][]byte) (all []Value) {
 	for _, field := range slices.Sorted(maps.Keys(secret)) {
-		walk(field, field, parse(secret[field]), func(name, key, text string) {
+		own, refers := withoutReferences(secret[field])
+		walk(field, field, parse(own), func(name, key, text string) {
 			kind, texts := classify(key, text)
 			for _, text := range texts {
-				all = append(all, Value{field, name, key, text, kind})
+				if v := (Value{field, name, key, text, kind}); !refers || v.IsCredential() {
+					all = append(all, v)
+				}
 			}
 		})
 	}
 	return all
+}
+
+// withoutReferences removes the references from a value. The credentials that they stand for belong to other secrets.
+func withoutReferences(value []byte) (own []byte, refers bool) {
+	if !bytes.Contains(value, []byte("conclave:")) {
+		return value, false
+	}
+	text, err := reference.ParseText(string(value))
+	if err != nil || text.References() == nil {
+		return value, false
+	}
+	own, _ = text.Fill(func(reference.Reference) ([]byte, error) { return nil, nil })
+	return own, true
 }
 
 func classify(key, text string) (Kind, []string) {

@@ -44,3 +44,11 @@ func TestFind(t *testing.T) {
 		}
 	}
 }
+
+func TestAReferenceIsNoCredential(t *testing.T) {
+	const ref = "{{conclave:shop/shared/db#password}}"
+	all := Split(map[string][]byte{"DB": []byte("postgres://app:" + ref + "@db/shop"), "PASSWORD": []byte(ref), "URL": []byte("https://app:own@" + ref)})
+	if len(all) != 1 || all[0].Field != "URL" || all[0].Text != "own" {
+		t.Errorf("got %+v", all)
+	}
+}

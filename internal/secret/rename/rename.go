@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 )
@@ -122,6 +123,13 @@ func (s Store) check(from, to string) (old metadata, err error) {
 	for _, route := range []string{"rotators/", "rotation/"} { // most users may read neither, and have no rotator
 		if s.Read(s.Mount+route+from, &struct{}{}) == nil {
 			return old, &RejectedError{"the secret has a rotator: run 'conclave rotation stop' first, and set it up again for the new name"}
+		}
+	}
+	for _, name := range []string{from, to} { // an earlier release has no such route, and no protection
+		var about environments.Dependents
+		if s.Read(environments.ReferencesPath+s.Mount+name, &about) == nil && about.Protected {
+			return old, &RejectedError{fmt.Sprintf("%q is in a protected environment, and a rename cannot wait for approval: "+
+				"change its variables with 'conclave env set' and 'unset'", name)}
 		}
 	}
 	return old, nil

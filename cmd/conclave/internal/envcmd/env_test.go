@@ -27,8 +27,8 @@ func names(t *testing.T, texts string) (all []environments.Name) {
 
 func TestOnlyDevelopmentIsObvious(t *testing.T) {
 	for texts, want := range map[string]bool{
-		"shop/development shop/production": true, "shop/dev": true,
-		"shop/production": false, "shop/devops": false, "shop/dev shop/local": false, "shop/dev web/staging": false,
+		"shop/development shop/production": true, "shop/dev": true, "shop/staging": true,
+		"shop/production": false, "shop/devops shop/qa": false, "shop/dev shop/local": false, "shop/dev web/staging": false,
 	} {
 		all := names(t, texts)
 		if got, ok := obvious(all); ok != want || ok && got != all[0] {

@@ -139,8 +139,11 @@ func candidates(ctx context.Context, inv *cli.Invocation, c *client.Client, only
 	return names, nil
 }
 
-// obvious returns the only development environment, if there is only one project. Any other, such as production, must be chosen.
+// obvious returns the only environment, or the only development environment of the only project. Production must always be chosen.
 func obvious(all []environments.Name) (environments.Name, bool) {
+	if len(all) == 1 && !strings.HasPrefix(all[0].Environment, "prod") {
+		return all[0], true
+	}
 	var found []environments.Name
 	for _, name := range all {
 		if name.Project != all[0].Project {

@@ -111,6 +111,10 @@ func (r setRequest) edits(inv *cli.Invocation, args []string) (edits []environme
 	}
 	var inactive []string
 	for _, name := range show.SortedKeys(data) {
+		if !reference.IsVariable(name) { // it is from a file
+			return nil, exit.UsageError("Rename it in the file: a name has letters, digits and _, and does not start with a digit.",
+				"%.60q cannot be the name of a variable", name)
+		}
 		raw := data[name].Reveal()
 		e := environments.Edit{Name: name, Value: &environments.Value{Text: string(raw)}, Personal: r.personal}
 		if data[name].Kind() == client.KindBinary {

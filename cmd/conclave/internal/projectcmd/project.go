@@ -45,6 +45,9 @@ func render(inv *cli.Invocation, api steps.API, name string) error {
 		for _, environment := range d.Environments {
 			show.Row(w, environment, d.Folder(environment))
 		}
+		if d.Protected != nil {
+			show.Row(w, "Changes need approval in: "+strings.Join(d.Protected, ", "))
+		}
 		if len(d.Members) > 0 {
 			show.Row(w, "")
 			tableOf(w, d.Members)

@@ -112,8 +112,8 @@ func (s *runSecrets) nameOf(path reference.Path) string {
 
 // followed returns the paths to watch. A dynamic secret that was created for this command has a lease instead.
 func (s *runSecrets) followed() []reference.Path {
-	paths := slices.Compact(slices.Sorted(slices.Values(pathsOf(s.needs))))
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	paths := slices.Compact(slices.Sorted(slices.Values(pathsOf(s.needs))))
 	return slices.DeleteFunc(paths, func(path reference.Path) bool { return s.found[path].lease != "" })
 }

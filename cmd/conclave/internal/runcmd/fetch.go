@@ -130,7 +130,9 @@ type need struct {
 	text     reference.Text // otherwise: what the variable holds
 	fallback *string        // the value if something is missing; nil: see required
 	required bool
-	where    string // its position in the project file; empty: on the command line
+	// omitted is told of an environment's variable that is not allowed. nil: that is an error.
+	omitted func(error)
+	where   string // its position in the project file; empty: on the command line
 
 	// If all is an environment:
 	replaced []string // the variables that the project file sets instead

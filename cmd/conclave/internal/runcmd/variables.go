@@ -72,7 +72,10 @@ func (n need) variablesOf(f fetched) (vars []variable, err error) {
 		if slices.Contains(n.replaced, name) {
 			continue
 		}
-		if err := f.environment.CheckName(name, n.allowed); err != nil {
+		if err := f.environment.CheckName(name, n.allowed); err != nil && n.omitted != nil {
+			n.omitted(err)
+			continue
+		} else if err != nil {
 			return nil, err
 		}
 		vars = append(vars, variable{name, reference.Reference{Path: n.all, Field: field}.String(), f.data[field], true})

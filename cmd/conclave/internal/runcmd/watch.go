@@ -205,6 +205,9 @@ func (s *runSecrets) replace(ctx context.Context, path reference.Path) (fetched,
 	next := s.read(ctx, path, s.last(path))
 	s.mu.Lock()
 	s.hold(path, next)
+	for i := range s.needs { // a running command must still get the other values, which a rotation counts as delivered
+		s.needs[i].omitted = func(err error) { show.Tell(s.inv.Err, "warning", err.Error()+", so the command does not get it") }
+	}
 	old := s.found[path]
 	s.found[path] = next
 	err := s.update()
