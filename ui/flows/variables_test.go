@@ -478,8 +478,7 @@ func TestManyVariables(t *testing.T) {
 		w.set("large/"+environment, pairs...)
 	}
 	dev := w.member("lars", "large/developer")
-	dev.Fill("Filter by name", "499")
-	dev.Sees("All variables (500)", "SERVICE_SETTING_499")
+	dev.Sees("All variables (500)", "With different values (250)")
 	var served, loaded []float64
 	var page struct{ Served, Loaded, Bytes float64 }
 	for range 9 {

@@ -395,7 +395,7 @@ const variablesTemplates = `
     <noscript><button form="filter">Filter</button></noscript></div>
   {{if $d.Revealed}}<button name="conceal" value="*">Hide all</button>{{else}}<button name="reveal" value="*">Reveal all</button>{{end}}
 </div>{{end}}
-<div class="scroll"><table class="variables" data-unsorted>
+<div class="scroll{{if le (len $d.Columns) 5}} few{{end}}"><table class="variables" data-unsorted>
 <thead><tr><th scope="col">Variable</th>{{range $d.Columns}}{{template "variables-heading" $d.Heading .}}{{end}}</tr></thead>
 <tbody>{{range $d.Rows}}
 <tr data-kinds="{{.Kinds}}"{{if .Hidden}} hidden{{end}}><th scope="row"><button name="open" value="/{{.Name}}">{{plain .Name}}</button>
