@@ -38,7 +38,7 @@ func pages(ctx context.Context, s settings, cluster *testprocess.Cluster, r *rep
 		what, address, shows string
 		mark                 float64
 	}{
-		{"page: first view", "/ui/secrets/", "many/", 200},
+		{"page: the top folder", "/ui/secrets/", "many/", 200},
 		{"page: a folder with all", "/ui/secrets/secret/many/", "service-000000", 300},
 		{"page: search, one is found", "/ui/search?q=" + last, "service-" + last, 300},
 		{"page: search, all are found", "/ui/search?q=service", "service-000000", 300},
