@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
@@ -373,7 +374,11 @@ const mainVersions = 100
 // commit stages a prepared change. approved says which control groups are satisfied.
 func (c *change) commit(approved func(policy.Control) bool) error {
 	c.c.Timely()
-	c.out.Applied = true
+	if c.out.Applied = true; c.plan.Patches != nil {
+		if err := c.audit(); err != nil {
+			return err
+		}
+	}
 	return c.guarded(func() error {
 		for _, s := range c.next {
 			if _, err := c.put(s, false, approved); err != nil {
@@ -396,6 +401,38 @@ func (c *change) commit(approved func(policy.Control) bool) error {
 		}
 		return c.putOverrides(c.overrides)
 	})
+}
+
+// audit adds a record for each environment with the names of its changed variables, because that of a write has all fields of its secret.
+func (c *change) audit() error {
+	names := map[string]map[environments.Action][]string{}
+	for _, d := range c.out.Differences {
+		if names[d.Environment] == nil {
+			names[d.Environment] = map[environments.Action][]string{}
+		}
+		if d.Action == environments.Inherits {
+			d.Name = d.After.Text
+		}
+		if !d.Personal {
+			names[d.Environment][d.Action] = append(names[d.Environment][d.Action], d.Name)
+		}
+	}
+	var records []audit.Entry
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		e := audit.Entry{Operation: "update", Path: environments.Name{Project: c.plan.Project, Environment: name}.Path(), Mount: c.c.Mount.Path,
+			MountType: c.c.Mount.Type, Reason: c.c.Tokens.Caller.Reason}
+		for action := range names[name] {
+			e.Request.Clear = append(e.Request.Clear, string(action))
+		}
+		var err error
+		if e.Request.JSON, err = engine.MarshalJSON(names[name]); err != nil {
+			return err
+		} else if e.Request.Clear != nil {
+			records = append(records, e)
+		}
+	}
+	c.c.RecordAlso(records)
+	return nil
 }
 
 // keepHistory raises the limit of versions of a new main secret, if the caller may.

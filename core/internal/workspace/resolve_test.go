@@ -2,10 +2,12 @@ package workspace_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
@@ -157,6 +159,8 @@ func TestEachPartIsAuditedAndCounted(t *testing.T) {
 	w := newWorld(t)
 	equal(t, w.audited(func() { w.set("staging:URL="+password, "staging:A=1", "development:A=1") }),
 		"create shop/development/variables ok userpass/ann; create shop/staging/variables ok userpass/ann")
+	i := slices.IndexFunc(w.Audit.Entries, func(e audit.Entry) bool { return e.Path == shop+"/staging" })
+	equal(t, fmt.Sprint(string(w.Audit.Entries[i].Request.JSON), w.Audit.Entries[i].Request.Clear), `{"added":["URL","A"]}[added]`)
 	bob := w.user("bob", "roles/shop/viewer")
 	table := func(options string) func() { return func() { must[environments.Table](w, bob, read, shop, options) } }
 	equal(t, w.audited(table("")), "")
