@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/engine"
@@ -90,7 +91,7 @@ func (t *tx) findObstacles(p *plan) error {
 	return nil
 }
 
-// findProtection adds the approvals that a write needs in a protected environment.
+// findProtection adds the approvals that a write needs in a protected environment. New values must come as a change request.
 func (t *tx) findProtection(p *plan) error {
 	if p.mount == nil || !p.mount.Manifest.Versioned || !p.match.Route.Writes || t.Tokens.Who.Root() {
 		return nil
@@ -99,9 +100,16 @@ func (t *tx) findProtection(p *plan) error {
 	if err != nil {
 		return err
 	}
-	if r := (policy.Request{Path: rights.Canonical(p.mount, p.access.Path), Capability: p.access.Capability}); acl.Decide(r).Why == policy.ApprovalRequired {
-		p.obstacles = append(p.obstacles, obstacle{r, "the environment is protected", acl})
+	r := policy.Request{Path: rights.Canonical(p.mount, p.access.Path), Capability: p.access.Capability}
+	if acl.Decide(r).Why != policy.ApprovalRequired {
+		return nil
 	}
+	if isPart := p.access.Approved != nil; !isPart && itemAt(p.mount, r.Path) != "" && r.Capability != policy.CapabilityDelete {
+		e := fault.Denied("permission denied: the environment is protected, and its approvers could not see what this write changes")
+		e.Hint = "make a change request with 'conclave env set', or on the project's page in the web UI"
+		return e
+	}
+	p.obstacles = append(p.obstacles, obstacle{r, "the environment is protected", acl})
 	return nil
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
@@ -159,11 +158,11 @@ func (s *suspension) describe(d *principal.Directory, scope *principal.Scope, te
 	}
 }
 
-// findAccess returns the identities' change requests and requests for temporary access, granted or not, and adds them to the response.
+// findAccess returns the identities' approval requests and temporary access, and adds them to the response.
 func (s *suspension) findAccess(c *core.Call) ([]*approvals.Request, error) {
 	all, err := approvals.All(c.Tokens.Tx)
 	all = slices.DeleteFunc(all, func(r *approvals.Request) bool {
-		return r.Policy == "" && r.Operation != environments.ChangeOperation || r.Refusal != nil || !slices.Contains(s.entities, r.Asker.Entity)
+		return r.Refusal != nil || !slices.Contains(s.entities, r.Asker.Entity)
 	})
 	for _, r := range all {
 		item := issued.Item{Kind: issued.TemporaryAccess, Path: cmp.Or(r.Policy, approvals.Describe("", r.Operation, r.Path)), ID: r.ID, Issued: r.Given, Until: r.Expires}

@@ -154,7 +154,7 @@ func (c *change) prepare() (needs []policy.Control, err error) {
 	}
 	drafts := map[place]*secret{}
 	for _, p := range c.plan.Patches {
-		s, err := c.base(p)
+		s, err := c.secretOf(p)
 		if err != nil {
 			return nil, err
 		}
@@ -183,15 +183,19 @@ func (c *change) prepare() (needs []policy.Control, err error) {
 	return needs, nil
 }
 
-// base returns the secret that a patch changes, and fails if that has changed since.
-func (c *change) base(p *patch) (*secret, error) {
+// secretOf returns the secret that a patch changes, and fails if the patch is outdated.
+func (c *change) secretOf(p *patch) (*secret, error) {
 	m := c.table.ByID[c.plan.Mount]
 	if m == nil || m.Row.Ending {
 		return nil, errOutdated("the project's mount")
 	}
 	s, err := c.writable(place{m, p.Secret})
-	if err == nil && !s.state.equal(p.Base) {
-		err = errOutdated(s.place.String())
+	if err != nil {
+		return nil, err
+	}
+	what, err := p.outdated(c.reader, s)
+	if err == nil && what != "" {
+		err = errOutdated(what + " in " + c.plan.Project + "/" + p.Environment)
 	}
 	return s, err
 }
@@ -333,8 +337,12 @@ func (r *reader) differences(p *plan, values bool) (all []environments.Differenc
 			if values && s.denial == nil && value != nil {
 				d.After = valueOf(bytesOf(value))
 			}
-			if before := s.fields[f.Field]; values && before != nil && f.Action != environments.Commented && s.state.equal(patch.Base) {
-				d.Before = valueOf(bytesOf(before))
+			if before := s.fields[f.Field]; values && before != nil && f.Action != environments.Commented {
+				if now, err := r.base(s, f.Field); err != nil {
+					return nil, err
+				} else if now == f.Base {
+					d.Before = valueOf(bytesOf(before))
+				}
 			}
 			all = append(all, d)
 		}
@@ -371,8 +379,9 @@ func (c *change) put(s *secret, trial bool, approved func(policy.Control) bool) 
 // mainVersions is how many versions a new main secret keeps, because it has the history of all its variables.
 const mainVersions = 100
 
-// commit stages a prepared change. approved says which control groups are satisfied.
-func (c *change) commit(approved func(policy.Control) bool) error {
+// commit stages a prepared change, with its approvers if it needs any.
+func (c *change) commit(approvers approvals.Approvers) error {
+	approved, why := approvers.Meet, c.c.Tokens.Caller.Reason
 	c.c.Timely()
 	if c.out.Applied = true; c.plan.Patches != nil {
 		if err := c.audit(); err != nil {
@@ -383,6 +392,9 @@ func (c *change) commit(approved func(policy.Control) bool) error {
 		for _, s := range c.next {
 			if _, err := c.put(s, false, approved); err != nil {
 				return err
+			}
+			if why != "" || approvers != nil {
+				s.notes.Reasons = lastOf(append(s.notes.Reasons, reason{s.Version, why, approvers.Names()}), maxFormer)
 			}
 			if err := engine.PutJSON(c.mounted(s.mount), kvapi.NotesPath(s.path()), s.notes); err != nil {
 				return err

@@ -125,8 +125,8 @@ func (e *environment) add(s *secret) {
 		e.problems = append(e.problems, denied(s.place, s.denial))
 		return
 	}
-	if e.secrets = append(e.secrets, s); s.place == e.main() && s.Readable {
-		e.parent = s.notes.parentAt(s.Version)
+	if e.secrets = append(e.secrets, s); s.place == e.main() {
+		e.parent = s.parent()
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.fields)) {
 		v := &variable{secret: s, field: name, in: e}

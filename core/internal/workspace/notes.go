@@ -17,6 +17,14 @@ type notes struct {
 	Version uint64          `json:"version"` // the one that was written with them
 	Fields  map[string]note `json:"fields,omitempty"`
 	Parents []parent        `json:"parents,omitempty"` // of the main secret, the oldest first
+	Reasons []reason        `json:"reasons,omitempty"` // the oldest first
+}
+
+// A reason says why a version was written, and who has approved that.
+type reason struct {
+	Version   uint64   `json:"version"`
+	Text      string   `json:"text,omitempty"`
+	Approvers []string `json:"approvers,omitempty"`
 }
 
 // A note belongs to one field. It outlasts the field, so that a rollback can bring its reference back.
@@ -42,7 +50,7 @@ type parent struct {
 }
 
 const (
-	maxFormer       = 100 // references of one field, and parents; as many as the main secret has versions
+	maxFormer       = 100 // references of one field, parents and reasons; as many as the main secret has versions
 	maxRemovedNotes = 500
 	maxStampWalk    = 20 // versions
 )

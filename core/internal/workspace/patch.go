@@ -3,6 +3,7 @@ package workspace
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -20,7 +21,6 @@ import (
 type patch struct {
 	Environment string       `json:"environment"`
 	Secret      string       `json:"secret"` // its name in the mount
-	Base        state        `json:"base"`
 	Fields      []fieldPatch `json:"fields,omitempty"`
 	// Parents has the environment's parent before and after, if that changes.
 	Parents *[2]string `json:"parents,omitempty"`
@@ -30,6 +30,7 @@ type fieldPatch struct {
 	Field     string              `json:"field"`
 	Variable  string              `json:"variable"`
 	Action    environments.Action `json:"action"`
+	Base      string              `json:"base"`            // see reader.base
 	Value     []byte              `json:"value,omitempty"` // a conclave.v1.Field, if it is added or changed
 	Reference bool                `json:"reference,omitempty"`
 	Comment   *string             `json:"comment,omitempty"`
@@ -42,6 +43,30 @@ func (p fieldPatch) value() (*conclavev1.Field, error) {
 	}
 	f := &conclavev1.Field{}
 	return f, proto.Unmarshal(p.Value, f)
+}
+
+// base returns a keyed hash of what a field has now.
+func (r *reader) base(s *secret, name string) (string, error) {
+	f := s.fields[name]
+	_, refers, err := r.template(s, name, f)
+	if err != nil {
+		return "", err
+	}
+	return r.mounted(s.mount).Hash(fmt.Sprintf("base %t %T %s", refers, f.GetKind(), bytesOf(f)))
+}
+
+// outdated returns what has changed since a patch was made, or "". The secret's other fields do not matter, so that the requests for
+// different variables do not invalidate each other.
+func (p *patch) outdated(r *reader, s *secret) (string, error) {
+	for _, f := range p.Fields {
+		if now, err := r.base(s, f.Field); err != nil || now != f.Base {
+			return f.Variable, err
+		}
+	}
+	if p.Parents != nil && p.Parents[0] != s.parent() {
+		return "the parent", nil
+	}
+	return "", nil
 }
 
 // A plan is a change of one project.
@@ -59,7 +84,7 @@ func (p *plan) patchOf(e *environment, s *secret) *patch {
 		}
 	}
 	p.Project, p.Mount = e.name.Project, s.mount.ID
-	p.Patches = append(p.Patches, &patch{Environment: e.name.Environment, Secret: s.name, Base: s.state})
+	p.Patches = append(p.Patches, &patch{Environment: e.name.Environment, Secret: s.name})
 	return p.Patches[len(p.Patches)-1]
 }
 
@@ -79,6 +104,9 @@ func (p *plan) set(r *reader, e *environment, s *secret, name string, to *concla
 	}
 	unconfirmed, err := r.unconfirmed(s, name)
 	if err != nil {
+		return err
+	}
+	if change.Base, err = r.base(s, name); err != nil {
 		return err
 	}
 	switch same := proto.Equal(before, to) && referred == refers && (!unconfirmed || comment != nil); {
@@ -218,7 +246,7 @@ func (p *patch) apply(r *reader, s *secret, by stamp) (*secret, error) {
 		return nil, err
 	}
 	next := &secret{place: s.place, state: state{s.Version + 1, by.Changed, true}, fields: fields{}, rotated: s.rotated,
-		notes: &notes{Version: s.Version + 1, Fields: map[string]note{}, Parents: slices.Clone(s.notes.Parents)}}
+		notes: &notes{Version: s.Version + 1, Fields: map[string]note{}, Parents: slices.Clone(s.notes.Parents), Reasons: slices.Clone(s.notes.Reasons)}}
 	maps.Copy(next.fields, s.fields)
 	for name, n := range s.notes.Fields {
 		n.stamp = stamp{}
@@ -255,11 +283,9 @@ func (p *patch) apply(r *reader, s *secret, by stamp) (*secret, error) {
 		next.notes.Fields[name] = n
 	}
 	next.notes.prune(next.fields)
-	from := s.notes.parentAt(s.Version)
+	from := s.parent() // a new variable must not bring back that of a deleted secret
 	if p.Parents != nil {
 		from = p.Parents[1]
-	} else if !s.Readable { // a deleted secret has no parent, and a new variable must not bring it back
-		from = ""
 	}
 	if from != s.notes.parentAt(s.Version) {
 		next.notes.Parents = lastOf(append(next.notes.Parents, parent{next.Version, from}), maxFormer)

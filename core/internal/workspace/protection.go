@@ -99,7 +99,7 @@ func (r *reader) sources(dir place) (all []place, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		if from := s.notes.parentAt(s.Version); from != "" && s.Readable {
+		if from := s.parent(); from != "" {
 			name, _ := environments.ParseName(from)
 			if parent, _, err := r.locate(name); err != nil {
 				return nil, err

@@ -41,15 +41,11 @@ func (p place) within(folder place) bool {
 	return p.mount == folder.mount && strings.HasPrefix(p.name, folder.name)
 }
 
-// A state identifies what a secret currently has. It is stored in change requests.
+// A state identifies what a secret currently has.
 type state struct {
-	Version  uint64    `json:"version,omitempty"` // 0: there is none
-	Created  time.Time `json:"created,omitzero"`
-	Readable bool      `json:"readable,omitempty"`
-}
-
-func (s state) equal(other state) bool {
-	return s.Version == other.Version && s.Created.Equal(other.Created) && s.Readable == other.Readable
+	Version  uint64 // 0: there is none
+	Created  time.Time
+	Readable bool
 }
 
 // A secret is the current version of a secret, as the caller may read it.
@@ -61,6 +57,14 @@ type secret struct {
 	rotated map[string]string // by the fields that a rotator manages
 	denial  *fault.Error
 	counted bool // its read is recorded
+}
+
+// parent returns what the environment of a main secret inherits from, or "".
+func (s *secret) parent() string {
+	if !s.Readable {
+		return ""
+	}
+	return s.notes.parentAt(s.Version)
 }
 
 // A reader reads secrets and environments as the caller, each once.
@@ -212,13 +216,13 @@ func (r *reader) count(s *secret) (err error) {
 	return read()
 }
 
-// unchecked reads a secret without the caller's permissions, to find out what it refers to. No value of it may reach a response.
+// unchecked reads a secret without the caller's permissions, to find out what it refers to, or whether it has changed. No value of it may reach a response.
 func (r *reader) unchecked(at place) (*secret, error) {
 	if s := cmp.Or(r.drafts[at], r.stored[at]); s != nil {
 		return s, nil
 	}
 	s, current, err := r.describe(at)
-	if err == nil && current != nil && s.notes.Version > 0 {
+	if err == nil && current != nil {
 		s.fields, err = decode(current)
 	}
 	r.stored[at] = s

@@ -125,7 +125,8 @@ func rejected(r *approvals.Request) error {
 
 func (c *change) applyWith(r *approvals.Request, approvers approvals.Approvers) error {
 	c.out.Request, c.out.Needs = "", ""
-	return cmp.Or(c.commit(approvers.Meet), c.parts.UseApprovals(r, approvers))
+	c.c.Tokens.Caller.Reason = cmp.Or(c.c.Tokens.Caller.Reason, r.Reason)
+	return cmp.Or(c.commit(approvers), c.parts.UseApprovals(r, approvers))
 }
 
 type requestID struct {
@@ -169,11 +170,14 @@ func readRequest(r *reader, q *showRequest) (*environments.Request, error) {
 	m := r.table.ByID[change.Mount]
 	out := &environments.Request{ID: q.ID, Project: change.Project, Notes: change.Notes, Outdated: m == nil || m.Row.Ending}
 	for i := 0; i < len(change.Patches) && !out.Outdated; i++ {
-		s, _, err := r.describe(place{m, change.Patches[i].Secret})
+		s, err := r.unchecked(place{m, change.Patches[i].Secret})
 		if err != nil {
 			return nil, err
 		}
-		out.Outdated = !s.state.equal(change.Patches[i].Base)
+		what, err := change.Patches[i].outdated(r, s)
+		if out.Outdated = what != ""; err != nil {
+			return nil, err
+		}
 	}
 	out.Differences, err = r.differences(&change.plan, bool(q.Values))
 	for _, p := range change.Patches {

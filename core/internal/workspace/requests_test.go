@@ -58,11 +58,14 @@ func TestAChangeRequest(t *testing.T) {
 
 	w.rejects(w.ann, applying(id), "", "waits for the approval of 1 of leads")
 	w.vote(max, "authorize", id)
+	w.set("staging:UNRELATED=1")
 	w.rejects(max, applying(id), "", "only the requester")
 	equal(t, must[environments.Result](w, w.ann, write, applying(id), "").Applied, true)
 	coretest.WantText(t, w.Audit.Text(), "approved by userpass/max")
 	w.want(w.ann, "production", "A=s3cret-new B=1")
-	w.want(w.ann, "staging", "B=1")
+	w.want(w.ann, "staging", "B=1 UNRELATED=1")
+	last := must[environments.History](w, w.ann, read, shop+"/production/history", "").Events[0]
+	equal(t, fmt.Sprint(last.Reason, last.Approvers), "TICKET-7[userpass/max]")
 	equal(t, w.cell(w.ann, "production", "A").Author, "userpass/ann")
 	w.rejects(w.ann, applying(id), "", "no such change request")
 }
@@ -70,13 +73,9 @@ func TestAChangeRequest(t *testing.T) {
 func TestAChangeRequestFailsIfItsConditionsHaveChanged(t *testing.T) {
 	t.Parallel()
 	for want, meanwhile := range map[string]func(w *world, id string){
-		"has changed since the request": func(w *world, _ string) { w.change(w.Root, edits("production:OTHER=1")) },
-		"so it cannot be applied": func(w *world, _ string) {
-			w.Must(w.Root, engine.VerbDelete, "secret/metadata/shop/production/variables", "")
-			w.Elapse(1)
-			w.Write("secret/data/shop/production/variables", `{"data": {"A": "another version 1"}}`)
-		},
-		"may not write": func(w *world, _ string) { w.ann = w.user("ann", "roles/shop/viewer") },
+		"A in shop/production has changed since": func(w *world, _ string) { w.change(w.Root, edits("production:A=other")) },
+		"A in shop/staging has changed since":    func(w *world, _ string) { w.set("staging:A=other") },
+		"may not write":                          func(w *world, _ string) { w.ann = w.user("ann", "roles/shop/viewer") },
 		"no such change request": func(w *world, _ string) {
 			w.Write("sys/identity/off/userpass/ann", "{}")
 			w.Must(w.Root, engine.VerbDelete, "sys/identity/off/userpass/ann", "")
@@ -96,7 +95,7 @@ func TestAChangeRequestFailsIfItsConditionsHaveChanged(t *testing.T) {
 			if w.rejects(w.ann, applying(id), "", want); strings.HasPrefix(want, "no such") {
 				return
 			}
-			equal(t, must[environments.Request](w, w.ann, read, environments.RequestsPath+id, "").Outdated, strings.Contains(want, "since") || want[:2] == "so")
+			equal(t, must[environments.Request](w, w.ann, read, environments.RequestsPath+id, "").Outdated, strings.Contains(want, "since"))
 		})
 	}
 }
@@ -132,7 +131,11 @@ func TestNoRouteBypassesProtection(t *testing.T) {
 		{write, "rotators/" + main, `{"url": "http://127.0.0.1:1", "fields": "A"}`},
 	} {
 		_, err := w.Send(admin, r.verb, "secret/"+r.path, r.body)
-		coretest.WantText(t, fmt.Sprint(r.path, ": ", err), "waits for the approval of 1 of leads")
+		want := "waits for the approval of 1 of leads"
+		if strings.HasPrefix(r.path, "data/") && r.verb != engine.VerbDelete {
+			want = "could not see what this write changes"
+		}
+		coretest.WantText(t, fmt.Sprint(r.path, ": ", err), want)
 	}
 	w.want(admin, "production", "A=old")
 
@@ -150,7 +153,7 @@ func TestNoRouteBypassesProtection(t *testing.T) {
 
 	w.Write("sys/remount", `{"from": "secret", "to": "kv"}`)
 	_, err = w.Send(admin, write, "kv/data/"+main, `{"data": {"A": "new"}}`)
-	coretest.WantText(t, fmt.Sprint(err), "waits for the approval")
+	coretest.WantText(t, fmt.Sprint(err), "the environment is protected")
 	w.Write("sys/projects/shop", `{"mount": "kv"}`)
 	w.Must(w.Root, engine.VerbDelete, protection+"production", "")
 	w.set("production:A=new")

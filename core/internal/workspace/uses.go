@@ -137,7 +137,7 @@ func (r *reader) usedBy(target place, name string) (out environments.Uses, _ err
 func (r *reader) heirs(e *environment) (names []string, _ error) {
 	users, err := r.linked(e.folder)
 	for _, s := range users {
-		if heir, _ := environmentOf(s.place); s.Readable && s.notes.parentAt(s.Version) == e.name.String() && r.c.MayAt(s.dataPath(), engine.VerbRead) {
+		if heir, _ := environmentOf(s.place); s.parent() == e.name.String() && r.c.MayAt(s.dataPath(), engine.VerbRead) {
 			names = append(names, heir.String())
 		}
 	}

@@ -75,7 +75,7 @@ type Request struct {
 	ID          string       `json:"id"`
 	Project     string       `json:"project"`
 	Differences []Difference `json:"differences"`
-	Outdated    bool         `json:"outdated" doc:"a secret that it changes has changed since, so it can no longer be applied"`
+	Outdated    bool         `json:"outdated" doc:"a variable that it changes has changed since, so it can no longer be applied"`
 	Notes       []string     `json:"notes,omitempty"`
 }
 
@@ -89,6 +89,8 @@ type History struct {
 type Event struct {
 	Time        time.Time    `json:"time" doc:"a rollback to this time returns to the state just after the event"`
 	Author      string       `json:"author,omitempty"`
+	Reason      string       `json:"reason,omitempty"`
+	Approvers   []string     `json:"approvers,omitempty" doc:"of its change request"`
 	Secret      string       `json:"secret" doc:"with its mount"`
 	Version     uint64       `json:"version"`
 	Differences []Difference `json:"differences"`

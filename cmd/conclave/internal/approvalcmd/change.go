@@ -69,7 +69,7 @@ func (r request) summary() string {
 func (r request) next() string {
 	switch {
 	case r.Change != nil && r.Change.Outdated:
-		return "the environment has changed since, so this cannot be applied; its author must make the change again"
+		return "one of its variables has changed since, so this cannot be applied; its author must make the change again"
 	case r.Yours && r.isChange():
 		return "conclave approval approve " + r.Accessor + ", or deny; 'conclave approval show " + r.Accessor + " --values' shows the values"
 	case !r.Own:

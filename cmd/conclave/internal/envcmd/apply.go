@@ -30,7 +30,7 @@ func apply(inv *cli.Invocation) *cobra.Command {
 		Short: "Apply your approved change request",
 		Long: `Apply your change request once it is approved. 'conclave approval list' shows your requests.
 
-Exit codes: 0 applied, 3 denied, 4 withdrawn or expired, 5 the environment has changed since,
+Exit codes: 0 applied, 3 denied, 4 withdrawn or expired, 5 a variable has changed since,
 7 not approved yet.`,
 		Example: "  conclave env apply 4fKq9ZxB2mWc --wait",
 		Args:    cli.ExactArgs("ID"),

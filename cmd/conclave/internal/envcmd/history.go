@@ -50,13 +50,20 @@ func history(inv *cli.Invocation) *cobra.Command {
 		}
 		defer warnOfGone(inv, h.Gone)
 		return inv.Render(h, func(w io.Writer) {
-			show.Row(w, "TIME", "AUTHOR", "SECRET", "VERSION", "CHANGES")
+			show.Row(w, "TIME", "AUTHOR", "SECRET", "VERSION", "CHANGES", "REASON")
 			for _, e := range h.Events { // a rounded time would be before the event
-				show.Row(w, e.Time.UTC().Format(time.RFC3339Nano), show.Cell(e.Author), e.Secret, e.Version, changesOf(e))
+				show.Row(w, e.Time.UTC().Format(time.RFC3339Nano), show.Cell(e.Author), e.Secret, e.Version, changesOf(e), reasonOf(e))
 			}
 		})
 	}
 	return cmd
+}
+
+func reasonOf(e environments.Event) string {
+	if e.Approvers != nil {
+		e.Reason = strings.TrimSpace(e.Reason + " (approved by " + strings.Join(e.Approvers, ", ") + ")")
+	}
+	return show.Cell(e.Reason)
 }
 
 func changesOf(e environments.Event) string {
