@@ -250,15 +250,24 @@ func TestLargeGroup(t *testing.T) {
 	}
 }
 
+func TestApprovingATerminalIsAnEvent(t *testing.T) {
+	f := coretest.NewOrg(t)
+	ann := coretest.CallerOf(f.LoginAnn())
+	code := coretest.Data(t, f.Must(core.Caller{}, engine.VerbWrite, "sys/device-login/start", ""))["user_code"]
+	got := recorded(f.Harness, func() { f.Must(ann, engine.VerbWrite, "sys/device-login/approve", fmt.Sprintf(`{"user_code": %q}`, code)) })
+	coretest.WantText(t, got, "userpass/ann", "sys/device-login/approve", "!"+fmt.Sprint(code))
+}
+
 // withoutEvents are the routes that write, but change neither access nor configuration. A pattern is a path's beginning.
 var withoutEvents = []string{
 	// They store or use secrets, and their records say so.
 	"secret/data/", "secret/delete/", "secret/undelete/", "secret/destroy/", "secret/metadata/", "old/", "cubbyhole/", "totp/code/",
-	"database/creds/", "aws/creds/", "aws/sts/", "sys/wrapping/unwrap", "sys/wrapping/rewrap",
+	"database/creds/", "aws/creds/", "aws/sts/", "sys/wrapping/unwrap", "sys/wrapping/rewrap", "sys/environments/", "sys/change-requests/",
 	// They extend or confirm what the caller has.
 	"sys/leases/grant/", "sys/leases/renew/", "sys/renew/", "auth/token/renew", "sys/mfa/prove",
 	// They store results, or only prepare a change that has its own event.
 	"findings/", "sys/match/evaluate", "sys/insight/survey", "pki/crl/rotate", "sys/invitations/mail", "auth/jwt/oidc/auth_url", "auth/oidc/oidc/auth_url",
+	"sys/device-login/",
 }
 
 // A new route that writes needs an event, or a line in withoutEvents.

@@ -28,7 +28,7 @@ import (
 var systemActions = map[string]auditevent.Action{
 	"control-group/access": auditevent.ApprovalRequest, "control-group/authorize": auditevent.ApprovalApprove,
 	"control-group/refuse": auditevent.ApprovalReject, "control-group/withdraw": auditevent.ApprovalWithdraw,
-	"incidents": auditevent.IncidentUpdate,
+	"incidents": auditevent.IncidentUpdate, "device-login/approve": auditevent.CredentialIssue,
 }
 
 // ActionOf returns the action of a route that has succeeded, or "" if it changes no access and no configuration. The login routes
