@@ -183,7 +183,7 @@ func FuzzRequests(f *testing.F) {
 			if ask.Verb == engine.VerbScan && (own == "" || strings.HasPrefix(touched.String(), own+"/")) {
 				continue
 			}
-			if !slices.Contains([]string{own, configPath.String(), ownSegment + "/limit/" + own}, touched.String()) {
+			if !slices.Contains([]string{own, configPath.String(), ownSegment + "/limit/" + own, ownSegment + "/notes/" + own}, touched.String()) {
 				t.Errorf("%v about %q looks at %q", ask, path, touched)
 			}
 		}
