@@ -125,4 +125,7 @@ func (v *Visit) Offers(home string) bool {
 }
 
 // Forward redirects a request for a page to another page, which then shows the pending notice.
-func (v *Visit) Forward(to string) error { return v.Redirect(to, v.session.Notice) }
+func (v *Visit) Forward(to string) error {
+	v.Warn(v.session.Warnings...)
+	return v.Redirect(to, v.session.Notice)
+}

@@ -33,9 +33,12 @@ type Problem struct {
 
 func (p *Problem) Error() string { return p.Title + ": " + p.Text }
 
+// unchanged is the title of a rejected form.
+const unchanged = "Nothing was changed"
+
 // Invalid rejects user input. The form is shown again with this message.
 func Invalid(format string, args ...any) error {
-	return &Problem{Status: http.StatusBadRequest, Title: "Nothing was changed", Text: fmt.Sprintf(format, args...)}
+	return &Problem{Status: http.StatusBadRequest, Title: unchanged, Text: fmt.Sprintf(format, args...)}
 }
 
 // Gone is the error for a stale link. It offers a search for the last segment of the path.
@@ -79,7 +82,7 @@ func (v *Visit) explain(err error) *Problem {
 	case errors.As(err, &undo):
 		return &Problem{Status: http.StatusConflict, Title: "The change is incomplete", Text: sentence(undo.Error())}
 	case errors.As(err, &exists):
-		return &Problem{Status: http.StatusBadRequest, Title: "Nothing was changed", Text: exists.Error() + "."}
+		return &Problem{Status: http.StatusBadRequest, Title: unchanged, Text: exists.Error() + "."}
 	case errors.As(err, &own):
 		return own
 	case errors.As(err, &refusal):
@@ -94,7 +97,7 @@ func (v *Visit) explain(err error) *Problem {
 }
 
 func explainRefusal(e *core.Error) *Problem {
-	p := &Problem{Status: http.StatusBadRequest, Title: "Nothing was changed", Text: sentence(e.Message), Hint: sentence(e.Hint)}
+	p := &Problem{Status: http.StatusBadRequest, Title: unchanged, Text: sentence(e.Message), Hint: sentence(e.Hint)}
 	if e.Outcome == conclavev1.Outcome_OUTCOME_UNKNOWN {
 		return &Problem{Status: http.StatusConflict, Title: "The outcome is unknown", Again: true,
 			Text: "The node lost contact with the cluster during the request. Submit it again: it is applied at most once, and you get the result."}
@@ -111,8 +114,11 @@ func explainRefusal(e *core.Error) *Problem {
 			p.Status, p.Title, p.Again, p.Link, p.Label = http.StatusForbidden, "Approval is required", true, "/ui/approvals", "See your requests"
 			return p
 		}
-		p.Status, p.Title, p.Hint = http.StatusForbidden, "Permission denied", "Ask an administrator for access."
-		p.Text = strings.TrimPrefix(p.Text, "Permission denied.")
+		p.Status, p.Title = http.StatusForbidden, "Permission denied"
+		why, explained := strings.CutPrefix(e.Message, "permission denied: ")
+		if p.Text = strings.TrimPrefix(sentence(why), "Permission denied."); !explained || p.Hint == "" {
+			p.Hint = "Ask an administrator for access."
+		}
 	case conclavev1.Reason_REASON_NOT_FOUND, conclavev1.Reason_REASON_VERSION_DELETED, conclavev1.Reason_REASON_VERSION_DESTROYED:
 		p.Status, p.Title, p.Hint = http.StatusNotFound, "Not found", "It may have been renamed or removed."
 	case conclavev1.Reason_REASON_SEALED, conclavev1.Reason_REASON_NOT_INITIALIZED:
@@ -128,16 +134,21 @@ func explainRefusal(e *core.Error) *Problem {
 	return p
 }
 
-// sentence capitalizes an API message and adds a full stop.
+// sentence adds a full stop to an API message, and capitalizes it unless it begins with a name, such as shop/staging or db_password.
 func sentence(text string) string {
+	text = withFullStop(text)
+	if word, _, _ := strings.Cut(text, " "); text == "" || strings.ContainsAny(strings.TrimRight(word, "."), "/_.#@=0123456789") {
+		return text
+	}
 	first, size := utf8.DecodeRuneInString(text)
-	if text == "" {
-		return ""
-	}
-	if !strings.ContainsAny(text[len(text)-1:], ".?!") {
-		text += "."
-	}
 	return string(unicode.ToUpper(first)) + text[size:]
+}
+
+func withFullStop(text string) string {
+	if text == "" || strings.ContainsAny(text[len(text)-1:], ".?!") || strings.HasSuffix(text, "…") {
+		return text
+	}
+	return text + "."
 }
 
 // again is a form that resubmits a request.
@@ -170,6 +181,10 @@ func (v *Visit) fail(err error) {
 			return
 		}
 		p = v.explain(err)
+	}
+	if p.Title == unchanged && v.r != nil && !v.posted() {
+		p = new(*p)
+		p.Title = "This page cannot be shown"
 	}
 	var form *again
 	if fields := v.again(); v.r != nil && (p.Again && (fields != nil || !v.posted()) || fields != nil && p.Status != http.StatusNotFound) {

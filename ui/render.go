@@ -29,6 +29,8 @@ var functions = template.FuncMap{
 	"text": func(s string) template.HTML { return element("bdi", "", show.Printable(s)) },
 	// lines is like text for multi-line values. Use it in a <pre>.
 	"lines": func(s string) string { return show.Block(s).String() },
+	// value is like lines for a secret value, and makes the whitespace around it visible.
+	"value": markedValue,
 	// plain is like text for attribute values.
 	"plain": show.Printable,
 	// empty is the empty state of a list: what is missing, and optionally the label and the URL of the next action.
@@ -168,6 +170,7 @@ func (v *Visit) render(status int, name, title string, data any) error {
 	if v.session != nil {
 		s.Who, s.Menu, s.Search = v.session.Who, v.menu(), v.Query("q")
 		s.Notice, v.session.Notice = strings.TrimSpace(v.session.Notice), ""
+		s.Warnings, v.session.Warnings = slices.Concat(v.session.Warnings, s.Warnings), nil
 		if v.session.Joined {
 			s.Welcome, v.session.Joined = v.LoginCommand(), false
 		}

@@ -38,6 +38,8 @@ type session struct {
 	Notice string     `json:",omitempty"` // flash message for the next page
 	Joined bool       `json:",omitempty"` // the user has accepted an invitation, and the next page shows the login command
 	Menu   *menuState `json:",omitempty"`
+
+	Warnings []string `json:",omitempty"` // shown with Notice
 }
 
 // cookieName includes part of the cluster ID, because cookies are not scoped by port and one machine may run several clusters.

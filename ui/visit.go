@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/transport/door"
 )
 
@@ -98,7 +99,8 @@ func (v *Visit) Redirect(to, notice string) error {
 			v.session.Menu = cmp.Or(v.session.Menu, &menuState{})
 			v.session.Menu.At = time.Time{}
 		}
-		v.session.Notice = clip(strings.Join(append([]string{notice}, v.warnings...), " "), maxNotice)
+		v.session.Notice = clip(notice, maxNotice)
+		v.session.Warnings = fitting(v.warnings, maxNotice-len(v.session.Notice))
 		if err := v.keepSession(); err != nil {
 			return err
 		}
@@ -106,6 +108,17 @@ func (v *Visit) Redirect(to, notice string) error {
 	v.w.Header().Set("Location", to)
 	v.w.WriteHeader(http.StatusSeeOther)
 	return nil
+}
+
+// fitting returns the warnings that fit into some bytes, each of them whole, and counts the others. Only a first one that is too long is cut.
+func fitting(warnings []string, room int) (kept []string) {
+	for i, w := range warnings {
+		if w = withFullStop(w); i > 0 && len(w) > room {
+			return append(kept, "This page has no room for "+show.Count(len(warnings)-i, "more warning")+".")
+		}
+		kept, room = append(kept, clip(w, max(room, 0))), room-len(w)
+	}
+	return kept
 }
 
 // Send responds with raw bytes instead of a page. With a file name, the browser downloads them.

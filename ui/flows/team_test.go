@@ -134,7 +134,7 @@ func TestFromAnEmptyClusterToATeam(t *testing.T) {
 	dev.Lacks("/ui/users/", "/ui/groups/")
 	dev.Click("Projects")
 	dev.Click("web-shop")
-	dev.Sees("Ask a maintainer")
+	dev.Sees("Ask an administrator for the role web-shop/production/viewer")
 	dev.Lacks("PASSWORD", "production/db")
 	dev.Click("Members")
 	dev.Lacks("Assign the role")

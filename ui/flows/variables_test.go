@@ -194,7 +194,15 @@ func TestUseItCommands(t *testing.T) {
 	w.project("news")
 	w.set("news/staging", "PORT", "80", "REGION", "eu")
 	dev := w.member("nia", "news/developer")
+	dev.Fill("Name", "NODE_OPTIONS")
+	dev.Fill("Value", "--trace-warnings")
+	dev.Click("Add")
+	dev.Sees("does not start without --allow NODE_OPTIONS")
+	dev.Click("Save")
+	dev.Sees("NODE_OPTIONS needs --allow")
+	dev.Check("variables-steering")
 	dev.Click("Use it: staging")
+	dev.Sees("this environment controls which code runs, through NODE_OPTIONS")
 	dev.Check("variables-use")
 	printed := func(id string) (text string) {
 		dev.Eval(&text, `(id) => document.getElementById(id).textContent`, id)
@@ -232,10 +240,14 @@ func TestUseItCommands(t *testing.T) {
 	dev.Go(w.origin + "/ui/project/news/use?environment=staging")
 	run(laptop, rest, "eu\n")
 	run(laptop, printed("use-export"), "PORT=80\nREGION=eu\n")
-	run(laptop, printed("use-docker"), "run --env PORT --env REGION IMAGE with 80")
+	run(laptop, printed("use-docker"), "run --env NODE_OPTIONS --env PORT --env REGION IMAGE with 80")
 	cluster := []string{"CONCLAVE_ADDR=" + strings.Join(w.cluster.Addresses(), ","), "CONCLAVE_CACERT=" + w.cluster.CAFile()}
 	run(w.newShell(cluster...), printed("use-ci"), "eu\n")
 	run(w.newShell(append(cluster, "CONCLAVE_TOKEN="+w.cluster.RootToken.Reveal())...), printed("use-sync")+" --yes", "environment:news/staging")
+
+	w.write("sys/remount", object{"from": "secret", "to": "moved"})
+	dev.Go(w.origin + "/ui/project/news")
+	dev.Sees("This page cannot be shown", "where no kv version 2 engine is mounted")
 }
 
 // Browsers send every line ending as CRLF, and drop a textarea's first one. Neither changes a value, with or without the script.
@@ -347,6 +359,97 @@ func TestReferencesAndOverrides(t *testing.T) {
 	viewer.Check("variables-viewer")
 }
 
+// Whitespace around a value is kept, but only after a review that names it.
+func TestWhitespaceAroundValues(t *testing.T) {
+	w := newWorld(t)
+	w.project("pads")
+	dev := w.member("pia", "pads/developer")
+	marks := func(want string) {
+		t.Helper()
+		var got string
+		dev.Eval(&got, `() => [...document.querySelectorAll("[data-whitespace]")].map((e) => getComputedStyle(e, "::before").content).join()`)
+		if got != want {
+			t.Errorf("the marks are %s, want %s", got, want)
+		}
+	}
+	dev.Fill("Name", "HOST")
+	dev.Fill("Value", " db")
+	dev.Press("Enter")
+	dev.Click("Add")
+	dev.Sees("The new value begins with 1 space and ends with 1 line break.")
+	w.resolves("pads/development", "HOST", "-")
+	dev.Click("Save")
+	w.resolves("pads/development", "HOST", " db\n")
+	dev.Click("Reveal development")
+	marks(`"1 space","1 line break"`)
+	openCell(dev, "development/HOST")
+	dev.Sees("This value begins with 1 space")
+	dev.Check("variables-whitespace")
+	dev.Fill("HOST in development", "db")
+	dev.Click("Save")
+	dev.Sees("The new value no longer begins or ends with whitespace.")
+	marks(`"1 space","1 line break"`)
+	dev.Check("review-whitespace")
+	dev.Click("Save")
+	w.resolves("pads/development", "HOST", "db")
+
+	dev.Go(w.origin + "/ui/secrets/secret/pads/staging/variables")
+	dev.Click("Reveal all")
+	marks(`"1 space","1 line break"`)
+	dev.Click("Edit")
+	dev.Fill("HOST", "db\t")
+	dev.Click("Review the change")
+	dev.Sees("The new value ends with 1 tab.")
+}
+
+// The review names the members whom a parent or a reference locks out, and their page says how to get back in.
+func TestLockedOutMembers(t *testing.T) {
+	w := newWorld(t)
+	w.project("docks")
+	w.set("docks/shared", "REGION", "eu")
+	w.set("docks/development", "PORT", "80")
+	dev, only := w.member("dora", "docks/developer"), w.member("otto", "docks/staging/developer", "docks/development/developer")
+	dev.Fill("Name", "ZONE")
+	dev.Fill("Value", "{{conclave:docks/shared/variables#REGION}}")
+	dev.Click("Add")
+	dev.Sees("would be locked out of development. They need the role docks/shared/viewer", "otto, developer in docks, development")
+	dev.Lacks("dora</bdi>, developer")
+	dev.Check("review-lockout")
+	dev.Click("Save")
+	dev.Click("Settings")
+	dev.Tap("Inheritance of staging")
+	dev.Fill("Parent of staging", "docks/shared")
+	dev.Click("Review the change of staging")
+	dev.Sees("would be locked out of staging. They need the role docks/shared/viewer", "otto, developer in docks, staging")
+	dev.Click("Save")
+
+	only.Go(w.origin + "/ui/project/docks")
+	only.Sees("Ask an administrator for the role docks/shared/viewer.", "set unknown no access")
+	only.Lacks("Request access", `class="missing"`, `value="staging/PORT"`)
+	openCell(only, "/PORT")
+	only.Lacks("value.staging/PORT")
+	w.user("mona", "# no rules")
+	w.write("identity/role/docks/maintainer", object{"users": "userpass/mona"})
+	only.Click("Discard")
+	only.Sees("mona) for the role docks/shared/viewer.")
+	only.Check("variables-locked-out")
+	w.write("sys/control-group/offers/roles/docks/shared/viewer", object{"approvers": w.group("docks-leads"), "approvals": 1})
+	only.Click("Variables")
+	only.Click("Request access")
+	only.Sees("Request temporary access")
+
+	// An unreadable secret of the environment itself keeps new variables out.
+	w.put("docks/development/hidden", "KEY", "canary-1")
+	w.user("hal", `path "secret/data/docks/development/hidden" { capabilities = ["list"] }
+		path "secret/data/docks/development/variables" { capabilities = ["read", "update"] }
+		path "secret/metadata/docks/development/*" { capabilities = ["list"] }`)
+	w.write("identity/role/docks/shared/developer", object{"users": "userpass/hal"})
+	partial := w.person("hal")
+	partial.Go(w.origin + "/ui/project/docks")
+	partial.Sees("you may not read secret/docks/development/hidden", "Ask an administrator for access.", "unknown")
+	partial.Lacks(`name="add-to" value="development"`, `value="development/REGION"`)
+}
+
 // A policy that requires a reason closes its environment until the user gives one.
 func TestVariablesWithAReason(t *testing.T) {
 	w := newWorld(t)
@@ -398,6 +501,12 @@ func TestChangeRequests(t *testing.T) {
 	dev.Click("Request the change")
 	dev.Sees("Your change request is submitted", "requests 1 change in loans/production waiting")
 	w.resolves("loans/production", "LIMIT", "canary-1")
+	if strings.Contains(dev.Text(), "More traffic") {
+		t.Error("a request that waits for others is expanded")
+	}
+	approver.Go(w.origin + "/ui/project/loans")
+	approver.Sees("More traffic")
+	w.set("loans/production", "OTHER", "x") // that does not outdate it
 
 	approver.Click("Approvals")
 	approver.Sees("LIMIT in production changed", "More traffic")
@@ -418,15 +527,38 @@ func TestChangeRequests(t *testing.T) {
 	dev.Sees("Saved 1 change in production.")
 	dev.Lacks("requests 1 change")
 	w.resolves("loans/production", "LIMIT", "canary-2")
+	dev.Go(w.origin + "/ui/project/loans/history?environment=production")
+	dev.Sees("approved by userpass/abe", "Reason: More traffic")
+	dev.Check("history-approved")
 
+	for _, page := range []string{"secrets/secret/loans/production/variables", "edit/secret/loans/production/", "edit/secret/loans/production/variables"} {
+		dev.Go(w.origin + "/ui/" + page)
+		dev.Sees("This environment is protected")
+		dev.Lacks(">Edit</a>", "Review the change")
+	}
+	dev.Click("Request the change on the project's page")
+	dev.Sees("All variables")
+
+	request("canary-5")
+	dev.Click("Request the change")
+	approver.Click("Approvals")
+	approver.Click("Deny")
 	request("canary-3")
 	dev.Click("Request the change")
 	approver.Click("Approvals")
 	approver.Click("Approve")
 	w.set("loans/production", "LIMIT", "canary-4")
 	dev.Go(w.origin + "/ui/")
-	dev.Sees("outdated", "can no longer be applied")
+	dev.Sees("Denied or outdated: 2 change requests")
+	dev.Lacks("requests 1 change")
+	dev.Check("variables-closed-requests")
+	dev.Click("2 change requests")
+	dev.Sees("denied", "outdated", "can no longer be applied")
+	if n := strings.Count(dev.Text(), "make the change again"); n != 1 {
+		t.Errorf("%d requests are called outdated, want only the approved one", n)
+	}
 	dev.Lacks("Apply the change")
+	dev.Check("approvals-closed-requests")
 	dev.Click("Withdraw")
 
 	admin.Tap("Protection of production")

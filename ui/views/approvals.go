@@ -69,25 +69,34 @@ func (a *shownApproval) readChange(v *ui.Visit) error {
 	return err
 }
 
-// changeRequestsOf returns a project's pending change requests.
-func changeRequestsOf(v *ui.Visit, project string) (pending []shownApproval, _ error) {
+// Outdated reports whether it is a change request that can no longer be applied, although nobody has denied it.
+func (a shownApproval) Outdated() bool {
+	return a.Change != nil && a.Change.Outdated && a.Refusal == nil
+}
+
+// changeRequestsOf returns a project's change requests that wait or can be applied, and counts the denied and outdated ones.
+func changeRequestsOf(v *ui.Visit, project string) (pending []shownApproval, closed int, _ error) {
 	var requests approvalroutes.Requests
 	if err := v.Read(approvalsPath+"requests", &requests); err != nil && !ui.Denied(err) {
-		return nil, err
+		return nil, 0, err
 	}
 	for _, r := range requests.All {
 		one := shownApproval{Request: r, Back: project}
-		if !strings.HasPrefix(r.Path, project+"/") || r.Refusal != nil && !r.Own {
+		if !strings.HasPrefix(r.Path, project+"/") || r.Operation != environments.ChangeOperation {
 			continue
 		}
-		if err := one.readChange(v); err != nil {
-			return nil, err
+		if r.Refusal == nil {
+			if err := one.readChange(v); err != nil {
+				return nil, 0, err
+			}
 		}
-		if one.Change != nil {
+		if r.Refusal != nil || one.Outdated() {
+			closed++
+		} else if one.Change != nil {
 			pending = append(pending, one)
 		}
 	}
-	return pending, nil
+	return pending, closed, nil
 }
 
 // Role returns the requested role in words, or "" if the request is for something else.
@@ -176,13 +185,13 @@ const approvalsTemplates = `
   {{- else if .Role}}the role <b>{{.Role}}</b>{{else if .Policy}}<code>policy {{text .Policy}}</code>{{else}}<code>{{text .What}}</code>{{end}}
   <span class="tag {{if .Approved}}good{{else if .Refusal}}bad{{else}}warn{{end}}">
     {{- if eq .State "given"}}granted{{else if .Refusal}}denied{{else}}{{.State}}{{end -}}
-  </span>{{if and .Change .Change.Outdated}} <span class="tag bad">outdated</span>{{end}}{{end}}
+  </span>{{if .Outdated}} <span class="tag bad">outdated</span>{{end}}{{end}}
 
 {{define "approval"}}{{$r := .Data}}<form method="post" action="/ui/approvals" id="request-{{$r.Accessor}}"{{if not $r.Back}} class="card"{{end}}>{{.Hidden}}
   {{with $r.Back}}<input type="hidden" name="project" value="{{.}}">{{else}}<p>{{template "approval-summary" $r}}</p>{{end}}
   {{with $r.Change}}
-  {{if .Outdated}}<p class="note bad">A secret that this request changes has changed since, so it can no longer be applied. Withdraw it, and make
-    the change again.</p>{{end}}
+  {{if $r.Outdated}}<p class="note bad">One of this request's variables has changed since, so it can no longer be applied.
+    {{if $r.Own}}Withdraw it, and make the change again.{{else}}The requester must make the change again.{{end}}</p>{{end}}
   {{range .Notes}}<p class="note warn">{{sentence .}}</p>{{end}}
   {{template "variable-diff" $r.Diff}}
   {{if $r.Withheld}}<p class="note">You see only the values that you may read.</p>{{end}}
@@ -198,7 +207,7 @@ const approvalsTemplates = `
   {{with $r.Refusal}}<dt>Denied by</dt><dd>{{text .Who}}{{with .Comment}}: {{text .}}{{end}}</dd>{{end}}
   <dt>ID</dt><dd><code>{{$r.Accessor}}</code></dd></dl>
   {{if $r.Yours}}<label>Comment <small>Optional, one line. The requester sees it.</small><textarea name="comment" rows="1" maxlength="512"></textarea></label>
-  <div class="row">{{if not (and $r.Change $r.Change.Outdated)}}<button class="primary" name="approve" value="{{$r.Accessor}}">Approve</button>{{end}}
+  <div class="row">{{if not $r.Outdated}}<button class="primary" name="approve" value="{{$r.Accessor}}">Approve</button>{{end}}
     <button class="danger" name="refuse" value="{{$r.Accessor}}">Deny</button></div>
   {{else if eq $r.State "given"}}<div class="row">{{if not (and $r.Own $r.Secret)}}
     {{else if $r.Folder}}<a class="button primary" href="{{$r.Secret}}">Open the folder</a>
@@ -206,7 +215,7 @@ const approvalsTemplates = `
     Reveal the secret</button>{{end}}
     <button class="danger" name="end" value="{{$r.Accessor}}">Revoke now</button></div>
   {{else if and $r.Own $r.Change}}<div class="row">
-    {{if and $r.Approved (not $r.Change.Outdated)}}<button class="primary" name="apply" value="{{$r.Accessor}}">Apply the change</button>{{end}}
+    {{if and $r.Approved (not $r.Outdated)}}<button class="primary" name="apply" value="{{$r.Accessor}}">Apply the change</button>{{end}}
     <button name="end" value="{{$r.Accessor}}">Withdraw</button></div>
   {{else if $r.Own}}{{if $r.Approved}}<p>{{if $r.Wrapped}}Unwrap its wrapping token.{{else}}Repeat your request. It works once.{{end}}</p>{{end -}}
     <button name="end" value="{{$r.Accessor}}">Withdraw</button>{{end}}

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/conclave-secrets/conclave/ui"
 )
 
 // A difference is the diff of two sets of fields. It includes values only if the user asked for them.
@@ -16,6 +18,7 @@ type difference struct {
 type change struct {
 	Name, How     string // added, changed or removed
 	Before, After string // empty if absent or hidden
+	Whitespace    string // describes that around the new value, even if it is hidden
 }
 
 func differenceOf(before, after fields, values bool) (d difference) {
@@ -33,6 +36,7 @@ func differenceOf(before, after fields, values bool) (d difference) {
 			d.Same++
 			continue
 		}
+		c.Whitespace = ui.Whitespace(now.GetText())
 		if values && old != nil {
 			c.Before = formatValue(old)
 		}
@@ -47,8 +51,9 @@ func differenceOf(before, after fields, values bool) (d difference) {
 const differenceTemplate = `
 {{define "change"}}
   <span class="tag {{if eq .How "added"}}good{{else if eq .How "removed"}}bad{{else}}warn{{end}}">{{.How}}</span>
-  {{with .Before}}<pre class="wide bad" data-secret><span class="unseen">before: </span><span aria-hidden="true">− </span>{{lines .}}</pre>{{end}}
-  {{with .After}}<pre class="wide good" data-secret><span class="unseen">after: </span><span aria-hidden="true">+ </span>{{lines .}}</pre>{{end}}
+  {{with .Before}}<pre class="wide bad" data-secret><span class="unseen">before: </span><span aria-hidden="true">− </span>{{value .}}</pre>{{end}}
+  {{with .After}}<pre class="wide good" data-secret><span class="unseen">after: </span><span aria-hidden="true">+ </span>{{value .}}</pre>{{end}}
+  {{with .Whitespace}}<span class="wide"><mark>The new value {{.}}.</mark></span>{{end}}
 {{end}}
 
 {{define "difference"}}

@@ -49,14 +49,12 @@ func showEdit(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	var (
-		about outline
-		uses  environments.Uses
-	)
+	dependents, err := dependentsOf(v, p)
+	if err != nil {
+		return err
+	}
+	var about outline
 	if !p.IsFolder() {
-		if uses, err = usesOf(v, p); err != nil {
-			return err
-		}
 		if about, err = p.outline(v); err != nil && !ui.NotFound(err) {
 			return err
 		}
@@ -69,7 +67,8 @@ func showEdit(v *ui.Visit) error {
 	if p.IsFolder() {
 		title = "New secret"
 	}
-	return v.Show("edit", title, map[string]any{"Place": p, "About": about, "Uses": uses, "Added": append(added(v.Form), pair{}, pair{})})
+	return v.Show("edit", title, map[string]any{"Place": p, "About": about, "Dependents": dependents, "Added": append(added(v.Form), pair{}, pair{}),
+		"Editable": !dependents.Protected || len(v.Form) > 0}) // a rejected form keeps its input
 }
 
 // textFor converts user input to a field. A JSON field stays JSON if the input is valid JSON.
@@ -172,9 +171,10 @@ type review struct {
 	Base   uint64 // the version that the change applies to
 	Mine   difference
 	Theirs *difference // concurrent changes since the form was opened
-	Uses   environments.Uses
 	Values bool
 	Form   url.Values
+
+	Dependents environments.Dependents
 }
 
 func postEdit(v *ui.Visit) error {
@@ -217,7 +217,7 @@ func postEdit(v *ui.Visit) error {
 		theirs := differenceOf(first, before, r.Values)
 		r.Theirs = &theirs
 	}
-	if r.Uses, err = usesOf(v, p); err != nil {
+	if r.Dependents, err = dependentsOf(v, p); err != nil {
 		return err
 	}
 	r.Form = maps.Clone(v.Form)
@@ -261,8 +261,8 @@ const editTemplates = `
 {{define "edit"}}{{$p := .Data.Place}}
 {{template "crumbs" $p}}
 <h1>{{if $p.IsFolder}}New secret in{{else}}Edit{{end}} {{text $p.Name}}</h1>
-{{template "uses" .Data.Uses}}
-<form method="post" action="{{link "/ui/edit/" $p.Full}}" autocomplete="off" spellcheck="false">{{.Hidden}}
+{{template "dependents" .Data}}
+{{if .Data.Editable}}<form method="post" action="{{link "/ui/edit/" $p.Full}}" autocomplete="off" spellcheck="false">{{.Hidden}}
 <input type="hidden" name="opened" value="{{.Typed "opened" .Data.About.Version}}">
   <input type="hidden" name="base" value="{{.Typed "base" .Data.About.Version}}">
 {{if $p.IsFolder}}<div class="card"><label>Name <small>A slash creates a folder, as in shop/db.</small>
@@ -292,13 +292,13 @@ const editTemplates = `
 </div>
 <div class="row"><button class="primary" name="do" value="review">Review the change</button><a class="button" href="{{link "/ui/secrets/" $p.Full}}">Cancel</a>
   </div>
-</form>
+</form>{{end}}
 {{end}}
 
 {{define "review"}}{{$r := .Data}}
 {{template "crumbs" $r.Place}}
 <h1>Review the change to {{text $r.Place.Name}}</h1>
-{{template "uses" $r.Uses}}
+{{template "dependents" $r}}
 {{with $r.Theirs}}
 <p class="note warn" role="alert">Someone else has saved version {{$r.Base}}, and your change is not saved yet. If you save now, it is applied on top of
   theirs.</p>

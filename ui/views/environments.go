@@ -236,6 +236,8 @@ const environmentTemplates = `
   <a href="?environment={{$e.Name}}">Show all changes</a></p>{{end}}
 {{if $d.Events}}<form method="post" action="?environment={{$e.Name}}">{{$.Hidden}}<ol class="list history">{{range $i, $event := $d.Events}}<li>
   <div><strong>{{time .Time}}</strong>{{with .Author}} by {{text .}}{{end}}
+    {{- with .Approvers}}, approved by {{range $j, $who := .}}{{if $j}}, {{end}}{{text $who}}{{end}}{{end}}
+    {{with .Reason}}<div>Reason: {{text .}}</div>{{end}}
     <small><a href="{{link "/ui/versions/" .Secret}}">{{text .Secret}}</a>, version {{.Version}}</small></div>
   {{if and $e.Writable (or $i $d.Variable)}}<button class="small" name="to" value="{{.Time.Format "2006-01-02T15:04:05.999999999Z07:00"}}">Roll back to here</button>
   {{- else if not (or $i $d.Variable)}}<span class="tag good">current</span>{{end}}

@@ -18,11 +18,11 @@ func showRename(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	uses, err := usesOf(v, p)
+	dependents, err := dependentsOf(v, p)
 	if err != nil {
 		return err
 	}
-	return v.Show("rename", "Rename "+p.Full(), map[string]any{"Place": p, "Uses": uses})
+	return v.Show("rename", "Rename "+p.Full(), map[string]any{"Place": p, "Dependents": dependents})
 }
 
 // otherSecret parses a path that the user has entered as the target of p.
@@ -66,7 +66,7 @@ const renameTemplates = `
 {{define "rename"}}{{$p := .Data.Place}}
 {{template "crumbs" $p}}
 <h1>Rename {{text $p.Name}}</h1>
-{{template "uses" .Data.Uses}}
+{{template "dependents" .Data}}
 <form method="post" class="card" spellcheck="false">{{.Hidden}}
   <label>New path <small>In {{text $p.Mount}}. Change a folder to move the secret.</small>
     <input name="to" value="{{.Typed "to" $p.Path}}" autocapitalize="none" required></label>

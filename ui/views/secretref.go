@@ -59,6 +59,12 @@ func (p secretRef) Above() (folders []secretRef) {
 	return folders
 }
 
+// Project returns the project that would have p.
+func (p secretRef) Project() string {
+	name, _, _ := strings.Cut(p.Path, "/")
+	return name
+}
+
 // fields are the values of a secret.
 type fields = map[string]*conclavev1.Field
 

@@ -169,13 +169,14 @@ func showSecret(v *ui.Visit, p secretRef, shown map[string]string) error {
 			return err
 		}
 	}
-	uses, err := usesOf(v, p)
+	dependents, err := dependentsOf(v, p)
 	if err != nil {
 		return err
 	}
-	return v.Show("secret", p.Full(), map[string]any{"Uses": uses, "Place": p, "Tab": "fields", "About": about, "Shown": shown, "Notes": meta.Custom[notesKey],
-		"Writes": rights.Has(p.At("data"), "update"), "Renames": rights.Has(p.At("data"), "delete") && rights.Has(p.At("metadata"), "read"),
-		"Request": request})
+	writes, renames := rights.Has(p.At("data"), "update"), rights.Has(p.At("data"), "delete") && rights.Has(p.At("metadata"), "read")
+	dependents.Protected = dependents.Protected && (writes || renames)
+	return v.Show("secret", p.Full(), map[string]any{"Dependents": dependents, "Place": p, "Tab": "fields", "About": about, "Shown": shown,
+		"Notes": meta.Custom[notesKey], "Writes": writes && !dependents.Protected, "Renames": renames && !dependents.Protected, "Request": request})
 }
 
 // notCopied is the notice after a Copy that was interrupted by a sign-in or by the prompt for a reason. Browsers allow clipboard
@@ -322,7 +323,7 @@ const secretsTemplates = `
 {{define "secret"}}{{$p := .Data.Place}}{{$about := .Data.About}}
 {{template "secret-top" .Data}}
 {{with .Data.Notes}}<p class="note">{{lines .}}</p>{{end}}
-{{template "uses" .Data.Uses}}
+{{template "dependents" .Data}}
 {{if eq $about.State "closed"}}<p>You can see that this secret exists, but not read it.</p>{{template "access-form" $.With .Data.Request}}
 {{else if ne $about.State "readable"}}<p class="card empty">Version {{$about.Version}} is {{$about.State}}. <a href="{{link "/ui/versions/" $p.Full}}">See the
   versions</a>.</p>
@@ -346,7 +347,7 @@ const secretsTemplates = `
       {{end}}
     </span>
     {{if $value}}<pre class="wide" tabindex="0" data-secret>
-{{lines $value}}</pre>{{end}}
+{{value $value}}</pre>{{end}}
   </li>{{end}}
 </ul>
 </form>

@@ -16,13 +16,14 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
 // variablesView is a project's first tab: a row for each variable, and a column for each environment. The whole table is one form, so
 // each click carries the edits that are not saved yet; see variables_edit.go. It reads values only for open cells and revealed columns.
 var variablesView = &ui.View{Home: projectsPage, Pages: []ui.Page{{Path: projectPage + "{name}", Get: showVariables, Post: postVariables}},
-	Templates: variablesTemplates + editorTemplates + changeTemplates}
+	Templates: variablesTemplates + editorTemplates + changeTemplates + remedyTemplates}
 
 var errNoProject = &ui.Problem{Status: http.StatusNotFound, Title: "There is no such project", Link: projectsPage, Label: "See the projects"}
 
@@ -60,11 +61,24 @@ func isShared(e environments.Environment) bool {
 	return e.Name == "shared" || e.Name == "common" || len(e.Heirs) > 0 && stage(e.Name) == stage("")
 }
 
+// isIncomplete reports whether an environment may have variables that the user does not see. An invalid field of its own hides none.
+func isIncomplete(e environments.Environment) bool {
+	return slices.ContainsFunc(e.Problems, func(p environments.Problem) bool { return p.Kind != environments.Invalid || e.Inherits != "" })
+}
+
+// takesNew reports whether the server accepts new variables, which it does not if an unreadable secret of the environment may have them.
+func takesNew(t environments.Table, e environments.Environment) bool {
+	return e.Writable && !e.Closed && !slices.ContainsFunc(e.Problems, func(p environments.Problem) bool {
+		return strings.HasPrefix(p.Path, kvapi.DataPath(t.Mount, t.Project+"/"+e.Name+"/"))
+	})
+}
+
 type variablesPage struct {
 	projectTop
 	Columns      []*variableColumn
 	Rows         []*variableRow
 	Requests     []shownApproval
+	Closed       int    // change requests that are denied or outdated
 	Use          *usage // of the first environment that the user may read
 	Filter, Only string
 	Editing      bool // a cell is open
@@ -76,6 +90,8 @@ type variablesPage struct {
 type variableColumn struct {
 	environments.Environment
 	Shared, Revealed bool
+	TakesNew         bool
+	Remedies         []*remedy // for each of its problems
 	// Adds and Imports preselect it in these forms.
 	Adds, Imports bool
 	Request       string // of a closed environment: the page that requests access, if an approval policy covers it
@@ -91,6 +107,7 @@ type variableRow struct {
 	Changed               time.Time
 	Kinds                 string // those of "missing", "different" and "problem" that apply, for the filter
 	Hidden                bool
+	Steers                bool // it controls which code runs
 	Cells                 []variableCell
 	Editors               []*cellEditor
 }
@@ -121,7 +138,10 @@ func showVariables(v *ui.Visit) error {
 		return err
 	}
 	p := &variablesPage{projectTop: projectTop{t.Project, "variables"}, Filter: v.Query("filter"), Only: v.Query("only"), Revealed: true}
-	open := openCells(v, t)
+	if p.Conditional, err = hasConditional(v, t); err != nil {
+		return err
+	}
+	open, members := openCells(v, t), newRoster(v)
 	for _, e := range t.Environments {
 		c := &variableColumn{Environment: e, Shared: isShared(e), Revealed: !e.Closed && revealed(v.Form, e.Name)}
 		if e.Closed {
@@ -132,8 +152,14 @@ func showVariables(v *ui.Visit) error {
 		if err != nil {
 			return err
 		}
-		if c.Writable = e.Writable && !e.Closed; c.Writable {
-			c.Adds, c.Imports, p.Writable = e.Protection == nil && nonProduction.MatchString(e.Name), !p.Writable, true
+		c.Remedies = make([]*remedy, len(e.Problems))
+		for i := 0; i < min(len(e.Problems), maxRemedies) && (e.Closed || !p.Conditional); i++ {
+			if c.Remedies[i], err = members.remedy(t, &e.Problems[i]); err != nil {
+				return err
+			}
+		}
+		if c.Writable, c.TakesNew = e.Writable && !e.Closed, takesNew(t, e); c.TakesNew {
+			c.Adds, c.Imports, p.Writable = e.Protection == nil && !isIncomplete(e) && nonProduction.MatchString(e.Name), !p.Writable, true
 		}
 		if len(v.Form) > 0 {
 			c.Adds, c.Imports = slices.Contains(v.Form["add-to"], e.Name), slices.Contains(v.Form["import-to"], e.Name)
@@ -146,14 +172,21 @@ func showVariables(v *ui.Visit) error {
 	if err := p.fill(v, open); err != nil {
 		return err
 	}
-	if p.Conditional, err = hasConditional(v, t); err != nil {
-		return err
+	for _, r := range p.Rows {
+		for _, e := range r.Editors {
+			if e.Remedy, err = members.remedy(t, e.Problem); err != nil {
+				return err
+			}
+		}
 	}
-	if p.Requests, err = changeRequestsOf(v, t.Project); err != nil {
+	if p.Requests, p.Closed, err = changeRequestsOf(v, t.Project); err != nil {
 		return err
 	}
 	return v.Show("variables", t.Project, p)
 }
+
+// maxRemedies limits the requests that the problems of one environment cause.
+const maxRemedies = 10
 
 // hasConditional asks about the first denied secret of each environment.
 func hasConditional(v *ui.Visit, t environments.Table) (bool, error) {
@@ -211,7 +244,7 @@ func (p *variablesPage) fill(v *ui.Visit, open map[string][]string) error {
 	rows, focused := map[string]*variableRow{}, false
 	row := func(name string) *variableRow {
 		if rows[name] == nil {
-			rows[name] = &variableRow{Name: name, Cells: make([]variableCell, len(p.Columns))}
+			rows[name] = &variableRow{Name: name, Steers: reference.Steers(name), Cells: make([]variableCell, len(p.Columns))}
 		}
 		return rows[name]
 	}
@@ -263,6 +296,10 @@ func (r *variableRow) mark(columns []*variableColumn) {
 			cell.Key, cell.Class, cell.Label = "", "closed", "no access"
 		case cell.of != nil && cell.of.Problem != nil:
 			cell.Class, cell.Label, kinds["problem"] = "problem", problemLabel(cell.of.Problem.Kind), true
+		case absent && isIncomplete(c.Environment):
+			if cell.Class, cell.Label, kinds["problem"] = "unknown", "unknown", true; cell.of == nil {
+				cell.Key = ""
+			}
 		case absent && (c.Shared || present == 0):
 			cell.Class, cell.Label = "unset", "not set"
 		case absent:
@@ -308,11 +345,11 @@ func marksOf(variable *environments.Variable) (marks []string) {
 // beginning returns as much of a value as fits a cell, or "" for nil.
 func beginning(value *environments.Value) string {
 	const fits = 120 // bytes
-	text := shownValue(value)
+	leading, text, trailing := ui.CutWhitespace(shownValue(value))
 	if line, _, more := strings.Cut(text, "\n"); more || len(line) > fits {
-		return strings.ToValidUTF8(line[:min(len(line), fits)], "") + " …"
+		text = strings.ToValidUTF8(line[:min(len(line), fits)], "") + " …"
 	}
-	return text
+	return leading + text + trailing
 }
 
 // Span returns the number of the table's columns.
@@ -322,9 +359,6 @@ func (p *variablesPage) Span() int { return len(p.Columns) + 1 }
 func (p *variablesPage) Heading(c *variableColumn) map[string]any {
 	return map[string]any{"Project": p.Name, "Column": c}
 }
-
-// SecretLink returns the page of the secret at an API path, or "".
-func (*variablesPage) SecretLink(path string) string { return secretLinkOf(path) }
 
 // NoMatch reports whether the filter hides all rows.
 func (p *variablesPage) NoMatch() bool {
@@ -351,14 +385,14 @@ const variablesTemplates = `
     <label>Name <input class="mono" name="add-name" value="{{.Typed "add-name" ""}}" maxlength="256" autocapitalize="none"></label>
     <label>Value <textarea name="add-value" rows="1">
 {{.Typed "add-value" ""}}</textarea></label>
-    <div class="row" role="group" aria-label="Add it to">{{range $d.Columns}}{{if .Writable}}<label><input type="checkbox" name="add-to" value="{{.Name}}"
+    <div class="row" role="group" aria-label="Add it to">{{range $d.Columns}}{{if .TakesNew}}<label><input type="checkbox" name="add-to" value="{{.Name}}"
       {{- if .Adds}} checked{{end}}>{{.Name}}</label>{{end}}{{end}}</div>
     <div class="row"><button class="primary" name="do" value="save">Add</button>
       <button name="do" value="separate" title="Enter another value for each environment">Separate values</button></div>
   </div>
   <details data-files{{if or (.Typed "pasted" "") (.Typed "file" "") (not $d.Rows)}} open{{end}}><summary>Import a .env file</summary>
     {{template "file-fields" .}}
-    <fieldset><legend>Import into</legend>{{range $d.Columns}}{{if .Writable}}<label><input type="checkbox" name="import-to" value="{{.Name}}"
+    <fieldset><legend>Import into</legend>{{range $d.Columns}}{{if .TakesNew}}<label><input type="checkbox" name="import-to" value="{{.Name}}"
       {{- if .Imports}} checked{{end}}><span class="unseen">Import into </span>{{.Name}}</label>{{end}}{{end}}</fieldset>
     <label><input type="checkbox" name="import-references" value="1"{{if .Ticked "import-references" "1"}} checked{{end}}>Resolve references in its values</label>
     <div><button name="do" value="review">Review the import</button></div>
@@ -370,7 +404,8 @@ const variablesTemplates = `
   {{- if not (or $c.Closed $c.Writable)}} <span class="tag">read-only</span>{{end}}
   {{- with $c.Inherits}}<small>inherits {{.}}</small>{{end}}</span>
   <div>{{if $c.Request}}<a href="{{$c.Request}}">Request access<span class="unseen"> to {{$c.Name}}</span></a>
-  {{- else if $c.Closed}}<a href="/ui/project/{{.Project}}/members">Ask a maintainer<span class="unseen"> for {{$c.Name}}</span></a>
+  {{- else if $c.Closed}}{{range $c.Remedies}}{{with .}}<a href="/ui/project/{{$.Project}}/members" title="{{plain .Advice}}">Ask
+    {{if .Maintainers}}a maintainer{{else}}an administrator{{end}}<span class="unseen"> for the role {{.Role}}</span></a>{{end}}{{end}}
   {{- else}}{{if $c.Revealed}}<input type="hidden" name="revealed" value="{{$c.Name}}">
     <button name="conceal" value="{{$c.Name}}" aria-label="Hide {{$c.Name}}">Hide</button>
     {{- else if $c.Variables}}<button name="reveal" value="{{$c.Name}}" aria-label="Reveal {{$c.Name}}">Reveal</button>{{end}}
@@ -379,10 +414,11 @@ const variablesTemplates = `
 
 {{define "variables"}}{{$d := .Data}}
 {{template "project-top" $d}}
-{{range $d.Requests}}<details class="card change-request"{{if .Approved}} open{{end}}><summary>{{template "approval-summary" .}}</summary>
+{{range $d.Requests}}<details class="card change-request"{{if or .Yours (and .Own .Approved)}} open{{end}}><summary>{{template "approval-summary" .}}</summary>
   {{template "approval" $.With .}}</details>{{end}}
-{{range $c := $d.Columns}}{{if not .Closed}}{{range .Problems}}<p class="note bad"><strong>{{$c.Name}}:</strong> {{lines .Message}}
-  {{with $d.SecretLink .Path}}<a href="{{.}}">Request access</a>{{end}}</p>{{end}}{{end}}{{end}}
+{{with $d.Closed}}<p class="quiet">Denied or outdated: <a href="/ui/approvals">{{count . "change request"}}</a>.</p>{{end}}
+{{range $c := $d.Columns}}{{if not .Closed}}{{range $i, $problem := .Problems}}<p class="note bad"><strong>{{$c.Name}}:</strong> {{lines .Message}}.
+  {{template "remedy" index $c.Remedies $i}}</p>{{end}}{{end}}{{end}}
 {{if and $d.Conditional (not $d.Editing)}}<form method="post">{{.Token}}<p><button name="justify" value="1">Give a reason</button></p></form>{{end}}
 <form id="filter"></form>
 <form method="post" autocomplete="off" spellcheck="false">{{.Hidden}}
@@ -399,9 +435,10 @@ const variablesTemplates = `
 <thead><tr><th scope="col">Variable</th>{{range $d.Columns}}{{template "variables-heading" $d.Heading .}}{{end}}</tr></thead>
 <tbody>{{range $d.Rows}}
 <tr data-kinds="{{.Kinds}}"{{if .Hidden}} hidden{{end}}><th scope="row"><button name="open" value="/{{.Name}}">{{plain .Name}}</button>
+{{- if .Steers}}<span class="tag warn" title="It controls which code runs, so conclave run needs --allow {{plain .Name}}">needs --allow</span>{{end}}
 {{- with .Comment}}<small>{{text .}}</small>{{end}}{{if not .Changed.IsZero}}<small>{{with .Author}}{{plain .}}, {{end}}{{.Age}}</small>{{end}}</th>
 {{- range .Cells}}<td{{with .Class}} class="{{.}}"{{end}}>{{if .Key}}<button name="open" value="{{.Key}}">
-  {{- with .Value}}<code data-secret>{{text .}}</code>{{end}}<b>{{.Label}}</b>{{range .Marks}} <i>{{.}}</i>{{end}}</button>{{else}}{{.Label}}{{end}}</td>
+  {{- with .Value}}<code data-secret><bdi>{{value .}}</bdi></code>{{end}}<b>{{.Label}}</b>{{range .Marks}} <i>{{.}}</i>{{end}}</button>{{else}}{{.Label}}{{end}}</td>
 {{- end}}</tr>
 {{- with .Editors}}<tr class="editors" data-secret><td colspan="{{$d.Span}}">{{range .}}{{template "cell-editor" .}}{{end}}</td></tr>{{end}}
 {{- else}}<tr><td colspan="{{$d.Span}}" class="empty">No variable yet.{{if $d.Writable}} Add the first one above, or import a .env file.{{end}}</td></tr>
@@ -416,6 +453,6 @@ const variablesTemplates = `
 </form>
 {{with $d.Use}}<section class="card usage"><div class="top"><h2>Run your application with {{.Environment}}</h2>
   <a href="/ui/project/{{$d.Name}}/use?environment={{.Environment}}">Docker, Kubernetes and CI</a></div>
-  {{template "usage-commands" index .Terminal 0}}</section>{{end}}
+  {{template "usage-allowed" .}}{{template "usage-commands" index .Terminal 0}}</section>{{end}}
 {{end}}
 `

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"net/url"
@@ -12,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -30,21 +32,35 @@ type proposal struct {
 	send           func(o environments.Options, revisions map[string]string) (environments.RollbackResult, error)
 	// obvious reports whether a difference can be saved without a review. It is optional.
 	obvious func(environments.Difference) bool
+	edits   []environments.Edit
+	// whitespace describes that around each new value, if it has some or has lost it.
+	whitespace map[editKey]string
 
 	environments.RollbackResult
 	Overtaken []string // the environments that someone else has changed since the user saw them
+	Lockouts  []lockout
 	Form      url.Values
 }
 
+// An editKey identifies an edit, and its difference.
+type editKey struct {
+	environment, name string
+	personal          bool
+}
+
+func (p *proposal) whitespaceOf(d environments.Difference) string {
+	return p.whitespace[editKey{d.Environment, d.Name, d.Personal}]
+}
+
 func changeProposal(v *ui.Visit, project string, change environments.Change) *proposal {
-	return &proposal{Project: project, send: func(o environments.Options, revisions map[string]string) (r environments.RollbackResult, err error) {
+	return &proposal{Project: project, edits: change.Edits, send: func(o environments.Options, revisions map[string]string) (r environments.RollbackResult, err error) {
 		change.Options, change.Revisions = o, revisions
 		_, err = v.Do(ui.Request{Verb: engine.VerbWrite, Path: environments.Path + project, Body: change, Once: !o.DryRun}, &r)
 		return r, err
 	}}
 }
 
-func (p *proposal) handle(v *ui.Visit) error {
+func (p *proposal) handle(v *ui.Visit) (err error) {
 	do := v.Form.Get("do")
 	p.Values = do == "values" || p.Values && do != "names"
 	if do == "confirm" || do == "save" {
@@ -62,6 +78,9 @@ func (p *proposal) handle(v *ui.Visit) error {
 		}
 	}
 	if err := p.preview(v, p.Values); err != nil {
+		return err
+	}
+	if p.Lockouts, err = p.lockouts(v); err != nil {
 		return err
 	}
 	p.Form = maps.Clone(v.Form)
@@ -95,12 +114,19 @@ func (p *proposal) remember(form url.Values) {
 
 func (p *proposal) needsNoReview() bool {
 	return p.obvious != nil && p.Needs == "" && len(p.Notes) == 0 && !slices.ContainsFunc(p.Differences, func(d environments.Difference) bool {
-		return !p.obvious(d) || d.Action == environments.Removed && !d.Personal || d.UsedBy.String() != ""
+		return !p.obvious(d) || d.Action == environments.Removed && !d.Personal || d.UsedBy.String() != "" ||
+			p.whitespaceOf(d) != "" || variableChange{Difference: d}.Steers()
 	})
 }
 
 // Diff returns the differences for the template "variable-diff".
-func (p *proposal) Diff() []variableChange { return diffOf(p.Differences) }
+func (p *proposal) Diff() []variableChange {
+	all := diffOf(p.Differences)
+	for i, c := range all {
+		all[i].Change.Whitespace = cmp.Or(p.whitespaceOf(c.Difference), c.Change.Whitespace)
+	}
+	return all
+}
 
 // outcome says what a change has done.
 func outcome(r environments.Result) string {
@@ -125,12 +151,20 @@ type variableChange struct {
 	Change change
 }
 
+// Steers reports whether it sets a variable that controls which code runs.
+func (c variableChange) Steers() bool {
+	return reference.Steers(c.Name) && (c.Action == environments.Added || c.Action == environments.Changed)
+}
+
 // CommentText returns the new comment, which must not be nil.
 func (c variableChange) CommentText() string { return *c.Comment }
 
 func diffOf(differences []environments.Difference) (all []variableChange) {
 	for _, d := range differences {
 		c := change{Name: d.Name, How: string(d.Action), Before: shownValue(d.Before), After: shownValue(d.After)}
+		if d.After != nil {
+			c.Whitespace = ui.Whitespace(d.After.Text)
+		}
 		if d.Action == environments.Inherits {
 			c.Before, c.After = strings.Replace(c.Before, "(empty)", "(none)", 1), strings.Replace(c.After, "(empty)", "(none)", 1)
 			c.Name, c.How = "Parent environment", string(environments.Changed)
@@ -151,15 +185,26 @@ func shownValue(value *environments.Value) string {
 	return formatValue(textFor(nil, value.Text))
 }
 
-// usesOf returns the variables that refer to a secret. It returns none if the user may not ask.
-func usesOf(v *ui.Visit, p secretRef) (uses environments.Uses, err error) {
-	if err = v.Read(environments.ReferencesPath+p.Full(), &uses); ui.Denied(err) || ui.NotFound(err) {
+// dependentsOf returns what to know before changing a secret, or adding one to a folder. It is empty if the user may not ask.
+func dependentsOf(v *ui.Visit, p secretRef) (d environments.Dependents, err error) {
+	path := p.Full()
+	if p.IsFolder() {
+		path += anyName
+	}
+	if err = v.Read(environments.ReferencesPath+path, &d); ui.Denied(err) || ui.NotFound(err) {
 		err = nil
 	}
-	return uses, err
+	if p.IsFolder() {
+		d.Uses = environments.Uses{}
+	}
+	return d, err
 }
 
 const changeTemplates = `
+{{define "dependents"}}{{if .Dependents.Protected}}<p class="note warn"><strong>This environment is protected,</strong> so its secrets cannot be
+  edited here. <a href="{{link "/ui/project/" .Place.Project}}">Request the change on the project's page</a>, where its approvers see the diff.</p>{{end}}
+{{template "uses" .Dependents.Uses}}{{end}}
+
 {{define "uses"}}{{if .String}}<div class="note warn uses"><strong>Variables refer to this secret.</strong> They follow its changes, and an
   application does not start if a field that they need is removed.
   <ul>{{range .Uses}}<li><span class="mono">{{text .Field}}</span> is used by <span class="mono">{{text .Variable}}</span> in {{.Environment}}</li>{{end}}
@@ -169,6 +214,8 @@ const changeTemplates = `
   <span><span{{if .Name}} class="mono"{{end}}>{{text .Change.Name}}</span> <span class="quiet">in {{.Environment}}</span>
     {{- if .Personal}} <span class="tag">only for you</span>{{end}}</span>{{template "change" .Change}}
   {{- if .Comment}}<span class="wide quiet">Comment: {{with $change.CommentText}}{{text .}}{{else}}none{{end}}</span>{{end}}
+  {{- if .Steers}}<span class="wide"><mark>It controls which code runs, so “conclave run” does not start without
+    <span class="mono">--allow {{text .Name}}</span>.</mark></span>{{end}}
   {{- with .UsedBy.String}}<span class="wide"><mark>Used by {{text .}}</mark></span>{{end}}
 </li>{{end}}</ul>{{end}}
 
@@ -182,6 +229,7 @@ const changeTemplates = `
   <a href="/ui/project/{{$p.Project}}/history?environment={{$name}}" target="_blank">{{$name}}</a>{{end}} in the meantime. Nothing is saved yet,
   and your input is kept. This diff compares it with the current values.</p>{{end}}
 {{range $p.Notes}}<p class="note warn">{{sentence .}}</p>{{end}}
+{{range $p.Lockouts}}{{template "lockout" .}}{{end}}
 {{with $p.Diff}}{{template "variable-diff" .}}{{else}}<p class="card empty">There is no difference.</p>{{end}}
 <form method="post" autocomplete="off">{{.Hidden}}<div data-secret>{{template "fields" $p.Form}}</div>
 {{$optional := false}}{{with $p.Kept}}<h2>Kept as they are</h2>

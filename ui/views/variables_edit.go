@@ -32,6 +32,7 @@ type opened struct {
 type openedText struct {
 	Digest [sha256.Size]byte
 	CRLF   bool // its lines end in CRLF. Forms cannot tell the line endings apart.
+	Padded bool // it begins or ends with whitespace
 }
 
 // editable returns the text of a value's textarea. That is empty, and ok is false, if a browser would not send the value back intact.
@@ -43,7 +44,7 @@ func editable(value *environments.Value) (text string, was openedText, ok bool) 
 			text, was.CRLF = "", false
 		}
 	}
-	was.Digest = sha256.Sum256([]byte(text))
+	was.Digest, was.Padded = sha256.Sum256([]byte(text)), ui.Whitespace(text) != ""
 	return text, was, ok
 }
 
@@ -71,7 +72,11 @@ func openCells(v *ui.Visit, t environments.Table) map[string][]string {
 		}
 		for _, key := range v.Form["open"] {
 			if environment, name, _ := strings.Cut(key, "/"); name != "" && (environment == "" || environment == e.Name) {
-				names[name] = true
+				// A variable that may exist unseen has no editor, unless the user has entered its value already.
+				if !isIncomplete(e) || v.Form.Has("value."+e.Name+"/"+name) ||
+					slices.ContainsFunc(e.Variables, func(known environments.Variable) bool { return known.Name == name }) {
+					names[name] = true
+				}
 			}
 		}
 		if name, ok := strings.CutPrefix(v.Form.Get("close"), e.Name+"/"); ok {
@@ -92,6 +97,7 @@ type cellEditor struct {
 	Opened       string // sealed
 	Focus        bool
 	Opaque       bool // the stored value cannot be edited as text
+	Remedy       *remedy
 
 	Text, OverrideText, CommentText string
 	Literal, Unset, DropOverride    bool
@@ -129,8 +135,8 @@ func (e *cellEditor) Resolved() string {
 	return shownValue(e.Value)
 }
 
-// RequestLink returns the page of the secret that the user is denied, or "".
-func (e *cellEditor) RequestLink() string { return secretLinkOf(e.Problem.Path) }
+// Whitespace describes that around the text, because a textarea does not show it.
+func (*cellEditor) Whitespace(text string) string { return ui.Whitespace(text) }
 
 // cellEdits returns the edits of one open cell.
 func cellEdits(form url.Values, key string, was opened) (edits []environments.Edit, _ error) {
@@ -160,7 +166,8 @@ func cellEdits(form url.Values, key string, was opened) (edits []environments.Ed
 	return edits, nil
 }
 
-func openCellEdits(v *ui.Visit) (edits []environments.Edit, _ error) {
+// openCellEdits returns the edits of all open cells. It notes in whitespace which values have lost that around them.
+func openCellEdits(v *ui.Visit, whitespace map[editKey]string) (edits []environments.Edit, _ error) {
 	for _, field := range slices.Sorted(maps.Keys(v.Form)) {
 		key, ok := strings.CutPrefix(field, openedField)
 		if !ok {
@@ -175,6 +182,11 @@ func openCellEdits(v *ui.Visit) (edits []environments.Edit, _ error) {
 		more, err := cellEdits(v.Form, key, was)
 		if err != nil {
 			return nil, err
+		}
+		for _, edit := range more {
+			if edit.Value != nil && (edit.Personal && was.Override.Padded || !edit.Personal && was.Value.Padded) {
+				whitespace[editKey{edit.Environment, edit.Name, edit.Personal}] = "no longer begins or ends with whitespace"
+			}
 		}
 		edits = append(edits, more...)
 	}
@@ -232,7 +244,8 @@ func postVariables(v *ui.Visit) error {
 	case do == "" || do == "back":
 		return showVariables(v)
 	}
-	inCells, cellErr := openCellEdits(v)
+	whitespace := map[editKey]string{}
+	inCells, cellErr := openCellEdits(v, whitespace)
 	added, addErr := addedEdits(v.Form)
 	imported, importErr := importedEdits(v)
 	edits := slices.Concat(inCells, added, imported)
@@ -241,8 +254,13 @@ func postVariables(v *ui.Visit) error {
 	} else if len(edits) == 0 {
 		return ui.Invalid("There is nothing to save. Change a value, or enter a new variable.")
 	}
+	for _, edit := range edits {
+		if edit.Value != nil && ui.Whitespace(edit.Value.Text) != "" {
+			whitespace[editKey{edit.Environment, edit.Name, edit.Personal}] = ui.Whitespace(edit.Value.Text)
+		}
+	}
 	p := changeProposal(v, project, environments.Change{Edits: edits})
-	p.Title, p.Back, p.Edits = "Review the changes", projectPage+project, true
+	p.Title, p.Back, p.Edits, p.whitespace = "Review the changes", projectPage+project, true, whitespace
 	p.Values = len(inCells) == len(edits) // the user has opened all of them
 	// A single variable needs no review, unless the form for new ones would replace a value, or add an empty one.
 	p.obvious = func(d environments.Difference) bool {
@@ -311,19 +329,21 @@ const editorTemplates = `
 {{define "cell-editor"}}{{$c := .Column}}<div class="editor" role="group" aria-label="{{plain .Name}} in {{$c.Name}}">
 <input type="hidden" name="opened.{{.Key}}" value="{{.Opened}}">
 <div>
-  {{with .Problem}}<p class="note bad">{{lines .Message}}{{with $.RequestLink}} <a href="{{.}}">Request access</a>{{end}}</p>{{end}}
+  {{with .Problem}}<p class="note bad">{{lines .Message}}. {{template "remedy" $.Remedy}}</p>{{end}}
   {{if $c.Writable}}<label><span><span class="mono">{{text .Name}}</span> in {{$c.Name}}</span>
     {{- if .Opaque}}<small>The stored value cannot be edited as text. What you enter replaces it.</small>{{end}}
+    {{- with .Whitespace .Text}}<small>This value {{.}}.</small>{{end}}
     <textarea name="value.{{.Key}}" rows="1"{{if .Focus}} autofocus{{end}}{{if not .Secret}} placeholder="Not set"{{end}}>
 {{.Text}}</textarea></label>
   {{else}}<p><span class="mono">{{text .Name}}</span> in {{$c.Name}}{{if not .Secret}} is not set.{{end}}</p>{{end}}
   {{with .Resolved}}{{if $.Refers}}<p class="quiet">Resolves to</p>{{end}}<pre tabindex="0"{{if and $.Focus (not $c.Writable)}} autofocus{{end}}>
-{{lines .}}</pre>{{end}}
+{{value .}}</pre>{{end}}
   {{if and $c.Writable (not .Inherited)}}<label>Comment<span class="unseen"> on {{text .Key}}</span>
     <input name="comment.{{.Key}}" value="{{.CommentText}}" maxlength="500"></label>
   {{else}}{{with .Comment}}<p class="quiet">{{text .}}</p>{{end}}{{end}}
   {{if or .Personal (not $c.Protection)}}<details{{if or .Personal .OverrideText}} open{{end}}><summary>Personal override<span class="unseen"> of {{text .Key}}</span></summary>
     <label>Your value<span class="unseen"> of {{text .Key}}</span> <small>Only you get it. Other users, machines and syncs get the value above.</small>
+      {{- with .Whitespace .OverrideText}}<small>This value {{.}}.</small>{{end}}
       <textarea name="override.{{.Key}}" rows="1">
 {{.OverrideText}}</textarea></label>
     {{if .Personal}}<label><input type="checkbox" name="drop.{{.Key}}"{{if .DropOverride}} checked{{end}}>Remove your override</label>{{end}}

@@ -50,9 +50,12 @@ func TestOnlyAnObviousChangeSkipsTheReview(t *testing.T) {
 		"a removal":    {environments.Result{Differences: []environments.Difference{{Name: "A", Action: environments.Removed}}}, false},
 		"in use":       {environments.Result{Differences: []environments.Difference{{Name: "A", UsedBy: environments.Uses{Hidden: 1}}}}, false},
 		"an approval":  {environments.Result{Differences: []environments.Difference{changed}, Needs: "1 of leads"}, false},
+		"whitespace":   {environments.Result{Differences: []environments.Difference{{Name: "A", Environment: "padded"}}}, false},
+		"steering":     {environments.Result{Differences: []environments.Difference{{Name: "NODE_OPTIONS", Action: environments.Added}}}, false},
 		"a note":       {environments.Result{Differences: []environments.Difference{changed}, Notes: []string{"note"}}, false},
 	} {
-		p := proposal{obvious: func(d environments.Difference) bool { return d.Name == "A" }}
+		p := proposal{obvious: func(d environments.Difference) bool { return d.Name != "B" },
+			whitespace: map[editKey]string{{environment: "padded", name: "A"}: "ends with 1 space"}}
 		if p.Result = test.result; p.needsNoReview() != test.skips {
 			t.Errorf("%s: got %t", name, !test.skips)
 		}

@@ -107,7 +107,7 @@ func postVersions(v *ui.Visit) error {
 	case v.Form.Has("undelete"):
 		done, err = "The version can be read again.", v.Write(p.At("undelete"), map[string]any{"versions": []uint64{number("undelete")}}, nil)
 	case v.Form.Has("delete"):
-		if uses, err := usesOf(v, p); err != nil {
+		if uses, err := dependentsOf(v, p); err != nil {
 			return err
 		} else if uses.String() != "" && !v.Form.Has("sure") {
 			return confirmation{Button: "Delete it anyway", Back: ui.Link(versionsPage, p.Full()), Fields: map[string][]string{"delete": {"1"}},
