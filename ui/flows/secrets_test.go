@@ -142,7 +142,7 @@ func TestEditAndVersions(t *testing.T) {
 	tab.Check("edit")
 	w.leaderDies()
 	tab.Click("Review the change")
-	tab.Sees("note added password changed port changed spare removed", "Unchanged: 2 fields")
+	tab.Sees("note added The new value begins with 1 line break. password changed port changed spare removed", "Unchanged: 2 fields")
 	tab.Lacks("old-canary")
 	tab.Click("Back to the form")
 	tab.Click("Review the change")
