@@ -330,6 +330,7 @@ for (const form of all("#filter")) {
 
 // The cursor of an opened cell is at the end of its value.
 for (const field of all(".editor textarea[autofocus]")) field.setSelectionRange(field.value.length, field.value.length);
+all(".editor textarea[autofocus]")[0]?.focus(); // autofocus waits for the first rendering, and keys before that would be lost
 
 // data-mail: the form sends invitations in the background, at once if the value is "now", and is replaced by the outcome.
 async function mailInvitations(form) {
