@@ -35,7 +35,7 @@ func variables(ctx context.Context, s settings, cluster *testprocess.Cluster, r 
 	var took [2][]time.Duration
 	for range rounds {
 		for i, source := range []string{"large/db", "--env=large/staging"} {
-			cmd := exec.CommandContext(ctx, cluster.Binary, "run", source, "--", "true")
+			cmd := exec.CommandContext(ctx, s.binary, "run", source, "--", "true")
 			cmd.Env = append(os.Environ(), "CONCLAVE_ADDR="+cluster.Nodes[0].API, "CONCLAVE_CACERT="+cluster.CAFile(), "CONCLAVE_TOKEN="+cluster.RootToken.Reveal())
 			began := time.Now()
 			if out, err := cmd.CombinedOutput(); err != nil {
