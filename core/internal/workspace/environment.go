@@ -254,13 +254,18 @@ func (r *reader) variables(e *environment) (all map[string]*variable, problems [
 	}
 }
 
-// open returns an environment that the caller may read, or else an error.
-func (r *reader) open(project, name string) (*environment, error) {
+// named is environment for the names in a request.
+func (r *reader) named(project, name string) (*environment, error) {
 	parsed, err := environments.ParseName(project + "/" + name)
 	if err != nil {
 		return nil, invalid("%v", err)
 	}
-	e, err := r.environment(parsed)
+	return r.environment(parsed)
+}
+
+// open returns an environment that the caller may read, or else an error.
+func (r *reader) open(project, name string) (*environment, error) {
+	e, err := r.named(project, name)
 	if err == nil && e.unusable != nil {
 		err = failure(e.unusable)
 	}

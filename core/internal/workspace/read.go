@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -124,15 +125,20 @@ func readTable(r *reader, q *tableRequest) (*environments.Table, error) {
 		t.wanted[name] = true
 	}
 	names, sees := p.Environments, roster.SeesProject(r.c, q.Project)
-	if len(q.Environments) > 0 {
-		names = slices.Compact(slices.Clone([]string(q.Environments)))
+	if len(q.Environments) > projects.MaxEnvironments {
+		return nil, invalid("environments can have %d names at most", projects.MaxEnvironments)
+	} else if len(q.Environments) > 0 {
+		names = q.Environments
 	}
 	out := &environments.Table{Project: q.Project, Mount: p.Mount}
-	for i, name := range names {
-		e, err := r.open(q.Project, name)
-		if e == nil || i >= 2*len(p.Environments) || e.unusable != nil && e.unusable.Kind != environments.Denied {
-			return nil, cmp.Or(err, invalid("environments has too many names"))
-		} else if e.unusable != nil && !sees && len(q.Environments) == 0 {
+	for _, name := range names {
+		e, err := r.named(q.Project, name)
+		switch {
+		case err != nil:
+			return nil, err
+		case e.unusable != nil && e.unusable.Kind != environments.Denied:
+			return nil, failure(e.unusable)
+		case e.unusable != nil && !sees && len(q.Environments) == 0:
 			continue // only members know which environments there are
 		}
 		column, err := t.column(e)

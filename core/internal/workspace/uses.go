@@ -152,19 +152,17 @@ type usesRequest struct {
 // readUses tells the readers and writers of a secret what depends on it.
 func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 	m, name := r.table.Find(q.Path)
-	if m == nil || !m.Manifest.Versioned || name == "" {
-		return &environments.Dependents{}, nil
-	}
 	at := place{m, strings.TrimSuffix(name, "/")}
-	if !r.could(at.dataPath(), policy.CapabilityRead) && !r.could(at.dataPath(), policy.CapabilityUpdate) && !r.could(at.dataPath(), policy.CapabilityDelete) {
-		return nil, &engine.DeniedError{Why: "permission denied"}
+	may := func(capability policy.Capability) bool { return r.could(at.dataPath(), capability) }
+	if m == nil || !m.Manifest.Versioned || name == "" || !may(policy.CapabilityRead) && !may(policy.CapabilityUpdate) && !may(policy.CapabilityDelete) {
+		return nil, &engine.DeniedError{Why: "permission denied: you have no permission for a secret at this path in a kv version 2 mount"}
 	}
-	uses, err := r.usedBy(at, "")
+	found, err := r.usedBy(at, "")
 	if err != nil {
 		return nil, err
 	}
 	protection, err := r.protection(at)
-	return &environments.Dependents{Uses: uses, Protected: protection != nil && !r.c.Tokens.Who.Root()}, err
+	return &environments.Dependents{Uses: found, Protected: protection != nil && !r.c.Tokens.Who.Root()}, err
 }
 
 // Into names the projects in a mount that is moved, and the environments of other mounts that refer into one that is moved or disabled.

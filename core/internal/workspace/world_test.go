@@ -177,7 +177,8 @@ func (w *world) rotator(secret, field, more string) (revoked func() int32) {
 		}
 	}))
 	w.T.Cleanup(service.Close)
-	w.Write("secret/rotators/"+secret, fmt.Sprintf(`{"url": %q, "username": "conclave", "password": "Hook0password", "fields": %q, "rotation_period": "240h"%s}`, service.URL, field, more))
+	w.Write("secret/rotators/"+secret,
+		fmt.Sprintf(`{"url": %q, "username": "conclave", "password": "Hook0password", "fields": %q, "rotation_period": "240h"%s}`, service.URL, field, more))
 	return n.Load
 }
 
