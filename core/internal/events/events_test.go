@@ -254,7 +254,9 @@ func TestApprovingATerminalIsAnEvent(t *testing.T) {
 	f := coretest.NewOrg(t)
 	ann := coretest.CallerOf(f.LoginAnn())
 	code := coretest.Data(t, f.Must(core.Caller{}, engine.VerbWrite, "sys/device-login/start", ""))["user_code"]
-	got := recorded(f.Harness, func() { f.Must(ann, engine.VerbWrite, "sys/device-login/approve", fmt.Sprintf(`{"user_code": %q}`, code)) })
+	got := recorded(f.Harness, func() {
+		f.Must(ann, engine.VerbWrite, "sys/device-login/approve", fmt.Sprintf(`{"user_code": %q}`, code))
+	})
 	coretest.WantText(t, got, "userpass/ann", "sys/device-login/approve", "!"+fmt.Sprint(code))
 }
 
