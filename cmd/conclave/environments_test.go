@@ -38,9 +38,8 @@ func manualScript(ts *testscript.TestScript, neg bool, args []string) {
 	var script strings.Builder
 	for _, section := range args[2:] {
 		for _, block := range page.Section(section).Blocks("console") {
-			for _, step := range strings.Split("\n"+block.Text(testmanual.Unix), "\n$ ")[1:] {
-				command, output, _ := strings.Cut(step, "\n")
-				fmt.Fprintf(&script, "printed %s %s\n", show.ShellWord(command), show.ShellWord(strings.TrimSuffix(output, "\n")))
+			for _, step := range testmanual.Steps(block.Text(testmanual.Unix)) {
+				fmt.Fprintf(&script, "printed %s %s\n", show.ShellWord(step.Command), show.ShellWord(strings.TrimSuffix(step.Output, "\n")))
 			}
 		}
 	}
