@@ -87,6 +87,17 @@ func ExactArgs(names ...string) cobra.PositionalArgs {
 	}
 }
 
+// ArgsOf is like ExactArgs, but the last names may be in brackets, which makes them optional.
+func ArgsOf(names ...string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		n := len(names)
+		for n > len(args) && strings.HasPrefix(names[n-1], "[") {
+			n--
+		}
+		return ExactArgs(names[:n]...)(cmd, args)
+	}
+}
+
 // Filled rejects an empty value for an argument whose absence means "everything", so that an unset shell variable does not select
 // everything. all tells the user how to do that deliberately.
 func Filled(name, value, all string) error {

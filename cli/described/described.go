@@ -224,7 +224,8 @@ func (c *command) send(ctx context.Context, p client.Paths, path string, body ma
 }
 
 // groupNouns name what a group of commands manages, where that is not the plural of its name.
-var groupNouns = map[string]string{"config": "the configuration", "crl": "certificate revocation lists", "secret-id": "secret IDs"}
+var groupNouns = map[string]string{"config": "the configuration", "crl": "certificate revocation lists", "secret-id": "secret IDs",
+	"static-role": "static roles"}
 
 // plural turns "key" into "keys", and "entity" into "entities".
 func plural(word string) string {

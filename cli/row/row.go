@@ -13,8 +13,8 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
-// A Command calls one route. The words of Use after the name are its arguments, all of them required. In Path and Done, {NAME} is
-// replaced by the argument NAME.
+// A Command calls one route. The words of Use after the name are its arguments; those in brackets are optional. In Path and Done,
+// {NAME} is replaced by the argument NAME.
 type Command struct {
 	Use, Short, Long, Example string
 	Aliases                   []string             // other names, such as those of earlier releases
@@ -25,6 +25,8 @@ type Command struct {
 	Fields []Field
 	// Prepare may reject or modify the request. It runs before connecting.
 	Prepare func(*Request) error
+	// Check may reject the request after connecting.
+	Check cli.Task
 
 	Done string // printed if the response is empty
 	// Show prints the response. If it is nil, the output is that of "conclave read".
@@ -78,12 +80,12 @@ func Delete(ctx context.Context, p client.Paths, r *Request) (*client.Answer, er
 func (c Command) For(inv *cli.Invocation) *cobra.Command {
 	names := strings.Fields(c.Use)[1:]
 	cmd := &cobra.Command{Use: c.Use, Aliases: c.Aliases, Short: c.Short, Long: c.Long, Example: c.Example,
-		Args: cli.ExactArgs(names...), ValidArgsFunction: c.Offer}
+		Args: cli.ArgsOf(names...), ValidArgsFunction: c.Offer}
 	body := addFields(cmd, c.Fields)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		var pairs []string
-		for i, name := range names {
-			pairs = append(pairs, "{"+name+"}", args[i])
+		for i, arg := range args {
+			pairs = append(pairs, "{"+names[i]+"}", arg)
 		}
 		fill := strings.NewReplacer(pairs...).Replace
 		return c.run(inv, &Request{Args: args, Path: fill(c.Path), Done: fill(c.Done), Body: body(), cmd: cmd})
@@ -98,6 +100,11 @@ func (c Command) run(inv *cli.Invocation, r *Request) error {
 		}
 	}
 	return inv.WithCluster(func(ctx context.Context, cluster *client.Client) error {
+		if c.Check != nil {
+			if err := c.Check(ctx, cluster); err != nil {
+				return err
+			}
+		}
 		answer, err := c.Verb(ctx, cluster.Paths, r)
 		switch {
 		case err != nil:

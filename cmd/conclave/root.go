@@ -38,6 +38,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/setupcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/synccmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/tokencmd"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/transitcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/uicmd"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/server"
@@ -88,6 +89,7 @@ func commands(inv *cli.Invocation) *cobra.Command {
 		rotationcmd.Command(inv),
 		synccmd.Command(inv),
 		synccmd.ConnectionCommand(inv),
+		transitcmd.Command(inv),
 		quotacmd.Command(inv),
 		auditcmd.Command(inv),
 		insightcmd.Command(inv),

@@ -2,7 +2,7 @@ package transit
 
 import "github.com/conclave-secrets/conclave/engine"
 
-// Commands implements engine.Commander. They manage keys; applications encrypt through the API.
+// Commands implements engine.Commander. They manage keys; package transitcmd has those that use one.
 func (Backend) Commands() []engine.Command {
 	const one = "keys/{name}"
 	return []engine.Command{

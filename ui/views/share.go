@@ -138,6 +138,9 @@ func postOpen(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
+	if salt == "hvs" { // a link from "conclave share create" has the wrapping token itself, and no passphrase
+		token = []byte(salt + "." + sealed)
+	}
 	var value shared
 	// Unwrap is called even without a token, so that a guess is rate-limited and audited.
 	switch err := v.Unwrap(string(token), &value); {

@@ -15,10 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 )
 
-// Command is "conclave database". The engine itself declares the commands for roles.
+// Command is "conclave database". The engine itself declares the commands that call one route.
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("database", "Manage database roles and dynamic credentials", "Manage database roles and dynamic credentials.\n\n"+
-		"Configs, static roles and credentials are paths: see 'conclave path-help database/'.", reconcile(inv))
+	return cli.Group("database", "Manage database roles and dynamic credentials",
+		"A config connects to a database. A role creates a short-lived user for each request, and a static role rotates the\n"+
+			"password of an existing user.", reconcile(inv))
 }
 
 func reconcile(inv *cli.Invocation) *cobra.Command {

@@ -31,7 +31,7 @@ CLI, and secret/data/app/db, as in the HTTP API, mean the same.`
 // Command is "conclave kv".
 func Command(inv *cli.Invocation) *cobra.Command {
 	cmd := cli.Group("kv", "Read and write secrets", kvHelp,
-		kvPut(inv), kvPatch(inv), kvGet(inv), kvList(inv), kvSearch(inv), kvFind(inv), kvRename(inv), kvPromote(inv),
+		kvPut(inv), kvPatch(inv), kvGet(inv), kvList(inv), kvDiff(inv), kvSearch(inv), kvFind(inv), kvRename(inv), kvPromote(inv),
 		kvDelete(inv), kvUndelete(inv), kvDestroy(inv), kvRollback(inv),
 		kvMetadata(inv),
 	)

@@ -4,6 +4,8 @@ package tokencmd
 import (
 	"context"
 	"encoding/json"
+	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -223,13 +225,45 @@ func WhoamiCommand(inv *cli.Invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "whoami",
 		Short:   "Show the name, policies and expiry of your token",
-		Long:    "Show the name, policies and expiry of your token. Like 'conclave token lookup', but it never prints the token itself.",
+		Long:    "Show who you are logged in as, your policies, and when your token expires. --format json has all fields of the token,\nexcept the token itself.",
 		Example: "  conclave whoami\n  conclave whoami --field display_name",
 		Args:    cli.ExactArgs(),
-		RunE:    func(*cobra.Command, []string) error { return lookup(inv, "auth/token/lookup-self", nil, field, true) },
+		RunE: func(*cobra.Command, []string) error {
+			if field != "" || inv.Format != show.FormatTable {
+				return lookup(inv, "auth/token/lookup-self", nil, field, true)
+			}
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error { return whoami(ctx, inv, c) })
+		},
 	}
 	cmd.Flags().StringVar(&field, "field", "", fieldHelp)
 	return cmd
+}
+
+func whoami(ctx context.Context, inv *cli.Invocation, c *client.Client) error {
+	var t struct {
+		Name      string `json:"display_name"`
+		Policies  []string
+		Inherited []string   `json:"identity_policies"`
+		Expires   *time.Time `json:"expire_time"`
+		TTL       int64
+		Renewable bool
+	}
+	if err := cli.API(ctx, inv, c).Read("auth/token/lookup-self", &t); err != nil {
+		return err
+	}
+	expires := "never"
+	if t.Expires != nil {
+		expires = "in " + cli.DurationOf(t.TTL).String() + ", at " + show.ShortStamp(*t.Expires)
+		if t.Renewable {
+			expires += ", unless it is renewed"
+		}
+	}
+	return inv.Render(nil, func(w io.Writer) {
+		show.Row(w, "name", t.Name)
+		show.Row(w, "policies", strings.Join(slices.Compact(slices.Sorted(slices.Values(append(t.Policies, t.Inherited...)))), ", "))
+		show.Row(w, "expires", expires)
+		show.Row(w, "cluster", strings.Join(inv.Nodes(), ", "))
+	})
 }
 
 // lookup prints a token's properties. An empty body means the caller's own token.
