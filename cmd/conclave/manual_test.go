@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
+	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 )
 
 const manualData = "testdata/manual"
@@ -42,6 +43,8 @@ const manualData = "testdata/manual"
 //	eventually COMMAND...  repeats a command until it succeeds
 //	fail MESSAGE
 //	$BLOCKS/hcl.2          the page's second hcl block, and likewise all others
+//	$SCRIPTS               the folder testdata/manual
+//	$FREE_PORT             an unused port on loopback
 func TestManual(t *testing.T) {
 	all := pages(t)
 	notRun := readNotRun(t)
@@ -160,8 +163,13 @@ func runPage(t *testing.T, name string, blocks []fencedBlock, steps []testmanual
 		script += fmt.Sprintf("_step %d %d %s %s\n", i, s.ExitCode(), show.ShellWord(s.Command), show.ShellWord(s.Output))
 	}
 
+	scripts, err := filepath.Abs(manualData)
+	if err != nil {
+		t.Fatal(err)
+	}
 	home, results := t.TempDir(), t.TempDir()
-	env := append(offline(t), "HOME="+home, "RESULTS="+results, "BLOCKS="+results)
+	_, port, _ := strings.Cut(testport.One(t), ":")
+	env := append(offline(t), "HOME="+home, "RESULTS="+results, "BLOCKS="+results, "SCRIPTS="+scripts, "FREE_PORT="+port)
 	for _, need := range directive(setup, "needs") {
 		if start, ok := standIns[need]; ok {
 			testenv.Extended(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 )
 
-// webhook is a user's service. docs/guides/sync.md has the protocol.
+// webhook is a user's service. docs/guides/webhooks.md#sync has the protocol.
 type webhook struct{ *connection.Client }
 
 // Destination implements destination.Opener.

@@ -10,7 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
-// A provider manages keys through a user's service. docs/guides/api-keys.md has the protocol.
+// A provider manages keys through a user's service. docs/guides/webhooks.md#api-keys has the protocol.
 type provider struct {
 	Client  *connection.Client
 	Account string // passed to the service

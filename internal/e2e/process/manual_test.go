@@ -10,65 +10,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
-// The commands of docs/guides/rbac.md do what the page says, from the first login to the last day.
-func TestPeoplePage(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, testprocess.Options{Nodes: 1})
-	root := shellOf(t, c.Nodes[0], c.RootToken)
-	for _, secret := range []string{"shop/mail", "shop/db"} {
-		if got := root.run("kv", "put", secret, "user=app"); got.code != 0 {
-			t.Fatalf("%+v", got)
-		}
-	}
-	admin := openPage(t, "guides/rbac.md")
-	admin.at(c.Nodes[0], c.RootToken)
-	admin.Block("hcl").Save(testmanual.Notepad, admin.dir, "shop.hcl")
-	link := admin.follow("Grant access")[0]
-
-	bob := openPage(t, "guides/rbac.md")
-	bob.at(c.Nodes[0], client.Token{})
-	bob.env = append(bob.env, "CONCLAVE_HOME="+bob.dir)
-	bob.file("password.txt", []byte("swordfish\n"))
-	bob.file("link.txt", []byte(link))
-	if got := shellOf(t, c.Nodes[0], client.Token{}).with("CONCLAVE_HOME="+bob.dir).run("accept", "@"+bob.dir+"/link.txt",
-		"--password", "@"+bob.dir+"/password.txt"); got.code != 0 {
-		t.Fatalf("%+v", got)
-	}
-	bob.names["userpass bob"] = "userpass bob password=@password.txt" // there is no terminal to ask on
-	if printed := bob.follow("Log in"); printed[1] != "db\nmail\n" || !strings.Contains(printed[3], "app") || !strings.Contains(printed[4], "userpass-bob") {
-		t.Errorf("bob sees %q", printed)
-	}
-	ofBob := shellOf(t, c.Nodes[0], client.Token{}).with("CONCLAVE_HOME=" + bob.dir)
-	if got := ofBob.run("kv", "get", "shop/db"); got.code != 3 || !strings.Contains(got.err, "--reason") {
-		t.Errorf("without a reason: %+v", got)
-	}
-
-	root.run("write", "auth/userpass/users/kiosk", "password=shared password").wants(t, 0)
-	admin.follow("Shared accounts")
-	if got := root.run("read", "auth/userpass/users/kiosk", "--field", "disable_password_change"); strings.TrimSpace(got.out) != "true" {
-		t.Errorf("the shared account may change its password: %+v", got)
-	}
-
-	commands := admin.commands("Why a request was denied")
-	_, explained, _ := strings.Cut(admin.Text(), "$ "+commands[0]+"\n")
-	explained, _, _ = strings.Cut(explained, "```\n")
-	if got := root.run(strings.Fields(commands[0])[1:]...); got.code != 3 || got.out != explained {
-		t.Errorf("the page explains\n%s\nand the command says %+v", explained, got)
-	}
-	if printed := admin.follow("Who read a secret"); !strings.Contains(printed[0], "SHOP-123") || !strings.Contains(printed[1], "secret/data/shop/mail") {
-		t.Errorf("the audit log tells %q", printed)
-	}
-	admin.follow("Write a policy")
-	admin.follow("Hand over a token")
-	admin.follow("Offboard a user")
-	if got := ofBob.run("kv", "get", "shop/mail"); got.code != 3 {
-		t.Errorf("bob has left, and reads: %+v", got)
-	}
-	if got := ofBob.run("login", "--method", "userpass", "username=bob", "password=@"+bob.dir+"/password.txt"); got.code == 0 {
-		t.Error("bob has left, and logs in")
-	}
-}
-
 // The commands of docs/guides/scan-findings.md do what the page says, with the files that it shows.
 func TestFindingsPage(t *testing.T) {
 	t.Parallel()
@@ -105,32 +46,6 @@ func TestFindingsPage(t *testing.T) {
 	}
 	if got := shop.run("write", "findings/report/git:github.com/acme/shop", "complete=false"); got.code != 3 {
 		t.Errorf("people report scans: %+v", got)
-	}
-}
-
-// The commands of docs/getting-started/tutorial.md do what it says, on a cluster like that of "conclave dev".
-func TestTutorial(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, testprocess.Options{Nodes: 3})
-	p := openPage(t, "getting-started/tutorial.md")
-	p.at(c.Nodes[0], c.RootToken)
-	last := func(printed []string) string { return strings.TrimSpace(printed[len(printed)-1]) }
-
-	if printed := p.follow("Store a secret"); last(printed[:3]) != "second" || last(printed) != "first" {
-		t.Errorf("reading both versions printed %q", printed)
-	}
-	if got := last(p.follow("Inject it into an application")); got != "second" {
-		t.Errorf("the application got the password %q, want second", got)
-	}
-	if got := last(p.follow("Give the application its own token")); got != "app" {
-		t.Errorf("with its own token, the application got the user %q, want app", got)
-	}
-	shellOf(t, c.Nodes[0], client.Token{}).run("--token-file", p.dir+"/app.token", "kv", "put", "app/db", "user=other").wants(t, 3)
-	if got := last(p.follow("See who used it")); !strings.Contains(got, "token/app") {
-		t.Errorf("the audit log does not name the application:\n%s", got)
-	}
-	if got := last(p.follow("Back up and restore")); got != "second" {
-		t.Errorf("after the restore, the password is %q, want second", got)
 	}
 }
 

@@ -1,0 +1,16 @@
+conclave kv put app/db user=app password=first
+root=$CONCLAVE_TOKEN
+logs_in() { conclave login approle role_id=@role-id "secret_id=@$1" --no-store; }
+before() {
+  case $1 in
+    *' --login '*) CONCLAVE_TOKEN='' ;;
+  esac
+}
+after() {
+  CONCLAVE_TOKEN=$root
+  case $1 in
+    *' --login '*) eventually sh -c 'conclave audit query --path app/db --summary | grep approle/web' ;;
+    *'prints the accessors'*) replace ACCESSOR "$(tail -n 1 "$OUT")" && cp secret-id old ;;
+    *'secret-id revoke'*) logs_in secret-id && ! logs_in old || fail 'the secret id was not replaced' ;;
+  esac
+}

@@ -1,0 +1,24 @@
+root=$CONCLAVE_TOKEN
+conclave kv put prod/db password=first
+conclave auth enable userpass
+for user in ann bob cat; do
+  conclave write auth/userpass/users/$user password=swordfish
+  conclave write auth/userpass/login/$user password=swordfish --field token >$user.token
+done
+conclave group write developers --add-entities userpass/ann
+conclave group write security --add-entities userpass/bob,userpass/cat
+echo 'path "secret/data/prod/*" { capabilities = ["read"] }' | conclave policy write production -
+before() {
+  [[ ! $1 =~ '# as '([a-z]+) ]] || CONCLAVE_TOKEN=$(cat "${BASH_REMATCH[1]}.token")
+}
+after() {
+  CONCLAVE_TOKEN=$root
+  case $1 in
+    *'prints the ID'*) replace ' ID ' " $(sed -n 's/.*approval approve \([A-Za-z0-9]*\).*/\1/p' "$OUT" | head -n 1) " ;;
+    *'approval revoke'*)
+      ! CONCLAVE_TOKEN=$(cat ann.token) conclave kv get prod/db || fail 'the access has not ended'
+      conclave policy write controlled "$BLOCKS/hcl.1"
+      conclave group write developers --policies controlled
+      ;;
+  esac
+}

@@ -1,0 +1,2 @@
+# needs: oidc
+replace https://builds.example.org "$OIDC_ISSUER"

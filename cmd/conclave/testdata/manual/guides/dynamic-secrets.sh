@@ -1,0 +1,7 @@
+# needs: postgres psql
+. "$SCRIPTS/postgres.bash"
+cat >server <<'END'
+#!/bin/sh
+PGUSER=$USERNAME PGPASSWORD=$PASSWORD exec psql --command 'SELECT 1' app
+END
+chmod +x server

@@ -1,0 +1,1 @@
+conclave auth enable userpass

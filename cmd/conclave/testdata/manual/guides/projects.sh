@@ -1,0 +1,3 @@
+conclave group write developers
+conclave auth enable approle
+conclave approle role write web
