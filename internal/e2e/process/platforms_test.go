@@ -301,6 +301,12 @@ func TestGitHubPage(t *testing.T) {
 		return shellOf(t, c.Nodes[0], client.Token{}).input(job(ref)).run("login", "--method", step["method"], "--path",
 			step["path"], "role="+step["role"], "--no-store", "--field", "token")
 	}
+	login("refs/heads/dev").wants(t, 3)
+	const trouble = "Troubleshoot a denied login"
+	shown := testmanual.Steps(p.Section(trouble).Block("console").Text(testmanual.Unix))[0].Output
+	if got := p.follow(trouble)[0]; !testmanual.Matches(shown, got) {
+		t.Errorf("the page explains\n%s\nand the command says\n%s", shown, got)
+	}
 	if got := login("refs/pull/7/merge"); got.code != 3 {
 		t.Errorf("a pull request: %+v", got)
 	}
