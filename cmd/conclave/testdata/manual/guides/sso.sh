@@ -29,7 +29,10 @@ conclave read pki/cert/crl --field certificate >machines.crl
 before() { STDIN=typed; }
 after() {
   case $1 in
-    *'login ldap'*) CONCLAVE_TOKEN='' conclave token lookup --field policies | grep '"dev"' ;;
-    *'login cert'*) CONCLAVE_TOKEN='' conclave token lookup --field policies | grep '"web"' ;;
+    *'login ldap'*) policy=dev ;;
+    *'login cert'*) policy=web ;;
+    *) return 0 ;;
   esac
+  conclave token lookup --field policies | grep "\"$policy\""
+  conclave logout
 }

@@ -1,5 +1,5 @@
-# needs: provider kubernetes-api
-conclave write sys/connections/prod - <<<"$AWS_CONNECTION"
+# needs: aws-account kubernetes-api
+printf %s "$MOTO_SECRET" | conclave connection write prod --type aws --region us-east-1 --url "$MOTO_URL" --access-key-id "$MOTO_KEY_ID" --secret-access-key -
 conclave write sys/connections/k8s - <<<"$KUBERNETES_CONNECTION"
 conclave project create shop
 conclave kv put shop/db password=first
