@@ -15,6 +15,15 @@ import (
 
 // standIns are the servers that a page's set-up script can name in its "needs" line. Each returns environment variables for the script.
 var standIns = map[string]func(*testing.T) []string{
+	"active-directory":   activeDirectory,
+	"aws-account":        awsAccount,
+	"bucket":             bucket,
+	"free-addresses":     freeAddresses,
+	"kubernetes-cluster": kubernetesCluster,
+	"mail-server":        mailServer,
+	"old-vault":          oldVault,
+	"public-ca":          publicCA,
+
 	"postgres": func(t *testing.T) []string {
 		s := testpostgres.Own(t)
 		return []string{"PGHOST=127.0.0.1", "PGPORT=" + strconv.Itoa(s.Port), "PGUSER=" + testpostgres.Superuser, "PGPASSWORD=" + s.Password,

@@ -41,6 +41,8 @@ const manualData = "testdata/manual"
 //	after() { ...; }       is called with each command after it has run; its output is in the file $OUT
 //	replace OLD NEW        replaces a placeholder in all later commands and outputs
 //	eventually COMMAND...  repeats a command until it succeeds
+//	program NAME SCRIPT    stands in for a program that a command starts, such as terraform or ./server
+//	user NAME POLICY       creates a userpass user, and prints a token; approle likewise prints a secret id
 //	fail MESSAGE
 //	$BLOCKS/hcl.2          the page's second hcl block, and likewise all others
 //	$SCRIPTS               the folder testdata/manual

@@ -16,7 +16,7 @@ import (
 // A Message is one e-mail for one recipient.
 type Message struct{ To, Text string }
 
-// A Server accepts every message.
+// A Server accepts every message, and every password.
 type Server struct {
 	Address string
 	// Pause keeps the server from greeting its clients while a test holds it.
@@ -57,13 +57,16 @@ func (s *Server) serve(conn *textproto.Conn) {
 	s.Pause.RUnlock()
 	for to := []string(nil); err == nil; {
 		var line string
+		reply := "250 ok"
 		if line, err = conn.ReadLine(); err == nil && line == "DATA" {
 			err = s.receive(conn, to)
 		} else if address, ok := strings.CutPrefix(line, "RCPT TO:"); ok {
 			to = append(to, strings.Trim(address, "<>"))
+		} else if strings.HasPrefix(line, "AUTH PLAIN ") {
+			reply = "235 ok"
 		}
 		if err == nil {
-			err = conn.PrintfLine("250 ok")
+			err = conn.PrintfLine("%s", reply)
 		}
 	}
 }

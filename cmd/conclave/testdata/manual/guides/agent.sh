@@ -1,0 +1,18 @@
+conclave kv put app/db password=s3cret
+mkdir -p etc/web run/web run/shop run/keys var/web
+approle web 'path "secret/data/app/db" { capabilities = ["read"] }' >etc/web/secret-id
+echo 'thirty-two or more random characters: Zq3vR8nT' >run/keys/copy
+conclave write sys/projects/shop environments=production
+conclave env set --env shop/production LOG_LEVEL=info
+program systemctl 'echo "$*" >reloaded'
+replace /etc/ etc/
+replace /run/ "$HOME/run/"
+replace /var/lib/ var/
+after() {
+  case $1 in
+  *--listen*) eventually grep 'reload web' reloaded && eventually test -S run/web/agent.sock ;;
+  *env.tmpl:*) grep LOG_LEVEL= run/shop/.env ;;
+  curl*) grep s3cret "$OUT" ;;
+  *--offline*) eventually test -s var/web/copy ;;
+  esac
+}

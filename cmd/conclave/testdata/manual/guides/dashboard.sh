@@ -1,0 +1,1 @@
+conclave kv put app/db password=s3cret

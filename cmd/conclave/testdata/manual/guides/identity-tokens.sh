@@ -1,0 +1,13 @@
+user ann 'path "secret/data/none" { capabilities = ["read"] }'
+conclave group write platform --add-entities userpass/ann
+root=$CONCLAVE_TOKEN
+replace https://conclave.example.com "$VAULT_ADDR"
+before() {
+  CONCLAVE_TOKEN=$root
+  case $1 in
+  *'oidc token'*) CONCLAVE_TOKEN=$(conclave write auth/userpass/login/ann password=correct-horse-battery --field token) ;;
+  *introspect*) conclave write auth/userpass/login/ann password=correct-horse-battery --field token >ann &&
+    conclave --token-file ann identity oidc token deploy --field token >token.jwt ;;
+  esac
+}
+after() { [[ $1 != *introspect* ]] || grep 'active.*true' "$OUT"; }
