@@ -12,9 +12,9 @@ import (
 // apiRow matches a table row that begins with a package and names in it.
 var apiRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\| `([^|]+)` \\|")
 
-// The section "Go API" of docs/operations/upgrading.md lists exactly the Go names in accepted.txt. A removed type stands for its members.
+// The section "Go API" of CHANGELOG.md lists exactly the Go names in accepted.txt. A removed type stands for its members.
 func TestUpgradingListsTheAcceptedBreaks(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operations/upgrading.md")
+	page, err := os.ReadFile("../../../CHANGELOG.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,12 +32,12 @@ func TestUpgradingListsTheAcceptedBreaks(t *testing.T) {
 	})
 	for _, name := range broken {
 		if !slices.Contains(listed, name) {
-			t.Errorf("docs/operations/upgrading.md does not say what replaces %s", name)
+			t.Errorf("CHANGELOG.md does not say what replaces %s", name)
 		}
 	}
 	for _, name := range listed {
 		if !slices.Contains(broken, name) {
-			t.Errorf("docs/operations/upgrading.md lists %s, which is not in accepted.txt", name)
+			t.Errorf("CHANGELOG.md lists %s, which is not in accepted.txt", name)
 		}
 	}
 }

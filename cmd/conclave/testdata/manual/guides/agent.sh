@@ -11,7 +11,7 @@ replace /var/lib/ var/
 after() {
   case $1 in
   *--listen*) eventually grep 'reload web' reloaded && eventually test -S run/web/agent.sock ;;
-  *env.tmpl:*) grep LOG_LEVEL= run/shop/.env ;;
+  *env.tmpl:*) eventually grep LOG_LEVEL= run/shop/.env ;;
   curl*) grep s3cret "$OUT" ;;
   *--offline*) eventually test -s var/web/copy ;;
   esac

@@ -5,3 +5,4 @@ program terraform 'test -n "$AWS_SESSION_TOKEN"'
 program aws 'test -n "$AWS_SESSION_TOKEN"'
 program ./mailer 'test -n "$AWS_SECRET_ACCESS_KEY"'
 replace rotate-root 'rotate-root --yes' # there is no terminal to ask on
+replace 'rotation rotate' 'rotation rotate --yes'
