@@ -105,7 +105,7 @@ func (t *tx) CreateJoinToken(r *conclavev1.CreateJoinTokenRequest) (*conclavev1.
 	}
 	uses := max(r.Uses, 1)
 	if uses > maxJoinUses {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("a join token admits %d nodes at most", maxJoinUses)}
+		return nil, engine.Invalid("a join token admits %d nodes at most", maxJoinUses)
 	}
 	authority, err := t.Custody.Authority(t.Rand)
 	if err != nil {

@@ -330,8 +330,8 @@ func (a *approvalState) describe(t *tx, p *plan, r *approvals.Request) (wait tim
 		}
 		if r.Shown[name], size = value, size+len(name)+len(value); size > maxShown {
 			return 0, nil,
-				&engine.InvalidError{Why: fmt.Sprintf("this request needs approval, and approvers can be shown at most %d bytes of fields: send less",
-					maxShown)}
+				engine.Invalid("this request needs approval, and approvers can be shown at most %d bytes of fields: send less",
+					maxShown)
 		}
 	}
 	return wait, sent, nil

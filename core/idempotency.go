@@ -41,7 +41,7 @@ type idempotency struct {
 // check rejects a key that is too long.
 func (o *idempotency) check() error {
 	if o != nil && len(o.key) > maxIdempotencyKey {
-		return &engine.InvalidError{Why: fmt.Sprintf("the idempotency key is longer than %d bytes", maxIdempotencyKey)}
+		return engine.Invalid("the idempotency key is longer than %d bytes", maxIdempotencyKey)
 	}
 	return nil
 }

@@ -45,6 +45,11 @@ type InvalidError struct{ Why string }
 
 func (e *InvalidError) Error() string { return e.Why }
 
+// Invalid returns an InvalidError with a formatted message.
+func Invalid(format string, args ...any) error {
+	return &InvalidError{Why: fmt.Sprintf(format, args...)}
+}
+
 // DeniedError means that the caller may use the route, but not with these contents.
 type DeniedError struct{ Why string }
 

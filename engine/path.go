@@ -94,6 +94,6 @@ func CheckName(what, name string) error {
 	if good {
 		return nil
 	}
-	return &InvalidError{Why: fmt.Sprintf("the name of the %s must have 1 to %d letters, digits, _ - and ., with neither - nor . at its ends",
-		what, MaxNameBytes)}
+	return Invalid("the name of the %s must have 1 to %d letters, digits, _ - and ., with neither - nor . at its ends",
+		what, MaxNameBytes)
 }

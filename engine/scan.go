@@ -1,9 +1,6 @@
 package engine
 
-import (
-	"fmt"
-	"strings"
-)
+import "strings"
 
 // maxExamined limits how many names one scan reads, whether it shows them or not.
 const maxExamined = 1 << 20
@@ -34,7 +31,7 @@ func ScanBelow(tx Tx, dir Path, after string, limit int, list Lister) (Scan, err
 		return Scan{}, err
 	}
 	if s.More && len(s.Names) == 0 {
-		return Scan{}, &InvalidError{Why: fmt.Sprintf("the first %d names are directories with nothing to show: scan one further down", maxExamined)}
+		return Scan{}, Invalid("the first %d names are directories with nothing to show: scan one further down", maxExamined)
 	}
 	return s.Scan, nil
 }

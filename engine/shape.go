@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 )
 
 // A shape describes how a request's fields are bound. NewRoute computes it once.
@@ -209,14 +210,6 @@ func (s *shape) unknown(body Object) (names []string) {
 	return names
 }
 
-// clipped shortens a name for a warning.
-func clipped(name string) string {
-	if len(name) <= shownName {
-		return name
-	}
-	return strings.ToValidUTF8(name[:shownName], "") + "…"
-}
-
 // problem returns what is wrong with a field, without its value, which the errors of encoding/json may quote.
 func problem(err error) string {
 	switch err := err.(type) {
@@ -405,7 +398,7 @@ func (m Match) Ignored() (warnings []string) {
 	}
 	var names []string
 	for _, name := range m.unknown[:min(len(m.unknown), shownNames)] {
-		names = append(names, clipped(name))
+		names = append(names, humanize.Clip(name, shownName+len("…")))
 	}
 	more := ""
 	if n := len(m.unknown) - shownNames; n > 0 {

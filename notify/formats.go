@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 )
 
 // Invariant: users' text goes only into fields that the receiver does not parse as markup, so it cannot add a link or a mention.
@@ -107,7 +108,7 @@ func slackBodies(t *target, m Message) ([][]byte, error) {
 			title += "  <" + html.EscapeString(one.Link) + "|" + openLabel + ">"
 		}
 		section(slackText{Type: "mrkdwn", Text: title, Verbatim: true})
-		plain(escape(clip(strings.Join(one.Lines, "\n"), maxChatText)))
+		plain(escape(humanize.Clip(strings.Join(one.Lines, "\n"), maxChatText)))
 	}
 	if more != "" {
 		plain(more)
@@ -138,7 +139,7 @@ func teamsBodies(t *target, m Message) ([][]byte, error) {
 	shown, more := s.forChat()
 	for _, one := range shown {
 		card.Body = append(card.Body, cardElement{Type: "TextBlock", Text: one.Title, Weight: "Bolder", Wrap: true})
-		for line := range strings.SplitSeq(clip(strings.Join(one.Lines, "\n"), maxChatText), "\n") {
+		for line := range strings.SplitSeq(humanize.Clip(strings.Join(one.Lines, "\n"), maxChatText), "\n") {
 			line = strings.ReplaceAll(line, "{{", "{\u2060{") // even a TextRun evaluates {{DATE(…)}}
 			card.Body = append(card.Body, cardElement{Type: "RichTextBlock", Inlines: []cardElement{{Type: "TextRun", Text: line}}})
 		}
@@ -184,7 +185,7 @@ func pagerDutyBodies(t *target, m Message) ([][]byte, error) {
 		first, _, _ := strings.Cut(text, "\n")
 		events = append(events, pagerDutyEvent{RoutingKey: string(t.RoutingKey), Action: "trigger", DedupKey: "conclave-" + one.Key,
 			Client: "Conclave", ClientURL: one.Link,
-			Payload: pagerDutyPayload{Summary: clip(one.Title+": "+first, 1024), Source: hostname(), Severity: pagerDutySeverities[one.Severity],
+			Payload: pagerDutyPayload{Summary: humanize.Clip(one.Title+": "+first, 1024), Source: hostname(), Severity: pagerDutySeverities[one.Severity],
 				Timestamp: m.Time.UTC().Format(time.RFC3339), Details: map[string]string{"details": text}}})
 	}
 	return encodeAll(events...)

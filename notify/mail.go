@@ -22,6 +22,7 @@ import (
 	sasl "github.com/wneessen/go-mail/smtp"
 
 	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 )
 
@@ -36,13 +37,13 @@ func isAddress(s string) bool {
 func (t *target) checkMail() error {
 	switch {
 	case !isAddress(t.From):
-		return invalid("from must be one address, such as conclave@example.com")
+		return engine.Invalid("from must be one address, such as conclave@example.com")
 	case len(t.To) == 0 || len(t.To) > maxRecipients || slices.ContainsFunc(t.To, func(s string) bool { return !isAddress(s) }):
-		return invalid(fmt.Sprintf("to must have 1 to %d addresses, such as security@example.com", maxRecipients))
+		return engine.Invalid("to must have 1 to %d addresses, such as security@example.com", maxRecipients)
 	case t.usesOAuth():
 		return t.checkOAuth()
 	case (t.Username == "") != (t.Password == ""):
-		return invalid("username and password must be set together")
+		return engine.Invalid("username and password must be set together")
 	}
 	return nil
 }
@@ -98,7 +99,7 @@ func (s *Sender) Mail(ctx context.Context, t alerts.Target, subject, text string
 		return err
 	}
 	if to.transport.kind != "mail" {
-		return invalid("the channel is not a mail server")
+		return engine.Invalid("the channel is not a mail server")
 	}
 	for word := range strings.FieldsSeq(text) {
 		if strings.Contains(word, "://") { // a spam filter may name the link that it rejects

@@ -80,15 +80,13 @@ func hostname() string {
 	return name
 }
 
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
-
 func parse(t alerts.Target) (*target, error) {
 	u, err := url.Parse(string(t.URL))
 	if err != nil || u.Hostname() == "" || transports[u.Scheme].kind == "" {
-		return nil, invalid("url must begin with https://, syslog+udp://, syslog+tcp://, syslog+tls://, smtp:// or smtps://, and a host")
+		return nil, engine.Invalid("url must begin with https://, syslog+udp://, syslog+tcp://, syslog+tls://, smtp:// or smtps://, and a host")
 	}
 	if u.User != nil {
-		return nil, invalid("url must not contain a user: set username and password for a mail server, or signing_key for a webhook")
+		return nil, engine.Invalid("url must not contain a user: set username and password for a mail server, or signing_key for a webhook")
 	}
 	to := &target{Target: t, transport: transports[u.Scheme], url: u, secure: &tls.Config{ServerName: u.Hostname()}}
 	if err := to.trust().Secure(to.secure, u.Hostname()); err != nil {
@@ -96,13 +94,13 @@ func parse(t alerts.Target) (*target, error) {
 	}
 	switch kind := to.transport.kind; {
 	case kind != "webhook" && (t.SigningKey != "" || t.Format != "" || t.RoutingKey != ""):
-		return nil, invalid("signing_key, format and routing_key apply only to a webhook")
+		return nil, engine.Invalid("signing_key, format and routing_key apply only to a webhook")
 	case t.UI != "" && !webAddress.MatchString(t.UI):
-		return nil, invalid("ui_url must be an address such as https://conclave.example.com, without a query")
+		return nil, engine.Invalid("ui_url must be an address such as https://conclave.example.com, without a query")
 	case kind != "mail" && (t.Username != "" || t.Password != "" || t.From != "" || len(t.To) > 0 || to.usesOAuth()):
-		return nil, invalid("username, password, from, to and the oauth settings apply only to a mail server")
+		return nil, engine.Invalid("username, password, from, to and the oauth settings apply only to a mail server")
 	case kind != "mail" && !to.transport.tls && to.trust().Needed():
-		return nil, invalid("tls_ca or tls_server_name is set, but url does not use TLS")
+		return nil, engine.Invalid("tls_ca or tls_server_name is set, but url does not use TLS")
 	}
 	return to, to.transport.check(to)
 }

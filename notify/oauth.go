@@ -39,13 +39,13 @@ func (t *target) checkOAuth() error {
 	u, err := url.Parse(t.TokenURL)
 	switch {
 	case t.TokenURL == "" || t.ClientID == "" || t.ClientSecret == "":
-		return invalid("oauth_token_url, oauth_client_id and oauth_client_secret must be set together")
+		return engine.Invalid("oauth_token_url, oauth_client_id and oauth_client_secret must be set together")
 	case t.Password != "":
-		return invalid("set either password or the oauth settings, and the other to an empty value")
+		return engine.Invalid("set either password or the oauth settings, and the other to an empty value")
 	case err != nil || u.Hostname() == "" || u.User != nil || u.Scheme != "https" && (u.Scheme != "http" || !reach.Loopback(u.Hostname())):
-		return invalid("oauth_token_url must have the form https://host/path, such as https://login.microsoftonline.com/TENANT/oauth2/v2.0/token")
+		return engine.Invalid("oauth_token_url must have the form https://host/path, such as https://login.microsoftonline.com/TENANT/oauth2/v2.0/token")
 	case t.Username != "" && !isAddress(t.Username):
-		return invalid("with OAuth, username must be the address of the mailbox, or empty for that of from")
+		return engine.Invalid("with OAuth, username must be the address of the mailbox, or empty for that of from")
 	}
 	return nil
 }

@@ -83,11 +83,3 @@ func (t *target) approvalItem(n approvals.Notice) item {
 		Lines: lines("", n.Who+" requests "+n.What+".", "Reason: ", n.Reason, "Until: ", humanize.ShortStamp(n.Until), "Needs: ", n.Needs,
 			"Decided by: ", n.Decider, "Comment: ", n.Comment, "Next: ", next)}
 }
-
-// clip shortens a text to a number of bytes.
-func clip(text string, most int) string {
-	if len(text) <= most {
-		return text
-	}
-	return strings.ToValidUTF8(text[:most-len("…")], "") + "…"
-}

@@ -11,12 +11,13 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/approvals"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/network/syslog"
 )
 
 func (t *target) checkSyslog() error {
 	if t.url.Path != "" && t.url.Path != "/" || t.url.RawQuery != "" {
-		return invalid("the url of a syslog collector must have only a host and a port")
+		return engine.Invalid("the url of a syslog collector must have only a host and a port")
 	}
 	return nil
 }

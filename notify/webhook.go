@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 )
@@ -21,13 +22,13 @@ const minKey = 16
 func (t *target) checkWebhook() error {
 	switch {
 	case !t.transport.tls && !reach.Loopback(t.url.Hostname()):
-		return invalid("url would send alerts over the network unencrypted: use https://")
+		return engine.Invalid("url would send alerts over the network unencrypted: use https://")
 	case formats[t.format()] == nil:
-		return invalid("format must be json, slack, teams or pagerduty")
+		return engine.Invalid("format must be json, slack, teams or pagerduty")
 	case (t.format() == formatPagerDuty) != (t.RoutingKey != ""):
-		return invalid("the format pagerduty, and no other, needs a routing_key: the integration key of an Events API v2 service")
+		return engine.Invalid("the format pagerduty, and no other, needs a routing_key: the integration key of an Events API v2 service")
 	case len(t.SigningKey) < minKey && (t.SigningKey != "" || t.format() == formatJSON):
-		return invalid(fmt.Sprintf("a webhook needs a signing_key of at least %d characters, such as one of 'openssl rand -hex 32'", minKey))
+		return engine.Invalid("a webhook needs a signing_key of at least %d characters, such as one of 'openssl rand -hex 32'", minKey)
 	}
 	return nil
 }

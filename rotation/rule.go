@@ -79,7 +79,7 @@ const pause = engine.Duration(10 * time.Second)
 
 // Check returns an engine.InvalidError if the rule is invalid at now.
 func (r Rule) Check(now time.Time) error {
-	refuse := func(format string, args ...any) error { return &engine.InvalidError{Why: fmt.Sprintf(format, args...)} }
+	refuse := func(format string, args ...any) error { return engine.Invalid(format, args...) }
 	for name, d := range map[string]engine.Duration{"rotation_period": r.Period, "rotation_window": r.Window, "rotation_jitter": r.Jitter,
 		"grace_period": r.Grace, "wait_for_readers": r.Patience} {
 		if d < 0 {

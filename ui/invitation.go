@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/rule"
 )
 
@@ -31,7 +32,7 @@ const minStrength = 35
 // CheckPassword rejects a password that is easy to guess. The parts of its user's name count for nothing. The API accepts such
 // passwords, as Vault's does.
 func CheckPassword(password, user string) error {
-	for _, part := range strings.FieldsFunc(clip(user, 128), func(r rune) bool { return !unicode.IsLetter(r) }) {
+	for _, part := range strings.FieldsFunc(humanize.Clip(user, 128), func(r rune) bool { return !unicode.IsLetter(r) }) {
 		if len(part) >= 3 {
 			password = regexp.MustCompile("(?i)"+part).ReplaceAllLiteralString(password, "") // letters need no quoting
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -161,13 +162,13 @@ func (v *Visit) ReadOwnToken(out any) error {
 // begin starts a session for a token.
 func (v *Visit) begin(token string, own bool) error {
 	v.session = &session{Token: token, Own: own, Forms: rand.Text()}
-	v.session.Origin = clip(v.Origin(), maxOrigin)
+	v.session.Origin = humanize.Clip(v.Origin(), maxOrigin)
 	var self struct {
 		Name string `json:"identity"`
 	}
 	err := v.ReadOwnToken(&self)
 	if err == nil {
-		v.session.Who = clip(self.Name, 64)
+		v.session.Who = humanize.Clip(self.Name, 64)
 		v.session.Handle, err = v.Wrap(struct{}{}, maxSessionAge)
 	}
 	if err == nil {

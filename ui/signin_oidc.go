@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -30,7 +31,7 @@ func (v *Visit) oidcFlowCookie(value string, maxAge int) *http.Cookie {
 // content security policy, which also applies to redirects after a form.
 func redirectToProvider(v *Visit) error {
 	t := oidcFlow{Mount: "auth/" + strings.TrimPrefix(strings.Trim(v.Form.Get("provider"), "/"), "auth/"), Nonce: rand.Text(), Next: v.signInForm().Next}
-	t.Origin = clip(v.Origin(), maxOrigin)
+	t.Origin = humanize.Clip(v.Origin(), maxOrigin)
 	if len(t.Next) > 2048 { // a cookie is limited to 4,096 bytes
 		t.Next = "/ui/"
 	}

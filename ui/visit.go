@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/transport/door"
 )
 
@@ -99,7 +100,7 @@ func (v *Visit) Redirect(to, notice string) error {
 			v.session.Menu = cmp.Or(v.session.Menu, &menuState{})
 			v.session.Menu.At = time.Time{}
 		}
-		v.session.Notice = clip(notice, maxNotice)
+		v.session.Notice = humanize.Clip(notice, maxNotice)
 		v.session.Warnings = fitting(v.warnings, maxNotice-len(v.session.Notice))
 		if err := v.keepSession(); err != nil {
 			return err
@@ -116,7 +117,7 @@ func fitting(warnings []string, room int) (kept []string) {
 		if w = withFullStop(w); i > 0 && len(w) > room {
 			return append(kept, "This page has no room for "+show.Count(len(warnings)-i, "more warning")+".")
 		}
-		kept, room = append(kept, clip(w, max(room, 0))), room-len(w)
+		kept, room = append(kept, humanize.Clip(w, max(room, 0))), room-len(w)
 	}
 	return kept
 }
@@ -195,13 +196,6 @@ func (v *Visit) answer() error {
 	}
 	err, v.problem = v.problem, nil
 	return err
-}
-
-func clip(text string, most int) string {
-	if len(text) <= most {
-		return text
-	}
-	return strings.ToValidUTF8(text[:most], "") + "…"
 }
 
 // Moved sends a request on to the present URL of its page, with its query, its form and a pending notice.

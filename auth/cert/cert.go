@@ -110,8 +110,6 @@ func writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
 	return nil, engine.PutJSON(c, configPath, f)
 }
 
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
-
 // maxRecords bounds the roles of a mount, and its revocation lists, because a login may read them all.
 const maxRecords = 256
 
@@ -119,7 +117,7 @@ const maxRecords = 256
 func checkCapacity[R any](tx engine.Tx, records engine.Records[R]) error {
 	names, err := engine.RecordNames(tx, engine.Path{records.Dir})
 	if err == nil && len(names) >= maxRecords {
-		err = invalid("a mount has at most 256 " + records.What + "s: trust a CA instead of its certificates, or add another mount")
+		err = engine.Invalid("%s", "a mount has at most 256 "+records.What+"s: trust a CA instead of its certificates, or add another mount")
 	}
 	return err
 }

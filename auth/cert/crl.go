@@ -50,7 +50,7 @@ func updateCRL(c *engine.Call, q *crlRequest, _ string, old *list) (*list, error
 		return nil, err
 	}
 	if len(l.serials()) > maxSerials {
-		return nil, invalid("a revocation list has at most 10000 serial numbers: split it, and write each part under its own name")
+		return nil, engine.Invalid("a revocation list has at most 10000 serial numbers: split it, and write each part under its own name")
 	}
 	if old != nil {
 		return l, nil
@@ -60,7 +60,7 @@ func updateCRL(c *engine.Call, q *crlRequest, _ string, old *list) (*list, error
 
 func (q *crlRequest) list() (*list, error) {
 	if (q.CRL == "") == (q.Serials == nil) {
-		return nil, invalid("send either the field \"crl\" or the field \"serials\"")
+		return nil, engine.Invalid("send either the field \"crl\" or the field \"serials\"")
 	}
 	if q.Serials == nil {
 		all, err := parseCRLs(string(q.CRL))
@@ -76,7 +76,7 @@ func (q *crlRequest) list() (*list, error) {
 	for _, text := range *q.Serials {
 		serial, ok := new(big.Int).SetString(text[:min(len(text), maxDigits)], 10)
 		if !ok || len(text) > maxDigits {
-			return nil, invalid("each of serials must be a decimal number of at most 128 digits")
+			return nil, engine.Invalid("each of serials must be a decimal number of at most 128 digits")
 		}
 		l.AnyIssuer = append(l.AnyIssuer, serial.String())
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -32,7 +33,7 @@ type certificateList struct {
 // maxCRLs bounds the CRLs in one file.
 const maxCRLs = 64
 
-var errCRL = invalid("the field \"crl\" must have 1 to 64 complete CRLs in PEM or in base64-encoded DER, and no certificate or key")
+var errCRL = engine.Invalid("the field \"crl\" must have 1 to 64 complete CRLs in PEM or in base64-encoded DER, and no certificate or key")
 
 // parseCRLs returns all CRLs of a file, or an error: a skipped CRL would let its certificates log in.
 func parseCRLs(file string) (all []revoked, _ error) {

@@ -38,7 +38,7 @@ type match struct {
 func (b Backend) login(c *engine.Call, q *loginRequest) (*struct{}, error) {
 	shown := c.Caller.Certificates
 	if len(shown) == 0 {
-		return nil, invalid("client certificate must be supplied: reconnect with one, directly to a node and not through a proxy that terminates TLS")
+		return nil, engine.Invalid("client certificate must be supplied: reconnect with one, directly to a node and not through a proxy that terminates TLS")
 	}
 	if len(shown) > maxChain {
 		return nil, refused("the caller presented more than 8 certificates")
@@ -187,7 +187,9 @@ func (b Backend) Standing(c *engine.Call, bearer engine.Bearer) (*engine.Login, 
 	return l, err
 }
 
-func lapsed(why string) error { return invalid(why + ", so the token cannot be renewed: log in again") }
+func lapsed(why string) error {
+	return engine.Invalid("%s", why+", so the token cannot be renewed: log in again")
+}
 
 // recheck returns the chain of certificates with which a login at the role would succeed now.
 func (b Backend) recheck(c *engine.Call, r *role, shown []*x509.Certificate) ([]*x509.Certificate, error) {
@@ -210,7 +212,7 @@ func (b Backend) checkBinding(c *engine.Call, r *role, bearer engine.Bearer) err
 	}
 	shown := c.Caller.Certificates
 	if len(shown) == 0 || len(shown) > maxChain || aliasOf(shown[0]) != bearer.Alias {
-		return invalid("disable_binding is false, so a renewal needs a client certificate with the name of the login's: reconnect with one")
+		return engine.Invalid("disable_binding is false, so a renewal needs a client certificate with the name of the login's: reconnect with one")
 	}
 	_, err = b.recheck(c, r, shown)
 	return err

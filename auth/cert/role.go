@@ -78,7 +78,7 @@ func deleteRole(c *engine.Call, q *deleteRoleRequest, name string, r *role) erro
 
 func updateRole(c *engine.Call, q *roleRequest, name string, r *role) (*role, error) {
 	if q.OCSP {
-		return nil, invalid("ocsp_enabled must be false: write revocation lists to crls/, or use certificates that expire soon")
+		return nil, engine.Invalid("ocsp_enabled must be false: write revocation lists to crls/, or use certificates that expire soon")
 	}
 	if r == nil {
 		if err := q.MayCreate(); err != nil {
@@ -96,7 +96,7 @@ func updateRole(c *engine.Call, q *roleRequest, name string, r *role) (*role, er
 	for to, sent := range map[*engine.Strings]*engine.Strings{&r.Names: q.Names, &r.CommonNames: q.CommonNames, &r.Hosts: q.Hosts,
 		&r.Emails: q.Emails, &r.URIs: q.URIs, &r.Units: q.Units, &r.Extensions: q.Extensions, &r.Shown: q.Shown} {
 		if engine.Set(to, sent); len(*to) > 256 || slices.ContainsFunc(*to, func(s string) bool { return len(s) > 1024 }) {
-			return nil, invalid("a list has at most 256 elements of 1024 bytes")
+			return nil, engine.Invalid("a list has at most 256 elements of 1024 bytes")
 		}
 	}
 	if err := q.Apply(&r.TokenSettings); err != nil {
@@ -112,13 +112,13 @@ func (r *role) check() error {
 	noOID := func(text string) bool { _, err := x509.ParseOID(text); return err != nil }
 	switch {
 	case len(r.Certificate) > 64<<10 || len(r.trusted()) == 0:
-		return invalid("the field \"certificate\" must have certificates in PEM and no key, in at most 64 KiB")
+		return engine.Invalid("the field \"certificate\" must have certificates in PEM and no key, in at most 64 KiB")
 	case len(r.DisplayName) > engine.MaxNameBytes:
-		return invalid("display_name has more than 128 bytes")
+		return engine.Invalid("display_name has more than 128 bytes")
 	case len(r.Shown) > 32 || slices.ContainsFunc(r.Shown, noOID):
-		return invalid("allowed_metadata_extensions must be at most 32 OIDs, such as 1.2.3.4")
+		return engine.Invalid("allowed_metadata_extensions must be at most 32 OIDs, such as 1.2.3.4")
 	case slices.ContainsFunc(r.Extensions, func(s string) bool { oid, _, ok := strings.Cut(s, ":"); return !ok || noOID(oid) }):
-		return invalid("each of required_extensions must be OID:PATTERN, such as 1.2.3.4:web-*")
+		return engine.Invalid("each of required_extensions must be OID:PATTERN, such as 1.2.3.4:web-*")
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -191,7 +190,7 @@ func (v *Verifier) Try(trust Trust, urlField, caField string) error {
 	)
 	switch err := v.load(trust); {
 	case errors.As(err, &document):
-		return &engine.InvalidError{Why: fmt.Sprintf("the field %q does not lead to usable signing keys: %s", urlField, document.why)}
+		return engine.Invalid("the field %q does not lead to usable signing keys: %s", urlField, document.why)
 	case errors.As(err, &foreign):
 		return &engine.InvalidError{Why: "the certificate at " + urlField + " is not trusted; put its CA certificate in " + caField}
 	}

@@ -3,7 +3,6 @@ package jwt
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/auth"
@@ -52,7 +51,7 @@ func configured(tx engine.Tx) (*config, error) {
 	f := &config{}
 	found, err := engine.GetJSON(tx, configPath, f)
 	if err == nil && !found {
-		err = invalid("the auth method is not configured yet")
+		err = engine.Invalid("the auth method is not configured yet")
 	}
 	return f, err
 }
@@ -60,7 +59,7 @@ func configured(tx engine.Tx) (*config, error) {
 // role finds the role that a login names, or else the default; nil: there is none.
 func (f *config) role(tx engine.Tx, wanted engine.Text) (name string, r *role, _ error) {
 	if name = cmp.Or(string(wanted), f.DefaultRole); name == "" {
-		return "", nil, invalid("missing role")
+		return "", nil, engine.Invalid("missing role")
 	}
 	return roles.Find(tx, name)
 }
@@ -96,7 +95,7 @@ func (b *Backend) writeConfig(c *engine.Call, q *configRequest) (*struct{}, erro
 		if f.ClientID == "" {
 			f.ClientSecret = ""
 		} else if f.discovery() != old.discovery() {
-			return nil, invalid("the stored client secret would go to another provider: send oidc_client_secret again")
+			return nil, engine.Invalid("the stored client secret would go to another provider: send oidc_client_secret again")
 		}
 	}
 	f.ClientSecret = engine.Secret(textfile.Line(string(f.ClientSecret)))
@@ -126,15 +125,15 @@ func (f *config) check() error {
 	address, urlField, caField := f.source()
 	switch {
 	case (address == "") == (len(f.PublicKeys) == 0), f.Discovery != "" && f.JWKSURL != "":
-		return invalid("exactly one of oidc_discovery_url, jwks_url and jwt_validation_pubkeys must be set")
+		return engine.Invalid("exactly one of oidc_discovery_url, jwks_url and jwt_validation_pubkeys must be set")
 	case f.ClientID != "" && f.Discovery == "", f.ClientSecret != "" && f.ClientID == "":
-		return invalid("oidc_client_secret needs oidc_client_id, and that needs oidc_discovery_url")
+		return engine.Invalid("oidc_client_secret needs oidc_client_id, and that needs oidc_discovery_url")
 	case len(f.ClientID) > 1024 || len(f.ClientSecret) > 4096:
-		return invalid("oidc_client_id has at most 1024 bytes, and oidc_client_secret 4096")
+		return engine.Invalid("oidc_client_id has at most 1024 bytes, and oidc_client_secret 4096")
 	case !slices.Contains([]string{"", "query", formPost}, f.ResponseMode):
-		return invalid("oidc_response_mode must be query or form_post")
+		return engine.Invalid("oidc_response_mode must be query or form_post")
 	case slices.ContainsFunc(f.ResponseTypes, func(t string) bool { return t != "code" }):
-		return invalid("oidc_response_types must be code, because the implicit flow is not supported: omit it")
+		return engine.Invalid("oidc_response_types must be code, because the implicit flow is not supported: omit it")
 	}
 	if f.Provider.Name == providerGoogle {
 		if _, err := f.Provider.serviceAccount(); err != nil {
@@ -142,22 +141,22 @@ func (f *config) check() error {
 		}
 	}
 	if len(f.PublicKeys) > jose.MaxKeys {
-		return invalid("the field \"jwt_validation_pubkeys\" has more than 100 keys")
+		return engine.Invalid("the field \"jwt_validation_pubkeys\" has more than 100 keys")
 	}
 	if _, err := jose.ParseKeys(f.PublicKeys); err != nil {
-		return invalid("an element of the field \"jwt_validation_pubkeys\" " + err.Error())
+		return engine.Invalid("%s", "an element of the field \"jwt_validation_pubkeys\" "+err.Error())
 	}
 	if address != "" {
 		if why := jose.BadURL(address); why != "" {
-			return invalid(fmt.Sprintf("the field %q %s", urlField, why))
+			return engine.Invalid("the field %q %s", urlField, why)
 		}
 		if _, err := jose.TLS(f.trust().CA); err != nil {
-			return invalid(fmt.Sprintf("the field %q holds no certificate", caField))
+			return engine.Invalid("the field %q holds no certificate", caField)
 		}
 	}
 	for _, name := range f.Algorithms {
 		if !jose.Supported(name) {
-			return invalid("the field \"jwt_supported_algs\" has an element that is none of RS, PS, ES with 256, 384, 512, and EdDSA")
+			return engine.Invalid("the field \"jwt_supported_algs\" has an element that is none of RS, PS, ES with 256, 384, 512, and EdDSA")
 		}
 	}
 	return nil

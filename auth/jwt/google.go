@@ -45,7 +45,7 @@ func (p providerConfig) serviceAccount() (*oauthjwt.Config, error) {
 	}
 	err := json.Unmarshal([]byte(strings.TrimPrefix(string(p.ServiceAccount), "\ufeff")), &key)
 	if block, _ := pem.Decode([]byte(key.PEM)); err != nil || key.Email == "" || block == nil {
-		return nil, invalid("gsuite_service_account in provider_config must be the contents of a service account's JSON key file, not its name")
+		return nil, engine.Invalid("gsuite_service_account in provider_config must be the contents of a service account's JSON key file, not its name")
 	}
 	return &oauthjwt.Config{Email: key.Email, PrivateKey: []byte(key.PEM), PrivateKeyID: key.ID, Subject: p.Impersonate,
 			TokenURL: cmp.Or(key.TokenURL, "https://oauth2.googleapis.com/token")},

@@ -62,11 +62,11 @@ func (p *providerConfig) UnmarshalJSON(raw []byte) error {
 	}
 	known := providerKeys[sent["provider"]]
 	if known == nil {
-		return invalid("must name the provider azure or gsuite; have any other provider put the groups into a claim")
+		return engine.Invalid("must name the provider azure or gsuite; have any other provider put the groups into a claim")
 	}
 	for key, value := range sent {
 		if !slices.Contains(known, key) || len(value) > 16<<10 {
-			return invalid("has a value of more than 16 KiB, or a key that is none of " + strings.Join(known, ", "))
+			return engine.Invalid("%s", "has a value of more than 16 KiB, or a key that is none of "+strings.Join(known, ", "))
 		}
 	}
 	text, err := json.Marshal(sent)
@@ -75,7 +75,7 @@ func (p *providerConfig) UnmarshalJSON(raw []byte) error {
 	}
 	type plain providerConfig
 	if json.Unmarshal(text, (*plain)(p)) != nil || valueOf(p.Depth) < 0 {
-		return invalid("needs true or false in fetch_groups and fetch_user_info, and 0 or more in groups_recurse_max_depth")
+		return engine.Invalid("needs true or false in fetch_groups and fetch_user_info, and 0 or more in groups_recurse_max_depth")
 	}
 	return nil
 }

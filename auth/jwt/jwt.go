@@ -51,8 +51,6 @@ const (
 	typeOIDC = "oidc"
 )
 
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
-
 // Type implements engine.Backend.
 func (b *Backend) Type() string { return b.kind }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/jose"
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // This file makes the OAuth 2.0 requests that need client authentication.
@@ -25,7 +26,7 @@ import (
 // oauth2.Config would poll for a device code until it expires, and here the user's client does the polling.
 func (f *config) exchange(ctx context.Context, p *jose.Provider, grant url.Values) (tokens *oauth2.Token, err error) {
 	if p.Token == "" {
-		return nil, invalid("the provider has no token endpoint, so browser login is not possible")
+		return nil, engine.Invalid("the provider has no token endpoint, so browser login is not possible")
 	}
 	tokens, err = f.requestTokens(ctx, p, grant)
 	return tokens, oauthError(err, string(f.ClientSecret), grant.Get("code"), grant.Get("code_verifier"), grant.Get("device_code"))

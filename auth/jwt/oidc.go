@@ -56,7 +56,7 @@ type beginResponse struct {
 func oidcConfig(tx engine.Tx) (*config, error) {
 	f, err := configured(tx)
 	if err == nil && f.ClientID == "" {
-		err = invalid("the auth method has no oidc_client_id, so browser login is not possible")
+		err = engine.Invalid("the auth method has no oidc_client_id, so browser login is not possible")
 	}
 	return f, err
 }
@@ -77,7 +77,7 @@ func (b *Backend) begin(c *engine.Call, q *beginRequest) (*beginResponse, error)
 	scope := strings.Join(append([]string{"openid"}, slices.DeleteFunc(r.Scopes, func(s string) bool { return s == "openid" })...), " ")
 	if r.Mode == byDevice || r.Mode == byEither && q.Mode == byDevice {
 		if q.ClientNonce == "" {
-			return nil, invalid("missing client_nonce")
+			return nil, engine.Invalid("missing client_nonce")
 		}
 		return b.beginOnDevice(c, deviceRequest{f, scope}, p)
 	}
@@ -90,7 +90,7 @@ func (b *Backend) begin(c *engine.Call, q *beginRequest) (*beginResponse, error)
 	}
 	to, err := url.Parse(provider.Authorization)
 	if err != nil || provider.Authorization == "" {
-		return nil, invalid("the provider has no authorization endpoint, so browser login is not possible")
+		return nil, engine.Invalid("the provider has no authorization endpoint, so browser login is not possible")
 	}
 	verifier, err := randomString(c.Rand, 32)
 	if err != nil {
@@ -187,7 +187,7 @@ func (b *Backend) callback(c *engine.Call, q *callbackRequest) (*struct{}, error
 		case q.Error != "":
 			return nil, browserRejection(string(q.Error), string(q.Description))
 		case q.Code == "" || len(q.Code) > maxStateBytes:
-			return nil, invalid("missing code")
+			return nil, engine.Invalid("missing code")
 		}
 		return url.Values{"grant_type": {"authorization_code"}, "code": {string(q.Code)}, "redirect_uri": {p.Redirect}, "code_verifier": {string(p.Proof)}}, nil
 	})
@@ -302,17 +302,17 @@ type browserSettings struct {
 func (t *browserSettings) check() error {
 	switch t.Mode = cmp.Or(t.Mode, byBrowser); {
 	case !slices.Contains([]string{byBrowser, byDevice, byEither}, t.Mode):
-		return invalid("callback_mode must be client, device or any")
+		return engine.Invalid("callback_mode must be client, device or any")
 	case len(t.Redirects) == 0 && t.Mode != byDevice:
-		return invalid("a role of the type oidc needs allowed_redirect_uris, such as http://localhost:8250/oidc/callback; " +
+		return engine.Invalid("a role of the type oidc needs allowed_redirect_uris, such as http://localhost:8250/oidc/callback; " +
 			"for signed tokens write role_type=jwt")
 	case len(t.Redirects) > maxBound || slices.ContainsFunc(t.Redirects, func(s string) bool {
 		u, err := url.Parse(s)
 		return err != nil || !u.IsAbs() || strings.Contains(s, "#") || len(s) > 1024
 	}):
-		return invalid("allowed_redirect_uris must be at most 256 whole addresses of 1024 bytes, without #")
+		return engine.Invalid("allowed_redirect_uris must be at most 256 whole addresses of 1024 bytes, without #")
 	case len(strings.Join(t.Scopes, " ")) > 2048:
-		return invalid("oidc_scopes has more than 2048 bytes")
+		return engine.Invalid("oidc_scopes has more than 2048 bytes")
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (b *Backend) requestDeviceCode(ctx context.Context, q deviceRequest) (code 
 		return code, err
 	}
 	if p.Device == "" {
-		return code, invalid("the provider offers no device codes: log in with a browser")
+		return code, engine.Invalid("the provider offers no device codes: log in with a browser")
 	}
 	if code, err = q.config.authorizeDevice(ctx, p, q.scope); err != nil {
 		return code, err
@@ -158,7 +158,7 @@ var providerErrors = map[string]string{
 // providerRejection is the error for a rejection by the provider's endpoints. secrets are those that the request had.
 func providerRejection(code, description string, secrets ...string) error {
 	if code == "authorization_pending" || code == "slow_down" {
-		return invalid(code) // clients compare the end of the text
+		return engine.Invalid("%s", code) // clients compare the end of the text
 	}
 	text := "the provider rejected the login"
 	if known, ok := providerErrors[code]; ok {

@@ -208,7 +208,7 @@ func (r *role) warn(c *engine.Call, name string) {
 func (q *writeRoleRequest) apply(r *role) error {
 	if q.Type != nil && *q.Type != "" {
 		if r.Type = string(*q.Type); r.Type != typeJWT && r.Type != typeOIDC {
-			return invalid("the field \"role_type\" must be jwt or oidc")
+			return engine.Invalid("the field \"role_type\" must be jwt or oidc")
 		}
 	}
 	if err := q.TokenFields.Apply(&r.TokenSettings); err != nil {
@@ -244,20 +244,20 @@ const maxBound = 256
 func (r *role) check() error {
 	switch {
 	case r.UserClaim == "":
-		return invalid("missing user_claim")
+		return engine.Invalid("missing user_claim")
 	case r.ClaimsType != "string" && r.ClaimsType != "glob":
-		return invalid("the field \"bound_claims_type\" must be string or glob")
+		return engine.Invalid("the field \"bound_claims_type\" must be string or glob")
 	case len(r.Audiences)+len(r.Claims)+len(r.BoundCIDRs) == 0 && r.Subject == "" && r.Type != typeOIDC:
 		// Otherwise anyone with a token of the issuer could log in.
-		return invalid("a role must bind at least one of audiences, subject, claims and addresses")
+		return engine.Invalid("a role must bind at least one of audiences, subject, claims and addresses")
 	case len(r.Audiences) > maxBound || len(r.Claims) > maxBound || len(r.GroupPolicy) > maxBound:
-		return invalid("a role binds at most 256 audiences, claims and groups")
+		return engine.Invalid("a role binds at most 256 audiences, claims and groups")
 	case len(r.GroupPolicy) > 0 && r.GroupsClaim == "":
-		return invalid("group_policies needs groups_claim")
+		return engine.Invalid("group_policies needs groups_claim")
 	}
 	for _, values := range r.Claims {
 		if len(values) == 0 || len(values) > maxBound || slices.ContainsFunc(values, func(v string) bool { return len(v) > 4096 }) {
-			return invalid("a bound claim must have from 1 to 256 values of at most 4096 bytes")
+			return engine.Invalid("a bound claim must have from 1 to 256 values of at most 4096 bytes")
 		}
 	}
 	for group, names := range r.GroupPolicy {

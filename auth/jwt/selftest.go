@@ -35,12 +35,12 @@ func (b *Backend) testConfig(c *engine.Call, q *testRequest) (*testResponse, err
 		return nil, err
 	}
 	if len(q.Redirect) > 1024 {
-		return nil, invalid("redirect_uri has more than 1024 bytes")
+		return nil, engine.Invalid("redirect_uri has more than 1024 bytes")
 	}
 	out, err := engine.Ask(c, configTest{f, string(q.Redirect)}, func(ctx context.Context, q configTest) (testResponse, error) {
 		out, err := b.try(ctx, q)
 		if err != nil { // a failure is the result of the test, so clients must not retry it
-			err = invalid(err.Error())
+			err = engine.Invalid("%s", err.Error())
 		}
 		return out, err
 	})

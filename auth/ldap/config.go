@@ -191,7 +191,7 @@ func (q *configRequest) apply(f *config) error {
 		&f.UserDN: q.UserDN, &f.UserAttr: q.UserAttr, &f.UserFilter: q.UserFilter, &f.UPNDomain: q.UPNDomain,
 		&f.GroupDN: q.GroupDN, &f.GroupFilter: q.GroupFilter, &f.GroupAttr: q.GroupAttr, &f.Deref: q.Deref} {
 		if engine.Set(to, sent); len(*to) > 64<<10 {
-			return invalid("a field has more than 64 KiB")
+			return engine.Invalid("a field has more than 64 KiB")
 		}
 	}
 	for to, sent := range map[*engine.Bool]*engine.Bool{&f.StartTLS: q.StartTLS, &f.Insecure: q.Insecure, &f.Discover: q.Discover,
@@ -222,8 +222,6 @@ func (f *config) complete() {
 	f.ConnectWithin, f.AnswerWithin = cmp.Or(f.ConnectWithin, engine.Duration(30*time.Second)), cmp.Or(f.AnswerWithin, engine.Duration(90*time.Second))
 }
 
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
-
 // derefs are the values of dereference_aliases, at their numbers in the protocol.
 var derefs = []engine.Text{"never", "searching", "finding", "always"}
 
@@ -238,21 +236,21 @@ func (f *config) check() error {
 	_, groupErr := wire.Filter(f.groupFilter("a", "a"))
 	switch {
 	case f.UserDN == "" && !bool(f.VaultNames):
-		return invalid("missing userdn")
+		return engine.Invalid("missing userdn")
 	case (f.BindDN == "") != (f.BindPass == "") && !bool(f.VaultNames): // Vault does not export bindpass, so it is written later
-		return invalid("binddn and bindpass need each other: without a password, a bind is anonymous")
+		return engine.Invalid("binddn and bindpass need each other: without a password, a bind is anonymous")
 	case !wire.IsAttribute(string(f.UserAttr)) || !wire.IsAttribute(string(f.GroupAttr)):
-		return invalid("userattr and groupattr must be names of attributes")
+		return engine.Invalid("userattr and groupattr must be names of attributes")
 	case userErr != nil || f.userFilterBy("a", "a") == f.userFilterBy("a", "b"):
-		return invalid("userfilter must be an LDAP filter in parentheses with {{.Username}} in it; it may also have {{.UserAttr}}")
+		return engine.Invalid("userfilter must be an LDAP filter in parentheses with {{.Username}} in it; it may also have {{.UserAttr}}")
 	case groupErr != nil:
-		return invalid("groupfilter must be an LDAP filter in parentheses; it may have {{.Username}} and {{.UserDN}}")
+		return engine.Invalid("groupfilter must be an LDAP filter in parentheses; it may have {{.Username}} and {{.UserDN}}")
 	case f.Nested < 0 || f.Nested > 16:
-		return invalid("nested_groups must be a number from 0 to 16")
+		return engine.Invalid("nested_groups must be a number from 0 to 16")
 	case f.Nested > 0 && f.groupFilter("a", "a") == f.groupFilter("a", "b"):
-		return invalid("nested_groups needs a groupfilter with {{.UserDN}}, which then stands for each group")
+		return engine.Invalid("nested_groups needs a groupfilter with {{.UserDN}}, which then stands for each group")
 	case !slices.Contains(derefs, f.Deref):
-		return invalid("dereference_aliases must be never, searching, finding or always")
+		return engine.Invalid("dereference_aliases must be never, searching, finding or always")
 	}
 	return nil
 }
@@ -261,7 +259,7 @@ func (f *config) addresses() (all []*url.URL, _ error) {
 	for text := range strings.SplitSeq(string(f.URL), ",") {
 		u, err := url.Parse(strings.TrimSpace(text))
 		if err != nil || u.Scheme != "ldap" && u.Scheme != "ldaps" || u.Hostname() == "" || u.User != nil || len(all) == 16 {
-			return nil, invalid("url must have 1 to 16 addresses such as ldaps://HOST or ldap://HOST:PORT, separated by commas")
+			return nil, engine.Invalid("url must have 1 to 16 addresses such as ldaps://HOST or ldap://HOST:PORT, separated by commas")
 		}
 		all = append(all, u)
 	}
@@ -287,17 +285,17 @@ func (f *config) tls(host string) (*tls.Config, error) {
 		out.MinVersion = tls.VersionTLS12
 	}
 	if out.MinVersion == 0 || out.MaxVersion < out.MinVersion {
-		return nil, invalid("invalid 'tls_min_version' or 'tls_max_version': each must be tls12 or tls13, the first not above the second")
+		return nil, engine.Invalid("invalid 'tls_min_version' or 'tls_max_version': each must be tls12 or tls13, the first not above the second")
 	}
 	if f.Certificate != "" {
 		if out.RootCAs = certfile.Authorities([]byte(f.Certificate)); out.RootCAs == nil {
-			return nil, invalid("the field \"certificate\" holds no certificate in PEM")
+			return nil, engine.Invalid("the field \"certificate\" holds no certificate in PEM")
 		}
 	}
 	if f.ClientCert != "" || f.ClientKey != "" {
 		own, err := tls.X509KeyPair(certfile.PEM([]byte(f.ClientCert)), certfile.PEM([]byte(f.ClientKey)))
 		if err != nil {
-			return nil, invalid("both client_tls_cert and client_tls_key must be set, to a certificate and its key in PEM")
+			return nil, engine.Invalid("both client_tls_cert and client_tls_key must be set, to a certificate and its key in PEM")
 		}
 		out.Certificates = []tls.Certificate{own}
 	}

@@ -26,7 +26,7 @@ const (
 
 func (b *Backend) login(c *engine.Call, rule lockout.Rule, q *loginRequest) error {
 	if q.Password == "" {
-		return invalid("missing password")
+		return engine.Invalid("missing password")
 	}
 	name := canonicalName(q.Name)
 	if name == "" || len(q.Password) > maxPasswordBytes {
@@ -79,7 +79,7 @@ func (b *Backend) accountOf(c *engine.Call, name string) (a account, err error) 
 		return a, err
 	}
 	if a.config == nil {
-		return a, invalid("the auth method is not configured yet")
+		return a, engine.Invalid("the auth method is not configured yet")
 	}
 	if !a.config.VaultNames {
 		name = lowerName(name)
@@ -166,13 +166,13 @@ func (b *Backend) Standing(c *engine.Call, bearer engine.Bearer) (*engine.Login,
 	case err != nil:
 		return nil, err
 	case p.refused != "" && f.BindDN == "":
-		return nil, invalid("the directory does not show the user to an anonymous search, so the token cannot be renewed: " +
+		return nil, engine.Invalid("the directory does not show the user to an anonymous search, so the token cannot be renewed: " +
 			"log in again, or have an administrator set binddn")
 	case p.refused != "" || lowerName(p.alias) != bearer.Alias || p.id != bearer.Metadata[entryKey]:
 		return nil, auth.Gone("user")
 	}
 	if why := p.status.lapsed(c.Wall(b.servers.now), bearer.Metadata[stampKey], c.Now().Sub(bearer.Since)); why != "" {
-		return nil, invalid(why + ", so the token cannot be renewed: log in again")
+		return nil, engine.Invalid("%s", why+", so the token cannot be renewed: log in again")
 	}
 	return p.login(c, f, name)
 }
@@ -180,7 +180,7 @@ func (b *Backend) Standing(c *engine.Call, bearer engine.Bearer) (*engine.Login,
 func (b *Backend) unlock(c *engine.Call, q *userName) (*struct{}, error) {
 	name := canonicalName(q.Name)
 	if name == "" {
-		return nil, invalid("invalid user name")
+		return nil, engine.Invalid("invalid user name")
 	}
 	a, err := b.accountOf(c, name)
 	if err != nil {

@@ -48,9 +48,9 @@ func canonicalName(typed string) string {
 func checkRecordName(what, name string) error {
 	switch path, err := engine.ParsePath(name, maxNameBytes); {
 	case err != nil || !usable(name):
-		return invalid("the name of the " + what + " must have 1 to 256 bytes, no invisible character, and no empty part before or after a slash")
+		return engine.Invalid("%s", "the name of the "+what+" must have 1 to 256 bytes, no invisible character, and no empty part before or after a slash")
 	case len(path) > 1 && what == "user":
-		return invalid("the name of the user must have no slash")
+		return engine.Invalid("the name of the user must have no slash")
 	}
 	return nil
 }

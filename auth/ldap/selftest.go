@@ -23,14 +23,14 @@ func (b *Backend) testConfig(c *engine.Call, q *testRequest) (*testResponse, err
 	case err != nil:
 		return nil, err
 	case f == nil:
-		return nil, invalid("the auth method is not configured yet")
+		return nil, engine.Invalid("the auth method is not configured yet")
 	case name == "":
-		return nil, invalid("username is missing or invalid")
+		return nil, engine.Invalid("username is missing or invalid")
 	}
 	p, err := engine.Ask(c, recheck{f, name}, func(ctx context.Context, q recheck) (directoryUser, error) {
 		p, err := b.recheckUser(ctx, q)
 		if err != nil { // a failure is the result of the test, so clients must not retry it
-			err = invalid(err.Error())
+			err = engine.Invalid("%s", err.Error())
 		}
 		return p, err
 	})
@@ -38,7 +38,7 @@ func (b *Backend) testConfig(c *engine.Call, q *testRequest) (*testResponse, err
 		return nil, err
 	}
 	if p.refused != "" {
-		return nil, invalid("the server responds, but this user could not log in: " + p.refused)
+		return nil, engine.Invalid("%s", "the server responds, but this user could not log in: "+p.refused)
 	}
 	return &testResponse{lowerName(p.alias), p.groups}, nil
 }

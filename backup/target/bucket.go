@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/backup/s3"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/cloud/awsconfig"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
@@ -39,20 +40,20 @@ var regions = lazyregexp.New(`^[a-z0-9-]{1,64}$`)
 func newBucket(s *storev1.SnapshotTarget, allowed IAMRoleBuckets) (Target, error) {
 	switch {
 	case s.LocalMaxSpace != 0:
-		return nil, invalid("local_max_space applies only to storage_type local: limit the bucket with retain")
+		return nil, engine.Invalid("local_max_space applies only to storage_type local: limit the bucket with retain")
 	case !s3.IsBucket(s.AwsS3Bucket):
-		return nil, invalid("aws_s3_bucket is missing, or is not a valid bucket name")
+		return nil, engine.Invalid("aws_s3_bucket is missing, or is not a valid bucket name")
 	case !regions.MatchString(s.AwsS3Region):
-		return nil, invalid("aws_s3_region is missing, or is not a valid region; most services other than Amazon's accept us-east-1")
+		return nil, engine.Invalid("aws_s3_region is missing, or is not a valid region; most services other than Amazon's accept us-east-1")
 	case s.AwsUseIamRole && s.AwsAccessKeyId+s.AwsSecretAccessKey+s.AwsSessionToken != "":
-		return nil, invalid("aws_use_iam_role excludes an access key: leave out the key, or set aws_use_iam_role=false")
+		return nil, engine.Invalid("aws_use_iam_role excludes an access key: leave out the key, or set aws_use_iam_role=false")
 	case !s.AwsUseIamRole && (s.AwsAccessKeyId == "" || s.AwsSecretAccessKey == ""):
 		return nil,
-			invalid("aws_access_key_id or aws_secret_access_key is missing: nodes take no credentials from their environment unless aws_use_iam_role is set")
+			engine.Invalid("aws_access_key_id or aws_secret_access_key is missing: nodes take no credentials from their environment unless aws_use_iam_role is set")
 	case s.AwsS3EnableKms && s.AwsS3ServerSideEncryption:
-		return nil, invalid("aws_s3_enable_kms and aws_s3_server_side_encryption exclude each other")
+		return nil, engine.Invalid("aws_s3_enable_kms and aws_s3_server_side_encryption exclude each other")
 	case s.AwsS3KmsKey != "" && !s.AwsS3EnableKms:
-		return nil, invalid("aws_s3_kms_key requires aws_s3_enable_kms")
+		return nil, engine.Invalid("aws_s3_kms_key requires aws_s3_enable_kms")
 	}
 	client, err := clientOf(s)
 	if err != nil {
@@ -102,7 +103,7 @@ var hosts = lazyregexp.New(`^[\pL\pN:](?:[\pL\pN:._-]{0,253}[\pL\pN:.])?$`)
 func endpoint(s *storev1.SnapshotTarget) (*url.URL, error) {
 	if s.AwsS3Endpoint == "" {
 		if s.AwsS3DisableTls {
-			return nil, invalid("aws_s3_disable_tls requires aws_s3_endpoint: Amazon is always reached over TLS")
+			return nil, engine.Invalid("aws_s3_disable_tls requires aws_s3_endpoint: Amazon is always reached over TLS")
 		}
 		return &url.URL{Scheme: "https", Host: s3.Amazon}, nil
 	}
@@ -117,11 +118,11 @@ func endpoint(s *storev1.SnapshotTarget) (*url.URL, error) {
 	switch {
 	case err != nil || !hosts.MatchString(to.Hostname()) || to.Scheme != "https" && to.Scheme != "http" || to.User != nil ||
 		strings.Trim(to.Path, "/") != "" || to.RawQuery != "":
-		return nil, invalid("aws_s3_endpoint must have the form https://host:port")
+		return nil, engine.Invalid("aws_s3_endpoint must have the form https://host:port")
 	case to.Scheme == "https" && s.AwsS3DisableTls:
-		return nil, invalid("aws_s3_endpoint uses https, which conflicts with aws_s3_disable_tls")
+		return nil, engine.Invalid("aws_s3_endpoint uses https, which conflicts with aws_s3_disable_tls")
 	case to.Scheme == "http" && !reach.Loopback(to.Hostname()):
-		return nil, invalid("TLS can be disabled only for a service on loopback: use https:// in aws_s3_endpoint, and omit aws_s3_disable_tls")
+		return nil, engine.Invalid("TLS can be disabled only for a service on loopback: use https:// in aws_s3_endpoint, and omit aws_s3_disable_tls")
 	}
 	return to, nil
 }

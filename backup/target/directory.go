@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/conclave-secrets/conclave/engine"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -26,13 +27,13 @@ type directory struct {
 func newDirectory(s *storev1.SnapshotTarget) (Target, error) {
 	switch {
 	case !filepath.IsAbs(s.PathPrefix):
-		return nil, invalid("path_prefix must be an absolute path, such as /var/backups/conclave")
+		return nil, engine.Invalid("path_prefix must be an absolute path, such as /var/backups/conclave")
 	case s.LocalMaxSpace < 0:
-		return nil, invalid("local_max_space is below 0")
+		return nil, engine.Invalid("local_max_space is below 0")
 	case s.AwsUseIamRole:
-		return nil, invalid("aws_use_iam_role is for storage_type aws-s3")
+		return nil, engine.Invalid("aws_use_iam_role is for storage_type aws-s3")
 	case s.AwsS3Bucket != "":
-		return nil, invalid("aws_s3_bucket is set, but storage_type is local: use aws-s3")
+		return nil, engine.Invalid("aws_s3_bucket is set, but storage_type is local: use aws-s3")
 	}
 	return &directory{filepath.Clean(s.PathPrefix), s.FilePrefix, s.LocalMaxSpace}, nil
 }

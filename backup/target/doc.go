@@ -54,8 +54,6 @@ const maxFiles = 100_000
 // filePrefixes keep names of files simple everywhere.
 var filePrefixes = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,99}$`)
 
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
-
 // New returns a target without contacting it. Invalid settings return an engine.InvalidError. The target never uses the node's
 // IAM role.
 func New(s *storev1.SnapshotTarget) (Target, error) { return NewWithIAMRole(s, nil) }
@@ -63,10 +61,10 @@ func New(s *storev1.SnapshotTarget) (Target, error) { return NewWithIAMRole(s, n
 // NewWithIAMRole is New for a node that allows its IAM role for some buckets.
 func NewWithIAMRole(s *storev1.SnapshotTarget, allowed IAMRoleBuckets) (Target, error) {
 	if !filePrefixes.MatchString(s.FilePrefix) {
-		return nil, invalid("file_prefix has up to 100 letters, digits, dots, dashes and underscores, and begins with a letter or digit")
+		return nil, engine.Invalid("file_prefix has up to 100 letters, digits, dots, dashes and underscores, and begins with a letter or digit")
 	}
 	if strings.ContainsFunc(s.PathPrefix, func(r rune) bool { return r < ' ' || r == 0x7f }) || len(s.PathPrefix) > 512 {
-		return nil, invalid("path_prefix has control characters, or more than 512 bytes")
+		return nil, engine.Invalid("path_prefix has control characters, or more than 512 bytes")
 	}
 	switch s.StorageType {
 	case Local:
@@ -74,11 +72,11 @@ func NewWithIAMRole(s *storev1.SnapshotTarget, allowed IAMRoleBuckets) (Target, 
 	case S3:
 		return newBucket(s, allowed)
 	case "":
-		return nil, invalid("storage_type is missing: it is local or aws-s3")
+		return nil, engine.Invalid("storage_type is missing: it is local or aws-s3")
 	case "azure-blob", "google-gcs":
-		return nil, invalid("storage_type " + s.StorageType + " is not supported: use aws-s3 with a service that speaks S3, or local with a shared mount")
+		return nil, engine.Invalid("%s", "storage_type "+s.StorageType+" is not supported: use aws-s3 with a service that speaks S3, or local with a shared mount")
 	}
-	return nil, invalid("storage_type is neither local nor aws-s3")
+	return nil, engine.Invalid("storage_type is neither local nor aws-s3")
 }
 
 // Same reports whether two settings refer to the same files.

@@ -4,7 +4,6 @@ package alertroutes
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,10 +32,6 @@ func Routes() []engine.Route {
 
 type none struct{}
 
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
-}
-
 type searchRequest struct {
 	State       engine.Text `json:"state" doc:"open (default), acknowledged or all"`
 	MinSeverity engine.Text `json:"min_severity" doc:"low, medium, high or critical"`
@@ -54,7 +49,7 @@ type Found struct {
 func search(c *core.Call, r *searchRequest) (*Found, error) {
 	state, least := cmp.Or(string(r.State), alerts.Open), cmp.Or(alerts.Severity(r.MinSeverity), alerts.Low)
 	if !slices.Contains([]string{alerts.Open, alerts.Acknowledged, "all"}, state) {
-		return nil, invalid("state must be open, acknowledged or all")
+		return nil, engine.Invalid("state must be open, acknowledged or all")
 	}
 	if err := least.Check("min_severity"); err != nil {
 		return nil, err
@@ -107,7 +102,7 @@ type alertNumber struct {
 func (n alertNumber) id() (uint64, error) {
 	id, err := strconv.ParseUint(n.Number, 10, 64)
 	if err != nil {
-		return 0, invalid("the id of an alert is a number, as 'conclave alert list' shows it")
+		return 0, engine.Invalid("the id of an alert is a number, as 'conclave alert list' shows it")
 	}
 	return id, nil
 }
@@ -194,7 +189,7 @@ const maxNote = 512
 // signature validates a note, and returns the name of the caller who writes it.
 func signature(c *core.Call, note engine.Text) (string, error) {
 	if len(note) > maxNote {
-		return "", invalid("note is longer than %d bytes", maxNote)
+		return "", engine.Invalid("note is longer than %d bytes", maxNote)
 	}
 	c.Timely()
 	return c.Tokens.CallerName()

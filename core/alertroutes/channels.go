@@ -125,13 +125,13 @@ func (r *channelRequest) apply(c *alerts.Channel) error {
 	moved := r.URL != nil && string(*r.URL) != string(t.URL) || r.Authority != nil && string(*r.Authority) != t.Authority ||
 		r.ServerName != nil && string(*r.ServerName) != t.ServerName
 	if moved && t.Password != "" && r.Password == nil { // otherwise an attacker could capture the password by pointing the channel at their own server
-		return invalid("the server has changed, and the stored password is not sent to another server: set the password again")
+		return engine.Invalid("the server has changed, and the stored password is not sent to another server: set the password again")
 	}
 	if moved && t.RoutingKey != "" && r.RoutingKey == nil {
-		return invalid("the server has changed, and the stored routing key is not sent to another server: set routing_key again")
+		return engine.Invalid("the server has changed, and the stored routing key is not sent to another server: set routing_key again")
 	}
 	if (moved || r.TokenURL != nil && string(*r.TokenURL) != t.TokenURL) && t.ClientSecret != "" && r.ClientSecret == nil {
-		return invalid("the server has changed, and neither the stored client secret nor its tokens are sent to another server: set oauth_client_secret again")
+		return engine.Invalid("the server has changed, and neither the stored client secret nor its tokens are sent to another server: set oauth_client_secret again")
 	}
 	engine.Set(&c.Approvals, (*bool)(r.Approvals))
 	for to, from := range map[*string]*engine.Text{
@@ -141,12 +141,12 @@ func (r *channelRequest) apply(c *alerts.Channel) error {
 		&t.TokenURL: r.TokenURL, &t.ClientID: r.ClientID, (*string)(&t.ClientSecret): r.ClientSecret, &t.Scope: r.Scope,
 	} {
 		if engine.Set(to, (*string)(from)); len(*to) > maxSetting {
-			return invalid("a field is longer than %d bytes", maxSetting)
+			return engine.Invalid("a field is longer than %d bytes", maxSetting)
 		}
 	}
 	engine.Set(&t.To, (*[]string)(r.To))
 	if engine.Set(&c.Every, (*time.Duration)(r.Every)); c.Every < 0 || c.Every > 24*time.Hour {
-		return invalid("every must be between 0 and 24h")
+		return engine.Invalid("every must be between 0 and 24h")
 	}
 	if _, _, err := notify.Describe(*t); err != nil {
 		return err
@@ -181,7 +181,7 @@ func newChannel(c *core.Call, name string) (*alerts.Channel, error) {
 		return nil, err
 	}
 	if len(all) >= alerts.MaxChannels {
-		return nil, invalid("there are %d channels already: delete one", alerts.MaxChannels)
+		return nil, engine.Invalid("there are %d channels already: delete one", alerts.MaxChannels)
 	}
 	return alerts.NewChannel(c.Upkeep.Tx, name)
 }

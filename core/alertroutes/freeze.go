@@ -61,12 +61,12 @@ func writeRule(c *core.Call, r *ruleRequest) (*alerts.Rule, error) {
 	kinds := FreezingKinds()
 	switch {
 	case len(rule.On) > len(kinds) || slices.ContainsFunc(rule.On, func(kind string) bool { return !slices.Contains(kinds, kind) }):
-		return nil, invalid("on accepts only the kinds %s", strings.Join(kinds, ", "))
+		return nil, engine.Invalid("on accepts only the kinds %s", strings.Join(kinds, ", "))
 	case len(rule.Exempt) > maxExempt || slices.ContainsFunc(rule.Exempt,
 		func(who string) bool { return !strings.ContainsAny(who, "/*") || len(who) > maxNote }):
-		return nil, invalid("exempt accepts at most %d identities, each with its auth mount, such as userpass/ann or kubernetes/*", maxExempt)
+		return nil, engine.Invalid("exempt accepts at most %d identities, each with its auth mount, such as userpass/ann or kubernetes/*", maxExempt)
 	case rule.Limit < 1 || rule.Limit > maxLimit:
-		return nil, invalid("limit must be between 1 and %d", maxLimit)
+		return nil, engine.Invalid("limit must be between 1 and %d", maxLimit)
 	case len(rule.On) > 0 && !c.SudoAt(offPath):
 		return nil, &engine.DeniedError{Why: "the rule suspends identities, so it requires update and sudo on " + offPath}
 	}

@@ -93,13 +93,13 @@ type honeyPath struct {
 func (p honeyPath) item(table *mounts.Table) (*mounts.Mount, string, error) {
 	m, name := table.Find(strings.TrimPrefix(string(p.Path), "/"))
 	if m == nil || !m.KeepsItems() {
-		return nil, "", invalid("the path must begin with the mount of a secret engine, such as secret/prod/aws")
+		return nil, "", engine.Invalid("the path must begin with the mount of a secret engine, such as secret/prod/aws")
 	}
 	if _, err := engine.ParsePath(name, 0); err != nil {
 		return nil, "", err
 	}
 	if name = cmp.Or(m.ItemAt(name), name); readPath(m, name) == "" {
-		return nil, "", invalid("this mount does not return a secret at that path")
+		return nil, "", engine.Invalid("this mount does not return a secret at that path")
 	}
 	return m, name, nil
 }
@@ -137,16 +137,16 @@ func markHoney(c *core.Call, r *markRequest) (*Honey, error) {
 	if i := slices.IndexFunc(marks, func(o *alerts.Honey) bool { return o.Mount == h.Mount && o.Name == h.Name }); i >= 0 {
 		h.Since, h.Note = marks[i].Since, cmp.Or(h.Note, marks[i].Note)
 	} else if len(marks) >= alerts.MaxHoney {
-		return nil, invalid("there are already %d honeytokens: unmark one", alerts.MaxHoney)
+		return nil, engine.Invalid("there are already %d honeytokens: unmark one", alerts.MaxHoney)
 	}
 	out, err := describeHoney(c, table, h)
 	switch {
 	case err != nil:
 		return nil, err
 	case len(h.Path) > maxHoneyPath:
-		return nil, invalid("the path of a honeytoken can have at most %d bytes", maxHoneyPath)
+		return nil, engine.Invalid("the path of a honeytoken can have at most %d bytes", maxHoneyPath)
 	case bool(r.Fresh) && (out.Exists || !m.Manifest.KeyValue):
-		return nil, invalid("the path is in use, or not in a kv mount: choose another, or use 'conclave honeytoken mark' for an existing secret")
+		return nil, engine.Invalid("the path is in use, or not in a kv mount: choose another, or use 'conclave honeytoken mark' for an existing secret")
 	case !bool(r.Fresh) && !out.Exists:
 		c.Warn("nothing is stored at this path; an attempt to read it still raises an alert")
 	}

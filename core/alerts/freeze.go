@@ -180,7 +180,7 @@ func (o *Order) close(t *txn.Tx, b *counters, action string, now time.Time) erro
 	if err != nil {
 		return err
 	}
-	if action = clip(action, maxSentence); r != nil && action != "" && r.Action != action {
+	if action = humanize.Clip(action, maxSentence); r != nil && action != "" && r.Action != action {
 		if r.Action = action; r.Others == nil || o.Name != "" { // during an alert storm, spared identities are not worth a message
 			b.announce(r, now.UTC())
 		}

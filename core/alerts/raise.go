@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/anomaly"
@@ -148,7 +147,7 @@ func (w *raiseOp) storm(kind string) bool {
 
 // gather adds a report to the aggregate alert for a storm of its kind.
 func (w *raiseOp) gather(report Report) (*record, error) {
-	group, about := report.Kind+" storm", clip(cmp.Or(report.Identity, report.Secret), maxText)
+	group, about := report.Kind+" storm", humanize.Clip(cmp.Or(report.Identity, report.Secret), maxText)
 	r, err := w.latest(group)
 	switch {
 	case err != nil:
@@ -179,7 +178,7 @@ func (w *raiseOp) join(r *record, report Report) {
 	same := report.Severity == r.Severity
 	worse := report.Severity.Rank() > r.Severity.Rank() || same && r.Attempt && !report.Attempt
 	if worse || same && report.Attempt == r.Attempt && !report.Time.Before(r.Time) {
-		r.Severity, r.Attempt, r.Sentence, r.Address = report.Severity, report.Attempt, clip(report.Sentence, maxSentence), report.Address
+		r.Severity, r.Attempt, r.Sentence, r.Address = report.Severity, report.Attempt, humanize.Clip(report.Sentence, maxSentence), report.Address
 	}
 	if report.Time.After(r.Time) {
 		r.Time = report.Time
@@ -189,7 +188,7 @@ func (w *raiseOp) join(r *record, report Report) {
 	}
 	r.Count, r.Source = r.Count+1, report.Source
 	for _, path := range append([]string{report.Secret}, report.Paths...) {
-		r.Paths = withText(r.Paths, clip(path, maxText), maxPaths)
+		r.Paths = withText(r.Paths, humanize.Clip(path, maxText), maxPaths)
 	}
 	if report.Lesson != nil {
 		r.Lesson = cmp.Or(r.Lesson, &anomaly.Lesson{})
@@ -261,13 +260,6 @@ func (r *Report) next() string {
 		return "conclave incident open --secret " + humanize.ShellWord(r.Secret)
 	}
 	return ""
-}
-
-func clip(s string, most int) string {
-	if len(s) <= most {
-		return s
-	}
-	return strings.ToValidUTF8(s[:most], "") + "…"
 }
 
 func withText(list []string, s string, most int) []string {

@@ -1,7 +1,6 @@
 package approvals
 
 import (
-	"fmt"
 	"strings"
 	"time"
 
@@ -52,7 +51,7 @@ func AskToRead(t *tokens.Tx, name, path string, until time.Time) (*Request, erro
 	case strings.TrimSpace(t.Caller.Reason) == "":
 		return nil, &engine.InvalidError{Why: "the approvers need to know why: give a reason (--reason)"}
 	case until.Sub(requester.At) > offer.Longest:
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("this policy is granted for at most %v: request a shorter time", offer.Longest)}
+		return nil, engine.Invalid("this policy is granted for at most %v: request a shorter time", offer.Longest)
 	}
 	r := &Request{Asker: *requester, Reason: t.Caller.Reason, Expires: until, Needs: offer.Needs(), Policy: name, Path: path}
 	return r, Open(t.Tx, r, nil)

@@ -58,7 +58,7 @@ func loginAt(c *core.Call, text string) (*mounts.Mount, error) {
 		}
 	}
 	if m == nil || !strings.HasPrefix(m.Path, mounts.AuthPrefix) {
-		return nil, invalid("invalid mount accessor: no auth method has this accessor or path; 'conclave auth list' shows them")
+		return nil, engine.Invalid("invalid mount accessor: no auth method has this accessor or path; 'conclave auth list' shows them")
 	}
 	return m, nil
 }
@@ -74,7 +74,7 @@ func (q aliasFields) place(c *core.Call, a *people.Alias) error {
 	}
 	written := cmp.Or(string(q.Name), a.Spelling, a.Shown, a.Name)
 	if a.Accessor, a.Name, a.Spelling, a.Shown = m.Accessor, normalizeAlias(m, written), "", ""; !fit(a.Name) {
-		return invalid("the name of the alias " + unfit)
+		return engine.Invalid("%s", "the name of the alias "+unfit)
 	}
 	if a.FromVault() && written != a.Name {
 		a.Spelling = written
@@ -221,7 +221,7 @@ func (q entityAliasFields) write(c *core.Call, id string) (*createdResponse, err
 	if to.ID == from.ID {
 		drop(to, alias.ID)
 	} else if from.Stored && id == "" {
-		return nil, invalid("the alias is already in use, by the entity " + from.ID + ": merge the two, or delete that alias")
+		return nil, engine.Invalid("%s", "the alias is already in use, by the entity "+from.ID+": merge the two, or delete that alias")
 	} else if from.Stored {
 		changed = append(changed, from)
 	}

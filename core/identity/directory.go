@@ -50,11 +50,11 @@ func (q *directoryRequest) matches(u users.User) bool {
 func readDirectory(c *core.Call, q *directoryRequest) (*users.Directory, error) {
 	switch {
 	case q.Limit < 0 || len(q.Search) > 256:
-		return nil, invalid("limit must not be negative, and search can have 256 bytes at most")
+		return nil, engine.Invalid("limit must not be negative, and search can have 256 bytes at most")
 	case q.Status != "" && !slices.Contains(users.Statuses(), users.Status(q.Status)):
-		return nil, invalid("status must be active, invited, expired, suspended or offboarded")
+		return nil, engine.Invalid("status must be active, invited, expired, suspended or offboarded")
 	case !slices.Contains([]engine.Text{"", users.MFAEnrolled, users.MFARequired, users.MFANone}, q.MFA):
-		return nil, invalid("mfa must be enrolled, required or none")
+		return nil, engine.Invalid("mfa must be enrolled, required or none")
 	}
 	r, err := roster.Load(c)
 	if err != nil {

@@ -109,10 +109,10 @@ func writeEnforcement(c *core.Call, q *enforcementRequest) (*struct{}, error) {
 	}
 	maps.DeleteFunc(e.Deleted, func(_, id string) bool { return !slices.Contains(e.Accessors, id) && !slices.Contains(e.Groups, id) })
 	if q.Remove && len(e.Accessors)+len(e.Types)+len(e.Groups)+len(e.Entities) == 0 {
-		return nil, invalid("the enforcement would cover nobody: delete it instead, with 'conclave mfa disable'")
+		return nil, engine.Invalid("the enforcement would cover nobody: delete it instead, with 'conclave mfa disable'")
 	}
 	if len(e.Methods) == 0 || len(e.Accessors)+len(e.Types)+len(e.Groups)+len(e.Entities) == 0 {
-		return nil, invalid("send mfa_method_ids, and one of auth_method_accessors, auth_method_types, identity_group_ids and identity_entity_ids")
+		return nil, engine.Invalid("send mfa_method_ids, and one of auth_method_accessors, auth_method_types, identity_group_ids and identity_entity_ids")
 	}
 	return nil, c.Factors.PutRules(rules)
 }
@@ -121,12 +121,12 @@ func writeEnforcement(c *core.Call, q *enforcementRequest) (*struct{}, error) {
 // in the list.
 func (q *enforcementRequest) edit(e *factors.Enforcement, old, sent []string, idOf func(string) (string, error)) (ids []string, err error) {
 	const most = 1000
-	tooLong := invalid("each list of an enforcement can have at most 1000 elements: use a group")
+	tooLong := engine.Invalid("each list of an enforcement can have at most 1000 elements: use a group")
 	switch {
 	case len(sent) > most:
 		return nil, tooLong
 	case bool(q.Add && q.Remove):
-		return nil, invalid("send add or remove, not both")
+		return nil, engine.Invalid("send add or remove, not both")
 	case bool(q.Add || q.Remove):
 		ids = slices.Clone(old)
 	}
@@ -139,7 +139,7 @@ func (q *enforcementRequest) edit(e *factors.Enforcement, old, sent []string, id
 		}
 		switch {
 		case bool(q.Remove) && !slices.Contains(old, id):
-			return nil, invalid("an element to remove is not in the enforcement: read it to see what it covers")
+			return nil, engine.Invalid("an element to remove is not in the enforcement: read it to see what it covers")
 		case bool(q.Remove):
 			ids = slices.DeleteFunc(ids, func(have string) bool { return have == id })
 		case !slices.Contains(ids, id):
@@ -164,7 +164,7 @@ func (i idsOf) method(text string) (string, error) {
 	if m := i.rules.Method(text); m != nil {
 		return m.ID, nil
 	}
-	return "", invalid("one of the MFA methods does not exist")
+	return "", engine.Invalid("one of the MFA methods does not exist")
 }
 
 func (i idsOf) mount(text string) (string, error) {
@@ -177,7 +177,7 @@ func (i idsOf) mount(text string) (string, error) {
 
 func (i idsOf) loginType(text string) (string, error) {
 	if b := i.c.Mounts.Cache.Catalog.Backend(mounts.AuthPrefix, text); b == nil || manifest.Of(b, nil, nil).Login.Users == manifest.Tokens {
-		return "", invalid("one of the types is not an auth method: 'conclave auth enable --help' shows them")
+		return "", engine.Invalid("one of the types is not an auth method: 'conclave auth enable --help' shows them")
 	}
 	return text, nil
 }

@@ -2,7 +2,6 @@ package identity
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -105,7 +104,7 @@ func (q entityFields) write(c *core.Call, k key, how nameScope, name string) (*c
 		e.Disabled = bool(*q.Disabled)
 	}
 	if e.Disabled && e.ID != "" && e.ID == c.Call.Caller.EntityID {
-		return nil, invalid("this is your own entity, and you would lock yourself out: have somebody else disable it")
+		return nil, engine.Invalid("this is your own entity, and you would lock yourself out: have somebody else disable it")
 	}
 	if err := q.apply(c, "entity", &e.About, name); err != nil {
 		return nil, err
@@ -256,7 +255,7 @@ const maxMerged = 1000
 func merge(c *core.Call, q *mergeRequest) (*struct{}, error) {
 	from := distinct(q.From)
 	if len(from) == 0 || len(from) > 16 || q.To == "" || slices.Contains(from, string(q.To)) {
-		return nil, invalid("send to_entity_id, and 1 to 16 other ids in from_entity_ids")
+		return nil, engine.Invalid("send to_entity_id, and 1 to 16 other ids in from_entity_ids")
 	}
 	f := &finder{c: c}
 	to, err := f.either(string(q.To))
@@ -271,16 +270,16 @@ func merge(c *core.Call, q *mergeRequest) (*struct{}, error) {
 		}
 		id := e.ID
 		if from[n] = id; id == to.ID || slices.Contains(from[:n], id) {
-			return nil, invalid("two of the names mean the same entity")
+			return nil, engine.Invalid("two of the names mean the same entity")
 		}
 		if e.Disabled && !to.Disabled {
-			return nil, invalid("the entity " + id + " is disabled, and its logins would work again: enable it first")
+			return nil, engine.Invalid("%s", "the entity "+id+" is disabled, and its logins would work again: enable it first")
 		}
 		to.Policies, to.Merged, ended = append(to.Policies, e.Policies...), slices.Concat(to.Merged, e.Merged, []string{id}), append(ended, e)
 		to.Aliases = append(to.Aliases, e.Aliases...)
 	}
 	if len(to.Merged) > maxMerged {
-		return nil, invalid(fmt.Sprintf("at most %d entities can be merged into one: move the aliases instead", maxMerged))
+		return nil, engine.Invalid("at most %d entities can be merged into one: move the aliases instead", maxMerged)
 	}
 	// Of several aliases at one mount, drop those that were not chosen. If none was chosen, Save fails.
 	all := slices.Clone(to.Aliases)

@@ -103,7 +103,7 @@ func (q methodFields) write(c *core.Call, id string) (*createdMethod, error) {
 	engine.Set((*engine.Text)(&name), q.Name)
 	m := rules.Method(cmp.Or(id, name))
 	if m == nil && id != "" {
-		return nil, invalid("there is no method with this id")
+		return nil, engine.Invalid("there is no method with this id")
 	} else if m == nil {
 		m = &factors.Method{Issuer: "Conclave", Period: engine.Duration(30 * time.Second), KeySize: 20, QRSize: 200, Algorithm: "SHA1", Digits: 6, Skew: 1,
 			MaxAttempts: 5, Lasts: engine.Duration(5 * time.Minute)}
@@ -114,7 +114,7 @@ func (q methodFields) write(c *core.Call, id string) (*createdMethod, error) {
 	}
 	if name != "" {
 		if other := rules.Method(name); other != nil && other != m {
-			return nil, invalid("another method has this name already")
+			return nil, engine.Invalid("another method has this name already")
 		}
 		former := m.PolicyName()
 		if m.Name, err = auth.FoldName("method", name); err == nil && id != "" && m.Name != former {
@@ -137,7 +137,7 @@ func (q methodFields) write(c *core.Call, id string) (*createdMethod, error) {
 	engine.Set(&m.Lasts, q.Lasts)
 	m.MaxAttempts = cmp.Or(m.MaxAttempts, 5)
 	if why := against(m); why != "" {
-		return nil, invalid(why)
+		return nil, engine.Invalid("%s", why)
 	}
 	return &createdMethod{m.ID}, c.Factors.PutRules(rules)
 }
@@ -192,7 +192,7 @@ func removeMethod(c *core.Call, q *byID) (*struct{}, error) {
 	}
 	for _, e := range rules.Enforcements {
 		if slices.Contains(e.Methods, m.ID) {
-			return nil, invalid("the enforcement " + e.Name + " requires this method: delete the enforcement first")
+			return nil, engine.Invalid("%s", "the enforcement "+e.Name+" requires this method: delete the enforcement first")
 		}
 	}
 	rules.Methods = slices.DeleteFunc(rules.Methods, func(other *factors.Method) bool { return other == m })

@@ -115,7 +115,7 @@ type lookupRequest struct {
 func (q *lookupRequest) place(c *core.Call) (string, error) {
 	ways := len(slices.DeleteFunc([]engine.Text{q.ID, q.Name, q.AliasID, q.Alias}, func(t engine.Text) bool { return t == "" }))
 	if ways != 1 || (q.Alias == "") != (q.Accessor == "") {
-		return "", invalid("send exactly one of id, name, alias_id, and alias_name with alias_mount_accessor")
+		return "", engine.Invalid("send exactly one of id, name, alias_id, and alias_name with alias_mount_accessor")
 	}
 	table, err := c.Mounts.Table()
 	if err != nil {

@@ -66,7 +66,7 @@ func eitherGroup(groups *people.Groups, text string) (*people.Group, error) {
 	if g := cmp.Or(groups.ByID(text), groups.ByName(text)); g != nil {
 		return g, nil
 	}
-	return nil, invalid("one of the groups does not exist: 'conclave identity group list' shows them")
+	return nil, engine.Invalid("one of the groups does not exist: 'conclave identity group list' shows them")
 }
 
 func typeOf(g *people.Group) string {
@@ -92,12 +92,12 @@ func (q groupFields) write(c *core.Call, k key, name string) (*createdResponse, 
 	case old != nil:
 		g = old.Copy()
 	case k.id != "":
-		return nil, invalid("there is no group with this id")
+		return nil, engine.Invalid("there is no group with this id")
 	default:
 		name = k.name
 	}
 	if q.Type != "" && string(q.Type) != typeOf(g) {
-		return nil, invalid("group type cannot be changed, and is internal or external")
+		return nil, engine.Invalid("group type cannot be changed, and is internal or external")
 	}
 	if err := cmp.Or(q.apply(c, "group", &g.About, name), q.setGroups(groups, g)); err != nil {
 		return nil, err

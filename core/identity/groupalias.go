@@ -47,7 +47,7 @@ func (q aliasFields) writeOfGroup(c *core.Call, id string) (*createdResponse, er
 	if from != nil {
 		alias = *from.Alias
 	} else if id != "" {
-		return nil, invalid("there is no alias with this id")
+		return nil, engine.Invalid("there is no alias with this id")
 	} else if alias.ID, err = q.newID(c); err != nil {
 		return nil, err
 	}

@@ -44,8 +44,6 @@ type byName struct {
 // A key identifies an entity or group in a request.
 type key struct{ id, name string }
 
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
-
 // commonFields are the request fields that entities and groups share. Omitted fields are unchanged.
 type commonFields struct {
 	Metadata *auth.Metadata  `json:"metadata" doc:"key-value pairs that policy templates can use"`
@@ -61,7 +59,7 @@ func (f commonFields) apply(c *core.Call, kind string, to *people.About, name st
 		}
 	}
 	if to.Name = cmp.Or(name, to.Name, people.NameOf(kind, to.ID)); !fit(to.Name) {
-		return invalid("the name " + unfit)
+		return engine.Invalid("%s", "the name "+unfit)
 	}
 	if f.Policies != nil {
 		if to.Policies, err = auth.FoldPolicies(*f.Policies); err != nil {
@@ -141,7 +139,7 @@ func need[T any](found *T, err error, what string, reading bool) (*T, error) {
 	case reading:
 		return nil, &engine.NotFoundError{What: what}
 	}
-	return nil, invalid("there is no " + what + " with this id")
+	return nil, engine.Invalid("%s", "there is no "+what+" with this id")
 }
 
 // named makes the routes that read, delete and list by id and by name.

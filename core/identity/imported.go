@@ -26,11 +26,11 @@ func (q importedID) newID(c *core.Call) (string, error) {
 	case !root:
 		return "", fault.Denied("import_id requires a root token")
 	case !uuidPattern.MatchString(id):
-		return "", invalid("import_id must be a UUID in lower case")
+		return "", engine.Invalid("import_id must be a UUID in lower case")
 	}
 	used, err := inUse(c, id)
 	if err == nil && used {
-		err = invalid("another entity, group, alias or MFA method has this import_id")
+		err = engine.Invalid("another entity, group, alias or MFA method has this import_id")
 	}
 	return id, err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -45,7 +46,7 @@ func keepAdmin(c *core.Call, e edit) error {
 			return nil
 		}
 	}
-	return invalid("you are the last administrator, and would lock yourself out: first give the role admin to another user who can sign in")
+	return engine.Invalid("you are the last administrator, and would lock yourself out: first give the role admin to another user who can sign in")
 }
 
 // adminGroups returns the groups whose members are administrators after the edit.

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/engine"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -85,7 +86,7 @@ func keepsSuspendedName(c *core.Call, old *people.Entity, a people.Alias, next *
 	if off, err := c.Tokens.Off.Any(names); err != nil || off {
 		return err
 	}
-	return invalid("the entity " + old.ID + " is suspended under a name that its login at " + a.Accessor +
+	return engine.Invalid("%s", "the entity "+old.ID+" is suspended under a name that its login at "+a.Accessor+
 		" would lose: suspend the name of that alias first, with 'conclave identity suspend'")
 }
 
@@ -119,11 +120,11 @@ func suspendLogins(c *core.Call, target revoke.Target) error {
 		names = append(names, issuer.DisplayKey(table, key))
 	}
 	if !issuer.Recorded(c.Tokens.Tx) {
-		return invalid("the entity is suspended or disabled: first suspend " + strings.Join(names,
-			" and ") + " by the name of the alias, with 'conclave identity suspend'")
+		return engine.Invalid("%s", "the entity is suspended or disabled: first suspend "+strings.Join(names,
+			" and ")+" by the name of the alias, with 'conclave identity suspend'")
 	}
 	if slices.ContainsFunc(target.Keys, c.Tokens.Who.Token.IsOf) {
-		return invalid("the entity is suspended, and you would lock yourself out")
+		return engine.Invalid("the entity is suspended, and you would lock yourself out")
 	}
 	c.Warn("%s is now suspended, because its entity is or was suspended or disabled: 'conclave identity resume' lifts that", strings.Join(names, " and "))
 	progress := &revoke.Progress{Target: target}

@@ -55,9 +55,9 @@ func issueToken(c *core.Call, q *tokenRequest) (*tokenResponse, error) {
 	who := c.Tokens.Who
 	switch {
 	case who.Token.Person == nil:
-		return nil, invalid("no entity associated with the request's token: log in with an auth method first")
+		return nil, engine.Invalid("no entity associated with the request's token: log in with an auth method first")
 	case c.Watched:
-		return nil, invalid("each read returns a new token, so this path cannot be watched: read it again before the token expires")
+		return nil, engine.Invalid("each read returns a new token, so this path cannot be watched: read it again before the token expires")
 	}
 	signer, err := idtoken.Open(c.Call, role.Key, role.ClientID)
 	if err != nil {
@@ -89,7 +89,7 @@ func subjectOf(name string, role *idtoken.Role, t *tokens.Token) (string, error)
 	case role.Subject == idtoken.SubjectRole:
 		return idtoken.RolePrefix + name, nil
 	case !t.Person.Stored: // its name is too short to be unique
-		return "", invalid("this role puts your entity's name in the token, and it has none: ask an administrator to create an entity for your login")
+		return "", engine.Invalid("this role puts your entity's name in the token, and it has none: ask an administrator to create an entity for your login")
 	}
 	return idtoken.RolePrefix + name + ":entity:" + t.Person.Name, nil
 }

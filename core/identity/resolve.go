@@ -23,7 +23,7 @@ func (f *finder) directory(text string) (_ *principal.Directory, err error) {
 // entityOf returns a copy of the entity of a match, which the caller may change.
 func entityOf(m principal.Match) (*people.Entity, error) {
 	if m.Entity == nil {
-		return nil, invalid(m.Name() + " has no known entity: to take its access away, use 'conclave identity suspend'")
+		return nil, engine.Invalid("%s", m.Name()+" has no known entity: to take its access away, use 'conclave identity suspend'")
 	}
 	e := *m.Entity
 	e.Aliases = slices.Clone(e.Aliases)
@@ -62,7 +62,7 @@ func (f *finder) either(text string) (*people.Entity, error) {
 	})
 	switch {
 	case len(best) == 1 && best[0].Unverified(text):
-		return nil, invalid("only " + best[0].Name() + " has this e-mail address, and its provider has not verified it: if you mean that login, name it")
+		return nil, engine.Invalid("%s", "only "+best[0].Name()+" has this e-mail address, and its provider has not verified it: if you mean that login, name it")
 	case len(best) == 1:
 		return entityOf(best[0])
 	case len(best) > 1:
@@ -75,7 +75,7 @@ func (f *finder) either(text string) (*people.Entity, error) {
 		}
 		return f.c.People.ByAlias(mount.Accessor, normalizeAlias(mount, name))
 	}
-	return nil, invalid("one of the entities does not exist" + d.Suggest(text) + ": 'conclave identity entity list' shows them")
+	return nil, engine.Invalid("%s", "one of the entities does not exist"+d.Suggest(text)+": 'conclave identity entity list' shows them")
 }
 
 // A nameScope says which other names a route accepts besides entity names. Vault's clients create entities with any unused name,
@@ -130,7 +130,7 @@ func (f *finder) shadows(e *people.Entity, best []principal.Match, how nameScope
 	}
 	text := "the entity of this name, " + e.ID + ", has no logins, and " + best[0].Name() + " does not belong to it"
 	if how == mustMatch && (verb == engine.VerbWrite || verb == engine.VerbDelete && best[0].Exact()) {
-		return invalid(text + ": name the entity by its id, or use 'conclave identity suspend'")
+		return engine.Invalid("%s", text+": name the entity by its id, or use 'conclave identity suspend'")
 	}
 	if how >= anyName {
 		f.c.Warn("%s", text)

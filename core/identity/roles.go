@@ -2,7 +2,6 @@ package identity
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -37,9 +36,9 @@ func writeRole(c *core.Call, q *roleRequest) (*projects.Changed, error) {
 	role, err := projects.ParseRole(q.Role)
 	switch {
 	case err != nil:
-		return nil, invalid(err.Error())
+		return nil, engine.Invalid("%s", err.Error())
 	case len(q.Users)+len(q.Groups) > projects.MaxPerRequest:
-		return nil, invalid(fmt.Sprintf("one request can change %d users and groups", projects.MaxPerRequest))
+		return nil, engine.Invalid("one request can change %d users and groups", projects.MaxPerRequest)
 	}
 	var text string
 	if !q.Remove {
@@ -135,7 +134,7 @@ func (q *roleRequest) changeEntities(c *core.Call, role projects.Role) (all []*p
 		if err != nil {
 			return nil, err
 		} else if f.unknown > 0 { // a mistyped name would give the role to whoever gets that name later
-			return nil, invalid("one of the users does not exist: an SSO user must sign in once first, or get the role through a group")
+			return nil, engine.Invalid("one of the users does not exist: an SSO user must sign in once first, or get the role through a group")
 		}
 		if changed, err := q.change(c, "entity", &e.About, role); err != nil {
 			return nil, err

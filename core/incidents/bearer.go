@@ -45,7 +45,7 @@ func describeBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 	target := revoke.Target{Services: true}
 	if q.Since != "" {
 		if target.Since, err = time.Parse(time.RFC3339, string(q.Since)); err != nil {
-			return nil, invalid("since must be a time such as 2026-03-01T12:00:00Z")
+			return nil, engine.Invalid("since must be a time such as 2026-03-01T12:00:00Z")
 		}
 	}
 	f, err := deny.For(&c.Tokens)
@@ -143,7 +143,7 @@ func ofIdentity(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident
 	case err != nil:
 		return nil, err
 	case m.Logins == nil && m.Entity != nil:
-		return nil, invalid("this entity has no logins: name a login, such as userpass/ann")
+		return nil, engine.Invalid("this entity has no logins: name a login, such as userpass/ann")
 	case m.Logins == nil && m.RoleKey == "":
 		b.Who = m.Name()
 		return ofTokensNamed(c, table, b)
@@ -167,7 +167,7 @@ func ofTokensNamed(c *core.Call, table *mounts.Table, b *incident.Bearer) (keys 
 	b.Name, _ = nameOf(table, b.Who)
 	found, err := tokens.Where(&c.Tokens, maxAccessors+1, func(t *tokens.Token) bool { return t.LoginName(table) == b.Who })
 	if len(found) > maxAccessors {
-		return nil, invalid("more than 100 tokens have this name: open the incident for one of them, by its accessor")
+		return nil, engine.Invalid("more than 100 tokens have this name: open the incident for one of them, by its accessor")
 	}
 	for _, token := range found {
 		accessor, failure := tokens.AccessorOf(c.Tokens.Barrier, token.Key)

@@ -35,9 +35,9 @@ func confirm(c *core.Call, q *confirmRequest) (*incident.Stamp, error) {
 	case !e.Open():
 		return nil, errClosed
 	case e.Drill:
-		return nil, invalid("the leader does not continue a drill")
+		return nil, engine.Invalid("the leader does not continue a drill")
 	case !e.enabled:
-		return nil, invalid("a node of an earlier release cannot continue an incident: upgrade all nodes first")
+		return nil, engine.Invalid("a node of an earlier release cannot continue an incident: upgrade all nodes first")
 	}
 	d, err := c.Delegation()
 	if err != nil || d == nil || !e.ApprovedBy(q.Steps) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
 )
@@ -24,7 +25,7 @@ type evaluateRequest struct {
 func evaluateIncident(c *core.Call, q *evaluateRequest) (*incident.Evaluation, error) {
 	after, err := hex.DecodeString(q.After)
 	if err != nil || len(after) > 0 && after[0] != byte(txn.SpaceSecret) {
-		return nil, invalid("after is not the next_after of a response")
+		return nil, engine.Invalid("after is not the next_after of a response")
 	}
 	if len(after) == 0 {
 		after = nil

@@ -105,8 +105,6 @@ type byID struct {
 	ID string `path:"id" doc:"the number of the incident"`
 }
 
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
-
 func stamp(c *core.Call, note string) (incident.Stamp, error) {
 	c.Timely()
 	by, err := c.Tokens.CallerName()
@@ -117,10 +115,10 @@ func stamp(c *core.Call, note string) (incident.Stamp, error) {
 func decode(field string, sent engine.Object, to any) error {
 	raw, err := json.Marshal(sent)
 	if err == nil && len(raw) > maxBytes {
-		return invalid(field + " has more than 2 MiB")
+		return engine.Invalid("%s", field+" has more than 2 MiB")
 	}
 	if err != nil || sent == nil || json.Unmarshal(raw, to) != nil {
-		return invalid(field + " is missing, or does not have the format that reading an incident returns")
+		return engine.Invalid("%s", field+" is missing, or does not have the format that reading an incident returns")
 	}
 	return nil
 }
@@ -133,13 +131,13 @@ func check(i *incident.Incident) error {
 	fits := func(name string) bool { return name != "" && len(name) <= maxText }
 	switch {
 	case !slices.Contains([]string{incident.OfSecret, incident.OfToken, incident.OfIdentity}, i.Target.Kind) || !fits(i.Target.Name) || len(i.Why) > maxText:
-		return invalid("the target must be a secret, a token or an identity, and the fields name and why can have at most 1024 bytes")
+		return engine.Invalid("the target must be a secret, a token or an identity, and the fields name and why can have at most 1024 bytes")
 	case i.Since.IsZero():
-		return invalid("since is missing")
+		return engine.Invalid("since is missing")
 	case len(i.Steps) > incident.MaxSteps:
-		return invalid("the plan has more than 3500 steps")
+		return engine.Invalid("the plan has more than 3500 steps")
 	case slices.ContainsFunc(i.Steps, func(s incident.Step) bool { return !slices.Contains(incident.Kinds, s.Kind) || !fits(s.Target) }):
-		return invalid("a step has an unknown kind, or no target")
+		return engine.Invalid("a step has an unknown kind, or no target")
 	}
 	return nil
 }
@@ -198,7 +196,7 @@ func evict(t *txn.Tx, l *list) error {
 			}
 		}
 	}
-	return invalid("1000 incidents are open: close some")
+	return engine.Invalid("1000 incidents are open: close some")
 }
 
 func lineOf(i *incident.Incident) incident.Line {
@@ -254,7 +252,7 @@ func relist(t *txn.Tx, i *incident.Incident) error {
 	return update(t, lists, "", l)
 }
 
-var errClosed = invalid("the incident is closed")
+var errClosed = engine.Invalid("the incident is closed")
 
 type stepRequest struct {
 	byID
@@ -273,7 +271,7 @@ func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
 	n, err := strconv.Atoi(q.Step)
 	switch {
 	case err != nil || n < 1 || n > len(i.Steps) || !slices.Contains(incident.States, state) || q.Version < 0:
-		return nil, invalid("the incident has no step of this number, or the state is unknown")
+		return nil, engine.Invalid("the incident has no step of this number, or the state is unknown")
 	case !i.Open() && state != incident.Undone:
 		return nil, errClosed
 	}
@@ -309,7 +307,7 @@ func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 	case !i.Open():
 		return nil, errClosed
 	case len(more.Steps) > incident.MaxSteps || slices.ContainsFunc(more.Steps, func(s incident.Step) bool { return !s.OnSecret() }):
-		return nil, invalid("only steps that replace secrets can be added")
+		return nil, engine.Invalid("only steps that replace secrets can be added")
 	}
 	i.Extend(more)
 	if err := check(i.Incident); err != nil {
@@ -358,9 +356,9 @@ func closeIncident(c *core.Call, q *closeRequest) (*incident.Stamp, error) {
 	case !i.Open():
 		return &i.Closed, nil
 	case i.Left() > 0 && q.Note == "" && !i.Drill:
-		return nil, invalid("steps are left: run them, or say in a note why not")
+		return nil, engine.Invalid("steps are left: run them, or say in a note why not")
 	case i.Leaks() && q.Note == "":
-		return nil, invalid("skipped steps have left leaked values: replace them, or say in a note why not")
+		return nil, engine.Invalid("skipped steps have left leaked values: replace them, or say in a note why not")
 	}
 	if err := i.findStillValid(c); err != nil {
 		return nil, err
@@ -381,7 +379,7 @@ func removeIncident(c *core.Call, q *byID) (*struct{}, error) {
 	case err != nil || at < 0:
 		return nil, err
 	case l.Lines[at].Closed.At.IsZero():
-		return nil, invalid("the incident is open: close it first")
+		return nil, engine.Invalid("the incident is open: close it first")
 	}
 	if err := checkTarget(c, l.Lines[at].Target); err != nil {
 		return nil, err

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -129,7 +128,7 @@ func (t *Tx) GrantLease(r *conclavev1.GrantLeaseRequest) (*conclavev1.GrantLease
 			return nil, err
 		}
 		if owner.Depth >= fsm.MaxLeaseDepth {
-			return nil, &engine.InvalidError{Why: fmt.Sprintf("the chain of parent leases would be longer than %d", fsm.MaxLeaseDepth)}
+			return nil, engine.Invalid("the chain of parent leases would be longer than %d", fsm.MaxLeaseDepth)
 		}
 		op.Lease = ownerKey
 	}

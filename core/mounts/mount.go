@@ -286,7 +286,7 @@ func (t *Tx) Enable(row *storev1.Mount) (conflict string, err error) {
 		return conflict, err
 	}
 	if len(table.rows.Mounts) >= maxMounts {
-		return "", &engine.InvalidError{Why: fmt.Sprintf("there are %d mounts already, which is the limit", maxMounts)}
+		return "", engine.Invalid("there are %d mounts already, which is the limit", maxMounts)
 	}
 	if row.Id, err = auth.NewUUID(t.Rand); err != nil {
 		return "", err

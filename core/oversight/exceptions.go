@@ -2,7 +2,6 @@ package oversight
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -52,14 +51,10 @@ type exceptionRequest struct {
 	Until  engine.Text    `json:"until" doc:"when it expires, within a year: a time such as 2027-01-31T12:00:00Z, or a duration such as 30d"`
 }
 
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
-}
-
 func (q *exceptionRequest) exception(r *rule.Rule, now time.Time) (*rule.Exception, error) {
 	path, err := rule.ParsePattern(string(q.Path))
 	if err != nil {
-		return nil, invalid("%v", err)
+		return nil, engine.Invalid("%v", err)
 	}
 	until, err := timed.ParseEnd("until", string(q.Until), now)
 	if err != nil {
@@ -69,7 +64,7 @@ func (q *exceptionRequest) exception(r *rule.Rule, now time.Time) (*rule.Excepti
 		Made: now, Until: until}
 	for _, text := range []string{e.Reason, e.Owner} {
 		if text == "" || len(text) > 2*maxOwnerText || strings.ContainsFunc(text, unicode.IsControl) {
-			return nil, invalid("an exception needs a reason and an owner, each one line of 1 to 512 bytes")
+			return nil, engine.Invalid("an exception needs a reason and an owner, each one line of 1 to 512 bytes")
 		}
 	}
 	for _, c := range r.Checks() {
@@ -79,11 +74,11 @@ func (q *exceptionRequest) exception(r *rule.Rule, now time.Time) (*rule.Excepti
 	}
 	switch {
 	case slices.ContainsFunc(q.Checks, func(c string) bool { return !slices.Contains(e.Checks, rule.Check(c)) }):
-		return nil, invalid("the rule has no such check: it has %v", r.Checks())
+		return nil, engine.Invalid("the rule has no such check: it has %v", r.Checks())
 	case e.Until.Sub(now) > maxExceptionTTL:
-		return nil, invalid("an exception must expire within a year: choose an earlier time, and add a new exception then")
+		return nil, engine.Invalid("an exception must expire within a year: choose an earlier time, and add a new exception then")
 	case !slices.ContainsFunc(r.Paths, path.Overlaps):
-		return nil, invalid("the rule does not apply at this path, which must begin with the mount: it applies at %v", r.Paths)
+		return nil, engine.Invalid("the rule does not apply at this path, which must begin with the mount: it applies at %v", r.Paths)
 	}
 	return e, nil
 }
@@ -110,7 +105,7 @@ func addException(c *core.Call, q *exceptionRequest) (*rule.Exception, error) {
 		return nil, err
 	}
 	if holding >= maxHolding || len(all) >= maxExceptions {
-		return nil, invalid("the limits are %d active exceptions per rule, and %d in total within 400 days: change the paths of the rule instead",
+		return nil, engine.Invalid("the limits are %d active exceptions per rule, and %d in total within 400 days: change the paths of the rule instead",
 			maxHolding, maxExceptions)
 	}
 	return e, cmp.Or(ruling.PutExceptions(c.Tokens.Tx, r.Name, append(stored.Exceptions[r.Name], *e)), surveySoon(c))

@@ -118,7 +118,7 @@ func writeRules(c *core.Call, q *rulesWrite) (*rulesWritten, error) {
 	fresh := &rule.Book{Rules: rules, Exceptions: stored.Exceptions}
 	others := stored.Where(func(r *rule.Rule) bool { return fresh.Find(r.Name) == nil }).Rules
 	if len(others)+len(rules) > rule.MaxRules {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("there would be more than %d rules: delete some, or give one rule several paths", rule.MaxRules)}
+		return nil, engine.Invalid("there would be more than %d rules: delete some, or give one rule several paths", rule.MaxRules)
 	}
 	var caveats []string
 	for i, r := range rules {

@@ -193,7 +193,7 @@ func Add(t *txn.Tx, p *Partner) error {
 		return err
 	}
 	if len(all) >= maxPartners {
-		return &engine.InvalidError{Why: fmt.Sprintf("there are %d partners already, which is the limit: delete one that has ended", maxPartners)}
+		return engine.Invalid("there are %d partners already, which is the limit: delete one that has ended", maxPartners)
 	}
 	for _, other := range all {
 		if other.Name == p.Name {

@@ -2,7 +2,6 @@ package people
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -214,7 +213,7 @@ func (t *Tx) check(e *Entity, changing map[string]bool) error {
 		return &engine.InvalidError{Why: "another entity has this name already"}
 	}
 	if len(e.Aliases) > maxAliases {
-		return &engine.InvalidError{Why: fmt.Sprintf("an entity can have %d aliases at most", maxAliases)}
+		return engine.Invalid("an entity can have %d aliases at most", maxAliases)
 	}
 	for _, a := range e.Aliases {
 		if e.AliasAt(a.Accessor).ID != a.ID {

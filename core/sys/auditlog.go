@@ -3,7 +3,6 @@ package sys
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -42,11 +41,11 @@ func pageAudit(c *core.Call, r *auditRecordsRequest) (*auditlog.Records, error) 
 	case err != nil:
 		return nil, &engine.InvalidError{Why: err.Error()}
 	case f.Limit < 1 || f.Limit > auditlog.MaxPage:
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("limit must be from 1 to %d", auditlog.MaxPage)}
+		return nil, engine.Invalid("limit must be from 1 to %d", auditlog.MaxPage)
 	case f.Outcome != "" && !slices.Contains(audit.Outcomes(), f.Outcome):
 		return nil, &engine.InvalidError{Why: "outcome must be ok, denied, failed or unknown"}
 	case len(r.Path)+len(r.Who)+len(r.Operation) > maxAuditFilter:
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("path, who and operation must have at most %d bytes together", maxAuditFilter)}
+		return nil, engine.Invalid("path, who and operation must have at most %d bytes together", maxAuditFilter)
 	}
 	if f.Who, err = nameInAuditLog(c, r.Who); err != nil {
 		return nil, err

@@ -2,7 +2,6 @@ package sys
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -82,7 +81,7 @@ func parseTime(field, text string, now time.Time) (time.Time, error) {
 
 func checkEventFilter(f audit.Filter) error {
 	if len(f.Event)+len(f.Target) > maxAuditFilter {
-		return &engine.InvalidError{Why: fmt.Sprintf("event and target must have at most %d bytes together", maxAuditFilter)}
+		return engine.Invalid("event and target must have at most %d bytes together", maxAuditFilter)
 	}
 	if err := auditevent.Check(f.Event); err != nil {
 		return &engine.InvalidError{Why: err.Error()}

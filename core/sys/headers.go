@@ -1,7 +1,6 @@
 package sys
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -88,7 +87,7 @@ func putHeader(c *core.Call, r *writeHeader) (*none, error) {
 	case !headerNames.MatchString(name):
 		return nil, &engine.InvalidError{Why: "the name of a header has up to 100 letters, digits and dashes"}
 	case !bool(r.Hashed) && slices.Contains(credentials, name):
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("%s has credentials, which the audit log does not show: set hmac=true", r.Name)}
+		return nil, engine.Invalid("%s has credentials, which the audit log does not show: set hmac=true", r.Name)
 	}
 	return nil, changeHeaders(c, name, &storev1.AuditedHeader{Name: name, Hashed: bool(r.Hashed)})
 }
@@ -105,7 +104,7 @@ func changeHeaders(c *core.Call, name string, to *storev1.AuditedHeader) error {
 			return nil
 		}
 		if len(row.AuditedHeaders) >= maxHeaders {
-			return &engine.InvalidError{Why: fmt.Sprintf("the audit log shows %d headers, which is the limit", maxHeaders)}
+			return engine.Invalid("the audit log shows %d headers, which is the limit", maxHeaders)
 		}
 		row.AuditedHeaders = append(row.AuditedHeaders, to)
 		return nil

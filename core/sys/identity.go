@@ -3,7 +3,6 @@ package sys
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -65,7 +64,7 @@ func (r *suspendRequest) scope(c *core.Call) (*principal.Directory, *principal.S
 	if err != nil {
 		return nil, nil, err
 	} else if len(r.Emails) > maxEmails {
-		return nil, nil, &engine.InvalidError{Why: fmt.Sprintf("emails can have %d addresses at most", maxEmails)}
+		return nil, nil, engine.Invalid("emails can have %d addresses at most", maxEmails)
 	}
 	for _, address := range r.Emails {
 		if address = strings.ToLower(address); !strings.Contains(address, "@") || strings.Contains(address, "/") || len(address) > issuer.MaxEmailBytes {

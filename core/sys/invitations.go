@@ -45,7 +45,7 @@ type invitationLetter struct {
 
 func mailInvitations(c *core.Call, r *mailRequest) (*users.Deliveries, error) {
 	if len(r.Links) == 0 || len(r.Links) > users.MaxInvitees {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("send 1 to %d links", users.MaxInvitees)}
+		return nil, engine.Invalid("send 1 to %d links", users.MaxInvitees)
 	}
 	// Once the messages are sent, a user who accepts at once must not make them go out again.
 	m := engine.Memory[mailing](c.Call)

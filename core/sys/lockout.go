@@ -1,7 +1,6 @@
 package sys
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -43,7 +42,7 @@ func (l *lockoutConfig) apply(row *storev1.Mount, login manifest.Login) error {
 			continue
 		}
 		if !login.Passwords {
-			return &engine.InvalidError{Why: fmt.Sprintf("user_lockout_config applies only to userpass auth methods, and this one has the type %q", row.Type)}
+			return engine.Invalid("user_lockout_config applies only to userpass auth methods, and this one has the type %q", row.Type)
 		}
 		row.Options = with(row.Options, option, string(sent))
 	}

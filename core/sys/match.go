@@ -3,7 +3,6 @@ package sys
 import (
 	"context"
 	"encoding/base64"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -97,7 +96,7 @@ func readMatchConfig(c *core.Call) (*matchConfig, error) {
 
 func writeMatchConfig(c *core.Call, r *matchConfigChange) (*none, error) {
 	if r.Evaluations == nil || *r.Evaluations < maxBlinded || *r.Evaluations > maxEvaluations {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("evaluations_per_hour must be from %d to %d", maxBlinded, maxEvaluations)}
+		return nil, engine.Invalid("evaluations_per_hour must be from %d to %d", maxBlinded, maxEvaluations)
 	}
 	return nil, engine.PutJSON(c, matchConfigPath, matchConfig{uint64(*r.Evaluations)})
 }
@@ -106,10 +105,10 @@ func writeMatchConfig(c *core.Call, r *matchConfigChange) (*none, error) {
 func splitFixed(field, text string, size, most int) ([]byte, error) {
 	raw, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || len(raw) == 0 || len(raw)%size != 0 {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("%s must have at least one part of %d bytes, and nothing else, in base64", field, size)}
+		return nil, engine.Invalid("%s must have at least one part of %d bytes, and nothing else, in base64", field, size)
 	}
 	if len(raw)/size > most {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("%s has %d parts, and the limit is %d: send several requests", field, len(raw)/size, most)}
+		return nil, engine.Invalid("%s has %d parts, and the limit is %d: send several requests", field, len(raw)/size, most)
 	}
 	return raw, nil
 }

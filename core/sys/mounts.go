@@ -66,7 +66,7 @@ func (h mountKind) path(sent string) (string, error) {
 	}
 	path := h.prefix + p.String() + "/"
 	if h.prefix == "" && (strings.HasPrefix(path, "auth/") || path == mounts.SystemPath) {
-		return "", &engine.InvalidError{Why: fmt.Sprintf("cannot mount in %q", path)}
+		return "", engine.Invalid("cannot mount in %q", path)
 	}
 	return path, nil
 }
@@ -117,7 +117,7 @@ func setTTL(ttl **durationpb.Duration, name string, sent leaseTTL) error {
 	}
 	d, err := engine.ParseDuration(string(sent))
 	if err != nil {
-		return &engine.InvalidError{Why: fmt.Sprintf("the field %q %v", name, err)}
+		return engine.Invalid("the field %q %v", name, err)
 	}
 	*ttl = durationpb.New(d)
 	return nil
@@ -215,7 +215,7 @@ func mergeOptions(row *storev1.Mount, sent map[string]string) error {
 		}
 	}
 	if size() > max(before, maxOptions) {
-		return &engine.InvalidError{Why: fmt.Sprintf("the mount's options would be larger than their limit of %v: send fewer or shorter ones", maxOptions)}
+		return engine.Invalid("the mount's options would be larger than their limit of %v: send fewer or shorter ones", maxOptions)
 	}
 	return nil
 }
@@ -372,9 +372,9 @@ func (h mountKind) find(c *core.Call, sent string) (*storev1.Mount, error) {
 		return m.Row, nil
 	}
 	if h.prefix != "" {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("No auth engine at %s", strings.TrimPrefix(path, h.prefix))}
+		return nil, engine.Invalid("No auth engine at %s", strings.TrimPrefix(path, h.prefix))
 	}
-	return nil, &engine.InvalidError{Why: fmt.Sprintf("No secret engine mount at %s", path)}
+	return nil, engine.Invalid("No secret engine mount at %s", path)
 }
 
 func (h mountKind) read(c *core.Call, r *mountPath) (*mountData, error) {
@@ -458,7 +458,7 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 		return nil, err
 	}
 	if !Mountable(row.Type) {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("mount type of %q is not mountable", row.Type)}
+		return nil, engine.Invalid("mount type of %q is not mountable", row.Type)
 	}
 	config := r.Config
 	config.Options = nil
@@ -478,7 +478,7 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 }
 
 func inUse(path string) error {
-	return &engine.InvalidError{Why: fmt.Sprintf("path is already in use at %s", path)}
+	return engine.Invalid("path is already in use at %s", path)
 }
 
 func with(m map[string]string, k, v string) map[string]string {
@@ -496,7 +496,7 @@ func (h mountKind) disable(c *core.Call, r *mountPath) (*none, error) {
 		return nil, err
 	}
 	if fixed[path] {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("%s cannot be unmounted", path)}
+		return nil, engine.Invalid("%s cannot be unmounted", path)
 	}
 	if err := c.Mounts.Disable(path); errors.Is(err, fault.ErrNoMount) {
 		return nil, nil
@@ -534,7 +534,7 @@ func remount(c *core.Call, r *remountRequest) (*remountResponse, error) {
 		h = mountKinds[1]
 	}
 	if fixed[from] {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("cannot remount %q", from)}
+		return nil, engine.Invalid("cannot remount %q", from)
 	}
 	path, err := h.path(strings.TrimPrefix(to, h.prefix))
 	if err != nil {
@@ -545,7 +545,7 @@ func remount(c *core.Call, r *remountRequest) (*remountResponse, error) {
 	case errors.Is(err, mounts.ErrPathInUse):
 		return nil, inUse(conflict)
 	case errors.Is(err, fault.ErrNoMount):
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("no matching mount at %q", from)}
+		return nil, engine.Invalid("no matching mount at %q", from)
 	case err != nil:
 		return nil, err
 	}

@@ -2,7 +2,6 @@ package sys
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -82,9 +81,9 @@ func putPasswordPolicy(c *core.Call, r *writePasswordPolicy) (*none, error) {
 	// Weak policies from earlier releases keep working, because the rotations that use them depend on them.
 	if p.Entropy() < password.MinEntropy {
 		return nil,
-			&engine.InvalidError{Why: fmt.Sprintf("the policy's passwords could be guessed: they have %d bits of entropy, "+
+			engine.Invalid("the policy's passwords could be guessed: they have %d bits of entropy, "+
 				"and the minimum is %d. Raise length, or add characters",
-				p.Entropy(), password.MinEntropy)}
+				p.Entropy(), password.MinEntropy)
 	}
 	return nil, c.Rights.PutPasswordPolicy(name, text)
 }

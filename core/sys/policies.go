@@ -35,7 +35,7 @@ type policyName struct {
 func (p policyName) name() (string, error) {
 	name := strings.ToLower(p.Name)
 	if name == "" || len(name) > maxPolicyName || strings.ContainsFunc(name, func(r rune) bool { return r < ' ' }) || strings.TrimSpace(name) != name {
-		return "", &engine.InvalidError{Why: fmt.Sprintf("the name of a policy has 1 to %d bytes, no control characters and no space around it", maxPolicyName)}
+		return "", engine.Invalid("the name of a policy has 1 to %d bytes, no control characters and no space around it", maxPolicyName)
 	}
 	return name, nil
 }
@@ -303,7 +303,7 @@ func deletePolicy(c *core.Call, r *removePolicy) (*none, error) {
 		return nil, err
 	}
 	if name == rootPolicy || name == "default" {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("cannot delete %q policy", name)}
+		return nil, engine.Invalid("cannot delete %q policy", name)
 	}
 	if name == projects.AdminPolicy && roster.IsAdmin(c.Tokens.Who.Token) {
 		return nil, &engine.InvalidError{Why: "this is the policy of all administrators, and you would lock yourself out: only root can delete it"}

@@ -2,7 +2,6 @@ package sys
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"regexp"
 	"slices"
@@ -213,14 +212,14 @@ func putRateLimit(c *core.Call, r *writeRateLimit) (*none, error) {
 	rate, times := whole(float64(r.Rate))
 	switch {
 	case rate < 1 || float64(r.Rate)/interval.Seconds() > maxRate:
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("rate must be above 0, with at most three decimal places, and at most %d a second", maxRate)}
+		return nil, engine.Invalid("rate must be above 0, with at most three decimal places, and at most %d a second", maxRate)
 	case times > 1:
 		q.WrittenRate, q.WrittenInterval = float64(r.Rate), durationpb.New(interval)
 	}
 	q.Rate, q.Interval = rate, durationpb.New(time.Duration(times)*interval)
 	if r.Block != 0 {
 		if r.Block < 0 || time.Duration(r.Block) > maxBlock {
-			return nil, &engine.InvalidError{Why: fmt.Sprintf("block_interval must be between 0 and %v", maxBlock)}
+			return nil, engine.Invalid("block_interval must be between 0 and %v", maxBlock)
 		}
 		q.BlockInterval = durationpb.New(time.Duration(r.Block))
 	}

@@ -205,11 +205,11 @@ func putSchedule(c *core.Call, r *writeSchedule) (*none, error) {
 		s.Interval = durationpb.New(time.Duration(*r.Interval))
 	}
 	if s.Interval.AsDuration() < minInterval {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("interval is missing, or below %v", minInterval)}
+		return nil, engine.Invalid("interval is missing, or below %v", minInterval)
 	}
 	if r.Retain != nil {
 		if *r.Retain < 1 || *r.Retain > maxRetained {
-			return nil, &engine.InvalidError{Why: fmt.Sprintf("retain must be between 1 and %d", maxRetained)}
+			return nil, engine.Invalid("retain must be between 1 and %d", maxRetained)
 		}
 		s.Retain = uint32(*r.Retain)
 	}

@@ -1,7 +1,6 @@
 package sys
 
 import (
-	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -120,7 +119,7 @@ func (q *writeTokenRole) apply(r *tokenRole) (err error) {
 	for _, list := range []*engine.Strings{&r.AllowedPolicies, &r.DisallowedPolicies, &r.AllowedPoliciesGlob,
 		&r.DisallowedPoliciesGlob, &r.AllowedEntityAliases} {
 		if *list = lowered(*list); len(*list) > maxRoleNames {
-			return &engine.InvalidError{Why: fmt.Sprintf("a role names at most %d policies or patterns of one kind", maxRoleNames)}
+			return engine.Invalid("a role names at most %d policies or patterns of one kind", maxRoleNames)
 		}
 	}
 	for _, name := range slices.Concat(r.AllowedPolicies, r.DisallowedPolicies, r.AllowedPoliciesGlob, r.DisallowedPoliciesGlob) {
@@ -174,7 +173,7 @@ func createByRole(c *core.Call, r *createRoleToken) (*core.Auth, error) {
 	case err != nil:
 		return nil, err
 	case role == nil:
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("unknown role %s", name)}
+		return nil, engine.Invalid("unknown role %s", name)
 	}
 	own, _ := c.CallerPolicies()
 	alias, entityAlias := (*storev1.Alias)(nil), r.EntityAlias
@@ -243,7 +242,7 @@ func (r *tokenRole) policies(q *createToken, own []string) ([]string, error) {
 		case p == "root":
 			return nil, &engine.InvalidError{Why: "a role cannot create root tokens"}
 		case r.forbids(p):
-			return nil, &engine.InvalidError{Why: fmt.Sprintf("token policies (%q) may not have one that the role disallows", asked)}
+			return nil, engine.Invalid("token policies (%q) may not have one that the role disallows", asked)
 		case !r.allows(p, own, withDefault):
 			return nil, &engine.InvalidError{Why: "token policies must be a subset of the role's allowed policies, or of the caller's"}
 		}

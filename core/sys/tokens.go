@@ -3,7 +3,6 @@ package sys
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -233,7 +232,7 @@ func (r *createToken) check(forbiddenOrphan, sudo bool) error {
 	case r.NumUses < 0:
 		return &engine.InvalidError{Why: "number of uses cannot be negative"}
 	case len(r.DisplayName) > maxDisplayName:
-		return &engine.InvalidError{Why: fmt.Sprintf("the display name has more than %d bytes", maxDisplayName)}
+		return engine.Invalid("the display name has more than %d bytes", maxDisplayName)
 	case r.EntityAlias != "":
 		return &engine.InvalidError{Why: "'entity_alias' is only allowed in combination with token role"}
 	case forbiddenOrphan, !sudo && (r.ID != "" || r.Period > 0):
@@ -257,7 +256,7 @@ func checkText(text string) error {
 	case text == "":
 		return nil
 	case len(text) > maxTokenText || strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return &engine.InvalidError{Why: fmt.Sprintf("a custom token ID can have at most %d printable characters, without spaces", maxTokenText)}
+		return engine.Invalid("a custom token ID can have at most %d printable characters, without spaces", maxTokenText)
 	case strings.Contains(text, "."):
 		return &engine.InvalidError{Why: "custom token ID cannot contain a '.' character"}
 	case strings.HasPrefix(text, "s-"), strings.HasPrefix(text, "hvs"):

@@ -8,7 +8,6 @@
 package timed
 
 import (
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -137,7 +136,7 @@ func Add(t *txn.Tx, g Grant) error {
 		return err
 	}
 	if len(all) >= maxGrants {
-		return &engine.InvalidError{Why: fmt.Sprintf("there are already %d temporary grants, which is the limit: revoke one first", maxGrants)}
+		return engine.Invalid("there are already %d temporary grants, which is the limit: revoke one first", maxGrants)
 	}
 	return store(t, append(all, g))
 }
@@ -182,12 +181,12 @@ func ParseEnd(field, text string, now time.Time) (time.Time, error) {
 	if err != nil {
 		d, err := engine.ParseDuration(text)
 		if err != nil || text == "" {
-			return end, &engine.InvalidError{Why: fmt.Sprintf("the field %q needs a time such as 2027-01-31T18:00:00Z, or a duration such as 8h or 90d", field)}
+			return end, engine.Invalid("the field %q needs a time such as 2027-01-31T18:00:00Z, or a duration such as 8h or 90d", field)
 		}
 		end = now.Add(d)
 	}
 	if !end.After(now) || end.Sub(now) > maxDuration {
-		return end, &engine.InvalidError{Why: fmt.Sprintf("the time in the field %q must be in the future, at most ten years from now", field)}
+		return end, engine.Invalid("the time in the field %q must be in the future, at most ten years from now", field)
 	}
 	return end.UTC(), nil
 }

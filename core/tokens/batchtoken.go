@@ -74,7 +74,7 @@ func (t *Tx) sealBatchToken(token *storev1.Token, parent *Token, ttl time.Durati
 	text := base64.RawURLEncoding.AppendEncode([]byte(batchPrefix), sealed)
 	if len(text) > maxBatchBytes {
 		return redact.Bytes{},
-			&engine.InvalidError{Why: fmt.Sprintf("a batch token carries its policies and metadata, and these make it longer than %d bytes", maxBatchBytes)}
+			engine.Invalid("a batch token carries its policies and metadata, and these make it longer than %d bytes", maxBatchBytes)
 	}
 	return redact.New(text), nil
 }

@@ -217,7 +217,7 @@ var ErrTokenExists = errors.New("the token exists already")
 func (t *Tx) CreateToken(s TokenSpec) (*NewToken, error) {
 	s.cutPeriod()
 	if s.Parent != nil && s.Parent.Lease != nil && s.Parent.Lease.Depth >= fsm.MaxLeaseDepth {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("the chain of parent tokens would be longer than %d", fsm.MaxLeaseDepth)}
+		return nil, engine.Invalid("the chain of parent tokens would be longer than %d", fsm.MaxLeaseDepth)
 	}
 	ttl, maxTTL := s.times()
 	token := &storev1.Token{

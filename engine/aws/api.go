@@ -50,7 +50,7 @@ func (f *config) open(c *engine.Call) (_ *api, err error) {
 		return nil, err
 	}
 	if a.Type != connection.AWS {
-		return nil, invalid("the connection is not of type aws")
+		return nil, engine.Invalid("the connection is not of type aws")
 	}
 	a.WithoutRetries() // call follows max_retries
 	shared := awsapi.Config(a.Client)

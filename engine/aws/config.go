@@ -2,7 +2,6 @@ package aws
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -36,10 +35,6 @@ var (
 	configPath = engine.Path{"config", "root"}
 	leasePath  = engine.Path{"lease"}
 )
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
-}
 
 // loadConfig returns the defaults if the mount has no configuration.
 func loadConfig(c *engine.Call) (f *config, found bool, err error) {
@@ -84,7 +79,7 @@ func writeConfig(c *engine.Call, _ string, apply func(*config)) (*struct{}, erro
 	return nil, engine.PutJSON(c, configPath, f)
 }
 
-var errNoCredential = invalid("the mount has no credential, and never uses the node's: " +
+var errNoCredential = engine.Invalid("the mount has no credential, and never uses the node's: " +
 	"write config/root with access_key and secret_key, with role_arn and identity_token_audience, or with connection")
 
 func (f *config) hasCredential() bool {
@@ -99,9 +94,9 @@ func (f *config) check(c *engine.Call) error {
 	}
 	switch {
 	case f.MaxRetries < -1 || f.MaxRetries > 100:
-		return invalid("max_retries must be from -1 to 100")
+		return engine.Invalid("max_retries must be from -1 to 100")
 	case f.Connection != "" && f.AccessKey+string(f.SecretKey)+f.RoleARN+f.Audience+f.Region+f.STSRegion+f.IAMEndpoint+f.STSEndpoint != "":
-		return invalid("connection replaces the fields for credentials, regions and endpoints: set them to empty values")
+		return engine.Invalid("connection replaces the fields for credentials, regions and endpoints: set them to empty values")
 	case f.Connection != "":
 		if _, err := connection.Accept(c, f.Connection, ""); err != nil {
 			return err
@@ -109,9 +104,9 @@ func (f *config) check(c *engine.Call) error {
 		_, err := f.open(c)
 		return err
 	case f.Audience != "" && f.AccessKey != "":
-		return invalid("set either access_key or identity_token_audience, and the other to an empty value")
+		return engine.Invalid("set either access_key or identity_token_audience, and the other to an empty value")
 	case f.SecretKey != "" && f.AccessKey == "":
-		return invalid("access_key is missing")
+		return engine.Invalid("access_key is missing")
 	}
 	for _, endpoint := range []struct{ field, url, region string }{{"sts_endpoint", f.STSEndpoint, f.STSRegion}, {"iam_endpoint", f.IAMEndpoint, ""}} {
 		account := f.account(endpoint.url, endpoint.region)
@@ -120,7 +115,7 @@ func (f *config) check(c *engine.Call) error {
 		}
 		if err := account.Check(); err != nil {
 			if endpoint.url != "" {
-				err = invalid("with this %s: %v", endpoint.field, err)
+				err = engine.Invalid("with this %s: %v", endpoint.field, err)
 			}
 			return err
 		}
@@ -165,7 +160,7 @@ func (f *config) names(kind string) (*nametemplate.Template, error) {
 	}
 	names, err := nametemplate.ParseFor(kind, text, maxUserName)
 	if err != nil {
-		return nil, invalid("username_template is invalid: it must give at most 64 characters, of which 8 are random")
+		return nil, engine.Invalid("username_template is invalid: it must give at most 64 characters, of which 8 are random")
 	}
 	return names, nil
 }
@@ -178,7 +173,7 @@ func (f *config) name(c *engine.Call, kind, role string, maxBytes int) (string, 
 	}
 	name, err := names.Name(nametemplate.Input{DisplayName: c.Caller.DisplayName, RoleName: role, Random: c.Rand, Now: c.Wall(c.Now)}, maxBytes)
 	if err != nil {
-		return "", invalid("username_template: %v", err)
+		return "", engine.Invalid("username_template: %v", err)
 	}
 	return name, nil
 }
@@ -209,7 +204,7 @@ func writeLease(c *engine.Call, _ string, apply func(*leaseConfig)) (*struct{}, 
 		return nil, err
 	}
 	if apply(&l); l.MaxTTL != 0 && l.TTL > l.MaxTTL {
-		return nil, invalid("lease must not be above lease_max")
+		return nil, engine.Invalid("lease must not be above lease_max")
 	}
 	return nil, engine.PutJSON(c, leasePath, l)
 }

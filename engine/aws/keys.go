@@ -55,7 +55,7 @@ func newKeyTarget(c *engine.Call, user, configured string) (*keyTarget, error) {
 	p := provider{atSTS, atSTS, configured}
 	if f := a.config; f.IAMEndpoint != f.STSEndpoint {
 		if f.RoleARN != "" {
-			return nil, invalid("with role_arn, access keys can be rotated only if iam_endpoint and sts_endpoint are equal or both empty: set region instead")
+			return nil, engine.Invalid("with role_arn, access keys can be rotated only if iam_endpoint and sts_endpoint are equal or both empty: set region instead")
 		}
 		if p.Client, err = f.account(f.IAMEndpoint, "").Open(c, ""); err != nil {
 			return nil, err

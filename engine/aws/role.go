@@ -50,7 +50,7 @@ const (
 
 func checkRole(c *engine.Call, _ string, r *role) error {
 	if !slices.Contains([]string{assumedRole, federationToken, sessionToken, iamUser}, r.Type) {
-		return invalid("credential_type must be assumed_role, federation_token, session_token or iam_user")
+		return engine.Invalid("credential_type must be assumed_role, federation_token, session_token or iam_user")
 	}
 	hasPolicy := len(r.PolicyARNs)+len(r.Policy)+len(r.Groups) > 0
 	for _, f := range []struct {
@@ -63,22 +63,22 @@ func checkRole(c *engine.Call, _ string, r *role) error {
 		{"policy_arns, policy_document and iam_groups", hasPolicy, r.Type != sessionToken},
 	} {
 		if f.set && !f.allows {
-			return invalid("%s do not apply to the credential_type %s", f.names, r.Type)
+			return engine.Invalid("%s do not apply to the credential_type %s", f.names, r.Type)
 		}
 	}
 	switch {
 	case max(len(r.RoleARNs), len(r.PolicyARNs), len(r.Groups), len(r.SessionTags), len(r.UserTags)) > maxListLength:
-		return invalid("a list has more than %d elements", maxListLength)
+		return engine.Invalid("a list has more than %d elements", maxListLength)
 	case r.Type == assumedRole && len(r.RoleARNs) == 0:
-		return invalid("role_arns is missing")
+		return engine.Invalid("role_arns is missing")
 	case r.Type == federationToken && !hasPolicy:
-		return invalid("a federation token has only the permissions of its policies: set policy_arns, policy_document or iam_groups")
+		return engine.Invalid("a federation token has only the permissions of its policies: set policy_arns, policy_document or iam_groups")
 	case slices.ContainsFunc(slices.Concat(r.RoleARNs, r.PolicyARNs, strings.Fields(r.Boundary)), func(s string) bool { return !arn.IsARN(s) }):
-		return invalid("role_arns, policy_arns and permissions_boundary_arn take ARNs, such as arn:aws:iam::123456789012:role/deploy")
+		return engine.Invalid("role_arns, policy_arns and permissions_boundary_arn take ARNs, such as arn:aws:iam::123456789012:role/deploy")
 	case r.UserPath != "" && (len(r.UserPath) > 512 || r.UserPath[0] != '/' || !strings.HasSuffix(r.UserPath, "/")):
-		return invalid("user_path must begin and end with a slash, and have at most 512 characters")
+		return engine.Invalid("user_path must begin and end with a slash, and have at most 512 characters")
 	case r.MaxTTL != 0 && r.DefaultTTL > r.MaxTTL:
-		return invalid("default_sts_ttl must not be above max_sts_ttl")
+		return engine.Invalid("default_sts_ttl must not be above max_sts_ttl")
 	case r.Type == sessionToken:
 		c.Warn("A session token has all the permissions of the mount's own access key.")
 	}
@@ -92,7 +92,7 @@ func (r *role) compactPolicy() error {
 	}
 	var compact bytes.Buffer
 	if json.Compact(&compact, []byte(strings.TrimPrefix(r.Policy, "\ufeff"))) != nil || compact.Bytes()[0] != '{' || compact.Len() > maxPolicyBytes {
-		return invalid("policy_document must be a JSON object of at most %d bytes", maxPolicyBytes)
+		return engine.Invalid("policy_document must be a JSON object of at most %d bytes", maxPolicyBytes)
 	}
 	r.Policy = compact.String()
 	return nil

@@ -51,13 +51,13 @@ func rotateRoot(c *engine.Call, q *rootRequest) (*rootResponse, error) {
 		return nil, err
 	}
 	if f.SecretKey == "" {
-		return nil, invalid("config/root has no access key of its own that could be replaced")
+		return nil, engine.Invalid("config/root has no access key of its own that could be replaced")
 	}
 	s, err := loadRoot(c)
 	switch {
 	case err != nil:
 	case c.Continued && s == nil:
-		err = invalid("config/root was given another key during the rotation")
+		err = engine.Invalid("config/root was given another key during the rotation")
 	case !c.Continued && (s == nil || s.Step() == rotation.Idle):
 		s, err = beginRoot(c, f)
 	}
@@ -87,7 +87,7 @@ func beginRoot(c *engine.Call, f *config) (*rootRotation, error) {
 		return nil, err
 	}
 	if !strings.Contains(owner, ":user/") {
-		return nil, invalid("the access key does not belong to an IAM user, so it cannot be rotated")
+		return nil, engine.Invalid("the access key does not belong to an IAM user, so it cannot be rotated")
 	}
 	s := &rootRotation{User: owner}
 	s.Current = &keys.Key{accessKeyField: engine.Secret(f.AccessKey), secretKeyField: f.SecretKey}

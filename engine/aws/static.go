@@ -92,11 +92,11 @@ func writeStatic(c *engine.Call, q *staticRequest, name string, r *staticRole) (
 	case err != nil:
 		return nil, err
 	case r.Username == "" || len(r.Username) > maxUserName:
-		return nil, invalid("username must name an IAM user")
+		return nil, engine.Invalid("username must name an IAM user")
 	case q.Username != nil && string(*q.Username) != r.Username:
-		return nil, invalid("the username of a static role cannot be changed: delete the role and create it again")
+		return nil, engine.Invalid("the username of a static role cannot be changed: delete the role and create it again")
 	case r.Period != 0 && time.Duration(r.Period) < time.Minute:
-		return nil, invalid("rotation_period must be at least a minute")
+		return nil, engine.Invalid("rotation_period must be at least a minute")
 	case !isNew:
 		return r, statics.Update(c, name, r)
 	}
@@ -133,7 +133,7 @@ func (a *api) inspectUser(ctx context.Context, q userQuestion) (u existingUser, 
 	found, err := call(ctx, a, "iam:GetUser", a.iam.GetUser, &iam.GetUserInput{UserName: &q.name}, nil)
 	switch {
 	case missing(err):
-		return u, invalid("the IAM user in username does not exist: create it first")
+		return u, engine.Invalid("the IAM user in username does not exist: create it first")
 	case err != nil:
 		return u, err
 	case found.User == nil:
@@ -159,9 +159,9 @@ func (a *api) inspectUser(ctx context.Context, q userQuestion) (u existingUser, 
 	})
 	switch {
 	case own:
-		return u, invalid("this is the engine's own user, whose key must not be readable: use config/rotate-root for it")
+		return u, engine.Invalid("this is the engine's own user, whose key must not be readable: use config/rotate-root for it")
 	case len(ids) > 1:
-		return u, invalid("the user is at the limit of two access keys (%s): delete one first", strings.Join(ids, ", "))
+		return u, engine.Invalid("the user is at the limit of two access keys (%s): delete one first", strings.Join(ids, ", "))
 	}
 	return u, err
 }
@@ -181,7 +181,7 @@ func deleteStatic(c *engine.Call, q *deleteStaticRequest, name string, r *static
 	}
 	if !q.Force {
 		if s.Intent != nil {
-			return invalid("a key is being created: try again in a minute, or with force=true")
+			return engine.Invalid("a key is being created: try again in a minute, or with force=true")
 		}
 		to, err := newKeyTarget(c, r.ARN, "")
 		if err != nil {

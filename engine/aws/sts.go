@@ -52,13 +52,13 @@ func issueSession(c *engine.Call, a *api, q *credsRequest, r *role) (*credential
 	}
 	switch {
 	case a.RoleARN != "" && r.Type != assumedRole:
-		return nil, invalid("AWS issues a %s only to an access key, and the engine uses a role (role_arn): use the credential_type assumed_role", r.Type)
+		return nil, engine.Invalid("AWS issues a %s only to an access key, and the engine uses a role (role_arn): use the credential_type assumed_role", r.Type)
 	case s.ttl < minSTSTTL:
-		return nil, invalid("STS credentials are valid for at least 15 minutes: raise ttl, the role's TTLs or the mount's max_lease_ttl")
+		return nil, engine.Invalid("STS credentials are valid for at least 15 minutes: raise ttl, the role's TTLs or the mount's max_lease_ttl")
 	case r.Type == assumedRole && !slices.Contains(r.RoleARNs, s.roleARN):
-		return nil, invalid("role_arn must be one of the role's role_arns")
+		return nil, engine.Invalid("role_arn must be one of the role's role_arns")
 	case len(s.name) > maxUserName || len(s.mfaCode) > 16:
-		return nil, invalid("role_session_name or mfa_code is too long")
+		return nil, engine.Invalid("role_session_name or mfa_code is too long")
 	}
 	if s.name == "" || r.Type != assumedRole {
 		generated := engine.Memory[sessionName](c)
@@ -155,7 +155,7 @@ func (a *api) sessionPolicies(ctx context.Context, r *role) (inline string, mana
 	}
 	switch {
 	case len(r.Groups) > 0 && len(arns)+len(documents)+len(r.Policy) == 0:
-		return "", nil, invalid("the groups in iam_groups have no policies, so nothing would limit the session: attach one, or remove the groups")
+		return "", nil, engine.Invalid("the groups in iam_groups have no policies, so nothing would limit the session: attach one, or remove the groups")
 	case len(documents) == 0:
 		return r.Policy, managed, nil
 	case r.Policy != "":
@@ -206,7 +206,7 @@ func mergePolicies(documents []string) (string, error) {
 	for _, text := range documents {
 		var document struct{ Statement json.RawMessage }
 		if json.Unmarshal([]byte(text), &document) != nil || document.Statement == nil {
-			return "", invalid("policy_document, or a policy of a group in iam_groups, has no Statement")
+			return "", engine.Invalid("policy_document, or a policy of a group in iam_groups, has no Statement")
 		}
 		var list []json.RawMessage
 		if json.Unmarshal(document.Statement, &list) != nil { // a single statement needs no list

@@ -3,7 +3,6 @@ package database
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -169,7 +168,7 @@ func (q *writeConfigRequest) apply(c *config) error {
 			continue
 		}
 		if *from > maxConnections {
-			return &engine.InvalidError{Why: fmt.Sprintf("max_open_connections and max_idle_connections are %d at most", maxConnections)}
+			return engine.Invalid("max_open_connections and max_idle_connections are %d at most", maxConnections)
 		}
 		*to = max(int(*from), -1)
 	}

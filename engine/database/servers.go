@@ -58,8 +58,8 @@ func (c *config) leave(last *config, inUse map[int]int) (moved bool, err error) 
 	}
 	if len(c.Before) >= maxBefore {
 		return false,
-			&engine.InvalidError{Why: fmt.Sprintf("the config has %d former servers that still have users: "+
-				"wait until their leases expire, or send forget_former_servers=true", maxBefore)}
+			engine.Invalid("the config has %d former servers that still have users: "+
+				"wait until their leases expire, or send forget_former_servers=true", maxBefore)
 	}
 	left := *last
 	left.Before = nil

@@ -49,7 +49,7 @@ func (b Backend) accountRoutes() []engine.Route {
 		engine.OnDelete(accounts, "Remove an account and its key; the CA is not told", func(c *engine.Call, _ *named, name string, _ *account) error {
 			return each(c, roles, func(user string, r *role) error {
 				if r.Account == name {
-					return invalid("the role %s uses this account: change or delete it first", user)
+					return engine.Invalid("the role %s uses this account: change or delete it first", user)
 				}
 				return nil
 			})
@@ -67,15 +67,15 @@ func (b Backend) writeAccount(c *engine.Call, q *accountWrite, _ string, old *ac
 	_, undecodable := base64.RawURLEncoding.DecodeString(mac)
 	switch {
 	case old != nil && (a.Directory != old.Directory || a.KeyType != old.KeyType):
-		return nil, invalid("directory_url and key_type cannot change: create another account, and name it in the roles")
+		return nil, engine.Invalid("directory_url and key_type cannot change: create another account, and name it in the roles")
 	case !isHTTPS(a.Directory):
-		return nil, invalid("directory_url must have the form https://host/path")
+		return nil, engine.Invalid("directory_url must have the form https://host/path")
 	case a.TrustedCA != "" && (len(a.TrustedCA) > 64<<10 || certfile.Authorities([]byte(a.TrustedCA)) == nil):
-		return nil, invalid("trusted_ca must be at most 64 KiB of PEM certificates")
+		return nil, engine.Invalid("trusted_ca must be at most 64 KiB of PEM certificates")
 	case len(a.Contacts) > 10 || slices.ContainsFunc(a.Contacts, func(s string) bool { return !isMailbox(s) }):
-		return nil, invalid("email_contacts must be at most 10 addresses such as ops@example.com")
+		return nil, engine.Invalid("email_contacts must be at most 10 addresses such as ops@example.com")
 	case (q.EABKeyID == "") != (mac == "") || undecodable != nil || len(mac)+len(q.EABKeyID) > 2048:
-		return nil, invalid("an external account binding needs both eab_kid and eab_key, the key in base64")
+		return nil, engine.Invalid("an external account binding needs both eab_kid and eab_key, the key in base64")
 	}
 	if err := checkKeyType("key_type", a.KeyType); err != nil || old != nil && slices.Equal(a.Contacts, old.Contacts) {
 		return &a, err

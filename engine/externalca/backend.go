@@ -7,7 +7,6 @@
 package externalca
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -66,10 +65,6 @@ func (Backend) Commands() []engine.Command {
 			{Name: "certificate delete", Verb: engine.VerbDelete, Path: certificatePath, Example: "web shop", Done: "deleted certificate {name}",
 				Danger: "deletes all versions of the certificate {name} with their keys, and stops renewing it"},
 		})
-}
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
 }
 
 // each visits the records of a set, by name.

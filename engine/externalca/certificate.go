@@ -138,7 +138,7 @@ func (id certificateID) load(c *engine.Call) (*certificate, error) {
 func (id certificateID) need(c *engine.Call) (*certificate, error) {
 	x, err := id.load(c)
 	if err == nil && x.Deleted {
-		return nil, invalid("there is no such certificate: order it first")
+		return nil, engine.Invalid("there is no such certificate: order it first")
 	}
 	return x, err
 }
@@ -281,7 +281,7 @@ func orderCertificate(c *engine.Call, q *orderRequest) (*status, error) {
 	}
 	if x.Deleted {
 		if _, full, err := c.Records(engine.Path{certificateDir}, "", maxCertificates-1); err != nil || full {
-			return nil, cmp.Or(err, invalid("the mount has %d certificates already: delete some, or use another mount", maxCertificates))
+			return nil, cmp.Or(err, engine.Invalid("the mount has %d certificates already: delete some, or use another mount", maxCertificates))
 		}
 		x.Deleted, x.Owner = false, c.Caller.DisplayName
 	} else if sameNames(names, x.Identifiers) {
@@ -326,7 +326,7 @@ func readBundle(c *engine.Call, id certificateID, n uint64) (*bundle, error) {
 func aboutVersion(c *engine.Call, id certificateID, n uint64) (about aboutCertificate, _ error) {
 	b, err := readBundle(c, id, n)
 	if err != nil || b == nil {
-		return about, cmp.Or(err, invalid("the certificate has no such version: its status shows the newest"))
+		return about, cmp.Or(err, engine.Invalid("the certificate has no such version: its status shows the newest"))
 	}
 	_, a, err := accounts.Need(c, b.Account, "the account that ordered this version has been deleted")
 	return aboutCertificate{*cmp.Or(a, &account{}), *b}, err
@@ -337,7 +337,7 @@ func (b Backend) revoke(c *engine.Call, q *revokeRequest) (*status, error) {
 	if err != nil {
 		return nil, err
 	} else if x.Current == nil {
-		return nil, invalid("the certificate has not been issued yet: delete it to stop its order")
+		return nil, engine.Invalid("the certificate has not been issued yet: delete it to stop its order")
 	}
 	// A handler that runs again must not revoke a version that was stored meanwhile.
 	sent := engine.Memory[uint64](c)

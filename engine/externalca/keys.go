@@ -29,7 +29,7 @@ var generators = map[keyType]func() (any, error){
 
 func checkKeyType(field, name string) error {
 	if generators[keyType(name)] == nil {
-		return invalid("%s must be ec-256, ec-384, rsa-2048 or rsa-4096", field)
+		return engine.Invalid("%s must be ec-256, ec-384, rsa-2048 or rsa-4096", field)
 	}
 	return nil
 }

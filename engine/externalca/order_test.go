@@ -256,7 +256,7 @@ func TestOnlyProblemDocumentsOfTheCAAreQuoted(t *testing.T) {
 	})
 	w.Advance(5 * time.Second).OK()
 	w.Read(shop).Has("failure=the CA: it named a URL without TLS")
-	if got := clipped("a\x1b"+strings.Repeat("é", 9), 5); got != `"a\x1bé"` {
+	if got := clipped("a\x1b"+strings.Repeat("é", 9), 8); got != `"a\x1bé…"` {
 		t.Errorf("got %q", got)
 	}
 }

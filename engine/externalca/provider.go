@@ -72,7 +72,7 @@ func routesOf[R any, P providerOf[R]](set engine.Records[R]) []engine.Route {
 			return err
 		}
 		if s.Delay = cmp.Or(s.Delay, engine.Duration(time.Minute)); s.Delay < 0 || s.Delay > engine.Duration(time.Hour) {
-			return invalid("propagation_delay must be from 1s to 1h")
+			return engine.Invalid("propagation_delay must be from 1s to 1h")
 		}
 		secret, field := P(r).credential()
 		*secret = engine.Secret(textfile.Line(string(*secret)))
@@ -82,7 +82,7 @@ func routesOf[R any, P providerOf[R]](set engine.Records[R]) []engine.Route {
 		case err != nil:
 			return err
 		case sent == "" && old == nil || len(sent) > 4096:
-			return invalid("%s must have 1 to 4096 bytes", field)
+			return engine.Invalid("%s must have 1 to 4096 bytes", field)
 		}
 		if err := P(r).check(); err != nil {
 			return err
@@ -141,7 +141,7 @@ func (all providers) of(name string) (found provider) {
 
 func (all providers) check(names []string) error {
 	if i := slices.IndexFunc(names, func(name string) bool { return all.of(name) == nil }); i >= 0 {
-		return invalid("no DNS provider serves name %d of identifiers: add it to the identifiers of one below config/dns", i+1)
+		return engine.Invalid("no DNS provider serves name %d of identifiers: add it to the identifiers of one below config/dns", i+1)
 	}
 	return nil
 }

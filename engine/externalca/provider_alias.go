@@ -17,7 +17,7 @@ type aliasSettings struct {
 
 func (s *aliasSettings) checkResolver() error {
 	if _, err := netip.ParseAddrPort(s.Resolver); s.Resolver != "" && err != nil {
-		return invalid("dns_resolver must be an IP address and a port, such as 10.0.0.2:53")
+		return engine.Invalid("dns_resolver must be an IP address and a port, such as 10.0.0.2:53")
 	}
 	return nil
 }

@@ -41,13 +41,13 @@ func (p *rfc2136) check() error {
 	_, undecodable := base64.StdEncoding.DecodeString(string(p.Secret))
 	switch {
 	case malformed != nil || host == "" || len(p.Nameserver) > 260 || strings.ContainsAny(p.Nameserver, "/ "):
-		return invalid("nameserver must be HOST or HOST:PORT")
+		return engine.Invalid("nameserver must be HOST or HOST:PORT")
 	case !isName:
-		return invalid("tsig_key_name must be the key's name at the name server")
+		return engine.Invalid("tsig_key_name must be the key's name at the name server")
 	case !slices.Contains([]string{dns.HmacSHA256, dns.HmacSHA384, dns.HmacSHA512}, dns.CanonicalName(p.Algorithm)):
-		return invalid("tsig_algorithm must be hmac-sha256, hmac-sha384 or hmac-sha512")
+		return engine.Invalid("tsig_algorithm must be hmac-sha256, hmac-sha384 or hmac-sha512")
 	case undecodable != nil:
-		return invalid("tsig_secret must be in base64, without quotes")
+		return engine.Invalid("tsig_secret must be in base64, without quotes")
 	}
 	return p.checkResolver()
 }

@@ -47,7 +47,7 @@ func (p *route53Zone) check() error {
 		return err
 	}
 	if len(p.Endpoint) > 2048 {
-		return invalid("endpoint must have at most 2048 bytes")
+		return engine.Invalid("endpoint must have at most 2048 bytes")
 	}
 	_, err := p.httpClient()
 	return cmp.Or(err, p.checkResolver())

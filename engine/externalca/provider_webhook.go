@@ -26,7 +26,7 @@ func (p *webhook) hook() (*reach.Hook, error) {
 
 func (p *webhook) check() error {
 	if len(p.URL)+len(p.Username)+len(p.CA) > 64<<10 {
-		return invalid("url, username and tls_ca must have at most 64 KiB together")
+		return engine.Invalid("url, username and tls_ca must have at most 64 KiB together")
 	}
 	_, err := p.hook()
 	return err

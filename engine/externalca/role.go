@@ -36,7 +36,7 @@ func roleRoutes() []engine.Route {
 	return checked.Routes(engine.OnDelete(roles, "Remove a role that has no certificates", func(c *engine.Call, _ *named, name string, _ *role) error {
 		names, err := certificatesOf(c, name)
 		if len(names) > 0 {
-			return invalid("the role has certificates, such as %s: delete them first", names[0])
+			return engine.Invalid("the role has certificates, such as %s: delete them first", names[0])
 		}
 		return err
 	}))
@@ -54,11 +54,11 @@ func checkRole(c *engine.Call, _ string, r *role) (err error) {
 	}
 	switch {
 	case slices.ContainsFunc(r.Domains, func(d string) bool { return d[0] == '*' }):
-		return invalid("allowed_domains takes no *: write the domain, and allow subdomains or wildcards in allowed_domain_options")
+		return engine.Invalid("allowed_domains takes no *: write the domain, and allow subdomains or wildcards in allowed_domain_options")
 	case len(r.Options) > 3 || slices.ContainsFunc(r.Options, func(o string) bool { return o != bareDomains && o != subdomains && o != wildcards }):
-		return invalid("allowed_domain_options takes bare_domains, subdomains and wildcards")
+		return engine.Invalid("allowed_domain_options takes bare_domains, subdomains and wildcards")
 	case len(r.Profile) > 128:
-		return invalid("profile must have at most 128 bytes")
+		return engine.Invalid("profile must have at most 128 bytes")
 	}
 	return checkKeyType("csr_generate_key_type", r.KeyType)
 }
@@ -74,7 +74,7 @@ func (r *role) check(names []string) error {
 			}
 			return below || base == domain && slices.Contains(r.Options, bareDomains)
 		}) {
-			return invalid("the role does not allow name %d of identifiers: see its allowed_domains and allowed_domain_options", i+1)
+			return engine.Invalid("the role does not allow name %d of identifiers: see its allowed_domains and allowed_domain_options", i+1)
 		}
 	}
 	return nil
@@ -85,13 +85,13 @@ var hostNames = idna.New(idna.MapForLookup(), idna.BidiRule(), idna.VerifyDNSLen
 // dnsNames returns names in lower-case ASCII, without repeats. A name may begin with "*.".
 func dnsNames(field string, typed []string, most int) (names engine.Strings, _ error) {
 	if len(typed) == 0 || len(typed) > most {
-		return nil, invalid("%s must have 1 to %d DNS names", field, most)
+		return nil, engine.Invalid("%s must have 1 to %d DNS names", field, most)
 	}
 	for i, text := range typed {
 		base, wild := strings.CutPrefix(strings.TrimSuffix(strings.TrimSpace(text), "."), "*.")
 		name, err := hostNames.ToASCII(base[:min(len(base), 1024)])
 		if _, notIP := netip.ParseAddr(name); err != nil || notIP == nil || len(base) > 1024 || name == "" || strings.HasSuffix(name, ".") {
-			return nil, invalid("name %d of %s is not a DNS name such as www.example.com", i+1, field)
+			return nil, engine.Invalid("name %d of %s is not a DNS name such as www.example.com", i+1, field)
 		}
 		if wild {
 			name = "*." + name

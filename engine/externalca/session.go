@@ -140,5 +140,5 @@ func describe(p *acme.Problem) string {
 }
 
 func clipped(s string, most int) string {
-	return humanize.Printable(strings.TrimSpace(strings.ToValidUTF8(s[:min(len(s), most)], "")))
+	return humanize.Printable(strings.TrimSpace(humanize.Clip(strings.ToValidUTF8(s, ""), most)))
 }

@@ -2,7 +2,6 @@ package findings
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -95,10 +94,10 @@ func (r *reportRequest) check() (err error) {
 	for i := range r.Findings {
 		f := &r.Findings[i]
 		if err := f.check(r.Source); err != nil {
-			return &engine.InvalidError{Why: fmt.Sprintf("finding %d: %v", i+1, err)}
+			return engine.Invalid("finding %d: %v", i+1, err)
 		}
 		if r.Through != "" && f.ID > r.Through {
-			return &engine.InvalidError{Why: fmt.Sprintf("finding %d: its id is greater than through", i+1)}
+			return engine.Invalid("finding %d: its id is greater than through", i+1)
 		}
 	}
 	slices.SortFunc(r.Findings, func(a, b Fact) int { return strings.Compare(a.ID, b.ID) })

@@ -40,7 +40,7 @@ type filter struct {
 
 // check completes a filter.
 func (f *filter) check() error {
-	invalid := func(why string, parts ...any) error { return &engine.InvalidError{Why: fmt.Sprintf(why, parts...)} }
+	invalid := func(why string, parts ...any) error { return engine.Invalid(why, parts...) }
 	f.ID, f.Fingerprint = strings.ToLower(f.ID), strings.ToLower(f.Fingerprint)
 	for _, id := range []struct{ field, value string }{{"id", f.ID}, {"fingerprint", f.Fingerprint}} {
 		if !isHex(id.value) || len(id.value) > maxShort {
@@ -203,7 +203,7 @@ func (b Backend) search(c *engine.Call, r *searchRequest) (*searchResponse, erro
 	}
 	limit := int(cmp.Or(r.Limit, defaultLimit))
 	if limit < 0 || limit > maxLimit {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("limit is outside 0 to %d", maxLimit)}
+		return nil, engine.Invalid("limit is outside 0 to %d", maxLimit)
 	}
 	out := &searchResponse{Findings: []*finding{}}
 	sorted := func() {

@@ -22,7 +22,7 @@ type config struct {
 
 var configPath = engine.Path{"config", "cluster"}
 
-var errNoCredential = invalid("the mount has no credential, and never uses that of a node's pod: " +
+var errNoCredential = engine.Invalid("the mount has no credential, and never uses that of a node's pod: " +
 	"write config with kubernetes_host and service_account_jwt, or with connection")
 
 func readConfig(c *engine.Call, _ *struct{}) (*settings, error) {
@@ -70,7 +70,7 @@ func (f *config) check(c *engine.Call) error {
 	f.Token = engine.Secret(strings.TrimSpace(string(f.Token)))
 	if f.Connection != "" {
 		if f.Host+f.CA+string(f.Token) != "" {
-			return invalid("connection replaces kubernetes_host, kubernetes_ca_cert and service_account_jwt: set them to empty values")
+			return engine.Invalid("connection replaces kubernetes_host, kubernetes_ca_cert and service_account_jwt: set them to empty values")
 		}
 		if _, err := connection.Accept(c, f.Connection, ""); err != nil {
 			return err
@@ -86,7 +86,7 @@ func (f *config) check(c *engine.Call) error {
 		}
 	}
 	if err := account.Check(); err != nil {
-		return invalid("%s", strings.NewReplacer("url", "kubernetes_host", "tls_ca", "kubernetes_ca_cert").Replace(err.Error()))
+		return engine.Invalid("%s", strings.NewReplacer("url", "kubernetes_host", "tls_ca", "kubernetes_ca_cert").Replace(err.Error()))
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (f *config) open(c *engine.Call) (*connection.Client, error) {
 	}
 	client, err := connection.OpenFor(c, f.Connection, "")
 	if err == nil && client.Type != connection.Kubernetes {
-		return nil, invalid("the connection is not of type kubernetes")
+		return nil, engine.Invalid("the connection is not of type kubernetes")
 	}
 	return client, err
 }

@@ -100,13 +100,13 @@ func newOrder(c *engine.Call, q *credsRequest) (*order, error) {
 	}
 	switch {
 	case !isNamespace(o.namespace):
-		return nil, invalid("kubernetes_namespace must name a namespace")
+		return nil, engine.Invalid("kubernetes_namespace must name a namespace")
 	case o.clusterWide && (r.RoleType != kindClusterRole || r.Account != ""):
-		return nil, invalid("cluster_role_binding requires a role with kubernetes_role_type=ClusterRole, and without service_account_name")
+		return nil, engine.Invalid("cluster_role_binding requires a role with kubernetes_role_type=ClusterRole, and without service_account_name")
 	case o.clusterWide && !slices.Contains(r.Namespaces, "*"):
-		return nil, invalid("cluster_role_binding grants access to all namespaces, so it requires a role with allowed_kubernetes_namespaces=*")
+		return nil, engine.Invalid("cluster_role_binding grants access to all namespaces, so it requires a role with allowed_kubernetes_namespaces=*")
 	case r.Unbound && o.ttl < minTokenTTL:
-		return nil, invalid("an unbound token is valid for at least 10 minutes: raise ttl")
+		return nil, engine.Invalid("an unbound token is valid for at least 10 minutes: raise ttl")
 	}
 	o.name, err = r.objectName(c, q.Name)
 	return o, err
@@ -118,7 +118,7 @@ func (o *order) checkNamespace(c *engine.Call, client *connection.Client) error 
 	if slices.Contains(o.role.Namespaces, "*") || slices.Contains(o.role.Namespaces, o.namespace) {
 		return nil
 	}
-	denied := invalid("the role does not allow the namespace in kubernetes_namespace")
+	denied := engine.Invalid("the role does not allow the namespace in kubernetes_namespace")
 	if o.role.Selector == "" {
 		return denied
 	}
@@ -267,5 +267,5 @@ func (backend) Undo(c *engine.Call, undo []byte) (func(context.Context) error, e
 
 // Renew implements engine.Effects.
 func (backend) Renew(*engine.Call, []byte, time.Time) (func(context.Context) error, error) {
-	return nil, invalid("a service account token cannot be renewed: request a new one")
+	return nil, engine.Invalid("a service account token cannot be renewed: request a new one")
 }

@@ -5,7 +5,6 @@
 package kubernetes
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -58,7 +57,3 @@ func (b backend) Wake(c *engine.Call, reason string) error { return provision.Wa
 
 // WakeFailed implements engine.Waker. The wake-up is retried, and there is no status to update.
 func (backend) WakeFailed(*engine.Call, string, string) error { return nil }
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
-}

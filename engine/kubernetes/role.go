@@ -55,24 +55,24 @@ func checkRole(c *engine.Call, _ string, r *role) error {
 	r.RoleType = map[string]string{"": kindRole, "role": kindRole, "clusterrole": kindClusterRole}[strings.ToLower(r.RoleType)]
 	for i, name := range r.Namespaces {
 		if r.Namespaces[i] = strings.ToLower(name); name != "*" && !isNamespace(r.Namespaces[i]) {
-			return invalid("allowed_kubernetes_namespaces takes names of namespaces, or *")
+			return engine.Invalid("allowed_kubernetes_namespaces takes names of namespaces, or *")
 		}
 	}
 	switch sources := slices.DeleteFunc([]string{r.Account, r.RoleName, r.Rules}, func(s string) bool { return s == "" }); {
 	case r.RoleType == "":
-		return invalid("kubernetes_role_type must be Role or ClusterRole")
+		return engine.Invalid("kubernetes_role_type must be Role or ClusterRole")
 	case len(r.Namespaces) == 0 && r.Selector == "":
-		return invalid("set allowed_kubernetes_namespaces, allowed_kubernetes_namespace_selector or both")
+		return engine.Invalid("set allowed_kubernetes_namespaces, allowed_kubernetes_namespace_selector or both")
 	case len(sources) != 1:
-		return invalid("set exactly one of service_account_name, kubernetes_role_name and generated_role_rules")
+		return engine.Invalid("set exactly one of service_account_name, kubernetes_role_name and generated_role_rules")
 	case r.Account != "" && len(validation.IsDNS1123Subdomain(r.Account)) > 0:
-		return invalid("service_account_name is not a valid name")
+		return engine.Invalid("service_account_name is not a valid name")
 	case r.MaxTTL != 0 && r.DefaultTTL > r.MaxTTL:
-		return invalid("token_default_ttl must not be above token_max_ttl")
+		return engine.Invalid("token_default_ttl must not be above token_max_ttl")
 	case len(r.Rules)+len(r.Selector)+len(r.RoleName) > maxTextBytes:
-		return invalid("the rules and the selector have more than %d bytes", maxTextBytes)
+		return engine.Invalid("the rules and the selector have more than %d bytes", maxTextBytes)
 	case r.Unbound && r.Account == "":
-		return invalid("unbound_tokens requires service_account_name")
+		return engine.Invalid("unbound_tokens requires service_account_name")
 	case r.Unbound:
 		c.Warn("The tokens of this role cannot be revoked before they expire.")
 	}
@@ -95,14 +95,14 @@ func (r *role) selector() (labels.Selector, error) {
 			return selector, nil
 		}
 	}
-	return nil, invalid("allowed_kubernetes_namespace_selector must be a label selector with matchLabels or matchExpressions, in JSON or YAML")
+	return nil, engine.Invalid("allowed_kubernetes_namespace_selector must be a label selector with matchLabels or matchExpressions, in JSON or YAML")
 }
 
 // rules is strict, because a misspelt resourceNames would widen a rule. It accepts a whole Role manifest too.
 func (r *role) rules() ([]rbacv1.PolicyRule, error) {
 	var parsed rbacv1.Role
 	if r.Rules != "" && (yaml.UnmarshalStrict([]byte(r.Rules), &parsed) != nil || len(parsed.Rules) == 0) {
-		return nil, invalid("generated_role_rules must have the key rules, with a list of the rules of a Role, in JSON or YAML")
+		return nil, engine.Invalid("generated_role_rules must have the key rules, with a list of the rules of a Role, in JSON or YAML")
 	}
 	return parsed.Rules, nil
 }
@@ -112,7 +112,7 @@ const defaultTemplate = `{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.
 func (r *role) names() (*nametemplate.Template, error) {
 	names, err := nametemplate.Parse(cmp.Or(r.Template, defaultTemplate), maxNameBytes)
 	if err != nil {
-		return nil, invalid("name_template is invalid: it must give at most %d characters, of which 8 are random", maxNameBytes)
+		return nil, engine.Invalid("name_template is invalid: it must give at most %d characters, of which 8 are random", maxNameBytes)
 	}
 	return names, nil
 }
@@ -125,7 +125,7 @@ func (r *role) objectName(c *engine.Call, roleName string) (string, error) {
 	}
 	name, err := names.Name(nametemplate.Input{DisplayName: c.Caller.DisplayName, RoleName: roleName, Random: c.Rand, Now: c.Wall(c.Now)}, maxNameBytes)
 	if err != nil {
-		return "", invalid("name_template: %v", err)
+		return "", engine.Invalid("name_template: %v", err)
 	}
 	return strings.Trim(strings.Map(func(r rune) rune {
 		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {

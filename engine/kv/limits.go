@@ -2,7 +2,6 @@ package kv
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -83,7 +82,7 @@ func deleteLimit(tx engine.Tx, p engine.Path, c *config) error {
 
 func checkLimit(keep uint64) error {
 	if keep > maxVersionsLimit {
-		return &engine.InvalidError{Why: fmt.Sprintf("max_versions is above %d", maxVersionsLimit)}
+		return engine.Invalid("max_versions is above %d", maxVersionsLimit)
 	}
 	return nil
 }

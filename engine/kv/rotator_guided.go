@@ -30,7 +30,7 @@ func (t *rotated) probeKey(c *engine.Call, key keys.Key, what string) error {
 		if valid, err := q.Accepts(ctx, key); err != nil {
 			return none, err
 		} else if !valid {
-			return none, invalidRotator("the url rejects %s: check the key, and header", what)
+			return none, engine.Invalid("the url rejects %s: check the key, and header", what)
 		}
 		wrong := keys.Key{}
 		for field := range key {
@@ -38,7 +38,7 @@ func (t *rotated) probeKey(c *engine.Call, key keys.Key, what string) error {
 		}
 		valid, err := q.Accepts(ctx, wrong)
 		if valid {
-			err = invalidRotator("the url also accepts a wrong key: choose one that needs authentication")
+			err = engine.Invalid("the url also accepts a wrong key: choose one that needs authentication")
 		}
 		return none, err
 	})
@@ -48,21 +48,21 @@ func (t *rotated) probeKey(c *engine.Call, key keys.Key, what string) error {
 // advanceWith is advance for a request that brings the new key.
 func (t *rotated) advanceWith(c *engine.Call, sent map[string]engine.Text) error {
 	if !t.by.Guided {
-		return invalidRotator("key is only for guided rotations")
+		return engine.Invalid("key is only for guided rotations")
 	} else if !c.May(dataPath(t.path), engine.VerbWrite) {
 		return &engine.DeniedError{Why: "supplying a key requires permission to update the secret"}
 	}
 	key := keys.Key{}
 	for _, field := range t.by.Fields {
 		if key[field] = engine.Secret(strings.TrimSpace(string(sent[field]))); key[field] == "" || len(sent) != len(t.by.Fields) {
-			return invalidRotator("key must have exactly these fields: %s", strings.Join(t.by.Fields, ", "))
+			return engine.Invalid("key must have exactly these fields: %s", strings.Join(t.by.Fields, ", "))
 		}
 	}
 	stored := func() bool {
 		return maps.Equal(key, *t.state.Current) || t.state.Next != nil && maps.Equal(key, *t.state.Next)
 	}
 	if stored() && !c.Continued || t.state.Previous != nil && maps.Equal(key, *t.state.Previous) {
-		return invalidRotator("that is not a new key: create another one at the provider")
+		return engine.Invalid("that is not a new key: create another one at the provider")
 	}
 	if err := t.probeKey(c, key, "the new key"); err != nil {
 		return err
@@ -73,7 +73,7 @@ func (t *rotated) advanceWith(c *engine.Call, sent map[string]engine.Text) error
 	if err := t.advance(c, key); err != nil || stored() || t.state.Previous == nil {
 		return err
 	}
-	return invalidRotator("the key was not stored, because an earlier one is still valid beside the current one: delete that at the provider first")
+	return engine.Invalid("the key was not stored, because an earlier one is still valid beside the current one: delete that at the provider first")
 }
 
 // Generate implements rotation.Target.

@@ -40,24 +40,20 @@ func (q keyChanges) apply(s *keySettings) {
 	engine.Set((*engine.Text)(&s.Header), q.Header)
 }
 
-func invalidRotator(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
-}
-
 // setUpKey checks the changed settings of a rotator, and makes the key in the secret the current one.
 func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 	r := t.by
 	switch {
 	case r.Username != "" || r.Password != "" || r.PasswordPolicy != "":
-		return invalidRotator("username, password and password_policy are for passwords, not for keys that a provider issues")
+		return engine.Invalid("username, password and password_policy are for passwords, not for keys that a provider issues")
 	case bool(r.InPlace) && r.Guided:
 		return errNotInPlace
 	case bool(r.InPlace) && !atLevelNine(c):
-		return invalidRotator("a node of an earlier release does not support in_place with a connection, which needs feature level 9: upgrade all nodes first")
+		return engine.Invalid("a node of an earlier release does not support in_place with a connection, which needs feature level 9: upgrade all nodes first")
 	case r.Guided && (r.Connection != "" || r.Account != ""), !r.Guided && (r.URL != "" || r.Authority != "" || r.Header != ""):
-		return invalidRotator("set either connection and account, or guided with url, header and tls_ca")
+		return engine.Invalid("set either connection and account, or guided with url, header and tls_ca")
 	case len(r.Account) > 1024 || len(r.Fields) > 16:
-		return invalidRotator("account or fields is too long")
+		return engine.Invalid("account or fields is too long")
 	}
 	if !r.Guided && maySend(c, t.path) && connection.CheckUse(c, r.Connection) == nil { // others can change only the schedule
 		if _, err := connection.Accept(c, r.Connection, t.path.String()); err != nil {
@@ -69,7 +65,7 @@ func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 		r.InPlace == before.InPlace:
 		return t.learnExpiry(c)
 	case (t.state.Intent != nil || t.state.Next != nil || t.state.Previous != nil) && (!r.Guided || !slices.Equal(r.Fields, before.Fields)):
-		return invalidRotator("a rotation is in progress: change the rotator when the previous key is gone")
+		return engine.Invalid("a rotation is in progress: change the rotator when the previous key is gone")
 	}
 	kind := ""
 	if !r.Guided {
@@ -99,7 +95,7 @@ func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 	return t.checkRoom(c)
 }
 
-var errNotInPlace = invalidRotator("in_place is for passwords and GitLab's tokens: no other provider replaces a key in one step")
+var errNotInPlace = engine.Invalid("in_place is for passwords and GitLab's tokens: no other provider replaces a key in one step")
 
 // atLevelNine reports whether all nodes know the expiry of keys, and their rotation in place.
 func atLevelNine(c *engine.Call) bool { return storable(c, rotator{Delay: new(engine.Duration)}) }
@@ -142,14 +138,14 @@ func (t *rotated) chooseFields(c *engine.Call, kind connection.Type) (keys.Key, 
 	}
 	switch n := len(t.by.Fields); {
 	case kind == connection.AWS && (n != 2 || !complete(t.by.Fields)):
-		return nil, invalidRotator("fields must name two fields of the secret: that with the access key's ID, then that with its secret")
+		return nil, engine.Invalid("fields must name two fields of the secret: that with the access key's ID, then that with its secret")
 	case !complete(t.by.Fields) || kind == connection.GitLab && n != 1:
-		return nil, invalidRotator("fields must name the field of the secret that has the key")
+		return nil, engine.Invalid("fields must name the field of the secret that has the key")
 	}
 	_, values, err := t.stored(c)
 	for _, name := range t.by.Fields {
 		if value := string(values[name]); value != strings.TrimSpace(value) {
-			return nil, invalidRotator("the field %s begins or ends with a space or a line break, as files often do: write it again without that", name)
+			return nil, engine.Invalid("the field %s begins or ends with a space or a line break, as files often do: write it again without that", name)
 		}
 	}
 	return values, err
@@ -185,7 +181,7 @@ func (t *rotated) adopt(c *engine.Call, values keys.Key) (adoption, error) {
 	}
 	for _, value := range values {
 		if _, own := client.Credential(); value == own {
-			return adoption{}, invalidRotator("the connection %s uses this key itself, and would stop working: give it a key of its own", t.by.Connection)
+			return adoption{}, engine.Invalid("the connection %s uses this key itself, and would stop working: give it a key of its own", t.by.Connection)
 		}
 	}
 	type question struct {

@@ -85,14 +85,14 @@ func (e *Engine) guardRotated(tx engine.Tx, p engine.Path, version []byte, ttl t
 		return err
 	}
 	if field := t.emptyField(values); field != "" && t.by.issued() {
-		return invalidRotator("the secret has a rotator, and this version lacks its field %s: change other fields with 'conclave kv patch', "+
+		return engine.Invalid("the secret has a rotator, and this version lacks its field %s: change other fields with 'conclave kv patch', "+
 			"or run 'conclave rotation stop' first", field)
 	} else if field != "" {
 		return nil
 	}
 	n, err := t.revokedIn(c, values)
 	if err == nil && n != 0 {
-		err = invalidRotator("the secret has a rotator, which has revoked the %s of version %d: change other fields with 'conclave kv patch', "+
+		err = engine.Invalid("the secret has a rotator, which has revoked the %s of version %d: change other fields with 'conclave kv patch', "+
 			"or run 'conclave rotation stop' first", strings.Join(t.by.Fields, " and "), n)
 	}
 	return err

@@ -137,14 +137,14 @@ func checkExpiry(after time.Duration) error {
 
 func checkMetadata(m map[string]string) error {
 	if len(m) > maxMetadataKeys {
-		return &engine.InvalidError{Why: fmt.Sprintf("custom metadata has more than %d keys", maxMetadataKeys)}
+		return engine.Invalid("custom metadata has more than %d keys", maxMetadataKeys)
 	}
 	for k, v := range m {
 		switch {
 		case k == "" || len(k) > maxMetadataKey:
-			return &engine.InvalidError{Why: fmt.Sprintf("a key of custom metadata must have 1 to %d bytes", maxMetadataKey)}
+			return engine.Invalid("a key of custom metadata must have 1 to %d bytes", maxMetadataKey)
 		case len(v) > maxMetadataValue:
-			return &engine.InvalidError{Why: fmt.Sprintf("a value of custom metadata has more than %d bytes", maxMetadataValue)}
+			return engine.Invalid("a value of custom metadata has more than %d bytes", maxMetadataValue)
 		case !utf8.ValidString(k) || !utf8.ValidString(v):
 			return &engine.InvalidError{Why: "custom metadata is not valid UTF-8"}
 		}

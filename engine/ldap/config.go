@@ -81,7 +81,7 @@ func needConfig(c *engine.Call) (*config, error) {
 	return f, err
 }
 
-var errNoCredential = invalid("the mount has no credential: write config with url, binddn and bindpass")
+var errNoCredential = engine.Invalid("the mount has no credential: write config with url, binddn and bindpass")
 
 type configResponse struct {
 	settings
@@ -165,13 +165,13 @@ func (f *config) complete() {
 func (f *config) check(c *engine.Call) error {
 	switch {
 	case f.Schema != schemaOpenLDAP && f.Schema != schemaAD:
-		return invalid("schema must be openldap or ad")
+		return engine.Invalid("schema must be openldap or ad")
 	case f.CredentialType != "password":
-		return invalid("credential_type must be password")
+		return engine.Invalid("credential_type must be password")
 	case f.BindDN == "":
-		return invalid("binddn is missing")
+		return engine.Invalid("binddn is missing")
 	case !wire.IsAttribute(f.UserAttr):
-		return invalid("userattr must be the name of an attribute")
+		return engine.Invalid("userattr must be the name of an attribute")
 	}
 	_, addressErr := f.addresses()
 	_, tlsErr := f.tls("")
@@ -183,7 +183,7 @@ func (f *config) addresses() (all []*url.URL, _ error) {
 	for text := range strings.SplitSeq(f.URL, ",") {
 		u, err := url.Parse(strings.TrimSpace(text))
 		if err != nil || u.Scheme != "ldap" && u.Scheme != "ldaps" || u.Hostname() == "" || u.User != nil || len(all) == maxServers {
-			return nil, invalid("url must have 1 to %d addresses such as ldaps://HOST or ldap://HOST:PORT, separated by commas", maxServers)
+			return nil, engine.Invalid("url must have 1 to %d addresses such as ldaps://HOST or ldap://HOST:PORT, separated by commas", maxServers)
 		}
 		all = append(all, u)
 	}
@@ -203,17 +203,17 @@ func (f *config) tls(host string) (*tls.Config, error) {
 	if f.TLSMin == "tls13" {
 		out.MinVersion = tls.VersionTLS13
 	} else if !slices.Contains([]string{"tls10", "tls11", "tls12"}, f.TLSMin) {
-		return nil, invalid("tls_min_version must be tls12 or tls13")
+		return nil, engine.Invalid("tls_min_version must be tls12 or tls13")
 	}
 	if f.Certificate != "" {
 		if out.RootCAs = certfile.Authorities([]byte(f.Certificate)); out.RootCAs == nil {
-			return nil, invalid("the field certificate holds no certificate in PEM")
+			return nil, engine.Invalid("the field certificate holds no certificate in PEM")
 		}
 	}
 	if f.ClientCert != "" || f.ClientKey != "" {
 		own, err := tls.X509KeyPair(certfile.PEM([]byte(f.ClientCert)), certfile.PEM([]byte(f.ClientKey)))
 		if err != nil {
-			return nil, invalid("client_tls_cert and client_tls_key must be a certificate and its key, in PEM")
+			return nil, engine.Invalid("client_tls_cert and client_tls_key must be a certificate and its key, in PEM")
 		}
 		out.Certificates = []tls.Certificate{own}
 	}

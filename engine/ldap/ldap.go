@@ -5,7 +5,6 @@
 package ldap
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -59,8 +58,4 @@ func (backend) Commands() []engine.Command {
 			Danger: "replaces the password of binddn, and nobody can read the new one"},
 		{Name: "static-cred", Verb: engine.VerbRead, Path: "static-cred/{name}", Example: "backup"},
 	}, engine.RecordCommands("static-role", "static-role", "backup --username svc-backup --rotation-period 720h", "username", "rotation_period")...)
-}
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
 }

@@ -65,7 +65,7 @@ func writeStatic(c *engine.Call, q *staticRequest, name string, before *staticRo
 	r := *cmp.Or(before, &staticRole{})
 	for to, sent := range map[*string]*engine.Text{&r.Name: q.Username, &r.DN: q.DN, &r.SecondName: q.SecondName, &r.SecondDN: q.SecondDN} {
 		if engine.Set((*engine.Text)(to), sent); len(*to) > 1024 {
-			return nil, invalid("a username or DN has more than 1024 bytes")
+			return nil, engine.Invalid("a username or DN has more than 1024 bytes")
 		}
 	}
 	q.Apply(&r.Rule, r.alternate())
@@ -73,11 +73,11 @@ func writeStatic(c *engine.Call, q *staticRequest, name string, before *staticRo
 	case err != nil:
 		return nil, err
 	case r.Name == "" || r.SecondDN != "" && !r.alternate():
-		return nil, invalid("username or second_username is missing")
+		return nil, engine.Invalid("username or second_username is missing")
 	case q.NeedsOverlap() && !r.alternate():
-		return nil, invalid("an account has only one password: grace_period and wait_for_readers require second_username")
+		return nil, engine.Invalid("an account has only one password: grace_period and wait_for_readers require second_username")
 	case before != nil && r.accounts != before.accounts:
-		return nil, invalid("the accounts of a static role cannot be changed: delete the role and create it again")
+		return nil, engine.Invalid("the accounts of a static role cannot be changed: delete the role and create it again")
 	case before != nil:
 		return &r, statics.Update(c, name, &r)
 	}
@@ -95,15 +95,15 @@ func createStatic(c *engine.Call, q *staticRequest, r *staticRole) error {
 		return err
 	}
 	if f.UserDN == "" && (r.DN == "" || r.alternate() && r.SecondDN == "") {
-		return invalid("the account cannot be searched: set dn, or userdn in the configuration")
+		return engine.Invalid("the account cannot be searched: set dn, or userdn in the configuration")
 	}
 	if r.Entries, err = engine.Ask(c, entriesQuestion{*f, r.accounts}, findEntries); engine.RefusedAlone(err) {
-		return invalid("%v", err)
+		return engine.Invalid("%v", err)
 	} else if err != nil {
 		return err
 	}
 	if r.alternate() && r.Entries[0] == r.Entries[1] {
-		return invalid("second_username must be another account")
+		return engine.Invalid("second_username must be another account")
 	}
 	// Rewrite the configuration, so that a concurrent change of its destination conflicts, and then sees the role.
 	if err := engine.PutJSON(c, configPath, f); err != nil {
@@ -172,7 +172,7 @@ func deleteStatic(c *engine.Call, q *deleteStaticRequest, name string, r *static
 		return err
 	case bool(q.Force):
 	case s.Next != nil:
-		return invalid("a rotation is in progress, and the password would be lost: try again later, or with force=true")
+		return engine.Invalid("a rotation is in progress, and the password would be lost: try again later, or with force=true")
 	case s.Previous != nil:
 		to, err := newTarget(c, r, s)
 		if err != nil {

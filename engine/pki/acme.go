@@ -102,7 +102,7 @@ func (d *directory) signingIssuer() (*issuer, error) {
 		allowed = other != nil && other.ID == i.ID
 	}
 	if !allowed {
-		return nil, invalid("the directory's issuer is not in allowed_issuers of the mount's config/acme")
+		return nil, engine.Invalid("the directory's issuer is not in allowed_issuers of the mount's config/acme")
 	}
 	return i, serverFault(i.checkCanIssue(d.c))
 }

@@ -48,15 +48,15 @@ func checkACMEConfig(c *engine.Call, r *acmeConfig) error {
 	case err != nil:
 		return err
 	case !byRole && name != "forbid" && name != "sign-verbatim":
-		return invalid("default_directory_policy must be role:NAME, sign-verbatim or forbid")
+		return engine.Invalid("default_directory_policy must be role:NAME, sign-verbatim or forbid")
 	case !slices.Contains([]engine.Text{eabAlways, eabNew, eabOptional}, r.EABPolicy):
-		return invalid("eab_policy must be %s, %s or %s", eabAlways, eabNew, eabOptional)
+		return engine.Invalid("eab_policy must be %s, %s or %s", eabAlways, eabNew, eabOptional)
 	case r.Resolver != "" && !isIP(host):
-		return invalid("dns_resolver must be an IP address and a port, such as 10.0.0.2:53")
+		return engine.Invalid("dns_resolver must be an IP address and a port, such as 10.0.0.2:53")
 	case min(r.HTTPPort, r.TLSPort) < 1 || max(r.HTTPPort, r.TLSPort) > 65535:
-		return invalid("challenge_http_port and challenge_tls_port must be between 1 and 65535")
+		return engine.Invalid("challenge_http_port and challenge_tls_port must be between 1 and 65535")
 	case r.MaxTTL == 0 || min(r.MaxAccounts, r.MaxOrders) < 1:
-		return invalid("max_ttl, max_accounts_per_hour and max_orders_per_hour must be above 0")
+		return engine.Invalid("max_ttl, max_accounts_per_hour and max_orders_per_hour must be above 0")
 	case !bool(r.Enabled):
 		return nil
 	}
@@ -67,7 +67,7 @@ func checkACMEConfig(c *engine.Call, r *acmeConfig) error {
 	}
 	cluster, err := clusterSetting.load(c)
 	if err == nil && cluster.Path == "" {
-		err = invalid("ACME needs the mount's public address: first set path at %sconfig/cluster", c.Mount.Path)
+		err = engine.Invalid("ACME needs the mount's public address: first set path at %sconfig/cluster", c.Mount.Path)
 	}
 	return err
 }
@@ -182,9 +182,9 @@ func setAccountStatus(c *engine.Call, q *accountStatusRequest) (*none, error) {
 	case err != nil:
 		return nil, err
 	case q.Status != statusValid && q.Status != statusRevoked:
-		return nil, invalid("status must be valid or revoked")
+		return nil, engine.Invalid("status must be valid or revoked")
 	case a.Status == statusDeactivated:
-		return nil, invalid("its client has deactivated the account, which is permanent")
+		return nil, engine.Invalid("its client has deactivated the account, which is permanent")
 	}
 	if a.Status == statusRevoked && q.Status == statusValid { // an earlier revocation of its issuers must no longer cover it
 		if a.Issuers, err = origin.ByService(c); err != nil {
@@ -198,7 +198,7 @@ func setAccountStatus(c *engine.Call, q *accountStatusRequest) (*none, error) {
 func createEAB(c *engine.Call, q *directoryRef) (*newEAB, error) {
 	if _, err := q.open(c); err != nil {
 		if p, ok := err.(*problem); ok {
-			return nil, invalid("%s; or run 'conclave pki acme enable'", p.Detail)
+			return nil, engine.Invalid("%s; or run 'conclave pki acme enable'", p.Detail)
 		}
 		return nil, err
 	}

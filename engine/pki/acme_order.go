@@ -239,7 +239,7 @@ func (s *signedRequest) orderedCSR(o *order) (*x509.CertificateRequest, error) {
 	der, errEncoding := base64.RawURLEncoding.DecodeString(q.CSR)
 	csr, err := x509.ParseCertificateRequest(der)
 	if err != nil || errEncoding != nil {
-		return nil, invalid("csr is not a certificate signing request in DER, in base64url")
+		return nil, engine.Invalid("csr is not a certificate signing request in DER, in base64url")
 	}
 	var sent []identifier
 	for _, name := range csr.DNSNames {
@@ -254,10 +254,10 @@ func (s *signedRequest) orderedCSR(o *order) (*x509.CertificateRequest, error) {
 		sent = append(sent, identifier{"dns", name})
 	}
 	if sent, err = normalizeAll(sent); err != nil || !slices.Equal(sent, o.identifiers()) || len(csr.EmailAddresses)+len(csr.URIs) > 0 {
-		return nil, invalid("the names in the CSR are not exactly the identifiers of the order")
+		return nil, engine.Invalid("the names in the CSR are not exactly the identifiers of the order")
 	}
 	if sameKey(s.key, csr.PublicKey) {
-		return nil, invalid("the CSR has the account's key: generate another")
+		return nil, engine.Invalid("the CSR has the account's key: generate another")
 	}
 	return csr, cmp.Or(checkCSR(csr), s.role.checkLeafCSR(csr))
 }

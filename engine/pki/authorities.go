@@ -65,11 +65,11 @@ func checkName[R any, P referenced[R]](field string, r P, all []*R) error {
 	case name == "":
 		return nil
 	case name == defaultRef:
-		return invalid("%s cannot be \"default\", which is reserved", field)
+		return engine.Invalid("%s cannot be \"default\", which is reserved", field)
 	}
 	for _, other := range all {
 		if otherID, otherName := P(other).reference(); otherID != id && (otherName == name || otherID == name) {
-			return invalid("%s is already in use: choose another", field)
+			return engine.Invalid("%s is already in use: choose another", field)
 		}
 	}
 	return engine.CheckName(field, name)
@@ -80,7 +80,7 @@ const maxAuthorities = 64
 
 func checkRoom[R any](what string, all []*R) error {
 	if len(all) >= maxAuthorities {
-		return invalid("the mount has %d %s, which is the limit: delete expired ones, or use another mount", maxAuthorities, what)
+		return engine.Invalid("the mount has %d %s, which is the limit: delete expired ones, or use another mount", maxAuthorities, what)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (a *authorities) addIssuer(certificate *x509.Certificate, id string, name e
 		return a.issuers[at], true, nil
 	}
 	if !certificate.IsCA {
-		return nil, false, invalid("the certificate with the serial number %s is not a CA certificate: have it signed with "+
+		return nil, false, engine.Invalid("the certificate with the serial number %s is not a CA certificate: have it signed with "+
 			"basicConstraints=CA:true and keyUsage=keyCertSign,cRLSign, or remove it from the bundle",
 			serialOf(certificate.SerialNumber).colons())
 	}
@@ -131,7 +131,7 @@ func (a *authorities) addIssuer(certificate *x509.Certificate, id string, name e
 			return nil, false, err
 		}
 	} else if !uuid.MatchString(id) || slices.ContainsFunc(a.issuers, func(other *issuer) bool { return other.ID == id || string(other.Name) == id }) {
-		return nil, false, invalid("issuer_id must be a UUID that no other issuer has")
+		return nil, false, engine.Invalid("issuer_id must be a UUID that no other issuer has")
 	}
 	if err := cmp.Or(checkName("issuer_name", i, a.issuers), checkRoom("issuers", a.issuers)); err != nil {
 		return nil, false, err

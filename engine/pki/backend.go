@@ -8,7 +8,6 @@
 package pki
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -72,10 +71,6 @@ func (*Backend) WakeFailed(*engine.Call, string, string) error { return nil }
 
 // wall returns the time for certificates and CRLs, which have whole seconds.
 func wall(c *engine.Call) time.Time { return c.Wall(c.Now).UTC().Truncate(time.Second) }
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
-}
 
 func readRoute(path, summary string) engine.Route {
 	return engine.Route{Verb: engine.VerbRead, Path: path, Summary: summary}

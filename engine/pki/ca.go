@@ -32,7 +32,7 @@ func (f *caFields) template(key crypto.PublicKey) (*x509.Certificate, error) {
 		return nil, err
 	}
 	if n.literal = true; tooLong(n.common) {
-		return nil, invalid("common_name is longer than %d characters, which RFC 5280 forbids: choose a shorter one", maxCommonName)
+		return nil, engine.Invalid("common_name is longer than %d characters, which RFC 5280 forbids: choose a shorter one", maxCommonName)
 	}
 	t, err := usageFields{KeyUsage: f.KeyUsage}.parse()
 	if err := cmp.Or(err, f.formats.check(), n.normalize(bool(f.ExcludeCN))); err != nil {
@@ -74,7 +74,7 @@ func (f *constraintFields) setIn(c *engine.Call, t *x509.Certificate, notAfter e
 			rest, below := strings.CutPrefix(text, ".") // only subdomains
 			ascii, ok := asciiName(rest)
 			if !ok || !validName(ascii) || strings.Contains(ascii, "*") {
-				err = invalid("a name constraint must be a domain such as example.com, which includes its subdomains")
+				err = engine.Invalid("a name constraint must be a domain such as example.com, which includes its subdomains")
 			}
 			if below {
 				ascii = "." + ascii
@@ -198,7 +198,7 @@ func caRoutes() []engine.Route {
 	return all
 }
 
-var errNoCommonName = invalid("the common_name field is required: it names the CA")
+var errNoCommonName = engine.Invalid("the common_name field is required: it names the CA")
 
 func generateRoot(c *engine.Call, q *rootRequest) (*newRoot, error) {
 	if q.CommonName == "" {
@@ -303,7 +303,7 @@ func generateCSR(c *engine.Call, q *csrRequest) (*newCSR, error) {
 	}
 	der, err := x509.CreateCertificateRequest(c.Rand, csr, deterministic{key})
 	if err != nil {
-		return nil, invalid("the names cannot be encoded in a CSR: check them for invalid characters")
+		return nil, engine.Invalid("the names cannot be encoded in a CSR: check them for invalid characters")
 	}
 	out := &newCSR{KeyID: k.ID}
 	if exported != nil {
@@ -337,7 +337,7 @@ func signIntermediate(c *engine.Call, q *intermediateRequest) (*issued, error) {
 	}
 	if q.SKID != "" {
 		if t.SubjectKeyId, err = hex.DecodeString(strings.ReplaceAll(string(q.SKID), ":", "")); err != nil {
-			return nil, invalid("skid must be hexadecimal")
+			return nil, engine.Invalid("skid must be hexadecimal")
 		}
 	}
 	behavior := i.unlessErr()
@@ -367,7 +367,7 @@ func signIntermediate(c *engine.Call, q *intermediateRequest) (*issued, error) {
 func (i *issuer) limitPath(c *engine.Call, t *x509.Certificate) error {
 	switch limit := i.certificate.MaxPathLen; {
 	case i.certificate.MaxPathLenZero:
-		return invalid("the issuer has max_path_length 0, so it cannot sign a CA: use its parent")
+		return engine.Invalid("the issuer has max_path_length 0, so it cannot sign a CA: use its parent")
 	case limit > 0 && (t.MaxPathLen < 0 || t.MaxPathLen >= limit):
 		if t.MaxPathLen >= 0 {
 			c.Warn("max_path_length is reduced to %d, because that of the issuer is %d.", limit-1, limit)
@@ -387,9 +387,9 @@ func signSelfIssued(c *engine.Call, q *selfIssuedRequest) (*crossSigned, error) 
 	case err != nil:
 		return nil, err
 	case !t.IsCA || !bytes.Equal(t.RawIssuer, t.RawSubject):
-		return nil, invalid("certificate must be a self-issued CA certificate; for others use sign-intermediate")
+		return nil, engine.Invalid("certificate must be a self-issued CA certificate; for others use sign-intermediate")
 	case bool(q.SameType) && t.PublicKeyAlgorithm != i.certificate.PublicKeyAlgorithm:
-		return nil, invalid("the certificate's key and the issuer's key have different algorithms")
+		return nil, engine.Invalid("the certificate's key and the issuer's key have different algorithms")
 	}
 	t.SerialNumber, t.AuthorityKeyId = nil, i.certificate.SubjectKeyId // its own serial number is not unique at this issuer
 	t.ExtraExtensions = slices.DeleteFunc(slices.Clone(t.Extensions), func(e pkix.Extension) bool { return slices.ContainsFunc(parentExtensions, e.Id.Equal) })

@@ -246,7 +246,7 @@ func (i *issuer) checkChain(c *engine.Call) (err error) {
 		return err
 	case s.revoked == nil && s.first == i.certificate:
 	case s.broken():
-		return invalid("the issuer %s cannot issue, because %s: replace it with 'conclave pki rotate', or use another issuer", i.ID, s.problem())
+		return engine.Invalid("the issuer %s cannot issue, because %s: replace it with 'conclave pki rotate', or use another issuer", i.ID, s.problem())
 	case s.expired():
 		c.Warn("Clients reject this certificate unless they trust a renewed root, because %s. Import that root, or replace the issuer.", s.problem())
 	}

@@ -66,11 +66,11 @@ func (u urls) expander(issuerID string, cluster *clusterConfig) *strings.Replace
 
 func (u urls) check() error {
 	if len(u.all()) > maxURLs {
-		return invalid("there are more than %d URLs", maxURLs)
+		return engine.Invalid("there are more than %d URLs", maxURLs)
 	}
 	expand := u.expander("id", &clusterConfig{Path: "https://host", AIAPath: "http://host"})
 	if slices.ContainsFunc(u.all(), func(text string) bool { return !absoluteURL(expand.Replace(text)) }) {
-		return invalid("each URL must be absolute and in ASCII, such as http://pki.example.com/v1/pki/crl; templates need enable_templating")
+		return engine.Invalid("each URL must be absolute and in ASCII, such as http://pki.example.com/v1/pki/crl; templates need enable_templating")
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func (i *issuer) addURLs(c *engine.Call, to *x509.Certificate) (err error) {
 	expand := func(templates []string) (out []string) {
 		for _, template := range templates {
 			if out = append(out, expander.Replace(template)); !absoluteURL(out[len(out)-1]) {
-				err = invalid("a URL template needs the mount's address: set path and aia_path at %sconfig/cluster", c.Mount.Path)
+				err = engine.Invalid("a URL template needs the mount's address: set path and aia_path at %sconfig/cluster", c.Mount.Path)
 			}
 		}
 		return out
@@ -120,7 +120,7 @@ var clusterSetting = setting[clusterConfig]{name: "cluster", what: "the mount's 
 	for _, path := range []*engine.Text{&r.Path, &r.AIAPath} {
 		*path = engine.Text(strings.TrimRight(string(*path), "/"))
 		if text := string(*path); text != "" && (!absoluteURL(text) || !strings.HasPrefix(text, "http")) {
-			return invalid("path and aia_path must be URLs such as https://conclave.example.com/v1/pki")
+			return engine.Invalid("path and aia_path must be URLs such as https://conclave.example.com/v1/pki")
 		}
 	}
 	return nil
@@ -161,7 +161,7 @@ func configRoutes() []engine.Route {
 
 func setDefaultIssuer(c *engine.Call, q *defaultIssuerRequest) (*defaultIssuer, error) {
 	if q.Default == defaultRef || q.Default == "" && q.FollowLatest == nil {
-		return nil, invalid("default must be the id or name of an issuer")
+		return nil, engine.Invalid("default must be the id or name of an issuer")
 	}
 	i, err := needIssuer(c, string(q.Default))
 	if err != nil {
@@ -182,7 +182,7 @@ func setDefaultIssuer(c *engine.Call, q *defaultIssuerRequest) (*defaultIssuer, 
 
 func setDefaultKey(c *engine.Call, q *defaultKey) (*defaultKey, error) {
 	if cmp.Or(q.Default, defaultRef) == defaultRef {
-		return nil, invalid("default must be the id or name of a key")
+		return nil, engine.Invalid("default must be the id or name of a key")
 	}
 	k, err := needKey(c, string(q.Default))
 	if err != nil {

@@ -38,7 +38,7 @@ var crlSetting = setting[crlConfig]{name: "crl", what: "the settings of CRLs and
 	check: func(c *engine.Call, r *crlConfig) error {
 		expiry, errCRL := engine.ParseDuration(string(r.Expiry))
 		if _, err := engine.ParseDuration(string(r.OCSPExpiry)); err != nil || errCRL != nil || expiry < time.Minute {
-			return invalid("expiry and ocsp_expiry must be durations such as 72h, and expiry at least a minute")
+			return engine.Invalid("expiry and ocsp_expiry must be durations such as 72h, and expiry at least a minute")
 		}
 		r.warn(c)
 		return updateCRLs(c)
@@ -176,7 +176,7 @@ func (b *Backend) crl(c *engine.Call, ref string) ([]byte, error) {
 		return nil, err
 	}
 	if !i.can(usageCRL) {
-		return nil, invalid("the issuer has no CRL here: the mount lacks its key, or its usage lacks %s", usageCRL)
+		return nil, engine.Invalid("the issuer has no CRL here: the mount lacks its key, or its usage lacks %s", usageCRL)
 	}
 	config, err := crlSetting.load(c)
 	if err != nil {

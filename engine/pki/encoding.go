@@ -51,9 +51,9 @@ type formats struct {
 func (f formats) check() error {
 	switch {
 	case !slices.Contains([]engine.Text{"", "pem", "der", "pem_bundle"}, f.Format):
-		return invalid("format must be pem, der or pem_bundle")
+		return engine.Invalid("format must be pem, der or pem_bundle")
 	case !slices.Contains([]engine.Text{"", "pem", "der", "pkcs8"}, f.PrivateKeyFormat):
-		return invalid("private_key_format must be der, pem or pkcs8")
+		return engine.Invalid("private_key_format must be der, pem or pkcs8")
 	}
 	return nil
 }
@@ -128,13 +128,13 @@ func parseBundle(field string, text engine.Text) (bundle, error) {
 func bundleOf(field string, all certfile.Contents, err error) (b bundle, _ error) {
 	switch {
 	case errors.Is(err, certfile.ErrFormat):
-		return b, invalid("%s has no PEM data, and no certificate, CSR or key in base64; on the command line, name a file as @FILE", field)
+		return b, engine.Invalid("%s has no PEM data, and no certificate, CSR or key in base64; on the command line, name a file as @FILE", field)
 	case errors.Is(err, certfile.ErrPassword):
-		return b, invalid("cannot read %s: %v: send it in the field password", field, err)
+		return b, engine.Invalid("cannot read %s: %v: send it in the field password", field, err)
 	case err != nil:
-		return b, invalid("cannot read %s: %v", field, err)
+		return b, engine.Invalid("cannot read %s: %v", field, err)
 	case len(all.PublicKeys) > 0:
-		return b, invalid("%s has a public key, which is not a valid certificate, CSR or private key", field)
+		return b, engine.Invalid("%s has a public key, which is not a valid certificate, CSR or private key", field)
 	}
 	return bundle{all.Certificates, all.Keys, all.Requests}, nil
 }
@@ -143,7 +143,7 @@ func bundleOf(field string, all certfile.Contents, err error) (b bundle, _ error
 func parseCertificate(field string, text engine.Text) (*x509.Certificate, error) {
 	b, err := parseBundle(field, text)
 	if err != nil || len(b.certificates) == 0 {
-		return nil, cmp.Or(err, invalid("%s has a private key or a CSR instead of a certificate", field))
+		return nil, cmp.Or(err, engine.Invalid("%s has a private key or a CSR instead of a certificate", field))
 	}
 	if at := slices.IndexFunc(b.certificates, func(c *x509.Certificate) bool { return !c.IsCA }); at >= 0 {
 		return b.certificates[at], nil
@@ -160,7 +160,7 @@ func parseCertificate(field string, text engine.Text) (*x509.Certificate, error)
 func parseCSR(text engine.Text) (*x509.CertificateRequest, error) {
 	b, err := parseBundle("csr", text)
 	if err != nil || len(b.csrs) != 1 {
-		return nil, cmp.Or(err, invalid("csr must have exactly one certificate signing request"))
+		return nil, cmp.Or(err, engine.Invalid("csr must have exactly one certificate signing request"))
 	}
 	return b.csrs[0], checkCSR(b.csrs[0])
 }
@@ -171,7 +171,7 @@ func checkCSR(csr *x509.CertificateRequest) error {
 		return err
 	}
 	if csr.CheckSignature() != nil {
-		return invalid("the CSR's signature is invalid: generate it again")
+		return engine.Invalid("the CSR's signature is invalid: generate it again")
 	}
 	return nil
 }
@@ -197,7 +197,7 @@ func parseSerial(text string) (serial, error) {
 	digits := strings.NewReplacer(":", "", "-", "").Replace(strings.TrimSpace(text))
 	n, ok := new(big.Int).SetString(digits, 16)
 	if !ok || len(digits) > 2*maxSerialBytes {
-		return "", invalid("a serial number is hexadecimal, such as 1f:a0:3c")
+		return "", engine.Invalid("a serial number is hexadecimal, such as 1f:a0:3c")
 	}
 	if strings.HasPrefix(strings.TrimSpace(text), "-") {
 		n.Neg(n)

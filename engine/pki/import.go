@@ -72,9 +72,9 @@ func importBundle(c *engine.Call, field string, q bundleImport, keysAllowed bool
 	case err != nil:
 		return nil, err
 	case len(b.csrs) > 0:
-		return nil, invalid("%s has a CSR: have it signed, and import the certificate", field)
+		return nil, engine.Invalid("%s has a CSR: have it signed, and import the certificate", field)
 	case len(b.keys) > 0 && !keysAllowed:
-		return nil, invalid("%s has a private key, which this path does not import: use issuers/import/bundle", field)
+		return nil, engine.Invalid("%s has a private key, which this path does not import: use issuers/import/bundle", field)
 	}
 	a, err := loadAuthorities(c)
 	if err != nil {

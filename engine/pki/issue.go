@@ -99,10 +99,10 @@ const maxRenewerBytes, maxInstanceBytes = 64, 256
 // begin validates what all requests have, and returns the role and the issuer.
 func (q *leafFields) begin(c *engine.Call) (r *role, i *issuer, err error) {
 	if len(q.Renewer) > maxRenewerBytes || !printable(string(q.Renewer)) {
-		return nil, nil, invalid("renewer must be one line of at most %d bytes", maxRenewerBytes)
+		return nil, nil, engine.Invalid("renewer must be one line of at most %d bytes", maxRenewerBytes)
 	}
 	if len(q.Instance) > maxInstanceBytes || !printable(string(q.Instance)) {
-		return nil, nil, invalid("instance must be one line of at most %d bytes", maxInstanceBytes)
+		return nil, nil, engine.Invalid("instance must be one line of at most %d bytes", maxInstanceBytes)
 	}
 	if err := q.formats.check(); err != nil {
 		return nil, nil, err
@@ -139,9 +139,9 @@ func (q *leafFields) allowedNames(c *engine.Call, r *role, csr *x509.Certificate
 	}
 	switch {
 	case n.common == "" && bool(r.RequireCN):
-		return nil, invalid("the common_name field is required, or must be provided in a CSR, unless the role has require_cn=false")
+		return nil, engine.Invalid("the common_name field is required, or must be provided in a CSR, unless the role has require_cn=false")
 	case n.common == "" && n.alternatives() == 0:
-		return nil, invalid("the request has no name: send common_name, alt_names, ip_sans or uri_sans")
+		return nil, engine.Invalid("the request has no name: send common_name, alt_names, ip_sans or uri_sans")
 	}
 	return &n, r.checkNames(c, &n)
 }
@@ -287,7 +287,7 @@ func (r *role) checkLeafCSR(csr *x509.CertificateRequest) error {
 			_, err = asn1.Unmarshal(e.Value, &usage)
 		}
 		if err != nil || constraints.IsCA || usage.At(keyCertSignBit) == 1 {
-			return invalid("the CSR asks for a CA certificate, which this path does not issue: remove CA:TRUE and keyCertSign, or use root/sign-intermediate")
+			return engine.Invalid("the CSR asks for a CA certificate, which this path does not issue: remove CA:TRUE and keyCertSign, or use root/sign-intermediate")
 		}
 	}
 	spec, err := specOf(csr.PublicKey)

@@ -118,9 +118,9 @@ func needIssuer(c *engine.Call, ref string) (*issuer, error) {
 	case err != nil || i != nil:
 		return i, err
 	case cmp.Or(ref, defaultRef) == defaultRef:
-		return nil, invalid("the mount has no default issuer: create a CA with 'conclave pki init', or choose one at %sconfig/issuers", c.Mount.Path)
+		return nil, engine.Invalid("the mount has no default issuer: create a CA with 'conclave pki init', or choose one at %sconfig/issuers", c.Mount.Path)
 	}
-	return nil, invalid("unable to find PKI issuer for reference: list the issuers at %sissuers", c.Mount.Path) // Terraform matches the first part
+	return nil, engine.Invalid("unable to find PKI issuer for reference: list the issuers at %sissuers", c.Mount.Path) // Terraform matches the first part
 }
 
 type issuerRef struct {
@@ -268,15 +268,15 @@ func (i *issuer) checkSettings() error {
 	family := map[x509.PublicKeyAlgorithm]string{x509.RSA: "RSA", x509.ECDSA: "ECDSA", x509.Ed25519: "Ed25519"}[i.certificate.PublicKeyAlgorithm]
 	switch {
 	case !slices.Contains([]engine.Text{"err", "always_enforce_err", "truncate", "permit"}, i.LeafNotAfter):
-		return invalid("leaf_not_after_behavior must be err, always_enforce_err, truncate or permit")
+		return engine.Invalid("leaf_not_after_behavior must be err, always_enforce_err, truncate or permit")
 	case slices.ContainsFunc(i.Usage, func(usage string) bool { return !slices.Contains(defaultIssuerSettings().Usage, usage) }):
-		return invalid("usage may have only %s", strings.Join(defaultIssuerSettings().Usage, ", "))
+		return engine.Invalid("usage may have only %s", strings.Join(defaultIssuerSettings().Usage, ", "))
 	case slices.Contains(i.Usage, usageIssue) && !i.RevokedAt.IsZero():
-		return invalid("the issuer is revoked, so its usage cannot have %s", usageIssue)
+		return engine.Invalid("the issuer is revoked, so its usage cannot have %s", usageIssue)
 	case slices.Contains(i.Usage, usageCRL) && i.certificate.KeyUsage&x509.KeyUsageCRLSign == 0:
-		return invalid("the issuer's certificate lacks the key usage CRLSign, so its usage cannot have %s", usageCRL)
+		return engine.Invalid("the issuer's certificate lacks the key usage CRLSign, so its usage cannot have %s", usageCRL)
 	case !known || algorithm != 0 && !strings.Contains(algorithm.String(), family):
-		return invalid("revocation_signature_algorithm is not an algorithm for the issuer's %s key", family)
+		return engine.Invalid("revocation_signature_algorithm is not an algorithm for the issuer's %s key", family)
 	}
 	return nil
 }
@@ -284,7 +284,7 @@ func (i *issuer) checkSettings() error {
 // resolveManualChain replaces the references with ids, because names can change.
 func (i *issuer) resolveManualChain(c *engine.Call) error {
 	if len(i.ManualChain) > maxAuthorities {
-		return invalid("manual_chain has more than %d issuers", maxAuthorities)
+		return engine.Invalid("manual_chain has more than %d issuers", maxAuthorities)
 	}
 	var ids engine.Strings
 	for _, ref := range i.ManualChain {
@@ -298,7 +298,7 @@ func (i *issuer) resolveManualChain(c *engine.Call) error {
 		ids = append(ids, link.ID)
 	}
 	if i.ManualChain = ids; len(ids) > 0 && ids[0] != i.ID {
-		return invalid("manual_chain must start with the issuer itself: self")
+		return engine.Invalid("manual_chain must start with the issuer itself: self")
 	}
 	return nil
 }

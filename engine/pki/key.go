@@ -45,7 +45,7 @@ func findKey(c *engine.Call, ref string) (*caKey, error) {
 func needKey(c *engine.Call, ref string) (*caKey, error) {
 	k, err := findKey(c, ref)
 	if err == nil && k == nil {
-		err = invalid("there is no such key: list them with 'conclave list %skeys'", c.Mount.Path)
+		err = engine.Invalid("there is no such key: list them with 'conclave list %skeys'", c.Mount.Path)
 	}
 	return k, err
 }
@@ -146,7 +146,7 @@ type newKeyFields struct {
 
 func (f newKeyFields) generate(c *engine.Call) (crypto.Signer, error) {
 	if f.Export != "internal" && f.Export != "exported" {
-		return nil, invalid("the last segment of the path must be internal or exported, or for a CA also existing")
+		return nil, engine.Invalid("the last segment of the path must be internal or exported, or for a CA also existing")
 	}
 	spec, err := newKeySpec(f.KeyType, f.KeyBits)
 	if err != nil {
@@ -201,7 +201,7 @@ func generateKey(c *engine.Call, q *newKeyFields) (*keyInfo, error) {
 func importKey(c *engine.Call, q *keyImport) (*keyInfo, error) {
 	b, err := parseBundle("pem_bundle", q.Bundle)
 	if err != nil || len(b.keys) != 1 || len(b.certificates) > 0 {
-		return nil, cmp.Or(err, invalid("pem_bundle must have one private key and nothing else; import certificates at issuers/import/bundle"))
+		return nil, cmp.Or(err, engine.Invalid("pem_bundle must have one private key and nothing else; import certificates at issuers/import/bundle"))
 	}
 	return storeKey(c, b.keys[0], q.KeyName, true)
 }
@@ -270,7 +270,7 @@ func deleteKey(c *engine.Call, q *keyRef) (*none, error) {
 		return nil, err
 	}
 	if i := slices.IndexFunc(a.issuers, func(i *issuer) bool { return i.KeyID == k.ID }); i >= 0 {
-		return nil, invalid("the issuer %s uses this key: delete the issuer first", a.issuers[i].ID)
+		return nil, engine.Invalid("the issuer %s uses this key: delete the issuer first", a.issuers[i].ID)
 	}
 	if a.keys = slices.DeleteFunc(a.keys, func(other *caKey) bool { return other.ID == k.ID }); a.Key == k.ID {
 		a.Key = ""

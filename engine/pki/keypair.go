@@ -31,18 +31,18 @@ func newKeySpec(kind engine.Text, size engine.Int) (keySpec, error) {
 	switch bits := int(size); cmp.Or(kind, "rsa") {
 	case "rsa":
 		if bits = cmp.Or(bits, minRSABits); !slices.Contains([]int{2048, 3072, 4096, 8192}, bits) {
-			return keySpec{}, invalid("key_bits of an RSA key must be 2048, 3072, 4096 or 8192; smaller keys are unsafe")
+			return keySpec{}, engine.Invalid("key_bits of an RSA key must be 2048, 3072, 4096 or 8192; smaller keys are unsafe")
 		}
 		return keySpec{"rsa", bits}, nil
 	case "ec":
 		if bits = cmp.Or(bits, 256); curves[bits] == nil {
-			return keySpec{}, invalid("key_bits of an EC key must be 224, 256, 384 or 521")
+			return keySpec{}, engine.Invalid("key_bits of an EC key must be 224, 256, 384 or 521")
 		}
 		return keySpec{"ec", bits}, nil
 	case "ed25519":
 		return keySpec{Type: "ed25519"}, nil
 	}
-	return keySpec{}, invalid("key_type must be rsa, ec or ed25519")
+	return keySpec{}, engine.Invalid("key_type must be rsa, ec or ed25519")
 }
 
 // The sizes of RSA keys that are accepted. Larger ones take too long to verify.
@@ -53,10 +53,10 @@ func specOf(key crypto.PublicKey) (keySpec, error) {
 	switch k := key.(type) {
 	case *rsa.PublicKey:
 		if bits := k.N.BitLen(); bits < minRSABits || bits > maxRSABits {
-			return keySpec{}, invalid("the RSA key has %d bits: use one with %d to %d", bits, minRSABits, maxRSABits)
+			return keySpec{}, engine.Invalid("the RSA key has %d bits: use one with %d to %d", bits, minRSABits, maxRSABits)
 		}
 		if k.E < 1<<16+1 {
-			return keySpec{}, invalid("the RSA key's public exponent is below 65537: generate a new key")
+			return keySpec{}, engine.Invalid("the RSA key's public exponent is below 65537: generate a new key")
 		}
 		return keySpec{"rsa", k.N.BitLen()}, nil
 	case *ecdsa.PublicKey:
@@ -64,7 +64,7 @@ func specOf(key crypto.PublicKey) (keySpec, error) {
 	case ed25519.PublicKey:
 		return keySpec{Type: "ed25519"}, nil
 	}
-	return keySpec{}, invalid("the key is not an RSA, EC or Ed25519 key")
+	return keySpec{}, engine.Invalid("the key is not an RSA, EC or Ed25519 key")
 }
 
 func (s keySpec) generate(c *engine.Call) (crypto.Signer, error) {
@@ -129,7 +129,7 @@ func (o signatureOptions) algorithm(key crypto.PublicKey) (x509.SignatureAlgorit
 	o.SignatureBits = cmp.Or(o.SignatureBits, 256)
 	algorithm, known := rsaAlgorithms[o]
 	if !known {
-		return 0, invalid("signature_bits must be 256, 384 or 512")
+		return 0, engine.Invalid("signature_bits must be 256, 384 or 512")
 	}
 	if _, isRSA := key.(*rsa.PublicKey); !isRSA {
 		return 0, nil

@@ -65,7 +65,7 @@ func (f *nameFields) parse() (n names, err error) {
 	for _, text := range f.IPs {
 		ip := net.ParseIP(text)
 		if ip == nil {
-			return n, invalid("ip_sans has a value that is not an IP address")
+			return n, engine.Invalid("ip_sans has a value that is not an IP address")
 		}
 		n.ips = append(n.ips, ip)
 	}
@@ -80,7 +80,7 @@ func (f *nameFields) parse() (n names, err error) {
 	return n, err
 }
 
-var errURI = invalid("a URI name must be absolute and in ASCII, such as spiffe://example.com/web")
+var errURI = engine.Invalid("a URI name must be absolute and in ASCII, such as spiffe://example.com/web")
 
 func (n *names) add(name string) {
 	if strings.Contains(name, "@") {
@@ -116,7 +116,7 @@ func (n *names) normalize(excludeCN bool) (err error) {
 	for _, name := range slices.Concat(dns, emails) {
 		ascii, ok := asciiName(name)
 		if !ok || strings.ContainsRune(name, ' ') || strings.Contains(name, "@") != slices.Contains(emails, name) || isIP(name) {
-			return invalid("the alternative name%s is neither a host name nor an e-mail address; IP addresses go in ip_sans", quoted(name))
+			return engine.Invalid("the alternative name%s is neither a host name nor an e-mail address; IP addresses go in ip_sans", quoted(name))
 		}
 		if !slices.Contains(n.dns, ascii) && !slices.Contains(n.emails, ascii) {
 			n.add(ascii)
@@ -128,9 +128,9 @@ func (n *names) normalize(excludeCN bool) (err error) {
 	subject := append([]string{n.common, n.serialNumber}, n.userIDs...)
 	switch {
 	case n.alternatives()+len(n.userIDs) > maxNames:
-		return invalid("a certificate can have at most %d names", maxNames)
+		return engine.Invalid("a certificate can have at most %d names", maxNames)
 	case slices.ContainsFunc(subject, func(s string) bool { return len(s) > maxNameBytes || !printable(s) }):
-		return invalid("a name in the subject is longer than %d bytes, or has a control character", maxNameBytes)
+		return engine.Invalid("a name in the subject is longer than %d bytes, or has a control character", maxNameBytes)
 	case slices.ContainsFunc(n.uris, func(u *url.URL) bool { return !absoluteURL(u.String()) }):
 		return errURI
 	}
@@ -210,16 +210,16 @@ func (r *role) checkNames(c *engine.Call, n *names) error {
 		}
 	}
 	if n.common != "" && !r.allowsCommonName(domains, n.common) {
-		return invalid("common name%s not allowed by this role", quoted(n.common))
+		return engine.Invalid("common name%s not allowed by this role", quoted(n.common))
 	}
 	for _, name := range slices.Concat(n.dns, n.emails) {
 		if !r.allowsName(domains, name) {
-			return invalid("subject alternate name%s not allowed by this role", quoted(name))
+			return engine.Invalid("subject alternate name%s not allowed by this role", quoted(name))
 		}
 	}
 	for _, ip := range n.ips {
 		if !r.allowsIP(ip) {
-			return invalid("the IP address %s is not allowed by this role: see allow_ip_sans and allowed_ip_sans_cidr", ip)
+			return engine.Invalid("the IP address %s is not allowed by this role: see allow_ip_sans and allowed_ip_sans_cidr", ip)
 		}
 	}
 	uris, err := expandAll(c, r.AllowedURIs, r.URITemplates)
@@ -228,16 +228,16 @@ func (r *role) checkNames(c *engine.Call, n *names) error {
 	}
 	for _, u := range n.uris {
 		if !matchesAny(uris, u.String()) {
-			return invalid("a URI is not allowed by this role: see allowed_uri_sans")
+			return engine.Invalid("a URI is not allowed by this role: see allowed_uri_sans")
 		}
 	}
 	switch {
 	case slices.ContainsFunc(n.others, func(o otherName) bool { return !r.allowsOther(o) }):
-		return invalid("an other name, such as a UPN, is not allowed by this role: see allowed_other_sans")
+		return engine.Invalid("an other name, such as a UPN, is not allowed by this role: see allowed_other_sans")
 	case n.serialNumber != "" && !matchesAny(r.AllowedSerials, n.serialNumber):
-		return invalid("serial_number not allowed by this role: see allowed_serial_numbers")
+		return engine.Invalid("serial_number not allowed by this role: see allowed_serial_numbers")
 	case slices.ContainsFunc(n.userIDs, func(id string) bool { return !matchesAny(r.AllowedUserIDs, id) }):
-		return invalid("user_id not allowed by this role: see allowed_user_ids")
+		return engine.Invalid("user_id not allowed by this role: see allowed_user_ids")
 	}
 	return nil
 }
@@ -343,7 +343,7 @@ func parseNetworks(field string, texts []string) (out []netip.Prefix, _ error) {
 			network, err = address.Prefix(address.BitLen())
 		}
 		if err != nil {
-			return nil, invalid("%s must have networks such as 10.0.0.0/8", field)
+			return nil, engine.Invalid("%s must have networks such as 10.0.0.0/8", field)
 		}
 		out = append(out, network.Masked())
 	}
@@ -384,7 +384,7 @@ func parseOtherNames(texts []string) (out []otherName, _ error) {
 		kind, value, ok := strings.Cut(rest, ":")
 		ids, err := parseOIDs("", []string{oid})
 		if kind = strings.ToUpper(kind); !ok || err != nil || kind != "UTF8" && kind != "UTF-8" || len(value) > maxNameBytes || !printable(value) {
-			return nil, invalid("an other name must have the form OID;UTF8:VALUE")
+			return nil, engine.Invalid("an other name must have the form OID;UTF8:VALUE")
 		}
 		out = append(out, otherName{ids[0], value})
 	}
@@ -435,7 +435,7 @@ func (n *names) setIn(t *x509.Certificate) error {
 	t.Subject.CommonName, t.Subject.SerialNumber = n.common, n.serialNumber
 	if tooLong(n.common) && !n.literal {
 		if ascii, _ := asciiName(n.common); !slices.Contains(n.dns, ascii) && !slices.Contains(n.emails, ascii) {
-			return invalid("common_name is longer than %d characters, which RFC 5280 forbids: use alt_names", maxCommonName)
+			return engine.Invalid("common_name is longer than %d characters, which RFC 5280 forbids: use alt_names", maxCommonName)
 		}
 		t.Subject.CommonName = ""
 	}

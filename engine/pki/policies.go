@@ -58,7 +58,7 @@ func parsePolicy(text string) (p qualifiedPolicy, _ error) {
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if decoder.Decode(&p) != nil || strings.ContainsFunc(p.CPS, func(r rune) bool { return r > unicode.MaxASCII }) {
-		return p, invalid("an object in policy_identifiers has only oid, notice, and a cps in ASCII")
+		return p, engine.Invalid("an object in policy_identifiers has only oid, notice, and a cps in ASCII")
 	}
 	return p, nil
 }

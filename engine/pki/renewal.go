@@ -164,15 +164,15 @@ func startEarlyRenewal(c *engine.Call, q *renewalRequest) (*earlyRenewal, error)
 	case err != nil:
 		return nil, err
 	case slices.ContainsFunc(renewals.All, q.is):
-		return nil, invalid("an early renewal has this name already: delete it, or choose another name")
+		return nil, engine.Invalid("an early renewal has this name already: delete it, or choose another name")
 	case len(renewals.All) >= maxEarlyRenewals:
-		return nil, invalid("the mount has %d early renewals, which is the limit: delete those that are done", maxEarlyRenewals)
+		return nil, engine.Invalid("the mount has %d early renewals, which is the limit: delete those that are done", maxEarlyRenewals)
 	case bool(q.All) != (q.IssuerRef == "" && q.Role == "" && len(x) == 1 && len(q.Serials) == 0):
-		return nil, invalid("choose the certificates with issuer_ref, role, certificate_name or serial_numbers, or else set all")
+		return nil, engine.Invalid("choose the certificates with issuer_ref, role, certificate_name or serial_numbers, or else set all")
 	case len(q.Serials) > maxRenewalSerials:
-		return nil, invalid("serial_numbers has more than %d: choose the certificates by issuer or role", maxRenewalSerials)
+		return nil, engine.Invalid("serial_numbers has more than %d: choose the certificates by issuer or role", maxRenewalSerials)
 	case q.Explanation != "" && !absoluteURL(string(q.Explanation)):
-		return nil, invalid("explanation_url must be an absolute URL")
+		return nil, engine.Invalid("explanation_url must be an absolute URL")
 	}
 	e := &earlyRenewal{Name: q.Name, Started: renewals.nextStart(wall(c)), Role: string(q.Role), Within: q.Within, Explanation: string(q.Explanation)}
 	unknown := "" // a field that may be mistyped
@@ -199,7 +199,7 @@ func startEarlyRenewal(c *engine.Call, q *renewalRequest) (*earlyRenewal, error)
 			return nil, err
 		}
 		if r, err := findCertificate(c, s); err != nil || r == nil {
-			return nil, cmp.Or(err, invalid("no certificate has the serial number %s", s.colons()))
+			return nil, cmp.Or(err, engine.Invalid("no certificate has the serial number %s", s.colons()))
 		}
 		e.Serials = append(e.Serials, s)
 	}
@@ -207,7 +207,7 @@ func startEarlyRenewal(c *engine.Call, q *renewalRequest) (*earlyRenewal, error)
 		// Otherwise a typing error would look like a leak that is dealt with. A deleted role may still have certificates.
 		found := false
 		if _, err := new(renewalPage).page(c, e, maxBatchReads, func(*certificate, succession) bool { found = true; return false }); err != nil || !found {
-			return nil, cmp.Or(err, invalid("found no certificate with this %s: check it with 'conclave pki list'", unknown))
+			return nil, cmp.Or(err, engine.Invalid("found no certificate with this %s: check it with 'conclave pki list'", unknown))
 		}
 	}
 	all := append(renewals.All, e)

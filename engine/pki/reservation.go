@@ -66,7 +66,7 @@ func reserve(c *engine.Call, q *reservationRequest) (*none, error) {
 	}
 	return nil, changeIssuer(c, q.IssuerRef, func(i *issuer) error {
 		if i.KeyID != "" {
-			return invalid("the mount has the issuer's key, so there is nothing to reserve")
+			return engine.Invalid("the mount has the issuer's key, so there is nothing to reserve")
 		}
 		i.Reservation = &reservation{Source: source, KeyName: string(q.KeyName), Released: i.Reservation != nil && i.Reservation.Released}
 		return nil
@@ -147,14 +147,14 @@ func (r *certificate) checkRevocable(c *engine.Call) error {
 }
 
 func errRevokeAt(url string) error {
-	return invalid("the CA's key has stayed at the source of the migration, so no CRL or OCSP response could show this revocation: "+
+	return engine.Invalid("the CA's key has stayed at the source of the migration, so no CRL or OCSP response could show this revocation: "+
 		"revoke it at %s, and run 'conclave migrate' again to copy the revocation", url)
 }
 
 // importCertificate needs no key, because it only records what the CA has done elsewhere.
 func importCertificate(c *engine.Call, q *certificateCopy) (*none, error) {
 	if q.RevokedAt < 0 {
-		return nil, invalid("revocation_time must not be negative")
+		return nil, engine.Invalid("revocation_time must not be negative")
 	}
 	r, err := adoptPEM(c, q.Certificate)
 	if err != nil || q.RevokedAt == 0 {

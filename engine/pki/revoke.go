@@ -26,7 +26,7 @@ type reasonField struct {
 func (f reasonField) code() (int, error) {
 	code, known := reasons[cmp.Or(string(f.Reason), "unspecified")]
 	if !known {
-		return 0, invalid("revocation_reason must be one of %s", strings.Join(slices.Sorted(maps.Keys(reasons)), ", "))
+		return 0, engine.Invalid("revocation_reason must be one of %s", strings.Join(slices.Sorted(maps.Keys(reasons)), ", "))
 	}
 	return code, nil
 }
@@ -77,7 +77,7 @@ func revokeWithKey(c *engine.Call, q *revokeWithKeyRequest) (*revoked, error) {
 	}
 	return q.revoke(c, func(target *x509.Certificate) error {
 		if len(b.keys) != 1 || !sameKey(b.keys[0].Public(), target.PublicKey) {
-			return invalid("private_key is not the certificate's key")
+			return engine.Invalid("private_key is not the certificate's key")
 		}
 		return nil
 	})
@@ -101,7 +101,7 @@ func (q *revokeRequest) revoke(c *engine.Call, authorize func(*x509.Certificate)
 			return nil, err
 		}
 		if at := slices.IndexFunc(issuers, func(i *issuer) bool { return bytes.Equal(i.DER, r.DER) }); at >= 0 {
-			return nil, invalid("this is the certificate of an issuer: revoke it at issuer/%s/revoke", issuers[at].ID)
+			return nil, engine.Invalid("this is the certificate of an issuer: revoke it at issuer/%s/revoke", issuers[at].ID)
 		}
 	}
 	if err := r.checkRevocable(c); err != nil {
@@ -115,7 +115,7 @@ func (q *revokeRequest) revoke(c *engine.Call, authorize func(*x509.Certificate)
 
 func (q *revokeRequest) find(c *engine.Call) (*certificate, error) {
 	if (q.Serial == "") == (q.Certificate == "") {
-		return nil, invalid("send either serial_number or certificate")
+		return nil, engine.Invalid("send either serial_number or certificate")
 	}
 	if q.Certificate != "" {
 		return adoptPEM(c, q.Certificate)
@@ -126,7 +126,7 @@ func (q *revokeRequest) find(c *engine.Call) (*certificate, error) {
 	}
 	r, err := findCertificate(c, s)
 	if err == nil && r == nil {
-		err = invalid("certificate with serial %s not found; if its role has no_store, or it was issued elsewhere, send certificate instead", s.colons())
+		err = engine.Invalid("certificate with serial %s not found; if its role has no_store, or it was issued elsewhere, send certificate instead", s.colons())
 	}
 	return r, err
 }
@@ -139,7 +139,7 @@ func adoptPEM(c *engine.Call, text engine.Text) (*certificate, error) {
 	}
 	r, err := adopt(c, sent)
 	if err == nil && r == nil {
-		err = invalid("no issuer of this mount has signed the certificate")
+		err = engine.Invalid("no issuer of this mount has signed the certificate")
 	}
 	return r, err
 }
@@ -160,7 +160,7 @@ func adopt(c *engine.Call, sent *x509.Certificate) (*certificate, error) {
 		r.Issued, r.Owner = sent.NotBefore, ""
 		return r, r.add(c)
 	case !bytes.Equal(r.parsed.RawTBSCertificate, sent.RawTBSCertificate):
-		return nil, invalid("another stored certificate has the same serial number")
+		return nil, engine.Invalid("another stored certificate has the same serial number")
 	}
 	return r, nil
 }
@@ -213,7 +213,7 @@ func revokeIssuer(c *engine.Call, q *issuerRevocation) (*issuerInfo, error) {
 	case parent != nil && parent.KeyID != "":
 		r, err := adopt(c, i.certificate)
 		if err != nil || r == nil {
-			return nil, cmp.Or(err, invalid("the issuer's serial number is too long"))
+			return nil, cmp.Or(err, engine.Invalid("the issuer's serial number is too long"))
 		}
 		if err := revokeAll(c, reason, r); err != nil {
 			return nil, err

@@ -184,13 +184,13 @@ func (r *role) normalize() error {
 	}
 	switch {
 	case r.MaxTTL > 0 && r.TTL > r.MaxTTL:
-		return invalid("ttl must not be longer than max_ttl")
+		return engine.Invalid("ttl must not be longer than max_ttl")
 	case slices.ContainsFunc(r.CNValidations, unknownValidation):
-		return invalid("cn_validations must be email, hostname or both, or only disabled")
+		return engine.Invalid("cn_validations must be email, hostname or both, or only disabled")
 	case r.SerialSource != "json-csr" && r.SerialSource != "json":
-		return invalid("serial_number_source must be json-csr or json")
+		return engine.Invalid("serial_number_source must be json-csr or json")
 	case !bool(r.DomainTemplates) && slices.ContainsFunc(r.AllowedDomains, isTemplate):
-		return invalid("allowed_domains has a template: set allowed_domains_template")
+		return engine.Invalid("allowed_domains has a template: set allowed_domains_template")
 	}
 	_, errAlgorithm := r.algorithm(nil)
 	_, errNotAfter := parseNotAfter(r.NotAfter)
@@ -218,9 +218,9 @@ func (r *role) checkKey(key keySpec) error {
 	switch {
 	case r.KeyType == anyKey:
 	case string(r.KeyType) != key.Type:
-		return invalid("role requires keys of type %s, and the CSR has an %s key", r.KeyType, key.Type)
+		return engine.Invalid("role requires keys of type %s, and the CSR has an %s key", r.KeyType, key.Type)
 	case key.Bits < int(r.KeyBits):
-		return invalid("role requires a minimum of a %d-bit key, but the CSR's key is %d bits", r.KeyBits, key.Bits)
+		return engine.Invalid("role requires a minimum of a %d-bit key, but the CSR's key is %d bits", r.KeyBits, key.Bits)
 	}
 	return nil
 }

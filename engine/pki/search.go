@@ -97,7 +97,7 @@ func indexFor(name engine.Text) (index, error) {
 	case text == "":
 		return byExpiry, nil
 	case len(text) > maxURLBytes || !printable(text):
-		return nil, invalid("name is too long, or has a control character")
+		return nil, engine.Invalid("name is too long, or has a control character")
 	}
 	return byName(text), nil
 }

@@ -59,13 +59,13 @@ func (f usageFields) parse() (t *x509.Certificate, err error) {
 	for _, name := range f.KeyUsage {
 		usage, known := keyUsages[strings.TrimPrefix(strings.ToLower(name), "keyusage")]
 		if t.KeyUsage |= usage; !known {
-			return nil, invalid("key_usage has an unknown value: use names such as DigitalSignature and KeyEncipherment")
+			return nil, engine.Invalid("key_usage has an unknown value: use names such as DigitalSignature and KeyEncipherment")
 		}
 	}
 	for _, name := range f.ExtKeyUsage {
 		usage, known := extKeyUsages[strings.TrimPrefix(strings.ToLower(name), "extkeyusage")]
 		if t.ExtKeyUsage = append(t.ExtKeyUsage, usage); !known {
-			return nil, invalid("ext_key_usage has an unknown value: use names such as ServerAuth and ClientAuth, or ext_key_usage_oids")
+			return nil, engine.Invalid("ext_key_usage has an unknown value: use names such as ServerAuth and ClientAuth, or ext_key_usage_oids")
 		}
 	}
 	t.UnknownExtKeyUsage, err = parseOIDs("ext_key_usage_oids", f.ExtKeyUsageOIDs)
@@ -81,7 +81,7 @@ func parseOIDs(field string, texts []string) (out []asn1.ObjectIdentifier, _ err
 			id, err = append(id, int(n)), cmp.Or(err, errPart)
 		}
 		if err != nil {
-			return nil, invalid("%s must have OIDs such as 1.3.6.1.4.1.32473.1", field)
+			return nil, engine.Invalid("%s must have OIDs such as 1.3.6.1.4.1.32473.1", field)
 		}
 		out = append(out, id)
 	}
@@ -129,7 +129,7 @@ type lifetimeFields struct {
 func parseNotAfter(text engine.Text) (time.Time, error) {
 	t, err := time.Parse(time.RFC3339, string(text))
 	if err != nil && text != "" {
-		return t, invalid("not_after must be a time such as 2040-12-31T23:59:59Z")
+		return t, engine.Invalid("not_after must be a time such as 2040-12-31T23:59:59Z")
 	}
 	return t.UTC().Truncate(time.Second), nil
 }
@@ -151,9 +151,9 @@ func (r *role) setValidity(c *engine.Call, q lifetimeFields, t *x509.Certificate
 	case q.NotAfter == "":
 		t.NotAfter = now.Add(cmp.Or(time.Duration(q.TTL), time.Duration(r.TTL), c.Mount.DefaultTTL))
 	case q.TTL > 0:
-		return invalid("ttl cannot be combined with not_after, in the request or in the role: omit one")
+		return engine.Invalid("ttl cannot be combined with not_after, in the request or in the role: omit one")
 	case !t.NotAfter.After(now):
-		return invalid("not_after is in the past")
+		return engine.Invalid("not_after is in the past")
 	case r.NotAfter != "":
 		return nil
 	}
@@ -170,13 +170,13 @@ func (i *issuer) limitValidity(c *engine.Call, t *x509.Certificate, behavior eng
 	i.warnOfChain(c, t)
 	switch end := i.certificate.NotAfter; {
 	case !end.After(wall(c)):
-		return invalid("the issuer expired at %s: replace it with 'conclave pki rotate'", end.Format(time.RFC3339))
+		return engine.Invalid("the issuer expired at %s: replace it with 'conclave pki rotate'", end.Format(time.RFC3339))
 	case !t.NotAfter.After(end), behavior == "permit":
 	case behavior == "truncate":
 		t.NotAfter = end
 		c.Warn("The certificate expires with its issuer, at %s, which is earlier than requested.", end.Format(time.RFC3339))
 	default:
-		return invalid("cannot satisfy request, as TTL would result in notAfter %s that is beyond the expiration of the CA certificate at %s: "+
+		return engine.Invalid("cannot satisfy request, as TTL would result in notAfter %s that is beyond the expiration of the CA certificate at %s: "+
 			"ask for a shorter ttl, or replace the issuer with 'conclave pki rotate'", t.NotAfter.Format(time.RFC3339), end.Format(time.RFC3339))
 	}
 	return nil
@@ -202,9 +202,9 @@ func signingIssuer(c *engine.Call, ref string) (*issuer, error) {
 func (i *issuer) checkCanIssue(c *engine.Call) error {
 	switch {
 	case i.KeyID == "":
-		return invalid("the mount lacks the private key of the issuer %s: import it, or use another issuer", i.ID)
+		return engine.Invalid("the mount lacks the private key of the issuer %s: import it, or use another issuer", i.ID)
 	case !i.can(usageIssue):
-		return invalid("the issuer %s is revoked, or its usage lacks %s: use another issuer", i.ID, usageIssue)
+		return engine.Invalid("the issuer %s is revoked, or its usage lacks %s: use another issuer", i.ID, usageIssue)
 	}
 	return i.checkChain(c)
 }
@@ -250,7 +250,7 @@ func createCertificate(c *engine.Call, t, parent *x509.Certificate, key crypto.S
 		t, err = x509.ParseCertificate(der)
 	}
 	if err != nil { // its text may quote the request
-		return nil, invalid("the names, constraints or extensions cannot be encoded in a certificate: check them for invalid characters")
+		return nil, engine.Invalid("the names, constraints or extensions cannot be encoded in a certificate: check them for invalid characters")
 	}
 	return t, nil
 }
@@ -279,10 +279,10 @@ func (i *issuer) checkConstraints(signed *x509.Certificate) error {
 	}
 	_, err := signed.Verify(options)
 	if bad, ok := errors.AsType[x509.CertificateInvalidError](err); ok && bad.Reason == x509.CANotAuthorizedForThisName {
-		return invalid("a name is outside the name constraints of the issuer or of one of its parents, so clients would reject the certificate")
+		return engine.Invalid("a name is outside the name constraints of the issuer or of one of its parents, so clients would reject the certificate")
 	}
 	if err != nil {
-		return invalid("the issuer's chain has name constraints, and the certificate does not verify against it: check that no CA in the chain has expired")
+		return engine.Invalid("the issuer's chain has name constraints, and the certificate does not verify against it: check that no CA in the chain has expired")
 	}
 	return nil
 }

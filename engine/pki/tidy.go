@@ -40,11 +40,11 @@ var autoTidySetting = setting[autoTidyConfig]{name: "auto-tidy", what: "the peri
 	check: func(c *engine.Call, r *autoTidyConfig) error {
 		switch {
 		case r.Interval < engine.Duration(time.Minute):
-			return invalid("interval_duration must be at least a minute")
+			return engine.Invalid("interval_duration must be at least a minute")
 		case !bool(r.Enabled):
 			return nil
 		case !bool(r.Certificates || r.Revoked):
-			return invalid("nothing would be deleted: set tidy_cert_store or tidy_revoked_certs")
+			return engine.Invalid("nothing would be deleted: set tidy_cert_store or tidy_revoked_certs")
 		}
 		return scheduleTidy(c, r)
 	}}

@@ -8,7 +8,6 @@
 package ssh
 
 import (
-	"fmt"
 	"slices"
 
 	"golang.org/x/crypto/ssh"
@@ -59,10 +58,6 @@ type anyPath struct {
 func lacking(verb engine.Verb) engine.Route {
 	return engine.NewRoute(engine.Route{Verb: verb, Path: "{path...}", Stray: true, Summary: "reject what the engine does not have"},
 		func(c *engine.Call, _ *anyPath) (*struct{}, error) {
-			return nil, invalid("this SSH engine signs certificates and has no one-time passwords: 'conclave path-help %s' lists its paths", c.Mount.Path)
+			return nil, engine.Invalid("this SSH engine signs certificates and has no one-time passwords: 'conclave path-help %s' lists its paths", c.Mount.Path)
 		})
-}
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
 }

@@ -96,7 +96,7 @@ func defaultIssuer(c *engine.Call) (id string, key *issuer, err error) {
 func (b *Backend) signer(c *engine.Call) (id string, _ ssh.Signer, _ error) {
 	id, key, err := defaultIssuer(c)
 	if errors.Is(err, errNoCA) {
-		return "", nil, cmp.Or(checkUnreserved(c, &caRequest{}), invalid("the mount has no CA key: create one with 'conclave ssh init'"))
+		return "", nil, cmp.Or(checkUnreserved(c, &caRequest{}), engine.Invalid("the mount has no CA key: create one with 'conclave ssh init'"))
 	} else if err != nil {
 		return "", nil, err
 	}
@@ -135,11 +135,11 @@ func (q *caRequest) imports(id string) bool {
 func (b *Backend) newKey(c *engine.Call, q *caRequest, defaultType engine.Text) (crypto.Signer, error) {
 	switch sent := q.Private != "" || q.Public != ""; {
 	case sent && q.Generate != nil && bool(*q.Generate):
-		return nil, invalid("send either generate_signing_key=true or private_key")
+		return nil, engine.Invalid("send either generate_signing_key=true or private_key")
 	case q.Private != "":
 		return parsePrivateKey(q.Private)
 	case sent || q.Generate != nil && !bool(*q.Generate):
-		return nil, invalid("missing private_key")
+		return nil, engine.Invalid("missing private_key")
 	}
 	spec, err := specOf(cmp.Or(q.KeyType, defaultType), q.KeyBits)
 	if err != nil {
@@ -156,7 +156,7 @@ func (b *Backend) storeIssuer(c *engine.Call, config caConfig, q *caRequest, def
 	}
 	public, err := ssh.NewPublicKey(private.Public())
 	if err != nil {
-		return nil, invalid("OpenSSH does not support this type of key: use ed25519, ec or rsa")
+		return nil, engine.Invalid("OpenSSH does not support this type of key: use ed25519, ec or rsa")
 	}
 	if err := checkStrength(public); err != nil {
 		return nil, err
@@ -166,13 +166,13 @@ func (b *Backend) storeIssuer(c *engine.Call, config caConfig, q *caRequest, def
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(private)
 	if err != nil {
-		return nil, invalid("private_key is damaged")
+		return nil, engine.Invalid("private_key is damaged")
 	}
 	key := &issuer{Private: engine.Secret(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})),
 		Public: string(ssh.MarshalAuthorizedKey(public)), Created: c.Wall(c.Now).UTC()}
 	if q.Public != "" {
 		if sent, err := parsePublicKey(string(q.Public)); err != nil || !bytes.Equal(sent.Marshal(), public.Marshal()) {
-			return nil, cmp.Or(err, invalid("public_key does not belong to private_key"))
+			return nil, cmp.Or(err, engine.Invalid("public_key does not belong to private_key"))
 		}
 		if text := textfile.Lines(string(q.Public)); strings.HasPrefix(text, public.Type()+" ") {
 			key.Public = text
@@ -236,7 +236,7 @@ func (config *caConfig) trust(id string) error {
 		return nil
 	}
 	if len(config.Trusted) >= maxTrusted {
-		return invalid("a mount can have %d CA keys at most: delete an old one first", maxTrusted)
+		return engine.Invalid("a mount can have %d CA keys at most: delete an old one first", maxTrusted)
 	}
 	config.Trusted = append(config.Trusted, id)
 	return nil
@@ -253,7 +253,7 @@ func (b *Backend) configureCA(c *engine.Call, q *caRequest) (*caResponse, error)
 		return nil, err
 	}
 	if config.Default != "" && !q.imports(config.Default) { // so that an import can be retried
-		return nil, invalid("keys are already configured; delete them before reconfiguring, or rotate with 'conclave ssh issuer add'")
+		return nil, engine.Invalid("keys are already configured; delete them before reconfiguring, or rotate with 'conclave ssh issuer add'")
 	}
 	if config.Default == "" {
 		if err := checkUnreserved(c, q); err != nil {
@@ -376,7 +376,7 @@ func deleteIssuer(c *engine.Call, _ *issuerName, id string, key *issuer) error {
 		return err
 	}
 	if id == config.Default {
-		return invalid("this CA key signs: first make another one the default, with 'conclave ssh issuer default'")
+		return engine.Invalid("this CA key signs: first make another one the default, with 'conclave ssh issuer default'")
 	}
 	config.Trusted = slices.DeleteFunc(config.Trusted, func(trusted string) bool { return trusted == id })
 	return engine.PutJSON(c, configPath, config)

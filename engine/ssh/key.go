@@ -28,16 +28,16 @@ func parsePublicKey(text string) (ssh.PublicKey, error) {
 	text = strings.TrimSpace(textfile.Lines(text))
 	switch {
 	case text == "":
-		return nil, invalid("missing public_key")
+		return nil, engine.Invalid("missing public_key")
 	case len(text) > maxKeyBytes:
 		return nil, &engine.TooLargeError{What: "public_key", Bytes: len(text), Limit: maxKeyBytes}
 	case strings.Contains(text, "PRIVATE KEY"):
-		return nil, invalid("public_key is a private key: send the file whose name ends in .pub")
+		return nil, engine.Invalid("public_key is a private key: send the file whose name ends in .pub")
 	}
 	if key, ok := sshkey.Parse(text); ok {
 		return key, nil
 	}
-	return nil, invalid("public_key is not one SSH public key: send a line such as the one in id_ed25519.pub, or a key in the format of RFC 4716")
+	return nil, engine.Invalid("public_key is not one SSH public key: send a line such as the one in id_ed25519.pub, or a key in the format of RFC 4716")
 }
 
 // parsePrivateKey reads a key in OpenSSH's format, PKCS #1, PKCS #8 or SEC 1.
@@ -47,14 +47,14 @@ func parsePrivateKey(text engine.Secret) (crypto.Signer, error) {
 	}
 	key, err := ssh.ParseRawPrivateKey(textfile.PEM([]byte(text)))
 	if errors.As(err, new(*ssh.PassphraseMissingError)) {
-		return nil, invalid("private_key is encrypted: remove its passphrase with 'ssh-keygen -p'")
+		return nil, engine.Invalid("private_key is encrypted: remove its passphrase with 'ssh-keygen -p'")
 	}
 	if pointer, ok := key.(*ed25519.PrivateKey); ok {
 		key = *pointer
 	}
 	signer, ok := key.(crypto.Signer)
 	if err != nil || !ok {
-		return nil, invalid("private_key is not an RSA, ECDSA or Ed25519 private key in PEM")
+		return nil, engine.Invalid("private_key is not an RSA, ECDSA or Ed25519 private key in PEM")
 	}
 	return signer, nil
 }
@@ -62,7 +62,7 @@ func parsePrivateKey(text engine.Secret) (crypto.Signer, error) {
 // checkStrength rejects a weak key.
 func checkStrength(key ssh.PublicKey) error {
 	if weakness := sshkey.Weakness(key); weakness != "" {
-		return invalid("%s is too weak: create a new one with 'ssh-keygen -t ed25519'", weakness)
+		return engine.Invalid("%s is too weak: create a new one with 'ssh-keygen -t ed25519'", weakness)
 	}
 	return nil
 }
@@ -85,14 +85,14 @@ func specOf(keyType engine.Text, bits engine.Int) (keySpec, error) {
 	spec, known := keyTypes[string(keyType)]
 	switch {
 	case !known:
-		return spec, invalid("key_type must be ed25519, ec or rsa")
+		return spec, engine.Invalid("key_type must be ed25519, ec or rsa")
 	case spec.algorithm == "rsa":
 		if spec.bits = cmp.Or(int(bits), defaultRSABits); spec.bits != 2048 && spec.bits != 3072 && spec.bits != 4096 && spec.bits != 8192 {
-			return spec, invalid("key_bits of an RSA key must be 2048, 3072, 4096 or 8192")
+			return spec, engine.Invalid("key_bits of an RSA key must be 2048, 3072, 4096 or 8192")
 		}
 	case spec.algorithm == "ecdsa":
 		if spec.bits = cmp.Or(spec.bits, int(bits), 256); curves[spec.bits] == nil {
-			return spec, invalid("key_bits of an elliptic-curve key must be 256, 384 or 521")
+			return spec, engine.Invalid("key_bits of an elliptic-curve key must be 256, 384 or 521")
 		}
 	}
 	return spec, nil

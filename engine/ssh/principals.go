@@ -59,7 +59,7 @@ func (r *role) hostPrincipals(c *engine.Call, wanted []string) ([]string, error)
 		return nil, err
 	}
 	if slices.ContainsFunc(personal, func(domain string) bool { return strings.Contains(domain, "?") }) {
-		return nil, invalid("your identity gives a domain with a ?, which ssh treats as a wildcard: ask an administrator to change it")
+		return nil, engine.Invalid("your identity gives a domain with a ?, which ssh treats as a wildcard: ask an administrator to change it")
 	}
 	if len(wanted) == 0 && r.BareDomains {
 		wanted = personal
@@ -75,17 +75,17 @@ func (r *role) hostPrincipals(c *engine.Call, wanted []string) ([]string, error)
 func checkPrincipals(wanted []string, allowed func(name string) bool) ([]string, error) {
 	wanted = slices.Compact(slices.Sorted(slices.Values(wanted)))
 	if len(wanted) == 0 {
-		return nil, invalid("empty valid principals not allowed: send valid_principals, because the role has no default for you")
+		return nil, engine.Invalid("empty valid principals not allowed: send valid_principals, because the role has no default for you")
 	}
 	if len(wanted) > maxPrincipals {
-		return nil, invalid("a certificate can have %d principals at most", maxPrincipals)
+		return nil, engine.Invalid("a certificate can have %d principals at most", maxPrincipals)
 	}
 	for _, name := range wanted {
 		if len(name) > maxPrincipalBytes || strings.Contains(name, ",") || strings.ContainsFunc(name, unicode.IsControl) {
-			return nil, invalid("a principal must have at most %d bytes, and no comma or control character", maxPrincipalBytes)
+			return nil, engine.Invalid("a principal must have at most %d bytes, and no comma or control character", maxPrincipalBytes)
 		}
 		if !allowed(name) {
-			return nil, invalid("a name is not a valid value for valid_principals: the role does not allow it for you")
+			return nil, engine.Invalid("a name is not a valid value for valid_principals: the role does not allow it for you")
 		}
 	}
 	return wanted, nil

@@ -72,7 +72,7 @@ type revokeRequest struct {
 func revoke(c *engine.Call, q *revokeRequest) (_ *struct{}, err error) {
 	switch {
 	case len(slices.DeleteFunc([]engine.Text{q.Serial, q.PublicKey, q.KeyID}, func(t engine.Text) bool { return t == "" })) != 1:
-		err = invalid("send either serial_number, public_key or key_id")
+		err = engine.Invalid("send either serial_number, public_key or key_id")
 	case q.KeyID != "":
 		err = revokeKeyID(c, string(q.KeyID))
 	case q.Serial != "":
@@ -97,7 +97,7 @@ func revokeSerial(c *engine.Call, text string) error {
 	}
 	cert, err := loadCertificate(c, s)
 	if err != nil || cert == nil {
-		return cmp.Or(err, invalid("this mount has no certificate with that serial number: "+
+		return cmp.Or(err, engine.Invalid("this mount has no certificate with that serial number: "+
 			"if its role has no_store, or it was signed elsewhere, send public_key or key_id"))
 	}
 	if err := deleteOldRevocations(c, s); err != nil {
@@ -149,7 +149,7 @@ func revokeKey(c *engine.Call, text string) error {
 		return err
 	}
 	if slices.Contains(config.Trusted, issuerID(key)) {
-		return invalid("this is a CA key of the mount, so every login would fail: rotate it and delete it first")
+		return engine.Invalid("this is a CA key of the mount, so every login would fail: rotate it and delete it first")
 	}
 	fingerprint := ssh.FingerprintSHA256(key)
 	issued.Audit(c, auditevent.CredentialRevoke, "revoke", map[string]string{auditevent.FieldFingerprint: fingerprint})
@@ -170,7 +170,7 @@ func revokeKeyID(c *engine.Call, id string) error {
 func checkKeyIDNotRevoked(c *engine.Call, id string) error {
 	revoked, err := exists(c, revokedIDPath(id))
 	if revoked {
-		return invalid("the key id %q is revoked, so hosts would reject the certificate: it needs another key, key_id or key_id_format", id)
+		return engine.Invalid("the key id %q is revoked, so hosts would reject the certificate: it needs another key, key_id or key_id_format", id)
 	}
 	return err
 }
@@ -178,7 +178,7 @@ func checkKeyIDNotRevoked(c *engine.Call, id string) error {
 func checkNotRevoked(c *engine.Call, key ssh.PublicKey) error {
 	revoked, err := exists(c, revokedKeyPath(ssh.FingerprintSHA256(key)))
 	if revoked {
-		return invalid("this key is revoked: create a new one with 'ssh-keygen -t ed25519'")
+		return engine.Invalid("this key is revoked: create a new one with 'ssh-keygen -t ed25519'")
 	}
 	return err
 }

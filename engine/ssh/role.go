@@ -152,19 +152,19 @@ func notNil[M ~map[string]V, V any](m M) M {
 func (r *role) check() error {
 	switch {
 	case r.KeyType != "ca":
-		return invalid("key_type must be ca: this SSH engine signs certificates and has no one-time passwords")
+		return engine.Invalid("key_type must be ca: this SSH engine signs certificates and has no one-time passwords")
 	case !bool(r.UserCertificates || r.HostCertificates):
-		return invalid("set allow_user_certificates or allow_host_certificates")
+		return engine.Invalid("set allow_user_certificates or allow_host_certificates")
 	case bool(r.EmptyPrincipals):
-		return invalid("allow_empty_principals is not supported, because such a certificate can be valid for everyone: set default_user instead")
+		return engine.Invalid("allow_empty_principals is not supported, because such a certificate can be valid for everyone: set default_user instead")
 	case r.MaxTTL != 0 && r.TTL > r.MaxTTL:
-		return invalid("ttl must not be longer than max_ttl")
+		return engine.Invalid("ttl must not be longer than max_ttl")
 	case r.Algorithm != "default" && r.Algorithm != ssh.KeyAlgoRSASHA256 && r.Algorithm != ssh.KeyAlgoRSASHA512:
-		return invalid("algorithm_signer must be default, rsa-sha2-256 or rsa-sha2-512; OpenSSH rejects ssh-rsa, which uses SHA-1")
+		return engine.Invalid("algorithm_signer must be default, rsa-sha2-256 or rsa-sha2-512; OpenSSH rejects ssh-rsa, which uses SHA-1")
 	}
 	for name := range r.KeyLengths {
 		if _, known := keyTypes[name]; !known {
-			return invalid("the key types in allowed_user_key_lengths must be ed25519, ec or rsa, or their names in OpenSSH")
+			return engine.Invalid("the key types in allowed_user_key_lengths must be ed25519, ec or rsa, or their names in OpenSSH")
 		}
 	}
 	return nil
@@ -220,13 +220,13 @@ func (r *role) checkKeySpec(key keySpec) error {
 	if len(r.KeyLengths) == 0 {
 		return nil
 	}
-	return invalid("the role does not allow this type or size of key: its allowed_user_key_lengths are %v", r.KeyLengths)
+	return engine.Invalid("the role does not allow this type or size of key: its allowed_user_key_lengths are %v", r.KeyLengths)
 }
 
 // checkKey rejects a key that must not be signed.
 func (r *role) checkKey(key ssh.PublicKey) error {
 	if _, ok := key.(*ssh.Certificate); ok {
-		return invalid("public_key is a certificate: send the key itself, such as id_ed25519.pub")
+		return engine.Invalid("public_key is a certificate: send the key itself, such as id_ed25519.pub")
 	}
 	algorithm, bits := sshkey.Describe(key)
 	return cmp.Or(checkStrength(key), r.checkKeySpec(keySpec{algorithm, bits}))

@@ -52,7 +52,7 @@ func parseSerial(text string) (serial, error) {
 	}
 	n, err := strconv.ParseUint(digits, base, 64)
 	if err != nil {
-		return 0, invalid("that is not a serial number: 'conclave ssh cert list' shows them")
+		return 0, engine.Invalid("that is not a serial number: 'conclave ssh cert list' shows them")
 	}
 	return serial(n), nil
 }

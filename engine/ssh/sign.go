@@ -132,7 +132,7 @@ func (q *certificateRequest) draft(c *engine.Call) (*role, *ssh.Certificate, err
 		return nil, nil, err
 	}
 	if q.KeyID != "" && !r.KeyIDs {
-		return nil, nil, invalid("setting key_id is not allowed by role")
+		return nil, nil, engine.Invalid("setting key_id is not allowed by role")
 	}
 	cert := &ssh.Certificate{KeyId: string(q.KeyID)}
 	switch kind := cmp.Or(q.Type, "user"); {
@@ -143,9 +143,9 @@ func (q *certificateRequest) draft(c *engine.Call) (*role, *ssh.Certificate, err
 		cert.CertType = ssh.HostCert
 		cert.ValidPrincipals, err = r.hostPrincipals(c, q.Principals)
 	case kind == "user" || kind == "host":
-		err = invalid("cert_type '%s' is not allowed by role", kind)
+		err = engine.Invalid("cert_type '%s' is not allowed by role", kind)
 	default:
-		err = invalid("cert_type must be either 'user' or 'host'")
+		err = engine.Invalid("cert_type must be either 'user' or 'host'")
 	}
 	if err != nil {
 		return nil, nil, err
@@ -158,7 +158,7 @@ func (q *certificateRequest) draft(c *engine.Call) (*role, *ssh.Certificate, err
 	}
 	longest := r.longestTTL(c)
 	if time.Duration(q.TTL) > longest {
-		return nil, nil, invalid("ttl is larger than maximum allowed %d", longest/time.Second)
+		return nil, nil, engine.Invalid("ttl is larger than maximum allowed %d", longest/time.Second)
 	}
 	now, ttl := c.Wall(c.Now), min(cmp.Or(time.Duration(cmp.Or(q.TTL, r.TTL)), c.Mount.DefaultTTL), longest)
 	cert.ValidAfter, cert.ValidBefore = uint64(max(0, now.Add(-time.Duration(*r.NotBefore)).Unix())), uint64(now.Add(ttl).Unix())
@@ -208,7 +208,7 @@ func (r *role) extensions(c *engine.Call, sent engine.Map) (map[string]string, e
 func checkAllowed(field string, sent engine.Map, allowed []string) error {
 	for name := range sent {
 		if !slices.Contains(allowed, name) {
-			return invalid("some %s are not on the role's allowed list, which is %q", field, strings.Join(allowed, ","))
+			return engine.Invalid("some %s are not on the role's allowed list, which is %q", field, strings.Join(allowed, ","))
 		}
 	}
 	return nil
@@ -237,7 +237,7 @@ const (
 // checkKeyID also protects the KRL, which OpenSSH cannot parse if a key id has a NUL.
 func checkKeyID(id string) error {
 	if len(id) > maxKeyIDBytes || strings.ContainsFunc(id, unicode.IsControl) {
-		return invalid("the key id must have at most %d bytes, and no control character", maxKeyIDBytes)
+		return engine.Invalid("the key id must have at most %d bytes, and no control character", maxKeyIDBytes)
 	}
 	return nil
 }

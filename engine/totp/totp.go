@@ -7,7 +7,6 @@
 package totp
 
 import (
-	"fmt"
 	"strings"
 	"time"
 
@@ -128,7 +127,7 @@ type validity struct {
 
 func validate(c *engine.Call, r *validateRequest) (*validity, error) {
 	if r.Code == "" {
-		return nil, invalid("the code value is required")
+		return nil, engine.Invalid("the code value is required")
 	}
 	k, secret, err := r.open(c)
 	if err != nil {
@@ -142,12 +141,8 @@ func validate(c *engine.Call, r *validateRequest) (*validity, error) {
 	case step == 0:
 		return &validity{false}, nil
 	case plausible && p.Start(step).Unix() < k.UsedUntil:
-		return nil, invalid("code already used; wait until the next time period")
+		return nil, engine.Invalid("code already used; wait until the next time period")
 	}
 	k.UsedUntil = p.Start(step + 1).Unix()
 	return &validity{true}, keys.Put(c, r.Name, k)
-}
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
 }

@@ -70,16 +70,16 @@ func (r *writeRequest) secret(rand io.Reader, s *settings) (secret []byte, err e
 	size, text := cmp.Or(r.Size, 20), string(r.Key)
 	switch {
 	case bool(r.Generate) == (r.URL != "" || r.Key != ""):
-		return nil, invalid("send either generate=true, or the url or key that a service has given you")
+		return nil, engine.Invalid("send either generate=true, or the url or key that a service has given you")
 	case r.URL != "":
 		if text, err = s.readURL(textfile.Line(string(r.URL))); err != nil {
 			return nil, err
 		}
 	case !bool(r.Generate):
 	case r.Issuer == "" || r.Account == "":
-		return nil, invalid("generate needs issuer and account_name, which the user's app shows")
+		return nil, engine.Invalid("generate needs issuer and account_name, which the user's app shows")
 	case size < minGeneratedBytes || size > maxSecretBytes:
-		return nil, invalid("key_size must be from %d to %d bytes", minGeneratedBytes, maxSecretBytes)
+		return nil, engine.Invalid("key_size must be from %d to %d bytes", minGeneratedBytes, maxSecretBytes)
 	default:
 		secret = make([]byte, size)
 		if _, err := io.ReadFull(rand, secret); err != nil {
@@ -91,7 +91,7 @@ func (r *writeRequest) secret(rand io.Reader, s *settings) (secret []byte, err e
 	text = strings.ToUpper(strings.TrimRight(strings.ReplaceAll(strings.Join(strings.Fields(textfile.Line(text)), ""), "-", ""), "="))
 	secret, err = totp.Base32.DecodeString(text)
 	if err != nil || len(secret) == 0 || len(secret) > maxSecretBytes || totp.Base32.EncodedLen(len(secret)) != len(text) {
-		return nil, invalid("invalid key value: the secret must be up to %d bytes in base32, with the letters and the digits 2 to 7; copy it again",
+		return nil, engine.Invalid("invalid key value: the secret must be up to %d bytes in base32, with the letters and the digits 2 to 7; copy it again",
 			maxSecretBytes)
 	}
 	return secret, nil
@@ -101,7 +101,7 @@ func (r *writeRequest) secret(rand io.Reader, s *settings) (secret []byte, err e
 func (s *settings) readURL(text string) (secret string, err error) {
 	u, err := url.Parse(strings.TrimSpace(text))
 	if err != nil || u.Scheme != "otpauth" || !strings.EqualFold(u.Host, "totp") {
-		return "", invalid("url must begin with otpauth://totp/: send the text of the service's QR code")
+		return "", engine.Invalid("url must begin with otpauth://totp/: send the text of the service's QR code")
 	}
 	query, account := u.Query(), strings.TrimPrefix(u.Path, "/")
 	if issuer, rest, found := strings.Cut(account, ":"); found {
@@ -118,7 +118,7 @@ func (s *settings) readURL(text string) (secret string, err error) {
 		s.Period = engine.Duration(period)
 	}
 	if err != nil {
-		return "", invalid("the digits or period in url are not numbers: copy it again")
+		return "", engine.Invalid("the digits or period in url are not numbers: copy it again")
 	}
 	return query.Get("secret"), nil
 }
@@ -126,15 +126,15 @@ func (s *settings) readURL(text string) (secret string, err error) {
 func (s settings) check() error {
 	switch period := time.Duration(s.Period); {
 	case totp.Algorithms[s.Algorithm] == nil:
-		return invalid("algorithm is SHA1, SHA256 or SHA512")
+		return engine.Invalid("algorithm is SHA1, SHA256 or SHA512")
 	case s.Digits != 6 && s.Digits != 8:
-		return invalid("digits is 6 or 8")
+		return engine.Invalid("digits is 6 or 8")
 	case period < time.Second || period > maxPeriod || period%time.Second != 0:
-		return invalid("period must be whole seconds, from one to a day")
+		return engine.Invalid("period must be whole seconds, from one to a day")
 	case s.Skew != 0 && s.Skew != 1:
-		return invalid("skew is 0 or 1")
+		return engine.Invalid("skew is 0 or 1")
 	case len(s.Issuer) > maxLabelBytes || len(s.Account) > maxLabelBytes:
-		return invalid("issuer and account_name have at most %d bytes", maxLabelBytes)
+		return engine.Invalid("issuer and account_name have at most %d bytes", maxLabelBytes)
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func (r *writeRequest) enrolment(address string) (*enrolment, error) {
 	}
 	code, err := qr.Encode(address)
 	if err != nil || pixels < 0 || pixels > maxPixels {
-		return nil, invalid("no QR code can be made: shorten issuer and account_name, and keep qr_size from 0 to %d", maxPixels)
+		return nil, engine.Invalid("no QR code can be made: shorten issuer and account_name, and keep qr_size from 0 to %d", maxPixels)
 	}
 	out.Barcode, err = code.PNG(int(pixels))
 	return out, err

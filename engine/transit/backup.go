@@ -70,7 +70,7 @@ func backUp(c *engine.Call, r *named) (*backupResponse, error) {
 	case !k.Exportable:
 		return nil, errNotExportable
 	case !k.PlaintextBackup:
-		return nil, invalid("plaintext backup is disallowed on the policy: first set allow_plaintext_backup in keys/NAME/config, which cannot be undone")
+		return nil, engine.Invalid("plaintext backup is disallowed on the policy: first set allow_plaintext_backup in keys/NAME/config, which cannot be undone")
 	}
 	var file backupFile
 	p := &file.Policy
@@ -100,7 +100,7 @@ func backUp(c *engine.Call, r *named) (*backupResponse, error) {
 	return &backupResponse{encoded}, err
 }
 
-var errBackup = invalid("backup is not a whole backup of a transit key: send the field backup of the response from backup/NAME unchanged")
+var errBackup = engine.Invalid("backup is not a whole backup of a transit key: send the field backup of the response from backup/NAME unchanged")
 
 func parseBackup(text string) (name string, k *key, err error) {
 	var file backupFile
@@ -122,7 +122,7 @@ func parseBackup(text string) (name string, k *key, err error) {
 	case p.MinAvailable < 0 || p.Latest < k.first() || p.Latest > 1<<31:
 		return "", nil, errBackup
 	case p.Latest-k.first() >= maxVersions:
-		return "", nil, invalid("the key has more than %d versions: trim it at the source", maxVersions)
+		return "", nil, engine.Invalid("the key has more than %d versions: trim it at the source", maxVersions)
 	case p.Derived && p.KDF != vaultHKDF, p.VersionTemplate != "" && p.VersionTemplate != prefix+"{{version}}:":
 		return "", nil, errOutdated
 	}
@@ -139,10 +139,10 @@ func parseBackup(text string) (name string, k *key, err error) {
 		}
 		v, err := from.version(k)
 		if err != nil {
-			return "", nil, invalid("version %d in the backup is missing or damaged: make the backup again", n)
+			return "", nil, engine.Invalid("version %d in the backup is missing or damaged: make the backup again", n)
 		}
 		if len(k.Versions) > 0 && k.full() {
-			return "", nil, invalid("the key has more than %d versions, which is the limit for its type: trim it at the source", len(k.Versions))
+			return "", nil, engine.Invalid("the key has more than %d versions, which is the limit for its type: trim it at the source", len(k.Versions))
 		}
 		k.Versions = append(k.Versions, v)
 	}
@@ -152,7 +152,7 @@ func parseBackup(text string) (name string, k *key, err error) {
 	return p.Name, k, k.checkMinimums()
 }
 
-var errOutdated = invalid("the key uses a format of Vault before 0.11: decrypt its data with Vault, and encrypt it with a new key")
+var errOutdated = engine.Invalid("the key uses a format of Vault before 0.11: decrypt its data with Vault, and encrypt it with a new key")
 
 type restoreRequest struct {
 	Name   string        `path:"name" doc:"name of the key; default: its name in the backup"`
@@ -177,9 +177,9 @@ func restore(c *engine.Call, r *restoreRequest) (*struct{}, error) {
 			return nil, err
 		}
 	case !bool(r.Force):
-		return nil, invalid("the key already exists: restore it under another name, or send force=true")
+		return nil, engine.Invalid("the key already exists: restore it under another name, or send force=true")
 	case !k.continues(old):
-		return nil, invalid("another key has this name, and its ciphertexts would be lost: restore under another name, or delete that key first")
+		return nil, engine.Invalid("another key has this name, and its ciphertexts would be lost: restore under another name, or delete that key first")
 	default:
 		k.keepVersionsOf(old)
 	}

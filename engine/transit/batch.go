@@ -189,12 +189,12 @@ func (r *cryptRequest) serve(c *engine.Call, k *key, single item, p partial, do 
 	}
 	switch {
 	case p.Code != 0 && p.Code != partialResponse && p.Code != rejectBatch:
-		return nil, invalid("partial_failure_response_code is %d or %d", partialResponse, rejectBatch)
+		return nil, engine.Invalid("partial_failure_response_code is %d or %d", partialResponse, rejectBatch)
 	case r.Batch == nil:
 		made, err := do(items[0])
 		return &answer{result: made}, err
 	case len(single.Plaintext)+len(single.Ciphertext)+len(r.AssociatedData)+len(r.Context) > 0 || single.KeyVersion != 0:
-		return nil, invalid("plaintext, ciphertext, associated_data, context and key_version beside batch_input would have no effect: put them into its items")
+		return nil, engine.Invalid("plaintext, ciphertext, associated_data, context and key_version beside batch_input would have no effect: put them into its items")
 	}
 	results, err := each(c, k, items, func(it item) (batchResult, error) {
 		made, err := do(it)
@@ -212,7 +212,7 @@ func (r *cryptRequest) serve(c *engine.Call, k *key, single item, p partial, do 
 		}
 	}
 	if len(failed) == len(results) || len(failed) > 0 && p.Code != partialResponse {
-		return nil, invalid("%d of %d items failed, first item %d: %s", len(failed), len(results), failed[0]+1, results[failed[0]].Error)
+		return nil, engine.Invalid("%d of %d items failed, first item %d: %s", len(failed), len(results), failed[0]+1, results[failed[0]].Error)
 	}
 	return &answer{Batch: results}, nil
 }

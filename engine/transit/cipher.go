@@ -9,6 +9,8 @@ import (
 	"encoding/base64"
 	"errors"
 	"io"
+
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // A padding is the padding_scheme of RSA encryption; "": oaep.
@@ -23,11 +25,11 @@ const (
 func (k *key) checkCipher(it item, pad padding) error {
 	switch t := k.kind(); {
 	case !t.encrypts():
-		return invalid("message encryption not supported for key type %s: use an AES, ChaCha20 or RSA key", k.Type)
+		return engine.Invalid("message encryption not supported for key type %s: use an AES, ChaCha20 or RSA key", k.Type)
 	case pad != "" && pad != oaep && pad != pkcs1v15:
-		return invalid("padding_scheme is oaep or pkcs1v15")
+		return engine.Invalid("padding_scheme is oaep or pkcs1v15")
 	case t.aead == nil && len(it.AssociatedData) > 0:
-		return invalid("an RSA key cannot authenticate associated_data: leave it out, or use an AES key")
+		return engine.Invalid("an RSA key cannot authenticate associated_data: leave it out, or use an AES key")
 	}
 	return k.checkContext(it.Context)
 }
@@ -68,9 +70,9 @@ func (k *key) encrypt(rand io.Reader, it item, pad padding) (result, error) {
 	case err != nil:
 		return result{}, err
 	case len(it.Plaintext) > maxBytes:
-		return result{}, invalid("the plaintext is longer than %d bytes: encrypt it yourself, with a key from datakey/plaintext/", maxBytes)
+		return result{}, engine.Invalid("the plaintext is longer than %d bytes: encrypt it yourself, with a key from datakey/plaintext/", maxBytes)
 	case len(it.AssociatedData) > maxBytes:
-		return result{}, invalid("associated_data is longer than %d bytes: send a hash of it", maxBytes)
+		return result{}, engine.Invalid("associated_data is longer than %d bytes: send a hash of it", maxBytes)
 	}
 	var sealed []byte
 	if k.kind().aead != nil {
@@ -113,20 +115,20 @@ func (k *key) encryptRSA(rand io.Reader, n int64, plaintext secret, pad padding)
 		sealed, err = rsa.EncryptOAEP(sha256.New(), rand, public.(*rsa.PublicKey), plaintext, nil)
 	}
 	if errors.Is(err, rsa.ErrMessageTooLong) {
-		return nil, invalid("the plaintext is too long for a key of type %s: encrypt it yourself, with a key from datakey/plaintext/", k.Type)
+		return nil, engine.Invalid("the plaintext is too long for a key of type %s: encrypt it yourself, with a key from datakey/plaintext/", k.Type)
 	}
 	return sealed, err
 }
 
 var (
-	errTruncated = invalid("invalid ciphertext: it is too short; see that it was stored whole")
-	errForged    = invalid("cipher: message authentication failed: the ciphertext was changed, or made with another key or other associated_data")
+	errTruncated = engine.Invalid("invalid ciphertext: it is too short; see that it was stored whole")
+	errForged    = engine.Invalid("cipher: message authentication failed: the ciphertext was changed, or made with another key or other associated_data")
 )
 
 // decrypt returns the plaintext of the item's ciphertext, which is not nil even if it is empty.
 func (k *key) decrypt(it item, pad padding) (secret, error) {
 	if it.Ciphertext == "" {
-		return nil, invalid("missing ciphertext to decrypt")
+		return nil, engine.Invalid("missing ciphertext to decrypt")
 	}
 	if err := k.checkCipher(it, pad); err != nil {
 		return nil, err
@@ -167,7 +169,7 @@ func (k *key) decryptRSA(n int64, sealed []byte, pad padding) (plaintext secret,
 		plaintext, err = rsa.DecryptOAEP(sha256.New(), nil, private, sealed, nil)
 	}
 	if err != nil {
-		return nil, invalid("failed to RSA decrypt the ciphertext: it was changed, or made with another key or padding_scheme")
+		return nil, engine.Invalid("failed to RSA decrypt the ciphertext: it was changed, or made with another key or padding_scheme")
 	}
 	return append(secret{}, plaintext...), nil
 }

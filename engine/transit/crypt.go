@@ -64,12 +64,12 @@ func encrypt(c *engine.Call, r *encryptRequest) (*answer, error) {
 		return nil, err
 	}
 	if bool(r.Convergent) && !k.Convergent {
-		return nil, invalid("the key is not convergent, and that cannot change: leave out convergent_encryption, or choose another name")
+		return nil, engine.Invalid("the key is not convergent, and that cannot change: leave out convergent_encryption, or choose another name")
 	}
 	single := item{Plaintext: r.Plaintext, KeyVersion: r.KeyVersion}
 	do, err := away.encryption().around(c, away, r.items(single), func(it item) (result, error) {
 		if it.Plaintext == nil {
-			return result{}, invalid("missing plaintext to encrypt")
+			return result{}, engine.Invalid("missing plaintext to encrypt")
 		}
 		return k.encrypt(c.Rand, it, it.Padding)
 	})
@@ -166,7 +166,7 @@ type dataKeyRequest struct {
 func plainDataKey(c *engine.Call, r *dataKeyRequest) (*result, error) {
 	bits := cmp.Or(r.Bits, 256)
 	if bits != 128 && bits != 256 && bits != 512 {
-		return nil, invalid("invalid bit length: bits is 128, 256 or 512")
+		return nil, engine.Invalid("invalid bit length: bits is 128, 256 or 512")
 	}
 	k, away, err := r.reachable(c)
 	if err != nil {

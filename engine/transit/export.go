@@ -24,7 +24,7 @@ type exported struct {
 	Keys map[int64]engine.Secret `json:"keys" secret:"true" doc:"by version: PEM for ECDSA and RSA keys, otherwise base64"`
 }
 
-var errNotExportable = invalid("private key material is not exportable: first set exportable in keys/NAME/config, which cannot be undone")
+var errNotExportable = engine.Invalid("private key material is not exportable: first set exportable in keys/NAME/config, which cannot be undone")
 
 func export(c *engine.Call, r *exportRequest) (*exported, error) {
 	k, err := r.readable(c)
@@ -44,7 +44,7 @@ func export(c *engine.Call, r *exportRequest) (*exported, error) {
 		}
 	case r.Type == "encryption-key" && t.encrypts(), r.Type == "signing-key" && t.signs():
 	default:
-		return nil, invalid("the key has no such part: all keys have an hmac-key and, depending on their type, an encryption-key, a signing-key and, " +
+		return nil, engine.Invalid("the key has no such part: all keys have an hmac-key and, depending on their type, an encryption-key, a signing-key and, " +
 			"unless they are derived, a public-key")
 	}
 	from, to := k.MinDecryption, k.latest()
@@ -53,7 +53,7 @@ func export(c *engine.Call, r *exportRequest) (*exported, error) {
 	} else if r.Version != "" {
 		n, err := strconv.ParseInt(strings.TrimPrefix(r.Version, "v"), 10, 64)
 		if err != nil || n < from || n > to {
-			return nil, invalid("the version must be latest, or one that may decrypt: from %d to %d", from, to)
+			return nil, engine.Invalid("the version must be latest, or one that may decrypt: from %d to %d", from, to)
 		}
 		from, to = n, n
 	}

@@ -131,11 +131,11 @@ func (f forwarding[I, R]) around(c *engine.Call, away *remote, items []I, local 
 		case f.request(it) == nil:
 			return local(it)
 		case source == nil:
-			return made, invalid("that version of the key has stayed at %s: forward requests to it with 'conclave migrate cutover start'", away.url)
+			return made, engine.Invalid("that version of the key has stayed at %s: forward requests to it with 'conclave migrate cutover start'", away.url)
 		}
 		response := responses[0]
 		if responses = responses[1:]; response == nil {
-			return made, invalid("the key is at %s, which rejects the request: check the input, its version, context and associated_data", source.URL())
+			return made, engine.Invalid("the key is at %s, which rejects the request: check the input, its version, context and associated_data", source.URL())
 		}
 		var sent R
 		if json.Unmarshal(response, &sent) == nil {
@@ -251,7 +251,7 @@ func showRemote(c *engine.Call, r *showRequest) (*description, error) {
 		return nil, cmp.Or[error](err, notFound)
 	}
 	if len(r.Context) > 0 {
-		return nil, invalid("the key has stayed at the source of the migration: read its public keys in a context there")
+		return nil, engine.Invalid("the key has stayed at the source of the migration: read its public keys in a context there")
 	}
 	d, err := describeRemote(c, r.Name)
 	if d == nil {

@@ -53,9 +53,9 @@ var oaepHashes = map[string]crypto.Hash{
 func (m material) unwrap(c *engine.Call) ([]byte, error) {
 	hash, known := oaepHashes[strings.ToUpper(cmp.Or(m.Hash, "SHA256"))]
 	if !known {
-		return nil, invalid("hash_function is SHA1, SHA224, SHA256, SHA384 or SHA512")
+		return nil, engine.Invalid("hash_function is SHA1, SHA224, SHA256, SHA384 or SHA512")
 	}
-	errWrapped := invalid("ciphertext cannot be unwrapped: wrap the key for %swrapping_key, and name the hash_function that you used", c.Mount.Path)
+	errWrapped := engine.Invalid("ciphertext cannot be unwrapped: wrap the key for %swrapping_key, and name the hash_function that you used", c.Mount.Path)
 	wrapping := new(key)
 	if found, err := engine.GetJSON(c, wrappingPath, wrapping); err != nil || !found {
 		return nil, cmp.Or(err, errWrapped)
@@ -88,9 +88,9 @@ func (m material) version(c *engine.Call, k *key) (version, error) {
 	t := k.kind()
 	switch {
 	case (len(m.Ciphertext) == 0) == (m.Public == ""):
-		return version{}, invalid("send either ciphertext or public_key")
+		return version{}, engine.Invalid("send either ciphertext or public_key")
 	case m.Public != "" && k.Derived:
-		return version{}, invalid("a derived key needs its private key: send ciphertext")
+		return version{}, engine.Invalid("a derived key needs its private key: send ciphertext")
 	case m.Public != "":
 		return t.fromPublicText(m.Public)
 	}
@@ -104,7 +104,7 @@ func (m material) version(c *engine.Call, k *key) (version, error) {
 	parsed, err := x509.ParsePKCS8PrivateKey(raw)
 	private, ok := parsed.(crypto.Signer)
 	if err != nil || !ok {
-		return version{}, invalid("the wrapped key is not a private key in PKCS #8 DER: convert it with 'openssl pkcs8 -topk8 -nocrypt -outform DER'")
+		return version{}, engine.Invalid("the wrapped key is not a private key in PKCS #8 DER: convert it with 'openssl pkcs8 -topk8 -nocrypt -outform DER'")
 	}
 	return t.fromPrivate(private)
 }
@@ -128,7 +128,7 @@ func (t kind) fromPublicText(text string) (version, error) {
 		}
 		return version{Public: raw}, nil
 	}
-	return version{}, invalid("public_key is not a public key: send PEM or, for ML-DSA, base64")
+	return version{}, engine.Invalid("public_key is not a public key: send PEM or, for ML-DSA, base64")
 }
 
 type importRequest struct {
@@ -148,7 +148,7 @@ func importKey(c *engine.Call, r *importRequest) (*struct{}, error) {
 		return nil, err
 	}
 	if old, err := keys.Get(c, r.Name); err != nil || old != nil {
-		return nil, cmp.Or(err, invalid("the key already exists: choose another name, or add a version with keys/NAME/import_version"))
+		return nil, cmp.Or(err, engine.Invalid("the key already exists: choose another name, or add a version with keys/NAME/import_version"))
 	}
 	if err := r.checkUnreserved(c); err != nil {
 		return nil, err
@@ -179,7 +179,7 @@ func importVersion(c *engine.Call, r *importVersionRequest) (*struct{}, error) {
 		return nil, err
 	}
 	if !k.Imported {
-		return nil, invalid("the key was generated or rotated here, so it takes no imported version: import into a new key")
+		return nil, engine.Invalid("the key was generated or rotated here, so it takes no imported version: import into a new key")
 	}
 	v, err := r.version(c, k)
 	if err != nil {
@@ -190,7 +190,7 @@ func importVersion(c *engine.Call, r *importVersionRequest) (*struct{}, error) {
 	case n >= k.first() && n <= k.latest() && k.at(n).Material == nil && v.Material != nil && bytes.Equal(k.at(n).Public, v.Public):
 		k.at(n).Material = v.Material
 	case r.Version != 0:
-		return nil, invalid("version must have only a public key, and ciphertext must be its private key: leave it out to add a version")
+		return nil, engine.Invalid("version must have only a public key, and ciphertext must be its private key: leave it out to add a version")
 	default:
 		if err := k.append(c, v); err != nil {
 			return nil, err

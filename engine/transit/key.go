@@ -7,7 +7,6 @@ import (
 	"crypto/hkdf"
 	"crypto/sha256"
 	"encoding/base64"
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -81,7 +80,7 @@ func (k *key) full() bool {
 // addVersion gives the key a new latest version.
 func (k *key) addVersion(c *engine.Call) error {
 	if _, known := kinds[k.Type]; !known {
-		return invalid("the key has a type that this node's release does not know: upgrade the node")
+		return engine.Invalid("the key has a type that this node's release does not know: upgrade the node")
 	}
 	v, err := k.kind().generate(c, k.Size)
 	if err != nil {
@@ -93,7 +92,7 @@ func (k *key) addVersion(c *engine.Call) error {
 // append makes v the latest version, with the time and an HMAC key.
 func (k *key) append(c *engine.Call, v version) (err error) {
 	if len(k.Versions) > 0 && k.full() {
-		return invalid("the key has %d versions, which is the limit: rewrap its ciphertexts, and trim it", len(k.Versions))
+		return engine.Invalid("the key has %d versions, which is the limit: rewrap its ciphertexts, and trim it", len(k.Versions))
 	}
 	if k.Type != hmacKind && upgraded(c) {
 		if v.HMAC, err = generate(c.Rand, sha256.Size); err != nil {
@@ -116,14 +115,14 @@ func upgraded(c *engine.Call) bool {
 func (k *key) forWriting(n int64) (int64, error) {
 	n = cmp.Or(n, k.latest())
 	if oldest := max(k.MinEncryption, k.MinDecryption); n < oldest {
-		return 0, invalid("key_version is below %d, the oldest version that may encrypt: leave it out to use the latest", oldest)
+		return 0, engine.Invalid("key_version is below %d, the oldest version that may encrypt: leave it out to use the latest", oldest)
 	}
 	return n, k.checkExists(n)
 }
 
 func (k *key) checkExists(n int64) error {
 	if n > k.latest() {
-		return invalid("the key has no version %d: its latest is %d", n, k.latest())
+		return engine.Invalid("the key has no version %d: its latest is %d", n, k.latest())
 	}
 	return nil
 }
@@ -141,13 +140,13 @@ func (k *key) parse(what, text string, encoding *base64.Encoding) (n int64, p []
 	number, encoded, _ := strings.Cut(rest, ":")
 	n, err = strconv.ParseInt(number, 10, 64)
 	if !prefixed || err != nil || n < 1 || strconv.FormatInt(n, 10) != number {
-		return 0, nil, invalid("invalid %s: it does not begin with a version, such as %s1:", what, prefix)
+		return 0, nil, engine.Invalid("invalid %s: it does not begin with a version, such as %s1:", what, prefix)
 	}
 	if p, err = encoding.Strict().DecodeString(encoded); err != nil {
-		return 0, nil, invalid("invalid %s: no base64 follows its version; see that it was stored whole", what)
+		return 0, nil, engine.Invalid("invalid %s: no base64 follows its version; see that it was stored whole", what)
 	}
 	if n < k.MinDecryption {
-		return 0, nil, invalid("%s version is disallowed by policy (too old): it is %d, and the key's min_decryption_version is %d", what, n, k.MinDecryption)
+		return 0, nil, engine.Invalid("%s version is disallowed by policy (too old): it is %d, and the key's min_decryption_version is %d", what, n, k.MinDecryption)
 	}
 	return n, p, k.checkExists(n)
 }
@@ -163,9 +162,9 @@ func warnOfContext(c *engine.Call, ignored bool) {
 func (k *key) checkContext(context secret) error {
 	switch {
 	case k.Derived && len(context) == 0:
-		return invalid("missing 'context' for key derivation: the key is derived, so send a context in base64")
+		return engine.Invalid("missing 'context' for key derivation: the key is derived, so send a context in base64")
 	case len(context) > maxBytes:
-		return invalid("context is longer than %d bytes: send a hash of it", maxBytes)
+		return engine.Invalid("context is longer than %d bytes: send a hash of it", maxBytes)
 	}
 	return nil
 }
@@ -194,7 +193,7 @@ func (k *key) private(n int64, context secret) (crypto.PrivateKey, error) {
 	}
 	switch {
 	case v.Material == nil:
-		return nil, invalid("version %d has only a public key: add its private key with keys/NAME/import_version", n)
+		return nil, engine.Invalid("version %d has only a public key: add its private key with keys/NAME/import_version", n)
 	case k.Derived:
 		seed, err := v.derive(context, ed25519.SeedSize)
 		if err != nil {
@@ -235,9 +234,5 @@ func (r named) existing(c *engine.Call) (*key, error) {
 
 // errNoKey: Vault answers 400 for a missing key, and its clients look for these words.
 func errNoKey(c *engine.Call) error {
-	return invalid("encryption key not found: check its name, or create it with a write to %skeys/NAME", c.Mount.Path)
-}
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
+	return engine.Invalid("encryption key not found: check its name, or create it with a write to %skeys/NAME", c.Mount.Path)
 }

@@ -106,7 +106,7 @@ func generate(rand io.Reader, bytes int) ([]byte, error) {
 	return p, nil
 }
 
-var errOtherKind = invalid("the key material does not fit the key's type: check type, and the size or curve of the key")
+var errOtherKind = engine.Invalid("the key material does not fit the key's type: check type, and the size or curve of the key")
 
 // fromBytes makes a version of a symmetric key or a seed.
 func (t kind) fromBytes(p []byte) (version, error) {
@@ -132,7 +132,7 @@ func (t kind) fromPrivate(private crypto.Signer) (version, error) {
 	if raw, ok := private.(ed25519.PrivateKey); ok {
 		v.Material = secret(raw) // seed and public key: Vault derives keys from both
 	} else if v.Material, err = x509.MarshalPKCS8PrivateKey(private); err != nil {
-		return version{}, invalid("the private key is damaged: its numbers do not belong together")
+		return version{}, engine.Invalid("the private key is damaged: its numbers do not belong together")
 	}
 	return v, nil
 }

@@ -57,13 +57,13 @@ func (r properties) blank() (*key, error) {
 func (k *key) checkType() error {
 	switch t, known := kinds[k.Type]; {
 	case !known:
-		return invalid("unknown key type: the types are %s", strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
+		return engine.Invalid("unknown key type: the types are %s", strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
 	case k.Convergent && !k.Derived:
-		return invalid("convergent encryption requires derivation to be enabled: send derived=true")
+		return engine.Invalid("convergent encryption requires derivation to be enabled: send derived=true")
 	case k.Derived && !t.derives():
-		return invalid("key derivation is not supported for keys of type %s: use an AES, ChaCha20 or Ed25519 key", k.Type)
+		return engine.Invalid("key derivation is not supported for keys of type %s: use an AES, ChaCha20 or Ed25519 key", k.Type)
 	case k.Convergent && t.aead == nil:
-		return invalid("convergent encryption is not supported for keys of type %s: use an AES or ChaCha20 key", k.Type)
+		return engine.Invalid("convergent encryption is not supported for keys of type %s: use an AES or ChaCha20 key", k.Type)
 	}
 	return nil
 }
@@ -81,10 +81,10 @@ func create(c *engine.Call, r *createRequest) (*description, error) {
 	case err != nil:
 		return nil, err
 	case k.Type != hmacKind && r.Size != 0:
-		return nil, invalid("key_size is only for the type hmac: other types decide their size")
+		return nil, engine.Invalid("key_size is only for the type hmac: other types decide their size")
 	case k.Type == hmacKind:
 		if k.Size = int64(cmp.Or(r.Size, minHMACBytes)); k.Size < minHMACBytes || k.Size > maxHMACBytes {
-			return nil, invalid("key_size must be from %d to %d bytes", minHMACBytes, maxHMACBytes)
+			return nil, engine.Invalid("key_size must be from %d to %d bytes", minHMACBytes, maxHMACBytes)
 		}
 	}
 	switch old, err := keys.Get(c, r.Name); {
@@ -95,9 +95,9 @@ func create(c *engine.Call, r *createRequest) (*description, error) {
 			return nil, err
 		}
 	case r.Type != "" && k.Type != old.Type:
-		return nil, invalid("the key exists with the type %s, which cannot change: choose another name", old.Type)
+		return nil, engine.Invalid("the key exists with the type %s, which cannot change: choose another name", old.Type)
 	case k.Derived && !old.Derived, k.Convergent && !old.Convergent, r.Size != 0 && k.Size != old.Size:
-		return nil, invalid("the key exists with other values of derived, convergent_encryption or key_size, which cannot change: choose another name")
+		return nil, engine.Invalid("the key exists with other values of derived, convergent_encryption or key_size, which cannot change: choose another name")
 	case r.widens(old), k.RotatePeriod != 0 && k.RotatePeriod != old.RotatePeriod, k.RotateAfter != 0 && k.RotateAfter != old.RotateAfter:
 		c.Warn("the key exists, and its settings are unchanged: change them in keys/NAME/config")
 		fallthrough
@@ -169,9 +169,9 @@ func configure(c *engine.Call, r *configRequest) (*description, error) {
 func (k *key) checkMinimums() error {
 	switch {
 	case k.MinDecryption < k.first() || k.MinDecryption > k.latest():
-		return invalid("min_decryption_version must be a version that the key has: from %d to %d", k.first(), k.latest())
+		return engine.Invalid("min_decryption_version must be a version that the key has: from %d to %d", k.first(), k.latest())
 	case k.MinEncryption != 0 && (k.MinEncryption < k.MinDecryption || k.MinEncryption > k.latest()):
-		return invalid("min_encryption_version must be 0, or a version that may decrypt: from %d to %d", k.MinDecryption, k.latest())
+		return engine.Invalid("min_encryption_version must be 0, or a version that may decrypt: from %d to %d", k.MinDecryption, k.latest())
 	}
 	return nil
 }
@@ -189,10 +189,10 @@ func trim(c *engine.Call, r *trimRequest) (*description, error) {
 	oldest := int64(r.MinAvailable)
 	switch {
 	case oldest < k.first():
-		return nil, invalid("min_available_version must be sent, and be at least %d, the oldest version that the key has", k.first())
+		return nil, engine.Invalid("min_available_version must be sent, and be at least %d, the oldest version that the key has", k.first())
 	case oldest > k.MinDecryption || oldest > k.MinEncryption:
 		return nil,
-			invalid("first set min_decryption_version and min_encryption_version in keys/NAME/config to at least min_available_version: they are %d and %d",
+			engine.Invalid("first set min_decryption_version and min_encryption_version in keys/NAME/config to at least min_available_version: they are %d and %d",
 				k.MinDecryption, k.MinEncryption)
 	}
 	k.Versions = k.Versions[oldest-k.first():]
@@ -205,7 +205,7 @@ func mayDelete(c *engine.Call, r *named, _ string, k *key) error {
 		return r.missing(c)
 	}
 	if !k.DeletionAllowed {
-		return invalid("deletion is not allowed for this key, because its ciphertexts would be lost: first set deletion_allowed in keys/NAME/config")
+		return engine.Invalid("deletion is not allowed for this key, because its ciphertexts would be lost: first set deletion_allowed in keys/NAME/config")
 	}
 	return nil
 }

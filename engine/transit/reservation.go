@@ -79,9 +79,9 @@ func reserve(c *engine.Call, q *reserveRequest, name string, old *reservation) (
 	case err != nil:
 		return nil, err
 	case r.Latest < 1 || r.Latest >= maxFirstVersion || len(r.Type) > maxTypeBytes:
-		return nil, invalid("latest_version must be from 1 to %d, and type has at most %d bytes", maxFirstVersion-1, maxTypeBytes)
+		return nil, engine.Invalid("latest_version must be from 1 to %d, and type has at most %d bytes", maxFirstVersion-1, maxTypeBytes)
 	case k != nil && k.first() <= r.Latest, k != nil && old != nil && r.First <= r.Latest:
-		return nil, invalid("a key here has this name and the same version numbers: decrypt what it has encrypted, " +
+		return nil, engine.Invalid("a key here has this name and the same version numbers: decrypt what it has encrypted, " +
 			"encrypt that with a key of another name, and only then delete it")
 	case k != nil && old == nil: // a replacement whose reservation was released
 		r.First = k.first()
@@ -117,7 +117,7 @@ func replace(c *engine.Call, q *replaceRequest) (*description, error) {
 		return nil, err
 	}
 	if old, err := keys.Get(c, q.Name); err != nil || old != nil {
-		return nil, cmp.Or(err, invalid("the key has been replaced already: change it at keys/NAME/config"))
+		return nil, cmp.Or(err, engine.Invalid("the key has been replaced already: change it at keys/NAME/config"))
 	}
 	k, err := properties{exposure: q.exposure, rotation: q.rotation, Type: r.Type, Derived: engine.Bool(r.Derived), Convergent: engine.Bool(r.Convergent)}.blank()
 	if err != nil {
@@ -129,7 +129,7 @@ func replace(c *engine.Call, q *replaceRequest) (*description, error) {
 		}
 	}
 	if r.First = cmp.Or(int64(q.First), max(r.Latest, r.First)+versionGap); r.First <= r.Latest || r.First > maxFirstVersion {
-		return nil, invalid("first_version must be above %d, the latest version at the source, and at most %d", r.Latest, maxFirstVersion)
+		return nil, engine.Invalid("first_version must be above %d, the latest version at the source, and at most %d", r.Latest, maxFirstVersion)
 	}
 	if k.MinAvailable, k.MinDecryption = r.First, r.First; k.Type == hmacKind {
 		k.Size = minHMACBytes
@@ -194,7 +194,7 @@ func (r named) takeReservation(c *engine.Call, k *key, force bool) error {
 		return err
 	case !force:
 		url, err := held.url(c)
-		return cmp.Or(err, invalid("the name is reserved for the key at %s: if this is its backup, send force=true; otherwise choose another name", url))
+		return cmp.Or(err, engine.Invalid("the name is reserved for the key at %s: if this is its backup, send force=true; otherwise choose another name", url))
 	}
 	return c.DeleteRecord(reservations.At(r.Name))
 }

@@ -34,13 +34,13 @@ func (r rotation) apply(k *key) error {
 func (k *key) checkRotation() error {
 	switch {
 	case k.RotatePeriod != 0 && k.RotatePeriod < minRotatePeriod:
-		return invalid("auto rotate period must be 0 to disable or at least an hour")
+		return engine.Invalid("auto rotate period must be 0 to disable or at least an hour")
 	case time.Duration(k.RotatePeriod) > engine.MaxDuration:
-		return invalid("auto_rotate_period is longer than 100 years: use 0")
+		return engine.Invalid("auto_rotate_period is longer than 100 years: use 0")
 	case k.RotateAfter != 0 && (k.RotateAfter < minRotateAfter || k.RotateAfter > maxRotateAfter):
-		return invalid("auto_rotate_encryptions must be 0, or from %d to %d", minRotateAfter, int64(maxRotateAfter))
+		return engine.Invalid("auto_rotate_encryptions must be 0, or from %d to %d", minRotateAfter, int64(maxRotateAfter))
 	case k.RotateAfter != 0 && k.kind().aead == nil:
-		return invalid("auto_rotate_encryptions is for AES and ChaCha20 keys: use auto_rotate_period")
+		return engine.Invalid("auto_rotate_encryptions is for AES and ChaCha20 keys: use auto_rotate_period")
 	case k.RotateAfter != 0 || k.RotatePeriod != 0:
 		return k.checkRotatable()
 	}
@@ -49,7 +49,7 @@ func (k *key) checkRotation() error {
 
 func (k *key) checkRotatable() error {
 	if k.Imported && !k.AllowRotation {
-		return invalid("the key was imported without allow_rotation, so it cannot be rotated: add a version with keys/NAME/import_version")
+		return engine.Invalid("the key was imported without allow_rotation, so it cannot be rotated: add a version with keys/NAME/import_version")
 	}
 	return nil
 }

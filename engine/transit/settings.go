@@ -66,7 +66,7 @@ func readCacheConfig(c *engine.Call, _ *struct{}) (*cacheConfig, error) {
 
 func writeCacheConfig(c *engine.Call, r *cacheConfig) (*cacheConfig, error) {
 	if r.Size != 0 && r.Size < 10 {
-		return nil, invalid("size must be 0, or at least 10")
+		return nil, engine.Invalid("size must be 0, or at least 10")
 	}
 	s, _, err := loadSettings(c)
 	if err != nil {

@@ -40,13 +40,13 @@ func (m *messages) UnmarshalJSON(p []byte) error {
 
 func (m message) decode() (input, context secret, err error) {
 	if m.Input == nil {
-		return nil, nil, invalid("missing input: send the data in base64")
+		return nil, nil, engine.Invalid("missing input: send the data in base64")
 	}
 	if input, err = base64.StdEncoding.DecodeString(*m.Input); err != nil {
-		return nil, nil, invalid("input %v", errBase64)
+		return nil, nil, engine.Invalid("input %v", errBase64)
 	}
 	if context, err = base64.StdEncoding.DecodeString(m.Context); err != nil {
-		return nil, nil, invalid("context %v", errBase64)
+		return nil, nil, engine.Invalid("context %v", errBase64)
 	}
 	return input, context, nil
 }
@@ -66,7 +66,7 @@ type messageRequest struct {
 func (r *messageRequest) begin(c *engine.Call) (*key, *remote, crypto.Hash, error) {
 	hash, known := hashes[cmp.Or(r.HashInPath, r.Hash, r.OldHash, "sha2-256")]
 	if !known {
-		return nil, nil, 0, invalid("the hash algorithm must be sha2- or sha3- with 224, 256, 384 or 512, sha1, or none")
+		return nil, nil, 0, engine.Invalid("the hash algorithm must be sha2- or sha3- with 224, 256, 384 or 512, sha1, or none")
 	}
 	k, away, err := r.reachable(c)
 	return k, away, hash, err
@@ -120,7 +120,7 @@ func (r *messageRequest) serve(c *engine.Call, k *key, single message, do func(m
 		return &outcomes{outcome: made}, err
 	}
 	if r.Input != nil && *r.Input != "" || r.Context+single.Signature+single.HMAC != "" {
-		return nil, invalid("input, context, signature and hmac beside batch_input would have no effect: put them into its items")
+		return nil, engine.Invalid("input, context, signature and hmac beside batch_input would have no effect: put them into its items")
 	}
 	results, err := each(c, k, items, func(m message) (batchOutcome, error) {
 		made, err := do(m)
@@ -208,9 +208,9 @@ func (k *key) hmac(n int64, hash crypto.Hash, m message) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case hash == 0:
-		return nil, invalid("an HMAC needs a hash algorithm: leave it out to use sha2-256")
+		return nil, engine.Invalid("an HMAC needs a hash algorithm: leave it out to use sha2-256")
 	case len(context) > 0 && k.Derived:
-		return nil, invalid("HMAC keys are not derived, so context would have no effect: make it a part of input")
+		return nil, engine.Invalid("HMAC keys are not derived, so context would have no effect: make it a part of input")
 	}
 	hmacKey, err := k.hmacKey(n)
 	if err != nil {
@@ -237,7 +237,7 @@ func verifyInput(c *engine.Call, r *verifyRequest) (*outcomes, error) {
 		valid := false
 		switch {
 		case (m.Signature == "") == (m.HMAC == ""):
-			err = invalid("send either signature or hmac to verify")
+			err = engine.Invalid("send either signature or hmac to verify")
 		case m.HMAC != "":
 			valid, err = k.verifyHMAC(hash, m)
 		default:

@@ -50,21 +50,21 @@ func (f schemeFields) scheme(k *key, hash crypto.Hash) (*scheme, error) {
 	s := &scheme{hash: hash, prehashed: bool(f.Prehashed), jws: f.Marshaling == "jws", context: string(f.Purpose)}
 	switch t := k.kind(); {
 	case !t.signs():
-		return nil, invalid("key type %s does not support signing: use an Ed25519, ECDSA, RSA or ML-DSA key, or hmac/", k.Type)
+		return nil, engine.Invalid("key type %s does not support signing: use an Ed25519, ECDSA, RSA or ML-DSA key, or hmac/", k.Type)
 	case f.Marshaling != "" && f.Marshaling != "asn1" && !s.jws:
-		return nil, invalid("marshaling_algorithm is asn1 or jws")
+		return nil, engine.Invalid("marshaling_algorithm is asn1 or jws")
 	case len(s.context) > 255 || s.context != "" && t.usesDER():
-		return nil, invalid("signature_context is for Ed25519 and ML-DSA keys, and has at most 255 bytes")
+		return nil, engine.Invalid("signature_context is for Ed25519 and ML-DSA keys, and has at most 255 bytes")
 	case t.usesDER() && hash == 0 && (!s.prehashed || f.Algorithm != pkcs1v15):
-		return nil, invalid("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
+		return nil, engine.Invalid("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
 	case t.edwards && s.prehashed && hash != crypto.SHA512:
-		return nil, invalid("prehashed selects Ed25519ph, which needs hash_algorithm=sha2-512: send that, or the data itself")
+		return nil, engine.Invalid("prehashed selects Ed25519ph, which needs hash_algorithm=sha2-512: send that, or the data itself")
 	case t.lattice != nil && s.prehashed:
-		return nil, invalid("an ML-DSA key signs the data itself: leave out prehashed")
+		return nil, engine.Invalid("an ML-DSA key signs the data itself: leave out prehashed")
 	case t.rsaBits == 0 || f.Algorithm == pkcs1v15:
 		return s, nil
 	case f.Algorithm != "" && f.Algorithm != "pss":
-		return nil, invalid("signature_algorithm is pss or pkcs1v15")
+		return nil, engine.Invalid("signature_algorithm is pss or pkcs1v15")
 	}
 	length := strings.ToLower(cmp.Or(string(f.SaltLength), "auto"))
 	salt, known := map[string]int{"auto": rsa.PSSSaltLengthAuto, "hash": rsa.PSSSaltLengthEqualsHash}[length]
@@ -72,7 +72,7 @@ func (f schemeFields) scheme(k *key, hash crypto.Hash) (*scheme, error) {
 		var err error
 		longest := k.kind().rsaBits/8 - 2 - hash.Size()
 		if salt, err = strconv.Atoi(length); err != nil || salt < rsa.PSSSaltLengthEqualsHash || salt > longest {
-			return nil, invalid("salt_length is auto, hash, or a number up to %d", longest)
+			return nil, engine.Invalid("salt_length is auto, hash, or a number up to %d", longest)
 		}
 	}
 	s.pss = &rsa.PSSOptions{SaltLength: salt}
@@ -91,9 +91,9 @@ func (s *scheme) message(t kind, input []byte) ([]byte, error) {
 	switch {
 	case s.prehashed && (len(input) == 0 || s.hash != 0 && t.curve == nil && len(input) != s.hash.Size()):
 		// ECDSA takes any length, because Vault's clients do not name the hash function for it.
-		return nil, invalid("with prehashed, input must be a hash by hash_algorithm, and its length differs: send the raw hash in base64, not its hex form")
+		return nil, engine.Invalid("with prehashed, input must be a hash by hash_algorithm, and its length differs: send the raw hash in base64, not its hex form")
 	case s.prehashed && t.curve != nil && len(input) > crypto.SHA512.Size():
-		return nil, invalid("with prehashed, input must be a hash, but it is longer than any: leave out prehashed")
+		return nil, engine.Invalid("with prehashed, input must be a hash, but it is longer than any: leave out prehashed")
 	case s.prehashed || !t.usesDER():
 		return input, nil
 	}
@@ -134,7 +134,7 @@ func (s *scheme) sign(rand io.Reader, private crypto.PrivateKey, message []byte)
 			return rsa.SignPSS(rand, private, s.hash, message, s.pss)
 		}
 		if signature, err = rsa.SignPKCS1v15(nil, private, s.hash, message); errors.Is(err, rsa.ErrMessageTooLong) {
-			return nil, invalid("input is too long for hash_algorithm=none: send a hash")
+			return nil, engine.Invalid("input is too long for hash_algorithm=none: send a hash")
 		}
 		return signature, err
 	}

@@ -49,7 +49,7 @@ func (c Connection) Open(call *engine.Call, subject string) (_ *Client, err erro
 	}
 	issuer, ok := call.Tx.(TokenIssuer)
 	if !ok {
-		return nil, invalid("this node cannot sign identity tokens")
+		return nil, engine.Invalid("this node cannot sign identity tokens")
 	}
 	client.IdentityToken, err = issuer.ClusterToken(subject, c.Audience)
 	return client, err
@@ -74,7 +74,7 @@ func (c *Connection) httpClient() (*http.Client, error) {
 	settings := c.hookSettings()
 	if c.Type == AWS && c.URL == "" { // the SDK chooses the host of each service
 		if c.Authority != "" {
-			return nil, invalid("tls_ca requires url")
+			return nil, engine.Invalid("tls_ca requires url")
 		}
 		settings.URL = "https://amazonaws.com"
 	}

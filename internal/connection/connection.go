@@ -12,7 +12,6 @@ import (
 	"crypto/rsa"
 	"crypto/x509"
 	"encoding/pem"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -79,20 +78,20 @@ var ownFields = map[Type][]string{
 func (c *Connection) Check() error {
 	own, known := ownFields[c.Type]
 	if !known {
-		return invalid("type must be aws, kubernetes, github, gitlab or webhook")
+		return engine.Invalid("type must be aws, kubernetes, github, gitlab or webhook")
 	}
 	c.Token, c.SecretAccessKey = engine.Secret(strings.TrimSpace(string(c.Token))), engine.Secret(strings.TrimSpace(string(c.SecretAccessKey)))
 	for _, f := range [][2]string{{"region", c.Region}, {"access_key_id", c.AccessKeyID}, {"secret_access_key", string(c.SecretAccessKey)},
 		{"role_arn", c.RoleARN}, {"token", string(c.Token)}, {"identity_token_audience", c.Audience}, {"username", c.Username}, {"password", string(c.Password)}} {
 		switch name, value := f[0], f[1]; {
 		case value != "" && !slices.Contains(own, name):
-			return invalid("a connection of type %s has no %s", c.Type, name)
+			return engine.Invalid("a connection of type %s has no %s", c.Type, name)
 		case len(value) > maxField || strings.ContainsAny(value, "\r\n\x00"):
-			return invalid("%s must be one line of at most %d bytes", name, maxField)
+			return engine.Invalid("%s must be one line of at most %d bytes", name, maxField)
 		}
 	}
 	if len(c.URL) > 2048 || len(c.Authority) > 4*maxField {
-		return invalid("url or tls_ca is too long")
+		return engine.Invalid("url or tls_ca is too long")
 	}
 	c.URL = cmp.Or(c.URL, map[Type]string{GitHub: "https://api.github.com", GitLab: "https://gitlab.com"}[c.Type])
 	if err := cmp.Or(c.checkApp(), c.checkCredential(), c.check(c.Type)); err != nil {
@@ -106,19 +105,19 @@ func (c *Connection) checkCredential() error {
 	field, credential := c.Credential()
 	switch {
 	case credential != "" && c.Audience != "":
-		return invalid("set either %s or identity_token_audience, and the other to an empty value", field)
+		return engine.Invalid("set either %s or identity_token_audience, and the other to an empty value", field)
 	case credential == "" && c.Audience == "":
-		return invalid("%s is missing", field)
+		return engine.Invalid("%s is missing", field)
 	case c.Type == Webhook && c.Username == "":
-		return invalid("username is missing")
+		return engine.Invalid("username is missing")
 	case c.Type != AWS:
 		return nil
 	case !regexp.MustCompile(`^[a-z0-9-]{1,32}$`).MatchString(c.Region):
-		return invalid("region must name a region, such as eu-central-1")
+		return engine.Invalid("region must name a region, such as eu-central-1")
 	case c.Audience != "" && c.RoleARN == "":
-		return invalid("identity_token_audience requires role_arn")
+		return engine.Invalid("identity_token_audience requires role_arn")
 	case credential != "" && c.AccessKeyID == "":
-		return invalid("access_key_id is missing")
+		return engine.Invalid("access_key_id is missing")
 	}
 	return nil
 }
@@ -132,11 +131,11 @@ func (c *Connection) checkApp() error {
 	case c.AppID == 0 && c.InstallationID == 0 && c.PrivateKey == "":
 		return nil
 	case c.Type != GitHub:
-		return invalid("app_id, installation_id and private_key are only for github")
+		return engine.Invalid("app_id, installation_id and private_key are only for github")
 	case c.Token != "":
-		return invalid("set either token or private_key with app_id and installation_id, and the others to empty values or 0")
+		return engine.Invalid("set either token or private_key with app_id and installation_id, and the others to empty values or 0")
 	case c.AppID <= 0 || c.InstallationID <= 0 || c.PrivateKey == "":
-		return invalid("app_id, installation_id and private_key must be set together")
+		return engine.Invalid("app_id, installation_id and private_key must be set together")
 	}
 	c.PrivateKey = engine.Secret(strings.TrimSpace(pemBoundary.ReplaceAllString(string(textfile.PEM([]byte(c.PrivateKey))), "\n$1\n")))
 	_, err := c.AppKey()
@@ -154,7 +153,7 @@ func (c *Connection) AppKey() (*rsa.PrivateKey, error) {
 			return key, nil
 		}
 	}
-	return nil, invalid("private_key must be an unencrypted RSA private key in PEM: use the .pem file that GitHub has generated for the app")
+	return nil, engine.Invalid("private_key must be an unencrypted RSA private key in PEM: use the .pem file that GitHub has generated for the app")
 }
 
 // Credential returns the stored secret, and the name of its field.
@@ -205,7 +204,7 @@ func Open(c *engine.Call, name string) (*Client, error) {
 		}
 	}
 	if record == nil {
-		return nil, invalid("there is no connection %s: create it with: conclave connection write %[1]s", name)
+		return nil, engine.Invalid("there is no connection %s: create it with: conclave connection write %[1]s", name)
 	}
 	var settings Connection
 	if err := engine.DecodeJSON(record, &settings); err != nil {
@@ -223,8 +222,4 @@ func CheckUse(c *engine.Call, name string) error {
 		return nil
 	}
 	return &engine.DeniedError{Why: "using the connection " + name + " requires the capability update on " + UsePath(name)}
-}
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
 }

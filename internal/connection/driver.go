@@ -3,6 +3,7 @@ package connection
 import (
 	"context"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
 
@@ -24,9 +25,9 @@ func DriverAs[T any](c *Client, purpose string) (T, error) {
 	driver, ok := c.driver.(T)
 	switch {
 	case c.driver == nil:
-		return driver, invalid("this binary has no driver for connections of type %s: build it with catalogue.Builtin", c.Type)
+		return driver, engine.Invalid("this binary has no driver for connections of type %s: build it with catalogue.Builtin", c.Type)
 	case !ok:
-		return driver, invalid("a connection of type %s cannot %s", c.Type, purpose)
+		return driver, engine.Invalid("a connection of type %s cannot %s", c.Type, purpose)
 	}
 	return driver, nil
 }

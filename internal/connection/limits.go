@@ -20,12 +20,12 @@ func (l Limits) check(kind Type) error {
 	all := slices.Concat(l.Prefixes, l.Targets)
 	switch {
 	case len(l.Targets) > 0 && (kind == AWS || kind == Webhook):
-		return invalid("a connection of type %s has no allowed_targets: use allowed_prefixes", kind)
+		return engine.Invalid("a connection of type %s has no allowed_targets: use allowed_prefixes", kind)
 	case slices.Contains(all, "") || len(strings.Join(all, ",")) > maxField:
-		return invalid("allowed_prefixes and allowed_targets must have no empty entry, and at most %d bytes together", maxField)
+		return engine.Invalid("allowed_prefixes and allowed_targets must have no empty entry, and at most %d bytes together", maxField)
 	case strings.Contains(strings.Join(l.Prefixes, ""), "*") ||
 		slices.ContainsFunc(l.Targets, func(t string) bool { return strings.Contains(strings.TrimSuffix(t, "*"), "*") }):
-		return invalid("a * is allowed only at the end of an entry of allowed_targets")
+		return engine.Invalid("a * is allowed only at the end of an entry of allowed_targets")
 	}
 	return nil
 }
@@ -39,17 +39,17 @@ func (l Limits) CheckTarget(target string) error {
 	}) {
 		return nil
 	}
-	return invalid("the connection is limited to %s: choose one of those, or another connection", strings.Join(l.Targets, ", "))
+	return engine.Invalid("the connection is limited to %s: choose one of those, or another connection", strings.Join(l.Targets, ", "))
 }
 
 // CheckName returns an engine.InvalidError unless a name at a destination is allowed. spell gives a prefix the destination's spelling.
 func (l Limits) CheckName(name string, spell func(string) string) error {
 	if len(l.Prefixes) > 0 && slices.Contains(strings.Split(name, "/"), "..") { // a destination may resolve it
-		return invalid("the connection is limited to prefixes, so a name must not contain the segment ..: choose another prefix or name")
+		return engine.Invalid("the connection is limited to prefixes, so a name must not contain the segment ..: choose another prefix or name")
 	}
 	if len(l.Prefixes) == 0 || slices.ContainsFunc(l.Prefixes, func(prefix string) bool { return strings.HasPrefix(name, spell(prefix)) }) {
 		return nil
 	}
-	return invalid("the connection is limited to names that start with %s, and %.300s does not: use such a prefix, or another connection",
+	return engine.Invalid("the connection is limited to names that start with %s, and %.300s does not: use such a prefix, or another connection",
 		strings.Join(l.Prefixes, " or "), name)
 }

@@ -23,7 +23,7 @@ func Routes(uses func(c *engine.Call, name string) ([]Use, error)) []engine.Rout
 		engine.OnDelete(records, "Remove a connection", func(c *engine.Call, _ *named, name string, _ *Connection) error {
 			all, err := uses(c, name)
 			if err == nil && len(all) > 0 {
-				err = invalid("the connection is in use by %s: delete or change that first", namesOf(all))
+				err = engine.Invalid("the connection is in use by %s: delete or change that first", namesOf(all))
 			}
 			return cmp.Or(err, c.DeleteRecord(engine.Path{IssuersDir, name}), c.DeleteRecord(targetsPath(name)))
 		})),
@@ -63,7 +63,7 @@ func checkWrite(c *engine.Call, name string, r *Connection, usesOf func(*engine.
 		return err
 	}
 	if i := slices.IndexFunc(uses, func(u Use) bool { return u.Unlimited }); i >= 0 && r.Limited() {
-		return invalid("%s uses the connection, and cannot keep to limits: give it another connection first", uses[i].Name)
+		return engine.Invalid("%s uses the connection, and cannot keep to limits: give it another connection first", uses[i].Name)
 	}
 	denied := mayRedirect(c, name, uses)
 	if r.Account = old.Account; r.target() != old.target() && denied != nil { // before any request goes there
@@ -81,7 +81,7 @@ func maySend(c *engine.Call, old, r *Connection) error {
 	field, credential := r.Credential()
 	switch {
 	case old != nil && old.Type != r.Type:
-		return invalid("the type of a connection cannot change: create another one")
+		return engine.Invalid("the type of a connection cannot change: create another one")
 	case (moved || old.Audience != r.Audience) && r.Audience != "" && r.URL != "" && !c.MaySudo():
 		return &engine.DeniedError{Why: "the cluster's identity token would be sent to this url: that requires the capability sudo on this path"}
 	case moved && old != nil && credential != "":
@@ -121,7 +121,7 @@ func verify(c *engine.Call, name string, old, r *Connection) error {
 	}
 	if replaces && (r.URL == old.URL || Status(failure) != 0) { // a new address may not be reachable yet
 		if _, err := identify(c, name, *old); err == nil {
-			return invalid("the connection is unchanged, because it works and the new credential does not (%v): check the credential, "+
+			return engine.Invalid("the connection is unchanged, because it works and the new credential does not (%v): check the credential, "+
 				"and give a new one a minute to become valid", failure)
 		} else if !failed(err) {
 			return err

@@ -114,14 +114,14 @@ func OpenFor(c *engine.Call, name, item string) (*Client, error) {
 		return nil, err
 	}
 	if item == "" && client.Limited() {
-		return nil, invalid("the connection %s has limits, which a mount cannot keep to: use another connection", name)
+		return nil, engine.Invalid("the connection %s has limits, which a mount cannot keep to: use another connection", name)
 	}
 	if (*engine.Memory[tried](c))[[2]string{name, item}] {
 		return client, nil
 	}
 	_, known, err := targetsOf(c, name)
 	if err == nil && known.First != "" && cmp.Or(known.Accepted[useKey(c, item)], known.First) != client.target() {
-		err = invalid("this is stopped, because the connection %s now leads to another address, region or account, or trusts another CA: "+
+		err = engine.Invalid("this is stopped, because the connection %s now leads to another address, region or account, or trusts another CA: "+
 			"check it with 'conclave connection read %[1]s', then write this sync, rotator or mount configuration again, "+
 			"which confirms the connection as it is then", name)
 	}

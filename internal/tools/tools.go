@@ -67,7 +67,7 @@ func generateRandom(c *engine.Call, r *randomRequest) (*randomBytes, error) {
 		}
 	}
 	if n < 1 || n > maxRandom {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("bytes must be from 1 to %d", maxRandom)}
+		return nil, engine.Invalid("bytes must be from 1 to %d", maxRandom)
 	}
 	raw := make([]byte, n)
 	if _, err := io.ReadFull(c.Rand, raw); err != nil {

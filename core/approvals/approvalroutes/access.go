@@ -2,7 +2,6 @@ package approvalroutes
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -127,9 +126,9 @@ func putOffer(c *core.Call, q *offerRequest) (_ *struct{}, err error) {
 	case !exists: // root is not stored
 		return nil, &engine.InvalidError{Why: "no policy with this name can be offered: write it first"}
 	case needed < 1 || needed > policy.MaxApprovals:
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("approvals must be a number from 1 to %d", policy.MaxApprovals)}
+		return nil, engine.Invalid("approvals must be a number from 1 to %d", policy.MaxApprovals)
 	case len(o.Approvers) == 0 || len(o.Approvers) > policy.MaxGroups || len(o.Askers) > policy.MaxGroups:
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("approvers must name 1 to %d groups, and askers at most that many", policy.MaxGroups)}
+		return nil, engine.Invalid("approvers must name 1 to %d groups, and askers at most that many", policy.MaxGroups)
 	}
 	groups, err := c.People.Groups()
 	if err != nil {
@@ -137,7 +136,7 @@ func putOffer(c *core.Call, q *offerRequest) (_ *struct{}, err error) {
 	}
 	for _, name := range slices.Concat(o.Askers, o.Approvers) {
 		if groups.ByName(name) == nil {
-			return nil, &engine.InvalidError{Why: fmt.Sprintf("there is no group %.80q: create it with conclave identity group write", name)}
+			return nil, engine.Invalid("there is no group %.80q: create it with conclave identity group write", name)
 		}
 	}
 	return nil, approvals.Offers.Put(c.Tokens.Tx, o.Policy, o)

@@ -77,8 +77,8 @@ func Apply(c *core.Call, change Change) error {
 		return err
 	}
 	if len(k.writes) > maxWrites {
-		return &engine.InvalidError{Why: fmt.Sprintf("%d controls depend on this, and one request can update %d: "+
-			"list them with --dry-run, and add the new paths to some of them first", len(k.writes), maxWrites)}
+		return engine.Invalid("%d controls depend on this, and one request can update %d: "+
+			"list them with --dry-run, and add the new paths to some of them first", len(k.writes), maxWrites)
 	}
 	for _, write := range k.writes {
 		if err := write(); err != nil {
@@ -111,8 +111,8 @@ func (k *check) carry(write func() error, kind, name, format string, args ...any
 }
 
 func errNotCarried(kind, name string, err error) error {
-	return &engine.InvalidError{Why: fmt.Sprintf("the %s %s depends on this mount and cannot be extended to its new paths (%v): split it first",
-		kind, name, err)}
+	return engine.Invalid("the %s %s depends on this mount and cannot be extended to its new paths (%v): split it first",
+		kind, name, err)
 }
 
 type storedPolicy struct {

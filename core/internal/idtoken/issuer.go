@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"net/url"
 	"slices"
@@ -79,7 +78,7 @@ func writeConfig(c *engine.Call, _ string, apply func(*config)) (*struct{}, erro
 	}
 	u, err := url.Parse(stored.Issuer)
 	if err != nil || len(stored.Issuer) > 512 || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || stored.Issuer != u.Scheme+"://"+u.Host {
-		return nil, invalid("issuer must have only a scheme, a host and an optional port, such as https://conclave.example.com")
+		return nil, engine.Invalid("issuer must have only a scheme, a host and an optional port, such as https://conclave.example.com")
 	}
 	c.Warn("verifiers must trust the issuer %s, and reject tokens of any other", stored.Issuer+issuerPath)
 	return nil, engine.PutJSON(c, configPath, stored)
@@ -89,7 +88,7 @@ func writeConfig(c *engine.Call, _ string, apply func(*config)) (*struct{}, erro
 func issuerOf(tx engine.Tx) (string, error) {
 	stored, err := readConfig(tx)
 	if err == nil && stored.Issuer == "" {
-		err = invalid("identity tokens have no issuer: set one with: conclave identity oidc config write --issuer https://HOST")
+		err = engine.Invalid("identity tokens have no issuer: set one with: conclave identity oidc config write --issuer https://HOST")
 	}
 	return stored.Issuer + issuerPath, err
 }
@@ -159,7 +158,7 @@ func Open(tx engine.Tx, name, audience string) (*Signer, error) {
 		return nil, err
 	}
 	if !slices.Contains(k.Audiences, "*") && !slices.Contains(k.Audiences, audience) {
-		return nil, invalid("the key %s does not allow the audience %s: add it to the list with: "+
+		return nil, engine.Invalid("the key %s does not allow the audience %s: add it to the list with: "+
 			"conclave identity oidc key write %[1]s --allowed-client-ids LIST", name, audience)
 	}
 	return &Signer{time.Duration(k.VerificationTTL), issuer, audience, k.Current}, nil
@@ -194,7 +193,7 @@ func (s *Signer) Sign(subject string, now time.Time, ttl time.Duration, extra ma
 	}
 	token, err := signed.CompactSerialize()
 	if len(token) > MaxBytes {
-		return "", invalid("the token would be larger than %d bytes: put fewer claims in the role's template", MaxBytes)
+		return "", engine.Invalid("the token would be larger than %d bytes: put fewer claims in the role's template", MaxBytes)
 	}
 	return token, err
 }
@@ -238,8 +237,4 @@ func Verify(c *engine.Call, token, audience string, out any) (why string, _ erro
 		return "the token has another issuer or audience", nil
 	}
 	return "", nil
-}
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
 }

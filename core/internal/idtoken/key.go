@@ -110,7 +110,7 @@ func keyRoutes() []engine.Route {
 		engine.OnDelete(keys, "Delete a key; its tokens can no longer be verified", func(c *engine.Call, _ *keyName, name string, _ *key) error {
 			using, err := rolesOf(c, name, 0)
 			if err == nil && using != "" {
-				err = invalid("these roles use the key: %s: delete them or give them another key first", using)
+				err = engine.Invalid("these roles use the key: %s: delete them or give them another key first", using)
 			}
 			return err
 		})),
@@ -120,13 +120,13 @@ func keyRoutes() []engine.Route {
 func (s *settings) check() error {
 	switch {
 	case !slices.Contains(algorithms, s.Algorithm):
-		return invalid("algorithm must be one of %s", strings.Join(algorithms, ", "))
+		return engine.Invalid("algorithm must be one of %s", strings.Join(algorithms, ", "))
 	case time.Duration(s.RotationPeriod) < time.Minute:
-		return invalid("rotation_period must be at least one minute")
+		return engine.Invalid("rotation_period must be at least one minute")
 	case s.VerificationTTL == 0 || float64(s.VerificationTTL) > 10*float64(s.RotationPeriod):
-		return invalid("verification_ttl must be above 0, and at most 10 times rotation_period")
+		return engine.Invalid("verification_ttl must be above 0, and at most 10 times rotation_period")
 	case len(strings.Join(s.Audiences, ",")) > 32<<10:
-		return invalid("allowed_client_ids is longer than 32 KiB: use a second key")
+		return engine.Invalid("allowed_client_ids is longer than 32 KiB: use a second key")
 	}
 	return nil
 }
@@ -134,7 +134,7 @@ func (s *settings) check() error {
 func changeKey(c *engine.Call, q *keyRequest, name string, k *key) (_ *key, err error) {
 	if k == nil {
 		if _, more, err := c.Records(strings.Split(keys.Dir, "/"), "", maxKeys-1); err != nil || more {
-			return nil, cmp.Or(err, invalid("there are %d keys, which is the limit: delete one first", maxKeys))
+			return nil, cmp.Or(err, engine.Invalid("there are %d keys, which is the limit: delete one first", maxKeys))
 		}
 		k = &key{settings: settings{Algorithm: "RS256", RotationPeriod: day, VerificationTTL: day}}
 	}
@@ -147,7 +147,7 @@ func changeKey(c *engine.Call, q *keyRequest, name string, k *key) (_ *key, err 
 		return nil, err
 	}
 	if longer, err := rolesOf(c, name, k.VerificationTTL); err != nil || longer != "" {
-		return nil, cmp.Or(err, invalid("these roles have a ttl above verification_ttl: %s: shorten it first", longer))
+		return nil, cmp.Or(err, engine.Invalid("these roles have a ttl above verification_ttl: %s: shorten it first", longer))
 	}
 	if k.Algorithm != k.Current.Algorithm {
 		if k.Next, err = generate(c, k.Algorithm, "current"); err != nil {
@@ -184,7 +184,7 @@ func (k *key) putRotated(c *engine.Call, name string, keep engine.Duration) erro
 // rotate makes Next the current version. The replaced one stays published for keep.
 func (k *key) rotate(c *engine.Call, name string, keep engine.Duration) (err error) {
 	if len(k.stillValid(c)) >= maxRetired {
-		return invalid("the key has %d rotated versions that are still published: wait for one to expire, or rotate with verification_ttl 0", maxRetired)
+		return engine.Invalid("the key has %d rotated versions that are still published: wait for one to expire, or rotate with verification_ttl 0", maxRetired)
 	}
 	k.deleteWithdrawn(c)
 	if old := k.Current; old.ID != "" && keep > 0 {

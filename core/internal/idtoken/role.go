@@ -44,13 +44,13 @@ func checkRole(c *engine.Call, _ string, r *Role) error {
 	}
 	switch {
 	case r.Key == "":
-		return invalid("key is missing")
+		return engine.Invalid("key is missing")
 	case r.Subject != SubjectEntityID && r.Subject != SubjectRole && r.Subject != SubjectEntityName:
-		return invalid("subject must be entity_id, role or entity_name")
+		return engine.Invalid("subject must be entity_id, role or entity_name")
 	case len(r.ClientID) > 1024 || strings.ContainsFunc(r.ClientID, unicode.IsControl):
-		return invalid("client_id must be one line of at most 1024 bytes")
+		return engine.Invalid("client_id must be one line of at most 1024 bytes")
 	case len(r.Template) > 16<<10:
-		return invalid("template is longer than 16 KiB")
+		return engine.Invalid("template is longer than 16 KiB")
 	}
 	if _, err := r.Claims(Bearer{}, time.Time{}); err != nil {
 		return err
@@ -60,7 +60,7 @@ func checkRole(c *engine.Call, _ string, r *Role) error {
 		return err
 	}
 	if r.TTL > k.VerificationTTL {
-		return invalid("ttl must not be longer than the verification_ttl of the key, which is %v", time.Duration(k.VerificationTTL))
+		return engine.Invalid("ttl must not be longer than the verification_ttl of the key, which is %v", time.Duration(k.VerificationTTL))
 	}
 	if r.ClientID == "" {
 		random := make([]byte, 13)

@@ -43,23 +43,23 @@ func (r *Role) Claims(b Bearer, now time.Time) (map[string]any, error) {
 		name := strings.TrimSpace(r.Template[at[0]+2 : at[1]-2])
 		value, known := b.value(name, now)
 		if !known {
-			return nil, invalid("template has the unknown parameter %q", name)
+			return nil, engine.Invalid("template has the unknown parameter %q", name)
 		}
 		encoded, err := json.Marshal(value)
 		if err != nil {
 			return nil, err
 		}
 		if text, end = append(append(text, r.Template[end:at[0]]...), encoded...), at[1]; len(text) > MaxBytes {
-			return nil, invalid("the claims would be larger than %d bytes: put fewer in the role's template", MaxBytes)
+			return nil, engine.Invalid("the claims would be larger than %d bytes: put fewer in the role's template", MaxBytes)
 		}
 	}
 	var members engine.Object
 	if json.Unmarshal(append(text, r.Template[end:]...), &members) != nil {
-		return nil, invalid(`template must be a JSON object with distinct names and unquoted parameters, such as {"team": {{identity.entity.metadata.team}}}`)
+		return nil, engine.Invalid(`template must be a JSON object with distinct names and unquoted parameters, such as {"team": {{identity.entity.metadata.team}}}`)
 	}
 	for name, value := range members {
 		if slices.ContainsFunc(reservedClaims, func(reserved string) bool { return strings.EqualFold(reserved, name) }) {
-			return nil, invalid("template must not set the claims %s", strings.Join(reservedClaims, ", "))
+			return nil, engine.Invalid("template must not set the claims %s", strings.Join(reservedClaims, ", "))
 		}
 		claims[name] = value
 	}

@@ -9,7 +9,6 @@ package reviews
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -55,7 +54,7 @@ type listRequest struct {
 func list(c *core.Call, q *listRequest) (*review.Grants, error) {
 	limit := int(cmp.Or(q.Limit, 1000))
 	if limit < 1 || limit > review.MaxPage {
-		return nil, &engine.InvalidError{Why: fmt.Sprintf("limit must be from 1 to %d", review.MaxPage)}
+		return nil, engine.Invalid("limit must be from 1 to %d", review.MaxPage)
 	}
 	all, err := grantsOf(c, q.Project)
 	if err != nil {

@@ -81,7 +81,7 @@ type session struct {
 // connect returns an engine.InvalidError if the sync must not contact its destination.
 func (s *sync) connect(c *engine.Call) (*connection.Client, error) {
 	if stopped, err := issued.Stopped(c, s.Author); err != nil || stopped && s.Ending == "" {
-		return nil, cmp.Or(err, invalid("the sync is stopped, because the credentials of its author %s were revoked: "+
+		return nil, cmp.Or(err, engine.Invalid("the sync is stopped, because the credentials of its author %s were revoked: "+
 			"check the destination, then resume it with: conclave sync write %s", s.Author.Name, s.name))
 	}
 	client, err := connection.OpenFor(c, s.Connection, s.item())
@@ -89,7 +89,7 @@ func (s *sync) connect(c *engine.Call) (*connection.Client, error) {
 		return nil, err
 	}
 	if endpoint(client.Connection) != s.Endpoint {
-		return nil, invalid("the connection %s now leads to another address, region or account: change it back, or confirm that with: conclave sync write %s",
+		return nil, engine.Invalid("the connection %s now leads to another address, region or account: change it back, or confirm that with: conclave sync write %s",
 			s.Connection, s.name)
 	}
 	return client, nil

@@ -67,14 +67,14 @@ func (b *binding) representative(entry string) string {
 func (s *sync) resolveEnvironment(c *engine.Call, text string) (*mounts.Mount, error) {
 	name, err := environments.ParseName(text)
 	if err != nil {
-		return nil, invalid("source: %v", err)
+		return nil, engine.Invalid("source: %v", err)
 	}
 	if err := levels.Check(host(c).MountsTx().View.FeatureLevel(), binding{Resolves: true}); err != nil {
-		return nil, invalid("a node of an earlier release cannot sync an environment: upgrade all nodes first")
+		return nil, engine.Invalid("a node of an earlier release cannot sync an environment: upgrade all nodes first")
 	}
 	m, err := host(c).MountOf(name)
 	if err != nil || m == nil {
-		return nil, cmp.Or(err, invalid("there is no environment %s, or its mount was moved: 'conclave project show %s' lists them", name, name.Project))
+		return nil, cmp.Or(err, engine.Invalid("there is no environment %s, or its mount was moved: 'conclave project show %s' lists them", name, name.Project))
 	}
 	s.Mount, s.Path, s.Source, s.Resolves = m.ID, name.String(), syncapi.EnvironmentSource+name.String(), true
 	return m, nil
@@ -174,7 +174,7 @@ func (s *sync) follow(c *engine.Call, e *entry, read *environments.Resolved) (ag
 		}
 	}
 	if len(wanted) > maxLinks {
-		return false, invalid("the environment refers to more than %d secrets outside of it: inherit them instead", maxLinks)
+		return false, engine.Invalid("the environment refers to more than %d secrets outside of it: inherit them instead", maxLinks)
 	}
 	if err := s.checkHidden(c, e, wanted, parts); err != nil {
 		return false, err

@@ -38,7 +38,7 @@ func (s *sync) chooseOutput(c *engine.Call, old *sync) error {
 	if err := destination.CheckOutput(s.Settings); err != nil {
 		return err
 	} else if err := levels.Check(level, s.Output); err != nil {
-		return invalid("%v", err)
+		return engine.Invalid("%v", err)
 	}
 	return nil
 }
@@ -62,11 +62,11 @@ func (s *session) readSecret(ctx context.Context, secret string) (from destinati
 	switch data := data.(type) {
 	case Missing:
 		if s.Resolves { // a dangling reference
-			return from, nil, invalid("%s", data)
+			return from, nil, engine.Invalid("%s", data)
 		}
 	case *environments.Resolved:
 		if data.Unconfirmed != nil { // as after a rename, which copies references as text
-			return from, nil, invalid("%.300s would be delivered as the text of a reference: write each with 'conclave env set', "+
+			return from, nil, engine.Invalid("%.300s would be delivered as the text of a reference: write each with 'conclave env set', "+
 				"with --literal if it is text", strings.Join(data.Unconfirmed, ", "))
 		}
 		from.Fields, err = variablesOf(data)

@@ -83,7 +83,7 @@ func (s *sync) linkAt(tx engine.Tx, l location, on bool) error {
 	if len(names) == 0 {
 		return tx.DeleteRecord(at)
 	} else if len(names) > maxSyncs {
-		return invalid("a source can have at most %d syncs", maxSyncs)
+		return engine.Invalid("a source can have at most %d syncs", maxSyncs)
 	}
 	return engine.PutJSON(tx, at, names)
 }

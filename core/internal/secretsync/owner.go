@@ -38,7 +38,7 @@ func (s *sync) authorize(c *engine.Call, m *mounts.Mount) (ends string, err erro
 		return ends, err
 	}
 	if err := levels.Check(host(c).MountsTx().View.FeatureLevel(), syncapi.Settings{Owner: s.Owner}); err != nil {
-		return "", invalid("%v", err)
+		return "", engine.Invalid("%v", err)
 	}
 	source := readPath(m, s.Path+map[bool]string{false: "*"}[s.single()])
 	if scope, isProject := strings.CutPrefix(s.Owner, syncapi.ProjectOwner); s.Resolves && isProject {
@@ -53,7 +53,7 @@ func (s *sync) authorize(c *engine.Call, m *mounts.Mount) (ends string, err erro
 	if err != nil {
 		return "", err
 	} else if err := may(at, verb); err != nil {
-		return "", invalid("%s cannot own this sync of %s (%v): choose an existing project that has the source in its mount, or a machine whose "+
+		return "", engine.Invalid("%s cannot own this sync of %s (%v): choose an existing project that has the source in its mount, or a machine whose "+
 			"policies allow reading it and using the connection", s.Owner, s.Source, err)
 	}
 	return "", nil

@@ -56,7 +56,7 @@ func parseCursor(text string, fields int) (*planCursor, error) {
 		p.missing, errs[3] = hex.DecodeString(parts[3])
 	}
 	if errors.Join(errs[:]...) != nil || len(p.missing) != fields {
-		return nil, invalid("after must be the next of the previous page")
+		return nil, engine.Invalid("after must be the next of the previous page")
 	}
 	return p, nil
 }
@@ -252,7 +252,7 @@ func (s *session) probe(ctx context.Context, rows []planRow) error {
 	why, err := destination.Probe(ctx, s.driver)
 	for i, row := range rows {
 		if why != "" && creates(row) {
-			rows[i].blocked = invalid("%s", why)
+			rows[i].blocked = engine.Invalid("%s", why)
 		}
 	}
 	return err

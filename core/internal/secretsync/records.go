@@ -253,7 +253,3 @@ func (s *sync) release(tx engine.Tx, e *entry, name string) error {
 	delete(e.Objects, name)
 	return tx.DeleteRecord(at)
 }
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
-}

@@ -59,7 +59,7 @@ type rollout struct {
 // checkRestart rejects the setting for a destination without workloads.
 func (s *sync) checkRestart(via connection.Type) error {
 	if s.Restart && via != connection.Kubernetes {
-		return invalid("restart_workloads is only for kubernetes")
+		return engine.Invalid("restart_workloads is only for kubernetes")
 	}
 	return nil
 }

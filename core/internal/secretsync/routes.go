@@ -56,7 +56,7 @@ func Routes() []engine.Route {
 			func(c *engine.Call, q *runRequest) (*struct{}, error) {
 				s, err := load(c, q.Name)
 				if err != nil || s == nil {
-					return nil, cmp.Or(err, invalid("there is no such sync"))
+					return nil, cmp.Or(err, engine.Invalid("there is no such sync"))
 				}
 				if err := leases.OwnsOutside(host(c).MountsTx().View); err != nil {
 					return nil, err
@@ -104,7 +104,7 @@ func write(c *engine.Call, name string, settings *syncapi.Settings) error {
 func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, ends string, err error) {
 	s = &sync{name: name, Settings: *settings}
 	if s.Source == "" || s.Connection == "" {
-		return nil, "", invalid("source and connection are required")
+		return nil, "", engine.Invalid("source and connection are required")
 	}
 	client, err := connection.Try(c, s.Connection, s.item())
 	if err != nil {
@@ -132,9 +132,9 @@ func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, end
 		}
 		s.ID = hex.EncodeToString(id[:])
 	case old.Ending != "":
-		return nil, "", invalid("the sync is being deleted: wait until it is gone")
+		return nil, "", engine.Invalid("the sync is being deleted: wait until it is gone")
 	case old.Place != s.Place || old.Mount != s.Mount || old.Path != s.Path || old.Resolves != s.Resolves:
-		return nil, "", invalid("the source, the destination and the names of a sync cannot change: create another one, and delete this one")
+		return nil, "", engine.Invalid("the source, the destination and the names of a sync cannot change: create another one, and delete this one")
 	default:
 		if s.ID = old.ID; old.claimedAt() != s.Endpoint {
 			s.ClaimedAt = old.claimedAt()
@@ -150,11 +150,11 @@ func (s *sync) checkSettings(via connection.Connection) error {
 	s.CheckInterval = cmp.Or(s.CheckInterval, engine.Duration(time.Hour))
 	switch {
 	case s.CheckInterval < engine.Duration(time.Minute) || s.CheckInterval > engine.Duration(30*24*time.Hour):
-		return invalid("check_interval must be from 1m to 30d")
+		return engine.Invalid("check_interval must be from 1m to 30d")
 	case len(strings.Join(s.Fields, ","))+len(strings.Join(s.Adopt, ",")) > 64<<10:
-		return invalid("fields and adopt must have at most 64 KiB together")
+		return engine.Invalid("fields and adopt must have at most 64 KiB together")
 	case via.Type == connection.AWS && via.Account == "":
-		return invalid("the connection %s did not work when it was written: write it again", s.Connection)
+		return engine.Invalid("the connection %s did not work when it was written: write it again", s.Connection)
 	}
 	return cmp.Or(destination.Check(&s.Place, via.Type), s.checkRestart(via.Type), via.CheckTarget(s.Target))
 }
@@ -173,7 +173,7 @@ func (s *sync) resolve(c *engine.Call, old *sync) (*mounts.Mount, error) {
 		m, within = table.ByID[old.Mount], old.Path
 	}
 	if m == nil || !m.Manifest.KeyValue || m.Row.Ending {
-		return nil, invalid("source must be in a kv mount, such as secret/app/api for one secret, or secret/app/ for a directory, " +
+		return nil, engine.Invalid("source must be in a kv mount, such as secret/app/api for one secret, or secret/app/ for a directory, " +
 			"or be an environment such as environment:shop/production")
 	}
 	if _, err := engine.ParseDirectory(within, 0); err != nil {
@@ -181,7 +181,7 @@ func (s *sync) resolve(c *engine.Call, old *sync) (*mounts.Mount, error) {
 	}
 	s.Mount, s.Path, s.Source = m.ID, within, m.Path+within
 	if s.Name != "" && !s.single() {
-		return nil, invalid("rename is only for a single secret: use prefix")
+		return nil, engine.Invalid("rename is only for a single secret: use prefix")
 	}
 	return m, nil
 }

@@ -26,7 +26,7 @@ type changeRequest struct {
 // writeChange plans the edits of a request, and submits them.
 func writeChange(r *reader, q *changeRequest) (*environments.Result, error) {
 	if len(q.Edits) > environments.MaxEdits {
-		return nil, invalid("a change can have %d edits at most", environments.MaxEdits)
+		return nil, engine.Invalid("a change can have %d edits at most", environments.MaxEdits)
 	}
 	if err := r.takeReason(q.Reason); err != nil {
 		return nil, err
@@ -37,7 +37,7 @@ func writeChange(r *reader, q *changeRequest) (*environments.Result, error) {
 		names = append(names, edit.Environment)
 	}
 	if len(names) == 0 {
-		return nil, invalid("a change needs edits or inherit")
+		return nil, engine.Invalid("a change needs edits or inherit")
 	}
 	byName := map[string]*environment{}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
@@ -57,7 +57,7 @@ func writeChange(r *reader, q *changeRequest) (*environments.Result, error) {
 		if from != "" {
 			parent, err := environments.ParseName(from)
 			if err != nil {
-				return nil, invalid("inherit: %v", err)
+				return nil, engine.Invalid("inherit: %v", err)
 			}
 			from = parent.String()
 		}
@@ -97,7 +97,7 @@ func (c *change) planEdits(byName map[string]*environment, edits []environments.
 		switch {
 		case err != nil:
 		case seen[key]:
-			err = invalid("the change has two edits of %s in %s: keep one", edit.Name, byName[edit.Environment].name)
+			err = engine.Invalid("the change has two edits of %s in %s: keep one", edit.Name, byName[edit.Environment].name)
 		case !edit.Personal:
 			err = c.plan.edit(c.reader, byName[edit.Environment], edit)
 		case overrides == nil:
@@ -126,7 +126,7 @@ func (c *change) submit() (err error) {
 		return err
 	}
 	if c.out.Needs = approvals.Demands(needs); needs != nil && c.personal != nil {
-		return invalid("this change needs approval, so it cannot include personal overrides: save them separately")
+		return engine.Invalid("this change needs approval, so it cannot include personal overrides: save them separately")
 	}
 	switch {
 	case c.options.DryRun || len(c.out.Differences) == 0:
@@ -140,7 +140,7 @@ func (c *change) submit() (err error) {
 // prepare checks everything but the approvals, which it returns, and describes the change.
 func (c *change) prepare() (needs []policy.Control, err error) {
 	if len(c.plan.Patches) > environments.MaxEditedSecrets {
-		return nil, invalid("this would change %d secrets, and one change can have %d at most: split it", len(c.plan.Patches), environments.MaxEditedSecrets)
+		return nil, engine.Invalid("this would change %d secrets, and one change can have %d at most: split it", len(c.plan.Patches), environments.MaxEditedSecrets)
 	}
 	author, err := c.c.Tx.(kvapi.Authored).VersionAuthor()
 	if err != nil {
@@ -251,7 +251,7 @@ func (c *change) check(after *reader) error {
 		}
 	}
 	if len(c.links) > maxNewLinks {
-		return invalid("one change can refer to %d secrets at most: split it", maxNewLinks)
+		return engine.Invalid("one change can refer to %d secrets at most: split it", maxNewLinks)
 	}
 	return nil
 }
@@ -268,7 +268,7 @@ func (c *change) checkField(after *reader, e *environment, s *secret, f fieldPat
 	case f.Action == environments.Removed:
 		uses, err := after.usedBy(s.place, f.Field)
 		if err == nil && uses.String() != "" {
-			err = invalid("%s cannot be removed from %s, because other variables refer to it (%.500s): change those first", f.Variable, e.name, uses)
+			err = engine.Invalid("%s cannot be removed from %s, because other variables refer to it (%.500s): change those first", f.Variable, e.name, uses)
 		}
 		return err
 	case f.Action == environments.Commented, v == nil:

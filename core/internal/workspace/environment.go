@@ -258,7 +258,7 @@ func (r *reader) variables(e *environment) (all map[string]*variable, problems [
 func (r *reader) named(project, name string) (*environment, error) {
 	parsed, err := environments.ParseName(project + "/" + name)
 	if err != nil {
-		return nil, invalid("%v", err)
+		return nil, engine.Invalid("%v", err)
 	}
 	return r.environment(parsed)
 }

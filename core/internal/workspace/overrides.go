@@ -97,9 +97,9 @@ func (r *reader) override(all map[string]map[string]override, e *environment, ed
 	case !r.isPerson():
 		return nil, &engine.DeniedError{Why: "permission denied: only a person has overrides, with the token of their own login: run 'conclave login'"}
 	case edit.Comment != nil:
-		return nil, invalid("%s: a personal override has no comment", edit.Name)
+		return nil, engine.Invalid("%s: a personal override has no comment", edit.Name)
 	case protection != nil && !edit.Unset:
-		return nil, invalid("%s is protected, so it has no personal overrides", e.name)
+		return nil, engine.Invalid("%s is protected, so it has no personal overrides", e.name)
 	}
 	key := e.name.String()
 	before, had := all[key][edit.Name]
@@ -135,7 +135,7 @@ func (r *reader) encodeOverrides(all map[string]map[string]override) ([]byte, er
 	}
 	record, err := engine.EncodeRecord(r.c, overrides{r.c.Tokens.Who.Token.Alias, r.c.Now(), all})
 	if len(record) > maxOverrideBytes {
-		return nil, invalid("your personal overrides would have more than %d KiB: remove some", maxOverrideBytes>>10)
+		return nil, engine.Invalid("your personal overrides would have more than %d KiB: remove some", maxOverrideBytes>>10)
 	}
 	return record, err
 }

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -153,13 +154,13 @@ const maxNameBytes = 256
 func checkEdit(edit environments.Edit) error {
 	switch {
 	case !reference.IsVariable(edit.Name) || len(edit.Name) > maxNameBytes:
-		return invalid("the name of a variable has up to %d letters, digits and _, and does not begin with a digit", maxNameBytes)
+		return engine.Invalid("the name of a variable has up to %d letters, digits and _, and does not begin with a digit", maxNameBytes)
 	case edit.Unset && (edit.Value != nil || edit.Comment != nil):
-		return invalid("%s: an edit that removes a variable has no value and no comment", edit.Name)
+		return engine.Invalid("%s: an edit that removes a variable has no value and no comment", edit.Name)
 	case !edit.Unset && edit.Value == nil && edit.Comment == nil:
-		return invalid("%s: an edit needs value, unset or comment", edit.Name)
+		return engine.Invalid("%s: an edit needs value, unset or comment", edit.Name)
 	case edit.Comment != nil && (len(*edit.Comment) > environments.MaxCommentBytes || strings.ContainsFunc(*edit.Comment, unicode.IsControl)):
-		return invalid("%s: a comment is one line of up to %d bytes", edit.Name, environments.MaxCommentBytes)
+		return engine.Invalid("%s: a comment is one line of up to %d bytes", edit.Name, environments.MaxCommentBytes)
 	}
 	return nil
 }
@@ -167,9 +168,9 @@ func checkEdit(edit environments.Edit) error {
 func bytesIn(edit environments.Edit) ([]byte, error) {
 	value, err := edit.Value.Bytes()
 	if err != nil {
-		return nil, invalid("%s: the value is not valid base64", edit.Name)
+		return nil, engine.Invalid("%s: the value is not valid base64", edit.Name)
 	} else if len(value) > environments.MaxValueBytes {
-		return nil, invalid("%s: a value can have %d KiB at most", edit.Name, environments.MaxValueBytes>>10)
+		return nil, engine.Invalid("%s: a value can have %d KiB at most", edit.Name, environments.MaxValueBytes>>10)
 	}
 	return value, nil
 }
@@ -190,7 +191,7 @@ func fieldFor(edit environments.Edit, before *conclavev1.Field) (f *conclavev1.F
 	if !edit.Literal {
 		text, err := reference.ParseText(string(value))
 		if err != nil {
-			return nil, false, invalid("%s: %v; if this is no reference, save the value as literal text", edit.Name, err)
+			return nil, false, engine.Invalid("%s: %v; if this is no reference, save the value as literal text", edit.Name, err)
 		}
 		refers = text.References() != nil
 	}
@@ -209,7 +210,7 @@ func (p *plan) edit(r *reader, e *environment, edit environments.Edit) error {
 	case v == nil && edit.Value == nil:
 		all, _, err := r.variables(e)
 		if inherited := all[edit.Name]; inherited != nil {
-			return invalid("%s inherits %s from %s: change it there, or give it a value here", e.name, edit.Name, inherited.in.name)
+			return engine.Invalid("%s inherits %s from %s: change it there, or give it a value here", e.name, edit.Name, inherited.in.name)
 		} else if err == nil {
 			err = failure(problemf(environments.Dangling, "%s has no variable %s", e.name, edit.Name))
 		}

@@ -64,7 +64,3 @@ func failure(all ...*problem) error {
 	}
 	return e
 }
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
-}

@@ -74,7 +74,7 @@ func (r *reader) checkOpenSource(e environments.Name, target place) error {
 			next = "run 'conclave project add-environment " + p.Name + " " + source.Environment + "', and protect that first"
 		}
 	}
-	return invalid("%s would be protected, but take values from %s, whose changes would bypass the approvers: %s", e, target, next)
+	return engine.Invalid("%s would be protected, but take values from %s, whose changes would bypass the approvers: %s", e, target, next)
 }
 
 // sources returns the secrets and folders from which the secrets in a folder take values.
@@ -134,11 +134,11 @@ const (
 
 func protect(r *reader, q *protectRequest) (*environments.Protection, error) {
 	if err := levels.Check(r.c.Mounts.View.FeatureLevel(), notes{Version: 1}); err != nil {
-		return nil, invalid("a node of an earlier release would ignore the protection: upgrade all nodes first")
+		return nil, engine.Invalid("a node of an earlier release would ignore the protection: upgrade all nodes first")
 	}
 	p := &environments.Protection{Approvals: int(cmp.Or(q.Approvals, 1))}
 	if len(q.Approvers) == 0 || len(q.Approvers) > maxApproverGroups || p.Approvals < 1 || p.Approvals > maxApprovals {
-		return nil, invalid("protection needs 1 to %d groups in approvers, and 1 to %d approvals", maxApproverGroups, maxApprovals)
+		return nil, engine.Invalid("protection needs 1 to %d groups in approvers, and 1 to %d approvals", maxApproverGroups, maxApprovals)
 	}
 	groups, err := r.c.People.Groups()
 	if err != nil {
@@ -147,7 +147,7 @@ func protect(r *reader, q *protectRequest) (*environments.Protection, error) {
 	for _, name := range q.Approvers {
 		g := groups.ByName(name)
 		if g == nil {
-			return nil, invalid("there is no group %.100q: 'conclave team groups' lists them", name)
+			return nil, engine.Invalid("there is no group %.100q: 'conclave team groups' lists them", name)
 		}
 		p.Approvers = append(p.Approvers, g.Name)
 	}
@@ -162,7 +162,7 @@ func unprotect(r *reader, q *protectionName) (*struct{}, error) {
 func (r *reader) setProtection(q protectionName, to *environments.Protection) error {
 	e, err := environments.ParseName(q.Project + "/" + q.Environment)
 	if err != nil {
-		return invalid("%v", err)
+		return engine.Invalid("%v", err)
 	}
 	folder, missing, err := r.locate(e)
 	if err != nil {
@@ -210,7 +210,7 @@ func (r *reader) checkUsers(e environments.Name, folder place) error {
 			continue
 		}
 		if targets, err := r.sources(other); err != nil || slices.ContainsFunc(targets, func(at place) bool { return at.within(folder) }) {
-			return cmp.Or(err, invalid("%s/%s is protected, and takes values from %s: end its protection first, or remove its references and its parent",
+			return cmp.Or(err, engine.Invalid("%s/%s is protected, and takes values from %s: end its protection first, or remove its references and its parent",
 				e.Project, name, e))
 		}
 	}
@@ -240,7 +240,7 @@ func (r *reader) writeProtection(paths []string, mount string, to *environments.
 	}
 	switch {
 	case text.Len() > policy.MaxText-len(protectionHeading):
-		return invalid("the policy %s has no room for another environment: end the protection of one", projects.ProtectionPolicy)
+		return engine.Invalid("the policy %s has no room for another environment: end the protection of one", projects.ProtectionPolicy)
 	case text.Len() > 0:
 		return roster.PutPolicy(r.c, projects.ProtectionPolicy, protectionHeading+text.String())
 	case exists:

@@ -95,7 +95,7 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 }
 
 func errTooLarge() error {
-	return invalid("the values have more than %d MiB together: move large ones out of the environment", environments.MaxTotalBytes>>20)
+	return engine.Invalid("the values have more than %d MiB together: move large ones out of the environment", environments.MaxTotalBytes>>20)
 }
 
 type tableRequest struct {
@@ -126,7 +126,7 @@ func readTable(r *reader, q *tableRequest) (*environments.Table, error) {
 	}
 	names, sees := p.Environments, roster.SeesProject(r.c, q.Project)
 	if len(q.Environments) > projects.MaxEnvironments {
-		return nil, invalid("environments can have %d names at most", projects.MaxEnvironments)
+		return nil, engine.Invalid("environments can have %d names at most", projects.MaxEnvironments)
 	} else if len(q.Environments) > 0 {
 		names = q.Environments
 	}

@@ -177,7 +177,7 @@ func (r *reader) secret(at place) (*secret, error) {
 		return s, nil
 	}
 	if len(r.secrets) >= maxSecretsRead {
-		return nil, invalid("this request would read more than %d secrets: select fewer environments", maxSecretsRead)
+		return nil, engine.Invalid("this request would read more than %d secrets: select fewer environments", maxSecretsRead)
 	}
 	s, _, err := r.describe(at)
 	if err != nil {

@@ -42,7 +42,7 @@ func (c *change) request(needs []policy.Control) error {
 	if err != nil {
 		return err
 	} else if len(record) > maxPendingBytes {
-		return invalid("a change request can have %d KiB at most: split it", maxPendingBytes>>10)
+		return engine.Invalid("a change request can have %d KiB at most: split it", maxPendingBytes>>10)
 	}
 	old, err := approvals.Same(t, requester, record)
 	if err != nil {
@@ -90,7 +90,7 @@ func (c *change) checkApprovers(needs []policy.Control) error {
 	}
 	for _, need := range needs {
 		if need.GroupIDs == nil && !slices.ContainsFunc(need.GroupNames, func(name string) bool { return groups.ByName(name) != nil }) {
-			return invalid("this change needs the approval of %s, and there is no such group: an administrator must create it, or choose other approvers",
+			return engine.Invalid("this change needs the approval of %s, and there is no such group: an administrator must create it, or choose other approvers",
 				strings.Join(need.GroupNames, " or "))
 		}
 	}

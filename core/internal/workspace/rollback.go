@@ -36,7 +36,7 @@ type rollback struct {
 
 func writeRollback(r *reader, q *rollbackRequest) (*environments.RollbackResult, error) {
 	if q.To.IsZero() {
-		return nil, invalid("to needs the time to return to: 'conclave env history' shows the times of changes")
+		return nil, engine.Invalid("to needs the time to return to: 'conclave env history' shows the times of changes")
 	}
 	if err := r.takeReason(q.Reason); err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func writeRollback(r *reader, q *rollbackRequest) (*environments.RollbackResult,
 	}
 	if len(b.out.Gone) > 0 && !q.Partial && !q.DryRun {
 		first := b.out.Gone[0]
-		return nil, invalid("%d of the secrets cannot be rolled back, such as %s, whose version %s is %s: choose another time, or allow a partial rollback",
+		return nil, engine.Invalid("%d of the secrets cannot be rolled back, such as %s, whose version %s is %s: choose another time, or allow a partial rollback",
 			len(b.out.Gone), first.Secret, first.Versions, first.Why)
 	}
 	return b.out, b.submit()

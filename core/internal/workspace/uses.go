@@ -47,7 +47,7 @@ func (r *reader) link(target, user place) error {
 	if err != nil || slices.Contains(names, name) {
 		return err
 	} else if full {
-		return invalid("%d secrets refer to %s or have done so, which is the limit: refer to a copy of it, or inherit it", maxLinks, target)
+		return engine.Invalid("%d secrets refer to %s or have done so, which is the limit: refer to a copy of it, or inherit it", maxLinks, target)
 	}
 	return engine.PutJSON(tx, append(dir, name), link{user.mount.ID, user.name})
 }

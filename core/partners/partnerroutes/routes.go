@@ -4,7 +4,6 @@ package partnerroutes
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 	"time"
 
@@ -63,15 +62,11 @@ func (n named) inForce(c *core.Call) (*partners.Partner, error) {
 		return nil, err
 	}
 	if p.Over(c.Tokens.Tx) {
-		return nil, invalid("this partner's access has ended permanently: delete the partner, and add it again")
+		return nil, engine.Invalid("this partner's access has ended permanently: delete the partner, and add it again")
 	}
 	c.Timely()
 	timed.GuardUntil(c.Tokens.Tx, p.Until)
 	return p, nil
-}
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
 }
 
 // act returns the caller and the current time.
@@ -152,13 +147,13 @@ func loginOf(c *core.Call, partner, identity string) (l partners.Login, err erro
 		}
 	}
 	if m == nil || m.IsTokenStore() || name == "" || !fit(name) {
-		return l, invalid("the identity must be an auth mount and a name in it, such as userpass/acme or approle/acme%s", d.Suggest(identity))
+		return l, engine.Invalid("the identity must be an auth mount and a name in it, such as userpass/acme or approle/acme%s", d.Suggest(identity))
 	}
 	if l = (partners.Login{Accessor: m.Accessor, Name: name, Role: m.Manifest.Login.ByRole, Folded: m.LoginHasName()}); l.Role || l.Folded {
 		l.Name = strings.ToLower(name) // as these auth methods do
 	}
 	if c.Tokens.Who.Token.IsOf(name) {
-		return l, invalid("this is your own name, and you would lock yourself out")
+		return l, engine.Invalid("this is your own name, and you would lock yourself out")
 	}
 	return l, nil
 }
@@ -254,7 +249,7 @@ func replaceToken(c *core.Call, q *named) (*core.Reply, error) {
 		return nil, err
 	}
 	if p.Token == nil {
-		return nil, invalid("this partner has its own login, and gets tokens by logging in")
+		return nil, engine.Invalid("this partner has its own login, and gets tokens by logging in")
 	}
 	if err := partners.RevokeToken(c.Tokens.Tx, p); err != nil {
 		return nil, err
@@ -309,7 +304,7 @@ func forget(c *core.Call, q *named) (*struct{}, error) {
 		return nil, err
 	}
 	if !p.Over(c.Tokens.Tx) {
-		return nil, invalid("this partner's access has not ended: end it first")
+		return nil, engine.Invalid("this partner's access has not ended: end it first")
 	}
 	if done, err := revokeIssued(c, p); err != nil || !done {
 		return nil, err

@@ -60,14 +60,14 @@ func (f termFields) apply(c *core.Call, p *partners.Partner) (err error) {
 	}
 	switch {
 	case len(p.Paths) == 0:
-		return invalid("a partner needs paths: the secrets that it may read")
+		return engine.Invalid("a partner needs paths: the secrets that it may read")
 	case p.Until.IsZero():
-		return invalid("a partner needs until: its access must expire")
+		return engine.Invalid("a partner needs until: its access must expire")
 	case !fit(p.Purpose) || !fit(p.Sponsor):
-		return invalid("a partner needs a purpose and a responsible sponsor: each is one line of at most %d bytes", maxText)
+		return engine.Invalid("a partner needs a purpose and a responsible sponsor: each is one line of at most %d bytes", maxText)
 	}
 	if _, err := p.Policy(); err != nil {
-		return invalid("a path is not a valid policy pattern: * is allowed only at the end, and + only as a whole segment")
+		return engine.Invalid("a path is not a valid policy pattern: * is allowed only at the end, and + only as a whole segment")
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func setEnd(c *core.Call, field string, sent *engine.Text, to *time.Time) (err e
 func (f termFields) applyRate(p *partners.Partner) error {
 	if f.Rate != nil {
 		if *f.Rate < 0 || *f.Rate > maxRate {
-			return invalid("the rate must be a number from 0 to %d", maxRate)
+			return engine.Invalid("the rate must be a number from 0 to %d", maxRate)
 		}
 		p.Rate = uint64(*f.Rate)
 	}
@@ -123,7 +123,7 @@ func (f termFields) applyRate(p *partners.Partner) error {
 		p.Interval = time.Duration(*f.Interval)
 	}
 	if p.Interval = cmp.Or(p.Interval, time.Hour); p.Interval < time.Second || p.Interval > maxInterval {
-		return invalid("the interval must be from a second to 31 days")
+		return engine.Invalid("the interval must be from a second to 31 days")
 	}
 	return nil
 }
@@ -135,16 +135,16 @@ func readable(c *core.Call, paths []string) ([]string, error) {
 		return nil, err
 	}
 	if len(paths) > maxPaths {
-		return nil, invalid("a partner can have at most %d paths: end a path with * to cover everything below it", maxPaths)
+		return nil, engine.Invalid("a partner can have at most %d paths: end a path with * to cover everything below it", maxPaths)
 	}
 	for _, path := range paths {
 		m, rest := table.Find(path)
 		if !fit(path) || strings.Contains(path, "{{") || m == nil || !m.KeepsItems() || m.Manifest.Exported() != nil || rest == "" {
-			return nil, invalid("the path %.80q is not in a kv or database mount: write it as secret/data/acme/*, or database/creds/acme", path)
+			return nil, engine.Invalid("the path %.80q is not in a kv or database mount: write it as secret/data/acme/*, or database/creds/acme", path)
 		}
 		fronts := m.Manifest.Routes.Dirs(manifest.ReadsSecret)
 		if !slices.ContainsFunc(fronts, func(front string) bool { return strings.HasPrefix(rest, front) }) {
-			return nil, invalid("the path %.80q names no secrets: in this mount they are below %s", path, m.Path+strings.Join(fronts, " and "+m.Path))
+			return nil, engine.Invalid("the path %.80q names no secrets: in this mount they are below %s", path, m.Path+strings.Join(fronts, " and "+m.Path))
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(paths))), nil

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
@@ -30,7 +31,7 @@ func (p placeholders) fill(text string, hashed bool) (string, error) {
 	if strings.Contains(text, "{{password}}") {
 		password := string(p.password.Expose())
 		if !database.Quotable(password) {
-			return "", invalid("the password policy generates passwords with quotes, backslashes, dollar signs or non-ASCII characters, " +
+			return "", engine.Invalid("the password policy generates passwords with quotes, backslashes, dollar signs or non-ASCII characters, " +
 				"which cannot be quoted in a statement: exclude those")
 		}
 		values = append(values, "{{password}}", password)

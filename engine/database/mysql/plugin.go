@@ -70,7 +70,7 @@ func open(s database.Settings) (*sql.DB, error) {
 	for _, cfg := range all {
 		host, err := mysql.NewConnector(cfg)
 		if err != nil {
-			return nil, invalid("the connection settings are invalid")
+			return nil, engine.Invalid("the connection settings are invalid")
 		}
 		to = append(to, host)
 	}
@@ -91,13 +91,13 @@ func parse(s database.Settings) ([]*mysql.Config, error) {
 	cfg, err := mysql.ParseDSN(marked)
 	switch {
 	case err != nil:
-		return nil, invalid("connection_url must have the form {{username}}:{{password}}@tcp(host:3306)/")
+		return nil, engine.Invalid("connection_url must have the form {{username}}:{{password}}@tcp(host:3306)/")
 	case cfg.Passwd != database.PasswordMark && cfg.Passwd != "":
-		return nil, invalid("connection_url has a password: write {{password}} there, and the password into the field password")
+		return nil, engine.Invalid("connection_url has a password: write {{password}} there, and the password into the field password")
 	case s.Username == "" && (cfg.User == database.UserMark || cfg.User == ""):
-		return nil, invalid("username is missing")
+		return nil, engine.Invalid("username is missing")
 	case cfg.AllowAllFiles || cfg.AllowCleartextPasswords || cfg.AllowOldPasswords:
-		return nil, invalid("connection_url would let the server read a node's files, or receive passwords in clear text: " +
+		return nil, engine.Invalid("connection_url would let the server read a node's files, or receive passwords in clear text: " +
 			"remove allowAllFiles, allowCleartextPasswords and allowOldPasswords")
 	}
 	if s.Username != "" {
@@ -120,19 +120,17 @@ func secure(cfg *mysql.Config, s database.Settings) error {
 		return nil
 	}
 	if cfg.TLS == nil {
-		return invalid(reach.Needless)
+		return engine.Invalid("%s", reach.Needless)
 	}
 	cfg.AllowFallbackToPlaintext = false
 	host, _, err := net.SplitHostPort(cfg.Addr)
 	if err != nil {
-		return invalid("tls_ca, tls_certificate or tls_server_name is set, but connection_url names no host")
+		return engine.Invalid("tls_ca, tls_certificate or tls_server_name is set, but connection_url names no host")
 	}
 	return s.TLS().Secure(cfg.TLS, host)
 }
 
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
-
-var errUnquotable = invalid("the user name, or the host of one of its accounts, cannot be quoted in a statement")
+var errUnquotable = engine.Invalid("the user name, or the host of one of its accounts, cannot be quoted in a statement")
 
 // lockName is the name of the lock for rotations of a user: at most 64 characters.
 const lockName = "CONCAT('conclave-', LEFT(SHA2(CURRENT_USER(), 256), 40))"

@@ -66,7 +66,7 @@ func (Plugin) Open(s database.Settings) (database.Connection, error) {
 	c := &connection{plain: s.Plain}
 	cfg.AfterRelease = func(*pgx.Conn) bool { return int(c.pool.Stat().IdleConns()) < s.Idle() }
 	if c.pool, err = pgxpool.NewWithConfig(context.Background(), cfg); err != nil {
-		return nil, invalid("the connection pool settings are invalid")
+		return nil, engine.Invalid("the connection pool settings are invalid")
 	}
 	return c, nil
 }
@@ -86,12 +86,12 @@ func parse(s database.Settings) (*pgx.ConnConfig, error) {
 	cfg, err := pgx.ParseConfigWithOptions(marked, pgx.ParseConfigOptions{ParseConfigOptions: pgconn.ParseConfigOptions{ConnStringAllowedKeys: parameters}})
 	switch {
 	case err != nil:
-		return nil, invalid("connection_url is not a PostgreSQL URL, such as postgresql://{{username}}:{{password}}@host:5432/name, " +
-			"or has parameters other than " + strings.Join(parameters, ", ") + "; put certificates in tls_ca, tls_certificate and private_key")
+		return nil, engine.Invalid("%s", "connection_url is not a PostgreSQL URL, such as postgresql://{{username}}:{{password}}@host:5432/name, "+
+			"or has parameters other than "+strings.Join(parameters, ", ")+"; put certificates in tls_ca, tls_certificate and private_key")
 	case cfg.Password != database.PasswordMark && cfg.Password != "":
-		return nil, invalid("connection_url has a password: write {{password}} there, and the password into the field password")
+		return nil, engine.Invalid("connection_url has a password: write {{password}} there, and the password into the field password")
 	case s.Username == "" && cfg.User == database.UserMark:
-		return nil, invalid("username is missing")
+		return nil, engine.Invalid("username is missing")
 	}
 	if s.Username != "" {
 		cfg.User = s.Username
@@ -113,7 +113,7 @@ func secure(cfg *pgx.ConnConfig, s database.Settings) error {
 		return nil
 	}
 	if cfg.TLSConfig == nil {
-		return invalid(reach.Needless)
+		return engine.Invalid("%s", reach.Needless)
 	}
 	trust.AnyName = cfg.TLSConfig.VerifyPeerCertificate != nil
 	if err := trust.Secure(cfg.TLSConfig, cfg.Host); err != nil {
@@ -132,8 +132,6 @@ func secure(cfg *pgx.ConnConfig, s database.Settings) error {
 	cfg.Fallbacks = safe
 	return nil
 }
-
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
 
 // defaultPasswordSQL changes a password.
 var defaultPasswordSQL = []string{`ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'`}

@@ -8,6 +8,7 @@ import (
 	"encoding/base64"
 	"fmt"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/internal/pace"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
@@ -46,12 +47,12 @@ func secretOf(password redact.Bytes, plain bool) (string, error) {
 	text := string(password.Expose())
 	for i := range len(text) {
 		if text[i] < ' ' || text[i] > '~' {
-			return "", invalid("the password policy generates non-ASCII passwords, which SCRAM would have to normalize")
+			return "", engine.Invalid("the password policy generates non-ASCII passwords, which SCRAM would have to normalize")
 		}
 	}
 	if plain {
 		if !database.Quotable(text) {
-			return "", invalid("the password policy makes passwords with quotes, backslashes or dollar signs: leave those out, " +
+			return "", engine.Invalid("the password policy makes passwords with quotes, backslashes or dollar signs: leave those out, " +
 				"or use password_authentication=scram-sha-256")
 		}
 		return text, nil

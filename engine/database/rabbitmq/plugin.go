@@ -53,8 +53,6 @@ func (Plugin) Open(s database.Settings) (database.Connection, error) {
 	return c, nil
 }
 
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
-
 // idle is how long an unused connection is kept: long enough for the requests of one task, and shorter than the
 // server keeps it, so that no request meets a closed connection.
 const idle = 2 * time.Second
@@ -69,7 +67,7 @@ func parse(s database.Settings) (*connection, error) {
 	}
 	to, err := url.Parse(s.URL)
 	if err != nil || to.RawQuery != "" || to.Fragment != "" {
-		return nil, invalid("connection_url has more than the address of the management API, such as https://host:15671")
+		return nil, engine.Invalid("connection_url has more than the address of the management API, such as https://host:15671")
 	}
 	return &connection{api: strings.TrimRight(s.URL, "/") + "/api/", username: s.Username, password: s.Password, client: client}, nil
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database"
 )
 
@@ -38,7 +39,7 @@ func rightsOf(a database.Account) (*rights, error) {
 	from, may := json.NewDecoder(strings.NewReader(text)), &rights{}
 	from.DisallowUnknownFields()
 	if from.Decode(may) != nil || !errors.Is(from.Decode(&struct{}{}), io.EOF) {
-		return nil, invalid(`creation_statements must be a JSON object such as {"tags": "management", "vhosts": {"/": ` +
+		return nil, engine.Invalid(`creation_statements must be a JSON object such as {"tags": "management", "vhosts": {"/": ` +
 			`{"configure": "", "write": ".*", "read": ".*"}}}`)
 	}
 	return may, nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
@@ -50,7 +51,7 @@ func (c *connection) exists(ctx context.Context, name string) (bool, error) {
 		return false, err
 	}
 	if strings.Contains(name, " ") {
-		return false, invalid("the user name has spaces")
+		return false, engine.Invalid("the user name has spaces")
 	}
 	found, err := c.do(ctx, "looking for a user", "ACL", "GETUSER", name)
 	return found != nil, err
@@ -99,11 +100,11 @@ func rulesOf(a database.Account) (rules []string, err error) {
 	for _, text := range a.Statements {
 		list := []string{text}
 		if strings.HasPrefix(text, "[") && json.Unmarshal([]byte(text), &list) != nil {
-			return nil, invalid("creation_statements: one starts with [ but is not a JSON list of ACL rules, such as [\"~cache:*\", \"+@read\"]")
+			return nil, engine.Invalid("creation_statements: one starts with [ but is not a JSON list of ACL rules, such as [\"~cache:*\", \"+@read\"]")
 		}
 		for _, rule := range list {
 			if strings.Contains(rule, " ") && !strings.HasPrefix(rule, "(") {
-				return nil, invalid(`creation_statements have several ACL rules in one text: write a list of them, such as ["~cache:*", "+@read"]`)
+				return nil, engine.Invalid(`creation_statements have several ACL rules in one text: write a list of them, such as ["~cache:*", "+@read"]`)
 			}
 			rules = append(rules, strings.NewReplacer("{{name}}", a.Name, "{{username}}", a.Name).Replace(rule))
 		}

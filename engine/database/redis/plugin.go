@@ -89,8 +89,6 @@ func (Plugin) Open(s database.Settings) (database.Connection, error) {
 	return &connection{pool}, nil
 }
 
-func invalid(why string) error { return &engine.InvalidError{Why: why} }
-
 // target is a server, and how to log in there.
 type target struct {
 	address  string
@@ -107,11 +105,11 @@ func parse(s database.Settings) (*target, error) {
 	}
 	u, err := url.Parse(marked)
 	if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
-		return nil, invalid("connection_url must have the form redis://host:6379, or rediss://host:6379 for TLS")
+		return nil, engine.Invalid("connection_url must have the form redis://host:6379, or rediss://host:6379 for TLS")
 	}
 	to := &target{address: u.Host, user: u.User.Username(), password: s.Password}
 	if password, has := u.User.Password(); has && password != database.PasswordMark {
-		return nil, invalid("connection_url has a password: write {{password}} there, or nothing, and the password into the field password")
+		return nil, engine.Invalid("connection_url has a password: write {{password}} there, or nothing, and the password into the field password")
 	}
 	if u.Port() == "" {
 		to.address = net.JoinHostPort(u.Hostname(), "6379")
@@ -124,7 +122,7 @@ func parse(s database.Settings) (*target, error) {
 		return to, s.TLS().Secure(to.tls, u.Hostname())
 	}
 	if s.TLS().Needed() {
-		return nil, invalid(reach.Needless + ": write rediss:// there")
+		return nil, engine.Invalid("%s", reach.Needless+": write rediss:// there")
 	}
 	return to, nil
 }

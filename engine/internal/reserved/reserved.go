@@ -3,7 +3,6 @@
 package reserved
 
 import (
-	"fmt"
 	"net/url"
 	"strings"
 
@@ -24,6 +23,6 @@ func ParseSource(text engine.Text) (string, error) {
 
 // Error rejects a request for a reserved name. instead says what else to do, and path is that of the reservation in the mount.
 func Error(c *engine.Call, what, source, instead, path string) error {
-	return &engine.InvalidError{Why: fmt.Sprintf("%s is reserved, because the migration could not copy its key from %s: %s; "+
-		"to make an unrelated one anyway, first release the name with 'conclave delete %s%s'", what, source, instead, c.Mount.Path, path)}
+	return engine.Invalid("%s is reserved, because the migration could not copy its key from %s: %s; "+
+		"to make an unrelated one anyway, first release the name with 'conclave delete %s%s'", what, source, instead, c.Mount.Path, path)
 }

@@ -9,7 +9,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"fmt"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -146,24 +145,20 @@ func Check(p *syncapi.Place, via connection.Type) error {
 	k, known := kinds[p.Destination]
 	switch {
 	case !known:
-		return invalid("destination must be aws-sm, aws-ssm, kubernetes, github, gitlab or webhook")
+		return engine.Invalid("destination must be aws-sm, aws-ssm, kubernetes, github, gitlab or webhook")
 	case k.connection != via:
-		return invalid("the destination %s needs a connection of type %s, and %s has the type %s", p.Destination, k.connection, p.Connection, via)
+		return engine.Invalid("the destination %s needs a connection of type %s, and %s has the type %s", p.Destination, k.connection, p.Connection, via)
 	case k.target == nil && p.Target != "":
-		return invalid("the destination %s has no target", p.Destination)
+		return engine.Invalid("the destination %s has no target", p.Destination)
 	case k.target != nil && !k.target.MatchString(p.Target):
-		return invalid("target must be %s", k.targetIs)
+		return engine.Invalid("target must be %s", k.targetIs)
 	case p.Environment != "" && via != connection.GitHub && via != connection.GitLab, p.KMSKey != "" && via != connection.AWS,
 		p.Unprotected && via != connection.GitLab:
-		return invalid("environment is only for github and gitlab, kms_key_id only for aws, and unprotected only for gitlab")
+		return engine.Invalid("environment is only for github and gitlab, kms_key_id only for aws, and unprotected only for gitlab")
 	case len(p.Target)+len(p.Environment)+len(p.Prefix)+len(p.Name)+len(p.KMSKey) > 2048:
-		return invalid("target, environment, prefix, rename and kms_key_id must have at most 2048 bytes together")
+		return engine.Invalid("target, environment, prefix, rename and kms_key_id must have at most 2048 bytes together")
 	case strings.ContainsAny(p.Environment, "?#%\x00") || strings.Contains(p.Environment, "..") || via == connection.GitLab && !gitLabScope.MatchString(p.Environment):
-		return invalid("environment has a character that names of environments cannot have")
+		return engine.Invalid("environment has a character that names of environments cannot have")
 	}
 	return nil
-}
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
 }

@@ -143,7 +143,7 @@ func TestWhatADestinationCannotTakeIsRejected(t *testing.T) {
 		s := syncapi.Settings{Place: place{Destination: c.destination}}
 		objects, err := Objects(s, source(c.below, c.secret))
 		if err == nil && Rejects(s, objects[0], Remote{}) != "" {
-			err = invalid("%s", Rejects(s, objects[0], Remote{}))
+			err = engine.Invalid("%s", Rejects(s, objects[0], Remote{}))
 		}
 		wantInvalid(t, c.destination, err, c.want)
 	}

@@ -49,9 +49,9 @@ func Objects(s syncapi.Settings, from Source) (all []Object, err error) {
 	slices.SortFunc(all, func(a, b Object) int { return cmp.Compare(a.Name, b.Name) })
 	for i, o := range all {
 		if i > 0 && all[i-1].Name == o.Name {
-			return nil, invalid("two of its fields would both be %s: rename one", o.Name)
+			return nil, engine.Invalid("two of its fields would both be %s: rename one", o.Name)
 		} else if rule := k.brokenRule(o.Name); rule != "" {
-			return nil, invalid("%s does not allow the name %.300s (%s): rename the secret, or use a prefix", s.Destination, o.Name, rule)
+			return nil, engine.Invalid("%s does not allow the name %.300s (%s): rename the secret, or use a prefix", s.Destination, o.Name, rule)
 		}
 	}
 	return all, nil
@@ -66,7 +66,7 @@ func selected(s syncapi.Settings, all map[string]Field) (map[string]Field, error
 		}
 		key := cmp.Or(renamed[name], name)
 		if _, taken := fields[key]; taken {
-			return nil, invalid("two of its fields would both be %s: change key_names", key)
+			return nil, engine.Invalid("two of its fields would both be %s: change key_names", key)
 		}
 		fields[key] = all[name]
 	}
@@ -91,7 +91,7 @@ func spell(s syncapi.Settings, path string) string {
 // eachField returns an object for each field. unnamed means that the secret is the whole source, and is not renamed.
 func eachField(s syncapi.Settings, path string, unnamed bool, fields map[string]Field) (all []Object, _ error) {
 	if len(fields) > MaxObjects {
-		return nil, invalid("it has more than %d fields: split it, or select some with fields", MaxObjects)
+		return nil, engine.Invalid("it has more than %d fields: split it, or select some with fields", MaxObjects)
 	}
 	for name, f := range fields {
 		o := single(s, f)
@@ -124,7 +124,7 @@ func whole(s syncapi.Settings, fields map[string]Field, metadata map[string]stri
 	case format == syncapi.Legacy || s.Destination == "webhook":
 		return Object{Value: EncodeFields(convert(fields, format, Field.text)), base64: binary}, nil
 	case format == syncapi.Raw && len(fields) > 1:
-		return Object{}, invalid("it has %d fields, and the value format raw delivers one: select it with fields", len(fields))
+		return Object{}, engine.Invalid("it has %d fields, and the value format raw delivers one: select it with fields", len(fields))
 	case format == syncapi.Raw:
 		return single(s, slices.Collect(maps.Values(fields))[0]), nil
 	}
@@ -146,7 +146,7 @@ func loneValue(fields map[string]Field) (Field, bool) {
 func kubernetesSecret(s syncapi.Settings, fields map[string]Field, metadata map[string]string) (Object, error) {
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		if !kubesecret.ValidKey(key) {
-			return Object{}, invalid("the field %q cannot be a key of a Kubernetes Secret: rename it with key_names, or leave it out with fields", key)
+			return Object{}, engine.Invalid("the field %q cannot be a key of a Kubernetes Secret: rename it with key_names, or leave it out with fields", key)
 		}
 	}
 	data := convert(fields, s.Format(), Field.exact)

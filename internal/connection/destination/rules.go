@@ -23,23 +23,23 @@ func CheckOutput(s syncapi.Settings) error {
 	keepsFields := s.Destination == "kubernetes" || s.Destination == "webhook"
 	switch format := s.Format(); {
 	case !slices.Contains(syncapi.Formats, format):
-		return invalid("value_format must be auto, json, raw, fields or legacy")
+		return engine.Invalid("value_format must be auto, json, raw, fields or legacy")
 	case keepsFields && format != syncapi.Auto && format != syncapi.Legacy:
-		return invalid("the destination %s keeps the fields of a secret apart, so value_format must be auto or legacy", s.Destination)
+		return engine.Invalid("the destination %s keeps the fields of a secret apart, so value_format must be auto or legacy", s.Destination)
 	case s.SecretType != "" && s.Destination != "kubernetes":
-		return invalid("secret_type is only for kubernetes")
+		return engine.Invalid("secret_type is only for kubernetes")
 	case !secretType.MatchString(s.SecretType) || s.SecretType == kubesecret.AccountToken:
-		return invalid("secret_type must be a type such as %s, and not that of a service account's token", kubesecret.TLS)
+		return engine.Invalid("secret_type must be a type such as %s, and not that of a service account's token", kubesecret.TLS)
 	case s.SecretType != "" && s.SecretType != kubesecret.Opaque && !strings.Contains(s.SecretType, "/"): // Kubernetes would accept "tls", and ignore it
-		return invalid("secret_type must be Opaque, or a full name such as %s or %s", kubesecret.TLS, kubesecret.Pull)
+		return engine.Invalid("secret_type must be Opaque, or a full name such as %s or %s", kubesecret.TLS, kubesecret.Pull)
 	case kubesecret.Unknown(s.SecretType):
-		return invalid("Kubernetes has no built-in type %s: correct secret_type, or name the type in the secret's custom metadata %s", s.SecretType, kubesecret.TypeKey)
+		return engine.Invalid("Kubernetes has no built-in type %s: correct secret_type, or name the type in the secret's custom metadata %s", s.SecretType, kubesecret.TypeKey)
 	case len(s.Renamed()) != len(s.KeyNames) || len(strings.Join(s.KeyNames, ",")) > 64<<10:
-		return invalid("key_names must be pairs FIELD=KEY of different fields, with at most 64 KiB together")
+		return engine.Invalid("key_names must be pairs FIELD=KEY of different fields, with at most 64 KiB together")
 	}
 	for _, field := range s.NamedFields() {
 		if len(s.Fields) > 0 && !slices.Contains(s.Fields, field) {
-			return invalid("key_names renames %q, which fields leaves out: list the secret's own names in fields", field)
+			return engine.Invalid("key_names renames %q, which fields leaves out: list the secret's own names in fields", field)
 		}
 	}
 	return nil

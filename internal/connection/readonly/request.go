@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
@@ -36,11 +37,11 @@ var (
 
 func (o Operation) check(parameters string, names iter.Seq[string], malformed error) error {
 	if malformed != nil || len(parameters) > maxParameters {
-		return invalid("parameters is malformed, or longer than %d bytes", maxParameters)
+		return engine.Invalid("parameters is malformed, or longer than %d bytes", maxParameters)
 	}
 	for name := range names {
 		if !slices.Contains(strings.Fields(o.parameters), name) {
-			return invalid("%s takes only these parameters: %s", o.Name, cmp.Or(o.parameters, "none"))
+			return engine.Invalid("%s takes only these parameters: %s", o.Name, cmp.Or(o.parameters, "none"))
 		}
 	}
 	return nil

@@ -12,7 +12,6 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -80,7 +79,7 @@ func read(c *engine.Call, r *Request) (*Response, error) {
 	}
 	o, found := Find(r.Operation)
 	if !found || o.Type() != client.Type {
-		return nil, invalid("this is not a read-only operation of a connection of type %s", client.Type)
+		return nil, engine.Invalid("this is not a read-only operation of a connection of type %s", client.Type)
 	}
 	if err := withinLimits(client.Limits, o, r); err != nil {
 		return nil, err
@@ -107,7 +106,7 @@ func withinLimits(l connection.Limits, o Operation, r *Request) error {
 	}
 	query, err := url.ParseQuery(r.Parameters)
 	if err != nil || len(l.Prefixes) > 0 || o.Type() != connection.Kubernetes || len(query["namespace"]) != 1 {
-		return invalid("the connection has limits, so it can read only whole namespaces that they allow: name one, or use another connection")
+		return engine.Invalid("the connection has limits, so it can read only whole namespaces that they allow: name one, or use another connection")
 	}
 	return l.CheckTarget(query.Get("namespace"))
 }
@@ -159,8 +158,4 @@ func (r *Response) mask(credential string) {
 		part := credential[skip:]
 		replace(part[:len(part)/3*3], base64.StdEncoding.EncodeToString)
 	}
-}
-
-func invalid(format string, args ...any) error {
-	return &engine.InvalidError{Why: fmt.Sprintf(format, args...)}
 }

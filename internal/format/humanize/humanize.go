@@ -105,3 +105,11 @@ func Lines(text string) string {
 func Invisible(r rune) bool {
 	return unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp) && r != '\u200c' && r != '\u200d'
 }
+
+// Clip shortens a text to at most the given number of bytes, which include the "…" that marks the cut. It splits no character.
+func Clip(text string, most int) string {
+	if len(text) <= most {
+		return text
+	}
+	return strings.ToValidUTF8(text[:max(most-len("…"), 0)], "") + "…"
+}
